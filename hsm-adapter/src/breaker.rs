@@ -1,4 +1,5 @@
-//! An HSM's circuit breaker. It stops calls to an HSM that keeps failing, and decides when to probe it again. It reads no clock: callers pass the current time.
+//! An HSM's circuit breaker. It stops calls to an HSM that keeps failing, and decides when to probe it again. It reads
+//! no clock: callers pass the current time.
 
 use std::time::{Duration, Instant};
 use tally_domain::backoff::{ExponentialBackoff, with_jitter};
@@ -24,14 +25,14 @@ pub enum Breaker {
         /// The time of the next probe.
         until: Instant,
         /// The delay before this probe. It doubles if the probe fails.
-        wait: Duration,
+        backoff: Duration,
     },
     /// A probe is in progress, and times out at `until`.
     HalfOpen {
         /// The probe's deadline.
         until: Instant,
         /// The delay before this probe. It doubles if the probe fails.
-        wait: Duration,
+        backoff: Duration,
     },
 }
 
@@ -64,26 +65,26 @@ impl Breaker {
         *failures += 1;
         let opens = *failures >= FAILURES_MAX;
         if opens {
-            *self = Self::Open { until: now + with_jitter(BACKOFF.initial, jitter), wait: BACKOFF.initial };
+            *self = Self::Open { until: now + with_jitter(BACKOFF.initial, jitter), backoff: BACKOFF.initial };
         }
         opens
     }
 
     /// Returns whether to probe the HSM now. If so, the probe times out after `timeout`.
     pub fn begin_probe(&mut self, now: Instant, timeout: Duration) -> bool {
-        let (Self::Open { until, wait } | Self::HalfOpen { until, wait }) = *self else { return false };
+        let (Self::Open { until, backoff } | Self::HalfOpen { until, backoff }) = *self else { return false };
         if now < until {
             return false;
         }
-        *self = Self::HalfOpen { until: now + timeout, wait };
+        *self = Self::HalfOpen { until: now + timeout, backoff };
         true
     }
 
     /// Records the outcome of a probe.
     pub fn record_probe(&mut self, succeeded: bool, now: Instant, jitter: f64) {
-        if let (Self::Open { wait, .. } | Self::HalfOpen { wait, .. }, false) = (&*self, succeeded) {
-            let wait = BACKOFF.after(*wait);
-            *self = Self::Open { until: now + with_jitter(wait, jitter), wait };
+        if let (Self::Open { backoff, .. } | Self::HalfOpen { backoff, .. }, false) = (&*self, succeeded) {
+            let backoff = BACKOFF.after(*backoff);
+            *self = Self::Open { until: now + with_jitter(backoff, jitter), backoff };
         } else if succeeded {
             *self = Self::new();
         }
@@ -116,18 +117,18 @@ mod tests {
         let (mut breaker, mut now) = (Breaker::new(), Instant::now());
         (0..FAILURES_MAX)
             .for_each(|_| assert!(breaker.record_failure(now, 1.0) == (breaker.state() == BreakerState::Open)));
-        let mut wait = BACKOFF.initial;
+        let mut backoff = BACKOFF.initial;
         for _ in 0..10 {
-            assert!(!breaker.begin_probe(now + wait.mul_f64(0.99), BACKOFF.max));
-            now += wait;
+            assert!(!breaker.begin_probe(now + backoff.mul_f64(0.99), BACKOFF.max));
+            now += backoff;
             assert!(breaker.begin_probe(now, BACKOFF.max));
             assert!(!breaker.begin_probe(now, BACKOFF.max), "a second probe began while the first was running");
             assert_eq!(breaker.state(), BreakerState::HalfOpen);
             breaker.record_probe(false, now, 1.0);
-            wait = (wait * 2).min(BACKOFF.max);
+            backoff = (backoff * 2).min(BACKOFF.max);
         }
-        assert_eq!(wait, BACKOFF.max);
-        now += wait;
+        assert_eq!(backoff, BACKOFF.max);
+        now += backoff;
         assert!(breaker.begin_probe(now, BACKOFF.max));
         // A probe that never returns does not prevent the next one.
         now += BACKOFF.max;

@@ -65,8 +65,8 @@ impl Config {
     }
 
     /// As [`Config::check`], for a caller that has no [`Config`] yet.
-    pub(crate) fn check_limits(workers: u32, deadline: Duration) -> Result<(), HsmError> {
-        if (1..=WORKERS_MAX).contains(&workers) && !deadline.is_zero() {
+    pub(crate) fn check_limits(workers: u32, timeout: Duration) -> Result<(), HsmError> {
+        if (1..=WORKERS_MAX).contains(&workers) && !timeout.is_zero() {
             Ok(())
         } else {
             Err(config_error(format!("the HSM needs 1 to {WORKERS_MAX} workers and a deadline above zero")))

@@ -11,13 +11,13 @@ pub struct OpDeadline {
     /// The name of the operation, for errors.
     pub operation: &'static str,
     /// The deadline. By then the caller has received either a result or a timeout.
-    pub due: Instant,
+    pub expires_at: Instant,
 }
 
 impl OpDeadline {
     /// Sets the deadline to `timeout` from now.
     pub fn new(operation: &'static str, timeout: Duration) -> Self {
-        Self { operation, due: Instant::now() + timeout }
+        Self { operation, expires_at: Instant::now() + timeout }
     }
 
     /// The fault for an operation that has no time left.
@@ -26,9 +26,10 @@ impl OpDeadline {
     }
 }
 
-/// Waits on the condition variable until it is notified or `due` arrives. Returns `None` if `due` had already passed.
-pub fn wait<'a, T>(changed: &Condvar, mut guard: MutexGuard<'a, T>, due: Instant) -> Option<MutexGuard<'a, T>> {
-    let remaining = due.checked_duration_since(Instant::now()).filter(|remaining| !remaining.is_zero())?;
-    changed.wait_for(&mut guard, remaining);
+/// Waits on the condition variable until it is notified or `expires_at` arrives. Returns `None` if `expires_at` had
+/// already passed.
+pub fn wait<'a, T>(condvar: &Condvar, mut guard: MutexGuard<'a, T>, expires_at: Instant) -> Option<MutexGuard<'a, T>> {
+    let remaining = expires_at.checked_duration_since(Instant::now()).filter(|remaining| !remaining.is_zero())?;
+    condvar.wait_for(&mut guard, remaining);
     Some(guard)
 }

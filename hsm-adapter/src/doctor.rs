@@ -23,7 +23,7 @@ mod wrap;
 use crate::fault::{Fault, FaultClass};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
-use target::Target;
+use target::HsmUnderTest;
 
 pub use examine::{examine, run_checks};
 
@@ -106,43 +106,43 @@ impl Verdict {
 struct Check {
     name: &'static str,
     /// A description of the temporary objects that the check creates in the HSM.
-    creates: &'static str,
+    created_objects: &'static str,
     /// Whether a node needs what is checked.
-    needed: bool,
+    is_required: bool,
     /// Whether the check creates persistent objects in the HSM.
     persistent: bool,
-    run: fn(&Target<'_>) -> Result<Vec<Finding>, Fault>,
+    run: fn(&HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault>,
 }
 
-const NOTHING: &str = "nothing";
+const CREATES_NOTHING: &str = "nothing";
 
-const fn check(
+const fn required_check(
     name: &'static str,
     creates: &'static str,
-    run: fn(&Target<'_>) -> Result<Vec<Finding>, Fault>,
+    run: fn(&HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault>,
 ) -> Check {
-    Check { name, creates, needed: true, persistent: false, run }
+    Check { name, created_objects: creates, is_required: true, persistent: false, run }
 }
 
 /// A check of a feature that is wholly or partly optional for a node.
 const fn optional_check(
     name: &'static str,
     creates: &'static str,
-    run: fn(&Target<'_>) -> Result<Vec<Finding>, Fault>,
+    run: fn(&HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault>,
 ) -> Check {
-    Check { name, creates, needed: false, persistent: false, run }
+    Check { name, created_objects: creates, is_required: false, persistent: false, run }
 }
 
 const CHECKS: &[Check] = &[
-    check("info", NOTHING, token::info),
-    optional_check("mechanisms", NOTHING, token::mechanisms),
-    check("random numbers", NOTHING, random::numbers),
-    check("templates", "key pairs", attributes::templates),
-    check("AES keys", "an AES key", attributes::sealing_template),
+    required_check("info", CREATES_NOTHING, token::info),
+    optional_check("mechanisms", CREATES_NOTHING, token::mechanisms),
+    required_check("random numbers", CREATES_NOTHING, random::check_randomness),
+    required_check("templates", "key pairs", attributes::templates),
+    required_check("AES keys", "an AES key", attributes::sealing_template),
     optional_check("AES defaults", "an AES key", attributes::defaults),
-    check("AES-GCM IV", "an AES key", gcm::iv_source),
-    check("AES-GCM vector", "an AES key with a published value", gcm::vector),
-    check("AES-GCM size", "AES keys", gcm::size),
+    required_check("AES-GCM IV", "an AES key", gcm::iv_source),
+    required_check("AES-GCM vector", "an AES key with a published value", gcm::known_answer),
+    required_check("AES-GCM size", "AES keys", gcm::message_size),
     optional_check("AES-GCM wrong tag", "an AES key", gcm::wrong_tag),
     optional_check("AES-GCM empty IV", "an AES key", gcm::empty_iv),
     optional_check("AES-KW lengths", "two AES keys", wrap::value_len),
@@ -150,37 +150,37 @@ const CHECKS: &[Check] = &[
     optional_check("AES-KW odd length", "an AES key and a secret", wrap::odd_length),
     optional_check("AES-KWP number", "keys with published values", wrap::kwp),
     optional_check("HMAC-SHA-256", "secrets with published values", hash::hmac),
-    check("identity", "key pairs", signing::identity),
+    required_check("identity", "key pairs", signing::identity),
     optional_check("Ed25519", "a key pair", signing::ed25519),
     optional_check("ECDSA P-256", "a key pair", signing::p256),
     optional_check("ECDSA secp256k1", "a key pair", signing::secp256k1),
     optional_check("RSA-PSS 3072", "a key pair", signing::rsa),
-    check("EXTRACTABLE", "an AES key", attributes::extractable),
-    check("MODIFIABLE", "an AES key", attributes::modifiable),
+    required_check("EXTRACTABLE", "an AES key", attributes::extractable),
+    required_check("MODIFIABLE", "an AES key", attributes::modifiable),
     optional_check("mechanism kept", "an AES key", attributes::allowed_mechanisms),
-    optional_check("equal ids", "two AES keys", attributes::equal_ids),
-    check("sessions", NOTHING, limits::sessions),
+    optional_check("equal ids", "two AES keys", attributes::duplicate_ids),
+    required_check("sessions", CREATES_NOTHING, limits::sessions),
     optional_check("handles", "two AES keys", limits::handles),
     optional_check("timing", "an AES key and a key pair", limits::timing),
-    Check { persistent: true, ..check("stored keys", "a persistent AES key", stored::keys) },
-    optional_check("start anew", NOTHING, token::restart),
+    Check { persistent: true, ..required_check("stored keys", "a persistent AES key", stored::persistent_keys) },
+    optional_check("start anew", CREATES_NOTHING, token::restart),
 ];
 
 impl Check {
     fn finding(&self, verdict: Verdict, what: impl Into<String>) -> Finding {
-        let Self { name, needed, .. } = self;
+        let Self { name, is_required: needed, .. } = self;
         Finding { check: (*name).into(), verdict, needed: *needed, what: what.into(), todo: None }
     }
 
     /// The finding of a check that ended with an error.
-    fn failed(&self, fault: &Fault) -> Finding {
+    fn failure_finding(&self, fault: &Fault) -> Finding {
         let verdict = if fault.class == FaultClass::Refused { Verdict::Refused } else { Verdict::Failed };
-        let todo = match (self.needed, verdict) {
+        let advice = match (self.is_required, verdict) {
             (true, Verdict::Refused) => "a node needs this: look for a setting or policy of the HSM that forbids it",
             (true, _) => "a node needs this: check the HSM's own log",
             (false, _) => "features that depend on it cannot be used with this HSM",
         };
-        Finding { todo: Some(todo.into()), ..self.finding(verdict, fault.error.to_string()) }
+        Finding { todo: Some(advice.into()), ..self.finding(verdict, fault.error.to_string()) }
     }
 }
 
@@ -190,8 +190,8 @@ fn new_finding(verdict: Verdict, what: impl Into<String>) -> Finding {
 }
 
 impl Finding {
-    fn with_advice(self, todo: &str) -> Self {
-        Self { todo: Some(todo.into()), ..self }
+    fn with_advice(self, advice: &str) -> Self {
+        Self { todo: Some(advice.into()), ..self }
     }
 
     /// Marks a finding as tolerable for a node, whatever the verdict.

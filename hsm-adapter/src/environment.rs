@@ -84,11 +84,12 @@ mod tests {
             ("AWS_SECRET_ACCESS_KEY", "secret"),
         ];
         let configured = BTreeMap::from([("SOFTHSM2_CONF".to_owned(), PathBuf::from("/configured"))]);
-        let given = for_module(inherited.into_iter().map(|(name, value)| (name.into(), value.into())), &configured);
-        let names: Vec<_> = given.keys().filter_map(|name| name.to_str()).collect();
-        let wanted =
+        let environment =
+            for_module(inherited.into_iter().map(|(name, value)| (name.into(), value.into())), &configured);
+        let names: Vec<_> = environment.keys().filter_map(|name| name.to_str()).collect();
+        let expected =
             ["CKNFAST_LOADSHARING", "ChrystokiConfigurationPath", "HOME", "SOFTHSM2_CONF", "YUBIHSM_PKCS11_CONF"];
-        assert_eq!(names, wanted);
-        assert_eq!(given[OsStr::new("SOFTHSM2_CONF")], "/configured");
+        assert_eq!(names, expected);
+        assert_eq!(environment[OsStr::new("SOFTHSM2_CONF")], "/configured");
     }
 }

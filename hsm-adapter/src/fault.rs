@@ -37,13 +37,13 @@ pub struct Fault {
 
 impl Fault {
     /// A lost session, noticed by `function`.
-    pub fn session(function: &'static str, code: &str) -> Self {
+    pub fn session_lost(function: &'static str, code: &str) -> Self {
         Self { class: FaultClass::Session, error: HsmError::Device { operation: function, code: code.into() } }
     }
 
     /// An incorrect result from the HSM for `function`.
-    pub fn bad_result(function: &'static str, what: &str) -> Self {
-        Self { class: FaultClass::Device, error: HsmError::Device { operation: function, code: what.into() } }
+    pub fn bad_result(function: &'static str, detail: &str) -> Self {
+        Self { class: FaultClass::Device, error: HsmError::Device { operation: function, code: detail.into() } }
     }
 }
 
@@ -67,7 +67,7 @@ impl From<Error> for Fault {
             let error = HsmError::Device { operation: "a PKCS#11 function", code: e.to_string() };
             return Self { class: FaultClass::Unknown, error };
         };
-        let (class, operation, code) = (class(function, rv), name(function), code_name(rv));
+        let (class, operation, code) = (class(function, rv), function_name(function), code_name(rv));
         let error = match class {
             FaultClass::Auth if rv == RvError::PinLocked => config_error(
                 "the HSM is locked after too many wrong PINs: its security officer must reset the user PIN".into(),
@@ -182,7 +182,7 @@ fn default_class(rv: RvError) -> FaultClass {
 }
 
 /// The functions that are called here, by the names that the standard gives them.
-fn name(function: Function) -> &'static str {
+fn function_name(function: Function) -> &'static str {
     use Function as F;
     match function {
         F::Initialize => "C_Initialize",
@@ -220,14 +220,14 @@ pub fn code_name(rv: RvError) -> String {
     if let RvError::UnknownErrorCode(n) | RvError::VendorDefined(n) = rv {
         return format!("{n:#010x}");
     }
-    let mut name = String::from("CKR");
+    let mut function_name = String::from("CKR");
     for c in format!("{rv:?}").chars() {
         if c.is_ascii_uppercase() {
-            name.push('_');
+            function_name.push('_');
         }
-        name.push(c.to_ascii_uppercase());
+        function_name.push(c.to_ascii_uppercase());
     }
-    name
+    function_name
 }
 
 /// An error that an operator must fix.
@@ -248,28 +248,28 @@ mod tests {
 
     #[test]
     fn s_4_2_error_code_meaning_depends_on_the_function() {
-        let of = |function, rv| Fault::from(Error::Pkcs11(rv, function));
-        assert_eq!(of(Function::Decrypt, RvError::EncryptedDataInvalid).error, HsmError::Integrity);
-        assert_eq!(of(Function::Sign, RvError::EncryptedDataInvalid).class, FaultClass::Unknown);
-        assert_eq!(of(Function::Login, RvError::PinIncorrect).error, HsmError::PinRefused);
+        let fault_for = |function, rv| Fault::from(Error::Pkcs11(rv, function));
+        assert_eq!(fault_for(Function::Decrypt, RvError::EncryptedDataInvalid).error, HsmError::Integrity);
+        assert_eq!(fault_for(Function::Sign, RvError::EncryptedDataInvalid).class, FaultClass::Unknown);
+        assert_eq!(fault_for(Function::Login, RvError::PinIncorrect).error, HsmError::PinRefused);
         // A PIN error from another function must not block future logins.
-        assert_eq!(of(Function::Sign, RvError::PinIncorrect).class, FaultClass::Unknown);
+        assert_eq!(fault_for(Function::Sign, RvError::PinIncorrect).class, FaultClass::Unknown);
         for function in [Function::Login, Function::GenerateKeyPair] {
-            let expired = of(function, RvError::PinExpired).error;
+            let expired = fault_for(function, RvError::PinExpired).error;
             assert!(
-                matches!(&expired, HsmError::Configuration { detail: what } if what.contains("PIN changed")),
+                matches!(&expired, HsmError::Configuration {  detail } if detail.contains("PIN changed")),
                 "{expired:?}"
             );
         }
-        assert_eq!(of(Function::Decrypt, RvError::UnknownErrorCode(0x42)).error, HsmError::Integrity);
-        assert_eq!(of(Function::Decrypt, RvError::DeviceError).class, FaultClass::Device);
-        assert_eq!(of(Function::Decrypt, RvError::GeneralError).class, FaultClass::DataOrDevice);
-        assert_eq!(of(Function::DecryptInit, RvError::GeneralError).class, FaultClass::Unknown);
-        assert_eq!(of(Function::UnwrapKey, RvError::DeviceError).class, FaultClass::DataOrDevice);
-        assert_eq!(of(Function::WrapKey, RvError::DeviceError).class, FaultClass::Device);
+        assert_eq!(fault_for(Function::Decrypt, RvError::UnknownErrorCode(0x42)).error, HsmError::Integrity);
+        assert_eq!(fault_for(Function::Decrypt, RvError::DeviceError).class, FaultClass::Device);
+        assert_eq!(fault_for(Function::Decrypt, RvError::GeneralError).class, FaultClass::DataOrDevice);
+        assert_eq!(fault_for(Function::DecryptInit, RvError::GeneralError).class, FaultClass::Unknown);
+        assert_eq!(fault_for(Function::UnwrapKey, RvError::DeviceError).class, FaultClass::DataOrDevice);
+        assert_eq!(fault_for(Function::WrapKey, RvError::DeviceError).class, FaultClass::Device);
         assert!(matches!(
-            of(Function::SignInit, RvError::MechanismInvalid).error,
-            HsmError::Configuration { detail: what } if what.contains("C_SignInit with CKR_MECHANISM_INVALID")
+            fault_for(Function::SignInit, RvError::MechanismInvalid).error,
+            HsmError::Configuration {  detail } if detail.contains("C_SignInit with CKR_MECHANISM_INVALID")
         ));
     }
 }

@@ -23,7 +23,7 @@ pub struct Gate {
 #[derive(Default)]
 struct State {
     /// The number of operations inside the module, including hung ones.
-    active: usize,
+    active_operations: usize,
     /// An operation has exclusive access to the module, or is waiting for it.
     exclusive: bool,
     /// Workers that use keys.
@@ -55,7 +55,7 @@ impl Gate {
         while state.exclusive {
             state = wait(&self.changed, state, deadline)?;
         }
-        state.active += 1;
+        state.active_operations += 1;
         Some(ModuleGuard(self))
     }
 
@@ -76,7 +76,7 @@ impl Gate {
         state.waiting_writers += 1;
         while state.writer.is_some() || !state.readers.is_empty() {
             match wait(&self.changed, state, deadline) {
-                Some(again) => state = again,
+                Some(reacquired) => state = reacquired,
                 None => {
                     self.state.lock().waiting_writers -= 1;
                     self.changed.notify_all();
@@ -94,12 +94,12 @@ impl Gate {
         Some(ObjectLock { gate: self, worker, is_exclusive: true })
     }
 
-    /// Releases a hung worker's object locks, so that others can continue. The worker still counts as inside the module. The
-    /// outcome of its operation is unknown and is never returned.
+    /// Releases a hung worker's object locks, so that others can continue. The worker still counts as inside the
+    /// module. The outcome of its operation is unknown and is never returned.
     pub fn abandon(&self, worker: WorkerId) {
         let mut state = self.state.lock();
-        state.readers.retain(|d| *d != worker);
-        state.writer = state.writer.filter(|d| *d != worker);
+        state.readers.retain(|holder| *holder != worker);
+        state.writer = state.writer.filter(|holder| *holder != worker);
         self.changed.notify_all();
     }
 }
@@ -121,9 +121,9 @@ impl ModuleGuard {
             return None;
         }
         state.exclusive = true;
-        while state.active > 1 {
+        while state.active_operations > 1 {
             match wait(&gate.changed, state, deadline) {
-                Some(again) => state = again,
+                Some(reacquired) => state = reacquired,
                 None => {
                     gate.state.lock().exclusive = false;
                     gate.changed.notify_all();
@@ -149,7 +149,7 @@ impl ObjectLock {
 
 impl Drop for ModuleGuard {
     fn drop(&mut self) {
-        self.0.state.lock().active -= 1;
+        self.0.state.lock().active_operations -= 1;
         self.0.changed.notify_all();
     }
 }
@@ -165,9 +165,9 @@ impl Drop for ObjectLock {
     fn drop(&mut self) {
         let mut state = self.gate.state.lock();
         if self.is_exclusive {
-            state.writer = state.writer.filter(|d| *d != self.worker);
-        } else if let Some(at) = state.readers.iter().position(|d| *d == self.worker) {
-            state.readers.swap_remove(at);
+            state.writer = state.writer.filter(|holder| *holder != self.worker);
+        } else if let Some(index) = state.readers.iter().position(|holder| *holder == self.worker) {
+            state.readers.swap_remove(index);
         }
         self.gate.changed.notify_all();
     }
@@ -195,15 +195,15 @@ mod tests {
         assert!(gate.lock_exclusive(three, soon()).is_none());
         drop(second);
         gate.abandon(one);
-        let changing = gate.lock_exclusive(three, soon()).unwrap();
+        let exclusive_lock = gate.lock_exclusive(three, soon()).unwrap();
         // Dropping a lock that was already revoked has no effect.
         drop(first);
         assert!(gate.lock_shared(one, soon()).is_none());
         gate.abandon(three);
-        let again = gate.lock_exclusive(one, soon()).unwrap();
-        drop(changing);
+        let reacquired = gate.lock_exclusive(one, soon()).unwrap();
+        drop(exclusive_lock);
         assert!(gate.lock_shared(two, soon()).is_none());
-        drop(again);
+        drop(reacquired);
         assert!(gate.lock_shared(two, soon()).is_some());
     }
 
@@ -227,12 +227,12 @@ mod tests {
     #[test]
     fn exclusive_access_is_not_granted_while_another_call_hangs() {
         let gate = gate();
-        let (hangs, me) = (gate.enter(soon()).unwrap(), gate.enter(soon()).unwrap());
+        let (hung_guard, own_guard) = (gate.enter(soon()).unwrap(), gate.enter(soon()).unwrap());
         gate.abandon(WorkerId(1));
-        assert!(me.exclusive(soon()).is_none());
+        assert!(own_guard.exclusive(soon()).is_none());
         assert!(gate.enter(soon()).is_some(), "a waiter that timed out must not block others");
-        drop(hangs);
-        let exclusive = me.exclusive(soon()).unwrap();
+        drop(hung_guard);
+        let exclusive = own_guard.exclusive(soon()).unwrap();
         assert!(gate.enter(soon()).is_none());
         drop(exclusive);
         assert!(gate.enter(soon()).is_some());

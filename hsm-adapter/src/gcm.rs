@@ -19,7 +19,7 @@ const TAG_BITS: u64 = 128;
 pub const PROBE: &[u8] = b"tally/v1/sealing-probe";
 
 /// How much longer than its plaintext the output of [`encrypt`] is.
-pub fn added_bytes(iv_mode: GcmIv) -> usize {
+pub fn overhead_bytes(iv_mode: GcmIv) -> usize {
     match iv_mode {
         GcmIv::Caller | GcmIv::Token => TAG_BYTES,
         GcmIv::Appended => TAG_BYTES + APPENDED_IV_BYTES,

@@ -32,7 +32,7 @@ pub enum Operation {
     CreateKey,
     CreateKeyPair,
     Seal,
-    Open,
+    Unseal,
     DestroyKey,
     CreateDataKey,
     Wrap,
@@ -45,10 +45,10 @@ pub enum Operation {
     DestroyVaultKey,
     Fingerprint,
     SealRows,
-    OpenRows,
+    UnsealRows,
     CreateRecoverable,
     RestoreKey,
-    Check,
+    HealthCheck,
 }
 
 impl Operation {
@@ -57,7 +57,7 @@ impl Operation {
         Self::CreateKey,
         Self::CreateKeyPair,
         Self::Seal,
-        Self::Open,
+        Self::Unseal,
         Self::DestroyKey,
         Self::CreateDataKey,
         Self::Wrap,
@@ -70,10 +70,10 @@ impl Operation {
         Self::DestroyVaultKey,
         Self::Fingerprint,
         Self::SealRows,
-        Self::OpenRows,
+        Self::UnsealRows,
         Self::CreateRecoverable,
         Self::RestoreKey,
-        Self::Check,
+        Self::HealthCheck,
     ];
 
     /// The operation's display name.
@@ -83,7 +83,7 @@ impl Operation {
             Self::CreateKey => "making a key",
             Self::CreateKeyPair => "making a signing key",
             Self::Seal => "sealing",
-            Self::Open => "opening",
+            Self::Unseal => "opening",
             Self::DestroyKey => "destroying a key",
             Self::CreateDataKey => "making a data key",
             Self::Wrap => "wrapping",
@@ -96,32 +96,32 @@ impl Operation {
             Self::DestroyVaultKey => "destroying keys of a token domain",
             Self::Fingerprint => "making fingerprints",
             Self::SealRows => "sealing card numbers",
-            Self::OpenRows => "opening card numbers",
+            Self::UnsealRows => "opening card numbers",
             Self::CreateRecoverable => "making a key with a backup",
             Self::RestoreKey => "restoring a key",
-            Self::Check => "a health check",
+            Self::HealthCheck => "a health check",
         }
     }
 
-    /// Returns the operation's timeout, given the default `deadline`.
-    pub fn timeout(self, deadline: Duration) -> Duration {
+    /// Returns the operation's timeout, given the default `default_timeout`.
+    pub fn timeout(self, default_timeout: Duration) -> Duration {
         match self {
-            Self::CreateKeyPair | Self::CreateRecoverable | Self::RestoreKey => deadline.max(KEY_PAIR_TIMEOUT),
-            _ => deadline,
+            Self::CreateKeyPair | Self::CreateRecoverable | Self::RestoreKey => default_timeout.max(KEY_PAIR_TIMEOUT),
+            _ => default_timeout,
         }
     }
 
     pub fn priority(self) -> Priority {
         match self {
             Self::Sign => Priority::Sign,
-            Self::CreateKey | Self::CreateKeyPair | Self::Seal | Self::Open | Self::DestroyKey => Priority::Seal,
+            Self::CreateKey | Self::CreateKeyPair | Self::Seal | Self::Unseal | Self::DestroyKey => Priority::Seal,
             Self::CreateDataKey
             | Self::Wrap
             | Self::Unwrap
             | Self::Rewrap
             | Self::Fingerprint
             | Self::SealRows
-            | Self::OpenRows => Priority::Wrap,
+            | Self::UnsealRows => Priority::Wrap,
             Self::CreateKek
             | Self::ImportKek
             | Self::DestroyKek
@@ -129,14 +129,14 @@ impl Operation {
             | Self::DestroyVaultKey
             | Self::CreateRecoverable
             | Self::RestoreKey
-            | Self::Check => Priority::Maintenance,
+            | Self::HealthCheck => Priority::Maintenance,
         }
     }
 }
 
 /// A check that is due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Check {
+pub struct HealthCheck {
     /// Begin with a new session: the breaker is open, and this check may close it.
     pub new_session: bool,
     /// The module may be reinitialized if the check fails.
@@ -152,7 +152,7 @@ pub struct Health {
 struct State {
     breaker: Breaker,
     /// Why the breaker opened.
-    why: String,
+    down_reason: String,
     next_check: Instant,
     failed_probes: u32,
     last_success: Option<Instant>,
@@ -180,7 +180,7 @@ impl Health {
         let now = Instant::now();
         let state = State {
             breaker: Breaker::new(),
-            why: String::new(),
+            down_reason: String::new(),
             next_check: now + CHECK_INTERVAL,
             failed_probes: 0,
             last_success: Some(now),
@@ -191,11 +191,13 @@ impl Health {
     }
 
     /// Fails while the breaker is open.
-    pub fn admit(&self) -> Result<(), HsmError> {
+    pub fn ensure_available(&self) -> Result<(), HsmError> {
         let state = self.state.lock();
         match state.breaker {
             Breaker::Closed { .. } => Ok(()),
-            Breaker::Open { .. } | Breaker::HalfOpen { .. } => Err(HsmError::Down { detail: state.why.clone() }),
+            Breaker::Open { .. } | Breaker::HalfOpen { .. } => {
+                Err(HsmError::Down { detail: state.down_reason.clone() })
+            }
         }
     }
 
@@ -221,23 +223,24 @@ impl Health {
         state.next_check = state.next_check.min(now + RECHECK_DELAY);
         if state.breaker.record_failure(now, jitter) {
             tracing::error!(why, "the HSM is down; retrying in the background");
-            (state.why, state.failed_probes) = (why, 0);
+            (state.down_reason, state.failed_probes) = (why, 0);
         }
     }
 
-    /// Returns the health check that is due now, if any. If it is a probe of an open breaker, no other probe starts until it ends or `timeout` passes.
-    pub fn due_check(&self, timeout: Duration) -> Option<Check> {
+    /// Returns the health check that is due now, if any. If it is a probe of an open breaker, no other probe starts
+    /// until it ends or `timeout` passes.
+    pub fn due_check(&self, timeout: Duration) -> Option<HealthCheck> {
         let now = Instant::now();
         let mut state = self.state.lock();
         if state.breaker.begin_probe(now, timeout) {
-            return Some(Check { new_session: true, restart: state.failed_probes >= PROBES_BEFORE_RESTART });
+            return Some(HealthCheck { new_session: true, restart: state.failed_probes >= PROBES_BEFORE_RESTART });
         }
         let closed = matches!(state.breaker, Breaker::Closed { .. });
         if !closed || now < state.next_check {
             return None;
         }
         state.next_check = now + CHECK_INTERVAL;
-        Some(Check { new_session: false, restart: false })
+        Some(HealthCheck { new_session: false, restart: false })
     }
 
     /// Records how a check ended: with the state of the PIN, or with a fault.
@@ -259,7 +262,7 @@ impl Health {
                 state.failed_probes += 1;
                 state.breaker.record_probe(false, now, jitter);
                 if !matches!(state.breaker, Breaker::Closed { .. }) {
-                    state.why = fault.error.to_string();
+                    state.down_reason = fault.error.to_string();
                 }
             }
         }
@@ -297,8 +300,9 @@ impl Samples {
     fn latency(&self, operation: &'static str) -> Option<Latency> {
         let mut sorted = self.micros.clone();
         sorted.sort_unstable();
-        let at = |percent: usize| sorted.get((sorted.len() * percent / 100).min(sorted.len().checked_sub(1)?)).copied();
-        Some(Latency { operation, count: self.count, p50_us: at(50)?, p99_us: at(99)? })
+        let percentile =
+            |percent: usize| sorted.get((sorted.len() * percent / 100).min(sorted.len().checked_sub(1)?)).copied();
+        Some(Latency { operation, count: self.count, p50_us: percentile(50)?, p99_us: percentile(99)? })
     }
 }
 
@@ -317,7 +321,7 @@ pub fn unreachable_status(module: &Path, label: &str, serial: Option<&str>, isol
         restarts: 0,
         capabilities: String::new(),
         sessions: 0,
-        hung: 0,
+        hung_workers: 0,
         queued: 0,
         breaker: BreakerState::Open,
         pin: PinState::Good,
@@ -362,10 +366,10 @@ mod tests {
             FaultClass::Auth,
             FaultClass::Unknown,
         ] {
-            (0..10).for_each(|_| health.record(Operation::Open, Duration::ZERO, &fault(class)));
-            assert!(health.admit().is_ok(), "{class:?}");
+            (0..10).for_each(|_| health.record(Operation::Unseal, Duration::ZERO, &fault(class)));
+            assert!(health.ensure_available().is_ok(), "{class:?}");
         }
-        (0..3).for_each(|_| health.record(Operation::Open, Duration::ZERO, &fault(FaultClass::Device)));
-        assert!(matches!(health.admit(), Err(HsmError::Down { .. })));
+        (0..3).for_each(|_| health.record(Operation::Unseal, Duration::ZERO, &fault(FaultClass::Device)));
+        assert!(matches!(health.ensure_available(), Err(HsmError::Down { .. })));
     }
 }

@@ -11,11 +11,11 @@ use crate::config::Config;
 use crate::deadline::OpDeadline;
 use crate::fault::{Fault, FaultClass};
 use crate::gate::WorkerId;
-use crate::health::{Check, Health, Operation};
+use crate::health::{Health, HealthCheck, Operation};
 use crate::iv::IvGenerator;
-use crate::keys::{Key, inspect};
+use crate::keys::{Key, check_all_keys};
 use crate::module::{LoginGuard, Module, connect_timeout_error};
-use crate::owner_process::OwnerProcess;
+use crate::owner_process::CreatorProcess;
 use crate::pool::{Pool, PoolCallbacks, WorkQueue};
 use crate::probe::capabilities;
 use crate::profile::Profile;
@@ -40,7 +40,7 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const EXTRA_SESSIONS: u64 = 2;
 
 /// The ID of the temporary worker that makes the initial connection. The pool's workers have IDs from 1.
-pub const FIRST_WORKER: WorkerId = WorkerId(0);
+pub const STARTUP_WORKER: WorkerId = WorkerId(0);
 
 /// A node's logged-in HSM and its workers.
 ///
@@ -50,7 +50,7 @@ pub struct Pkcs11Hsm {
     health: Arc<Health>,
     shared: Arc<SharedState>,
     identity: VerifyingKey,
-    owner: OwnerProcess,
+    creator_process: CreatorProcess,
     _login: LoginGuard,
 }
 
@@ -61,7 +61,7 @@ pub struct Pkcs11Hsm {
 pub fn provision(config: Config) -> Result<VerifyingKey, HsmError> {
     with_timeout(CONNECT_TIMEOUT, "provisioning", move |op_deadline| {
         let (shared, login) = log_in(config, op_deadline)?;
-        let identity = WorkerSession::new(FIRST_WORKER, shared).run(op_deadline, |worker, _| {
+        let identity = WorkerSession::new(STARTUP_WORKER, shared).run(op_deadline, |worker, _| {
             worker.ensure_identity()?;
             worker.identity()
         });
@@ -86,12 +86,12 @@ impl Pkcs11Hsm {
     fn establish(config: Config, op_deadline: &OpDeadline) -> Result<Self, Fault> {
         let (workers, deadline) = (config.workers, config.deadline);
         let (shared, login) = log_in(config, op_deadline)?;
-        let mut worker = WorkerSession::new(FIRST_WORKER, Arc::clone(&shared));
+        let mut worker = WorkerSession::new(STARTUP_WORKER, Arc::clone(&shared));
         let (identity, capabilities, pin) = worker.run(op_deadline, |worker, _| {
             let identity = worker.identity()?;
             {
                 let _changing = worker.lock_exclusive()?;
-                inspect(worker.session()?, worker.rules())?;
+                check_all_keys(worker.session()?, worker.rules())?;
                 worker.require_paired()?;
             }
             Ok((identity, capabilities(worker)?, pin_state(worker)?))
@@ -113,7 +113,7 @@ impl Pkcs11Hsm {
             health,
             shared,
             identity,
-            owner: OwnerProcess::current(),
+            creator_process: CreatorProcess::current(),
             _login: login,
         })
     }
@@ -123,8 +123,8 @@ impl Pkcs11Hsm {
     pub fn shutdown(self) {}
 
     /// How many workers hang in a call into the module, and how many workers there should be.
-    pub(crate) fn hung(&self) -> (usize, usize) {
-        (self.pool.work_queue().hung(), self.pool.work_queue().workers())
+    pub(crate) fn hung_and_total_workers(&self) -> (usize, usize) {
+        (self.pool.work_queue().hung_workers(), self.pool.work_queue().workers())
     }
 
     pub(crate) fn shared(&self) -> &Arc<SharedState> {
@@ -137,12 +137,12 @@ impl Pkcs11Hsm {
         operation: Operation,
         work: impl Fn(&WorkerSession, Attempt) -> Result<T, Fault> + Send + 'static,
     ) -> Pending<Result<T, HsmError>> {
-        if let Err(down) = self.owner.check().and_then(|()| self.health.admit()) {
+        if let Err(down) = self.creator_process.ensure_not_forked().and_then(|()| self.health.ensure_available()) {
             return Box::pin(std::future::ready(Err(down)));
         }
         let health = Arc::clone(&self.health);
         let work_queue = self.pool.work_queue();
-        let op_deadline = OpDeadline::new(operation.name(), operation.timeout(work_queue.deadline()));
+        let op_deadline = OpDeadline::new(operation.name(), operation.timeout(work_queue.default_timeout()));
         work_queue.submit(operation.priority(), op_deadline, move |worker, op_deadline| {
             let started_at = Instant::now();
             let outcome = worker.run(op_deadline, work);
@@ -171,7 +171,7 @@ impl Hsm for Pkcs11Hsm {
     }
 
     fn unseal(&self, id: SealingKeyId, aad: Vec<u8>, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
-        self.submit(Operation::Open, move |worker, _| seal::open(worker, Key::Sealing(id), &aad, &sealed))
+        self.submit(Operation::Unseal, move |worker, _| seal::open(worker, Key::Sealing(id), &aad, &sealed))
     }
 
     fn destroy_sealing_key(&self, id: SealingKeyId) -> Pending<Result<(), HsmError>> {
@@ -179,24 +179,24 @@ impl Hsm for Pkcs11Hsm {
     }
 
     fn create_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<PublicKey, HsmError>> {
-        self.submit(Operation::CreateKeyPair, move |worker, _| worker.ensure_signing(id, scheme))
+        self.submit(Operation::CreateKeyPair, move |worker, _| worker.ensure_signing_key(id, scheme))
     }
 
     fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<(), HsmError>> {
-        self.submit(Operation::DestroyKey, move |worker, _| worker.destroy_signing(id, scheme))
+        self.submit(Operation::DestroyKey, move |worker, _| worker.destroy_signing_key(id, scheme))
     }
 
     fn sign(&self, id: ObjectId, scheme: HsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
-        self.submit(Operation::Sign, move |worker, _| worker.sign_with(id, scheme, &to_sign))
+        self.submit(Operation::Sign, move |worker, _| worker.sign_with_client_key(id, scheme, &to_sign))
     }
 
     fn create_kek(&self, id: KekId) -> Pending<Result<GeneratedKek, HsmError>> {
-        let transfer = OnceLock::new();
-        self.submit(Operation::CreateKek, move |worker, attempt| worker.create_kek(id, attempt, &transfer))
+        let wrapped_for_standby = OnceLock::new();
+        self.submit(Operation::CreateKek, move |worker, attempt| worker.create_kek(id, attempt, &wrapped_for_standby))
     }
 
-    fn replicate_kek(&self, id: KekId, transfer: Vec<u8>) -> Pending<Result<KeyCheckValue, HsmError>> {
-        self.submit(Operation::ImportKek, move |worker, _| worker.import_kek(id, &transfer))
+    fn replicate_kek(&self, id: KekId, wrapped_for_standby: Vec<u8>) -> Pending<Result<KeyCheckValue, HsmError>> {
+        self.submit(Operation::ImportKek, move |worker, _| worker.import_kek(id, &wrapped_for_standby))
     }
 
     fn generate_data_key(&self, bytes: usize, params: SealParams) -> Pending<Result<DataKey, HsmError>> {
@@ -220,7 +220,7 @@ impl Hsm for Pkcs11Hsm {
     }
 
     fn status(&self) -> Pending<HsmStatus> {
-        let probe_result = self.submit(Operation::Check, |worker, _| {
+        let probe_result = self.submit(Operation::HealthCheck, |worker, _| {
             worker.probe()?;
             pin_state(worker)
         });
@@ -232,8 +232,8 @@ impl Hsm for Pkcs11Hsm {
                 health.record_check(&Ok(*pin));
             }
             let (snapshot, token) = (health.snapshot(), shared.token);
-            let number = |n| u32::try_from(n).unwrap_or(u32::MAX);
-            let since = |at: Instant| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
+            let to_u32 = |n| u32::try_from(n).unwrap_or(u32::MAX);
+            let ms_since = |at: Instant| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
             HsmStatus {
                 module: token.module.path.display().to_string(),
                 model: format!("{} {}", token.manufacturer, token.model),
@@ -241,18 +241,18 @@ impl Hsm for Pkcs11Hsm {
                 serial: token.serial.clone(),
                 hardware: token.hardware.clone(),
                 firmware: token.firmware.clone(),
-                cryptoki: token.module.cryptoki.clone(),
+                cryptoki: token.module.pkcs11_version.clone(),
                 isolation: Isolation::Thread,
                 process: None,
                 restarts: 0,
                 capabilities: shared.capabilities.get().map(|c| c.summary()).unwrap_or_default(),
-                sessions: number(work_queue.live()),
-                hung: number(work_queue.hung()),
-                queued: number(work_queue.queued()),
+                sessions: to_u32(work_queue.live_workers()),
+                hung_workers: to_u32(work_queue.hung_workers()),
+                queued: to_u32(work_queue.queued()),
                 breaker: snapshot.breaker,
                 pin: if token.is_pin_refused() { PinState::Refused } else { snapshot.pin },
                 fault: probe_result.err(),
-                last_signed_ms_ago: snapshot.last_success.map(since),
+                last_signed_ms_ago: snapshot.last_success.map(ms_since),
                 latencies: snapshot.latencies,
                 standby: None,
             }
@@ -265,12 +265,12 @@ fn callbacks(shared: &Arc<SharedState>, health: &Arc<Health>, deadline: Duration
     let (shared_for_open, shared_for_hung) = (Arc::clone(shared), Arc::clone(shared));
     let (health_for_hung, health_for_tick) = (Arc::clone(health), Arc::clone(health));
     PoolCallbacks {
-        open: Box::new(move |id| WorkerSession::new(id, Arc::clone(&shared_for_open))),
-        hung: Box::new(move |id| {
+        new_worker: Box::new(move |id| WorkerSession::new(id, Arc::clone(&shared_for_open))),
+        on_hung: Box::new(move |id| {
             shared_for_hung.token.module.gate.abandon(id);
             health_for_hung.record_failure("a call into the PKCS#11 module is hung".into());
         }),
-        tick: Box::new(move |work_queue| {
+        on_tick: Box::new(move |work_queue| {
             if let Some(check) = health_for_tick.due_check(deadline) {
                 queue_health_check(work_queue, &health_for_tick, check);
             }
@@ -279,15 +279,15 @@ fn callbacks(shared: &Arc<SharedState>, health: &Arc<Health>, deadline: Duration
 }
 
 /// Queues a health check. The next one is still scheduled if this one never returns.
-fn queue_health_check(work_queue: &Arc<WorkQueue<WorkerSession>>, health: &Arc<Health>, check: Check) {
+fn queue_health_check(work_queue: &Arc<WorkQueue<WorkerSession>>, health: &Arc<Health>, check: HealthCheck) {
     let health = Arc::clone(health);
-    let operation = Operation::Check;
-    let op_deadline = OpDeadline::new(operation.name(), work_queue.deadline());
+    let operation = Operation::HealthCheck;
+    let op_deadline = OpDeadline::new(operation.name(), work_queue.default_timeout());
     drop(work_queue.submit(operation.priority(), op_deadline, move |worker, op_deadline| {
         let started_at = Instant::now();
         let mut outcome = probe_health(worker, op_deadline, check.new_session);
-        let broken = outcome.as_ref().is_err_and(|fault| fault.class == FaultClass::Device);
-        if check.restart && broken && worker.restart(op_deadline).is_ok_and(|done| done) {
+        let is_device_fault = outcome.as_ref().is_err_and(|fault| fault.class == FaultClass::Device);
+        if check.restart && is_device_fault && worker.restart(op_deadline).is_ok_and(|done| done) {
             outcome = probe_health(worker, op_deadline, false);
         }
         health.record(operation, started_at.elapsed(), &outcome);
@@ -315,7 +315,7 @@ fn pin_state(worker: &WorkerSession) -> Result<PinState, Fault> {
 pub fn log_in(config: Config, op_deadline: &OpDeadline) -> Result<(Arc<SharedState>, LoginGuard), Fault> {
     config.check()?;
     let module = Module::load(&config.module, config.mode)?;
-    let module_guard = module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
+    let module_guard = module.gate.enter(op_deadline.expires_at).ok_or_else(|| op_deadline.timeout_fault())?;
     let token = module.find_token(&config, &module_guard)?;
     let login = token.log_in(&config.pin, op_deadline, &module_guard)?;
     let pin = config.pin;

@@ -29,15 +29,18 @@ struct Series {
 }
 
 impl IvGenerator {
-    /// Returns the next IV. `draw` supplies random bytes if a new series is needed.
-    pub fn next(&self, draw: impl Fn(&mut RandomPrefixes) -> Result<(), Fault>) -> Result<[u8; IV_BYTES], Fault> {
+    /// Returns the next IV. `fill_random` supplies random bytes if a new series is needed.
+    pub fn next(
+        &self,
+        fill_random: impl Fn(&mut RandomPrefixes) -> Result<(), Fault>,
+    ) -> Result<[u8; IV_BYTES], Fault> {
         loop {
             if let Some(iv) = self.0.lock().next() {
                 return Ok(iv);
             }
             // Not under the lock: the call may hang, and must not hold up others.
             let mut random = RandomPrefixes::default();
-            draw(&mut random)?;
+            fill_random(&mut random)?;
             self.0.lock().renew(random)?;
         }
     }
@@ -91,17 +94,21 @@ mod tests {
 
     #[test]
     fn s_4_3_ivs_are_unique_across_threads_and_series() {
-        const EACH: u64 = 2_000;
-        let (ivs, calls) = (with_remaining(THREADS * EACH / 2), AtomicU64::new(0));
+        const IVS_PER_THREAD: u64 = 2_000;
+        let (ivs, calls) = (with_remaining(THREADS * IVS_PER_THREAD / 2), AtomicU64::new(0));
         let all: Vec<_> = std::thread::scope(|scope| {
-            let one = || (0..EACH).map(|_| ivs.next(|to| fake_random(&calls, to)).unwrap()).collect::<Vec<_>>();
+            let one =
+                || (0..IVS_PER_THREAD).map(|_| ivs.next(|to| fake_random(&calls, to)).unwrap()).collect::<Vec<_>>();
             let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(one)).collect();
             threads.into_iter().flat_map(|t| t.join().unwrap()).collect()
         });
-        assert_eq!(all.iter().collect::<HashSet<_>>().len() as u64, THREADS * EACH);
+        assert_eq!(all.iter().collect::<HashSet<_>>().len() as u64, THREADS * IVS_PER_THREAD);
         let prefixes: HashSet<_> = all.iter().map(|iv| &iv[..8]).collect();
         assert_eq!(prefixes.len(), 2, "one series was used up, and one begun");
-        assert!(ivs.0.lock().remaining > Series::LENGTH - THREADS * EACH, "what is left of a series was thrown away");
+        assert!(
+            ivs.0.lock().remaining > Series::LENGTH - THREADS * IVS_PER_THREAD,
+            "what is left of a series was thrown away"
+        );
     }
 
     #[test]
@@ -116,16 +123,16 @@ mod tests {
 
     #[test]
     fn s_4_3_no_iv_begins_with_zeros_and_a_stuck_generator_is_noticed() {
-        let given = |one: u64, other: u64| {
+        let iv_from_random = |one: u64, other: u64| {
             with_remaining(0).next(|to| {
                 *to = [one.to_be_bytes(), other.to_be_bytes()];
                 Ok(())
             })
         };
-        assert_eq!(given(0, 7).unwrap()[..8], [0, 0, 0, 0, 0, 0, 0, 7]);
+        assert_eq!(iv_from_random(0, 7).unwrap()[..8], [0, 0, 0, 0, 0, 0, 0, 7]);
         let last = u64::from_be_bytes([9; 8]);
         for (one, other) in [(0, 0), (5, 5), (last, 5), (0, last)] {
-            assert!(given(one, other).is_err(), "{one} {other}");
+            assert!(iv_from_random(one, other).is_err(), "{one} {other}");
         }
     }
 }

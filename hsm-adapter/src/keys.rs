@@ -91,13 +91,14 @@ impl Key {
         })
     }
 
-    /// All attributes of the private or secret object. Each key has a single purpose, and does not rely on the PKCS#11 module's defaults.
+    /// All attributes of the private or secret object. Each key has a single purpose, and does not rely on the PKCS#11
+    /// module's defaults.
     pub fn attributes(self) -> Vec<Attribute> {
-        self.attributes_with(HsmScheme::Ed25519)
+        self.attributes_with_identity_scheme(HsmScheme::Ed25519)
     }
 
     /// Like `attributes`, for an HSM whose identity key has this scheme.
-    pub fn attributes_with(self, identity: HsmScheme) -> Vec<Attribute> {
+    pub fn attributes_with_identity_scheme(self, identity: HsmScheme) -> Vec<Attribute> {
         let (label, key_type, mechanism, usage) = match self {
             Self::Identity => {
                 let (_, key_type, mechanism, usage) = signing_keys::private_key_spec(identity);
@@ -114,7 +115,7 @@ impl Key {
                 (INDEX_LABEL, KeyType::GENERIC_SECRET, MechanismType::SHA256_HMAC, hmac_usage())
             }
         };
-        let unwraps = matches!(self, Self::Transfer | Self::Vault(VaultKey::Wrapping(_)));
+        let can_unwrap = matches!(self, Self::Transfer | Self::Vault(VaultKey::Wrapping(_)));
         let common = [
             Attribute::Class(self.class()),
             Attribute::KeyType(key_type),
@@ -122,7 +123,7 @@ impl Key {
             Attribute::Private(true),
             Attribute::Sensitive(true),
             Attribute::Extractable(false),
-            Attribute::Unwrap(unwraps),
+            Attribute::Unwrap(can_unwrap),
             Attribute::Derive(false),
             Attribute::AllowedMechanisms(vec![mechanism]),
             Attribute::Label(label.into()),
@@ -139,7 +140,7 @@ pub fn find(session: &Session, key: Key, rules: KeyRules) -> Result<Option<Objec
     let found = session.find_objects(&[Attribute::Class(key.class()), key.id()])?;
     match found.as_slice() {
         [] => Ok(None),
-        [only] => check(session, key, *only, rules).map(|()| Some(*only)),
+        [handle] => check_attributes(session, key, *handle, rules).map(|()| Some(*handle)),
         _ => Err(config_error(format!(
             "the HSM has more than one {}: remove the one that this node did not create",
             key.name()
@@ -219,7 +220,7 @@ pub fn verify_or_destroy(session: &Session, key: Key, created: ObjectHandle, rul
 }
 
 /// Rejects an HSM that holds a private or secret key that is not ours, or that has the wrong attributes (S-4.4).
-pub fn inspect(session: &Session, rules: KeyRules) -> Result<(), Fault> {
+pub fn check_all_keys(session: &Session, rules: KeyRules) -> Result<(), Fault> {
     for class in [ObjectClass::PRIVATE_KEY, ObjectClass::SECRET_KEY] {
         for handle in session.find_objects(&[Attribute::Class(class), Attribute::Token(true)])? {
             let types = [AttributeType::Id, AttributeType::Label, AttributeType::KeyType];
@@ -232,12 +233,12 @@ pub fn inspect(session: &Session, rules: KeyRules) -> Result<(), Fault> {
                 _ => None,
             };
             let Some(key) = key else {
-                let what = format!(
+                let detail = format!(
                     "the HSM has a key that this node did not create ({attributes:?}): remove it, or use another HSM"
                 );
-                return Err(config_error(what).into());
+                return Err(config_error(detail).into());
             };
-            check(session, key, handle, rules)?;
+            check_attributes(session, key, handle, rules)?;
         }
     }
     Ok(())
@@ -260,14 +261,15 @@ fn recognize(id: &[u8], attributes: &[Attribute]) -> Option<Key> {
 
 /// Checks that a key's attributes match its template. Also checks that it was generated in the HSM and never left it,
 /// except for keys that a node's two HSMs share or that are backed up under the recovery key.
-fn check(session: &Session, key: Key, handle: ObjectHandle, rules: KeyRules) -> Result<(), Fault> {
+fn check_attributes(session: &Session, key: Key, handle: ObjectHandle, rules: KeyRules) -> Result<(), Fault> {
     let generated_locally =
         [Attribute::Local(true), Attribute::AlwaysSensitive(true), Attribute::NeverExtractable(true)];
     let may_be_shared = matches!(key, Key::Kek(_) | Key::Transfer | Key::Vault(_));
-    let may_have_copy = matches!(key, Key::Kek(_) | Key::Vault(_) | Key::Signing(..));
-    let may_be_unwrapped = (may_be_shared && rules.role != Role::Only) || (may_have_copy && rules.recoverable);
+    let may_have_backup = matches!(key, Key::Kek(_) | Key::Vault(_) | Key::Signing(..));
+    let may_be_unwrapped = (may_be_shared && rules.role != Role::Only) || (may_have_backup && rules.recoverable);
     let origin: &[Attribute] = if may_be_unwrapped { &[] } else { &generated_locally };
-    let expected = |identity| [rules.templates.adapt(key.attributes_with(identity)).as_slice(), origin].concat();
+    let expected =
+        |identity| [rules.templates.adapt(key.attributes_with_identity_scheme(identity)).as_slice(), origin].concat();
     let types: Vec<_> = expected(HsmScheme::Ed25519).iter().map(Attribute::attribute_type).collect();
     let actual = session.get_attributes(handle, &types)?;
     // Identity keys of both schemes have the same attribute types, with different values.
@@ -276,19 +278,19 @@ fn check(session: &Session, key: Key, handle: ObjectHandle, rules: KeyRules) -> 
     match expected.iter().find(|w| !actual.contains(w)) {
         None => Ok(()),
         Some(missing) if may_be_shared && generated_locally.contains(missing) => {
-            let what = format!(
+            let detail = format!(
                 "the HSM shares its {} with another HSM, but no second HSM is configured: add `[hsm.standby]`, \
                  or `[recovery]` if the key was made with a backup",
                 key.name()
             );
-            Err(HsmError::Configuration { detail: what }.into())
+            Err(HsmError::Configuration { detail }.into())
         }
         Some(missing) => {
-            let is_unwrapped = may_have_copy && generated_locally.contains(missing);
+            let is_unwrapped = may_have_backup && generated_locally.contains(missing);
             let hint =
                 if is_unwrapped { "; if it was made with a backup, restore the `[recovery]` section" } else { "" };
-            let what = format!("the HSM's {} has the wrong attributes: it should have {missing:?}{hint}", key.name());
-            Err(HsmError::Configuration { detail: what }.into())
+            let detail = format!("the HSM's {} has the wrong attributes: it should have {missing:?}{hint}", key.name());
+            Err(HsmError::Configuration { detail }.into())
         }
     }
 }

@@ -5,7 +5,7 @@ use rustix::mm::{MapFlags, MlockAllFlags, ProtFlags, mlockall, mmap_anonymous, m
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-static LOCKED: AtomicBool = AtomicBool::new(false);
+static ALL_MEMORY_LOCKED: AtomicBool = AtomicBool::new(false);
 
 /// Locks all current and future memory of this process, and returns whether it succeeded. Locks nothing if the system
 /// limits locked memory, because later allocations would then fail.
@@ -14,19 +14,20 @@ pub fn lock_all() -> bool {
     // If the limit cannot be raised, continue with the current one.
     let _ = setrlimit(Resource::Memlock, Rlimit { current: maximum, maximum });
     // Lock pages on first use, because locking whole thread stacks would take gigabytes.
-    let all = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
-    let mut locked = mlockall(all).is_ok();
+    let flags = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
+    let mut locked = mlockall(flags).is_ok();
     if locked && !maximum.is_none_or(can_exceed_limit) {
         let _ = munlockall();
         locked = false;
     }
-    LOCKED.store(locked, Ordering::Relaxed);
+    ALL_MEMORY_LOCKED.store(locked, Ordering::Relaxed);
     locked
 }
 
-/// Whether all memory is locked. If so, callers must not unlock a page that they free, because the allocator may reuse it for another secret.
-pub fn is_locked() -> bool {
-    LOCKED.load(Ordering::Relaxed)
+/// Whether all memory is locked. If so, callers must not unlock a page that they free, because the allocator may reuse
+/// it for another secret.
+pub fn all_process_memory_is_locked() -> bool {
+    ALL_MEMORY_LOCKED.load(Ordering::Relaxed)
 }
 
 /// Whether this process may map more locked memory than its `limit`, as one with `CAP_IPC_LOCK` may.
@@ -56,10 +57,10 @@ mod tests {
     #[test]
     fn memory_is_locked_fully_or_not_at_all_and_large_allocations_still_succeed() {
         let all = lock_all();
-        assert_eq!((is_locked(), locked() > 0), (all, all));
+        assert_eq!((all_process_memory_is_locked(), locked() > 0), (all, all));
         // More than a service may usually lock.
-        let more = vec![1_u8; 16 * 1024 * 1024];
-        assert_eq!(more.iter().map(|byte| usize::from(*byte)).sum::<usize>(), more.len());
+        let large_allocation = vec![1_u8; 16 * 1024 * 1024];
+        assert_eq!(large_allocation.iter().map(|byte| usize::from(*byte)).sum::<usize>(), large_allocation.len());
         assert!(!all || locked() > 16 * 1024);
     }
 }

@@ -11,7 +11,7 @@ use crate::config::{Config, Mode};
 use crate::deadline::OpDeadline;
 use crate::fault::{Fault, code_name, config_error};
 use crate::gate::{Gate, ModuleGuard};
-use crate::owner_process::OwnerProcess;
+use crate::owner_process::CreatorProcess;
 use crate::softhsm_lock::TokenDirectory;
 use crate::spy;
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
@@ -26,7 +26,7 @@ use tally_ports::hsm::HsmError;
 static MODULES: Mutex<BTreeMap<PathBuf, &'static Module>> = Mutex::new(BTreeMap::new());
 
 /// The module that is being loaded and initialized, so that a timeout error can name it.
-static STARTING: Mutex<Option<PathBuf>> = Mutex::new(None);
+static STARTING_MODULE: Mutex<Option<PathBuf>> = Mutex::new(None);
 
 /// A loaded module.
 pub struct Module {
@@ -35,14 +35,14 @@ pub struct Module {
     pub gate: Gate,
     /// Locked around the calls in which SoftHSM reads or writes its token file.
     pub directory: TokenDirectory,
-    pub owner: OwnerProcess,
+    pub creator_process: CreatorProcess,
     /// The PKCS#11 version that the module reports.
-    pub cryptoki: String,
+    pub pkcs11_version: String,
     /// The number of times the module has been initialized. Sessions from an earlier initialization must not be used,
     /// because their handles are reassigned.
     init_count: AtomicU64,
     /// The number of live `LoginGuard`s for this module's HSMs.
-    users: AtomicU32,
+    login_count: AtomicU32,
     tokens: Mutex<Vec<&'static Pkcs11Token>>,
 }
 
@@ -61,11 +61,11 @@ impl Module {
         }
         let mut modules = MODULES.lock();
         if let Some(existing) = modules.get(&canonical_path) {
-            let forked =
+            let fork_error =
                 || config_error(format!("`{path_text}` was in use before this process was forked: use a new process"));
-            return if existing.owner.is_current() { Ok(existing) } else { Err(forked()) };
+            return if existing.creator_process.is_current() { Ok(existing) } else { Err(fork_error()) };
         }
-        let _starting = Starting::begin(path);
+        let _starting = StartupGuard::begin(path);
         let context = Pkcs11::new(&canonical_path)
             .map_err(|e| config_error(format!("`{path_text}` cannot be loaded as a PKCS#11 module: {e}")))?;
         let directory = TokenDirectory::for_module(&canonical_path);
@@ -76,13 +76,13 @@ impl Module {
         }
         let module: &'static Self = Box::leak(Box::new(Self {
             context,
-            cryptoki: info.cryptoki_version().to_string(),
+            pkcs11_version: info.cryptoki_version().to_string(),
             path: canonical_path.clone(),
             gate: Gate::default(),
             directory,
-            owner: OwnerProcess::current(),
+            creator_process: CreatorProcess::current(),
             init_count: AtomicU64::new(1),
-            users: AtomicU32::new(0),
+            login_count: AtomicU32::new(0),
             tokens: Mutex::default(),
         }));
         modules.insert(canonical_path, module);
@@ -95,13 +95,13 @@ impl Module {
     }
 
     /// Counts a login that depends on the module.
-    pub fn add_user(&self) {
-        self.users.fetch_add(1, Ordering::SeqCst);
+    pub fn add_login(&self) {
+        self.login_count.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Removes a login from the count.
-    pub fn remove_user(&self) {
-        self.users.fetch_sub(1, Ordering::SeqCst);
+    pub fn remove_login(&self) {
+        self.login_count.fetch_sub(1, Ordering::SeqCst);
     }
 
     /// Finalizes and reinitializes the module so that it finds a lost HSM again, which destroys all sessions. Does
@@ -114,8 +114,9 @@ impl Module {
         op_deadline: &OpDeadline,
     ) -> Result<bool, Fault> {
         // Another login may be using a different, healthy HSM of this module.
-        let Some(_alone) =
-            (self.users.load(Ordering::SeqCst) == 1).then(|| module_guard.exclusive(op_deadline.due)).flatten()
+        let Some(_alone) = (self.login_count.load(Ordering::SeqCst) == 1)
+            .then(|| module_guard.exclusive(op_deadline.expires_at))
+            .flatten()
         else {
             return Ok(false);
         };
@@ -126,7 +127,7 @@ impl Module {
             Err(e) => return Err(e.into()),
         }
         initialize(&self.context, &self.directory)?;
-        let _locked = self.directory.read();
+        let _locked = self.directory.lock_shared();
         let mut slots = self.context.get_slots_with_token()?.into_iter();
         let slot = slots.find(|slot| self.context.get_token_info(*slot).is_ok_and(|info| token.matches(&info)));
         token.set_slot(slot.ok_or_else(|| Fault::bad_result("C_GetSlotList", "no such HSM"))?);
@@ -135,7 +136,7 @@ impl Module {
 
     /// Finds the single HSM with the configured label and serial number.
     pub fn find_token(&'static self, config: &Config, _inside: &ModuleGuard) -> Result<&'static Pkcs11Token, Fault> {
-        let _locked = self.directory.read();
+        let _locked = self.directory.lock_shared();
         let slots = self.context.get_slots_with_token()?;
         // One slot that does not answer must not hide the others.
         let available = slots.into_iter().filter_map(|slot| Some((slot, self.context.get_token_info(slot).ok()?)));
@@ -163,24 +164,24 @@ impl Module {
 }
 
 /// Held while a module is starting.
-struct Starting;
+struct StartupGuard;
 
-impl Starting {
+impl StartupGuard {
     fn begin(path: &Path) -> Self {
-        *STARTING.lock() = Some(path.to_owned());
+        *STARTING_MODULE.lock() = Some(path.to_owned());
         Self
     }
 }
 
-impl Drop for Starting {
+impl Drop for StartupGuard {
     fn drop(&mut self) {
-        *STARTING.lock() = None;
+        *STARTING_MODULE.lock() = None;
     }
 }
 
 /// The error for a connection timeout. It names the module if that is still initializing.
 pub fn connect_timeout_error(operation: &'static str) -> HsmError {
-    match &*STARTING.lock() {
+    match &*STARTING_MODULE.lock() {
         Some(path) => config_error(format!(
             "the PKCS#11 module `{}` did not initialise: C_Initialize has not returned; check the module's \
              configuration, and that the device or service it connects to is reachable",
@@ -190,12 +191,16 @@ pub fn connect_timeout_error(operation: &'static str) -> HsmError {
     }
 }
 
-/// The error when no HSM matches the configuration, or `several` do. It lists the HSMs that were found.
-fn token_match_error<'a>(config: &Config, several: bool, available: impl Iterator<Item = &'a TokenInfo>) -> HsmError {
+/// The error when no HSM matches the configuration, or `is_ambiguous` do. It lists the HSMs that were found.
+fn token_match_error<'a>(
+    config: &Config,
+    is_ambiguous: bool,
+    available: impl Iterator<Item = &'a TokenInfo>,
+) -> HsmError {
     let (label, module) = (&config.token_label, config.module.display());
     let serial = config.token_serial.as_deref().map(|s| format!(" and serial `{s}`")).unwrap_or_default();
     let wanted = format!("label `{label}`{serial} at the module `{module}`");
-    if several {
+    if is_ambiguous {
         let serials: Vec<_> =
             available.filter(|i| i.label() == label).map(|i| format!("`{}`", i.serial_number())).collect();
         return config_error(format!(
@@ -211,7 +216,7 @@ fn token_match_error<'a>(config: &Config, several: bool, available: impl Iterato
 /// Without OS locking SoftHSM turns all its mutexes off and crashes under threads.
 fn initialize(context: &Pkcs11, directory: &TokenDirectory) -> Result<(), Error> {
     // SoftHSM also rewrites the `generation` file of each PKCS#11 token here.
-    let _locked = directory.write();
+    let _locked = directory.lock_exclusive();
     context.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
 }
 

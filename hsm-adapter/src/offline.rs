@@ -47,7 +47,8 @@ impl OfflineHsm {
             profile: None,
         };
         let (module, op_deadline) = (Module::load(module, config.mode)?, OpDeadline::new("logging in", LOCK_TIMEOUT));
-        let module_guard = module.gate.enter(op_deadline.due).ok_or_else(|| error(op_deadline.timeout_fault()))?;
+        let module_guard =
+            module.gate.enter(op_deadline.expires_at).ok_or_else(|| error(op_deadline.timeout_fault()))?;
         let token = module.find_token(&config, &module_guard).map_err(error)?;
         let login = token.log_in(&config.pin, &op_deadline, &module_guard).map_err(error)?;
         Ok(Self { session: module.context.open_rw_session(token.slot()).map_err(error)?, _login: login })

@@ -8,9 +8,9 @@ use tally_ports::hsm::HsmError;
 
 /// The process that created an object.
 #[derive(Clone, Copy)]
-pub struct OwnerProcess(u32);
+pub struct CreatorProcess(u32);
 
-impl OwnerProcess {
+impl CreatorProcess {
     /// This process.
     pub fn current() -> Self {
         Self(std::process::id())
@@ -23,7 +23,7 @@ impl OwnerProcess {
 
     /// Fails in a forked child. Call this before taking any lock, because the lock may be held by a thread that exists
     /// only in the parent.
-    pub fn check(self) -> Result<(), HsmError> {
+    pub fn ensure_not_forked(self) -> Result<(), HsmError> {
         if self.is_current() {
             Ok(())
         } else {

@@ -27,7 +27,7 @@ use tally_ports::hsm::{
 };
 
 /// The test plaintext that shows that two HSMs hold the same KEK. It is not secret.
-const SAME_KEK: &[u8] = b"tally/v1/same-kek";
+const KEK_TEST_PLAINTEXT: &[u8] = b"tally/v1/same-kek";
 
 /// A primary HSM and its standby.
 pub struct HsmPair {
@@ -57,7 +57,7 @@ impl HsmPair {
         let primary = Pkcs11Hsm::connect(Config { role: Role::Primary, ..primary })?;
         let standby_result = Pkcs11Hsm::connect(Config { role: Role::Standby, ..standby });
         if let Ok(standby_result) = &standby_result {
-            ensure_distinct(primary.shared().token.names(), standby_result.shared().token.names())?;
+            ensure_distinct(primary.shared().token.identifiers(), standby_result.shared().token.identifiers())?;
         }
         let standby_result = standby_result.and_then(|standby_result| {
             ensure_paired(primary.shared(), standby_result.shared()).map(|()| standby_result)
@@ -79,11 +79,11 @@ impl HsmPair {
         let primary_hsm = RemoteHsm::connect(RemoteConfig { role: Role::Primary, ..primary.clone() })?;
         let standby_result = RemoteHsm::connect(RemoteConfig { role: Role::Standby, ..standby.clone() });
         if standby_result.as_ref().is_ok_and(|standby_result| standby_result.identity() == primary_hsm.identity()) {
-            let what = format!(
+            let detail = format!(
                 "`{}` is configured as primary and as standby; name another HSM under [hsm.standby]",
                 primary.token_label
             );
-            return Err(HsmError::Configuration { detail: what });
+            return Err(HsmError::Configuration { detail });
         }
         let standby_result =
             standby_result.and_then(|standby_result| compare_pair_remote(&primary, &standby).map(|()| standby_result));
@@ -130,10 +130,10 @@ impl HsmPair {
         &self,
         call: impl Fn(&dyn Hsm) -> Pending<Result<T, HsmError>> + Send + 'static,
     ) -> Pending<Result<T, HsmError>> {
-        let first = call(&*self.primary);
+        let primary_result = call(&*self.primary);
         let (standby, failed_over) = (self.standby.clone(), Arc::clone(&self.failed_over));
         Box::pin(async move {
-            let error = match first.await {
+            let error = match primary_result.await {
                 Err(error) if should_fail_over(&error) => error,
                 result => {
                     if result.is_ok() && failed_over.swap(false, Ordering::Relaxed) {
@@ -216,8 +216,8 @@ impl Hsm for HsmPair {
             let check_value = imported.await?;
             // Without key check values, compare the keys by decrypting on one HSM what the other encrypted.
             if let (NO_CHECK_VALUE, Standby::Connected(standby)) = (check_value, standby) {
-                let params = SealParams { kek: id, aad: SAME_KEK.to_vec() };
-                let sealed = primary.wrap(params.clone(), SecretBytes::new(SAME_KEK.to_vec())).await?;
+                let params = SealParams { kek: id, aad: KEK_TEST_PLAINTEXT.to_vec() };
+                let sealed = primary.wrap(params.clone(), SecretBytes::new(KEK_TEST_PLAINTEXT.to_vec())).await?;
                 standby.unwrap(params, sealed).await?;
             }
             Ok(check_value)

@@ -45,7 +45,7 @@ pub struct PairedHsmInfo {
 }
 
 impl PairedHsmInfo {
-    fn names(&self) -> [&str; 3] {
+    fn identifiers(&self) -> [&str; 3] {
         [&self.label, &self.serial, &self.manufacturer]
     }
 }
@@ -87,20 +87,20 @@ pub fn pair_up<P: Partner>(
     standby: (&mut P, &PairedHsmInfo),
 ) -> Result<VerifyingKey, HsmError> {
     let ((primary, primary_info), (standby, standby_info)) = (primary, standby);
-    ensure_distinct(primary_info.names(), standby_info.names())?;
+    ensure_distinct(primary_info.identifiers(), standby_info.identifiers())?;
     match (primary_info.is_paired, standby_info.is_paired) {
         (true, true) => {}
         (false, false) => create_transfer_key(primary, standby)?,
         (true, false) => return Err(half_paired_error(primary_info)),
         (false, true) => return Err(half_paired_error(standby_info)),
     }
-    let compared = verify_same_transfer_key(primary, standby);
-    if !primary_info.is_paired && matches!(compared, Err(HsmError::Configuration { .. })) {
+    let comparison = verify_same_transfer_key(primary, standby);
+    if !primary_info.is_paired && matches!(comparison, Err(HsmError::Configuration { .. })) {
         // These HSMs cannot be paired. Remove the transfer key, or the primary would also be rejected when used alone.
         primary.destroy_transfer_key()?;
         standby.destroy_transfer_key()?;
     }
-    compared.map(|()| primary_info.identity.clone())
+    comparison.map(|()| primary_info.identity.clone())
 }
 
 /// Fails unless both HSMs have the same transfer key. Blocks.
@@ -126,9 +126,9 @@ pub fn ensure_distinct(primary_info: [&str; 3], standby_info: [&str; 3]) -> Resu
 }
 
 fn create_transfer_key<P: Partner>(primary: &mut P, standby: &mut P) -> Result<(), HsmError> {
-    let to_standby = standby.generate_transport_key()?;
-    let to_primary = primary.generate_transport_key()?;
-    let [for_standby, for_primary] = primary.generate_transfer_key([&to_standby, &to_primary])?;
+    let standby_modulus = standby.generate_transport_key()?;
+    let primary_modulus = primary.generate_transport_key()?;
+    let [for_standby, for_primary] = primary.generate_transfer_key([&standby_modulus, &primary_modulus])?;
     standby.import_transfer_key(&for_standby)?;
     let imported = primary.import_transfer_key(&for_primary);
     if imported.is_err() {
@@ -148,10 +148,10 @@ pub fn verify_same_transfer_key<P: Partner>(primary: &mut P, standby: &mut P) ->
 /// still await replication to their standby.
 fn half_paired_error(paired_hsm: &PairedHsmInfo) -> HsmError {
     let label = &paired_hsm.label;
-    let what = format!(
+    let detail = format!(
         "only the HSM `{label}` has a transfer key: it was paired with another HSM, or pairing was interrupted. \
          Remove its key `tally-transfer` and pair again; KEKs that have not been replicated to a standby by then can \
          no longer be replicated"
     );
-    config_error(what)
+    config_error(detail)
 }

@@ -1,5 +1,6 @@
 //! PIN sources (S-4.5): a private file, an open descriptor or a systemd credential. The PIN never comes from an
-//! argument or an environment variable, which other processes on the machine may see. A file also counts as private if root owns it and its mode is 0440, which is how systemd and Kubernetes provide secrets (`is_managed_credential`).
+//! argument or an environment variable, which other processes on the machine may see. A file also counts as private if
+//! root owns it and its mode is 0440, which is how systemd and Kubernetes provide secrets (`is_managed_credential`).
 
 use crate::fault::config_error;
 use serde::{Deserialize, Serialize};
@@ -8,7 +9,7 @@ use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use tally_domain::SecretBytes;
-use tally_domain::secret::is_managed_credential;
+use tally_domain::secret::is_systemd_or_kubernetes_secret;
 use tally_ports::hsm::HsmError;
 
 /// Longest PIN. PKCS#11 PINs are far shorter; this keeps a wrong path from being read whole.
@@ -18,21 +19,22 @@ const PIN_MAX_BYTES: usize = 256;
 const DESCRIPTOR_MIN: u32 = 3;
 
 /// The environment variable that names the directory of a systemd service's credentials.
-const CREDENTIALS: &str = "CREDENTIALS_DIRECTORY";
+const CREDENTIALS_DIR_ENV: &str = "CREDENTIALS_DIRECTORY";
 
 /// Modes of a file that only its owner can read.
-const PRIVATE: [u32; 2] = [0o400, 0o600];
+const PRIVATE_FILE_MODES: [u32; 2] = [0o400, 0o600];
 
 /// Modes of a systemd credential. systemd grants the service's user access through an ACL, whose mask appears as the
 /// group bits.
-const CREDENTIAL: [u32; 3] = [0o400, 0o600, 0o440];
+const CREDENTIAL_FILE_MODES: [u32; 3] = [0o400, 0o600, 0o440];
 
 /// Where a PIN comes from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PinSource {
     /// A private file: see [`read_pin_file`].
     File(PathBuf),
-    /// A descriptor that the parent process has left open. It can be read only once, unless it refers to a regular file.
+    /// A descriptor that the parent process has left open. It can be read only once, unless it refers to a regular
+    /// file.
     Descriptor(u32),
     /// A named credential, from `LoadCredential=` or `LoadCredentialEncrypted=` in the systemd unit.
     Credential(String),
@@ -46,8 +48,8 @@ impl PinSource {
     pub fn read(&self) -> Result<SecretBytes, HsmError> {
         match self {
             Self::File(path) => read_pin_file(path),
-            Self::Descriptor(number) => descriptor(*number),
-            Self::Credential(name) => credential(std::env::var_os(CREDENTIALS).map(PathBuf::from), name),
+            Self::Descriptor(number) => read_descriptor(*number),
+            Self::Credential(name) => read_credential(std::env::var_os(CREDENTIALS_DIR_ENV).map(PathBuf::from), name),
         }
     }
 }
@@ -58,7 +60,7 @@ impl PinSource {
     pub(crate) fn ensure_rereadable(&self) -> Result<(), HsmError> {
         let Self::Descriptor(number) = self else { return Ok(()) };
         let source = format!("the PIN's descriptor {number}");
-        let metadata = std::fs::metadata(format!("/proc/self/fd/{number}")).map_err(|e| unreadable(&source, &e))?;
+        let metadata = std::fs::metadata(format!("/proc/self/fd/{number}")).map_err(|e| read_error(&source, &e))?;
         if metadata.is_file() {
             return Ok(());
         }
@@ -76,22 +78,22 @@ impl PinSource {
 /// [`HsmError::Configuration`] when the file cannot be read, is not private, or is not exactly one line.
 pub fn read_pin_file(path: &Path) -> Result<SecretBytes, HsmError> {
     let source = format!("the PIN file `{}`", path.display());
-    read_private_line(path, &source, &PRIVATE)
+    read_private_line(path, &source, &PRIVATE_FILE_MODES)
 }
 
-fn descriptor(number: u32) -> Result<SecretBytes, HsmError> {
+fn read_descriptor(number: u32) -> Result<SecretBytes, HsmError> {
     let source = format!("the PIN's descriptor {number}");
     if number < DESCRIPTOR_MIN {
         return Err(pin_error(&source, "is standard input, output or error: use another descriptor"));
     }
-    let file = File::open(format!("/proc/self/fd/{number}")).map_err(|e| unreadable(&source, &e))?;
-    line(file, &source)
+    let file = File::open(format!("/proc/self/fd/{number}")).map_err(|e| read_error(&source, &e))?;
+    read_single_line(file, &source)
 }
 
-fn credential(directory: Option<PathBuf>, name: &str) -> Result<SecretBytes, HsmError> {
+fn read_credential(directory: Option<PathBuf>, name: &str) -> Result<SecretBytes, HsmError> {
     let source = format!("the PIN's credential `{name}`");
-    let plain = !matches!(name, "" | "." | "..") && !name.contains('/');
-    if !plain {
+    let is_plain_name = !matches!(name, "" | "." | "..") && !name.contains('/');
+    if !is_plain_name {
         return Err(pin_error(&source, "is not the name of a credential: give a name, not a path"));
     }
     let Some(directory) = directory.filter(|d| d.is_absolute()) else {
@@ -100,42 +102,42 @@ fn credential(directory: Option<PathBuf>, name: &str) -> Result<SecretBytes, Hsm
             "cannot be found: CREDENTIALS_DIRECTORY is not set (systemd sets it for units that load credentials)",
         ));
     };
-    read_private_line(&directory.join(name), &source, &CREDENTIAL)
+    read_private_line(&directory.join(name), &source, &CREDENTIAL_FILE_MODES)
 }
 
 fn read_private_line(path: &Path, source: &str, modes: &[u32]) -> Result<SecretBytes, HsmError> {
-    let file = File::open(path).map_err(|e| unreadable(source, &e))?;
-    let metadata: Metadata = file.metadata().map_err(|e| unreadable(source, &e))?;
+    let file = File::open(path).map_err(|e| read_error(source, &e))?;
+    let metadata: Metadata = file.metadata().map_err(|e| read_error(source, &e))?;
     let mode = metadata.mode() & 0o777;
-    if !metadata.is_file() || !(modes.contains(&mode) || is_managed_credential(mode, metadata.uid())) {
+    if !metadata.is_file() || !(modes.contains(&mode) || is_systemd_or_kubernetes_secret(mode, metadata.uid())) {
         return Err(pin_error(source, &format!("has mode {mode:04o}: make it a file of mode 0400 or 0600")));
     }
-    line(file, source)
+    read_single_line(file, source)
 }
 
-fn line(file: File, source: &str) -> Result<SecretBytes, HsmError> {
+fn read_single_line(file: File, source: &str) -> Result<SecretBytes, HsmError> {
     // Allocate the full capacity up front, because a growing vector leaves copies in freed memory.
     let mut bytes = Vec::with_capacity(2 * PIN_MAX_BYTES);
     let read = file.take(PIN_MAX_BYTES as u64 + 1).read_to_end(&mut bytes);
     let bytes = SecretBytes::new(bytes);
-    read.map_err(|e| unreadable(source, &e))?;
-    let line = bytes.expose().strip_suffix(b"\n").unwrap_or(bytes.expose());
+    read.map_err(|e| read_error(source, &e))?;
+    let pin = bytes.expose().strip_suffix(b"\n").unwrap_or(bytes.expose());
     if bytes.len() > PIN_MAX_BYTES {
         Err(pin_error(source, "is too long for a PIN"))
-    } else if line.is_empty() {
+    } else if pin.is_empty() {
         Err(pin_error(source, "is empty"))
-    } else if line.iter().any(u8::is_ascii_control) {
+    } else if pin.iter().any(u8::is_ascii_control) {
         Err(pin_error(source, "has more than one line"))
     } else {
-        Ok(SecretBytes::new(line.to_vec()))
+        Ok(SecretBytes::new(pin.to_vec()))
     }
 }
 
-fn pin_error(source: &str, why: &str) -> HsmError {
-    config_error(format!("{source} {why}"))
+fn pin_error(source: &str, reason: &str) -> HsmError {
+    config_error(format!("{source} {reason}"))
 }
 
-fn unreadable(source: &str, e: &std::io::Error) -> HsmError {
+fn read_error(source: &str, e: &std::io::Error) -> HsmError {
     pin_error(source, &format!("cannot be read: {e}"))
 }
 
@@ -148,7 +150,7 @@ mod tests {
     fn s_4_5_credential_must_be_a_private_file_in_the_systemd_directory() {
         let dir = tempfile::tempdir().unwrap();
         let read = |directory: Option<&Path>, name: &str| {
-            credential(directory.map(Into::into), name).map(|pin| pin.expose().to_vec()).map_err(|e| e.to_string())
+            read_credential(directory.map(Into::into), name).map(|pin| pin.expose().to_vec()).map_err(|e| e.to_string())
         };
         for mode in [0o400, 0o440] {
             let path = dir.path().join(format!("pin-{mode:o}"));
@@ -156,9 +158,9 @@ mod tests {
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
             assert_eq!(read(Some(dir.path()), &format!("pin-{mode:o}")).unwrap(), b"1234");
         }
-        let open = dir.path().join("open");
-        std::fs::write(&open, "1234\n").unwrap();
-        std::fs::set_permissions(&open, std::fs::Permissions::from_mode(0o444)).unwrap();
+        let world_readable = dir.path().join("open");
+        std::fs::write(&world_readable, "1234\n").unwrap();
+        std::fs::set_permissions(&world_readable, std::fs::Permissions::from_mode(0o444)).unwrap();
         assert!(read(Some(dir.path()), "open").unwrap_err().contains("has mode 0444"));
         for name in ["", ".", "..", "../pin-400", "/etc/hostname", "a/b"] {
             assert!(read(Some(dir.path()), name).unwrap_err().contains("not the name of a credential"), "{name}");

@@ -5,7 +5,7 @@
 
 use crate::deadline::OpDeadline;
 use crate::gate::WorkerId;
-use crate::owner_process::OwnerProcess;
+use crate::owner_process::CreatorProcess;
 use futures_channel::oneshot;
 use parking_lot::{Condvar, Mutex};
 use std::collections::{HashMap, VecDeque};
@@ -48,7 +48,7 @@ pub enum Priority {
 pub struct Pool<D: 'static> {
     work_queue: Arc<WorkQueue<D>>,
     watchdog: Option<JoinHandle<()>>,
-    owner: OwnerProcess,
+    creator_process: CreatorProcess,
 }
 
 /// The state shared by the workers, the watchdog and the callers.
@@ -57,8 +57,8 @@ pub struct WorkQueue<D: 'static> {
     /// Wakes a worker for a job.
     queued: Condvar,
     /// Wakes the watchdog and the thread that drops the pool, when a worker exits or shutdown begins.
-    ending: Condvar,
-    deadline: Duration,
+    exit_or_shutdown: Condvar,
+    default_timeout: Duration,
     workers: usize,
     callbacks: PoolCallbacks<D>,
 }
@@ -72,23 +72,23 @@ type Tick<D> = Box<dyn Fn(&Arc<WorkQueue<D>>) + Send + Sync>;
 /// The callbacks that a pool needs from its owner.
 pub struct PoolCallbacks<D: 'static> {
     /// Makes a new worker.
-    pub open: Box<dyn Fn(WorkerId) -> D + Send + Sync>,
+    pub new_worker: Box<dyn Fn(WorkerId) -> D + Send + Sync>,
     /// Called when a worker has hung. Must not call the pool.
-    pub hung: Box<dyn Fn(WorkerId) + Send + Sync>,
+    pub on_hung: Box<dyn Fn(WorkerId) + Send + Sync>,
     /// Called on each watchdog tick.
-    pub tick: Tick<D>,
+    pub on_tick: Tick<D>,
 }
 
 struct State<D> {
     queues: [VecDeque<Job<D>>; Priority::Maintenance as usize + 1],
-    busy: HashMap<WorkerId, Busy>,
+    busy: HashMap<WorkerId, BusyWorker>,
     threads: HashMap<WorkerId, JoinHandle<()>>,
     closing: bool,
 }
 
-struct Busy {
+struct BusyWorker {
     responder: Arc<dyn Responder>,
-    hung: bool,
+    is_hung: bool,
 }
 
 struct Job<D> {
@@ -100,14 +100,16 @@ impl<D> Pool<D> {
     /// Starts the workers.
     pub fn start(workers: usize, deadline: Duration, callbacks: PoolCallbacks<D>) -> Result<Self, HsmError> {
         let state = State { queues: Default::default(), busy: HashMap::new(), threads: HashMap::new(), closing: false };
-        let (state, queued, ending) = (Mutex::new(state), Condvar::new(), Condvar::new());
-        let work_queue = Arc::new(WorkQueue { state, queued, ending, deadline, workers, callbacks });
-        let mut pool = Self { work_queue: Arc::clone(&work_queue), watchdog: None, owner: OwnerProcess::current() };
+        let (state, queued, exit_or_shutdown) = (Mutex::new(state), Condvar::new(), Condvar::new());
+        let work_queue =
+            Arc::new(WorkQueue { state, queued, exit_or_shutdown, default_timeout: deadline, workers, callbacks });
+        let mut pool =
+            Self { work_queue: Arc::clone(&work_queue), watchdog: None, creator_process: CreatorProcess::current() };
         for _ in 0..workers {
             pool.work_queue.start_worker()?;
         }
         let watched = Arc::clone(&work_queue);
-        pool.watchdog = Some(spawn("tally-hsm-watch", move || watched.watch())?);
+        pool.watchdog = Some(spawn("tally-hsm-watch", move || watched.run_watchdog())?);
         Ok(pool)
     }
 
@@ -130,18 +132,19 @@ impl<D> WorkQueue<D> {
         let (sender, receiver) = oneshot::channel();
         let operation = op_deadline.operation;
         let pending = Arc::new(PendingResponse { sender: Mutex::new(Some(sender)), op_deadline });
-        let holder = Arc::clone(&pending);
-        let run = Box::new(move |worker: &mut D| holder.respond(work(worker, &op_deadline)));
-        if let Err(refused) = self.queue(priority, Job { responder: Arc::clone(&pending) as Arc<dyn Responder>, run }) {
+        let worker_response = Arc::clone(&pending);
+        let run = Box::new(move |worker: &mut D| worker_response.respond(work(worker, &op_deadline)));
+        if let Err(refused) = self.enqueue(priority, Job { responder: Arc::clone(&pending) as Arc<dyn Responder>, run })
+        {
             pending.respond(Err(refused));
         }
-        let lost = move |_| Err(HsmError::Device { operation, code: "its worker has died".into() });
-        Box::pin(async move { receiver.await.unwrap_or_else(lost) })
+        let worker_died = move |_| Err(HsmError::Device { operation, code: "its worker has died".into() });
+        Box::pin(async move { receiver.await.unwrap_or_else(worker_died) })
     }
 
     /// The default timeout of an operation.
-    pub fn deadline(&self) -> Duration {
-        self.deadline
+    pub fn default_timeout(&self) -> Duration {
+        self.default_timeout
     }
 
     /// The target number of workers.
@@ -150,13 +153,13 @@ impl<D> WorkQueue<D> {
     }
 
     /// Workers that can take work.
-    pub fn live(&self) -> usize {
-        self.state.lock().live()
+    pub fn live_workers(&self) -> usize {
+        self.state.lock().live_workers()
     }
 
     /// Workers that hang in a call into the module.
-    pub fn hung(&self) -> usize {
-        self.state.lock().hung()
+    pub fn hung_workers(&self) -> usize {
+        self.state.lock().hung_workers()
     }
 
     /// The number of queued operations.
@@ -164,9 +167,9 @@ impl<D> WorkQueue<D> {
         self.state.lock().queues.iter().map(VecDeque::len).sum()
     }
 
-    fn queue(&self, priority: Priority, job: Job<D>) -> Result<(), HsmError> {
+    fn enqueue(&self, priority: Priority, job: Job<D>) -> Result<(), HsmError> {
         let mut state = self.state.lock();
-        if let Some(down) = self.down(&state) {
+        if let Some(down) = self.all_hung_error(&state) {
             return Err(down);
         }
         match state.queues.get_mut(priority as usize) {
@@ -179,8 +182,8 @@ impl<D> WorkQueue<D> {
     }
 
     /// The error for all callers if every thread hangs.
-    fn down(&self, state: &State<D>) -> Option<HsmError> {
-        let hung = state.hung();
+    fn all_hung_error(&self, state: &State<D>) -> Option<HsmError> {
+        let hung = state.hung_workers();
         (hung >= self.workers * THREADS_PER_WORKER)
             .then(|| HsmError::Down { detail: format!("{hung} calls into the PKCS#11 module are hung") })
     }
@@ -191,36 +194,36 @@ impl<D> WorkQueue<D> {
         let work_queue = Arc::clone(self);
         // Hold the lock until the thread is registered, because the thread removes itself when it exits.
         let mut state = self.state.lock();
-        state.threads.insert(id, spawn("tally-hsm", move || work_queue.work(id))?);
+        state.threads.insert(id, spawn("tally-hsm", move || work_queue.run_worker(id))?);
         Ok(())
     }
 
     /// The main loop of a worker.
-    fn work(self: &Arc<Self>, id: WorkerId) {
+    fn run_worker(self: &Arc<Self>, id: WorkerId) {
         let _leaving = ExitGuard { work_queue: self, id };
-        let mut worker = (self.callbacks.open)(id);
-        while let Some(run) = self.next(id) {
+        let mut worker = (self.callbacks.new_worker)(id);
+        while let Some(run) = self.next_job(id) {
             run(&mut worker);
         }
     }
 
     /// Waits for the next job. `None` if this worker is to end.
-    fn next(&self, id: WorkerId) -> Option<Work<D>> {
+    fn next_job(&self, id: WorkerId) -> Option<Work<D>> {
         let mut state = self.state.lock();
         state.busy.remove(&id);
         loop {
             // A hung worker has returned after being replaced, so there is one too many. The worker that exits removes
             // itself immediately, so that only one does.
-            if state.live() > self.workers {
+            if state.live_workers() > self.workers {
                 state.threads.remove(&id);
                 return None;
             }
             while let Some(job) = state.queues.iter_mut().find_map(VecDeque::pop_front) {
-                if Instant::now() >= job.responder.due() {
+                if Instant::now() >= job.responder.expires_at() {
                     job.responder.time_out(false);
                     continue;
                 }
-                state.busy.insert(id, Busy { responder: job.responder, hung: false });
+                state.busy.insert(id, BusyWorker { responder: job.responder, is_hung: false });
                 return Some(job.run);
             }
             if state.closing {
@@ -231,18 +234,18 @@ impl<D> WorkQueue<D> {
     }
 
     /// The main loop of the watchdog.
-    fn watch(self: &Arc<Self>) {
+    fn run_watchdog(self: &Arc<Self>) {
         loop {
             {
                 let mut state = self.state.lock();
                 if state.closing {
                     return;
                 }
-                self.ending.wait_for(&mut state, WATCHDOG_INTERVAL);
+                self.exit_or_shutdown.wait_for(&mut state, WATCHDOG_INTERVAL);
             }
             self.expire(Instant::now());
             while self.state.lock().needs_worker(self.workers) && self.start_worker().is_ok() {}
-            (self.callbacks.tick)(self);
+            (self.callbacks.on_tick)(self);
         }
     }
 
@@ -251,38 +254,38 @@ impl<D> WorkQueue<D> {
         let mut state = self.state.lock();
         for queue in &mut state.queues {
             queue.retain(|job| {
-                let is_pending = now < job.responder.due();
+                let is_pending = now < job.responder.expires_at();
                 if !is_pending {
                     job.responder.time_out(false);
                 }
                 is_pending
             });
         }
-        for (id, busy) in state.busy.iter_mut().filter(|(_, b)| !b.hung && now >= b.responder.due()) {
+        for (id, busy) in state.busy.iter_mut().filter(|(_, b)| !b.is_hung && now >= b.responder.expires_at()) {
             busy.responder.time_out(true);
-            busy.hung = true;
+            busy.is_hung = true;
             tracing::warn!(desk = id.0, "a call into the PKCS#11 module is hung");
             // Call this under the lock, so that a worker that returns just now is not treated as hung in its next
             // operation.
-            (self.callbacks.hung)(*id);
+            (self.callbacks.on_hung)(*id);
         }
-        if let Some(down) = self.down(&state) {
+        if let Some(down) = self.all_hung_error(&state) {
             state.queues.iter_mut().flat_map(std::mem::take).for_each(|job| job.responder.fail(&down));
         }
     }
 }
 
 impl<D> State<D> {
-    fn hung(&self) -> usize {
-        self.busy.values().filter(|b| b.hung).count()
+    fn hung_workers(&self) -> usize {
+        self.busy.values().filter(|b| b.is_hung).count()
     }
 
-    fn live(&self) -> usize {
-        self.threads.len() - self.hung()
+    fn live_workers(&self) -> usize {
+        self.threads.len() - self.hung_workers()
     }
 
     fn needs_worker(&self, workers: usize) -> bool {
-        !self.closing && self.live() < workers && self.threads.len() < workers * THREADS_PER_WORKER
+        !self.closing && self.live_workers() < workers && self.threads.len() < workers * THREADS_PER_WORKER
     }
 }
 
@@ -300,23 +303,23 @@ impl<D> Drop for ExitGuard<'_, D> {
         drop(state);
         // This worker may have consumed the wakeup for a job.
         self.work_queue.queued.notify_all();
-        self.work_queue.ending.notify_all();
+        self.work_queue.exit_or_shutdown.notify_all();
     }
 }
 
 impl<D> Drop for Pool<D> {
     fn drop(&mut self) {
         // This is a forked copy: the threads are the parent's.
-        if !self.owner.is_current() {
+        if !self.creator_process.is_current() {
             return;
         }
-        let until = Instant::now() + self.work_queue.deadline;
+        let until = Instant::now() + self.work_queue.default_timeout;
         let mut state = self.work_queue.state.lock();
         state.closing = true;
         self.work_queue.queued.notify_all();
-        self.work_queue.ending.notify_all();
-        while state.live() > 0 && Instant::now() < until {
-            self.work_queue.ending.wait_for(&mut state, WATCHDOG_INTERVAL);
+        self.work_queue.exit_or_shutdown.notify_all();
+        while state.live_workers() > 0 && Instant::now() < until {
+            self.work_queue.exit_or_shutdown.wait_for(&mut state, WATCHDOG_INTERVAL);
         }
         drop(state);
         if self.watchdog.take().is_some_and(|w| w.join().is_err()) {
@@ -324,7 +327,7 @@ impl<D> Drop for Pool<D> {
         }
         // The remaining callers are waiting for a hung worker, or are queued behind one. A full deadline has passed, so
         // time them all out.
-        self.work_queue.expire(until + self.work_queue.deadline);
+        self.work_queue.expire(until + self.work_queue.default_timeout);
         if !self.work_queue.state.lock().threads.is_empty() {
             tracing::warn!("a worker is hung in the PKCS#11 module and was abandoned");
         }
@@ -346,22 +349,22 @@ impl<T> PendingResponse<T> {
 }
 
 trait Responder: Send + Sync {
-    fn due(&self) -> Instant;
+    fn expires_at(&self) -> Instant;
     fn time_out(&self, started: bool);
-    fn fail(&self, why: &HsmError);
+    fn fail(&self, reason: &HsmError);
 }
 
 impl<T: Send> Responder for PendingResponse<T> {
-    fn due(&self) -> Instant {
-        self.op_deadline.due
+    fn expires_at(&self) -> Instant {
+        self.op_deadline.expires_at
     }
 
     fn time_out(&self, started: bool) {
         self.respond(Err(HsmError::Deadline { operation: self.op_deadline.operation, started }));
     }
 
-    fn fail(&self, why: &HsmError) {
-        self.respond(Err(why.clone()));
+    fn fail(&self, reason: &HsmError) {
+        self.respond(Err(reason.clone()));
     }
 }
 

@@ -5,7 +5,7 @@
 use crate::fault::{Fault, FaultClass};
 use crate::gcm;
 use crate::keys::identity;
-use crate::profile::{Capabilities, GcmIv, Probed, UnwrapValueLen};
+use crate::profile::{Capabilities, GcmIv, ProbedCapabilities, UnwrapValueLen};
 use crate::schemes;
 use crate::selftest;
 use crate::worker_session::WorkerSession;
@@ -23,7 +23,7 @@ pub fn capabilities(worker: &WorkerSession) -> Result<Capabilities, Fault> {
     let _changing = worker.lock_exclusive()?;
     let session = worker.session()?;
     let (gcm_iv, unwrap_value_len) = (gcm_iv(session)?, unwrap_value_len(session)?);
-    let probed = Probed {
+    let probed = ProbedCapabilities {
         gcm_iv,
         ec_point: identity::public(session)?.1,
         unwrap_value_len,
@@ -45,7 +45,7 @@ pub fn gcm_iv(session: &Session) -> Result<GcmIv, Fault> {
 
 /// Determines whether an unwrap template may or must contain `CKA_VALUE_LEN`, by unwrapping a test key both ways.
 pub fn unwrap_value_len(session: &Session) -> Result<UnwrapValueLen, Fault> {
-    let wrapping = session_key(
+    let wrapping_key = session_key(
         session,
         &[
             Attribute::Wrap(true),
@@ -56,12 +56,12 @@ pub fn unwrap_value_len(session: &Session) -> Result<UnwrapValueLen, Fault> {
             Attribute::Extractable(false),
         ],
     )?;
-    let wrapped = session_key(session, &[Attribute::Sensitive(true), Attribute::Extractable(true)])?;
-    let bytes = session.wrap_key(&Mechanism::AesKeyWrap, wrapping, wrapped).map_err(Fault::from);
+    let test_key = session_key(session, &[Attribute::Sensitive(true), Attribute::Extractable(true)])?;
+    let bytes = session.wrap_key(&Mechanism::AesKeyWrap, wrapping_key, test_key).map_err(Fault::from);
     let probed = match bytes {
         Ok(bytes) => {
             let (without, with) =
-                (can_unwrap(session, wrapping, &bytes, false)?, can_unwrap(session, wrapping, &bytes, true)?);
+                (can_unwrap(session, wrapping_key, &bytes, false)?, can_unwrap(session, wrapping_key, &bytes, true)?);
             Ok(match (without, with) {
                 (true, true) => UnwrapValueLen::Allowed,
                 (true, false) => UnwrapValueLen::Forbidden,
@@ -72,8 +72,8 @@ pub fn unwrap_value_len(session: &Session) -> Result<UnwrapValueLen, Fault> {
         Err(refused) if refused.class == FaultClass::Refused => Ok(UnwrapValueLen::Unavailable),
         Err(fault) => Err(fault),
     };
-    session.destroy_object(wrapped)?;
-    session.destroy_object(wrapping)?;
+    session.destroy_object(test_key)?;
+    session.destroy_object(wrapping_key)?;
     probed
 }
 

@@ -87,7 +87,8 @@ pub struct Profile {
     pub ec_point: EcPoint,
     /// See [`UnwrapValueLen`].
     pub unwrap_value_len: UnwrapValueLen,
-    /// The number of the mechanism that implements RFC 5649, if known. `tally hsm doctor` determines it. It is not probed when a node connects.
+    /// The number of the mechanism that implements RFC 5649, if known. `tally hsm doctor` determines it. It is not
+    /// probed when a node connects.
     pub kwp_mechanism: Option<u64>,
     /// Whether finalizing and reinitializing the module recovers a lost HSM.
     pub restart: bool,
@@ -120,7 +121,7 @@ impl Profile {
 
 /// The capabilities observed on the connected HSM.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Probed {
+pub struct ProbedCapabilities {
     /// See [`GcmIv`].
     pub gcm_iv: GcmIv,
     /// See [`EcPoint`].
@@ -141,16 +142,16 @@ pub struct Capabilities {
     /// The profile of its model.
     pub profile: Profile,
     /// The observed capabilities.
-    pub probed: Probed,
+    pub probed: ProbedCapabilities,
 }
 
 impl Capabilities {
     /// Combines the profile with the observed capabilities, and logs a warning if they differ.
-    pub fn new(profile: Profile, probed: Probed) -> Self {
-        let said = (profile.gcm_iv, profile.ec_point, profile.unwrap_value_len);
-        let seen = (probed.gcm_iv, probed.ec_point, probed.unwrap_value_len);
-        if said != seen {
-            tracing::warn!(profile = profile.name, ?said, ?seen, "the HSM does not match its profile");
+    pub fn new(profile: Profile, probed: ProbedCapabilities) -> Self {
+        let declared = (profile.gcm_iv, profile.ec_point, profile.unwrap_value_len);
+        let observed = (probed.gcm_iv, probed.ec_point, probed.unwrap_value_len);
+        if declared != observed {
+            tracing::warn!(profile = profile.name, said = ?declared, seen = ?observed, "the HSM does not match its profile");
         }
         if !profile.run {
             tracing::warn!(profile = profile.name, "our test suite has not been run against this kind of HSM");
@@ -160,7 +161,7 @@ impl Capabilities {
 
     /// A human-readable, one-line summary.
     pub fn summary(&self) -> String {
-        let Probed { gcm_iv, ec_point, unwrap_value_len, sessions_max, schemes, self_test } = self.probed;
+        let ProbedCapabilities { gcm_iv, ec_point, unwrap_value_len, sessions_max, schemes, self_test } = self.probed;
         let lowercase = |lowercase: String| lowercase.to_ascii_lowercase();
         format!(
             "profile {} ({}), GCM IV by {}, EC point {}, unwrap length {}, KWP {}, sessions {}, restart {}, \
@@ -197,7 +198,7 @@ pub struct Schemes {
 
 impl Schemes {
     /// Whether the HSM supports this scheme.
-    pub fn has(self, scheme: HsmScheme) -> bool {
+    pub fn supports(self, scheme: HsmScheme) -> bool {
         match scheme {
             HsmScheme::EcdsaP256 => self.p256,
             HsmScheme::EcdsaSecp256k1 => self.secp256k1,
@@ -210,7 +211,7 @@ impl Schemes {
     pub fn names(self) -> Vec<&'static str> {
         use HsmScheme::{EcdsaP256, EcdsaSecp256k1, Ed25519, Rsa3072};
         let all = [EcdsaP256, EcdsaSecp256k1, Ed25519, Rsa3072];
-        all.into_iter().filter(|scheme| self.has(*scheme)).map(HsmScheme::as_str).collect()
+        all.into_iter().filter(|scheme| self.supports(*scheme)).map(HsmScheme::as_str).collect()
     }
 }
 

@@ -31,7 +31,7 @@ pub use partner::{compare_pair_remote, provision_pair_remote};
 
 /// Extra time that the node waits beyond `hsmd`'s deadline, to allow for a response in transit. `hsmd` should time out
 /// first, because it knows whether the operation had started.
-const GRACE: Duration = Duration::from_millis(50);
+const RESPONSE_GRACE: Duration = Duration::from_millis(50);
 
 /// The HSM to use, and the settings of its process. It holds no PIN, because the process reads that itself.
 #[derive(Debug, Clone)]
@@ -98,7 +98,7 @@ impl RemoteHsm {
 
     fn call<T: WireResult>(&self, operation: Operation, request: &Request<'_>) -> Pending<Result<T, HsmError>> {
         match self.supervisor.link() {
-            Ok(link) => link.call(operation.name(), operation.timeout(self.deadline) + GRACE, request),
+            Ok(link) => link.call(operation.name(), operation.timeout(self.deadline) + RESPONSE_GRACE, request),
             Err(down) => Box::pin(std::future::ready(Err(down))),
         }
     }
@@ -145,7 +145,7 @@ impl Hsm for RemoteHsm {
     }
 
     fn unseal(&self, id: SealingKeyId, aad: Vec<u8>, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
-        self.call(Operation::Open, &Request::Unseal { id: id.0, aad: Bytes(&aad), sealed: Bytes(&sealed) })
+        self.call(Operation::Unseal, &Request::Unseal { id: id.0, aad: Bytes(&aad), sealed: Bytes(&sealed) })
     }
 
     fn destroy_sealing_key(&self, id: SealingKeyId) -> Pending<Result<(), HsmError>> {
@@ -196,13 +196,13 @@ impl Hsm for RemoteHsm {
     }
 
     fn status(&self) -> Pending<HsmStatus> {
-        let reported = self.call::<HsmStatus>(Operation::Check, &Request::Status);
+        let reported = self.call::<HsmStatus>(Operation::HealthCheck, &Request::Status);
         let process_state = self.supervisor.process_state();
         Box::pin(async move { process_state.status(reported.await) })
     }
 }
 
 /// The error for a request that is too long for a frame.
-fn too_long() -> HsmError {
+fn request_too_long() -> HsmError {
     config_error(format!("a request to the HSM cannot exceed {} bytes", crate::wire::FRAME_MAX_BYTES))
 }

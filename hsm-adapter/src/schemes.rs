@@ -12,25 +12,25 @@ use tally_domain::HsmScheme;
 /// Probes the schemes that the HSM supports.
 pub fn probe(token: &Pkcs11Token, session: &Session, templates: Templates) -> Result<Schemes, Fault> {
     // Use the mechanism list, because SoftHSM also returns information about mechanisms that it does not allow.
-    let list = token.module.context.get_mechanism_list(token.slot())?;
-    let ecdsa = list.contains(&MechanismType::ECDSA);
+    let mechanisms = token.module.context.get_mechanism_list(token.slot())?;
+    let ecdsa = mechanisms.contains(&MechanismType::ECDSA);
     let try_scheme = |scheme| signing_keys::try_signing(session, scheme, templates);
     let p256 = ecdsa && is_supported(try_scheme(HsmScheme::EcdsaP256))?;
-    let offers = |scheme| match try_scheme(scheme) {
+    let supports = |scheme| match try_scheme(scheme) {
         // An HSM may report an unknown curve with any code (Kryoptic: `CKR_GENERAL_ERROR`). This HSM is not broken,
         // because it has just generated a pair on another curve.
         Err(fault) if p256 && fault.class == FaultClass::Unknown => Ok(false),
         outcome => is_supported(outcome),
     };
-    let secp256k1 = ecdsa && offers(HsmScheme::EcdsaSecp256k1)?;
-    Ok(Schemes { p256, secp256k1, ed25519: offers(HsmScheme::Ed25519)?, rsa: supports_rsa(token, &list)? })
+    let secp256k1 = ecdsa && supports(HsmScheme::EcdsaSecp256k1)?;
+    Ok(Schemes { p256, secp256k1, ed25519: supports(HsmScheme::Ed25519)?, rsa: supports_rsa(token, &mechanisms)? })
 }
 
 /// Whether the HSM supports RSA keys, according to its mechanism information. Generating a trial pair would take a
 /// second.
-fn supports_rsa(token: &Pkcs11Token, list: &[MechanismType]) -> Result<bool, Fault> {
+fn supports_rsa(token: &Pkcs11Token, mechanisms: &[MechanismType]) -> Result<bool, Fault> {
     for mechanism in [MechanismType::RSA_PKCS_KEY_PAIR_GEN, MechanismType::RSA_PKCS_PSS] {
-        if !list.contains(&mechanism) {
+        if !mechanisms.contains(&mechanism) {
             return Ok(false);
         }
         let info = token.module.context.get_mechanism_info(token.slot(), mechanism)?;

@@ -94,9 +94,9 @@ fn with_tester(
 ) -> Result<SelfTest, Fault> {
     let mut tester = Tester { session, method: SelfTest::Vectors, gcm_iv, value_len, created: Vec::new() };
     let outcome = test(&mut tester);
-    let cleared = tester.created.iter().try_for_each(|object| session.destroy_object(*object));
+    let cleanup_result = tester.created.iter().try_for_each(|object| session.destroy_object(*object));
     outcome?;
-    cleared?;
+    cleanup_result?;
     Ok(tester.method)
 }
 
@@ -111,15 +111,18 @@ struct Tester<'a> {
 
 impl Tester<'_> {
     fn gcm(&mut self) -> Result<(), Fault> {
-        let key =
-            self.key(&GCM_KEY, &[Attribute::Encrypt(true), Attribute::Decrypt(true), sensitive(), non_extractable()])?;
+        let key = self.create_key(
+            &GCM_KEY,
+            &[Attribute::Encrypt(true), Attribute::Decrypt(true), sensitive(), non_extractable()],
+        )?;
         let mut iv = GCM_IV;
         let sealed = encrypt(self.session, key, self.gcm_iv, &mut iv, &GCM_AAD, &GCM_PLAIN)?;
         if self.method == SelfTest::Vectors && self.gcm_iv == GcmIv::Caller && sealed != GCM_SEALED {
             return Err(self_test_failure(GCM));
         }
         let open = |iv: [u8; IV_BYTES], sealed: &[u8]| decrypt(self.session, key, iv, &GCM_AAD, sealed);
-        if !is_rejected(open(iv, &flipped(&sealed)))? || require_accepted(GCM, open(iv, &sealed))?.expose() != GCM_PLAIN
+        if !is_rejected(open(iv, &with_flipped_bit(&sealed)))?
+            || require_accepted(GCM, open(iv, &sealed))?.expose() != GCM_PLAIN
         {
             return Err(self_test_failure(GCM));
         }
@@ -138,8 +141,10 @@ impl Tester<'_> {
     }
 
     fn largest_message(&mut self) -> Result<(), Fault> {
-        let key =
-            self.key(&GCM_KEY, &[Attribute::Encrypt(true), Attribute::Decrypt(true), sensitive(), non_extractable()])?;
+        let key = self.create_key(
+            &GCM_KEY,
+            &[Attribute::Encrypt(true), Attribute::Decrypt(true), sensitive(), non_extractable()],
+        )?;
         let (mut iv, plain) = (GCM_IV, vec![7; DIGEST_BYTES + IN_HSM_MAX_BYTES]);
         let sealed = encrypt(self.session, key, self.gcm_iv, &mut iv, &GCM_AAD, &plain)?;
         let opened = require_accepted(GCM, decrypt(self.session, key, iv, &GCM_AAD, &sealed))?;
@@ -151,22 +156,22 @@ impl Tester<'_> {
         if self.value_len == UnwrapValueLen::Unavailable {
             return Ok(());
         }
-        let wrapping =
-            self.key(&KW_KEY, &[Attribute::Wrap(true), Attribute::Unwrap(true), sensitive(), non_extractable()])?;
-        let data = self.key(&KW_DATA, &[Attribute::Encrypt(true), sensitive(), Attribute::Extractable(true)])?;
+        let wrapping = self
+            .create_key(&KW_KEY, &[Attribute::Wrap(true), Attribute::Unwrap(true), sensitive(), non_extractable()])?;
+        let data = self.create_key(&KW_DATA, &[Attribute::Encrypt(true), sensitive(), Attribute::Extractable(true)])?;
         let wrapped = self.session.wrap_key(&Mechanism::AesKeyWrap, wrapping, data)?;
         if self.method == SelfTest::Vectors && wrapped != KW_WRAPPED {
             return Err(self_test_failure(KEY_WRAP));
         }
         let mut template = vec![Attribute::Decrypt(true), sensitive(), non_extractable()];
-        template.extend(common());
+        template.extend(base_attributes());
         template.extend(self.value_len.attribute(KEY_BYTES));
         let unwrap = |bytes: &[u8]| {
             self.session.unwrap_key(&Mechanism::AesKeyWrap, wrapping, bytes, &template).map_err(Fault::from)
         };
-        let accepted = unwrap(&flipped(&wrapped));
-        self.created.extend(accepted.as_ref().ok());
-        if !is_rejected(accepted)? {
+        let tampered_result = unwrap(&with_flipped_bit(&wrapped));
+        self.created.extend(tampered_result.as_ref().ok());
+        if !is_rejected(tampered_result)? {
             return Err(self_test_failure(KEY_WRAP));
         }
         let unwrapped = require_accepted(KEY_WRAP, unwrap(&wrapped))?;
@@ -179,8 +184,8 @@ impl Tester<'_> {
     }
 
     /// Creates a session key with the published value, or generates one if the HSM does not import keys.
-    fn key(&mut self, value: &[u8], usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
-        let template: Vec<_> = common().into_iter().chain(usage.iter().cloned()).collect();
+    fn create_key(&mut self, value: &[u8], usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
+        let template: Vec<_> = base_attributes().into_iter().chain(usage.iter().cloned()).collect();
         if self.method == SelfTest::Vectors {
             let with_value: Vec<_> = template.iter().cloned().chain([Attribute::Value(value.to_vec())]).collect();
             match self.session.create_object(&with_value).map_err(Fault::from) {
@@ -199,7 +204,7 @@ impl Tester<'_> {
     }
 }
 
-fn common() -> [Attribute; 4] {
+fn base_attributes() -> [Attribute; 4] {
     [
         Attribute::Class(ObjectClass::SECRET_KEY),
         Attribute::KeyType(KeyType::AES),
@@ -216,7 +221,7 @@ fn non_extractable() -> Attribute {
     Attribute::Extractable(false)
 }
 
-fn flipped(bytes: &[u8]) -> Vec<u8> {
+fn with_flipped_bit(bytes: &[u8]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     bytes.last_mut().into_iter().for_each(|last| *last ^= 1);
     bytes

@@ -39,14 +39,14 @@ pub fn serve(socket: UnixStream, start_log: impl FnOnce(&str, bool) -> Result<()
     let out = Arc::new(ResponseWriter(Mutex::new(socket)));
     let Some((id, frame)) = wire::read(&mut incoming)? else { return Ok(()) };
     let hello: Hello = wire::body(&frame).map_err(malformed)?;
-    if let Err(why) = start_log(&hello.log_level, hello.log_json) {
-        out.send::<()>(id, &Err(config_error(why)));
+    if let Err(reason) = start_log(&hello.log_level, hello.log_json) {
+        out.send::<()>(id, &Err(config_error(reason)));
         return Ok(());
     }
     match check_version(&hello.version).map(|()| hello.task) {
-        Err(refused) => out.send::<()>(id, &Err(refused)),
+        Err(error) => out.send::<()>(id, &Err(error)),
         Ok(ProcessTask::Serve(settings)) => match load_config(settings).and_then(Pkcs11Hsm::connect) {
-            Err(refused) => out.send::<()>(id, &Err(refused)),
+            Err(error) => out.send::<()>(id, &Err(error)),
             Ok(hsm) => {
                 out.send(id, &Ok(hsm.identity()));
                 let result = serve_requests(&mut incoming, &hsm, &out);
@@ -61,7 +61,7 @@ pub fn serve(socket: UnixStream, start_log: impl FnOnce(&str, bool) -> Result<()
             match load_config(settings)
                 .and_then(|settings| LocalPartner::open(settings, op_deadline).map_err(|fault| fault.error))
             {
-                Err(refused) => out.send::<()>(id, &Err(refused)),
+                Err(error) => out.send::<()>(id, &Err(error)),
                 Ok((partner, info)) => {
                     out.send(id, &Ok(info));
                     return serve_pairing(&mut incoming, partner, &out);
@@ -82,9 +82,9 @@ fn check_version(node_version: &str) -> Result<(), HsmError> {
     if node_version == own_version {
         return Ok(());
     }
-    let what =
+    let detail =
         format!("this `hsmd` is version {own_version}, but the node is version {node_version}: install both together");
-    Err(config_error(what))
+    Err(config_error(detail))
 }
 
 /// Reads the PIN and builds the HSM's configuration.
@@ -133,60 +133,72 @@ fn serve_requests(incoming: &mut UnixStream, hsm: &Pkcs11Hsm, out: &Arc<Response
 
 /// Begins an operation. The returned future sends its response.
 fn dispatch(hsm: &Pkcs11Hsm, request: Request<'_>, reply: Reply) -> Result<Pending<()>, Malformed> {
-    let parse = |scheme: u32| HsmScheme::from_number(scheme).ok_or(Malformed);
+    let parse_scheme = |scheme: u32| HsmScheme::from_number(scheme).ok_or(Malformed);
     Ok(match request {
-        Request::SignIdentity { message } => reply.with(hsm.sign_identity(message.to_vec())),
-        Request::CreateSealingKey { id } => reply.with(hsm.create_sealing_key(SealingKeyId(id))),
+        Request::SignIdentity { message } => reply.send_when_ready(hsm.sign_identity(message.to_vec())),
+        Request::CreateSealingKey { id } => reply.send_when_ready(hsm.create_sealing_key(SealingKeyId(id))),
         Request::Seal { id, aad, plaintext } => {
-            reply.with(hsm.seal(SealingKeyId(id), aad.to_vec(), plaintext.to_secret()))
+            reply.send_when_ready(hsm.seal(SealingKeyId(id), aad.to_vec(), plaintext.to_secret()))
         }
-        Request::Unseal { id, aad, sealed } => reply.with(hsm.unseal(SealingKeyId(id), aad.to_vec(), sealed.to_vec())),
-        Request::DestroySealingKey { id } => reply.with(hsm.destroy_sealing_key(SealingKeyId(id))),
-        Request::CreateSigningKey { id, scheme } => reply.with(hsm.create_signing_key(ObjectId(id), parse(scheme)?)),
-        Request::Sign { id, scheme, to_sign } => reply.with(hsm.sign(ObjectId(id), parse(scheme)?, to_sign.to_vec())),
-        Request::DestroySigningKey { id, scheme } => reply.with(hsm.destroy_signing_key(ObjectId(id), parse(scheme)?)),
-        Request::CreateKek { id } => reply.with(hsm.create_kek(KekId(id))),
-        Request::ReplicateKek { id, transfer } => reply.with(hsm.replicate_kek(KekId(id), transfer.to_vec())),
+        Request::Unseal { id, aad, sealed } => {
+            reply.send_when_ready(hsm.unseal(SealingKeyId(id), aad.to_vec(), sealed.to_vec()))
+        }
+        Request::DestroySealingKey { id } => reply.send_when_ready(hsm.destroy_sealing_key(SealingKeyId(id))),
+        Request::CreateSigningKey { id, scheme } => {
+            reply.send_when_ready(hsm.create_signing_key(ObjectId(id), parse_scheme(scheme)?))
+        }
+        Request::Sign { id, scheme, to_sign } => {
+            reply.send_when_ready(hsm.sign(ObjectId(id), parse_scheme(scheme)?, to_sign.to_vec()))
+        }
+        Request::DestroySigningKey { id, scheme } => {
+            reply.send_when_ready(hsm.destroy_signing_key(ObjectId(id), parse_scheme(scheme)?))
+        }
+        Request::CreateKek { id } => reply.send_when_ready(hsm.create_kek(KekId(id))),
+        Request::ReplicateKek { id, transfer } => {
+            reply.send_when_ready(hsm.replicate_kek(KekId(id), transfer.to_vec()))
+        }
         Request::GenerateDataKey { bytes, params } => {
-            reply.with(hsm.generate_data_key(usize::try_from(bytes).unwrap_or(usize::MAX), params.into()))
+            reply.send_when_ready(hsm.generate_data_key(usize::try_from(bytes).unwrap_or(usize::MAX), params.into()))
         }
-        Request::Wrap { params, plaintext } => reply.with(hsm.wrap(params.into(), plaintext.to_secret())),
-        Request::Unwrap { params, sealed } => reply.with(hsm.unwrap(params.into(), sealed.to_vec())),
-        Request::Rewrap { from, sealed, to } => reply.with(hsm.rewrap(from.into(), sealed.to_vec(), to.into())),
-        Request::DestroyKek { id } => reply.with(hsm.destroy_kek(KekId(id))),
-        Request::CreateVaultKey(key) => reply.with(hsm.create_vault_key(key.into())),
+        Request::Wrap { params, plaintext } => reply.send_when_ready(hsm.wrap(params.into(), plaintext.to_secret())),
+        Request::Unwrap { params, sealed } => reply.send_when_ready(hsm.unwrap(params.into(), sealed.to_vec())),
+        Request::Rewrap { from, sealed, to } => {
+            reply.send_when_ready(hsm.rewrap(from.into(), sealed.to_vec(), to.into()))
+        }
+        Request::DestroyKek { id } => reply.send_when_ready(hsm.destroy_kek(KekId(id))),
+        Request::CreateVaultKey(key) => reply.send_when_ready(hsm.create_vault_key(key.into())),
         Request::ReplicateVaultKey { key, transfer } => {
-            reply.with(hsm.replicate_vault_key(key.into(), transfer.to_vec()))
+            reply.send_when_ready(hsm.replicate_vault_key(key.into(), transfer.to_vec()))
         }
-        Request::DestroyVaultKey(key) => reply.with(hsm.destroy_vault_key(key.into())),
+        Request::DestroyVaultKey(key) => reply.send_when_ready(hsm.destroy_vault_key(key.into())),
         Request::Fingerprints { key, inputs } => {
-            reply.with(hsm.fingerprints(IndexKeyId(key), inputs.into_iter().map(Bytes::to_secret).collect()))
+            reply.send_when_ready(hsm.fingerprints(IndexKeyId(key), inputs.into_iter().map(Bytes::to_secret).collect()))
         }
-        Request::CreateStrictKey { kek } => reply.with(hsm.create_strict_key(KekId(kek))),
-        Request::RewrapStrictKey { key, to } => reply.with(hsm.rewrap_strict_key(key.into(), KekId(to))),
-        Request::EvictStrictKeys => reply.with(hsm.evict_strict_keys()),
+        Request::CreateStrictKey { kek } => reply.send_when_ready(hsm.create_strict_key(KekId(kek))),
+        Request::RewrapStrictKey { key, to } => reply.send_when_ready(hsm.rewrap_strict_key(key.into(), KekId(to))),
+        Request::EvictStrictKeys => reply.send_when_ready(hsm.evict_strict_keys()),
         Request::CreateRecoverable { key, modulus } => {
-            reply.with(hsm.create_recoverable(key.try_into()?, modulus.to_vec()))
+            reply.send_when_ready(hsm.create_recoverable(key.try_into()?, modulus.to_vec()))
         }
         Request::RestoreKey { key, carrier, wrapped } => {
-            reply.with(hsm.restore_key(key.try_into()?, carrier.to_secret(), wrapped.to_vec()))
+            reply.send_when_ready(hsm.restore_key(key.try_into()?, carrier.to_secret(), wrapped.to_vec()))
         }
         Request::SealRows { key, rows } => {
             let rows = rows.into_iter().map(|(aad, row)| PlainRow { aad: aad.to_vec(), plaintext: row.to_secret() });
-            reply.with(hsm.seal_rows(key.into(), rows.collect()))
+            reply.send_when_ready(hsm.seal_rows(key.into(), rows.collect()))
         }
         Request::UnsealRows { key, rows } => {
             let rows = rows.into_iter().map(|(aad, seal)| SealedRow { aad: aad.to_vec(), encrypted: seal.into() });
-            reply.with(hsm.unseal_rows(key.into(), rows.collect()))
+            reply.send_when_ready(hsm.unseal_rows(key.into(), rows.collect()))
         }
         Request::Status => {
             let status = hsm.status();
-            reply.with(async move { Ok(status.await) })
+            reply.send_when_ready(async move { Ok(status.await) })
         }
         Request::Liveness => {
-            let (hung, workers) = hsm.hung();
+            let (hung, workers) = hsm.hung_and_total_workers();
             let liveness = Liveness { hung: u32::try_from(hung).unwrap_or(u32::MAX), stuck: hung >= workers };
-            reply.with(std::future::ready(Ok(liveness)))
+            reply.send_when_ready(std::future::ready(Ok(liveness)))
         }
         // A serving process must never replace or destroy the transfer key.
         Request::GenerateTransportKey
@@ -205,7 +217,10 @@ struct Reply {
 }
 
 impl Reply {
-    fn with<T: WireResult>(self, outcome: impl Future<Output = Result<T, HsmError>> + Send + 'static) -> Pending<()> {
+    fn send_when_ready<T: WireResult>(
+        self,
+        outcome: impl Future<Output = Result<T, HsmError>> + Send + 'static,
+    ) -> Pending<()> {
         Box::pin(async move { self.out.send(self.id, &outcome.await) })
     }
 }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Pause between two attempts to take the lock: about as long as a login.
-const POLL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The configuration files that SoftHSM tries when `SOFTHSM2_CONF` is not set: the user's, below the home directory,
 /// and then the system's, where Debian and SoftHSM's own build put it.
@@ -31,10 +31,10 @@ impl TokenDirectory {
     /// Finds the directory before the module is initialized, so the module cannot be asked what it is. It counts as
     /// SoftHSM if its file name says so, or if `SOFTHSM2_CONF` is set.
     pub fn for_module(module: &Path) -> Self {
-        let is_named = module.file_name().is_some_and(|name| name.to_string_lossy().contains("softhsm"));
+        let has_softhsm_name = module.file_name().is_some_and(|name| name.to_string_lossy().contains("softhsm"));
         let conf = match std::env::var_os("SOFTHSM2_CONF") {
             Some(file) => std::fs::read_to_string(file).ok(),
-            None if is_named => {
+            None if has_softhsm_name => {
                 let user_conf = std::env::var_os("HOME").map(|home| Path::new(&home).join(USER_CONF));
                 let mut files = user_conf.into_iter().chain(SYSTEM_CONFS.map(PathBuf::from));
                 files.find_map(|file| std::fs::read_to_string(file).ok())
@@ -45,23 +45,23 @@ impl TokenDirectory {
     }
 
     /// Takes the lock for a call that writes SoftHSM's token files.
-    pub fn write(&self) -> Option<DirectoryLock> {
+    pub fn lock_exclusive(&self) -> Option<DirectoryLock> {
         self.lock(File::try_lock)
     }
 
     /// Takes the lock for calls that only read them.
-    pub fn read(&self) -> Option<DirectoryLock> {
+    pub fn lock_shared(&self) -> Option<DirectoryLock> {
         self.lock(File::try_lock_shared)
     }
 
     /// If the lock cannot be taken, the call proceeds without it. At worst the call fails, and the module reports a
     /// missing directory itself.
     fn lock(&self, try_lock: fn(&File) -> Result<(), TryLockError>) -> Option<DirectoryLock> {
-        let (directory, end) = (File::open(self.0.as_ref()?).ok()?, Instant::now() + WAIT_MAX);
+        let (directory, deadline) = (File::open(self.0.as_ref()?).ok()?, Instant::now() + WAIT_MAX);
         loop {
             match try_lock(&directory) {
                 Ok(()) => return Some(DirectoryLock(directory)),
-                Err(TryLockError::WouldBlock) if Instant::now() < end => std::thread::sleep(POLL),
+                Err(TryLockError::WouldBlock) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
                 Err(error) => {
                     tracing::warn!(%error, "cannot lock SoftHSM's token directory; continuing without the lock");
                     return None;

@@ -7,7 +7,7 @@ use std::path::Path;
 use tally_ports::hsm::HsmError;
 
 /// The file name of OpenSC's `pkcs11-spy`.
-const NAME: &str = "pkcs11-spy";
+const SPY_FILE_NAME: &str = "pkcs11-spy";
 
 /// The variable that tells `pkcs11-spy` which module is behind it. `pkcs11-spy` passes `C_GetInfo` on to that module,
 /// so if its file is renamed, only this text in the file gives it away.
@@ -15,7 +15,7 @@ const VARIABLE: &[u8] = b"PKCS11SPY";
 
 /// Whether the file has the name of such a module.
 pub fn has_spy_name(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| name.to_string_lossy().to_ascii_lowercase().contains(NAME))
+    path.file_name().is_some_and(|name| name.to_string_lossy().to_ascii_lowercase().contains(SPY_FILE_NAME))
 }
 
 /// Whether the file contains `VARIABLE`. A file that cannot be read cannot be loaded either.

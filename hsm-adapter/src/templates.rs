@@ -1,7 +1,7 @@
 //! Device-specific templates, for attributes that PKCS#11 defines but some HSMs reject.
 //!
-//! Only a profile can omit an attribute. The results of probing for these attributes are reported to the operator and never applied automatically,
-//! because a transient fault must not weaken a key that lives for years.
+//! Only a profile can omit an attribute. The results of probing for these attributes are reported to the operator and
+//! never applied automatically, because a transient fault must not weaken a key that lives for years.
 //!
 //! A profile is a TOML file that describes the capabilities and quirks of an HSM model.
 

@@ -56,12 +56,12 @@ impl SoftHsmToken {
     /// [`HsmError::Configuration`], with [`MISSING`] where SoftHSM is not installed.
     pub fn create(dir: &Path, label: &str) -> Result<Self, HsmError> {
         let module = Self::module()?;
-        let conf = prepare(dir).map_err(|e| config_error(format!("`{}`: {e}", dir.display())))?;
+        let conf = create_files(dir).map_err(|e| config_error(format!("`{}`: {e}", dir.display())))?;
         let args = ["--init-token", "--free", "--label", label, "--so-pin", PIN, "--pin", PIN];
-        let output = softhsm(&conf, &args)?;
+        let output = run_softhsm_util(&conf, &args)?;
         // Parse "... is reassigned to slot 123". Only the slot number distinguishes SoftHSM tokens with the same label.
         let slot = output.split_ascii_whitespace().next_back().unwrap_or_default().to_owned();
-        let serial = serial_of(&softhsm(&conf, &["--show-slots"])?, &slot);
+        let serial = parse_slot_serial(&run_softhsm_util(&conf, &["--show-slots"])?, &slot);
         let serial = serial.ok_or_else(|| config_error(format!("softhsm2-util shows no slot `{slot}`")))?;
         Ok(Self { module, label: label.into(), serial, pin_file: dir.join("pin"), env: (SOFTHSM_ENV, conf) })
     }
@@ -95,7 +95,7 @@ impl SoftHsmToken {
 }
 
 /// Creates SoftHSM's token directory, PIN file and configuration file in `dir`. Returns the configuration file's path.
-fn prepare(dir: &Path) -> std::io::Result<PathBuf> {
+fn create_files(dir: &Path) -> std::io::Result<PathBuf> {
     let dir = {
         std::fs::create_dir_all(dir.join("tokens"))?;
         dir.canonicalize()?
@@ -113,7 +113,7 @@ fn prepare(dir: &Path) -> std::io::Result<PathBuf> {
     Ok(conf)
 }
 
-fn softhsm(conf: &Path, args: &[&str]) -> Result<String, HsmError> {
+fn run_softhsm_util(conf: &Path, args: &[&str]) -> Result<String, HsmError> {
     let output = Command::new("softhsm2-util")
         .args(args)
         .env(SOFTHSM_ENV, conf)
@@ -122,13 +122,13 @@ fn softhsm(conf: &Path, args: &[&str]) -> Result<String, HsmError> {
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     } else {
-        let why = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        Err(config_error(format!("softhsm2-util failed: {why}")))
+        let reason = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        Err(config_error(format!("softhsm2-util failed: {reason}")))
     }
 }
 
 /// Extracts a slot's serial number from the output of `softhsm2-util --show-slots`.
-fn serial_of(listing: &str, slot: &str) -> Option<String> {
+fn parse_slot_serial(listing: &str, slot: &str) -> Option<String> {
     let heading = format!("Slot {slot}");
     let mut lines = listing.lines().skip_while(|l| l.trim() != heading);
     lines.find_map(|l| l.trim().strip_prefix("Serial number:")).map(|s| s.trim().to_owned())

@@ -32,7 +32,8 @@ use tally_domain::SecretBytes;
 use tally_domain::dsse::VerifyingKey;
 use tally_ports::hsm::HsmError;
 
-/// Test message, signed to check that the HSM works and has the identity key. No other message that the node signs has this prefix.
+/// Test message, signed to check that the HSM works and has the identity key. No other message that the node signs has
+/// this prefix.
 const PROBE: &[u8] = b"tally/v1/identity-probe";
 
 /// Maximum number of retries on a new session. All sessions may be lost together, and lost again while they are being
@@ -74,7 +75,7 @@ pub struct WorkerSession {
     op_deadline: OpDeadline,
     session: Option<OpenSession>,
     /// Data keys that this session has unwrapped.
-    strict: RefCell<StrictKeys>,
+    strict_keys: RefCell<StrictKeys>,
 }
 
 impl WorkerSession {
@@ -85,7 +86,7 @@ impl WorkerSession {
             shared,
             op_deadline: OpDeadline::new("nothing", Duration::ZERO),
             session: None,
-            strict: RefCell::default(),
+            strict_keys: RefCell::default(),
         }
     }
 
@@ -98,7 +99,7 @@ impl WorkerSession {
     ) -> Result<T, Fault> {
         self.op_deadline = *op_deadline;
         let _inside =
-            self.shared.token.module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
+            self.shared.token.module.gate.enter(op_deadline.expires_at).ok_or_else(|| op_deadline.timeout_fault())?;
         let (mut attempt, mut retries_left) = (Attempt::First, RETRIES_MAX);
         loop {
             let (fault, next_attempt) = match self.ensure_session() {
@@ -117,7 +118,7 @@ impl WorkerSession {
             }
             let may_retry = matches!(fault.class, FaultClass::Session | FaultClass::DataOrDevice | FaultClass::Unknown)
                 && retries_left > 0;
-            if !may_retry || Instant::now() >= op_deadline.due {
+            if !may_retry || Instant::now() >= op_deadline.expires_at {
                 return Err(fault);
             }
             tracing::warn!(error = %fault.error, "the HSM session was lost; opening another");
@@ -176,17 +177,17 @@ impl WorkerSession {
     /// Runs `work` with the handle of a key. The lock is held from lookup to use, because the handle of a destroyed key
     /// may be reused for another key.
     pub fn with_key<T>(&self, key: Key, work: impl Fn(&Session, ObjectHandle) -> Result<T, Fault>) -> Result<T, Fault> {
-        let opened = self.session.as_ref().ok_or_else(no_session)?;
+        let open_session = self.session.as_ref().ok_or_else(no_session)?;
         {
             let _using = self.lock_shared()?;
-            if let Some(handle) = self.shared.token.handle(opened, key) {
+            if let Some(handle) = self.shared.token.handle(open_session, key) {
                 return work(self.session()?, handle);
             }
         }
         let exclusive = self.lock_exclusive()?;
         let found = self.find(key)?.ok_or_else(|| self.missing_key_fault(key))?;
         let _using = exclusive.downgrade().ok_or_else(|| self.op_deadline.timeout_fault())?;
-        self.shared.token.cache_handle(opened, key, found);
+        self.shared.token.cache_handle(open_session, key, found);
         work(self.session()?, found)
     }
 
@@ -268,7 +269,7 @@ impl WorkerSession {
     /// Closes the session, so that the next operation opens a new one.
     pub fn reset_session(&mut self, op_deadline: &OpDeadline) -> Result<(), Fault> {
         let _inside =
-            self.shared.token.module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
+            self.shared.token.module.gate.enter(op_deadline.expires_at).ok_or_else(|| op_deadline.timeout_fault())?;
         self.close_session();
         Ok(())
     }
@@ -281,7 +282,7 @@ impl WorkerSession {
         }
         self.op_deadline = *op_deadline;
         let module = self.shared.token.module;
-        let module_guard = module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
+        let module_guard = module.gate.enter(op_deadline.expires_at).ok_or_else(|| op_deadline.timeout_fault())?;
         self.close_session();
         module.restart(self.shared.token, &module_guard, op_deadline)
     }
@@ -292,7 +293,7 @@ impl WorkerSession {
             .token
             .module
             .gate
-            .lock_exclusive(self.id, self.op_deadline.due)
+            .lock_exclusive(self.id, self.op_deadline.expires_at)
             .ok_or_else(|| self.op_deadline.timeout_fault())
     }
 
@@ -301,14 +302,14 @@ impl WorkerSession {
             .token
             .module
             .gate
-            .lock_shared(self.id, self.op_deadline.due)
+            .lock_shared(self.id, self.op_deadline.expires_at)
             .ok_or_else(|| self.op_deadline.timeout_fault())
     }
 
     /// Fails after the deadline. By then the caller has been told that the outcome is unknown, so the HSM must not be
     /// modified.
     fn check_deadline(&self) -> Result<(), Fault> {
-        if Instant::now() < self.op_deadline.due { Ok(()) } else { Err(self.op_deadline.timeout_fault()) }
+        if Instant::now() < self.op_deadline.expires_at { Ok(()) } else { Err(self.op_deadline.timeout_fault()) }
     }
 
     /// Opens a session if there is none, and checks that the HSM can sign.
@@ -323,7 +324,7 @@ impl WorkerSession {
 
     fn close_session(&mut self) {
         // Unwrapped data keys are destroyed with their session.
-        self.strict.take();
+        self.strict_keys.take();
         if let Some(session) = self.session.take() {
             session.close(self.shared.token.module);
         }
@@ -344,8 +345,8 @@ impl WorkerSession {
 
     /// Tests a new key on a separate session, before anything depends on the key.
     fn test_key(&self, key: Key) -> Result<(), Fault> {
-        let fresh = self.shared.token.open_session()?;
-        let result = fresh.get(self.shared.token.module).ok_or_else(no_session);
+        let test_session = self.shared.token.open_session()?;
+        let result = test_session.get(self.shared.token.module).ok_or_else(no_session);
         let result = result.and_then(|session| {
             let _changing = self.lock_exclusive()?;
             let found = keys::retry_lookup(|| keys::find(session, key, self.rules()))?
@@ -360,7 +361,7 @@ impl WorkerSession {
                 Key::Sealing(_) | Key::Kek(_) | Key::Transfer | Key::Signing(..) | Key::Identity => Ok(()),
             }
         });
-        fresh.close(self.shared.token.module);
+        test_session.close(self.shared.token.module);
         result
     }
 
@@ -389,7 +390,7 @@ impl WorkerSession {
     fn require_login(&self) -> Result<(), Fault> {
         match self.session()?.get_session_info()?.session_state() {
             SessionState::RwUser => Ok(()),
-            _ => Err(Fault::session("C_FindObjects", "CKR_USER_NOT_LOGGED_IN")),
+            _ => Err(Fault::session_lost("C_FindObjects", "CKR_USER_NOT_LOGGED_IN")),
         }
     }
 }
@@ -409,7 +410,7 @@ fn is_not_found(fault: &Fault) -> bool {
 }
 
 fn no_session() -> Fault {
-    Fault::session("C_OpenSession", "no session")
+    Fault::session_lost("C_OpenSession", "no session")
 }
 
 fn empty_hsm_fault() -> Fault {

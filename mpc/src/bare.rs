@@ -44,7 +44,7 @@ impl BareShare {
 
     fn from_scalar(record: &KeyRecord, me: PartyIndex, scalar: &[u8]) -> Result<Self, Fault> {
         let public = KeyPublic::from_record(record);
-        if public.share_of(me) != Some(&public_point(record.scheme, scalar)?) {
+        if public.public_share(me) != Some(&public_point(record.scheme, scalar)?) {
             return Err(Fault::caller(Misuse::BadShare));
         }
         Ok(Self { me, public, scalar: SecretBytes::new(scalar.to_vec()) })

@@ -5,7 +5,7 @@ use dkls23_core::protocols::{Abort, AbortKind, AbortReason, PartiesMessage, Part
 use tally_domain::PartyIndex;
 
 /// Converts a party index to the library's type.
-pub(crate) fn index(party: PartyIndex) -> Result<LibraryIndex, Fault> {
+pub(crate) fn library_index(party: PartyIndex) -> Result<LibraryIndex, Fault> {
     LibraryIndex::new(party.get()).map_err(|_| Fault::Bug { what: "party index zero" })
 }
 
@@ -18,7 +18,7 @@ pub(crate) fn check_parties(claimed: &PartiesMessage, from: PartyIndex, to: Part
 /// Attributes an abort to a party. A ban by the library is always a ban here. Some aborts that the library calls
 /// recoverable also name a counterparty. These concern a proof or opening received directly from that party, after the
 /// sessions were confirmed to match, so S-3.14 treats them as malicious.
-pub(crate) fn fault(abort: &Abort, me: PartyIndex, round: u8) -> Fault {
+pub(crate) fn classify_abort(abort: &Abort, me: PartyIndex, round: u8) -> Fault {
     let blame = |party: LibraryIndex, cause| match PartyIndex::new(party.as_u8()) {
         Ok(culprit) if culprit != me => Fault::Malicious { culprit, round, what: cause },
         _ => Fault::Bug { what: "the library blames ourselves" },

@@ -102,7 +102,7 @@ pub(crate) fn signing_share<C: Suite>(root: &KeyPackage<C>, derived: &DerivedKey
     if derived.is_root() {
         return Ok(C::signing_package(root.clone(), derived));
     }
-    let tweak = scalar::<C>(derived)?;
+    let tweak = tweak_scalar::<C>(derived)?;
     let offset = C::Group::generator() * tweak;
     let child = KeyPackage::new(
         *root.identifier(),
@@ -122,7 +122,7 @@ pub(crate) fn signing_public<C: Suite>(
     if derived.is_root() {
         return Ok(C::signing_public(root, derived));
     }
-    let offset = C::Group::generator() * scalar::<C>(derived)?;
+    let offset = C::Group::generator() * tweak_scalar::<C>(derived)?;
     let shares = root.verifying_shares().iter();
     let shares: BTreeMap<_, _> =
         shares.map(|(id, share)| (*id, VerifyingShare::new(share.to_element() + offset))).collect();
@@ -130,25 +130,25 @@ pub(crate) fn signing_public<C: Suite>(
     Ok(C::signing_public(PublicKeyPackage::new(shares, key, root.min_signers()), derived))
 }
 
-fn scalar<C: Ciphersuite>(derived: &DerivedKey) -> Result<Scalar<C>, Fault> {
+fn tweak_scalar<C: Ciphersuite>(derived: &DerivedKey) -> Result<Scalar<C>, Fault> {
     let bytes = derived.tweak.as_slice().try_into().map_err(|_| Fault::Bug { what: "length of a scalar" })?;
     <<C::Group as Group>::Field>::deserialize(&bytes).map_err(|_| Fault::Bug { what: "tweak not below the order" })
 }
 
 /// Converts the public key and public shares to the library's type.
 pub(crate) fn public_keys<C: Suite>(key: &crate::share::KeyPublic) -> Result<PublicKeyPackage<C>, Fault> {
-    let bad = |_| Fault::caller(Misuse::BadPublicKey);
+    let bad_public_key = |_| Fault::caller(Misuse::BadPublicKey);
     let mut shares = BTreeMap::new();
     for party in key.threshold.parties() {
-        let bytes = key.share_of(party).ok_or(Fault::caller(Misuse::BadPublicKey))?;
-        shares.insert(identifier(party)?, VerifyingShare::deserialize(bytes).map_err(bad)?);
+        let bytes = key.public_share(party).ok_or(Fault::caller(Misuse::BadPublicKey))?;
+        shares.insert(identifier(party)?, VerifyingShare::deserialize(bytes).map_err(bad_public_key)?);
     }
-    let verifying_key = VerifyingKey::deserialize(&key.public_key).map_err(bad)?;
+    let verifying_key = VerifyingKey::deserialize(&key.public_key).map_err(bad_public_key)?;
     Ok(PublicKeyPackage::new(shares, verifying_key, Some(u16::from(key.threshold.t()))))
 }
 
 /// Attributes an error to a party. Only checks that cannot fail by accident name a culprit.
-pub(crate) fn fault<C: Ciphersuite>(error: &Error<C>, round: u8, fallback: Disagreement) -> Fault {
+pub(crate) fn classify_error<C: Ciphersuite>(error: &Error<C>, round: u8, fallback: Disagreement) -> Fault {
     let check = match error {
         Error::InvalidProofOfKnowledge { .. } => FailedCheck::Proof,
         Error::InvalidSecretShare { .. } => FailedCheck::SecretShare,

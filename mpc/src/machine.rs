@@ -105,17 +105,17 @@ pub(crate) struct Machine<S> {
     send_only: BTreeSet<PartyIndex>,
     round: u8,
     state: Option<S>,
-    current: BTreeMap<PartyIndex, Zeroizing<Vec<u8>>>,
+    current_messages: BTreeMap<PartyIndex, Zeroizing<Vec<u8>>>,
     /// Buffered messages for the next round, at most one per sender. A faster peer cannot be further ahead than that.
-    early: BTreeMap<PartyIndex, Zeroizing<Vec<u8>>>,
+    early_messages: BTreeMap<PartyIndex, Zeroizing<Vec<u8>>>,
 }
 
 impl<S> Machine<S> {
     /// A machine in round 1, and that round's messages.
     pub(crate) fn start(ctx: PartyContext, state: S, messages: Messages) -> (Self, Vec<Outgoing>) {
         let outgoing = ctx.frame(1, messages);
-        let (send_only, current, early) = Default::default();
-        (Self { ctx, send_only, round: 1, state: Some(state), current, early }, outgoing)
+        let (send_only, current_messages, early_messages) = Default::default();
+        (Self { ctx, send_only, round: 1, state: Some(state), current_messages, early_messages }, outgoing)
     }
 
     /// Makes round 1 wait for these parties too.
@@ -135,7 +135,7 @@ impl<S> Machine<S> {
     /// The parties whose message for this round is missing.
     pub(crate) fn missing(&self) -> Vec<PartyIndex> {
         let waiting = self.state.is_some();
-        self.senders().filter(|p| waiting && !self.current.contains_key(p)).collect()
+        self.senders().filter(|p| waiting && !self.current_messages.contains_key(p)).collect()
     }
 
     /// Takes a message; runs every round that it completes.
@@ -153,13 +153,13 @@ impl<S> Machine<S> {
         let mut state = self.state.take().ok_or(Fault::caller(Misuse::Ended))?;
         self.accept(from, bytes).map_err(|what| Fault::Violation { culprit: from, round: self.round, what })?;
         let mut outgoing = Vec::new();
-        while self.current.len() == self.senders().count() {
-            let bodies = RoundMessages { round: self.round, by_sender: std::mem::take(&mut self.current) };
+        while self.current_messages.len() == self.senders().count() {
+            let bodies = RoundMessages { round: self.round, by_sender: std::mem::take(&mut self.current_messages) };
             match step(&self.ctx, state, bodies)? {
                 Step::Next(next, messages) => {
                     state = next;
                     self.round += 1;
-                    self.current = std::mem::take(&mut self.early);
+                    self.current_messages = std::mem::take(&mut self.early_messages);
                     outgoing.extend(self.ctx.frame(self.round, messages));
                 }
                 Step::Done(output) => return Ok(Progress::Done(outgoing, output)),
@@ -171,11 +171,11 @@ impl<S> Machine<S> {
 
     fn accept(&mut self, from: PartyIndex, bytes: &[u8]) -> Result<(), BadMessage> {
         let PartyContext { kind, session, me, .. } = self.ctx;
-        let round = wire::round_of(kind, bytes)?;
+        let round = wire::read_round(kind, bytes)?;
         let slot = if round == self.round {
-            &mut self.current
+            &mut self.current_messages
         } else if round == self.round + 1 && round <= kind.rounds() && !self.send_only.contains(&from) {
-            &mut self.early
+            &mut self.early_messages
         } else {
             return Err(BadMessage::OutOfTurn);
         };

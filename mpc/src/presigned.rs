@@ -71,11 +71,11 @@ impl Presigned {
             return Err(count_error);
         }
         let one = |(index, (mut presignature, seed)): (usize, (Presignature, Seed))| {
-            let commitment_of = |party: PartyIndex| commitments.get(&party)?.get(index).copied();
-            if commitment_of(presignature.me) != Some(seed.commitment(presignature.me)) {
+            let party_commitment = |party: PartyIndex| commitments.get(&party)?.get(index).copied();
+            if party_commitment(presignature.me) != Some(seed.commitment(presignature.me)) {
                 return None;
             }
-            let commitments: Vec<_> = presignature.signers.iter().map(commitment_of).collect::<Option<_>>()?;
+            let commitments: Vec<_> = presignature.signers.iter().map(party_commitment).collect::<Option<_>>()?;
             let binding = TaggedHash::new("tally/v1/presigned").field(&presignature.binding.0);
             presignature.binding = commitments.iter().fold(binding, |hash, one| hash.field(&one.0)).finish();
             Some(Self { presignature, scheme, seed, commitments })

@@ -66,8 +66,9 @@ impl Reshare {
         session: SessionId,
         rng: &mut R,
     ) -> Result<(Option<Self>, Vec<Outgoing>), Fault> {
-        let old: BTreeSet<_> = plan.dealers.values().filter(|party| plan.from.node(**party).is_some()).collect();
-        if old.len() != plan.dealers.len() || old.len() < usize::from(plan.from.threshold.t()) {
+        let old_indices: BTreeSet<_> =
+            plan.dealers.values().filter(|party| plan.from.node(**party).is_some()).collect();
+        if old_indices.len() != plan.dealers.len() || old_indices.len() < usize::from(plan.from.threshold.t()) {
             return Err(Fault::caller(Misuse::Count));
         }
         if plan.dealers.get(&me).copied() != share.map(BareShare::party)
@@ -90,8 +91,8 @@ impl Reshare {
         let ctx = PartyContext { kind, session, me, peers: plan.to.parties().filter(|party| *party != me).collect() };
         let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| Ok(dealings.remove(&to)))?;
         let (machine, outgoing) = Machine::start(ctx, Round::Dealings { own_dealing: dealings.remove(&me) }, messages);
-        let leaving = plan.dealers.keys().copied().filter(|dealer| dealer.get() > plan.to.n()).collect();
-        Ok((is_holder.then(|| Self { plan, machine: machine.with_send_only(leaving) }), outgoing))
+        let departing_dealers = plan.dealers.keys().copied().filter(|dealer| dealer.get() > plan.to.n()).collect();
+        Ok((is_holder.then(|| Self { plan, machine: machine.with_send_only(departing_dealers) }), outgoing))
     }
 
     /// Handles a message from `from`, as identified by the channel.

@@ -87,7 +87,7 @@ impl KeyPublic {
     }
 
     /// A party's public share.
-    pub(crate) fn share_of(&self, party: PartyIndex) -> Option<&[u8]> {
+    pub(crate) fn public_share(&self, party: PartyIndex) -> Option<&[u8]> {
         self.public_shares.get(usize::from(party.get()) - 1).map(Vec::as_slice)
     }
 }
@@ -158,18 +158,18 @@ impl KeyShare {
     /// # Errors
     /// [`Misuse::BadShare`].
     pub fn from_bytes(bytes: &SecretBytes) -> Result<Self, Fault> {
-        let bad = Fault::caller(Misuse::BadShare);
+        let bad_share = Fault::caller(Misuse::BadShare);
         let scheme = match bytes.expose() {
-            [VERSION, scheme, ..] => Scheme::from_number(u32::from(*scheme)).ok_or(bad)?,
-            _ => return Err(bad),
+            [VERSION, scheme, ..] => Scheme::from_number(u32::from(*scheme)).ok_or(bad_share)?,
+            _ => return Err(bad_share),
         };
         let (stored, secret) = match scheme {
             Scheme::EcdsaSecp256k1 => read(bytes, |party| Secret::Dkls(Box::new(party))),
             Scheme::Ed25519 => read(bytes, Ed25519::wrap_secret),
             Scheme::Taproot => read(bytes, Taproot::wrap_secret),
         }
-        .ok_or(bad)?;
-        let threshold = Threshold::new(u32::from(stored.t), u32::from(stored.n)).map_err(|_| bad)?;
+        .ok_or(bad_share)?;
+        let threshold = Threshold::new(u32::from(stored.t), u32::from(stored.n)).map_err(|_| bad_share)?;
         let StoredPublic { me, public_key, public_shares, .. } = stored;
         Self::new(me, KeyPublic { scheme, threshold, public_key, public_shares }, secret)
     }
@@ -192,7 +192,7 @@ impl KeyShare {
             Secret::Ed25519(share) => package_matches(share.package(), self.me, *threshold, public_key),
             Secret::Taproot(share) => package_matches(share.package(), self.me, *threshold, public_key),
         };
-        secret_matches && self.own_public_share().as_deref() == self.public.share_of(self.me)
+        secret_matches && self.own_public_share().as_deref() == self.public.public_share(self.me)
     }
 
     /// The secret share times the generator.

@@ -76,7 +76,7 @@ impl<C: Suite> Polynomial<C> {
 }
 
 /// The value of a committed polynomial at a party, times the generator.
-pub(crate) fn committed_at<C: Suite>(commitment: &[Element<C>], party: PartyIndex) -> Result<Element<C>, Fault> {
+pub(crate) fn evaluate_commitment<C: Suite>(commitment: &[Element<C>], party: PartyIndex) -> Result<Element<C>, Fault> {
     let x = identifier::<C>(party)?.to_scalar();
     Ok(commitment.iter().rev().fold(C::Group::identity(), |sum, term| sum * x + *term))
 }

@@ -60,11 +60,11 @@ fn verify_ecdsa(public_key: &[u8], digest: &[u8], r: &[u8; 32], s: &[u8; 32], re
     let key = VerifyingKey::from(crate::derive::parse(public_key).ok()?);
     let signature = EcdsaSignature::from_scalars(*r, *s).ok()?;
     let id = RecoveryId::from_byte(recovery_id)?;
-    let low = signature.normalize_s() == signature;
+    let is_low_s = signature.normalize_s() == signature;
     // Recovery solves the verification equation sR = zG + rQ for Q (SEC 1, 4.1.6). If Q is the key, the signature is
     // valid.
     let recovered = VerifyingKey::recover_from_prehash(digest, &signature, id).ok()?;
-    Some(low && recovered == key)
+    Some(is_low_s && recovered == key)
 }
 
 fn verify_ed25519(public_key: &[u8], message: &[u8], bytes: &[u8; 64]) -> Option<bool> {

@@ -96,7 +96,7 @@ impl MessageAddress {
 }
 
 /// Reads the round number, before anything else in the message is trusted.
-pub(crate) fn round_of(kind: ProtocolKind, bytes: &[u8]) -> Result<u8, BadMessage> {
+pub(crate) fn read_round(kind: ProtocolKind, bytes: &[u8]) -> Result<u8, BadMessage> {
     if bytes.len() > kind.message_max_bytes() {
         return Err(BadMessage::Oversized);
     }

@@ -16,8 +16,8 @@ use tally_domain::{
     RequestId, Scheme, Tenant, UnixMillis,
 };
 use tally_policy::{
-    ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, EXAMPLE, Files, PolicyAction, approval_text,
-    charges, decide_approved,
+    ApprovalTarget, Approvals, Bundle, Decision, DecisionRequest, EXAMPLE, Files, PolicyAction, approval_text, charges,
+    decide_approved,
 };
 
 const RULES: usize = 100;
@@ -142,10 +142,10 @@ impl DecodedRequest {
         }
     }
 
-    fn subject(&self, bundle: &Bundle) -> ApprovalSubject<'_> {
+    fn subject(&self, bundle: &Bundle) -> ApprovalTarget<'_> {
         let Intent { tenant, request_id, client, .. } = &self.intent;
         let summary_digest = approval_text(bundle, &self.request()).digest;
-        ApprovalSubject { tenant, request_id: *request_id, client, intent_digest: self.digest, summary_digest }
+        ApprovalTarget { tenant, request_id: *request_id, client, intent_digest: self.digest, summary_digest }
     }
 
     fn approved(&self, bundle: &Bundle, approver: &str, seed: u8) -> Envelope {

@@ -17,7 +17,7 @@ pub const APPROVAL_VALIDITY_MAX_MS: u64 = DAY_MS;
 
 /// The request to be approved.
 #[derive(Debug, Clone, Copy)]
-pub struct ApprovalSubject<'a> {
+pub struct ApprovalTarget<'a> {
     /// Tenant of the request.
     pub tenant: &'a Tenant,
     /// The request.
@@ -80,10 +80,10 @@ impl Approvals {
 
     /// Collects the valid decisions in `envelopes` and ignores the rest. With more than [`APPROVALS_MAX`] envelopes,
     /// all are ignored.
-    pub fn collect(bundle: &Bundle, subject: &ApprovalSubject<'_>, envelopes: &[Envelope], now: UnixMillis) -> Self {
+    pub fn collect(bundle: &Bundle, target: &ApprovalTarget<'_>, envelopes: &[Envelope], now: UnixMillis) -> Self {
         let mut approvals = Self::none();
         let candidates = if envelopes.len() > APPROVALS_MAX { &[] } else { envelopes };
-        for approval in candidates.iter().filter_map(|e| check_approval(bundle, subject, e, now).ok()) {
+        for approval in candidates.iter().filter_map(|e| check_approval(bundle, target, e, now).ok()) {
             match approval.verdict {
                 Verdict::Approve => approvals.approved.insert(approval.approver),
                 Verdict::Reject => approvals.rejected.insert(approval.approver),
@@ -119,7 +119,7 @@ impl Approvals {
 /// [`InvalidApproval`].
 pub fn check_approval(
     bundle: &Bundle,
-    subject: &ApprovalSubject<'_>,
+    target: &ApprovalTarget<'_>,
     envelope: &Envelope,
     now: UnixMillis,
 ) -> Result<Approval, InvalidApproval> {
@@ -130,32 +130,32 @@ pub fn check_approval(
     if bundle.edition() < Edition::Two && !Approval::reason(envelope).is_empty() {
         return Err(InvalidApproval::Reason);
     }
-    if operates(bundle, &approval.approver, subject.client) {
+    if operates(bundle, &approval.approver, target.client) {
         return Err(InvalidApproval::Initiator);
     }
-    let same_request = approval.tenant == *subject.tenant && approval.request_id == subject.request_id;
+    let same_request = approval.tenant == *target.tenant && approval.request_id == target.request_id;
     if approval.cluster != bundle.header().cluster || !same_request {
         return Err(InvalidApproval::OtherRequest);
     }
-    if approval.intent_digest != subject.intent_digest {
+    if approval.intent_digest != target.intent_digest {
         return Err(InvalidApproval::OtherIntent);
     }
     match approval.verdict {
         Verdict::Reject => Ok(approval),
-        Verdict::Approve => check_current(bundle, subject, approval, now),
+        Verdict::Approve => check_current(bundle, target, approval, now),
     }
 }
 
 fn check_current(
     bundle: &Bundle,
-    subject: &ApprovalSubject<'_>,
+    target: &ApprovalTarget<'_>,
     approval: Approval,
     now: UnixMillis,
 ) -> Result<Approval, InvalidApproval> {
     if approval.bundle != bundle.digest() {
         return Err(InvalidApproval::OtherBundle);
     }
-    if approval.summary_digest != subject.summary_digest {
+    if approval.summary_digest != target.summary_digest {
         return Err(InvalidApproval::OtherSummary);
     }
     if now >= approval.expires_at {
@@ -168,9 +168,9 @@ fn check_current(
 }
 
 impl Bundle {
-    /// Whether any approval path in `needs` includes this approver.
-    pub fn needs_approver(&self, needs: &[ApprovalRequirement], approver: &ApproverName) -> bool {
-        let quorums = needs.iter().flat_map(|need| &need.paths).flat_map(|path| &path.needed);
+    /// Whether any approval path in `requirements` includes this approver.
+    pub fn needs_approver(&self, requirements: &[ApprovalRequirement], approver: &ApproverName) -> bool {
+        let quorums = requirements.iter().flat_map(|requirement| &requirement.paths).flat_map(|path| &path.needed);
         quorums.into_iter().any(|q| self.groups.group(&q.group).is_some_and(|members| members.contains(approver)))
     }
 
@@ -184,18 +184,21 @@ impl Bundle {
     }
 
     /// An approver's keys and passkeys.
-    pub fn keys_of(&self, approver: &ApproverName) -> Option<Vec<ApproverKey>> {
+    pub fn approver_keys(&self, approver: &ApproverName) -> Option<Vec<ApproverKey>> {
         self.groups.approver(approver).map(Approver::all_keys)
     }
 
-    /// Returns the eligible approvers for `needs` with their file-based keys. Excludes those who operate the client.
+    /// Returns the eligible approvers for `requirements` with their file-based keys. Excludes those who operate the
+    /// client.
     pub fn approvers(
         &self,
-        needs: &[ApprovalRequirement],
+        requirements: &[ApprovalRequirement],
         client: &ClientId,
     ) -> Vec<(ApproverName, Vec<VerifyingKey>)> {
-        let eligible =
-            self.groups.approvers().filter(|(name, p)| self.needs_approver(needs, name) && !p.clients.contains(client));
+        let eligible = self
+            .groups
+            .approvers()
+            .filter(|(name, p)| self.needs_approver(requirements, name) && !p.clients.contains(client));
         eligible.map(|(name, approver)| (name.clone(), approver.keys.clone())).collect()
     }
 

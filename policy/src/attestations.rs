@@ -73,21 +73,21 @@ pub(crate) struct VerifiedAttestations<'a>(
 impl<'a> VerifiedAttestations<'a> {
     pub(crate) fn verify_at(bundle: &'a Bundle, attestations: Attestations<'_>, now: UnixMillis) -> Self {
         let check = |(name, provider)| {
-            let valid = |attestation: Attestation| match attestation.expires_at {
+            let check_expiry = |attestation: Attestation| match attestation.expires_at {
                 end if now >= end => Err(InvalidAttestation::Expired(end)),
                 _ => Ok(attestation),
             };
             let hint = |error| match (error, attestations) {
                 (InvalidAttestation::Absent, Attestations::FromIntent(intent)) => {
-                    let mut named =
+                    let mut provider_names =
                         intent.statements.iter().filter_map(Attestation::claimed).map(|attestation| attestation.source);
-                    named
+                    provider_names
                         .find(|name| !bundle.risk_providers.contains_key(name))
                         .map_or(InvalidAttestation::Absent, InvalidAttestation::UnknownProvider)
                 }
                 (error, _) => error,
             };
-            (name, (provider, verify_attestation(name, provider, attestations).and_then(valid).map_err(hint)))
+            (name, (provider, verify_attestation(name, provider, attestations).and_then(check_expiry).map_err(hint)))
         };
         Self(bundle.risk_providers.iter().map(check).collect())
     }
@@ -213,8 +213,8 @@ impl Bundle {
         for permit in self.rules.list().iter().filter(|rule| rules.split(',').any(|id| id == rule.id)) {
             let contradiction = |action| self.contradiction(permit, &request(action)?, &verified);
             // A permit may name several actions, and the log does not say which one it was.
-            let each: Option<Vec<_>> = permit.actions().into_iter().map(contradiction).collect();
-            if let Some(unjustified) = each.and_then(|each| each.into_iter().next()) {
+            let contradictions: Option<Vec<_>> = permit.actions().into_iter().map(contradiction).collect();
+            if let Some(unjustified) = contradictions.and_then(|contradictions| contradictions.into_iter().next()) {
                 return Err(unjustified);
             }
         }

@@ -199,7 +199,7 @@ impl Bundle {
     }
 
     /// The CAIP-2 chain that `networks.toml` binds a key to, if it names the key.
-    pub fn network_of(&self, key: &KeyName) -> Option<&str> {
+    pub fn key_chain(&self, key: &KeyName) -> Option<&str> {
         self.networks.get(key.as_str()).map(|settings| settings.chain.as_str())
     }
 
@@ -263,7 +263,7 @@ impl Bundle {
             forbids: ids(Effect::Forbid),
             lists: self.lists.iter().map(|(name, entries)| (name.clone(), entries.len())).collect(),
             assets: self.assets.describe(),
-            contracts: self.contracts.sizes(),
+            contracts: self.contracts.function_counts(),
             limits: self.limit_ids().map(LimitId::to_string).collect(),
             groups: self.groups.sizes(),
             risk_providers: self.risk_providers.keys().map(ToString::to_string).collect(),

@@ -4,7 +4,7 @@
 mod mutate;
 mod read;
 
-pub use mutate::{Threshold, untested_thresholds};
+pub use mutate::{UntestedThreshold, untested_thresholds};
 
 use crate::approvals::Approvals;
 use crate::attestations::Attestations;
@@ -30,7 +30,7 @@ pub struct Case {
     action: CaseAction,
     approvals: Approvals,
     attestations: Vec<Attestation>,
-    expected: Expected,
+    expected: ExpectedDecision,
 }
 
 enum CaseAction {
@@ -41,7 +41,7 @@ enum CaseAction {
 }
 
 /// The expected decision. Fields that are not set match anything.
-struct Expected {
+struct ExpectedDecision {
     verdict: &'static str,
     rule: Option<String>,
     reason: Option<Reason>,
@@ -99,21 +99,21 @@ impl Case {
             }
             sums
         });
-        let actual = Actual::from_decision(&decision, charged);
+        let actual = ActualDecision::from_decision(&decision, charged);
         let mismatch = (!actual.matches(&self.expected)).then(|| self.expected.to_string());
         CaseReport { file: self.file.clone(), name: self.name.clone(), actual: actual.to_string(), mismatch }
     }
 }
 
 /// The actual decision, reduced to the fields that a test case can check.
-struct Actual {
+struct ActualDecision {
     verdict: &'static str,
     rules: Vec<String>,
     reason: Option<Reason>,
     charges: Option<BTreeMap<String, u128>>,
 }
 
-impl Actual {
+impl ActualDecision {
     fn from_decision(decision: &Decision, charges: Option<BTreeMap<String, u128>>) -> Self {
         let (verdict, rules, reason) = match decision {
             Decision::Permit { rule } => (PERMIT, vec![rule.clone()], None),
@@ -129,7 +129,7 @@ impl Actual {
         Self { verdict, rules, reason, charges }
     }
 
-    fn matches(&self, expected: &Expected) -> bool {
+    fn matches(&self, expected: &ExpectedDecision) -> bool {
         self.verdict == expected.verdict
             && expected.rule.as_ref().is_none_or(|rule| self.rules.contains(rule))
             && expected.reason.is_none_or(|reason| self.reason == Some(reason))
@@ -137,7 +137,7 @@ impl Actual {
     }
 }
 
-impl std::fmt::Display for Actual {
+impl std::fmt::Display for ActualDecision {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.verdict)?;
         if let Some(reason) = self.reason {
@@ -150,7 +150,7 @@ impl std::fmt::Display for Actual {
     }
 }
 
-impl std::fmt::Display for Expected {
+impl std::fmt::Display for ExpectedDecision {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.verdict)?;
         if let Some(reason) = self.reason {

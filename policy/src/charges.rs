@@ -191,7 +191,9 @@ fn from_spend<'a>(bundle: &'a Bundle, spend: &'a SpendFacts) -> Vec<Activity<'a>
 /// Returns `None` for a contract that the bundle does not list, because it may ignore the nonce. Also returns `None`
 /// for Solana (docs/adr/0024).
 pub fn single_use_id(bundle: &Bundle, facts: &Facts) -> Option<Digest> {
-    if let Facts::Spend(SpendFacts { network, terms: SpendTerms::Bitcoin { anchor, .. }, .. }) = facts {
+    if let Facts::Spend(SpendFacts { network, terms: SpendTerms::Bitcoin { exclusion_outpoint: anchor, .. }, .. }) =
+        facts
+    {
         return Some(spent_coin(network.chain(), anchor));
     }
     let Facts::TypedData(typed) = facts else { return None };
@@ -277,7 +279,9 @@ fn matches(bundle: &Bundle, request: &DecisionRequest<'_>, limit: &Limit, activi
         && match &activity.outflow {
             Outflow::Nothing | Outflow::Cards(_) => scope.asset.is_none() && scope.to.is_none() && scope.list.is_none(),
             Outflow::Unknown { .. } => true,
-            Outflow::Asset { symbol, to, .. } => field_matches(&scope.asset, symbol) && is_payee_of(bundle, scope, to),
+            Outflow::Asset { symbol, to, .. } => {
+                field_matches(&scope.asset, symbol) && scope_covers_payee(bundle, scope, to)
+            }
             Outflow::Fee { symbol, .. } => {
                 let by_payee = scope.to.is_some() || scope.list.is_some() || limit.by.contains(&GroupBy::To);
                 field_matches(&scope.asset, symbol) && !by_payee && matches!(limit.cap, Cap::Amount { .. })
@@ -286,7 +290,7 @@ fn matches(bundle: &Bundle, request: &DecisionRequest<'_>, limit: &Limit, activi
 }
 
 /// Whether a limit is for payments to this address or account.
-pub(crate) fn is_payee_of(bundle: &Bundle, scope: &Scope, to: &str) -> bool {
+pub(crate) fn scope_covers_payee(bundle: &Bundle, scope: &Scope, to: &str) -> bool {
     let is_same_account = |named: &str| Account::parse(named).is_some_and(|account| account.canonical().as_str() == to);
     let field_matches = |named: &String| named == to || bundle.edition() >= Edition::Two && is_same_account(named);
     let listed =

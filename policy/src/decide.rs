@@ -190,12 +190,12 @@ impl Evaluator<'_> {
     /// Each movement and each allowance is decided alone, and all must be permitted.
     fn transaction(&self, tx: &TransactionFacts) -> Decision {
         let movements = tx.movements.iter().map(|movement| self.movement(tx, movement));
-        let all = movements.chain(tx.allowances.iter().map(|allowance| self.allowance_of_transaction(tx, allowance)));
+        let all = movements.chain(tx.allowances.iter().map(|allowance| self.transaction_allowance(tx, allowance)));
         pending::combine(all).unwrap_or_else(|| deny_with_error("the transaction does nothing".into()))
     }
 
     fn movement(&self, tx: &TransactionFacts, movement: &Movement) -> Decision {
-        let Some(native) = self.native(&tx.chain) else {
+        let Some(native) = self.native_asset(&tx.chain) else {
             return self.opaque(&unknown_asset(&tx.chain, &movement.asset, &movement.to));
         };
         let same_asset = tx.movements.iter().filter(|other| other.asset.contract() == movement.asset.contract());
@@ -234,7 +234,7 @@ impl Evaluator<'_> {
         self.evaluate("sign", record)
     }
 
-    fn native(&self, chain: &str) -> Option<&Asset> {
+    fn native_asset(&self, chain: &str) -> Option<&Asset> {
         self.bundle.assets.find(chain, &AssetRef::Native)
     }
 
@@ -254,8 +254,8 @@ impl Evaluator<'_> {
             permitted @ (Decision::Permit { .. } | Decision::NeedsApproval(_)) => permitted,
             Decision::Deny(denied) => {
                 let denials = (denied.forbidden_by.len(), denied.errors.len(), denied.rejected_by.len());
-                let unpermitted = denials == (0, 0, 0) && denied.attestation.is_none();
-                let reason = if unpermitted { Reason::TxOpaque } else { denied.reason };
+                let only_lacks_permit = denials == (0, 0, 0) && denied.attestation.is_none();
+                let reason = if only_lacks_permit { Reason::TxOpaque } else { denied.reason };
                 Decision::Deny(Denial { reason, why_opaque: Some(why), ..denied })
             }
         }

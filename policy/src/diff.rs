@@ -1,11 +1,12 @@
 //! Lists the changes between two bundles, and classifies each as restrictive or permissive.
 //!
-//! Nodes run no solver, so the restrictive changes are a fixed list that they can check (S-2.3). They include adding a forbid, deleting a permit, adding or lowering a limit, raising an approval count, removing from an allow-list and adding to a
-//! deny-list. Removing access is also restrictive: a client or one of its TLS keys or groups, an approver or admin or
-//! one of their keys, a risk provider's key or model, and a console URL or view.
+//! Nodes run no solver, so the restrictive changes are a fixed list that they can check (S-2.3). They include adding a
+//! forbid, deleting a permit, adding or lowering a limit, raising an approval count, removing from an allow-list and
+//! adding to a deny-list. Removing access is also restrictive: a client or one of its TLS keys or groups, an approver
+//! or admin or one of their keys, a risk provider's key or model, and a console URL or view.
 //!
-//! Any change that this module does not explicitly classify as restrictive is permissive. So is a change that may remove a client's right to freeze or veto
-//! ([`RevokedRight`]).
+//! Any change that this module does not explicitly classify as restrictive is permissive. So is a change that may
+//! remove a client's right to freeze or veto ([`RevokedRight`]).
 //!
 //! A *view* grants a group of console users read access to requests or screens.
 
@@ -73,11 +74,11 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     all.extend(limits::changes(old, new));
     all.extend(lists::changes(old, new, &rights));
     all.extend(people::approvers(old, new));
-    let whole = [
+    let file_changes = [
         (old.assets != new.assets, ASSETS, "assets or their decimals have changed"),
         (old.contracts != new.contracts, CONTRACTS, "contracts or their ABIs have changed"),
     ];
-    let changed = whole.into_iter().filter(|(changed, ..)| *changed);
+    let changed = file_changes.into_iter().filter(|(changed, ..)| *changed);
     all.extend(changed.map(|(_, file, description)| Change::new(Direction::Permissive, file, "", description)));
     all.extend(networks(old, new));
     all.extend(risk_providers(old, new));
@@ -107,9 +108,9 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
 fn networks(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let keys: BTreeSet<_> = old.networks.keys().chain(new.networks.keys()).collect();
     let change = |key| {
-        let unnamed = || "the main networks, and every EVM chain".to_owned();
+        let default_networks = || "the main networks, and every EVM chain".to_owned();
         let [before, after] =
-            [old, new].map(|bundle| bundle.networks.get(key).map_or_else(unnamed, ToString::to_string));
+            [old, new].map(|bundle| bundle.networks.get(key).map_or_else(default_networks, ToString::to_string));
         let description = format!("the network or network settings of key {key} have changed");
         (before != after).then(|| {
             Change::new(Direction::Permissive, NETWORKS, key, description).with_before_after(Some(before), Some(after))

@@ -64,14 +64,14 @@ impl Bundle {
         approvers
             .map(|(name, approver)| ApproverSummary {
                 name: name.clone(),
-                groups: self.groups.groups_of(name),
+                groups: self.groups.groups_containing(name),
                 clients: approver.clients.clone(),
             })
             .collect()
     }
 
     /// Returns the source text of each of a rule's conditions.
-    pub fn conditions_of(&self, rule: &crate::Rule) -> Vec<&str> {
-        self.rules.conditions_of(rule)
+    pub fn condition_texts(&self, rule: &crate::Rule) -> Vec<&str> {
+        self.rules.condition_texts(rule)
     }
 }

@@ -34,29 +34,29 @@ impl Edit {
     /// [`BundleError`] when the item to edit is missing, or is not written in the usual form.
     pub fn apply(&self, mut files: Files) -> Result<Files, BundleError> {
         match self {
-            Self::AddPayee { list, address, name } => change(&mut files, &list_path(list)?, |text| {
+            Self::AddPayee { list, address, name } => edit_file(&mut files, &list_path(list)?, |text| {
                 let (address, name) = (one_line(address, "address")?, one_line(name, "name")?);
-                Ok(appended(
+                Ok(append_text(
                     text,
                     &if name.is_empty() { format!("{address}\n") } else { format!("{address} = {name}\n") },
                 ))
             })?,
             Self::RemovePayee { list, address } => {
-                change(&mut files, &list_path(list)?, |text| without_line(text, address))?
+                edit_file(&mut files, &list_path(list)?, |text| without_line(text, address))?
             }
-            Self::SetLimit { id, max } => change(&mut files, LIMITS, |text| set_limit(text, id, max.trim()))?,
+            Self::SetLimit { id, max } => edit_file(&mut files, LIMITS, |text| set_limit(text, id, max.trim()))?,
             Self::Enrol { entry, groups } => enrol(&mut files, entry, groups)?,
-            Self::RemovePasskey { id } => change(&mut files, CONSOLE, |text| {
+            Self::RemovePasskey { id } => edit_file(&mut files, CONSOLE, |text| {
                 Some(without_tables(text, "passkey", ("id", id)))
                     .filter(|remaining| remaining != text)
                     .ok_or_else(|| not_found("passkey", id))
             })?,
             Self::RemovePerson { name } => remove_approver(&mut files, name)?,
-            Self::Version { version } => change(&mut files, BUNDLE, |text| {
+            Self::Version { version } => edit_file(&mut files, BUNDLE, |text| {
                 let fields: Fields = toml::from_str(text).unwrap_or_default();
                 fields
                     .get("version")
-                    .map(|old| replaced(text, old, version))
+                    .map(|old| replace_value(text, old, version))
                     .ok_or_else(|| not_found("field", "version"))
             })?,
         }
@@ -66,7 +66,7 @@ impl Edit {
 
 type Fields = BTreeMap<String, Spanned<Value>>;
 
-fn change(
+fn edit_file(
     files: &mut Files,
     path: &str,
     edit: impl FnOnce(&str) -> Result<String, Problem>,
@@ -91,7 +91,7 @@ fn one_line<'a>(text: &'a str, what: &'static str) -> Result<&'a str, Problem> {
     Some(text.trim()).filter(|text| !text.chars().any(|c| c.is_control() || c == '#')).ok_or_else(invalid)
 }
 
-fn appended(text: &str, more: &str) -> String {
+fn append_text(text: &str, more: &str) -> String {
     [text, if text.is_empty() || text.ends_with('\n') { "" } else { "\n" }, more].concat()
 }
 
@@ -106,7 +106,7 @@ fn set_limit(text: &str, id: &str, max: &str) -> Result<String, Problem> {
     let after = map_tables(text, "limit", |block, fields| {
         let (old, new) =
             fields.get("max").map(|old| (old, Value::from(max))).or(fields.get("count").zip(Some(count.clone())))?;
-        has(fields, ("id", id)).then(|| replaced(block, old, &new)).inspect(|_| found = true)
+        has_field(fields, ("id", id)).then(|| replace_value(block, old, &new)).inspect(|_| found = true)
     });
     if found { Ok(after) } else { Err(not_found("limit", id)) }
 }
@@ -114,18 +114,18 @@ fn set_limit(text: &str, id: &str, max: &str) -> Result<String, Problem> {
 fn enrol(files: &mut Files, entry: &str, groups: &BTreeSet<String>) -> Result<(), BundleError> {
     let entry = format!("{}\n", entry.trim());
     let approver =
-        fields_of(&entry, "passkey").and_then(|fields| valid_name(fields.get("person")?.get_ref().as_str()?));
+        parse_single_table(&entry, "passkey").and_then(|fields| valid_name(fields.get("person")?.get_ref().as_str()?));
     let message = "paste exactly one [[passkey]] entry, unchanged from the passkey enrolment page".into();
     let approver = approver.ok_or(BundleError::in_file(CONSOLE, Problem::Toml { message }))?;
-    change(files, CONSOLE, |text| Ok(appended(text, &format!("\n{entry}"))))?;
-    change(files, GROUPS, |text| {
+    edit_file(files, CONSOLE, |text| Ok(append_text(text, &format!("\n{entry}"))))?;
+    edit_file(files, GROUPS, |text| {
         let is_new = without_tables(text, "person", ("name", &approver)) == text;
         let text = if is_new {
-            appended(text, &format!("\n[[person]]\nname = \"{approver}\"\nkeys = []\n"))
+            append_text(text, &format!("\n[[person]]\nname = \"{approver}\"\nkeys = []\n"))
         } else {
             text.into()
         };
-        let is_chosen = |fields: &Fields| groups.iter().any(|group| has(fields, ("name", group)));
+        let is_chosen = |fields: &Fields| groups.iter().any(|group| has_field(fields, ("name", group)));
         Ok(edit_members(&text, |fields, approvers| {
             if is_chosen(fields) && !approvers.contains(&Value::from(approver.as_str())) {
                 approvers.push(approver.as_str().into());
@@ -135,13 +135,13 @@ fn enrol(files: &mut Files, entry: &str, groups: &BTreeSet<String>) -> Result<()
 }
 
 fn remove_approver(files: &mut Files, name: &str) -> Result<(), BundleError> {
-    change(files, GROUPS, |text| {
+    edit_file(files, GROUPS, |text| {
         let remaining = Some(without_tables(text, "person", ("name", name))).filter(|remaining| remaining != text);
         let remaining = remaining.ok_or_else(|| not_found("approver", name))?;
         Ok(edit_members(&remaining, |_, approvers| approvers.retain(|approver| approver.as_str() != Some(name))))
     })?;
     if files.contains_key(CONSOLE) {
-        change(files, CONSOLE, |text| Ok(without_tables(text, "passkey", ("person", name))))
+        edit_file(files, CONSOLE, |text| Ok(without_tables(text, "passkey", ("person", name))))
     } else {
         Ok(())
     }
@@ -153,7 +153,7 @@ fn edit_members(text: &str, edit: impl Fn(&Fields, &mut Vec<Value>)) -> String {
         let old = fields.get("persons")?;
         let mut approvers = old.get_ref().as_array()?.clone();
         edit(fields, &mut approvers);
-        Some(Value::from(approvers)).filter(|new| new != old.get_ref()).map(|new| replaced(block, old, &new))
+        Some(Value::from(approvers)).filter(|new| new != old.get_ref()).map(|new| replace_value(block, old, &new))
     })
 }
 
@@ -161,7 +161,7 @@ fn edit_members(text: &str, edit: impl Fn(&Fields, &mut Vec<Value>)) -> String {
 /// because they describe the next table.
 fn without_tables(text: &str, kind: &str, field: (&str, &str)) -> String {
     map_tables(text, kind, |block, fields| {
-        let end = fields.values().map(|value| value.span().end).max().filter(|_| has(fields, field))?;
+        let end = fields.values().map(|value| value.span().end).max().filter(|_| has_field(fields, field))?;
         Some(
             block.get(end..)?.split_once('\n').map_or("", |(_, rest)| rest.trim_start_matches(['\r', '\n'])).to_owned(),
         )
@@ -177,22 +177,23 @@ fn map_tables(text: &str, kind: &str, mut edit: impl FnMut(&str, &Fields) -> Opt
             None => blocks.push(line.to_owned()),
         }
     }
-    let edited = |block: String| fields_of(&block, kind).and_then(|fields| edit(&block, &fields)).unwrap_or(block);
+    let edited =
+        |block: String| parse_single_table(&block, kind).and_then(|fields| edit(&block, &fields)).unwrap_or(block);
     blocks.into_iter().map(edited).collect()
 }
 
 /// The fields of a text that is one table `[[kind]]` and nothing else.
-fn fields_of(block: &str, kind: &str) -> Option<Fields> {
+fn parse_single_table(block: &str, kind: &str) -> Option<Fields> {
     let mut tables: BTreeMap<String, Vec<Fields>> = toml::from_str(block).ok()?;
     let [only] = <[Fields; 1]>::try_from(tables.remove(kind)?).ok()?;
     tables.is_empty().then_some(only)
 }
 
-fn has(fields: &Fields, (name, value): (&str, &str)) -> bool {
+fn has_field(fields: &Fields, (name, value): (&str, &str)) -> bool {
     fields.get(name).is_some_and(|given| given.get_ref().as_str() == Some(value))
 }
 
-fn replaced(text: &str, old: &Spanned<Value>, new: &impl ToString) -> String {
+fn replace_value(text: &str, old: &Spanned<Value>, new: &impl ToString) -> String {
     let mut text = text.to_owned();
     text.replace_range(old.span(), &new.to_string());
     text

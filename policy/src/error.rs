@@ -47,12 +47,12 @@ impl BundleError {
 
     /// An error at a byte offset in the file's text.
     pub(crate) fn at(file: &str, text: &str, byte: usize, problem: Problem) -> Self {
-        Self { file: file.into(), location: Some(SourceLocation::of_byte(text, byte)), problem }
+        Self { file: file.into(), location: Some(SourceLocation::from_offset(text, byte)), problem }
     }
 }
 
 impl SourceLocation {
-    pub(crate) fn of_byte(text: &str, byte: usize) -> Self {
+    pub(crate) fn from_offset(text: &str, byte: usize) -> Self {
         // An offset inside a multi-byte character refers to that character.
         let end = (0..=byte.min(text.len())).rev().find(|b| text.is_char_boundary(*b)).unwrap_or(0);
         let before = text.get(..end).unwrap_or_default();

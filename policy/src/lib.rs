@@ -44,7 +44,7 @@ mod summary;
 mod unsatisfiable;
 
 pub use approvals::{
-    APPROVAL_VALIDITY_MAX_MS, ApprovalPath, ApprovalRequirement, ApprovalSubject, Approvals, InvalidApproval,
+    APPROVAL_VALIDITY_MAX_MS, ApprovalPath, ApprovalRequirement, ApprovalTarget, Approvals, InvalidApproval,
     check_approval,
 };
 pub use attestations::{Attestations, InvalidAttestation, MissingAttestation, UnjustifiedPermit};
@@ -56,7 +56,7 @@ pub use bundle::{
     VERSION_STEP_MAX, Validity, earlier_entry, format_duration, read_roster, with_nodes, with_nodes_and_voting,
 };
 pub use bundle::{Console, EnrolledPasskey, Screen, UserAccess, View};
-pub use cases::{Case, CaseReport, Threshold, untested_thresholds};
+pub use cases::{Case, CaseReport, UntestedThreshold, untested_thresholds};
 pub use charges::{OverLimit, buckets, charges, single_use_id};
 pub use decide::{Decision, Denial, NEAR_MISSES_MAX, NearMiss, decide, decide_approved};
 pub use diff::{

@@ -64,8 +64,8 @@ pub fn approval_text_with(
         PolicyAction::Wrap(facts) => {
             let (call, version) = (facts.kind.as_str(), facts.version);
             let plaintext_note = if facts.plaintext { ", and to see what is inside" } else { "" };
-            let about = format!("{} bytes for {}", facts.bytes, sanitize(&facts.context.to_string()));
-            format!("client {client} asks to {call} with version {version} of KEK {key}{plaintext_note}\n{about}")
+            let detail = format!("{} bytes for {}", facts.bytes, sanitize(&facts.context.to_string()));
+            format!("client {client} asks to {call} with version {version} of KEK {key}{plaintext_note}\n{detail}")
         }
         PolicyAction::CreateKek => format!("client {client} asks to create KEK {key}"),
         PolicyAction::ChangeKek(change, version) => {
@@ -74,7 +74,7 @@ pub fn approval_text_with(
         }
         PolicyAction::Token(facts) => {
             let (action, rows) = (facts.rule_action(), facts.rows);
-            let (many, which) = match (facts.token, rows) {
+            let (card_count, card_source) = match (facts.token, rows) {
                 ("", 1) => ("a card number".to_owned(), "a card number that travels beside the request".to_owned()),
                 ("", _) => (format!("up to {rows} card numbers"), "of tokens that it names later".to_owned()),
                 (token, _) => ("a card number".to_owned(), format!("token {token}")),
@@ -84,11 +84,13 @@ pub fn approval_text_with(
                 "" => "no purpose".to_owned(),
                 purpose => format!("purpose `{purpose}`"),
             };
-            format!("client {client} asks to {action} {many} of token domain {key}\n{which}{form}, for {purpose}")
+            format!(
+                "client {client} asks to {action} {card_count} of token domain {key}\n{card_source}{form}, for {purpose}"
+            )
         }
         PolicyAction::ManageDomain(facts) => {
-            let (change, about, mode, format) = (facts.change, facts.key, facts.mode, facts.format);
-            format!("client {client} asks to {change} {about} of token domain {key} ({mode}, {format})")
+            let (change, detail, mode, format) = (facts.change, facts.key, facts.mode, facts.format);
+            format!("client {client} asks to {change} {detail} of token domain {key} ({mode}, {format})")
         }
         PolicyAction::Freeze(scope) => format!("client {client} asks to freeze {scope}"),
         PolicyAction::Unfreeze(scope) => format!("client {client} asks to lift freezes of {scope}"),
@@ -109,8 +111,8 @@ pub fn summary_digest(text: &str) -> Digest {
     TaggedHash::new("tally/v1/summary").field(text.as_bytes()).finish()
 }
 
-/// Describes the facts on one line. Amounts are never rounded. They are in whole units (ETH rather than wei) if the bundle lists the
-/// asset.
+/// Describes the facts on one line. Amounts are never rounded. They are in whole units (ETH rather than wei) if the
+/// bundle lists the asset.
 pub fn summary(bundle: &Bundle, facts: &Facts) -> String {
     match facts {
         Facts::Transaction(tx) => transaction(bundle, tx),
@@ -145,11 +147,11 @@ fn opaque(facts: &OpaqueFacts, why: &str) -> String {
 fn transaction(bundle: &Bundle, tx: &TransactionFacts) -> String {
     if tx.method == CANCEL_NONCE {
         let (chain, nonce) = (sanitize(&tx.chain), tx.nonce);
-        let fee = amount_of(bundle, &tx.chain, &AssetRef::Native, tx.fee_max);
+        let fee = amount_text(bundle, &tx.chain, &AssetRef::Native, tx.fee_max);
         return format!("cancels what else has nonce {nonce} on {chain}, and moves nothing; fee at most {fee}");
     }
     let (method, chain, effects) = (sanitize(&tx.method), sanitize(&tx.chain), effects(bundle, tx));
-    let fee = amount_of(bundle, &tx.chain, &AssetRef::Native, tx.fee_max);
+    let fee = amount_text(bundle, &tx.chain, &AssetRef::Native, tx.fee_max);
     format!("{method} on {chain}{effects}; fee at most {fee}{}", attribution_suffix(&tx.attribution))
 }
 
@@ -173,11 +175,11 @@ fn attribution_suffix(to: &str) -> String {
 
 fn movement_text(bundle: &Bundle, chain: &str, movement: &Movement) -> String {
     let from = if movement.from.is_empty() { String::new() } else { format!(" from {}", sanitize(&movement.from)) };
-    let (amount, to) = (amount_of(bundle, chain, &movement.asset, movement.amount), sanitize(&movement.to));
+    let (amount, to) = (amount_text(bundle, chain, &movement.asset, movement.amount), sanitize(&movement.to));
     format!("{amount}{from} to {to}{}", payee_suffix(bundle, &movement.to))
 }
 
-fn amount_of(bundle: &Bundle, chain: &str, asset: &AssetRef, amount: Amount) -> String {
+fn amount_text(bundle: &Bundle, chain: &str, asset: &AssetRef, amount: Amount) -> String {
     let name = contract(asset);
     let Some(resolved) = bundle.assets.resolve(chain, asset, amount) else {
         return match asset {
@@ -224,7 +226,7 @@ fn payment_file(bundle: &Bundle, p: &PaymentFacts) -> String {
     for block in &p.blocks {
         for t in &block.transfers {
             let amount = p.currency.format_amount(&t.amount);
-            let (day, name) = (sanitize(&block.execution), sanitize(&t.creditor_name));
+            let (day, name) = (sanitize(&block.execution_date), sanitize(&t.creditor_name));
             // Writing to a string does not fail.
             let _ = write!(text, "; {amount} on {day} from {} to {} ({name})", block.debtor, t.creditor);
             text.push_str(&payee_suffix(bundle, t.creditor.as_str()));

@@ -32,7 +32,7 @@ impl Bundle {
     pub fn unsatisfiable_quorums(&self) -> Vec<UnsatisfiableQuorum> {
         let with_approvals = self.full_rules().iter().filter(|rule| !rule.approvals.is_empty());
         with_approvals
-            .flat_map(|rule| self.clients_of(rule).flat_map(|client| self.unsatisfiable_for(rule, client)))
+            .flat_map(|rule| self.clients_in_scope(rule).flat_map(|client| self.unsatisfiable_for(rule, client)))
             .collect()
     }
 
@@ -55,7 +55,7 @@ impl Bundle {
 
     /// Returns the clients in a rule's scope. If the scope cannot be read, returns all of them, because the result is
     /// only used for warnings.
-    fn clients_of(&self, rule: &Rule) -> impl Iterator<Item = &ClientId> {
+    fn clients_in_scope(&self, rule: &Rule) -> impl Iterator<Item = &ClientId> {
         let policy = Policy::from_json(None, rule.ast.clone());
         let scope = policy.map_or(PrincipalConstraint::Any, |policy| policy.principal_constraint());
         let is_in =

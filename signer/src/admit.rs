@@ -5,7 +5,7 @@
 
 pub use crate::denial::NO_RULE;
 pub use crate::intent::{VerifiedIntent, check_sign_times, verify_intent};
-pub use crate::sign_permit::{Permit, SignRequest, admit_sign, subject};
+pub use crate::sign_permit::{Permit, SignRequest, admit_sign, decode_sign_request};
 
 use crate::freeze_ledger::Freezes;
 use crate::intent::{check_bundle_version, check_times, expect_action};

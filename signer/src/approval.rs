@@ -14,7 +14,7 @@ use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::facts::Facts;
 use tally_domain::{Approval, ApproverName, Digest, Intent, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::{
-    APPROVALS_MAX, ApprovalRequirement, ApprovalSubject, ApprovalText, Approvals, Bundle, Decision, DecisionRequest,
+    APPROVALS_MAX, ApprovalRequirement, ApprovalTarget, ApprovalText, Approvals, Bundle, Decision, DecisionRequest,
     InvalidApproval, PolicyAction, approval_text_with, check_approval, decide, decide_approved,
 };
 use tally_ports::store::{ApprovalRow, ApprovalWrite, PendingApprovalRow, Write, WriteBatch};
@@ -69,9 +69,9 @@ impl<'a> ApprovalQuery<'a> {
         DecisionRequest::of(intent, self.action)
     }
 
-    fn subject(&self, bundle: &Bundle) -> ApprovalSubject<'a> {
+    fn approval_target(&self, bundle: &Bundle) -> ApprovalTarget<'a> {
         let intent = self.verified.intent();
-        ApprovalSubject {
+        ApprovalTarget {
             tenant: &intent.tenant,
             request_id: intent.request_id,
             client: &intent.client,
@@ -108,17 +108,17 @@ impl<'a> ApprovalQuery<'a> {
         if verdicts.len() > APPROVALS_MAX {
             return Err(Refusal::new(Reason::Malformed).with("field", "approvals"));
         }
-        let subject = self.subject(bundle);
+        let target = self.approval_target(bundle);
         let mut previous: Option<ApproverName> = None;
         for envelope in verdicts {
-            let approval = check_approval(bundle, &subject, envelope, now)
-                .map_err(|invalid| invalid_approval_refusal(&invalid))?;
+            let approval =
+                check_approval(bundle, &target, envelope, now).map_err(|invalid| invalid_approval_refusal(&invalid))?;
             if previous.is_some_and(|previous| previous >= approval.approver) {
                 return Err(Refusal::new(Reason::AlreadyApproved).with("person", approval.approver.as_str()));
             }
             previous = Some(approval.approver);
         }
-        let approvals = Approvals::collect(bundle, &subject, verdicts, now);
+        let approvals = Approvals::collect(bundle, &target, verdicts, now);
         let rule = permitting_rule(decide_approved(bundle, &self.request(), &approvals, now))?;
         Ok(PermittedBy { rule, approvals: verdicts.to_vec() })
     }
@@ -126,9 +126,9 @@ impl<'a> ApprovalQuery<'a> {
     /// Returns the currently valid approvals, one per approver.
     pub fn valid_approvals(&self, bundle: &Bundle, verdicts: &[ApprovalRow], now: UnixMillis) -> Vec<Envelope> {
         // Computed only if there is an approval to check, because a payroll's summary can be megabytes long.
-        let subject = LazyCell::new(|| self.subject(bundle));
-        let envelopes = verdicts.iter().filter(|row| row.verdict == Verdict::Approve).filter_map(envelope_of);
-        envelopes.filter(|e| check_approval(bundle, &subject, e, now).is_ok()).take(APPROVALS_MAX).collect()
+        let target = LazyCell::new(|| self.approval_target(bundle));
+        let envelopes = verdicts.iter().filter(|row| row.verdict == Verdict::Approve).filter_map(decode_verdict);
+        envelopes.filter(|e| check_approval(bundle, &target, e, now).is_ok()).take(APPROVALS_MAX).collect()
     }
 
     /// Returns the request's approval status, given these approvals and rejections.
@@ -137,11 +137,15 @@ impl<'a> ApprovalQuery<'a> {
         if !rejected.is_empty() {
             return ApprovalState::Rejected(rejected.into_iter().map(|row| row.approver.clone()).collect());
         }
-        let approvals =
-            Approvals::collect(bundle, &self.subject(bundle), &self.valid_approvals(bundle, verdicts, now), now);
+        let approvals = Approvals::collect(
+            bundle,
+            &self.approval_target(bundle),
+            &self.valid_approvals(bundle, verdicts, now),
+            now,
+        );
         match decide_approved(bundle, &self.request(), &approvals, now) {
             Decision::Permit { .. } => ApprovalState::Approved,
-            Decision::NeedsApproval(needs) => ApprovalState::Pending(needs),
+            Decision::NeedsApproval(requirements) => ApprovalState::Pending(requirements),
             denied @ Decision::Deny(_) => match permitting_rule(denied) {
                 Ok(_) => ApprovalState::Approved,
                 Err(refusal) => ApprovalState::Denied(refusal),
@@ -160,14 +164,14 @@ impl<'a> ApprovalQuery<'a> {
         stored: &[ApprovalRow],
         now: UnixMillis,
     ) -> Result<Approval, Refusal> {
-        let subject = self.subject(bundle);
+        let target = self.approval_target(bundle);
         let approval =
-            check_approval(bundle, &subject, envelope, now).map_err(|invalid| invalid_approval_refusal(&invalid))?;
+            check_approval(bundle, &target, envelope, now).map_err(|invalid| invalid_approval_refusal(&invalid))?;
         if contains_pan(Approval::reason(envelope).as_bytes()) {
             return Err(Refusal::new(Reason::CardInText).with("field", "reason"));
         }
         match decide(bundle, &self.request(), now) {
-            Decision::NeedsApproval(needs) if bundle.needs_approver(&needs, &approval.approver) => {}
+            Decision::NeedsApproval(requirements) if bundle.needs_approver(&requirements, &approval.approver) => {}
             Decision::NeedsApproval(_) => {
                 return Err(Refusal::new(Reason::NotAnApprover).with("person", approval.approver.as_str()));
             }
@@ -178,7 +182,7 @@ impl<'a> ApprovalQuery<'a> {
             check_not_rejected(stored)?;
             let is_duplicate = |row: &&ApprovalRow| {
                 row.approver == approval.approver
-                    && envelope_of(row).is_some_and(|e| check_approval(bundle, &subject, &e, now).is_ok())
+                    && decode_verdict(row).is_some_and(|e| check_approval(bundle, &target, &e, now).is_ok())
             };
             if let Some(previous) = stored.iter().find(is_duplicate) {
                 let refusal = Refusal::new(Reason::AlreadyApproved).with("person", approval.approver.as_str());
@@ -189,25 +193,31 @@ impl<'a> ApprovalQuery<'a> {
     }
 
     /// The approvals that the request needs from the start. They determine which approvers it is shown to.
-    pub fn needs(&self, bundle: &Bundle, now: UnixMillis) -> Vec<ApprovalRequirement> {
+    pub fn requirements(&self, bundle: &Bundle, now: UnixMillis) -> Vec<ApprovalRequirement> {
         match decide(bundle, &self.request(), now) {
-            Decision::NeedsApproval(needs) => needs,
+            Decision::NeedsApproval(requirements) => requirements,
             Decision::Permit { .. } | Decision::Deny(_) => Vec::new(),
         }
     }
 
-    /// Returns the write batch that records the request as pending approval at this node. `owner` is the node that the
-    /// client sent the request to.
-    pub fn pending_batch(&self, bundle: &Bundle, owner: &NodeName, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
+    /// Returns the write batch that records the request as pending approval at this node. `origin_node` is the node
+    /// that the client sent the request to.
+    pub fn pending_batch(
+        &self,
+        bundle: &Bundle,
+        origin_node: &NodeName,
+        boot: &BootIdentity,
+        now: UnixMillis,
+    ) -> WriteBatch {
         use prost::Message as _;
         let (intent, summary) = (self.verified.intent(), self.summary(bundle).digest);
         let row = PendingApprovalRow {
             tenant: intent.tenant.clone(),
             request: intent.request_id,
             intent: self.verified.envelope().encode_to_vec(),
-            owner: owner.clone(),
+            leader: origin_node.clone(),
             bundle: bundle.digest(),
-            summary,
+            summary_digest: summary,
             expires_at: intent.expires_at,
             at: now,
         };
@@ -217,7 +227,7 @@ impl<'a> ApprovalQuery<'a> {
             intent_digest: self.verified.digest(),
             bundle: bundle.digest(),
             summary_digest: summary,
-            owner: owner.clone(),
+            leader: origin_node.clone(),
             expires_at: intent.expires_at,
         };
         WriteBatch {
@@ -254,7 +264,7 @@ pub fn unless_rejected(mut batch: WriteBatch, intent: &Intent) -> WriteBatch {
 }
 
 /// Decodes a signed approval or rejection from this node's own store.
-pub fn envelope_of(row: &ApprovalRow) -> Option<Envelope> {
+pub fn decode_verdict(row: &ApprovalRow) -> Option<Envelope> {
     use prost::Message as _;
     Envelope::decode(row.envelope.as_slice()).ok()
 }
@@ -285,14 +295,14 @@ pub fn new_approvals_batch(
     now: UnixMillis,
 ) -> Result<WriteBatch, Refusal> {
     check_not_rejected(rows)?;
-    let stored: Vec<_> = rows.iter().filter_map(envelope_of).collect();
+    let stored: Vec<_> = rows.iter().filter_map(decode_verdict).collect();
     let mut batch = WriteBatch::default();
     for envelope in approvals.iter().filter(|e| !stored.contains(e)) {
         // The approvals were checked for the permit; this only reads them again.
         let approval = Approval::read_unverified(envelope).map_err(|_| Reason::Bug)?;
-        let one = verdict_batch(&approval, envelope, boot, now);
-        batch.writes.extend(one.writes);
-        batch.log_entries.extend(one.log_entries);
+        let approval_batch = verdict_batch(&approval, envelope, boot, now);
+        batch.writes.extend(approval_batch.writes);
+        batch.log_entries.extend(approval_batch.log_entries);
     }
     Ok(batch)
 }

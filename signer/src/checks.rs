@@ -12,17 +12,17 @@ use tally_domain::key::KeyRecord;
 use tally_domain::{KeyName, NodeName, Reason, Refusal, Scheme};
 use tally_ports::store::{INTERRUPTIONS_MAX, Write};
 
-/// Refuses further checks of `peer`'s messages at `node` if they have been interrupted too many `times`.
+/// Refuses further checks of `peer`'s messages at `node` if they have been interrupted too many `interruptions`.
 ///
 /// # Errors
 /// `SIGNERS`, so that a leader tries other signers and a client tries another node.
-pub fn check_interruptions(times: u32, key: &KeyName, node: &NodeName, peer: &NodeName) -> Result<(), Refusal> {
-    if times < INTERRUPTIONS_MAX {
+pub fn check_interruptions(interruptions: u32, key: &KeyName, node: &NodeName, peer: &NodeName) -> Result<(), Refusal> {
+    if interruptions < INTERRUPTIONS_MAX {
         return Ok(());
     }
     let detail = format!(
-        "{node} no longer signs with {peer} for key {key}, because {times} checks of its messages were interrupted; \
-         run `tally key refresh {key}`"
+        "{node} no longer signs with {peer} for key {key}, because {interruptions} checks of its messages were \
+         interrupted; run `tally key refresh {key}`"
     );
     Err(Refusal::new(Reason::Signers).with("detail", detail))
 }

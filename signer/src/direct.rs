@@ -48,8 +48,8 @@ pub struct Reply {
 /// member agrees would reserve budget for a request that may be refused. It must have no approvals, because those are
 /// written before a vote. It must have two signers, because a third would need the second one's vote.
 pub(crate) fn is_eligible(permit: &Permit) -> bool {
-    let subject = permit.subject();
-    concerns_only_signers(permit) && subject.jobs().count() == 1 && subject.record().threshold.t() == 2
+    let sign_request = permit.subject();
+    concerns_only_signers(permit) && sign_request.jobs().count() == 1 && sign_request.record().threshold.t() == 2
 }
 
 /// Whether a request has neither limits nor approvals, in which case no witness knows of it.

@@ -11,7 +11,7 @@ use crate::shares::ChangeShares;
 use crate::{sign_permit, tokens};
 use std::collections::BTreeSet;
 use tally_chains::Decoded;
-use tally_domain::activation::VetoSpec;
+use tally_domain::activation::VetoParams;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
 use tally_domain::reservation::Claimant;
@@ -20,7 +20,7 @@ use tally_domain::{
     Scope, UnixMillis,
 };
 use tally_policy::{
-    APPROVALS_MAX, ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, InvalidApproval, PolicyAction,
+    APPROVALS_MAX, ApprovalTarget, Approvals, Bundle, Decision, DecisionRequest, InvalidApproval, PolicyAction,
     approval_text_with, buckets, charges, check_approval, decide_approved,
 };
 use tally_ports::store::NamedBucket;
@@ -84,8 +84,8 @@ pub fn evaluate(
         Action::Sign => evaluate_as(PolicyAction::Sign(&decode_payload(bundle.edition(), intent, key)?.facts)),
         Action::CreateKey => evaluate_as(PolicyAction::CreateKey(&KeySpec::from_bytes(&intent.content)?)),
         Action::CreateHsmKey => {
-            let bad = || Refusal::new(Reason::Malformed).with("field", "content");
-            evaluate_as(PolicyAction::CreateHsmKey(&HsmKeySpec::from_bytes(&intent.content).map_err(|_| bad())?))
+            let malformed = || Refusal::new(Reason::Malformed).with("field", "content");
+            evaluate_as(PolicyAction::CreateHsmKey(&HsmKeySpec::from_bytes(&intent.content).map_err(|_| malformed())?))
         }
         Action::CreateKek => match KekSpec::from_bytes(&intent.content)? {
             KekSpec::Create { .. } => evaluate_as(PolicyAction::CreateKek),
@@ -93,12 +93,12 @@ pub fn evaluate(
         },
         Action::Freeze => {
             let scope = FreezeSpec::from_bytes(&intent.content)?.scope;
-            check_scope_owner(intent, &scope, tenant_owns_key)?;
+            check_scope_tenant(intent, &scope, tenant_owns_key)?;
             evaluate_as(PolicyAction::Freeze(&scope))
         }
         Action::Unfreeze => {
             let scope = UnfreezeSpec::from_bytes(&intent.content)?.scope;
-            check_scope_owner(intent, &scope, tenant_owns_key)?;
+            check_scope_tenant(intent, &scope, tenant_owns_key)?;
             evaluate_as(PolicyAction::Unfreeze(&scope))
         }
         Action::RetireKey | Action::DestroyKey => evaluate_as(RetirementRequest::read(intent, key)?.policy_action()),
@@ -111,11 +111,11 @@ pub fn evaluate(
             evaluate_as(change.policy_action())
         }
         Action::VetoPolicy => {
-            evaluate_as(PolicyAction::VetoPolicy(VetoSpec::from_bytes(&intent.content)?.bundle.version))
+            evaluate_as(PolicyAction::VetoPolicy(VetoParams::from_bytes(&intent.content)?.bundle.version))
         }
         Action::CreateDomain => {
-            let bad = || Refusal::new(Reason::Malformed).with("field", "content");
-            let spec = DomainSpec::from_bytes(&intent.content).map_err(|_| bad())?;
+            let malformed = || Refusal::new(Reason::Malformed).with("field", "content");
+            let spec = DomainSpec::from_bytes(&intent.content).map_err(|_| malformed())?;
             evaluate_as(PolicyAction::ManageDomain(tokens::domain_facts(&spec, "create", "")))
         }
         Action::Tokenize
@@ -172,7 +172,7 @@ fn evaluate_action(
 }
 
 /// Refuses to freeze another tenant's key, as if it did not exist.
-fn check_scope_owner(intent: &Intent, scope: &Scope, tenant_owns_key: bool) -> Result<(), Refusal> {
+fn check_scope_tenant(intent: &Intent, scope: &Scope, tenant_owns_key: bool) -> Result<(), Refusal> {
     match scope.key() {
         Some(key) if !tenant_owns_key || *key != intent.key => Err(Reason::KeyNotFound.into()),
         Some(_) | None => Ok(()),
@@ -195,17 +195,17 @@ fn count_verdicts(
         ApprovalInput::Signed(digest, envelopes) => (digest, envelopes),
     };
     let Intent { tenant, request_id, client, .. } = intent;
-    let subject = ApprovalSubject { tenant, request_id: *request_id, client, intent_digest, summary_digest };
+    let target = ApprovalTarget { tenant, request_id: *request_id, client, intent_digest, summary_digest };
     let (mut valid, mut verdicts) = (Vec::new(), Vec::new());
     for envelope in envelopes {
         let Ok(approval) = Approval::read_unverified(envelope) else { continue };
-        let why_invalid = check_approval(bundle, &subject, envelope, now).err();
+        let why_invalid = check_approval(bundle, &target, envelope, now).err();
         if why_invalid.is_none() && valid.len() < APPROVALS_MAX {
             valid.push(envelope.clone());
         }
         verdicts.push((approval, why_invalid));
     }
-    (Approvals::collect(bundle, &subject, &valid, now), verdicts)
+    (Approvals::collect(bundle, &target, &valid, now), verdicts)
 }
 
 /// Returns the claimant under which this bundle would record the intent's limit reservations.
@@ -217,14 +217,14 @@ fn claimant(intent: &Intent, key: KeyView<'_>, bundle: &Bundle, charges: &[Charg
     else {
         return request;
     };
-    let exclusion_key = exclusion_key(bundle, intent, &facts, account_nonce, || sender(intent, key));
+    let exclusion_key = exclusion_key(bundle, intent, &facts, account_nonce, || sender_public_key(intent, key));
     Claimant { exclusion_key: exclusion_key.unwrap_or(request.exclusion_key), ..request }
 }
 
-fn sender(intent: &Intent, key: KeyView<'_>) -> Option<Vec<u8>> {
+fn sender_public_key(intent: &Intent, key: KeyView<'_>) -> Option<Vec<u8>> {
     match key {
         KeyView::None => None,
-        KeyView::Threshold(record) => sign_permit::sender(record, intent),
+        KeyView::Threshold(record) => sign_permit::sender_public_key(record, intent),
         KeyView::Hsm(record) => record.public_key()?.secp256k1_compressed(),
     }
 }

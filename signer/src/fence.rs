@@ -67,12 +67,12 @@ pub struct VerifiedSignatures {
 impl SignedState {
     /// Checks every signature, and leaves out what `node` has not signed.
     pub fn verify(&self, node: &NodeName, roster: &Roster) -> VerifiedSignatures {
-        let Some(in_roster) = roster.node(node) else { return VerifiedSignatures::default() };
+        let Some(roster_node) = roster.node(node) else { return VerifiedSignatures::default() };
         let origin = origin(&roster.cluster, node);
         let entry = self.entry.as_ref().and_then(|entry| LastLogEntry::verify(entry, roster).ok());
         let starts = self.boot_certs.iter().filter_map(|cert| BootCert::verify(cert, roster).ok());
         VerifiedSignatures {
-            log: Checkpoint::verify(&self.checkpoint, &origin, &origin, &in_roster.identity).ok(),
+            log: Checkpoint::verify(&self.checkpoint, &origin, &origin, &roster_node.identity).ok(),
             entry: entry.filter(|(cert, _)| cert.node == *node),
             starts: starts.filter(|cert| cert.node == *node).collect(),
         }
@@ -154,7 +154,7 @@ pub struct HeartbeatContent<'a> {
     /// The boot certificate of the sender's current start.
     pub cert: &'a BootCert,
     /// The earlier starts, according to the sender.
-    pub earlier: &'a [Start],
+    pub earlier_starts: &'a [Start],
     /// The sender's audit log checkpoint.
     pub log: &'a Checkpoint,
     /// `None` if the sender does not support proofs, or if the peer was unreachable for a very long time.
@@ -210,21 +210,23 @@ impl PeerRecord {
     pub fn evaluate(
         &self,
         roster: &Roster,
-        last: Option<Incarnation>,
+        last_incarnation: Option<Incarnation>,
         head: Option<&PeerHead>,
         heartbeat: &HeartbeatContent<'_>,
     ) -> HeartbeatVerdict {
-        let HeartbeatContent { cert, earlier, log, proof } = heartbeat;
+        let HeartbeatContent { cert, earlier_starts, log, proof } = heartbeat;
         let conflicts = |start: &Start| self.start(start.incarnation).is_some_and(|recorded| recorded != *start);
-        if earlier.iter().any(conflicts) {
+        if earlier_starts.iter().any(conflicts) {
             return HeartbeatVerdict::Fence(FenceReason::EarlierStart);
         }
         match self.start(cert.incarnation) {
             Some(recorded) if recorded != Start::from_boot_cert(cert) => {
                 return HeartbeatVerdict::Fence(FenceReason::Cloned);
             }
-            Some(_) if last.is_some_and(|last| cert.incarnation < last) => return HeartbeatVerdict::Late,
-            None if last.is_some_and(|last| cert.incarnation < last) => {
+            Some(_) if last_incarnation.is_some_and(|last_incarnation| cert.incarnation < last_incarnation) => {
+                return HeartbeatVerdict::Late;
+            }
+            None if last_incarnation.is_some_and(|last_incarnation| cert.incarnation < last_incarnation) => {
                 return HeartbeatVerdict::Fence(FenceReason::EarlierStart);
             }
             _ => {}
@@ -275,9 +277,9 @@ impl PeerRecord {
     }
 
     /// Records a heartbeat's start and the earlier ones, whose first heartbeats may still be in transit.
-    pub fn record_heartbeat(&mut self, cert: &BootCert, envelope: &Envelope, earlier: &[Start]) {
+    pub fn record_heartbeat(&mut self, cert: &BootCert, envelope: &Envelope, earlier_starts: &[Start]) {
         if self.start(cert.incarnation).is_none() {
-            earlier
+            earlier_starts
                 .iter()
                 .filter(|start| start.incarnation < cert.incarnation)
                 .for_each(|start| self.record_start(*start));
@@ -298,12 +300,12 @@ impl PeerRecord {
     /// Builds an operator's acceptance of a peer, which acknowledges that the peer may have lost all its known state.
     pub fn acceptance(&self, node: &NodeName, head: Option<&PeerHead>, at: UnixMillis) -> Acceptance {
         let entry = self.signed.entry.as_ref().and_then(LastLogEntry::read_unverified);
-        let by_entry = entry.map_or(0, |entry| entry.index.saturating_add(1));
+        let size_from_last_entry = entry.map_or(0, |entry| entry.index.saturating_add(1));
         Acceptance {
             node: node.clone(),
-            entries_seen: by_entry.max(head.map_or(0, |head| head.size)),
+            entries_seen: size_from_last_entry.max(head.map_or(0, |head| head.size)),
             starts: self.starts(),
-            at,
+            accepted_at: at,
         }
     }
 }

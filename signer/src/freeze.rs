@@ -43,23 +43,23 @@ impl ClearedPermit<FreezeSpec> {
         let (scope, intent) = (self.operation().scope.clone(), self.verified().digest());
         let freeze = Freeze { cluster: boot.cluster.clone(), scope, id, intent, time: now };
         let message = freeze.sign(boot.key(), boot.cert());
-        SignedFreeze { by: boot.node.clone(), freeze, message }
+        SignedFreeze { imposed_by: boot.node.clone(), freeze, message }
     }
 }
 
-/// Decides whether this node freezes. `owner` is the key's tenant, if this node knows the key.
+/// Decides whether this node freezes. `key_tenant` is the key's tenant, if this node knows the key.
 ///
 /// # Errors
 /// A [`Refusal`].
 pub fn admit_freeze(
     verified: VerifiedIntent,
-    owner: Option<&Tenant>,
+    key_tenant: Option<&Tenant>,
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
 ) -> Result<Permit<FreezeSpec>, Refusal> {
     let spec = FreezeSpec::from_bytes(verified.intent().order(Action::Freeze)?)?;
-    check_scope(verified.intent(), &spec.scope, owner, bundle, now)?;
+    check_scope(verified.intent(), &spec.scope, key_tenant, bundle, now)?;
     Permit::decide(verified, spec, me, bundle, now)
 }
 
@@ -97,14 +97,14 @@ impl ClearedPermit<UnfreezeSpec> {
 /// decided about the intent's scope only.
 pub fn admit_unfreeze(
     verified: VerifiedIntent,
-    owner: Option<&Tenant>,
+    key_tenant: Option<&Tenant>,
     freezes: &Freezes,
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
 ) -> Result<Permit<UnfreezeSpec>, Refusal> {
     let spec = UnfreezeSpec::from_bytes(verified.intent().order(Action::Unfreeze)?)?;
-    check_scope(verified.intent(), &spec.scope, owner, bundle, now)?;
+    check_scope(verified.intent(), &spec.scope, key_tenant, bundle, now)?;
     let permit = Permit::decide(verified, spec, me, bundle, now)?;
     let UnfreezeSpec { scope, lifts } = permit.operation();
     if let Some(unknown) = lifts.iter().find(|name| !freezes.is_lifted(name) && freezes.scope(name) != Some(scope)) {
@@ -152,14 +152,14 @@ pub(crate) fn check_keyless(
 fn check_scope(
     intent: &Intent,
     scope: &Scope,
-    owner: Option<&Tenant>,
+    key_tenant: Option<&Tenant>,
     bundle: &Bundle,
     now: UnixMillis,
 ) -> Result<(), Refusal> {
     check_keyless(intent, scope.intent_key(), bundle, now)?;
     // A tenant can neither discover nor freeze another tenant's keys.
     match scope {
-        Scope::Key(_) if owner != Some(&intent.tenant) => Err(Reason::KeyNotFound.into()),
+        Scope::Key(_) if key_tenant != Some(&intent.tenant) => Err(Reason::KeyNotFound.into()),
         Scope::Key(_) | Scope::All => Ok(()),
     }
 }

@@ -49,8 +49,8 @@ impl Freezes {
     /// # Errors
     /// `FROZEN` with scope, who froze, and the freeze's id.
     pub fn check_unfrozen(&self, key: &KeyName) -> Result<(), Refusal> {
-        match self.in_force().find(|frozen| frozen.freeze.scope.covers(key)) {
-            Some(frozen) => Err(Refusal::frozen(&frozen.name(), &frozen.freeze.scope)),
+        match self.in_force().find(|signed_freeze| signed_freeze.freeze.scope.covers(key)) {
+            Some(signed_freeze) => Err(Refusal::frozen(&signed_freeze.name(), &signed_freeze.freeze.scope)),
             None => Ok(()),
         }
     }
@@ -60,8 +60,8 @@ impl Freezes {
     /// # Errors
     /// `FROZEN` if the cluster is frozen.
     pub fn check_key_creation(&self) -> Result<(), Refusal> {
-        match self.in_force().find(|frozen| frozen.freeze.scope == Scope::All) {
-            Some(frozen) => Err(Refusal::frozen(&frozen.name(), &frozen.freeze.scope)),
+        match self.in_force().find(|signed_freeze| signed_freeze.freeze.scope == Scope::All) {
+            Some(signed_freeze) => Err(Refusal::frozen(&signed_freeze.name(), &signed_freeze.freeze.scope)),
             None => Ok(()),
         }
     }
@@ -79,7 +79,7 @@ impl Freezes {
     /// The scope of the freeze, while it is in force.
     pub fn scope(&self, name: &FreezeName) -> Option<&Scope> {
         match self.by_name.get(name)? {
-            FreezeEntry::InForce(frozen) => Some(&frozen.freeze.scope),
+            FreezeEntry::InForce(signed_freeze) => Some(&signed_freeze.freeze.scope),
             FreezeEntry::Lifted => None,
         }
     }
@@ -87,23 +87,29 @@ impl Freezes {
     /// Returns the active freezes, ordered by imposing node and ID.
     pub fn in_force(&self) -> impl Iterator<Item = &SignedFreeze> {
         self.by_name.values().filter_map(|entry| match entry {
-            FreezeEntry::InForce(frozen) => Some(&**frozen),
+            FreezeEntry::InForce(signed_freeze) => Some(&**signed_freeze),
             FreezeEntry::Lifted => None,
         })
     }
 
     /// Refuses another freeze from a node that has too many active ones. Key freezes and cluster freezes have separate
-    /// quotas, so the cluster can still be frozen when the key quota is used up. `former` says that the freeze comes
-    /// from a machine that has since been replaced. Such freezes are also counted separately, so that an old identity
-    /// key cannot exhaust the current machine's quota.
+    /// quotas, so the cluster can still be frozen when the key quota is used up. `from_former_machine` says that the
+    /// freeze comes from a machine that has since been replaced. Such freezes are also counted separately, so that an
+    /// old identity key cannot exhaust the current machine's quota.
     ///
     /// # Errors
     /// `OVERLOADED`.
-    pub fn check_quota(&self, by: &NodeName, scope: &Scope, roster: &Roster, former: bool) -> Result<(), Refusal> {
-        let in_same_quota = |frozen: &&SignedFreeze| {
-            frozen.by == *by
-                && frozen.freeze.scope.as_str() == scope.as_str()
-                && frozen.is_from_former_machine(roster) == former
+    pub fn check_quota(
+        &self,
+        by: &NodeName,
+        scope: &Scope,
+        roster: &Roster,
+        from_former_machine: bool,
+    ) -> Result<(), Refusal> {
+        let in_same_quota = |signed_freeze: &&SignedFreeze| {
+            signed_freeze.imposed_by == *by
+                && signed_freeze.freeze.scope.as_str() == scope.as_str()
+                && signed_freeze.is_from_former_machine(roster) == from_former_machine
         };
         if self.in_force().filter(in_same_quota).count() < IN_FORCE_MAX {
             return Ok(());
@@ -114,8 +120,8 @@ impl Freezes {
     }
 
     /// Notes a freeze, after it is durable. A known freeze keeps its state.
-    pub fn note(&mut self, frozen: SignedFreeze) {
-        self.by_name.entry(frozen.name()).or_insert_with(|| FreezeEntry::InForce(Box::new(frozen)));
+    pub fn note_freeze(&mut self, signed_freeze: SignedFreeze) {
+        self.by_name.entry(signed_freeze.name()).or_insert_with(|| FreezeEntry::InForce(Box::new(signed_freeze)));
     }
 
     /// Notes the freezes that a majority has lifted, after that is durable.
@@ -133,7 +139,7 @@ impl Freezes {
 #[derive(Debug, Clone)]
 pub struct SignedFreeze {
     /// The node that imposed the freeze.
-    pub by: NodeName,
+    pub imposed_by: NodeName,
     /// Its content.
     pub freeze: Freeze,
     /// The node's signed message.
@@ -148,7 +154,7 @@ impl SignedFreeze {
 
     /// Its name: the node that made it, and its id.
     pub fn name(&self) -> FreezeName {
-        FreezeName { by: self.by.clone(), id: self.freeze.id }
+        FreezeName { by: self.imposed_by.clone(), id: self.freeze.id }
     }
 
     /// Returns the write batch that enforces and logs the freeze on this node.

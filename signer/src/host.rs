@@ -12,7 +12,7 @@ use crate::session::{Failure, Members};
 use crate::sign_permit::{Permit, SignRequest};
 use rand_core::Rng;
 use std::sync::Arc;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::{Charge, Digest, Intent, KeyName, NodeName, Refusal, UnixMillis};
@@ -70,7 +70,7 @@ pub trait Host {
     fn is_fenced(&self, peer: &NodeName) -> bool;
 
     /// The charges of a signature on the limits.
-    fn charges(&self, bundle: &Bundle, subject: &SignRequest) -> Result<Vec<Charge>, Refusal>;
+    fn charges(&self, bundle: &Bundle, sign_request: &SignRequest) -> Result<Vec<Charge>, Refusal>;
     /// The reservations that this node has voted for.
     fn buckets(&self) -> &impl LimitBuckets;
     /// The reservations that its sessions are about to vote for.
@@ -96,18 +96,18 @@ pub trait Host {
     /// This node's attempts at a request, in order.
     fn attempts(&self, intent: &Intent) -> Result<Vec<AttemptRow>, Refusal>;
     /// The intent and attempts that other nodes had recorded under this request ID, as received in state sync.
-    fn inherited(&self, intent: &Intent) -> Result<Option<InheritedRequest>, Refusal>;
+    fn inherited_request(&self, intent: &Intent) -> Result<Option<InheritedRequest>, Refusal>;
     /// Refuses with `CANCELLED` if the client has cancelled the request.
     fn check_not_cancelled(&self, intent: &Intent) -> Result<(), Refusal>;
     /// Makes a write batch durable.
     async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal>;
 
     /// Builds the write batch that registers the request ID, logs a permit, and writes `extra_writes`.
-    fn permit_batch(&self, permit: &Permit, origin: &Origin, extra_writes: Vec<Write>) -> WriteBatch;
+    fn permit_batch(&self, permit: &Permit, origin: &IntentSender, extra_writes: Vec<Write>) -> WriteBatch;
     /// Commits a write batch that contains a [`Host::permit_batch`]. Logs the conflict if the store rejects it.
-    async fn commit_permit(&self, permit: &Permit, origin: &Origin, batch: WriteBatch) -> Result<(), Refusal>;
+    async fn commit_permit(&self, permit: &Permit, origin: &IntentSender, batch: WriteBatch) -> Result<(), Refusal>;
     /// Logs a refusal and returns it. If logging fails, returns that error instead.
-    async fn log_refusal(&self, verified: &VerifiedIntent, origin: &Origin, refusal: Refusal) -> Refusal;
+    async fn log_refusal(&self, verified: &VerifiedIntent, origin: &IntentSender, refusal: Refusal) -> Refusal;
     /// Stores the approvals that a permit depends on. Fails with `REJECTED` if this node knows of a rejection.
     async fn store_approvals(&self, permit: &Permit) -> Result<(), Refusal>;
 }

@@ -195,16 +195,17 @@ pub fn check_announcement(
     from: &NodeName,
     roster: &Roster,
 ) -> Result<HsmKeyRecord, Refusal> {
-    let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "announce");
-    let (by, record) =
-        roster.verify_with_history(|past_roster| HsmKeyRecord::verify(message, past_roster)).map_err(|_| bad())?;
+    let violation = || Refusal::new(Reason::ProtocolViolation).with("round", "announce");
+    let (signed_by, record) = roster
+        .verify_with_history(|past_roster| HsmKeyRecord::verify(message, past_roster))
+        .map_err(|_| violation())?;
     let intent = verified.intent();
-    let requested_key = requested_key(intent, roster).map_err(|_| bad())?;
-    let is_consistent = by == record.home
+    let requested_key = requested_key(intent, roster).map_err(|_| violation())?;
+    let is_consistent = signed_by == record.home
         && *from == record.home
         && requested_key.matches(&record)
         && (&record.name, &record.tenant, record.request_id) == (&intent.key, &intent.tenant, intent.request_id);
-    if is_consistent { Ok(record) } else { Err(bad()) }
+    if is_consistent { Ok(record) } else { Err(violation()) }
 }
 
 /// Returns the write batch that registers and logs a key's name. A node confirms the name only after the batch is

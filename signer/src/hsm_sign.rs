@@ -90,7 +90,11 @@ pub fn check_is_home(home: &NodeName, me: &NodeName, roster: &Roster) -> Result<
 /// `KEY_NOT_FOUND`, `KEY_NOT_ACTIVE`, `KEY_PURPOSE`, `KEY_SCHEME`, `PARAMETER_RANGE`, `TX_UNPARSEABLE`, `TX_TYPE`,
 /// `TYPED_DATA_INVALID`, `CHAIN_MISMATCH`,
 /// `MALFORMED`.
-pub fn subject(verified: VerifiedIntent, record: &HsmKeyRecord, state: KeyState) -> Result<HsmSignRequest, Refusal> {
+pub fn decode_hsm_sign_request(
+    verified: VerifiedIntent,
+    record: &HsmKeyRecord,
+    state: KeyState,
+) -> Result<HsmSignRequest, Refusal> {
     let intent = verified.intent();
     expect_action(intent, Action::Sign)?;
     if record.tenant != intent.tenant || record.name != intent.key {
@@ -131,8 +135,8 @@ impl ClearedPermit<HsmSignRequest> {
     /// # Errors
     /// `HSM` if a signature does not verify; an internal error if the signed transaction cannot be assembled.
     pub fn complete(self, signatures: Vec<Vec<u8>>) -> Result<HsmSignResult, Refusal> {
-        let (_, subject, work) = self.into_parts();
-        verified_result(subject, &work.task().rule, signatures)
+        let (_, sign_request, work) = self.into_parts();
+        verified_result(sign_request, &work.task().rule, signatures)
     }
 }
 
@@ -141,16 +145,20 @@ impl ClearedPermit<HsmSignRequest> {
 ///
 /// # Errors
 /// `PROTOCOL_VIOLATION` unless the bytes are exactly the result of that key signing this request.
-pub fn verify_peer_result(subject: HsmSignRequest, bytes: &[u8]) -> Result<HsmSignResult, Refusal> {
+pub fn verify_peer_result(sign_request: HsmSignRequest, bytes: &[u8]) -> Result<HsmSignResult, Refusal> {
     let violation = || Refusal::new(Reason::ProtocolViolation).with("round", "complete");
     let result = SignResult::decode(bytes).map_err(|_| violation())?;
     let signatures = result.iter_signatures().map(|(signature, ..)| signature.bytes.clone()).collect();
-    let verified_result = verified_result(subject, &result.rule, signatures).map_err(|_| violation())?;
+    let verified_result = verified_result(sign_request, &result.rule, signatures).map_err(|_| violation())?;
     if verified_result.to_bytes() == bytes { Ok(verified_result) } else { Err(violation()) }
 }
 
-fn verified_result(subject: HsmSignRequest, rule: &str, signatures: Vec<Vec<u8>>) -> Result<HsmSignResult, Refusal> {
-    let HsmSignRequest { record, public_key, jobs, .. } = &subject;
+fn verified_result(
+    sign_request: HsmSignRequest,
+    rule: &str,
+    signatures: Vec<Vec<u8>>,
+) -> Result<HsmSignResult, Refusal> {
+    let HsmSignRequest { record, public_key, jobs, .. } = &sign_request;
     if signatures.len() != jobs.count() {
         return Err(Reason::Bug.into());
     }
@@ -163,15 +171,16 @@ fn verified_result(subject: HsmSignRequest, rule: &str, signatures: Vec<Vec<u8>>
         Ok(JobResult::new(job, public_key.to_spki(), WireSignature { bytes, recovery_id }))
     };
     let verified = jobs.iter().zip(signatures).map(verified).collect::<Result<_, Refusal>>()?;
-    let result = SignResult { home: record.home.as_str().into(), ..SignResult::new(subject.intent(), rule, verified)? };
-    Ok(HsmSignResult { subject, result })
+    let result =
+        SignResult { home: record.home.as_str().into(), ..SignResult::new(sign_request.intent(), rule, verified)? };
+    Ok(HsmSignResult { sign_request, result })
 }
 
 /// A permitted and verified signature. It may be sent only after [`HsmSignResult::batch`] is durable.
 #[derive(Debug)]
 #[must_use]
 pub struct HsmSignResult {
-    subject: HsmSignRequest,
+    sign_request: HsmSignRequest,
     result: SignResult,
 }
 
@@ -179,8 +188,8 @@ impl HsmSignResult {
     /// Returns the write batch that stores and logs the result. The batch fails if the key is frozen or the request is
     /// rejected by commit time.
     pub fn batch(&self, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
-        let intent = self.subject.intent();
-        let entry = boot.log_entry(now, self.result.to_event(&self.subject.verified, &self.subject.jobs));
+        let intent = self.sign_request.intent();
+        let entry = boot.log_entry(now, self.result.to_event(&self.sign_request.verified, &self.sign_request.jobs));
         unless_frozen(
             unless_rejected(WriteBatch { writes: vec![self.write(now)], log_entries: vec![entry] }, intent),
             &intent.key,
@@ -189,7 +198,7 @@ impl HsmSignResult {
 
     /// The write that stores the result under the request ID.
     pub fn write(&self, now: UnixMillis) -> Write {
-        complete(self.subject.intent(), self.to_bytes(), now)
+        complete(self.sign_request.intent(), self.to_bytes(), now)
     }
 
     /// The answer, byte for byte as it is stored.
@@ -218,7 +227,7 @@ pub fn admit_hsm_sign(
     check_is_home(&record.home, me, bundle.roster())?;
     check_sign_times(verified.intent(), now)?;
     check_bundle_version(verified.intent(), bundle)?;
-    let subject = subject(verified.with_edition_of(bundle), record, state)?;
-    freezes.check(&subject.intent().key)?;
-    Permit::decide(subject.verified.clone(), subject, me, bundle, now)
+    let sign_request = decode_hsm_sign_request(verified.with_bundle_edition(bundle), record, state)?;
+    freezes.check(&sign_request.intent().key)?;
+    Permit::decide(sign_request.verified.clone(), sign_request, me, bundle, now)
 }

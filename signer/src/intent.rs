@@ -71,7 +71,7 @@ impl VerifiedIntent {
     }
 
     /// Adopts the edition of the deciding bundle, which may have changed since the intent was verified.
-    pub(crate) fn with_edition_of(self, bundle: &Bundle) -> Self {
+    pub(crate) fn with_bundle_edition(self, bundle: &Bundle) -> Self {
         Self { edition: bundle.edition(), ..self }
     }
 }

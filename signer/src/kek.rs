@@ -122,7 +122,7 @@ impl ClearedPermit<PlannedKekChange> {
         now: UnixMillis,
     ) -> WriteBatch {
         let (kek, number) = (&self.intent().key, version.number);
-        let changed = |event| {
+        let changed_event = |event| {
             EventBody::KekChanged(KekChanged {
                 cause: Some(request_ref(self.verified())),
                 kek: kek.clone(),
@@ -135,10 +135,11 @@ impl ClearedPermit<PlannedKekChange> {
                 let put = KekWrite::Put { kek: kek.clone(), version: *version, wrapped_for_standby: standby_copy };
                 (Some(put), EventBody::KekCreated(created_event(self.verified(), version)))
             }
-            KekPlan::Replicate(_) => (None, changed(KekEvent::Replicated)),
-            KekPlan::Transition { from, event, to } => {
-                (Some(KekWrite::Change { kek: kek.clone(), number, from: from.state, to, at: now }), changed(event))
-            }
+            KekPlan::Replicate(_) => (None, changed_event(KekEvent::Replicated)),
+            KekPlan::Transition { from, event, to } => (
+                Some(KekWrite::Change { kek: kek.clone(), number, from: from.state, to, at: now }),
+                changed_event(event),
+            ),
         };
         let writes = write.map(Write::Kek).into_iter().chain([complete(self.intent(), self.response(version), now)]);
         unless_frozen(WriteBatch { writes: writes.collect(), log_entries: vec![boot.log_entry(now, entry)] }, kek)
@@ -236,8 +237,10 @@ fn plan(kek: KekView<'_>, change: KekChange, delay_min_ms: u64, now: UnixMillis)
         KekChange::Destroy(number, _) => {
             let delay = change.delay_ms().unwrap_or_default();
             if !(delay_min_ms..=DESTROY_DELAY_MAX_MS).contains(&delay) {
-                let (least, most) = (delay_min_ms / 1_000, DESTROY_DELAY_MAX_MS / 1_000);
-                return Err(range_error(format!("the destruction delay must be {least} to {most} seconds")));
+                let (min_seconds, max_seconds) = (delay_min_ms / 1_000, DESTROY_DELAY_MAX_MS / 1_000);
+                return Err(range_error(format!(
+                    "the destruction delay must be {min_seconds} to {max_seconds} seconds"
+                )));
             }
             (number, KekEvent::DestructionScheduled { at: now.plus(delay) })
         }
@@ -297,8 +300,8 @@ pub fn destroy_batch(
     boot: &BootIdentity,
     now: UnixMillis,
 ) -> Option<(WriteBatch, KekVersion)> {
-    let due = !matches!(version.state, KekState::PendingDestruction { at } if now < at);
-    let to = version.state.after(event).filter(|_| due)?;
+    let is_due = !matches!(version.state, KekState::PendingDestruction { at } if now < at);
+    let to = version.state.after(event).filter(|_| is_due)?;
     let number = version.number;
     let entry = boot.log_entry(now, EventBody::KekChanged(KekChanged { cause: None, kek: kek.clone(), number, event }));
     let change = KekWrite::Change { kek: kek.clone(), number, from: version.state, to, at: now };

@@ -63,7 +63,7 @@ enum Stage {
 pub struct KeygenSession {
     start: KeygenInputs,
     stage: Stage,
-    early: BTreeMap<PartyIndex, VecDeque<Message>>,
+    early_messages: BTreeMap<PartyIndex, VecDeque<Message>>,
     next_persist: u32,
 }
 
@@ -75,7 +75,7 @@ impl KeygenSession {
         let hello = Message::Hello { nonce, about: context(&inputs, BTreeMap::new()).id().digest().0 }.encode();
         let actions = inputs.members.broadcast(&hello);
         let stage = Stage::Hello { hellos: BTreeMap::from([(inputs.members.me(), nonce)]) };
-        (Self { start: inputs, stage, early: BTreeMap::new(), next_persist: 0 }, actions)
+        (Self { start: inputs, stage, early_messages: BTreeMap::new(), next_persist: 0 }, actions)
     }
 
     /// Handles an event.
@@ -169,21 +169,24 @@ impl KeygenSession {
             (_, Message::Abort(reason)) => {
                 Err(SessionError::PeerAborted { from: from.clone(), reason: reason.chars().take(32).collect() })
             }
-            (Stage::Hello { .. }, Message::Hello { nonce, about }) => {
-                self.on_hello(party, from, nonce, Digest(about), rng)
+            (Stage::Hello { .. }, Message::Hello { nonce, about: context_digest }) => {
+                self.on_hello(party, from, nonce, Digest(context_digest), rng)
             }
             (Stage::Rounds { .. }, Message::Protocol { echo, bytes }) => {
                 self.on_round(party, Digest(echo), &bytes, rng)
             }
             (Stage::Signing { .. }, Message::Statement(bytes)) => self.on_signed_record(party, from, &bytes, now),
-            (Stage::Hello { .. }, early @ Message::Protocol { .. })
-            | (Stage::Hello { .. } | Stage::Rounds { .. } | Stage::Sealing { .. }, early @ Message::Statement(_))
-            | (Stage::PersistingPending { .. }, early @ Message::Statement(_)) => {
-                let queue = self.early.entry(party).or_default();
+            (Stage::Hello { .. }, early_messages @ Message::Protocol { .. })
+            | (
+                Stage::Hello { .. } | Stage::Rounds { .. } | Stage::Sealing { .. },
+                early_messages @ Message::Statement(_),
+            )
+            | (Stage::PersistingPending { .. }, early_messages @ Message::Statement(_)) => {
+                let queue = self.early_messages.entry(party).or_default();
                 if queue.len() >= EARLY_MAX {
                     return Err(violation("keygen", "too many messages for later stages"));
                 }
-                queue.push_back(early);
+                queue.push_back(early_messages);
                 Ok(Vec::new())
             }
             _ => Err(violation(self.stage_name(), "message out of turn")),
@@ -196,9 +199,9 @@ impl KeygenSession {
             Stage::Signing { .. } => |m| matches!(m, Message::Statement(_)),
             _ => return None,
         };
-        self.early.iter_mut().find_map(|(party, queue)| {
-            let at = queue.iter().position(is_expected)?;
-            queue.remove(at).map(|m| (*party, m))
+        self.early_messages.iter_mut().find_map(|(party, queue)| {
+            let index = queue.iter().position(is_expected)?;
+            queue.remove(index).map(|m| (*party, m))
         })
     }
 

@@ -34,7 +34,7 @@ use recover::RecoveryState;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::{KeyName, NodeName, Reason, Refusal};
 use tally_ports::store::{AttemptState, Write, WriteBatch};
 
@@ -47,7 +47,11 @@ const CONTENTION_PAUSE_MS: Range<u64> = 20..160;
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn sign(host: &impl LeaderHost, verified: &VerifiedIntent, origin: &Origin) -> Result<Vec<u8>, Refusal> {
+pub async fn sign(
+    host: &impl LeaderHost,
+    verified: &VerifiedIntent,
+    origin: &IntentSender,
+) -> Result<Vec<u8>, Refusal> {
     crate::member::check_signer(host.bundle().roster(), host.name())?;
     let intent = verified.intent();
     let mut reused_permit = None;
@@ -106,26 +110,29 @@ pub async fn sign(host: &impl LeaderHost, verified: &VerifiedIntent, origin: &Or
 async fn complete_unfinished(
     host: &impl LeaderHost,
     verified: &VerifiedIntent,
-    origin: &Origin,
+    origin: &IntentSender,
 ) -> Result<Option<Vec<u8>>, Refusal> {
-    let released = host.attempts(verified.intent())?.iter().any(|a| matches!(a.state, AttemptState::Released { .. }));
-    let inherited =
-        host.inherited(verified.intent())?.is_some_and(|b| b.intent == Some(verified.digest()) && b.may_be_signed());
-    if !released && !inherited {
+    let has_released =
+        host.attempts(verified.intent())?.iter().any(|a| matches!(a.state, AttemptState::Released { .. }));
+    let inherited = host
+        .inherited_request(verified.intent())?
+        .is_some_and(|b| b.intent == Some(verified.digest()) && b.may_be_signed());
+    if !has_released && !inherited {
         return Ok(None);
     }
-    if !released {
+    if !has_released {
         host.log_received(verified, origin).await?;
     }
     let key = host.key(&verified.intent().key);
-    let subject = admit::subject(verified.clone(), key.as_ref().map(|(record, state)| (&**record, *state)))?;
-    match recover::choose_next_step(host, &subject, &BTreeSet::new()).await? {
-        RecoveryState::Completed(bytes) => recover::adopt(host, &subject, bytes).await.map(Some),
+    let sign_request =
+        admit::decode_sign_request(verified.clone(), key.as_ref().map(|(record, state)| (&**record, *state)))?;
+    match recover::choose_next_step(host, &sign_request, &BTreeSet::new()).await? {
+        RecoveryState::Completed(bytes) => recover::adopt(host, &sign_request, bytes).await.map(Some),
         RecoveryState::Next(RecoveryAction::Combine { vote, certificate, partials }) => {
-            match epochs::in_any_epoch(host, &subject, |subject| {
-                result::combine(subject, &vote, certificate.clone(), &partials)
+            match epochs::in_any_epoch(host, &sign_request, |sign_request| {
+                result::combine(sign_request, &vote, certificate.clone(), &partials)
             }) {
-                Ok(result) => recover::finish(host, &subject, &result).await.map(Some),
+                Ok(result) => recover::finish(host, &sign_request, &result).await.map(Some),
                 Err(_) => Ok(None),
             }
         }
@@ -138,7 +145,7 @@ async fn complete_unfinished(
 async fn decide(
     host: &impl LeaderHost,
     verified: &VerifiedIntent,
-    origin: &Origin,
+    origin: &IntentSender,
 ) -> Result<(Permit, Option<DirectAttempt>), Refusal> {
     let _stage = host.begin_stage("admit");
     let (key, bundle) = (host.key(&verified.intent().key), host.bundle());
@@ -147,7 +154,7 @@ async fn decide(
     if permit.subject().jobs().count() == 1 {
         host.pool().note_demand(permit.subject().record(), host.now());
     }
-    let is_direct = crate::direct::is_eligible(&permit) && attempts::is_new(host, verified.intent())?;
+    let is_direct = crate::direct::is_eligible(&permit) && attempts::has_no_earlier_attempt(host, verified.intent())?;
     let (direct_attempt, vote) = if is_direct { direct::begin(host, &permit).await } else { None }.unzip();
     let batch = vote.into_iter().fold(host.permit_batch(&permit, origin, Vec::new()), concat_batches);
     host.commit_permit(&permit, origin, batch).await?;
@@ -158,8 +165,8 @@ async fn decide(
 /// other leaders.
 fn budget_search(host: &impl LeaderHost, permit: &Permit) -> BudgetSearch {
     let record = permit.subject().record();
-    let number = record.party(host.name()).map_or(0, |party| party.get().saturating_sub(1));
-    BudgetSearch::new(permit.charges()).starting_in(Partition { index: number, count: record.threshold.n() })
+    let partition_index = record.party(host.name()).map_or(0, |party| party.get().saturating_sub(1));
+    BudgetSearch::new(permit.charges()).starting_in(Partition { index: partition_index, count: record.threshold.n() })
 }
 
 /// Whether a leader would sign with this peer now.

@@ -79,8 +79,9 @@ pub fn result_batch(
     boot: &BootIdentity,
     now: UnixMillis,
 ) -> Result<WriteBatch, Refusal> {
-    let subject = admit::subject(verified.clone(), key.as_ref().map(|(record, state)| (&**record, *state)))?;
-    let completion = result::complete_batch(&subject, &result::check(result, &subject, roster)?, boot, now);
+    let sign_request =
+        admit::decode_sign_request(verified.clone(), key.as_ref().map(|(record, state)| (&**record, *state)))?;
+    let completion = result::complete_batch(&sign_request, &result::check(result, &sign_request, roster)?, boot, now);
     received.writes.extend(completion.writes);
     received.log_entries.extend(completion.log_entries);
     Ok(received)
@@ -94,7 +95,9 @@ pub(crate) fn admit_locally(
     bundle: &Bundle,
 ) -> Result<Permit, Refusal> {
     let key = key.map(|(record, state)| (&**record, *state));
-    admit::admit_sign(verified, key, &host.freezes(), bundle, host.now(), |subject| host.charges(bundle, subject))
+    admit::admit_sign(verified, key, &host.freezes(), bundle, host.now(), |sign_request| {
+        host.charges(bundle, sign_request)
+    })
 }
 
 /// Checks that the key's shares are still those that the request was admitted with. A node checks this after
@@ -109,17 +112,17 @@ pub(crate) fn check_still_active(host: &impl Host, permit: &Permit) -> Result<()
 /// attempts itself, because the machine that it replaced may have released a partial.
 pub(crate) fn check_inherited_attempts(
     host: &impl Host,
-    subject: &SignRequest,
+    sign_request: &SignRequest,
     attempt: Attempt,
     abandonments: &[SignedMessage],
 ) -> Result<(), Refusal> {
-    let Some(inherited) = host.inherited(subject.intent())? else { return Ok(()) };
-    if inherited.intent != Some(subject.verified().digest()) {
+    let Some(inherited) = host.inherited_request(sign_request.intent())? else { return Ok(()) };
+    if inherited.intent != Some(sign_request.verified().digest()) {
         return Err(Reason::RequestIdConflict.into());
     }
     let attempts = Vec::from_iter(inherited.attempts.iter().cloned());
-    if inherited.has_used(attempt)
-        || !proves_abandoned(&attempts, attempt, subject, abandonments, host.bundle().roster())
+    if inherited.has_used_attempt(attempt)
+        || !proves_abandoned(&attempts, attempt, sign_request, abandonments, host.bundle().roster())
     {
         return Err(Refusal::new(Reason::InDoubt)
             .with("detail", "other nodes started signing this request before this machine joined the cluster"));

@@ -76,7 +76,7 @@ pub fn can_request(host: &impl LeaderHost, record: &KeyRecord, peer: &NodeName) 
 
 /// Drops presignatures that have expired, whose key is frozen or has new shares, or that involve a banned or fenced
 /// peer. A leader also drops those that involve an unreachable peer, so that it requests new ones from the others.
-pub fn sweep(host: &impl LeaderHost) {
+pub fn drop_unusable(host: &impl LeaderHost) {
     host.pool().retain(host.now(), |scope| {
         let is_usable = |peer: &NodeName| match scope.leader == *host.name() {
             true => is_ready(host, &scope.key, peer),
@@ -145,8 +145,8 @@ async fn prepare<H: Host>(
     let refill = host.pool().begin_refill(PoolScope::new(&record, &leader, &members), record.scheme)?;
     let share = host.share(&record).await?;
     let mut inbox = host.open_inbox(params.session, &members)?;
-    if let Some(mark) = checks::mark_check_pending(host, &mut inbox, &record, &members)? {
-        host.commit(WriteBatch { writes: vec![mark], log_entries: Vec::new() }).await?;
+    if let Some(marker_write) = checks::mark_check_pending(host, &mut inbox, &record, &members)? {
+        host.commit(WriteBatch { writes: vec![marker_write], log_entries: Vec::new() }).await?;
     }
     let (boot, count) = (host.boot().clone(), params.count);
     Ok((inbox, PresignInputs { record, share, boot, members, signers, leader, count, refill }))

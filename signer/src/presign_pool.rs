@@ -127,12 +127,12 @@ impl Demand {
 }
 
 impl State {
-    fn queues_of(&mut self, leader: &NodeName) -> impl Iterator<Item = &mut ScopeQueue> {
+    fn leader_queues(&mut self, leader: &NodeName) -> impl Iterator<Item = &mut ScopeQueue> {
         self.queues.values_mut().flatten().filter(move |queue| queue.scope.leader == *leader)
     }
 
-    fn count_of(&mut self, leader: &NodeName) -> usize {
-        self.queues_of(leader).map(|queue| queue.items.len()).sum()
+    fn count_for_leader(&mut self, leader: &NodeName) -> usize {
+        self.leader_queues(leader).map(|queue| queue.items.len()).sum()
     }
 
     fn queue(&mut self, scope: &PoolScope) -> Option<&mut ScopeQueue> {
@@ -216,8 +216,8 @@ impl Pool {
         let mut state = self.state();
         let queue = state.queue(scope)?;
         queue.expire(now);
-        let at = queue.items.iter().position(|(_, presigned)| presigned.binding() == binding)?;
-        queue.items.remove(at).map(|(_, presigned)| presigned)
+        let index = queue.items.iter().position(|(_, presigned)| presigned.binding() == binding)?;
+        queue.items.remove(index).map(|(_, presigned)| presigned)
     }
 
     /// Drops all presignatures of a scope after a member has lost its parts, for example in a restart.
@@ -272,8 +272,8 @@ impl RefillSlot {
     /// Adds the presignatures to the pool.
     pub(crate) fn finish(self, created: Vec<Presigned>, now: UnixMillis) {
         let (scope, mut state) = (&self.scope, self.pool.state());
-        for _ in PER_LEADER_MAX..state.count_of(&scope.leader) + created.len() {
-            let non_empty = state.queues_of(&scope.leader).filter(|queue| !queue.items.is_empty());
+        for _ in PER_LEADER_MAX..state.count_for_leader(&scope.leader) + created.len() {
+            let non_empty = state.leader_queues(&scope.leader).filter(|queue| !queue.items.is_empty());
             non_empty.min_by_key(|queue| queue.oldest()).and_then(|queue| queue.items.pop_front());
         }
         let items = created.into_iter().map(|presigned| (now, presigned));

@@ -102,15 +102,15 @@ pub fn next_action(reports: &[AttemptReport]) -> RecoveryAction {
     let mut last = Attempt(0);
     for (attempt, reports) in attempts {
         last = attempt;
-        for (at, report) in reports.iter().enumerate() {
+        for (index, report) in reports.iter().enumerate() {
             let vote = &report.vote;
-            if reports.iter().take(at).any(|r| r.vote == *vote) {
+            if reports.iter().take(index).any(|r| r.vote == *vote) {
                 continue;
             }
             match find_abandonment(vote, &reports) {
                 Some(message) if abandonments.contains(message) => {}
                 Some(message) => abandonments.push(message.clone()),
-                None => return undecided(vote, &reports),
+                None => return combine_or_in_doubt(vote, &reports),
             }
         }
     }
@@ -126,7 +126,7 @@ fn find_abandonment<'a>(vote: &VoteBody, reports: &[&'a AttemptReport]) -> Optio
 }
 
 /// Handles a vote that none of its signers has abandoned. Either all have released, or one has not reported.
-fn undecided(vote: &VoteBody, reports: &[&AttemptReport]) -> RecoveryAction {
+fn combine_or_in_doubt(vote: &VoteBody, reports: &[&AttemptReport]) -> RecoveryAction {
     let mut release_certificate = None;
     let mut partials = BTreeMap::new();
     for report in reports.iter().filter(|r| r.vote == *vote) {
@@ -145,18 +145,18 @@ fn undecided(vote: &VoteBody, reports: &[&AttemptReport]) -> RecoveryAction {
 }
 
 /// Whether the promises shown with a proposal end every attempt that this node has voted for below `attempt`.
-/// `voted` is this node's own record: attempts it voted for, with their signers.
+/// `voted_attempts` is this node's own record: attempts it voted for, with their signers.
 pub fn proves_abandoned(
-    voted: &[(Attempt, Vec<NodeName>)],
+    voted_attempts: &[(Attempt, Vec<NodeName>)],
     attempt: Attempt,
-    subject: &SignRequest,
+    sign_request: &SignRequest,
     abandonments: &[SignedMessage],
     roster: &Roster,
 ) -> bool {
     let verified: Vec<(NodeName, Abandonment)> =
         abandonments.iter().filter_map(|s| Abandonment::verify(s, roster).ok()).collect();
-    let intent = subject.intent();
-    voted.iter().filter(|(a, _)| *a < attempt).all(|(a, signers)| {
+    let intent = sign_request.intent();
+    voted_attempts.iter().filter(|(a, _)| *a < attempt).all(|(a, signers)| {
         verified.iter().any(|(node, p)| {
             p.attempt == *a && p.tenant == intent.tenant && p.request_id == intent.request_id && signers.contains(node)
         })

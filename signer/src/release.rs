@@ -38,8 +38,8 @@ pub struct ReleasedPartial {
 /// INVARIANT: the entropy must not be computable before the digest and path are fixed, or signatures can be forged
 /// (RUSTSEC-2025-0127). `tests/sim/tests/it/schedules.rs` tests this. A stored presignature is older than the digest.
 /// In that case the invariant rests only on the members' seeds, which the presignature mixes in itself.
-pub fn sign_inputs(subject: &SignRequest, session: &Digest, nonce_binding: &Digest) -> Vec<SignInput> {
-    let jobs = subject.jobs();
+pub fn sign_inputs(sign_request: &SignRequest, session: &Digest, nonce_binding: &Digest) -> Vec<SignInput> {
+    let jobs = sign_request.jobs();
     let inputs = jobs.iter().zip(0..).map(|(job, index)| {
         let entropy = TaggedHash::new("tally/v1/entropy").field(&session.0).field(&nonce_binding.0);
         let entropy = if jobs.count() == 1 { entropy } else { entropy.number(index) }.finish();
@@ -57,10 +57,10 @@ pub fn compute(
     certified: CertifiedVote,
     presignatures: Presignatures,
     share: &KeyShare,
-    subject: &SignRequest,
+    sign_request: &SignRequest,
 ) -> Result<UnreleasedPartial, Fault> {
-    let inputs = sign_inputs(subject, &certified.body().session, &certified.body().nonce_binding);
-    let (combiner, partial) = batch::partials(presignatures, share, &subject.record().chain_code, &inputs)?;
+    let inputs = sign_inputs(sign_request, &certified.body().session, &certified.body().nonce_binding);
+    let (combiner, partial) = batch::partials(presignatures, share, &sign_request.record().chain_code, &inputs)?;
     Ok(UnreleasedPartial { combiner, partial, certified })
 }
 

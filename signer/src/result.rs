@@ -205,33 +205,33 @@ fn signed_transaction(content: &[u8], signature: &WireSignature) -> Option<Vec<u
 /// `INTERNAL` if a signature is missing, does not verify under its derived key, or cannot be inserted into the
 /// transaction. Nothing is then returned or stored.
 pub fn build(
-    subject: &SignRequest,
+    sign_request: &SignRequest,
     rule: &str,
     signatures: &[Signature],
     certificate: QuorumCertificate,
 ) -> Result<SignResult, Refusal> {
-    build_with(subject, rule, signatures, certificate, verify)
+    build_with(sign_request, rule, signatures, certificate, verify)
 }
 
-/// Like [`build`], for signatures that this node has just combined from the [`sign_inputs`] of `subject`. Combining has
-/// already verified them.
+/// Like [`build`], for signatures that this node has just combined from the [`sign_inputs`] of `sign_request`.
+/// Combining has already verified them.
 pub(crate) fn from_combined(
-    subject: &SignRequest,
+    sign_request: &SignRequest,
     rule: &str,
     signatures: &[Signature],
     certificate: QuorumCertificate,
 ) -> Result<SignResult, Refusal> {
-    build_with(subject, rule, signatures, certificate, |_, _, _, _| true)
+    build_with(sign_request, rule, signatures, certificate, |_, _, _, _| true)
 }
 
 fn build_with(
-    subject: &SignRequest,
+    sign_request: &SignRequest,
     rule: &str,
     signatures: &[Signature],
     certificate: QuorumCertificate,
     verify: fn(Scheme, &[u8], &[u8], &Signature) -> bool,
 ) -> Result<SignResult, Refusal> {
-    let (record, jobs) = (subject.record(), subject.jobs());
+    let (record, jobs) = (sign_request.record(), sign_request.jobs());
     if signatures.len() != jobs.count() {
         return Err(Reason::Bug.into());
     }
@@ -243,7 +243,7 @@ fn build_with(
     };
     let verified = jobs.iter().zip(signatures).map(verified).collect::<Option<_>>().ok_or(Reason::Bug)?;
     let certificate = Some(certificate.signers_part(usize::from(record.threshold.t())));
-    Ok(SignResult { certificate, ..SignResult::new(subject.intent(), rule, verified)? })
+    Ok(SignResult { certificate, ..SignResult::new(sign_request.intent(), rule, verified)? })
 }
 
 /// Combines the stored partials of an earlier attempt into the request's result.
@@ -251,19 +251,19 @@ fn build_with(
 /// # Errors
 /// `SESSION_ABORTED` if the partials do not combine into a valid signature for every job.
 pub fn combine(
-    subject: &SignRequest,
+    sign_request: &SignRequest,
     vote: &VoteBody,
     certificate: QuorumCertificate,
     partials: &BTreeMap<NodeName, Vec<u8>>,
 ) -> Result<SignResult, Refusal> {
-    let bad = || Refusal::new(Reason::SessionAborted).with("round", "recover");
-    let record = subject.record();
+    let error = || Refusal::new(Reason::SessionAborted).with("round", "recover");
+    let record = sign_request.record();
     let by_party = partials.iter().filter_map(|(node, bytes)| Some((record.party(node)?, bytes.clone()))).collect();
     let parties: Vec<_> = vote.signers.iter().filter_map(|signer| record.party(signer)).collect();
-    let signers = SignerSet::new(record.threshold, &parties).map_err(|_| bad())?;
-    let inputs = sign_inputs(subject, &vote.session, &vote.nonce_binding);
-    let signatures = tally_mpc::batch::combine(&by_party, record, &signers, &inputs).map_err(|_| bad())?;
-    build(subject, &vote.rule, &signatures, certificate)
+    let signers = SignerSet::new(record.threshold, &parties).map_err(|_| error())?;
+    let inputs = sign_inputs(sign_request, &vote.session, &vote.nonce_binding);
+    let signatures = tally_mpc::batch::combine(&by_party, record, &signers, &inputs).map_err(|_| error())?;
+    build(sign_request, &vote.rule, &signatures, certificate)
 }
 
 /// Checks a result that another node gives for a request that this node has decoded itself: the certificate must be for
@@ -271,34 +271,35 @@ pub fn combine(
 ///
 /// # Errors
 /// `PROTOCOL_VIOLATION` if the result fails verification.
-pub fn check(bytes: &[u8], subject: &SignRequest, roster: &Roster) -> Result<SignResult, Refusal> {
-    let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "complete");
-    let result = SignResult::decode(bytes).map_err(|_| bad())?;
-    let certificate = result.certificate.clone().ok_or_else(bad)?;
+pub fn check(bytes: &[u8], sign_request: &SignRequest, roster: &Roster) -> Result<SignResult, Refusal> {
+    let error = || Refusal::new(Reason::ProtocolViolation).with("round", "complete");
+    let result = SignResult::decode(bytes).map_err(|_| error())?;
+    let certificate = result.certificate.clone().ok_or_else(error)?;
     // The signers may have been replaced since. Their old identity keys alone cannot forge a result, because the
     // signature must verify too.
     let verified =
         roster.verify_with_history(|past_roster| certificate.open_signers(past_roster).map(|body| (body, past_roster)));
-    let (body, past_roster) = verified.map_err(|_| bad())?;
+    let (body, past_roster) = verified.map_err(|_| error())?;
     if !certificate.votes.iter().all(|vote| key_ids_match(vote, past_roster)) {
-        return Err(bad());
+        return Err(error());
     }
-    let intent = subject.intent();
-    let record = subject.record();
+    let intent = sign_request.intent();
+    let record = sign_request.record();
     let matches_request = body.tenant == intent.tenant
         && body.request_id == intent.request_id
-        && body.intent_digest == subject.verified().digest()
-        && body.digest == subject.digest_to_sign()
+        && body.intent_digest == sign_request.verified().digest()
+        && body.digest == sign_request.digest_to_sign()
         && body.rule == result.rule
         && body.signers.len() == usize::from(record.threshold.t())
         && body.signers.iter().all(|s| record.party(s).is_some());
     if !matches_request {
-        return Err(bad());
+        return Err(error());
     }
     let signatures: Option<Vec<_>> =
         result.iter_signatures().map(|(wire, ..)| signature_from_wire(record.scheme, wire)).collect();
-    let rebuilt = build(subject, &result.rule, &signatures.ok_or_else(bad)?, certificate).map_err(|_| bad())?;
-    if rebuilt.encode_to_vec() == bytes { Ok(result) } else { Err(bad()) }
+    let rebuilt =
+        build(sign_request, &result.rule, &signatures.ok_or_else(error)?, certificate).map_err(|_| error())?;
+    if rebuilt.encode_to_vec() == bytes { Ok(result) } else { Err(error()) }
 }
 
 fn signature_to_wire(signature: &Signature) -> WireSignature {
@@ -323,9 +324,14 @@ fn signature_from_wire(scheme: Scheme, wire: &WireSignature) -> Option<Signature
 }
 
 /// Returns the write batch that stores and logs a result.
-pub fn complete_batch(subject: &SignRequest, result: &SignResult, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
-    let intent = subject.intent();
-    let entry = boot.log_entry(now, result.to_event(subject.verified(), subject.jobs()));
+pub fn complete_batch(
+    sign_request: &SignRequest,
+    result: &SignResult,
+    boot: &BootIdentity,
+    now: UnixMillis,
+) -> WriteBatch {
+    let intent = sign_request.intent();
+    let entry = boot.log_entry(now, result.to_event(sign_request.verified(), sign_request.jobs()));
     let write = Write::Complete {
         tenant: intent.tenant.clone(),
         request: intent.request_id,

@@ -305,8 +305,8 @@ pub(crate) fn failed_check_batch(
 /// Returns the write batch that stores and logs a ban.
 pub fn ban_batch(ban: BanRow, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
     let BanRow { key, epoch, peer, check: what } = ban;
-    let entry =
-        boot.log_entry(now, EventBody::Banned { key: key.clone(), epoch, peer: peer.clone(), check: what.clone() });
+    let entry = boot
+        .log_entry(now, EventBody::Banned { key: key.clone(), epoch, peer: peer.clone(), failed_check: what.clone() });
     WriteBatch { writes: vec![Write::Ban { key, epoch, peer, check: what }], log_entries: vec![entry] }
 }
 

@@ -67,13 +67,13 @@ impl SignRequest {
 
     /// The ID of the effect that this request can cause only once, if any, such as using an EVM account's nonce.
     fn derive_exclusion_key(&self, bundle: &Bundle) -> Option<Digest> {
-        let sender = || sender(&self.record, self.intent());
-        exclusion_key(bundle, self.intent(), &self.facts, self.account_nonce, sender)
+        let sender_public_key = || sender_public_key(&self.record, self.intent());
+        exclusion_key(bundle, self.intent(), &self.facts, self.account_nonce, sender_public_key)
     }
 }
 
 /// The public key that a request is signed with.
-pub(crate) fn sender(record: &KeyRecord, intent: &Intent) -> Option<Vec<u8>> {
+pub(crate) fn sender_public_key(record: &KeyRecord, intent: &Intent) -> Option<Vec<u8>> {
     derive(record.scheme, &record.public_key, &record.chain_code, &intent.path).ok().map(|key| key.public_key)
 }
 
@@ -82,7 +82,10 @@ pub(crate) fn sender(record: &KeyRecord, intent: &Intent) -> Option<Vec<u8>> {
 /// # Errors
 /// `KEY_NOT_FOUND`, `KEY_NOT_ACTIVE`, `KEY_PURPOSE`, `KEY_SCHEME`, `PARAMETER_RANGE`, `TX_UNPARSEABLE`, `TX_TYPE`,
 /// `TYPED_DATA_INVALID`, `CHAIN_MISMATCH`, `MALFORMED`.
-pub fn subject(verified: VerifiedIntent, key: Option<(&KeyRecord, KeyState)>) -> Result<SignRequest, Refusal> {
+pub fn decode_sign_request(
+    verified: VerifiedIntent,
+    key: Option<(&KeyRecord, KeyState)>,
+) -> Result<SignRequest, Refusal> {
     let intent = verified.intent();
     expect_action(intent, Action::Sign)?;
     let (record, state) = owned_key(intent, key)?;
@@ -171,11 +174,12 @@ pub fn admit_sign(
     owned_key(verified.intent(), key)?;
     check_sign_times(verified.intent(), now)?;
     check_bundle_version(verified.intent(), bundle)?;
-    let subject = subject(verified.with_edition_of(bundle), key)?;
-    freezes.check(&subject.intent().key)?;
-    let PermittedBy { rule, approvals } = ApprovalQuery::new(&subject.verified, &subject.facts).decide(bundle, now)?;
-    let charges = charges(&subject)?;
-    let exclusion_key = if charges.is_empty() { None } else { subject.derive_exclusion_key(bundle) };
-    let subject = SignRequest { exclusion_key, ..subject };
-    Ok(Permit { subject, rule, approvals, bundle: bundle.digest(), charges })
+    let sign_request = decode_sign_request(verified.with_bundle_edition(bundle), key)?;
+    freezes.check(&sign_request.intent().key)?;
+    let PermittedBy { rule, approvals } =
+        ApprovalQuery::new(&sign_request.verified, &sign_request.facts).decide(bundle, now)?;
+    let charges = charges(&sign_request)?;
+    let exclusion_key = if charges.is_empty() { None } else { sign_request.derive_exclusion_key(bundle) };
+    let sign_request = SignRequest { exclusion_key, ..sign_request };
+    Ok(Permit { subject: sign_request, rule, approvals, bundle: bundle.digest(), charges })
 }

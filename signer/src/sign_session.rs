@@ -58,11 +58,11 @@ pub enum Event<'a> {
 pub struct SignSession {
     start: SignInputs,
     stage: Stage,
-    early: EarlyMessages,
+    early_messages: EarlyMessages,
     next_persist: u32,
-    voted: bool,
-    released: bool,
-    responses: Vec<VoterResponse>,
+    has_voted: bool,
+    has_released: bool,
+    early_voter_responses: Vec<VoterResponse>,
 }
 
 impl SignSession {
@@ -79,12 +79,22 @@ impl SignSession {
     }
 
     fn send_hello(start: SignInputs, nonce: [u8; 32], presigned: Option<Presigned>) -> (Self, Vec<Action<SignResult>>) {
-        let about = context_digest(&start, presigned.as_ref().map(Presigned::binding));
-        let actions = start.members.broadcast(&Message::Hello { nonce, about: about.0 }.encode());
-        let stage =
-            Stage::Hello { expected_context: about, hellos: BTreeMap::from([(start.members.me(), nonce)]), presigned };
-        let (early, responses) = (EarlyMessages::default(), Vec::new());
-        (Self { start, stage, early, next_persist: 0, voted: false, released: false, responses }, actions)
+        let expected_context = context_digest(&start, presigned.as_ref().map(Presigned::binding));
+        let actions = start.members.broadcast(&Message::Hello { nonce, about: expected_context.0 }.encode());
+        let stage = Stage::Hello { expected_context, hellos: BTreeMap::from([(start.members.me(), nonce)]), presigned };
+        let (early_messages, early_voter_responses) = (EarlyMessages::default(), Vec::new());
+        (
+            Self {
+                start,
+                stage,
+                early_messages,
+                next_persist: 0,
+                has_voted: false,
+                has_released: false,
+                early_voter_responses,
+            },
+            actions,
+        )
     }
 
     /// Handles an event.
@@ -107,7 +117,7 @@ impl SignSession {
             }
             Event::Persisted(id) => {
                 let mut actions = self.on_persisted(id);
-                for response in std::mem::take(&mut self.responses) {
+                for response in std::mem::take(&mut self.early_voter_responses) {
                     actions.extend(self.on_voter_response(response, now)?);
                 }
                 actions
@@ -116,7 +126,7 @@ impl SignSession {
             Event::NoVote { voter, why } => self.on_voter_response(VoterResponse::NoVote { voter, why }, now)?,
         };
         // A stage that has just begun may find its messages waiting.
-        while let Some((party, message)) = self.early.next_for(self.stage.expects()) {
+        while let Some((party, message)) = self.early_messages.next_for(self.stage.expected_message_kind()) {
             let Some(from) = self.start.members.name(party) else { continue };
             actions.extend(self.on_message(party, &from, message, now, rng)?);
         }
@@ -147,7 +157,7 @@ impl SignSession {
     /// Ends the session. Returns the write batch that must be durable before anything is sent, and the error for the
     /// caller.
     pub fn fail(self, error: &SessionError, now: UnixMillis) -> Failure {
-        failure(&self.start, error, self.voted && !self.released, now)
+        failure(&self.start, error, self.has_voted && !self.has_released, now)
     }
 
     /// The message that tells the other members that this node has left.
@@ -167,14 +177,14 @@ impl SignSession {
         if let Message::Abort(reason) = message {
             return Err(SessionError::aborted(from, &reason));
         }
-        match self.stage.order_of(&message) {
+        match self.stage.compare_message_stage(&message) {
             std::cmp::Ordering::Equal => {}
             std::cmp::Ordering::Greater => {
-                return self.early.push(party, message).map(|()| Vec::new()).map_err(|what| SessionError::Violation {
-                    from: from.clone(),
-                    stage,
-                    what,
-                });
+                return self
+                    .early_messages
+                    .push(party, message)
+                    .map(|()| Vec::new())
+                    .map_err(|what| SessionError::Violation { from: from.clone(), stage, what });
             }
             std::cmp::Ordering::Less => {
                 let what = "message of an earlier stage".into();
@@ -182,7 +192,9 @@ impl SignSession {
             }
         }
         match message {
-            Message::Hello { nonce, about } => self.on_hello(party, from, nonce, Digest(about), now, rng),
+            Message::Hello { nonce, about: peer_context } => {
+                self.on_hello(party, from, nonce, Digest(peer_context), now, rng)
+            }
             Message::Protocol { echo, bytes } => self.on_offline(party, Digest(echo), &bytes, now, rng),
             Message::Statement(bytes) => self.on_vote(from, &bytes, now),
             Message::Partial(bytes) => self.on_partial(party, from, &bytes, now),
@@ -195,7 +207,7 @@ impl SignSession {
         }
     }
 
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.start.members.name(self.start.members.me()).as_ref() == Some(&self.start.leader)
     }
 
@@ -208,10 +220,10 @@ impl SignSession {
         now: UnixMillis,
         rng: &mut R,
     ) -> Result<Vec<Action<SignResult>>, SessionError> {
-        let Stage::Hello { expected_context: about, hellos, presigned } = &mut self.stage else {
+        let Stage::Hello { expected_context, hellos, presigned } = &mut self.stage else {
             return Ok(Vec::new());
         };
-        if peer_context != *about {
+        if peer_context != *expected_context {
             return Err(SessionError::Mismatch { stage: "hello" });
         }
         if hellos.insert(party, nonce).is_some() {
@@ -285,11 +297,11 @@ impl SignSession {
             return Err(SessionError::Violation { from: from.clone(), stage: "combine", what });
         }
         let Some(signatures) = combiner.add(party, bytes).map_err(SessionError::Fault)? else { return Ok(Vec::new()) };
-        let subject = self.start.reserved.permit().subject();
+        let sign_request = self.start.reserved.permit().subject();
         let result =
-            result::from_combined(subject, self.start.reserved.permit().rule(), &signatures, certificate.clone())
+            result::from_combined(sign_request, self.start.reserved.permit().rule(), &signatures, certificate.clone())
                 .map_err(SessionError::Own)?;
-        let batch = unless_frozen(result::complete_batch(subject, &result, &self.start.boot, now), self.key());
+        let batch = unless_frozen(result::complete_batch(sign_request, &result, &self.start.boot, now), self.key());
         let id = self.persist_id();
         self.stage = Stage::PersistingResult { id, result };
         Ok(vec![Action::Persist { id, batch }])
@@ -301,7 +313,7 @@ impl SignSession {
                 // Only from here on can a failure require a promise never to release. A vote whose write failed was not
                 // sent, and a promise without a vote would use up the attempt's number forever. If such a vote did
                 // reach the disk, recovery abandons it.
-                self.voted = true;
+                self.has_voted = true;
                 let bytes = Message::Statement(signed_vote.encode_to_vec()).encode();
                 let ballot = Ballot::open(body, self.start.boot.node.clone(), signed_vote, self.quorum());
                 self.stage = Stage::Voting { ballot, presignatures };

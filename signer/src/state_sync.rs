@@ -54,7 +54,7 @@ pub trait SyncHost {
 /// Only the signed roster decides, so neither configuration nor an empty disk lets a new machine pass for a founder.
 pub fn begin(roster: &Roster, me: &NodeName) -> Option<Write> {
     let needed = u32::try_from(quorum::sync_sources(roster, me)?.votes()).unwrap_or(u32::MAX);
-    Some(Write::StateSync(StateSyncWrite::Begin { needed }))
+    Some(Write::StateSync(StateSyncWrite::Begin { sources_needed: needed }))
 }
 
 /// A new machine's state sync progress.
@@ -79,14 +79,14 @@ impl SyncProgress {
         if store.state_sync()?.is_none_or(|row| row.finished) {
             return Ok(None);
         }
-        Self::of_new_machine(store, roster, me).map(Some)
+        Self::for_new_machine(store, roster, me).map(Some)
     }
 
     /// Reads the progress of a machine that is not a founder, even if state sync has finished.
     ///
     /// # Errors
     /// As [`SyncProgress::read`].
-    pub fn of_new_machine(store: &dyn Store, roster: &Roster, me: &NodeName) -> Result<Self, Refusal> {
+    pub fn for_new_machine(store: &dyn Store, roster: &Roster, me: &NodeName) -> Result<Self, Refusal> {
         let (quorum, rows) = (quorum::sync_sources(roster, me).ok_or(Reason::Tampered)?, store.sync_sources()?);
         let row = |name: &NodeName| {
             rows.iter()
@@ -107,7 +107,7 @@ impl SyncProgress {
     /// Whether enough sources have completed.
     pub fn is_complete(&self) -> bool {
         let completed_sources = self.completed_sources();
-        self.quorum.reached(&completed_sources) && self.signers.is_subset(&completed_sources)
+        self.quorum.is_reached_by(&completed_sources) && self.signers.is_subset(&completed_sources)
     }
 }
 
@@ -127,11 +127,13 @@ pub async fn sync_page(host: &impl SyncHost, sync_source: &NodeName) -> Result<b
         Ok(unfinished
             .and_then(|progress| progress.sync_sources.into_iter().find(|row| row.sync_source == *sync_source)))
     };
-    let Some(cursor) = pending_source()?.and_then(|row| row.next) else { return Ok(false) };
+    let Some(cursor) = pending_source()?.and_then(|row| row.next_cursor) else { return Ok(false) };
     let page = host.fetch(sync_source, cursor.clone()).await?;
     // Another machine may have replaced the sync source in the meantime.
-    let Some(before) = pending_source()?.filter(|row| row.next == Some(cursor)) else { return Ok(false) };
-    let (controls, writes) = receive::decode_page(&page, before, &host.bundle(), host.now())?;
+    let Some(source_progress) = pending_source()?.filter(|row| row.next_cursor == Some(cursor)) else {
+        return Ok(false);
+    };
+    let (controls, writes) = receive::decode_page(&page, source_progress, &host.bundle(), host.now())?;
     for control in controls {
         host.store_control(sync_source, control).await?;
     }

@@ -166,7 +166,7 @@ impl ClearedPermit<TokenCall> {
             form: self.operation().call.form().map_or("", |form| form.as_str()).into(),
             tokens: outcome.tokens,
             rows: outcome.rows,
-            refused: outcome.refused,
+            refused_rows: outcome.refused,
             created_digest: outcome.created,
         });
         let completes_request = result.is_some();
@@ -283,8 +283,8 @@ pub(crate) fn domain_facts<'a>(spec: &'a DomainSpec, change: &'a str, key: &'a s
 }
 
 /// Builds the audit log entry for a domain change, either requested or a consequence of a request.
-pub fn changed_event(by: Option<&VerifiedIntent>, domain: &KeyName, what: String) -> EventBody {
-    EventBody::DomainChanged(DomainChanged { cause: by.map(request_ref), domain: domain.clone(), description: what })
+pub fn changed_event(cause: Option<&VerifiedIntent>, domain: &KeyName, description: String) -> EventBody {
+    EventBody::DomainChanged(DomainChanged { cause: cause.map(request_ref), domain: domain.clone(), description })
 }
 
 /// Describes an intent for a token domain in words, for the log; `None` for other intents.

@@ -8,7 +8,7 @@ use crate::operation::Operation;
 use crate::request::{ClearedPermit, Permit};
 use prost::Message as _;
 use tally_audit::event::{BundleEvent, EventBody};
-use tally_domain::activation::{BundleVeto, VetoSpec};
+use tally_domain::activation::{BundleVeto, VetoParams};
 use tally_domain::boot::SignedMessage;
 use tally_domain::{Action, Digest, Intent, NodeName, Refusal, UnixMillis};
 use tally_policy::{Bundle, PolicyAction};
@@ -21,7 +21,7 @@ pub fn while_bundle_active(mut batch: WriteBatch, bundle: Digest) -> WriteBatch 
     batch
 }
 
-impl Operation for VetoSpec {
+impl Operation for VetoParams {
     fn policy_action(&self) -> PolicyAction<'_> {
         PolicyAction::VetoPolicy(self.bundle.version)
     }
@@ -31,12 +31,12 @@ impl Operation for VetoSpec {
     }
 }
 
-impl ClearedPermit<VetoSpec> {
+impl ClearedPermit<VetoParams> {
     /// Makes the veto.
     pub fn veto(self, boot: &BootIdentity, now: UnixMillis) -> SignedVeto {
         let (cluster, intent) = (boot.cluster.clone(), self.verified().digest());
         let veto = BundleVeto { cluster, bundle: self.operation().bundle, intent, time: now };
-        SignedVeto { by: boot.node.clone(), message: veto.sign(boot.key(), boot.cert()), veto }
+        SignedVeto { issued_by: boot.node.clone(), message: veto.sign(boot.key(), boot.cert()), veto }
     }
 }
 
@@ -44,7 +44,7 @@ impl ClearedPermit<VetoSpec> {
 #[derive(Debug, Clone)]
 pub struct SignedVeto {
     /// The node that issued the veto.
-    pub by: NodeName,
+    pub issued_by: NodeName,
     /// Its content.
     pub veto: BundleVeto,
     /// The node's signed message.
@@ -56,7 +56,7 @@ impl SignedVeto {
     pub fn batch(&self, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
         let write = BundleWrite::Veto {
             bundle: self.veto.bundle,
-            by: self.by.clone(),
+            vetoed_by: self.issued_by.clone(),
             message: self.message.encode_to_vec(),
             at: now,
         };
@@ -74,8 +74,8 @@ pub fn admit_veto(
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<Permit<VetoSpec>, Refusal> {
-    let spec = VetoSpec::from_bytes(verified.intent().order(Action::VetoPolicy)?)?;
-    check_keyless(verified.intent(), VetoSpec::intent_key(), bundle, now)?;
+) -> Result<Permit<VetoParams>, Refusal> {
+    let spec = VetoParams::from_bytes(verified.intent().order(Action::VetoPolicy)?)?;
+    check_keyless(verified.intent(), VetoParams::intent_key(), bundle, now)?;
     Permit::decide(verified, spec, me, bundle, now)
 }

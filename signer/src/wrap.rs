@@ -108,8 +108,8 @@ fn facts(spec: &WrapSpec, FactsFromHome { bytes, version }: FactsFromHome) -> Wr
     WrapFacts { kind: spec.call.kind(), context: &spec.context, bytes, plaintext: has_plaintext(&spec.call), version }
 }
 
-/// Decides whether a KEK of this node carries out a call. If this very intent was done before, `previous` is the data
-/// that it wrapped, or empty if it wrapped nothing.
+/// Decides whether a KEK of this node carries out a call. If this very intent was done before, `previous_result` is the
+/// data that it wrapped, or empty if it wrapped nothing.
 ///
 /// # Errors
 /// A [`Refusal`]: `HOME_NODE` if the KEK is on another node, `FROZEN`, or `BLOB_TAMPERED` if the wrapped data cannot be
@@ -118,7 +118,7 @@ pub fn admit_wrap(
     verified: VerifiedIntent,
     kek: KekView<'_>,
     attached: AttachedData,
-    previous: Option<&[u8]>,
+    previous_result: Option<&[u8]>,
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
@@ -126,13 +126,14 @@ pub fn admit_wrap(
     let intent = verified.intent();
     WrapKind::of(intent.action).ok_or_else(|| Refusal::malformed("action"))?;
     kek.check(intent, me, bundle, now)?;
-    let spec = spec_of(intent)?;
-    let planned = plan(intent, &spec, kek, attached, previous)?;
-    Ok(Permit::decide(verified, WrapOperation { spec, planned }, me, bundle, now)?.charged_unless(previous.is_some()))
+    let spec = read_spec(intent)?;
+    let planned = plan(intent, &spec, kek, attached, previous_result)?;
+    Ok(Permit::decide(verified, WrapOperation { spec, planned }, me, bundle, now)?
+        .charged_unless(previous_result.is_some()))
 }
 
 /// The specification in an intent, if it is for generating a data key, wrapping, unwrapping or rewrapping.
-fn spec_of(intent: &Intent) -> Result<WrapSpec, Refusal> {
+fn read_spec(intent: &Intent) -> Result<WrapSpec, Refusal> {
     let spec = WrapSpec::from_bytes(&intent.content).map_err(|e| match e {
         tally_domain::intent::BadIntent::Field { field: field @ ("bytes" | "context") } => Refusal::new(
             Reason::ParameterRange,
@@ -159,7 +160,7 @@ fn plan(
     spec: &WrapSpec,
     kek: KekView<'_>,
     attached: AttachedData,
-    previous: Option<&[u8]>,
+    previous_result: Option<&[u8]>,
 ) -> Result<WrapPlan, Refusal> {
     let params = |label: &WrapLabel| params(intent, label, &spec.context);
     let label = |version: &KekVersion, bytes: usize| WrapLabel {
@@ -170,8 +171,8 @@ fn plan(
         bytes: u16::try_from(bytes).unwrap_or(u16::MAX),
     };
     match (&spec.call, attached) {
-        (WrapCall::GenerateDataKey { .. }, AttachedData::Nothing) if let Some(previous) = previous => {
-            let wrapped = WrappedKey::from_bytes(previous).map_err(|_| Reason::Tampered)?;
+        (WrapCall::GenerateDataKey { .. }, AttachedData::Nothing) if let Some(previous_result) = previous_result => {
+            let wrapped = WrappedKey::from_bytes(previous_result).map_err(|_| Reason::Tampered)?;
             check_can_decrypt(kek, &wrapped.label)?;
             let job = Job::Decrypt { params: params(&wrapped.label), sealed: wrapped.sealed };
             Ok(WrapPlan { job, label: wrapped.label, from: None })

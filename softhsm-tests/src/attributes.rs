@@ -8,8 +8,8 @@ use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHan
 use cryptoki::session::Session;
 use std::path::Path;
 
-/// Generates an AES session key, with safe defaults for the attributes not in `more`.
-fn generate_key(session: &Session, more: &[Attribute]) -> ObjectHandle {
+/// Generates an AES session key, with safe defaults for the attributes not in `overrides`.
+fn generate_key(session: &Session, overrides: &[Attribute]) -> ObjectHandle {
     let safe = [
         Attribute::Token(false),
         Attribute::Private(true),
@@ -25,22 +25,22 @@ fn generate_key(session: &Session, more: &[Attribute]) -> ObjectHandle {
         Attribute::Derive(false),
         Attribute::ValueLen(32.into()),
     ];
-    let is_overridden = |wanted: &Attribute| more.iter().any(|m| m.attribute_type() == wanted.attribute_type());
-    let template: Vec<_> = safe.into_iter().filter(|a| !is_overridden(a)).chain(more.iter().cloned()).collect();
+    let is_overridden = |wanted: &Attribute| overrides.iter().any(|m| m.attribute_type() == wanted.attribute_type());
+    let template: Vec<_> = safe.into_iter().filter(|a| !is_overridden(a)).chain(overrides.iter().cloned()).collect();
     session.generate_key(&Mechanism::AesKeyGen, &template).unwrap()
 }
 
-fn gcm(session: &Session, key: ObjectHandle) -> bool {
+fn can_encrypt_gcm(session: &Session, key: ObjectHandle) -> bool {
     let mut iv = [1; 12];
     let params = GcmParams::new(&mut iv, &[], 128.into()).unwrap();
     session.encrypt(&Mechanism::AesGcm(params), key, b"plain").is_ok()
 }
 
-fn ecb(session: &Session, key: ObjectHandle) -> bool {
+fn can_encrypt_ecb(session: &Session, key: ObjectHandle) -> bool {
     session.encrypt(&Mechanism::AesEcb, key, &[0; 16]).is_ok()
 }
 
-fn wraps(session: &Session, key: ObjectHandle) -> bool {
+fn can_wrap(session: &Session, key: ObjectHandle) -> bool {
     let wrapped = generate_key(session, &[Attribute::Extractable(true)]);
     let outcome = session.wrap_key(&Mechanism::AesKeyWrap, key, wrapped).is_ok();
     session.destroy_object(wrapped).unwrap();
@@ -48,7 +48,7 @@ fn wraps(session: &Session, key: ObjectHandle) -> bool {
 }
 
 /// Whether `key` unwraps `blob`.
-fn unwraps(session: &Session, key: ObjectHandle, blob: &[u8]) -> bool {
+fn can_unwrap(session: &Session, key: ObjectHandle, blob: &[u8]) -> bool {
     let template = [
         Attribute::Class(ObjectClass::SECRET_KEY),
         Attribute::KeyType(KeyType::AES),
@@ -71,7 +71,7 @@ pub fn s_4_4_key_protection_attributes_cannot_be_weakened<K: Kind>(dir: &Path) {
     // Any caller can add usages to a modifiable key, which is why all the adapter's keys are unmodifiable.
     session.update_attributes(key, &[Attribute::Decrypt(true)]).unwrap();
 
-    let fixed = generate_key(&session, &[Attribute::Encrypt(true), Attribute::Modifiable(false)]);
+    let unmodifiable_key = generate_key(&session, &[Attribute::Encrypt(true), Attribute::Modifiable(false)]);
     let changes = [
         Attribute::Decrypt(true),
         Attribute::Wrap(true),
@@ -81,7 +81,7 @@ pub fn s_4_4_key_protection_attributes_cannot_be_weakened<K: Kind>(dir: &Path) {
         Attribute::Label("other".into()),
     ];
     for change in changes {
-        assert!(session.update_attributes(fixed, std::slice::from_ref(&change)).is_err(), "{change:?}");
+        assert!(session.update_attributes(unmodifiable_key, std::slice::from_ref(&change)).is_err(), "{change:?}");
     }
 }
 
@@ -99,24 +99,28 @@ pub fn s_4_4_key_value_cannot_be_read<K: Kind>(dir: &Path) {
 
 pub fn s_4_4_key_usage_attributes_are_enforced<K: Kind>(dir: &Path) {
     let session = TestHsm::create::<K>(dir).standalone_session();
-    let able = generate_key(&session, &[Attribute::Wrap(true), Attribute::Unwrap(true)]);
+    let wrapping_key = generate_key(&session, &[Attribute::Wrap(true), Attribute::Unwrap(true)]);
     let wrapped = generate_key(&session, &[Attribute::Extractable(true)]);
-    let blob = session.wrap_key(&Mechanism::AesKeyWrap, able, wrapped).unwrap();
-    assert!(unwraps(&session, able, &blob) && !gcm(&session, able) && !ecb(&session, able));
+    let blob = session.wrap_key(&Mechanism::AesKeyWrap, wrapping_key, wrapped).unwrap();
+    assert!(
+        can_unwrap(&session, wrapping_key, &blob)
+            && !can_encrypt_gcm(&session, wrapping_key)
+            && !can_encrypt_ecb(&session, wrapping_key)
+    );
 
-    let encrypts = generate_key(&session, &[Attribute::Encrypt(true)]);
-    assert!(gcm(&session, encrypts) && ecb(&session, encrypts));
-    assert!(session.decrypt(&Mechanism::AesEcb, encrypts, &[0; 16]).is_err());
-    assert!(!wraps(&session, encrypts) && !unwraps(&session, encrypts, &blob));
-    assert!(session.sign(&Mechanism::AesCMac, encrypts, b"message").is_err());
+    let encryption_key = generate_key(&session, &[Attribute::Encrypt(true)]);
+    assert!(can_encrypt_gcm(&session, encryption_key) && can_encrypt_ecb(&session, encryption_key));
+    assert!(session.decrypt(&Mechanism::AesEcb, encryption_key, &[0; 16]).is_err());
+    assert!(!can_wrap(&session, encryption_key) && !can_unwrap(&session, encryption_key, &blob));
+    assert!(session.sign(&Mechanism::AesCMac, encryption_key, b"message").is_err());
 
     let wraps_only = generate_key(&session, &[Attribute::Wrap(true)]);
-    assert!(wraps(&session, wraps_only) && !unwraps(&session, wraps_only, &blob));
+    assert!(can_wrap(&session, wraps_only) && !can_unwrap(&session, wraps_only, &blob));
 }
 
 pub fn s_4_4_allowed_mechanisms_are_enforced<K: Kind>(dir: &Path) {
     let session = TestHsm::create::<K>(dir).standalone_session();
-    let able = |allowed| {
+    let key_restricted_to = |allowed| {
         let all = [
             Attribute::Encrypt(true),
             Attribute::Decrypt(true),
@@ -126,16 +130,16 @@ pub fn s_4_4_allowed_mechanisms_are_enforced<K: Kind>(dir: &Path) {
         ];
         generate_key(&session, &[&all[..], &[Attribute::AllowedMechanisms(vec![allowed])]].concat())
     };
-    let seals = able(MechanismType::AES_GCM);
-    assert!(gcm(&session, seals) && !ecb(&session, seals) && !wraps(&session, seals));
-    assert!(session.decrypt(&Mechanism::AesEcb, seals, &[0; 16]).is_err());
-    assert!(session.sign(&Mechanism::AesCMac, seals, b"message").is_err());
+    let gcm_key = key_restricted_to(MechanismType::AES_GCM);
+    assert!(can_encrypt_gcm(&session, gcm_key) && !can_encrypt_ecb(&session, gcm_key) && !can_wrap(&session, gcm_key));
+    assert!(session.decrypt(&Mechanism::AesEcb, gcm_key, &[0; 16]).is_err());
+    assert!(session.sign(&Mechanism::AesCMac, gcm_key, b"message").is_err());
 
-    let kek = able(MechanismType::AES_KEY_WRAP);
-    assert!(wraps(&session, kek) && !gcm(&session, kek) && !ecb(&session, kek));
+    let kek = key_restricted_to(MechanismType::AES_KEY_WRAP);
+    assert!(can_wrap(&session, kek) && !can_encrypt_gcm(&session, kek) && !can_encrypt_ecb(&session, kek));
     let wrapped = generate_key(&session, &[Attribute::Extractable(true)]);
     let blob = session.wrap_key(&Mechanism::AesKeyWrap, kek, wrapped).unwrap();
-    assert!(unwraps(&session, kek, &blob) && !unwraps(&session, seals, &blob));
+    assert!(can_unwrap(&session, kek, &blob) && !can_unwrap(&session, gcm_key, &blob));
 }
 
 pub fn modified_or_truncated_blob_does_not_unwrap<K: Kind>(dir: &Path) {
@@ -144,10 +148,10 @@ pub fn modified_or_truncated_blob_does_not_unwrap<K: Kind>(dir: &Path) {
     let wrapped = generate_key(&session, &[Attribute::Extractable(true)]);
     let blob = session.wrap_key(&Mechanism::AesKeyWrap, key, wrapped).unwrap();
     assert_eq!(blob.len(), 40);
-    for at in 0..blob.len() {
+    for offset in 0..blob.len() {
         let mut flipped = blob.clone();
-        flipped[at] ^= 1;
-        assert!(!unwraps(&session, key, &flipped) && !unwraps(&session, key, &blob[..at]), "{at}");
+        flipped[offset] ^= 1;
+        assert!(!can_unwrap(&session, key, &flipped) && !can_unwrap(&session, key, &blob[..offset]), "{offset}");
     }
-    assert!(unwraps(&session, key, &blob));
+    assert!(can_unwrap(&session, key, &blob));
 }

@@ -22,12 +22,12 @@ use tally_ports::hsm::{
 const INDEX: IndexKeyId = IndexKeyId([21; 16]);
 
 /// A recovery key held in software, by the AWS-LC library.
-struct Recovery {
+struct RecoveryKey {
     modulus: Vec<u8>,
     private: OaepPrivateDecryptingKey,
 }
 
-impl Recovery {
+impl RecoveryKey {
     fn new() -> Self {
         let pair = KeyPair::generate(KeySize::Rsa2048).unwrap();
         let private = PrivateDecryptingKey::from_pkcs8(pair.as_der().unwrap().as_ref()).unwrap();
@@ -40,10 +40,10 @@ impl Recovery {
         wait(hsm.create_recoverable(key, self.modulus.clone()))
     }
 
-    fn restore(&self, hsm: &dyn Hsm, key: HomeKey, copy: &RecoverableKey) -> Result<InstalledKey, HsmError> {
+    fn restore(&self, hsm: &dyn Hsm, key: HomeKey, backup: &RecoverableKey) -> Result<InstalledKey, HsmError> {
         let mut buffer = [0; 256];
-        let carrier = self.private.decrypt(&OAEP_SHA1_MGF1SHA1, &copy.carrier, &mut buffer, None).unwrap();
-        wait(hsm.restore_key(key, secret(carrier), copy.wrapped.clone()))
+        let carrier = self.private.decrypt(&OAEP_SHA1_MGF1SHA1, &backup.carrier, &mut buffer, None).unwrap();
+        wait(hsm.restore_key(key, secret(carrier), backup.wrapped.clone()))
     }
 }
 
@@ -55,7 +55,7 @@ fn config(token: &TestHsm) -> Config {
     Config { recoverable: true, ..token.config() }
 }
 
-fn ready(token: &TestHsm) -> Pkcs11Hsm {
+fn provision_and_connect(token: &TestHsm) -> Pkcs11Hsm {
     provision(token.config()).unwrap();
     Pkcs11Hsm::connect(config(token)).unwrap()
 }
@@ -65,16 +65,16 @@ fn assert_no_extractable_keys(token: &TestHsm) {
 }
 
 pub fn secret_keys_are_restored_from_backups_on_both_hsms<K: Kind>(dir: &Path) {
-    let (first, second, recovery) = (TestHsm::create::<K>(dir), second_hsm::<K>(dir), Recovery::new());
+    let (first, second, recovery) = (TestHsm::create::<K>(dir), second_hsm::<K>(dir), RecoveryKey::new());
     provision_pair(first.config(), second.config()).unwrap();
     let pair = HsmPair::connect(config(&first), config(&second)).unwrap();
     let vault = [VaultKey::Wrapping(kek(2)), VaultKey::Index(INDEX)];
-    let (kek_backup, under) =
+    let (kek_backup, params) =
         (recovery.create(&pair, HomeKey::Kek(kek(1))).unwrap(), SealParams { kek: kek(1), aad: vec![1] });
-    let copies = vault.map(|key| recovery.create(&pair, HomeKey::Vault(key)).unwrap());
+    let backups = vault.map(|key| recovery.create(&pair, HomeKey::Vault(key)).unwrap());
     assert!(matches!(recovery.create(&pair, HomeKey::Kek(kek(1))), Err(HsmError::KeyExists { .. })));
     assert_no_extractable_keys(&first);
-    let blob = wait(pair.wrap(under.clone(), secret(b"data key"))).unwrap();
+    let blob = wait(pair.wrap(params.clone(), secret(b"data key"))).unwrap();
     let strict = StrictKey { kek: kek(2), wrapped: wait(pair.create_strict_key(kek(2))).unwrap() };
     let fingerprints = wait(pair.fingerprints(INDEX, vec![secret(b"card")])).unwrap();
 
@@ -87,24 +87,24 @@ pub fn secret_keys_are_restored_from_backups_on_both_hsms<K: Kind>(dir: &Path) {
         assert_eq!(recovery.restore(&pair, HomeKey::Kek(kek(1)), &kek_backup).unwrap(), kek_backup.installed);
     }
     wait(pair.replicate_kek(kek(1), kek_backup.installed.wrapped_for_standby.unwrap())).unwrap();
-    for (key, copy) in vault.into_iter().zip(copies) {
+    for (key, backup) in vault.into_iter().zip(backups) {
         wait(pair.destroy_vault_key(key)).unwrap();
-        let restored = recovery.restore(&pair, HomeKey::Vault(key), &copy).unwrap();
+        let restored = recovery.restore(&pair, HomeKey::Vault(key), &backup).unwrap();
         wait(pair.replicate_vault_key(key, restored.wrapped_for_standby.unwrap())).unwrap();
     }
     assert_no_extractable_keys(&first);
     drop(pair);
     for (token, role) in [(first, Role::Primary), (second, Role::Standby)] {
         let hsm = Pkcs11Hsm::connect(Config { role, ..config(&token) }).unwrap();
-        assert_eq!(wait(hsm.unwrap(under.clone(), blob.clone())).unwrap().expose(), b"data key");
+        assert_eq!(wait(hsm.unwrap(params.clone(), blob.clone())).unwrap().expose(), b"data key");
         assert_eq!(wait(hsm.rewrap_strict_key(strict.clone(), kek(2))).unwrap(), strict.wrapped);
         assert_eq!(wait(hsm.fingerprints(INDEX, vec![secret(b"card")])).unwrap(), fingerprints);
     }
 }
 
 pub fn signing_key_is_restored_on_another_hsm_or_reported_as_not_exportable<K: Kind>(dir: &Path) {
-    let (first, second, recovery) = (TestHsm::create::<K>(dir), second_hsm::<K>(dir), Recovery::new());
-    let (old, new) = (ready(&first), ready(&second));
+    let (first, second, recovery) = (TestHsm::create::<K>(dir), second_hsm::<K>(dir), RecoveryKey::new());
+    let (old, new) = (provision_and_connect(&first), provision_and_connect(&second));
     for (n, &scheme) in (1..).zip(K::SCHEMES) {
         let id = ObjectId([n; 16]);
         match recovery.create(&old, HomeKey::Signing(id, scheme)) {
@@ -113,10 +113,10 @@ pub fn signing_key_is_restored_on_another_hsm_or_reported_as_not_exportable<K: K
                 wait(old.create_signing_key(id, scheme)).unwrap();
             }
             created => {
-                let copy = created.unwrap();
-                recovery.restore(&new, HomeKey::Signing(id, scheme), &copy).unwrap();
+                let backup = created.unwrap();
+                recovery.restore(&new, HomeKey::Signing(id, scheme), &backup).unwrap();
                 let signature = wait(new.sign(id, scheme, vec![7; 32])).unwrap();
-                copy.public_key.unwrap().verify(&[7; 32], &signature).unwrap();
+                backup.public_key.unwrap().verify(&[7; 32], &signature).unwrap();
             }
         }
     }
@@ -132,9 +132,9 @@ pub fn signing_key_is_restored_on_another_hsm_or_reported_as_not_exportable<K: K
 }
 
 pub fn failed_creation_leaves_no_extractable_key<K: Kind>(dir: &Path) {
-    let ((token, faults), recovery) = (Faults::token::<K>(dir), Recovery::new());
+    let ((token, faults), recovery) = (Faults::token::<K>(dir), RecoveryKey::new());
     faults.clear();
-    let hsm = ready(&token);
+    let hsm = provision_and_connect(&token);
     for call in ["C_WrapKey", "C_UnwrapKey"] {
         // CKR_MECHANISM_INVALID, after which the session lives on.
         faults.set(&format!("{call} rv=0x70"));
@@ -146,12 +146,12 @@ pub fn failed_creation_leaves_no_extractable_key<K: Kind>(dir: &Path) {
 }
 
 pub fn luna_in_fips_mode_backs_up_and_restores_a_kek<K: Kind>(dir: &Path) {
-    let ((token, faults), recovery) = (Faults::token::<K>(dir), Recovery::new());
+    let ((token, faults), recovery) = (Faults::token::<K>(dir), RecoveryKey::new());
     faults.set("device luna-7-fips");
-    let (hsm, under) = (ready(&token), SealParams { kek: kek(1), aad: vec![1] });
-    let copy = recovery.create(&hsm, HomeKey::Kek(kek(1))).unwrap();
-    let blob = wait(hsm.wrap(under.clone(), secret(b"data key"))).unwrap();
+    let (hsm, params) = (provision_and_connect(&token), SealParams { kek: kek(1), aad: vec![1] });
+    let backup = recovery.create(&hsm, HomeKey::Kek(kek(1))).unwrap();
+    let blob = wait(hsm.wrap(params.clone(), secret(b"data key"))).unwrap();
     wait(hsm.destroy_kek(kek(1))).unwrap();
-    recovery.restore(&hsm, HomeKey::Kek(kek(1)), &copy).unwrap();
-    assert_eq!(wait(hsm.unwrap(under, blob)).unwrap().expose(), b"data key");
+    recovery.restore(&hsm, HomeKey::Kek(kek(1)), &backup).unwrap();
+    assert_eq!(wait(hsm.unwrap(params, blob)).unwrap().expose(), b"data key");
 }

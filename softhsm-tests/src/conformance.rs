@@ -67,10 +67,10 @@ pub fn large_share_uses_a_data_key_and_the_old_format_still_decrypts<K: Kind>(di
     assert_eq!(decrypt(&hsm, 1, b"axd", &sealed), Err(HsmError::Integrity));
     // The encrypted data key alone, and that key followed by another blob's encrypted share.
     let mut bad = vec![sealed[3..body].to_vec(), [&sealed[..body], &again[body..]].concat()];
-    for at in (0..body + 20).chain([sealed.len() - 1]) {
+    for offset in (0..body + 20).chain([sealed.len() - 1]) {
         let mut flipped = sealed.clone();
-        flipped[at] ^= 0x80;
-        bad.extend([flipped, sealed[..at].to_vec()]);
+        flipped[offset] ^= 0x80;
+        bad.extend([flipped, sealed[..offset].to_vec()]);
     }
     for (n, blob) in bad.iter().enumerate() {
         assert_eq!(decrypt(&hsm, 1, b"aad", blob).err(), Some(HsmError::Integrity), "{n}");
@@ -146,12 +146,12 @@ pub fn identity_key_is_created_once_and_its_signatures_verify<K: Kind>(dir: &Pat
     let status = wait(hsm.status());
     assert_eq!((status.label, status.serial, status.sessions), (token.label, token.serial, 4));
     assert_eq!((status.breaker, status.pin, status.fault), (BreakerState::Closed, PinState::Good, None));
-    assert_eq!((status.hung, status.queued), (0, 0));
+    assert_eq!((status.hung_workers, status.queued), (0, 0));
     assert_eq!(Path::new(&status.module), token.real.canonicalize().unwrap());
     assert!(status.capabilities.contains("(tested)"), "{}", status.capabilities);
-    let of = |name| status.latencies.iter().find(|l| l.operation == name);
-    assert!(of("signing").is_some_and(|l| l.count == 3 && l.p50_us <= l.p99_us), "{:?}", status.latencies);
-    assert!(of("sealing").is_none() && status.last_signed_ms_ago.is_some());
+    let latency_for = |name| status.latencies.iter().find(|l| l.operation == name);
+    assert!(latency_for("signing").is_some_and(|l| l.count == 3 && l.p50_us <= l.p99_us), "{:?}", status.latencies);
+    assert!(latency_for("sealing").is_none() && status.last_signed_ms_ago.is_some());
 }
 
 pub fn hsm_capabilities_match_its_profile<K: Kind>(dir: &Path) {
@@ -237,15 +237,20 @@ pub fn s_4_4_key_with_wrong_attributes_is_rejected<K: Kind>(dir: &Path) {
         let template: Vec<_> = common.iter().chain(more).cloned().collect();
         session.generate_key(&Mechanism::AesKeyGen, &template).unwrap()
     };
-    let (protected, fixed, one_job) =
+    let (protected, unmodifiable, no_wrap) =
         (Attribute::Extractable(false), Attribute::Modifiable(false), Attribute::Wrap(false));
-    let ours = "tally-sealing";
+    let own_label = "tally-sealing";
     let bad: [(&[u8], &str, [Attribute; 3], &str); 5] = [
-        (&[1; 16], ours, [Attribute::Extractable(true), fixed.clone(), one_job.clone()], "Extractable(false)"),
-        (&[1; 16], ours, [protected.clone(), Attribute::Modifiable(true), one_job.clone()], "Modifiable(false)"),
-        (&[1; 16], ours, [protected.clone(), fixed.clone(), Attribute::Wrap(true)], "Wrap(false)"),
-        (&[1; 16], "theirs", [protected.clone(), fixed.clone(), one_job.clone()], "Label"),
-        (&[1; 3], "theirs", [protected, fixed, one_job], "this node did not create"),
+        (
+            &[1; 16],
+            own_label,
+            [Attribute::Extractable(true), unmodifiable.clone(), no_wrap.clone()],
+            "Extractable(false)",
+        ),
+        (&[1; 16], own_label, [protected.clone(), Attribute::Modifiable(true), no_wrap.clone()], "Modifiable(false)"),
+        (&[1; 16], own_label, [protected.clone(), unmodifiable.clone(), Attribute::Wrap(true)], "Wrap(false)"),
+        (&[1; 16], "theirs", [protected.clone(), unmodifiable.clone(), no_wrap.clone()], "Label"),
+        (&[1; 3], "theirs", [protected, unmodifiable, no_wrap], "this node did not create"),
     ];
     for (id_bytes, label, attributes, why) in bad {
         let key = generate_key(id_bytes, label, &attributes);
@@ -299,10 +304,10 @@ pub fn serial_number_selects_between_hsms_with_the_same_label<K: Kind>(dir: &Pat
     assert_eq!(Pkcs11Hsm::connect(first.config()).unwrap().identity(), one);
     assert_eq!(Pkcs11Hsm::connect(second.config()).unwrap().identity(), two);
 
-    let elsewhere = Config { token_label: "node-2".into(), ..first.config() };
-    assert!(connect_error(elsewhere).contains("no HSM with label `node-2`"));
-    let swapped = Config { token_serial: Some("0000".into()), ..first.config() };
-    assert!(connect_error(swapped).contains("serial `0000`"));
+    let wrong_label = Config { token_label: "node-2".into(), ..first.config() };
+    assert!(connect_error(wrong_label).contains("no HSM with label `node-2`"));
+    let wrong_serial = Config { token_serial: Some("0000".into()), ..first.config() };
+    assert!(connect_error(wrong_serial).contains("serial `0000`"));
 }
 
 pub fn invalid_module_or_settings_are_named_in_the_error<K: Kind>(dir: &Path) {
@@ -328,22 +333,22 @@ pub fn invalid_module_or_settings_are_named_in_the_error<K: Kind>(dir: &Path) {
 
 pub fn s_4_5_spy_module_is_rejected_in_production<K: Kind>(dir: &Path) {
     let token = TestHsm::create::<K>(dir);
-    let copy = |name: &str, inside: &[u8]| {
+    let copy = |name: &str, suffix: &[u8]| {
         let path = dir.join(name);
         let mut bytes = std::fs::read(&token.real).unwrap();
-        bytes.extend_from_slice(inside);
+        bytes.extend_from_slice(suffix);
         std::fs::write(&path, bytes).unwrap();
         path
     };
-    let called = copy("pkcs11-spy.so", b"");
+    let named_as_spy = copy("pkcs11-spy.so", b"");
     let renamed = copy("innocent.so", b"\0PKCS11SPY_OUTPUT\0");
     let linked = dir.join("link.so");
-    std::os::unix::fs::symlink(&called, &linked).unwrap();
-    for module in [&called, &renamed, &linked] {
+    std::os::unix::fs::symlink(&named_as_spy, &linked).unwrap();
+    for module in [&named_as_spy, &renamed, &linked] {
         let what = connect_error(Config { module: module.clone(), ..token.config() });
         assert!(what.contains("production mode") && what.contains(module.to_str().unwrap()), "{what}");
     }
-    let development = Config { module: called, mode: Mode::Development, ..token.config() };
+    let development = Config { module: named_as_spy, mode: Mode::Development, ..token.config() };
     provision(development).unwrap();
 }
 

@@ -2,7 +2,7 @@
 
 use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};
-use crate::pair::{kek, seal_params, second_hsm, secret, unwraps};
+use crate::pair::{check_unwrap, kek, seal_params, second_hsm, secret};
 use crate::process::wait;
 use cryptoki::context::Pkcs11;
 use cryptoki::mechanism::Mechanism;
@@ -26,7 +26,7 @@ pub fn luna_in_fips_mode_supports_all_node_keys<K: Kind>(dir: &Path) {
     let (token, faults) = Faults::token::<K>(dir);
     faults.set(LUNA);
     let (hsm, wrapped) = exercise_node_keys(&token, "profile luna-7 (not tested), GCM IV by token (appended),");
-    assert!(encrypts(&token, &mut [], 32) && !encrypts(&token, &mut [0; 12], 32));
+    assert!(can_encrypt(&token, &mut [], 32) && !can_encrypt(&token, &mut [0; 12], 32));
 
     wait(hsm.create_vault_key(VaultKey::Wrapping(kek(9)))).unwrap();
     let key = StrictKey { kek: kek(9), wrapped: wait(hsm.create_strict_key(kek(9))).unwrap() };
@@ -47,7 +47,7 @@ pub fn luna_in_fips_mode_supports_all_node_keys<K: Kind>(dir: &Path) {
     faults.clear();
     assert_eq!(provision(token.config()).unwrap(), identity);
     let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
-    unwraps(&hsm, 1, &wrapped).unwrap();
+    check_unwrap(&hsm, 1, &wrapped).unwrap();
     only_the_first_opens(&hsm);
 }
 
@@ -59,17 +59,17 @@ pub fn cloudhsm_supports_all_node_keys_that_need_no_aes_kw<K: Kind>(dir: &Path) 
     assert!(message.contains("CKA_SIGN_RECOVER") && message.contains("tally hsm doctor"), "{message}");
 
     let (hsm, _) = exercise_node_keys(&token, "profile cloudhsm-5 (not tested), GCM IV by token,");
-    assert!(encrypts(&token, &mut [0; 12], 32));
-    assert!(!encrypts(&token, &mut [1; 12], 32) && !encrypts(&token, &mut [0; 12], 17_000));
+    assert!(can_encrypt(&token, &mut [0; 12], 32));
+    assert!(!can_encrypt(&token, &mut [1; 12], 32) && !can_encrypt(&token, &mut [0; 12], 17_000));
     let strict = wait(hsm.create_vault_key(VaultKey::Wrapping(kek(9))));
     assert!(matches!(strict, Err(HsmError::Unsupported { .. })), "{strict:?}");
 }
 
 pub fn hsms_without_check_values_pair_only_with_each_other<K: Kind>(dir: &Path) {
     let [(first, faults), (second, _), (third, _)] = [(); 3].map(|()| Faults::token::<K>(dir));
-    let usual = second_hsm::<K>(dir);
+    let standard_hsm = second_hsm::<K>(dir);
     faults.set(LUNA);
-    let message = provision_pair(third.config(), usual.config()).unwrap_err().to_string();
+    let message = provision_pair(third.config(), standard_hsm.config()).unwrap_err().to_string();
     assert!(message.contains("in the same mode"), "{message}");
     Pkcs11Hsm::connect(third.config()).unwrap();
 
@@ -79,7 +79,7 @@ pub fn hsms_without_check_values_pair_only_with_each_other<K: Kind>(dir: &Path) 
     wait(pair.replicate_kek(kek(1), one.clone())).unwrap();
     assert_eq!(wait(pair.replicate_kek(kek(2), one)), Err(HsmError::Integrity), "another key under this id");
     let standby = Pkcs11Hsm::connect(Config { role: Role::Standby, ..second.config() }).unwrap();
-    unwraps(&standby, 1, &wait(pair.wrap(seal_params(1), secret())).unwrap()).unwrap();
+    check_unwrap(&standby, 1, &wait(pair.wrap(seal_params(1), secret())).unwrap()).unwrap();
 }
 
 /// Exercises the identity key, shares, a signing key, a KEK and an index key, before and after a restart. Returns the
@@ -111,22 +111,22 @@ fn exercise_node_keys(token: &TestHsm, capabilities: &str) -> (Pkcs11Hsm, Vec<u8
     let hsm = Pkcs11Hsm::connect(Config { workers: 1, ..token.config() }).unwrap();
     assert_eq!(hsm.identity(), identity);
     for (n, sealed) in shares {
-        assert_eq!(wait(hsm.unseal(sealing(n), vec![n], sealed)).unwrap().expose(), share(n).expose());
+        assert_eq!(wait(hsm.unseal(sealing_key_id(n), vec![n], sealed)).unwrap().expose(), share(n).expose());
     }
     public.verify(&[3; 32], &wait(hsm.sign(signing, scheme, vec![3; 32])).unwrap()).unwrap();
     assert!(wait(hsm.fingerprints(index, vec![secret()])).unwrap() == fingerprints);
-    for at in 0..wrapped.len() {
+    for offset in 0..wrapped.len() {
         let mut flipped = wrapped.clone();
-        flipped[at] ^= 1;
-        for bad in [&flipped, &wrapped[..at]] {
-            assert_eq!(unwraps(&hsm, 1, bad), Err(HsmError::Integrity), "{at}");
+        flipped[offset] ^= 1;
+        for bad in [&flipped, &wrapped[..offset]] {
+            assert_eq!(check_unwrap(&hsm, 1, bad), Err(HsmError::Integrity), "{offset}");
         }
     }
-    unwraps(&hsm, 1, &wrapped).unwrap();
+    check_unwrap(&hsm, 1, &wrapped).unwrap();
     (hsm, wrapped)
 }
 
-fn sealing(n: u8) -> SealingKeyId {
+fn sealing_key_id(n: u8) -> SealingKeyId {
     SealingKeyId([0x80 | n; 16])
 }
 
@@ -138,8 +138,9 @@ fn share(n: u8) -> SecretBytes {
 /// A worker that used another session's handle would encrypt under the wrong key, and its own round trip would still
 /// succeed.
 fn sealed_by_all_workers(hsm: &Pkcs11Hsm) -> Vec<(u8, Vec<u8>)> {
-    (0..KEYS).for_each(|n| wait(hsm.create_sealing_key(sealing(n))).unwrap());
-    let pending: Vec<_> = (0..KEYS).cycle().take(48).map(|n| (n, hsm.seal(sealing(n), vec![n], share(n)))).collect();
+    (0..KEYS).for_each(|n| wait(hsm.create_sealing_key(sealing_key_id(n))).unwrap());
+    let pending: Vec<_> =
+        (0..KEYS).cycle().take(48).map(|n| (n, hsm.seal(sealing_key_id(n), vec![n], share(n)))).collect();
     pending.into_iter().map(|(n, sealed)| (n, wait(sealed).unwrap())).collect()
 }
 
@@ -150,16 +151,16 @@ fn device_session(token: &TestHsm) -> cryptoki::session::Session {
 /// Checks that the emulation is as strict as the device: one handle value means different keys in two sessions.
 fn assert_handles_are_per_session(token: &TestHsm) {
     let (one, other) = (device_session(token), device_session(token));
-    let id = |n| [Attribute::Id(sealing(n).0.to_vec())];
+    let id = |n| [Attribute::Id(sealing_key_id(n).0.to_vec())];
     let handle = one.find_objects(&id(0)).unwrap()[0];
     other.find_objects(&id(1)).unwrap();
     assert_eq!(other.get_attributes(handle, &[AttributeType::Id]).unwrap(), id(1));
 }
 
 /// Whether the device itself encrypts so many bytes with this IV.
-fn encrypts(token: &TestHsm, iv: &mut [u8], bytes: usize) -> bool {
+fn can_encrypt(token: &TestHsm, iv: &mut [u8], bytes: usize) -> bool {
     let session = device_session(token);
-    let key = session.find_objects(&[Attribute::Id(sealing(0).0.to_vec())]).unwrap()[0];
+    let key = session.find_objects(&[Attribute::Id(sealing_key_id(0).0.to_vec())]).unwrap()[0];
     let params = GcmParams::new(iv, b"aad", 128.into()).unwrap();
     session.encrypt(&Mechanism::AesGcm(params), key, &vec![1; bytes]).is_ok()
 }

@@ -11,10 +11,10 @@ use tally_hsm_adapter::Pkcs11Hsm;
 use tally_ports::hsm::{BreakerState, Hsm, HsmError, KekId, SealParams, SealingKeyId};
 
 /// Bytes of a wrapped blob before the IV: a version and the KEK's id.
-const HEADER: usize = 1 + 16;
+const HEADER_BYTES: usize = 1 + 16;
 
 /// The overhead of a wrapped blob: header, IV, digest and tag.
-const OVERHEAD: usize = HEADER + 12 + 32 + 16;
+const OVERHEAD_BYTES: usize = HEADER_BYTES + 12 + 32 + 16;
 
 fn kek(n: u8) -> KekId {
     KekId([n; 16])
@@ -32,7 +32,7 @@ fn unwrapped(hsm: &dyn Hsm, seal_params: SealParams, sealed: &[u8]) -> Result<Ve
     wait(hsm.unwrap(seal_params, sealed.to_vec())).map(|s| s.expose().to_vec())
 }
 
-fn not_found<T>(outcome: Result<T, HsmError>) {
+fn assert_not_found<T>(outcome: Result<T, HsmError>) {
     let error = outcome.err();
     assert!(matches!(&error, Some(HsmError::KeyNotFound { detail: what }) if what.starts_with("KEK 0")), "{error:?}");
 }
@@ -46,10 +46,10 @@ pub fn kek_wrap_unwrap_and_rewrap_round_trip<K: Kind>(dir: &Path) {
     for length in [0, 1, 16, 32, 4096] {
         let plain = vec![length as u8; length];
         let sealed = wait(hsm.wrap(seal_params(1, b"order 7"), secret(&plain))).unwrap();
-        assert_eq!((sealed[0], &sealed[1..HEADER], sealed.len()), (3, &[1; 16][..], OVERHEAD + length));
+        assert_eq!((sealed[0], &sealed[1..HEADER_BYTES], sealed.len()), (3, &[1; 16][..], OVERHEAD_BYTES + length));
         assert_eq!(unwrapped(&hsm, seal_params(1, b"order 7"), &sealed).unwrap(), plain);
         let again = wait(hsm.rewrap(seal_params(1, b"order 7"), sealed.clone(), seal_params(2, b"order 8"))).unwrap();
-        assert_eq!(again[1..HEADER], [2; 16]);
+        assert_eq!(again[1..HEADER_BYTES], [2; 16]);
         assert_eq!(unwrapped(&hsm, seal_params(2, b"order 8"), &again).unwrap(), plain);
         // The rewrapped blob is bound to the new KEK and context, and the original is not.
         for (n, aad, blob) in [(1, &b"order 8"[..], &again), (2, b"order 7", &again), (2, b"order 8", &sealed)] {
@@ -83,15 +83,15 @@ pub fn s_4_2_modified_blob_is_an_integrity_error_and_not_an_hsm_fault<K: Kind>(d
     let sealed = wait(hsm.wrap(seal_params(1, b"aad"), secret(&[7; 32]))).unwrap();
     let mut bad: Vec<(u8, &[u8], Vec<u8>)> =
         vec![(1, b"aad2", sealed.clone()), (1, b"", sealed.clone()), (2, b"aad", sealed.clone())];
-    for at in 0..sealed.len() {
+    for offset in 0..sealed.len() {
         let mut flipped = sealed.clone();
-        flipped[at] ^= 1;
+        flipped[offset] ^= 1;
         bad.push((1, b"aad", flipped));
-        bad.push((1, b"aad", sealed[..at].to_vec()));
+        bad.push((1, b"aad", sealed[..offset].to_vec()));
     }
     // One KEK's ciphertext, relabelled with the ID of the requested KEK.
     let mut renamed = sealed.clone();
-    renamed[1..HEADER].copy_from_slice(&[2; 16]);
+    renamed[1..HEADER_BYTES].copy_from_slice(&[2; 16]);
     bad.push((2, b"aad", renamed));
     bad.push((1, b"aad", [sealed.as_slice(), &[0]].concat()));
     for (n, aad, blob) in bad {
@@ -107,16 +107,16 @@ pub fn s_4_2_modified_blob_is_an_integrity_error_and_not_an_hsm_fault<K: Kind>(d
 pub fn missing_or_destroyed_kek_is_reported_as_not_found<K: Kind>(dir: &Path) {
     let (_token, hsm) = TestHsm::ready::<K>(dir);
     let all_not_found = |hsm: &Pkcs11Hsm, blob: &[u8]| {
-        not_found(unwrapped(hsm, seal_params(1, b""), blob));
-        not_found(wait(hsm.wrap(seal_params(1, b""), secret(b"x"))));
-        not_found(wait(hsm.generate_data_key(32, seal_params(1, b""))));
-        not_found(wait(hsm.rewrap(seal_params(1, b""), blob.to_vec(), seal_params(2, b""))));
+        assert_not_found(unwrapped(hsm, seal_params(1, b""), blob));
+        assert_not_found(wait(hsm.wrap(seal_params(1, b""), secret(b"x"))));
+        assert_not_found(wait(hsm.generate_data_key(32, seal_params(1, b""))));
+        assert_not_found(wait(hsm.rewrap(seal_params(1, b""), blob.to_vec(), seal_params(2, b""))));
     };
     all_not_found(&hsm, &[3; 90]);
     let created = wait(hsm.create_kek(kek(1))).unwrap();
     assert!(matches!(wait(hsm.create_kek(kek(1))), Err(HsmError::KeyExists { .. })));
     let sealed = wait(hsm.wrap(seal_params(1, b""), secret(b"x"))).unwrap();
-    not_found(wait(hsm.rewrap(seal_params(1, b""), sealed.clone(), seal_params(2, b""))));
+    assert_not_found(wait(hsm.rewrap(seal_params(1, b""), sealed.clone(), seal_params(2, b""))));
     // Destroying a missing KEK succeeds.
     for _ in 0..2 {
         wait(hsm.destroy_kek(kek(1))).unwrap();
@@ -159,7 +159,7 @@ pub fn s_4_3_ivs_are_unique_across_keys_and_restarts<K: Kind>(dir: &Path) {
         for _ in 0..100 {
             let wrapped = wait(hsm.wrap(seal_params(1, b""), secret(b"x"))).unwrap();
             let sealed = wait(hsm.seal(SealingKeyId([2; 16]), vec![], secret(b"x"))).unwrap();
-            for iv in [&wrapped[HEADER..HEADER + 12], &sealed[1..13]] {
+            for iv in [&wrapped[HEADER_BYTES..HEADER_BYTES + 12], &sealed[1..13]] {
                 assert!(ivs.insert(iv.to_vec()), "an IV was repeated");
                 prefixes.insert(iv[..8].to_vec());
             }

@@ -12,8 +12,10 @@
 //!
 //! To add a module, implement [`Kind`] and add a file in `tests/` with `tally_softhsm_tests::suite!(TheKind);`.
 //!
-//! Every test runs in its own process, because a module's configuration, login and memory are per process. [`process::alone`] starts that process. The suite
-//! touches only the HSMs that it creates. In test names, a prefix such as `s_4_2` refers to a requirement in docs/internals/requirements.md, and a foreign ciphertext is one that another key encrypted.
+//! Every test runs in its own process, because a module's configuration, login and memory are per process.
+//! [`process::alone`] starts that process. The suite touches only the HSMs that it creates. In test names, a prefix
+//! such as `s_4_2` refers to a requirement in docs/internals/requirements.md, and a foreign ciphertext is one that
+//! another key encrypted.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

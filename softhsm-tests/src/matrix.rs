@@ -17,7 +17,7 @@ use tally_ports::hsm::{Hsm, HsmError, KekId, KeyCheckValue, SealParams, SealingK
 const DEADLINE: Duration = Duration::from_millis(800);
 
 /// Longer than [`DEADLINE`].
-const TOO_LONG: &str = "delay_ms=1200 count=1";
+const DELAY_PAST_DEADLINE: &str = "delay_ms=1200 count=1";
 
 /// The call has been made; its reply says that the device is broken.
 const LOST_REPLY: &str = "rv=0x30 after count=1";
@@ -51,7 +51,9 @@ const CALLS_WITH_OUTPUT: [&str; 7] =
 /// Calls that are made again while an operation is under way: their second reply can be lost too.
 const REPEATED_CALLS: [&str; 5] = ["C_Sign", "C_Encrypt", "C_Decrypt", "C_FindObjects", "C_GetAttributeValue"];
 
-/// The return codes to inject, in this order: invalid session, not logged in, device error, device removed, device out of memory, general error, function failed, invalid ciphertext, AEAD decryption failed, invalid mechanism, invalid key handle, operation already active, not initialized, and a vendor-defined code.
+/// The return codes to inject, in this order: invalid session, not logged in, device error, device removed, device out
+/// of memory, general error, function failed, invalid ciphertext, AEAD decryption failed, invalid mechanism, invalid
+/// key handle, operation already active, not initialized, and a vendor-defined code.
 const CODES: [&str; 14] = [
     "0xb3",
     "0x101",
@@ -107,26 +109,26 @@ pub fn every_call_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &Path) {
     let slot = token.raw().1.id();
     // The adapter logs in only after losing its login, so close its sessions first.
     let first = if call == "C_Login" { format!("C_SignInit close_all={slot} count=1\n") } else { String::new() };
-    for (n, fault) in (1_u8..).zip(faults_of(&call, slot)) {
-        let what = format!("{call} {fault}");
+    for (n, fault) in (1_u8..).zip(fault_rules_for(&call, slot)) {
+        let label = format!("{call} {fault}");
         // Every key needs a unique ID.
         let fresh = FreshKeys { sealing: SealingKeyId([n; 16]), kek: KekId([0x80 | n; 16]) };
         faults.set(&format!("{first}{call} {fault}\n"));
         let outcomes = run_operations(&hsm, &fresh, &existing);
         wait(hsm.status());
-        assert!(faults.count(&call) > 0, "{what}: the fault was not triggered");
+        assert!(faults.count(&call) > 0, "{label}: the fault was not triggered");
         let wrong_tag = fault.contains("rv=0x40") || fault.contains("rv=0x42");
-        check(&outcomes, &what, call == "C_Decrypt" && wrong_tag);
+        assert_acceptable_errors(&outcomes, &label, call == "C_Decrypt" && wrong_tag);
         if call == "C_Decrypt" && wrong_tag {
-            assert_eq!(outcomes.opened, Err(HsmError::Integrity), "{what}: modified data is not an HSM fault");
+            assert_eq!(outcomes.opened, Err(HsmError::Integrity), "{label}: modified data is not an HSM fault");
         }
         if fault == LOST_REPLY {
             assert_reconciled(&outcomes, &call);
         }
         faults.clear();
-        await_recovery(&hsm, &existing, &what);
-        assert_key_state(&hsm, fresh.sealing, &outcomes, &what);
-        assert_kek_state(&hsm, fresh.kek, &outcomes, &what);
+        await_recovery(&hsm, &existing, &label);
+        assert_key_state(&hsm, fresh.sealing, &outcomes, &label);
+        assert_kek_state(&hsm, fresh.kek, &outcomes, &label);
     }
 }
 
@@ -144,7 +146,7 @@ fn seal_params(kek: KekId) -> SealParams {
 }
 
 /// The fault rules to test for one PKCS#11 function.
-pub fn faults_of(call: &str, slot: u64) -> Vec<String> {
+pub fn fault_rules_for(call: &str, slot: u64) -> Vec<String> {
     let mut all: Vec<String> = CODES.iter().map(|code| format!("rv={code} count=1")).collect();
     // Persistent faults, which open the circuit breaker or exhaust the retries.
     all.extend(["rv=0x30", "rv=0x5", "rv=0xb3"].map(String::from));
@@ -157,7 +159,7 @@ pub fn faults_of(call: &str, slot: u64) -> Vec<String> {
     if CALLS_WITH_OUTPUT.contains(&call) {
         all.extend(["flip count=1", "flip"].map(String::from));
     }
-    all.extend([TOO_LONG, "hang count=1"].map(String::from));
+    all.extend([DELAY_PAST_DEADLINE, "hang count=1"].map(String::from));
     all
 }
 
@@ -192,7 +194,7 @@ pub fn is_acceptable(error: &HsmError) -> bool {
     )
 }
 
-fn check(outcomes: &Outcomes, what: &str, may_be_integrity: bool) {
+fn assert_acceptable_errors(outcomes: &Outcomes, label: &str, may_be_integrity: bool) {
     for (operation, error) in [
         ("signing", outcomes.signed.as_ref().err()),
         ("sealing", outcomes.sealed.as_ref().err()),
@@ -202,14 +204,14 @@ fn check(outcomes: &Outcomes, what: &str, may_be_integrity: bool) {
         // Destroying a KEK that was never created succeeds too.
         ("destroying a KEK", outcomes.kek_destroyed.as_ref().err()),
     ] {
-        assert!(error.is_none_or(is_acceptable), "{what}: {operation}: {error:?}");
+        assert!(error.is_none_or(is_acceptable), "{label}: {operation}: {error:?}");
     }
     for (operation, error) in
         [("opening", outcomes.opened.as_ref().err()), ("unwrapping", outcomes.unwrapped.as_ref().err())]
     {
         assert!(
             error.is_none_or(|e| is_acceptable(e) || (may_be_integrity && *e == HsmError::Integrity)),
-            "{what}: {operation}: {error:?}"
+            "{label}: {operation}: {error:?}"
         );
     }
     // The key may never have been made.
@@ -217,7 +219,7 @@ fn check(outcomes: &Outcomes, what: &str, may_be_integrity: bool) {
     let not_created = outcomes.created.is_err();
     assert!(
         destroyed.is_none_or(|e| is_acceptable(e) || (not_created && matches!(e, HsmError::KeyNotFound { .. }))),
-        "{what}: destroying: {destroyed:?}"
+        "{label}: destroying: {destroyed:?}"
     );
 }
 
@@ -232,38 +234,38 @@ fn assert_reconciled(outcomes: &Outcomes, call: &str) {
     assert!(matches!(outcome, Ok(()) | Err(HsmError::Deadline { .. })), "{call}: {outcome:?}");
 }
 
-fn await_recovery(hsm: &Pkcs11Hsm, existing: &ExistingData, what: &str) {
-    wait_until(&format!("{what}: no recovery"), || {
+fn await_recovery(hsm: &Pkcs11Hsm, existing: &ExistingData, label: &str) {
+    wait_until(&format!("{label}: no recovery"), || {
         wait(hsm.sign_identity(b"again".to_vec())).is_ok()
             && wait(hsm.unseal(EXISTING_KEY, b"aad".to_vec(), existing.sealed.clone())).is_ok()
             && wait(hsm.unwrap(seal_params(EXISTING_KEK), existing.wrapped.clone())).is_ok()
     });
-    wait_until(&format!("{what}: workers missing"), || {
+    wait_until(&format!("{label}: workers missing"), || {
         let status = wait(hsm.status());
-        (status.sessions, status.hung, status.fault) == (4, 0, None)
+        (status.sessions, status.hung_workers, status.fault) == (4, 0, None)
     });
 }
 
 /// Checks that the HSM's state matches the reported outcomes.
-fn assert_key_state(hsm: &Pkcs11Hsm, fresh: SealingKeyId, outcomes: &Outcomes, what: &str) {
+fn assert_key_state(hsm: &Pkcs11Hsm, fresh: SealingKeyId, outcomes: &Outcomes, label: &str) {
     if let Ok(sealed) = &outcomes.sealed {
         let opened = wait(hsm.unseal(EXISTING_KEY, b"aad".to_vec(), sealed.clone()));
-        assert!(opened.is_ok(), "{what}: the ciphertext does not decrypt: {:?}", opened.err());
+        assert!(opened.is_ok(), "{label}: the ciphertext does not decrypt: {:?}", opened.err());
     }
     let exists = match wait(hsm.seal(fresh, vec![], secret())) {
         Ok(_) => true,
         Err(HsmError::KeyNotFound { .. }) => false,
-        Err(other) => panic!("{what}: {other}"),
+        Err(other) => panic!("{label}: {other}"),
     };
     match (&outcomes.created, &outcomes.destroyed) {
         // The creation may still complete at any time.
         (Err(HsmError::Deadline { started: true, .. }), _) => {}
-        (_, Ok(())) => assert!(!exists, "{what}: the key was not destroyed"),
+        (_, Ok(())) => assert!(!exists, "{label}: the key was not destroyed"),
         // An unknown outcome may go either way, but an operation that never started must have no effect.
         (Ok(()), Err(HsmError::Down { .. } | HsmError::Deadline { started: false, .. })) => {
-            assert!(exists, "{what}: the key was not made, or was destroyed");
+            assert!(exists, "{label}: the key was not made, or was destroyed");
         }
-        (_, Err(HsmError::KeyNotFound { .. })) => assert!(!exists, "{what}: the key is there after all"),
+        (_, Err(HsmError::KeyNotFound { .. })) => assert!(!exists, "{label}: the key is there after all"),
         _ => {}
     }
     if exists {
@@ -272,21 +274,21 @@ fn assert_key_state(hsm: &Pkcs11Hsm, fresh: SealingKeyId, outcomes: &Outcomes, w
 }
 
 /// Checks that the KEKs' state matches the reported outcomes.
-fn assert_kek_state(hsm: &Pkcs11Hsm, fresh: KekId, outcomes: &Outcomes, what: &str) {
+fn assert_kek_state(hsm: &Pkcs11Hsm, fresh: KekId, outcomes: &Outcomes, label: &str) {
     if let Ok((plain, sealed)) = &outcomes.data_key {
         let unwrapped = wait(hsm.unwrap(seal_params(EXISTING_KEK), sealed.clone()));
-        let unwrapped = unwrapped.unwrap_or_else(|e| panic!("{what}: a data key does not unwrap: {e}"));
-        assert_eq!(unwrapped.expose(), plain, "{what}");
+        let unwrapped = unwrapped.unwrap_or_else(|e| panic!("{label}: a data key does not unwrap: {e}"));
+        assert_eq!(unwrapped.expose(), plain, "{label}");
     }
     let exists = match wait(hsm.wrap(seal_params(fresh), secret())) {
         Ok(_) => true,
         Err(HsmError::KeyNotFound { .. }) => false,
-        Err(other) => panic!("{what}: {other}"),
+        Err(other) => panic!("{label}: {other}"),
     };
     let may_complete = matches!(outcomes.kek_created, Err(HsmError::Deadline { started: true, .. }));
-    assert!(may_complete || outcomes.kek_destroyed.is_err() || !exists, "{what}: the KEK was not destroyed");
+    assert!(may_complete || outcomes.kek_destroyed.is_err() || !exists, "{label}: the KEK was not destroyed");
     wait(hsm.destroy_kek(fresh)).unwrap();
-    assert!(matches!(wait(hsm.wrap(seal_params(fresh), secret())), Err(HsmError::KeyNotFound { .. })), "{what}");
+    assert!(matches!(wait(hsm.wrap(seal_params(fresh), secret())), Err(HsmError::KeyNotFound { .. })), "{label}");
 }
 
 fn secret() -> SecretBytes {
@@ -294,7 +296,7 @@ fn secret() -> SecretBytes {
 }
 
 /// Injects faults into the calls made while connecting.
-pub fn connect_matrix(token: &TestHsm, faults: &Faults) {
+pub fn test_connection_faults(token: &TestHsm, faults: &Faults) {
     const CALLS: [&str; 22] = [
         "C_GetSlotList",
         "C_OpenSession",
@@ -338,9 +340,9 @@ pub fn connect_matrix(token: &TestHsm, faults: &Faults) {
         // The HSM returns wrong results, from its self-test onwards.
         faults.set(&format!("{call} flip"));
         let outcome = Pkcs11Hsm::connect(token.config()).err();
-        let names = |what: &str| what.contains(mechanism) && what.contains("self-test");
+        let names_mechanism = |label: &str| label.contains(mechanism) && label.contains("self-test");
         assert!(
-            matches!(&outcome, Some(HsmError::Configuration { detail: what }) if names(what)),
+            matches!(&outcome, Some(HsmError::Configuration { detail: label }) if names_mechanism(label)),
             "{call}: {outcome:?}"
         );
     }

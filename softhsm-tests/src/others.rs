@@ -15,26 +15,26 @@ fn secret() -> SecretBytes {
 pub fn externally_deleted_keys_are_not_found_and_the_hsm_stays_usable<K: Kind>(dir: &Path) {
     const NAME: &str = "externally_deleted_keys_are_not_found_and_the_hsm_stays_usable";
     let (token, hsm) = TestHsm::ready::<K>(dir);
-    let under = || SealParams { kek: KekId([2; 16]), aad: vec![] };
+    let params = || SealParams { kek: KekId([2; 16]), aad: vec![] };
     let (sealing, signing) = (SealingKeyId([1; 16]), ObjectId([3; 16]));
     wait(hsm.create_sealing_key(sealing)).unwrap();
-    wait(hsm.create_kek(under().kek)).unwrap();
+    wait(hsm.create_kek(params().kek)).unwrap();
     wait(hsm.create_signing_key(signing, HsmScheme::EcdsaP256)).unwrap();
     // Used once, so that their handles are known.
     let sealed = wait(hsm.seal(sealing, vec![], secret())).unwrap();
-    let wrapped = wait(hsm.wrap(under(), secret())).unwrap();
+    let wrapped = wait(hsm.wrap(params(), secret())).unwrap();
     wait(hsm.sign(signing, HsmScheme::EcdsaP256, vec![1; 32])).unwrap();
 
     in_another_process::<K>(NAME, dir, &token, "delete-all-but-the-identity");
     for _ in 0..5 {
-        let gone = [
+        let outcomes = [
             wait(hsm.unseal(sealing, vec![], sealed.clone())).map(drop),
             wait(hsm.seal(sealing, vec![], secret())).map(drop),
-            wait(hsm.unwrap(under(), wrapped.clone())).map(drop),
+            wait(hsm.unwrap(params(), wrapped.clone())).map(drop),
             wait(hsm.sign(signing, HsmScheme::EcdsaP256, vec![1; 32])).map(drop),
             wait(hsm.destroy_sealing_key(sealing)),
         ];
-        for outcome in gone {
+        for outcome in outcomes {
             assert!(matches!(outcome, Err(HsmError::KeyNotFound { .. })), "{outcome:?}");
         }
         wait(hsm.sign_identity(b"vote".to_vec())).unwrap();

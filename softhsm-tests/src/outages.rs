@@ -5,7 +5,7 @@
 
 use crate::faults::Faults;
 use crate::kind::Kind;
-use crate::matrix::{connect_matrix, is_acceptable};
+use crate::matrix::{is_acceptable, test_connection_faults};
 use crate::process::{WAIT_TIMEOUT, in_another_process, wait, wait_until};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ const KEY: SealingKeyId = SealingKeyId([1; 16]);
 const WORKERS: u32 = 2;
 
 /// Creates an HSM behind the fault injection module, and a blob encrypted by it.
-fn ready<K: Kind>(dir: &Path, deadline: Duration) -> (crate::kind::TestHsm, Faults, Pkcs11Hsm, Vec<u8>) {
+fn setup<K: Kind>(dir: &Path, deadline: Duration) -> (crate::kind::TestHsm, Faults, Pkcs11Hsm, Vec<u8>) {
     let (token, faults) = Faults::token::<K>(dir);
     faults.clear();
     provision(token.config()).unwrap();
@@ -38,36 +38,36 @@ fn decrypt(hsm: &Pkcs11Hsm, blob: &[u8]) -> Result<(), HsmError> {
     wait(hsm.unseal(KEY, vec![], blob.to_vec())).map(|p| assert_eq!(p.expose(), secret().expose()))
 }
 
-fn signs(hsm: &Pkcs11Hsm) -> bool {
+fn can_sign(hsm: &Pkcs11Hsm) -> bool {
     wait(hsm.sign_identity(b"vote".to_vec())).is_ok()
 }
 
 pub fn hung_call_times_out_and_other_calls_are_served<K: Kind>(dir: &Path) {
-    let (_token, faults, hsm, blob) = ready::<K>(dir, Duration::from_secs(4));
+    let (_token, faults, hsm, blob) = setup::<K>(dir, Duration::from_secs(4));
     // Hang one call that uses keys and one that changes them.
     for (call, hung) in [("C_Decrypt", "opening"), ("C_GenerateKey", "making a key")] {
         faults.set(&format!("{call} hang count=1"));
-        let late = match call {
+        let outcome = match call {
             "C_Decrypt" => decrypt(&hsm, &blob),
             _ => wait(hsm.create_sealing_key(SealingKeyId([2; 16]))),
         };
-        assert_eq!(late, Err(HsmError::Deadline { operation: hung, started: true }));
+        assert_eq!(outcome, Err(HsmError::Deadline { operation: hung, started: true }));
         // The call still hangs, but everything else works, including key changes.
         wait_until("a worker in place of the one that hangs", || wait(hsm.status()).sessions == WORKERS);
-        assert_eq!(wait(hsm.status()).hung, 1);
-        assert!(signs(&hsm));
+        assert_eq!(wait(hsm.status()).hung_workers, 1);
+        assert!(can_sign(&hsm));
         decrypt(&hsm, &blob).unwrap();
         wait(hsm.create_sealing_key(SealingKeyId([3; 16]))).unwrap();
         wait(hsm.destroy_sealing_key(SealingKeyId([3; 16]))).unwrap();
         faults.clear();
-        wait_until("the hung worker to come back", || wait(hsm.status()).hung == 0);
+        wait_until("the hung worker to come back", || wait(hsm.status()).hung_workers == 0);
     }
     // The hung creation did complete. Its caller was told that the outcome was unknown.
     assert!(matches!(wait(hsm.create_sealing_key(SealingKeyId([2; 16]))), Err(HsmError::KeyExists { .. })));
 }
 
 pub fn sessions_closed_under_concurrent_calls_are_reopened<K: Kind>(dir: &Path) {
-    let (token, faults, hsm, blob) = ready::<K>(dir, WAIT_TIMEOUT);
+    let (token, faults, hsm, blob) = setup::<K>(dir, WAIT_TIMEOUT);
     let (slot, end) = (token.raw().1.id(), Instant::now() + Duration::from_secs(2));
     faults.set(&format!("C_Sign close_all={slot}"));
     std::thread::scope(|scope| {
@@ -86,11 +86,11 @@ pub fn sessions_closed_under_concurrent_calls_are_reopened<K: Kind>(dir: &Path) 
         }
     });
     faults.clear();
-    wait_until("the token to be in use again", || signs(&hsm) && decrypt(&hsm, &blob).is_ok());
+    wait_until("the token to be in use again", || can_sign(&hsm) && decrypt(&hsm, &blob).is_ok());
 }
 
 pub fn calls_fail_immediately_when_all_workers_hang<K: Kind>(dir: &Path) {
-    let (_token, faults, hsm, blob) = ready::<K>(dir, Duration::from_millis(500));
+    let (_token, faults, hsm, blob) = setup::<K>(dir, Duration::from_millis(500));
     faults.set("C_Decrypt hang");
     let calls: Vec<_> = (0..64).map(|_| hsm.unseal(KEY, vec![], blob.clone())).collect();
     let errors: Vec<_> = calls.into_iter().map(|c| wait(c).err().unwrap()).collect();
@@ -100,7 +100,7 @@ pub fn calls_fail_immediately_when_all_workers_hang<K: Kind>(dir: &Path) {
     // Repeat until all workers hang. Any remaining worker probes the HSM, which still signs.
     wait_until("down", || {
         let refused = decrypt(&hsm, &blob);
-        matches!(refused, Err(HsmError::Down { .. })) && wait(hsm.status()).hung == 2 * WORKERS
+        matches!(refused, Err(HsmError::Down { .. })) && wait(hsm.status()).hung_workers == 2 * WORKERS
     });
     let before = faults.count("C_Decrypt");
     for _ in 0..1_000 {
@@ -108,15 +108,15 @@ pub fn calls_fail_immediately_when_all_workers_hang<K: Kind>(dir: &Path) {
     }
     assert_eq!(faults.count("C_Decrypt"), before, "an HSM that is down was called");
     let status = wait(hsm.status());
-    assert!(matches!(status.fault, Some(HsmError::Down { .. })) && status.hung > 0, "{status:?}");
+    assert!(matches!(status.fault, Some(HsmError::Down { .. })) && status.hung_workers > 0, "{status:?}");
     faults.clear();
-    wait_until("service", || decrypt(&hsm, &blob).is_ok() && signs(&hsm));
-    wait_until("all workers", || wait(hsm.status()).hung == 0);
+    wait_until("service", || decrypt(&hsm, &blob).is_ok() && can_sign(&hsm));
+    wait_until("all workers", || wait(hsm.status()).hung_workers == 0);
     assert_eq!(wait(hsm.status()).sessions, WORKERS);
 }
 
 pub fn breaker_opens_on_hsm_failure_and_closes_on_recovery<K: Kind>(dir: &Path) {
-    let (_token, faults, hsm, blob) = ready::<K>(dir, WAIT_TIMEOUT);
+    let (_token, faults, hsm, blob) = setup::<K>(dir, WAIT_TIMEOUT);
     // Bad data never counts as an HSM fault.
     let mut bad = blob.clone();
     bad[20] ^= 1;
@@ -140,13 +140,13 @@ pub fn breaker_opens_on_hsm_failure_and_closes_on_recovery<K: Kind>(dir: &Path) 
     let tries = faults.count("C_SignInit") - before;
     assert!((tries as f64) < 20.0 * started_at.elapsed().as_secs_f64().max(1.0), "{tries}");
     faults.clear();
-    wait_until("service", || signs(&hsm));
+    wait_until("service", || can_sign(&hsm));
     assert_eq!(wait(hsm.status()).breaker, BreakerState::Closed);
     decrypt(&hsm, &blob).unwrap();
 }
 
 pub fn s_4_5_pin_rejected_at_a_later_login_is_not_retried<K: Kind>(dir: &Path) {
-    let (token, faults, hsm, blob) = ready::<K>(dir, WAIT_TIMEOUT);
+    let (token, faults, hsm, blob) = setup::<K>(dir, WAIT_TIMEOUT);
     let slot = token.raw().1.id();
     faults.set(&format!("C_SignInit close_all={slot} count=1\nC_Login rv=0xa0\n"));
     for _ in 0..10 {
@@ -165,18 +165,18 @@ pub fn s_4_5_pin_rejected_at_a_later_login_is_not_retried<K: Kind>(dir: &Path) {
 
 pub fn s_4_5_external_pin_change_affects_only_new_logins<K: Kind>(dir: &Path) {
     const NAME: &str = "s_4_5_external_pin_change_affects_only_new_logins";
-    let (token, _faults, hsm, blob) = ready::<K>(dir, WAIT_TIMEOUT);
+    let (token, _faults, hsm, blob) = setup::<K>(dir, WAIT_TIMEOUT);
     in_another_process::<K>(NAME, dir, &token, "wrong-pin");
-    let warned = if K::REPORTS_WRONG_PINS { PinState::CountLow } else { PinState::Good };
-    assert_eq!(wait(hsm.status()).pin, warned);
+    let expected_pin_state = if K::REPORTS_WRONG_PINS { PinState::CountLow } else { PinState::Good };
+    assert_eq!(wait(hsm.status()).pin, expected_pin_state);
     in_another_process::<K>(NAME, dir, &token, "change-pin");
-    assert!(signs(&hsm));
+    assert!(can_sign(&hsm));
     decrypt(&hsm, &blob).unwrap();
     in_another_process::<K>(NAME, dir, &token, "be-refused");
 }
 
 pub fn s_4_6_adapter_reconnects_after_an_hsm_outage<K: Kind>(dir: &Path) {
-    let (_token, _faults, hsm, blob) = ready::<K>(dir, WAIT_TIMEOUT);
+    let (_token, _faults, hsm, blob) = setup::<K>(dir, WAIT_TIMEOUT);
     let (storage, away) = (K::storage(dir), dir.join("away"));
     std::fs::rename(&storage, &away).unwrap();
     for n in 0..10 {
@@ -193,14 +193,14 @@ pub fn s_4_6_adapter_reconnects_after_an_hsm_outage<K: Kind>(dir: &Path) {
         assert!(wait(hsm.status()).fault.is_some());
     }
     std::fs::rename(&away, &storage).unwrap();
-    wait_until("the token", || decrypt(&hsm, &blob).is_ok() && signs(&hsm));
+    wait_until("the token", || decrypt(&hsm, &blob).is_ok() && can_sign(&hsm));
     let status = wait(hsm.status());
     assert_eq!((status.breaker, status.fault), (BreakerState::Closed, None));
     wait(hsm.create_sealing_key(SealingKeyId([9; 16]))).unwrap();
 }
 
 pub fn reinitialised_hsm_is_rejected<K: Kind>(dir: &Path) {
-    let (token, _faults, hsm, blob) = ready::<K>(dir, WAIT_TIMEOUT);
+    let (token, _faults, hsm, blob) = setup::<K>(dir, WAIT_TIMEOUT);
     in_another_process::<K>("reinitialised_hsm_is_rejected", dir, &token, "re-initialise");
     for n in 0..10 {
         // The label, the PIN and, as this process sees it, the serial number are unchanged. A key created here would be
@@ -211,7 +211,7 @@ pub fn reinitialised_hsm_is_rejected<K: Kind>(dir: &Path) {
         assert!(matches!(lost, Err(HsmError::Device { .. } | HsmError::Down { .. })), "{n}: {lost:?}");
     }
     std::thread::sleep(Duration::from_secs(1));
-    assert!(!signs(&hsm) && wait(hsm.status()).fault.is_some());
+    assert!(!can_sign(&hsm) && wait(hsm.status()).fault.is_some());
     drop(hsm);
     let connected = Pkcs11Hsm::connect(token.config()).err();
     match &connected {
@@ -226,5 +226,5 @@ pub fn connection_faults_are_reported_and_a_retry_succeeds<K: Kind>(dir: &Path) 
     let (token, faults) = Faults::token::<K>(dir);
     faults.clear();
     provision(token.config()).unwrap();
-    connect_matrix(&token, &faults);
+    test_connection_faults(&token, &faults);
 }

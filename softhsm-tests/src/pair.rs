@@ -34,7 +34,7 @@ pub fn second_hsm<K: Kind>(dir: &Path) -> TestHsm {
 }
 
 /// Creates two paired HSMs, the first behind the fault injection module.
-fn two<K: Kind>(dir: &Path) -> (TestHsm, TestHsm, Faults) {
+fn paired_hsms<K: Kind>(dir: &Path) -> (TestHsm, TestHsm, Faults) {
     let (first, faults) = Faults::token::<K>(dir);
     faults.clear();
     let second = second_hsm::<K>(dir);
@@ -44,8 +44,8 @@ fn two<K: Kind>(dir: &Path) -> (TestHsm, TestHsm, Faults) {
     (first, second, faults)
 }
 
-fn ready<K: Kind>(dir: &Path) -> (TestHsm, TestHsm, Faults, HsmPair) {
-    let (first, second, faults) = two::<K>(dir);
+fn connected_pair<K: Kind>(dir: &Path) -> (TestHsm, TestHsm, Faults, HsmPair) {
+    let (first, second, faults) = paired_hsms::<K>(dir);
     let pair = HsmPair::connect(first.config(), second.config()).unwrap();
     (first, second, faults, pair)
 }
@@ -62,7 +62,7 @@ pub fn secret() -> SecretBytes {
     SecretBytes::new(b"a data key".to_vec())
 }
 
-pub fn unwraps(hsm: &dyn Hsm, n: u8, sealed: &[u8]) -> Result<(), HsmError> {
+pub fn check_unwrap(hsm: &dyn Hsm, n: u8, sealed: &[u8]) -> Result<(), HsmError> {
     wait(hsm.unwrap(seal_params(n), sealed.to_vec())).map(|p| assert_eq!(p.expose(), secret().expose()))
 }
 
@@ -78,14 +78,14 @@ fn connect_as(token: &TestHsm, role: Role) -> Result<Pkcs11Hsm, HsmError> {
     Pkcs11Hsm::connect(Config { role, ..token.config() })
 }
 
-fn labelled(session: &Session, label: &str) -> ObjectHandle {
+fn find_by_label(session: &Session, label: &str) -> ObjectHandle {
     let found = session.find_objects(&[Attribute::Label(label.into())]).unwrap();
     assert_eq!(found.len(), 1, "{label}");
     found[0]
 }
 
 pub fn replicated_kek_works_on_both_hsms<K: Kind>(dir: &Path) {
-    let (first, second, _faults, pair) = ready::<K>(dir);
+    let (first, second, _faults, pair) = connected_pair::<K>(dir);
     let created = replicated_kek(&pair, 1);
     let transfer = created.wrapped_for_standby.unwrap();
     assert_eq!(transfer.len(), 40, "a 256-bit key under AES-KW");
@@ -106,9 +106,9 @@ pub fn replicated_kek_works_on_both_hsms<K: Kind>(dir: &Path) {
     assert_ne!(primary.identity(), standby.identity());
     for (from, to) in [(&primary, &standby), (&standby, &primary)] {
         let sealed = wait(from.wrap(seal_params(1), secret())).unwrap();
-        unwraps(to, 1, &sealed).unwrap();
+        check_unwrap(to, 1, &sealed).unwrap();
         let again = wait(to.rewrap(seal_params(1), sealed, seal_params(2))).unwrap();
-        unwraps(from, 2, &again).unwrap();
+        check_unwrap(from, 2, &again).unwrap();
         let opened = wait(to.unwrap(seal_params(1), data_key.sealed.clone())).unwrap();
         assert_eq!(opened.expose(), data_key.plaintext.expose());
     }
@@ -124,7 +124,7 @@ pub fn replicated_kek_works_on_both_hsms<K: Kind>(dir: &Path) {
 }
 
 pub fn s_4_4_replicated_keys_are_not_extractable<K: Kind>(dir: &Path) {
-    let (first, second, _faults, pair) = ready::<K>(dir);
+    let (first, second, _faults, pair) = connected_pair::<K>(dir);
     replicated_kek(&pair, 1);
     let protections = [
         Attribute::KeyType(KeyType::AES),
@@ -153,7 +153,7 @@ pub fn s_4_4_replicated_keys_are_not_extractable<K: Kind>(dir: &Path) {
     for token in [&first, &second] {
         let session = token.extra_session();
         for (label, usage) in &kinds {
-            let key = labelled(&session, label);
+            let key = find_by_label(&session, label);
             for expected in protections.iter().chain(usage) {
                 assert_eq!(
                     session.get_attributes(key, &[expected.attribute_type()]).unwrap().first(),
@@ -176,7 +176,7 @@ pub fn s_4_4_replicated_keys_are_not_extractable<K: Kind>(dir: &Path) {
 
 /// The key 00 01 .. 1f, whose check value was computed with OpenSSL.
 pub fn key_check_value_matches_a_known_answer<K: Kind>(dir: &Path) {
-    let (_first, second, _faults, pair) = ready::<K>(dir);
+    let (_first, second, _faults, pair) = connected_pair::<K>(dir);
     let session = second.extra_session();
     let known = [
         Attribute::Class(ObjectClass::SECRET_KEY),
@@ -204,13 +204,13 @@ pub fn key_check_value_matches_a_known_answer<K: Kind>(dir: &Path) {
 }
 
 pub fn s_4_2_modified_transfer_is_an_integrity_error_and_not_an_hsm_fault<K: Kind>(dir: &Path) {
-    let (_first, _second, _faults, pair) = ready::<K>(dir);
+    let (_first, _second, _faults, pair) = connected_pair::<K>(dir);
     let created = wait(pair.create_kek(kek(1))).unwrap();
     let transfer = created.wrapped_for_standby.unwrap();
     let mut bad: Vec<Vec<u8>> = vec![vec![], transfer[..32].to_vec(), [transfer.as_slice(), &[0; 8]].concat()];
-    bad.extend((0..transfer.len()).map(|at| {
+    bad.extend((0..transfer.len()).map(|offset| {
         let mut flipped = transfer.clone();
-        flipped[at] ^= 0x10;
+        flipped[offset] ^= 0x10;
         flipped
     }));
     for blob in bad {
@@ -248,11 +248,11 @@ pub fn unpaired_hsms_are_rejected_with_a_reason<K: Kind>(dir: &Path) {
     let standby = wait(mixed.status()).standby.unwrap();
     refused(standby.fault.map_or(Ok(()), Err), "not a pair");
     let sealed = wait(mixed.wrap(seal_params(1), secret())).unwrap();
-    unwraps(&mixed, 1, &sealed).unwrap();
+    check_unwrap(&mixed, 1, &sealed).unwrap();
 }
 
 pub fn node_starts_without_its_standby_and_reports_it<K: Kind>(dir: &Path) {
-    let (first, second, faults, pair) = ready::<K>(dir);
+    let (first, second, faults, pair) = connected_pair::<K>(dir);
     let created = replicated_kek(&pair, 1);
     drop(pair);
     let gone = Config { token_serial: Some("0000".into()), ..second.config() };
@@ -265,11 +265,14 @@ pub fn node_starts_without_its_standby_and_reports_it<K: Kind>(dir: &Path) {
     // Operations that need the standby fail with its error. An operation that fails on the primary returns the
     // primary's error.
     let imported = wait(pair.replicate_kek(kek(1), created.wrapped_for_standby.unwrap())).map(drop);
-    for needs in [imported, wait(pair.destroy_kek(kek(1)))] {
-        assert!(matches!(&needs, Err(HsmError::Configuration { detail: what }) if what.contains("0000")), "{needs:?}");
+    for outcome in [imported, wait(pair.destroy_kek(kek(1)))] {
+        assert!(
+            matches!(&outcome, Err(HsmError::Configuration { detail: what }) if what.contains("0000")),
+            "{outcome:?}"
+        );
     }
     faults.set("C_DecryptInit rv=0x30");
-    let lost = unwraps(&pair, 1, &sealed);
+    let lost = check_unwrap(&pair, 1, &sealed);
     assert!(
         matches!(lost, Err(HsmError::Device { .. } | HsmError::Down { .. } | HsmError::KeyNotFound { .. })),
         "{lost:?}"
@@ -277,7 +280,7 @@ pub fn node_starts_without_its_standby_and_reports_it<K: Kind>(dir: &Path) {
 }
 
 pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path) {
-    let (first, second, faults) = two::<K>(dir);
+    let (first, second, faults) = paired_hsms::<K>(dir);
     let config = |token: &TestHsm| Config { workers: 2, deadline: DEADLINE, ..token.config() };
     let standby_config = Config { workers: 2, ..second.config() };
     let pair = HsmPair::connect(config(&first), standby_config).unwrap();
@@ -294,24 +297,24 @@ pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path
                 scope.spawn(|| {
                     while !stop.load(Ordering::Relaxed) {
                         let sealed = wait(pair.wrap(seal_params(1), secret()));
-                        match sealed.and_then(|sealed| unwraps(&pair, 1, &sealed)) {
+                        match sealed.and_then(|sealed| check_unwrap(&pair, 1, &sealed)) {
                             Ok(()) => drop(done.fetch_add(1, Ordering::Relaxed)),
                             Err(error) => lost.lock().push(error),
                         }
                     }
                 });
             }
-            let more = |what: &str| {
+            let await_progress = |what: &str| {
                 let before = done.load(Ordering::Relaxed);
                 wait_until(what, || done.load(Ordering::Relaxed) > before + 200);
             };
-            more("work at the primary");
+            await_progress("work at the primary");
             faults.set(fault);
             wait_until("faults", || !std::fs::read_to_string(dir.join("faulted")).unwrap_or_default().is_empty());
-            more("work at the standby");
+            await_progress("work at the standby");
             faults.clear();
             wait_until("the primary", || wait(pair.status()).fault.is_none());
-            more("work at the primary again");
+            await_progress("work at the primary again");
             stop.store(true, Ordering::Relaxed);
         });
         for error in lost.into_inner() {
@@ -328,7 +331,7 @@ pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path
 }
 
 pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
-    let (first, second, faults, pair) = ready::<K>(dir);
+    let (first, second, faults, pair) = connected_pair::<K>(dir);
     replicated_kek(&pair, 1);
     let sealed = wait(pair.wrap(seal_params(1), secret())).unwrap();
     let mut changed = sealed.clone();
@@ -336,8 +339,8 @@ pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
     let before = second.extra_session().find_objects(&[]).unwrap().len();
     faults.set("* rv=0x30");
     for _ in 0..4 {
-        unwraps(&pair, 1, &sealed).unwrap();
-        assert_eq!(unwraps(&pair, 1, &changed), Err(HsmError::Integrity));
+        check_unwrap(&pair, 1, &sealed).unwrap();
+        assert_eq!(check_unwrap(&pair, 1, &changed), Err(HsmError::Integrity));
         let primary_only = [
             wait(pair.create_kek(kek(2))).map(drop),
             wait(pair.create_sealing_key(SealingKeyId([3; 16]))),
@@ -356,15 +359,15 @@ pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
     // If a healthy primary lacks the KEK, the call does not fail over to the standby, which still has it.
     drop(pair);
     wait(connect_as(&first, Role::Primary).unwrap().destroy_kek(kek(1))).unwrap();
-    unwraps(&connect_as(&second, Role::Standby).unwrap(), 1, &sealed).unwrap();
+    check_unwrap(&connect_as(&second, Role::Standby).unwrap(), 1, &sealed).unwrap();
     let pair = HsmPair::connect(first.config(), second.config()).unwrap();
     assert_eq!(wait(pair.status()).standby.unwrap().fault, None);
-    let missing = unwraps(&pair, 1, &sealed);
+    let missing = check_unwrap(&pair, 1, &sealed);
     assert!(matches!(missing, Err(HsmError::KeyNotFound { .. })), "{missing:?}");
 }
 
 pub fn kek_destruction_succeeds_only_when_both_hsms_confirm<K: Kind>(dir: &Path) {
-    let (first, second, faults, pair) = ready::<K>(dir);
+    let (first, second, faults, pair) = connected_pair::<K>(dir);
     replicated_kek(&pair, 1);
     let sealed = wait(pair.wrap(seal_params(1), secret())).unwrap();
     faults.set("* rv=0x30");
@@ -377,7 +380,7 @@ pub fn kek_destruction_succeeds_only_when_both_hsms_confirm<K: Kind>(dir: &Path)
     wait(pair.destroy_kek(kek(1))).unwrap();
     drop(pair);
     for (token, role) in [(&first, Role::Primary), (&second, Role::Standby)] {
-        let gone = unwraps(&connect_as(token, role).unwrap(), 1, &sealed);
+        let gone = check_unwrap(&connect_as(token, role).unwrap(), 1, &sealed);
         assert!(matches!(gone, Err(HsmError::KeyNotFound { .. })), "{gone:?}");
     }
 }

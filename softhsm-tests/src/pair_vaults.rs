@@ -23,7 +23,7 @@ const INDEX_ID: IndexKeyId = IndexKeyId([21; 16]);
 
 const INDEX: VaultKey = VaultKey::Index(INDEX_ID);
 
-fn ready<K: Kind>(dir: &Path) -> (TestHsm, TestHsm, Faults, HsmPair) {
+fn connected_pair<K: Kind>(dir: &Path) -> (TestHsm, TestHsm, Faults, HsmPair) {
     let (first, faults) = Faults::token::<K>(dir);
     faults.clear();
     let second = second_hsm::<K>(dir);
@@ -44,13 +44,13 @@ fn fingerprints(hsm: &dyn Hsm) -> Result<Vec<Fingerprint>, HsmError> {
     wait(hsm.fingerprints(INDEX_ID, inputs.into()))
 }
 
-fn sealed(hsm: &dyn Hsm, key: &StrictKey) -> RowCiphertext {
+fn encrypt_row(hsm: &dyn Hsm, key: &StrictKey) -> RowCiphertext {
     let row = PlainRow { aad: b"aad".to_vec(), plaintext: SecretBytes::new(b"card".to_vec()) };
     wait(hsm.seal_rows(key.clone(), vec![row])).unwrap().remove(0)
 }
 
-fn opened(hsm: &dyn Hsm, key: &StrictKey, seal: &RowCiphertext) -> Result<(), HsmError> {
-    let row = SealedRow { aad: b"aad".to_vec(), encrypted: seal.clone() };
+fn check_decrypts(hsm: &dyn Hsm, key: &StrictKey, ciphertext: &RowCiphertext) -> Result<(), HsmError> {
+    let row = SealedRow { aad: b"aad".to_vec(), encrypted: ciphertext.clone() };
     let rows = wait(hsm.unseal_rows(key.clone(), vec![row]))?;
     assert_eq!(rows[0].as_ref().unwrap().expose(), b"card");
     Ok(())
@@ -61,7 +61,7 @@ fn connect_as(token: &TestHsm, role: Role) -> Result<Pkcs11Hsm, HsmError> {
 }
 
 pub fn replicated_token_domain_keys_work_on_both_hsms<K: Kind>(dir: &Path) {
-    let (first, second, faults, pair) = ready::<K>(dir);
+    let (first, second, faults, pair) = connected_pair::<K>(dir);
     let transfer = replicated_key(&pair, INDEX);
     assert_eq!(transfer.len(), 40, "a 256-bit key under AES-KW");
     wait(pair.replicate_vault_key(INDEX, transfer.clone())).unwrap();
@@ -69,28 +69,29 @@ pub fn replicated_token_domain_keys_work_on_both_hsms<K: Kind>(dir: &Path) {
         replicated_key(&pair, VaultKey::Wrapping(kek(n)));
     }
     let strict = StrictKey { kek: kek(1), wrapped: wait(pair.create_strict_key(kek(1))).unwrap() };
-    let (before, seal) = (fingerprints(&pair).unwrap(), sealed(&pair, &strict));
+    let (before, ciphertext) = (fingerprints(&pair).unwrap(), encrypt_row(&pair, &strict));
     assert!(before[0] != before[1]);
 
     faults.set("* rv=0x30");
     for _ in 0..4 {
         assert_eq!(fingerprints(&pair).unwrap(), before);
-        opened(&pair, &strict, &seal).unwrap();
+        check_decrypts(&pair, &strict, &ciphertext).unwrap();
         let created = wait(pair.create_vault_key(VaultKey::Index(IndexKeyId([9; 16]))));
         assert!(matches!(created, Err(HsmError::Device { .. } | HsmError::Down { .. })), "{created:?}");
     }
-    let meanwhile = sealed(&pair, &strict);
-    let again = StrictKey { kek: kek(2), wrapped: wait(pair.rewrap_strict_key(strict.clone(), kek(2))).unwrap() };
-    opened(&pair, &again, &meanwhile).unwrap();
+    let standby_ciphertext = encrypt_row(&pair, &strict);
+    let rewrapped_key =
+        StrictKey { kek: kek(2), wrapped: wait(pair.rewrap_strict_key(strict.clone(), kek(2))).unwrap() };
+    check_decrypts(&pair, &rewrapped_key, &standby_ciphertext).unwrap();
     faults.clear();
     wait_until("the primary", || wait(pair.status()).fault.is_none());
-    opened(&pair, &again, &meanwhile).unwrap();
+    check_decrypts(&pair, &rewrapped_key, &standby_ciphertext).unwrap();
     drop(pair);
 
     let (primary, standby) = (connect_as(&first, Role::Primary).unwrap(), connect_as(&second, Role::Standby).unwrap());
     for hsm in [&primary, &standby] {
         assert_eq!(fingerprints(hsm).unwrap(), before);
-        opened(hsm, &again, &seal).unwrap();
+        check_decrypts(hsm, &rewrapped_key, &ciphertext).unwrap();
     }
     // Each HSM refuses the other role's operation, with an explanation.
     let created = wait(standby.create_vault_key(VaultKey::Index(IndexKeyId([3; 16])))).map(drop);
@@ -103,15 +104,15 @@ pub fn replicated_token_domain_keys_work_on_both_hsms<K: Kind>(dir: &Path) {
     assert!(matches!(wait(primary.create_vault_key(INDEX)), Err(HsmError::KeyExists { .. })));
     // An HSM that shares a key with another cannot be used standalone.
     drop((primary, standby));
-    let alone = connect_as(&first, Role::Only).map(drop);
+    let standalone_result = connect_as(&first, Role::Only).map(drop);
     assert!(
-        matches!(&alone, Err(HsmError::Configuration { detail: what }) if what.contains("another HSM")),
-        "{alone:?}"
+        matches!(&standalone_result, Err(HsmError::Configuration { detail: what }) if what.contains("another HSM")),
+        "{standalone_result:?}"
     );
 }
 
 pub fn s_4_4_replicated_token_domain_keys_are_not_extractable<K: Kind>(dir: &Path) {
-    let (first, second, _faults, pair) = ready::<K>(dir);
+    let (first, second, _faults, pair) = connected_pair::<K>(dir);
     replicated_key(&pair, INDEX);
     replicated_key(&pair, VaultKey::Wrapping(kek(1)));
     let protections = [
@@ -149,11 +150,11 @@ pub fn s_4_4_replicated_token_domain_keys_are_not_extractable<K: Kind>(dir: &Pat
 }
 
 pub fn modified_domain_key_is_rejected_and_destruction_needs_both_hsms<K: Kind>(dir: &Path) {
-    let (first, second, faults, pair) = ready::<K>(dir);
+    let (first, second, faults, pair) = connected_pair::<K>(dir);
     let transfer = wait(pair.create_vault_key(INDEX)).unwrap().unwrap();
-    for at in [0, 7, 39] {
+    for offset in [0, 7, 39] {
         let mut bad = transfer.clone();
-        bad[at] ^= 0x10;
+        bad[offset] ^= 0x10;
         assert_eq!(wait(pair.replicate_vault_key(INDEX, bad)), Err(HsmError::Integrity));
     }
     let standby = wait(pair.status()).standby.unwrap();
@@ -161,7 +162,7 @@ pub fn modified_domain_key_is_rejected_and_destruction_needs_both_hsms<K: Kind>(
     wait(pair.replicate_vault_key(INDEX, transfer)).unwrap();
     replicated_key(&pair, VaultKey::Wrapping(kek(1)));
     let strict = StrictKey { kek: kek(1), wrapped: wait(pair.create_strict_key(kek(1))).unwrap() };
-    let seal = sealed(&pair, &strict);
+    let ciphertext = encrypt_row(&pair, &strict);
 
     faults.set("* rv=0x30");
     for _ in 0..4 {
@@ -176,7 +177,7 @@ pub fn modified_domain_key_is_rejected_and_destruction_needs_both_hsms<K: Kind>(
     drop(pair);
     for (token, role) in [(&first, Role::Primary), (&second, Role::Standby)] {
         let hsm = connect_as(token, role).unwrap();
-        for gone in [fingerprints(&hsm).map(drop), opened(&hsm, &strict, &seal)] {
+        for gone in [fingerprints(&hsm).map(drop), check_decrypts(&hsm, &strict, &ciphertext)] {
             assert!(matches!(gone, Err(HsmError::KeyNotFound { .. })), "{gone:?}");
         }
     }

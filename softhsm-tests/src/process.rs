@@ -14,9 +14,9 @@ use tally_hsm_adapter::testing::PIN;
 use tally_ports::Pending;
 use tally_ports::hsm::{Hsm as _, HsmError};
 
-const DIR: &str = "TALLY_HSM_TEST_DIR";
-const CASE: &str = "TALLY_HSM_TEST_CASE";
-const ACTION: &str = "TALLY_HSM_TEST_DEED";
+const DIR_ENV: &str = "TALLY_HSM_TEST_DIR";
+const CASE_ENV: &str = "TALLY_HSM_TEST_CASE";
+const ACTION_ENV: &str = "TALLY_HSM_TEST_DEED";
 
 /// The last line that a successful test process prints. Exit code 0 is not enough, because a test name that matches
 /// nothing also produces it.
@@ -33,9 +33,9 @@ pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs `test` with an empty directory, in a process of its own.
 pub fn alone<K: Kind>(name: &str, test: impl FnOnce(&Path)) {
-    match std::env::var_os(DIR).map(PathBuf::from) {
+    match std::env::var_os(DIR_ENV).map(PathBuf::from) {
         Some(dir) => {
-            match std::env::var(ACTION) {
+            match std::env::var(ACTION_ENV) {
                 Ok(action) => run_action::<K>(&action),
                 Err(_) => test(&dir),
             }
@@ -43,14 +43,14 @@ pub fn alone<K: Kind>(name: &str, test: impl FnOnce(&Path)) {
         }
         None => {
             let dir = tempfile::tempdir().unwrap();
-            assert_success(start::<K>(name, dir.path(), &[]), name);
+            assert_success(spawn_test_process::<K>(name, dir.path(), &[]), name);
         }
     }
 }
 
 /// Reruns the calling test in a child process for each of `cases`. In such a child, returns its case.
 pub fn case<K: Kind>(name: &str, cases: &[&str]) -> Option<String> {
-    if let Ok(case) = std::env::var(CASE) {
+    if let Ok(case) = std::env::var(CASE_ENV) {
         return Some(case);
     }
     let queue = parking_lot::Mutex::new(cases.iter());
@@ -61,7 +61,7 @@ pub fn case<K: Kind>(name: &str, cases: &[&str]) -> Option<String> {
                     let next = queue.lock().next();
                     let Some(case) = next else { return };
                     let dir = tempfile::tempdir().unwrap();
-                    assert_success(start::<K>(name, dir.path(), &[(CASE, case)]), case);
+                    assert_success(spawn_test_process::<K>(name, dir.path(), &[(CASE_ENV, case)]), case);
                 }
             });
         }
@@ -72,7 +72,7 @@ pub fn case<K: Kind>(name: &str, cases: &[&str]) -> Option<String> {
 /// Runs an action on the HSM of the test `name` in another process, and waits for it.
 pub fn in_another_process<K: Kind>(name: &str, dir: &Path, token: &TestHsm, action: &str) {
     let action = format!("{action} {}", token.serial);
-    assert_success(start::<K>(name, dir, &[(ACTION, &action)]), &action);
+    assert_success(spawn_test_process::<K>(name, dir, &[(ACTION_ENV, &action)]), &action);
 }
 
 /// Performs the requested action in the other process.
@@ -148,10 +148,10 @@ pub fn fork(child: impl FnOnce() -> bool) -> bool {
         pid => pid,
     };
     assert!(child > 0, "no fork");
-    let (mut status, end) = (0, Instant::now() + WAIT_TIMEOUT);
+    let (mut status, deadline) = (0, Instant::now() + WAIT_TIMEOUT);
     // SAFETY: `status` is valid for writing one integer.
     while unsafe { libc::waitpid(child, &raw mut status, libc::WNOHANG) } != child {
-        if Instant::now() >= end {
+        if Instant::now() >= deadline {
             // SAFETY: `kill` takes only integers. The child has not been reaped, so its PID has not been reused.
             unsafe { libc::kill(child, libc::SIGKILL) };
         }
@@ -160,16 +160,16 @@ pub fn fork(child: impl FnOnce() -> bool) -> bool {
     libc::WIFEXITED(status) && libc::WEXITSTATUS(status) == 0
 }
 
-fn start<K: Kind>(name: &str, dir: &Path, more: &[(&str, &str)]) -> Child {
+fn spawn_test_process<K: Kind>(name: &str, dir: &Path, extra_env: &[(&str, &str)]) -> Child {
     Command::new(std::env::current_exe().unwrap())
         .args(["--exact", name, "--nocapture"])
-        .env(DIR, dir)
+        .env(DIR_ENV, dir)
         .env(SoftHsm::ENV, SoftHsm::configuration(dir))
         .env(Kryoptic::ENV, Kryoptic::configuration(dir))
         .env("P11FAULT_MODULE", K::module())
         .env("P11FAULT_FILE", dir.join("faults"))
         .env("P11FAULT_LOG", dir.join("faulted"))
-        .envs(more.iter().copied())
+        .envs(extra_env.iter().copied())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
@@ -214,9 +214,9 @@ pub fn wait<T>(mut future: Pending<T>) -> T {
 
 /// Waits until something holds.
 pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let end = Instant::now() + WAIT_TIMEOUT;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !condition() {
-        assert!(Instant::now() < end, "{what}");
+        assert!(Instant::now() < deadline, "{what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -14,11 +14,12 @@ use tally_domain::{Digest, HsmScheme, PublicKey};
 use tally_hsm_adapter::Pkcs11Hsm;
 use tally_ports::hsm::{BreakerState, Hsm, HsmError, ObjectId};
 
-const ALL: [HsmScheme; 4] = [HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1, HsmScheme::Ed25519, HsmScheme::Rsa3072];
+const ALL_SCHEMES: [HsmScheme; 4] =
+    [HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1, HsmScheme::Ed25519, HsmScheme::Rsa3072];
 
 /// The schemes that the module offers, each with an ID that is the same for every module.
-fn offered<K: Kind>() -> impl Iterator<Item = (u8, HsmScheme)> {
-    (1..).zip(ALL).filter(|(_, scheme)| K::SCHEMES.contains(scheme))
+fn supported_schemes<K: Kind>() -> impl Iterator<Item = (u8, HsmScheme)> {
+    (1..).zip(ALL_SCHEMES).filter(|(_, scheme)| K::SCHEMES.contains(scheme))
 }
 
 fn id(n: u8) -> ObjectId {
@@ -61,7 +62,7 @@ fn verifies_independently(key: &PublicKey, message: &[u8], signature: &[u8]) -> 
 
 pub fn every_scheme_signs_and_other_libraries_verify<K: Kind>(dir: &Path) {
     let (_token, hsm) = TestHsm::ready::<K>(dir);
-    for (n, scheme) in offered::<K>() {
+    for (n, scheme) in supported_schemes::<K>() {
         let key = wait(hsm.create_signing_key(id(n), scheme)).unwrap();
         assert_eq!(key.scheme(), scheme);
         // Half of SoftHSM's ECDSA signatures have a high s, which the adapter must never return.
@@ -77,14 +78,14 @@ pub fn every_scheme_signs_and_other_libraries_verify<K: Kind>(dir: &Path) {
 
 pub fn retried_creation_returns_the_same_key_and_rejects_another_scheme<K: Kind>(dir: &Path) {
     let (token, hsm) = TestHsm::ready::<K>(dir);
-    for (n, scheme) in offered::<K>() {
+    for (n, scheme) in supported_schemes::<K>() {
         let first = wait(hsm.create_signing_key(id(n), scheme)).unwrap();
         assert_eq!(wait(hsm.create_signing_key(id(n), scheme)).unwrap(), first);
         if scheme != HsmScheme::Rsa3072 {
             assert_ne!(wait(hsm.create_signing_key(id(n + 100), scheme)).unwrap(), first);
         }
     }
-    let keys: Vec<_> = offered::<K>().map(|(n, s)| wait(hsm.create_signing_key(id(n), s)).unwrap()).collect();
+    let keys: Vec<_> = supported_schemes::<K>().map(|(n, s)| wait(hsm.create_signing_key(id(n), s)).unwrap()).collect();
     // Creation fails under an ID that already has another scheme's key.
     for scheme in [HsmScheme::Ed25519, HsmScheme::Rsa3072] {
         let refused = wait(hsm.create_signing_key(id(1), scheme));
@@ -97,7 +98,7 @@ pub fn retried_creation_returns_the_same_key_and_rejects_another_scheme<K: Kind>
     }
     hsm.shutdown();
     let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
-    for ((n, scheme), key) in offered::<K>().zip(keys) {
+    for ((n, scheme), key) in supported_schemes::<K>().zip(keys) {
         let signature = wait(hsm.sign(id(n), scheme, to_sign(scheme, b"later"))).unwrap();
         assert!(verifies_independently(&key, b"later", &signature), "{scheme}");
     }
@@ -108,7 +109,7 @@ pub fn unsupported_scheme_is_reported_as_not_offered<K: Kind>(dir: &Path) {
     let capabilities = wait(hsm.status()).capabilities;
     let listed = capabilities.split_once(", keys ").unwrap().1.split(' ').collect::<Vec<_>>();
     assert_eq!(listed, K::SCHEMES.iter().map(|s| s.as_str()).collect::<Vec<_>>());
-    for scheme in ALL.into_iter().filter(|s| !K::SCHEMES.contains(s)) {
+    for scheme in ALL_SCHEMES.into_iter().filter(|s| !K::SCHEMES.contains(s)) {
         for _ in 0..5 {
             let refused = wait(hsm.create_signing_key(id(1), scheme)).err();
             assert_eq!(refused, Some(HsmError::Unsupported { detail: format!("{scheme} keys") }));
@@ -120,7 +121,7 @@ pub fn unsupported_scheme_is_reported_as_not_offered<K: Kind>(dir: &Path) {
 
 pub fn missing_signing_key_is_reported_as_not_found<K: Kind>(dir: &Path) {
     let (_token, hsm) = TestHsm::ready::<K>(dir);
-    for scheme in ALL {
+    for scheme in ALL_SCHEMES {
         let missing = wait(hsm.sign(id(9), scheme, vec![1; 32]));
         assert!(matches!(missing, Err(HsmError::KeyNotFound { .. })), "{missing:?}");
     }
@@ -143,7 +144,7 @@ pub fn destroying_a_signing_key_removes_only_its_key_pair<K: Kind>(dir: &Path) {
 pub fn s_4_4_signing_keys_are_single_purpose_and_not_extractable<K: Kind>(dir: &Path) {
     let (token, hsm) = TestHsm::ready::<K>(dir);
     let session = token.extra_session();
-    for (n, scheme) in offered::<K>() {
+    for (n, scheme) in supported_schemes::<K>() {
         wait(hsm.create_signing_key(id(n), scheme)).unwrap();
         let (key_type, mechanism, value) = match scheme {
             HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => {
@@ -182,7 +183,7 @@ pub fn s_4_4_signing_keys_are_single_purpose_and_not_extractable<K: Kind>(dir: &
     let kek =
         [Attribute::Token(false), Attribute::ValueLen(32.into()), Attribute::Wrap(true), Attribute::Sensitive(true)];
     let kek = session.generate_key(&Mechanism::AesKeyGen, &kek).unwrap();
-    for (n, _) in offered::<K>() {
+    for (n, _) in supported_schemes::<K>() {
         assert!(session.wrap_key(&Mechanism::AesKeyWrap, kek, private_key(&session, n)).is_err());
     }
 }
@@ -192,14 +193,14 @@ pub fn s_4_4_signing_key_with_wrong_attributes_is_rejected<K: Kind>(dir: &Path) 
     let session = token.extra_session();
     let p256 = [0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];
     let public = [Attribute::Token(true), Attribute::EcParams(p256.to_vec()), Attribute::Id(vec![1; 16])];
-    let loose = [
+    let insecure_template = [
         Attribute::Token(true),
         Attribute::Sign(true),
         Attribute::Sensitive(false),
         Attribute::Extractable(true),
         Attribute::Id(vec![1; 16]),
     ];
-    session.generate_key_pair(&Mechanism::EccKeyPairGen, &public, &loose).unwrap();
+    session.generate_key_pair(&Mechanism::EccKeyPairGen, &public, &insecure_template).unwrap();
     let created = wait(hsm.create_signing_key(id(1), HsmScheme::EcdsaP256)).map(drop);
     let signed = wait(hsm.sign(id(1), HsmScheme::EcdsaP256, vec![1; 32])).map(drop);
     for refused in [created, signed] {

@@ -5,7 +5,7 @@
 
 use crate::faults::Faults;
 use crate::kind::Kind;
-use crate::matrix::{faults_of, is_acceptable};
+use crate::matrix::{fault_rules_for, is_acceptable};
 use crate::process::{case, wait, wait_until};
 use std::path::Path;
 use tally_domain::{HsmScheme, PublicKey};
@@ -45,30 +45,30 @@ pub fn every_signing_key_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &P
     let existing = create(&hsm, EXISTING_KEY).unwrap();
     let slot = token.raw().1.id();
     // Key pair generation has a long timeout, so hung calls are tested with other operations.
-    for (n, fault) in (1_u8..).zip(faults_of(&call, slot)).filter(|(_, fault)| !fault.starts_with("hang")) {
-        let (what, fresh) = (format!("{call} {fault}"), ObjectId([n; 16]));
+    for (n, fault) in (1_u8..).zip(fault_rules_for(&call, slot)).filter(|(_, fault)| !fault.starts_with("hang")) {
+        let (label, new_key_id) = (format!("{call} {fault}"), ObjectId([n; 16]));
         // Sessions are opened and inspected only after one is lost.
-        let lost = if ["C_GetSessionInfo", "C_OpenSession"].contains(&call.as_str()) {
+        let session_loss_rule = if ["C_GetSessionInfo", "C_OpenSession"].contains(&call.as_str()) {
             format!("C_SignInit close_all={slot} count=1\n")
         } else {
             String::new()
         };
-        faults.set(&format!("{lost}{call} {fault}\n"));
-        let (signed, created) = (sign(&hsm, EXISTING_KEY), create(&hsm, fresh));
-        assert!(faults.count(&call) > 0, "{what}: the fault was not triggered");
+        faults.set(&format!("{session_loss_rule}{call} {fault}\n"));
+        let (signed, created) = (sign(&hsm, EXISTING_KEY), create(&hsm, new_key_id));
+        assert!(faults.count(&call) > 0, "{label}: the fault was not triggered");
         for error in [signed.as_ref().err(), created.as_ref().err()] {
-            assert!(error.is_none_or(is_acceptable), "{what}: {error:?}");
+            assert!(error.is_none_or(is_acceptable), "{label}: {error:?}");
         }
         faults.clear();
-        wait_until(&format!("{what}: no recovery"), || sign(&hsm, EXISTING_KEY).is_ok());
+        wait_until(&format!("{label}: no recovery"), || sign(&hsm, EXISTING_KEY).is_ok());
         // The caller verifies signatures. One may be invalid only if the HSM itself returned corrupt bytes.
         if let Ok(signature) = &signed {
             let is_valid = existing.verify(&DIGEST, signature).is_ok();
-            assert!(is_valid || (call == "C_Sign" && fault.starts_with("flip")), "{what}: a wrong signature");
+            assert!(is_valid || (call == "C_Sign" && fault.starts_with("flip")), "{label}: a wrong signature");
         }
         // A key reported as created exists. One that was created despite an error is found by a retry.
-        let again = create(&hsm, fresh).unwrap_or_else(|e| panic!("{what}: {e}"));
-        assert!(created.as_ref().is_ok_and(|created| *created == again) || created.is_err(), "{what}: another key");
-        again.verify(&DIGEST, &sign(&hsm, fresh).unwrap()).unwrap();
+        let again = create(&hsm, new_key_id).unwrap_or_else(|e| panic!("{label}: {e}"));
+        assert!(created.as_ref().is_ok_and(|created| *created == again) || created.is_err(), "{label}: another key");
+        again.verify(&DIGEST, &sign(&hsm, new_key_id).unwrap()).unwrap();
     }
 }

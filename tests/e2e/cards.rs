@@ -129,7 +129,7 @@ async fn stream_that_exhausts_a_card_token_logs_the_refused_rows() {
 
     let log = export_logs(&cluster).await.remove(0);
     let revealed = log.entries.iter().filter_map(|entry| match Event::from_entry(entry).unwrap().body {
-        EventBody::TokensUsed(used) if !used.form.is_empty() => Some((used.rows, used.refused)),
+        EventBody::TokensUsed(used) if !used.form.is_empty() => Some((used.rows, used.refused_rows)),
         _ => None,
     });
     assert_eq!(revealed.fold((0, 0), |(rows, refused), used| (rows + used.0, refused + used.1)), (3, 2));

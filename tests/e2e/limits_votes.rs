@@ -15,7 +15,7 @@ use tally_domain::{
 use tally_policy::Bundle;
 use tally_proto::v1;
 use tally_proto::v1::peer_service_client::PeerServiceClient;
-use tally_signer::admit::{SignRequest, subject, verify_intent};
+use tally_signer::admit::{SignRequest, decode_sign_request, verify_intent};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -75,7 +75,8 @@ impl<'a> VoteRequester<'a> {
         let sealed = self.cluster.clients["payouts-1"]
             .intent_key()
             .seal(tally_domain::intent::PAYLOAD_TYPE, intent.intent().to_bytes());
-        subject(verify_intent(&self.bundle, sealed).unwrap(), Some((&self.record, KeyState::Active))).unwrap()
+        decode_sign_request(verify_intent(&self.bundle, sealed).unwrap(), Some((&self.record, KeyState::Active)))
+            .unwrap()
     }
 
     pub fn request(&self, intent: &SignedIntent, vote: Vec<u8>) -> v1::VoteRequest {

@@ -96,7 +96,7 @@ impl Leader {
     fn subject(&self, intent: &SignedIntent) -> SignRequest {
         let record = self.certificate.verify(self.bundle.roster()).unwrap();
         let opened = admit::verify_intent(&self.bundle, intent.envelope().clone()).unwrap();
-        admit::subject(opened, Some((&record, KeyState::Active))).unwrap()
+        admit::decode_sign_request(opened, Some((&record, KeyState::Active))).unwrap()
     }
 
     /// The vote body for a request that nodes 1 and 2 sign under these reservations.

@@ -154,7 +154,7 @@ async fn audit(cluster: &Cluster, chain: &[&TestBundle], old_log: tally_audit::v
     assert!(warnings.iter().any(|w| matches!(w.kind, WarningKind::FormerLogShort { supplied: 0, .. })), "{warnings:?}");
     assert!(warnings.iter().any(|w| matches!(w.kind, WarningKind::NodeExcluded { version: 2, .. })), "{warnings:?}");
     logs.push(old_log);
-    let former: Vec<_> = verify_together(basis, &logs).unwrap().iter().map(|report| report.former).collect();
+    let former: Vec<_> = verify_together(basis, &logs).unwrap().iter().map(|report| report.is_former_machine).collect();
     assert_eq!(former, [false, false, false, true]);
     // The old machine's log cannot substitute for the new machine's, and must match what its peers saw.
     let new_log = logs.remove(2);

@@ -105,7 +105,7 @@ async fn s_3_6_node_restored_from_an_older_copy_is_fenced_until_its_peers_accept
     wait_until("the log has both operators' acceptances", async || {
         let reports = check_logs(&cluster).await.unwrap();
         let reported = reports[2].warnings.iter().filter_map(|warning| match &warning.kind {
-            WarningKind::Restored { by, .. } => Some(by.as_str()),
+            WarningKind::Restored { accepted_by: by, .. } => Some(by.as_str()),
             _ => None,
         });
         reported.collect::<std::collections::BTreeSet<_>>() == ["node-1", "node-2"].into()

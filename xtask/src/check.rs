@@ -10,8 +10,12 @@ use anyhow::{Context as _, ensure};
 use crate::ci::{Stages, execute, nextest};
 
 /// Checks these packages or, if none is named, the edited ones.
-pub fn run(root: &Path, named: &[String]) -> anyhow::Result<()> {
-    let packages = if named.is_empty() { edited_packages(root)? } else { named.iter().cloned().collect() };
+pub fn run(root: &Path, requested_packages: &[String]) -> anyhow::Result<()> {
+    let packages = if requested_packages.is_empty() {
+        edited_packages(root)?
+    } else {
+        requested_packages.iter().cloned().collect()
+    };
     let mut stages = Stages::default();
     stages.check_style(root);
     if packages.is_empty() {

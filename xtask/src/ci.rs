@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 
-use crate::compile_fail::{self, Errors};
+use crate::compile_fail::{self, ErrorMode};
 use crate::tools::Tool;
 use crate::{cache, codegen, manual, released, tidy};
 
@@ -27,23 +27,23 @@ pub(crate) const BUILD_ALL: [&str; 5] = ["build", "--locked", "--workspace", "--
 
 /// Cargo with clippy as the compiler of the workspace's own crates, and warnings as errors. `cargo clippy` sets the
 /// same two variables, but produces no binaries, so running it separately would process every dependency a second time.
-pub(crate) fn linting_cargo() -> Command {
+pub(crate) fn cargo_with_lint_settings() -> Command {
     let mut cargo = Command::new("cargo");
-    lint(&mut cargo);
+    apply_lint_settings(&mut cargo);
     cargo
 }
 
-fn lint(command: &mut Command) {
+fn apply_lint_settings(command: &mut Command) {
     // The script runs clippy, and lightly optimises the workspace's libraries.
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/rustc-for-tests");
     let compiler = std::env::var_os(COMPILER_VARIABLE).map_or(script, PathBuf::from);
     command.env("RUSTC_WORKSPACE_WRAPPER", compiler).env("CLIPPY_ARGS", "-Dwarnings");
 }
 
-/// `cargo nextest run`, building as [`linting_cargo`] does.
+/// `cargo nextest run`, building as [`cargo_with_lint_settings`] does.
 pub(crate) fn nextest(root: &Path) -> anyhow::Result<Command> {
     let mut nextest = Command::new(Tool::NEXTEST.install(root)?);
-    lint(&mut nextest);
+    apply_lint_settings(&mut nextest);
     nextest.args(["nextest", "run", "--locked"]).env(cache::VARIABLE, cache::directory(root));
     Ok(nextest)
 }
@@ -94,9 +94,11 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     let mut stages = Stages::default();
     stages.check_style(root);
     stages.run("generated code", || codegen::check(root));
-    if stages.run("build, with clippy", || execute(root, linting_cargo().args(BUILD_ALL))) {
-        stages.run("programs that must not compile", || compile_fail::run(root, Errors::Compare));
-        stages.run("doctests", || execute(root, linting_cargo().args(["test", "--locked", "--workspace", "--doc"])));
+    if stages.run("build, with clippy", || execute(root, cargo_with_lint_settings().args(BUILD_ALL))) {
+        stages.run("programs that must not compile", || compile_fail::run(root, ErrorMode::Compare));
+        stages.run("doctests", || {
+            execute(root, cargo_with_lint_settings().args(["test", "--locked", "--workspace", "--doc"]))
+        });
         stages.run("manual", || manual::check(root));
         stages.run("licences, bans and sources", || deny(root, &["licenses", "bans", "sources"]));
         stages.run("programs of the last release", || released::programs(root).map(drop));
@@ -110,7 +112,7 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
 
 /// Runs the tests that nextest selects with these arguments, after building what they need.
 pub fn test(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
-    execute(root, linting_cargo().args(BUILD_ALL))?;
+    execute(root, cargo_with_lint_settings().args(BUILD_ALL))?;
     released::programs(root)?;
     execute(root, nextest(root)?.arg("--workspace").args(arguments))
 }

@@ -61,7 +61,7 @@ pub fn write(root: &Path) -> anyhow::Result<()> {
     for (relative, generated) in generate(root)? {
         let directory = root.join(relative);
         fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
-        for name in differing_names(&generated, &committed(&directory)?) {
+        for name in differing_names(&generated, &read_committed_files(&directory)?) {
             let path = directory.join(name);
             match generated.get(name) {
                 Some(content) => fs::write(&path, content),
@@ -77,8 +77,8 @@ pub fn write(root: &Path) -> anyhow::Result<()> {
 /// Fails if [`write`] would change anything.
 pub fn check(root: &Path) -> anyhow::Result<()> {
     for (relative, generated) in generate(root)? {
-        let found = committed(&root.join(relative))?;
-        let names = differing_names(&generated, &found);
+        let committed_files = read_committed_files(&root.join(relative))?;
+        let names = differing_names(&generated, &committed_files);
         ensure!(
             names.is_empty(),
             "{relative}: out of date with the .proto files: {}; run `cargo xtask codegen` and commit the result",
@@ -151,7 +151,7 @@ fn proto_files(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn committed(directory: &Path) -> anyhow::Result<Files> {
+fn read_committed_files(directory: &Path) -> anyhow::Result<Files> {
     if directory.is_dir() { read_dir(directory) } else { Ok(Files::new()) }
 }
 
@@ -168,10 +168,10 @@ fn read_dir(directory: &Path) -> anyhow::Result<Files> {
 }
 
 /// Returns the names of the files that are missing from either set, or whose contents differ.
-fn differing_names<'a>(generated: &'a Files, found: &'a Files) -> Vec<&'a str> {
-    let mut names: Vec<&str> = generated.keys().chain(found.keys()).map(String::as_str).collect();
+fn differing_names<'a>(generated: &'a Files, committed_files: &'a Files) -> Vec<&'a str> {
+    let mut names: Vec<&str> = generated.keys().chain(committed_files.keys()).map(String::as_str).collect();
     names.sort_unstable();
     names.dedup();
-    names.retain(|name| generated.get(*name) != found.get(*name));
+    names.retain(|name| generated.get(*name) != committed_files.get(*name));
     names
 }

@@ -11,14 +11,14 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, ensure};
 use cargo_metadata::Message;
 
-use crate::ci::{BUILD_ALL, linting_cargo, target_dir};
+use crate::ci::{BUILD_ALL, cargo_with_lint_settings, target_dir};
 
 /// The folder of such programs, below a crate's folder.
 const FOLDER: &str = "tests/ui";
 
 /// What to do with the errors that rustc prints.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Errors {
+pub enum ErrorMode {
     /// Fail if they differ from the `.stderr` file.
     Compare,
     /// Write them to the `.stderr` file.
@@ -26,16 +26,18 @@ pub enum Errors {
 }
 
 /// Compiles every such program of the workspace.
-pub fn run(root: &Path, errors: Errors) -> anyhow::Result<()> {
+pub fn run(root: &Path, errors: ErrorMode) -> anyhow::Result<()> {
     let (programs, externs) = (programs(root)?, externs(root)?);
     ensure!(!programs.is_empty(), "no crate has programs in {FOLDER}");
     let mut mismatches = Vec::new();
     for program in &programs {
-        let (found, file) = (compile(root, program, &externs)?, root.join(program).with_extension("stderr"));
-        if errors == Errors::Record {
-            fs::write(&file, found).with_context(|| format!("cannot write {}", file.display()))?;
-        } else if found != fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))? {
-            mismatches.push(format!("{} fails with other errors than expected:\n{found}", program.display()));
+        let (actual_errors, file) = (compile(root, program, &externs)?, root.join(program).with_extension("stderr"));
+        if errors == ErrorMode::Record {
+            fs::write(&file, actual_errors).with_context(|| format!("cannot write {}", file.display()))?;
+        } else if actual_errors
+            != fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?
+        {
+            mismatches.push(format!("{} fails with other errors than expected:\n{actual_errors}", program.display()));
         }
     }
     ensure!(
@@ -66,7 +68,7 @@ fn programs(root: &Path) -> anyhow::Result<Vec<PathBuf>> {
 /// rustc's arguments for the libraries of the workspace. Only cargo knows which files in its folder are the current
 /// ones.
 fn externs(root: &Path) -> anyhow::Result<Vec<OsString>> {
-    let mut cargo = linting_cargo();
+    let mut cargo = cargo_with_lint_settings();
     cargo.args(BUILD_ALL).arg("--message-format=json-render-diagnostics");
     let output = cargo.current_dir(root).stderr(Stdio::inherit()).output().context("cannot start cargo")?;
     ensure!(output.status.success(), "the workspace does not build");

@@ -6,23 +6,25 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 
-use crate::ci::{linting_cargo, run_step, target_dir};
+use crate::ci::{cargo_with_lint_settings, run_step, target_dir};
 
 /// Enables LLVM's `SanitizerCoverage` through stable options of rustc: edge counters, their address table, and tracing
 /// of comparisons. Stable Rust has no sanitizers, and the project has very little `unsafe` code for them to check.
-const INSTRUMENTED: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
+const COVERAGE_RUSTFLAGS: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
      -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
      -Cllvm-args=-sanitizer-coverage-trace-compares -Ccodegen-units=1 --cfg fuzzing";
 
-/// The maximum input size. It is half of the 64 KiB that most decoders accept, because long inputs slow the fuzzer down.
-const LENGTH_MAX: u32 = 32 * 1024;
+/// The maximum input size. It is half of the 64 KiB that most decoders accept, because long inputs slow the fuzzer
+/// down.
+const INPUT_MAX_BYTES: u32 = 32 * 1024;
 
 /// The time after which one input counts as a hang.
 const TIMEOUT_S: u32 = 20;
 
-/// Runs one fuzz target, or all in sequence, for `time` each. Corpora and failing inputs are stored under `fuzz/` in Cargo's build directory.
+/// Runs one fuzz target, or all in sequence, for `time` each. Corpora and failing inputs are stored under `fuzz/` in
+/// Cargo's build directory.
 pub fn run(root: &Path, target: Option<&str>, time: Duration) -> anyhow::Result<()> {
-    let host = host()?;
+    let host = host_triple()?;
     let fuzz_dir = target_dir(root).join("fuzz");
     let mut build = Command::new("cargo");
     build.args([
@@ -39,12 +41,12 @@ pub fn run(root: &Path, target: Option<&str>, time: Duration) -> anyhow::Result<
     ]);
     // With an explicit `--target`, cargo does not apply `RUSTFLAGS` to build scripts. They are not linked with
     // libFuzzer, so they cannot be instrumented.
-    build.args(["--target", &host, "--target-dir"]).arg(&fuzz_dir).env("RUSTFLAGS", INSTRUMENTED);
+    build.args(["--target", &host, "--target-dir"]).arg(&fuzz_dir).env("RUSTFLAGS", COVERAGE_RUSTFLAGS);
     run_step(root, "build, instrumented", &mut build)?;
     let program = fuzz_dir.join(&host).join("fuzz/guided");
     let targets = match target {
         Some(target) => vec![target.to_owned()],
-        None => names(root)?,
+        None => fuzz_target_names(root)?,
     };
     for target in targets {
         let (corpus, artifacts) = (fuzz_dir.join("corpus").join(&target), fuzz_dir.join("artifacts").join(&target));
@@ -55,14 +57,14 @@ pub fn run(root: &Path, target: Option<&str>, time: Duration) -> anyhow::Result<
         fuzz.env("TALLY_FUZZ_TARGET", &target).env("TALLY_FUZZ_CORPUS", &corpus).arg(&corpus);
         fuzz.arg(format!("-artifact_prefix={}/", artifacts.display())).arg("-print_final_stats=1");
         fuzz.arg(format!("-max_total_time={}", time.as_secs()));
-        fuzz.arg(format!("-max_len={LENGTH_MAX}")).arg(format!("-timeout={TIMEOUT_S}"));
+        fuzz.arg(format!("-max_len={INPUT_MAX_BYTES}")).arg(format!("-timeout={TIMEOUT_S}"));
         run_step(root, &format!("fuzz {target}"), &mut fuzz)?;
     }
     Ok(())
 }
 
 /// Returns this machine's target triple, such as `x86_64-unknown-linux-gnu`.
-fn host() -> anyhow::Result<String> {
+fn host_triple() -> anyhow::Result<String> {
     let output = Command::new("rustc").arg("-vV").output().context("cannot start rustc")?;
     let text = String::from_utf8_lossy(&output.stdout);
     let host = text.lines().find_map(|line| line.strip_prefix("host: "));
@@ -70,11 +72,12 @@ fn host() -> anyhow::Result<String> {
 }
 
 /// The names of all fuzz targets, as the test `every_target` prints them.
-fn names(root: &Path) -> anyhow::Result<Vec<String>> {
-    let list =
+fn fuzz_target_names(root: &Path) -> anyhow::Result<Vec<String>> {
+    let cargo_args =
         ["test", "--quiet", "--locked", "--workspace", "--test", "decoders", "every_target", "--", "--nocapture"];
-    let output = linting_cargo().args(list).current_dir(root).output().context("cannot start cargo")?;
+    let output =
+        cargo_with_lint_settings().args(cargo_args).current_dir(root).output().context("cannot start cargo")?;
     ensure!(output.status.success(), "the targets do not build: {}", String::from_utf8_lossy(&output.stderr));
-    let names = String::from_utf8_lossy(&output.stdout);
-    Ok(names.lines().filter_map(|line| line.strip_suffix(": target")).map(str::to_owned).collect())
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    Ok(stdout.lines().filter_map(|line| line.strip_suffix(": target")).map(str::to_owned).collect())
 }

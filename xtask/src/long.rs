@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 
-use crate::ci::{linting_cargo, run_step, target_dir};
+use crate::ci::{cargo_with_lint_settings, run_step, target_dir};
 use crate::{cache, fuzz, speed};
 
 /// The duration of the storm test, which injects random faults into a cluster.
@@ -55,14 +55,17 @@ pub fn next_in_turn(root: &Path) -> anyhow::Result<()> {
     run(root, Some(turn))
 }
 
-/// Runs the given long run, or all of them if `part` is `None`.
-pub fn run(root: &Path, part: Option<Long>) -> anyhow::Result<()> {
-    if part != Some(Long::Speed) {
+/// Runs the given long run, or all of them if `selected` is `None`.
+pub fn run(root: &Path, selected: Option<Long>) -> anyhow::Result<()> {
+    if selected != Some(Long::Speed) {
         let build = ["build", "--locked", "--workspace", "--examples", "--bins"];
-        run_step(root, "programs", linting_cargo().args(build))?;
+        run_step(root, "programs", cargo_with_lint_settings().args(build))?;
     }
-    ROTATION.into_iter().chain([Long::Speed]).filter(|one| part.is_none_or(|part| part == *one)).try_for_each(|one| {
-        match one {
+    ROTATION
+        .into_iter()
+        .chain([Long::Speed])
+        .filter(|long_run| selected.is_none_or(|selected| selected == *long_run))
+        .try_for_each(|long_run| match long_run {
             Long::Clients => clients(root),
             Long::Storm => storm(root),
             Long::Import => import(root),
@@ -70,14 +73,13 @@ pub fn run(root: &Path, part: Option<Long>) -> anyhow::Result<()> {
             Long::Hsm => run_step(root, "second module", Command::new("make").arg("test-hsm")),
             Long::Speed => speed::run(root),
             Long::Fuzz => fuzz::run(root, None, FUZZ_TIME_PER_TARGET),
-        }
-    })
+        })
 }
 
 /// Builds the command for the end-to-end tests that match `filter`. It selects the whole workspace, so that cargo
 /// unifies features as in `make test` and compiles nothing again.
 fn end_to_end(root: &Path, filter: &str) -> Command {
-    let mut test = linting_cargo();
+    let mut test = cargo_with_lint_settings();
     test.args(["test", "--locked", "--workspace", "--test", "e2e", filter, "--", "--nocapture"]);
     test.env(cache::VARIABLE, cache::directory(root));
     test

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
-use xtask::compile_fail::{self, Errors};
+use xtask::compile_fail::{self, ErrorMode};
 use xtask::manual::{self, reference};
 use xtask::{check, ci, codegen, fuzz, long, record, released, tidy};
 
@@ -121,8 +121,8 @@ fn run(command: &Command) -> anyhow::Result<()> {
         Command::Ci => ci::run(&root),
         Command::Check { packages } => check::run(&root, packages),
         Command::Test { arguments } => ci::test(&root, arguments),
-        Command::CompileFail { record: true } => compile_fail::run(&root, Errors::Record),
-        Command::CompileFail { record: false } => compile_fail::run(&root, Errors::Compare),
+        Command::CompileFail { record: true } => compile_fail::run(&root, ErrorMode::Record),
+        Command::CompileFail { record: false } => compile_fail::run(&root, ErrorMode::Compare),
         Command::Advisories => ci::advisories(&root),
         Command::Released => {
             println!("{}", released::programs(&root)?.display());

@@ -75,7 +75,7 @@ fn read(path: &Path) -> anyhow::Result<String> {
 }
 
 fn has_extension(path: &Path, extension: &str) -> bool {
-    path.extension().is_some_and(|own| own == extension)
+    path.extension().is_some_and(|actual| actual == extension)
 }
 
 /// Sorted, so that no output depends on the file system.

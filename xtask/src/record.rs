@@ -7,11 +7,11 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 
-use crate::ci::{linting_cargo, run_step};
+use crate::ci::{cargo_with_lint_settings, run_step};
 use crate::released;
 
 /// Files that are copied from the release: the path in the repository, and the path in the release's folder.
-const COPIED: [(&str, &str); 4] = [
+const COPIED_FILES: [(&str, &str); 4] = [
     ("proto/src/generated/tally.bin", "tally.bin"),
     ("libs/store-replica/src/tables.sql", "tables.sql"),
     ("tests/e2e/harness/policy.cedar", "policy/policy.cedar"),
@@ -19,10 +19,10 @@ const COPIED: [(&str, &str); 4] = [
 ];
 
 /// Files that no program can write. They are copied from the previous release's folder, and then extended by hand.
-const EDITED: [&str; 2] = ["node.toml", "policy/limits.toml"];
+const HAND_EDITED_FILES: [&str; 2] = ["node.toml", "policy/limits.toml"];
 
 /// The arguments of `cargo test` for the tests that write the newest release's files when `TALLY_RECORD` is set.
-const RECORDERS: [&[&str]; 3] =
+const RECORDING_TEST_ARGS: [&[&str]; 3] =
     [&["--test", "released"], &["--bins", "--lib", "of_every_release"], &["--test", "e2e", "releases_folder::"]];
 
 /// Records the commit that is checked out, under the version of the workspace.
@@ -32,17 +32,24 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     let version = env!("CARGO_PKG_VERSION");
     add_folder(root, version, &git(root, &["rev-parse", "HEAD"])?)?;
     released::programs(root)?;
-    run_step(root, "current programs", linting_cargo().args(["build", "--locked", "--workspace", "--all-targets"]))?;
-    for arguments in RECORDERS {
+    run_step(
+        root,
+        "current programs",
+        cargo_with_lint_settings().args(["build", "--locked", "--workspace", "--all-targets"]),
+    )?;
+    for arguments in RECORDING_TEST_ARGS {
         // With the whole workspace cargo selects the same features as in `cargo xtask ci`, and compiles nothing again.
-        let mut test = linting_cargo();
+        let mut test = cargo_with_lint_settings();
         run_step(
             root,
             "record",
             test.args(["test", "--locked", "--workspace"]).args(arguments).env("TALLY_RECORD", "1"),
         )?;
     }
-    println!("tests/compat/{version} is written; add what is new to its {}, and commit it", EDITED.join(" and "));
+    println!(
+        "tests/compat/{version} is written; add what is new to its {}, and commit it",
+        HAND_EDITED_FILES.join(" and ")
+    );
     Ok(())
 }
 
@@ -57,8 +64,8 @@ fn add_folder(root: &Path, version: &str, commit: &str) -> anyhow::Result<()> {
     let previous = released.join(versions.lines().next_back().context("tests/compat/versions is empty")?);
     let folder = released.join(version);
     fs::create_dir_all(folder.join("policy")).with_context(|| format!("cannot create {}", folder.display()))?;
-    let copied = COPIED.map(|(from, to)| (root.join(from), to));
-    for (from, to) in copied.into_iter().chain(EDITED.map(|name| (previous.join(name), name))) {
+    let copied = COPIED_FILES.map(|(from, to)| (root.join(from), to));
+    for (from, to) in copied.into_iter().chain(HAND_EDITED_FILES.map(|name| (previous.join(name), name))) {
         fs::copy(&from, folder.join(to)).with_context(|| format!("cannot copy {}", from.display()))?;
     }
     fs::write(list, format!("{}\n{version}\n", versions.trim_end())).context("cannot write tests/compat/versions")?;
@@ -86,14 +93,14 @@ mod tests {
         let versions = fs::read_to_string(root.join("tests/compat/versions")).unwrap();
         assert_eq!(folders, versions.lines().map(str::to_owned).collect());
         assert!(folders.contains("0.1.0"));
-        COPIED.iter().for_each(|(from, _)| assert!(root.join(from).is_file(), "{from}"));
+        COPIED_FILES.iter().for_each(|(from, _)| assert!(root.join(from).is_file(), "{from}"));
     }
 
     #[test]
     fn a_release_is_added_after_the_previous_one_and_only_once() {
         let dir = tempfile::tempdir().unwrap();
-        let (root, edited) = (dir.path(), EDITED.map(|name| format!("tests/compat/1.0.0/{name}")));
-        for file in COPIED.iter().map(|(from, _)| *from).chain(edited.iter().map(String::as_str)) {
+        let (root, edited) = (dir.path(), HAND_EDITED_FILES.map(|name| format!("tests/compat/1.0.0/{name}")));
+        for file in COPIED_FILES.iter().map(|(from, _)| *from).chain(edited.iter().map(String::as_str)) {
             fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();
             fs::write(root.join(file), file).unwrap();
         }
@@ -104,6 +111,9 @@ mod tests {
         let again = add_folder(root, "1.1.0", "second\n").unwrap_err();
         assert!(again.to_string().contains("recorded already"), "{again}");
         assert_eq!([read("versions"), read("commit")], ["1.0.0\n1.1.0\n", "first\n"]);
-        assert_eq!([read("1.1.0/node.toml"), read("1.1.0/tally.bin")], ["tests/compat/1.0.0/node.toml", COPIED[0].0]);
+        assert_eq!(
+            [read("1.1.0/node.toml"), read("1.1.0/tally.bin")],
+            ["tests/compat/1.0.0/node.toml", COPIED_FILES[0].0]
+        );
     }
 }

@@ -83,7 +83,7 @@ fn build_programs(root: &Path, commit: &str, programs_dir: &Path) -> anyhow::Res
 }
 
 /// Makes optimised builds of the release and of the current code, and returns their two directories.
-pub fn optimised(root: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
+pub fn build_optimised(root: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
     let (commit, target) = (commit(root)?, target_dir(root));
     let programs_dir = target.join("released").join(&commit).join("optimised");
     let cargo = || {
@@ -132,12 +132,14 @@ fn check_out(root: &Path, commit: &str, tree: &Path) -> anyhow::Result<()> {
 /// compile every dependency a second time.
 fn copy_profiles(root: &Path, tree: &Path) -> anyhow::Result<()> {
     /// The profiles begin at this line, and are the last tables of a manifest.
-    const FIRST: &str = "\n[profile.dev]\n";
+    const FIRST_PROFILE_HEADER: &str = "\n[profile.dev]\n";
     let manifest = tree.join("Cargo.toml");
     let (current, released) = (fs::read_to_string(root.join("Cargo.toml"))?, fs::read_to_string(&manifest)?);
-    let ((_, profiles), (rest, _)) =
-        current.split_once(FIRST).zip(released.split_once(FIRST)).context("a Cargo.toml has no [profile.dev]")?;
-    fs::write(&manifest, [rest, FIRST, profiles].concat())
+    let ((_, profiles), (rest, _)) = current
+        .split_once(FIRST_PROFILE_HEADER)
+        .zip(released.split_once(FIRST_PROFILE_HEADER))
+        .context("a Cargo.toml has no [profile.dev]")?;
+    fs::write(&manifest, [rest, FIRST_PROFILE_HEADER, profiles].concat())
         .with_context(|| format!("cannot write {}", manifest.display()))
 }
 

@@ -19,12 +19,12 @@ use crate::released;
 const RUNS: usize = 3;
 
 /// Longest rest before a run. It ends earlier when all pools are full, after which nothing changes.
-const REST_MAX: Duration = Duration::from_secs(60);
+const POOL_REFILL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Longest wait for a cluster to start.
-const START_MAX: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-const POLL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A limit that every signature of `hot` counts towards, and that is never reached.
 const LIMIT: &str = "\n[[limit]]\nid = \"bench\"\nkey = \"hot\"\ncount = 50000\nper = \"1h\"\n";
@@ -68,10 +68,10 @@ const ROWS: [Row; 8] = [
 
 /// Builds the last release and the current code, and benchmarks a cluster of each.
 pub fn run(root: &Path) -> anyhow::Result<()> {
-    let (release, today) = released::optimised(root)?;
+    let (release, current) = released::build_optimised(root)?;
     let folder = tempfile::tempdir()?;
-    let start = |programs, name| Cluster::start(programs, today.join("tally"), folder.path().join(name));
-    let clusters = [start(release, "release")?, start(today.clone(), "today")?];
+    let start = |programs, name| Cluster::start(programs, current.join("tally"), folder.path().join(name));
+    let clusters = [start(release, "release")?, start(current.clone(), "today")?];
     println!("\n| | release | today | times |\n|---|---:|---:|---:|");
     ROWS.iter().try_for_each(|row| measure(&clusters, row))?;
     clusters.iter().try_for_each(Cluster::add_limit)?;
@@ -85,15 +85,15 @@ fn measure(clusters: &[Cluster; 2], (headline, arguments, figures): &Row) -> any
             // The other cluster shares the processors, so it must be at rest too.
             clusters.iter().try_for_each(Cluster::wait_for_full_pools)?;
             if arguments.contains("hot") && !arguments.contains("--count") {
-                cluster.empty_pools(arguments)?;
+                cluster.drain_pools(arguments)?;
             }
             results.push(cluster.bench(arguments)?);
         }
     }
     for figure in *figures {
-        let [release, today] = results.each_ref().map(|results| figure.spread(results));
-        let (release, today) = (release?, today?);
-        println!("| {headline}, {} | {release} | {today} | {:.2} |", figure.unit(), today.median / release.median);
+        let [release, current] = results.each_ref().map(|results| figure.spread(results));
+        let (release, current) = (release?, current?);
+        println!("| {headline}, {} | {release} | {current} | {:.2} |", figure.unit(), current.median / release.median);
     }
     Ok(())
 }
@@ -113,7 +113,7 @@ impl Figure {
         };
         let mut all: Vec<_> = results.iter().map(read_figure).collect::<Option<_>>().context("a figure is missing")?;
         all.sort_by(f64::total_cmp);
-        let spread = || Some(Spread { least: *all.first()?, median: *all.get(all.len() / 2)?, most: *all.last()? });
+        let spread = || Some(Spread { min: *all.first()?, median: *all.get(all.len() / 2)?, max: *all.last()? });
         spread().context("nothing was measured")
     }
 }
@@ -121,15 +121,15 @@ impl Figure {
 /// A figure over all runs. On a shared machine, two runs can differ by more than the two builds do, and a median alone
 /// would hide that.
 struct Spread {
-    least: f64,
+    min: f64,
     median: f64,
-    most: f64,
+    max: f64,
 }
 
 impl std::fmt::Display for Spread {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (Self { least, median, most }, digits) = (self, usize::from(self.median < 100.0));
-        write!(f, "{median:.digits$} ({least:.digits$} to {most:.digits$})")
+        let (Self { min, median, max }, digits) = (self, usize::from(self.median < 100.0));
+        write!(f, "{median:.digits$} ({min:.digits$} to {max:.digits$})")
     }
 }
 
@@ -142,20 +142,21 @@ struct Cluster {
     /// The `tally` of the same version as the cluster, which manages the cluster.
     tally: PathBuf,
     /// The current `tally`, which generates the load for both clusters.
-    caller: PathBuf,
+    load_generator: PathBuf,
     dir: PathBuf,
-    up: Child,
+    dev_up_process: Child,
 }
 
 impl Cluster {
-    fn start(programs: PathBuf, caller: PathBuf, dir: PathBuf) -> anyhow::Result<Self> {
+    fn start(programs: PathBuf, load_generator: PathBuf, dir: PathBuf) -> anyhow::Result<Self> {
         let tally = programs.join("tally");
         output(Command::new(&tally).args(["dev", "init", "--base-port", "0", "--dir"]).arg(&dir))?;
-        let up = Command::new(&tally).args(["dev", "up", "--dir"]).arg(&dir).stdout(Stdio::null()).spawn()?;
-        let (cluster, began) = (Self { tally, caller, dir, up }, Instant::now());
+        let dev_up_process =
+            Command::new(&tally).args(["dev", "up", "--dir"]).arg(&dir).stdout(Stdio::null()).spawn()?;
+        let (cluster, start_time) = (Self { tally, load_generator, dir, dev_up_process }, Instant::now());
         while let Err(error) = cluster.call(&cluster.tally, "node status") {
-            ensure!(began.elapsed() < START_MAX, "the cluster does not start: {error:#}");
-            std::thread::sleep(POLL);
+            ensure!(start_time.elapsed() < START_TIMEOUT, "the cluster does not start: {error:#}");
+            std::thread::sleep(POLL_INTERVAL);
         }
         cluster.manage([
             "key create hot --scheme ecdsa-secp256k1 --threshold 2",
@@ -177,7 +178,7 @@ impl Cluster {
     }
 
     fn bench(&self, arguments: &str) -> anyhow::Result<Value> {
-        let result = self.call(&self.caller, &format!("bench {arguments}"))?;
+        let result = self.call(&self.load_generator, &format!("bench {arguments}"))?;
         let errors = ["/signing/errors", "/keeping/errors"].map(|pointer| result.pointer(pointer)?.as_object());
         ensure!(errors.iter().flatten().all(|errors| errors.is_empty()), "calls have failed: {result}");
         Ok(result)
@@ -185,7 +186,7 @@ impl Cluster {
 
     /// Returns, for each key at each node, the key name, the number of ready presignatures and the pool's target size.
     fn pools(&self) -> anyhow::Result<Vec<(String, f64, f64)>> {
-        let status = self.call(&self.caller, "node status")?;
+        let status = self.call(&self.load_generator, "node status")?;
         let nodes = status.get("nodes").and_then(Value::as_array).context("the status has no nodes")?;
         let keys = nodes.iter().filter_map(|node| node.pointer("/work/keys")?.as_array()).flatten();
         let pool = |key: &Value| {
@@ -196,20 +197,21 @@ impl Cluster {
     }
 
     fn wait_for_full_pools(&self) -> anyhow::Result<()> {
-        let began = Instant::now();
+        let start_time = Instant::now();
         loop {
             // `node status` fails briefly after a bundle change, until each node knows that its peers have the new
             // bundle.
             let is_full = self.pools().map(|pools| pools.iter().all(|(_, ready, wanted)| ready >= wanted));
-            if matches!(is_full, Ok(true)) || began.elapsed() >= REST_MAX {
+            if matches!(is_full, Ok(true)) || start_time.elapsed() >= POOL_REFILL_TIMEOUT {
                 return is_full.map(drop);
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Uses up the presignatures of `hot` that accumulated during the idle period, with the same callers as will be measured.
-    fn empty_pools(&self, arguments: &str) -> anyhow::Result<()> {
+    /// Uses up the presignatures of `hot` that accumulated during the idle period, with the same callers as will be
+    /// measured.
+    fn drain_pools(&self, arguments: &str) -> anyhow::Result<()> {
         let ready =
             || anyhow::Ok(self.pools()?.iter().filter(|(key, ..)| key == "hot").map(|pool| pool.1).sum::<f64>());
         let mut before = ready()?;
@@ -243,17 +245,17 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         // `dev up` ends by itself when its nodes have; if they cannot be stopped, it is killed.
         if output(Command::new(&self.tally).args(["dev", "down", "--dir"]).arg(&self.dir)).is_err() {
-            drop(self.up.kill());
+            drop(self.dev_up_process.kill());
         }
-        drop(self.up.wait());
+        drop(self.dev_up_process.wait());
     }
 }
 
 fn output(command: &mut Command) -> anyhow::Result<Vec<u8>> {
-    let done = command.output().with_context(|| format!("cannot start {command:?}"))?;
-    if !done.status.success() {
-        let [out, error] = [&done.stdout, &done.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    let result = command.output().with_context(|| format!("cannot start {command:?}"))?;
+    if !result.status.success() {
+        let [out, error] = [&result.stdout, &result.stderr].map(|bytes| String::from_utf8_lossy(bytes));
         bail!("{command:?} has failed: {out}{error}");
     }
-    Ok(done.stdout)
+    Ok(result.stdout)
 }

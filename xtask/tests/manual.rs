@@ -4,7 +4,7 @@
 use std::fs;
 
 use tempfile::TempDir;
-use xtask::manual::reference::{MARKER, cli, configuration, errors, events, grpc, metrics, updated};
+use xtask::manual::reference::{MARKER, cli, configuration, errors, events, grpc, metrics, updated_page};
 use xtask::manual::{copy_sources, links};
 
 fn folder(files: &[(&str, &str)]) -> TempDir {
@@ -55,10 +55,10 @@ fn every_page_must_be_in_the_table_of_contents() {
 
 #[test]
 fn a_stale_page_keeps_its_introduction() {
-    let page = updated(&format!("# Title\n{MARKER}\nold\n"), "new").unwrap().unwrap();
+    let page = updated_page(&format!("# Title\n{MARKER}\nold\n"), "new").unwrap().unwrap();
     assert_eq!(page, format!("# Title\n{MARKER}\nnew\n"));
-    assert_eq!(updated(&page, "new").unwrap(), None);
-    assert!(updated("# No marker\n", "new").is_err());
+    assert_eq!(updated_page(&page, "new").unwrap(), None);
+    assert!(updated_page("# No marker\n", "new").is_err());
 }
 
 #[test]

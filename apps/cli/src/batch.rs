@@ -14,7 +14,8 @@ use tally_cli_support::{crosscheck, evm_tx, input};
 use tally_client::{Client, ClientError, Exit, RequestParams, Signed, SignedIntent};
 use tally_domain::{DerivationPath, KeyName, Reason, RequestId, text};
 
-/// Maximum number of transactions in a batch. Depending on the key's signing rate, that many take up to half an hour. Intents that expire in the meantime are refused.
+/// Maximum number of transactions in a batch. Depending on the key's signing rate, that many take up to half an hour.
+/// Intents that expire in the meantime are refused.
 const BATCH_MAX: usize = 10_000;
 
 /// Maximum file size: 4 KiB of JSON per transaction. Most need a tenth of that.
@@ -62,9 +63,9 @@ impl Batch {
             let renewed = store.renew(client.profile(), &requests, intents, &expired)?;
             outcomes.replace_request_ids(&expired, &renewed);
             let indices = &expired;
-            let on_outcome = |nth: usize, outcome| {
-                if let (Some(at), Some(intent)) = (indices.get(nth), renewed.get(nth)) {
-                    outcomes.record(*at, verify_outcome(intent, outcome));
+            let on_outcome = |renewed_index: usize, outcome| {
+                if let (Some(index), Some(intent)) = (indices.get(renewed_index), renewed.get(renewed_index)) {
+                    outcomes.record(*index, verify_outcome(intent, outcome));
                 }
             };
             client.batch_sign_each(&renewed, on_outcome).await;
@@ -87,7 +88,7 @@ impl Batch {
             text::read(file).map_err(|e| UsageError(format!("the transactions are neither JSON nor hex: {e}")))?;
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
         let (mut lines, mut requests, mut senders) = (Vec::new(), Vec::new(), Senders::new());
-        for (line, item) in items(&text) {
+        for (line, item) in split_transactions(&text) {
             let payload = evm_tx::parse(item.as_bytes()).map_err(|e| UsageError(format!("line {line}: {e}")))?;
             let params = RequestParams::sign_evm(self.key.clone(), &payload.chain, payload.bytes);
             lines.push(line);
@@ -109,8 +110,8 @@ type Senders = BTreeMap<Option<[u8; 20]>, usize>;
 
 /// Splits a file into transactions, each with the number of its first line. A JSON object may span several lines, and
 /// may be an element of a JSON array. A hex payload ends at a newline, a comma or `]`.
-fn items(text: &str) -> Vec<(usize, &str)> {
-    let (mut items, mut line, mut rest) = (Vec::new(), 1, text);
+fn split_transactions(text: &str) -> Vec<(usize, &str)> {
+    let (mut transactions, mut line, mut rest) = (Vec::new(), 1, text);
     while let Some(first) = rest.chars().next() {
         let is_separator = first.is_whitespace() || matches!(first, '[' | ']' | ',');
         let length = match first {
@@ -121,21 +122,21 @@ fn items(text: &str) -> Vec<(usize, &str)> {
         let (item, after) = rest.split_at_checked(length).unwrap_or((rest, ""));
         if !is_separator {
             let hex = item.trim_end();
-            items.push((line, hex.strip_prefix('"').and_then(|hex| hex.strip_suffix('"')).unwrap_or(hex)));
+            transactions.push((line, hex.strip_prefix('"').and_then(|hex| hex.strip_suffix('"')).unwrap_or(hex)));
         }
         line += item.matches('\n').count();
         rest = after;
     }
-    items
+    transactions
 }
 
 /// Submits all intents. For a resumed batch, returns the indices of expired intents, which must be requested again.
 async fn sign(client: &Client, intents: &[SignedIntent], resumed: bool, outcomes: &mut Outcomes) -> Vec<usize> {
     let mut expired = Vec::new();
     let is_expired = |e: &ClientError| e.refused().is_some_and(|refused| refused.reason == Reason::Expired);
-    let on_outcome = |at: usize, outcome: Result<Signed, ClientError>| match intents.get(at) {
-        Some(_) if resumed && outcome.as_ref().is_err_and(is_expired) => expired.push(at),
-        Some(intent) => outcomes.record(at, verify_outcome(intent, outcome)),
+    let on_outcome = |index: usize, outcome: Result<Signed, ClientError>| match intents.get(index) {
+        Some(_) if resumed && outcome.as_ref().is_err_and(is_expired) => expired.push(index),
+        Some(intent) => outcomes.record(index, verify_outcome(intent, outcome)),
         None => {}
     };
     client.batch_sign_each(intents, on_outcome).await;
@@ -176,7 +177,7 @@ impl SignFailure {
             Self::InvalidSignature(error) => (error.clone(), None),
         };
         let mut document = refused.map_or_else(|| json!({ "reason": null }), refusal_json);
-        insert(&mut document, "error", error.into());
+        insert_member(&mut document, "error", error.into());
         document
     }
 }
@@ -233,8 +234,8 @@ impl Outcomes {
 
     /// Assigns new request IDs to these lines.
     fn replace_request_ids(&mut self, indices: &[usize], intents: &[SignedIntent]) {
-        for (at, intent) in indices.iter().zip(intents) {
-            self.lines.get_mut(*at).into_iter().for_each(|line| line.request = intent.request_id());
+        for (index, intent) in indices.iter().zip(intents) {
+            self.lines.get_mut(*index).into_iter().for_each(|line| line.request = intent.request_id());
         }
     }
 
@@ -246,8 +247,8 @@ impl Outcomes {
             .any(|line| line.outcome.as_ref().is_none_or(|outcome| outcome.as_ref().is_err_and(is_retryable)))
     }
 
-    fn record(&mut self, at: usize, outcome: Outcome) {
-        let Some(line) = self.lines.get_mut(at) else { return };
+    fn record(&mut self, index: usize, outcome: Outcome) {
+        let Some(line) = self.lines.get_mut(index) else { return };
         line.outcome = Some(outcome);
         self.out.print_line(&line.text());
         self.print(false);
@@ -281,12 +282,12 @@ impl Outcomes {
 
     /// Returns the exit code of the first line that was not signed.
     fn exit(&self) -> Exit {
-        let exit_code_of = |line: &Line| match &line.outcome {
+        let line_exit_code = |line: &Line| match &line.outcome {
             Some(Ok(_)) => None,
             Some(Err(failure)) => Some(failure.exit()),
             None => Some(Exit::Unavailable),
         };
-        self.lines.iter().find_map(exit_code_of).unwrap_or(Exit::Done)
+        self.lines.iter().find_map(line_exit_code).unwrap_or(Exit::Done)
     }
 }
 
@@ -305,8 +306,8 @@ impl Line {
                 json!({ "reason": null, "error": "interrupted before a response arrived; check the result with `tally request show`" })
             }
         };
-        insert(&mut document, "line", self.number.into());
-        insert(&mut document, "request_id", self.request.to_string().into());
+        insert_member(&mut document, "line", self.number.into());
+        insert_member(&mut document, "request_id", self.request.to_string().into());
         document
     }
 }
@@ -321,11 +322,11 @@ fn ranges(numbers: impl Iterator<Item = usize>) -> String {
             _ => ranges.push((number, number)),
         }
     }
-    let range = |(from, to): &(usize, usize)| if from == to { from.to_string() } else { format!("{from}-{to}") };
-    ranges.iter().map(range).collect::<Vec<_>>().join(", ")
+    let format_range = |(from, to): &(usize, usize)| if from == to { from.to_string() } else { format!("{from}-{to}") };
+    ranges.iter().map(format_range).collect::<Vec<_>>().join(", ")
 }
 
-fn insert(document: &mut Value, name: &str, value: Value) {
+fn insert_member(document: &mut Value, name: &str, value: Value) {
     if let Value::Object(members) = document {
         members.insert(name.into(), value);
     }

@@ -8,11 +8,11 @@ mod renew;
 use rustls::pki_types::ServerName;
 use serde_json::json;
 use std::path::{Path, PathBuf};
-use tally_cli_support::authority::{self, Authority, DAYS_MAX, Subject};
+use tally_cli_support::authority::{self, Authority, CertSubject, DAYS_MAX};
 use tally_cli_support::disk::{self, Mode};
 use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::output::{CommandOutput, UsageError, field};
-use tally_cli_support::pem::{self, CertDetails, Chain, CsrKey};
+use tally_cli_support::pem::{self, CertChain, CertDetails, CsrKey};
 use tally_domain::{ClientId, ClusterId, NodeName};
 
 /// The default validity of a node's certificate: one year, plus a month in which to renew it.
@@ -109,8 +109,8 @@ impl Cert {
 impl Sign {
     fn run(self) -> anyhow::Result<CommandOutput> {
         let (subject, days) = match (self.node, self.client) {
-            (Some(name), _) => (Subject::Node(name, self.hosts), NODE_DAYS),
-            (None, Some(id)) => (Subject::Client(id), CLIENT_DAYS),
+            (Some(name), _) => (CertSubject::Node(name, self.hosts), NODE_DAYS),
+            (None, Some(id)) => (CertSubject::Client(id), CLIENT_DAYS),
             (None, None) => {
                 return Err(UsageError(
                     "specify the subject of the TLS certificate: --node NAME --host HOST, or --client ID".into(),
@@ -119,7 +119,7 @@ impl Sign {
             }
         };
         let key = CsrKey::read(&self.request)?;
-        let cert = Authority::open(&self.authority)?.certify(&subject, &key, self.days.unwrap_or(days))?;
+        let cert = Authority::open(&self.authority)?.issue_certificate(&subject, &key, self.days.unwrap_or(days))?;
         disk::create(&self.out, cert, Mode::Public)?;
         let (cert, ca) = (shell_quote(&self.out), shell_quote(&self.authority.join(authority::CERT)));
         render_written(&self.out, format!("To install it, its owner runs: tally cert install DIR {cert} --ca {ca}"))
@@ -128,7 +128,7 @@ impl Sign {
 
 /// Reads back a newly written certificate, and shows it together with the user's next step.
 fn render_written(file: &Path, next: String) -> anyhow::Result<CommandOutput> {
-    let details = Chain::read(file)?.first;
+    let details = CertChain::read(file)?.first_details;
     let text = format!("wrote {}\n{}\n{next}", file.display(), details.lines().join("\n"));
     Ok(CommandOutput::success(text, json!({ "file": file, "certificate": details.to_json() })))
 }
@@ -141,7 +141,7 @@ fn show(file: &Path) -> anyhow::Result<CommandOutput> {
             json!({ "request": { "tls_spki_sha256": hash } }),
         ));
     }
-    let all: Option<Vec<_>> = Chain::read(file)?.all.iter().map(|der| CertDetails::parse(der)).collect();
+    let all: Option<Vec<_>> = CertChain::read(file)?.certificates.iter().map(|der| CertDetails::parse(der)).collect();
     let all =
         all.ok_or_else(|| UsageError(format!("a certificate after the first in {} cannot be parsed", file.display())))?;
     let text: Vec<_> = all.iter().map(|details| format!("certificate\n{}", details.lines().join("\n"))).collect();

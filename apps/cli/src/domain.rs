@@ -179,11 +179,13 @@ impl Domain {
             Self::List => Ok(list(&list_from_home_nodes(&client).await?)),
             Self::Show { name } => Ok(render(&client.domain(&name).await?)),
             Self::Rotate(rotate) => rotate.run(&client, &store).await,
-            Self::Pause(of) => apply_change(&client, &store, of.of, DomainChange::Pause(of.key)).await,
-            Self::Continue(of) => apply_change(&client, &store, of.of, DomainChange::Continue(of.key)).await,
-            Self::Retire(of) => apply_change(&client, &store, of.of, DomainChange::Retire(of.key, of.version)).await,
-            Self::Suspend(of) => apply_change(&client, &store, of, DomainChange::Suspend).await,
-            Self::Resume(of) => apply_change(&client, &store, of, DomainChange::Resume).await,
+            Self::Pause(args) => apply_change(&client, &store, args.of, DomainChange::Pause(args.key)).await,
+            Self::Continue(args) => apply_change(&client, &store, args.of, DomainChange::Continue(args.key)).await,
+            Self::Retire(args) => {
+                apply_change(&client, &store, args.of, DomainChange::Retire(args.key, args.version)).await
+            }
+            Self::Suspend(args) => apply_change(&client, &store, args, DomainChange::Suspend).await,
+            Self::Resume(args) => apply_change(&client, &store, args, DomainChange::Resume).await,
             Self::Delete(delete) if delete.yes => apply_change(&client, &store, delete.of, DomainChange::Delete).await,
             Self::Delete(delete) => {
                 let message =
@@ -218,18 +220,19 @@ impl Create {
             brands: self.brands.into_iter().collect::<BTreeSet<_>>(),
         };
         // Refuse an invalid specification before calling a node.
-        let checked = spec.check().map_err(|bad| UsageError(bad.to_string()))?;
-        let params = RequestParams::create_domain(checked.spec())?.note(&self.request.note);
+        let checked_spec = spec.check().map_err(|error| UsageError(error.to_string()))?;
+        let params = RequestParams::create_domain(checked_spec.spec())?.note(&self.request.note);
         let submitted = store.prepare(client, params, self.request.request_id)?;
         let (domain, rule) = store.finish(&submitted, client.create_domain(&submitted.intent).await)?;
         let mut text = format!("PERMITTED by rule {rule}\n{}", domain_text(&domain));
         let mut document = json!(domain);
-        if let Some(too_small) = checked.too_small() {
-            let shorter = format!("card numbers of fewer than {} digits: {too_small}", checked.digits_min());
-            text.push_str(&format!("\n{}", field("not accepted", shorter)));
+        if let Some(too_small) = checked_spec.too_small() {
+            let too_short_note =
+                format!("card numbers of fewer than {} digits: {too_small}", checked_spec.digits_min());
+            text.push_str(&format!("\n{}", field("not accepted", too_short_note)));
         }
         if let Value::Object(members) = &mut document {
-            members.insert("card_digits_min".into(), checked.digits_min().into());
+            members.insert("card_digits_min".into(), checked_spec.digits_min().into());
         }
         with_verdict(&mut document, &rule, &submitted.intent.request_id());
         Ok(CommandOutput::success(text, document))
@@ -334,7 +337,7 @@ pub fn with_verdict(document: &mut Value, rule: &str, request: &RequestId) {
 }
 
 fn format(word: &str) -> Result<Format, String> {
-    Format::parse(word).map_err(|bad| bad.to_string())
+    Format::parse(word).map_err(|error| error.to_string())
 }
 
 fn reuse(word: &str) -> Result<Reuse, String> {

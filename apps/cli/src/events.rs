@@ -51,21 +51,25 @@ impl Events {
         let node = self.node.or(cursor_node).map(|node| format!("{node}/0")).unwrap_or_default();
         let node_client = find_node(client, &node, &mut outage).await?;
         let mut query = EventQuery { since, follow: self.follow, types: self.types, tenants: self.tenants };
-        let mut left = self.count.unwrap_or(u64::MAX);
+        let mut remaining_count = self.count.unwrap_or(u64::MAX);
         loop {
-            let mut printed = Ok(());
+            let mut print_result = Ok(());
             let result = node_client.read_events(query.clone(), |EventPage { events, cursor }| {
                 query.since = cursor;
                 outage.reset();
-                let events = events.get(..usize::try_from(left).unwrap_or(usize::MAX)).unwrap_or(&events);
-                left -= events.len() as u64;
-                printed = print(events, out);
-                if left == 0 || printed.is_err() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                let events = events.get(..usize::try_from(remaining_count).unwrap_or(usize::MAX)).unwrap_or(&events);
+                remaining_count -= events.len() as u64;
+                print_result = print(events, out);
+                if remaining_count == 0 || print_result.is_err() {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
             });
             let result = result.await;
-            printed?;
+            print_result?;
             match result {
-                Ok(()) if left == 0 || !query.follow => return Ok(CommandOutput::empty(Exit::Done)),
+                Ok(()) if remaining_count == 0 || !query.follow => return Ok(CommandOutput::empty(Exit::Done)),
                 Ok(()) => {}
                 Err(error) if error.is_transient() && query.follow => outage.note(&error.to_string()),
                 Err(error) => return Err(error.into()),

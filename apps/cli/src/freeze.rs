@@ -75,39 +75,39 @@ impl Freeze {
         let frozen = client.freeze(&prepared.intent).await;
         drop(progress);
         let frozen = store.finish(&prepared, frozen)?;
-        let usable = still_usable_keys(&frozen, client.not_yet_stopped(&frozen).await);
-        let by = &frozen.freeze.name.by;
+        let usable_keys = still_usable_keys(&frozen, client.not_yet_stopped(&frozen).await);
+        let frozen_by = &frozen.freeze.name.by;
         let mut lines = vec![
             match &frozen.rule {
-                Some(rule) => format!("FROZEN {scope} by {by}, permitted by rule {rule}"),
-                None => format!("FROZEN {scope} by {by} (already done by this request)"),
+                Some(rule) => format!("FROZEN {scope} by {frozen_by}, permitted by rule {rule}"),
+                None => format!("FROZEN {scope} by {frozen_by} (already done by this request)"),
             },
             field("request", prepared.intent.request_id()),
             field("freeze", frozen.freeze.name.id),
             field("since", utc(frozen.freeze.time)),
         ];
         lines.extend(delivery_lines(&frozen.told));
-        if !usable.is_empty() {
+        if !usable_keys.is_empty() {
             let others =
                 "still usable by nodes that have not received the freeze; `tally node status` shows which nodes";
-            lines.push(field("NOT YET STOPPED", format!("{}: {others}", usable.join(", "))));
+            lines.push(field("NOT YET STOPPED", format!("{}: {others}", usable_keys.join(", "))));
         }
         lines.push(field("to unfreeze", format!("tally unfreeze{}", scope_option(&scope))));
         let result = json!({
             "verdict": "frozen", "rule": frozen.rule, "request_id": prepared.intent.request_id().to_string(),
-            "acknowledged": frozen.told.acknowledged, "waiting": frozen.told.waiting, "not_yet_stopped": usable,
+            "acknowledged": frozen.told.acknowledged, "waiting": frozen.told.waiting, "not_yet_stopped": usable_keys,
         });
         let document = merge(json!(frozen.freeze), result);
-        let exit = if usable.is_empty() { Exit::Done } else { Exit::Unavailable };
+        let exit = if usable_keys.is_empty() { Exit::Done } else { Exit::Unavailable };
         Ok(CommandOutput::with_exit(exit, lines.join("\n"), document))
     }
 }
 
 /// Returns the keys that a freeze does not stop yet. If that query failed, returns the whole scope, unless a majority
 /// of nodes has the freeze.
-fn still_usable_keys(frozen: &Frozen, usable: Result<Vec<KeyName>, ClientError>) -> Vec<String> {
+fn still_usable_keys(frozen: &Frozen, usable_keys: Result<Vec<KeyName>, ClientError>) -> Vec<String> {
     let nodes_with_freeze = 1 + frozen.told.acknowledged.len();
-    match usable {
+    match usable_keys {
         Ok(keys) => keys.iter().map(KeyName::to_string).collect(),
         Err(_) if nodes_with_freeze > frozen.told.waiting.len() => Vec::new(),
         Err(_) => vec![frozen.freeze.scope.to_string()],
@@ -129,9 +129,10 @@ impl Unfreeze {
         }
         let remaining = remaining.iter().map(|overlapping| field("stays frozen", overlapping));
         if self.dry_run {
-            let head =
+            let headline =
                 if to_lift.is_empty() { format!("no freeze of {scope} is in force") } else { "would lift".into() };
-            let lines = std::iter::once(head).chain(to_lift.iter().map(|f| field("freeze", line(f)))).chain(remaining);
+            let lines =
+                std::iter::once(headline).chain(to_lift.iter().map(|f| field("freeze", line(f)))).chain(remaining);
             let document = json!({ "verdict": "nothing lifted", "freezes": to_lift });
             return Ok(CommandOutput::success(lines.collect::<Vec<_>>().join("\n"), document));
         }
@@ -196,20 +197,20 @@ pub fn delivery_lines(delivery: &Acknowledgements) -> Vec<String> {
 /// Returns the union of the freezes known to all endpoints, because a single node may have missed some.
 async fn active_freezes(client: &Client) -> Result<Vec<FreezeInfo>, ClientError> {
     let nodes = (0..client.endpoints().count()).filter_map(|i| client.only(i));
-    let responses = join_all(nodes.map(async |one| one.once().freezes().await)).await;
+    let responses = join_all(nodes.map(async |node_client| node_client.once().freezes().await)).await;
     let mut merged = BTreeMap::new();
-    let (mut answered, mut last_error) = (false, None);
+    let (mut any_responded, mut last_error) = (false, None);
     for response in responses {
         match response {
             Ok(freezes) => {
-                answered = true;
+                any_responded = true;
                 merged.extend(freezes.into_iter().map(|f| (f.name.clone(), f)));
             }
             Err(error) => last_error = Some(error),
         }
     }
     match last_error {
-        Some(error) if !answered => Err(error),
+        Some(error) if !any_responded => Err(error),
         _ => Ok(merged.into_values().collect()),
     }
 }

@@ -97,9 +97,9 @@ impl IntentStore {
         let is_retryable = |e: &ClientError| e.is_transient() || e.exit() == Exit::NeedsApproval;
         let retryable = outcome.as_ref().is_err_and(is_retryable);
         let path = self.path(request_id);
-        let too_long =
+        let is_validity_too_long =
             outcome.as_ref().is_err_and(|e| e.refused().is_some_and(|r| r.reason == Reason::ValidityTooLong));
-        if too_long || (!prepared.has_explicit_id && !retryable) {
+        if is_validity_too_long || (!prepared.has_explicit_id && !retryable) {
             // A leftover file is harmless.
             let _ = std::fs::remove_file(&path);
         }
@@ -122,11 +122,11 @@ impl IntentStore {
     fn prune(&self, client: &Client) {
         let Ok(entries) = std::fs::read_dir(&self.dir) else { return };
         let now = SystemTime::now();
-        let cutoff = UnixMillis(since_epoch(now)).minus(RETENTION_AFTER_EXPIRY.as_secs() * 1_000);
+        let cutoff = UnixMillis(unix_millis(now)).minus(RETENTION_AFTER_EXPIRY.as_secs() * 1_000);
         for path in entries.flatten().map(|entry| entry.path()) {
             // A newer file cannot hold an intent that expired that long ago, so it need not be opened.
             let modified_at = path.metadata().and_then(|m| m.modified());
-            if !modified_at.is_ok_and(|at| at + RETENTION_AFTER_EXPIRY < now) {
+            if !modified_at.is_ok_and(|time| time + RETENTION_AFTER_EXPIRY < now) {
                 continue;
             }
             let read = tally_cli_support::input::file(&path, FILE_MAX_BYTES).ok();
@@ -143,7 +143,7 @@ impl IntentStore {
     }
 }
 
-fn since_epoch(time: SystemTime) -> u64 {
+fn unix_millis(time: SystemTime) -> u64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

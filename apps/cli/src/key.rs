@@ -9,7 +9,7 @@ mod shares;
 mod show;
 
 use crate::intents::IntentStore;
-use crate::node::signers_of;
+use crate::node::fetch_signer_health;
 use addresses::{AccountArgs, AddressTypeArg, Addresses, Chain};
 use create::Create;
 use csr::Csr;
@@ -126,7 +126,7 @@ impl Key {
                 let key = client.key(&name).await?;
                 let freezes = if key.state == "frozen" { client.freezes().await? } else { Vec::new() };
                 let signers = match key.backing {
-                    KeyBacking::Threshold { .. } => signers_of(&client, &name).await,
+                    KeyBacking::Threshold { .. } => fetch_signer_health(&client, &name).await,
                     KeyBacking::Hsm { .. } | KeyBacking::Kek { .. } => None,
                 };
                 Ok(show::details(&key, &freezes, signers.as_ref()))

@@ -103,16 +103,16 @@ mod tests {
     /// Scripts depend on the exit code, and programs on the reason.
     #[test]
     fn reasons_and_their_exit_codes_are_those_of_every_release() {
-        let mut today = String::new();
+        let mut current = String::new();
         for reason in Reason::ALL {
-            writeln!(today, "{} {:?} {}", reason.as_str(), reason.class(), Exit::of(*reason).code()).unwrap();
+            writeln!(current, "{} {:?} {}", reason.as_str(), reason.class(), Exit::of(*reason).code()).unwrap();
         }
-        for (version, then) in arguments::recorded("reasons", &today) {
-            let is_gone = |line: &&str| !today.lines().any(|now| now == *line) && !CORRECTED.contains(line);
-            let gone: Vec<_> = then.lines().filter(is_gone).collect();
+        for (version, released) in arguments::recorded("reasons", &current) {
+            let is_removed = |line: &&str| !current.lines().any(|now| now == *line) && !CORRECTED.contains(line);
+            let removed: Vec<_> = released.lines().filter(is_removed).collect();
             assert!(
-                then.lines().count() > 50 && gone.is_empty(),
-                "{version}, see docs/reference/compatibility.md: {gone:#?}"
+                released.lines().count() > 50 && removed.is_empty(),
+                "{version}, see docs/reference/compatibility.md: {removed:#?}"
             );
         }
     }

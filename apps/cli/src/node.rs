@@ -52,8 +52,8 @@ impl Node {
             Self::Status { verbose } => (profile.client()?, verbose),
         };
         let queries = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.pinned(i)?)));
-        let queries = queries.map(async |(endpoint, one)| {
-            let response = one.node().await;
+        let queries = queries.map(async |(endpoint, node_client)| {
+            let response = node_client.node().await;
             let offset = response.as_ref().ok().map(|node| clock_offset(node.time, now()));
             ((endpoint, response), offset)
         });
@@ -63,9 +63,10 @@ impl Node {
 }
 
 /// Returns which nodes can sign with a key, combining all endpoints that respond. `None` if no node reports the key.
-pub async fn signers_of(client: &Client, key: &KeyName) -> Option<SignerHealth> {
+pub async fn fetch_signer_health(client: &Client, key: &KeyName) -> Option<SignerHealth> {
     let queries = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
-    let responses = join_all(queries.map(async |(endpoint, one)| (endpoint, one.once().node().await))).await;
+    let responses =
+        join_all(queries.map(async |(endpoint, node_client)| (endpoint, node_client.once().node().await))).await;
     signer_health(&responses).into_iter().find(|health| health.contains(key))
 }
 
@@ -77,15 +78,20 @@ fn clock_offset(node_time: UnixMillis, local_time: UnixMillis) -> i64 {
 /// Builds the status report. `local_offset_ms` is the offset of this machine's clock from most nodes' clocks, and does
 /// not make the cluster unhealthy.
 fn render(responses: &[NodeResponse<'_>], local_offset_ms: i64, verbose: bool) -> CommandOutput {
-    let (problems, votes) = (problems(responses), VoterAvailability::from_responses(responses));
+    let (problems, voter_availability) = (problems(responses), VoterAvailability::from_responses(responses));
     let exit = if problems.is_empty() { Exit::Done } else { Exit::Unavailable };
     let keys = signer_health(responses);
-    let up = responses.iter().filter(|(_, response)| response.is_ok()).count();
-    let mut text = vec![brief::verdict(up, responses.len(), problems.len())];
+    let responding_count = responses.iter().filter(|(_, response)| response.is_ok()).count();
+    let mut text = vec![brief::verdict(responding_count, responses.len(), problems.len())];
     text.extend(problems.iter().map(|message| format!("UNHEALTHY: {message}")));
     // Show which nodes can sign with each key, and the effect of losing one more.
     text.extend(keys.iter().map(SignerHealth::line).filter(|line| !problems.contains(line)));
-    text.extend(votes.as_ref().filter(|votes| votes.has_quorum()).map(VoterAvailability::describe));
+    text.extend(
+        voter_availability
+            .as_ref()
+            .filter(|voter_availability| voter_availability.has_quorum())
+            .map(VoterAvailability::describe),
+    );
     let status_text = if verbose { status_text } else { brief::status_text };
     text.extend(responses.iter().map(|(endpoint, response)| status_text(endpoint, response)));
     if is_skewed(local_offset_ms) {
@@ -99,7 +105,7 @@ fn render(responses: &[NodeResponse<'_>], local_offset_ms: i64, verbose: bool) -
     let clocks: Vec<_> = skewed.iter().map(|(node, ms)| json!({ "node": node.as_str(), "off_ms": ms })).collect();
     let document = json!({
         "well": problems.is_empty(), "not_well": problems, "clocks_off": clocks, "own_clock_off_ms": local_offset_ms,
-        "limits_served": votes.as_ref().is_some_and(VoterAvailability::has_quorum), "nodes": nodes,
+        "limits_served": voter_availability.as_ref().is_some_and(VoterAvailability::has_quorum), "nodes": nodes,
         "keys": keys.iter().map(SignerHealth::to_json).collect::<Vec<_>>(),
     });
     CommandOutput::with_exit(exit, text.join("\n"), document)
@@ -129,15 +135,18 @@ fn status_text(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> Stri
         lines.push(field("RECOVERING", "restored from an older copy; inactive until its peers accept it"));
     }
     lines.extend(node.peers.iter().map(|p| {
-        let same = p.bundle_digest.is_none_or(|d| d == node.bundle_digest);
-        let bundle = if same { "" } else { ", OTHER BUNDLE" };
+        let has_same_bundle = p.bundle_digest.is_none_or(|d| d == node.bundle_digest);
+        let bundle = if has_same_bundle { "" } else { ", OTHER BUNDLE" };
         let state = match p.clock_offset_ms.filter(|_| p.reachable) {
             Some(ms) if is_skewed(ms) => format!("reachable, CLOCK {}{bundle}", format_offset(ms)),
             Some(ms) => format!("reachable, clock {}{bundle}", format_offset(ms)),
             None if p.reachable => format!("reachable{bundle}"),
             None => match p.last_heard {
-                Some(at) => {
-                    format!("unreachable for {}", format_duration(node.time.0.saturating_sub(at.0) / 1_000 * 1_000))
+                Some(last_seen) => {
+                    format!(
+                        "unreachable for {}",
+                        format_duration(node.time.0.saturating_sub(last_seen.0) / 1_000 * 1_000)
+                    )
                 }
                 None => "unreachable".into(),
             },
@@ -379,8 +388,8 @@ pub mod tests {
             behind.contains("This machine's clock is 7 min behind, compared with most nodes")
                 && behind.contains("Done")
         );
-        let over = NodeInfo { time: UnixMillis(2), bundle_not_after: Some(UnixMillis(1)), ..node("node-1") };
-        let text = format!("{:?}", render(&[("a", Ok(over))], 0, false));
+        let expired_node = NodeInfo { time: UnixMillis(2), bundle_not_after: Some(UnixMillis(1)), ..node("node-1") };
+        let text = format!("{:?}", render(&[("a", Ok(expired_node))], 0, false));
         assert!(text.contains("UNHEALTHY: the bundle of node-1 EXPIRED") && text.contains("Unavailable"), "{text}");
     }
 }

@@ -96,16 +96,16 @@ impl Request {
 }
 
 fn render_cancelled(request: &RequestInfo) -> CommandOutput {
-    let head = "CANCELLED: the request can no longer be signed";
+    let headline = "CANCELLED: the request can no longer be signed";
     CommandOutput::success(
-        format!("{head}\n{}", request_text(request)),
+        format!("{headline}\n{}", request_text(request)),
         merge(to_json(request), json!({ "verdict": "cancelled" })),
     )
 }
 
 /// Describes what `tally request cancel` would do to the request if this client ran it.
 fn render_cancel_plan(request: &RequestInfo, caller: &ClientId) -> CommandOutput {
-    let (would_cancel, head) = match &request.state {
+    let (would_cancel, headline) = match &request.state {
         _ if request.client != *caller => {
             (false, format!("the request belongs to {}, and only that client can cancel it", request.client))
         }
@@ -121,7 +121,7 @@ fn render_cancel_plan(request: &RequestInfo, caller: &ClientId) -> CommandOutput
         }
     };
     let plan = json!({ "verdict": "nothing cancelled", "dry_run": true, "would_cancel": would_cancel });
-    CommandOutput::success(format!("{head}\n{}", request_text(request)), merge(to_json(request), plan))
+    CommandOutput::success(format!("{headline}\n{}", request_text(request)), merge(to_json(request), plan))
 }
 
 fn line(r: &RequestInfo) -> String {
@@ -185,7 +185,9 @@ fn request_text(r: &RequestInfo) -> String {
         }
         lines.push(field("public key", hex::encode(&signed.public_key)));
         lines.extend(crate::sign::signature_lines(signed));
-        lines.extend(crate::sign::ethereum(signed).map(|whole| field("ethereum", whole)));
+        lines.extend(
+            crate::sign::ethereum_signature_hex(signed).map(|signature_with_v| field("ethereum", signature_with_v)),
+        );
         if !signed.signed_payload.is_empty() {
             lines.push(field("raw transaction", format!("0x{}", hex::encode(&signed.signed_payload))));
         }
@@ -242,8 +244,8 @@ mod tests {
     fn request_is_described_before_it_is_cancelled() {
         let caller = ClientId::parse("payouts-1").unwrap();
         let refused = |state_text: &str| RequestState::Refused(state_text.into());
-        let made = RequestInfo { action: "create_key".into(), ..request(RequestState::Received) };
-        let of_other_client = RequestInfo {
+        let key_creation = RequestInfo { action: "create_key".into(), ..request(RequestState::Received) };
+        let other_clients_request = RequestInfo {
             client: ClientId::parse("payouts-2").unwrap(),
             ..request(RequestState::AwaitingApproval(None))
         };
@@ -253,8 +255,8 @@ mod tests {
             (request(refused("POLICY_DENIED")), true, "would be cancelled"),
             (request(refused("CANCELLED")), false, "is already cancelled"),
             (request(RequestState::Completed(None)), false, "is completed"),
-            (made, false, "create_key requests cannot be cancelled"),
-            (of_other_client, false, "belongs to payouts-2"),
+            (key_creation, false, "create_key requests cannot be cancelled"),
+            (other_clients_request, false, "belongs to payouts-2"),
         ] {
             let output = format!("{:?}", render_cancel_plan(&request, &caller));
             assert!(output.contains(part) && output.contains("01010101"), "{output}");

@@ -38,8 +38,11 @@ impl RiskProviderArgs {
         let request = draft.attestation_request();
         for (command, number) in self.commands.iter().zip(1..) {
             // Identify the command by number, because its text may contain a credential.
-            let unsent = || format!("the request was not sent, because --risk-provider number {number} failed");
-            draft.add_attestation(&fetch_attestation(command, &request).with_context(unsent)?).with_context(unsent)?;
+            let not_sent_message =
+                || format!("the request was not sent, because --risk-provider number {number} failed");
+            draft
+                .add_attestation(&fetch_attestation(command, &request).with_context(not_sent_message)?)
+                .with_context(not_sent_message)?;
         }
         Ok(draft.sign(client.profile())?)
     }

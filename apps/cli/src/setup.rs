@@ -6,7 +6,7 @@ pub mod node;
 mod pin;
 
 use crate::cert;
-use crate::cert::holder::{ENROLMENT_FILE, TlsOwner};
+use crate::cert::holder::{ENROLMENT_FILE, TlsIdentity};
 use crate::enrolment::Enrolment;
 use serde_json::json;
 use std::path::Path;
@@ -52,7 +52,7 @@ impl std::fmt::Display for Address {
 }
 
 /// Creates the directory, and fails if it contains one of these files. Other files, such as the PIN file, are allowed.
-fn prepare(dir: &Path, files: &[&str]) -> anyhow::Result<()> {
+fn prepare_dir(dir: &Path, files: &[&str]) -> anyhow::Result<()> {
     use cert::holder::{CONFIG, PROFILE};
     files.iter().chain(&[CONFIG, PROFILE, ENROLMENT_FILE]).try_for_each(|name| disk::must_be_new(&dir.join(name)))?;
     disk::make_dir(dir)
@@ -60,10 +60,10 @@ fn prepare(dir: &Path, files: &[&str]) -> anyhow::Result<()> {
 
 /// Writes the first certificate request. Call this after writing the enrolment file.
 fn write_first_csr(dir: &Path) -> anyhow::Result<CommandOutput> {
-    let holder = TlsOwner::open(dir)?;
+    let tls_identity = TlsIdentity::open(dir)?;
     let next_step =
         format!("Send the enrolment file to the admins. Then: tally cert install {} CERT --ca FILE", shell_quote(dir));
-    holder.write_csr(&pem::read_key(&holder.tls.key)?, &next_step)
+    tls_identity.write_csr(&pem::read_key(&tls_identity.tls.key)?, &next_step)
 }
 
 fn write_enrolment(dir: &Path, enrolment: &Enrolment) -> anyhow::Result<CommandOutput> {

@@ -11,7 +11,7 @@ use alloy_primitives::keccak256;
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-use tally_chains::chain_of;
+use tally_chains::declared_chain;
 use tally_cli_support::crosscheck::{self, Verification};
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, field};
@@ -123,7 +123,7 @@ impl Content {
         client: &Client,
         key: KeyName,
         path: DerivationPath,
-        hints: &WalletOptions,
+        wallet_options: &WalletOptions,
     ) -> anyhow::Result<SignInput> {
         let wallet_inputs = [
             (WalletKind::Psbt, &self.psbt),
@@ -132,10 +132,10 @@ impl Content {
             (WalletKind::SolanaMessage, &self.solana_message),
         ];
         if let Some((kind, file)) = wallet_inputs.into_iter().find_map(|(kind, file)| Some((kind, file.as_ref()?))) {
-            let read = hints.to_params(client, key, kind, file).await?;
+            let read = wallet_options.to_params(client, key, kind, file).await?;
             return Ok(SignInput { params: read.params.path(path), ..read });
         }
-        hints.check_unused()?;
+        wallet_options.check_unused()?;
         if let Some(file) = &self.evm_tx {
             let payload = evm_tx::parse(&input::read(file)?)?;
             evm_tx::check_sender(client, &key, &path, payload.from).await?;
@@ -146,10 +146,10 @@ impl Content {
 
     fn other_params(&self, key: KeyName) -> anyhow::Result<RequestParams> {
         if let Some(file) = &self.typed_data {
-            let saved = input::read(file)?;
+            let file_bytes = input::read(file)?;
             let json =
-                text::read(&saved).map_err(|e| UsageError(format!("typed data: {e}")))?.into_owned().into_bytes();
-            let chain = chain_of(PayloadKind::TypedData, &json).map_err(|e| UsageError(e.to_string()))?;
+                text::read(&file_bytes).map_err(|e| UsageError(format!("typed data: {e}")))?.into_owned().into_bytes();
+            let chain = declared_chain(PayloadKind::TypedData, &json).map_err(|e| UsageError(e.to_string()))?;
             return Ok(RequestParams::sign_typed_data(key, &chain, json));
         }
         if let Some(file) = &self.raw_digests {
@@ -189,8 +189,8 @@ impl Sign {
         let intent = prepared.intent;
         let verified = crosscheck::verify(intent.intent(), &signed)?;
         if let Some(out) = &self.out {
-            let saved = disk::create(out, encoding.write(&signed.signed_payload), disk::Mode::Public);
-            saved.with_context(|| {
+            let save_result = disk::create(out, encoding.write(&signed.signed_payload), disk::Mode::Public);
+            save_result.with_context(|| {
                 format!(
                     "cannot save the payload, but it is signed; to retrieve it, run the \
                  command again with --request-id {}",
@@ -218,7 +218,7 @@ fn render(
     signed: &Signed,
     verified: &Verification,
     notes: &[String],
-    saved: Option<&Path>,
+    out_path: Option<&Path>,
 ) -> anyhow::Result<CommandOutput> {
     let mut lines = vec![
         format!("PERMITTED by rule {}", signed.rule),
@@ -232,8 +232,8 @@ fn render(
         signed.format.map(|kind| wallet::proven_address(kind, intent.intent(), signed)).transpose()?.flatten();
     if let Some(kind) = signed.format {
         lines.extend(proven_address.iter().map(|address| field("address", address)));
-        lines.extend(saved.map(|file| field("saved", file.display())));
-        lines.extend(wallet::lines(kind, signed, saved.is_some()));
+        lines.extend(out_path.map(|file| field("saved", file.display())));
+        lines.extend(wallet::lines(kind, signed, out_path.is_some()));
     } else {
         lines.extend(signed.signatures.is_empty().then(|| field("public key", hex::encode(&signed.public_key))));
         lines.extend(signature_lines(signed));
@@ -246,7 +246,7 @@ fn render(
         members.insert("signer_address".into(), json!(verified.sender.clone().or(proven_address)));
     }
     if let Some(sender) = &verified.sender {
-        lines.extend(ethereum(signed).map(|signature_with_v| field("ethereum", signature_with_v)));
+        lines.extend(ethereum_signature_hex(signed).map(|signature_with_v| field("ethereum", signature_with_v)));
         lines.push(field("sender", sender));
     }
     lines.extend(notes.iter().map(|message| field("note", message)));
@@ -289,15 +289,15 @@ pub fn signature_lines(signed: &Signed) -> Vec<String> {
     if signed.signatures.is_empty() {
         return vec![field("signature", hex::encode(&signed.signature))];
     }
-    let each = signed.signatures.iter().zip(1..).flat_map(|(one, number)| {
-        let key = field("  public key", format!("{} ({})", hex::encode(&one.public_key), one.path));
-        [field(&format!("signature {number}"), hex::encode(&one.signature)), key]
+    let each = signed.signatures.iter().zip(1..).flat_map(|(entry, number)| {
+        let key = field("  public key", format!("{} ({})", hex::encode(&entry.public_key), entry.path));
+        [field(&format!("signature {number}"), hex::encode(&entry.signature)), key]
     });
     each.collect()
 }
 
 /// Returns the signature in the format that `ecrecover` and wallet libraries expect.
-pub fn ethereum(signed: &Signed) -> Option<String> {
+pub fn ethereum_signature_hex(signed: &Signed) -> Option<String> {
     signed.ethereum_signature().map(|signature_with_v| format!("0x{}", hex::encode(signature_with_v)))
 }
 
@@ -311,14 +311,14 @@ pub fn to_json(signed: &Signed) -> Value {
         "public_key": hex::encode(&signed.public_key),
         "signature": hex::encode(&signed.signature),
         "recovery_id": signed.recovery_id,
-        "ethereum_signature": ethereum(signed),
+        "ethereum_signature": ethereum_signature_hex(signed),
         "signed_bytes": hex::encode(&signed.signed_bytes),
         "transaction_hash": raw.is_some().then(|| keccak256(&signed.signed_payload).to_string()),
         "raw_transaction": raw,
         "signatures": signed.signatures,
     });
     if let (Value::Object(members), Some(kind)) = (&mut document, signed.format) {
-        members.extend(wallet::members(kind, signed));
+        members.extend(wallet::json_members(kind, signed));
     }
     document
 }

@@ -136,12 +136,12 @@ impl Token {
     /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         // A dry run needs no profile.
-        let this = match self {
+        let command = match self {
             Self::Import(import) => return import.run(profile).await,
             other => other,
         };
         let (client, store) = (profile.client()?, IntentStore::for_profile(profile.path()?));
-        match this {
+        match command {
             Self::Create(create) => create.run(&client, &store).await,
             Self::Reveal(reveal) => reveal.run(&client, &store).await,
             Self::Search(search) => search.run(&client, &store).await,
@@ -213,8 +213,8 @@ impl TokenArgs {
         let Common { domain, request_id, note } = self.common;
         let params = RequestParams::tokens(domain.clone(), "", Call::Show { token: self.token }).note(&note);
         let prepared = store.prepare(client, params, request_id)?;
-        let (info, by) = store.finish(&prepared, client.token(&prepared.intent).await)?;
-        Ok(render(&domain, &prepared.intent.request_id(), &by, token_lines(&info), json!(info)))
+        let (info, done_by) = store.finish(&prepared, client.token(&prepared.intent).await)?;
+        Ok(render(&domain, &prepared.intent.request_id(), &done_by, token_lines(&info), json!(info)))
     }
 }
 
@@ -234,10 +234,10 @@ impl TokenArgs {
             true => client.suspend_token(&prepared.intent).await,
             false => client.resume_token(&prepared.intent).await,
         };
-        let (state, by) = store.finish(&prepared, outcome)?;
+        let (state, done_by) = store.finish(&prepared, outcome)?;
         let fields = vec![field("token", &self.token), field("state", &state)];
         let document = json!({ "token": self.token.as_str(), "state": state });
-        Ok(render(&domain, &prepared.intent.request_id(), &by, fields, document))
+        Ok(render(&domain, &prepared.intent.request_id(), &done_by, fields, document))
     }
 }
 
@@ -304,13 +304,19 @@ fn token_lines(t: &TokenInfo) -> Vec<String> {
     fields
 }
 
-fn render(domain: &KeyName, id: &RequestId, by: &DoneBy, fields: Vec<String>, mut document: Value) -> CommandOutput {
-    let mut lines = vec![format!("PERMITTED by rule {}", by.rule), field("request", id), field("domain", domain)];
+fn render(
+    domain: &KeyName,
+    id: &RequestId,
+    done_by: &DoneBy,
+    fields: Vec<String>,
+    mut document: Value,
+) -> CommandOutput {
+    let mut lines = vec![format!("PERMITTED by rule {}", done_by.rule), field("request", id), field("domain", domain)];
     lines.extend(fields);
-    with_verdict(&mut document, &by.rule, id);
+    with_verdict(&mut document, &done_by.rule, id);
     if let Value::Object(members) = &mut document {
         members.insert("domain".into(), domain.as_str().into());
-        members.insert("home".into(), by.home.as_str().into());
+        members.insert("home".into(), done_by.home.as_str().into());
     }
     CommandOutput::success(lines.join("\n"), document)
 }

@@ -55,18 +55,21 @@ use tally_signer::fence::PeerRecord;
 use tally_signer::state_sync;
 
 /// Runs the startup checks and builds the node's state. Also returns the older part of the audit log, which is verified
-/// while the node serves. `owned` is the store of a replica that has taken over.
+/// while the node serves. `owner_store` is the store of a replica that has taken over.
 ///
 /// # Errors
 /// An error message for the operator.
-pub async fn boot(config: Config, owned: Option<WritableStore>) -> anyhow::Result<(Arc<Node>, Tls, UnverifiedLog)> {
+pub async fn boot(
+    config: Config,
+    owner_store: Option<WritableStore>,
+) -> anyhow::Result<(Arc<Node>, Tls, UnverifiedLog)> {
     let backups = Backups::new(&config)?;
-    let writable = match owned {
-        Some(owned) => owned,
+    let writable = match owner_store {
+        Some(owner_store) => owner_store,
         None => WritableStore::open(&config).await?,
     };
     let store = writable.store.clone();
-    let StartupBundle { bundle, begin } = startup_bundle::find(&config, &*store)?;
+    let StartupBundle { bundle, initial_write: begin } = startup_bundle::find(&config, &*store)?;
     let bundle = Arc::new(bundle);
     let roster = Arc::new(bundle.roster().clone());
     let roster_entry = startup_bundle::own_roster_node(&config, &bundle)?.clone();

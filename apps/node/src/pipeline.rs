@@ -28,7 +28,7 @@ use tally_signer::request::{ClearedPermit, Operation, Permit};
 use tokio::sync::MutexGuard;
 
 /// The time limit of work that must not be cut off halfway.
-pub const UNLIMITED: Duration = Duration::MAX;
+pub const NO_TIMEOUT: Duration = Duration::MAX;
 
 /// The outcome of admission: the permit, and the work with everything that admission has read for it.
 pub type Admitted<W> = Result<(Permit<<W as Work>::Operation>, W), Refusal>;
@@ -75,7 +75,11 @@ pub trait Work: Sized + Send {
 
     /// Returns the response to a repeated intent that completed earlier with this `result`. With `None`, the request is
     /// decided and executed again: secrets are not stored, and the client may have lost the right to see them.
-    fn repeat(ctx: &Self::Context, intent: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal>;
+    fn response_for_retry(
+        ctx: &Self::Context,
+        intent: &Intent,
+        result: &[u8],
+    ) -> Result<Option<Self::Response>, Refusal>;
 
     /// Does the work, records the outcome with [`RunningRequest::record`], and returns the response.
     fn work(
@@ -112,17 +116,18 @@ pub async fn run<W: Work>(
         // The owner replica checks a follower's work when it commits the write batch. A repeated response has no write
         // batch, so only the owner may serve it.
         if previous_result.is_some() {
-            ctx.check_owner()?;
+            ctx.check_not_follower()?;
         }
         if let Some(result) = &previous_result
-            && let Some(response) = W::repeat(feature, intent, result)?
+            && let Some(response) = W::response_for_retry(feature, intent, result)?
         {
             return Ok(response);
         }
         let (permit, work) = decide::<W>(feature, &request, previous_result.as_deref(), admit).await?;
-        let (cleared, unlogged) = reserve_limits(&request, permit, W::LOG_PERMIT).await?;
+        let (cleared, unlogged_permit) = reserve_limits(&request, permit, W::LOG_PERMIT).await?;
         let was_approved = !cleared.approvals().is_empty();
-        let running = RunningRequest { request, previous_result, unlogged, was_approved, guard: Arc::new(guard) };
+        let running =
+            RunningRequest { request, previous_result, unlogged_permit, was_approved, guard: Arc::new(guard) };
         let refusal = match work.work(feature, cleared, &running).await {
             Err(refusal) if W::is_refusal(refusal.reason) => refusal,
             outcome => return outcome,
@@ -167,11 +172,11 @@ async fn reserve_limits<A: Operation>(
 ) -> Result<(ClearedPermit<A>, Option<UnloggedPermit>), Refusal> {
     let (work, summary) = (permit.work(), permit.summary(&ctx.bundle()));
     if !work.charges().is_empty() || !permit.approvals().is_empty() {
-        ctx.check_owner()?;
+        ctx.check_not_follower()?;
     }
     if log == LogPermit::WithOutcome && work.charges().is_empty() {
-        let unlogged = UnloggedPermit { rule: permit.rule().into(), summary };
-        return Ok((permit.start_uncharged()?, Some(unlogged)));
+        let unlogged_permit = UnloggedPermit { rule: permit.rule().into(), summary };
+        return Ok((permit.start_uncharged()?, Some(unlogged_permit)));
     }
     home::log_permit(ctx, verified, origin.clone(), work, &summary).await?;
     let clearance = match home::certify(ctx, verified, work, permit.operation().home_facts()).await {

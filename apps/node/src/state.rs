@@ -96,7 +96,7 @@ pub struct Core {
     /// older copy.
     pub fences: Fences,
     /// This node was restored from an older copy, and its peers' operators have not accepted it.
-    pub recovering: AtomicBool,
+    pub is_fenced: AtomicBool,
     /// Whether this machine is new, and does not vote yet.
     pub state_sync: StateSyncStatus,
     last_written: LastWritten,
@@ -125,7 +125,7 @@ impl Core {
             freezes: Freezes::load(&*store)?,
             retirements: KeyRetirements::load(&*store)?,
             state_sync: StateSyncStatus::load(&*store)?,
-            recovering: AtomicBool::new(!fences.may_resume()),
+            is_fenced: AtomicBool::new(!fences.may_resume()),
             fences,
             past_epochs: PastEpochs::default(),
             buckets: BucketCache::default(),
@@ -179,7 +179,7 @@ impl Core {
     /// # Errors
     /// `RECOVERING`.
     pub fn check_not_fenced(&self) -> Result<(), Refusal> {
-        if self.recovering.load(Ordering::Relaxed) { Err(Reason::Recovering.into()) } else { Ok(()) }
+        if self.is_fenced.load(Ordering::Relaxed) { Err(Reason::Recovering.into()) } else { Ok(()) }
     }
 
     /// Refuses requests while this node is fenced, or is a new machine that has not finished state sync.
@@ -192,7 +192,7 @@ impl Core {
 
     /// Fails on a follower, so that the call goes to the owner replica. Call this before contacting peers or updating
     /// shared counters.
-    pub fn check_owner(&self) -> Result<(), ForwardToOwner> {
+    pub fn check_not_follower(&self) -> Result<(), ForwardToOwner> {
         if self.replication.is_follower() { Err(ForwardToOwner) } else { Ok(()) }
     }
 

@@ -66,7 +66,7 @@ pub(crate) struct Timings {
     /// The pause before [`Task::Epochs`] looks at a key with unfinished work again.
     pub epochs_retry: Duration,
     /// The period of [`Task::Shares`].
-    pub share_trial: Duration,
+    pub share_test: Duration,
     /// The pause before a share that did not decrypt is tried again.
     pub share_retry: Duration,
     /// How long each share holder in turn has to lead an approved request before the next one does.
@@ -114,7 +114,7 @@ impl Timings {
         // The work waits for an unreachable peer, a failing HSM or a client.
         epochs_retry: Duration::from_secs(3),
         // A new key's share is test-decrypted soon after it was made.
-        share_trial: Duration::from_secs(5),
+        share_test: Duration::from_secs(5),
         // An operator may be repairing the HSM.
         share_retry: Duration::from_secs(30),
         // Several times as long as a signature takes. Two concurrent leaders do no harm.
@@ -159,7 +159,7 @@ impl Timings {
             erase: period,
             erase_retry: Duration::from_secs(2),
             epochs_retry: period,
-            share_trial: period,
+            share_test: period,
             share_retry: Duration::from_secs(2),
             takeover: Duration::from_secs(4),
             liveness_min: peer_timeout,

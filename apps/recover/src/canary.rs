@@ -36,14 +36,15 @@ pub fn rehearse(
     }
     let dealers = restored.keys().map(|party| (*party, *party)).collect();
     let plan = ResharePlan { from: record.clone(), to: record.threshold, dealers };
-    let id = session(Protocol::Reshare, &record);
-    let start = |me| {
+    let id = session_id(Protocol::Reshare, &record);
+    let start = |own_index| {
         let (state_machine, first_messages) =
-            Reshare::start(plan.clone(), me, restored.get(&me), id, &mut rand::rng())?;
+            Reshare::start(plan.clone(), own_index, restored.get(&own_index), id, &mut rand::rng())?;
         Ok((state_machine.context("a party receives no share in the canary reshare")?, first_messages))
     };
-    let shares =
-        run(record.threshold.parties(), start, |state_machine, from, bytes| state_machine.message(from, bytes))?;
+    let shares = run_protocol(record.threshold.parties(), start, |state_machine, from, bytes| {
+        state_machine.message(from, bytes)
+    })?;
     sign(&record, &shares)?;
     Ok(format!("2 of 3 shares restored and reshared; they sign under {}", hex::encode(&record.public_key)))
 }
@@ -66,9 +67,9 @@ fn generate_key(scheme: Scheme, sandbox: &BackupDir, key: &RecoveryKey) -> anyho
         chain_code: Digest([0; 32]),
         transcript: Digest([0; 32]),
     };
-    let id = session(Protocol::Keygen, &record);
-    let start = |me| Ok(Keygen::start(scheme, threshold, me, id, &mut rand::rng())?);
-    let outputs = run(threshold.parties(), start, |state_machine, from, bytes| {
+    let id = session_id(Protocol::Keygen, &record);
+    let start = |own_index| Ok(Keygen::start(scheme, threshold, own_index, id, &mut rand::rng())?);
+    let outputs = run_protocol(threshold.parties(), start, |state_machine, from, bytes| {
         state_machine.message(from, bytes, &mut rand::rng())
     })?;
     for (party, KeygenOutput { share, public_key, public_shares, chain_code, transcript }) in outputs {
@@ -82,20 +83,20 @@ fn generate_key(scheme: Scheme, sandbox: &BackupDir, key: &RecoveryKey) -> anyho
 /// Signs with the last two parties, and verifies under the key that was originally generated.
 fn sign(record: &KeyRecord, shares: &BTreeMap<PartyIndex, KeygenOutput>) -> anyhow::Result<()> {
     let signers = SignerSet::new(record.threshold, &record.threshold.parties().skip(1).collect::<Vec<_>>())?;
-    let share = |me| shares.get(&me).map(|output| &output.share).context("a party has no share");
-    let id = session(Protocol::Sign, record);
-    let start = |me| {
-        let (state_machine, first_messages) = Offline::start(share(me)?, &signers, id, &mut rand::rng())?;
-        Ok(((state_machine, share(me)?), first_messages))
+    let share = |own_index| shares.get(&own_index).map(|output| &output.share).context("a party has no share");
+    let id = session_id(Protocol::Sign, record);
+    let start = |own_index| {
+        let (state_machine, first_messages) = Offline::start(share(own_index)?, &signers, id, &mut rand::rng())?;
+        Ok(((state_machine, share(own_index)?), first_messages))
     };
-    let presignatures = run(signers.iter(), start, |(state_machine, share), from, bytes| {
+    let presignatures = run_protocol(signers.iter(), start, |(state_machine, share), from, bytes| {
         state_machine.message(share, from, bytes, &mut rand::rng())
     })?;
     let (message, path) = (rand::random::<[u8; 32]>().to_vec(), DerivationPath::parse("m/0/1")?);
     let input = SignInput { message, path, merkle_root: None, entropy: Digest(rand::random()) };
     let mut partials = Vec::new();
-    for (me, presignature) in presignatures {
-        partials.push((me, tally_mpc::partial(presignature, share(me)?, &record.chain_code, &input)?));
+    for (own_index, presignature) in presignatures {
+        partials.push((own_index, tally_mpc::partial(presignature, share(own_index)?, &record.chain_code, &input)?));
     }
     let ((_, (mut combiner, _)), (other, (_, partial))) =
         partials.pop().zip(partials.pop()).context("a party produced no partial signature")?;
@@ -109,7 +110,7 @@ fn sign(record: &KeyRecord, shares: &BTreeMap<PartyIndex, KeygenOutput>) -> anyh
 }
 
 /// Runs one protocol among parties in this thread, and returns each party's output.
-fn run<M, O>(
+fn run_protocol<M, O>(
     parties: impl Iterator<Item = PartyIndex>,
     start: impl Fn(PartyIndex) -> anyhow::Result<(M, Vec<Outgoing>)>,
     step: impl Fn(&mut M, PartyIndex, &[u8]) -> Result<Progress<O>, tally_mpc::Fault>,
@@ -121,23 +122,23 @@ fn run<M, O>(
         queue.extend(first_messages.into_iter().map(|message| (party, message)));
     }
     while let Some((from, Outgoing { to, bytes })) = queue.pop_front() {
-        let more = match step(
+        let outgoing = match step(
             state_machines.get_mut(&to).context("a message is addressed to an unknown party")?,
             from,
             &bytes,
         )? {
-            Progress::Wait(more) => more,
-            Progress::Done(more, output) => {
+            Progress::Wait(outgoing) => outgoing,
+            Progress::Done(outgoing, output) => {
                 outputs.insert(to, output);
-                more
+                outgoing
             }
         };
-        queue.extend(more.into_iter().map(|message| (to, message)));
+        queue.extend(outgoing.into_iter().map(|message| (to, message)));
     }
     Ok(outputs)
 }
 
-fn session(protocol: Protocol, record: &KeyRecord) -> SessionId {
+fn session_id(protocol: Protocol, record: &KeyRecord) -> SessionId {
     let context = SessionContext {
         protocol,
         scheme: record.scheme,

@@ -29,9 +29,8 @@ pub fn file(backup: &Backup, decryptor: &dyn Decryptor) -> anyhow::Result<String
     }
     backup.open(decryptor)?;
     if *kind == BackupKind::Certificate {
-        let (record, KeyCertificate { signed_records: statements }) =
-            (share::record(backup)?, share::certificate(backup)?);
-        let signed = statements.iter().flat_map(|s| &s.signed).filter(|signed| signed.payload == record.to_bytes());
+        let (record, KeyCertificate { signed_records }) = (share::record(backup)?, share::certificate(backup)?);
+        let signed = signed_records.iter().flat_map(|s| &s.signed).filter(|signed| signed.payload == record.to_bytes());
         ensure!(signed.count() == record.participants.len(), RecoveryError::Damaged { field: "certificate" });
         return Ok(format!("the quorum certificate of `{name}`, epoch {version}, matches its key record"));
     }
@@ -54,7 +53,7 @@ pub fn latest_records(backup_dir: &BackupDir, kind: BackupKind) -> anyhow::Resul
 
 /// Identifies the node that a backup directory belongs to, and its recovery key. The key is the one from
 /// `--recovery-key`, or else that of the newest file.
-pub fn owner(backup_dir: &BackupDir, custody: &Custody) -> anyhow::Result<(Label, RecoveryKey)> {
+pub fn identify_node_and_key(backup_dir: &BackupDir, custody: &Custody) -> anyhow::Result<(Label, RecoveryKey)> {
     let given = custody.recovery_key.first().map(|file| tally_medium::read_key(file)).transpose()?;
     let backups = backup_dir.list()?.into_keys().filter_map(|file| backup_dir.read(&file).ok());
     let is_candidate =

@@ -64,7 +64,7 @@ impl Decryptor for HsmRecoveryKey {
     }
 
     fn decrypt(&self, ciphertext: &[u8]) -> Result<SecretBytes, RecoveryError> {
-        self.0.decrypt(self.1.modulus(), ciphertext).map_err(|error| RecoveryError::Hsm { why: error.to_string() })
+        self.0.decrypt(self.1.modulus(), ciphertext).map_err(|error| RecoveryError::Hsm { detail: error.to_string() })
     }
 }
 
@@ -90,9 +90,11 @@ impl Custody {
         for file in &self.recovery_share {
             let share = read_recovery_share(file)?;
             // A recovery share that matches no key is checked against the first key, which produces the error.
-            let at = keys.iter().position(|(_, key)| share.belongs_to(key.id())).unwrap_or(0);
-            let ((_, key), recovery_shares) =
-                keys.get(at).zip(shares_by_key.get_mut(at)).context("there is no recovery key to unlock")?;
+            let key_index = keys.iter().position(|(_, key)| share.belongs_to(key.id())).unwrap_or(0);
+            let ((_, key), recovery_shares) = keys
+                .get(key_index)
+                .zip(shares_by_key.get_mut(key_index))
+                .context("there is no recovery key to unlock")?;
             key.check_recovery_share(&share, recovery_shares).with_context(|| file.display().to_string())?;
             recovery_shares.push(share);
         }
@@ -115,11 +117,11 @@ fn unlock(
             return Ok(Box::new(HsmRecoveryKey(hsm.clone(), key.clone())));
         }
     }
-    let Some(needed) = key.shares_needed() else {
+    let Some(shares_needed) = key.shares_needed() else {
         bail!("the key is not in any of the specified HSMs: specify its HSM with --module, --hsm-label and --pin-file");
     };
-    while recovery_shares.len() < needed.into() && std::io::stdin().is_terminal() {
-        let prompt = format!("Custodian {} of {needed} for {node}", recovery_shares.len() + 1);
+    while recovery_shares.len() < shares_needed.into() && std::io::stdin().is_terminal() {
+        let prompt = format!("Custodian {} of {shares_needed} for {node}", recovery_shares.len() + 1);
         let Some(share) = prompt_for_share(&prompt, key, &recovery_shares)? else { break };
         recovery_shares.push(share);
     }
@@ -142,7 +144,7 @@ pub fn read_recovery_share(file: &Path) -> anyhow::Result<RecoveryShare> {
 pub fn prompt_for_share(
     custodian: &str,
     key: &RecoveryKey,
-    earlier: &[RecoveryShare],
+    earlier_shares: &[RecoveryShare],
 ) -> anyhow::Result<Option<RecoveryShare>> {
     // Avoid standard input, whose buffer would retain the recovery share.
     let terminal = OpenOptions::new().read(true).write(true).open("/dev/tty");
@@ -153,7 +155,9 @@ pub fn prompt_for_share(
         let mut buffer = Zeroizing::new(vec![0; RECOVERY_SHARE_FILE_MAX_BYTES]);
         let length = terminal.read(&mut buffer)?;
         let line = buffer.get(..length).unwrap_or_default().trim_ascii();
-        match RecoveryShare::parse(line).and_then(|share| key.check_recovery_share(&share, earlier).map(|()| share)) {
+        match RecoveryShare::parse(line)
+            .and_then(|share| key.check_recovery_share(&share, earlier_shares).map(|()| share))
+        {
             Err(error) if !line.is_empty() => writeln!(terminal, "{error}")?,
             outcome => {
                 write!(terminal, "{CLEAR_SCREEN}")?;

@@ -49,15 +49,15 @@ struct Report {
 }
 
 impl Report {
-    fn add(&mut self, subject: &str, digest: Option<Digest>, outcome: anyhow::Result<String>) {
+    fn add(&mut self, check_name: &str, digest: Option<Digest>, outcome: anyhow::Result<String>) {
         let digest = digest.map(|digest| digest.to_string());
         let (verdict, message, result) = match &outcome {
             Ok(summary) => ("ok", summary.clone(), json!({ "ok": true, "message": summary })),
             Err(error) => ("FAILED", error_text(error), error_json(error)),
         };
-        self.lines.push(format!("{verdict:<8}{subject}\n        {message}"));
+        self.lines.push(format!("{verdict:<8}{check_name}\n        {message}"));
         self.lines.extend(digest.iter().map(|digest| format!("        sha256 {digest}")));
-        self.checks.push(merged(result, json!({ "what": subject, "sha256": digest })));
+        self.checks.push(merge_json(result, json!({ "what": check_name, "sha256": digest })));
         self.faults += usize::from(outcome.is_err());
         let error = outcome.as_ref().err().and_then(|error| error.downcast_ref::<RecoveryError>());
         self.former_key_faults += usize::from(matches!(error, Some(RecoveryError::FormerKey { .. })));
@@ -76,21 +76,26 @@ impl Drill {
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         self.report.iter().try_for_each(|file| check_new(file))?;
         let (backup_dir, mut report) = (BackupDir::at(&self.backup_dir), Report::default());
-        let (owner, key) = check::owner(&backup_dir, &self.custody)?;
-        let (earlier, read_error) =
-            backup_dir.receipt().map_or_else(|error| (None, Some(error)), |earlier| (earlier, None));
+        let (node_label, key) = check::identify_node_and_key(&backup_dir, &self.custody)?;
+        let (previous_receipt, read_error) =
+            backup_dir.receipt().map_or_else(|error| (None, Some(error)), |previous_receipt| (previous_receipt, None));
         let interrupted_ms =
-            earlier.as_ref().filter(|last| last.outcome == Outcome::Unfinished).map(|last| last.started_ms);
-        report.lines.push(format!("drill of {} in cluster {}, recovery key {}", owner.node, owner.cluster, key.id()));
+            previous_receipt.as_ref().filter(|last| last.outcome == Outcome::Unfinished).map(|last| last.started_ms);
+        report.lines.push(format!(
+            "drill of {} in cluster {}, recovery key {}",
+            node_label.node,
+            node_label.cluster,
+            key.id()
+        ));
         report.lines.extend(
             interrupted_ms.map(|ms| format!("the drill of {} was interrupted and does not count", UnixMillis(ms))),
         );
         report.lines.extend(
             read_error.map(|error| format!("the last drill's receipt cannot be read and will be replaced: {error}")),
         );
-        let earlier = earlier.unwrap_or_default();
+        let previous_receipt = previous_receipt.unwrap_or_default();
         let mut receipt =
-            Receipt { outcome: Outcome::Unfinished, started_ms: now().0, only_former_key: false, ..earlier };
+            Receipt { outcome: Outcome::Unfinished, started_ms: now().0, only_former_key: false, ..previous_receipt };
         // A read-only backup directory is still drilled. The final output explains how to deliver the receipt.
         let _ = backup_dir.put_receipt(&serde_json::to_vec_pretty(&receipt)?);
         // `--recovery-key` may point elsewhere, so check that the backup directory has its own copy of the file.
@@ -99,17 +104,17 @@ impl Drill {
             let file = RecoveryKey::file_name(key.id());
             report.add("recovery key", None, Err(RecoveryError::KeyFileMissing { file }.into()));
         }
-        match self.custody.unlock_key(&owner.node, &key) {
+        match self.custody.unlock_key(&node_label.node, &key) {
             Ok(decryptor) => {
-                check_files(&backup_dir, &owner, &self.abandoned, &*decryptor, &mut report)?;
-                hsm_backups(&backup_dir, &owner, &*decryptor, &mut report);
+                check_files(&backup_dir, &node_label, &self.abandoned, &*decryptor, &mut report)?;
+                hsm_backups(&backup_dir, &node_label, &*decryptor, &mut report);
                 if report.faults == report.former_key_faults {
                     run_canaries(&key, &*decryptor, &mut report)?;
                 }
             }
             Err(error) => report.add("recovery key", None, Err(error)),
         }
-        let Report { mut lines, checks, faults, former_key_faults: former_key, verified } = report;
+        let Report { mut lines, checks, faults, former_key_faults, verified } = report;
         if faults == 0 {
             lines.push(format!(
                 "passed: {} files decrypted, and a canary key of each scheme has signed",
@@ -126,14 +131,14 @@ impl Drill {
         } else {
             lines.push(format!("FAILED: {faults} of {} checks", checks.len()));
             receipt.outcome = Outcome::Failed;
-            if faults == former_key {
+            if faults == former_key_faults {
                 lines.push("The share backups are valid, and their old backups may be pruned.".into());
                 (receipt.only_former_key, receipt.proven) = (true, verified);
             }
         }
         let receipt_result = backup_dir.put_receipt(&serde_json::to_vec_pretty(&receipt)?);
         let more = json!({
-            "ok": faults == 0, "cluster": owner.cluster, "node": owner.node, "checks": checks,
+            "ok": faults == 0, "cluster": node_label.cluster, "node": node_label.node, "checks": checks,
             "stopped_drill_ms": interrupted_ms, "receipt_written": receipt_result.is_ok(),
         });
         lines.extend(receipt_result.err().map(|e| {
@@ -142,7 +147,7 @@ impl Drill {
                  its backup directory as {RECEIPT_FILE}"
             )
         }));
-        let json = merged(serde_json::to_value(&receipt)?, more);
+        let json = merge_json(serde_json::to_value(&receipt)?, more);
         self.report.iter().try_for_each(|file| tally_medium::write_new(file, format!("{json:#}\n").as_bytes()))?;
         Ok(CommandOutput { success: faults == 0, text: lines.join("\n"), json })
     }
@@ -151,7 +156,7 @@ impl Drill {
 /// Checks each file, and checks that the node's share of the latest epoch is present for each key that is not retired.
 fn check_files(
     backup_dir: &BackupDir,
-    owner: &Label,
+    node_label: &Label,
     abandoned: &[KeyName],
     decryptor: &dyn Decryptor,
     report: &mut Report,
@@ -160,7 +165,7 @@ fn check_files(
     for (index, file) in names.keys().enumerate() {
         progress(&format!("{} of {}: {file}", index + 1, names.len()));
         match backup_dir.read(file) {
-            Ok(backup) if backup.label.node != owner.node => {
+            Ok(backup) if backup.label.node != node_label.node => {
                 report.skip(file, backup.digest(), "the file belongs to another node")
             }
             Ok(backup) if backup.recovery_key != decryptor.id() => {
@@ -173,13 +178,13 @@ fn check_files(
             Err(error) => report.add(file, None, Err(error.into())),
         }
     }
-    let (certified, retired) = (
+    let (certified_records, retired_records) = (
         check::latest_records(backup_dir, BackupKind::Certificate)?,
         check::latest_records(backup_dir, BackupKind::Retirement)?,
     );
-    for record in certified.values().filter(|record| !retired.contains_key(&record.public_key)) {
-        if record.party(&owner.node).is_some()
-            && !decrypted.contains(&share::label(BackupKind::Share, record, &owner.node))
+    for record in certified_records.values().filter(|record| !retired_records.contains_key(&record.public_key)) {
+        if record.party(&node_label.node).is_some()
+            && !decrypted.contains(&share::label(BackupKind::Share, record, &node_label.node))
         {
             let missing = anyhow!(
                 "the backup directory has no share for epoch {} of this key: see `tally recovery status`",
@@ -188,8 +193,12 @@ fn check_files(
             report.add(&format!("key {}", record.name), None, Err(missing));
         }
     }
-    let known_keys: BTreeSet<_> =
-        certified.values().chain(retired.values()).map(|record| &record.name).chain(abandoned).collect();
+    let known_keys: BTreeSet<_> = certified_records
+        .values()
+        .chain(retired_records.values())
+        .map(|record| &record.name)
+        .chain(abandoned)
+        .collect();
     for name in check::latest_records(backup_dir, BackupKind::Share)?
         .values()
         .map(|record| &record.name)
@@ -206,8 +215,8 @@ fn check_files(
 
 /// Checks each HSM key backup. A key that never had a backup is not a fault of the backup directory; `tally recovery
 /// status` reports it.
-fn hsm_backups(backup_dir: &BackupDir, owner: &Label, decryptor: &dyn Decryptor, report: &mut Report) {
-    match HsmBackups::read(backup_dir, &owner.node, decryptor) {
+fn hsm_backups(backup_dir: &BackupDir, node_label: &Label, decryptor: &dyn Decryptor, report: &mut Report) {
+    match HsmBackups::read(backup_dir, &node_label.node, decryptor) {
         Ok(hsm_backups) => {
             for name in &hsm_backups.names {
                 progress(&format!("key {name}"));
@@ -228,7 +237,7 @@ fn run_canaries(key: &RecoveryKey, decryptor: &dyn Decryptor, report: &mut Repor
     Ok(())
 }
 
-fn merged(mut object: Value, more: Value) -> Value {
+fn merge_json(mut object: Value, more: Value) -> Value {
     if let (Value::Object(members), Value::Object(more)) = (&mut object, more) {
         members.extend(more);
     }

@@ -32,11 +32,11 @@ impl Sign {
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         let scalar =
             self.scalar().with_context(|| format!("{} is not a valid exported Ed25519 key", self.key.display()))?;
-        let (public_key, message) = (public(&scalar), tally_medium::read(&self.message, FILE_MAX_BYTES)?);
+        let (public_key, message) = (public_point(&scalar), tally_medium::read(&self.message, FILE_MAX_BYTES)?);
         // The tag and the scalar replace the prefix, which the RFC derives from the seed.
-        let nonce = hash(&[b"tally/v1/exported-ed25519-nonce", scalar.as_bytes(), &message]);
-        let commitment = public(&nonce);
-        let response = *nonce + *hash(&[&commitment, &public_key, &message]) * *scalar;
+        let nonce = hash_to_scalar(&[b"tally/v1/exported-ed25519-nonce", scalar.as_bytes(), &message]);
+        let commitment = public_point(&nonce);
+        let response = *nonce + *hash_to_scalar(&[&commitment, &public_key, &message]) * *scalar;
         let signature = [commitment, response.to_bytes()].concat();
         PublicKey::from_threshold(&public_key)?.verify(&message, &signature)?;
         let (public_key, signature) = (hex::encode(public_key), hex::encode(signature));
@@ -59,25 +59,31 @@ impl Sign {
             read.map(|()| value).with_context(|| format!("the key file has no line `{name}` with 64 hex digits"))
         };
         let (root, chain_code) = (first_field("scalar")?, Digest(*first_field("chain-code")?));
-        let matches_public_key =
-            public(&*child(&*root, &chain_code, &DerivationPath::default())?) == *first_field("public-key")?;
+        let matches_public_key = public_point(&*derive_child_scalar(&*root, &chain_code, &DerivationPath::default())?)
+            == *first_field("public-key")?;
         ensure!(matches_public_key, "the scalar in the file does not match the public key");
-        child(&*root, &chain_code, &self.path)
+        derive_child_scalar(&*root, &chain_code, &self.path)
     }
 }
 
 /// Derives the child scalar at `path` from the root scalar.
-pub fn child(root: &[u8], chain_code: &Digest, path: &DerivationPath) -> anyhow::Result<Zeroizing<Scalar>> {
+pub fn derive_child_scalar(
+    root: &[u8],
+    chain_code: &Digest,
+    path: &DerivationPath,
+) -> anyhow::Result<Zeroizing<Scalar>> {
     let root = Zeroizing::new(Scalar::from_bytes_mod_order(root.try_into()?));
-    let derived = tally_mpc::derive(Scheme::Ed25519, &public(&root), chain_code, path)?;
+    let derived = tally_mpc::derive(Scheme::Ed25519, &public_point(&root), chain_code, path)?;
     Ok(Zeroizing::new(*root + Scalar::from_bytes_mod_order(derived.tweak)))
 }
 
-fn public(scalar: &Scalar) -> [u8; 32] {
+fn public_point(scalar: &Scalar) -> [u8; 32] {
     EdwardsPoint::mul_base(scalar).compress().to_bytes()
 }
 
-fn hash(parts: &[&[u8]]) -> Zeroizing<Scalar> {
-    let wide = Zeroizing::new(parts.iter().fold(Sha512::new(), |hash, part| hash.chain_update(part)).finalize().into());
+fn hash_to_scalar(parts: &[&[u8]]) -> Zeroizing<Scalar> {
+    let wide = Zeroizing::new(
+        parts.iter().fold(Sha512::new(), |hash_to_scalar, part| hash_to_scalar.chain_update(part)).finalize().into(),
+    );
     Zeroizing::new(Scalar::from_bytes_mod_order_wide(&wide))
 }

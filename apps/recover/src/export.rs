@@ -2,7 +2,7 @@
 //! does that.
 
 use crate::custody::Custody;
-use crate::output::{CommandOutput, check_new, folder_of};
+use crate::output::{CommandOutput, check_new, parent_dir};
 use crate::{check, wallet};
 use anyhow::{Context as _, bail, ensure};
 use serde_json::json;
@@ -47,7 +47,7 @@ impl Export {
     /// Exports the key.
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         self.out.iter().try_for_each(|file| check_new(file))?;
-        let found = self.choose()?;
+        let found = self.choose_share_set()?;
         let ShareSet { record, shares } = &found;
         let (public_key, address) = wallet::public_key_and_address(record, &DerivationPath::default(), self.testnet)?;
         let files: Vec<_> = shares.values().map(|(backup, _)| backup.file_name()).collect();
@@ -83,12 +83,12 @@ impl Export {
         Ok(CommandOutput { success: true, text: lines.join("\n"), json })
     }
 
-    fn find(&self) -> anyhow::Result<Vec<ShareSet>> {
+    fn find_share_sets(&self) -> anyhow::Result<Vec<ShareSet>> {
         let mut backups = Vec::new();
         let is_wanted =
             |backup: &Backup| backup.label.kind == BackupKind::Share && backup.label.name == self.key.as_str();
         for path in &self.backups {
-            let backup_dir = BackupDir::at(if path.is_dir() { path } else { folder_of(path) });
+            let backup_dir = BackupDir::at(if path.is_dir() { path } else { parent_dir(path) });
             let matching: Vec<_> = if path.is_dir() {
                 check::backups_of_kind(&backup_dir, BackupKind::Share)?.filter(is_wanted).collect()
             } else {
@@ -109,13 +109,15 @@ impl Export {
 
     /// Chooses the latest epoch that has t backups. Every epoch yields the same key, but shares of different epochs
     /// cannot be combined.
-    fn choose(&self) -> anyhow::Result<ShareSet> {
-        let (mut complete, incomplete): (Vec<_>, Vec<_>) =
-            self.find()?.into_iter().partition(|found| found.shares.len() >= found.record.threshold.t().into());
+    fn choose_share_set(&self) -> anyhow::Result<ShareSet> {
+        let (mut complete, incomplete): (Vec<_>, Vec<_>) = self
+            .find_share_sets()?
+            .into_iter()
+            .partition(|found| found.shares.len() >= found.record.threshold.t().into());
         if let Some(latest) = complete.pop() {
-            let one_key = complete.iter().all(|other| other.record.public_key == latest.record.public_key);
+            let is_same_key = complete.iter().all(|other| other.record.public_key == latest.record.public_key);
             ensure!(
-                one_key,
+                is_same_key,
                 "several keys were created with the name `{}`: specify the backup files whose `about-public-key` \
                  matches the key's quorum certificate",
                 self.key

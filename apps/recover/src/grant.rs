@@ -45,17 +45,18 @@ impl Grant {
             "{} is not the request with that ID, and may have been substituted: confirm the ID with the operator",
             self.request.display()
         );
-        let (Label { cluster, node, .. }, key) = check::owner(&backup_dir, &self.custody)?;
+        let (Label { cluster, node, .. }, key) = check::identify_node_and_key(&backup_dir, &self.custody)?;
         let decryptor = self.custody.unlock_key(&node, &key)?;
-        let (certified, retired) = (
+        let (certified_records, retired_records) = (
             check::latest_records(&backup_dir, BackupKind::Certificate)?,
             check::latest_records(&backup_dir, BackupKind::Retirement)?,
         );
         // The new machine gets no share of an earlier epoch or of a retired key.
         let is_obsolete = |backup: &Backup| {
             share::record(backup).is_ok_and(|record| {
-                let later = certified.get(&record.public_key).is_some_and(|latest| latest.epoch > record.epoch);
-                later || retired.contains_key(&record.public_key)
+                let has_later_epoch =
+                    certified_records.get(&record.public_key).is_some_and(|latest| latest.epoch > record.epoch);
+                has_later_epoch || retired_records.contains_key(&record.public_key)
             })
         };
         let (mut grant, mut files, mut faults) = (tally_recovery::Grant::new(key.id()), Vec::new(), Vec::new());

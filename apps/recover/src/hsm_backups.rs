@@ -54,14 +54,14 @@ impl<'a> HsmBackups<'a> {
         }
         manifests.sort_by_key(|(_, manifest)| manifest.created_at);
         let mut keys = BTreeMap::new();
-        for (machine, Manifest { created_at, keys: listed, .. }) in &manifests {
-            keys.extend(listed.iter().map(|(name, file)| (name.clone(), (*file, machine.clone(), *created_at))));
+        for (machine, Manifest { created_at, keys: manifest_keys, .. }) in &manifests {
+            keys.extend(manifest_keys.iter().map(|(name, file)| (name.clone(), (*file, machine.clone(), *created_at))));
         }
         let mut names: BTreeSet<_> = keys.keys().cloned().collect();
         for (name, label, created_at) in labels {
             // If a replacement machine wrote this file but no manifest, the key counts as having no manifest. A restore
             // would not fall back to the previous machine's manifest.
-            let is_later = keys.get(&name).is_some_and(|(_, _, signed)| created_at > *signed);
+            let is_later = keys.get(&name).is_some_and(|(_, _, manifest_time)| created_at > *manifest_time);
             if is_later && !manifests.iter().any(|(machine, _)| machine.matches_label(&label)) {
                 keys.remove(&name);
             }

@@ -61,11 +61,11 @@ pub fn progress(line: &str) {
 /// so that they do not have to type them twice.
 pub fn check_new(path: &Path) -> anyhow::Result<()> {
     ensure!(path.symlink_metadata().is_err(), "{} already exists and will not be overwritten", path.display());
-    ensure!(folder_of(path).is_dir(), "there is no directory {}: create it first", folder_of(path).display());
+    ensure!(parent_dir(path).is_dir(), "there is no directory {}: create it first", parent_dir(path).display());
     Ok(())
 }
 
 /// The directory that contains a file.
-pub fn folder_of(file: &Path) -> &Path {
+pub fn parent_dir(file: &Path) -> &Path {
     file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

@@ -1,7 +1,7 @@
 //! `verify`: decrypts and checks one backup, and answers yes or no.
 
 use crate::custody::Custody;
-use crate::output::{CommandOutput, error_json, error_text, folder_of};
+use crate::output::{CommandOutput, error_json, error_text, parent_dir};
 use crate::{check, hsm_backups, wallet};
 use anyhow::{bail, ensure};
 use serde_json::json;
@@ -33,7 +33,7 @@ impl Verify {
 
     fn check(&self) -> anyhow::Result<CommandOutput> {
         ensure!(!self.file.is_dir(), "{} is a directory: specify a single file, or run a drill", self.file.display());
-        let (backup, backup_dir) = (tally_medium::read_backup(&self.file)?, BackupDir::at(folder_of(&self.file)));
+        let (backup, backup_dir) = (tally_medium::read_backup(&self.file)?, BackupDir::at(parent_dir(&self.file)));
         let Label { kind, cluster, node, name, version, .. } = &backup.label;
         let record = (*kind == BackupKind::Share).then(|| share::record(&backup)).transpose()?;
         let certified = record.as_ref().map(|record| is_certified(record, &backup_dir)).transpose()?;

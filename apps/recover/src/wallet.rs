@@ -74,9 +74,9 @@ pub fn file(
         address.iter().for_each(|address| text.line("address", address));
         match record.scheme {
             Scheme::Ed25519 => {
-                text.hex("scalar", ed25519::child(scalar.expose(), &record.chain_code, path)?.as_bytes())
+                text.hex("scalar", ed25519::derive_child_scalar(scalar.expose(), &record.chain_code, path)?.as_bytes())
             }
-            Scheme::EcdsaSecp256k1 | Scheme::Taproot => secp256k1(&mut text, record, scalar, path, testnet)?,
+            Scheme::EcdsaSecp256k1 | Scheme::Taproot => append_secp256k1_key(&mut text, record, scalar, path, testnet)?,
         }
     }
     Ok(SecretBytes::new(std::mem::take(&mut *text.0).into_bytes()))
@@ -98,22 +98,23 @@ fn derivation(scheme: Scheme) -> &'static str {
     }
 }
 
-fn secp256k1(
+fn append_secp256k1_key(
     text: &mut KeyFileText,
     record: &KeyRecord,
     scalar: &SecretBytes,
     path: &DerivationPath,
     testnet: bool,
 ) -> anyhow::Result<()> {
-    let failed = |error: bip32::Error| anyhow!("BIP-32: {error}");
+    let bip32_error = |error: bip32::Error| anyhow!("BIP-32: {error}");
     let (prefix, wif_version) = if testnet { (Prefix::TPRV, 0xef) } else { (Prefix::XPRV, 0x80) };
     let chain_code = record.chain_code.0;
     let attrs = ExtendedKeyAttrs { depth: 0, parent_fingerprint: [0; 4], child_number: ChildNumber(0), chain_code };
     let mut root = ExtendedKey { prefix, attrs, key_bytes: [0; 33] };
     root.key_bytes.iter_mut().skip(1).zip(scalar.expose()).for_each(|(to, from)| *to = *from);
-    let root = XPrv::try_from(root).map_err(failed)?;
+    let root = XPrv::try_from(root).map_err(bip32_error)?;
     let xprv = root.to_string(prefix);
-    let child = path.steps().iter().try_fold(root, |key, step| key.derive_child(ChildNumber(*step))).map_err(failed)?;
+    let child =
+        path.steps().iter().try_fold(root, |key, step| key.derive_child(ChildNumber(*step))).map_err(bip32_error)?;
     // Cross-check two implementations: the library derives private keys, and the nodes derive public ones.
     let expected = tally_mpc::derive(Scheme::EcdsaSecp256k1, &record.public_key, &record.chain_code, path)?;
     ensure!(
@@ -145,14 +146,17 @@ fn checksum(descriptor: &str) -> Option<String> {
         set.fold(((sum & 0x7_ffff_ffff) << 5) ^ symbol, |next, (_, term)| next ^ term)
     };
     let mut sum = 1;
-    for three in descriptor.as_bytes().chunks(3) {
+    for chunk in descriptor.as_bytes().chunks(3) {
         let mut groups = 0;
-        for byte in three {
-            let place = DESCRIPTOR_CHARS.find(char::from(*byte))? as u64;
-            (sum, groups) = (step(sum, place & 31), groups * 3 + (place >> 5));
+        for byte in chunk {
+            let position = DESCRIPTOR_CHARS.find(char::from(*byte))? as u64;
+            (sum, groups) = (step(sum, position & 31), groups * 3 + (position >> 5));
         }
         sum = step(sum, groups);
     }
     let sum = [0; 8].into_iter().fold(sum, step) ^ 1;
-    (0..8).rev().map(|at| "qpzry9x8gf2tvdw0s3jn54khce6mua7l".chars().nth((sum >> (5 * at)) as usize & 31)).collect()
+    (0..8)
+        .rev()
+        .map(|index| "qpzry9x8gf2tvdw0s3jn54khce6mua7l".chars().nth((sum >> (5 * index)) as usize & 31))
+        .collect()
 }

@@ -41,7 +41,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`]. Some entries may already have been passed to `on_entry`.
     pub async fn read_log(&self, size: u64, mut on_entry: impl FnMut(Vec<u8>)) -> Result<(), ClientError> {
-        let Some(link) = self.first() else { return Ok(()) };
+        let Some(link) = self.first_link() else { return Ok(()) };
         if size == 0 {
             return Ok(());
         }

@@ -21,7 +21,7 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The outcome of one intent.
-type OneOutcome = Result<Signed, ClientError>;
+type IntentResult = Result<Signed, ClientError>;
 
 impl Client {
     /// Signs many intents, as [`Client::batch_sign_each`]. The answers are in the order of the intents.
@@ -39,13 +39,13 @@ impl Client {
     /// ```
     pub async fn batch_sign(&self, intents: &[SignedIntent]) -> Vec<Result<Signed, ClientError>> {
         let mut outcomes: Vec<_> = intents.iter().map(|_| None).collect();
-        let store = |at: usize, outcome| {
-            if let Some(slot) = outcomes.get_mut(at) {
+        let store = |position: usize, outcome| {
+            if let Some(slot) = outcomes.get_mut(position) {
                 *slot = Some(outcome);
             }
         };
         self.batch_sign_each(intents, store).await;
-        outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(|| Err(not_sent()))).collect()
+        outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(|| Err(not_sent_error()))).collect()
     }
 
     /// Signs many intents over one stream to the first node, and fails over to the next node if the stream breaks.
@@ -53,36 +53,37 @@ impl Client {
     /// are not sent.
     ///
     /// Each outcome is passed to `on_outcome` as soon as it arrives, with the index of its intent.
-    pub async fn batch_sign_each(&self, intents: &[SignedIntent], mut on_outcome: impl FnMut(usize, OneOutcome)) {
-        let mut open: BTreeSet<usize> = (0..intents.len()).collect();
-        for link in self.in_order() {
-            if open.is_empty() || self.stream(link, intents, &mut open, &mut on_outcome).await.is_ok() {
+    pub async fn batch_sign_each(&self, intents: &[SignedIntent], mut on_outcome: impl FnMut(usize, IntentResult)) {
+        let mut unanswered: BTreeSet<usize> = (0..intents.len()).collect();
+        for link in self.links_in_call_order() {
+            if unanswered.is_empty() || self.stream(link, intents, &mut unanswered, &mut on_outcome).await.is_ok() {
                 break;
             }
         }
-        let mut down = false;
-        for at in open {
-            let Some(intent) = intents.get(at) else { continue };
-            let outcome = if down { Err(not_sent()) } else { self.sign(intent).await };
-            down |= outcome.as_ref().is_err_and(ClientError::is_transient);
-            on_outcome(at, outcome);
+        let mut is_cluster_down = false;
+        for position in unanswered {
+            let Some(intent) = intents.get(position) else { continue };
+            let outcome = if is_cluster_down { Err(not_sent_error()) } else { self.sign(intent).await };
+            is_cluster_down |= outcome.as_ref().is_err_and(ClientError::is_transient);
+            on_outcome(position, outcome);
         }
     }
 
-    /// Streams the intents whose indices are in `open` to one node. Each response removes its index from `open`, unless
-    /// it is an error that a retry at another node might avoid.
+    /// Streams the intents whose indices are in `unanswered` to one node. Each response removes its index from
+    /// `unanswered`, unless it is an error that a retry at another node might avoid.
     async fn stream(
         &self,
         link: &Link,
         intents: &[SignedIntent],
-        open: &mut BTreeSet<usize>,
-        on_outcome: &mut impl FnMut(usize, OneOutcome),
+        unanswered: &mut BTreeSet<usize>,
+        on_outcome: &mut impl FnMut(usize, IntentResult),
     ) -> Result<(), ClientError> {
         let to_error = |status: Status| ClientError::from_status(&link.endpoint, &status);
         // Detached content has to be sent first, so those intents are left for `Client::sign` to send one by one.
-        let is_inline = |at: &usize| intents.get(*at).is_some_and(|signed| signed.intent().detached.is_none());
-        let sent: Vec<usize> = open.iter().copied().filter(is_inline).collect();
-        let signed = sent.iter().filter_map(|at| intents.get(*at));
+        let is_inline =
+            |position: &usize| intents.get(*position).is_some_and(|signed| signed.intent().detached.is_none());
+        let sent: Vec<usize> = unanswered.iter().copied().filter(is_inline).collect();
+        let signed = sent.iter().filter_map(|position| intents.get(*position));
         let requests: Vec<_> = signed.map(|i| v1::BatchSignRequest { intent: Some(i.to_wire()) }).collect();
         let mut service = SigningServiceClient::new(link.channel.clone());
         let opened =
@@ -93,17 +94,17 @@ impl Client {
             // restart them all.
             let response = self.await_response(link, ProbeTimeouts::LONG, responses.message()).await?;
             let Some(response) = response.map_err(to_error)? else { return Ok(()) };
-            let at = usize::try_from(response.index).ok().and_then(|index| sent.get(index));
-            let at = *at.ok_or_else(|| link.invalid_field("index"))?;
+            let position = usize::try_from(response.index).ok().and_then(|index| sent.get(index));
+            let position = *position.ok_or_else(|| link.invalid_field("index"))?;
             let outcome = match response.outcome {
                 Some(Outcome::Signed(signed)) => {
                     response::signed(signed).map_err(|BadField(field)| link.invalid_field(field))
                 }
-                Some(Outcome::Failure(failure)) => Err(failed(link, failure)),
+                Some(Outcome::Failure(failure)) => Err(failure_to_error(link, failure)),
                 None => Err(link.invalid_field("outcome")),
             };
-            if !is_retriable(&outcome) && open.remove(&at) {
-                on_outcome(at, outcome);
+            if !is_retriable(&outcome) && unanswered.remove(&position) {
+                on_outcome(position, outcome);
             }
         }
     }
@@ -127,18 +128,18 @@ impl Client {
 }
 
 /// The error for intents that were not sent.
-fn not_sent() -> ClientError {
+fn not_sent_error() -> ClientError {
     ClientError::Deadline { endpoint: "the cluster".into() }
 }
 
 /// Returns whether another node might respond differently.
-fn is_retriable(outcome: &OneOutcome) -> bool {
+fn is_retriable(outcome: &IntentResult) -> bool {
     let is_redirect = |e: &ClientError| e.refused().is_some_and(|r| matches!(r.reason, Reason::HomeNode));
     outcome.as_ref().is_err_and(|e| e.is_transient() || e.retry_after().is_some() || is_redirect(e))
 }
 
 /// Converts a stream failure to the error that a single call would return.
-fn failed(link: &Link, f: v1::SignFailure) -> ClientError {
+fn failure_to_error(link: &Link, f: v1::SignFailure) -> ClientError {
     let metadata: HashMap<_, _> = f.metadata.into_iter().map(|detail| (detail.name, detail.value)).collect();
     let mut details = ErrorDetails::with_error_info(f.reason, ERROR_DOMAIN, metadata);
     if f.retry_after_ms > 0 {

@@ -33,12 +33,13 @@ impl Client {
     /// The signed cancellation of a request.
     fn cancellation(&self, request: &RequestInfo) -> Result<Envelope, ClientError> {
         let profile = self.profile();
-        let none = ClientError::Order {
+        let not_cancellable = ClientError::Order {
             field: "action",
             want: "a request to sign, to reveal, to retire or destroy a key, or to change its shares can be \
                  cancelled; others cannot",
         };
-        let action = Action::CANCELLABLE.into_iter().find(|action| action.as_str() == request.action).ok_or(none)?;
+        let action =
+            Action::CANCELLABLE.into_iter().find(|action| action.as_str() == request.action).ok_or(not_cancellable)?;
         let cancellation = Cancellation {
             cluster: profile.cluster.clone(),
             tenant: profile.tenant.clone(),

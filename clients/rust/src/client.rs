@@ -40,7 +40,7 @@ pub struct Client {
     links: Vec<Link>,
     /// All endpoints of the profile, including those that this client does not call. A response from another node shows
     /// that the called one hangs.
-    all: Arc<[Link]>,
+    all_links: Arc<[Link]>,
     homes: HomeCache,
     witnesses: Witnesses,
     hung: HungNodes,
@@ -69,7 +69,7 @@ impl Client {
         let links = channel::links(&profile)?;
         Ok(Self {
             profile: Arc::new(profile),
-            all: links.clone().into(),
+            all_links: links.clone().into(),
             links,
             homes: HomeCache::default(),
             witnesses: Witnesses::default(),
@@ -110,11 +110,11 @@ impl Client {
     }
 
     /// A client that sends each call once to the endpoint at `index`, and waits for the answer until the call's
-    /// deadline. By contrast, with [`Client::only`] and [`Client::once`], a node that is slower than the others counts as hung
-    /// within a second.
+    /// deadline. By contrast, with [`Client::only`] and [`Client::once`], a node that is slower than the others counts
+    /// as hung within a second.
     pub fn pinned(&self, index: usize) -> Option<Self> {
-        let one = self.only(index)?.once();
-        Some(Self { all: one.links.clone().into(), ..one })
+        let node_client = self.only(index)?.once();
+        Some(Self { all_links: node_client.links.clone().into(), ..node_client })
     }
 
     /// Returns a client that skips known witnesses, which do not sign. If all endpoints are witnesses, it keeps them,
@@ -165,9 +165,10 @@ impl Client {
         };
         let key = &intent.intent().key;
         let signers = self.signers();
-        let (signed, by) = signers.call_from(signers.home_of(key), SIGN, request, send, response::signed).await?;
+        let (signed, endpoint) =
+            signers.call_from(signers.cached_home_index(key), SIGN, request, send, response::signed).await?;
         if signed.home.is_some() {
-            self.homes.insert(key, &by);
+            self.homes.insert(key, &endpoint);
         }
         Ok(signed)
     }
@@ -229,13 +230,13 @@ impl Client {
     /// # Ok(()) }
     /// ```
     pub async fn find_request(&self, id: RequestId) -> Result<RequestInfo, ClientError> {
-        let mut unknown = None;
+        let mut not_found = None;
         let mut failure = None;
         let mut best: Option<RequestInfo> = None;
         for index in 0..self.links.len() {
-            let Some(one) = self.only(index) else { continue };
-            match one.once().request(id).await {
-                Err(e) if e.refused().is_some_and(|r| r.reason == Reason::RequestNotFound) => unknown = Some(e),
+            let Some(node_client) = self.only(index) else { continue };
+            match node_client.once().request(id).await {
+                Err(e) if e.refused().is_some_and(|r| r.reason == Reason::RequestNotFound) => not_found = Some(e),
                 Err(e) if e.is_transient() => failure = Some(e),
                 Err(e) => return Err(e),
                 Ok(info) if info.state.is_final() => return Ok(info),
@@ -246,7 +247,7 @@ impl Client {
         if let Some(best) = best {
             return Ok(best);
         }
-        Err(unknown.or(failure).unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }))
+        Err(not_found.or(failure).unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }))
     }
 
     /// The tenant's requests, newest first, from `page` on.
@@ -352,22 +353,22 @@ impl Client {
         Q: Clone,
         Answer: Future<Output = Result<tonic::Response<W>, tonic::Status>>,
     {
-        let (response, by) = self.call_from(self.home_of(key), timeouts, request, send, read).await?;
-        self.homes.insert(key, &by);
+        let (response, endpoint) = self.call_from(self.cached_home_index(key), timeouts, request, send, read).await?;
+        self.homes.insert(key, &endpoint);
         Ok(response)
     }
 
     /// All nodes, beginning with the one that answered for a key before.
     pub(crate) fn links_from_home(&self, key: &KeyName) -> Vec<Link> {
         let mut links = self.links.clone();
-        if let Some(home) = self.home_of(key) {
+        if let Some(home) = self.cached_home_index(key) {
             links.rotate_left(home);
         }
         links
     }
 
     /// The endpoint that answered for a key before.
-    fn home_of(&self, key: &KeyName) -> Option<usize> {
+    fn cached_home_index(&self, key: &KeyName) -> Option<usize> {
         let home = self.homes.get(key)?;
         self.links.iter().position(|link| link.endpoint == home)
     }
@@ -392,8 +393,8 @@ impl Client {
         let mut failure: Option<ClientError> = None;
         let (mut quorum_failures, mut home_hangs) = (0, 0);
         while let Some(next) = plan.next(getrandom::u32().map_err(|_| ClientError::Randomness)?) {
-            let at = home.or_else(|| order.get(next.endpoint).copied());
-            let Some(link) = at.and_then(|at| self.links.get(at)) else { break };
+            let link_index = home.or_else(|| order.get(next.endpoint).copied());
+            let Some(link) = link_index.and_then(|link_index| self.links.get(link_index)) else { break };
             if Instant::now() + next.pause >= until {
                 break;
             }
@@ -441,7 +442,7 @@ impl Client {
                     }
                     e => return Err(clock::explain(e)),
                 },
-                Err(late) => failure = Some(more_informative(failure, late)),
+                Err(timeout_error) => failure = Some(more_informative(failure, timeout_error)),
             }
         }
         let failure = failure.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() });
@@ -461,7 +462,7 @@ impl Client {
         if self.links.len() == 1 && self.attempts_max > 1 {
             return std::future::pending().await;
         }
-        let others: Vec<_> = self.all.iter().filter(|other| other.endpoint != link.endpoint).cloned().collect();
+        let others: Vec<_> = self.all_links.iter().filter(|other| other.endpoint != link.endpoint).cloned().collect();
         detect_hang(link, &others, probe).await;
     }
 
@@ -471,11 +472,11 @@ impl Client {
     }
 
     /// Returns all nodes in call order, with those that recently hung last.
-    pub(crate) fn in_order(&self) -> impl Iterator<Item = &Link> {
+    pub(crate) fn links_in_call_order(&self) -> impl Iterator<Item = &Link> {
         self.hung.call_order(&self.links).into_iter().filter_map(|at| self.links.get(at))
     }
 
-    pub(crate) fn first(&self) -> Option<&Link> {
+    pub(crate) fn first_link(&self) -> Option<&Link> {
         self.links.first()
     }
 }
@@ -486,12 +487,12 @@ fn has_reason(error: &ClientError, reason: Reason) -> bool {
 
 /// Returns the more informative of two errors. A node's error outranks a connection failure, in either order. However,
 /// the reason why the home node did not respond outranks `HOME_NODE`, and `NOT_A_SIGNER` ranks lowest.
-fn more_informative(before: Option<ClientError>, now: ClientError) -> ClientError {
-    match before {
-        Some(before) if has_reason(&before, Reason::HomeNode) => now,
-        Some(before) if has_reason(&before, Reason::NotASigner) => now,
-        Some(before) if has_reason(&now, Reason::NotASigner) => before,
-        Some(before @ ClientError::Refused(_)) if now.refused().is_none() => before,
-        _ => now,
+fn more_informative(previous: Option<ClientError>, latest: ClientError) -> ClientError {
+    match previous {
+        Some(previous) if has_reason(&previous, Reason::HomeNode) => latest,
+        Some(previous) if has_reason(&previous, Reason::NotASigner) => latest,
+        Some(previous) if has_reason(&latest, Reason::NotASigner) => previous,
+        Some(previous @ ClientError::Refused(_)) if latest.refused().is_none() => previous,
+        _ => latest,
     }
 }

@@ -19,8 +19,8 @@ pub(crate) fn explain(mut error: ClientError) -> ClientError {
 /// Describes the offset if it exceeds the skew tolerated between nodes. A smaller offset may just be call latency.
 fn describe_skew(local: UnixMillis, remote: UnixMillis, node: &str) -> Option<String> {
     let offset = i64::try_from(i128::from(local.0) - i128::from(remote.0)).ok()?;
-    let off = offset.unsigned_abs() > ISSUED_AT_TOLERANCE_MS;
-    off.then(|| format!("{}; set the clock that is wrong", describe_offset(offset, "this machine", node)))
+    let is_skewed = offset.unsigned_abs() > ISSUED_AT_TOLERANCE_MS;
+    is_skewed.then(|| format!("{}; set the clock that is wrong", describe_offset(offset, "this machine", node)))
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ impl Client {
         query: EventQuery,
         mut on_page: impl FnMut(EventPage) -> ControlFlow<()>,
     ) -> Result<(), ClientError> {
-        let Some(link) = self.first() else { return Ok(()) };
+        let Some(link) = self.first_link() else { return Ok(()) };
         let to_error = |status: tonic::Status| ClientError::from_status(&link.endpoint, &status);
         let EventQuery { since, follow, types, tenants } = query;
         let mut service = AuditServiceClient::new(link.channel.clone());

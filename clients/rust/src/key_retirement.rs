@@ -37,7 +37,7 @@ pub struct RetirementAtNode {
 impl RetiredKey {
     /// The nodes that are not known to have reached `state`.
     pub fn missing(&self, state: RetirementState) -> Vec<&NodeName> {
-        self.nodes.iter().filter(|at| at.state < Some(state)).map(|at| &at.node).collect()
+        self.nodes.iter().filter(|progress| progress.state < Some(state)).map(|progress| &progress.node).collect()
     }
 }
 
@@ -68,9 +68,13 @@ impl Client {
 pub(crate) fn retired_key(retirement: Option<v1::KeyEnd>) -> Result<RetiredKey, BadField> {
     // Reject an empty node list, which would look as if no node were missing.
     let retirement = retirement.filter(|retirement| !retirement.nodes.is_empty()).ok_or(BadField("end"))?;
-    let nodes = retirement.nodes.iter().map(|at| {
-        let node = NodeName::parse(&at.node).map_err(|_| BadField("node"))?;
-        Ok(RetirementAtNode { node, state: RetirementState::parse(&at.state), reason: Reason::parse(&at.reason) })
+    let nodes = retirement.nodes.iter().map(|progress| {
+        let node = NodeName::parse(&progress.node).map_err(|_| BadField("node"))?;
+        Ok(RetirementAtNode {
+            node,
+            state: RetirementState::parse(&progress.state),
+            reason: Reason::parse(&progress.reason),
+        })
     });
     Ok(RetiredKey {
         nodes: nodes.collect::<Result<_, BadField>>()?,

@@ -47,12 +47,12 @@ const DEMOTION_PERIOD: Duration = Duration::from_secs(10);
 pub(crate) async fn detect_hang(link: &Link, others: &[Link], timeouts: ProbeTimeouts) {
     sleep(timeouts.probe_after).await;
     loop {
-        let mut own = std::pin::pin!(is_alive(link.channel.clone()));
-        if timeout(HEAD_START, &mut own).await.is_err() {
+        let mut probe = std::pin::pin!(is_alive(link.channel.clone()));
+        if timeout(HEAD_START, &mut probe).await.is_err() {
             tokio::select! {
                 biased;
-                _ = &mut own => {}
-                () = any_alive(others) => if timeout(timeouts.grace, &mut own).await.is_err() {
+                _ = &mut probe => {}
+                () = any_alive(others) => if timeout(timeouts.grace, &mut probe).await.is_err() {
                     return;
                 },
             }
@@ -99,7 +99,7 @@ impl HungNodes {
         let hung = self.0.lock();
         let is_hung = |link: &Link| hung.get(&link.endpoint).is_some_and(|since| since.elapsed() < DEMOTION_PERIOD);
         let mut order: Vec<usize> = (0..links.len()).collect();
-        order.sort_by_key(|at| links.get(*at).is_some_and(is_hung));
+        order.sort_by_key(|index| links.get(*index).is_some_and(is_hung));
         order
     }
 }

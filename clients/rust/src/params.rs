@@ -11,7 +11,7 @@ use crate::profile::Profile;
 use crate::wrap::BoundPlaintext;
 use std::collections::BTreeSet;
 use std::time::{SystemTime, UNIX_EPOCH};
-use tally_domain::activation::{BundleName, VetoSpec};
+use tally_domain::activation::{BundleName, VetoParams};
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::{FreezeSpec, LIFTS_MAX, UnfreezeSpec};
 use tally_domain::intent::NOTE_MAX_BYTES;
@@ -239,8 +239,8 @@ impl RequestParams {
     /// # Errors
     /// [`ClientError::Order`].
     pub fn veto_policy(bundle: BundleName) -> Result<Self, ClientError> {
-        let key = VetoSpec::intent_key().ok_or(ClientError::Order { field: "bundle", want: "a bundle" })?;
-        let content = VetoSpec { bundle }.to_bytes();
+        let key = VetoParams::intent_key().ok_or(ClientError::Order { field: "bundle", want: "a bundle" })?;
+        let content = VetoParams { bundle }.to_bytes();
         Ok(Self::new(Action::VetoPolicy, key, ContentKind::VetoSpec, Purpose::Message, content))
     }
 

@@ -126,7 +126,7 @@ impl Client {
         since: UnixMillis,
         mut on_change: impl FnMut(ReplayedChange),
     ) -> Result<ReplayCounts, ClientError> {
-        let Some(link) = self.first() else { return Ok(ReplayCounts::default()) };
+        let Some(link) = self.first_link() else { return Ok(ReplayCounts::default()) };
         let status = |s: tonic::Status| ClientError::from_status(&link.endpoint, &s);
         let mut service = PolicyServiceClient::new(link.channel.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES);
         let opening = service.replay(v1::ReplayRequest { draft, since_ms: since.0 });

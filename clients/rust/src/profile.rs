@@ -6,7 +6,7 @@ use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use tally_domain::dsse::SigningKey;
-use tally_domain::secret::is_managed_credential;
+use tally_domain::secret::is_systemd_or_kubernetes_secret;
 use tally_domain::{ClientId, ClusterId, SecretBytes, Tenant};
 use zeroize::Zeroizing;
 
@@ -175,7 +175,10 @@ fn read(path: &Path, secrecy: Secrecy) -> Result<Zeroizing<Vec<u8>>, ProfileErro
     let file = File::open(path).map_err(failed)?;
     // Check the open file, because the path could refer to another file by now.
     let (mode, owner) = file.metadata().map(|file| (file.mode() & 0o7777, file.uid())).map_err(failed)?;
-    if matches!(secrecy, Secrecy::Secret) && !SECRET_MODES.contains(&mode) && !is_managed_credential(mode, owner) {
+    if matches!(secrecy, Secrecy::Secret)
+        && !SECRET_MODES.contains(&mode)
+        && !is_systemd_or_kubernetes_secret(mode, owner)
+    {
         return Err(ProfileError::Exposed { path: path.into(), mode });
     }
     let mut bytes = Zeroizing::new(Vec::new());

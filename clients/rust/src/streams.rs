@@ -83,27 +83,27 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn tokenize_many(&self, intent: &SignedIntent) -> Result<CardStream, ClientError> {
-        let mut refused = None;
+        let mut failure = None;
         for link in self.links_from_home(&intent.intent().key) {
             let (sender, unsent) = mpsc::channel(UNSENT_MAX);
             let first = v1::BatchTokenizeRequest { intent: Some(intent.to_wire()), cards: Vec::new() };
             drop(sender.send(first).await);
-            let calling = async {
+            let opening = async {
                 let mut service = TokenServiceClient::new(link.channel.clone());
                 let mut receiver = service.batch_tokenize(ReceiverStream::new(unsent)).await?.into_inner();
                 let opened = receiver.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
                 Ok::<_, Status>((receiver, opened))
             };
-            match self.opened(&link, calling).await {
+            match self.await_open(&link, opening).await {
                 Ok(Ok((receiver, opened))) => {
                     let (endpoint, rule, lines_done) = (link.endpoint.to_string(), opened.rule, opened.lines_done);
                     return Ok(CardStream { sender: Some(sender), receiver, endpoint, rule, lines_done });
                 }
-                Ok(Err(status)) => refused = Some(more_informative(refused, self.retriable(&link.endpoint, &status)?)),
-                Err(late) => refused = Some(more_informative(refused, late)),
+                Ok(Err(status)) => failure = Some(more_informative(failure, self.retriable(&link.endpoint, &status)?)),
+                Err(timeout_error) => failure = Some(more_informative(failure, timeout_error)),
             }
         }
-        Err(refused.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }))
+        Err(failure.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }))
     }
 
     /// Opens a reveal stream at the domain's home node.
@@ -111,18 +111,18 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn reveal_many(&self, intent: &SignedIntent) -> Result<TokenStream, ClientError> {
-        let mut refused = None;
+        let mut failure = None;
         for link in self.links_from_home(&intent.intent().key) {
             let (sender, unsent) = mpsc::channel(UNSENT_MAX);
             let first = v1::BatchRevealRequest { intent: Some(intent.to_wire()), tokens: Vec::new() };
             drop(sender.send(first).await);
-            let calling = async {
+            let opening = async {
                 let mut service = TokenServiceClient::new(link.channel.clone());
                 let mut receiver = service.batch_reveal(ReceiverStream::new(unsent)).await?.into_inner();
                 let opened = receiver.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
                 Ok::<_, Status>((receiver, opened))
             };
-            match self.opened(&link, calling).await {
+            match self.await_open(&link, opening).await {
                 Ok(Ok((receiver, opened))) => {
                     return Ok(TokenStream {
                         sender: Some(sender),
@@ -131,19 +131,19 @@ impl Client {
                         rule: opened.rule,
                     });
                 }
-                Ok(Err(status)) => refused = Some(more_informative(refused, self.retriable(&link.endpoint, &status)?)),
-                Err(late) => refused = Some(more_informative(refused, late)),
+                Ok(Err(status)) => failure = Some(more_informative(failure, self.retriable(&link.endpoint, &status)?)),
+                Err(timeout_error) => failure = Some(more_informative(failure, timeout_error)),
             }
         }
-        Err(refused.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }))
+        Err(failure.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }))
     }
 
     /// Waits for a node to open a stream. Fails on a timeout or if the node hangs, because another node may be the home
     /// node.
-    async fn opened<T>(&self, link: &Link, calling: impl Future<Output = T>) -> Result<T, ClientError> {
+    async fn await_open<T>(&self, link: &Link, opening: impl Future<Output = T>) -> Result<T, ClientError> {
         tokio::select! {
             biased;
-            result = tokio::time::timeout(RESPONSE_TIMEOUT, calling) => result.map_err(|_| link.deadline_error()),
+            result = tokio::time::timeout(RESPONSE_TIMEOUT, opening) => result.map_err(|_| link.deadline_error()),
             () = self.detect_hang(link, ProbeTimeouts::LONG) => Err(link.deadline_error()),
         }
     }
@@ -152,16 +152,16 @@ impl Client {
     /// node. Returns any other error as `Err`.
     fn retriable(&self, endpoint: &str, status: &Status) -> Result<ClientError, ClientError> {
         let error = ClientError::from_status(endpoint, status);
-        let home = error.refused().is_some_and(|refused| refused.reason == Reason::HomeNode);
-        if home || matches!(error, ClientError::Unreachable { .. }) { Ok(error) } else { Err(error) }
+        let is_redirect = error.refused().is_some_and(|refused| refused.reason == Reason::HomeNode);
+        if is_redirect || matches!(error, ClientError::Unreachable { .. }) { Ok(error) } else { Err(error) }
     }
 }
 
 /// Picks the more useful error. The home node's failure is preferred over a redirect to it.
-fn more_informative(before: Option<ClientError>, now: ClientError) -> ClientError {
-    match before {
-        Some(before) if now.refused().is_some_and(|refused| refused.reason == Reason::HomeNode) => before,
-        _ => now,
+fn more_informative(previous: Option<ClientError>, latest: ClientError) -> ClientError {
+    match previous {
+        Some(previous) if latest.refused().is_some_and(|refused| refused.reason == Reason::HomeNode) => previous,
+        _ => latest,
     }
 }
 

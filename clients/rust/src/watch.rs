@@ -35,7 +35,7 @@ impl Client {
         cursor: &str,
         mut on_update: impl FnMut(RequestUpdate) -> ControlFlow<()>,
     ) -> Result<(), ClientError> {
-        let Some(link) = self.first() else { return Ok(()) };
+        let Some(link) = self.first_link() else { return Ok(()) };
         let to_error = |status: tonic::Status| ClientError::from_status(&link.endpoint, &status);
         let request = v1::WatchRequestsRequest { tenant: self.profile().tenant.to_string(), cursor: cursor.into() };
         let mut service = SigningServiceClient::new(link.channel.clone()).max_decoding_message_size(SUMMARY_MAX_BYTES);

@@ -16,7 +16,7 @@ fn main() -> ExitCode {
     let result = match args.as_slice() {
         ["serve"] => harden().and_then(|()| serve()),
         ["doctor"] => doctor(),
-        ["checks"] => harden().and_then(|()| checks()),
+        ["checks"] => harden().and_then(|()| run_doctor_checks()),
         _ => Err(usage_error()),
     };
     match result {
@@ -70,7 +70,7 @@ fn doctor() -> std::io::Result<()> {
 }
 
 /// Runs the checks for [`doctor`], in a process of their own: a crash of the module does not end the doctor.
-fn checks() -> std::io::Result<()> {
+fn run_doctor_checks() -> std::io::Result<()> {
     let result = tally_hsm_adapter::doctor::run_checks(std::io::stdin(), std::io::stdout());
     kill_process(getpid(), Signal::KILL)?;
     result

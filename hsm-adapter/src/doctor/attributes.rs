@@ -2,7 +2,7 @@
 //!
 //! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
-use super::target::Target;
+use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use crate::keys::{Key, signing_keys};
@@ -12,8 +12,8 @@ use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectHandle};
 use tally_ports::hsm::SealingKeyId;
 
 /// The template of a node's sealing keys. The key is persistent if `persistent` is set, and a session object otherwise.
-pub fn sealing_key_template(target: &Target<'_>, persistent: bool) -> Vec<Attribute> {
-    let node_template = target.templates().adapt(Key::Sealing(SealingKeyId(target.id())).attributes());
+pub fn sealing_key_template(target: &HsmUnderTest<'_>, persistent: bool) -> Vec<Attribute> {
+    let node_template = target.templates().adapt(Key::Sealing(SealingKeyId(target.new_object_id())).attributes());
     let mut template: Vec<_> = node_template
         .into_iter()
         .map(|attribute| match attribute {
@@ -28,7 +28,7 @@ pub fn sealing_key_template(target: &Target<'_>, persistent: bool) -> Vec<Attrib
 
 /// Returns the template attributes that the key does not match.
 pub fn mismatched_attributes(
-    target: &Target<'_>,
+    target: &HsmUnderTest<'_>,
     key: ObjectHandle,
     template: &[Attribute],
 ) -> Result<Vec<String>, Fault> {
@@ -37,7 +37,7 @@ pub fn mismatched_attributes(
     Ok(template.iter().filter(|expected| !actual.contains(expected)).map(|expected| format!("{expected:?}")).collect())
 }
 
-pub fn templates(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn templates(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     Ok(vec![match target.call("C_GenerateKeyPair", signing_keys::probe_templates)? {
         None => new_finding(Verdict::Refused, "the HSM cannot generate a P-256 or Ed25519 key pair with any template")
             .with_advice("a node needs one: look for a setting or policy of the HSM that forbids it"),
@@ -52,7 +52,7 @@ pub fn templates(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     }])
 }
 
-pub fn sealing_template(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn sealing_template(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let mut template = sealing_key_template(target, false);
     let key = target.generate_key(&template)?;
     template.extend([Attribute::Local(true), Attribute::AlwaysSensitive(true), Attribute::NeverExtractable(true)]);
@@ -65,7 +65,7 @@ pub fn sealing_template(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     }])
 }
 
-pub fn defaults(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn defaults(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let key = target.generate_aes_key(&[])?;
     let types = [
         AttributeType::Sensitive,
@@ -75,44 +75,46 @@ pub fn defaults(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
         AttributeType::Wrap,
     ];
     let actual = target.call("C_GetAttributeValue", |s| s.get_attributes(key, &types))?;
-    let what = format!("default attributes: {actual:?}");
+    let detail = format!("default attributes: {actual:?}");
     let has_safe_defaults =
         [Attribute::Sensitive(true), Attribute::Extractable(false)].iter().all(|a| actual.contains(a));
     Ok(vec![if has_safe_defaults {
-        new_finding(Verdict::Ok, what)
+        new_finding(Verdict::Ok, detail)
     } else {
-        new_finding(Verdict::Differs, what)
+        new_finding(Verdict::Differs, detail)
             .with_advice("nothing: a node sets every attribute explicitly, but other programs may not")
     }])
 }
 
-fn standard_key(target: &Target<'_>, more: &[Attribute]) -> Result<ObjectHandle, Fault> {
+fn standard_key(target: &HsmUnderTest<'_>, extra_attributes: &[Attribute]) -> Result<ObjectHandle, Fault> {
     let usage = [Attribute::Encrypt(true), Attribute::Sensitive(true), Attribute::Extractable(false)];
-    target.generate_aes_key(&[&usage, more].concat())
+    target.generate_aes_key(&[&usage, extra_attributes].concat())
 }
 
 /// The finding for a request that the HSM should have rejected.
-fn not_enforced(what: &str) -> Finding {
-    new_finding(Verdict::Wrong, what).with_advice("do not use this HSM: it does not enforce key attributes")
+fn not_enforced(detail: &str) -> Finding {
+    new_finding(Verdict::Wrong, detail).with_advice("do not use this HSM: it does not enforce key attributes")
 }
 
-pub fn extractable(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn extractable(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let key = standard_key(target, &[Attribute::Modifiable(true)])?;
     let mut findings = Vec::new();
-    for (weaker, what) in [
+    for (weaker_attribute, detail) in [
         (Attribute::Extractable(true), "a non-extractable key can be made extractable"),
         (Attribute::Sensitive(false), "a sensitive key can be made non-sensitive"),
     ] {
-        let changed =
-            target.call_raw("C_SetAttributeValue", |s| s.update_attributes(key, std::slice::from_ref(&weaker)));
-        let copied = target.call_raw("C_CopyObject", |s| s.copy_object(key, std::slice::from_ref(&weaker)));
+        let changed = target
+            .call_raw("C_SetAttributeValue", |s| s.update_attributes(key, std::slice::from_ref(&weaker_attribute)));
+        let copied = target.call_raw("C_CopyObject", |s| s.copy_object(key, std::slice::from_ref(&weaker_attribute)));
         if let Ok(copy) = copied {
             target.track(Ok(copy))?;
         }
         // A module may report success without changing anything.
-        let weak = |key| Ok::<_, Fault>(mismatched_attributes(target, key, std::slice::from_ref(&weaker))?.is_empty());
-        if (changed.is_ok() && weak(key)?) || copied.is_ok_and(|copy| weak(copy).unwrap_or(true)) {
-            findings.push(not_enforced(what));
+        let is_weakened = |key| {
+            Ok::<_, Fault>(mismatched_attributes(target, key, std::slice::from_ref(&weaker_attribute))?.is_empty())
+        };
+        if (changed.is_ok() && is_weakened(key)?) || copied.is_ok_and(|copy| is_weakened(copy).unwrap_or(true)) {
+            findings.push(not_enforced(detail));
         }
     }
     let read = target.call_raw("C_GetAttributeValue", |s| s.get_attributes(key, &[AttributeType::Value]));
@@ -125,7 +127,7 @@ pub fn extractable(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     Ok(findings)
 }
 
-pub fn modifiable(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn modifiable(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let key = standard_key(target, &[Attribute::Modifiable(false), Attribute::Decrypt(false)])?;
     let change = [Attribute::Decrypt(true)];
     let changed = target.call_raw("C_SetAttributeValue", |s| s.update_attributes(key, &change));
@@ -136,10 +138,10 @@ pub fn modifiable(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     }])
 }
 
-pub fn allowed_mechanisms(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn allowed_mechanisms(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let key = target.generate_key(&sealing_key_template(target, false))?;
-    let other = target.call_raw("C_Encrypt", |s| s.encrypt(&Mechanism::AesEcb, key, &[0; 16]));
-    Ok(vec![if other.is_ok() {
+    let ecb_result = target.call_raw("C_Encrypt", |s| s.encrypt(&Mechanism::AesEcb, key, &[0; 16]));
+    Ok(vec![if ecb_result.is_ok() {
         new_finding(Verdict::Differs, "a key restricted to AES-GCM also encrypts with AES-ECB")
             .with_advice("do not let other programs use this HSM: it does not enforce a key's allowed mechanisms")
     } else {
@@ -147,8 +149,8 @@ pub fn allowed_mechanisms(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     }])
 }
 
-pub fn equal_ids(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
-    let id = Attribute::Id(target.id().to_vec());
+pub fn duplicate_ids(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
+    let id = Attribute::Id(target.new_object_id().to_vec());
     let template = |n: u64| {
         let mut template = target.session_template(KeyType::AES, &[id.clone(), Attribute::Encrypt(true)]);
         template.push(Attribute::ValueLen(n.into()));

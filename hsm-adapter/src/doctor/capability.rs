@@ -8,38 +8,40 @@ use std::fmt::Write as _;
 
 /// Returns the text of the file, or `None` if the HSM was not examined at all. Capabilities that were not observed come
 /// from the built-in profile of the HSM's model.
-pub fn file(observed: &BTreeMap<String, String>) -> Option<String> {
+pub fn render_file(observed: &BTreeMap<String, String>) -> Option<String> {
     let (manufacturer, model) = (observed.get("manufacturer")?, observed.get("model")?);
     let built_in = Profile::for_model(manufacturer, model).ok()?;
     let mut text = String::from(
         "# Written by `tally hsm doctor`: the observed capabilities of an HSM. For [hsm] profile = \"FILE\".\n",
     );
-    let string = |text: &str| toml::Value::from(text).to_string();
-    let mut line = |key: &str, value: &str, note: &str| {
+    let quote = |text: &str| toml::Value::from(text).to_string();
+    let mut write_setting = |key: &str, value: &str, note: &str| {
         let note = if note.is_empty() { String::new() } else { format!("   # {note}") };
         // Writing to a string does not fail.
         let _written = writeln!(text, "{key} = {value}{note}");
     };
-    line("name", &string(&format!("{manufacturer} {model}")), "");
-    line("run", "false", "only the doctor's checks were run, not the full test suite");
-    line("manufacturer", &string(manufacturer), "");
-    line("model", &string(model), "");
+    write_setting("name", &quote(&format!("{manufacturer} {model}")), "");
+    write_setting("run", "false", "only the doctor's checks were run, not the full test suite");
+    write_setting("manufacturer", &quote(manufacturer), "");
+    write_setting("model", &quote(model), "");
     let defaults = toml::Value::try_from(&built_in).ok()?;
     for key in ["gcm_iv", "ec_point", "unwrap_value_len"] {
         match observed.get(key) {
-            Some(value) => line(key, &string(value), ""),
-            None => line(key, &defaults.get(key)?.to_string(), "not observed: taken from the built-in profile"),
+            Some(value) => write_setting(key, &quote(value), ""),
+            None => {
+                write_setting(key, &defaults.get(key)?.to_string(), "not observed: taken from the built-in profile")
+            }
         }
     }
     if let Some(number) = observed.get("kwp_mechanism").and_then(|number| number.parse::<u64>().ok()) {
-        line("kwp_mechanism", &format!("{number:#06x}"), "");
+        write_setting("kwp_mechanism", &format!("{number:#06x}"), "");
     }
     match observed.get("restart") {
-        Some(value) => line("restart", value, ""),
-        None => line("restart", "false", "not observed"),
+        Some(value) => write_setting("restart", value, ""),
+        None => write_setting("restart", "false", "not observed"),
     }
     if let Some(table) = observed.get("templates") {
-        line("templates", table, "");
+        write_setting("templates", table, "");
     }
     Some(text)
 }
@@ -53,10 +55,10 @@ mod tests {
         for name in ["ACME", "", "A \"quoted\" name", "back\\slash", "new\nline", "# not a comment"] {
             let reported = [("manufacturer", name), ("model", name), ("gcm_iv", "token"), ("kwp_mechanism", "8459")];
             let observed = reported.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
-            let profile = Profile::parse(&file(&observed).unwrap()).unwrap();
+            let profile = Profile::parse(&render_file(&observed).unwrap()).unwrap();
             assert!(!profile.run, "an examination is not the suite");
             assert_eq!((profile.gcm_iv, profile.kwp_mechanism), (crate::profile::GcmIv::Token, Some(0x210b)), "{name}");
         }
-        assert_eq!(file(&BTreeMap::new()), None);
+        assert_eq!(render_file(&BTreeMap::new()), None);
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
-use super::target::Target;
+use super::target::HsmUnderTest;
 use super::{CHECKS, Check, DoctorParams, Finding, Report, Verdict, capability, stored};
 use crate::config::{Config, Mode, Role};
 use crate::deadline::OpDeadline;
@@ -56,20 +56,20 @@ pub enum Event {
     Done,
 }
 
-/// The main function of the process that calls the module: reads its job from `from`, and writes events to `to`.
+/// The main function of the process that calls the module: reads its job from `input`, and writes events to `output`.
 ///
 /// # Errors
 /// If the job cannot be parsed.
-pub fn run_checks(from: impl Read, to: impl Write) -> std::io::Result<()> {
-    let job: Job = serde_json::from_reader(from)?;
-    let to = std::cell::RefCell::new(to);
+pub fn run_checks(input: impl Read, output: impl Write) -> std::io::Result<()> {
+    let job: Job = serde_json::from_reader(input)?;
+    let output = std::cell::RefCell::new(output);
     let emit = |event: &Event| {
-        let mut to = to.borrow_mut();
+        let mut output = output.borrow_mut();
         // If the write fails, there is no reader left to report it to. The parent will terminate this process.
-        let _told = serde_json::to_string(event).map(|line| writeln!(to, "{line}").and_then(|()| to.flush()));
+        let _told = serde_json::to_string(event).map(|line| writeln!(output, "{line}").and_then(|()| output.flush()));
     };
     if let Err(fault) = connect_and_check(&job, &emit) {
-        let todo = match &fault.error {
+        let advice = match &fault.error {
             HsmError::PinRefused => "check the PIN file; it was tried once, because repeated failures can lock the HSM",
             _ => "fix this first; no other check can run until then",
         };
@@ -81,7 +81,7 @@ pub fn run_checks(from: impl Read, to: impl Write) -> std::io::Result<()> {
                 HsmError::PinRefused => "the HSM refused the PIN".into(),
                 other => other.to_string(),
             },
-            todo: Some(todo.into()),
+            todo: Some(advice.into()),
         };
         emit(&Event::Stopped(finding));
     }
@@ -89,7 +89,7 @@ pub fn run_checks(from: impl Read, to: impl Write) -> std::io::Result<()> {
 }
 
 fn connect_and_check(job: &Job, emit: &dyn Fn(&Event)) -> Result<(), Fault> {
-    let calling = |function: &str| emit(&Event::Calling(function.into()));
+    let report_call = |function: &str| emit(&Event::Calling(function.into()));
     let params = &job.order;
     let op_deadline = OpDeadline::new(CONNECTING, CONNECT_TIMEOUT);
     let config = Config {
@@ -105,20 +105,20 @@ fn connect_and_check(job: &Job, emit: &dyn Fn(&Event)) -> Result<(), Fault> {
         mode: Mode::Production,
         profile: None,
     };
-    calling("C_Initialize");
+    report_call("C_Initialize");
     let module = Module::load(&config.module, config.mode)?;
-    let module_guard = module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
-    calling("C_GetTokenInfo");
+    let module_guard = module.gate.enter(op_deadline.expires_at).ok_or_else(|| op_deadline.timeout_fault())?;
+    report_call("C_GetTokenInfo");
     let token = module.find_token(&config, &module_guard)?;
-    calling("C_Login");
+    report_call("C_Login");
     let _login = token.log_in(&config.pin, &op_deadline, &module_guard)?;
     let connection = ConnectedHsm { module, token, info: token.info()?, label: &job.label, emit };
     if params.write_token_objects {
         // Remove objects that an earlier process had not removed when it ended.
         stored::remove_leftovers(&connection.target()?)?;
     }
-    for (number, check) in CHECKS.iter().enumerate().skip(job.from) {
-        emit(&Event::Begun(number));
+    for (check_index, check) in CHECKS.iter().enumerate().skip(job.from) {
+        emit(&Event::Begun(check_index));
         for finding in connection.run_check(check, params) {
             emit(&Event::Found(finding));
         }
@@ -137,34 +137,36 @@ struct ConnectedHsm<'a> {
 }
 
 impl ConnectedHsm<'_> {
-    /// Opens the session for one check. Sessions are not reused, because a check may leave an operation stuck in its session.
-    fn target(&self) -> Result<Target<'_>, Fault> {
+    /// Opens the session for one check. Sessions are not reused, because a check may leave an operation stuck in its
+    /// session.
+    fn target(&self) -> Result<HsmUnderTest<'_>, Fault> {
         (self.emit)(&Event::Calling("C_OpenSession".into()));
         let session = self.module.context.open_rw_session(self.token.slot())?;
         let (context, slot, label) = (&self.module.context, self.token.slot(), self.label.to_owned());
-        Ok(Target::new(context, slot, session, self.info.clone(), label, self.emit))
+        Ok(HsmUnderTest::new(context, slot, session, self.info.clone(), label, self.emit))
     }
 
     fn run_check(&self, check: &Check, params: &DoctorParams) -> Vec<Finding> {
         if check.persistent && !params.write_token_objects {
-            let what = format!("skipped, because it creates {}: pass --write-token-objects to run it", check.creates);
-            return vec![check.finding(Verdict::Planned, what)];
+            let detail =
+                format!("skipped, because it creates {}: pass --write-token-objects to run it", check.created_objects);
+            return vec![check.finding(Verdict::Planned, detail)];
         }
         let target = match self.target() {
             Ok(target) => target,
-            Err(fault) => return vec![check.failed(&fault)],
+            Err(fault) => return vec![check.failure_finding(&fault)],
         };
         let mut findings = match (check.run)(&target) {
             Ok(findings) => findings
                 .into_iter()
-                .map(|f| Finding { check: check.name.into(), needed: f.needed && check.needed, ..f })
+                .map(|f| Finding { check: check.name.into(), needed: f.needed && check.is_required, ..f })
                 .collect(),
-            Err(fault) => vec![check.failed(&fault)],
+            Err(fault) => vec![check.failure_finding(&fault)],
         };
         if let Err(fault) = target.destroy_created() {
-            let todo = format!("look for objects with the label `{}` on the HSM, and remove them", self.label);
-            let what = format!("the test objects cannot be removed: {}", fault.error);
-            findings.push(Finding { todo: Some(todo), ..check.finding(Verdict::Failed, what) });
+            let advice = format!("look for objects with the label `{}` on the HSM, and remove them", self.label);
+            let detail = format!("the test objects cannot be removed: {}", fault.error);
+            findings.push(Finding { todo: Some(advice), ..check.finding(Verdict::Failed, detail) });
         }
         findings
     }
@@ -182,26 +184,32 @@ pub fn examine(params: &DoctorParams, program: &Path) -> std::io::Result<Report>
     let mut job = Job { order: params.clone(), label, from: 0 };
     let (mut findings, mut observed) = (Vec::new(), BTreeMap::new());
     while job.from < CHECKS.len() {
-        let mut child_run =
-            ChildRun { findings: &mut findings, observed: &mut observed, check: None, calling: String::new() };
+        let mut child_run = ChildRun {
+            findings: &mut findings,
+            observed: &mut observed,
+            current_check: None,
+            current_function: String::new(),
+        };
         match child_run.run(&job, program)? {
             Some(next) => job.from = next,
             None => break,
         }
     }
     let usable = findings.iter().all(|f| !f.needed || !f.verdict.is_failure());
-    Ok(Report { capability: capability::file(&observed), usable: Some(usable), findings })
+    Ok(Report { capability: capability::render_file(&observed), usable: Some(usable), findings })
 }
 
 fn dry_run_report(params: &DoctorParams) -> Report {
     let plan = |check: &Check| {
-        let what = match (check.persistent, params.write_token_objects) {
+        let detail = match (check.persistent, params.write_token_objects) {
             (true, false) => "skipped without --write-token-objects".into(),
-            (true, true) => format!("creates {}, stored under a dedicated label, and removes it", check.creates),
-            (false, _) if check.creates == super::NOTHING => "creates nothing".into(),
-            (false, _) => format!("creates {} in a session, and removes it", check.creates),
+            (true, true) => {
+                format!("creates {}, stored under a dedicated label, and removes it", check.created_objects)
+            }
+            (false, _) if check.created_objects == super::CREATES_NOTHING => "creates nothing".into(),
+            (false, _) => format!("creates {} in a session, and removes it", check.created_objects),
         };
-        check.finding(Verdict::Planned, what)
+        check.finding(Verdict::Planned, detail)
     };
     Report { findings: CHECKS.iter().map(plan).collect(), capability: None, usable: None }
 }
@@ -210,8 +218,8 @@ fn dry_run_report(params: &DoctorParams) -> Report {
 struct ChildRun<'a> {
     findings: &'a mut Vec<Finding>,
     observed: &'a mut BTreeMap<String, String>,
-    check: Option<usize>,
-    calling: String,
+    current_check: Option<usize>,
+    current_function: String,
 }
 
 impl ChildRun<'_> {
@@ -236,35 +244,35 @@ impl ChildRun<'_> {
                     self.findings.push(finding);
                     break None;
                 }
-                Ok(Event::Begun(number)) => self.check = Some(number),
-                Ok(Event::Calling(function)) => self.calling = function,
+                Ok(Event::Begun(check_index)) => self.current_check = Some(check_index),
+                Ok(Event::Calling(function)) => self.current_function = function,
                 Ok(Event::Seen(key, value)) => drop(self.observed.insert(key, value)),
                 Ok(Event::Found(finding)) => self.findings.push(finding),
                 Err(RecvTimeoutError::Timeout) => {
-                    let what = format!("{} did not return in time", self.calling);
-                    break Some((Verdict::Hangs, what));
+                    let detail = format!("{} did not return in time", self.current_function);
+                    break Some((Verdict::Hangs, detail));
                 }
                 Err(RecvTimeoutError::Disconnected) => {
-                    let what = format!("{} ended the process ({})", self.calling, child.wait()?);
-                    break Some((Verdict::Crashed, what));
+                    let detail = format!("{} ended the process ({})", self.current_function, child.wait()?);
+                    break Some((Verdict::Crashed, detail));
                 }
             }
         };
         // Always kill the child, because a hung one would never exit.
         let _gone = child.kill();
         child.wait()?;
-        let Some((verdict, what)) = failure else { return Ok(None) };
-        let Some(number) = self.check else {
-            let todo = "no node can start with it: look at the module's configuration, and report it to the vendor";
+        let Some((verdict, detail)) = failure else { return Ok(None) };
+        let Some(check_index) = self.current_check else {
+            let advice = "no node can start with it: look at the module's configuration, and report it to the vendor";
             let check = CONNECTING.into();
-            self.findings.push(Finding { check, verdict, needed: true, what, todo: Some(todo.into()) });
+            self.findings.push(Finding { check, verdict, needed: true, what: detail, todo: Some(advice.into()) });
             return Ok(None);
         };
-        if let Some(check) = CHECKS.get(number) {
-            let todo = "report it to the vendor; a node survives it with `isolation = \"process\"`";
-            self.findings.push(Finding { todo: Some(todo.into()), ..check.finding(verdict, what) });
+        if let Some(check) = CHECKS.get(check_index) {
+            let advice = "report it to the vendor; a node survives it with `isolation = \"process\"`";
+            self.findings.push(Finding { todo: Some(advice.into()), ..check.finding(verdict, detail) });
         }
-        Ok(Some(number + 1))
+        Ok(Some(check_index + 1))
     }
 }
 

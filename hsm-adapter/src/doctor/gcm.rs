@@ -2,7 +2,7 @@
 //!
 //! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
-use super::target::Target;
+use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::{Fault, FaultClass};
 use crate::gcm::{encrypt, split_iv};
@@ -15,7 +15,7 @@ use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::object::Attribute;
 
-const CALLS: &str = "C_Encrypt or C_Decrypt";
+const FUNCTION_NAMES: &str = "C_Encrypt or C_Decrypt";
 
 /// The approximate size of an ECDSA share of a three-node key.
 const SHARE_BYTES: usize = 100_000;
@@ -24,7 +24,7 @@ fn usage() -> [Attribute; 4] {
     [Attribute::Encrypt(true), Attribute::Decrypt(true), Attribute::Sensitive(true), Attribute::Extractable(false)]
 }
 
-pub fn iv_source(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn iv_source(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let iv_mode = target.call("C_Encrypt", probe::gcm_iv)?;
     let (value, verdict, what) = match iv_mode {
         GcmIv::Caller => ("caller", Verdict::Ok, "the caller supplies the IV"),
@@ -40,9 +40,9 @@ pub fn iv_source(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     }])
 }
 
-pub fn size(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn message_size(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let iv_mode = target.call("C_Encrypt", probe::gcm_iv)?;
-    target.call(CALLS, |s| selftest::largest_message(s, iv_mode))?;
+    target.call(FUNCTION_NAMES, |s| selftest::largest_message(s, iv_mode))?;
     let key = target.generate_aes_key(&usage())?;
     let single_call =
         target.call("C_Encrypt", |s| encrypt(s, key, iv_mode, &mut [7; 12], b"aad", &vec![1; SHARE_BYTES]));
@@ -56,13 +56,13 @@ pub fn size(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     }])
 }
 
-pub fn vector(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn known_answer(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let iv_mode = target.call("C_Encrypt", probe::gcm_iv)?;
-    let method = target.call(CALLS, |s| selftest::gcm(s, iv_mode))?;
+    let method = target.call(FUNCTION_NAMES, |s| selftest::gcm(s, iv_mode))?;
     Ok(vec![super::wrap::self_test_finding("McGrew and Viega, test case 16", method)])
 }
 
-pub fn wrong_tag(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn wrong_tag(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let key = target.generate_aes_key(&usage())?;
     let mut iv = [7; 12];
     let iv_mode = target.call("C_Encrypt", probe::gcm_iv)?;
@@ -72,11 +72,11 @@ pub fn wrong_tag(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     if let Some(last) = sealed.last_mut() {
         *last ^= 1;
     }
-    let refused = target.call_raw("C_Decrypt", |s| {
+    let decryption = target.call_raw("C_Decrypt", |s| {
         let params = GcmParams::new(&mut iv, b"aad", 128.into())?;
         s.decrypt(&Mechanism::AesGcm(params), key, &sealed)
     });
-    Ok(vec![match refused {
+    Ok(vec![match decryption {
         Ok(_) => new_finding(Verdict::Wrong, "a wrong tag was accepted")
             .with_advice("do not use this HSM: it does not authenticate the data that it decrypts"),
         Err(e) => {
@@ -95,16 +95,16 @@ pub fn wrong_tag(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     }])
 }
 
-pub fn empty_iv(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn empty_iv(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     if target.call("C_Encrypt", probe::gcm_iv)? == GcmIv::Appended {
         return Ok(vec![new_finding(Verdict::Ok, "an empty IV makes the HSM generate one")]);
     }
     let key = target.generate_aes_key(&usage())?;
-    let accepted = target.call_raw("C_Encrypt", |s| {
+    let encryption = target.call_raw("C_Encrypt", |s| {
         let params = GcmParams::new(&mut [], b"aad", 128.into())?;
         s.encrypt(&Mechanism::AesGcm(params), key, &[1; 32])
     });
-    Ok(vec![match accepted {
+    Ok(vec![match encryption {
         Err(_) => new_finding(Verdict::Ok, "an empty IV is refused"),
         Ok(_) => new_finding(Verdict::Differs, "an empty IV is accepted")
             .with_advice("nothing: a node always supplies 12 bytes, but other programs on this HSM may not"),

@@ -2,7 +2,7 @@
 //!
 //! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
-use super::target::Target;
+use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use cryptoki::mechanism::Mechanism;
@@ -19,21 +19,21 @@ const MAC: [u8; 32] = [
 /// RFC 4231, test case 2: a key of four bytes.
 const SHORT_KEY: &[u8] = b"Jefe";
 
-pub fn hmac(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn hmac(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let usage = [Attribute::Sign(true), Attribute::Sensitive(true), Attribute::Extractable(false)];
     let key = target.import_key(KeyType::GENERIC_SECRET, &KEY, &usage)?;
     let mac = target.call("C_Sign", |s| s.sign(&Mechanism::Sha256Hmac, key, DATA))?;
     if mac != MAC {
         return Ok(vec![new_finding(Verdict::Wrong, "the result does not match RFC 4231, test case 6")]);
     }
-    let short = target
+    let short_key_result = target
         .import_key(KeyType::GENERIC_SECRET, SHORT_KEY, &usage)
         .and_then(|key| target.call("C_Sign", |s| s.sign(&Mechanism::Sha256Hmac, key, DATA)));
-    let what = "RFC 4231, test case 6";
-    Ok(vec![match short {
-        Ok(_) => new_finding(Verdict::Ok, what),
+    let detail = "RFC 4231, test case 6";
+    Ok(vec![match short_key_result {
+        Ok(_) => new_finding(Verdict::Ok, detail),
         Err(refused) => {
-            new_finding(Verdict::Differs, format!("{what}; a key of 4 bytes is refused ({})", refused.error))
+            new_finding(Verdict::Differs, format!("{detail}; a key of 4 bytes is refused ({})", refused.error))
         }
     }])
 }

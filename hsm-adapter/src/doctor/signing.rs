@@ -3,7 +3,7 @@
 //!
 //! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
-use super::target::Target;
+use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use crate::keys::signing_keys;
@@ -15,7 +15,7 @@ use tally_ports::hsm::ObjectId;
 /// Signatures per key: enough for both high and low s to appear.
 const SIGNATURES: u8 = 16;
 
-pub fn identity(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn identity(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let templates = target.templates();
     let scheme = target.call("C_GenerateKeyPair or C_Sign", |s| crate::keys::identity::choose_scheme(s, templates))?;
     let (pair, id) = pair(target, scheme)?;
@@ -28,12 +28,12 @@ pub fn identity(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
         _ => new_finding(Verdict::Differs, "the HSM has no Ed25519: a new node gets a P-256 key")
             .with_advice("nothing: nodes of both kinds work together"),
     });
-    if let [only] = public_keys.as_slice() {
-        let point = target.call("C_GetAttributeValue", |s| s.get_attributes(*only, &[AttributeType::EcPoint]))?;
-        let raw =
+    if let [public_key] = public_keys.as_slice() {
+        let point = target.call("C_GetAttributeValue", |s| s.get_attributes(*public_key, &[AttributeType::EcPoint]))?;
+        let is_raw_point =
             point.iter().any(|a| matches!(a, Attribute::EcPoint(point) if signing_keys::raw_point(point) == *point));
-        target.record_capability("ec_point", if raw { "raw" } else { "der" });
-        findings.push(match raw {
+        target.record_capability("ec_point", if is_raw_point { "raw" } else { "der" });
+        findings.push(match is_raw_point {
             false => new_finding(Verdict::Ok, "CKA_EC_POINT is an octet string in DER"),
             true => new_finding(Verdict::Differs, "CKA_EC_POINT is a raw point")
                 .with_advice("nothing: a node accepts both encodings"),
@@ -42,29 +42,29 @@ pub fn identity(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     Ok(findings)
 }
 
-pub fn ed25519(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn ed25519(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let (pair, id) = pair(target, HsmScheme::Ed25519)?;
     check_signatures(target, pair, id, HsmScheme::Ed25519)
 }
 
-pub fn p256(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn p256(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let (pair, id) = pair(target, HsmScheme::EcdsaP256)?;
     check_signatures(target, pair, id, HsmScheme::EcdsaP256)
 }
 
-pub fn secp256k1(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn secp256k1(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let (pair, id) = pair(target, HsmScheme::EcdsaSecp256k1)?;
     check_signatures(target, pair, id, HsmScheme::EcdsaSecp256k1)
 }
 
-pub fn rsa(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn rsa(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let (pair, id) = pair(target, HsmScheme::Rsa3072)?;
     check_signatures(target, pair, id, HsmScheme::Rsa3072)
 }
 
 /// Generates a key pair from the adapter's templates, but as session objects.
-pub fn pair(target: &Target<'_>, scheme: HsmScheme) -> Result<(ObjectHandle, ObjectId), Fault> {
-    let id = ObjectId(target.id());
+pub fn pair(target: &HsmUnderTest<'_>, scheme: HsmScheme) -> Result<(ObjectHandle, ObjectId), Fault> {
+    let id = ObjectId(target.new_object_id());
     let to_session_template = |template: Vec<Attribute>| -> Vec<Attribute> {
         let changed = template.into_iter().map(|attribute| match attribute {
             Attribute::Token(_) => Attribute::Token(false),
@@ -81,38 +81,38 @@ pub fn pair(target: &Target<'_>, scheme: HsmScheme) -> Result<(ObjectHandle, Obj
 }
 
 fn check_signatures(
-    target: &Target<'_>,
+    target: &HsmUnderTest<'_>,
     key: ObjectHandle,
     id: ObjectId,
     scheme: HsmScheme,
 ) -> Result<Vec<Finding>, Fault> {
     let public: PublicKey =
         target.call("C_FindObjects or C_GetAttributeValue", |s| signing_keys::read_public_key(s, id, scheme))?;
-    let mut high = 0;
+    let mut high_s_count = 0;
     for n in 0..SIGNATURES {
         let digest = Digest::of(&[n]).0;
         let signature = target.call("C_Sign", |s| signing_keys::sign(s, key, scheme, &digest))?;
-        let low = match scheme {
+        let normalized = match scheme {
             HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => spki::low_s(scheme, &signature).ok(),
             HsmScheme::Ed25519 | HsmScheme::Rsa3072 => Some(signature.clone()),
         };
-        let Some(low) = low.filter(|low| public.verify(&digest, low).is_ok()) else {
+        let Some(normalized) = normalized.filter(|normalized| public.verify(&digest, normalized).is_ok()) else {
             return Ok(vec![
                 new_finding(Verdict::Wrong, "a signature does not verify").with_advice("do not use this HSM to sign"),
             ]);
         };
-        high += u8::from(low != signature);
+        high_s_count += u8::from(normalized != signature);
     }
     let mut findings = vec![new_finding(Verdict::Ok, format!("{SIGNATURES} signatures verify"))];
-    if high > 0 {
-        let what = format!("{high} of {SIGNATURES} signatures have a high s");
+    if high_s_count > 0 {
+        let detail = format!("{high_s_count} of {SIGNATURES} signatures have a high s");
         findings
-            .push(new_finding(Verdict::Differs, what).with_advice("nothing: a node normalizes signatures to low s"));
+            .push(new_finding(Verdict::Differs, detail).with_advice("nothing: a node normalizes signatures to low s"));
     }
     let other = target.call_raw("C_Sign", |s| s.sign(&Mechanism::RsaPkcs, key, &[1; 32]));
     if scheme == HsmScheme::Rsa3072 && other.is_ok() {
-        let what = "a key restricted to RSA-PSS also signs with PKCS#1 v1.5";
-        findings.push(new_finding(Verdict::Differs, what).with_advice("do not let other programs use this HSM"));
+        let detail = "a key restricted to RSA-PSS also signs with PKCS#1 v1.5";
+        findings.push(new_finding(Verdict::Differs, detail).with_advice("do not let other programs use this HSM"));
     }
     Ok(findings)
 }

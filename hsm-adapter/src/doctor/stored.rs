@@ -3,12 +3,12 @@
 //! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
 use super::attributes::{mismatched_attributes, sealing_key_template};
-use super::target::Target;
+use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use cryptoki::object::{Attribute, ObjectHandle};
 
-pub fn keys(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn persistent_keys(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let template = sealing_key_template(target, true);
     let key = target.generate_key(&template)?;
     let other_session = target.call("C_OpenSession", |_| target.context.open_rw_session(target.slot))?;
@@ -36,7 +36,7 @@ pub fn keys(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
 }
 
 /// Removes the objects that an interrupted examination left in the HSM. They are found by their label.
-pub fn remove_leftovers(target: &Target<'_>) -> Result<(), Fault> {
+pub fn remove_leftovers(target: &HsmUnderTest<'_>) -> Result<(), Fault> {
     let label = [Attribute::Label(target.label.clone().into()), Attribute::Token(true)];
     let remaining: Vec<ObjectHandle> = target.call("C_FindObjects", |s| s.find_objects(&label))?;
     remaining.into_iter().try_for_each(|object| target.call("C_DestroyObject", |s| s.destroy_object(object)))

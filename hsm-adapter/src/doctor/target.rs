@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 const AES_KEY_BYTES: u64 = 32;
 
 /// A logged-in session on the HSM under examination.
-pub struct Target<'a> {
+pub struct HsmUnderTest<'a> {
     pub context: &'a Pkcs11,
     pub slot: Slot,
     pub session: Session,
@@ -31,7 +31,7 @@ pub struct Target<'a> {
     next_id: Cell<u8>,
 }
 
-impl<'a> Target<'a> {
+impl<'a> HsmUnderTest<'a> {
     pub fn new(
         context: &'a Pkcs11,
         slot: Slot,
@@ -53,14 +53,14 @@ impl<'a> Target<'a> {
         work(&self.session).map_err(Into::into)
     }
 
-    /// As [`Target::call`], with the module's own error.
+    /// As [`HsmUnderTest::call`], with the module's own error.
     pub fn call_raw<T>(&self, function: &str, work: impl FnOnce(&Session) -> Result<T, Error>) -> Result<T, Error> {
         (self.emit)(&Event::Calling(function.into()));
         work(&self.session)
     }
 
     /// The median time of a call.
-    pub fn time<T, E: Into<Fault>>(
+    pub fn median_latency<T, E: Into<Fault>>(
         &self,
         function: &str,
         work: impl Fn(&Session) -> Result<T, E>,
@@ -88,7 +88,7 @@ impl<'a> Target<'a> {
     }
 
     /// Returns an object ID that is very unlikely to be in use in the HSM.
-    pub fn id(&self) -> [u8; 16] {
+    pub fn new_object_id(&self) -> [u8; 16] {
         let mut id = *b"tally-doctor-000";
         self.next_id.set(self.next_id.get().wrapping_add(1));
         if let Some(last) = id.last_mut() {

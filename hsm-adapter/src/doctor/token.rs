@@ -2,7 +2,7 @@
 //!
 //! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
-use super::target::Target;
+use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use crate::profile::Profile;
@@ -26,14 +26,14 @@ const MECHANISMS: [(MechanismType, &str); 13] = [
     (MechanismType::SHA256, "nothing: the node computes digests itself"),
 ];
 
-pub fn info(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn info(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let info = &target.info;
     let library = target.call("C_GetInfo", |_| target.context.get_library_info())?;
     let profile = Profile::for_model(info.manufacturer_id(), info.model())?;
     target.record_capability("manufacturer", info.manufacturer_id());
     target.record_capability("model", info.model());
     target.record_capability("known as", &profile.name);
-    let what = format!(
+    let detail = format!(
         "{} {}, serial {}, hardware {}, firmware {}; {} {}, PKCS#11 {}; built-in profile {}",
         info.manufacturer_id(),
         info.model(),
@@ -45,7 +45,7 @@ pub fn info(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
         library.cryptoki_version(),
         profile.name,
     );
-    let mut findings = vec![new_finding(Verdict::Ok, what)];
+    let mut findings = vec![new_finding(Verdict::Ok, detail)];
     let problems = [
         (
             info.write_protected(),
@@ -68,19 +68,19 @@ pub fn info(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
         problems
             .into_iter()
             .filter(|(applies, ..)| *applies)
-            .map(|(_, what, todo)| new_finding(Verdict::Failed, what).with_advice(todo)),
+            .map(|(_, detail, advice)| new_finding(Verdict::Failed, detail).with_advice(advice)),
     );
     if !info.login_required() {
-        let what = "the HSM does not require a PIN";
+        let detail = "the HSM does not require a PIN";
         findings.push(
-            new_finding(Verdict::Differs, what)
+            new_finding(Verdict::Differs, detail)
                 .with_advice("set a PIN: without one, anyone with access to the module can use its keys"),
         );
     }
     Ok(findings)
 }
 
-pub fn mechanisms(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn mechanisms(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let (mut offered, mut missing) = (Vec::new(), Vec::new());
     for (mechanism, purpose) in MECHANISMS {
         let result =
@@ -94,12 +94,12 @@ pub fn mechanisms(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
             ),
         }
     }
-    let what = format!("supported, out of {} queried: {}", MECHANISMS.len(), offered.join(", "));
-    Ok(std::iter::once(new_finding(Verdict::Ok, what)).chain(missing).collect())
+    let detail = format!("supported, out of {} queried: {}", MECHANISMS.len(), offered.join(", "));
+    Ok(std::iter::once(new_finding(Verdict::Ok, detail)).chain(missing).collect())
 }
 
 /// Reinitializes the module. This check must be last, because it destroys all sessions and their objects.
-pub fn restart(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn restart(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     target.call("C_Finalize", |_| target.context.clone().finalize())?;
     let init_args = CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK);
     target.call("C_Initialize", |_| target.context.initialize(init_args))?;

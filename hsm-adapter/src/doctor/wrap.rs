@@ -2,7 +2,7 @@
 //!
 //! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
-use super::target::Target;
+use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use crate::probe;
@@ -36,10 +36,10 @@ const KWP_WRAPPED_ZERO_PADDED: [u8; 32] = [
 
 /// The mechanism number of AES-KWP in PKCS#11 3.0, and that of a PKCS#11 2.40 mechanism that some HSMs treat as
 /// AES-KWP.
-const KWP: u64 = 0x210b;
+const KWP_MECHANISM: u64 = 0x210b;
 const KEY_WRAP_PAD: u64 = 0x210a;
 
-pub fn value_len(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn value_len(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let probed = target.call("C_WrapKey or C_UnwrapKey", probe::unwrap_value_len)?;
     let (value, finding) = match probed {
         UnwrapValueLen::Allowed => {
@@ -62,7 +62,7 @@ pub fn value_len(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     Ok(vec![finding])
 }
 
-pub fn vector(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn vector(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let len = target.call("C_WrapKey or C_UnwrapKey", probe::unwrap_value_len)?;
     let iv_mode = target.call("C_Encrypt", probe::gcm_iv)?;
     if len == UnwrapValueLen::Unavailable {
@@ -82,18 +82,18 @@ pub fn self_test_finding(vector: &str, method: SelfTest) -> Finding {
     }
 }
 
-fn import_wrapping_key(target: &Target<'_>, value: &[u8]) -> Result<ObjectHandle, Fault> {
+fn import_wrapping_key(target: &HsmUnderTest<'_>, value: &[u8]) -> Result<ObjectHandle, Fault> {
     let usage =
         [Attribute::Wrap(true), Attribute::Unwrap(true), Attribute::Sensitive(true), Attribute::Extractable(false)];
     target.import_key(KeyType::AES, value, &usage)
 }
 
-fn data(target: &Target<'_>) -> Result<ObjectHandle, Fault> {
+fn data(target: &HsmUnderTest<'_>) -> Result<ObjectHandle, Fault> {
     let usage = [Attribute::Sensitive(true), Attribute::Extractable(true)];
     target.import_key(KeyType::GENERIC_SECRET, &KWP_DATA, &usage)
 }
 
-pub fn odd_length(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn odd_length(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let (key, data) = (import_wrapping_key(target, &[7; 32])?, data(target)?);
     let wrapped = target.call_raw("C_WrapKey", |s| s.wrap_key(&Mechanism::AesKeyWrap, key, data));
     Ok(vec![match wrapped {
@@ -106,17 +106,17 @@ pub fn odd_length(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     }])
 }
 
-pub fn kwp(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn kwp(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let (key, data) = (import_wrapping_key(target, &KWP_KEY)?, data(target)?);
     let standard = Mechanism::VendorDefined(standard_kwp());
     let (mut findings, mut recorded) = (Vec::new(), false);
-    for (number, mechanism) in [(KWP, standard), (KEY_WRAP_PAD, Mechanism::AesKeyWrapPad)] {
+    for (mechanism_number, mechanism) in [(KWP_MECHANISM, standard), (KEY_WRAP_PAD, Mechanism::AesKeyWrapPad)] {
         let result = target.call_raw("C_WrapKey", |s| s.wrap_key(&mechanism, key, data));
         if !recorded && result.as_deref().is_ok_and(is_kwp) {
             recorded = true;
-            target.record_capability("kwp_mechanism", number);
+            target.record_capability("kwp_mechanism", mechanism_number);
         }
-        findings.push(kwp_finding(number, result).optional());
+        findings.push(kwp_finding(mechanism_number, result).optional());
     }
     Ok(findings)
 }
@@ -126,19 +126,23 @@ fn is_kwp(wrapped: &[u8]) -> bool {
     wrapped == KWP_WRAPPED || wrapped == KWP_WRAPPED_ZERO_PADDED
 }
 
-fn kwp_finding(number: u64, result: Result<Vec<u8>, Error>) -> Finding {
+fn kwp_finding(mechanism_number: u64, result: Result<Vec<u8>, Error>) -> Finding {
     match result {
-        Ok(bytes) if bytes == KWP_WRAPPED => new_finding(Verdict::Ok, format!("{number:#06x}: RFC 5649, section 6")),
+        Ok(bytes) if bytes == KWP_WRAPPED => {
+            new_finding(Verdict::Ok, format!("{mechanism_number:#06x}: RFC 5649, section 6"))
+        }
         Ok(bytes) => {
-            let what =
-                format!("{number:#06x} does not match the RFC 5649 test vector ({} bytes of output)", bytes.len());
-            new_finding(Verdict::Differs, what).with_advice(if is_kwp(&bytes) {
+            let detail = format!(
+                "{mechanism_number:#06x} does not match the RFC 5649 test vector ({} bytes of output)",
+                bytes.len()
+            );
+            new_finding(Verdict::Differs, detail).with_advice(if is_kwp(&bytes) {
                 "nothing: the HSM pads the key with zeros first, which recovery tolerates"
             } else {
                 "do not set `kwp_mechanism` to this number: backups made with it may be unrecoverable"
             })
         }
-        Err(e) => new_finding(Verdict::NotOffered, format!("{number:#06x}: {}", Fault::from(e).error)),
+        Err(e) => new_finding(Verdict::NotOffered, format!("{mechanism_number:#06x}: {}", Fault::from(e).error)),
     }
 }
 

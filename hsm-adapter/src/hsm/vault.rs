@@ -16,12 +16,14 @@ use tally_ports::hsm::{
 
 impl VaultHsm for Pkcs11Hsm {
     fn create_vault_key(&self, key: VaultKey) -> Pending<Result<Option<Vec<u8>>, HsmError>> {
-        let transfer = OnceLock::new();
-        self.submit(Operation::CreateVaultKey, move |worker, attempt| worker.create_vault_key(key, attempt, &transfer))
+        let wrapped_for_standby = OnceLock::new();
+        self.submit(Operation::CreateVaultKey, move |worker, attempt| {
+            worker.create_vault_key(key, attempt, &wrapped_for_standby)
+        })
     }
 
-    fn replicate_vault_key(&self, key: VaultKey, transfer: Vec<u8>) -> Pending<Result<(), HsmError>> {
-        self.submit(Operation::CreateVaultKey, move |worker, _| worker.import_vault_key(key, &transfer))
+    fn replicate_vault_key(&self, key: VaultKey, wrapped_for_standby: Vec<u8>) -> Pending<Result<(), HsmError>> {
+        self.submit(Operation::CreateVaultKey, move |worker, _| worker.import_vault_key(key, &wrapped_for_standby))
     }
 
     fn destroy_vault_key(&self, key: VaultKey) -> Pending<Result<(), HsmError>> {
@@ -45,7 +47,7 @@ impl VaultHsm for Pkcs11Hsm {
     }
 
     fn unseal_rows(&self, key: StrictKey, rows: Vec<SealedRow>) -> Pending<Result<Vec<Option<SecretBytes>>, HsmError>> {
-        self.submit(Operation::OpenRows, move |worker, _| worker.open_rows(&key, &rows))
+        self.submit(Operation::UnsealRows, move |worker, _| worker.open_rows(&key, &rows))
     }
 
     fn evict_strict_keys(&self) -> Pending<Result<(), HsmError>> {

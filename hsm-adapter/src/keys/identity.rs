@@ -29,33 +29,33 @@ pub fn choose_scheme(session: &Session, templates: Templates) -> Result<HsmSchem
 }
 
 fn profile_mismatch(probed: Templates) -> Fault {
-    let what = format!(
+    let detail = format!(
         "the HSM refuses {} in templates, and its profile does not say so: run `tally hsm doctor --out FILE`, and \
          set `profile` under [hsm] to that file",
         probed.rejected_attributes()
     );
-    config_error(what).into()
+    config_error(detail).into()
 }
 
 /// Generates the key pair, and returns the private key's handle.
 pub fn generate(session: &Session, templates: Templates) -> Result<ObjectHandle, Fault> {
     let scheme = choose_scheme(session, templates)?;
     let (mechanism, public) = signing_keys::public_template(IDENTITY_LABEL, ObjectId(IDENTITY_ID), scheme);
-    let private = templates.adapt(Key::Identity.attributes_with(scheme));
+    let private = templates.adapt(Key::Identity.attributes_with_identity_scheme(scheme));
     Ok(session.generate_key_pair(&mechanism, &templates.adapt(public), &private)?.1)
 }
 
 /// Returns the public key, and the encoding that the HSM uses for its point.
 pub fn public(session: &Session) -> Result<(VerifyingKey, EcPoint), Fault> {
     let found = signing_keys::find_public_keys(session, ObjectId(IDENTITY_ID))?;
-    let [only] = found.as_slice() else {
+    let [handle] = found.as_slice() else {
         return Err(config_error(format!(
             "the HSM has {} public key objects for the identity key, instead of one",
             found.len()
         ))
         .into());
     };
-    let point = session.get_attributes(*only, &[AttributeType::EcPoint])?;
+    let point = session.get_attributes(*handle, &[AttributeType::EcPoint])?;
     let [Attribute::EcPoint(point)] = point.as_slice() else {
         return Err(config_error(
             "the identity key has no public point (CKA_EC_POINT) in the HSM; check the HSM with `tally hsm doctor`"
@@ -63,13 +63,13 @@ pub fn public(session: &Session) -> Result<(VerifyingKey, EcPoint), Fault> {
         )
         .into());
     };
-    let bare = signing_keys::raw_point(point);
-    let key = match PublicKey::from_key(HsmScheme::EcdsaP256, &bare) {
+    let raw_point = signing_keys::raw_point(point);
+    let key = match PublicKey::from_key(HsmScheme::EcdsaP256, &raw_point) {
         Ok(PublicKey::P256(key)) => VerifyingKey::P256(key),
-        _ => VerifyingKey::ed25519(&bare)
+        _ => VerifyingKey::ed25519(&raw_point)
             .map_err(|_| config_error("the identity key is neither an Ed25519 nor a P-256 key".into()))?,
     };
-    Ok((key, if bare == *point { EcPoint::Raw } else { EcPoint::Der }))
+    Ok((key, if raw_point == *point { EcPoint::Raw } else { EcPoint::Der }))
 }
 
 /// Signs in the form that [`VerifyingKey::verify`] expects. For P-256, that is over the message's SHA-256 and with low

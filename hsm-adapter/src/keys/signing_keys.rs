@@ -1,4 +1,5 @@
-//! Clients' HSM signing keys: their templates, their signing mechanisms, and reading their public keys. Callers must hold the exclusive object lock (see `gate`), except when signing.
+//! Clients' HSM signing keys: their templates, their signing mechanisms, and reading their public keys. Callers must
+//! hold the exclusive object lock (see `gate`), except when signing.
 
 use crate::fault::{Fault, FaultClass, config_error};
 use crate::keys::Key;
@@ -45,7 +46,7 @@ pub fn private_key_spec(scheme: HsmScheme) -> (&'static str, KeyType, MechanismT
 /// Identifies one of our signing keys by its label, ID and type. Both ECDSA curves count as P-256 here, because their
 /// private keys have the same template.
 pub fn recognize(attributes: &[Attribute]) -> Option<Key> {
-    let ours = attributes.contains(&Attribute::Label(LABEL.into()));
+    let has_our_label = attributes.contains(&Attribute::Label(LABEL.into()));
     let id = attributes.iter().find_map(|a| if let Attribute::Id(id) = a { Some(id.as_slice()) } else { None })?;
     let scheme = attributes.iter().find_map(|a| match a {
         Attribute::KeyType(KeyType::EC) => Some(HsmScheme::EcdsaP256),
@@ -53,7 +54,7 @@ pub fn recognize(attributes: &[Attribute]) -> Option<Key> {
         Attribute::KeyType(KeyType::RSA) => Some(HsmScheme::Rsa3072),
         _ => None,
     })?;
-    let id = id.try_into().ok().filter(|_| ours)?;
+    let id = id.try_into().ok().filter(|_| has_our_label)?;
     Some(Key::Signing(ObjectId(id), scheme))
 }
 
@@ -97,15 +98,15 @@ pub fn public_template(label: &str, id: ObjectId, scheme: HsmScheme) -> (Mechani
 
 /// Generates a key pair like [`generate`], but as session objects. Runs `work` with the private key, and then destroys
 /// the pair.
-pub fn try_pair(
+pub fn with_trial_key_pair(
     session: &Session,
     scheme: HsmScheme,
     supported: Templates,
     work: impl FnOnce(ObjectHandle) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
     let (mechanism, mut public, mut private) = templates(TRIAL_ID, scheme, supported);
-    for stored in public.iter_mut().chain(&mut private).filter(|a| matches!(a, Attribute::Token(_))) {
-        *stored = Attribute::Token(false);
+    for token_attribute in public.iter_mut().chain(&mut private).filter(|a| matches!(a, Attribute::Token(_))) {
+        *token_attribute = Attribute::Token(false);
     }
     let (public, private) = session.generate_key_pair(&mechanism, &public, &private)?;
     let outcome = work(private);
@@ -116,7 +117,7 @@ pub fn try_pair(
 
 /// Fails unless the HSM can generate such a key pair and sign with it.
 pub fn try_signing(session: &Session, scheme: HsmScheme, supported: Templates) -> Result<(), Fault> {
-    try_pair(session, scheme, supported, |key| sign(session, key, scheme, &[1; 32]).map(drop))
+    with_trial_key_pair(session, scheme, supported, |key| sign(session, key, scheme, &[1; 32]).map(drop))
 }
 
 /// The mechanism that makes a pair, and the attributes that choose its curve or size.
@@ -137,7 +138,7 @@ fn key_params(scheme: HsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
 pub fn read_public_key(session: &Session, id: ObjectId, scheme: HsmScheme) -> Result<PublicKey, Fault> {
     let name = || Key::Signing(id, scheme).name();
     let found = find_public_keys(session, id)?;
-    let [only] = found.as_slice() else {
+    let [handle] = found.as_slice() else {
         return Err(config_error(format!(
             "the HSM has {} public key objects for {}, instead of one",
             found.len(),
@@ -149,7 +150,7 @@ pub fn read_public_key(session: &Session, id: ObjectId, scheme: HsmScheme) -> Re
         HsmScheme::Rsa3072 => vec![AttributeType::Modulus, AttributeType::PublicExponent],
         _ => vec![AttributeType::EcPoint, AttributeType::EcParams],
     };
-    let attributes = session.get_attributes(*only, &types)?;
+    let attributes = session.get_attributes(*handle, &types)?;
     let bytes = match (scheme, attributes.as_slice()) {
         (HsmScheme::Rsa3072, [Attribute::Modulus(n), Attribute::PublicExponent(e)]) if *e == RSA_EXPONENT => {
             Some(n.clone())
@@ -199,7 +200,7 @@ pub fn raw_point(point: &[u8]) -> Vec<u8> {
 /// Probes which attributes the HSM accepts, using session key pairs. Returns `None` if it generates no pair at all.
 pub fn probe_templates(session: &Session) -> Result<Option<Templates>, Fault> {
     for scheme in [HsmScheme::EcdsaP256, HsmScheme::Ed25519] {
-        let accepts = |templates| match try_pair(session, scheme, templates, |_| Ok(())) {
+        let accepts = |templates| match with_trial_key_pair(session, scheme, templates, |_| Ok(())) {
             Err(fault) if fault.class == FaultClass::Refused => Ok(false),
             outcome => outcome.map(|()| true),
         };

@@ -24,7 +24,7 @@ use tally_ports::hsm::{HsmError, PinState};
 const LOGOUT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Assigns unique numbers to this process's sessions, because modules reuse their own session handles.
-static SESSIONS: AtomicU64 = AtomicU64::new(0);
+static NEXT_SESSION_NUMBER: AtomicU64 = AtomicU64::new(0);
 
 /// The handles of each key, by the session that found them. On AWS CloudHSM, a handle is valid only in its own session,
 /// and may refer to a different key in another.
@@ -58,9 +58,9 @@ enum LoginState {
     /// Not logged in, because nothing is using the HSM.
     LoggedOut,
     /// Logged in, with `users` as the reference count.
-    Active { session: OpenSession, users: u32 },
+    Active { session: OpenSession, ref_count: u32 },
     /// The PIN was rejected. This is final, because an HSM locks after a few attempts.
-    Refused { users: u32 },
+    Refused { ref_count: u32 },
     /// Taken by a thread that is calling the module and may never come back.
     CheckedOut,
 }
@@ -77,20 +77,22 @@ pub struct LoginGuard(&'static Pkcs11Token);
 impl Drop for LoginGuard {
     fn drop(&mut self) {
         // This is a forked copy: the login is the parent's.
-        if !self.0.module.owner.is_current() {
+        if !self.0.module.creator_process.is_current() {
             return;
         }
         let op_deadline = OpDeadline::new("logging out", LOGOUT_TIMEOUT);
-        self.0.module.remove_user();
+        self.0.module.remove_login();
         let (Some(_inside), Some(mut guard)) =
-            (self.0.module.gate.enter(op_deadline.due), self.0.take_login_state(&op_deadline))
+            (self.0.module.gate.enter(op_deadline.expires_at), self.0.take_login_state(&op_deadline))
         else {
             tracing::warn!("the HSM stays logged in: a call into the module is hung");
             return;
         };
-        let (LoginState::Active { users, .. } | LoginState::Refused { users }) = &mut guard.login_state else { return };
-        *users = users.saturating_sub(1);
-        if *users == 0 && matches!(guard.login_state, LoginState::Active { .. }) {
+        let (LoginState::Active { ref_count, .. } | LoginState::Refused { ref_count }) = &mut guard.login_state else {
+            return;
+        };
+        *ref_count = ref_count.saturating_sub(1);
+        if *ref_count == 0 && matches!(guard.login_state, LoginState::Active { .. }) {
             if let LoginState::Active { session, .. } = std::mem::replace(&mut guard.login_state, LoginState::LoggedOut)
             {
                 session.close(self.0.module);
@@ -125,7 +127,7 @@ impl Drop for LoginStateGuard {
 
 impl Pkcs11Token {
     /// The label, serial number and manufacturer, which together identify the HSM.
-    pub fn names(&self) -> [&str; 3] {
+    pub fn identifiers(&self) -> [&str; 3] {
         [&self.label, &self.serial, &self.manufacturer]
     }
 
@@ -170,18 +172,18 @@ impl Pkcs11Token {
         let mut guard = self.take_login_state(op_deadline).ok_or_else(|| op_deadline.timeout_fault())?;
         match &mut guard.login_state {
             LoginState::Refused { .. } => return Err(HsmError::PinRefused.into()),
-            LoginState::Active { users, .. } => *users += 1,
+            LoginState::Active { ref_count, .. } => *ref_count += 1,
             LoginState::LoggedOut | LoginState::CheckedOut => {
                 let session = self.open_session()?;
                 if let Err(fault) = try_pin(self.module, &session.session, pin) {
                     session.close(self.module);
-                    latch_pin_refusal(&mut guard.login_state, 0, &fault);
+                    remember_pin_refusal(&mut guard.login_state, 0, &fault);
                     return Err(fault);
                 }
-                guard.login_state = LoginState::Active { session, users: 1 };
+                guard.login_state = LoginState::Active { session, ref_count: 1 };
             }
         }
-        self.module.add_user();
+        self.module.add_login();
         Ok(LoginGuard(self))
     }
 
@@ -189,8 +191,8 @@ impl Pkcs11Token {
     pub fn renew_login(&'static self, pin: &SecretBytes, op_deadline: &OpDeadline) -> Result<(), Fault> {
         let mut guard = self.take_login_state(op_deadline).ok_or_else(|| op_deadline.timeout_fault())?;
         self.clear_handles();
-        let (session, users) = match &mut guard.login_state {
-            LoginState::Active { session, users } => (session, *users),
+        let (session, ref_count) = match &mut guard.login_state {
+            LoginState::Active { session, ref_count } => (session, *ref_count),
             LoginState::Refused { .. } => return Err(HsmError::PinRefused.into()),
             // Only a worker that hung and was left behind at shutdown gets here.
             LoginState::LoggedOut | LoginState::CheckedOut => return Err(Fault::bad_result("C_Login", "shut down")),
@@ -200,24 +202,25 @@ impl Pkcs11Token {
             Some(Ok(SessionState::RwUser)) => Ok(()),
             Some(Ok(_)) => try_pin(self.module, &session.session, pin),
             Some(Err(_)) | None => {
-                let fresh = self.open_session()?;
-                let outcome = try_pin(self.module, &fresh.session, pin);
-                std::mem::replace(session, fresh).close(self.module);
+                let new_session = self.open_session()?;
+                let outcome = try_pin(self.module, &new_session.session, pin);
+                std::mem::replace(session, new_session).close(self.module);
                 outcome
             }
         };
-        outcome.inspect_err(|e| latch_pin_refusal(&mut guard.login_state, users, e))
+        outcome.inspect_err(|e| remember_pin_refusal(&mut guard.login_state, ref_count, e))
     }
 
     /// A new session of this process's login.
     pub fn open_session(&self) -> Result<OpenSession, Fault> {
-        let (init_generation, number) = (self.module.init_generation(), SESSIONS.fetch_add(1, Ordering::Relaxed));
+        let (init_generation, number) =
+            (self.module.init_generation(), NEXT_SESSION_NUMBER.fetch_add(1, Ordering::Relaxed));
         Ok(OpenSession { session: self.module.context.open_rw_session_no_drop(self.slot())?, init_generation, number })
     }
 
     /// The information that the HSM reports about itself, such as its PIN state and session limit.
     pub fn info(&self) -> Result<TokenInfo, Fault> {
-        let _locked = self.module.directory.read();
+        let _locked = self.module.directory.lock_shared();
         Ok(self.module.context.get_token_info(self.slot())?)
     }
 
@@ -266,21 +269,21 @@ impl Pkcs11Token {
     fn take_login_state(&'static self, op_deadline: &OpDeadline) -> Option<LoginStateGuard> {
         let mut login_state = self.login_state.lock();
         while matches!(*login_state, LoginState::CheckedOut) {
-            login_state = wait(&self.login_state_returned, login_state, op_deadline.due)?;
+            login_state = wait(&self.login_state_returned, login_state, op_deadline.expires_at)?;
         }
         Some(LoginStateGuard { token: self, login_state: std::mem::replace(&mut *login_state, LoginState::CheckedOut) })
     }
 }
 
-fn latch_pin_refusal(login_state: &mut LoginState, users: u32, fault: &Fault) {
+fn remember_pin_refusal(login_state: &mut LoginState, ref_count: u32, fault: &Fault) {
     if fault.class == FaultClass::Auth {
         tracing::error!("the HSM refused the PIN; it will not be retried");
-        *login_state = LoginState::Refused { users };
+        *login_state = LoginState::Refused { ref_count };
     }
 }
 
 fn try_pin(module: &Module, session: &Session, pin: &SecretBytes) -> Result<(), Fault> {
-    let _locked = module.directory.write();
+    let _locked = module.directory.lock_exclusive();
     let pin = RawAuthPin::new(Box::new(pin.expose().to_vec()));
     match session.login_with_raw(UserType::User, &pin) {
         Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok(()),

@@ -8,7 +8,7 @@ use super::{PairedHsmInfo, Partner};
 use crate::config::Config;
 use crate::deadline::OpDeadline;
 use crate::fault::Fault;
-use crate::hsm::{FIRST_WORKER, log_in};
+use crate::hsm::{STARTUP_WORKER, log_in};
 use crate::keys::Key;
 use crate::module::LoginGuard;
 use crate::probe::capabilities;
@@ -27,7 +27,7 @@ pub struct LocalPartner {
 impl LocalPartner {
     /// Uses an HSM that its [`SharedState`] keeps logged in.
     pub fn from_shared(shared: Arc<SharedState>, op_deadline: OpDeadline) -> Self {
-        Self { worker: WorkerSession::new(FIRST_WORKER, shared), op_deadline, transport: None, _login: None }
+        Self { worker: WorkerSession::new(STARTUP_WORKER, shared), op_deadline, transport: None, _login: None }
     }
 
     fn run<T>(&mut self, work: impl Fn(&WorkerSession) -> Result<T, Fault>) -> Result<T, HsmError> {

@@ -24,7 +24,8 @@ fn wait<T>(mut future: Pending<T>) -> T {
 }
 
 fn pool(workers: usize, deadline_ms: u64) -> Pool<()> {
-    let callbacks = PoolCallbacks { open: Box::new(|_| ()), hung: Box::new(|_| ()), tick: Box::new(|_| ()) };
+    let callbacks =
+        PoolCallbacks { new_worker: Box::new(|_| ()), on_hung: Box::new(|_| ()), on_tick: Box::new(|_| ()) };
     Pool::start(workers, Duration::from_millis(deadline_ms), callbacks).unwrap()
 }
 
@@ -33,8 +34,11 @@ fn submit<T: Send + 'static>(
     operation: &'static str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Pending<Result<T, HsmError>> {
-    pool.work_queue()
-        .submit(Priority::Seal, OpDeadline::new(operation, pool.work_queue().deadline()), move |(), _| Ok(work()))
+    pool.work_queue().submit(
+        Priority::Seal,
+        OpDeadline::new(operation, pool.work_queue().default_timeout()),
+        move |(), _| Ok(work()),
+    )
 }
 
 /// Starts a call that hangs until the returned sender is dropped.
@@ -49,9 +53,9 @@ fn hang(pool: &Pool<()>) -> (Pending<Result<(), HsmError>>, std::sync::mpsc::Syn
     (response, release)
 }
 
-fn until(mut holds: impl FnMut() -> bool) {
+fn wait_until(mut condition: impl FnMut() -> bool) {
     let end = Instant::now() + Duration::from_secs(20);
-    while !holds() {
+    while !condition() {
         assert!(Instant::now() < end);
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -63,7 +67,7 @@ fn hung_operation_times_out_and_work_queued_behind_it_never_starts() {
     // Hang both threads that a worker may have.
     let (first, one) = hang(&pool);
     assert_eq!(wait(first), Err(HsmError::Deadline { operation: "hang", started: true }));
-    until(|| pool.work_queue().live() == 1);
+    wait_until(|| pool.work_queue().live_workers() == 1);
     let (second, two) = hang(&pool);
     let started = Arc::new(AtomicU32::new(0));
     let count = Arc::clone(&started);
@@ -75,11 +79,11 @@ fn hung_operation_times_out_and_work_queued_behind_it_never_starts() {
         matches!(wait(submit(&pool, "now", || ())), Err(HsmError::Down { detail: why }) if why.starts_with("2 calls"))
     );
     drop((one, two));
-    until(|| pool.work_queue().hung() == 0);
+    wait_until(|| pool.work_queue().hung_workers() == 0);
     assert_eq!(wait(submit(&pool, "after", || 7)), Ok(7));
     assert_eq!(started.load(Ordering::SeqCst), 0);
     // The surplus thread exits once the hung calls return.
-    until(|| pool.work_queue().live() == 1);
+    wait_until(|| pool.work_queue().live_workers() == 1);
 }
 
 #[test]
@@ -92,10 +96,14 @@ fn higher_priorities_go_first() {
         .into_iter()
         .map(|priority| {
             let order = Arc::clone(&order);
-            pool.work_queue().submit(priority, OpDeadline::new("x", pool.work_queue().deadline()), move |(), _| {
-                order.lock().push(priority);
-                Ok(())
-            })
+            pool.work_queue().submit(
+                priority,
+                OpDeadline::new("x", pool.work_queue().default_timeout()),
+                move |(), _| {
+                    order.lock().push(priority);
+                    Ok(())
+                },
+            )
         })
         .collect();
     assert_eq!(pool.work_queue().queued(), 5);

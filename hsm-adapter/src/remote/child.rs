@@ -43,8 +43,8 @@ impl Process {
     /// Starts a process, and returns it with the socket that it serves. The calling thread must outlive the process,
     /// which is killed when that thread exits.
     pub fn start(config: &super::RemoteConfig) -> Result<(Self, UnixStream), HsmError> {
-        let failed = |e: std::io::Error| config_error(format!("cannot start `{}`: {e}", config.program.display()));
-        let (parent_socket, child_socket) = UnixStream::pair().map_err(failed)?;
+        let start_error = |e: std::io::Error| config_error(format!("cannot start `{}`: {e}", config.program.display()));
+        let (parent_socket, child_socket) = UnixStream::pair().map_err(start_error)?;
         let child = Command::new(&config.program)
             .arg("serve")
             .env_clear()
@@ -54,7 +54,7 @@ impl Process {
             // Ctrl-C at a terminal should reach only the node, which then shuts this process down cleanly.
             .process_group(0)
             .spawn()
-            .map_err(failed)?;
+            .map_err(start_error)?;
         Ok((Self(child), parent_socket))
     }
 
@@ -80,13 +80,13 @@ impl Process {
         }
     }
 
-    /// Waits up to `max` for the process to exit.
-    pub fn wait(&mut self, max: Duration) -> Option<ExitStatus> {
-        let end = Instant::now() + max;
+    /// Waits up to `timeout` for the process to exit.
+    pub fn wait(&mut self, timeout: Duration) -> Option<ExitStatus> {
+        let deadline = Instant::now() + timeout;
         loop {
             match self.0.try_wait() {
                 Ok(Some(status)) => return Some(status),
-                Ok(None) if Instant::now() < end => std::thread::sleep(EXIT_POLL_INTERVAL),
+                Ok(None) if Instant::now() < deadline => std::thread::sleep(EXIT_POLL_INTERVAL),
                 _ => return None,
             }
         }

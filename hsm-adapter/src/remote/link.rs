@@ -5,7 +5,7 @@
 
 mod outgoing;
 
-use super::too_long;
+use super::request_too_long;
 use crate::fault::Fault;
 use crate::wire::{self, Malformed, WireResult};
 use futures_channel::oneshot;
@@ -29,7 +29,7 @@ pub struct Link {
     calls: Mutex<Calls>,
     changed: Condvar,
     outgoing: Arc<Outgoing>,
-    next: AtomicU64,
+    next_call_id: AtomicU64,
     /// Whether any answer said that the PIN was refused.
     pin_refused: AtomicBool,
     responded: AtomicBool,
@@ -44,7 +44,7 @@ struct Calls {
 
 struct Call {
     operation: &'static str,
-    due: Instant,
+    expires_at: Instant,
     respond: Responder,
 }
 
@@ -60,7 +60,7 @@ enum Reply<'a> {
 impl Link {
     /// Starts the threads that read and write. They end with the socket.
     pub fn new(socket: UnixStream) -> Result<Arc<Self>, HsmError> {
-        let reading = socket.try_clone().map_err(|e| device_error("starting a process", e.to_string()))?;
+        let read_socket = socket.try_clone().map_err(|e| device_error("starting a process", e.to_string()))?;
         let outgoing = Arc::new(Outgoing::new(socket));
         let flushing = Arc::clone(&outgoing);
         crate::pool::spawn("tally-hsmd-out", move || flushing.flush())?;
@@ -68,12 +68,12 @@ impl Link {
             calls: Mutex::default(),
             changed: Condvar::new(),
             outgoing,
-            next: AtomicU64::new(1),
+            next_call_id: AtomicU64::new(1),
             pin_refused: AtomicBool::new(false),
             responded: AtomicBool::new(false),
         });
         let reader = Arc::clone(&link);
-        crate::pool::spawn("tally-hsmd-in", move || reader.read(reading))?;
+        crate::pool::spawn("tally-hsmd-in", move || reader.read(read_socket))?;
         Ok(link)
     }
 
@@ -85,7 +85,7 @@ impl Link {
         request: &impl Serialize,
     ) -> Pending<Result<T, HsmError>> {
         let (sender, receiver) = oneshot::channel();
-        let id = self.next.fetch_add(1, Ordering::Relaxed);
+        let id = self.next_call_id.fetch_add(1, Ordering::Relaxed);
         let link = Arc::downgrade(self);
         let respond: Responder = Box::new(move |reply| {
             let outcome: Result<T, HsmError> = match reply {
@@ -105,16 +105,16 @@ impl Link {
             drop(sender.send(outcome));
             Ok(())
         });
-        let call = Call { operation, due: Instant::now() + timeout, respond };
-        if let Err((call, why)) = self.begin(id, call, request) {
-            let _answered = (call.respond)(Reply::Error(why));
+        let call = Call { operation, expires_at: Instant::now() + timeout, respond };
+        if let Err((call, reason)) = self.begin(id, call, request) {
+            let _answered = (call.respond)(Reply::Error(reason));
         }
-        let lost = move |_| Err(device_error(operation, "a closed connection".into()));
-        Box::pin(async move { receiver.await.unwrap_or_else(lost) })
+        let connection_closed = move |_| Err(device_error(operation, "a closed connection".into()));
+        Box::pin(async move { receiver.await.unwrap_or_else(connection_closed) })
     }
 
     fn begin(&self, id: u64, call: Call, request: &impl Serialize) -> Result<(), (Call, HsmError)> {
-        let Some(frame) = wire::frame(id, request) else { return Err((call, too_long())) };
+        let Some(frame) = wire::frame(id, request) else { return Err((call, request_too_long())) };
         {
             let mut calls = self.calls.lock();
             if calls.closed {
@@ -134,8 +134,8 @@ impl Link {
 
     /// Fails calls whose deadline has passed. A request that is still wholly unsent is never sent.
     pub fn expire(&self, now: Instant) {
-        let due: Vec<_> = self.calls.lock().in_flight.extract_if(|_, call| now >= call.due).collect();
-        for (id, call) in due {
+        let expired_calls: Vec<_> = self.calls.lock().in_flight.extract_if(|_, call| now >= call.expires_at).collect();
+        for (id, call) in expired_calls {
             let started = !self.outgoing.cancel(id);
             let _answered = (call.respond)(Reply::Error(HsmError::Deadline { operation: call.operation, started }));
         }
@@ -163,11 +163,11 @@ impl Link {
     }
 
     /// Ends the connection, and answers the calls that are still under way with an error.
-    pub fn fail(&self, why: &str) {
+    pub fn fail(&self, reason: &str) {
         self.close();
-        let open = std::mem::take(&mut self.calls.lock().in_flight);
-        for call in open.into_values() {
-            let _answered = (call.respond)(Reply::Error(device_error(call.operation, why.into())));
+        let pending_calls = std::mem::take(&mut self.calls.lock().in_flight);
+        for call in pending_calls.into_values() {
+            let _answered = (call.respond)(Reply::Error(device_error(call.operation, reason.into())));
         }
     }
 

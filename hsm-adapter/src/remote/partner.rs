@@ -7,7 +7,7 @@
 use super::child::Process;
 use super::link::Link;
 use super::supervisor::{await_response, stop_and_explain};
-use super::{GRACE, RemoteConfig};
+use super::{RESPONSE_GRACE, RemoteConfig};
 use crate::config::Role;
 use crate::pairing::{PAIRING, PAIRING_TIMEOUT, PairedHsmInfo, Partner, pair_up, verify_same_transfer_key};
 use crate::wire::{Bytes, ProcessTask, Request, WireResult};
@@ -49,8 +49,11 @@ impl RemotePartner {
     fn open(config: &RemoteConfig, role: Role) -> Result<(Self, PairedHsmInfo), HsmError> {
         let (process, socket) = Process::start(config)?;
         let link = Link::new(socket)?;
-        let response =
-            link.call(PAIRING, PAIRING_TIMEOUT + GRACE, &config.hello(ProcessTask::Pair(config.settings(role))));
+        let response = link.call(
+            PAIRING,
+            PAIRING_TIMEOUT + RESPONSE_GRACE,
+            &config.hello(ProcessTask::Pair(config.settings(role))),
+        );
         match await_response(&link, response, || false) {
             Ok(info) => Ok((Self { process, link }, info)),
             Err(e) => Err(stop_and_explain(e, config, process, &link)),
@@ -58,13 +61,13 @@ impl RemotePartner {
     }
 
     fn call<T: WireResult>(&self, request: &Request<'_>) -> Result<T, HsmError> {
-        await_response(&self.link, self.link.call(PAIRING, PAIRING_TIMEOUT + GRACE, request), || false)
+        await_response(&self.link, self.link.call(PAIRING, PAIRING_TIMEOUT + RESPONSE_GRACE, request), || false)
     }
 
     /// Lets the process log out and end.
     fn shut_down(mut self) {
         self.link.shutdown_write();
-        self.process.wait(GRACE);
+        self.process.wait(RESPONSE_GRACE);
     }
 }
 

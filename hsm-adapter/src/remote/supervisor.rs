@@ -4,7 +4,7 @@ mod process_state;
 
 use super::child::Process;
 use super::link::Link;
-use super::{GRACE, RemoteConfig};
+use super::{RESPONSE_GRACE, RemoteConfig};
 use crate::hsm::CONNECT_TIMEOUT;
 use crate::wire::{Liveness, ProcessTask, Request, WireResult};
 pub use process_state::ProcessState;
@@ -46,10 +46,10 @@ pub struct Supervisor {
 }
 
 /// A process that has connected to the HSM.
-struct Running {
+struct RunningProcess {
     process: Process,
     link: Arc<Link>,
-    since: Instant,
+    started_at: Instant,
 }
 
 /// Why a process is not used any more.
@@ -66,7 +66,7 @@ enum StopReason {
 pub fn run_once<T: WireResult>(config: &RemoteConfig, task: ProcessTask, timeout: Duration) -> Result<T, HsmError> {
     let (mut process, socket) = Process::start(config)?;
     let link = Link::new(socket)?;
-    let response = link.call("provisioning", timeout + GRACE, &config.hello(task));
+    let response = link.call("provisioning", timeout + RESPONSE_GRACE, &config.hello(task));
     match await_response(&link, response, || false) {
         Ok(done) => {
             link.shutdown_write();
@@ -125,21 +125,23 @@ fn supervise(
     };
     process_state.set_serving(&first.link, first.process.id());
     drop(connected.send(Ok(identity.clone())));
-    let (mut running, mut short_lived) = (first, 0);
+    let (mut running, mut short_lived_processes) = (first, 0);
     loop {
-        let since = running.since;
+        let started_at = running.started_at;
         let run = || run_until_stopped(config, process_state, running);
-        let Some(why) = reset_backoff_if_stable(&mut short_lived, since + STABLE_UPTIME, run) else { return };
+        let Some(reason) = reset_backoff_if_stable(&mut short_lived_processes, started_at + STABLE_UPTIME, run) else {
+            return;
+        };
         running = loop {
-            let wait = BACKOFF.delay(short_lived);
+            let wait = BACKOFF.delay(short_lived_processes);
             if process_state.wait_for_shutdown(with_jitter(wait, jitter())) {
                 return;
             }
-            short_lived += 1;
+            short_lived_processes += 1;
             process_state.record_restart();
-            tracing::warn!(why, "restarting the PKCS#11 module's process");
+            tracing::warn!(why = reason, "restarting the PKCS#11 module's process");
             match start(config, process_state, Some(&identity)) {
-                Ok((another, _)) => break another,
+                Ok((replacement, _)) => break replacement,
                 Err(HsmError::PinRefused) => return process_state.set_pin_refused(),
                 Err(e) => {
                     tracing::error!(error = %e, "the PKCS#11 module's process failed to connect");
@@ -153,51 +155,51 @@ fn supervise(
 }
 
 /// Calls `run`, and resets the count of short-lived processes if it lasts until `stable_at`.
-fn reset_backoff_if_stable<T>(short_lived: &mut u32, stable_at: Instant, run: impl FnOnce() -> T) -> T {
+fn reset_backoff_if_stable<T>(short_lived_processes: &mut u32, stable_at: Instant, run: impl FnOnce() -> T) -> T {
     let outcome = run();
     if Instant::now() >= stable_at {
-        *short_lived = 0;
+        *short_lived_processes = 0;
     }
     outcome
 }
 
 /// Supervises a process until it ends. Returns the reason for replacing it, or `None` if it should not be replaced.
-fn run_until_stopped(config: &RemoteConfig, process_state: &ProcessState, running: Running) -> Option<String> {
-    let Running { mut process, link, .. } = running;
-    let end = watch(&link, process_state);
-    if matches!(end, StopReason::ShutDown) {
+fn run_until_stopped(config: &RemoteConfig, process_state: &ProcessState, running: RunningProcess) -> Option<String> {
+    let RunningProcess { mut process, link, .. } = running;
+    let stop_reason = watch(&link, process_state);
+    if matches!(stop_reason, StopReason::ShutDown) {
         link.shutdown_write();
         // The process finishes the operations that it has begun, and logs out.
-        process.wait(config.deadline + GRACE);
+        process.wait(config.deadline + RESPONSE_GRACE);
         link.fail("shut down");
         return None;
     }
     // Mark it down before failing any call, so that an immediate retry does not reach this process again.
     process_state.set_down("its process is being replaced".into());
     link.close();
-    let why = match end {
-        StopReason::Unresponsive(what) => {
+    let reason = match stop_reason {
+        StopReason::Unresponsive(detail) => {
             process.kill();
-            format!("{what}; its process was killed")
+            format!("{detail}; its process was killed")
         }
         StopReason::Disconnected | StopReason::ShutDown => {
             format!("its process has ended ({})", process.wait_or_kill())
         }
     };
-    tracing::error!(why, "the PKCS#11 module has failed");
-    process_state.set_down(why.clone());
-    link.fail(&why);
+    tracing::error!(why = reason, "the PKCS#11 module has failed");
+    process_state.set_down(reason.clone());
+    link.fail(&reason);
     if link.is_pin_refused() {
         process_state.set_pin_refused();
         return None;
     }
-    Some(why)
+    Some(reason)
 }
 
 /// Monitors a running process.
 fn watch(link: &Arc<Link>, process_state: &ProcessState) -> StopReason {
     let mut probe: Option<Pending<Result<Liveness, HsmError>>> = None;
-    let mut next = Instant::now() + LIVENESS_INTERVAL;
+    let mut next_probe_at = Instant::now() + LIVENESS_INTERVAL;
     let mut last_poll = Instant::now();
     loop {
         if link.wait_for_close(WATCH_INTERVAL) {
@@ -205,7 +207,7 @@ fn watch(link: &Arc<Link>, process_state: &ProcessState) -> StopReason {
         }
         // The node itself was stopped for a while, so a late answer is not the fault of the module's process.
         if last_poll.elapsed() > LIVENESS_INTERVAL {
-            (probe, next) = (None, Instant::now() + LIVENESS_INTERVAL);
+            (probe, next_probe_at) = (None, Instant::now() + LIVENESS_INTERVAL);
         }
         last_poll = Instant::now();
         link.expire(Instant::now());
@@ -213,17 +215,19 @@ fn watch(link: &Arc<Link>, process_state: &ProcessState) -> StopReason {
             return StopReason::ShutDown;
         }
         match probe.as_mut().map(poll_once) {
-            None if Instant::now() >= next => {
+            None if Instant::now() >= next_probe_at => {
                 probe = Some(link.call("a liveness probe", LIVENESS_TIMEOUT, &Request::Liveness))
             }
             Some(Poll::Ready(Ok(Liveness { stuck: false, .. }))) => {
-                (probe, next) = (None, Instant::now() + LIVENESS_INTERVAL);
+                (probe, next_probe_at) = (None, Instant::now() + LIVENESS_INTERVAL);
             }
             Some(Poll::Ready(Ok(Liveness { stuck: true, .. }))) => {
                 return StopReason::Unresponsive("its calls into the PKCS#11 module are hung");
             }
             // The process may be too busy to accept the probe. That is not a fault, so probe again later.
-            Some(Poll::Ready(Err(HsmError::Busy))) => (probe, next) = (None, Instant::now() + LIVENESS_INTERVAL),
+            Some(Poll::Ready(Err(HsmError::Busy))) => {
+                (probe, next_probe_at) = (None, Instant::now() + LIVENESS_INTERVAL)
+            }
             Some(Poll::Ready(Err(_))) => {
                 return StopReason::Unresponsive("the module does not respond to liveness probes");
             }
@@ -237,13 +241,13 @@ fn start(
     config: &RemoteConfig,
     process_state: &ProcessState,
     expected: Option<&VerifyingKey>,
-) -> Result<(Running, VerifyingKey), HsmError> {
+) -> Result<(RunningProcess, VerifyingKey), HsmError> {
     let (process, socket) = Process::start(config)?;
     let link = Link::new(socket)?;
     let is_shut_down = || process_state.is_shutdown_requested();
     let hello = link.call(
         "connecting",
-        CONNECT_TIMEOUT + GRACE,
+        CONNECT_TIMEOUT + RESPONSE_GRACE,
         &config.hello(ProcessTask::Serve(config.settings(config.role))),
     );
     let connected = await_response(&link, hello, is_shut_down).and_then(|identity: VerifyingKey| {
@@ -252,7 +256,7 @@ fn start(
         }
         let status: HsmStatus = await_response(
             &link,
-            link.call("a status request", config.deadline + GRACE, &Request::Status),
+            link.call("a status request", config.deadline + RESPONSE_GRACE, &Request::Status),
             is_shut_down,
         )?;
         Ok((identity, status))
@@ -260,7 +264,7 @@ fn start(
     match connected {
         Ok((identity, status)) => {
             process_state.record_status(&status);
-            Ok((Running { process, link, since: Instant::now() }, identity))
+            Ok((RunningProcess { process, link, started_at: Instant::now() }, identity))
         }
         Err(e) => Err(stop_and_explain(e, config, process, &link)),
     }
@@ -273,11 +277,11 @@ pub fn stop_and_explain(e: HsmError, config: &RemoteConfig, mut process: Process
             if link.wait_for_close(Duration::ZERO) && !link.has_responded() =>
         {
             let (module, exit_status) = (config.module.display(), process.wait_or_kill());
-            let why = format!(
+            let reason = format!(
                 "the PKCS#11 module `{module}` did not initialise, or did not reach its HSM: its process has \
                  ended ({exit_status}); check its configuration, and try it with `tally hsm doctor`"
             );
-            HsmError::Down { detail: why }
+            HsmError::Down { detail: reason }
         }
         other => {
             process.kill();
@@ -318,10 +322,10 @@ mod tests {
 
     #[test]
     fn backoff_resets_only_after_a_process_has_run_long_enough() {
-        let (mut short_lived, uptime) = (8, Duration::from_millis(20));
-        reset_backoff_if_stable(&mut short_lived, Instant::now() + STABLE_UPTIME, || ());
-        assert_eq!(short_lived, 8);
-        reset_backoff_if_stable(&mut short_lived, Instant::now() + uptime, || std::thread::sleep(uptime));
-        assert_eq!(short_lived, 0);
+        let (mut short_lived_processes, uptime) = (8, Duration::from_millis(20));
+        reset_backoff_if_stable(&mut short_lived_processes, Instant::now() + STABLE_UPTIME, || ());
+        assert_eq!(short_lived_processes, 8);
+        reset_backoff_if_stable(&mut short_lived_processes, Instant::now() + uptime, || std::thread::sleep(uptime));
+        assert_eq!(short_lived_processes, 0);
     }
 }

@@ -49,7 +49,7 @@ impl VaultHsm for RemoteHsm {
 
     fn unseal_rows(&self, key: StrictKey, rows: Vec<SealedRow>) -> Pending<Result<Vec<Option<SecretBytes>>, HsmError>> {
         let rows = rows.iter().map(|row| (Bytes(&row.aad), WireRowCiphertext::from(&row.encrypted))).collect();
-        self.call(Operation::OpenRows, &Request::UnsealRows { key: (&key).into(), rows })
+        self.call(Operation::UnsealRows, &Request::UnsealRows { key: (&key).into(), rows })
     }
 
     fn evict_strict_keys(&self) -> Pending<Result<(), HsmError>> {

@@ -3,8 +3,8 @@ use std::io::ErrorKind;
 use std::thread::JoinHandle;
 
 fn start_server(log: Result<(), String>) -> (UnixStream, JoinHandle<std::io::Result<()>>) {
-    let (ours, theirs) = UnixStream::pair().unwrap();
-    (ours, std::thread::spawn(move || serve(theirs, |_, _| log)))
+    let (node_socket, hsmd_socket) = UnixStream::pair().unwrap();
+    (node_socket, std::thread::spawn(move || serve(hsmd_socket, |_, _| log)))
 }
 
 fn hello(version: &str, pin: &str) -> Hello {
@@ -25,13 +25,13 @@ fn hello(version: &str, pin: &str) -> Hello {
 
 /// Sends a hello that must be rejected, checks that the connection closes, and returns the error message.
 fn rejection_message(hello: &Hello, log: Result<(), String>) -> String {
-    let (mut ours, serving) = start_server(log);
-    ours.write_all(&wire::frame(7, hello).unwrap()).unwrap();
-    let (id, body) = wire::read(&mut ours).unwrap().unwrap();
+    let (mut node_socket, server_thread) = start_server(log);
+    node_socket.write_all(&wire::frame(7, hello).unwrap()).unwrap();
+    let (id, body) = wire::read(&mut node_socket).unwrap().unwrap();
     let error = wire::outcome::<()>(&body).unwrap().unwrap_err();
     assert_eq!(id, 7);
-    assert!(wire::read(&mut ours).unwrap().is_none());
-    serving.join().unwrap().unwrap();
+    assert!(wire::read(&mut node_socket).unwrap().is_none());
+    server_thread.join().unwrap().unwrap();
     error.to_string()
 }
 
@@ -47,13 +47,13 @@ fn version_mismatch_is_reported_to_the_node_before_anything_is_parsed() {
 #[test]
 fn invalid_hello_closes_the_connection() {
     for bytes in [&[0xff; 64][..], &[9, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 77], &[12, 0, 0, 0, 1]] {
-        let (mut ours, serving) = start_server(Ok(()));
-        ours.write_all(bytes).unwrap();
-        ours.shutdown(std::net::Shutdown::Write).unwrap();
-        let ended = serving.join().unwrap().unwrap_err().kind();
-        assert!(matches!(ended, ErrorKind::InvalidData | ErrorKind::UnexpectedEof), "{ended}");
+        let (mut node_socket, server_thread) = start_server(Ok(()));
+        node_socket.write_all(bytes).unwrap();
+        node_socket.shutdown(std::net::Shutdown::Write).unwrap();
+        let error_kind = server_thread.join().unwrap().unwrap_err().kind();
+        assert!(matches!(error_kind, ErrorKind::InvalidData | ErrorKind::UnexpectedEof), "{error_kind}");
     }
-    let (ours, serving) = start_server(Ok(()));
-    drop(ours);
-    serving.join().unwrap().unwrap();
+    let (node_socket, server_thread) = start_server(Ok(()));
+    drop(node_socket);
+    server_thread.join().unwrap().unwrap();
 }

@@ -29,7 +29,7 @@ struct StatusFields {
     cryptoki: String,
     capabilities: String,
     sessions: u32,
-    hung: u32,
+    hung_workers: u32,
     queued: u32,
     #[serde(with = "WireBreaker")]
     breaker: BreakerState,

@@ -88,7 +88,7 @@ fn errors_and_status_round_trip() {
             restarts: 0,
             capabilities: "many".into(),
             sessions: 4,
-            hung: 1,
+            hung_workers: 1,
             queued: 9,
             breaker,
             pin,

@@ -99,7 +99,7 @@ impl WorkerSession {
         let outcome = work(&mut temporaries);
         // An extractable key must not be left behind. Reporting the session as lost closes it, which also destroys its
         // objects.
-        let cleanup_fault = |_| Fault::session("C_DestroyObject", "a key that is left in the session");
+        let cleanup_fault = |_| Fault::session_lost("C_DestroyObject", "a key that is left in the session");
         temporaries.into_iter().try_for_each(|object| session.destroy_object(object)).map_err(cleanup_fault)?;
         outcome
     }
@@ -129,25 +129,26 @@ impl WorkerSession {
                 _ => {}
             }
         }
-        let refused = |error| match Fault::from(error) {
+        let map_refusal = |error| match Fault::from(error) {
             Fault { class: FaultClass::Refused, .. } => not_exportable(scheme),
             fault => fault,
         };
-        let (public, private) = session.generate_key_pair(&mechanism, &public, &private).map_err(refused)?;
+        let (public, private) = session.generate_key_pair(&mechanism, &public, &private).map_err(map_refusal)?;
         temporaries.extend([private, public]);
-        let wrapped = session.wrap_key(&wrapping, carrier, private).map_err(refused)?;
+        let wrapped = session.wrap_key(&wrapping, carrier, private).map_err(map_refusal)?;
         Ok((wrapped, Some(signing_keys::read_public_key(session, TEMPORARY_ID, scheme)?)))
     }
 
     /// Chooses the wrapping mechanism. A PKCS #8 key can have any length, so it needs the padding of RFC 5649. An HSM
     /// without `CKM_AES_KEY_WRAP` (AWS CloudHSM) uses its padded mechanism for secret keys too.
     fn wrapping_mechanism(&self, key: Key) -> Result<Mechanism<'static>, Fault> {
-        let padded = self.profile().kwp_mechanism.map(|number| Mechanism::VendorDefined(without_parameters(number)));
+        let kwp_mechanism =
+            self.profile().kwp_mechanism.map(|number| Mechanism::VendorDefined(without_parameters(number)));
         if let Key::Signing(_, scheme) = key {
-            return padded.ok_or_else(|| not_exportable(scheme));
+            return kwp_mechanism.ok_or_else(|| not_exportable(scheme));
         }
         let lacks_kw = self.profile().unwrap_value_len == UnwrapValueLen::Unavailable;
-        Ok(padded.filter(|_| lacks_kw).unwrap_or(Mechanism::AesKeyWrap))
+        Ok(kwp_mechanism.filter(|_| lacks_kw).unwrap_or(Mechanism::AesKeyWrap))
     }
 
     fn install(&self, key: Key, carrier: ObjectHandle, wrapped: &[u8]) -> Result<(), Fault> {

@@ -42,8 +42,8 @@ impl WorkerSession {
                 (Some(_), None) => return Err(HsmError::KeyExists { detail: key.name() }.into()),
                 (None, saved) => {
                     self.require_identity_key(key)?;
-                    let fresh = if saved.is_none() { self.generate_wrapped_key()? } else { Vec::new() };
-                    let blob = wrapped_for_standby.get_or_init(|| fresh);
+                    let new_blob = if saved.is_none() { self.generate_wrapped_key()? } else { Vec::new() };
+                    let blob = wrapped_for_standby.get_or_init(|| new_blob);
                     self.check_deadline()?;
                     self.unwrap_and_store(key, blob).map_err(|fault| match fault.class {
                         // This HSM has just wrapped the blob itself, so the fault is in the HSM and not in the data.
@@ -65,8 +65,8 @@ impl WorkerSession {
     /// Imports a key that the primary created, unless this HSM already has it.
     pub(super) fn import_key(&self, key: Key, wrapped_for_standby: &[u8]) -> Result<(), Fault> {
         if self.role() != Role::Standby {
-            let what = "keys cannot be replicated to this HSM: it is not configured as a standby".into();
-            return Err(config_error(what).into());
+            let detail = "keys cannot be replicated to this HSM: it is not configured as a standby".into();
+            return Err(config_error(detail).into());
         }
         {
             let _changing = self.lock_exclusive()?;

@@ -1,4 +1,5 @@
-//! AES-256-GCM in the HSM. In the layouts below, the first byte identifies the format, and the numbers in parentheses are lengths in bytes. A blob under a sealing key is `2 (1) || IV (12) || ciphertext || tag (16)`.
+//! AES-256-GCM in the HSM. In the layouts below, the first byte identifies the format, and the numbers in parentheses
+//! are lengths in bytes. A blob under a sealing key is `2 (1) || IV (12) || ciphertext || tag (16)`.
 //!
 //! A blob under a KEK is `3 (1) || KEK id (16) || IV (12) || ciphertext || tag (16)`. In both, the encrypted data is
 //! `digest (32) || plaintext`.
@@ -13,7 +14,7 @@
 mod large;
 
 use crate::fault::{Fault, FaultClass};
-use crate::gcm::{PROBE, TAG_BYTES, added_bytes, decrypt, encrypt};
+use crate::gcm::{PROBE, TAG_BYTES, decrypt, encrypt, overhead_bytes};
 use crate::iv::IV_BYTES;
 use crate::keys::Key;
 use crate::profile::GcmIv;
@@ -33,15 +34,15 @@ pub const IN_HSM_MAX_BYTES: usize = PLAINTEXT_MAX_BYTES;
 pub const NO_CHECK_VALUE: KeyCheckValue = KeyCheckValue([0; 3]);
 
 /// Format byte of a blob encrypted under a sealing key.
-const SEALED: u8 = 2;
+const SEALING_KEY_FORMAT: u8 = 2;
 
 /// Format byte of a blob encrypted under a KEK.
-const WRAPPED: u8 = 3;
+const KEK_FORMAT: u8 = 3;
 
 pub const DIGEST_BYTES: usize = 32;
 
 /// AAD of a check value (docs/adr/0006).
-const CHECK_VALUE: &[u8] = b"tally/v1/kcv";
+const CHECK_VALUE_AAD: &[u8] = b"tally/v1/kcv";
 
 /// Encrypts under a fresh IV (S-4.3), and checks that the result decrypts before returning it.
 pub fn seal(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8]) -> Result<Vec<u8>, Fault> {
@@ -106,9 +107,9 @@ pub fn check_value(worker: &WorkerSession, key: Key) -> Result<KeyCheckValue, Fa
         return worker.with_key(key, |_, _| Ok(NO_CHECK_VALUE));
     }
     worker.with_key(key, |session, handle| {
-        let tag = encrypt(session, handle, GcmIv::Caller, &mut [0; IV_BYTES], CHECK_VALUE, &[])?;
+        let tag = encrypt(session, handle, GcmIv::Caller, &mut [0; IV_BYTES], CHECK_VALUE_AAD, &[])?;
         // The check value is stored for the lifetime of the key, so the HSM verifies the tag first.
-        decrypt(session, handle, [0; IV_BYTES], CHECK_VALUE, &tag).map_err(|fault| match fault.class {
+        decrypt(session, handle, [0; IV_BYTES], CHECK_VALUE_AAD, &tag).map_err(|fault| match fault.class {
             FaultClass::Input | FaultClass::DataOrDevice => {
                 Fault::bad_result("C_Encrypt", "a tag that does not verify")
             }
@@ -131,15 +132,15 @@ fn sealed(
 ) -> Result<Vec<u8>, Fault> {
     let iv_mode = worker.gcm_iv();
     let iv = if iv_mode == GcmIv::Caller { worker.fresh_iv(session)? } else { [0; IV_BYTES] };
-    let (mut used, digest) = (iv, digest(key, aad, plaintext));
-    let framed = SecretBytes::new([&digest, plaintext].concat());
-    let encrypted = encrypt(session, handle, iv_mode, &mut used, aad, framed.expose())?;
+    let (mut actual_iv, digest) = (iv, digest(key, aad, plaintext));
+    let digest_and_plaintext = SecretBytes::new([&digest, plaintext].concat());
+    let encrypted = encrypt(session, handle, iv_mode, &mut actual_iv, aad, digest_and_plaintext.expose())?;
     // An HSM that generates the IV must have overwritten ours. Any other HSM must leave ours unchanged.
-    let iv_as_expected = (used == iv) == (iv_mode == GcmIv::Caller);
-    if !iv_as_expected || encrypted.len() != framed.len() + added_bytes(iv_mode) {
+    let iv_as_expected = (actual_iv == iv) == (iv_mode == GcmIv::Caller);
+    if !iv_as_expected || encrypted.len() != digest_and_plaintext.len() + overhead_bytes(iv_mode) {
         return Err(Fault::bad_result("C_Encrypt", "an unexpected IV or output length"));
     }
-    Ok([header(key).as_slice(), &used, &encrypted].concat())
+    Ok([header(key).as_slice(), &actual_iv, &encrypted].concat())
 }
 
 /// Decrypts a blob. Its layout is checked first, because SoftHSM accepts an IV of any length.
@@ -155,8 +156,8 @@ fn decrypt_blob(
     if encrypted.len() < DIGEST_BYTES + TAG_BYTES {
         return Err(HsmError::Integrity.into());
     }
-    let framed = decrypt(session, handle, iv, aad, encrypted)?;
-    match framed.expose().split_first_chunk::<DIGEST_BYTES>() {
+    let digest_and_plaintext = decrypt(session, handle, iv, aad, encrypted)?;
+    match digest_and_plaintext.expose().split_first_chunk::<DIGEST_BYTES>() {
         Some((stored_digest, plaintext)) if *stored_digest == digest(key, aad, plaintext) => {
             Ok(SecretBytes::new(plaintext.to_vec()))
         }
@@ -167,8 +168,8 @@ fn decrypt_blob(
 /// The header of blobs encrypted under `key`.
 fn header(key: Key) -> Vec<u8> {
     match key {
-        Key::Kek(id) => [&[WRAPPED], id.0.as_slice()].concat(),
-        Key::Sealing(_) | Key::Identity | Key::Transfer | Key::Signing(..) | Key::Vault(_) => vec![SEALED],
+        Key::Kek(id) => [&[KEK_FORMAT], id.0.as_slice()].concat(),
+        Key::Sealing(_) | Key::Identity | Key::Transfer | Key::Signing(..) | Key::Vault(_) => vec![SEALING_KEY_FORMAT],
     }
 }
 

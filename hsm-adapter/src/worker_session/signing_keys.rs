@@ -12,7 +12,7 @@ const PROBE: &[u8] = b"tally/v1/signing-probe";
 impl WorkerSession {
     /// Creates a key, or finds the one that an earlier attempt created. Returns the public key, after checking that it
     /// verifies a signature by the private key.
-    pub fn ensure_signing(&self, id: ObjectId, scheme: HsmScheme) -> Result<PublicKey, Fault> {
+    pub fn ensure_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Result<PublicKey, Fault> {
         self.require_scheme(scheme)?;
         self.create_key(Key::Signing(id, scheme), Attempt::Retry)?;
         let public = {
@@ -23,7 +23,7 @@ impl WorkerSession {
     }
 
     pub(super) fn require_scheme(&self, scheme: HsmScheme) -> Result<(), Fault> {
-        if self.shared.capabilities.get().is_some_and(|c| !c.probed.schemes.has(scheme)) {
+        if self.shared.capabilities.get().is_some_and(|c| !c.probed.schemes.supports(scheme)) {
             return Err(HsmError::Unsupported { detail: format!("{scheme} keys") }.into());
         }
         Ok(())
@@ -36,12 +36,12 @@ impl WorkerSession {
             HsmScheme::Ed25519 => PROBE.to_vec(),
             HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 | HsmScheme::Rsa3072 => Digest::of(PROBE).0.to_vec(),
         };
-        let signature = self.sign_with(id, scheme, &probe)?;
+        let signature = self.sign_with_client_key(id, scheme, &probe)?;
         public.verify(&probe, &signature).map_err(|_| invalid_signature())
     }
 
     /// Destroys the remaining objects of a key pair, the private key first.
-    pub fn destroy_signing(&self, id: ObjectId, scheme: HsmScheme) -> Result<(), Fault> {
+    pub fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Result<(), Fault> {
         self.destroy(Key::Signing(id, scheme), Attempt::Retry)?;
         let _changing = self.lock_exclusive()?;
         let session = self.session()?;
@@ -51,7 +51,7 @@ impl WorkerSession {
     }
 
     /// Signs. An ECDSA signature has two valid values of s, and an HSM may produce either. This returns the lower one.
-    pub fn sign_with(&self, id: ObjectId, scheme: HsmScheme, to_sign: &[u8]) -> Result<Vec<u8>, Fault> {
+    pub fn sign_with_client_key(&self, id: ObjectId, scheme: HsmScheme, to_sign: &[u8]) -> Result<Vec<u8>, Fault> {
         let signature = self.with_key(Key::Signing(id, scheme), |session, handle| {
             signing_keys::sign(session, handle, scheme, to_sign)
         })?;

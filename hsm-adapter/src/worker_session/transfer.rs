@@ -23,7 +23,7 @@ const RSA_BITS: u64 = 3072;
 pub(super) const RSA_EXPONENT: [u8; 3] = [1, 0, 1];
 
 /// Test plaintext, encrypted to prove that two HSMs hold the same transfer key. Not secret.
-const PROOF: &[u8] = b"tally/v1/transfer-proof";
+const PROOF_PLAINTEXT: &[u8] = b"tally/v1/transfer-proof";
 
 /// A temporary RSA key, under which one HSM receives the transfer key.
 pub struct TransportKey {
@@ -126,7 +126,7 @@ impl WorkerSession {
         let _changing = self.lock_exclusive()?;
         let (session, key) = (self.session()?, self.generate_wrappable_key(&[Attribute::Encrypt(true)])?);
         let mut iv = [0; IV_BYTES];
-        let sealed = gcm::encrypt(session, key, self.gcm_iv(), &mut iv, PROOF, PROOF);
+        let sealed = gcm::encrypt(session, key, self.gcm_iv(), &mut iv, PROOF_PLAINTEXT, PROOF_PLAINTEXT);
         let wrapped = self.wrap_under_transfer_key(key);
         session.destroy_object(key)?;
         Ok(Proof { wrapped: wrapped?, iv, sealed: sealed? })
@@ -136,23 +136,23 @@ impl WorkerSession {
     pub fn verify_proof(&self, proof: &Proof) -> Result<(), Fault> {
         // A proof has an all-zero IV if and only if its HSM uses caller-supplied IVs.
         if (proof.iv == [0; IV_BYTES]) != (self.gcm_iv() == GcmIv::Caller) {
-            let what = "only one of the node's two HSMs generates its own AES-GCM IVs, so their KEKs cannot be \
+            let detail = "only one of the node's two HSMs generates its own AES-GCM IVs, so their KEKs cannot be \
                         compared: use two HSMs in the same mode";
-            return Err(config_error(what.into()).into());
+            return Err(config_error(detail.into()).into());
         }
         let _changing = self.lock_exclusive()?;
         let opened = self.unwrap_into_session(&proof.wrapped).and_then(|key| {
-            let opened = gcm::decrypt(self.session()?, key, proof.iv, PROOF, &proof.sealed);
+            let opened = gcm::decrypt(self.session()?, key, proof.iv, PROOF_PLAINTEXT, &proof.sealed);
             self.session()?.destroy_object(key)?;
             opened
         });
         match opened {
-            Ok(opened) if opened.expose() == PROOF => Ok(()),
+            Ok(opened) if opened.expose() == PROOF_PLAINTEXT => Ok(()),
             Err(fault) if !matches!(fault.class, FaultClass::Input | FaultClass::DataOrDevice) => Err(fault),
             Ok(_) | Err(_) => {
-                let what = "the node's two HSMs do not have the same transfer key: they are not a pair; check that \
+                let detail = "the node's two HSMs do not have the same transfer key: they are not a pair; check that \
                      [hsm] and [hsm.standby] name the HSMs that were paired";
-                Err(config_error(what.into()).into())
+                Err(config_error(detail.into()).into())
             }
         }
     }

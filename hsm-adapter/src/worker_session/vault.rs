@@ -54,7 +54,7 @@ impl<H> Default for StrictKeys<H> {
 
 impl<H> StrictKeys<H> {
     /// Returns the handles that are still valid after `discard_count` requests to discard all keys.
-    fn valid(&mut self, discard_count: u64) -> &mut Handles<H> {
+    fn valid_handles(&mut self, discard_count: u64) -> &mut Handles<H> {
         if self.discard_count != discard_count {
             *self = Self { discard_count, handles: HashMap::new() };
         }
@@ -63,12 +63,12 @@ impl<H> StrictKeys<H> {
 }
 
 impl WorkerSession {
-    /// Creates a key of a token domain. `transfer` preserves the wrapped key across retries, as for KEKs.
+    /// Creates a key of a token domain. `wrapped_for_standby` preserves the wrapped key across retries, as for KEKs.
     pub fn create_vault_key(
         &self,
         key: VaultKey,
         attempt: Attempt,
-        transfer: &OnceLock<Vec<u8>>,
+        wrapped_for_standby: &OnceLock<Vec<u8>>,
     ) -> Result<Option<Vec<u8>>, Fault> {
         let supports_key_wrap =
             self.shared.capabilities.get().is_none_or(|c| c.probed.unwrap_value_len != UnwrapValueLen::Unavailable);
@@ -79,17 +79,17 @@ impl WorkerSession {
         }
         match self.role() {
             Role::Only => self.create_key(Key::Vault(key), attempt)?,
-            Role::Primary => self.create_replicable(Key::Vault(key), transfer)?,
+            Role::Primary => self.create_replicable(Key::Vault(key), wrapped_for_standby)?,
             Role::Standby => {
                 return Err(config_error("a standby HSM generates no keys for token domains".into()).into());
             }
         }
-        Ok(transfer.get().cloned())
+        Ok(wrapped_for_standby.get().cloned())
     }
 
     /// Imports a key that the primary HSM created.
-    pub fn import_vault_key(&self, key: VaultKey, transfer: &[u8]) -> Result<(), Fault> {
-        self.import_key(Key::Vault(key), transfer)
+    pub fn import_vault_key(&self, key: VaultKey, wrapped_for_standby: &[u8]) -> Result<(), Fault> {
+        self.import_key(Key::Vault(key), wrapped_for_standby)
     }
 
     /// Destroys a key of a token domain. For a KEK-W (the key that wraps data keys), first destroys all unwrapped data
@@ -176,7 +176,7 @@ impl WorkerSession {
             &Mechanism::AesKeyWrap,
             handle,
             &wrapped?,
-            &self.template(&non_extractable_template()),
+            &self.unwrap_template(&non_extractable_template()),
         )?;
         Ok(session.destroy_object(round_trip)?)
     }
@@ -200,8 +200,8 @@ impl WorkerSession {
             self.strict_handles().insert((key.kek, key.wrapped.clone()), handle);
         }
         let _using = self.lock_shared()?;
-        let gone = || Fault::session("C_UnwrapKey", "CKR_OBJECT_HANDLE_INVALID");
-        work(self.session()?, self.strict_handle(key).ok_or_else(gone)?)
+        let evicted_fault = || Fault::session_lost("C_UnwrapKey", "CKR_OBJECT_HANDLE_INVALID");
+        work(self.session()?, self.strict_handle(key).ok_or_else(evicted_fault)?)
     }
 
     /// Returns the handle of a data key, if this session has unwrapped it since the keys were last discarded. The
@@ -214,7 +214,7 @@ impl WorkerSession {
     /// HSM may then reuse their handles for other objects. The caller must hold the object lock in either mode.
     fn strict_handles(&self) -> RefMut<'_, Handles<ObjectHandle>> {
         let discard_count = self.shared.discard_count.load(Ordering::SeqCst);
-        RefMut::map(self.strict.borrow_mut(), |strict| strict.valid(discard_count))
+        RefMut::map(self.strict_keys.borrow_mut(), |strict| strict.valid_handles(discard_count))
     }
 
     /// Destroys the session's data keys if there are too many. The caller must hold the exclusive object lock.
@@ -233,7 +233,7 @@ impl WorkerSession {
         if key.wrapped.len() != WRAPPED_BYTES {
             return Err(HsmError::Integrity.into());
         }
-        let (kek, template) = (self.wrapping_key(key.kek)?, self.template(template));
+        let (kek, template) = (self.wrapping_key(key.kek)?, self.unwrap_template(template));
         let unwrap = || Ok(self.session()?.unwrap_key(&Mechanism::AesKeyWrap, kek, &key.wrapped, &template)?);
         match unwrap() {
             // Either the data or the HSM is faulty. If the KEK-W works for another key and fails here again, it is the
@@ -266,7 +266,7 @@ impl WorkerSession {
         self.find(key)?.ok_or_else(|| self.missing_key_fault(key))
     }
 
-    fn template(&self, attributes: &[Attribute]) -> Vec<Attribute> {
+    fn unwrap_template(&self, attributes: &[Attribute]) -> Vec<Attribute> {
         let mode = self.shared.capabilities.get().map_or(UnwrapValueLen::Forbidden, |c| c.probed.unwrap_value_len);
         let class = [Attribute::Class(ObjectClass::SECRET_KEY), Attribute::KeyType(KeyType::AES)];
         let length = mode.attribute(SECRET_KEY_BYTES);
@@ -298,8 +298,8 @@ impl WorkerSession {
         match open() {
             Ok(plaintext) => Ok(Some(plaintext)),
             Err(e) if e.class == FaultClass::Input => Ok(None),
-            // Either the row or the HSM is faulty. If the key works for test data and the row fails again, the row is corrupt
-            // (S-4.2).
+            // Either the row or the HSM is faulty. If the key works for test data and the row fails again, the row is
+            // corrupt (S-4.2).
             Err(e) if e.class == FaultClass::DataOrDevice => {
                 self.seal_row(session, handle, PROBE, PROBE)?;
                 match open() {
@@ -319,11 +319,12 @@ fn hmac(session: &Session, key: ObjectHandle, input: &[u8]) -> Result<Fingerprin
     Ok(Fingerprint(mac))
 }
 
-/// Template of a key that is in the session only until it is wrapped under a KEK-W. `new` if it is generated there.
-fn extractable_template(new: bool) -> Vec<Attribute> {
+/// Template of a key that is in the session only until it is wrapped under a KEK-W. `is_generated` if it is generated
+/// there.
+fn extractable_template(is_generated: bool) -> Vec<Attribute> {
     let mut template =
-        session_key(&[Attribute::Extractable(true), Attribute::Encrypt(false), Attribute::Decrypt(false)]);
-    if new {
+        session_key_template(&[Attribute::Extractable(true), Attribute::Encrypt(false), Attribute::Decrypt(false)]);
+    if is_generated {
         template.push(Attribute::ValueLen(SECRET_KEY_BYTES.into()));
     }
     template
@@ -331,10 +332,10 @@ fn extractable_template(new: bool) -> Vec<Attribute> {
 
 /// Template of a data key that stays in the session and cannot leave it.
 fn non_extractable_template() -> Vec<Attribute> {
-    session_key(&[Attribute::Extractable(false), Attribute::Encrypt(true), Attribute::Decrypt(true)])
+    session_key_template(&[Attribute::Extractable(false), Attribute::Encrypt(true), Attribute::Decrypt(true)])
 }
 
-fn session_key(usage: &[Attribute]) -> Vec<Attribute> {
+fn session_key_template(usage: &[Attribute]) -> Vec<Attribute> {
     let common = [
         Attribute::Token(false),
         Attribute::Private(true),
@@ -357,8 +358,8 @@ fn check_row_count(rows: usize) -> Result<(), Fault> {
     if rows <= ROWS_MAX {
         return Ok(());
     }
-    let what = format!("{rows} rows exceed the limit of {ROWS_MAX} per HSM call");
-    Err(HsmError::Configuration { detail: what }.into())
+    let detail = format!("{rows} rows exceed the limit of {ROWS_MAX} per HSM call");
+    Err(HsmError::Configuration { detail }.into())
 }
 
 #[cfg(test)]
@@ -368,10 +369,10 @@ mod tests {
     #[test]
     fn discard_between_lookup_and_insert_drops_stale_handles_and_keeps_the_new_one() {
         let mut cache = StrictKeys::<u64>::default();
-        cache.valid(0).insert((KekId([1; 16]), vec![1]), 7);
-        assert_eq!(cache.valid(0).len(), 1);
-        assert!(cache.valid(1).is_empty(), "eviction would destroy a stale handle");
-        cache.valid(1).insert((KekId([1; 16]), vec![2]), 8);
-        assert_eq!(cache.valid(1).values().collect::<Vec<_>>(), [&8]);
+        cache.valid_handles(0).insert((KekId([1; 16]), vec![1]), 7);
+        assert_eq!(cache.valid_handles(0).len(), 1);
+        assert!(cache.valid_handles(1).is_empty(), "eviction would destroy a stale handle");
+        cache.valid_handles(1).insert((KekId([1; 16]), vec![2]), 8);
+        assert_eq!(cache.valid_handles(1).values().collect::<Vec<_>>(), [&8]);
     }
 }

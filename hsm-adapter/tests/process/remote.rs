@@ -76,7 +76,7 @@ fn every_operation_passes_through_the_pipe_and_back() {
     let status = wait(hsm.status());
     assert_eq!((status.isolation, status.restarts, &status.fault), (Isolation::Process, 0, &None), "{status:?}");
     assert_eq!((status.label, status.serial), (fixture.token.label.clone(), fixture.token.serial.clone()));
-    assert_eq!((status.breaker, status.pin, status.hung), (BreakerState::Closed, PinState::Good, 0));
+    assert_eq!((status.breaker, status.pin, status.hung_workers), (BreakerState::Closed, PinState::Good, 0));
     assert_eq!((status.firmware.as_str(), status.hardware.as_str(), status.cryptoki.as_str()), ("2.6", "2.6", "2.40"));
     assert!(status.process.is_some() && status.latencies.iter().any(|l| l.operation == "signing" && l.count > 0));
 }
@@ -200,7 +200,7 @@ fn hung_module_releases_its_callers_and_is_replaced() {
     fixture.set_faults("");
     wait_until("service", || signs(&hsm));
     let status = wait(hsm.status());
-    assert_eq!((status.hung, status.fault), (0, None));
+    assert_eq!((status.hung_workers, status.fault), (0, None));
 }
 
 #[test]

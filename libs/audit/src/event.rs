@@ -14,7 +14,7 @@ mod wire;
 
 pub use approval::ApprovalPending;
 pub use bundle::BundleEvent;
-pub use kek::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, Wrapped};
+pub use kek::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, KekUsed};
 pub use limit::BucketSnapshot;
 pub use token::{DomainChanged, TokensUsed, card_tokens_digest};
 
@@ -75,7 +75,7 @@ pub enum EventBody {
         /// The envelope, as received.
         envelope: Envelope,
         /// The client or peer that sent it.
-        from: Origin,
+        sender: IntentSender,
         /// [`tally_domain::dsse::content_digest`] of the envelope.
         digest: Digest,
     },
@@ -174,7 +174,7 @@ pub enum EventBody {
     /// A key that has a home node was restored from a backup.
     HsmKeyRestored(HsmKeyRestored),
     /// A KEK wrapped or unwrapped data.
-    Wrapped(Wrapped),
+    Wrapped(KekUsed),
     /// A token domain changed.
     DomainChanged(DomainChanged),
     /// An operation on cards or card tokens was performed.
@@ -231,7 +231,7 @@ pub enum EventBody {
         /// The share's epoch.
         epoch: Epoch,
         /// SHA-256 of the file. The report of a recovery drill shows the same digest.
-        file: Digest,
+        file_digest: Digest,
         /// The recovery key whose custodians can decrypt the file.
         recovery_key: Digest,
     },
@@ -268,7 +268,7 @@ pub enum EventBody {
         /// The banned peer.
         peer: NodeName,
         /// The check that failed, in words.
-        check: String,
+        failed_check: String,
     },
     /// This new machine has completed state sync, and votes from this entry on.
     StateSynced {
@@ -302,7 +302,8 @@ pub struct LoggedSignature {
     pub path: DerivationPath,
     /// ECDSA: r and s, 64 bytes, low s, no recovery id. Ed25519: 64 bytes. RSA: PSS, 384 bytes.
     pub signature: Vec<u8>,
-    /// Public key of the child: secp256k1 33 bytes compressed, Ed25519 32 bytes. For an HSM key of any scheme, it is the SubjectPublicKeyInfo, which is longer than either.
+    /// Public key of the child: secp256k1 33 bytes compressed, Ed25519 32 bytes. For an HSM key of any scheme, it is
+    /// the SubjectPublicKeyInfo, which is longer than either.
     pub public_key: Vec<u8>,
     /// ECDSA and RSA: the 32-byte digest. Ed25519: the message.
     pub to_sign: Vec<u8>,
@@ -310,7 +311,7 @@ pub struct LoggedSignature {
 
 /// The sender of an intent.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Origin {
+pub enum IntentSender {
     /// The client sent the intent directly, so this node is the request's leader.
     Client(ClientId),
     /// This peer forwarded the intent as the request's leader.

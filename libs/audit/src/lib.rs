@@ -14,5 +14,5 @@ mod schema;
 pub mod verify;
 
 pub use checkpoint::Checkpoint;
-pub use event::{Event, EventBody, Origin, Verdict};
+pub use event::{Event, EventBody, IntentSender, Verdict};
 pub use merkle::Frontier;

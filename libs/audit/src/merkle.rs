@@ -82,9 +82,12 @@ impl Frontier {
 
     /// Returns the frontier of the longest prefix that consists of whole subtrees of this frontier and has at most
     /// `size` leaves.
-    pub fn before(&self, size: u64) -> Self {
-        let within: Vec<_> = self.subtrees().into_iter().take_while(|s| s.leaves.end <= size).collect();
-        Self { size: within.last().map_or(0, |s| s.leaves.end), roots: within.into_iter().map(|s| s.root).collect() }
+    pub fn prefix_up_to(&self, size: u64) -> Self {
+        let subtrees: Vec<_> = self.subtrees().into_iter().take_while(|s| s.leaves.end <= size).collect();
+        Self {
+            size: subtrees.last().map_or(0, |s| s.leaves.end),
+            roots: subtrees.into_iter().map(|s| s.root).collect(),
+        }
     }
 
     /// Size as eight big-endian bytes, then the roots.
@@ -102,8 +105,8 @@ impl Frontier {
         let (size, rest) = bytes.split_first_chunk::<8>().ok_or(BadFrontier)?;
         let size = u64::from_be_bytes(*size);
         let (roots, left_over) = rest.as_chunks::<32>();
-        let fits = u64::try_from(roots.len()).is_ok_and(|n| n == u64::from(size.count_ones()));
-        if size > SIZE_MAX || !fits || !left_over.is_empty() {
+        let root_count_matches = u64::try_from(roots.len()).is_ok_and(|n| n == u64::from(size.count_ones()));
+        if size > SIZE_MAX || !root_count_matches || !left_over.is_empty() {
             return Err(BadFrontier);
         }
         Ok(Self { size, roots: roots.iter().map(|r| Digest(*r)).collect() })
@@ -148,16 +151,16 @@ pub struct BadProof;
 pub fn inclusion_proof(leaf_hashes: &[Digest], index: u64) -> Result<Vec<Digest>, OutOfRange> {
     let size = leaf_hashes.len() as u64;
     let out_of_range = OutOfRange { requested: index, size };
-    let mut at = usize::try_from(index).ok().filter(|i| *i < leaf_hashes.len()).ok_or(out_of_range)?;
+    let mut position = usize::try_from(index).ok().filter(|i| *i < leaf_hashes.len()).ok_or(out_of_range)?;
     let mut tree = leaf_hashes;
     let mut path = Vec::new();
     while let Some((left, right)) = split(tree) {
-        if at < left.len() {
+        if position < left.len() {
             path.push(root(right));
             tree = left;
         } else {
             path.push(root(left));
-            at -= left.len();
+            position -= left.len();
             tree = right;
         }
     }
@@ -213,8 +216,8 @@ pub fn consistency_ranges(old_size: u64, size: u64) -> Vec<Range<u64>> {
 
 /// Splits a tree at the largest power of two below its length. Returns `None` for a single leaf.
 fn split(tree: &[Digest]) -> Option<(&[Digest], &[Digest])> {
-    let below = tree.len().checked_sub(1).filter(|n| *n > 0)?;
-    tree.split_at_checked(1 << below.ilog2())
+    let last_index = tree.len().checked_sub(1).filter(|n| *n > 0)?;
+    tree.split_at_checked(1 << last_index.ilog2())
 }
 
 /// Checks an audit path (RFC 9162 section 2.1.3.2).
@@ -249,7 +252,8 @@ pub fn verify_inclusion(
     if last == 0 && hash == *root { Ok(()) } else { Err(BadProof) }
 }
 
-/// Checks that the tree of `old_root` is a prefix of the tree of `new_root` (RFC 9162 section 2.1.4.2). The RFC does not cover an empty old tree. This function requires an empty proof for it.
+/// Checks that the tree of `old_root` is a prefix of the tree of `new_root` (RFC 9162 section 2.1.4.2). The RFC does
+/// not cover an empty old tree. This function requires an empty proof for it.
 ///
 /// # Errors
 /// [`BadProof`].
@@ -269,9 +273,9 @@ pub fn verify_consistency(
         return if old_root_valid && same && proof.is_empty() { Ok(()) } else { Err(BadProof) };
     }
     let (mut index, mut last) = (old_size - 1, new_size - 1);
-    let climb = index.trailing_ones();
-    index >>= climb;
-    last >>= climb;
+    let levels_to_skip = index.trailing_ones();
+    index >>= levels_to_skip;
+    last >>= levels_to_skip;
     // A perfect old tree is a node of the new one; the proof leaves out what the verifier has.
     let (start, rest) = if old_size.is_power_of_two() && !proof.is_empty() {
         (old_root, proof)

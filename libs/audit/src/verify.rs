@@ -37,7 +37,7 @@ pub use omissions::{CLOCK_SLACK_MS, EXPORT_SLACK_MS};
 pub use trusted::{BundleRules, TrustedInputs};
 pub use warning::{Warning, WarningKind};
 
-use ledger::{Ledger, Scope};
+use ledger::{FactLedger, LogCoverage};
 use machines::Machine;
 use std::collections::BTreeSet;
 use tally_domain::key::end::RetirementState;
@@ -53,7 +53,7 @@ pub struct Report {
     /// The node that owns the log.
     pub node: NodeName,
     /// Whether the log's machine has since been replaced or removed.
-    pub former: bool,
+    pub is_former_machine: bool,
     /// Number of audit log entries.
     pub entries: u64,
     /// Merkle root of the entries.
@@ -167,7 +167,7 @@ pub fn verify_log<'a>(
 ) -> Result<Report, Vec<Finding>> {
     let trusted = trusted.into();
     let walk = Walk::run(trusted, node, entries, checkpoint);
-    conclude(trusted, vec![walk], Scope::OneLog).map(|mut reports| reports.remove(0))
+    cross_check(trusted, vec![walk], LogCoverage::OneLog).map(|mut reports| reports.remove(0))
 }
 
 /// Checks the logs of all nodes of the last roster, each by itself and all against each other. Logs of former machines
@@ -182,16 +182,18 @@ pub fn verify_together<'a>(
 ) -> Result<Vec<Report>, Vec<Finding>> {
     let trusted = trusted.into();
     let walks = walk_all(trusted, logs);
-    let last = machines::last_roster(trusted, &walks);
-    let missing =
-        last.nodes.iter().filter(|n| walks.iter().all(|walk| walk.machine != Machine::in_roster(last, &n.name)));
+    let latest_roster = machines::last_roster(trusted, &walks);
+    let missing = latest_roster
+        .nodes
+        .iter()
+        .filter(|n| walks.iter().all(|walk| walk.machine != Machine::in_roster(latest_roster, &n.name)));
     let missing = missing.map(|n| Finding { node: n.name.clone(), entry_index: None, problem: Problem::LogMissing });
     let mut missing: Vec<_> = missing.collect();
-    match compare(trusted, walks) {
+    match compare_logs(trusted, walks) {
         Ok(reports) if missing.is_empty() => Ok(reports),
         Ok(_) => Err(missing),
-        Err(found) => {
-            missing.extend(found);
+        Err(findings) => {
+            missing.extend(findings);
             Err(missing)
         }
     }
@@ -208,39 +210,39 @@ pub fn verify_partial<'a>(
     logs: &[ExportedLog],
 ) -> Result<Vec<Report>, Vec<Finding>> {
     let trusted = trusted.into();
-    compare(trusted, walk_all(trusted, logs))
+    compare_logs(trusted, walk_all(trusted, logs))
 }
 
 fn walk_all<'a>(trusted: TrustedInputs<'a>, logs: &'a [ExportedLog]) -> Vec<Walk<'a>> {
     logs.iter().map(|log| Walk::run(trusted, &log.node, &log.entries, &log.checkpoint)).collect()
 }
 
-fn compare<'a>(trusted: TrustedInputs<'a>, walks: Vec<Walk<'a>>) -> Result<Vec<Report>, Vec<Finding>> {
-    let mut seen = BTreeSet::new();
+fn compare_logs<'a>(trusted: TrustedInputs<'a>, walks: Vec<Walk<'a>>) -> Result<Vec<Report>, Vec<Finding>> {
+    let mut machines_seen = BTreeSet::new();
     let duplicates: Vec<_> = walks
         .iter()
-        .filter(|walk| !seen.insert(&walk.machine))
+        .filter(|walk| !machines_seen.insert(&walk.machine))
         .map(|walk| Finding { node: walk.report.node.clone(), entry_index: None, problem: Problem::TwoLogs })
         .collect();
     if !duplicates.is_empty() {
         return Err(duplicates);
     }
     let scope = machines::scope(machines::last_roster(trusted, &walks), &walks);
-    conclude(trusted, walks, scope)
+    cross_check(trusted, walks, scope)
 }
 
 /// Merges the facts of all logs into one ledger, checks for omitted events, and returns the reports or the findings.
-fn conclude<'a>(
+fn cross_check<'a>(
     trusted: TrustedInputs<'a>,
     mut walks: Vec<Walk<'a>>,
-    scope: Scope,
+    scope: LogCoverage,
 ) -> Result<Vec<Report>, Vec<Finding>> {
-    let last = machines::last_roster(trusted, &walks);
-    walks.iter_mut().for_each(|walk| walk.report.former = !walk.machine.is_in(last));
-    let mut ledger = Ledger::new(scope);
+    let latest_roster = machines::last_roster(trusted, &walks);
+    walks.iter_mut().for_each(|walk| walk.report.is_former_machine = !walk.machine.is_in(latest_roster));
+    let mut ledger = FactLedger::new(scope);
     for walk in &walks {
-        for seen in &walk.facts {
-            ledger.add(&walk.report.node, seen.entry_index, &seen.fact);
+        for logged_fact in &walk.facts {
+            ledger.add(&walk.report.node, logged_fact.entry_index, &logged_fact.fact);
         }
     }
     let (cross_log, mut warnings) = ledger.finish();

@@ -21,8 +21,8 @@ use tally_recovery::{Backup, FILE_MAX_BYTES, FILE_SUFFIX, FILES_MAX, KEY_FILE_MA
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "each message says what its variant and its fields are")]
 pub enum BackupDirError {
-    #[error("cannot {doing} {}: {error}", path.display())]
-    Io { doing: &'static str, path: PathBuf, error: io::Error },
+    #[error("cannot {operation} {}: {error}", path.display())]
+    Io { operation: &'static str, path: PathBuf, error: io::Error },
     #[error("{}: {error}", path.display())]
     Content { path: PathBuf, error: RecoveryError },
     #[error("{} differs from the data that was written: replace the backup storage", path.display())]
@@ -31,8 +31,8 @@ pub enum BackupDirError {
     TooMany { path: PathBuf },
 }
 
-fn io_error(doing: &'static str, path: &Path) -> impl Fn(io::Error) -> BackupDirError {
-    move |error| BackupDirError::Io { doing, path: path.to_owned(), error }
+fn io_error(operation: &'static str, path: &Path) -> impl Fn(io::Error) -> BackupDirError {
+    move |error| BackupDirError::Io { operation, path: path.to_owned(), error }
 }
 
 /// A file's length and modification time. The file need not be read again while they are unchanged.
@@ -140,7 +140,7 @@ impl BackupDir {
         if read(&partial, bytes.len())? != bytes {
             return Err(BackupDirError::ReadBack { path });
         }
-        std::fs::rename(&partial, &path).and_then(|()| sync_folder(&path)).map_err(io_error("write", &path))
+        std::fs::rename(&partial, &path).and_then(|()| sync_parent_dir(&path)).map_err(io_error("write", &path))
     }
 
     /// As [`Self::destroy`], but a crash leaves no half-overwritten backup.
@@ -148,15 +148,15 @@ impl BackupDir {
     /// # Errors
     /// [`BackupDirError::Io`].
     pub fn discard(&self, file: &str) -> Result<(), BackupDirError> {
-        let (path, hidden) = (self.dir.join(file), format!(".{file}.partial"));
-        match std::fs::rename(&path, self.dir.join(&hidden)) {
+        let (path, hidden_name) = (self.dir.join(file), format!(".{file}.partial"));
+        match std::fs::rename(&path, self.dir.join(&hidden_name)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(io_error("destroy", &path)(error)),
-            _ => self.destroy_unless_shared(&hidden),
+            _ => self.destroy_or_unlink(&hidden_name),
         }
     }
 
     /// A hard-link snapshot (`cp -al`) shares a file's blocks, so such a file is removed without being overwritten.
-    fn destroy_unless_shared(&self, file: &str) -> Result<(), BackupDirError> {
+    fn destroy_or_unlink(&self, file: &str) -> Result<(), BackupDirError> {
         let path = self.dir.join(file);
         if path.metadata().is_ok_and(|file| file.nlink() > 1) {
             return std::fs::remove_file(&path).map_err(io_error("destroy", &path));
@@ -168,11 +168,11 @@ impl BackupDir {
     ///
     /// # Errors
     /// [`BackupDirError::Io`].
-    pub fn clear_leftovers(&self) -> Result<(), BackupDirError> {
+    pub fn destroy_partial_files(&self) -> Result<(), BackupDirError> {
         for entry in std::fs::read_dir(&self.dir).map_err(io_error("list", &self.dir))? {
             let name = entry.map_err(io_error("list", &self.dir))?.file_name().to_string_lossy().into_owned();
             if name.starts_with('.') && name.strip_suffix(".partial").is_some_and(|rest| rest.ends_with(FILE_SUFFIX)) {
-                self.destroy_unless_shared(&name)?;
+                self.destroy_or_unlink(&name)?;
             }
         }
         Ok(())
@@ -191,7 +191,7 @@ impl BackupDir {
             io::copy(&mut io::repeat(0).take(file.metadata()?.len()), &mut file)?;
             file.sync_all()?;
             std::fs::remove_file(&path)?;
-            sync_folder(&path)
+            sync_parent_dir(&path)
         };
         match destroy() {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -250,7 +250,7 @@ pub fn read(path: &Path, max_bytes: usize) -> Result<Vec<u8>, BackupDirError> {
 /// # Errors
 /// When it is there already, or cannot be written.
 pub fn write_new(path: &Path, bytes: &[u8]) -> Result<(), BackupDirError> {
-    create(path, bytes, 0o600).and_then(|()| sync_folder(path)).map_err(io_error("write", path))
+    create(path, bytes, 0o600).and_then(|()| sync_parent_dir(path)).map_err(io_error("write", path))
 }
 
 fn create(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
@@ -261,6 +261,6 @@ fn create(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     file.write_all(bytes).and_then(|()| file.sync_all()).inspect_err(|_| drop(std::fs::remove_file(path)))
 }
 
-fn sync_folder(path: &Path) -> io::Result<()> {
+fn sync_parent_dir(path: &Path) -> io::Result<()> {
     File::open(std::path::absolute(path)?.parent().unwrap_or(Path::new("/")))?.sync_all()
 }

@@ -14,7 +14,7 @@ fn a_leftover_is_overwritten_unless_a_snapshot_shares_its_blocks() {
     fs::write(&single, "gone").unwrap();
     let still_open = fs::File::open(&single).unwrap();
 
-    BackupDir::at(dir.path()).clear_leftovers().unwrap();
+    BackupDir::at(dir.path()).destroy_partial_files().unwrap();
 
     assert!(!shared.exists() && !single.exists());
     assert_eq!(fs::read_to_string(snapshot).unwrap(), "kept");

@@ -64,7 +64,7 @@ impl Backup {
         rng: &mut R,
     ) -> Result<Self, RecoveryError> {
         let Draft { label, fields, wrapped, secret } = draft;
-        if !is_plain(&label.name) || !fields.iter().all(|(name, value)| is_field(name, value)) {
+        if !is_trimmed_printable_ascii(&label.name) || !fields.iter().all(|(name, value)| is_valid_field(name, value)) {
             return Err(RecoveryError::Damaged { field: FIELD_PREFIX });
         }
         let mut file_key = Zeroizing::new([0; 32]);
@@ -142,34 +142,35 @@ impl Backup {
         let lines = text.split('\n').flat_map(|line| line.split('\r')).map(str::trim).filter(|line| !line.is_empty());
         let pairs = lines.map(|line| line.split_once(':').map_or(("", ""), |(name, value)| (name, value.trim())));
         let mut lines = Lines(pairs.peekable());
-        match lines.parsed("tally-backup").map_err(|_| RecoveryError::NotABackup)? {
+        match lines.parse_next("tally-backup").map_err(|_| RecoveryError::NotABackup)? {
             VERSION => {}
             version => return Err(RecoveryError::Version { version }),
         }
         let label = Label {
-            kind: lines.take("kind", BackupKind::parse)?,
-            cluster: lines.parsed("cluster")?,
-            node: lines.parsed("node")?,
-            name: lines.take("name", |name| is_plain(name).then(|| name.to_owned()))?,
-            version: lines.parsed("version")?,
-            id: lines.take("id", digest)?,
+            kind: lines.parse_next_with("kind", BackupKind::parse)?,
+            cluster: lines.parse_next("cluster")?,
+            node: lines.parse_next("node")?,
+            name: lines.parse_next_with("name", |name| is_trimmed_printable_ascii(name).then(|| name.to_owned()))?,
+            version: lines.parse_next("version")?,
+            id: lines.parse_next_with("id", digest)?,
         };
-        let (created_at, recovery_key) = (UnixMillis(lines.parsed("made-ms")?), lines.take("recovery-key", digest)?);
+        let (created_at, recovery_key) =
+            (UnixMillis(lines.parse_next("made-ms")?), lines.parse_next_with("recovery-key", digest)?);
         let (mut fields, mut wrapped) = (BTreeMap::new(), Vec::new());
         while let Some((name, value)) =
-            lines.0.next_if(|(name, value)| name.starts_with(FIELD_PREFIX) && is_field(name, value))
+            lines.0.next_if(|(name, value)| name.starts_with(FIELD_PREFIX) && is_valid_field(name, value))
         {
             if fields.insert(name.replacen(FIELD_PREFIX, "", 1), value.to_owned()).is_some() {
                 return Err(RecoveryError::Damaged { field: FIELD_PREFIX });
             }
         }
         while lines.0.peek().is_some_and(|(name, _)| *name == "wrapped") {
-            wrapped.push(lines.take("wrapped", base64)?);
+            wrapped.push(lines.parse_next_with("wrapped", base64)?);
         }
-        let (file_key, data) = (lines.take("file-key", base64)?, lines.take("data", base64)?);
+        let (file_key, data) = (lines.parse_next_with("file-key", base64)?, lines.parse_next_with("data", base64)?);
         let backup = Self { label, created_at, recovery_key, fields, wrapped, file_key, data };
-        let is_intact =
-            lines.take("checksum", digest)? == Digest::of(backup.body().as_bytes()) && lines.0.next().is_none();
+        let is_intact = lines.parse_next_with("checksum", digest)? == Digest::of(backup.body().as_bytes())
+            && lines.0.next().is_none();
         if is_intact { Ok(backup) } else { Err(RecoveryError::Damaged { field: "checksum" }) }
     }
 }
@@ -177,22 +178,26 @@ impl Backup {
 struct Lines<I: Iterator>(Peekable<I>);
 
 impl<'a, I: Iterator<Item = (&'a str, &'a str)>> Lines<I> {
-    fn take<T>(&mut self, field: &'static str, read: impl Fn(&str) -> Option<T>) -> Result<T, RecoveryError> {
+    fn parse_next_with<T>(
+        &mut self,
+        field: &'static str,
+        read: impl Fn(&str) -> Option<T>,
+    ) -> Result<T, RecoveryError> {
         let line = self.0.next().filter(|(name, _)| *name == field);
         line.and_then(|(_, value)| read(value)).ok_or(RecoveryError::Damaged { field })
     }
 
-    fn parsed<T: std::str::FromStr>(&mut self, field: &'static str) -> Result<T, RecoveryError> {
-        self.take(field, |value| value.parse().ok())
+    fn parse_next<T: std::str::FromStr>(&mut self, field: &'static str) -> Result<T, RecoveryError> {
+        self.parse_next_with(field, |value| value.parse().ok())
     }
 }
 
-fn is_field(name: &str, value: &str) -> bool {
-    is_plain(name) && !name.contains(':') && is_plain(value)
+fn is_valid_field(name: &str, value: &str) -> bool {
+    is_trimmed_printable_ascii(name) && !name.contains(':') && is_trimmed_printable_ascii(value)
 }
 
 /// Whether the text reads back unchanged and contains no terminal control characters.
-fn is_plain(text: &str) -> bool {
+fn is_trimmed_printable_ascii(text: &str) -> bool {
     text.bytes().all(|b| matches!(b, b' '..=b'~')) && text.trim() == text
 }
 

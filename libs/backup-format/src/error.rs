@@ -47,10 +47,10 @@ pub enum RecoveryError {
     #[error("the recovery share is mistyped{}: compare it with the paper copy", group.map(|g| format!(" in group {g}")).unwrap_or_default())]
     RecoveryShareMistyped { group: Option<usize> },
     #[error(
-        "recovery share {number} belongs to recovery key {theirs:08x}, not to {ours:08x}: shares from different \
-         nodes or ceremonies cannot be combined"
+        "recovery share {number} belongs to recovery key {share_key_id:08x}, not to {expected_key_id:08x}: shares \
+         from different nodes or ceremonies cannot be combined"
     )]
-    RecoveryShareOfOtherKey { number: u8, theirs: u32, ours: u32 },
+    RecoveryShareOfOtherKey { number: u8, share_key_id: u32, expected_key_id: u32 },
     #[error("recovery share {number} is not the one that its custodian was given: ask another custodian")]
     RecoveryShareForged { number: u8 },
     #[error("recovery share {number} was given twice: ask another custodian")]
@@ -67,8 +67,8 @@ pub enum RecoveryError {
     OtherKey { needed: Digest, given: Digest },
     #[error("the backup cannot be decrypted: it was modified after it was written; use another copy")]
     DecryptionFailed,
-    #[error("the HSM failed to decrypt: {why}")]
-    Hsm { why: String },
+    #[error("the HSM failed to decrypt: {detail}")]
+    Hsm { detail: String },
     #[error(
         "the grant does not cover this file: run `tally-recover grant` again on the current contents of the backup \
          directory"

@@ -46,11 +46,11 @@ impl Grant {
     ///
     /// # Errors
     /// As [`Backup::open`]; [`RecoveryError::Damaged`].
-    pub fn open(file: &Backup, machine: &dyn Decryptor) -> Result<Self, RecoveryError> {
+    pub fn open(file: &Backup, machine_key: &dyn Decryptor) -> Result<Self, RecoveryError> {
         if file.label.kind != BackupKind::Grant {
             return Err(RecoveryError::Damaged { field: "kind" });
         }
-        Self::read(file.label.id, file.open(machine)?.expose()).ok_or(RecoveryError::Damaged { field: "data" })
+        Self::read(file.label.id, file.open(machine_key)?.expose()).ok_or(RecoveryError::Damaged { field: "data" })
     }
 
     fn read(recovery_key: Digest, mut bytes: &[u8]) -> Option<Self> {

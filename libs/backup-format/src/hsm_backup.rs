@@ -27,14 +27,14 @@ const MANIFEST_TYPE: &str = "application/vnd.tally.home-manifest.v1+protobuf";
 const MACHINE_BYTES: usize = 16;
 
 /// The field of a domain's file with the start of each page's digest, so that a folder can be checked without any key.
-const PAGES: &str = "pages";
+const PAGES_FIELD: &str = "pages";
 
 /// The length of each digest prefix in that field. It is long enough to rule out accidental matches, and short enough
 /// that the largest page list fits in a header.
 const PAGE_PREFIX_BYTES: usize = 8;
 
 /// The field of a key's file that names a former recovery key, if a copy is still under one.
-const FORMER_KEY: &str = "former-key";
+const FORMER_KEY_FIELD: &str = "former-key";
 
 /// One of the machines that have run under a node's name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,9 +64,9 @@ impl Machine {
 
     /// Returns all machines that have run under this node name, newest first.
     pub fn all(roster: &Roster, node: &NodeName) -> Vec<Self> {
-        let named = roster.history().filter_map(|past_roster| past_roster.node(node));
+        let roster_entries = roster.history().filter_map(|past_roster| past_roster.node(node));
         let mut all: Vec<_> =
-            named.map(|n| Self::new(roster.cluster.clone(), n.name.clone(), n.identity.clone())).collect();
+            roster_entries.map(|n| Self::new(roster.cluster.clone(), n.name.clone(), n.identity.clone())).collect();
         all.dedup();
         all
     }
@@ -110,16 +110,16 @@ impl Machine {
         recovery_key: Digest,
         rng: &mut impl CryptoRng,
     ) -> Draft {
-        let label = self.fresh_label(kind_of(record), &record.name, generation, rng);
+        let label = self.fresh_label(backup_kind(record), &record.name, generation, rng);
         let copies = image.copies.iter().filter(|copy| copy.recovery_key == recovery_key.0);
         let wrapped = copies.map(|copy| copy.carrier.clone()).collect();
         let mut fields = BTreeMap::new();
         if label.kind == BackupKind::Domain {
             let prefixes = image.pages.iter().filter_map(|page| page.digest.get(..PAGE_PREFIX_BYTES));
-            fields.insert(PAGES.into(), prefixes.map(hex::encode).collect());
+            fields.insert(PAGES_FIELD.into(), prefixes.map(hex::encode).collect());
         }
         if let Err(RecoveryError::FormerKey { needed }) = check_recovery_key(image, recovery_key) {
-            fields.insert(FORMER_KEY.into(), needed.to_string());
+            fields.insert(FORMER_KEY_FIELD.into(), needed.to_string());
         }
         Draft { label, fields, wrapped, secret: SecretBytes::new(image.encode_to_vec()) }
     }
@@ -149,7 +149,8 @@ impl Manifest {
         let Label { cluster, node, .. } = backup.label.clone();
         let identity = VerifyingKey::parse(backup.fields.get("identity")?).ok()?;
         let signer = RosterNode::voter(node.clone(), NodeRole::Signer, identity.clone());
-        let single_node_roster = Roster::of_voters(cluster.clone(), vec![signer], Tolerance { faulty: 0, restored: 0 });
+        let single_node_roster =
+            Roster::from_voters(cluster.clone(), vec![signer], Tolerance { faulty: 0, restored: 0 });
         let signed = SignedMessage::decode(backup.hex_field("manifest").ok()?.as_slice()).ok()?;
         let body = ManifestBody::decode(signed.open(MANIFEST_TYPE, &single_node_roster).ok()?.1).ok()?;
         let keys = body.keys.iter().map(|(name, file)| Some((KeyName::parse(name).ok()?, Digest::from_slice(file)?)));
@@ -172,7 +173,7 @@ pub fn is_hsm_backup(kind: BackupKind) -> bool {
 }
 
 /// The kind of a key's file.
-pub fn kind_of(record: &HsmKeyRecord) -> BackupKind {
+pub fn backup_kind(record: &HsmKeyRecord) -> BackupKind {
     match record.material {
         Material::Kek { .. } => BackupKind::Kek,
         Material::Tokens { .. } => BackupKind::Domain,
@@ -182,7 +183,7 @@ pub fn kind_of(record: &HsmKeyRecord) -> BackupKind {
 
 /// Names the keys in the HSM that an image needs but has no copy of.
 pub fn keys_without_backup(image: &KeyImage) -> Vec<String> {
-    let missing = image.live_keys().into_iter().flatten().filter(|(key, _)| image.copy_of(*key).is_none());
+    let missing = image.live_keys().into_iter().flatten().filter(|(key, _)| image.wrapped_copy(*key).is_none());
     let name = |(key, version)| match key {
         HomeKey::Signing(..) => "the private key".to_owned(),
         HomeKey::Kek(_) | HomeKey::Vault(VaultKey::Wrapping(_)) => format!("KEK version {version}"),
@@ -207,8 +208,9 @@ pub fn is_complete(key: &Backup, files: &BTreeSet<Digest>) -> bool {
         lower_bound.0.iter_mut().zip(prefix).for_each(|(to, byte)| *to = *byte);
         files.range(lower_bound..).next().is_some_and(|file| file.0.starts_with(prefix))
     };
-    let has_pages = || key.hex_field(PAGES).is_ok_and(|prefixes| prefixes.chunks(PAGE_PREFIX_BYTES).all(is_present));
-    !key.fields.contains_key(FORMER_KEY) && (key.label.kind != BackupKind::Domain || has_pages())
+    let has_pages =
+        || key.hex_field(PAGES_FIELD).is_ok_and(|prefixes| prefixes.chunks(PAGE_PREFIX_BYTES).all(is_present));
+    !key.fields.contains_key(FORMER_KEY_FIELD) && (key.label.kind != BackupKind::Domain || has_pages())
 }
 
 /// A key's decrypted file.
@@ -218,7 +220,7 @@ pub struct KeyFile {
     /// The key's data from the store.
     pub image: KeyImage,
     /// Its keys in the HSM that are not destroyed.
-    pub live: Vec<HomeKey>,
+    pub live_keys: Vec<HomeKey>,
 }
 
 /// Finds and decrypts files by the digests in a signed manifest.
@@ -239,7 +241,7 @@ impl Reader<'_> {
         let record = HsmKeyRecord::from_bytes(&image.record).ok().filter(|record| record.name == *name);
         match (record, image.live_keys()) {
             (Some(record), Some(live)) if image.pages.is_sorted_by(|a, b| a.number < b.number) => {
-                Ok(KeyFile { record, image, live: live.into_iter().map(|(key, _)| key).collect() })
+                Ok(KeyFile { record, image, live_keys: live.into_iter().map(|(key, _)| key).collect() })
             }
             _ => Err(RecoveryError::Damaged { field: "data" }),
         }

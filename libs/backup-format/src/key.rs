@@ -19,8 +19,8 @@ use zeroize::Zeroizing;
 /// Largest file of a recovery key. One with a locked private half has 5 KB, and four times that in UTF-32.
 pub const KEY_FILE_MAX_BYTES: usize = 64 * 1024;
 
-const PUBLIC: &str = "PUBLIC KEY";
-const LOCKED: &str = "TALLY LOCKED KEY";
+const PUBLIC_PEM_LABEL: &str = "PUBLIC KEY";
+const LOCKED_PEM_LABEL: &str = "TALLY LOCKED KEY";
 
 /// The size of a new key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub struct RecoveryKey {
     spki: Vec<u8>,
     modulus: Vec<u8>,
     exponent: Vec<u8>,
-    pub(crate) lock: Option<LockedKey>,
+    pub(crate) locked_key: Option<LockedKey>,
 }
 
 impl RecoveryKey {
@@ -63,10 +63,11 @@ impl RecoveryKey {
         if text.contains("PRIVATE KEY-----") {
             return Err(RecoveryError::PrivateInPublic);
         }
-        let mut key = Self::from_spki(&read_pem_block(&text, PUBLIC).ok_or(RecoveryError::NotAKey)?)?;
-        if text.contains(LOCKED) {
-            let lock = read_pem_block(&text, LOCKED).and_then(|bytes| LockedKey::from_bytes(&bytes, key.id()));
-            key.lock = Some(lock.ok_or(RecoveryError::LockDamaged)?);
+        let mut key = Self::from_spki(&read_pem_block(&text, PUBLIC_PEM_LABEL).ok_or(RecoveryError::NotAKey)?)?;
+        if text.contains(LOCKED_PEM_LABEL) {
+            let locked_key =
+                read_pem_block(&text, LOCKED_PEM_LABEL).and_then(|bytes| LockedKey::from_bytes(&bytes, key.id()));
+            key.locked_key = Some(locked_key.ok_or(RecoveryError::LockDamaged)?);
         }
         Ok(key)
     }
@@ -84,13 +85,19 @@ impl RecoveryKey {
     fn from_spki(spki: &[u8]) -> Result<Self, RecoveryError> {
         PublicEncryptingKey::from_der(spki).map_err(|_| RecoveryError::NotAKey)?;
         let key = rsa::RsaPublicKey::from_public_key_der(spki).map_err(|_| RecoveryError::NotAKey)?;
-        Ok(Self { spki: spki.to_vec(), modulus: key.n().to_bytes_be(), exponent: key.e().to_bytes_be(), lock: None })
+        Ok(Self {
+            spki: spki.to_vec(),
+            modulus: key.n().to_bytes_be(),
+            exponent: key.e().to_bytes_be(),
+            locked_key: None,
+        })
     }
 
     /// Returns the file that [`Self::parse`] reads. It can decrypt nothing without the recovery shares or the HSM.
     pub fn to_pem(&self) -> String {
-        let lock = self.lock.as_ref().map(|lock| pem(LOCKED, &lock.to_bytes(self.id())));
-        pem(PUBLIC, &self.spki) + &lock.unwrap_or_default()
+        let locked_key =
+            self.locked_key.as_ref().map(|locked_key| pem(LOCKED_PEM_LABEL, &locked_key.to_bytes(self.id())));
+        pem(PUBLIC_PEM_LABEL, &self.spki) + &locked_key.unwrap_or_default()
     }
 
     /// The file name of the key's copy in a backup directory.
@@ -125,7 +132,7 @@ impl RecoveryKey {
 
     /// The number of recovery shares that unlock the private half; `None` if it is not split.
     pub fn shares_needed(&self) -> Option<u8> {
-        self.lock.as_ref().map(|lock| lock.needed)
+        self.locked_key.as_ref().map(|locked_key| locked_key.threshold)
     }
 
     /// Encrypts a symmetric key with this RSA public key.

@@ -14,14 +14,14 @@ const HRP: &str = "tallypart";
 const ALPHABET: &[u8; 32] = b"qpzry9x8gf2tvdw0s3jn54khce6mua7l";
 
 /// Characters after `tallypart1`: 60 for the key's id, the number and the value, and 6 for the checksum.
-const LENGTH: usize = 66;
+const DATA_CHARS: usize = 66;
 
 /// The number of characters in each printed group.
-const GROUP: usize = 6;
+const GROUP_CHARS: usize = 6;
 
 /// One custodian's recovery share.
 pub struct RecoveryShare {
-    pub(crate) key: u32,
+    pub(crate) short_key_id: u32,
     pub(crate) number: u8,
     pub(crate) value: Zeroizing<[u8; 32]>,
 }
@@ -36,21 +36,22 @@ impl RecoveryShare {
     pub fn parse(file: &[u8]) -> Result<Self, RecoveryError> {
         let text = Zeroizing::new(text(file, RECOVERY_SHARE_FILE_MAX_BYTES)?.into_owned());
         let lines = text.split(['\n', '\r']).filter_map(|line| line.split('#').next());
-        let mut typed = Zeroizing::new(Vec::with_capacity(text.len()));
-        typed.extend(lines.flat_map(str::chars).filter(|c| c.is_alphanumeric()).map(
-            |c| match c.to_ascii_lowercase() {
+        let mut normalized = Zeroizing::new(Vec::with_capacity(text.len()));
+        normalized.extend(lines.flat_map(str::chars).filter(|c| c.is_alphanumeric()).map(|c| {
+            match c.to_ascii_lowercase() {
                 'o' => b'0',
                 'i' | '1' => b'l',
                 'b' => b'6',
                 c => u8::try_from(c).unwrap_or(b'?'),
-            },
-        ));
-        let data = typed.strip_prefix(b"tallypartl").ok_or(RecoveryError::NotARecoveryShare)?;
-        if data.len() != LENGTH {
-            return Err(RecoveryError::RecoveryShareLength { found: data.len(), expected: LENGTH });
+            }
+        }));
+        let data = normalized.strip_prefix(b"tallypartl").ok_or(RecoveryError::NotARecoveryShare)?;
+        if data.len() != DATA_CHARS {
+            return Err(RecoveryError::RecoveryShareLength { found: data.len(), expected: DATA_CHARS });
         }
-        Self::decode(data)
-            .ok_or_else(|| RecoveryError::RecoveryShareMistyped { group: find_typo(data).map(|at| at / GROUP + 1) })
+        Self::decode(data).ok_or_else(|| RecoveryError::RecoveryShareMistyped {
+            group: find_typo(data).map(|position| position / GROUP_CHARS + 1),
+        })
     }
 
     fn decode(data: &[u8]) -> Option<Self> {
@@ -59,7 +60,11 @@ impl RecoveryShare {
         let mut bytes = Zeroizing::new([0; 37]);
         bytes.iter_mut().zip(checked.byte_iter()).for_each(|(to, byte)| *to = byte);
         let [a, b, c, d, number, value @ ..] = &*bytes;
-        Some(Self { key: u32::from_be_bytes([*a, *b, *c, *d]), number: *number, value: Zeroizing::new(*value) })
+        Some(Self {
+            short_key_id: u32::from_be_bytes([*a, *b, *c, *d]),
+            number: *number,
+            value: Zeroizing::new(*value),
+        })
     }
 
     /// The line to write down: `tallypart1` and eleven groups.
@@ -67,11 +72,11 @@ impl RecoveryShare {
     /// # Errors
     /// [`RecoveryError::Library`].
     pub fn to_text(&self) -> Result<SecretBytes, RecoveryError> {
-        let mut encoded = Zeroizing::new(String::with_capacity(2 * LENGTH));
+        let mut encoded = Zeroizing::new(String::with_capacity(2 * DATA_CHARS));
         bech32::encode_lower_to_fmt::<Bech32m, String>(&mut encoded, Hrp::parse_unchecked(HRP), &self.bytes())
             .map_err(|_| RecoveryError::Library)?;
         let (prefix, data) = encoded.as_bytes().split_at_checked(HRP.len() + 1).ok_or(RecoveryError::Library)?;
-        let groups: Vec<&[u8]> = std::iter::once(prefix).chain(data.chunks(GROUP)).collect();
+        let groups: Vec<&[u8]> = std::iter::once(prefix).chain(data.chunks(GROUP_CHARS)).collect();
         Ok(SecretBytes::new(groups.join(&b' ')))
     }
 
@@ -82,7 +87,7 @@ impl RecoveryShare {
 
     /// Whether the recovery share claims to belong to this recovery key.
     pub fn belongs_to(&self, key: Digest) -> bool {
-        self.key == crate::key::short_id(key)
+        self.short_key_id == crate::key::short_id(key)
     }
 
     /// The digest of this recovery share. The key's file stores it, so that a wrong share can be identified.
@@ -91,7 +96,7 @@ impl RecoveryShare {
     }
 
     fn bytes(&self) -> Zeroizing<Vec<u8>> {
-        Zeroizing::new([&self.key.to_be_bytes()[..], &[self.number], &self.value[..]].concat())
+        Zeroizing::new([&self.short_key_id.to_be_bytes()[..], &[self.number], &self.value[..]].concat())
     }
 }
 
@@ -102,10 +107,10 @@ fn find_typo(data: &[u8]) -> Option<usize> {
         change(&mut candidate);
         RecoveryShare::decode(&candidate).is_some()
     };
-    (0..data.len()).find(|&at| {
+    (0..data.len()).find(|&position| {
         ALPHABET
             .iter()
-            .any(|c| decodes_after(&|candidate| candidate.get_mut(at).into_iter().for_each(|place| *place = *c)))
-            || (at + 1 < data.len() && decodes_after(&|candidate| candidate.swap(at, at + 1)))
+            .any(|c| decodes_after(&|candidate| candidate.get_mut(position).into_iter().for_each(|place| *place = *c)))
+            || (position + 1 < data.len() && decodes_after(&|candidate| candidate.swap(position, position + 1)))
     })
 }

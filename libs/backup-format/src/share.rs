@@ -57,12 +57,12 @@ fn fields(record: &KeyRecord, node: &NodeName) -> BTreeMap<String, String> {
 /// [`RecoveryError::Damaged`] when there is none, or another line of the file contradicts it.
 pub fn record(backup: &Backup) -> Result<KeyRecord, RecoveryError> {
     let Label { kind, node, .. } = &backup.label;
-    let agrees = |record: &KeyRecord| {
+    let matches_file = |record: &KeyRecord| {
         label(*kind, record, node) == backup.label
             && fields(record, node).iter().all(|(name, value)| backup.fields.get(name) == Some(value))
     };
     let record = KeyRecord::from_bytes(&backup.hex_field("record")?).ok();
-    record.filter(agrees).ok_or(RecoveryError::Damaged { field: "record" })
+    record.filter(matches_file).ok_or(RecoveryError::Damaged { field: "record" })
 }
 
 /// Returns the certificate in a backup. Its signatures are not verified, because that needs a roster.

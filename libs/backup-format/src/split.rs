@@ -22,7 +22,7 @@ const LOCKED_MAX_BYTES: usize = 16 * 1024;
 /// The encrypted private half, and the digest of each recovery share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LockedKey {
-    pub(crate) needed: u8,
+    pub(crate) threshold: u8,
     share_digests: Vec<Digest>,
     ciphertext: Vec<u8>,
 }
@@ -31,7 +31,7 @@ impl LockedKey {
     /// Encodes the locked key. The encoding ends with a checksum that covers the public half too: a node must notice a
     /// damaged file before it encrypts to it.
     pub(crate) fn to_bytes(&self, key: Digest) -> Vec<u8> {
-        let mut bytes = vec![VERSION, self.needed, u8::try_from(self.share_digests.len()).unwrap_or(u8::MAX)];
+        let mut bytes = vec![VERSION, self.threshold, u8::try_from(self.share_digests.len()).unwrap_or(u8::MAX)];
         bytes.extend(self.share_digests.iter().flat_map(|digest| digest.0));
         bytes.extend(&self.ciphertext);
         bytes.extend(Digest::of(&[&key.0[..], &bytes].concat()).0);
@@ -45,8 +45,8 @@ impl LockedKey {
             return None;
         }
         let shares = shares.chunks(32).filter_map(Digest::from_slice).collect();
-        let lock = Self { needed: *needed, share_digests: shares, ciphertext: ciphertext.to_vec() };
-        (is_valid_split(*needed, *count) && lock.to_bytes(key) == bytes).then_some(lock)
+        let locked_key = Self { threshold: *needed, share_digests: shares, ciphertext: ciphertext.to_vec() };
+        (is_valid_split(*needed, *count) && locked_key.to_bytes(key) == bytes).then_some(locked_key)
     }
 }
 
@@ -69,12 +69,16 @@ pub fn split<R: CryptoRng>(
     }
     let mut key = private.public().clone();
     let coefficients = Zeroizing::new((0..needed).map(|_| Scalar::random(&mut *rng)).collect::<Vec<_>>());
-    let at = |x: u8| bytes(&coefficients.iter().fold(Scalar::ZERO, |sum, next| sum * scalar(x) + next));
-    let shares: Vec<_> =
-        (1..=shares).map(|number| RecoveryShare { key: short_id(key.id()), number, value: at(number) }).collect();
-    let ciphertext = cipher::encrypt(&*at(0), &key.id().0, private.to_pkcs8()?.expose())?;
-    key.lock =
-        Some(LockedKey { needed, share_digests: shares.iter().map(RecoveryShare::digest).collect(), ciphertext });
+    let evaluate_at = |x: u8| bytes(&coefficients.iter().fold(Scalar::ZERO, |sum, next| sum * scalar(x) + next));
+    let shares: Vec<_> = (1..=shares)
+        .map(|number| RecoveryShare { short_key_id: short_id(key.id()), number, value: evaluate_at(number) })
+        .collect();
+    let ciphertext = cipher::encrypt(&*evaluate_at(0), &key.id().0, private.to_pkcs8()?.expose())?;
+    key.locked_key = Some(LockedKey {
+        threshold: needed,
+        share_digests: shares.iter().map(RecoveryShare::digest).collect(),
+        ciphertext,
+    });
     Ok((key, shares))
 }
 
@@ -84,10 +88,14 @@ impl RecoveryKey {
     /// # Errors
     /// [`RecoveryError::RecoveryShareOfOtherKey`], `RecoveryShareForged`, `DuplicateRecoveryShare`, `NotSplit`.
     pub fn check_recovery_share(&self, share: &RecoveryShare, earlier: &[RecoveryShare]) -> Result<(), RecoveryError> {
-        let (lock, number) = (self.lock.as_ref().ok_or(RecoveryError::NotSplit)?, share.number);
+        let (locked_key, number) = (self.locked_key.as_ref().ok_or(RecoveryError::NotSplit)?, share.number);
         if !share.belongs_to(self.id()) {
-            Err(RecoveryError::RecoveryShareOfOtherKey { number, theirs: share.key, ours: short_id(self.id()) })
-        } else if !lock.share_digests.contains(&share.digest()) {
+            Err(RecoveryError::RecoveryShareOfOtherKey {
+                number,
+                share_key_id: share.short_key_id,
+                expected_key_id: short_id(self.id()),
+            })
+        } else if !locked_key.share_digests.contains(&share.digest()) {
             Err(RecoveryError::RecoveryShareForged { number })
         } else if earlier.iter().any(|other| other.number == number) {
             Err(RecoveryError::DuplicateRecoveryShare { number })
@@ -102,14 +110,15 @@ impl RecoveryKey {
 /// # Errors
 /// As [`RecoveryKey::check_recovery_share`]; [`RecoveryError::TooFewRecoveryShares`], `LockDamaged`.
 pub fn unlock(key: &RecoveryKey, shares: &[RecoveryShare]) -> Result<PrivateKey, RecoveryError> {
-    let lock = key.lock.as_ref().ok_or(RecoveryError::NotSplit)?;
-    for (at, share) in shares.iter().enumerate() {
-        key.check_recovery_share(share, shares.get(..at).unwrap_or_default())?;
+    let locked_key = key.locked_key.as_ref().ok_or(RecoveryError::NotSplit)?;
+    for (index, share) in shares.iter().enumerate() {
+        key.check_recovery_share(share, shares.get(..index).unwrap_or_default())?;
     }
-    if shares.len() < usize::from(lock.needed) {
-        return Err(RecoveryError::TooFewRecoveryShares { given: shares.len(), needed: lock.needed });
+    if shares.len() < usize::from(locked_key.threshold) {
+        return Err(RecoveryError::TooFewRecoveryShares { given: shares.len(), needed: locked_key.threshold });
     }
-    let der = interpolate_at_zero(shares).and_then(|secret| cipher::decrypt(&*secret, &key.id().0, &lock.ciphertext));
+    let der =
+        interpolate_at_zero(shares).and_then(|secret| cipher::decrypt(&*secret, &key.id().0, &locked_key.ciphertext));
     let private = der.and_then(|der| PrivateKey::from_pkcs8(&der).ok());
     private.filter(|private| private.public().id() == key.id()).ok_or(RecoveryError::LockDamaged)
 }

@@ -14,7 +14,7 @@ pub const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 const SPREADSHEET_DIGITS: usize = 15;
 
 /// An IEEE 754 double represents every integer below this value exactly. Larger integers may be rounded.
-const EXACT_BELOW: u64 = 1 << 53;
+const F64_EXACT_LIMIT: u64 = 1 << 53;
 
 /// The minimum number of digits for a mostly numeric cell to count as an intended card number. It is two fewer than in
 /// the shortest PAN.
@@ -58,13 +58,13 @@ pub enum CellKind {
 pub fn split(line: &str, separator: char) -> Vec<&str> {
     let (mut cells, mut from, mut is_quoted, mut inside_quotes, mut at_cell_start) =
         (Vec::new(), 0, false, false, true);
-    for (at, c) in line.char_indices() {
+    for (offset, c) in line.char_indices() {
         match c {
             // A doubled quote closes the quoting and reopens it.
             '"' if is_quoted || at_cell_start => (is_quoted, inside_quotes) = (true, !inside_quotes),
             c if c == separator && !inside_quotes => {
-                cells.push(line.get(from..at).unwrap_or_default());
-                (from, is_quoted, at_cell_start) = (at + c.len_utf8(), false, true);
+                cells.push(line.get(from..offset).unwrap_or_default());
+                (from, is_quoted, at_cell_start) = (offset + c.len_utf8(), false, true);
             }
             // A formula may begin with text, as in ="4111…".
             c if c == '=' || is_blank(c) => {}
@@ -138,9 +138,9 @@ fn normalize_digits(text: &str) -> Option<Zeroizing<String>> {
 }
 
 fn plain_number(text: &str) -> PanCell {
-    let bad = match Pan::parse(text.as_bytes()) {
+    let pan_error = match Pan::parse(text.as_bytes()) {
         Ok(pan) => return PanCell::Card(pan),
-        Err(bad) => bad,
+        Err(pan_error) => pan_error,
     };
     if is_scientific(text) {
         return match expand_scientific(text).map(|digits| Pan::parse(digits.as_bytes())) {
@@ -152,19 +152,19 @@ fn plain_number(text: &str) -> PanCell {
     if let Some((whole, zeros)) = text.split_once(['.', ','])
         && !zeros.is_empty()
         && zeros.bytes().all(|b| b == b'0')
-        && let Ok(quantity) = whole.parse::<u64>()
+        && let Ok(value) = whole.parse::<u64>()
     {
         return match Pan::parse(whole.as_bytes()) {
-            Ok(pan) if quantity < EXACT_BELOW => PanCell::Card(pan),
+            Ok(pan) if value < F64_EXACT_LIMIT => PanCell::Card(pan),
             Ok(_) => PanCell::Truncated,
             Err(_) if looks_truncated(whole) => PanCell::Truncated,
-            Err(bad) => PanCell::Invalid(strip_separators(whole), bad),
+            Err(pan_error) => PanCell::Invalid(strip_separators(whole), pan_error),
         };
     }
-    if bad == BadPan::Luhn && looks_truncated(text) {
+    if pan_error == BadPan::Luhn && looks_truncated(text) {
         PanCell::Truncated
     } else {
-        PanCell::Invalid(strip_separators(text), bad)
+        PanCell::Invalid(strip_separators(text), pan_error)
     }
 }
 
@@ -183,11 +183,11 @@ fn strip_separators(text: &str) -> SecretBytes {
 /// Recovers the digits from scientific notation that has lost none, such as 4.111111111111111E+15. Programs write
 /// doubles this way.
 fn expand_scientific(text: &str) -> Option<Zeroizing<String>> {
-    let (digits, power) = text.split_once(['e', 'E'])?;
+    let (digits, exponent) = text.split_once(['e', 'E'])?;
     let (whole, part) = digits.split_once(['.', ','])?;
-    let is_whole = whole.len() == 1 && power.trim_start_matches('+').parse() == Ok(part.len());
+    let is_whole = whole.len() == 1 && exponent.trim_start_matches('+').parse() == Ok(part.len());
     let all = Zeroizing::new([whole, part].concat());
-    let is_exact = all.parse::<u64>().is_ok_and(|quantity| quantity < EXACT_BELOW);
+    let is_exact = all.parse::<u64>().is_ok_and(|value| value < F64_EXACT_LIMIT);
     (is_whole && is_exact && all.len() > SPREADSHEET_DIGITS).then_some(all)
 }
 
@@ -221,16 +221,17 @@ pub fn looks_truncated(text: &str) -> bool {
 }
 
 /// Returns whether a number with a valid check digit could still be truncated. If several digits are lost, the check
-/// passes by chance one time in ten. A 16-digit number loses only its last digit, and the Luhn check always detects a change to one digit.
+/// passes by chance one time in ten. A 16-digit number loses only its last digit, and the Luhn check always detects a
+/// change to one digit.
 pub fn may_be_truncated(pan: &Pan) -> bool {
     usize::from(pan.digits()) > SPREADSHEET_DIGITS + 1 && std::str::from_utf8(pan.expose()).is_ok_and(looks_truncated)
 }
 
 /// Returns whether the text is in scientific notation, such as 4.11111E+15.
 fn is_scientific(text: &str) -> bool {
-    let Some((digits, power)) = text.split_once(['e', 'E']) else { return false };
+    let Some((digits, exponent)) = text.split_once(['e', 'E']) else { return false };
     let all = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-    all(&digits.replacen(['.', ','], "", 1)) && all(power.strip_prefix('+').unwrap_or(power))
+    all(&digits.replacen(['.', ','], "", 1)) && all(exponent.strip_prefix('+').unwrap_or(exponent))
 }
 
 /// Returns whether a cell was intended as a card number, even if mistyped. This distinguishes a table from the text
@@ -299,15 +300,15 @@ pub fn classify(text: &str) -> CellKind {
     };
     let pair = |a: &str, b: &str| (month(a) && year(b)) || (year(a) && month(b));
     let parts: Vec<&str> = text.split(['/', '-', '.', ' ']).filter(|part| !part.is_empty()).collect();
-    let expires = match parts.as_slice() {
+    let is_expiry_date = match parts.as_slice() {
         [a, b] => pair(a, b),
         [a, b, c] => [a, b, c].iter().all(|part| part.len() <= 4) && ((month(a) || month(b)) && (year(c) || year(a))),
         // 122027 and 202712.
-        [one] if is_number && one.len() == 6 => [2, 4].iter().any(|at| {
-            let (a, b) = one.split_at_checked(*at).unwrap_or_default();
+        [one] if is_number && one.len() == 6 => [2, 4].iter().any(|offset| {
+            let (a, b) = one.split_at_checked(*offset).unwrap_or_default();
             pair(a, b) && [a, b].iter().any(|part| part.len() == 4)
         }),
         _ => false,
     };
-    if expires { CellKind::Expiry } else { CellKind::Other }
+    if is_expiry_date { CellKind::Expiry } else { CellKind::Other }
 }

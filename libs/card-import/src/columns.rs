@@ -81,9 +81,10 @@ pub fn label(name: &str, index: Option<usize>) -> String {
 
 /// Formats a column option, quoted for the shell.
 pub fn option(option: &str, name: &str, index: Option<usize>) -> String {
-    let bare = |name: &str| name.chars().all(|c| c.is_alphanumeric() || "._-".contains(c)) && !name.starts_with('-');
+    let is_shell_safe =
+        |name: &str| name.chars().all(|c| c.is_alphanumeric() || "._-".contains(c)) && !name.starts_with('-');
     let value = match (safe_to_echo(name), index) {
-        (Some(name), _) if bare(name) => name.to_owned(),
+        (Some(name), _) if is_shell_safe(name) => name.to_owned(),
         (Some(name), _) if !name.contains('\'') && !name.starts_with('-') => format!("'{name}'"),
         (_, Some(index)) => (index + 1).to_string(),
         (_, None) => "NAME".into(),
@@ -92,14 +93,14 @@ pub fn option(option: &str, name: &str, index: Option<usize>) -> String {
 }
 
 /// Says which line an error is about.
-pub fn in_line(number: u64, UsageError(why): UsageError) -> UsageError {
+pub fn with_line_number(number: u64, UsageError(why): UsageError) -> UsageError {
     UsageError(format!("line {number}: {why}"))
 }
 
-/// Builds the error for headings with no recognized card number column. `holder` is the column that appears to contain
-/// card numbers.
-pub fn no_pan_column_error(holder: Option<(&str, Option<usize>)>) -> UsageError {
-    let advice = match holder {
+/// Builds the error for headings with no recognized card number column. `likely_pan_column` is the column that appears
+/// to contain card numbers.
+pub fn no_pan_column_error(likely_pan_column: Option<(&str, Option<usize>)>) -> UsageError {
+    let advice = match likely_pan_column {
         Some((name, index)) => {
             format!("but {} holds them: name it with {}", label(name, index), option("number", name, index))
         }
@@ -130,8 +131,8 @@ pub fn personal_names_error(name: &str, index: Option<usize>) -> UsageError {
 
 /// Builds the error for unrecognized columns, with the options that make the file importable.
 pub fn unknown_columns_error(names: &[(&str, Option<usize>)]) -> UsageError {
-    let all = |describe: &dyn Fn(&str, Option<usize>) -> String, between: &str| {
-        names.iter().map(|(name, index)| describe(name, *index)).collect::<Vec<_>>().join(between)
+    let all = |describe: &dyn Fn(&str, Option<usize>) -> String, separator: &str| {
+        names.iter().map(|(name, index)| describe(name, *index)).collect::<Vec<_>>().join(separator)
     };
     let (are, them) = if names.len() == 1 { ("is", "it") } else { ("are", "them") };
     let one = if names.len() == 1 { "it" } else { "one of them" };

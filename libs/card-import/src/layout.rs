@@ -6,8 +6,8 @@
 
 use super::cells::{self, SEPARATORS};
 use super::columns::{
-    ColumnOptions, in_line, label, no_pan_column_error, option, safe_to_echo, sensitive_column_error,
-    unknown_columns_error,
+    ColumnOptions, label, no_pan_column_error, option, safe_to_echo, sensitive_column_error, unknown_columns_error,
+    with_line_number,
 };
 use super::names::{self, Role, normalized};
 use tally_cli_support::output::UsageError;
@@ -32,16 +32,17 @@ pub struct Layout {
     /// The number of the table's first line after any headings.
     pub first_row_line: u64,
     /// Whether the second column is assumed to hold customer numbers only because of its position.
-    pub by_position: bool,
+    pub is_subject_by_position: bool,
 }
 
 impl Layout {
-    /// Builds the layout from a line of headings. `below` has the cells of the first card, if it has been read.
+    /// Builds the layout from a line of headings. `first_row_cells` has the cells of the first card, if it has been
+    /// read.
     fn from_headings(
         options: &ColumnOptions,
-        (cells, below): (&[&str], &[&str]),
+        (cells, first_row_cells): (&[&str], &[&str]),
         separator: Option<char>,
-        first: u64,
+        first_row_line: u64,
     ) -> Result<Self, UsageError> {
         let column = |(index, cell): (usize, &&str)| {
             let name = cells::text(cell).unwrap_or(cell).trim();
@@ -49,7 +50,7 @@ impl Layout {
             Column { name: name.to_owned(), role }
         };
         let mut columns: Vec<Column> = cells.iter().enumerate().map(column).collect();
-        let has_card = |index: usize| below.get(index).is_some_and(|cell| cells::looks_like_pan(cell));
+        let has_card = |index: usize| first_row_cells.get(index).is_some_and(|cell| cells::looks_like_pan(cell));
         if options.number_column.is_none() {
             infer_pan_column(&mut columns, &has_card);
         }
@@ -63,14 +64,14 @@ impl Layout {
         for (role, word, message) in
             [(Role::Number, "number", "the card number"), (Role::Subject, "subject", "a customer ID")]
         {
-            if let [(name, index), (other, at), ..] = columns_with_role(role).as_slice() {
+            if let [(name, index), (other, other_index), ..] = columns_with_role(role).as_slice() {
                 return Err(UsageError(format!(
                     "{} and {} are both named as {message}: select one, for example with {}, and skip the other with \
                      {}",
                     label(name, *index),
-                    label(other, *at),
+                    label(other, *other_index),
                     option(word, name, *index),
-                    option("ignore", other, *at),
+                    option("ignore", other, *other_index),
                 )));
             }
         }
@@ -83,21 +84,21 @@ impl Layout {
             ));
         }
         if columns_with_role(Role::Number).is_empty() {
-            let holder = unrecognized.iter().find(|(_, index)| index.is_some_and(has_card));
-            return Err(no_pan_column_error(holder.copied()));
+            let likely_pan_column = unrecognized.iter().find(|(_, index)| index.is_some_and(has_card));
+            return Err(no_pan_column_error(likely_pan_column.copied()));
         }
         if !unrecognized.is_empty() {
             return Err(unknown_columns_error(&unrecognized));
         }
         // A single heading such as `pan` does not describe a second column.
-        let by_position = columns.len() == 1 && options.subject_column.is_none();
-        if by_position {
+        let is_subject_by_position = columns.len() == 1 && options.subject_column.is_none();
+        if is_subject_by_position {
             columns.push(Column { name: String::new(), role: options.role_of_second() });
         }
         if options.subject_column.is_some() && !columns.iter().any(|column| column.role == Role::Subject) {
             return Err(UsageError("--subject-column names no column of the file".into()));
         }
-        Ok(Self { separator, columns, first_row_line: first, by_position })
+        Ok(Self { separator, columns, first_row_line, is_subject_by_position })
     }
 
     /// Builds the layout of a table without headings, from its first card.
@@ -105,7 +106,7 @@ impl Layout {
         options: &ColumnOptions,
         cells: &[&str],
         separator: Option<char>,
-        first: u64,
+        first_row_line: u64,
     ) -> Result<Self, UsageError> {
         if let Some((_, name)) = options.all().find(|(_, name)| name.trim().parse::<usize>().is_err()) {
             let name = safe_to_echo(name).unwrap_or("a column");
@@ -131,14 +132,16 @@ impl Layout {
                 *role = Role::Number;
             }
         }
-        let by_position = options.subject_column.is_none()
+        let is_subject_by_position = options.subject_column.is_none()
             && roles.first() == Some(&Role::Number)
             && roles.get(1) == Some(&Role::Unknown);
-        if by_position && let Some(role) = roles.get_mut(1) {
+        if is_subject_by_position && let Some(role) = roles.get_mut(1) {
             *role = Role::Subject;
         }
         let unknown: Vec<usize> = (0..filled)
-            .filter(|index| roles.get(*index) == Some(&Role::Unknown) || (by_position && filled > 2 && *index == 1))
+            .filter(|index| {
+                roles.get(*index) == Some(&Role::Unknown) || (is_subject_by_position && filled > 2 && *index == 1)
+            })
             .collect();
         if let Some(index) = unknown.first() {
             let ignored = unknown.iter().map(|index| option("ignore", "", Some(*index))).collect::<Vec<_>>().join(" ");
@@ -149,7 +152,7 @@ impl Layout {
             )));
         }
         let columns = roles.into_iter().map(|role| Column { name: String::new(), role }).collect();
-        Ok(Self { separator, columns, first_row_line: first, by_position })
+        Ok(Self { separator, columns, first_row_line, is_subject_by_position })
     }
 
     /// Returns whether the columns have headings.
@@ -191,7 +194,7 @@ impl Layout {
         }
         let same = self.columns.iter().zip(&names).all(|(column, name)| normalized(&column.name) == normalized(name))
             && names.iter().skip(self.columns.len()).all(|name| name.is_empty());
-        let was_by_position = self.by_position && names == ["pan", "subject"];
+        let was_by_position = self.is_subject_by_position && names == ["pan", "subject"];
         // If the card column was identified by content or position, only an identical heading is recognized.
         let heading = self.index_of(Role::Number).and_then(|index| names.get(index));
         if same && heading.is_some_and(|name| !normalized(name).is_empty()) {
@@ -228,13 +231,13 @@ pub struct HeaderScanner<'a> {
     /// The separator declared by a `sep=;` line, which is a spreadsheet convention.
     separator: Option<char>,
     /// The number and text of the last line with several columns. It may contain unrecognized headings.
-    above: Option<(u64, Zeroizing<String>)>,
+    candidate_headings: Option<(u64, Zeroizing<String>)>,
 }
 
 impl<'a> HeaderScanner<'a> {
     /// Starts before the first line.
     pub fn new(options: &'a ColumnOptions) -> Self {
-        Self { options, separator: None, above: None }
+        Self { options, separator: None, candidate_headings: None }
     }
 
     /// Examines the next line, and returns the layout once it is known. The line is part of the table if the returned
@@ -265,23 +268,23 @@ impl<'a> HeaderScanner<'a> {
             let cells = cells::split(line, separator);
             let layout =
                 Layout::from_headings(self.options, (&cells, &[]), separator_if_used(line, separator), number + 1);
-            return layout.map(Some).map_err(|why| in_line(number, why));
+            return layout.map(Some).map_err(|why| with_line_number(number, why));
         }
         if let Some(separator) = best_separator(line, &cells::looks_like_pan) {
             let cells = cells::split(line, separator);
             let filled = |cells: &[&str]| cells.iter().filter(|cell| !cells::is_empty(cell)).count();
-            if let Some((heading, above)) = &self.above {
-                let names = cells::split(above, separator);
+            if let Some((heading, candidate_headings)) = &self.candidate_headings {
+                let names = cells::split(candidate_headings, separator);
                 if filled(&names) > 1 && filled(&names) >= filled(&cells) {
                     let layout = Layout::from_headings(self.options, (&names, &cells), Some(separator), number);
-                    return layout.map(Some).map_err(|why| in_line(*heading, why));
+                    return layout.map(Some).map_err(|why| with_line_number(*heading, why));
                 }
             }
             let layout = Layout::from_positions(self.options, &cells, separator_if_used(line, separator), number);
-            return layout.map(Some).map_err(|why| in_line(number, why));
+            return layout.map(Some).map_err(|why| with_line_number(number, why));
         }
         if separators.iter().any(|separator| cells::has_separator(line, *separator)) {
-            self.above = Some((number, Zeroizing::new(line.to_owned())));
+            self.candidate_headings = Some((number, Zeroizing::new(line.to_owned())));
         }
         Ok(None)
     }

@@ -99,8 +99,8 @@ impl Import {
         if !metadata.is_file() {
             return Err(UsageError(format!("{file_name} is not a regular file; the import must read it twice")).into());
         }
-        let (progress, read) = Progress::counted("reading", metadata.len());
-        let surveyed = survey(&file, &self.said, &read);
+        let (progress, bytes_read) = Progress::counted("reading", metadata.len());
+        let surveyed = survey(&file, &self.said, &bytes_read);
         drop(progress);
         let survey = surveyed.map_err(|error| match error.downcast::<UsageError>() {
             Ok(UsageError(why)) => UsageError(format!("{file_name}: {why}. Nothing was sent")).into(),
@@ -129,21 +129,27 @@ impl Import {
         let id = import_id(domain, &survey.digest, &self.said)?;
         check_files([&self.file, out_path, rejects_path])?;
         let heading = format!("import,{id}\n");
-        let (mut out, from, _) = open_for_resume(out_path, &heading, None)?;
-        let (mut rejects, _, rejected_before) = open_for_resume(rejects_path, &heading, Some(from))?;
+        let (mut out, last_done_line, _) = open_for_resume(out_path, &heading, None)?;
+        let (mut rejects, _, rejected_before) = open_for_resume(rejects_path, &heading, Some(last_done_line))?;
         // Declare no more rows than remain, because rules and limits are evaluated for this count.
-        let left = survey.rows().min(survey.lines.saturating_sub(from));
-        let rows_max = u32::try_from(left).unwrap_or(u32::MAX).max(1);
+        let remaining_rows = survey.rows().min(survey.lines.saturating_sub(last_done_line));
+        let rows_max = u32::try_from(remaining_rows).unwrap_or(u32::MAX).max(1);
         if rows_max > ROWS_MAX {
             return Err(UsageError(format!("the file has more than {ROWS_MAX} cards; split it")).into());
         }
         let call = Call::TokenizeMany { rows_max, import: Some(Source { id, source: survey.digest }) };
         let intent = client.sign_intent(RequestParams::tokens(domain.clone(), "", call).note(&self.note))?;
         let mut stream = client.tokenize_many(&intent).await?;
-        let (progress, read) = Progress::counted(&format!("importing from line {}", from + 1), file.metadata()?.len());
+        let (progress, bytes_read) =
+            Progress::counted(&format!("importing from line {}", last_done_line + 1), file.metadata()?.len());
         let mut counts = Counts::default();
-        let outcome =
-            stream_file(&mut stream, (file, survey, from, &read), (&mut out, &mut rejects), &mut counts).await;
+        let outcome = stream_file(
+            &mut stream,
+            (file, survey, last_done_line, &bytes_read),
+            (&mut out, &mut rejects),
+            &mut counts,
+        )
+        .await;
         drop(progress);
         if let Err(error) = outcome.as_ref().map_err(|error| error.downcast_ref::<UsageError>())
             && let Some(UsageError(why)) = error
@@ -160,12 +166,12 @@ impl Import {
             format!("PERMITTED by rule {}", stream.rule),
             field("tokens", format!("{}, {} of them new, in {}", counts.tokens, counts.created, out_path.display())),
             field("rejected", format!("{rejected}, in {}", rejects_path.display())),
-            field("earlier lines", from),
+            field("earlier lines", last_done_line),
         ];
         text.extend(survey.column_lines());
         let document = json!({
             "verdict": "permitted", "rule": stream.rule, "import": id.to_string(), "tokens": counts.tokens,
-            "created": counts.created, "rejected": rejected, "lines_before": from,
+            "created": counts.created, "rejected": rejected, "lines_before": last_done_line,
             "columns": survey.columns(), "left_out": survey.stats.skipped,
         });
         Ok(CommandOutput::with_exit(exit, text.join("\n"), document))
@@ -176,15 +182,15 @@ impl Survey {
     /// Formats the columns as JSON, each with its position (from 1), name and role.
     fn columns(&self) -> Value {
         let columns = self.parser.layout.iter().flat_map(|layout| layout.columns.iter().zip(1_u32..));
-        let one = |(column, place): (&layout::Column, u32)| {
+        let column_json = |(column, position): (&layout::Column, u32)| {
             let role_name = match column.role {
                 Role::Number => "number",
                 Role::Subject => "subject",
                 Role::Ignored | Role::Unknown | Role::Secret => "ignored",
             };
-            json!({ "column": place, "name": column.name, "read_as": role_name })
+            json!({ "column": position, "name": column.name, "read_as": role_name })
         };
-        columns.map(one).collect()
+        columns.map(column_json).collect()
     }
 
     /// Describes how each column is interpreted, as text.
@@ -192,12 +198,13 @@ impl Survey {
         let Some(layout) = &self.parser.layout else { return Vec::new() };
         let role_line = |name: &str, role: Role| {
             let matching = layout.columns.iter().enumerate().filter(|(_, column)| column.role == role);
-            let matching: Vec<_> = matching.map(|(place, column)| columns::label(&column.name, Some(place))).collect();
+            let matching: Vec<_> =
+                matching.map(|(position, column)| columns::label(&column.name, Some(position))).collect();
             (!matching.is_empty()).then(|| field(name, matching.join(", ")))
         };
-        let left_out = &self.stats.skipped;
-        let lines = (!left_out.is_empty()).then(|| {
-            let lines: Vec<_> = left_out.iter().map(u64::to_string).collect();
+        let skipped_lines = &self.stats.skipped;
+        let lines = (!skipped_lines.is_empty()).then(|| {
+            let lines: Vec<_> = skipped_lines.iter().map(u64::to_string).collect();
             field("skipped lines", format!("{} (headings, titles or totals)", lines.join(", ")))
         });
         [
@@ -213,7 +220,8 @@ impl Survey {
 
     /// Builds the output of a dry run.
     fn render_dry_run(&self, file: &str, domain_check: Option<&DomainCheck>) -> CommandOutput {
-        let LineStats { first, rejected: rejected_count, first_rejected: rejected_examples, .. } = &self.stats;
+        let LineStats { first_valid_card: first, rejected: rejected_count, first_rejected: rejected_examples, .. } =
+            &self.stats;
         let mut text =
             vec![format!("{file} can be imported; nothing was sent"), field("encoding", self.encoding.name())];
         text.extend(domain_check.map(|domain_check| field("domain", &domain_check.text)));
@@ -249,7 +257,7 @@ fn check_files(paths: [&Path; 3]) -> Result<(), UsageError> {
 #[derive(Default)]
 struct PendingMessage {
     sent_lines: Vec<u64>,
-    bad: Vec<(u64, LineError)>,
+    rejected_lines: Vec<(u64, LineError)>,
 }
 
 /// Converts a card to a request row. An invalid number is sent too, so that the node reports the error.
@@ -265,7 +273,7 @@ fn to_row(card: Card, line: u64) -> CardRow {
 /// Reads the file, sends its rows, and writes the results.
 async fn stream_file(
     stream: &mut CardStream,
-    (mut file, survey, from, read): (&File, &Survey, u64, &AtomicU64),
+    (mut file, survey, last_done_line, bytes_read): (&File, &Survey, u64, &AtomicU64),
     (out, rejects): (&mut File, &mut File),
     counts: &mut Counts,
 ) -> anyhow::Result<()> {
@@ -281,8 +289,8 @@ async fn stream_file(
                     (ended, read_to_end) = (true, true);
                     break;
                 };
-                read.store(lines.bytes_read(), Ordering::Relaxed);
-                if number <= from {
+                bytes_read.store(lines.bytes_read(), Ordering::Relaxed);
+                if number <= last_done_line {
                     continue;
                 }
                 match survey.parser.line(number, text.as_ref().map(|text| text.as_str()))? {
@@ -291,7 +299,7 @@ async fn stream_file(
                         message.sent_lines.push(number);
                         rows.push(to_row(card, number));
                     }
-                    ParsedLine::Rejected(why) => message.bad.push((number, why)),
+                    ParsedLine::Rejected(why) => message.rejected_lines.push((number, why)),
                 }
             }
             // If sending fails, reading from the stream reports the cause.
@@ -309,14 +317,14 @@ async fn stream_file(
         };
         let is_subject_refused =
             |row: &Row<GivenToken>| matches!(&row.outcome, Err(refusal) if refusal.reason == Reason::SubjectNotKept);
-        if from == 0 && counts.tokens + counts.rejected == 0 && results.iter().any(is_subject_refused) {
+        if last_done_line == 0 && counts.tokens + counts.rejected == 0 && results.iter().any(is_subject_refused) {
             // Reset the files. They hold no results yet, and a rerun with `--ignore-column` has a different import ID.
             // Resending is safe: a domain that stores no subjects returns the same card token for the same card.
             out.set_len(0).and_then(|()| rejects.set_len(0))?;
             return Err(domain::subjects_unsupported_error(&survey.parser).into());
         }
-        let (good, bad) = to_output_and_rejects(message, results, counts);
-        rejects.write_all(bad.as_bytes()).and_then(|()| out.write_all(good.as_bytes()))?;
+        let (token_lines, rejected_lines) = to_output_and_rejects(message, results, counts);
+        rejects.write_all(rejected_lines.as_bytes()).and_then(|()| out.write_all(token_lines.as_bytes()))?;
     }
     if read_to_end && lines.digest() != survey.digest {
         anyhow::bail!("the file changed while it was read; import it again with new --out and --rejects files");
@@ -335,22 +343,25 @@ fn to_output_and_rejects(
     results: Vec<Row<GivenToken>>,
     counts: &mut Counts,
 ) -> (String, String) {
-    let mut good = String::new();
-    let mut bad: Vec<(u64, String)> =
-        message.bad.into_iter().map(|(line, why)| (line, reject_entry(why.reason(), &why.to_string()))).collect();
+    let mut token_lines = String::new();
+    let mut rejected_lines: Vec<(u64, String)> = message
+        .rejected_lines
+        .into_iter()
+        .map(|(line, why)| (line, reject_entry(why.reason(), &why.to_string())))
+        .collect();
     for (line, row) in message.sent_lines.into_iter().zip(results) {
         match row.outcome {
             Ok((token, created)) => {
                 counts.tokens += 1;
                 counts.created += u64::from(created);
-                good.push_str(&format!("{line},{token}\n"));
+                token_lines.push_str(&format!("{line},{token}\n"));
             }
-            Err(refusal) => bad.push((line, reject_entry(refusal.reason, &refusal.detail))),
+            Err(refusal) => rejected_lines.push((line, reject_entry(refusal.reason, &refusal.detail))),
         }
     }
-    counts.rejected += bad.len() as u64;
-    bad.sort();
-    (good, bad.into_iter().map(|(line, why)| format!("{line},{why}\n")).collect())
+    counts.rejected += rejected_lines.len() as u64;
+    rejected_lines.sort();
+    (token_lines, rejected_lines.into_iter().map(|(line, why)| format!("{line},{why}\n")).collect())
 }
 
 /// Derives the import ID from the domain, the file's digest and the column options.

@@ -53,7 +53,7 @@ pub struct Lines<R> {
     /// The number of bytes at the start of the block that belong to an incomplete character from the previous read.
     carry_len: usize,
     text: Zeroizing<Vec<u8>>,
-    at: usize,
+    text_offset: usize,
     after_carriage_return: bool,
     /// Lines that have been read ahead.
     lookahead: VecDeque<Line>,
@@ -128,7 +128,7 @@ impl<R: Read> Lines<R> {
             carry_len: 0,
             // Two bytes of UTF-16 are three of UTF-8 at most.
             text: Zeroizing::new(Vec::with_capacity(2 * BLOCK_BYTES)),
-            at: 0,
+            text_offset: 0,
             after_carriage_return: false,
             lookahead: VecDeque::new(),
             number: 0,
@@ -170,8 +170,8 @@ impl<R: Read> Lines<R> {
         let mut row = Zeroizing::new(String::with_capacity(LINE_MAX_BYTES));
         row.push_str(text);
         let number = first.number;
-        for at in 1..ROW_LINES_MAX {
-            let Some(text) = self.peek(at)?.and_then(|line| line.text.as_deref()) else { break };
+        for lookahead_index in 1..ROW_LINES_MAX {
+            let Some(text) = self.peek(lookahead_index)?.and_then(|line| line.text.as_deref()) else { break };
             if row.len() + text.len() >= LINE_MAX_BYTES {
                 break;
             }
@@ -181,35 +181,35 @@ impl<R: Read> Lines<R> {
                 if !is_row(&row) {
                     break;
                 }
-                self.lookahead.drain(..=at);
+                self.lookahead.drain(..=lookahead_index);
                 return Ok(Some(Line { number, text: Some(row) }));
             }
         }
         Ok(self.lookahead.pop_front())
     }
 
-    /// Peeks at the line `at` positions ahead, reading it if necessary.
-    fn peek(&mut self, at: usize) -> anyhow::Result<Option<&Line>> {
-        while self.lookahead.len() <= at {
+    /// Peeks at the line `lookahead_index` positions ahead, reading it if necessary.
+    fn peek(&mut self, lookahead_index: usize) -> anyhow::Result<Option<&Line>> {
+        while self.lookahead.len() <= lookahead_index {
             let Some(line) = self.read_line()? else { return Ok(None) };
             self.lookahead.push_back(line);
         }
-        Ok(self.lookahead.get(at))
+        Ok(self.lookahead.get(lookahead_index))
     }
 
     fn read_line(&mut self) -> anyhow::Result<Option<Line>> {
         let mut line = Zeroizing::new(Vec::with_capacity(LINE_USUAL_BYTES));
-        let (mut begun, mut too_long) = (false, false);
+        let (mut has_content, mut too_long) = (false, false);
         loop {
-            if self.at >= self.text.len() && !self.fill()? {
-                return Ok(begun.then(|| self.line(&line, too_long)));
+            if self.text_offset >= self.text.len() && !self.fill()? {
+                return Ok(has_content.then(|| self.line(&line, too_long)));
             }
-            let rest = self.text.get(self.at..).unwrap_or_default();
+            let rest = self.text.get(self.text_offset..).unwrap_or_default();
             if std::mem::take(&mut self.after_carriage_return) && rest.first() == Some(&b'\n') {
-                self.at += 1;
+                self.text_offset += 1;
                 continue;
             }
-            begun = true;
+            has_content = true;
             let end = rest.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
             let chunk = rest.get(..end.unwrap_or(rest.len())).unwrap_or_default();
             too_long |= line.len() + chunk.len() > LINE_MAX_BYTES;
@@ -221,10 +221,10 @@ impl<R: Read> Lines<R> {
                 }
                 line.extend_from_slice(chunk);
             }
-            self.at += chunk.len();
+            self.text_offset += chunk.len();
             if end.is_some() {
-                self.after_carriage_return = self.text.get(self.at) == Some(&b'\r');
-                self.at += 1;
+                self.after_carriage_return = self.text.get(self.text_offset) == Some(&b'\r');
+                self.text_offset += 1;
                 return Ok(Some(self.line(&line, too_long)));
             }
         }
@@ -248,11 +248,11 @@ impl<R: Read> Lines<R> {
                 Err(e) => return Err(e.into()),
             }
         }
-        let (new, last) = (filled_len - self.carry_len, filled_len < BLOCK_BYTES);
+        let (new, is_last_block) = (filled_len - self.carry_len, filled_len < BLOCK_BYTES);
         self.hash.update(self.block.get(self.carry_len..filled_len).unwrap_or_default());
         self.bytes_read += new as u64;
         let block = self.block.get(..filled_len).unwrap_or_default();
-        let (encoding, mark) = match self.encoding {
+        let (encoding, bom_len) = match self.encoding {
             Some(encoding) => (encoding, 0),
             None => {
                 if let Some(why) = unsupported_format(block) {
@@ -262,20 +262,20 @@ impl<R: Read> Lines<R> {
             }
         };
         self.encoding = Some(encoding);
-        self.at = 0;
+        self.text_offset = 0;
         self.text.clear();
-        let bytes = block.get(mark..).unwrap_or_default();
+        let bytes = block.get(bom_len..).unwrap_or_default();
         let used = match encoding {
             Encoding::Utf8 => {
                 self.text.extend_from_slice(bytes);
                 bytes.len()
             }
-            Encoding::Utf16(little_endian) => utf16(bytes, little_endian, last, &mut self.text),
+            Encoding::Utf16(little_endian) => utf16(bytes, little_endian, is_last_block, &mut self.text),
             Encoding::Utf32(little_endian) => utf32(bytes, little_endian, &mut self.text),
         };
         self.carry_len = bytes.len() - used;
-        self.block.copy_within(mark + used..filled_len, 0);
-        if last && self.carry_len > 0 {
+        self.block.copy_within(bom_len + used..filled_len, 0);
+        if is_last_block && self.carry_len > 0 {
             self.carry_len = 0;
             push(char::REPLACEMENT_CHARACTER, &mut self.text);
         }
@@ -284,13 +284,13 @@ impl<R: Read> Lines<R> {
 }
 
 /// Appends the complete characters to `text`, and returns the number of input bytes consumed.
-fn utf16(bytes: &[u8], little_endian: bool, last: bool, text: &mut Vec<u8>) -> usize {
+fn utf16(bytes: &[u8], little_endian: bool, is_last_block: bool, text: &mut Vec<u8>) -> usize {
     let unit = |pair: &[u8; 2]| if little_endian { u16::from_le_bytes(*pair) } else { u16::from_be_bytes(*pair) };
     let mut pairs = bytes.as_chunks::<2>().0;
     // Hold back a high surrogate until the next block.
-    if let Some((half, before)) = pairs.split_last()
-        && !last
-        && matches!(unit(half), 0xd800..=0xdbff)
+    if let Some((last_unit, before)) = pairs.split_last()
+        && !is_last_block
+        && matches!(unit(last_unit), 0xd800..=0xdbff)
     {
         pairs = before;
     }
@@ -302,8 +302,8 @@ fn utf16(bytes: &[u8], little_endian: bool, last: bool, text: &mut Vec<u8>) -> u
 
 fn utf32(bytes: &[u8], little_endian: bool, text: &mut Vec<u8>) -> usize {
     let all = bytes.as_chunks::<4>().0;
-    for one in all {
-        let number = if little_endian { u32::from_le_bytes(*one) } else { u32::from_be_bytes(*one) };
+    for code_unit in all {
+        let number = if little_endian { u32::from_le_bytes(*code_unit) } else { u32::from_be_bytes(*code_unit) };
         push(char::from_u32(number).unwrap_or(char::REPLACEMENT_CHARACTER), text);
     }
     4 * all.len()

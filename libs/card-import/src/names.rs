@@ -61,11 +61,11 @@ const SECRET_PARTS: &str = "\
 
 /// Words showing that a column holds only the result of a check, such as `cvv_result`. Unlike the code itself, the
 /// result may be stored.
-const OUTCOMES: &str = "\
+const CHECK_RESULT_WORDS: &str = "\
     check checked result status response match matched provided present indicator";
 
 /// Words that begin a totals row, normalized by [`normalized`].
-const TOTALS: &str = "\
+const TOTALS_ROW_WORDS: &str = "\
     total totals grandtotal subtotal sum count records rows cards summe gesamt gesamtsumme anzahl insgesamt totaal \
     aantal totale totaux somme nombre suma soma somma razem celkem totalt summa yhteensa toplam итого всего 合计 合計 합계";
 
@@ -100,16 +100,16 @@ fn is_in(list: &str, word: &str) -> bool {
 
 /// Splits a name into words, including names such as `cvvCode` or `card_pin`.
 fn words(name: &str) -> Vec<String> {
-    let (mut words, mut before) = (vec![String::new()], ' ');
+    let (mut words, mut previous_char) = (vec![String::new()], ' ');
     for c in name.chars() {
-        let new = !c.is_alphanumeric() || (c.is_uppercase() && !before.is_uppercase());
-        if new {
+        let starts_word = !c.is_alphanumeric() || (c.is_uppercase() && !previous_char.is_uppercase());
+        if starts_word {
             words.push(String::new());
         }
         if let Some(word) = words.last_mut() {
             word.push_str(&normalized(c.encode_utf8(&mut [0; 4])));
         }
-        before = c;
+        previous_char = c;
     }
     words
 }
@@ -128,7 +128,7 @@ pub fn role(name: &str) -> Role {
         || is_in(SECRET_WORDS, &normalized)
         || SECRET_PARTS.split_ascii_whitespace().any(|part| normalized.contains(part));
     match normalized.as_str() {
-        _ if secret && has(OUTCOMES) => Role::Unknown,
+        _ if secret && has(CHECK_RESULT_WORDS) => Role::Unknown,
         _ if secret => Role::Secret,
         name if is_in(PAN_HEADINGS, name) => Role::Number,
         name if is_in(SUBJECT_HEADINGS, name) || is_in(CUSTOMER_HEADINGS, name) => Role::Subject,
@@ -149,5 +149,5 @@ pub fn may_be_names(name: &str) -> bool {
 /// Returns whether a cell begins a totals row.
 pub fn is_total(cell: &str) -> bool {
     let first = cell.split(|c: char| !c.is_alphanumeric()).find(|word| !word.is_empty());
-    first.is_some_and(|word| is_in(TOTALS, &normalized(word))) || is_in(TOTALS, &normalized(cell))
+    first.is_some_and(|word| is_in(TOTALS_ROW_WORDS, &normalized(word))) || is_in(TOTALS_ROW_WORDS, &normalized(cell))
 }

@@ -116,9 +116,9 @@ impl LineError {
     }
 }
 
-fn ordinal(place: usize) -> String {
+fn ordinal(column_index: usize) -> String {
     let words = ["first", "second", "third", "fourth", "fifth"];
-    words.get(place).map_or_else(|| format!("{}th", place + 1), |word| (*word).to_owned())
+    words.get(column_index).map_or_else(|| format!("{}th", column_index + 1), |word| (*word).to_owned())
 }
 
 /// Parses lines with the settings that the first pass over the file has determined.
@@ -163,8 +163,8 @@ impl RowParser {
     /// Returns the name and index of the subject column, for messages. For JSON, the name is `subject`.
     pub fn subject(&self) -> (&str, Option<usize>) {
         let column = self.layout.as_ref().and_then(|layout| {
-            let place = layout.index_of(Role::Subject)?;
-            Some((layout.columns.get(place)?.name.as_str(), Some(place)))
+            let column_index = layout.index_of(Role::Subject)?;
+            Some((layout.columns.get(column_index)?.name.as_str(), Some(column_index)))
         });
         column.unwrap_or(("subject", None))
     }
@@ -175,29 +175,31 @@ impl RowParser {
             return Ok(ParsedLine::Empty);
         }
         let cell = |role: Role| {
-            let place = layout.index_of(role)?;
-            Some((place, cells.get(place).copied().unwrap_or_default()))
+            let column_index = layout.index_of(role)?;
+            Some((column_index, cells.get(column_index).copied().unwrap_or_default()))
         };
         let (_, number) = cell(Role::Number).unwrap_or_default();
-        let (place, subject) = cell(Role::Subject).unwrap_or_default();
+        let (column_index, subject) = cell(Role::Subject).unwrap_or_default();
         let (Some(number), Some(subject)) = (cells::text(number), cells::text(subject)) else {
             return Ok(ParsedLine::Rejected(LineError::Quote));
         };
         if !number.contains(|c: char| c.is_ascii_digit()) && layout.is_heading(&self.options, &cells)? {
             return Ok(ParsedLine::Skipped);
         }
-        let read = read_number(number)?;
+        let pan_cell = read_number(number)?;
         let first = cells.iter().find(|cell| !cells::is_empty(cell)).and_then(|cell| cells::text(cell));
-        if !matches!(read, PanCell::Card(_)) && first.is_some_and(names::is_total) {
+        if !matches!(pan_cell, PanCell::Card(_)) && first.is_some_and(names::is_total) {
             return Ok(ParsedLine::Skipped);
         }
-        let has_role = |place: usize| {
-            layout.columns.get(place).is_some_and(|column| column.role != Role::Unknown)
-                || self.options.role("", Some(place)) == Role::Ignored
+        let has_role = |column_index: usize| {
+            layout.columns.get(column_index).is_some_and(|column| column.role != Role::Unknown)
+                || self.options.role("", Some(column_index)) == Role::Ignored
         };
-        let unnamed = |(place, cell): (usize, &&str)| (!has_role(place) && !cells::is_empty(cell)).then_some(place);
-        if let Some(place) = cells.iter().enumerate().find_map(unnamed) {
-            return Ok(ParsedLine::Rejected(LineError::Unnamed { place }));
+        let unnamed = |(column_index, cell): (usize, &&str)| {
+            (!has_role(column_index) && !cells::is_empty(cell)).then_some(column_index)
+        };
+        if let Some(column_index) = cells.iter().enumerate().find_map(unnamed) {
+            return Ok(ParsedLine::Rejected(LineError::Unnamed { place: column_index }));
         }
         if [number, subject].iter().any(|text| text.contains(char::REPLACEMENT_CHARACTER)) {
             return Ok(ParsedLine::Rejected(LineError::Encoding));
@@ -205,22 +207,29 @@ impl RowParser {
         if cells::is_masked(number) {
             return Ok(ParsedLine::Rejected(LineError::Masked));
         }
-        let name = layout.columns.get(place).map_or("", |column| &column.name);
-        if let Some(bad) = self.subject_error(subject, (name, Some(place)))? {
-            return Ok(ParsedLine::Rejected(bad));
+        let name = layout.columns.get(column_index).map_or("", |column| &column.name);
+        if let Some(line_error) = self.subject_error(subject, (name, Some(column_index)))? {
+            return Ok(ParsedLine::Rejected(line_error));
         }
         let subject = match (subject, Subject::parse(subject)) {
             ("", _) => None,
             (_, Ok(subject)) => Some(subject),
             (text, Err(_)) => {
-                return Ok(ParsedLine::Rejected(LineError::Subject { place, kind: cells::classify(text) }));
+                return Ok(ParsedLine::Rejected(LineError::Subject {
+                    place: column_index,
+                    kind: cells::classify(text),
+                }));
             }
         };
-        Ok(self.card(read, subject))
+        Ok(self.card(pan_cell, subject))
     }
 
     /// Returns the reason, if any, why plausible text is not a customer number.
-    fn subject_error(&self, text: &str, (name, place): (&str, Option<usize>)) -> Result<Option<LineError>, UsageError> {
+    fn subject_error(
+        &self,
+        text: &str,
+        (name, column_index): (&str, Option<usize>),
+    ) -> Result<Option<LineError>, UsageError> {
         let is_explicit = self.options.subject_column.is_some();
         match text {
             "" => Ok(None),
@@ -228,7 +237,7 @@ impl RowParser {
             _ if is_explicit => Ok(None),
             _ if cells::is_scientific_id(text) => Ok(Some(LineError::SubjectTruncated)),
             _ if names::may_be_names(name) && !text.contains(|c: char| c.is_ascii_digit()) => {
-                Err(columns::personal_names_error(name, place))
+                Err(columns::personal_names_error(name, column_index))
             }
             _ => Ok(None),
         }
@@ -236,11 +245,11 @@ impl RowParser {
 
     fn object(&self, text: &str) -> Result<ParsedLine, UsageError> {
         let Ok(Object(members)) = serde_json::from_str::<Object>(text) else {
-            let many = serde_json::Deserializer::from_str(text)
+            let has_several_objects = serde_json::Deserializer::from_str(text)
                 .into_iter::<Object>()
                 .next()
                 .is_some_and(|first| first.is_ok());
-            return match many {
+            return match has_several_objects {
                 true => Err(UsageError(
                     "there are several JSON objects here: write each on a line, as `jq -c '.[]'` does".into(),
                 )),
@@ -249,7 +258,7 @@ impl RowParser {
         };
         let (mut number, mut subject, mut unknown) = (None, None, Vec::new());
         for (name, value) in &members {
-            let place = match self.options.role(name, None) {
+            let slot = match self.options.role(name, None) {
                 Role::Secret => return Err(columns::sensitive_column_error(name, None)),
                 Role::Ignored => continue,
                 Role::Unknown => {
@@ -259,7 +268,7 @@ impl RowParser {
                 Role::Number => &mut number,
                 Role::Subject => &mut subject,
             };
-            if place.replace((name.as_str(), value)).is_some() {
+            if slot.replace((name.as_str(), value)).is_some() {
                 return Ok(ParsedLine::Rejected(LineError::DuplicateMember));
             }
         }
@@ -276,7 +285,7 @@ impl RowParser {
             None | Some((_, Value::Null)) => None,
             Some((_, Value::Text(text))) if text.is_empty() => None,
             Some((name, Value::Text(text))) => match (self.subject_error(text, (name, None))?, Subject::parse(text)) {
-                (Some(bad), _) => return Ok(ParsedLine::Rejected(bad)),
+                (Some(line_error), _) => return Ok(ParsedLine::Rejected(line_error)),
                 (None, Ok(subject)) => Some(subject),
                 (None, Err(_)) => return Ok(ParsedLine::Rejected(LineError::Json)),
             },

@@ -2,7 +2,7 @@
 //! that a column is misread.
 
 use super::cells::{CellKind, PanCell, classify, looks_truncated, may_be_truncated};
-use super::columns::{ColumnOptions, in_line, option};
+use super::columns::{ColumnOptions, option, with_line_number};
 use super::layout::{HeaderScanner, Layout};
 use super::lines::{Encoding, Line, Lines};
 use super::rows::{LineError, ParsedLine, RowParser, object_in};
@@ -47,7 +47,7 @@ pub struct LineStats {
     /// The number of rows that will be sent.
     pub cards: u64,
     /// The line number and masked PAN of the first valid card.
-    pub first: Option<(u64, String)>,
+    pub first_valid_card: Option<(u64, String)>,
     /// The number of lines that will be rejected.
     pub rejected: u64,
     /// The first rejected lines, with the reasons.
@@ -73,7 +73,7 @@ pub struct LineStats {
     /// The count of lines with digits above the table, and the first few of them. They are titles if the table has
     /// headings.
     lines_above_table: u64,
-    first_above: Vec<u64>,
+    first_lines_above_table: Vec<u64>,
 }
 
 /// The lines that have one kind of error.
@@ -162,8 +162,8 @@ impl LineStats {
         self.subjects > 0
     }
 
-    fn count(&mut self, number: u64, read: ParsedLine, by_position: bool) {
-        match read {
+    fn count(&mut self, number: u64, parsed_line: ParsedLine, by_position: bool) {
+        match parsed_line {
             ParsedLine::Empty => {}
             ParsedLine::Skipped => {
                 if self.skipped.len() < LISTED_MAX {
@@ -182,10 +182,10 @@ impl LineStats {
                 match card.number {
                     PanCell::Card(pan) => {
                         self.maybe_truncated += u64::from(may_be_truncated(&pan));
-                        if self.first.is_none()
+                        if self.first_valid_card.is_none()
                             && let RevealedPan::Masked(part) = pan.reveal(Form::Masked)
                         {
-                            self.first = Some((number, part));
+                            self.first_valid_card = Some((number, part));
                         }
                     }
                     PanCell::Invalid(_, why) => {
@@ -197,12 +197,12 @@ impl LineStats {
             }
             ParsedLine::Rejected(LineError::NoCard) => {
                 self.lines_above_table += 1;
-                if self.first_above.len() < LISTED_MAX {
-                    self.first_above.push(number);
+                if self.first_lines_above_table.len() < LISTED_MAX {
+                    self.first_lines_above_table.push(number);
                 }
             }
-            ParsedLine::Rejected(bad) => {
-                match &bad {
+            ParsedLine::Rejected(line_error) => {
+                match &line_error {
                     LineError::PlaceholderSubject => self.placeholders.add(number),
                     LineError::SubjectTruncated => {
                         self.truncated_subjects.add(number);
@@ -215,7 +215,7 @@ impl LineStats {
                     LineError::Subject { kind, .. } if by_position => self.cell_kinds.count(*kind),
                     _ => {}
                 }
-                self.record_rejection(number, &bad);
+                self.record_rejection(number, &line_error);
             }
         }
     }
@@ -234,12 +234,12 @@ impl LineStats {
 
     /// Checks that the subject column really identifies cardholders.
     fn check_subjects(&self, parser: &RowParser) -> Result<(), UsageError> {
-        let (name, place) = parser.subject();
+        let (name, column_index) = parser.subject();
         if let Some(lines) = self.placeholders.to_text() {
             return Err(UsageError(format!(
                 "{lines}: the customer ID is a placeholder such as `NULL` or `-`. All these cards would belong to \
                  one customer, and be deleted together: leave such cells empty, or skip the column with {}",
-                option("ignore", name, place)
+                option("ignore", name, column_index)
             )));
         }
         let are_truncated = self.truncated_subjects.count * 2 > self.long_subjects
@@ -249,7 +249,7 @@ impl LineStats {
                 "{lines}: the customer ID has lost its last digits. A spreadsheet keeps 15 digits and replaces the \
                  rest with 0, so different customers get the same ID. Format the column as text in the original \
                  data, and export it again. If the IDs are correct, pass {}",
-                option("subject", name, place)
+                option("subject", name, column_index)
             ))),
             None => Ok(()),
         }
@@ -266,7 +266,7 @@ impl LineStats {
     fn validate(mut self, parser: &RowParser) -> Result<Self, UsageError> {
         self.cell_kinds.check()?;
         self.check_subjects(parser)?;
-        let above = std::mem::take(&mut self.first_above);
+        let above = std::mem::take(&mut self.first_lines_above_table);
         if parser.layout.as_ref().is_some_and(Layout::has_headings) {
             self.skipped.extend(above);
             self.skipped.sort_unstable();
@@ -275,9 +275,9 @@ impl LineStats {
             self.first_rejected.splice(0..0, above.into_iter().map(|line| (line, LineError::NoCard.to_string())));
         }
         if let Some(first) = self.first_truncated {
-            let (truncated, good) =
+            let (truncated, intact_count) =
                 (self.truncated + self.maybe_truncated, self.cards - self.invalid_pans - self.maybe_truncated);
-            if truncated > good {
+            if truncated > intact_count {
                 let more = if truncated == 1 { String::new() } else { format!(" and {} more", truncated - 1) };
                 return Err(UsageError(format!(
                     "line {first}{more}: the card number has lost its last digits. A spreadsheet keeps 15 digits and \
@@ -303,12 +303,12 @@ impl LineStats {
 ///
 /// # Errors
 /// [`UsageError`] if the file must not be imported, with the reason and the remedy.
-pub fn survey(source: impl io::Read, options: &ColumnOptions, read: &AtomicU64) -> anyhow::Result<Survey> {
+pub fn survey(source: impl io::Read, options: &ColumnOptions, bytes_read: &AtomicU64) -> anyhow::Result<Survey> {
     let (mut lines, mut scanner, mut stats) = (Lines::new(source), HeaderScanner::new(options), LineStats::default());
     let mut separator_found_late = false;
     let mut parser = RowParser { options: options.clone(), layout: None, first_json_line: None, has_truncation: false };
     while let Some(Line { number, text }) = lines.next()? {
-        read.store(lines.bytes_read(), Ordering::Relaxed);
+        bytes_read.store(lines.bytes_read(), Ordering::Relaxed);
         let text = text.as_ref().map(|text| text.as_str());
         let is_object = text.is_some_and(|text| object_in(text).is_some());
         match (&mut parser.layout, text) {
@@ -317,8 +317,8 @@ pub fn survey(source: impl io::Read, options: &ColumnOptions, read: &AtomicU64) 
             (None, Some(text)) => parser.layout = scanner.scan_line(number, text)?,
             (_, None) => {}
         }
-        let by_position = !is_object && parser.layout.as_ref().is_some_and(|layout| layout.by_position);
-        stats.count(number, parser.line(number, text).map_err(|why| in_line(number, why))?, by_position);
+        let by_position = !is_object && parser.layout.as_ref().is_some_and(|layout| layout.is_subject_by_position);
+        stats.count(number, parser.line(number, text).map_err(|why| with_line_number(number, why))?, by_position);
     }
     let stats = stats.validate(&parser)?;
     parser.has_truncation = stats.first_truncated.is_some();

@@ -13,7 +13,7 @@ type RejectedLine = (u64, String);
 /// Returns the sent and rejected lines of a file, or the reason why the whole file is refused.
 fn read_as(file: &[u8], options: &ColumnOptions) -> Result<(Vec<SentRow>, Vec<RejectedLine>), String> {
     let survey = survey(file, options, &AtomicU64::new(0)).map_err(|error| error.to_string())?;
-    let (mut lines, mut cards, mut bad) = (Lines::new(file), Vec::new(), Vec::new());
+    let (mut lines, mut cards, mut rejected) = (Lines::new(file), Vec::new(), Vec::new());
     while let Some(Line { number, text }) = lines.next().unwrap() {
         match survey.parser.line(number, text.as_ref().map(|text| text.as_str())).unwrap() {
             ParsedLine::Empty | ParsedLine::Skipped => {}
@@ -22,22 +22,26 @@ fn read_as(file: &[u8], options: &ColumnOptions) -> Result<(Vec<SentRow>, Vec<Re
                 let digits = String::from_utf8(row.number.expose().to_vec()).unwrap();
                 cards.push((row.line, digits, row.subject.map(|subject| subject.to_string())));
             }
-            ParsedLine::Rejected(why) => bad.push((number, why.to_string())),
+            ParsedLine::Rejected(why) => rejected.push((number, why.to_string())),
         }
     }
     assert_eq!(lines.count(), survey.lines);
     assert!(cards.len() as u64 <= survey.rows(), "more than was counted");
     if !survey.separator_found_late {
-        let wrong = bad.len() as u64 + survey.stats.cards - survey.stats.valid_cards();
-        assert_eq!((cards.len() as u64, wrong), (survey.stats.cards, survey.stats.rejected), "the two passes disagree");
+        let rejected_count = rejected.len() as u64 + survey.stats.cards - survey.stats.valid_cards();
+        assert_eq!(
+            (cards.len() as u64, rejected_count),
+            (survey.stats.cards, survey.stats.rejected),
+            "the two passes disagree"
+        );
     }
-    Ok((cards, bad))
+    Ok((cards, rejected))
 }
 
 fn file(bytes: &[u8]) -> Verdict {
     match read_as(bytes, &ColumnOptions::default()) {
         Err(why) => Verdict::from_message(why.split("--").next().unwrap_or_default()),
-        Ok((cards, bad)) => {
+        Ok((cards, rejected)) => {
             for (_, number, _) in &cards {
                 // The bytes sent must appear in the file, in the same order. LF is exempt, because a multi-line cell
                 // uses it whatever the file's line endings are.
@@ -45,7 +49,7 @@ fn file(bytes: &[u8]) -> Verdict {
                 let is_there = |c: u8| bytes.contains(&b'\\') || rest.any(|b| *b == c);
                 assert!(number.bytes().filter(|c| c.is_ascii() && *c != b'\n').all(is_there), "not in the file");
             }
-            Verdict::Accepted(format!("cards {} {}", cards.len().min(2), bad.first().map_or("", |(_, why)| why)))
+            Verdict::Accepted(format!("cards {} {}", cards.len().min(2), rejected.first().map_or("", |(_, why)| why)))
         }
     }
 }
@@ -84,14 +88,14 @@ fn any_file_is_read_consistently_with_its_initial_scan_or_rejected() {
     let target = Target { name: "import-line", run: file, examples: files, dictionary: words };
     // A fixed seed gives a commit the same verdict on every run.
     let seed = std::env::var("TALLY_SEED").map_or(1, |seed| seed.parse().unwrap());
-    let played = run_target(&target, seed, Budget::Cases(3_000));
-    let played =
-        played.unwrap_or_else(|failure| panic!("TALLY_SEED={seed}: {:?}", String::from_utf8_lossy(&failure.input)));
-    assert!(played.accepted > 50 && played.verdicts >= 5, "{played:?}");
+    let fuzz_report = run_target(&target, seed, Budget::Cases(3_000));
+    let fuzz_report = fuzz_report
+        .unwrap_or_else(|failure| panic!("TALLY_SEED={seed}: {:?}", String::from_utf8_lossy(&failure.input)));
+    assert!(fuzz_report.accepted > 50 && fuzz_report.verdicts >= 5, "{fuzz_report:?}");
 }
 
 const VISA: &str = "4111111111111111";
-const OTHER: &str = "5555555555554444";
+const MASTERCARD: &str = "5555555555554444";
 
 fn column_options(number: Option<&str>, subject: Option<&str>, ignore: &[&str]) -> ColumnOptions {
     let own = |name: &str| name.to_owned();
@@ -104,8 +108,8 @@ fn column_options(number: Option<&str>, subject: Option<&str>, ignore: &[&str]) 
 
 /// Returns the subjects of a file whose only card number is [`VISA`].
 fn visa(file: &[u8]) -> Vec<Option<String>> {
-    let (cards, bad) = read_as(file, &ColumnOptions::default()).unwrap_or_else(|why| panic!("{why}: {file:?}"));
-    assert!(bad.is_empty() && cards.iter().all(|(_, digits, _)| digits == VISA), "{cards:?} {bad:?}");
+    let (cards, rejected) = read_as(file, &ColumnOptions::default()).unwrap_or_else(|why| panic!("{why}: {file:?}"));
+    assert!(rejected.is_empty() && cards.iter().all(|(_, digits, _)| digits == VISA), "{cards:?} {rejected:?}");
     cards.into_iter().map(|(_, _, subject)| subject).collect()
 }
 
@@ -220,8 +224,8 @@ fn unknown_columns_are_ignored_only_on_request() {
         let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
         assert!(["--ignore-column", "remove it from", "no heading"].iter().any(|way| why.contains(way)), "{why}");
         assert!(!why.contains("12/27") && !why.contains("408"), "{why}");
-        let (cards, bad) = read_as(text.as_bytes(), &column_options(None, None, &ignored)).unwrap();
-        assert_eq!((cards.as_slice(), bad.len()), (&[(cards[0].0, VISA.into(), None)][..], 0), "{text}");
+        let (cards, rejected) = read_as(text.as_bytes(), &column_options(None, None, &ignored)).unwrap();
+        assert_eq!((cards.as_slice(), rejected.len()), (&[(cards[0].0, VISA.into(), None)][..], 0), "{text}");
     }
 }
 
@@ -291,7 +295,7 @@ fn unnamed_second_column_is_not_a_customer_id_if_it_looks_like_other_data() {
 #[test]
 fn file_with_security_codes_after_the_pans_is_rejected() {
     for text in [
-        format!("pan\n{OTHER}\n{VISA} 003\n"),
+        format!("pan\n{MASTERCARD}\n{VISA} 003\n"),
         format!("{VISA} 003\n"),
         format!("{VISA}/1227,c-1\n"),
         format!("subject;pan\nc-1;{VISA} 12/27 408\n"),
@@ -305,7 +309,7 @@ fn file_with_security_codes_after_the_pans_is_rejected() {
 #[test]
 fn null_placeholders_are_rejected_as_customer_ids() {
     for placeholder in ["NULL", "N/A", "-", "none", "TRUE", "#N/A", "undefined", "\\N", "NaN"] {
-        let text = format!("pan,subject\n{VISA},c-1\n{VISA},{placeholder}\n{OTHER},{placeholder}\n");
+        let text = format!("pan,subject\n{VISA},c-1\n{VISA},{placeholder}\n{MASTERCARD},{placeholder}\n");
         let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
         assert!(why.contains("line 3 and 1 more") && why.contains("--ignore-column subject"), "{placeholder}: {why}");
     }
@@ -321,7 +325,7 @@ fn truncated_customer_ids_are_reported_once() {
         ["1.23E+17", "1.24E+17"],
         ["1234567890123450", "1234567890123460"],
     ] {
-        let text = format!("pan,customer id\n{VISA},{a}\n{OTHER},{b}\n");
+        let text = format!("pan,customer id\n{VISA},{a}\n{MASTERCARD},{b}\n");
         let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
         assert!(why.contains("line 2 and 1 more") && why.contains("--subject-column 'customer id'"), "{a}: {why}");
     }
@@ -363,10 +367,10 @@ fn digits_truncated_by_a_spreadsheet_are_reported_once() {
     }
     // A truncated number among valid ones does not refuse the whole file. The long number passes the Luhn check by
     // chance, and must not be trusted.
-    let text = format!("{VISA}\n{OTHER}\n4.11111E+15\n{VISA}\n5000000000000020000\n");
-    let (cards, bad) = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap();
-    assert_eq!((cards.len(), bad.len()), (3, 2), "{bad:?}");
-    assert!(bad.iter().all(|(_, why)| why.contains("a spreadsheet keeps 15")), "{bad:?}");
+    let text = format!("{VISA}\n{MASTERCARD}\n4.11111E+15\n{VISA}\n5000000000000020000\n");
+    let (cards, rejected) = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap();
+    assert_eq!((cards.len(), rejected.len()), (3, 2), "{rejected:?}");
+    assert!(rejected.iter().all(|(_, why)| why.contains("a spreadsheet keeps 15")), "{rejected:?}");
 }
 
 #[test]
@@ -399,28 +403,28 @@ fn file_with_no_readable_cards_is_rejected_with_the_cause() {
     let many = format!("{VISA},s-1\n").repeat(3_000);
     let utf16: Vec<u8> = format!("\u{feff}{many}").encode_utf16().flat_map(u16::to_be_bytes).collect();
     assert_eq!(visa(&utf16).len(), 3_000);
-    let long = format!("{VISA}\n{}\n{OTHER}\n", "1".repeat(3 * 64 * 1024));
-    let (cards, bad) = read_as(long.as_bytes(), &ColumnOptions::default()).unwrap();
-    assert_eq!((cards.len(), bad[0].0), (2, 2));
+    let long = format!("{VISA}\n{}\n{MASTERCARD}\n", "1".repeat(3 * 64 * 1024));
+    let (cards, rejected) = read_as(long.as_bytes(), &ColumnOptions::default()).unwrap();
+    assert_eq!((cards.len(), rejected[0].0), (2, 2));
 }
 
 #[test]
 fn malformed_first_card_is_not_mistaken_for_a_title() {
-    for (text, wrong) in [("4111 1111\n", 1), ("41x1y11z11w111\n", 1), ("{\"pan\":\n", 1), ("Cards\n", 0)] {
-        let (cards, bad) = read_as(format!("{text}{VISA}\n").as_bytes(), &ColumnOptions::default()).unwrap();
-        assert_eq!((cards.len(), bad.len()), (1, wrong), "{text}");
+    for (text, rejected_count) in [("4111 1111\n", 1), ("41x1y11z11w111\n", 1), ("{\"pan\":\n", 1), ("Cards\n", 0)] {
+        let (cards, rejected) = read_as(format!("{text}{VISA}\n").as_bytes(), &ColumnOptions::default()).unwrap();
+        assert_eq!((cards.len(), rejected.len()), (1, rejected_count), "{text}");
     }
 }
 
 #[test]
 fn invalid_line_does_not_stop_other_lines() {
     let text = format!(
-        "pan,subject\n\"{VISA},c-1\n{VISA}\",c-1\n\"4111\" \"1111\",\n{VISA},c-1,c-2\n{VISA},\"c 1\"\nnothing\n{OTHER},c-1\npan,subject\n{VISA}\n"
+        "pan,subject\n\"{VISA},c-1\n{VISA}\",c-1\n\"4111\" \"1111\",\n{VISA},c-1,c-2\n{VISA},\"c 1\"\nnothing\n{MASTERCARD},c-1\npan,subject\n{VISA}\n"
     );
-    let (cards, bad) = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap();
+    let (cards, rejected) = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap();
     let words = ["a quote", "a quote", "a quote", "column 3", "the second column is not a valid subject"];
-    assert_eq!(bad.len(), words.len(), "{bad:?}");
-    assert!(bad.iter().zip(words).all(|((_, why), word)| why.contains(word)), "{bad:?}");
+    assert_eq!(rejected.len(), words.len(), "{rejected:?}");
+    assert!(rejected.iter().zip(words).all(|((_, why), word)| why.contains(word)), "{rejected:?}");
     // The invalid number is sent, so that the node reports the error.
     assert_eq!(cards.iter().map(|(line, ..)| *line).collect::<Vec<_>>(), [7, 8, 10]);
 }
@@ -428,12 +432,12 @@ fn invalid_line_does_not_stop_other_lines() {
 #[test]
 fn quoted_cell_may_span_lines_and_stray_quote_swallows_no_card() {
     let options = column_options(None, None, &["address"]);
-    let text = format!("address,pan\n\"1 Main St\nSpringfield\",{VISA}\n\"2 Main St\",{OTHER}\n");
-    let (cards, bad) = read_as(text.as_bytes(), &options).unwrap();
-    assert_eq!((cards.iter().map(|(line, ..)| *line).collect::<Vec<_>>(), bad.len()), (vec![2, 4], 0));
-    let text = format!("pan\n\"{VISA}\n{VISA}\n{OTHER}\n{OTHER}\"\n{VISA}\n");
-    let (cards, bad) = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap();
-    assert_eq!((cards.len(), bad.iter().map(|(line, _)| *line).collect::<Vec<_>>()), (3, vec![2, 5]));
+    let text = format!("address,pan\n\"1 Main St\nSpringfield\",{VISA}\n\"2 Main St\",{MASTERCARD}\n");
+    let (cards, rejected) = read_as(text.as_bytes(), &options).unwrap();
+    assert_eq!((cards.iter().map(|(line, ..)| *line).collect::<Vec<_>>(), rejected.len()), (vec![2, 4], 0));
+    let text = format!("pan\n\"{VISA}\n{VISA}\n{MASTERCARD}\n{MASTERCARD}\"\n{VISA}\n");
+    let (cards, rejected) = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap();
+    assert_eq!((cards.len(), rejected.iter().map(|(line, _)| *line).collect::<Vec<_>>()), (3, vec![2, 5]));
 }
 
 #[test]

@@ -45,11 +45,11 @@ pub enum BadAddress {
 /// # Errors
 /// [`ChainError::PublicKey`] if the bytes are not a compressed or uncompressed SEC1 point of secp256k1.
 pub fn evm_address(public_key_sec1: &[u8]) -> Result<String, ChainError> {
-    address_of(public_key_sec1).map(|address| address.to_checksum(None))
+    address_from_key(public_key_sec1).map(|address| address.to_checksum(None))
 }
 
 /// Returns the 20-byte EVM address of a public key.
-pub(crate) fn address_of(public_key_sec1: &[u8]) -> Result<Address, ChainError> {
+pub(crate) fn address_from_key(public_key_sec1: &[u8]) -> Result<Address, ChainError> {
     let key = k256::PublicKey::from_sec1_bytes(public_key_sec1).map_err(|_| ChainError::PublicKey)?;
     let point = key.to_sec1_point(false);
     // The point is 0x04, x, y; the address is hashed over x and y alone.
@@ -74,8 +74,8 @@ pub fn parse_evm_address(text: &str) -> Result<[u8; 20], ChainError> {
 pub fn parse_evm_address_on(chain_ids: &[u64], text: &str) -> Result<[u8; 20], ChainError> {
     let bad = |why| ChainError::Address { given: excerpt(text), why };
     let digits = text.strip_prefix("0x").ok_or_else(|| bad(BadAddress::Prefix))?;
-    if let Some((at, character)) = text.chars().enumerate().skip(2).find(|(_, c)| !c.is_ascii_hexdigit()) {
-        return Err(bad(BadAddress::Digit { character, position: at + 1 }));
+    if let Some((index, character)) = text.chars().enumerate().skip(2).find(|(_, c)| !c.is_ascii_hexdigit()) {
+        return Err(bad(BadAddress::Digit { character, position: index + 1 }));
     }
     let address: Address = match digits.parse() {
         Ok(address) if digits.len() == DIGITS => address,

@@ -66,10 +66,10 @@ impl Chain for Bitcoin {
     }
 
     fn addresses(&self, scheme: Scheme, network: ExactNetwork, public_key: &[u8]) -> Option<Vec<WalletAddress>> {
-        let of_type = |kind: &AddressType| {
+        let address_for_type = |kind: &AddressType| {
             Some(WalletAddress { network, kind: kind.as_str(), address: address(public_key, *kind, network).ok()? })
         };
-        AddressType::for_scheme(scheme).iter().map(of_type).collect()
+        AddressType::for_scheme(scheme).iter().map(address_for_type).collect()
     }
 
     fn expires(&self, _transaction: &[u8]) -> bool {
@@ -100,7 +100,7 @@ pub fn taproot_address(output_key: &[u8], network: BitcoinNetwork) -> Result<Str
 }
 
 /// The network as the `bitcoin` crate names it.
-fn params(network: impl Into<ExactNetwork>) -> bitcoin::Network {
+fn library_network(network: impl Into<ExactNetwork>) -> bitcoin::Network {
     match network.into() {
         ExactNetwork::BitcoinTestnet => bitcoin::Network::Testnet,
         ExactNetwork::BitcoinTestnet4 => bitcoin::Network::Testnet4,
@@ -112,16 +112,16 @@ fn params(network: impl Into<ExactNetwork>) -> bitcoin::Network {
 
 /// The tagged hash of a message (BIP-340).
 pub(crate) fn message_digest(content: &[u8]) -> Digest {
-    tagged(MESSAGE_TAG, content)
+    tagged_hash(MESSAGE_TAG, content)
 }
 
-fn tagged(tag: &str, content: &[u8]) -> Digest {
+fn tagged_hash(tag: &str, content: &[u8]) -> Digest {
     let tag = Sha256::digest(tag);
     Digest(Sha256::new().chain_update(tag).chain_update(tag).chain_update(content).finalize().into())
 }
 
 /// Parses a digest, optionally followed by the Merkle root of the scripts that the output commits to.
-pub(crate) fn raw(content: &[u8]) -> Result<ToSign, ChainError> {
+pub(crate) fn parse_raw_digest(content: &[u8]) -> Result<ToSign, ChainError> {
     let (digest, root) = content.split_at_checked(32).ok_or(ChainError::RawOutput)?;
     let digest = Digest::from_slice(digest).filter(|d| d.0 != [0; 32]).ok_or(ChainError::RawOutput)?;
     match Digest::from_slice(root) {

@@ -20,7 +20,7 @@ use tally_domain::facts::{
     AllowanceCap, Amount, Facts, OpaqueFacts, TransactionFacts, UndecodedCall, split_attribution,
 };
 use tally_domain::{Digest, Edition};
-use unsigned::{CommonFields, Unsigned};
+use unsigned::{CommonFields, UnsignedTransaction};
 
 /// Uniswap's Permit2. It has this address on every chain with an official deployment. Other addresses are not
 /// recognised.
@@ -33,25 +33,25 @@ pub(crate) const PERMIT2: Address = address!("0x000000000022D473030F116dDEE9F6B4
 /// [`ChainError`] when `content` is not an unsigned transaction, or no chain accepts the signature: r and s
 /// must be within the curve's order, s low (EIP-2), and the recovery id 0 or 1 (r was not reduced).
 pub fn signed_transaction(content: &[u8], r: [u8; 32], s: [u8; 32], recovery_id: u8) -> Result<Vec<u8>, ChainError> {
-    let tx = Unsigned::parse(content)?;
+    let tx = UnsignedTransaction::parse(content)?;
     let in_range = k256::ecdsa::Signature::from_scalars(r, s).map_err(|_| ChainError::Signature)?;
     if in_range.normalize_s() != in_range || recovery_id > 1 {
         return Err(ChainError::Signature);
     }
-    Ok(tx.signed(&Signature::from_scalars_and_parity(B256::from(r), B256::from(s), recovery_id == 1)))
+    Ok(tx.encode_signed(&Signature::from_scalars_and_parity(B256::from(r), B256::from(s), recovery_id == 1)))
 }
 
 pub(crate) fn decode(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
-    let tx = Unsigned::parse(content)?;
+    let tx = UnsignedTransaction::parse(content)?;
     let chain_id = tx.chain_id()?;
     if chain_id == 0 || format!("eip155:{chain_id}") != chain {
         return Err(ChainError::ChainMismatch { chain_id: chain_id.to_string(), intent: chain.into() });
     }
     let to_sign = ToSign::Digest(Digest(tx.signature_hash().0));
     Ok(Decoded {
-        facts: facts(edition, chain, &tx.parts()),
+        facts: facts(edition, chain, &tx.common_fields()),
         jobs: to_sign.into(),
-        account_nonce: Some(tx.parts().nonce),
+        account_nonce: Some(tx.common_fields().nonce),
     })
 }
 
@@ -104,7 +104,7 @@ fn opaque(chain: &str, parts: &CommonFields<'_>, attributed: Option<(&[u8], Stri
         input: parts.input.to_vec(),
         fee_max: fee_max(parts),
         nonce: parts.nonce,
-        attributed: attributed.map(|(call, to)| (call.len(), to)),
+        attribution: attributed.map(|(call, to)| (call.len(), to)),
     });
     Facts::Opaque(OpaqueFacts { chain: chain.into(), to, description: why, call })
 }

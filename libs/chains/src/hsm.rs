@@ -55,12 +55,12 @@ fn read(
         (PayloadKind::Iso20022, HsmScheme::Ed25519) => iso20022::decode(edition, Scheme::Ed25519, content),
         // All other schemes sign the SHA-256 of the file.
         (PayloadKind::Iso20022, _) => iso20022::decode(edition, Scheme::EcdsaSecp256k1, content),
-        (PayloadKind::RawDigest, _) => raw::one(content, |digest| raw_digest(scheme, digest)),
+        (PayloadKind::RawDigest, _) => raw::decode_single(content, |digest| raw_digest(scheme, digest)),
         (PayloadKind::Wallet(_), _) => Err(ChainError::NeedsWallet),
         (PayloadKind::RawDigests, _) => {
-            let decoded = raw::list(edition, content, |digest| raw_digest(scheme, digest))?;
-            let derives = decoded.jobs.iter().any(|job| !job.path.is_root());
-            if derives { Err(ChainError::HsmPath) } else { Ok(decoded) }
+            let decoded = raw::decode_list(edition, content, |digest| raw_digest(scheme, digest))?;
+            let has_derivation_path = decoded.jobs.iter().any(|job| !job.path.is_root());
+            if has_derivation_path { Err(ChainError::HsmPath) } else { Ok(decoded) }
         }
     }
 }
@@ -71,13 +71,13 @@ fn message(edition: Edition, scheme: HsmScheme, content: &[u8]) -> Result<Decode
     }
     Ok(Decoded {
         facts: Facts::Message(crate::message::facts(edition, content)),
-        jobs: bytes(scheme, content).into(),
+        jobs: signing_input(scheme, content).into(),
         account_nonce: None,
     })
 }
 
 /// Returns the signing input for these bytes: the bytes themselves, or their SHA-256.
-fn bytes(scheme: HsmScheme, content: &[u8]) -> ToSign {
+fn signing_input(scheme: HsmScheme, content: &[u8]) -> ToSign {
     match scheme {
         HsmScheme::Ed25519 => ToSign::Message(content.to_vec()),
         HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 | HsmScheme::Rsa3072 => ToSign::Digest(Digest::of(content)),

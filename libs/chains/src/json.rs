@@ -22,7 +22,7 @@ pub struct NotJson {
 }
 
 /// Quotes that word processors and chat programs put in the place of the straight one.
-const CURLY: [char; 5] = ['\u{201c}', '\u{201d}', '\u{201e}', '\u{201f}', '\u{ab}'];
+const CURLY_QUOTES: [char; 5] = ['\u{201c}', '\u{201d}', '\u{201e}', '\u{201f}', '\u{ab}'];
 
 /// The member that holds the digits in a `BigInt` wrapper object. Some `JSON.stringify` replacers write it.
 pub(crate) const BIGINT: &str = "$bigint";
@@ -32,16 +32,16 @@ const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 
 /// Parses JSON and preserves the digits of numbers that would be rounded. Amounts in wei often exceed 64 bits, and
 /// programs write them without quotes. This applies to integers beyond 64 bits, and to large numbers with a point or an
-/// exponent that have more digits than a double. Only numbers nested deeper than `below` are affected.
+/// exponent that have more digits than a double. Only numbers nested deeper than `skip_depth` are affected.
 ///
 /// Such a number becomes text if a double holds it, and else `{"$bigint":"..."}`. The EIP-712 decoder rejects the
 /// `$bigint` form, because JavaScript wallets would round that number and sign a different value.
 ///
 /// # Errors
 /// [`NotJson`].
-pub fn read_json<T: DeserializeOwned>(text: &str, below: usize) -> Result<T, NotJson> {
+pub fn read_json<T: DeserializeOwned>(text: &str, skip_depth: usize) -> Result<T, NotJson> {
     let read = serde_json::from_str(text).map_err(|e| not_json(text, &e))?;
-    match with_exact_numbers(text, below) {
+    match with_exact_numbers(text, skip_depth) {
         Cow::Borrowed(_) => Ok(read),
         // Only numbers changed, so the text is still JSON. But wrapping a number can exceed the parser's depth limit.
         Cow::Owned(exact) => serde_json::from_str(&exact).map_err(|e| not_json(text, &e)),
@@ -53,20 +53,22 @@ fn not_json(text: &str, error: &serde_json::Error) -> NotJson {
     let lines = text.split('\n').take(error.line().saturating_sub(1)).map(|line| line.len() + 1);
     // The reader counts bytes.
     let end = (lines.sum::<usize>() + error.column().saturating_sub(1)).min(text.len());
-    let at = (0..=end).rev().find(|at| text.is_char_boundary(*at)).unwrap_or_default();
+    let offset = (0..=end).rev().find(|offset| text.is_char_boundary(*offset)).unwrap_or_default();
     // The parser may only fail some way after a curly quote.
-    let curly = text.char_indices().find(|(_, c)| CURLY.contains(c)).filter(|(curly, _)| *curly <= at);
-    let (at, what) = match (curly, text.get(at..).and_then(|rest| rest.chars().next())) {
-        (Some((at, quote)), _) => (at, format!("{quote} is a curly quote; write \" in its place")),
-        _ if error.classify() == Category::Eof => (at, "the text ends too early; it may be truncated".to_owned()),
-        (None, Some('\'')) => (at, "keys and strings must be in double quotes; in Python, use json.dumps".to_owned()),
-        (None, Some(c)) if !c.is_ascii() => (at, format!("unexpected character (U+{:04X})", u32::from(c))),
+    let curly = text.char_indices().find(|(_, c)| CURLY_QUOTES.contains(c)).filter(|(curly, _)| *curly <= offset);
+    let (offset, what) = match (curly, text.get(offset..).and_then(|rest| rest.chars().next())) {
+        (Some((offset, quote)), _) => (offset, format!("{quote} is a curly quote; write \" in its place")),
+        _ if error.classify() == Category::Eof => (offset, "the text ends too early; it may be truncated".to_owned()),
+        (None, Some('\'')) => {
+            (offset, "keys and strings must be in double quotes; in Python, use json.dumps".to_owned())
+        }
+        (None, Some(c)) if !c.is_ascii() => (offset, format!("unexpected character (U+{:04X})", u32::from(c))),
         _ => {
             let message = error.to_string();
-            (at, message.split(" at line ").next().unwrap_or_default().to_owned())
+            (offset, message.split(" at line ").next().unwrap_or_default().to_owned())
         }
     };
-    let before = text.get(..at).unwrap_or_default();
+    let before = text.get(..offset).unwrap_or_default();
     let line = before.matches('\n').count() + 1;
     let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
     NotJson { line, column, what }
@@ -74,16 +76,16 @@ fn not_json(text: &str, error: &serde_json::Error) -> NotJson {
 
 /// Rewrites the numbers that `serde_json` would round. One that a double represents exactly becomes a string, and any
 /// other becomes a `$bigint` object.
-fn with_exact_numbers(text: &str, below: usize) -> Cow<'_, str> {
+fn with_exact_numbers(text: &str, skip_depth: usize) -> Cow<'_, str> {
     let (mut out, mut copied) = (String::new(), 0);
-    for number in numbers(text).filter(|number| number.depth > below && is_rounded(number.text)) {
-        out.push_str(text.get(copied..number.at).unwrap_or_default());
+    for number in numbers(text).filter(|number| number.depth > skip_depth && is_rounded(number.text)) {
+        out.push_str(text.get(copied..number.offset).unwrap_or_default());
         if is_exact(number.text) {
             out.extend(["\"", number.text, "\""]);
         } else {
             out.extend(["{\"", BIGINT, "\":\"", number.text, "\"}"]);
         }
-        copied = number.at + number.text.len();
+        copied = number.offset + number.text.len();
     }
     if copied == 0 { Cow::Borrowed(text) } else { Cow::Owned(out + text.get(copied..).unwrap_or_default()) }
 }
@@ -92,7 +94,7 @@ fn with_exact_numbers(text: &str, below: usize) -> Cow<'_, str> {
 struct NumberLiteral<'a> {
     /// Nesting depth in arrays and objects.
     depth: usize,
-    at: usize,
+    offset: usize,
     text: &'a str,
 }
 
@@ -102,20 +104,24 @@ pub(crate) fn number_texts(text: &str) -> impl Iterator<Item = &str> {
 }
 
 fn numbers(text: &str) -> impl Iterator<Item = NumberLiteral<'_>> {
-    let (mut depth, mut at, bytes) = (0_usize, 0, text.as_bytes());
+    let (mut depth, mut offset, bytes) = (0_usize, 0, text.as_bytes());
     std::iter::from_fn(move || {
-        while let Some(byte) = bytes.get(at) {
-            let from = at;
-            at += 1;
+        while let Some(byte) = bytes.get(offset) {
+            let from = offset;
+            offset += 1;
             match byte {
                 b'{' | b'[' => depth += 1,
                 b'}' | b']' => depth = depth.saturating_sub(1),
-                b'"' => at = end_of_string(bytes, at),
+                b'"' => offset = end_of_string(bytes, offset),
                 b'-' | b'0'..=b'9' => {
-                    let rest = bytes.get(at..).unwrap_or_default();
-                    at +=
+                    let rest = bytes.get(offset..).unwrap_or_default();
+                    offset +=
                         rest.iter().take_while(|b| matches!(b, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-')).count();
-                    return Some(NumberLiteral { depth, at: from, text: text.get(from..at).unwrap_or_default() });
+                    return Some(NumberLiteral {
+                        depth,
+                        offset: from,
+                        text: text.get(from..offset).unwrap_or_default(),
+                    });
                 }
                 _ => (),
             }
@@ -151,15 +157,15 @@ pub(crate) fn decimal(number: &str) -> Option<(String, i32)> {
     is_number.then(|| (significant.trim_start_matches('0').to_owned(), exponent))
 }
 
-/// Returns the end of the string whose content starts at `at`.
-fn end_of_string(bytes: &[u8], mut at: usize) -> usize {
-    while let Some(byte) = bytes.get(at) {
-        at += if *byte == b'\\' { 2 } else { 1 };
+/// Returns the end of the string whose content starts at `offset`.
+fn end_of_string(bytes: &[u8], mut offset: usize) -> usize {
+    while let Some(byte) = bytes.get(offset) {
+        offset += if *byte == b'\\' { 2 } else { 1 };
         if *byte == b'"' {
             break;
         }
     }
-    at.min(bytes.len())
+    offset.min(bytes.len())
 }
 
 #[cfg(test)]

@@ -14,9 +14,10 @@
 //! Transactions and messages of Bitcoin and Solana are read together with the key's addresses ([`Wallet`]), and
 //! [`assemble`] puts their signatures in.
 //!
-//! Does not: hold keys, sign, or query a chain. Content that cannot be parsed is rejected. A transaction that parses but is not understood becomes [`Facts::Opaque`], which only an explicit rule can permit. Transactions with blobs (EIP-4844)
-//! or delegations (EIP-7702), and those not bound to a chain, are rejected. A payment file is either fully understood
-//! or rejected.
+//! Does not: hold keys, sign, or query a chain. Content that cannot be parsed is rejected. A transaction that parses
+//! but is not understood becomes [`Facts::Opaque`], which only an explicit rule can permit. Transactions with blobs
+//! (EIP-4844) or delegations (EIP-7702), and those not bound to a chain, are rejected. A payment file is either fully
+//! understood or rejected.
 
 mod address;
 pub mod bitcoin;
@@ -112,8 +113,10 @@ fn read(
         (PayloadKind::RawDigest | PayloadKind::RawDigests, Scheme::Taproot) if !chain.is_empty() => {
             Err(ChainError::MessageForChain)
         }
-        (PayloadKind::RawDigest, Scheme::Taproot) => raw::one(content, self::bitcoin::raw),
-        (PayloadKind::RawDigests, Scheme::Taproot) => raw::list(edition, content, self::bitcoin::raw),
+        (PayloadKind::RawDigest, Scheme::Taproot) => raw::decode_single(content, self::bitcoin::parse_raw_digest),
+        (PayloadKind::RawDigests, Scheme::Taproot) => {
+            raw::decode_list(edition, content, self::bitcoin::parse_raw_digest)
+        }
         (PayloadKind::RawDigest | PayloadKind::RawDigests, _) => Err(ChainError::RawNeedsHsm),
         (PayloadKind::Wallet(_), _) => Err(ChainError::NeedsWallet),
     }
@@ -123,7 +126,7 @@ fn read(
 ///
 /// # Errors
 /// [`ChainError`] when [`decode`] refuses the content whatever the intent says.
-pub fn chain_of(kind: PayloadKind, content: &[u8]) -> Result<String, ChainError> {
+pub fn declared_chain(kind: PayloadKind, content: &[u8]) -> Result<String, ChainError> {
     let scheme = Scheme::EcdsaSecp256k1;
     // With an empty chain, the decoder's error names the chain that the content is for.
     let chain = match decode(kind, scheme, "", content) {

@@ -24,12 +24,12 @@ pub(crate) fn decode(edition: Edition, scheme: Scheme, content: &[u8]) -> Result
 }
 
 /// The end of the first line of a login (EIP-4361, "Sign-In with Ethereum"). The account is alone on the second.
-const LOGIN: &str = " wants you to sign in with your Ethereum account:";
+const LOGIN_SUFFIX: &str = " wants you to sign in with your Ethereum account:";
 
 /// Returns the account in a Sign-In with Ethereum message, or `None` for any other message.
-pub(crate) fn login(content: &[u8]) -> Option<&str> {
+pub(crate) fn login_account(content: &[u8]) -> Option<&str> {
     let mut lines = std::str::from_utf8(content).ok()?.lines();
-    lines.next().filter(|first| first.ends_with(LOGIN))?;
+    lines.next().filter(|first| first.ends_with(LOGIN_SUFFIX))?;
     lines.next()
 }
 

@@ -6,7 +6,7 @@ use tally_domain::Edition;
 use tally_domain::facts::{Facts, RawFacts};
 use tally_domain::signatures::RawDigest;
 
-pub(crate) fn one(
+pub(crate) fn decode_single(
     content: &[u8],
     to_sign: impl Fn(&[u8]) -> Result<ToSign, ChainError>,
 ) -> Result<Decoded, ChainError> {
@@ -14,7 +14,7 @@ pub(crate) fn one(
     Ok(Decoded { facts, jobs: to_sign(content)?.into(), account_nonce: None })
 }
 
-pub(crate) fn list(
+pub(crate) fn decode_list(
     edition: Edition,
     content: &[u8],
     to_sign: impl Fn(&[u8]) -> Result<ToSign, ChainError>,
@@ -24,9 +24,9 @@ pub(crate) fn list(
     }
     let (mut facts, mut jobs) = (Vec::new(), Vec::new());
     for (raw, number) in RawDigest::decode_list(content).map_err(ChainError::RawList)?.into_iter().zip(1..) {
-        let alone = raw.to_bytes();
-        let to_sign = to_sign(&alone).map_err(|why| ChainError::Entry { number, why: Box::new(why) })?;
-        facts.push(RawFacts { bytes: alone.len() as u64 });
+        let digest_bytes = raw.to_bytes();
+        let to_sign = to_sign(&digest_bytes).map_err(|why| ChainError::Entry { number, why: Box::new(why) })?;
+        facts.push(RawFacts { bytes: digest_bytes.len() as u64 });
         jobs.push(Job { path: raw.path, to_sign });
     }
     Ok(Decoded { facts: Facts::RawList(facts), jobs: Jobs::new(jobs)?, account_nonce: None })

@@ -3,7 +3,7 @@
 //! A *permit* here is a signed token allowance such as ERC-2612, not a Cedar rule. An *authorization* is an EIP-3009
 //! message, and a *login* is a Sign-In with Ethereum message (EIP-4361).
 
-use crate::address::address_of;
+use crate::address::address_from_key;
 use crate::evm::lower_hex;
 use crate::{Decoded, message, parse_evm_address};
 use tally_domain::Edition;
@@ -21,14 +21,19 @@ impl Decoded {
     /// of each nonce. A permit, an authorization or a login may name another account than the key's own. It is not
     /// refused, because the account may be a contract that accepts this key's signatures (EIP-1271).
     #[must_use]
-    pub fn sent_by(mut self, edition: Edition, content: &[u8], public_key: impl FnOnce() -> Option<Vec<u8>>) -> Self {
+    pub fn with_signer_facts(
+        mut self,
+        edition: Edition,
+        content: &[u8],
+        public_key: impl FnOnce() -> Option<Vec<u8>>,
+    ) -> Self {
         if edition < Edition::Two {
             return self;
         }
-        let signer = || address_of(&public_key()?).ok().map(lower_hex);
+        let signer = || address_from_key(&public_key()?).ok().map(lower_hex);
         match &mut self.facts {
             Facts::Transaction(tx) => {
-                if empty_transfer(tx).is_some_and(|to| signer().is_some_and(|signer| signer == to)) {
+                if empty_transfer_payee(tx).is_some_and(|to| signer().is_some_and(|signer| signer == to)) {
                     tx.method = CANCEL_NONCE.into();
                 }
             }
@@ -36,7 +41,7 @@ impl Decoded {
                 typed.on_behalf = named_signer(typed).and_then(|account| on_behalf(account, signer))
             }
             Facts::Message(facts) => {
-                facts.on_behalf = message::login(content).and_then(|account| on_behalf(account, signer));
+                facts.on_behalf = message::login_account(content).and_then(|account| on_behalf(account, signer));
             }
             Facts::Raw(_)
             | Facts::RawList(_)
@@ -50,7 +55,7 @@ impl Decoded {
 }
 
 /// The payee of a transaction that moves nothing and does nothing else.
-fn empty_transfer(tx: &TransactionFacts) -> Option<&str> {
+fn empty_transfer_payee(tx: &TransactionFacts) -> Option<&str> {
     let [Movement { asset: AssetRef::Native, amount, to, .. }] = tx.movements.as_slice() else { return None };
     let empty = *amount == Amount::from(0) && tx.allowances.is_empty() && tx.method == "transfer";
     empty.then_some(to.as_str())

@@ -15,7 +15,7 @@ mod transaction;
 
 pub use address::{address, parse_address, token_account};
 pub use fault::BadSolana;
-pub use transaction::{expires, is_framed};
+pub use transaction::{expires, has_wire_format};
 
 pub(crate) use address::child;
 

@@ -49,14 +49,14 @@ fn read(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainE
     let (by_id, by_salt) = (caip2(data.domain.chain_id), caip2(data.domain.chain_in_salt()));
     // If the chain id is in the domain's salt, the intent may name that chain or none. Clients of version 0.1
     // name none.
-    let named = by_id == chain || (!by_salt.is_empty() && by_salt == chain);
-    if !named || data.domain.chain_id.is_some_and(|id| id.is_zero()) {
+    let chain_matches = by_id == chain || (!by_salt.is_empty() && by_salt == chain);
+    if !chain_matches || data.domain.chain_id.is_some_and(|id| id.is_zero()) {
         let chain_id = data.domain.chain_id.map_or_else(|| "none".to_owned(), |id| id.to_string());
         return Err(ChainError::ChainMismatch { chain_id, intent: chain.into() });
     }
-    let mut walk = StructHasher::new(&data.types);
-    let message = walk.hash_struct(&data.primary_type, &data.message)?;
-    let fields = walk.into_fields();
+    let mut hasher = StructHasher::new(&data.types);
+    let message = hasher.hash_struct(&data.primary_type, &data.message)?;
+    let fields = hasher.into_fields();
     let digest = keccak256([&[0x19, 0x01], data.domain.separator().as_slice(), message.as_slice()].concat());
     let encode_type = data.types.encode_type(&data.primary_type)?;
     let values = Values(&fields);
@@ -120,7 +120,7 @@ impl TypedData {
                 // `value` is what ethers calls it.
                 "message" | "value" if message.is_some() => return Err(BadTypedData::TwoMessages.into()),
                 "message" | "value" => message = Some(value),
-                _ => return Err(unknown(&key, &names).into()),
+                _ => return Err(unknown_member_error(&key, &names).into()),
             }
         }
         let missing = |path: &str| BadTypedData::Missing { path: path.into() };
@@ -148,7 +148,7 @@ const ALTERNATIVE_NAMES: [(&str, &str); 6] = [
 ];
 
 /// Returns the error for an unknown top-level member. The other member names are used to guess what was meant.
-fn unknown(name: &str, all: &[String]) -> BadTypedData {
+fn unknown_member_error(name: &str, all: &[String]) -> BadTypedData {
     let names: Vec<_> = all.iter().map(String::as_str).collect();
     let has = |part: &str| names.contains(&part) || part == "message" && names.contains(&"value");
     let other = OtherDocument::from_member_names(&names).filter(|kind| *kind != OtherDocument::TypedData);

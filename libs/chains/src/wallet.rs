@@ -28,14 +28,20 @@ pub struct Wallet {
 }
 
 impl Wallet {
-    /// Builds the wallet of an HSM key, which has no child keys. Returns `None` if neither Bitcoin nor Solana uses the key's scheme.
+    /// Builds the wallet of an HSM key, which has no child keys. Returns `None` if neither Bitcoin nor Solana uses the
+    /// key's scheme.
     pub fn from_hsm_key(key: &PublicKey) -> Option<Self> {
         let scheme = match key.scheme() {
             HsmScheme::EcdsaSecp256k1 => Scheme::EcdsaSecp256k1,
             HsmScheme::Ed25519 => Scheme::Ed25519,
             HsmScheme::EcdsaP256 | HsmScheme::Rsa3072 => return None,
         };
-        Some(Self { scheme, public_key: bare(&key.to_spki()), chain_code: None, account: DerivationPath::default() })
+        Some(Self {
+            scheme,
+            public_key: to_chain_key(&key.to_spki()),
+            chain_code: None,
+            account: DerivationPath::default(),
+        })
     }
 
     /// The main network of the chain that has this scheme.
@@ -102,7 +108,7 @@ impl Wallet {
     }
 
     /// The main network of the chain that such content is for.
-    pub fn main_network_of(kind: WalletKind) -> Network {
+    pub fn main_network_for(kind: WalletKind) -> Network {
         match kind {
             WalletKind::Psbt | WalletKind::BitcoinMessage => Network::Bitcoin,
             WalletKind::SolanaTransaction | WalletKind::SolanaMessage => Network::Solana,
@@ -134,12 +140,12 @@ pub struct ProducedSignature<'a> {
 
 impl ProducedSignature<'_> {
     /// The public key as the chain writes it.
-    pub fn bare_key(&self) -> Vec<u8> {
-        bare(self.public_key)
+    pub fn chain_public_key(&self) -> Vec<u8> {
+        to_chain_key(self.public_key)
     }
 }
 
-fn bare(public_key: &[u8]) -> Vec<u8> {
+fn to_chain_key(public_key: &[u8]) -> Vec<u8> {
     let Ok(key) = PublicKey::from_spki(public_key) else { return public_key.to_vec() };
     match key.parts() {
         tally_domain::spki::Parts::Ed25519(key) => key.into(),

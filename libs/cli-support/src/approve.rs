@@ -79,38 +79,38 @@ impl DecisionArgs {
             )
             .into());
         }
-        let agreed = agreed_view(client, self.id).await?;
-        let approver = match approver::identify(&agreed, &key.verifying_key(), verdict)? {
+        let view = agreed_view(client, self.id).await?;
+        let approver = match approver::identify(&view, &key.verifying_key(), verdict)? {
             ApproverStatus::Undecided(approver) => approver,
-            ApproverStatus::AlreadyDecided(earlier) => return Ok(render_repeated(&agreed, &earlier)),
+            ApproverStatus::AlreadyDecided(earlier_decision) => return Ok(render_repeated(&view, &earlier_decision)),
         };
         if !self.yes {
-            confirm(&agreed, verdict)?;
+            confirm(&view, verdict)?;
         }
-        let submission = sign(client, &agreed, &approver, &key, verdict, reason).await?;
-        Ok(render(&agreed, &approver, verdict, &submission))
+        let submission = sign(client, &view, &approver, &key, verdict, reason).await?;
+        Ok(render(&view, &approver, verdict, &submission))
     }
 }
 
 /// Approves or rejects a request without a confirmation prompt. Returns the view that the nodes agreed on.
 pub async fn decide(client: &Client, id: RequestId, key: &Path, verdict: Verdict) -> anyhow::Result<AgreedView> {
     let key = signing_key(key).map_err(ClientError::from)?;
-    let agreed = agreed_view(client, id).await?;
-    if let ApproverStatus::Undecided(approver) = approver::identify(&agreed, &key.verifying_key(), verdict)? {
-        sign(client, &agreed, &approver, &key, verdict, "").await?;
+    let view = agreed_view(client, id).await?;
+    if let ApproverStatus::Undecided(approver) = approver::identify(&view, &key.verifying_key(), verdict)? {
+        sign(client, &view, &approver, &key, verdict, "").await?;
     }
-    Ok(agreed)
+    Ok(view)
 }
 
 async fn sign(
     client: &Client,
-    agreed: &AgreedView,
+    view: &AgreedView,
     approver: &ApproverName,
     key: &SigningKey,
     verdict: Verdict,
     reason: &str,
 ) -> anyhow::Result<Submission> {
-    let body = build_approval(client, &agreed.request, approver.clone(), verdict).to_bytes_with_reason(reason);
+    let body = build_approval(client, &view.request, approver.clone(), verdict).to_bytes_with_reason(reason);
     submit(client, &key.seal(APPROVAL_TYPE, body)).await
 }
 
@@ -136,10 +136,10 @@ fn verb(verdict: Verdict) -> &'static str {
     }
 }
 
-fn confirm(agreed: &AgreedView, verdict: Verdict) -> anyhow::Result<()> {
+fn confirm(view: &AgreedView, verdict: Verdict) -> anyhow::Result<()> {
     let mut err = std::io::stderr().lock();
     let verb = verb(verdict);
-    let lines = agreed.lines().join("\n");
+    let lines = view.lines().join("\n");
     write!(err, "{lines}\nTo {verb} exactly this, type `{verb}`: ").context("cannot write the confirmation prompt")?;
     err.flush().context("cannot write the confirmation prompt")?;
     let mut response = String::new();
@@ -157,23 +157,26 @@ struct Submission {
 /// Submits the decision to every endpoint. Nodes also forward it to each other, but direct delivery does not depend on
 /// that.
 async fn submit(client: &Client, envelope: &Envelope) -> anyhow::Result<Submission> {
-    let (mut last, mut accepted_by, mut failures) = (None, Vec::new(), Vec::new());
+    let (mut latest_status, mut accepted_by, mut failures) = (None, Vec::new(), Vec::new());
     for (index, endpoint) in client.endpoints().enumerate() {
         let Some(node) = client.only(index) else { continue };
         match node.once().submit_approval(envelope).await {
             Ok(pending) => {
                 accepted_by.push(endpoint.to_owned());
-                last = Some(pending);
+                latest_status = Some(pending);
             }
             // The request already has enough approvals and has been signed.
-            Err(e) if last.is_some() && e.refused().is_some_and(|r| r.reason == tally_domain::Reason::NotWaiting) => {
+            Err(e)
+                if latest_status.is_some()
+                    && e.refused().is_some_and(|r| r.reason == tally_domain::Reason::NotWaiting) =>
+            {
                 accepted_by.push(endpoint.to_owned());
             }
             Err(error) => failures.push((endpoint.to_owned(), error)),
         }
     }
-    match last {
-        Some(last) => Ok(Submission { latest_status: last, accepted_by, failures }),
+    match latest_status {
+        Some(latest_status) => Ok(Submission { latest_status, accepted_by, failures }),
         None => Err(failures
             .into_iter()
             .next()
@@ -181,13 +184,13 @@ async fn submit(client: &Client, envelope: &Envelope) -> anyhow::Result<Submissi
     }
 }
 
-fn render(agreed: &AgreedView, approver: &ApproverName, verdict: Verdict, submission: &Submission) -> CommandOutput {
-    let head = match verdict {
+fn render(view: &AgreedView, approver: &ApproverName, verdict: Verdict, submission: &Submission) -> CommandOutput {
+    let headline = match verdict {
         Verdict::Approve => format!("APPROVED by {approver}"),
         Verdict::Reject => format!("REJECTED by {approver}; the rejection is final"),
     };
-    let mut lines = vec![head];
-    lines.extend(agreed.lines());
+    let mut lines = vec![headline];
+    lines.extend(view.lines());
     lines.push(field("accepted by", submission.accepted_by.join(", ")));
     lines.extend(
         submission.failures.iter().map(|(endpoint, why)| field("not accepted by", format!("{endpoint}: {why}"))),
@@ -199,22 +202,22 @@ fn render(agreed: &AgreedView, approver: &ApproverName, verdict: Verdict, submis
     let document = json!({
         "verdict": approver::verdict_name(verdict), "person": approver.as_str(), "taken_by": submission.accepted_by,
         "not_taken_by": failures,
-        "request": PendingInfo { summary: agreed.request.summary.clone(), ..submission.latest_status.clone() },
+        "request": PendingInfo { summary: view.request.summary.clone(), ..submission.latest_status.clone() },
     });
     CommandOutput::success(lines.join("\n"), document)
 }
 
 /// Reports that the approver has already made this decision with this key.
-fn render_repeated(agreed: &AgreedView, earlier: &ApprovalInfo) -> CommandOutput {
-    let ApprovalInfo { person: approver, verdict, at, .. } = earlier;
+fn render_repeated(view: &AgreedView, earlier_decision: &ApprovalInfo) -> CommandOutput {
+    let ApprovalInfo { person: approver, verdict, at, .. } = earlier_decision;
     let mut lines = vec![format!("ALREADY {} by {approver} at {at}; nothing changes", verdict.to_uppercase())];
-    lines.extend(agreed.lines());
-    lines.push(field("state", &agreed.request.state));
-    lines.extend(show::missing_lines(&agreed.request));
+    lines.extend(view.lines());
+    lines.push(field("state", &view.request.state));
+    lines.extend(show::missing_lines(&view.request));
     let document = json!({
         "verdict": verdict, "person": approver.as_str(), "already_at": at.to_string(), "taken_by": [],
         "not_taken_by": [],
-        "request": agreed.request,
+        "request": view.request,
     });
     CommandOutput::success(lines.join("\n"), document)
 }

@@ -104,8 +104,8 @@ fn run_verify(dir: &Path, bundle: &Path, coverage: Coverage, verbose: bool) -> a
 }
 
 /// Returns a finding if the first entries of a node's log do not have the root that a report states.
-fn root_mismatch(dir: &Path, given: &str) -> anyhow::Result<Option<String>> {
-    let parts = <[&str; 3]>::try_from(given.split(':').collect::<Vec<_>>()).ok();
+fn root_mismatch(dir: &Path, root_arg: &str) -> anyhow::Result<Option<String>> {
+    let parts = <[&str; 3]>::try_from(root_arg.split(':').collect::<Vec<_>>()).ok();
     let read =
         parts.and_then(|[node, size, root]| Some((NodeName::parse(node).ok()?, size.parse::<usize>().ok()?, root)));
     let (node, size, root) =
@@ -129,10 +129,10 @@ pub enum Coverage {
 /// Verifies all logs in a directory, and returns their reports or their faults.
 pub fn verify(
     dir: &Path,
-    first: &read::LoadedBundle,
+    first_bundle: &read::LoadedBundle,
     coverage: Coverage,
 ) -> anyhow::Result<Result<Vec<Report>, Vec<String>>> {
-    let (mut logs, mut damaged, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut logs, mut parse_errors, mut unreadable_nodes) = (Vec::new(), Vec::new(), Vec::new());
     let entries = std::fs::read_dir(dir).map_err(|e| UsageError(format!("cannot read {}: {e}", dir.display())))?;
     let mut dirs: Vec<_> = entries.flatten().map(|e| e.path()).filter(|path| path.is_dir()).collect();
     dirs.sort();
@@ -147,34 +147,35 @@ pub fn verify(
                 logs.push(ExportedLog { node, entries, checkpoint });
             }
             Err(error) => {
-                damaged.push(format!("log of {node}: {error}"));
-                unreadable.push(node);
+                parse_errors.push(format!("log of {node}: {error}"));
+                unreadable_nodes.push(node);
             }
         }
     }
-    if logs.is_empty() && damaged.is_empty() {
+    if logs.is_empty() && parse_errors.is_empty() {
         return Err(UsageError(format!(
             "{} holds no exported log; pass the parent directory, which has one subdirectory for each node",
             dir.display()
         ))
         .into());
     }
-    let (bundles, later_bundles) = chain::verify_chain(first, &logs);
-    let approvers: Vec<_> = std::iter::once(&first.bundle).chain(&later_bundles).map(BundleApprovers).collect();
+    let (bundles, later_bundles) = chain::verify_chain(first_bundle, &logs);
+    let approvers: Vec<_> = std::iter::once(&first_bundle.bundle).chain(&later_bundles).map(BundleApprovers).collect();
     let approvers: Vec<&dyn BundleRules> = approvers.iter().map(|p| p as &dyn BundleRules).collect();
-    let trusted_inputs = TrustedInputs::from(first.bundle.roster()).with_bundles(&bundles).with_rules(&approvers);
+    let trusted_inputs =
+        TrustedInputs::from(first_bundle.bundle.roster()).with_bundles(&bundles).with_rules(&approvers);
     let outcome = match coverage {
         Coverage::All => verify_together(trusted_inputs, &logs),
         Coverage::Partial => verify_partial(trusted_inputs, &logs),
     };
     let findings = match outcome {
-        Ok(reports) if damaged.is_empty() => return Ok(Ok(reports)),
+        Ok(reports) if parse_errors.is_empty() => return Ok(Ok(reports)),
         Ok(_) => Vec::new(),
         Err(findings) => findings,
     };
     // An unreadable log already has a finding, so do not also report it as missing.
-    let found = findings.iter().filter(|f| f.problem != Problem::LogMissing || !unreadable.contains(&f.node));
-    Ok(Err(damaged.into_iter().chain(found.map(ToString::to_string)).collect()))
+    let found = findings.iter().filter(|f| f.problem != Problem::LogMissing || !unreadable_nodes.contains(&f.node));
+    Ok(Err(parse_errors.into_iter().chain(found.map(ToString::to_string)).collect()))
 }
 
 /// Formats the totals of one log, such as `5 entries, 3 intents, 2 permits`.
@@ -214,7 +215,7 @@ pub fn refusal_line(r: &RefusalLine) -> String {
 fn render_verified(reports: &[Report], verbose: bool) -> CommandOutput {
     let mut lines = Vec::new();
     for report in reports {
-        let former = if report.former { " (former machine)" } else { "" };
+        let former = if report.is_former_machine { " (former machine)" } else { "" };
         lines.push(format!("{}{former}: verified, {}", report.node, counts(report)));
         for retirement in &report.retirements {
             lines.push(field(
@@ -288,7 +289,7 @@ fn to_json(report: &Report) -> Value {
     });
     json!({
         "node": report.node.as_str(), "entries": report.entries, "root": report.root.to_string(),
-        "former": report.former, "approvals": approvals.collect::<Vec<_>>(),
+        "former": report.is_former_machine, "approvals": approvals.collect::<Vec<_>>(),
         "intents": report.intents, "permits": permits.collect::<Vec<_>>(), "refusals": refusals.collect::<Vec<_>>(),
         "waiting_for_persons": pending_count(report),
         "releases": report.releases, "signatures": report.signatures, "keys": report.keys,
@@ -316,7 +317,7 @@ mod tests {
             summary: String::new(),
         };
         let report = Report {
-            former: false,
+            is_former_machine: false,
             node: NodeName::parse("node-1").unwrap(),
             entries: 5,
             root: Digest([0; 32]),

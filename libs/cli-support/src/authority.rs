@@ -29,7 +29,7 @@ const BACKDATED_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * 3_600_000;
 
 /// Whom a certificate is for.
-pub enum Subject {
+pub enum CertSubject {
     /// A node, and the host names and IP addresses at which it is reached.
     Node(NodeName, Vec<String>),
     /// A client.
@@ -43,7 +43,7 @@ pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
 }
 
-impl Subject {
+impl CertSubject {
     /// Returns the SPIFFE ID, which is the only URI in the subject's certificate.
     pub fn uri(&self, cluster: &ClusterId) -> String {
         match self {
@@ -82,7 +82,7 @@ impl Authority {
 
     /// Loads a CA that [`Authority::create`] has made.
     pub fn open(dir: &Path) -> anyhow::Result<Self> {
-        let (ca_cert, key) = (pem::Chain::read(&dir.join(CERT))?.first, pem::read_key(&dir.join(KEY))?);
+        let (ca_cert, key) = (pem::CertChain::read(&dir.join(CERT))?.first_details, pem::read_key(&dir.join(KEY))?);
         if ca_cert.spki_sha256 != pem::spki_sha256(&key) {
             return Err(UsageError(format!("{KEY} and {CERT} in {} do not match", dir.display())).into());
         }
@@ -97,7 +97,12 @@ impl Authority {
     }
 
     /// Issues a certificate as PEM. It expires no later than the CA.
-    pub fn certify(&self, subject: &Subject, key: &impl PublicKeyData, days: u32) -> anyhow::Result<String> {
+    pub fn issue_certificate(
+        &self,
+        subject: &CertSubject,
+        key: &impl PublicKeyData,
+        days: u32,
+    ) -> anyhow::Result<String> {
         anyhow::ensure!(
             now() < self.not_after,
             "the certificate authority expired at {}; create a new authority with `tally cert \

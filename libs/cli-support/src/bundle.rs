@@ -31,8 +31,8 @@ pub fn load(dir: &Path, files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<Bun
 pub fn create(dir: &Path, files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<()> {
     for (name, content) in files {
         // The file names may come from a malicious node, so reject any that would escape the directory.
-        let is_below = Path::new(name).components().all(|part| matches!(part, Component::Normal(_)));
-        anyhow::ensure!(is_below, "the bundle has a file outside its directory: {name:?}");
+        let is_inside_dir = Path::new(name).components().all(|part| matches!(part, Component::Normal(_)));
+        anyhow::ensure!(is_inside_dir, "the bundle has a file outside its directory: {name:?}");
         let path = dir.join(name);
         std::fs::create_dir_all(path.parent().unwrap_or(dir))
             .with_context(|| format!("cannot create {}", dir.display()))?;
@@ -74,14 +74,14 @@ fn normalize(name: &str, content: Vec<u8>) -> Result<Vec<u8>, NotText> {
         return Ok(content);
     }
     let text = tally_domain::text::read(&content)?;
-    if let Some(abi) = name.strip_prefix("abi/").and_then(|_| abi_of(&text)) {
+    if let Some(abi) = name.strip_prefix("abi/").and_then(|_| extract_abi(&text)) {
         return Ok(abi.into_bytes());
     }
-    let old_mac = text.contains('\r') && !text.contains('\n');
-    Ok(if old_mac { text.replace('\r', "\n") } else { text.into_owned() }.into_bytes())
+    let has_cr_line_endings = text.contains('\r') && !text.contains('\n');
+    Ok(if has_cr_line_endings { text.replace('\r', "\n") } else { text.into_owned() }.into_bytes())
 }
 
-fn abi_of(artifact: &str) -> Option<String> {
+fn extract_abi(artifact: &str) -> Option<String> {
     if !artifact.trim_start().starts_with('{') {
         return None;
     }
@@ -98,7 +98,7 @@ impl BundleRules for BundleApprovers<'_> {
     }
 
     fn keys(&self, approver: &ApproverName) -> Option<Vec<ApproverKey>> {
-        self.0.keys_of(approver)
+        self.0.approver_keys(approver)
     }
 
     fn is_satisfied(&self, rule: &str, client: &ClientId, approvers: &BTreeSet<ApproverName>) -> bool {

@@ -43,7 +43,7 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verification> 
         key.secp256k1_compressed()
     } else if signed.public_key.len() == SECP256K1_KEY_BYTES {
         verify_each(intent, decode_threshold(Scheme::EcdsaSecp256k1)?, signed, |to_sign, entry| {
-            ecdsa(&entry.public_key, to_sign, entry)
+            verify_ecdsa(&entry.public_key, to_sign, entry)
         })?;
         Some(signed.public_key.clone())
     } else {
@@ -54,7 +54,7 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verification> 
             .is_ok_and(|decoded| verify_each(intent, decoded, signed, verify_ed25519).is_ok())
         {
             let schnorr =
-                |to_sign: &ToSign, entry: &ListedSignature| bip340(&entry.public_key, to_sign, &entry.signature);
+                |to_sign: &ToSign, entry: &ListedSignature| verify_bip340(&entry.public_key, to_sign, &entry.signature);
             verify_each(intent, decode_threshold(Scheme::Taproot)?, signed, schnorr)
                 .context("the signature fails verification both as Ed25519 (AWS-LC) and as BIP-340")?;
         }
@@ -82,7 +82,7 @@ pub fn all_signatures(signed: &Signed) -> Vec<ProducedSignature<'_>> {
 fn verify_assembled(kind: WalletFormat, intent: &Intent, signed: &Signed) -> anyhow::Result<()> {
     let all_signatures = all_signatures(signed);
     for entry in &all_signatures {
-        let (key, digest) = (entry.bare_key(), entry.signed_bytes.first_chunk().copied().map(Digest));
+        let (key, digest) = (entry.chain_public_key(), entry.signed_bytes.first_chunk().copied().map(Digest));
         match (kind.spec().family, digest) {
             (ChainFamily::Bitcoin, Some(digest)) if key.len() == SECP256K1_KEY_BYTES => {
                 let signature = secp256k1::ecdsa::Signature::from_compact(entry.signature)?;
@@ -90,7 +90,7 @@ fn verify_assembled(kind: WalletFormat, intent: &Intent, signed: &Signed) -> any
                     signature.verify(Message::from_digest(digest.0), &secp256k1::PublicKey::from_slice(&key)?);
                 verified.context("the signature does not verify with libsecp256k1")?;
             }
-            (ChainFamily::Bitcoin, Some(digest)) => bip340(&key, &ToSign::Digest(digest), entry.signature)?,
+            (ChainFamily::Bitcoin, Some(digest)) => verify_bip340(&key, &ToSign::Digest(digest), entry.signature)?,
             (ChainFamily::Bitcoin, None) | (ChainFamily::Solana, _) => {
                 ed25519(&key, entry.signed_bytes, entry.signature)?
             }
@@ -133,7 +133,7 @@ fn verify_each(
 }
 
 /// Verifies an ECDSA signature: the public key that libsecp256k1 recovers from it must equal the compressed `key`.
-fn ecdsa(key: &[u8], to_sign: &ToSign, entry: &ListedSignature) -> anyhow::Result<()> {
+fn verify_ecdsa(key: &[u8], to_sign: &ToSign, entry: &ListedSignature) -> anyhow::Result<()> {
     let ToSign::Digest(digest) = to_sign else { bail!("the key's scheme cannot sign this type of content") };
     let signer = recover(digest.0, &entry.signature, entry.recovery_id)?;
     ensure!(signer == key, "the signature was made by another key, not the one named in the node's answer");
@@ -141,7 +141,7 @@ fn ecdsa(key: &[u8], to_sign: &ToSign, entry: &ListedSignature) -> anyhow::Resul
 }
 
 /// Verifies with libsecp256k1, under the Taproot output key.
-fn bip340(output_key: &[u8], to_sign: &ToSign, signature: &[u8]) -> anyhow::Result<()> {
+fn verify_bip340(output_key: &[u8], to_sign: &ToSign, signature: &[u8]) -> anyhow::Result<()> {
     let (ToSign::Digest(digest) | ToSign::Output { digest, .. }) = to_sign else {
         bail!("BIP-340 verification requires a digest, but the signed content is not a digest")
     };
@@ -161,14 +161,14 @@ fn is_for_evm(kind: PayloadKind) -> bool {
 fn verify_hsm_signature(key: &PublicKey, to_sign: &ToSign, entry: &ListedSignature) -> anyhow::Result<()> {
     ensure!(entry.public_key == key.to_spki(), "the node's answer names two different HSM keys");
     if let Some(compressed) = key.secp256k1_compressed() {
-        return ecdsa(&compressed, to_sign, entry);
+        return verify_ecdsa(&compressed, to_sign, entry);
     }
     match (to_sign, key.parts()) {
         (ToSign::Digest(digest), Parts::Point { x, y }) => {
             verify_with_aws_lc(&ECDSA_P256_SHA256_FIXED, &[&[4], &x[..], &y].concat(), *digest, &entry.signature)
         }
         (ToSign::Digest(digest), Parts::Rsa { .. }) => {
-            let key = entry.public_key.get(RSA_KEY_AT..).context("the RSA key is too short")?;
+            let key = entry.public_key.get(RSA_KEY_OFFSET..).context("the RSA key is too short")?;
             verify_with_aws_lc(&RSA_PSS_2048_8192_SHA256, key, *digest, &entry.signature)
         }
         (ToSign::Message(message), Parts::Ed25519(key)) => ed25519(&key, message, &entry.signature),
@@ -177,7 +177,7 @@ fn verify_hsm_signature(key: &PublicKey, to_sign: &ToSign, entry: &ListedSignatu
 }
 
 /// Where the `RSAPublicKey` begins in the SubjectPublicKeyInfo of an RSA key of 3072 bits.
-const RSA_KEY_AT: usize = 24;
+const RSA_KEY_OFFSET: usize = 24;
 
 fn verify_with_aws_lc(
     algorithm: &'static dyn VerificationAlgorithm,

@@ -29,14 +29,15 @@ pub fn create(path: &Path, bytes: impl AsRef<[u8]>, mode: Mode) -> anyhow::Resul
     written.and_then(|_| sync_parent_dir(path)).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Creates or replaces a file. A new file is readable by everyone. An existing file keeps its mode and owner, and a symlink is preserved.
+/// Creates or replaces a file. A new file is readable by everyone. An existing file keeps its mode and owner, and a
+/// symlink is preserved.
 pub fn replace(path: &Path, bytes: impl AsRef<[u8]>) -> anyhow::Result<()> {
-    let Ok(real) = path.canonicalize() else { return create(path, bytes, Mode::Public) };
+    let Ok(resolved_path) = path.canonicalize() else { return create(path, bytes, Mode::Public) };
     let write = || {
-        let file = write_temp(&real, bytes.as_ref(), real.metadata()?.mode() & 0o777)?;
-        copy_owner(file.path(), &real)?;
-        file.persist(&real)?;
-        sync_parent_dir(&real)
+        let file = write_temp(&resolved_path, bytes.as_ref(), resolved_path.metadata()?.mode() & 0o777)?;
+        copy_owner(file.path(), &resolved_path)?;
+        file.persist(&resolved_path)?;
+        sync_parent_dir(&resolved_path)
     };
     write().with_context(|| format!("cannot write {}", path.display()))
 }

@@ -1,7 +1,7 @@
 //! Unsigned EVM transactions from a file: hex of the payload, or JSON as wallets and libraries write it.
 
 use crate::output::UsageError;
-use tally_chains::{ChainError, TransactionRequest, chain_of, evm_unsigned, parse_evm_address, read_json};
+use tally_chains::{ChainError, TransactionRequest, declared_chain, evm_unsigned, parse_evm_address, read_json};
 use tally_client::Client;
 use tally_domain::{DerivationPath, KeyName, PayloadKind, text};
 
@@ -35,7 +35,7 @@ pub fn parse(file: &[u8]) -> Result<Payload, UsageError> {
         Some('"') => (from_hex(&read_json::<String>(text, 0).map_err(|e| UsageError(e.to_string()))?)?, None),
         Some(_) => (from_hex(text)?, None),
     };
-    let chain = chain_of(PayloadKind::EvmTransaction, &bytes).map_err(|e| match e {
+    let chain = declared_chain(PayloadKind::EvmTransaction, &bytes).map_err(|e| match e {
         ChainError::ChainMismatch { .. } => UsageError("the transaction names no chain (chainId 0)".into()),
         other => UsageError(other.to_string()),
     })?;

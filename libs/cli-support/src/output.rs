@@ -79,8 +79,8 @@ impl CommandOutput {
 
     /// Formats an error.
     pub fn failure(error: &anyhow::Error) -> Self {
-        let failed = error.downcast_ref::<RequestFailure>();
-        let client = failed.map(|f| &f.error).or_else(|| error.downcast_ref::<ClientError>());
+        let request_failure = error.downcast_ref::<RequestFailure>();
+        let client = request_failure.map(|f| &f.error).or_else(|| error.downcast_ref::<ClientError>());
         let mut output = match client.and_then(|client| client.refused()) {
             Some(refused) => Self { is_error: true, ..refusal(refused) },
             None => {
@@ -90,8 +90,8 @@ impl CommandOutput {
                 Self { text: format!("error: {message}"), json: error_document(exit, &message), exit, is_error: true }
             }
         };
-        if let Some(failed) = failed {
-            output.add_request(failed);
+        if let Some(request_failure) = request_failure {
+            output.add_request(request_failure);
         }
         output
     }
@@ -103,15 +103,15 @@ impl CommandOutput {
         Self { text: clean(&self.text), json, ..self }
     }
 
-    fn add_request(&mut self, failed: &RequestFailure) {
-        self.text.push_str(&format!("\n{}", field("request", failed.request_id)));
-        if failed.can_retry {
-            let again = format!("the same command with --request-id {}", failed.request_id);
-            self.text.push_str(&format!("\n{}", field("retry", again)));
+    fn add_request(&mut self, request_failure: &RequestFailure) {
+        self.text.push_str(&format!("\n{}", field("request", request_failure.request_id)));
+        if request_failure.can_retry {
+            let retry_hint = format!("the same command with --request-id {}", request_failure.request_id);
+            self.text.push_str(&format!("\n{}", field("retry", retry_hint)));
         }
         if let Value::Object(members) = &mut self.json {
-            members.insert("request_id".into(), failed.request_id.to_string().into());
-            members.insert("can_be_sent_again".into(), failed.can_retry.into());
+            members.insert("request_id".into(), request_failure.request_id.to_string().into());
+            members.insert("can_be_sent_again".into(), request_failure.can_retry.into());
         }
     }
 }
@@ -140,8 +140,8 @@ fn refusal(refused: &Refused) -> CommandOutput {
 
 /// Formats the metadata of a node's error, one entry per line.
 pub fn metadata_lines(refused: &Refused) -> Vec<String> {
-    let named = |name: &&str| refused.metadata.contains_key(*name);
-    let first = LEADING_METADATA.into_iter().filter(named);
+    let is_present = |name: &&str| refused.metadata.contains_key(*name);
+    let first = LEADING_METADATA.into_iter().filter(is_present);
     let rest = refused.metadata.keys().map(String::as_str).filter(|name| !LEADING_METADATA.contains(name));
     first.chain(rest).filter_map(|name| Some(metadata_line(name, refused.metadata.get(name)?))).collect()
 }
@@ -325,12 +325,12 @@ impl Progress {
         Self::ticking(move || progress_line(&label, start_time.elapsed(), total))
     }
 
-    /// Shows `label` and how much of `all` is done; the worker advances the counter.
-    pub fn counted(label: &str, all: u64) -> (Self, Arc<AtomicU64>) {
+    /// Shows `label` and how much of `total` is done; the worker advances the counter.
+    pub fn counted(label: &str, total: u64) -> (Self, Arc<AtomicU64>) {
         let (label, done) = (label.to_owned(), Arc::new(AtomicU64::new(0)));
         let counter = Arc::clone(&done);
         let line = move || {
-            let fraction = done.load(Ordering::Relaxed) as f64 / all.max(1) as f64;
+            let fraction = done.load(Ordering::Relaxed) as f64 / total.max(1) as f64;
             format!("{label} {} {:.0} %", bar(fraction), fraction.min(1.0) * 100.0)
         };
         (Self::ticking(line), counter)
@@ -360,8 +360,8 @@ fn progress_line(label: &str, elapsed: Duration, total: Option<Duration>) -> Str
 }
 
 fn bar(fraction: f64) -> String {
-    let full = (fraction.min(1.0) * BAR_WIDTH as f64) as usize;
-    format!("{}{}", "█".repeat(full), "░".repeat(BAR_WIDTH.saturating_sub(full)))
+    let filled_width = (fraction.min(1.0) * BAR_WIDTH as f64) as usize;
+    format!("{}{}", "█".repeat(filled_width), "░".repeat(BAR_WIDTH.saturating_sub(filled_width)))
 }
 
 impl Drop for Progress {

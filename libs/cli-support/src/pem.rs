@@ -21,11 +21,11 @@ static ALGORITHMS: [&SignatureAlgorithm; 4] =
     [&rcgen::PKCS_ECDSA_P256_SHA256, &rcgen::PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_ED25519, &rcgen::PKCS_RSA_SHA256];
 
 /// The certificates of a file.
-pub struct Chain {
+pub struct CertChain {
     /// The certificates, in the order of the file.
-    pub all: Vec<CertificateDer<'static>>,
+    pub certificates: Vec<CertificateDer<'static>>,
     /// The details of the first certificate.
-    pub first: CertDetails,
+    pub first_details: CertDetails,
 }
 
 /// The parsed fields of a certificate.
@@ -48,7 +48,7 @@ pub struct CertDetails {
 /// used.
 pub struct CsrKey {
     key: Vec<u8>,
-    kind: &'static SignatureAlgorithm,
+    algorithm_id: &'static SignatureAlgorithm,
 }
 
 /// Returns the SHA-256 of a key's SPKI, which is the value that the roster pins.
@@ -91,19 +91,19 @@ fn objects<T: PemObject + From<Vec<u8>>>(path: &Path) -> anyhow::Result<Vec<T>> 
     Ok(all.map_err(|_| UsageError(format!("{} contains truncated or corrupt PEM; get a new copy", path.display())))?)
 }
 
-impl Chain {
+impl CertChain {
     /// Reads a file that contains at least one certificate.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let all: Vec<CertificateDer<'_>> = objects(path)?;
         let first = all.first().and_then(|der| CertDetails::parse(der));
         let first =
             first.ok_or_else(|| UsageError(format!("{} holds no X.509 certificate in PEM or DER", path.display())))?;
-        Ok(Self { all, first })
+        Ok(Self { certificates: all, first_details: first })
     }
 
     /// Encodes the chain as plain PEM.
     pub fn text(&self) -> anyhow::Result<String> {
-        self.all.iter().map(|der| Ok(encode_string("CERTIFICATE", LineEnding::LF, der)?)).collect()
+        self.certificates.iter().map(|der| Ok(encode_string("CERTIFICATE", LineEnding::LF, der)?)).collect()
     }
 }
 
@@ -117,8 +117,8 @@ impl CertDetails {
                 GeneralName::URI(uri) => uris.push(uri.to_owned()),
                 GeneralName::DNSName(host) => hosts.push(host.to_owned()),
                 GeneralName::IPAddress(bytes) => {
-                    let long = <[u8; 16]>::try_from(bytes).map(IpAddr::from);
-                    hosts.push(<[u8; 4]>::try_from(bytes).map(IpAddr::from).or(long).ok()?.to_string());
+                    let ipv6 = <[u8; 16]>::try_from(bytes).map(IpAddr::from);
+                    hosts.push(<[u8; 4]>::try_from(bytes).map(IpAddr::from).or(ipv6).ok()?.to_string());
                 }
                 _ => {}
             }
@@ -168,7 +168,7 @@ impl CsrKey {
         let (_, request) = X509CertificationRequest::from_der(der).map_err(|_| "is not a valid certificate request")?;
         let (info, signature) = (&request.certification_request_info, &request.signature_value.data);
         let key = &info.subject_pki.subject_public_key.data;
-        let mut kinds = ALGORITHMS.iter().map(|kind| Self { key: key.to_vec(), kind });
+        let mut kinds = ALGORITHMS.iter().map(|algorithm_id| Self { key: key.to_vec(), algorithm_id });
         let found = kinds.find(|found| found.subject_public_key_info() == info.subject_pki.raw);
         let found = found.ok_or("has an unsupported key type; use P-256, P-384, Ed25519 or RSA")?;
         let algorithms = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms.all;
@@ -185,7 +185,7 @@ impl PublicKeyData for CsrKey {
     }
 
     fn algorithm(&self) -> &'static SignatureAlgorithm {
-        self.kind
+        self.algorithm_id
     }
 }
 
@@ -195,8 +195,8 @@ mod tests {
 
     #[test]
     fn mutated_csr_never_yields_another_key_and_mutated_certificate_never_panics() {
-        for kind in &ALGORITHMS[..3] {
-            let key = KeyPair::generate_for(kind).unwrap();
+        for algorithm_id in &ALGORITHMS[..3] {
+            let key = KeyPair::generate_for(algorithm_id).unwrap();
             let params = rcgen::CertificateParams::new(["::1".into(), "10.0.0.1".into(), "a.example".into()]).unwrap();
             let (request, cert) = (params.serialize_request(&key).unwrap(), params.self_signed(&key).unwrap());
             assert_eq!(spki_sha256(&CsrKey::parse(request.der()).unwrap()), spki_sha256(&key));

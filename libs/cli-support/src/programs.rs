@@ -8,16 +8,16 @@ use tally_domain::dsse::VerifyingKey;
 
 /// Locates a program: at the path given with `option`, next to this program, or on the PATH. `option` is empty if the
 /// command has no such option.
-pub fn find(name: &str, option: &str, given: Option<&Path>) -> anyhow::Result<PathBuf> {
-    if let Some(path) = given {
+pub fn find(name: &str, option: &str, explicit_path: Option<&Path>) -> anyhow::Result<PathBuf> {
+    if let Some(path) = explicit_path {
         let found = path.is_file().then(|| std::path::absolute(path));
         let found = found.ok_or_else(|| UsageError(format!("{} is not a file", path.display())))?;
         return found.context("cannot determine the current directory");
     }
-    let beside = std::env::current_exe().ok().and_then(|me| Some(me.parent()?.join(name)));
+    let sibling_path = std::env::current_exe().ok().and_then(|current_exe| Some(current_exe.parent()?.join(name)));
     let path = std::env::var_os("PATH").unwrap_or_default();
     let on_path = std::env::split_paths(&path).map(|dir| dir.join(name));
-    let found = beside.into_iter().chain(on_path).find(|candidate| candidate.is_file());
+    let found = sibling_path.into_iter().chain(on_path).find(|candidate| candidate.is_file());
     let advice = if option.is_empty() { String::new() } else { format!("pass {option} PATH, or ") };
     let missing = format!(
         "the program `{name}` was not found next to `tally` or on the PATH; {advice}install the Cargo \

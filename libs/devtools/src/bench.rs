@@ -121,7 +121,7 @@ impl Sign {
         let sign = Arc::new(self);
         let builder = Arc::clone(&sign);
         let before = Stages::fetch(client).await;
-        let (baseline, signing) = measured(client, load, move |c: Client, number| {
+        let (baseline, signing) = measure_with_baseline(client, load, move |c: Client, number| {
             let params = psbt.clone().unwrap_or_else(|| builder.params(number));
             async move { c.sign(&c.seal(params)?).await.map(|_| ()) }
         })
@@ -176,7 +176,7 @@ impl Sign {
 }
 
 /// Measures the baseline for part of the time, and then `call`.
-async fn measured<F, Answer>(client: &Client, load: Load, call: F) -> (Measurement, Measurement)
+async fn measure_with_baseline<F, Answer>(client: &Client, load: Load, call: F) -> (Measurement, Measurement)
 where
     F: Fn(Client, u64) -> Answer + Send + Sync + 'static,
     Answer: Future<Output = Result<(), ClientError>> + Send,
@@ -189,31 +189,31 @@ where
     (baseline, measurement)
 }
 
-fn ratio_to_baseline(baseline: &Measurement, measured: &Measurement) -> f64 {
-    measured.quantile_ms(0.5) / baseline.quantile_ms(0.5).max(f64::MIN_POSITIVE)
+fn ratio_to_baseline(baseline: &Measurement, measurement: &Measurement) -> f64 {
+    measurement.quantile_ms(0.5) / baseline.quantile_ms(0.5).max(f64::MIN_POSITIVE)
 }
 
-fn render(headline: String, baseline: &Measurement, measured: &Measurement, json: Value) -> CommandOutput {
-    render_with(headline, baseline, measured, Vec::new(), json)
+fn render(headline: String, baseline: &Measurement, measurement: &Measurement, json: Value) -> CommandOutput {
+    render_with(headline, baseline, measurement, Vec::new(), json)
 }
 
 fn render_with(
     headline: String,
     baseline: &Measurement,
-    measured: &Measurement,
-    more: Vec<String>,
+    measurement: &Measurement,
+    extra_lines: Vec<String>,
     json: Value,
 ) -> CommandOutput {
     let mut lines = vec![
         headline,
-        field("rate", format!("{:.1} per second", measured.rate())),
-        field("p50 p90 p99", quantiles(measured)),
+        field("rate", format!("{:.1} per second", measurement.rate())),
+        field("p50 p90 p99", quantiles(measurement)),
         field("baseline", format!("{} (bare mTLS call, {:.0} per second)", quantiles(baseline), baseline.rate())),
-        field("p50 / baseline", format!("{:.1} times", ratio_to_baseline(baseline, measured))),
+        field("p50 / baseline", format!("{:.1} times", ratio_to_baseline(baseline, measurement))),
     ];
-    lines.extend(more);
-    lines.extend(measured.errors.iter().map(|(reason, count)| field("errors", format!("{count} {reason}"))));
-    let exit = if measured.successes() == 0 { Exit::Other } else { Exit::Done };
+    lines.extend(extra_lines);
+    lines.extend(measurement.errors.iter().map(|(reason, count)| field("errors", format!("{count} {reason}"))));
+    let exit = if measurement.successes() == 0 { Exit::Other } else { Exit::Done };
     CommandOutput::with_exit(exit, lines.join("\n"), json)
 }
 

@@ -100,7 +100,7 @@ impl Demo {
         // If no node has run, there is no log to read and no reason to keep the directory.
         let retained_dir = match self.keep {
             Some(dir) => Some(dir),
-            None => (failed && any_ran(&dir)).then(|| scratch.keep()),
+            None => (failed && any_node_ran(&dir)).then(|| scratch.keep()),
         };
         let text = match (failed, &retained_dir) {
             (true, Some(dir)) => format!("FAILED after {seconds:.1} s; the nodes' logs are in {}", dir.display()),
@@ -117,7 +117,7 @@ impl Demo {
 }
 
 /// Returns whether any node in the directory has run, as shown by its log file.
-fn any_ran(dir: &Path) -> bool {
+fn any_node_ran(dir: &Path) -> bool {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     entries.into_iter().any(|entry| entry.path().join(NODE_LOG).exists())
 }

@@ -24,87 +24,88 @@ pub(crate) fn draft(log: &impl Log, index: u64, entry: &Event) -> Option<EventDr
     };
     Some(match &entry.body {
         EventBody::Bundle(BundleEvent::MachineLeft { node, .. }) => {
-            node_draft(Kind::NodeLeft, node).with(json!({ "peer": node }))
+            node_draft(Kind::NodeLeft, node).with_fields(json!({ "peer": node }))
         }
         EventBody::Bundle(event) => bundle(event)?,
         EventBody::KekCreated(created) => {
             let draft = by(key_draft(Kind::KekChanged, &created.kek), Some(&created.cause)).instance(local_instance());
-            draft.with(json!({ "version": created.number.0, "change": "made" }))
+            draft.with_fields(json!({ "version": created.number.0, "change": "made" }))
         }
         EventBody::KekChanged(changed) => {
             let draft =
                 by(key_draft(Kind::KekChanged, &changed.kek), changed.cause.as_ref()).instance(local_instance());
-            draft.with(json!({ "version": changed.number.0, "change": changed.event.as_str() }))
+            draft.with_fields(json!({ "version": changed.number.0, "change": changed.event.as_str() }))
         }
-        EventBody::Wrapped(done) => {
-            let draft = by(key_draft(Kind::KekUsed, &done.kek), Some(&done.cause)).instance(local_instance());
-            draft.with(json!({ "version": done.number.0, "action": done.kind.action().as_str() }))
+        EventBody::Wrapped(usage) => {
+            let draft = by(key_draft(Kind::KekUsed, &usage.kek), Some(&usage.cause)).instance(local_instance());
+            draft.with_fields(json!({ "version": usage.number.0, "action": usage.kind.action().as_str() }))
         }
         EventBody::DomainChanged(changed) => {
             let draft =
                 by(key_draft(Kind::DomainChanged, &changed.domain), changed.cause.as_ref()).instance(local_instance());
-            draft.with(json!({ "change": changed.description }))
+            draft.with_fields(json!({ "change": changed.description }))
         }
         EventBody::TokensUsed(used) => {
             let draft = by(key_draft(Kind::DomainUsed, &used.domain), Some(&used.cause)).instance(local_instance());
-            draft.with(json!({ "action": used.action.as_str(), "rows": used.rows, "refused": used.refused }))
+            draft
+                .with_fields(json!({ "action": used.action.as_str(), "rows": used.rows, "refused": used.refused_rows }))
         }
         EventBody::KeyErased { key } => key_draft(Kind::KeyErased, key).instance(&entry.node),
-        EventBody::BackedUp { key, epoch, file, .. } => key_draft(Kind::BackupWritten, key)
+        EventBody::BackedUp { key, epoch, file_digest: file, .. } => key_draft(Kind::BackupWritten, key)
             .instance(local_instance())
-            .with(json!({ "epoch": epoch.0, "file": file.to_string() })),
+            .with_fields(json!({ "epoch": epoch.0, "file": file.to_string() })),
         EventBody::HsmKeyRestored(restored) => key_draft(Kind::BackupRestored, &restored.key)
             .instance(local_instance())
-            .with(json!({ "file": restored.file.to_string() })),
+            .with_fields(json!({ "file": restored.file_digest.to_string() })),
         EventBody::Boot { bundle, version, .. } => node_draft(Kind::NodeStarted, &entry.node)
-            .with(json!({ "start": entry.incarnation.0, "version": version, "bundle": bundle.to_string() })),
+            .with_fields(json!({ "start": entry.incarnation.0, "version": version, "bundle": bundle.to_string() })),
         EventBody::StateSynced { sync_sources } => {
-            node_draft(Kind::NodeJoined, &entry.node).with(json!({ "tellers": sync_sources }))
+            node_draft(Kind::NodeJoined, &entry.node).with_fields(json!({ "tellers": sync_sources }))
         }
         EventBody::RestoreAccepted { message } => {
-            node_draft(Kind::NodeAccepted, &entry.node).with(json!({ "by": message.claimed()?.0 }))
+            node_draft(Kind::NodeAccepted, &entry.node).with_fields(json!({ "by": message.claimed()?.0 }))
         }
         EventBody::Banned { key, peer, .. } => {
-            key_draft(Kind::NodeBanned, key).instance(local_instance()).with(json!({ "peer": peer }))
+            key_draft(Kind::NodeBanned, key).instance(local_instance()).with_fields(json!({ "peer": peer }))
         }
         EventBody::BanLifted { key, peer } => {
-            key_draft(Kind::NodeUnbanned, key).instance(local_instance()).with(json!({ "peer": peer }))
+            key_draft(Kind::NodeUnbanned, key).instance(local_instance()).with_fields(json!({ "peer": peer }))
         }
         other => key(other)?,
     })
 }
 
 pub(crate) fn key_draft(log: &impl Log, kind: Kind, key: &KeyName) -> EventDraft {
-    let tenant = log.owner(key);
+    let tenant = log.key_tenant(key);
     let data = json!({ "tenant": tenant, "key": key });
-    EventDraft::new(kind, tenant.map_or(Audience::Unknown, Audience::Tenant), key).with(data)
+    EventDraft::new(kind, tenant.map_or(Audience::Unknown, Audience::Tenant), key).with_fields(data)
 }
 
 fn with_request(draft: EventDraft, tenant: &Tenant, request: RequestId) -> EventDraft {
     let draft = EventDraft { audience: Audience::Tenant(tenant.clone()), ..draft };
-    draft.with(json!({ "tenant": tenant, "request": request.to_string() }))
+    draft.with_fields(json!({ "tenant": tenant, "request": request.to_string() }))
 }
 
 /// Builds the event for a key change that a quorum certificate records.
 fn key(body: &EventBody) -> Option<EventDraft> {
     let new_draft = |kind, key: &KeyName, tenant: Tenant, request| {
-        with_request(EventDraft::new(kind, Audience::Unknown, key), &tenant, request).with(json!({ "key": key }))
+        with_request(EventDraft::new(kind, Audience::Unknown, key), &tenant, request).with_fields(json!({ "key": key }))
     };
     match body {
         EventBody::KeyActive { certificate } => certificate.unverified_record().map(|key| {
-            let shape = json!({
+            let key_fields = json!({
                 "backing": "threshold", "scheme": key.scheme.as_str(), "purpose": key.purpose.as_str(),
                 "threshold": key.threshold.t(), "holders": key.participants,
             });
-            new_draft(Kind::KeyCreated, &key.name, key.tenant.clone(), key.request_id).with(shape)
+            new_draft(Kind::KeyCreated, &key.name, key.tenant.clone(), key.request_id).with_fields(key_fields)
         }),
         EventBody::HsmKeyActive { certificate } => {
             let key = HsmKeyRecord::from_bytes(certificate.signed_records.first()?.claimed()?.1).ok()?;
-            let shape = json!({
+            let key_fields = json!({
                 "backing": "hsm", "scheme": key.algorithm(), "purpose": key.purpose.as_str(), "threshold": 1,
                 "holders": [key.home],
             });
-            Some(new_draft(Kind::KeyCreated, &key.name, key.tenant.clone(), key.request_id).with(shape))
+            Some(new_draft(Kind::KeyCreated, &key.name, key.tenant.clone(), key.request_id).with_fields(key_fields))
         }
         EventBody::EpochActive { certificate } => {
             let vote = certificate.unverified_vote()?;
@@ -113,7 +114,7 @@ fn key(body: &EventBody) -> Option<EventDraft> {
             Some(
                 new_draft(Kind::KeyReshared, &key.name, key.tenant.clone(), vote.request_id)
                     .instance(key.epoch.0)
-                    .with(shares),
+                    .with_fields(shares),
             )
         }
         EventBody::RetirementCertified { certificate } => {
@@ -131,19 +132,22 @@ fn key(body: &EventBody) -> Option<EventDraft> {
 fn bundle(event: &BundleEvent) -> Option<EventDraft> {
     let new_draft = |kind, name: BundleName| {
         let data = json!({ "version": name.version, "bundle": name.digest.to_string() });
-        EventDraft::new(kind, Audience::Everyone, "policy").instance(name.digest).with(data)
+        EventDraft::new(kind, Audience::Everyone, "policy").instance(name.digest).with_fields(data)
     };
-    let signed = |kind, envelope: &[u8]| {
-        let bundle = SignedBundle::from_bytes(envelope).ok()?;
-        let draft = new_draft(kind, BundleName { version: bundle.header().version, digest: bundle.digest() });
-        Some(draft.with(json!({ "valid_until": bundle.header().validity.map(|valid| valid.not_after.to_string()) })))
-    };
+    let draft_from_envelope =
+        |kind, envelope: &[u8]| {
+            let bundle = SignedBundle::from_bytes(envelope).ok()?;
+            let draft = new_draft(kind, BundleName { version: bundle.header().version, digest: bundle.digest() });
+            Some(draft.with_fields(
+                json!({ "valid_until": bundle.header().validity.map(|valid| valid.not_after.to_string()) }),
+            ))
+        };
     match event {
-        BundleEvent::Pinned { envelope } => signed(Kind::BundleActivated, envelope),
+        BundleEvent::Pinned { envelope } => draft_from_envelope(Kind::BundleActivated, envelope),
         BundleEvent::Seen { envelope, restrictive } => {
-            Some(signed(Kind::BundleProposed, envelope)?.with(json!({ "tightens": restrictive })))
+            Some(draft_from_envelope(Kind::BundleProposed, envelope)?.with_fields(json!({ "tightens": restrictive })))
         }
-        BundleEvent::Forked { envelope } => signed(Kind::BundleForked, envelope),
+        BundleEvent::Forked { envelope } => draft_from_envelope(Kind::BundleForked, envelope),
         BundleEvent::Activated { certificate, .. } => Some(new_draft(
             Kind::BundleActivated,
             BundleVote::from_bytes(certificate.votes.first()?.claimed()?.1).ok()?.bundle,
@@ -152,7 +156,9 @@ fn bundle(event: &BundleEvent) -> Option<EventDraft> {
             let (by, body) = message.claimed()?;
             let name = BundleVeto::from_bytes(body).ok()?.bundle;
             Some(
-                new_draft(Kind::BundleVetoed, name).instance(format!("{}/{by}", name.digest)).with(json!({ "by": by })),
+                new_draft(Kind::BundleVetoed, name)
+                    .instance(format!("{}/{by}", name.digest))
+                    .with_fields(json!({ "by": by })),
             )
         }
         BundleEvent::Voted { .. } | BundleEvent::MachineLeft { .. } => None,

@@ -54,7 +54,7 @@ impl EventDraft {
     }
 
     /// Adds the [`members`] of an object.
-    pub(crate) fn with(mut self, object: Value) -> Self {
+    pub(crate) fn with_fields(mut self, object: Value) -> Self {
         self.data.extend(members(object));
         self
     }

@@ -10,7 +10,7 @@ use tally_domain::Tenant;
 use tally_domain::ids::NAME_MAX_BYTES;
 
 /// The wildcard for all tenants, and for all event types except the high-volume ones.
-const ALL: &str = "*";
+const WILDCARD: &str = "*";
 
 /// An event filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,14 +27,14 @@ impl Filter {
     /// # Errors
     /// [`EventsError::UnknownType`], [`EventsError::Tenant`].
     pub fn new(types: &[String], tenants: &[String]) -> Result<Self, EventsError> {
-        let mut kinds = if types.is_empty() { matching(ALL)? } else { BTreeSet::new() };
+        let mut kinds = if types.is_empty() { matching_kinds(WILDCARD)? } else { BTreeSet::new() };
         for pattern in types {
-            kinds.extend(matching(pattern)?);
+            kinds.extend(matching_kinds(pattern)?);
         }
-        let named = tenants.iter().filter(|name| *name != ALL).map(|name| Tenant::parse(name));
-        let named = named.collect::<Result<BTreeSet<_>, _>>()?;
-        let is_all = tenants.is_empty() || tenants.iter().any(|name| name == ALL);
-        Ok(Self { kinds, tenants: (!is_all).then_some(named), only_direct: false })
+        let named_tenants = tenants.iter().filter(|name| *name != WILDCARD).map(|name| Tenant::parse(name));
+        let named_tenants = named_tenants.collect::<Result<BTreeSet<_>, _>>()?;
+        let is_all = tenants.is_empty() || tenants.iter().any(|name| name == WILDCARD);
+        Ok(Self { kinds, tenants: (!is_all).then_some(named_tenants), only_direct: false })
     }
 
     /// If `only` is set, omits the events of requests that reached this node through a peer.
@@ -48,7 +48,7 @@ impl Filter {
         self.tenants.iter().flatten()
     }
 
-    pub(crate) fn wants(&self, kind: Kind) -> bool {
+    pub(crate) fn selects(&self, kind: Kind) -> bool {
         self.kinds.contains(&kind)
     }
 
@@ -58,17 +58,17 @@ impl Filter {
             (Some(tenants), Audience::Tenant(tenant)) => tenants.contains(tenant),
             (Some(_), Audience::Unknown) => false,
         };
-        self.wants(event.kind) && tenant_matches && !(self.only_direct && event.is_from_peer)
+        self.selects(event.kind) && tenant_matches && !(self.only_direct && event.is_from_peer)
     }
 }
 
 /// The kinds that `request.signed`, `tally.request.signed.v1`, `request`, `request.*` or `*` stands for.
-fn matching(pattern: &str) -> Result<BTreeSet<Kind>, EventsError> {
+fn matching_kinds(pattern: &str) -> Result<BTreeSet<Kind>, EventsError> {
     let name = pattern.strip_prefix("tally.").unwrap_or(pattern);
     let name = name.strip_suffix(".v1").or_else(|| name.strip_suffix(".*")).unwrap_or(name);
     let matches = |kind: &Kind| {
-        let is_of_family = name == ALL || kind.word().split('.').next() == Some(name);
-        kind.word() == name || (is_of_family && !kind.is_bulk())
+        let is_in_family = name == WILDCARD || kind.word().split('.').next() == Some(name);
+        kind.word() == name || (is_in_family && !kind.is_high_volume())
     };
     let kinds: BTreeSet<_> = Kind::ALL.iter().copied().filter(matches).collect();
     let unknown = || EventsError::UnknownType { given: pattern.chars().take(NAME_MAX_BYTES).collect() };

@@ -17,7 +17,7 @@ pub(crate) fn draft(log: &impl Log, entry: &Event) -> Result<Option<EventDraft>,
     let new_draft = |kind, scope: &Scope| {
         let draft =
             scope.key().map_or_else(|| EventDraft::new(kind, Audience::Everyone, "*"), |key| key_draft(log, kind, key));
-        draft.with(json!({ "scope": scope.as_str() }))
+        draft.with_fields(json!({ "scope": scope.as_str() }))
     };
     Ok(Some(match &entry.body {
         EventBody::Frozen { message } => {
@@ -26,17 +26,17 @@ pub(crate) fn draft(log: &impl Log, entry: &Event) -> Result<Option<EventDraft>,
             let name = FreezeName { by, id: freeze.id };
             new_draft(Kind::Frozen, &freeze.scope)
                 .instance(&name)
-                .with(json!({ "freeze": name.to_string(), "by": name.by }))
+                .with_fields(json!({ "freeze": name.to_string(), "by": name.by }))
         }
         EventBody::Unfrozen { certificate } => {
             let body = certificate.votes.first().and_then(|message| message.claimed());
-            let lifted = body.and_then(|(_, body)| Unfreeze::from_bytes(body).ok()).ok_or(Reason::Tampered)?;
+            let unfreeze = body.and_then(|(_, body)| Unfreeze::from_bytes(body).ok()).ok_or(Reason::Tampered)?;
             // Nodes vote for an unfreeze only if all its freezes have the same scope.
-            let scope = lifted.lifts.iter().find_map(|name| log.freeze_scope(name).transpose()).transpose()?;
+            let scope = unfreeze.lifts.iter().find_map(|name| log.freeze_scope(name).transpose()).transpose()?;
             let unknown = || EventDraft::new(Kind::Unfrozen, Audience::Unknown, "freezes");
-            let names: Vec<_> = lifted.lifts.iter().map(ToString::to_string).collect();
+            let names: Vec<_> = unfreeze.lifts.iter().map(ToString::to_string).collect();
             let draft = scope.map_or_else(unknown, |scope| new_draft(Kind::Unfrozen, &scope));
-            draft.instance(lifted.intent).with(json!({ "freezes": names }))
+            draft.instance(unfreeze.intent).with_fields(json!({ "freezes": names }))
         }
         _ => return Ok(None),
     }))

@@ -101,13 +101,13 @@ kinds! {
 
 impl Kind {
     /// The kind of a CloudEvents `type`.
-    pub fn of_type(name: &str) -> Option<Self> {
+    pub fn from_type_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.type_name() == name)
     }
 
     /// Whether this type can occur thousands of times a second. Such events are sent only if a filter names the type
     /// explicitly.
-    pub fn is_bulk(self) -> bool {
+    pub fn is_high_volume(self) -> bool {
         matches!(self, Self::KekUsed | Self::DomainUsed)
     }
 }

@@ -35,65 +35,72 @@ const OMITTED_FIELDS: [&str; 15] = [
 
 /// Fields that reveal amounts or rules. Chats have many readers, so these are included only if the operator enables
 /// them.
-const DETAILS: [&str; 5] = ["condition", "used", "max", "decimals", "transaction_id"];
+const SENSITIVE_FIELDS: [&str; 5] = ["condition", "used", "max", "decimals", "transaction_id"];
 
 const PHISHING_WARNING: &str =
     "This notice approves nothing. A genuine notice never has a link or asks you to sign in.";
 
 /// An event on one line, with its time first.
 pub fn line(event: &Value) -> String {
-    let parts = [headline(event)].into_iter().chain(movements(event)).chain(needs(event)).chain(fields(event, true));
+    let parts = [headline(event)]
+        .into_iter()
+        .chain(movements(event))
+        .chain(required_approvals(event))
+        .chain(fields(event, true));
     format!("{} {}", text(event, "/time"), parts.collect::<Vec<_>>().join("; "))
 }
 
-/// The body for an incoming webhook of Slack. The top-level `text` field appears in push notifications. Slack interprets markup only in that field, so it holds only the fixed title.
-pub fn slack(event: &Value, details: bool) -> Value {
+/// The body for an incoming webhook of Slack. The top-level `text` field appears in push notifications. Slack
+/// interprets markup only in that field, so it holds only the fixed title.
+pub fn slack(event: &Value, include_details: bool) -> Value {
     let escaped = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    let all = escaped(&lines(event, details).join("\n"));
+    let all = escaped(&lines(event, include_details).join("\n"));
     let section = json!({ "type": "section", "text": { "type": "plain_text", "text": all, "emoji": false } });
     json!({ "text": title(event), "blocks": [section] })
 }
 
 /// The body for a workflow of Teams that posts a card. A `TextRun` has no Markdown, unlike a `TextBlock`.
-pub fn teams(event: &Value, details: bool) -> Value {
+pub fn teams(event: &Value, include_details: bool) -> Value {
     let block = |(number, line): (usize, String)| {
         let weight = if number == 0 { "Bolder" } else { "Default" };
         json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": line, "weight": weight }] })
     };
-    let body: Vec<_> = lines(event, details).into_iter().enumerate().map(block).collect();
+    let body: Vec<_> = lines(event, include_details).into_iter().enumerate().map(block).collect();
     let card = json!({ "type": "AdaptiveCard", "version": "1.2", "body": body });
     let attachment = json!({ "contentType": "application/vnd.microsoft.card.adaptive", "content": card });
     json!({ "type": "message", "attachments": [attachment] })
 }
 
-fn lines(event: &Value, details: bool) -> Vec<String> {
+fn lines(event: &Value, include_details: bool) -> Vec<String> {
     let field = |name| text(event, name);
     let mut lines = vec![title(event)];
-    lines.extend(movements(event).into_iter().filter(|_| details));
+    lines.extend(movements(event).into_iter().filter(|_| include_details));
     if kind(event) == Some(Kind::PendingApproval) {
         let (client, tenant, key) = (field("/data/client"), field("/data/tenant"), field("/data/key"));
         lines.push(format!("Client {client} of {tenant} requests: {} with {key}.", field("/data/action")));
         lines.push(format!(
             "It {} until {}.",
-            needs(event).unwrap_or_else(|| "is pending approval".into()),
+            required_approvals(event).unwrap_or_else(|| "is pending approval".into()),
             field("/data/until")
         ));
-        let sooner = Some(field("/data/statement_until")).filter(|end| !end.is_empty());
-        lines.extend(sooner.map(|end| format!("A risk provider's attestation for it expires sooner, at {end}.")));
+        let attestation_expiry = Some(field("/data/statement_until")).filter(|end| !end.is_empty());
+        lines.extend(
+            attestation_expiry.map(|end| format!("A risk provider's attestation for it expires sooner, at {end}.")),
+        );
         lines.push(format!("Review it with: tally approve {} --key YOUR_KEY_FILE", field("/data/request")));
         lines.push(PHISHING_WARNING.into());
     } else {
         lines.push(format!("{}, at {}", headline(event), field("/data/node")));
-        lines.extend(Some(fields(event, details).join("; ")).filter(|line| !line.is_empty()));
+        lines.extend(Some(fields(event, include_details).join("; ")).filter(|line| !line.is_empty()));
     }
     lines.iter().map(|line| line.chars().take(LINE_MAX_CHARS).collect()).collect()
 }
 
 /// Returns the title, which consists only of fixed text.
 fn title(event: &Value) -> String {
-    let pays = event.pointer("/data/movement_count").and_then(Value::as_u64).is_some_and(|count| count > 0);
+    let has_payments = event.pointer("/data/movement_count").and_then(Value::as_u64).is_some_and(|count| count > 0);
     match kind(event) {
-        Some(Kind::PendingApproval) if pays => "A payment needs your approval".into(),
+        Some(Kind::PendingApproval) if has_payments => "A payment needs your approval".into(),
         Some(Kind::PendingApproval) => "A request needs your approval".into(),
         other => format!("Tigertally: {}", other.map_or("event", Kind::word).replace(['.', '_'], " ")),
     }
@@ -105,7 +112,7 @@ fn headline(event: &Value) -> String {
 
 fn movements(event: &Value) -> Vec<String> {
     let all = event.pointer("/data/movements").and_then(Value::as_array).into_iter().flatten();
-    let one = |movement: &Value| {
+    let format_movement = |movement: &Value| {
         let field = |name| text(movement, name);
         let amount = match field("/asset") {
             "" => format!("{} smallest units of an unknown asset", field("/units")),
@@ -116,15 +123,15 @@ fn movements(event: &Value) -> Vec<String> {
             name => format!("{amount} to {} ({})", field("/to"), name.chars().take(NAME_MAX_CHARS).collect::<String>()),
         }
     };
-    let mut lines: Vec<_> = all.take(MOVEMENTS_SHOWN).map(one).collect();
+    let mut lines: Vec<_> = all.take(MOVEMENTS_SHOWN).map(format_movement).collect();
     let count = event.pointer("/data/movement_count").and_then(Value::as_u64).unwrap_or(0);
-    let more = count.saturating_sub(lines.len() as u64);
-    lines.extend((more > 0).then(|| format!("and {more} more")));
+    let omitted_count = count.saturating_sub(lines.len() as u64);
+    lines.extend((omitted_count > 0).then(|| format!("and {omitted_count} more")));
     lines
 }
 
 /// Describes the required approvals, for example `needs 2 of treasury or 1 of board`.
-fn needs(event: &Value) -> Option<String> {
+fn required_approvals(event: &Value) -> Option<String> {
     let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
     let path = |path: &Value| {
         let groups = path.get("groups").and_then(Value::as_object).into_iter().flatten();
@@ -135,8 +142,9 @@ fn needs(event: &Value) -> Option<String> {
     (!all.is_empty()).then(|| format!("needs {}", all.join(", and also ")))
 }
 
-fn fields(event: &Value, details: bool) -> Vec<String> {
-    let is_included = |name: &str| !OMITTED_FIELDS.contains(&name) && (details || !DETAILS.contains(&name));
+fn fields(event: &Value, include_details: bool) -> Vec<String> {
+    let is_included =
+        |name: &str| !OMITTED_FIELDS.contains(&name) && (include_details || !SENSITIVE_FIELDS.contains(&name));
     let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let data = event.get("data").and_then(Value::as_object).into_iter().flatten();
     let included =
@@ -145,7 +153,7 @@ fn fields(event: &Value, details: bool) -> Vec<String> {
 }
 
 fn kind(event: &Value) -> Option<Kind> {
-    Kind::of_type(text(event, "/type"))
+    Kind::from_type_name(text(event, "/type"))
 }
 
 fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {

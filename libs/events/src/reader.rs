@@ -37,7 +37,12 @@ pub trait Log {
     fn facts(&self, intent: &Intent, edition: Edition) -> Result<Option<Facts>, Refusal>;
 
     /// The approvals that a request needs before any has been given.
-    fn needs(&self, intent: &Intent, bundle: &Bundle, at: UnixMillis) -> Result<Vec<ApprovalRequirement>, Refusal>;
+    fn required_approvals(
+        &self,
+        intent: &Intent,
+        bundle: &Bundle,
+        at: UnixMillis,
+    ) -> Result<Vec<ApprovalRequirement>, Refusal>;
 
     /// The on-chain ID of a signed transaction.
     fn transaction_id(&self, tenant: &Tenant, request: RequestId) -> Result<Option<String>, Refusal>;
@@ -46,7 +51,7 @@ pub trait Log {
     fn freeze_scope(&self, name: &FreezeName) -> Result<Option<Scope>, Refusal>;
 
     /// The tenant that owns a key.
-    fn owner(&self, key: &KeyName) -> Option<Tenant>;
+    fn key_tenant(&self, key: &KeyName) -> Option<Tenant>;
 }
 
 /// The events from a range of audit log entries.
@@ -78,9 +83,9 @@ impl<L: Log> Reader<L> {
     /// # Errors
     /// `STORAGE`, `TAMPERED`.
     pub fn page(&mut self, from: Position, end: u64) -> Result<Page, Refusal> {
-        let wanted = u32::try_from(end.saturating_sub(from.entry)).unwrap_or(PAGE_ENTRIES).min(PAGE_ENTRIES);
+        let entry_count = u32::try_from(end.saturating_sub(from.entry)).unwrap_or(PAGE_ENTRIES).min(PAGE_ENTRIES);
         let mut page = Page { events: Vec::new(), next: from };
-        for (index, bytes) in (from.entry..).zip(self.log.entries(from.entry, wanted)?) {
+        for (index, bytes) in (from.entry..).zip(self.log.entries(from.entry, entry_count)?) {
             let entry = parse_entry(&bytes)?;
             let draft = self.drafts(index, &entry)?;
             let hash = (!draft.is_empty()).then(|| leaf_hash(&bytes));
@@ -94,7 +99,7 @@ impl<L: Log> Reader<L> {
 
     fn drafts(&mut self, index: u64, entry: &Event) -> Result<Vec<EventDraft>, Refusal> {
         match freezes::draft(&self.log, entry)?.or_else(|| cluster::draft(&self.log, index, entry)) {
-            Some(draft) => Ok(Vec::from_iter(self.filter.wants(draft.kind).then_some(draft))),
+            Some(draft) => Ok(Vec::from_iter(self.filter.selects(draft.kind).then_some(draft))),
             None => self.request_drafts(index, entry),
         }
     }

@@ -29,33 +29,36 @@ const FIRST_LIMIT_SLOT: u32 = 2;
 
 impl<L: Log> Reader<L> {
     pub(crate) fn request_drafts(&mut self, index: u64, entry: &Event) -> Result<Vec<EventDraft>, Refusal> {
-        let at = EntryPosition { index, time: entry.time };
+        let position = EntryPosition { index, time: entry.time };
         let draft = match &entry.body {
             EventBody::Decided { tenant, request_id, intent_digest, verdict, bundle, limits, .. } => {
                 return self.decision_drafts(
-                    at,
+                    position,
                     &Request::new(tenant, *request_id, *intent_digest),
                     verdict,
                     *bundle,
                     limits,
                 );
             }
-            EventBody::ApprovalPending(waiting) if self.filter.wants(Kind::PendingApproval) => {
-                Some(self.pending_approval_draft(at, waiting)?)
+            EventBody::ApprovalPending(pending) if self.filter.selects(Kind::PendingApproval) => {
+                Some(self.pending_approval_draft(position, pending)?)
             }
             EventBody::ApproverDecided { approval } => {
                 let signed = Approval::read_unverified(approval).map_err(|_| Reason::Tampered)?;
                 let kind = if signed.verdict == approval::Verdict::Approve { Kind::Approved } else { Kind::Rejected };
-                let draft =
-                    self.draft_for(kind, at, &Request::new(&signed.tenant, signed.request_id, signed.intent_digest))?;
+                let draft = self.draft_for(
+                    kind,
+                    position,
+                    &Request::new(&signed.tenant, signed.request_id, signed.intent_digest),
+                )?;
                 let data = json!({ "person": signed.approver, "bundle": signed.bundle.to_string() });
-                draft.map(|draft| draft.instance(format!("{}/{}", signed.approver, signed.bundle)).with(data))
+                draft.map(|draft| draft.instance(format!("{}/{}", signed.approver, signed.bundle)).with_fields(data))
             }
             EventBody::Cancelled { cancellation } => {
                 let signed = Cancellation::read_unverified(cancellation).map_err(|_| Reason::Tampered)?;
                 self.draft_for(
                     Kind::Cancelled,
-                    at,
+                    position,
                     &Request::new(&signed.tenant, signed.request_id, signed.intent_digest),
                 )?
             }
@@ -63,24 +66,25 @@ impl<L: Log> Reader<L> {
                 let signed = Outcome::read_unverified(outcome).ok_or(Reason::Tampered)?;
                 let draft = self.draft_for(
                     Kind::Reported,
-                    at,
+                    position,
                     &Request::new(&signed.tenant, signed.request_id, signed.intent_digest),
                 )?;
                 let data = json!({
                     "progress": signed.progress.as_str(), "by": signed.client, "at": signed.at.to_string(),
                     "transaction_id": Some(&signed.transaction).filter(|id| !id.is_empty()),
                 });
-                draft.map(|draft| draft.instance(format!("{}/{}", signed.client, signed.at.0)).with(data))
+                draft.map(|draft| draft.instance(format!("{}/{}", signed.client, signed.at.0)).with_fields(data))
             }
             EventBody::Completed { tenant, request_id, intent_digest, signatures, .. }
-                if self.filter.wants(Kind::Signed) =>
+                if self.filter.selects(Kind::Signed) =>
             {
                 let id = self.log.transaction_id(tenant, *request_id)?;
-                let draft = self.draft_for(Kind::Signed, at, &Request::new(tenant, *request_id, *intent_digest))?;
-                draft.map(|draft| draft.with(json!({ "signatures": signatures.len(), "transaction_id": id })))
+                let draft =
+                    self.draft_for(Kind::Signed, position, &Request::new(tenant, *request_id, *intent_digest))?;
+                draft.map(|draft| draft.with_fields(json!({ "signatures": signatures.len(), "transaction_id": id })))
             }
             EventBody::SessionFailed { request_id: Some(id), reason: what, culprit, missing } => {
-                self.expiry_or_failure_draft(at, *id, what, culprit.as_ref(), missing)?
+                self.expiry_or_failure_draft(position, *id, what, culprit.as_ref(), missing)?
             }
             _ => None,
         };
@@ -96,17 +100,17 @@ impl<L: Log> Reader<L> {
         tenant: &Tenant,
         id: RequestId,
         intent: Digest,
-        at: &CloudEvent,
+        source: &CloudEvent,
     ) -> Result<Option<RequestDetails>, Refusal> {
-        let at = EntryPosition { index: at.position.entry, time: at.time };
-        self.cache.context(&mut self.log, at, &Request::new(tenant, id, intent))?.details(&mut self.log)
+        let source = EntryPosition { index: source.position.entry, time: source.time };
+        self.cache.context(&mut self.log, source, &Request::new(tenant, id, intent))?.details(&mut self.log)
     }
 
     /// Returns the approver's reason for a rejection event, or an empty string if none was given.
     ///
     /// # Errors
     /// `STORAGE`, `TAMPERED`.
-    pub fn reason(&self, rejected: &CloudEvent) -> Result<String, Refusal> {
+    pub fn rejection_reason(&self, rejected: &CloudEvent) -> Result<String, Refusal> {
         let entries = self.log.entries(rejected.position.entry, 1)?;
         Ok(match entries.first().map(|entry| parse_entry(entry)).transpose()?.map(|entry| entry.body) {
             Some(EventBody::ApproverDecided { approval }) => Approval::reason(&approval),
@@ -123,16 +127,21 @@ impl<L: Log> Reader<L> {
     }
 
     /// Builds an event with the fields common to all request events, if the filter selects its kind.
-    fn draft_for(&mut self, kind: Kind, at: EntryPosition, request: &Request) -> Result<Option<EventDraft>, Refusal> {
-        if !self.filter.wants(kind) {
+    fn draft_for(
+        &mut self,
+        kind: Kind,
+        position: EntryPosition,
+        request: &Request,
+    ) -> Result<Option<EventDraft>, Refusal> {
+        if !self.filter.selects(kind) {
             return Ok(None);
         }
-        Ok(Some(self.cache.context(&mut self.log, at, request)?.draft(kind)))
+        Ok(Some(self.cache.context(&mut self.log, position, request)?.draft(kind)))
     }
 
     fn decision_drafts(
         &mut self,
-        at: EntryPosition,
+        position: EntryPosition,
         request: &Request,
         verdict: &Verdict,
         bundle: Digest,
@@ -152,35 +161,44 @@ impl<L: Log> Reader<L> {
                 (Some(kind), reason, json!({ "reason": reason, "rule": rule, "condition": condition }))
             }
         };
-        let near = limits::alerts(limits, kind == Some(Kind::Permitted));
-        let mut kinds = [Kind::Submitted].into_iter().chain(kind).chain(near.iter().map(|near| near.kind));
-        if !kinds.any(|kind| self.filter.wants(kind)) {
+        let alerts = limits::alerts(limits, kind == Some(Kind::Permitted));
+        let mut kinds = [Kind::Submitted].into_iter().chain(kind).chain(alerts.iter().map(|alerts| alerts.kind));
+        if !kinds.any(|kind| self.filter.selects(kind)) {
             return Ok(Vec::new());
         }
-        let context = self.cache.context(&mut self.log, at, request)?;
-        let mut all = Vec::new();
-        // A permitted use of a KEK or of card tokens produces no request events. It is reported as `kek.used` or `domain.used`, to sinks that select those types.
-        if !(context.is_bulk && kind == Some(Kind::Permitted)) {
-            all.extend(context.is_first_decided_at(at).then(|| context.draft(Kind::Submitted).slot(SUBMITTED_SLOT)));
-            let draft = kind.map(|kind| context.draft(kind).slot(VERDICT_SLOT).instance(instance).with(data));
-            all.extend(draft.map(|draft| draft.with(json!({ "bundle": bundle.to_string() }))));
+        let context = self.cache.context(&mut self.log, position, request)?;
+        let mut drafts = Vec::new();
+        // A permitted use of a KEK or of card tokens produces no request events. It is reported as `kek.used` or
+        // `domain.used`, to sinks that select those types.
+        if !(context.is_high_volume && kind == Some(Kind::Permitted)) {
+            drafts.extend(
+                context.is_first_decided_at(position).then(|| context.draft(Kind::Submitted).slot(SUBMITTED_SLOT)),
+            );
+            let draft = kind.map(|kind| context.draft(kind).slot(VERDICT_SLOT).instance(instance).with_fields(data));
+            drafts.extend(draft.map(|draft| draft.with_fields(json!({ "bundle": bundle.to_string() }))));
         }
-        let bundle = if near.is_empty() { None } else { self.log.bundle(Some(bundle), at.time)? };
-        all.extend(near.iter().map(|near| near.draft(context.draft(near.kind), FIRST_LIMIT_SLOT, bundle.as_deref())));
-        Ok(all)
+        let bundle = if alerts.is_empty() { None } else { self.log.bundle(Some(bundle), position.time)? };
+        drafts.extend(
+            alerts.iter().map(|alerts| alerts.draft(context.draft(alerts.kind), FIRST_LIMIT_SLOT, bundle.as_deref())),
+        );
+        Ok(drafts)
     }
 
-    fn pending_approval_draft(&mut self, at: EntryPosition, waiting: &ApprovalPending) -> Result<EventDraft, Refusal> {
-        let request = Request::new(&waiting.tenant, waiting.request_id, waiting.intent_digest);
-        let context = self.cache.context(&mut self.log, at, &request)?;
+    fn pending_approval_draft(
+        &mut self,
+        position: EntryPosition,
+        pending: &ApprovalPending,
+    ) -> Result<EventDraft, Refusal> {
+        let request = Request::new(&pending.tenant, pending.request_id, pending.intent_digest);
+        let context = self.cache.context(&mut self.log, position, &request)?;
         let intent = context.intent(&self.log)?;
         let attestations = intent.iter().flat_map(|intent| &intent.statements).filter_map(Attestation::claimed);
         let attestation_expiry = attestations
             .map(|attestation| attestation.expires_at)
-            .filter(|end| (at.time..waiting.expires_at).contains(end))
+            .filter(|end| (position.time..pending.expires_at).contains(end))
             .min();
-        let needs = match (intent, self.log.bundle(Some(waiting.bundle), at.time)?) {
-            (Some(intent), Some(bundle)) => self.log.needs(&intent, &bundle, at.time)?,
+        let needs = match (intent, self.log.bundle(Some(pending.bundle), position.time)?) {
+            (Some(intent), Some(bundle)) => self.log.required_approvals(&intent, &bundle, position.time)?,
             _ => Vec::new(),
         };
         let path_json = |path: &tally_policy::ApprovalPath| {
@@ -189,18 +207,18 @@ impl<L: Log> Reader<L> {
         };
         let needs: Vec<Vec<_>> = needs.iter().map(|need| need.paths.iter().map(path_json).collect()).collect();
         let data = json!({
-            "needs": needs, "until": waiting.expires_at.to_string(), "asked_at": waiting.owner,
+            "needs": needs, "until": pending.expires_at.to_string(), "asked_at": pending.leader,
             "statement_until": attestation_expiry.map(|end| end.to_string()),
-            "bundle": waiting.bundle.to_string(),
+            "bundle": pending.bundle.to_string(),
         });
-        Ok(context.draft(Kind::PendingApproval).instance(waiting.bundle).with(data))
+        Ok(context.draft(Kind::PendingApproval).instance(pending.bundle).with_fields(data))
     }
 
     /// Builds the event for an expired approval period or a failed session. The log entry names no tenant, and two
     /// tenants may use the same request ID.
     fn expiry_or_failure_draft(
         &mut self,
-        at: EntryPosition,
+        position: EntryPosition,
         id: RequestId,
         reason: &str,
         culprit: Option<&NodeName>,
@@ -214,19 +232,20 @@ impl<L: Log> Reader<L> {
             // An approval that was refused changes nothing.
             _ => return Ok(None),
         };
-        if !self.filter.wants(kind) {
+        if !self.filter.selects(kind) {
             return Ok(None);
         }
         let mut requests = Vec::new();
         for tenant in self.log.tenants_with(id)? {
-            let origin = self.log.origin(&tenant, id)?.filter(|origin| origin.first_entry.unwrap_or(0) <= at.index);
+            let origin =
+                self.log.origin(&tenant, id)?.filter(|origin| origin.first_entry.unwrap_or(0) <= position.index);
             requests.extend(origin.map(|origin| Request::new(&tenant, id, origin.intent_digest)));
         }
         let draft = match requests.as_slice() {
-            [only] => self.cache.context(&mut self.log, at, only)?.draft(kind),
-            _ => EventDraft::new(kind, Audience::Unknown, id).with(json!({ "request": id.to_string() })),
+            [only] => self.cache.context(&mut self.log, position, only)?.draft(kind),
+            _ => EventDraft::new(kind, Audience::Unknown, id).with_fields(json!({ "request": id.to_string() })),
         };
-        Ok(Some(draft.instance(instance).with(data)))
+        Ok(Some(draft.instance(instance).with_fields(data)))
     }
 }
 

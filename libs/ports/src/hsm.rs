@@ -130,7 +130,7 @@ pub struct HsmStatus {
     /// Workers that can take work.
     pub sessions: u32,
     /// Workers whose call into the module has not returned.
-    pub hung: u32,
+    pub hung_workers: u32,
     /// Operations that wait for a worker.
     pub queued: u32,
     /// The circuit breaker's state.

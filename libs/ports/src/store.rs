@@ -183,7 +183,7 @@ pub trait Store: Approvals + Freezes + StateSyncStore + Bundles + Send + Sync {
     ///
     /// # Errors
     /// [`StoreError`].
-    fn old_frontier(&self, size: u64) -> Result<Option<Vec<u8>>, StoreError>;
+    fn frontier_at_or_before(&self, size: u64) -> Result<Option<Vec<u8>>, StoreError>;
 
     /// Last checkpoint.
     ///

@@ -38,7 +38,7 @@ fn timed(name: &str, mut work: impl FnMut() -> usize) {
 fn main() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("index");
-    Index::open(&path).unwrap().fill((0..REQUESTS).flat_map(events)).unwrap();
+    Index::open(&path).unwrap().insert_synthetic_events((0..REQUESTS).flat_map(events)).unwrap();
     let (index, hr) = (
         Index::open(&path).unwrap(),
         Scope::ConsoleUser(UserAccess { groups: ["hr".into()].into(), ..UserAccess::default() }),

@@ -36,27 +36,32 @@ impl Index {
             self.connection.prepare_cached("SELECT DISTINCT address, likeness FROM payment WHERE seq = ?1")?;
         let payees: Vec<(String, String)> =
             query.query_map([entry.place], |row| row.try_into())?.collect::<Result<_, _>>()?;
-        let listed =
+        let listed_lookalikes =
             bundle.listed_lookalikes(&payees.iter().map(|(_, likeness)| likeness.clone()).collect::<BTreeSet<_>>());
-        let listed: BTreeSet<_> =
-            listed.into_iter().filter_map(|payee| Some((lookalike_key(&payee.address)?, payee.address))).collect();
+        let listed_lookalikes: BTreeSet<_> = listed_lookalikes
+            .into_iter()
+            .filter_map(|payee| Some((lookalike_key(&payee.address)?, payee.address)))
+            .collect();
         let mut query = self
             .connection
             .prepare_cached("SELECT address FROM paid WHERE tenant = ?1 AND key = ?2 AND likeness = ?3")?;
         let mut warnings = PayeeWarnings::default();
         for (address, likeness) in payees {
-            let paid = query.query_map(params![entry.tenant, entry.key, likeness], |row| row.get(0))?;
-            let paid: Vec<String> = paid.collect::<Result<_, _>>()?;
-            let on_lists =
-                listed.range((likeness.clone(), String::new())..).take_while(|(other, _)| *other == likeness);
-            let lookalike =
-                on_lists.map(|(_, other)| other).chain(&paid).find(|other| !likeness.is_empty() && **other != address);
+            let paid_addresses = query.query_map(params![entry.tenant, entry.key, likeness], |row| row.get(0))?;
+            let paid_addresses: Vec<String> = paid_addresses.collect::<Result<_, _>>()?;
+            let on_lists = listed_lookalikes
+                .range((likeness.clone(), String::new())..)
+                .take_while(|(other, _)| *other == likeness);
+            let lookalike = on_lists
+                .map(|(_, other)| other)
+                .chain(&paid_addresses)
+                .find(|other| !likeness.is_empty() && **other != address);
             warnings.alike.extend(
                 lookalike
                     .filter(|_| warnings.alike.len() < NAMED_MAX)
                     .map(|lookalike| (address.clone(), lookalike.clone())),
             );
-            if !paid.contains(&address) {
+            if !paid_addresses.contains(&address) {
                 warnings.first_count += 1;
                 warnings.first.extend((warnings.first.len() < NAMED_MAX).then_some(address));
             }

@@ -23,8 +23,8 @@ pub(crate) fn apply(
 ) -> Result<(), ActivityError> {
     let family = event.kind.word().split('.').next().unwrap_or_default();
     let seq = match family {
-        "request" | "limit" => match request(c, event, details)? {
-            Some(seq) => advance(c, seq, event).map(|()| Some(seq))?,
+        "request" | "limit" => match find_or_insert_request(c, event, details)? {
+            Some(seq) => update_state(c, seq, event).map(|()| Some(seq))?,
             None => return Ok(()),
         },
         "node" => return Ok(()),
@@ -41,7 +41,7 @@ pub(crate) fn apply(
 
 /// Returns the request's sequence number, inserting the request if it is new. Returns `None` if the event names no
 /// request, or if its request ID belongs to a different intent.
-fn request(
+fn find_or_insert_request(
     c: &Connection,
     event: &IndexEvent,
     details: impl FnOnce() -> Result<RequestDetails, ActivityError>,
@@ -63,7 +63,7 @@ fn request(
     }
     let RequestDetails { note, summary, payouts } = details()?;
     let amount = |payout: &tally_policy::Payout| payout.amount.clone().unwrap_or_else(|| payout.units.to_string());
-    let sorted = || payouts.iter().filter_map(|payout| sortable(&amount(payout)));
+    let sortable_amounts = || payouts.iter().filter_map(|payout| sortable(&amount(payout)));
     let payees =
         payouts.iter().map(|payout| format!("{} {}\n", payout.to, payout.payee.as_deref().unwrap_or_default()));
     let (time, payees) = (event.time.0.cast_signed(), payees.collect::<String>().to_lowercase());
@@ -72,8 +72,8 @@ fn request(
         time,
         tenant,
         event.text("key"),
-        sorted().min(),
-        sorted().max(),
+        sortable_amounts().min(),
+        sortable_amounts().max(),
         note.to_lowercase(),
         payees,
         State::Submitted.as_str()
@@ -85,8 +85,8 @@ fn request(
     c.prepare_cached(sql)?.execute(params![seq, tenant, id, intent, client, action, note, summary, count])?;
     let mut insert = c.prepare_cached("INSERT INTO payment VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)")?;
     for (position, payout) in (0_i64..).zip(&payouts) {
-        let unknown = || format!("units of {}", payout.contract.as_deref().unwrap_or("the native coin"));
-        let (asset, amount) = (payout.asset.clone().unwrap_or_else(unknown), amount(payout));
+        let unknown_asset = || format!("units of {}", payout.contract.as_deref().unwrap_or("the native coin"));
+        let (asset, amount) = (payout.asset.clone().unwrap_or_else(unknown_asset), amount(payout));
         let [sortable, payee, likeness] =
             [sortable(&amount), payout.payee.clone(), lookalike_key(&payout.to)].map(Option::unwrap_or_default);
         insert.execute(params![seq, position, asset, amount, sortable, payout.to, payee, likeness])?;
@@ -94,22 +94,22 @@ fn request(
     Ok(Some(seq))
 }
 
-fn advance(c: &Connection, seq: i64, event: &IndexEvent) -> Result<(), ActivityError> {
-    let Some(next) = Transition::from_event(event) else { return Ok(()) };
+fn update_state(c: &Connection, seq: i64, event: &IndexEvent) -> Result<(), ActivityError> {
+    let Some(transition) = Transition::from_event(event) else { return Ok(()) };
     let sql = "SELECT state, groups, reported FROM request JOIN detail USING (seq) WHERE seq = ?1";
-    let (before, mut groups, reported): (State, String, String) =
+    let (old_state, mut groups, reported): (State, String, String) =
         c.prepare_cached(sql)?.query_one([seq], |row| row.try_into())?;
-    if next.state.finality() < before.finality() || next.reported_at < reported.as_str() {
+    if transition.state.finality() < old_state.finality() || transition.reported_at < reported.as_str() {
         return Ok(());
     }
-    for group in &next.groups {
+    for group in &transition.groups {
         if !groups.contains(&format!(",{group},")) {
             groups.extend([",", group, ","]);
         }
     }
     c.prepare_cached("UPDATE request SET state = ?2, groups = ?3 WHERE seq = ?1")?.execute(params![
         seq,
-        next.state.as_str(),
+        transition.state.as_str(),
         groups
     ])?;
     // A transaction ID that the node computed from the signed transaction overrides any that a client reports.
@@ -117,8 +117,14 @@ fn advance(c: &Connection, seq: i64, event: &IndexEvent) -> Result<(), ActivityE
                    (SELECT detail FROM event WHERE seq = ?1 AND kind = 'request.signed' AND detail NOT IN ('', 'null')),
                    nullif(?4, ''), transaction_id)
                WHERE seq = ?1";
-    c.prepare_cached(sql)?.execute(params![seq, next.rule, next.reason, next.transaction_id, next.reported_at])?;
-    if next.state == State::Signed {
+    c.prepare_cached(sql)?.execute(params![
+        seq,
+        transition.rule,
+        transition.reason,
+        transition.transaction_id,
+        transition.reported_at
+    ])?;
+    if transition.state == State::Signed {
         let sql = "INSERT OR IGNORE INTO paid
                    SELECT tenant, key, likeness, address FROM request JOIN payment USING (seq) WHERE seq = ?1";
         c.prepare_cached(sql)?.execute([seq])?;

@@ -7,7 +7,7 @@ use crate::search::{Filter, Payment, Scope};
 use tally_domain::UnixMillis;
 
 /// Number of requests read per chunk, and the size at which a chunk ends after the current request.
-const PAGE: u32 = 200;
+const CHUNK_REQUESTS: u32 = 200;
 const CHUNK_BYTES: usize = 256 * 1024;
 
 const HEADINGS: [&str; 16] = [
@@ -46,7 +46,7 @@ impl Index {
         let headings =
             || format!("\u{feff}{}\r\n", HEADINGS.map(|heading| cell(&language.translate(heading))).join(","));
         let (mut text, mut next) = (if after.is_empty() { headings() } else { String::new() }, String::new());
-        for entry in self.search(scope, filter, after, PAGE, 0)? {
+        for entry in self.search(scope, filter, after, CHUNK_REQUESTS, 0)? {
             let history = self.history(&entry)?;
             let mut approvers: Vec<_> = history
                 .iter()
@@ -102,6 +102,6 @@ fn cell(text: &str) -> String {
         text.contains(|c: char| c.is_ascii_digit()) && !text.contains(|c: char| c.is_alphabetic() && !"eE".contains(c));
     let parts: Vec<_> =
         text.split(';').map(|part| if is_formula(part) { format!("'{part}") } else { part.to_owned() }).collect();
-    let mark = if is_number && !is_formula(text) { "'" } else { "" };
-    if text.is_empty() { String::new() } else { format!("\"{mark}{}\"", parts.join(";").replace('"', "\"\"")) }
+    let text_prefix = if is_number && !is_formula(text) { "'" } else { "" };
+    if text.is_empty() { String::new() } else { format!("\"{text_prefix}{}\"", parts.join(";").replace('"', "\"\"")) }
 }

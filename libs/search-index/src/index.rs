@@ -15,7 +15,7 @@ use tally_domain::{Digest, RequestId, Tenant};
 use tally_events::{CloudEvent, Kind, Log, Position, Reader};
 
 /// Schema version. A file with a different version is rebuilt, never migrated.
-const VERSION: u32 = 1;
+const SCHEMA_VERSION: u32 = 1;
 
 /// `request` holds everything that a search reads in one narrow row, so the worst case is a single table scan. `groups`
 /// lists the groups asked for approval, each enclosed in commas. `low` and `high` are the smallest and largest payment
@@ -94,8 +94,10 @@ impl Index {
         // A power failure may lose the last commits. Their entries are then read from the log again.
         connection.pragma_update(None, "synchronous", "NORMAL")?;
         match connection.pragma_query_value(None, "user_version", |row| row.get::<_, u32>(0))? {
-            0 => connection.execute_batch(&format!("BEGIN; {SCHEMA} PRAGMA user_version = {VERSION}; COMMIT"))?,
-            VERSION => {}
+            0 => {
+                connection.execute_batch(&format!("BEGIN; {SCHEMA} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT"))?
+            }
+            SCHEMA_VERSION => {}
             _ => return Ok(None),
         }
         Ok(Some(Self { connection }))
@@ -122,7 +124,7 @@ impl Index {
         for event in &page.events {
             let (kind, entry, time) = (event.kind, event.position.entry, event.time);
             let data = event.json().get_mut("data").map(serde_json::Value::take).unwrap_or_default();
-            let reason = if kind == Kind::Rejected { reader.reason(event)? } else { String::new() };
+            let reason = if kind == Kind::Rejected { reader.rejection_reason(event)? } else { String::new() };
             let indexed = IndexEvent { kind, entry, time, data, reason };
             apply(&transaction, &indexed, || details(reader, &indexed, event))?;
         }
@@ -140,7 +142,7 @@ impl Index {
     ///
     /// # Errors
     /// [`ActivityError`].
-    pub fn fill(
+    pub fn insert_synthetic_events(
         &mut self,
         all: impl Iterator<Item = (IndexEvent, tally_events::RequestDetails)>,
     ) -> Result<(), ActivityError> {

@@ -191,17 +191,17 @@ impl Index {
             *count += 1;
             sum.add(&amount)?;
         }
-        let paid = sums
+        let payment_rows = sums
             .into_iter()
             .map(|(label, (count, sum))| label.into_iter().chain([count.to_string(), sum.text()]).collect());
         let [since, until] =
             [period.since, period.until].map(|time| timestamp(i64::try_from(time.0).unwrap_or(i64::MAX)));
         let title = format!("{}: {since} – {until} UTC", language.translate("Report"));
-        Ok(Report { title, tables: tables(counts, paid.collect(), root, language), language })
+        Ok(Report { title, tables: tables(counts, payment_rows.collect(), root, language), language })
     }
 }
 
-fn tables(counts: Counts, paid: Vec<Vec<String>>, root: &LogRoot, language: Language) -> Vec<Table> {
+fn tables(counts: Counts, payment_rows: Vec<Vec<String>>, root: &LogRoot, language: Language) -> Vec<Table> {
     let table = |id, title, columns: &[&str], rows: Vec<Vec<String>>, bars| Table {
         id,
         title: language.translate(title),
@@ -226,14 +226,22 @@ fn tables(counts: Counts, paid: Vec<Vec<String>>, root: &LogRoot, language: Lang
         let meaning = Reason::parse(&reason).map(Reason::sentence).unwrap_or_default().to_owned();
         vec![reason, rule, meaning, count.to_string()]
     });
-    let approvers =
-        approvers.into_iter().map(|(name, one)| vec![name, one.approvals.to_string(), one.rejections.to_string()]);
-    let limits =
-        limits.into_iter().map(|(id, one)| vec![id, one.highest_percent.to_string(), one.times_reached.to_string()]);
+    let approvers = approvers
+        .into_iter()
+        .map(|(name, stats)| vec![name, stats.approvals.to_string(), stats.rejections.to_string()]);
+    let limits = limits
+        .into_iter()
+        .map(|(id, stats)| vec![id, stats.highest_percent.to_string(), stats.times_reached.to_string()]);
     let mut all = vec![
         table("summary", "Summary", &["Item", "Count"], totals.map(total).into(), Some(1)),
         table("signatures", "Signatures by day (UTC)", &["Day", "Signatures"], days.collect(), Some(1)),
-        table("payments", "Signed payments", &["Tenant", "Key", "Asset", "State", "Payments", "Amount"], paid, None),
+        table(
+            "payments",
+            "Signed payments",
+            &["Tenant", "Key", "Asset", "State", "Payments", "Amount"],
+            payment_rows,
+            None,
+        ),
         table("refusals", "Refusals", &["Reason", "Rule", "Meaning", "Count"], refusals.collect(), Some(3)),
         table("approvals", "Approvals", &["Approver", "Approvals", "Rejections"], approvers.collect(), Some(1)),
         table(

@@ -126,7 +126,7 @@ pub struct HistoryEvent {
 /// Conditions of a query on `request`, with their bound values. User input is never interpolated into the SQL.
 #[derive(Default)]
 pub(crate) struct Conditions {
-    all: Vec<String>,
+    clauses: Vec<String>,
     pub(crate) values: Vec<Value>,
 }
 
@@ -139,14 +139,14 @@ impl Conditions {
 
     /// Adds a condition in which `$` stands for the value.
     fn add(&mut self, sql: &str, value: impl Into<Value>) {
-        let bound = self.bind(value);
-        self.all.push(sql.replace('$', &bound));
+        let placeholder = self.bind(value);
+        self.clauses.push(sql.replace('$', &placeholder));
     }
 
     fn one_of<T: ToString>(&mut self, column: &str, names: Option<impl IntoIterator<Item = T>>) -> String {
         let Some(names) = names else { return "1".into() };
-        let bound: Vec<_> = names.into_iter().map(|name| self.bind(name.to_string())).collect();
-        format!("{column} IN ({})", bound.join(", "))
+        let placeholder: Vec<_> = names.into_iter().map(|name| self.bind(name.to_string())).collect();
+        format!("{column} IN ({})", placeholder.join(", "))
     }
 
     /// Returns the SQL condition that restricts a table with `tenant` and `key` columns to `scope`. On `request`, it
@@ -173,19 +173,19 @@ impl Conditions {
     }
 
     fn for_search(scope: &Scope, filter: &Filter) -> Result<Self, ActivityError> {
-        let mut this = Self::default();
-        let visibility = this.visibility(scope, "request");
-        this.all.push(visibility);
+        let mut conditions = Self::default();
+        let visibility = conditions.visibility(scope, "request");
+        conditions.clauses.push(visibility);
         if filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until) {
             return Err(ActivityError::Filter { field: "until", expected: "later than `since`" });
         }
         for (sql, time) in [("time >= $", filter.since), ("time < $", filter.until)] {
-            time.into_iter().for_each(|time| this.add(sql, i64::try_from(time).unwrap_or(i64::MAX)));
+            time.into_iter().for_each(|time| conditions.add(sql, i64::try_from(time).unwrap_or(i64::MAX)));
         }
         match filter.state.as_str() {
             "" => {}
-            "signed" => this.all.push("state IN ('signed', 'sent', 'final', 'unpaid')".into()),
-            state if State::parse(state).is_some() => this.add("state = $", state.to_owned()),
+            "signed" => conditions.clauses.push("state IN ('signed', 'sent', 'final', 'unpaid')".into()),
+            state if State::parse(state).is_some() => conditions.add("state = $", state.to_owned()),
             _ => {
                 let expected = "asked, permitted, waiting, refused, failed, rejected, cancelled, expired, signed, \
                      sent, final or unpaid";
@@ -193,28 +193,29 @@ impl Conditions {
             }
         }
         if !filter.key.is_empty() {
-            this.add("key = $", filter.key.clone());
+            conditions.add("key = $", filter.key.clone());
         }
-        let anywhere = "(instr(words, $) OR instr(payees, $) OR seq IN (SELECT seq FROM detail WHERE id = $ UNION ALL
+        let any_field_sql =
+            "(instr(words, $) OR instr(payees, $) OR seq IN (SELECT seq FROM detail WHERE id = $ UNION ALL
                          SELECT seq FROM detail WHERE lower(transaction_id) = $ AND transaction_id <> ''))";
         let texts = [
             ("payee", "instr(payees, $)", &filter.payee),
             ("note", "instr(words, $)", &filter.note),
-            ("text", anywhere, &filter.text),
+            ("text", any_field_sql, &filter.text),
         ];
         for (field, sql, text) in texts.into_iter().filter(|(.., text)| !text.trim().is_empty()) {
             if text.len() > TEXT_MAX_BYTES {
                 return Err(ActivityError::Filter { field, expected: "at most 256 bytes" });
             }
-            this.add(sql, normalised(text));
+            conditions.add(sql, normalised(text));
         }
-        this.amounts(filter).map(|()| this)
+        conditions.add_amount_range(filter).map(|()| conditions)
     }
 
-    fn amounts(&mut self, filter: &Filter) -> Result<(), ActivityError> {
+    fn add_amount_range(&mut self, filter: &Filter) -> Result<(), ActivityError> {
         let expected = "a number such as 2500 or 0.05, with a decimal point and no thousands separators";
-        let read = |field, text: &str, none: &str| match text.trim() {
-            "" => Ok(none.to_owned()),
+        let read = |field, text: &str, default_bound: &str| match text.trim() {
+            "" => Ok(default_bound.to_owned()),
             text => sortable(text).ok_or(ActivityError::Filter { field, expected }),
         };
         if filter.least.trim().is_empty() && filter.most.trim().is_empty() {
@@ -225,7 +226,7 @@ impl Conditions {
             return Err(ActivityError::Filter { field: "amount", expected: "a range with the smaller number first" });
         }
         let (least, most) = (self.bind(least), self.bind(most));
-        self.all.push(format!(
+        self.clauses.push(format!(
             "high >= {least} AND low <= {most} AND (low = high OR EXISTS
                  (SELECT 1 FROM payment WHERE payment.seq = request.seq AND sortable BETWEEN {least} AND {most}))"
         ));
@@ -303,8 +304,10 @@ impl Index {
             let expected = "from this node's previous response; start again from the first page";
             conditions.add("seq < $", last.ok_or(ActivityError::Filter { field: "page_token", expected })?.place);
         }
-        let found =
-            format!("SELECT seq FROM request WHERE {} ORDER BY seq DESC LIMIT {limit}", conditions.all.join(" AND "));
+        let found = format!(
+            "SELECT seq FROM request WHERE {} ORDER BY seq DESC LIMIT {limit}",
+            conditions.clauses.join(" AND ")
+        );
         self.entries(&format!("seq IN ({found})"), conditions.values, payments)
     }
 
@@ -322,7 +325,7 @@ impl Index {
         let mut conditions = Conditions::for_search(scope, &Filter::default())?;
         conditions.add("id = $", id.to_string());
         conditions.add("detail.tenant = $", tenant.to_string());
-        Ok(self.entries(&conditions.all.join(" AND "), conditions.values, payments)?.pop())
+        Ok(self.entries(&conditions.clauses.join(" AND "), conditions.values, payments)?.pop())
     }
 
     fn entries(&self, condition: &str, values: Vec<Value>, payments: u32) -> Result<Vec<Entry>, ActivityError> {
@@ -335,7 +338,7 @@ impl Index {
         Ok(entries)
     }
 
-    pub(crate) fn payments(&self, entry: &Entry, most: u32) -> Result<Vec<Payment>, ActivityError> {
+    pub(crate) fn payments(&self, entry: &Entry, limit: u32) -> Result<Vec<Payment>, ActivityError> {
         let sql = "SELECT asset, amount, address, payee FROM payment WHERE seq = ?1 AND place < ?2 ORDER BY place";
         let payment = |row: &Row<'_>| {
             row.try_into().map(|(asset, amount, address, payee)| Payment { asset, amount, address, payee })
@@ -343,7 +346,7 @@ impl Index {
         Ok(self
             .connection
             .prepare_cached(sql)?
-            .query_map(params![entry.place, most], payment)?
+            .query_map(params![entry.place, limit], payment)?
             .collect::<Result<_, _>>()?)
     }
 

@@ -74,7 +74,7 @@ fn fixture() -> Fixture {
     ));
     let folder = tempfile::tempdir().unwrap();
     let mut index = Index::open(&folder.path().join("index")).unwrap();
-    index.fill(all.into_iter()).unwrap();
+    index.insert_synthetic_events(all.into_iter()).unwrap();
     Fixture(folder, index)
 }
 

@@ -28,7 +28,7 @@ impl JournalKey {
     /// When there is no randomness.
     pub fn generate() -> Result<SecretBytes, ReplicaError> {
         let mut bytes = vec![0; KEY_BYTES];
-        fill(&mut bytes).map(|()| SecretBytes::new(bytes))
+        fill_random(&mut bytes).map(|()| SecretBytes::new(bytes))
     }
 
     /// Builds the key from its bytes. `sealed` is the same key encrypted by the HSM.
@@ -42,10 +42,10 @@ impl JournalKey {
     /// When there is no randomness.
     pub fn seal(&self, context: &[u8], mut plain: Vec<u8>) -> Result<Vec<u8>, ReplicaError> {
         let mut salt = [0; SALT_BYTES];
-        fill(&mut salt)?;
+        fill_random(&mut salt)?;
         let sealed = self
             .cipher(&salt)
-            .and_then(|key| key.seal_in_place_append_tag(nonce(), Aad::from(context), &mut plain).ok());
+            .and_then(|key| key.seal_in_place_append_tag(zero_nonce(), Aad::from(context), &mut plain).ok());
         sealed.ok_or_else(|| ReplicaError::System { what: "cipher".into() })?;
         plain.extend(salt);
         Ok(plain)
@@ -54,7 +54,7 @@ impl JournalKey {
     /// Decrypts the output of [`Self::seal`] with the same context. Returns `None` if any byte differs.
     pub fn open(&self, context: &[u8], mut sealed: Vec<u8>) -> Option<Vec<u8>> {
         let salt = sealed.split_off(sealed.len().checked_sub(SALT_BYTES)?);
-        let length = self.cipher(&salt)?.open_in_place(nonce(), Aad::from(context), &mut sealed).ok()?.len();
+        let length = self.cipher(&salt)?.open_in_place(zero_nonce(), Aad::from(context), &mut sealed).ok()?.len();
         sealed.truncate(length);
         Some(sealed)
     }
@@ -65,16 +65,16 @@ impl JournalKey {
 }
 
 /// A zero nonce is safe because each key is used only once.
-fn nonce() -> Nonce {
+fn zero_nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 
-fn fill(bytes: &mut [u8]) -> Result<(), ReplicaError> {
+fn fill_random(bytes: &mut [u8]) -> Result<(), ReplicaError> {
     aws_lc_rs::rand::fill(bytes).map_err(|_| ReplicaError::System { what: "randomness".into() })
 }
 
 /// Returns a unique random ID.
 pub(crate) fn fresh_id() -> Result<[u8; 16], ReplicaError> {
     let mut id = [0; 16];
-    fill(&mut id).map(|()| id)
+    fill_random(&mut id).map(|()| id)
 }

@@ -20,7 +20,8 @@ use tokio_postgres::types::ToSql;
 use tokio_postgres::{AsyncMessage, Client, Config, NoTls, Row, Socket, Statement};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-/// The timeout for a connection or a small statement. Two such timeouts are shorter than the owner's lease, so the owner can try another server before its lease expires.
+/// The timeout for a connection or a small statement. Two such timeouts are shorter than the owner's lease, so the
+/// owner can try another server before its lease expires.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Longest wait for one of several hosts to accept.
@@ -81,7 +82,7 @@ impl Database {
     /// A session, not connected yet.
     pub(crate) fn session(&self) -> Session {
         let database = Self { config: self.config.clone(), tls: self.tls.clone(), durability: self.durability };
-        Session { database, pins_commit: true, link: None }
+        Session { database, pins_commit_mode: true, link: None }
     }
 }
 
@@ -95,7 +96,7 @@ fn is_local(host: &Host) -> bool {
 /// Holds at most one connection. Must not be used on a thread of an asynchronous runtime.
 pub(crate) struct Session {
     database: Database,
-    pins_commit: bool,
+    pins_commit_mode: bool,
     link: Option<Link>,
 }
 
@@ -103,7 +104,7 @@ struct Link {
     client: Client,
     prepared: HashMap<&'static str, Statement>,
     /// The server has sent a warning since the last statement began.
-    warned: Arc<AtomicBool>,
+    has_warning: Arc<AtomicBool>,
     runtime: Driver,
 }
 
@@ -174,7 +175,7 @@ impl Session {
     /// Makes the session observe changes to the server's `synchronous_commit`. Other sessions pin the value that they
     /// were checked with.
     pub fn without_pinned_commit_mode(self) -> Self {
-        Self { pins_commit: false, ..self }
+        Self { pins_commit_mode: false, ..self }
     }
 
     /// Runs a statement, and returns its rows once it is committed.
@@ -225,13 +226,15 @@ impl Session {
         let outcome = work(&mut link);
         // When a wait for the standby is cancelled, the statement succeeds with a warning, and its commit may be on the
         // primary alone (`SyncRepWaitForLSN` in PostgreSQL's syncrep.c).
-        let warned = link.warned.swap(false, Ordering::Relaxed);
+        let has_warning = link.has_warning.swap(false, Ordering::Relaxed);
         let is_lock_timeout = |fault: &QueryError| matches!(fault, QueryError::Postgres(e) if e.code() == Some(&SqlState::LOCK_NOT_AVAILABLE));
         if outcome.as_ref().err().is_none_or(is_lock_timeout) {
             self.link = Some(link);
         }
         match outcome? {
-            _ if warned => Err(ReplicaError::Unreachable { cause: "a commit may not have reached the standby".into() }),
+            _ if has_warning => {
+                Err(ReplicaError::Unreachable { cause: "a commit may not have reached the standby".into() })
+            }
             value => Ok(value),
         }
     }
@@ -240,24 +243,24 @@ impl Session {
         let Database { config, tls, durability } = &self.database;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = Driver(Some(runtime.map_err(|e| ReplicaError::System { what: format!("descriptors: {e}") })?));
-        let warned = Arc::new(AtomicBool::new(false));
+        let has_warning = Arc::new(AtomicBool::new(false));
         let client = match tls {
-            Some(tls) => runtime.wait(RESPONSE_TIMEOUT, connect(config, tls.clone(), warned.clone()))?,
-            None => runtime.wait(RESPONSE_TIMEOUT, connect(config, NoTls, warned.clone()))?,
+            Some(tls) => runtime.wait(RESPONSE_TIMEOUT, connect(config, tls.clone(), has_warning.clone()))?,
+            None => runtime.wait(RESPONSE_TIMEOUT, connect(config, NoTls, has_warning.clone()))?,
         };
-        let link = Link { client, prepared: HashMap::new(), warned, runtime };
+        let link = Link { client, prepared: HashMap::new(), has_warning, runtime };
         let server_settings = link.server_settings()?;
-        if let Some(weakness) = server_settings.durability_risk(*durability) {
-            return Err(ReplicaError::NotDurable(weakness));
+        if let Some(risk) = server_settings.durability_risk(*durability) {
+            return Err(ReplicaError::NotDurable(risk));
         }
         let pinned =
-            self.pins_commit.then(|| format!("; SET synchronous_commit = '{}'", server_settings.commit.as_str()));
+            self.pins_commit_mode.then(|| format!("; SET synchronous_commit = '{}'", server_settings.commit.as_str()));
         link.runtime.wait(
             RESPONSE_TIMEOUT,
             link.client.batch_execute(&(SESSION_SETUP.to_owned() + &pinned.unwrap_or_default())),
         )?;
         // Ignore warnings from the login, such as one about a collation's version.
-        link.warned.store(false, Ordering::Relaxed);
+        link.has_warning.store(false, Ordering::Relaxed);
         Ok(link)
     }
 }
@@ -270,7 +273,7 @@ impl Link {
     }
 }
 
-async fn connect<T>(config: &Config, tls: T, warned: Arc<AtomicBool>) -> Result<Client, tokio_postgres::Error>
+async fn connect<T>(config: &Config, tls: T, has_warning: Arc<AtomicBool>) -> Result<Client, tokio_postgres::Error>
 where
     T: MakeTlsConnect<Socket>,
     T::Stream: Send + 'static,
@@ -281,7 +284,7 @@ where
         while let Some(Ok(message)) = poll_fn(|cx| connection.poll_message(cx)).await {
             if matches!(message, AsyncMessage::Notice(db_error) if db_error.parsed_severity() == Some(Severity::Warning))
             {
-                warned.store(true, Ordering::Relaxed);
+                has_warning.store(true, Ordering::Relaxed);
             }
         }
     });

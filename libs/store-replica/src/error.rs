@@ -74,7 +74,10 @@ pub enum ReplicaError {
          see docs/operate/replicas.md"
     )]
     Damaged { what: String },
-    #[error("the store was not moved: table {table} differs between the SQLite file and its copy in PostgreSQL; the store stays where it was, so leave the node's configuration as it was before the move")]
+    #[error(
+        "the store was not moved: table {table} differs between the SQLite file and its copy in PostgreSQL; the \
+         store stays where it was, so leave the node's configuration as it was before the move"
+    )]
     TableMismatch { table: String },
     #[error("this replica is no longer the owner: {0}")]
     LeaseLost(LeaseLoss),

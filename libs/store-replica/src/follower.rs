@@ -99,14 +99,15 @@ impl Follower {
         let lease = lease::read(session)?;
         lease.check(replica)?;
         let is_caught_up = catch_up(session, replica, &replica.store, lease.head)?;
-        let own = snapshot::position(&replica.store)?;
+        let local_position = snapshot::position(&replica.store)?;
         if lease.is_new_server || lease.is_expired || self.reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL)
         {
-            status::report(session, replica, own)?;
+            status::report(session, replica, local_position)?;
             self.reported_at = Some(Instant::now());
         }
         if self.truncated_at.elapsed() >= WAL_TRUNCATE_INTERVAL {
-            // The error can be ignored. A blocking reader will be gone next time, and a failing disk will fail the next poll.
+            // The error can be ignored. A blocking reader will be gone next time, and a failing disk will fail the next
+            // poll.
             let _in_use = replica.store.purge_wal();
             self.truncated_at = Instant::now();
         }
@@ -118,24 +119,25 @@ impl Follower {
             Some(holder) => FollowerState::CaughtUp(holder),
             None if !lease.is_expired || lease.is_new_server => FollowerState::Vacant,
             None if replica.store.schema()? > SCHEMA => FollowerState::TooOld,
-            None => return self.take_lease(lease.head, own),
+            None => return self.take_lease(lease.head, local_position),
         }))
     }
 
-    fn take_lease(&mut self, head: Position, own: Position) -> Result<PollOutcome, ReplicaError> {
+    fn take_lease(&mut self, head: Position, local_position: Position) -> Result<PollOutcome, ReplicaError> {
         let (session, replica, term) = (&mut self.session, &self.replica, Term(fresh_id()?));
         let (listeners, sent_at) =
-            (replica.key.seal(&lease::listeners_context(term), self.listeners.clone())?, owner::now());
-        if !lease::take(session, (term, &replica.settings.address, &listeners), head, own)? {
+            (replica.key.seal(&lease::listeners_context(term), self.listeners.clone())?, owner::boot_time_ms());
+        if !lease::take(session, (term, &replica.settings.address, &listeners), head, local_position)? {
             return Ok(PollOutcome::Follows(
-                status::replica_ahead(session, own)?.map_or(FollowerState::Vacant, FollowerState::OtherReplicaAhead),
+                status::replica_ahead(session, local_position)?
+                    .map_or(FollowerState::Vacant, FollowerState::OtherReplicaAhead),
             ));
         }
         let ownership = Ownership::begin(replica.clone(), term, sent_at)?;
-        if own != head {
+        if local_position != head {
             tracing::error!(
                 from = head.seq + 1,
-                to = own.seq,
+                to = local_position.seq,
                 "the database has lost entries; this replica is restoring them"
             );
             snapshot::create(session, replica, term, &|| ownership.check())?;
@@ -181,40 +183,46 @@ pub fn catch_up(
     store: &SqliteStore,
     head: Position,
 ) -> Result<bool, ReplicaError> {
-    let own = match store.replication_status()? {
+    let local_position = match store.replication_status()? {
         ReplicationStatus::Standalone => return Err(ReplicaError::StandaloneStore),
         ReplicationStatus::Empty => return restore_snapshot(session, replica, store, None).map(|()| false),
         ReplicationStatus::Replica(_) if store.has_reached(head)? => return Ok(true),
-        ReplicationStatus::Replica(own) if own.seq >= head.seq => return Err(ReplicaError::Diverged { seq: own.seq }),
-        ReplicationStatus::Replica(own) => own,
+        ReplicationStatus::Replica(local_position) if local_position.seq >= head.seq => {
+            return Err(ReplicaError::Diverged { seq: local_position.seq });
+        }
+        ReplicationStatus::Replica(local_position) => local_position,
     };
-    let entries = journal::read(session, &replica.key, own.seq, head.seq)?;
+    let entries = journal::read(session, &replica.key, local_position.seq, head.seq)?;
     match entries.first() {
-        None => restore_snapshot(session, replica, store, Some(own))?,
-        Some(next) if next.after != own => return Err(ReplicaError::Diverged { seq: own.seq }),
+        None => restore_snapshot(session, replica, store, Some(local_position))?,
+        Some(next) if next.after != local_position => return Err(ReplicaError::Diverged { seq: local_position.seq }),
         Some(_) => store.apply_entries(&entries)?,
     }
     Ok(store.has_reached(head)?)
 }
 
-/// Replaces a copy at position `own` with the newest snapshot, provided that the snapshot contains everything in the
-/// copy.
+/// Replaces a copy at position `local_position` with the newest snapshot, provided that the snapshot contains
+/// everything in the copy.
 fn restore_snapshot(
     session: &mut Session,
     replica: &Replica,
     store: &SqliteStore,
-    own: Option<Position>,
+    local_position: Option<Position>,
 ) -> Result<(), ReplicaError> {
-    let newest = snapshot::newest(session)?.filter(|newest| own.is_none_or(|own| newest.seq > own.seq));
-    let missing = || own.map_or_else(|| "its snapshot".into(), |own| format!("entry {}", own.seq + 1));
+    let newest = snapshot::newest(session)?
+        .filter(|newest| local_position.is_none_or(|local_position| newest.seq > local_position.seq));
+    let missing = || {
+        local_position
+            .map_or_else(|| "its snapshot".into(), |local_position| format!("entry {}", local_position.seq + 1))
+    };
     let newest = newest.ok_or_else(|| ReplicaError::Damaged { what: missing() })?;
     tracing::info!(entry = newest.seq, "fetching a snapshot of the store");
     let scratch = ScratchDir::new(replica, "snapshot-in")?;
     snapshot::fetch(session, replica, &newest, &scratch)?;
-    if let Some(own) = own
-        && !scratch.open()?.has_reached(own)?
+    if let Some(local_position) = local_position
+        && !scratch.open()?.has_reached(local_position)?
     {
-        return Err(ReplicaError::Diverged { seq: own.seq });
+        return Err(ReplicaError::Diverged { seq: local_position.seq });
     }
     Ok(store.restore_copy(&scratch.file())?)
 }

@@ -15,21 +15,21 @@ const READ_BYTES_MAX: usize = 4 << 20;
 /// Entries that one statement deletes: few enough for its time limit.
 const DELETE_ENTRIES_MAX: i64 = 500;
 
-fn context(Position { seq, term }: Position) -> Vec<u8> {
+fn encryption_context(Position { seq, term }: Position) -> Vec<u8> {
     [b"tally/v1/entry", &seq.to_be_bytes()[..], &term.0].concat()
 }
 
 /// Encrypts an entry for the database. The previous entry's term is included, so that a follower can distinguish a
 /// diverged history from corruption.
 pub fn seal(key: &JournalKey, entry: &Entry) -> Result<Vec<u8>, ReplicaError> {
-    key.seal(&context(entry.position()), [&entry.changes[..], &entry.after.term.0].concat())
+    key.seal(&encryption_context(entry.position()), [&entry.changes[..], &entry.after.term.0].concat())
 }
 
 /// Appends an entry. A single statement provides fencing, ordering, durability and lease renewal.
 ///
 /// It adds nothing if the term is over or the journal's head has moved, so it is safe to retry. Writers serialize on
 /// the owner row, and READ COMMITTED then rechecks its new version ("Transaction Isolation" in PostgreSQL's manual).
-pub fn append(session: &mut Session, at: Position, sealed: &[u8]) -> Result<bool, ReplicaError> {
+pub fn append(session: &mut Session, position: Position, sealed: &[u8]) -> Result<bool, ReplicaError> {
     let sql = concat!(
         "WITH owner AS (UPDATE tally_owner SET head = $2, head_term = $1, written = written + \
          octet_length($3::bytea), until = ",
@@ -37,7 +37,8 @@ pub fn append(session: &mut Session, at: Position, sealed: &[u8]) -> Result<bool
         " WHERE term = $1 AND head = $2::bigint - 1 RETURNING head)
          INSERT INTO tally_journal (seq, term, sealed) SELECT head, $1, $3 FROM owner RETURNING seq"
     );
-    let added = session.rows_sized(sealed.len(), sql, &[&&at.term.0[..], &at.seq.cast_signed(), &sealed])?;
+    let added =
+        session.rows_sized(sealed.len(), sql, &[&&position.term.0[..], &position.seq.cast_signed(), &sealed])?;
     Ok(!added.is_empty())
 }
 
@@ -50,17 +51,17 @@ pub fn read(session: &mut Session, key: &JournalKey, after: u64, head: u64) -> R
     let last = head.min(after + READ_ENTRIES_MAX).cast_signed();
     let rows = session.rows_sized(2 * READ_BYTES_MAX, sql, &[&after.cast_signed(), &last, &(READ_BYTES_MAX as i64)])?;
     let mut entries = Vec::with_capacity(rows.len());
-    for (before, row) in (after..).zip(rows) {
-        let at = Position { seq: lease::number(&row, 0)?, term: lease::term(row.try_get(1)?)? };
-        if at.seq != before + 1 {
+    for (previous_seq, row) in (after..).zip(rows) {
+        let position = Position { seq: lease::number(&row, 0)?, term: lease::term(row.try_get(1)?)? };
+        if position.seq != previous_seq + 1 {
             break;
         }
-        let damaged = || ReplicaError::Damaged { what: format!("entry {}", at.seq) };
-        let plain = key.open(&context(at), row.try_get(2)?).ok_or_else(damaged)?;
+        let damaged = || ReplicaError::Damaged { what: format!("entry {}", position.seq) };
+        let plain = key.open(&encryption_context(position), row.try_get(2)?).ok_or_else(damaged)?;
         let (changes, term) = plain.split_last_chunk().ok_or_else(damaged)?;
         entries.push(Entry {
-            after: Position { seq: before, term: Term(*term) },
-            term: at.term,
+            after: Position { seq: previous_seq, term: Term(*term) },
+            term: position.term,
             changes: changes.to_vec(),
         });
     }

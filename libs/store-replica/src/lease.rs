@@ -114,8 +114,8 @@ pub fn term(bytes: &[u8]) -> Result<Term, ReplicaError> {
 }
 
 /// Reads a non-negative integer column.
-pub fn number(row: &Row, at: usize) -> Result<u64, ReplicaError> {
-    u64::try_from(row.try_get::<_, i64>(at)?).map_err(|_| ReplicaError::Damaged { what: "a number".into() })
+pub fn number(row: &Row, column: usize) -> Result<u64, ReplicaError> {
+    u64::try_from(row.try_get::<_, i64>(column)?).map_err(|_| ReplicaError::Damaged { what: "a number".into() })
 }
 
 /// Records a new server instance, which may have lost commits. Blocks takeover for one lease period, so that every live
@@ -132,12 +132,12 @@ pub fn record_server(session: &mut Session) -> Result<(), ReplicaError> {
     session.rows(sql, &[]).map(drop)
 }
 
-/// Takes an expired lease, provided that the journal still ends at `head` and no replica is ahead of `own`.
+/// Takes an expired lease, provided that the journal still ends at `head` and no replica is ahead of `local_position`.
 pub fn take(
     session: &mut Session,
     (term, holder, listeners): (Term, &str, &[u8]),
     head: Position,
-    own: Position,
+    local_position: Position,
 ) -> Result<bool, ReplicaError> {
     let sql = concat!(
         "UPDATE tally_owner SET term = $1, holder = $2, listeners = $3, until = ",
@@ -146,8 +146,8 @@ pub fn take(
         server!(),
         " AND head = $4 AND head_term = $5 AND NOT EXISTS (SELECT FROM tally_replica WHERE seq > $6) RETURNING one"
     );
-    let (head_seq, own) = (head.seq.cast_signed(), own.seq.cast_signed());
-    session.changes_rows(sql, &[&&term.0[..], &holder, &listeners, &head_seq, &&head.term.0[..], &own])
+    let (head_seq, local_position) = (head.seq.cast_signed(), local_position.seq.cast_signed());
+    session.changes_rows(sql, &[&&term.0[..], &holder, &listeners, &head_seq, &&head.term.0[..], &local_position])
 }
 
 /// Renews the lease. If `head` is given, the journal must end there. A commit is confirmed only after all earlier ones,

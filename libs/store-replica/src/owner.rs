@@ -44,7 +44,7 @@ pub enum LeaseLoss {
 }
 
 /// Milliseconds since boot. Unlike [`Instant`], this clock keeps running while the machine is suspended.
-pub(crate) fn now() -> u64 {
+pub(crate) fn boot_time_ms() -> u64 {
     let time = clock_gettime(ClockId::Boottime);
     (time.tv_sec * 1_000 + time.tv_nsec / 1_000_000).cast_unsigned()
 }
@@ -53,8 +53,8 @@ pub(crate) fn now() -> u64 {
 struct LeaseState {
     term: Term,
     /// When the last statement that renewed the lease was sent.
-    renewed: AtomicU64,
-    lost: OnceLock<LeaseLoss>,
+    renewed_at: AtomicU64,
+    loss: OnceLock<LeaseLoss>,
     /// True during startup, while the keeper thread renews the lease. Afterwards only write batches renew it, so that a
     /// hung node loses it.
     starting: AtomicBool,
@@ -64,14 +64,14 @@ struct LeaseState {
 
 impl LeaseState {
     fn check(&self) -> Result<(), ReplicaError> {
-        if u128::from(now().saturating_sub(self.renewed.load(Ordering::Relaxed))) >= LEASE.as_millis() {
-            self.lose(LeaseLoss::Expired);
+        if u128::from(boot_time_ms().saturating_sub(self.renewed_at.load(Ordering::Relaxed))) >= LEASE.as_millis() {
+            self.record_loss(LeaseLoss::Expired);
         }
-        self.lost.get().map_or(Ok(()), |loss| Err(ReplicaError::LeaseLost(*loss)))
+        self.loss.get().map_or(Ok(()), |loss| Err(ReplicaError::LeaseLost(*loss)))
     }
 
-    fn lose(&self, loss: LeaseLoss) -> ReplicaError {
-        ReplicaError::LeaseLost(*self.lost.get_or_init(|| loss))
+    fn record_loss(&self, loss: LeaseLoss) -> ReplicaError {
+        ReplicaError::LeaseLost(*self.loss.get_or_init(|| loss))
     }
 }
 
@@ -86,8 +86,14 @@ pub struct Ownership {
 impl Ownership {
     pub(crate) fn begin(replica: Arc<Replica>, term: Term, sent_at: u64) -> Result<Self, ReplicaError> {
         let (lost, appends, status) = Default::default();
-        let state =
-            Arc::new(LeaseState { term, renewed: sent_at.into(), lost, starting: true.into(), appends, status });
+        let state = Arc::new(LeaseState {
+            term,
+            renewed_at: sent_at.into(),
+            loss: lost,
+            starting: true.into(),
+            appends,
+            status,
+        });
         let (shared, thread_replica) = (state.clone(), replica.clone());
         let keeper =
             std::thread::Builder::new().name("tally-lease".into()).spawn(move || run_keeper(&shared, &thread_replica));
@@ -139,7 +145,7 @@ impl Ownership {
 
     /// Ends the ownership for everything that shares it. Blocks until the database confirms or times out.
     pub fn release(&self) {
-        if self.state.lost.set(LeaseLoss::Released).is_ok() {
+        if self.state.loss.set(LeaseLoss::Released).is_ok() {
             // Use a separate thread, because the caller's may belong to an asynchronous runtime.
             let release = || lease::release(&mut self.replica.settings.database.session(), self.state.term);
             if let Ok(Err(error)) = std::thread::scope(|scope| scope.spawn(release).join()) {
@@ -168,7 +174,7 @@ fn run_keeper(state: &LeaseState, replica: &Replica) {
         let mut snapshots = None;
         while state.check().is_ok() {
             let outcome = renew_and_report(&mut session, state, replica);
-            if let (Err(error), false, None) = (&outcome, failing, state.lost.get()) {
+            if let (Err(error), false, None) = (&outcome, failing, state.loss.get()) {
                 tracing::warn!(%error, "cannot read the status of the replicas");
             }
             failing = outcome.is_err();
@@ -183,11 +189,11 @@ fn run_keeper(state: &LeaseState, replica: &Replica) {
 
 fn renew_and_report(session: &mut Session, state: &LeaseState, replica: &Replica) -> Result<(), ReplicaError> {
     if state.starting.load(Ordering::Relaxed) {
-        let sent_at = now();
+        let sent_at = boot_time_ms();
         if !lease::renew(session, state.term, None)? {
-            return Err(state.lose(LeaseLoss::Replaced));
+            return Err(state.record_loss(LeaseLoss::Replaced));
         }
-        state.renewed.fetch_max(sent_at, Ordering::Relaxed);
+        state.renewed_at.fetch_max(sent_at, Ordering::Relaxed);
     }
     status::report(session, replica, snapshot::position(&replica.store)?)?;
     lease::record_server(session)?;
@@ -224,13 +230,13 @@ impl Appender {
     /// because giving up would leave it unknown whether the entry was written. `sealed` is the encrypted entry, if it
     /// is new.
     fn append_with_retry(&mut self, head: Position, sealed: Option<&[u8]>) -> Result<(), ReplicaError> {
-        let (began, mut tries) = (Instant::now(), 0_u32);
+        let (started_at, mut tries) = (Instant::now(), 0_u32);
         loop {
             self.state.check()?;
-            let sent_at = now();
+            let sent_at = boot_time_ms();
             match self.try_once(head, sealed) {
                 Ok(true) => {
-                    self.state.renewed.fetch_max(sent_at, Ordering::Relaxed);
+                    self.state.renewed_at.fetch_max(sent_at, Ordering::Relaxed);
                     break;
                 }
                 Ok(false) => {}
@@ -243,15 +249,16 @@ impl Appender {
                 std::thread::sleep(RETRY_PAUSE);
             }
         }
-        if began.elapsed() > SLOW_APPEND {
-            tracing::warn!(ms = began.elapsed().as_millis(), "a journal append was slow");
+        if started_at.elapsed() > SLOW_APPEND {
+            tracing::warn!(ms = started_at.elapsed().as_millis(), "a journal append was slow");
         }
         Ok(())
     }
 
     fn try_once(&mut self, head: Position, sealed: Option<&[u8]>) -> Result<bool, ReplicaError> {
         let (session, term) = (&mut self.session, self.state.term);
-        // If the append adds nothing, an earlier attempt may already have written the entry. The renewal succeeds only if the journal ends at `head`.
+        // If the append adds nothing, an earlier attempt may already have written the entry. The renewal succeeds only
+        // if the journal ends at `head`.
         if sealed.map_or(Ok(false), |sealed| journal::append(session, head, sealed))?
             || lease::renew(session, term, Some(head.seq))?
         {
@@ -259,10 +266,10 @@ impl Appender {
         }
         let lease = lease::read(session)?;
         if lease.head.seq + u64::from(sealed.is_some()) < head.seq {
-            return Err(self.state.lose(LeaseLoss::CommitsLost));
+            return Err(self.state.record_loss(LeaseLoss::CommitsLost));
         }
         if lease.term != Some(term) {
-            return Err(self.state.lose(LeaseLoss::Replaced));
+            return Err(self.state.record_loss(LeaseLoss::Replaced));
         }
         Ok(false)
     }

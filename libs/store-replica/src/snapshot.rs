@@ -112,8 +112,8 @@ pub fn create(
     let position = position(&scratch.open()?)?;
     let mut file = File::open(&path).map_err(file_error(&path))?;
     let bytes = file.metadata().map_err(file_error(&path))?.len();
-    let (new, before) = (Snapshot { id: fresh_id()?.to_vec(), seq: position.seq, bytes }, newest(session)?);
-    delete_unlisted(session, term)?;
+    let (new, previous) = (Snapshot { id: fresh_id()?.to_vec(), seq: position.seq, bytes }, newest(session)?);
+    delete_orphaned_chunks(session, term)?;
     for number in 0..new.chunks() {
         may_continue()?;
         let mut chunk = Vec::new();
@@ -128,10 +128,10 @@ pub fn create(
     publish(session, &new, position, term)?;
     tracing::info!(entry = new.seq, bytes, "a snapshot of the store is in the database");
     // Keep the entries since the previous snapshot, for followers that are slightly behind.
-    while journal::delete(session, term, before.as_ref().map_or(0, |before| before.seq))? {
+    while journal::delete(session, term, previous.as_ref().map_or(0, |previous| previous.seq))? {
         may_continue()?;
     }
-    delete_unlisted(session, term)
+    delete_orphaned_chunks(session, term)
 }
 
 fn publish(session: &mut Session, new: &Snapshot, position: Position, term: Term) -> Result<(), ReplicaError> {
@@ -150,7 +150,7 @@ fn publish(session: &mut Session, new: &Snapshot, position: Position, term: Term
 }
 
 /// Deletes the chunks of replaced or unfinished snapshots in batches, unless the term is over.
-fn delete_unlisted(session: &mut Session, term: Term) -> Result<(), ReplicaError> {
+fn delete_orphaned_chunks(session: &mut Session, term: Term) -> Result<(), ReplicaError> {
     let sql = "DELETE FROM tally_piece WHERE (snapshot, number) IN (
                    SELECT snapshot, number FROM tally_piece WHERE snapshot NOT IN (SELECT id FROM tally_snapshot) LIMIT 16
                ) AND EXISTS (SELECT FROM tally_owner WHERE term = $1) RETURNING number";

@@ -44,20 +44,20 @@ pub struct ReplicaStatus {
     pub schema: u64,
 }
 
-pub fn report(session: &mut Session, replica: &Replica, own: Position) -> Result<(), ReplicaError> {
+pub fn report(session: &mut Session, replica: &Replica, local_position: Position) -> Result<(), ReplicaError> {
     let sql =
         "INSERT INTO tally_replica SELECT $1, $2, greatest(head - $2, 0), $3, $4, clock_timestamp() FROM tally_owner
                ON CONFLICT (address) DO UPDATE SET (seq, behind, version, schema, seen)
                    = (excluded.seq, excluded.behind, excluded.version, excluded.schema, excluded.seen)";
     let (version, schema) = (env!("CARGO_PKG_VERSION"), i64::from(SCHEMA));
-    session.rows(sql, &[&replica.settings.address, &own.seq.cast_signed(), &version, &schema]).map(drop)
+    session.rows(sql, &[&replica.settings.address, &local_position.seq.cast_signed(), &version, &schema]).map(drop)
 }
 
-/// Returns a replica that has reported a position ahead of `own`.
-pub fn replica_ahead(session: &mut Session, own: Position) -> Result<Option<String>, ReplicaError> {
+/// Returns a replica that has reported a position ahead of `local_position`.
+pub fn replica_ahead(session: &mut Session, local_position: Position) -> Result<Option<String>, ReplicaError> {
     let sql = "SELECT address FROM tally_replica WHERE seq > greatest($1, (SELECT head FROM tally_owner)) ORDER BY \
          seq DESC LIMIT 1";
-    Ok(session.rows(sql, &[&own.seq.cast_signed()])?.pop().map(|row| row.try_get(0)).transpose()?)
+    Ok(session.rows(sql, &[&local_position.seq.cast_signed()])?.pop().map(|row| row.try_get(0)).transpose()?)
 }
 
 /// Reads the status. Also removes replicas that have not reported for an hour, unless they hold entries that the

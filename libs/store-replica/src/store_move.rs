@@ -19,7 +19,7 @@ pub struct MoveProof<T> {
     /// Rows and digest of each table.
     pub tables: Vec<TableDigest>,
     /// The result of the caller's check on the copy rebuilt from the database.
-    pub checked: T,
+    pub check_result: T,
 }
 
 /// Checks that the database can accept a store. It must have none, or only one that was moved out or never fully moved
@@ -80,7 +80,7 @@ fn check_not_outdated(replica: &Replica) -> Result<(), ReplicaError> {
     match replica.store.replication_status()? {
         ReplicationStatus::Standalone => Ok(()),
         // An interrupted move into the database.
-        ReplicationStatus::Replica(own) if own.seq > lease.head.seq => Ok(()),
+        ReplicationStatus::Replica(local_position) if local_position.seq > lease.head.seq => Ok(()),
         _ if lease.state == State::Moved && lease.holder != replica.settings.address => {
             Err(ReplicaError::MovedOut { to: lease.holder })
         }
@@ -157,13 +157,13 @@ fn verify_rebuilt<T, E: From<ReplicaError>>(
     let rebuilt = scratch.open()?;
     while !catch_up(session, replica, &rebuilt, head)? {}
     let tables = same_tables(&replica.store, &rebuilt)?;
-    Ok(MoveProof { tables, checked: check(&rebuilt)? })
+    Ok(MoveProof { tables, check_result: check(&rebuilt)? })
 }
 
 fn same_tables(one: &SqliteStore, other: &SqliteStore) -> Result<Vec<TableDigest>, ReplicaError> {
     let (one, other) = (one.table_digests()?, other.table_digests()?);
     match one.iter().chain(&other).find(|table| !one.contains(table) || !other.contains(table)) {
-        Some(differs) => Err(ReplicaError::TableMismatch { table: differs.table.clone() }),
+        Some(mismatch) => Err(ReplicaError::TableMismatch { table: mismatch.table.clone() }),
         None => Ok(one),
     }
 }

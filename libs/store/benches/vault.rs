@@ -78,7 +78,7 @@ impl FilledStore {
             assert!(black_box(self.store.token(&reusing(), &token).unwrap()).is_some());
             self.lookup_times[0].push(began.elapsed());
             let began = Instant::now();
-            assert_eq!(black_box(self.store.tokens_of_card(&reusing(), key, None, 100).unwrap()).len(), 1);
+            assert_eq!(black_box(self.store.tokens_by_fingerprint(&reusing(), key, None, 100).unwrap()).len(), 1);
             self.lookup_times[1].push(began.elapsed());
         }
     }

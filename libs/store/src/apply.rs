@@ -24,7 +24,7 @@ use crate::vault;
 use rusqlite::{Connection, params};
 use tally_domain::key::KeyState;
 use tally_domain::{Digest, Incarnation, KeyName, NodeName, RequestId, Tenant, UnixMillis};
-use tally_ports::store::rules::{self, Edit, FRONTIER_EVERY};
+use tally_ports::store::rules::{self, Edit, FRONTIER_INTERVAL};
 use tally_ports::store::{AttemptId, Committed, ReserveId, StoreError, Write, WriteBatch};
 
 /// Applies a write batch, stopping at the first error.
@@ -65,13 +65,13 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
         Write::FreeId { tenant, request } => free_request_id(c, tenant, request),
         // The rules turn these into other edits.
         Write::Refuse { .. } | Write::CheckInterrupted { .. } | Write::PutKey { .. } | Write::Epoch(..) => Ok(()),
-        Write::Vote { attempt, message: statement, body } => vote(c, attempt, statement, body),
-        Write::ReserveBudget { tenant, claimant: by, reservations } => {
-            reservations::reserve(c, by, reservations)?;
+        Write::Vote { attempt, message, body } => put_vote(c, attempt, message, body),
+        Write::ReserveBudget { tenant, claimant, reservations } => {
+            reservations::reserve(c, claimant, reservations)?;
             // A vote outside an attempt has no row, and its reservations are eventually pruned, so record it on the
             // request.
             let sql = "UPDATE request SET voted = 1 WHERE tenant = ?1 AND request = ?2 AND voted IS NOT 1";
-            run(c, sql, params![tenant.as_str(), by.request.0]).map(|_| ())
+            run(c, sql, params![tenant.as_str(), claimant.request.0]).map(|_| ())
         }
         Write::SpendPresignature(presignature) => {
             run(c, "INSERT INTO spent (presignature) VALUES (?1)", params![presignature.0]).map(|_| ())
@@ -82,7 +82,7 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
             run(c, sql, params![id.0.0, log_size(c)?.cast_signed()]).map(|_| ())
         }
         Write::Release { attempt, partial, certificate } => store_partial_signature(c, attempt, partial, certificate),
-        Write::Abandon { attempt, message: statement } => abandon(c, attempt, statement),
+        Write::Abandon { attempt, message } => abandon(c, attempt, message),
         Write::Complete { tenant, request, result, at } => complete(c, tenant, request, result, *at),
         Write::PutPendingKey { name, request, record, sealed_share, at } => {
             put_pending_key(c, name, request, &Share { record, sealed_share }, *at)
@@ -105,30 +105,30 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
         }
         Write::Incarnation(next) => set_incarnation(c, "", *next),
         Write::PeerIncarnation { node, incarnation } => set_incarnation(c, node.as_str(), *incarnation),
-        Write::PeerHead { node, size, root } => peer_head(c, node, *size, root),
+        Write::PeerHead { node, size, root } => put_peer_head(c, node, *size, root),
         Write::PeerState { node, state: record } => put_peer_record(c, node, record),
         Write::Sink(row) => outbox::put(c, row),
         Write::FencePeer { node } => fence_peer(c, node),
         Write::AcceptPeer { node } => accept_peer(c, node),
-        Write::Checkpoint { size, note, frontier } => checkpoint(c, *size, note, frontier),
+        Write::Checkpoint { size, note, frontier } => put_audit_checkpoint(c, *size, note, frontier),
     }
 }
 
-fn reserve_id(c: &Connection, w: &ReserveId) -> Result<(), StoreError> {
+fn reserve_id(c: &Connection, row: &ReserveId) -> Result<(), StoreError> {
     let sql = "INSERT INTO request (tenant, request, intent_digest, client, key, action, claimed_at, updated_at, voted,
                                     first_leaf)
                VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?7, 0, (SELECT COALESCE(MAX(idx) + 1, 0) FROM log))";
-    let (tenant, key, at) = (w.tenant.as_str(), w.key.as_str(), w.at.0.cast_signed());
-    run(c, sql, params![tenant, w.request.0, w.intent_digest.0, w.client.as_str(), key, w.action.number(), at])
+    let (tenant, key, at) = (row.tenant.as_str(), row.key.as_str(), row.at.0.cast_signed());
+    run(c, sql, params![tenant, row.request.0, row.intent_digest.0, row.client.as_str(), key, row.action.number(), at])
         .map(|_| ())
 }
 
-fn replace_intent(c: &Connection, w: &ReserveId) -> Result<(), StoreError> {
+fn replace_intent(c: &Connection, row: &ReserveId) -> Result<(), StoreError> {
     let sql = "UPDATE request SET intent_digest = ?3, key = ?4, action = ?5, claimed_at = ?6, updated_at = ?6,
                refused = NULL, first_leaf = (SELECT COALESCE(MAX(idx) + 1, 0) FROM log)
                WHERE tenant = ?1 AND request = ?2";
-    let (tenant, key, at) = (w.tenant.as_str(), w.key.as_str(), w.at.0.cast_signed());
-    run(c, sql, params![tenant, w.request.0, w.intent_digest.0, key, w.action.number(), at]).map(|_| ())
+    let (tenant, key, at) = (row.tenant.as_str(), row.key.as_str(), row.at.0.cast_signed());
+    run(c, sql, params![tenant, row.request.0, row.intent_digest.0, key, row.action.number(), at]).map(|_| ())
 }
 
 fn free_request_id(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<(), StoreError> {
@@ -147,26 +147,28 @@ fn complete(
     run(c, sql, params![tenant.as_str(), request.0, result, at.0.cast_signed()]).map(|_| ())
 }
 
-fn vote(c: &Connection, a: &AttemptId, statement: &[u8], body: &[u8]) -> Result<(), StoreError> {
+fn put_vote(c: &Connection, attempt_id: &AttemptId, message: &[u8], body: &[u8]) -> Result<(), StoreError> {
     let sql = "INSERT INTO attempt (tenant, request, attempt, statement, body) VALUES (?1, ?2, ?3, ?4, ?5)";
-    run(c, sql, params![a.tenant.as_str(), a.request.0, a.attempt.0, statement, body]).map(|_| ())
+    run(c, sql, params![attempt_id.tenant.as_str(), attempt_id.request.0, attempt_id.attempt.0, message, body])
+        .map(|_| ())
 }
 
 fn store_partial_signature(
     c: &Connection,
-    a: &AttemptId,
+    attempt_id: &AttemptId,
     partial: &[u8],
     certificate: &[u8],
 ) -> Result<(), StoreError> {
     let sql = "UPDATE attempt INDEXED BY attempt_by_request SET partial = ?4, certificate = ?5
                WHERE tenant = ?1 AND request = ?2 AND attempt = ?3";
-    run(c, sql, params![a.tenant.as_str(), a.request.0, a.attempt.0, partial, certificate]).map(|_| ())
+    run(c, sql, params![attempt_id.tenant.as_str(), attempt_id.request.0, attempt_id.attempt.0, partial, certificate])
+        .map(|_| ())
 }
 
-fn abandon(c: &Connection, a: &AttemptId, statement: &[u8]) -> Result<(), StoreError> {
+fn abandon(c: &Connection, attempt_id: &AttemptId, message: &[u8]) -> Result<(), StoreError> {
     let sql = "INSERT INTO attempt (tenant, request, attempt, abandoned) VALUES (?1, ?2, ?3, ?4)
                ON CONFLICT (tenant, request, attempt) DO UPDATE SET abandoned = excluded.abandoned";
-    run(c, sql, params![a.tenant.as_str(), a.request.0, a.attempt.0, statement]).map(|_| ())
+    run(c, sql, params![attempt_id.tenant.as_str(), attempt_id.request.0, attempt_id.attempt.0, message]).map(|_| ())
 }
 
 struct Share<'a> {
@@ -218,7 +220,7 @@ fn set_incarnation(c: &Connection, node: &str, value: Incarnation) -> Result<(),
     run(c, sql, params![node, value.0.cast_signed()]).map(|_| ())
 }
 
-fn peer_head(c: &Connection, node: &NodeName, size: u64, root: &Digest) -> Result<(), StoreError> {
+fn put_peer_head(c: &Connection, node: &NodeName, size: u64, root: &Digest) -> Result<(), StoreError> {
     let sql = "INSERT INTO peer_head (node, size, root) VALUES (?1, ?2, ?3)
                ON CONFLICT (node) DO UPDATE SET size = ?2, root = ?3";
     run(c, sql, params![node.as_str(), size.cast_signed(), root.0]).map(|_| ())
@@ -241,9 +243,9 @@ fn accept_peer(c: &Connection, node: &NodeName) -> Result<(), StoreError> {
     run(c, "DELETE FROM incarnation WHERE node = ?1", params![node.as_str()]).map(|_| ())
 }
 
-fn checkpoint(c: &Connection, size: u64, note: &str, frontier: &[u8]) -> Result<(), StoreError> {
-    let old = "INSERT OR IGNORE INTO old_frontier (place, size, frontier) VALUES (?1, ?2, ?3)";
-    run(c, old, params![(size / FRONTIER_EVERY).cast_signed(), size.cast_signed(), frontier])?;
+fn put_audit_checkpoint(c: &Connection, size: u64, note: &str, frontier: &[u8]) -> Result<(), StoreError> {
+    let frontier_sql = "INSERT OR IGNORE INTO old_frontier (place, size, frontier) VALUES (?1, ?2, ?3)";
+    run(c, frontier_sql, params![(size / FRONTIER_INTERVAL).cast_signed(), size.cast_signed(), frontier])?;
     let sql = "INSERT OR REPLACE INTO checkpoint (id, size, note, frontier) VALUES (0, ?1, ?2, ?3)";
     run(c, sql, params![size.cast_signed(), note, frontier]).map(|_| ())
 }

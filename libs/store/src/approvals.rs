@@ -1,7 +1,8 @@
 //! Requests that are pending approval, and the approvers' signed verdicts.
 //!
 //! The rules are the checks in `tally_ports::store::rules`, which decide whether a write is allowed. They are unrelated
-//! to policy rules. The table `waiting` holds the pending requests. Its `owner` column names a node, not a replica. In the table `approval`, verdict 2 is a rejection.
+//! to policy rules. The table `waiting` holds the pending requests. Its `owner` column names a node, not a replica. In
+//! the table `approval`, verdict 2 is a rejection.
 
 use crate::read::{name, number, parse};
 use crate::sql::{all, column, damaged, first, run};
@@ -10,7 +11,9 @@ use tally_domain::approval::Verdict;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{Digest, RequestId, Tenant, UnixMillis};
 use tally_ports::store::rules::RequestBlockers;
-use tally_ports::store::{ApprovalRow, ApprovalWrite, CancellationRow, ENDED_MAX, PendingApprovalRow, StoreError};
+use tally_ports::store::{
+    ApprovalRow, ApprovalWrite, CancellationRow, EXPIRED_RETAINED_MAX, PendingApprovalRow, StoreError,
+};
 
 const PENDING_COLUMNS: &str =
     "SELECT tenant, request, intent, owner, bundle, summary, expires_at, updated_at FROM waiting";
@@ -24,57 +27,62 @@ const _: () = assert!(CLOCK_TOLERANCE_MS == 1_000, "as in ENDED");
 pub fn store(c: &Connection, write: &ApprovalWrite) -> Result<(), StoreError> {
     match write {
         ApprovalWrite::MarkPending(row) => put_pending(c, row),
-        ApprovalWrite::Put(row) => put(c, row),
-        ApprovalWrite::End { tenant, request, at } => end(c, tenant, request, *at),
+        ApprovalWrite::Put(row) => put_verdict(c, row),
+        ApprovalWrite::End { tenant, request, at } => mark_ended(c, tenant, request, *at),
         ApprovalWrite::Cancel(row) => cancel(c, row),
         ApprovalWrite::NotRejected { .. } => Ok(()),
     }
 }
 
-fn put_pending(c: &Connection, w: &PendingApprovalRow) -> Result<(), StoreError> {
-    let at = w.at.0.cast_signed();
+fn put_pending(c: &Connection, row: &PendingApprovalRow) -> Result<(), StoreError> {
+    let at = row.at.0.cast_signed();
     run(
         c,
         "INSERT INTO waiting (tenant, request, intent, owner, bundle, summary, expires_at, updated_at)
          VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)
          ON CONFLICT DO UPDATE SET bundle = excluded.bundle, summary = excluded.summary, updated_at = excluded.updated_at",
         params![
-            w.tenant.as_str(),
-            w.request.0,
-            w.intent,
-            w.owner.as_str(),
-            w.bundle.0,
-            w.summary.0,
-            w.expires_at.0.cast_signed(),
+            row.tenant.as_str(),
+            row.request.0,
+            row.intent,
+            row.leader.as_str(),
+            row.bundle.0,
+            row.summary_digest.0,
+            row.expires_at.0.cast_signed(),
             at,
         ],
     ).map(|_| ())
 }
 
-fn put(c: &Connection, w: &ApprovalRow) -> Result<(), StoreError> {
-    let at = w.at.0.cast_signed();
+fn put_verdict(c: &Connection, row: &ApprovalRow) -> Result<(), StoreError> {
+    let at = row.at.0.cast_signed();
     let sql =
         "INSERT INTO approval (tenant, request, person, verdict, envelope, updated_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
                ON CONFLICT DO UPDATE SET envelope = excluded.envelope, updated_at = excluded.updated_at";
-    run(c, sql, params![w.tenant.as_str(), w.request.0, w.approver.as_str(), w.verdict.number(), w.envelope, at])
-        .map(|_| ())
+    run(
+        c,
+        sql,
+        params![row.tenant.as_str(), row.request.0, row.approver.as_str(), row.verdict.number(), row.envelope, at],
+    )
+    .map(|_| ())
 }
 
-/// Marks a pending request as ended by updating its timestamp. Keeps the tenant's last [`ENDED_MAX`] ended requests.
-fn end(c: &Connection, tenant: &Tenant, request: &RequestId, at: UnixMillis) -> Result<(), StoreError> {
+/// Marks a pending request as ended by updating its timestamp. Keeps the tenant's last [`EXPIRED_RETAINED_MAX`] ended
+/// requests.
+fn mark_ended(c: &Connection, tenant: &Tenant, request: &RequestId, at: UnixMillis) -> Result<(), StoreError> {
     let sql = "UPDATE waiting SET updated_at = ?3 WHERE tenant = ?1 AND request = ?2";
     run(c, sql, params![tenant.as_str(), request.0, at.0.cast_signed()])?;
     let sql = format!(
         "DELETE FROM waiting WHERE tenant = ?1 AND {ENDED} AND updated_at <=
          (SELECT updated_at FROM waiting WHERE tenant = ?1 AND {ENDED} ORDER BY updated_at DESC LIMIT 1 OFFSET ?2)"
     );
-    run(c, &sql, params![tenant.as_str(), ENDED_MAX]).map(|_| ())
+    run(c, &sql, params![tenant.as_str(), EXPIRED_RETAINED_MAX]).map(|_| ())
 }
 
-fn cancel(c: &Connection, w: &CancellationRow) -> Result<(), StoreError> {
-    let at = w.at.0.cast_signed();
+fn cancel(c: &Connection, row: &CancellationRow) -> Result<(), StoreError> {
+    let at = row.at.0.cast_signed();
     let sql = "INSERT INTO cancellation (tenant, request, envelope, updated_at) VALUES (?1, ?2, ?3, ?4)";
-    run(c, sql, params![w.tenant.as_str(), w.request.0, w.envelope, at]).map(|_| ())
+    run(c, sql, params![row.tenant.as_str(), row.request.0, row.envelope, at]).map(|_| ())
 }
 
 /// Deletes a pending request, but keeps the approvers' verdicts.
@@ -161,9 +169,9 @@ fn pending_row(row: &Row<'_>) -> Result<PendingApprovalRow, StoreError> {
         tenant: name(row, 0)?,
         request: RequestId(column(row, 1)?),
         intent: column(row, 2)?,
-        owner: name(row, 3)?,
+        leader: name(row, 3)?,
         bundle: Digest(column(row, 4)?),
-        summary: Digest(column(row, 5)?),
+        summary_digest: Digest(column(row, 5)?),
         expires_at: UnixMillis(number(row, 6)?),
         at: UnixMillis(number(row, 7)?),
     })

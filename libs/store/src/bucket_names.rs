@@ -29,11 +29,11 @@ pub fn named(c: &Connection, limit: u32) -> Result<Vec<NamedBucket>, StoreError>
                WHERE EXISTS (SELECT 1 FROM claim WHERE claim.line = n.line) ORDER BY limit_id, line LIMIT ?1";
     let mut buckets = all(c, sql, [limit], |row| Ok(BucketId(Digest(column(row, 0)?))))?;
     buckets.sort();
-    buckets.into_iter().filter_map(|bucket| name_of(c, bucket).transpose()).collect()
+    buckets.into_iter().filter_map(|bucket| bucket_name(c, bucket).transpose()).collect()
 }
 
 /// Returns a bucket's name, if it has one.
-pub fn name_of(c: &Connection, bucket: BucketId) -> Result<Option<NamedBucket>, StoreError> {
+pub fn bucket_name(c: &Connection, bucket: BucketId) -> Result<Option<NamedBucket>, StoreError> {
     first(c, "SELECT limit_id FROM line_name WHERE line = ?1", [bucket.0.0], |row| {
         let limit = LimitId::parse(&column::<String>(row, 0)?).map_err(|e| damaged(e.to_string()))?;
         let sql = "SELECT field, value FROM line_field WHERE line = ?1 ORDER BY nth";

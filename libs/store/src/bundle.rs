@@ -15,19 +15,19 @@ use tally_ports::store::{BundleRow, BundleWrite, StoreError, VetoRow};
 /// Stores the rows of a write that the rules have allowed.
 pub fn store(c: &Connection, write: &BundleWrite) -> Result<(), StoreError> {
     match write {
-        BundleWrite::Begin { bundle, envelope, at } => begin(c, *bundle, envelope.as_deref(), *at),
-        BundleWrite::Propose { bundle, previous, envelope, restrictive: is_restrictive, at, due } => {
+        BundleWrite::Begin { bundle, envelope, at } => put_first_bundle(c, *bundle, envelope.as_deref(), *at),
+        BundleWrite::Propose { bundle, previous, envelope, restrictive: is_restrictive, at, vote_due_at: due } => {
             let sql = "INSERT INTO bundle (version, digest, previous, envelope, tightens, first_seen, due)
                        VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)";
             let (version, at, due) = (bundle.version.cast_signed(), at.0.cast_signed(), due.0.cast_signed());
             run(c, sql, params![version, bundle.digest.0, previous.0, envelope, is_restrictive, at, due]).map(|_| ())
         }
-        BundleWrite::Vote { previous, bundle, message: statement, .. } => vote(c, *previous, *bundle, statement),
-        BundleWrite::Veto { bundle, by, message: statement, at } => {
+        BundleWrite::Vote { previous, bundle, message, .. } => vote(c, *previous, *bundle, message),
+        BundleWrite::Veto { bundle, vetoed_by: by, message, at } => {
             let sql = "INSERT INTO bundle_veto (digest, node, version, statement, updated_at)
                        VALUES (?1, ?2, ?3, ?4, ?5) ON CONFLICT DO NOTHING";
             let (version, at) = (bundle.version.cast_signed(), at.0.cast_signed());
-            run(c, sql, params![bundle.digest.0, by.as_str(), version, statement, at]).map(|_| ())
+            run(c, sql, params![bundle.digest.0, by.as_str(), version, message, at]).map(|_| ())
         }
         BundleWrite::Activate { bundle, previous, envelope, certificate, at } => {
             // The quorum's bundle replaces another one with the same version that this node saw first.
@@ -44,7 +44,12 @@ pub fn store(c: &Connection, write: &BundleWrite) -> Result<(), StoreError> {
     }
 }
 
-fn begin(c: &Connection, bundle: BundleName, envelope: Option<&[u8]>, at: UnixMillis) -> Result<(), StoreError> {
+fn put_first_bundle(
+    c: &Connection,
+    bundle: BundleName,
+    envelope: Option<&[u8]>,
+    at: UnixMillis,
+) -> Result<(), StoreError> {
     if let Some(envelope) = envelope {
         let sql = "INSERT INTO bundle (version, digest, envelope, tightens, first_seen, due)
                    VALUES (?1, ?2, ?3, 0, ?4, ?4)
@@ -54,9 +59,9 @@ fn begin(c: &Connection, bundle: BundleName, envelope: Option<&[u8]>, at: UnixMi
     set_active(c, bundle, envelope.is_some())
 }
 
-fn vote(c: &Connection, previous: Digest, bundle: BundleName, statement: &[u8]) -> Result<(), StoreError> {
+fn vote(c: &Connection, previous: Digest, bundle: BundleName, message: &[u8]) -> Result<(), StoreError> {
     let sql = "INSERT INTO bundle_vote (previous, version, digest, statement) VALUES (?1, ?2, ?3, ?4)";
-    run(c, sql, params![previous.0, bundle.version.cast_signed(), bundle.digest.0, statement]).map(|_| ())
+    run(c, sql, params![previous.0, bundle.version.cast_signed(), bundle.digest.0, message]).map(|_| ())
 }
 
 fn set_active(c: &Connection, bundle: BundleName, signed: bool) -> Result<(), StoreError> {
@@ -89,7 +94,7 @@ pub fn bundles(c: &Connection) -> Result<Vec<BundleRow>, StoreError> {
             bundle: bundle_name(row, 0)?,
             previous: column::<Option<[u8; 32]>>(row, 2)?.map(Digest),
             first_seen: UnixMillis(column::<i64>(row, 3)?.cast_unsigned()),
-            due: UnixMillis(column::<i64>(row, 4)?.cast_unsigned()),
+            vote_due_at: UnixMillis(column::<i64>(row, 4)?.cast_unsigned()),
             restrictive: column(row, 5)?,
             vote: column(row, 6)?,
             activated: certificate.zip(at.map(|at| UnixMillis(at.cast_unsigned()))),
@@ -110,11 +115,11 @@ pub fn vetoed_by(c: &Connection, bundle: &Digest) -> Result<Vec<NodeName>, Store
 /// All vetoes, by bundle and node.
 pub fn vetoes(c: &Connection) -> Result<Vec<VetoRow>, StoreError> {
     all(c, "SELECT version, digest, node, statement FROM bundle_veto ORDER BY digest, node", [], |row| {
-        Ok(VetoRow { bundle: bundle_name(row, 0)?, by: name(row, 2)?, message: column(row, 3)? })
+        Ok(VetoRow { bundle: bundle_name(row, 0)?, vetoed_by: name(row, 2)?, message: column(row, 3)? })
     })
 }
 
-fn bundle_name(row: &Row<'_>, at: usize) -> Result<BundleName, StoreError> {
-    let version = column::<i64>(row, at)?.cast_unsigned();
-    Ok(BundleName { version, digest: Digest(column(row, at + 1)?) })
+fn bundle_name(row: &Row<'_>, first_column: usize) -> Result<BundleName, StoreError> {
+    let version = column::<i64>(row, first_column)?.cast_unsigned();
+    Ok(BundleName { version, digest: Digest(column(row, first_column + 1)?) })
 }

@@ -26,46 +26,46 @@ use tally_ports::store::StoreError;
 
 /// Log length, in pages, that triggers a checkpoint (16 MiB). A page that changes often is copied once for all its
 /// changes.
-const LOG_PAGES: c_int = 4_000;
+const WAL_PAGES_TRIGGER: c_int = 4_000;
 
 /// Log length at which the writer waits for the checkpoint. An ever-growing log would slow every read and fill the
 /// disk.
-const LOG_PAGES_MAX: c_int = 4 * LOG_PAGES;
+const WAL_PAGES_MAX: c_int = 4 * WAL_PAGES_TRIGGER;
 
 /// Number of background passes before the writer's final one. Each pass leaves only the pages written while it ran.
 const PASSES: usize = 2;
 
 /// The connection that makes all checkpoints. It must be the last of the store's to close.
-pub struct Checkpointer {
+pub struct WalCheckpointer {
     /// Closes before `file`: closing any descriptor of a file drops the process's locks on it (fcntl(2)).
     connection: Mutex<Connection>,
     file: File,
     /// The log's length after the last commit.
-    pages: Arc<AtomicI32>,
+    wal_pages: Arc<AtomicI32>,
     /// The bulk is copied, and the writer must copy the rest.
-    copied: AtomicBool,
+    is_bulk_copied: AtomicBool,
     /// The last checkpoint failed, and the failure has been logged.
-    failing: AtomicBool,
-    stopped: OnceLock<StoreError>,
+    is_failing: AtomicBool,
+    fatal_error: OnceLock<StoreError>,
 }
 
-impl Checkpointer {
+impl WalCheckpointer {
     /// Takes checkpoints over from `writer`. `file` is the database.
     pub fn new(writer: &mut Connection, connection: Connection, file: File) -> Result<Self, StoreError> {
-        let pages = Arc::new(AtomicI32::new(0));
-        let hook_pages = pages.clone();
+        let wal_pages = Arc::new(AtomicI32::new(0));
+        let hook_pages = wal_pages.clone();
         let hook = move |_: &mut Wal, length: c_int| {
             hook_pages.store(length, Ordering::Relaxed);
             Ok(())
         };
         writer.wal_hook(Some(hook)).map_err(sqlite_error)?;
-        let (copied, failing, stopped) = Default::default();
-        Ok(Self { connection: Mutex::new(connection), file, pages, copied, failing, stopped })
+        let (is_bulk_copied, is_failing, fatal_error) = Default::default();
+        Ok(Self { connection: Mutex::new(connection), file, wal_pages, is_bulk_copied, is_failing, fatal_error })
     }
 
     /// The error that stopped all writes, if any.
-    pub fn stopped(&self) -> Option<&StoreError> {
-        self.stopped.get()
+    pub fn fatal_error(&self) -> Option<&StoreError> {
+        self.fatal_error.get()
     }
 
     /// Stops all writing after a failed fsync, and keeps the log from being copied and removed when the file closes.
@@ -76,7 +76,7 @@ impl Checkpointer {
     /// Checkpoints the whole log and truncates it.
     pub fn truncate_wal(&self) -> Result<(), StoreError> {
         let connection = self.lock();
-        self.stopped().cloned().map_or(Ok(()), Err)?;
+        self.fatal_error().cloned().map_or(Ok(()), Err)?;
         truncate_wal(&connection).map_err(|e| self.failure(&connection, e))?
     }
 
@@ -86,7 +86,7 @@ impl Checkpointer {
 
     fn stop_with(&self, connection: &Connection, cause: StoreError) {
         tracing::error!(error = %cause, "the store has stopped accepting writes");
-        self.stopped.get_or_init(|| cause);
+        self.fatal_error.get_or_init(|| cause);
         if let Err(error) = connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true) {
             tracing::error!(%error, "cannot preserve the write-ahead log; do not trust this disk");
         }
@@ -101,13 +101,13 @@ impl Checkpointer {
 
     /// Checkpoints as much of the log as readers allow. A failure loses nothing, but the log grows.
     fn copy(&self, connection: &Connection) {
-        if self.stopped().is_some() {
+        if self.fatal_error().is_some() {
             return;
         }
         match checkpoint_wal(connection) {
-            Ok(()) => self.failing.store(false, Ordering::Relaxed),
+            Ok(()) => self.is_failing.store(false, Ordering::Relaxed),
             Err(error) if is_failed_fsync(&error) => self.stop_with(connection, failed_fsync(&error)),
-            Err(error) if !self.failing.swap(true, Ordering::Relaxed) => {
+            Err(error) if !self.is_failing.swap(true, Ordering::Relaxed) => {
                 tracing::error!(%error, "the database's write-ahead log cannot be written into the database; check the disk for faults");
             }
             Err(_) => {}
@@ -116,7 +116,7 @@ impl Checkpointer {
 
     fn copy_bulk(&self) {
         let connection = self.lock();
-        if self.copied.load(Ordering::Relaxed) || self.pages.load(Ordering::Relaxed) < LOG_PAGES {
+        if self.is_bulk_copied.load(Ordering::Relaxed) || self.wal_pages.load(Ordering::Relaxed) < WAL_PAGES_TRIGGER {
             return;
         }
         for _ in 0..PASSES {
@@ -125,14 +125,14 @@ impl Checkpointer {
                 return self.stop_with(&connection, failed_fsync(&error));
             }
         }
-        self.copied.store(true, Ordering::Relaxed);
+        self.is_bulk_copied.store(true, Ordering::Relaxed);
     }
 
     fn copy_rest(&self) {
         let connection = self.lock();
         self.copy(&connection);
-        self.pages.store(0, Ordering::Relaxed);
-        self.copied.store(false, Ordering::Relaxed);
+        self.wal_pages.store(0, Ordering::Relaxed);
+        self.is_bulk_copied.store(false, Ordering::Relaxed);
     }
 }
 
@@ -144,15 +144,15 @@ pub fn failed_fsync(error: &impl std::fmt::Display) -> StoreError {
 }
 
 /// The writer's handle to the background checkpoint thread. Dropping it waits for any copy in progress.
-pub struct CheckpointThread {
-    checkpointer: Arc<Checkpointer>,
+pub struct WalCheckpointThread {
+    checkpointer: Arc<WalCheckpointer>,
     wake: Option<SyncSender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl CheckpointThread {
+impl WalCheckpointThread {
     /// Starts the thread.
-    pub fn start(checkpointer: Arc<Checkpointer>) -> std::io::Result<Self> {
+    pub fn start(checkpointer: Arc<WalCheckpointer>) -> std::io::Result<Self> {
         let (wake, woken) = sync_channel(1);
         let shared = checkpointer.clone();
         let work = move || woken.iter().for_each(|()| shared.copy_bulk());
@@ -162,17 +162,17 @@ impl CheckpointThread {
 
     /// The writer calls this between two transactions, after it has answered.
     pub fn after_commit(&self) {
-        let pages = self.checkpointer.pages.load(Ordering::Relaxed);
-        if pages >= LOG_PAGES_MAX || self.checkpointer.copied.load(Ordering::Relaxed) {
+        let wal_pages = self.checkpointer.wal_pages.load(Ordering::Relaxed);
+        if wal_pages >= WAL_PAGES_MAX || self.checkpointer.is_bulk_copied.load(Ordering::Relaxed) {
             self.checkpointer.copy_rest();
-        } else if let Some(wake) = self.wake.as_ref().filter(|_| pages >= LOG_PAGES) {
+        } else if let Some(wake) = self.wake.as_ref().filter(|_| wal_pages >= WAL_PAGES_TRIGGER) {
             // If the channel is full, the thread has been woken already.
             let _ = wake.try_send(());
         }
     }
 }
 
-impl Drop for CheckpointThread {
+impl Drop for WalCheckpointThread {
     fn drop(&mut self) {
         drop(self.wake.take());
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {

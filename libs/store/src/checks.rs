@@ -42,7 +42,7 @@ pub fn put_pending(
 
 pub fn put_interrupted(c: &Connection, row: &InterruptedCheck) -> Result<(), StoreError> {
     let sql = "INSERT OR REPLACE INTO interrupted_check (key, peer, times, last_at) VALUES (?1, ?2, ?3, ?4)";
-    run(c, sql, params![row.key.as_str(), row.peer.as_str(), row.times, row.last_at.0.cast_signed()]).map(|_| ())
+    run(c, sql, params![row.key.as_str(), row.peer.as_str(), row.count, row.last_at.0.cast_signed()]).map(|_| ())
 }
 
 pub fn reset_interrupted(c: &Connection, key: &KeyName) -> Result<(), StoreError> {
@@ -75,7 +75,7 @@ pub fn all_interrupted(c: &Connection) -> Result<Vec<InterruptedCheck>, StoreErr
         Ok(InterruptedCheck {
             key: name(row, 0)?,
             peer: name(row, 1)?,
-            times: column(row, 2)?,
+            count: column(row, 2)?,
             last_at: UnixMillis(number(row, 3)?),
         })
     })

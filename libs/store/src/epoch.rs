@@ -45,21 +45,21 @@ pub fn rows(c: &Connection, name: &KeyName) -> Result<Vec<EpochRow>, StoreError>
     let sql =
         "SELECT record, state, request, until, sealed_share, certificate FROM key_epoch WHERE name = ?1 ORDER BY epoch";
     all(c, sql, [name.as_str()], |row| {
-        let bad = || damaged(format!("table key_epoch: a row of {name}"));
+        let damaged_row = || damaged(format!("table key_epoch: a row of {name}"));
         let (record, state, until): (Vec<u8>, String, Option<i64>) =
             (column(row, 0)?, column(row, 1)?, column(row, 3)?);
         let until = until.map(|until| UnixMillis(until.cast_unsigned()));
         let state = match state.as_str() {
             "prepared" => EpochState::Prepared {
                 request: RequestId(column(row, 2)?),
-                expires_at: until.ok_or_else(bad)?,
+                expires_at: until.ok_or_else(damaged_row)?,
                 sealed_share: column(row, 4)?,
             },
             "voted" => EpochState::Voted { sealed_share: column(row, 4)? },
             "active" => EpochState::Active { certificate: column(row, 5)? },
             "discarded" => EpochState::Discarded,
             "replaced" | "erased" => EpochState::Replaced { erased: state == "erased", query_until: until },
-            _ => return Err(bad()),
+            _ => return Err(damaged_row()),
         };
         let record =
             KeyRecord::from_bytes(&record).map_err(|e| damaged(format!("table key_epoch: a row of {name}: {e}")))?;

@@ -84,14 +84,14 @@ impl HsmBackupStore for SqliteStore {
                    SELECT name, NULL, 1, 1 FROM (SELECT name FROM token_domain UNION SELECT kek FROM kek_version)
                    WHERE name NOT IN (SELECT name FROM backup_key)
                    ORDER BY 1";
-        all(&self.exporter.lock(), sql, [], |row| {
+        all(&self.backup_reader.lock(), sql, [], |row| {
             let file = column::<Option<[u8; 32]>>(row, 1)?.map(Digest);
             Ok(TrackedKey { name: name(row, 0)?, file, changed: column(row, 2)?, needs_maintenance: column(row, 3)? })
         })
     }
 
-    fn unsaved(&self, name: &KeyName, pages_max: u32) -> Result<UnsavedChanges, StoreError> {
-        let mut connection = self.exporter.lock();
+    fn unsaved_changes(&self, name: &KeyName, pages_max: u32) -> Result<UnsavedChanges, StoreError> {
+        let mut connection = self.backup_reader.lock();
         let snapshot = connection.transaction().map_err(sqlite_error)?;
         export::unsaved(&snapshot, name, pages_max)
     }

@@ -6,7 +6,8 @@
 //! belongs to another program.
 //!
 //! It does not encrypt or verify its input: callers encrypt shares and verify signatures. It reads no clock and needs
-//! no async runtime. One dedicated thread writes, another checkpoints SQLite's write-ahead log, and reads run on the caller's thread.
+//! no async runtime. One dedicated thread writes, another checkpoints SQLite's write-ahead log, and reads run on the
+//! caller's thread.
 //!
 //! On a full disk, the batches that do not fit fail and the store continues. A failed fsync stops all writing until the
 //! file is reopened. The kernel may have dropped the pages, so a later successful fsync would prove nothing.
@@ -36,7 +37,7 @@ pub mod testing;
 mod vault;
 mod writer;
 
-use checkpointer::Checkpointer;
+use checkpointer::WalCheckpointer;
 use open::StoreParts;
 use parking_lot::{Mutex, MutexGuard};
 use rusqlite::Connection;
@@ -72,13 +73,13 @@ pub struct SqliteStore {
     writer: Writer,
     reader: Mutex<Connection>,
     /// For the long reads of backups, which must not hold up those of requests.
-    exporter: Mutex<Connection>,
+    backup_reader: Mutex<Connection>,
     /// For event sinks, which may read a million audit log entries in a row.
     outbox: Mutex<Connection>,
     /// Held while the whole file is copied.
     copy_lock: Mutex<()>,
     path: PathBuf,
-    checkpointer: Arc<Checkpointer>,
+    checkpointer: Arc<WalCheckpointer>,
     _lock: File,
 }
 
@@ -97,7 +98,7 @@ impl SqliteStore {
     /// # Errors
     /// As [`SqliteStore::open`].
     pub fn open_with(path: &Path, options: &Options) -> Result<Self, StoreError> {
-        let StoreParts { path, writer, reader, exporter, outbox, checkpointer, lock } = open::open(path, options)?;
+        let StoreParts { path, writer, reader, backup_reader, outbox, checkpointer, lock } = open::open(path, options)?;
         let checkpointer = Arc::new(checkpointer);
         Ok(Self {
             writer: Writer::start(
@@ -106,7 +107,7 @@ impl SqliteStore {
                 checkpointer.clone(),
             )?,
             reader: Mutex::new(reader),
-            exporter: Mutex::new(exporter),
+            backup_reader: Mutex::new(backup_reader),
             outbox: Mutex::new(outbox),
             copy_lock: Mutex::default(),
             path,
@@ -214,7 +215,7 @@ impl Store for SqliteStore {
         read::log_entries(&self.reader(), from, limit)
     }
 
-    fn old_frontier(&self, size: u64) -> Result<Option<Vec<u8>>, StoreError> {
+    fn frontier_at_or_before(&self, size: u64) -> Result<Option<Vec<u8>>, StoreError> {
         read::old_frontier(&self.reader(), size)
     }
 
@@ -232,7 +233,7 @@ impl Approvals for SqliteStore {
         approvals::pending_requests(&self.reader())
     }
 
-    fn ended_approvals(&self, tenant: &Tenant) -> Result<Vec<PendingApprovalRow>, StoreError> {
+    fn expired_approvals(&self, tenant: &Tenant) -> Result<Vec<PendingApprovalRow>, StoreError> {
         approvals::ended(&self.reader(), tenant)
     }
 

@@ -1,7 +1,7 @@
 //! Opening the file: engine version, mode, lock, settings, schema.
 
 use crate::Options;
-use crate::checkpointer::Checkpointer;
+use crate::checkpointer::WalCheckpointer;
 use crate::migrate::migrate;
 use crate::replica::history;
 use crate::sql::{sqlite_error, truncate_wal};
@@ -18,8 +18,8 @@ use tally_ports::store::StoreError;
 /// First SQLite without the WAL-reset bug, which could lose committed data when two connections write and checkpoint.
 const SQLITE_VERSION_MIN: i32 = 3_051_003;
 
-/// How long a connection waits for another's lock. They contend only during recovery and checkpoints of the write-ahead log, which take
-/// milliseconds.
+/// How long a connection waits for another's lock. They contend only during recovery and checkpoints of the write-ahead
+/// log, which take milliseconds.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Statements kept compiled by each connection: more than the crate has, so that none is compiled twice.
@@ -33,7 +33,7 @@ const CACHE_KIB: i64 = 16 * 1024;
 const FILE_MODE: u32 = 0o600;
 
 /// A replica's copy that ran standalone would be a second node with the same identity.
-const MOVED: &str = "it is a replica's copy of a store that has moved to PostgreSQL; put [store] back into the \
+const MOVED_MESSAGE: &str = "it is a replica's copy of a store that has moved to PostgreSQL; put [store] back into the \
      configuration, or move the store back with `tallyd --store-to sqlite`";
 
 /// The parts of an open store.
@@ -41,9 +41,9 @@ pub struct StoreParts {
     pub path: PathBuf,
     pub writer: Connection,
     pub reader: Connection,
-    pub exporter: Connection,
+    pub backup_reader: Connection,
     pub outbox: Connection,
-    pub checkpointer: Checkpointer,
+    pub checkpointer: WalCheckpointer,
     pub lock: File,
 }
 
@@ -53,38 +53,38 @@ pub fn open(path: &Path, options: &Options) -> Result<StoreParts, StoreError> {
         let what = format!("SQLite {} can lose committed data; 3.51.3 or newer is needed", rusqlite::version());
         return Err(StoreError::Unavailable { detail: what });
     }
-    let in_file = |e: StoreError| add_path(path, e);
+    let with_path = |e: StoreError| add_path(path, e);
     let path = create(path).map_err(|e| io_error(path, &e))?;
     let lock = lock(&path, options.replica)?;
     std::fs::set_permissions(&path, Permissions::from_mode(FILE_MODE)).map_err(|e| io_error(&path, &e))?;
-    let mut writer = connect(&path).map_err(in_file)?;
-    configure_durability(&writer).map_err(in_file)?;
-    recover_wal(&writer).map_err(in_file)?;
-    match (history::is_active(&writer).map_err(in_file)?, options.replica) {
-        (false, _) => migrate(&mut writer).map_err(in_file)?,
+    let mut writer = connect(&path).map_err(with_path)?;
+    configure_durability(&writer).map_err(with_path)?;
+    recover_wal(&writer).map_err(with_path)?;
+    match (history::is_replica_copy(&writer).map_err(with_path)?, options.replica) {
+        (false, _) => migrate(&mut writer).map_err(with_path)?,
         // A replica gets its migrations through the journal.
         (true, true) => {}
-        (true, false) => return Err(in_file(StoreError::Unavailable { detail: MOVED.into() })),
+        (true, false) => return Err(with_path(StoreError::Unavailable { detail: MOVED_MESSAGE.into() })),
     }
     if options.replica {
         // Each commit is durable in the journal before it reaches this file. Without an fsync per commit, a power loss
         // rolls the file back to an earlier commit, and it then catches up ("PRAGMA synchronous" in SQLite's manual).
         writer.pragma_update(None, "synchronous", "NORMAL").map_err(sqlite_error)?;
     }
-    configure_memory(&writer).map_err(in_file)?;
+    configure_memory(&writer).map_err(with_path)?;
     if let Some(pages) = options.max_pages {
         writer.pragma_update_and_check(None, "max_page_count", pages, |_| Ok(())).map_err(sqlite_error)?;
     }
     let reader = || {
-        let reader = connect(&path).map_err(in_file)?;
+        let reader = connect(&path).map_err(with_path)?;
         reader.pragma_update(None, "query_only", true).map_err(sqlite_error).map(|()| reader)
     };
-    let (reader, exporter, outbox, checkpoint_connection) =
-        (reader()?, reader()?, reader()?, connect(&path).map_err(in_file)?);
-    configure_durability(&checkpoint_connection).map_err(in_file)?;
+    let (reader, backup_reader, outbox, checkpoint_connection) =
+        (reader()?, reader()?, reader()?, connect(&path).map_err(with_path)?);
+    configure_durability(&checkpoint_connection).map_err(with_path)?;
     let file = File::open(&path).map_err(|e| io_error(&path, &e))?;
-    let checkpointer = Checkpointer::new(&mut writer, checkpoint_connection, file).map_err(in_file)?;
-    Ok(StoreParts { path, writer, reader, exporter, outbox, checkpointer, lock })
+    let checkpointer = WalCheckpointer::new(&mut writer, checkpoint_connection, file).map_err(with_path)?;
+    Ok(StoreParts { path, writer, reader, backup_reader, outbox, checkpointer, lock })
 }
 
 /// Creates the file with private permissions if it does not exist. Returns its canonical path.

@@ -69,7 +69,7 @@ impl Outbox for SqliteStore {
         })
     }
 
-    fn tenants_with(&self, request: &RequestId) -> Result<Vec<Tenant>, StoreError> {
+    fn tenants_with_request(&self, request: &RequestId) -> Result<Vec<Tenant>, StoreError> {
         // Skip-scan the (tenant, request) index by tenant, because there is no index on the request ID alone.
         let sql = "WITH RECURSIVE tenants (name) AS (
                        SELECT MIN(tenant) FROM request

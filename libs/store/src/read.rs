@@ -109,10 +109,10 @@ pub fn log_entries(c: &Connection, from: u64, limit: u32) -> Result<Vec<Vec<u8>>
         all(c, "SELECT idx, leaf FROM log WHERE idx >= ?1 ORDER BY idx LIMIT ?2", params![start, limit], |row| {
             Ok((number(row, 0)?, column::<Vec<u8>>(row, 1)?))
         })?;
-    let dense = (from..).zip(rows).map(|(expected, (index, entry))| {
+    let entries = (from..).zip(rows).map(|(expected, (index, entry))| {
         if index == expected { Ok(entry) } else { Err(damaged(format!("table log lacks entry {expected}"))) }
     });
-    dense.collect()
+    entries.collect()
 }
 
 /// The latest signed checkpoint of the audit log.
@@ -147,12 +147,12 @@ fn request_row(row: &Row<'_>) -> Result<RequestRow, StoreError> {
 /// An attempt out of the columns (attempt, statement, body, partial, certificate, abandoned).
 pub fn attempt_row(row: &Row<'_>) -> Result<AttemptRow, StoreError> {
     let attempt = Attempt(column(row, 0)?);
-    let (statement, partial, certificate, abandoned): (Option<_>, Option<_>, Option<_>, Option<_>) =
+    let (message, partial, certificate, abandoned): (Option<_>, Option<_>, Option<_>, Option<_>) =
         (column(row, 1)?, column(row, 3)?, column(row, 4)?, column(row, 5)?);
-    let state = match (abandoned, partial, certificate, statement) {
-        (Some(statement), None, None, _) => AttemptState::Abandoned(statement),
+    let state = match (abandoned, partial, certificate, message) {
+        (Some(message), None, None, _) => AttemptState::Abandoned(message),
         (None, Some(partial), Some(certificate), Some(_)) => AttemptState::Released { partial, certificate },
-        (None, None, None, Some(statement)) => AttemptState::Voted(statement),
+        (None, None, None, Some(message)) => AttemptState::Voted(message),
         _ => return Err(damaged(format!("table attempt: attempt {} has an invalid state", attempt.0))),
     };
     Ok(AttemptRow { attempt, vote_body: column(row, 2)?, state })

@@ -138,7 +138,7 @@ impl SqliteStore {
     /// [`StoreError::Damaged`] if an entry is out of sequence, or changes a different number of rows here than at the
     /// owner.
     pub fn apply_entries(&self, entries: &[Entry]) -> Result<(), StoreError> {
-        self.checkpointer.stopped().cloned().map_or(Ok(()), Err)?;
+        self.checkpointer.fatal_error().cloned().map_or(Ok(()), Err)?;
         let mut handle = self.writer.handle();
         handle.transact(|c| {
             entries.iter().try_for_each(|entry| {
@@ -152,7 +152,7 @@ impl SqliteStore {
                 history::advance(c, entry.position())
             })
         })?;
-        handle.background.after_commit();
+        handle.wal_thread.after_commit();
         Ok(())
     }
 

@@ -23,11 +23,11 @@ use tally_ports::store::{ReservationKey, StoreError, rules};
 const COLUMNS: &str = "SELECT once, request, nth, from_unit, to_unit, first, last FROM claim";
 
 /// Stores the reservations in all their buckets. If one is refused, the caller rolls back the whole write batch.
-pub fn reserve(c: &Connection, by: &Claimant, reservations: &Reservations) -> Result<(), StoreError> {
+pub fn reserve(c: &Connection, claimant: &Claimant, reservations: &Reservations) -> Result<(), StoreError> {
     reservations
         .buckets()
         .iter()
-        .try_for_each(|reservation| reserve_in_bucket(c, by, reservation, reservations.issued_at()))
+        .try_for_each(|reservation| reserve_in_bucket(c, claimant, reservation, reservations.issued_at()))
 }
 
 /// Reads all reservations in a limit bucket.
@@ -41,41 +41,42 @@ fn all_ranges(c: &Connection, bucket: &BucketId) -> Result<Vec<RangeRow>, StoreE
 
 fn reserve_in_bucket(
     c: &Connection,
-    by: &Claimant,
+    claimant: &Claimant,
     reservation: &BucketReservation,
     issued_at: UnixMillis,
 ) -> Result<(), StoreError> {
     let bucket = reservation.bucket();
     let bucket_totals = bucket_totals(c, &bucket)?;
-    let own = claimant_reservations(c, &bucket, &by.exclusion_key)?;
-    let mut ranges = overlapping_ranges(c, by, reservation, bucket_totals.sizes)?;
-    let range_beyond_max = range_beyond_max(c, by, reservation, issued_at, bucket_totals.sizes)?;
+    let existing = claimant_reservations(c, &bucket, &claimant.exclusion_key)?;
+    let mut ranges = overlapping_ranges(c, claimant, reservation, bucket_totals.size_class_mask)?;
+    let range_beyond_max = range_beyond_max(c, claimant, reservation, issued_at, bucket_totals.size_class_mask)?;
     // The sum matters only if another reservation lies beyond the bucket's maximum, which means that the limit was
     // lowered.
     let sum = match range_beyond_max {
-        Some(_) => totals::reserved_by_others(c, reservation, by, issued_at, bucket_totals.reserved)?,
+        Some(_) => totals::reserved_by_others(c, reservation, claimant, issued_at, bucket_totals.reserved)?,
         None => 0,
     };
     ranges.extend(range_beyond_max);
-    let relevant = group_ranges(ranges).into_iter().chain(own.iter().cloned()).collect();
+    let relevant = group_ranges(ranges).into_iter().chain(existing.iter().cloned()).collect();
     let mut state = BucketLedger::partial(bucket_totals.pruned_before, relevant, sum);
-    let voted = rules::check_reservation(&state, by, reservation, issued_at)?;
-    put(c, &bucket, by, &voted)?;
-    let BucketTotals { sizes, reserved, .. } = bucket_totals.with(&own, &voted);
+    let voted = rules::check_reservation(&state, claimant, reservation, issued_at)?;
+    put(c, &bucket, claimant, &voted)?;
+    let BucketTotals { size_class_mask: sizes, reserved, .. } = bucket_totals.with_reservation(&existing, &voted);
     state.record(voted, reservation.window_ms());
     let pruned_before = state.pruned_before();
     let reserved = totals::without_pruned(c, &bucket, pruned_before, reserved)?;
-    put_totals(c, &bucket, BucketTotals { pruned_before, sizes, reserved })?;
+    put_totals(c, &bucket, BucketTotals { pruned_before, size_class_mask: sizes, reserved })?;
     run(c, "DELETE FROM claim WHERE line = ?1 AND last < ?2", params![bucket.0.0, pruned_before.0.cast_signed()])
         .map(|_| ())
 }
 
 /// Stores a reservation that another node has voted for.
 pub fn put_synced(c: &Connection, bucket: &BucketId, synced: &VotedReservation) -> Result<(), StoreError> {
-    let (totals, own) = (bucket_totals(c, bucket)?, claimant_reservations(c, bucket, &synced.claimant.exclusion_key)?);
-    let voted = rules::merge_synced_reservation(&own, synced);
+    let (totals, existing) =
+        (bucket_totals(c, bucket)?, claimant_reservations(c, bucket, &synced.claimant.exclusion_key)?);
+    let voted = rules::merge_synced_reservation(&existing, synced);
     put(c, bucket, &voted.claimant, &voted)?;
-    put_totals(c, bucket, totals.with(&own, &voted))
+    put_totals(c, bucket, totals.with_reservation(&existing, &voted))
 }
 
 /// Records that reservations before this time may be missing. The next vote on the bucket prunes any that remain.
@@ -100,17 +101,16 @@ pub fn list(
     let bounds = params![exclusion_key, bucket, request, nth, limit, INTERVALS_MAX as u32];
     let ranges = all(c, sql, bounds, |row| Ok((BucketId(Digest(column(row, 7)?)), range(row)?)))?;
     let mut reservations: Vec<(BucketId, VotedReservation)> = Vec::new();
-    for (bucket, RangeRow { by, nth, interval, first, last }) in ranges {
-        match reservations
-            .last_mut()
-            .filter(|(previous_bucket, voted)| (*previous_bucket, &voted.claimant, voted.nth) == (bucket, &by, nth))
-        {
+    for (bucket, RangeRow { claimant, nth, interval, first, last }) in ranges {
+        match reservations.last_mut().filter(|(previous_bucket, voted)| {
+            (*previous_bucket, &voted.claimant, voted.sequence) == (bucket, &claimant, nth)
+        }) {
             Some((_, voted)) => voted.intervals.push(interval),
             None => reservations.push((
                 bucket,
                 VotedReservation {
-                    claimant: by,
-                    nth,
+                    claimant,
+                    sequence: nth,
                     intervals: vec![interval],
                     first_issued_at: first,
                     last_issued_at: last,
@@ -122,7 +122,7 @@ pub fn list(
     Ok(reservations)
 }
 
-fn put(c: &Connection, bucket: &BucketId, by: &Claimant, voted: &VotedReservation) -> Result<(), StoreError> {
+fn put(c: &Connection, bucket: &BucketId, claimant: &Claimant, voted: &VotedReservation) -> Result<(), StoreError> {
     for interval in &voted.intervals {
         run(
             c,
@@ -134,9 +134,9 @@ fn put(c: &Connection, bucket: &BucketId, by: &Claimant, voted: &VotedReservatio
                 size(*interval),
                 interval.from().to_be_bytes(),
                 interval.to().to_be_bytes(),
-                by.exclusion_key.0,
-                by.request.0,
-                voted.nth,
+                claimant.exclusion_key.0,
+                claimant.request.0,
+                voted.sequence,
                 voted.first_issued_at.0.cast_signed(),
                 voted.last_issued_at.0.cast_signed(),
             ],
@@ -148,21 +148,22 @@ fn put(c: &Connection, bucket: &BucketId, by: &Claimant, voted: &VotedReservatio
 /// A limit bucket's row, with totals over all its reservations.
 struct BucketTotals {
     pruned_before: UnixMillis,
-    sizes: i64,
+    size_class_mask: i64,
     reserved: Units,
 }
 
 impl BucketTotals {
-    /// Returns the totals after adding `voted` to a claimant's existing reservations `own`.
-    fn with(self, own: &[VotedReservation], voted: &VotedReservation) -> Self {
-        let reserved = self.reserved.minus(largest_reservation(own)).plus(largest_reservation(own).max(voted.units()));
-        let sizes = voted.intervals.iter().fold(self.sizes, |sizes, range| sizes | 1 << size(*range));
-        Self { sizes, reserved, ..self }
+    /// Returns the totals after adding `voted` to a claimant's existing reservations `existing`.
+    fn with_reservation(self, existing: &[VotedReservation], voted: &VotedReservation) -> Self {
+        let reserved =
+            self.reserved.minus(largest_reservation(existing)).plus(largest_reservation(existing).max(voted.units()));
+        let sizes = voted.intervals.iter().fold(self.size_class_mask, |sizes, range| sizes | 1 << size(*range));
+        Self { size_class_mask: sizes, reserved, ..self }
     }
 }
 
 fn put_totals(c: &Connection, bucket: &BucketId, totals: BucketTotals) -> Result<(), StoreError> {
-    let BucketTotals { pruned_before, sizes, reserved } = totals;
+    let BucketTotals { pruned_before, size_class_mask: sizes, reserved } = totals;
     run(
         c,
         "INSERT INTO line (line, forgotten, sizes, held) VALUES (?1, ?2, ?3, ?4)
@@ -178,36 +179,40 @@ fn bucket_totals(c: &Connection, bucket: &BucketId) -> Result<BucketTotals, Stor
         Ok((time(row, 0)?, column(row, 1)?, reserved.map(Units::from_bytes)))
     })?;
     let (pruned_before, sizes, reserved) = stored.unwrap_or((UnixMillis(0), 0, Some(Units::default())));
-    Ok(BucketTotals { pruned_before, sizes, reserved: reserved.map_or_else(|| totals::recompute(c, bucket), Ok)? })
+    Ok(BucketTotals {
+        pruned_before,
+        size_class_mask: sizes,
+        reserved: reserved.map_or_else(|| totals::recompute(c, bucket), Ok)?,
+    })
 }
 
 /// The size class of ranges that were written before size classes were stored. They can have any length.
-const ANY_SIZE: u32 = 32;
+const UNBOUNDED_SIZE_CLASS: u32 = 32;
 
 /// Ranges in one size class differ in length by less than a factor of two to this power.
-const BITS_PER_SIZE: u32 = 4;
+const BITS_PER_SIZE_CLASS: u32 = 4;
 
 fn size(range: Interval) -> u32 {
-    range.units().checked_ilog2().unwrap_or(0) / BITS_PER_SIZE
+    range.units().checked_ilog2().unwrap_or(0) / BITS_PER_SIZE_CLASS
 }
 
 /// The size classes present in a bucket, each with an upper bound on the length of its ranges.
 fn sizes(sizes: i64) -> impl Iterator<Item = (u32, u128)> {
-    let length_bound = |size| 1_u128.checked_shl((size + 1) * BITS_PER_SIZE).unwrap_or(u128::MAX);
-    (0..=ANY_SIZE).filter(move |size| sizes >> size & 1 == 1).map(move |size| (size, length_bound(size)))
+    let length_bound = |size| 1_u128.checked_shl((size + 1) * BITS_PER_SIZE_CLASS).unwrap_or(u128::MAX);
+    (0..=UNBOUNDED_SIZE_CLASS).filter(move |size| sizes >> size & 1 == 1).map(move |size| (size, length_bound(size)))
 }
 
 /// Finds another request's range that counts at `at` and ends beyond the bucket's maximum. Such a range means that the
 /// limit was lowered.
 fn range_beyond_max(
     c: &Connection,
-    by: &Claimant,
+    claimant: &Claimant,
     reservation: &BucketReservation,
     at: UnixMillis,
     size_classes: i64,
 ) -> Result<Option<RangeRow>, StoreError> {
     let horizon = horizon_ms(reservation.window_ms());
-    let (early, late) = (counts_from(at, horizon), at.plus(horizon).0.cast_signed());
+    let (earliest_counted, horizon_end) = (counts_from(at, horizon), at.plus(horizon).0.cast_signed());
     let sql = format!(
         "{COLUMNS} WHERE line = ?1 AND size = ?2 AND from_unit >= ?3 AND to_unit > ?4 AND last >= ?5 AND first < ?6
          AND once <> ?7 LIMIT 1"
@@ -215,7 +220,7 @@ fn range_beyond_max(
     let (bucket, max) = (reservation.bucket().0.0, reservation.max());
     for (size, length_bound) in sizes(size_classes) {
         let (from, to) = (max.saturating_sub(length_bound).to_be_bytes(), max.to_be_bytes());
-        let bounds = params![bucket, size, from, to, early, late, by.exclusion_key.0];
+        let bounds = params![bucket, size, from, to, earliest_counted, horizon_end, claimant.exclusion_key.0];
         if let Some(range) = first(c, &sql, bounds, range)? {
             return Ok(Some(range));
         }
@@ -231,7 +236,7 @@ fn counts_from(at: UnixMillis, horizon: u64) -> i64 {
 /// Returns every range of other claimants that overlaps the reservation.
 fn overlapping_ranges(
     c: &Connection,
-    by: &Claimant,
+    claimant: &Claimant,
     reservation: &BucketReservation,
     size_classes: i64,
 ) -> Result<Vec<RangeRow>, StoreError> {
@@ -243,7 +248,7 @@ fn overlapping_ranges(
         for (size, length_bound) in sizes(size_classes) {
             let from_unit = interval.from().saturating_sub(length_bound).to_be_bytes();
             let found = all(c, &sql, params![reservation.bucket().0.0, size, from_unit, to, from], range)?;
-            ranges.extend(found.into_iter().filter(|p| !p.by.is_same(by)));
+            ranges.extend(found.into_iter().filter(|p| !p.claimant.is_same(claimant)));
         }
     }
     Ok(ranges)
@@ -262,7 +267,7 @@ fn claimant_reservations(
 
 /// One row, which is one reserved range.
 struct RangeRow {
-    by: Claimant,
+    claimant: Claimant,
     nth: u32,
     interval: Interval,
     first: UnixMillis,
@@ -272,7 +277,7 @@ struct RangeRow {
 fn range(row: &Row<'_>) -> Result<RangeRow, StoreError> {
     let (from, to) = (u128::from_be_bytes(column(row, 3)?), u128::from_be_bytes(column(row, 4)?));
     Ok(RangeRow {
-        by: claimant(row)?,
+        claimant: claimant(row)?,
         nth: column(row, 2)?,
         interval: Interval::new(from, to).ok_or_else(|| damaged("table claim: an empty range"))?,
         first: time(row, 5)?,
@@ -290,15 +295,15 @@ fn claimant(row: &Row<'_>) -> Result<Claimant, StoreError> {
 fn group_ranges(mut ranges: Vec<RangeRow>) -> Vec<VotedReservation> {
     ranges.sort_by_key(|p| p.interval);
     let mut reservations: BTreeMap<(Claimant, u32), VotedReservation> = BTreeMap::new();
-    for RangeRow { by, nth, interval, first, last } in ranges {
+    for RangeRow { claimant, nth, interval, first, last } in ranges {
         let empty = || VotedReservation {
-            claimant: by.clone(),
-            nth,
+            claimant: claimant.clone(),
+            sequence: nth,
             intervals: Vec::new(),
             first_issued_at: first,
             last_issued_at: last,
         };
-        let voted = reservations.entry((by.clone(), nth)).or_insert_with(empty);
+        let voted = reservations.entry((claimant.clone(), nth)).or_insert_with(empty);
         if voted.intervals.last() != Some(&interval) {
             voted.intervals.push(interval);
         }

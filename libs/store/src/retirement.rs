@@ -31,17 +31,17 @@ pub fn store(c: &Connection, key: &KeyName, write: &RetirementWrite) -> Result<(
 
 /// This node's progress in retiring or destroying a key.
 pub fn state(c: &Connection, key: &KeyName) -> Result<Option<RetirementState>, StoreError> {
-    first(c, "SELECT state FROM key_end WHERE name = ?1", [key.as_str()], state_in)
+    first(c, "SELECT state FROM key_end WHERE name = ?1", [key.as_str()], state_from_row)
 }
 
 /// All retired and destroyed keys, ordered by name.
 pub fn rows(c: &Connection) -> Result<Vec<RetirementRow>, StoreError> {
     all(c, "SELECT state, name, certificate FROM key_end ORDER BY name", [], |row| {
-        Ok(RetirementRow { state: state_in(row)?, key: name(row, 1)?, certificate: column(row, 2)? })
+        Ok(RetirementRow { state: state_from_row(row)?, key: name(row, 1)?, certificate: column(row, 2)? })
     })
 }
 
-fn state_in(row: &Row<'_>) -> Result<RetirementState, StoreError> {
+fn state_from_row(row: &Row<'_>) -> Result<RetirementState, StoreError> {
     let text: String = column(row, 0)?;
     RetirementState::parse(&text).ok_or_else(|| damaged(format!("table key_end: state `{text}`")))
 }

@@ -21,7 +21,7 @@ use tally_ports::store::{
 /// Stores the rows of a write that the rules have allowed.
 pub fn store(c: &Connection, write: &StateSyncWrite) -> Result<(), StoreError> {
     match write {
-        StateSyncWrite::Begin { needed } => {
+        StateSyncWrite::Begin { sources_needed: needed } => {
             run(c, "INSERT INTO hand_over (one, needed, finished) VALUES (1, ?1, 0)", params![needed]).map(drop)
         }
         StateSyncWrite::Progress(row) => {
@@ -29,7 +29,7 @@ pub fn store(c: &Connection, write: &StateSyncWrite) -> Result<(), StoreError> {
                        VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
             let [pages, ids, reservations, names] =
                 [row.pages, row.ids, row.reservations, row.names].map(u64::cast_signed);
-            run(c, sql, params![row.sync_source.as_str(), row.next, pages, ids, reservations, names]).map(drop)
+            run(c, sql, params![row.sync_source.as_str(), row.next_cursor, pages, ids, reservations, names]).map(drop)
         }
         // The rules turn it into another edit.
         StateSyncWrite::Request(_) => Ok(()),
@@ -56,7 +56,7 @@ pub fn put_inherited_request(c: &Connection, inherited: &InheritedRequest) -> Re
 
 pub fn state(c: &Connection) -> Read<Option<StateSyncRow>> {
     first(c, "SELECT needed, finished FROM hand_over WHERE one = 1", [], |row| {
-        Ok(StateSyncRow { needed: column(row, 0)?, finished: column(row, 1)? })
+        Ok(StateSyncRow { sources_needed: column(row, 0)?, finished: column(row, 1)? })
     })
 }
 
@@ -64,7 +64,7 @@ pub fn sync_sources(c: &Connection) -> Read<Vec<SyncSourceRow>> {
     all(c, "SELECT teller, next, pages, ids, claims, names FROM teller ORDER BY teller", [], |row| {
         Ok(SyncSourceRow {
             sync_source: name(row, 0)?,
-            next: column(row, 1)?,
+            next_cursor: column(row, 1)?,
             pages: number(row, 2)?,
             ids: number(row, 3)?,
             reservations: number(row, 4)?,
@@ -146,7 +146,7 @@ impl StateSyncStore for SqliteStore {
             Ok(BucketRow {
                 bucket,
                 pruned_before: UnixMillis(number(row, 1)?),
-                named: bucket_names::name_of(&c, bucket)?,
+                named: bucket_names::bucket_name(&c, bucket)?,
             })
         })
     }

@@ -164,7 +164,7 @@ impl Table {
         let rows = first(c, &format!("SELECT COUNT(*) FROM {name}"), [], |row| column::<i64>(row, 0))?.unwrap_or(0);
         let Some(cell) = columns.get(usize::from(change.column) % columns.len().max(1)) else { return Ok(None) };
         let Some(row) = i64::from(change.row).checked_rem(rows) else { return Ok(None) };
-        let at = |row| {
+        let quoted_cell = |row| {
             let sql = format!("SELECT quote({cell}) FROM {name} ORDER BY {key} LIMIT 1 OFFSET ?1");
             first(c, &sql, [row], |row| column::<String>(row, 0))
         };
@@ -183,12 +183,12 @@ impl Table {
         let expression = if text { "CAST(?1 AS TEXT)" } else { "?1" };
         let quoted_value =
             first(c, &format!("SELECT quote({expression})"), params![to], |row| column::<String>(row, 0))?;
-        let before = at(row)?;
-        let which = format!("({key}) = (SELECT {key} FROM {name} ORDER BY {key} LIMIT 1 OFFSET ?2)");
-        run(c, &format!("UPDATE {name} SET {cell} = {expression} WHERE {which}"), params![to, row])?;
+        let before = quoted_cell(row)?;
+        let row_condition = format!("({key}) = (SELECT {key} FROM {name} ORDER BY {key} LIMIT 1 OFFSET ?2)");
+        run(c, &format!("UPDATE {name} SET {cell} = {expression} WHERE {row_condition}"), params![to, row])?;
         // A text column stores a number as text.
-        let plain = |quoted: Option<String>| quoted.unwrap_or_default().trim_matches('\'').to_owned();
-        Ok((plain(before) != plain(quoted_value)).then(|| format!("{name}.{cell}")))
+        let unquote = |quoted: Option<String>| quoted.unwrap_or_default().trim_matches('\'').to_owned();
+        Ok((unquote(before) != unquote(quoted_value)).then(|| format!("{name}.{cell}")))
     }
 }
 

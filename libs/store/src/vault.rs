@@ -33,7 +33,7 @@ pub fn apply(c: &Connection, write: &VaultWrite) -> Result<(), StoreError> {
         VaultWrite::DeleteDomain { domain, at } => domains::delete(c, domain, *at),
         VaultWrite::PurgeDomain { domain, tokens_max } => domains::purge(c, domain, *tokens_max),
         VaultWrite::PutTokens { domain, tokens, at } => issue::put(c, domain, tokens, *at),
-        VaultWrite::Use { domain, token, at } => tokens::spend(c, domain, token, *at),
+        VaultWrite::Use { domain, token, at } => tokens::record_use(c, domain, token, *at),
         VaultWrite::Suspend { domain, token, suspended } => tokens::suspend(c, domain, token, *suspended),
         VaultWrite::Shred { domain, tokens } => tokens::shred(c, domain, tokens),
         VaultWrite::KeyDestroyed(key) => keks::mark_destroyed(c, *key),
@@ -52,17 +52,21 @@ struct Domain {
 
 /// A domain that is not deleted.
 fn live_domain(c: &Connection, domain: &TokenDomain) -> Result<Domain, StoreError> {
-    in_state(c, domain, RequiredDomainState::NotDeleted)
+    domain_in_state(c, domain, RequiredDomainState::NotDeleted)
 }
 
 /// A domain in which tokens are issued and used.
 fn active_domain(c: &Connection, domain: &TokenDomain) -> Result<Domain, StoreError> {
-    in_state(c, domain, RequiredDomainState::Active)
+    domain_in_state(c, domain, RequiredDomainState::Active)
 }
 
-fn in_state(c: &Connection, domain: &TokenDomain, needs: RequiredDomainState) -> Result<Domain, StoreError> {
+fn domain_in_state(
+    c: &Connection,
+    domain: &TokenDomain,
+    required_state: RequiredDomainState,
+) -> Result<Domain, StoreError> {
     let found = find(c, domain)?.ok_or(VaultConflict::NoDomain)?;
-    rules::check_domain(found.state, needs)?;
+    rules::check_domain(found.state, required_state)?;
     Ok(found)
 }
 
@@ -78,8 +82,8 @@ fn find(c: &Connection, domain: &TokenDomain) -> Result<Option<Domain>, StoreErr
 }
 
 /// Reads an enum that is stored as a number.
-fn enum_column<T>(row: &Row<'_>, at: usize, read: impl Fn(u8) -> Option<T>, label: &str) -> Result<T, StoreError> {
-    let number: u8 = column(row, at)?;
+fn enum_column<T>(row: &Row<'_>, index: usize, read: impl Fn(u8) -> Option<T>, label: &str) -> Result<T, StoreError> {
+    let number: u8 = column(row, index)?;
     read(number).ok_or_else(|| damaged(format!("table {label} {number}")))
 }
 
@@ -120,7 +124,7 @@ impl Vault for SqliteStore {
         read::tokens(&self.reader(), domain, after, limit)
     }
 
-    fn tokens_of_subject(
+    fn tokens_by_subject(
         &self,
         domain: &TokenDomain,
         subject: &Subject,
@@ -130,7 +134,7 @@ impl Vault for SqliteStore {
         read::tokens_of_subject(&self.reader(), domain, subject, after, limit)
     }
 
-    fn tokens_of_card(
+    fn tokens_by_fingerprint(
         &self,
         domain: &TokenDomain,
         fingerprint: (IndexKeyNumber, Fingerprint),
@@ -149,7 +153,8 @@ impl Vault for SqliteStore {
     }
 
     fn purge_wal(&self) -> Result<(), StoreError> {
-        // While a snapshot of the file is being taken, a checkpoint of the write-ahead log would block all writes and then fail.
+        // While a snapshot of the file is being taken, a checkpoint of the write-ahead log would block all writes and
+        // then fail.
         if self.copy_lock.is_locked() {
             return Err(StoreError::Unavailable { detail: "the file is being copied; try again".into() });
         }

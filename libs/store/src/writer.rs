@@ -4,7 +4,7 @@
 //! The journal is the ordered log of the store's changes, which a node's replicas share in PostgreSQL.
 
 use crate::apply::apply;
-use crate::checkpointer::{CheckpointThread, Checkpointer, failed_fsync};
+use crate::checkpointer::{WalCheckpointThread, WalCheckpointer, failed_fsync};
 use crate::replica::changes::Changes;
 use crate::replica::{Entry, Journal, Position, Term, history};
 use crate::sql::{is_failed_fsync, restart_transaction, sqlite_error};
@@ -32,7 +32,7 @@ struct Job {
 
 /// The write connection, used by one thread at a time.
 pub struct WriteHandle {
-    pub background: CheckpointThread,
+    pub wal_thread: WalCheckpointThread,
     pub connection: Connection,
     pub role: Role,
 }
@@ -87,16 +87,16 @@ pub struct Writer {
 
 impl Writer {
     /// Starts the thread with its connection.
-    pub fn start(connection: Connection, role: Role, checkpointer: Arc<Checkpointer>) -> Result<Self, StoreError> {
-        let no_thread = |e| StoreError::Unavailable { detail: format!("cannot start a thread: {e}") };
+    pub fn start(connection: Connection, role: Role, checkpointer: Arc<WalCheckpointer>) -> Result<Self, StoreError> {
+        let spawn_error = |e| StoreError::Unavailable { detail: format!("cannot start a thread: {e}") };
         let (queue, jobs) = sync_channel(QUEUE_MAX);
-        let background = CheckpointThread::start(checkpointer.clone()).map_err(no_thread)?;
-        let handle = Arc::new(Mutex::new(WriteHandle { background, connection, role }));
+        let wal_thread = WalCheckpointThread::start(checkpointer.clone()).map_err(spawn_error)?;
+        let handle = Arc::new(Mutex::new(WriteHandle { wal_thread, connection, role }));
         let shared = handle.clone();
         let thread = std::thread::Builder::new()
             .name("tally-store".into())
             .spawn(move || run_writer(&shared, &jobs, &checkpointer))
-            .map_err(no_thread)?;
+            .map_err(spawn_error)?;
         Ok(Self { queue: Some(queue), thread: Some(thread), handle })
     }
 
@@ -135,12 +135,12 @@ impl Drop for Writer {
 
 const WRITER_DIED: &str = "the writing thread has died; restart the node";
 
-fn run_writer(handle: &Mutex<WriteHandle>, jobs: &Receiver<Job>, checkpointer: &Checkpointer) {
+fn run_writer(handle: &Mutex<WriteHandle>, jobs: &Receiver<Job>, checkpointer: &WalCheckpointer) {
     while let Ok(first) = jobs.recv() {
         let mut handle = handle.lock();
         let (batches, replies): (Vec<_>, Vec<_>) =
             std::iter::once(first).chain(jobs.try_iter().take(GROUP_MAX - 1)).map(|job| (job.batch, job.reply)).unzip();
-        let outcome = match checkpointer.stopped() {
+        let outcome = match checkpointer.fatal_error() {
             Some(e) => Err(e.clone().into()),
             None => write_group(&mut handle, &batches),
         };
@@ -155,7 +155,7 @@ fn run_writer(handle: &Mutex<WriteHandle>, jobs: &Receiver<Job>, checkpointer: &
             // A caller that has stopped waiting can read the outcome from the store.
             let _gone = reply.send(result);
         }
-        handle.background.after_commit();
+        handle.wal_thread.after_commit();
     }
 }
 
@@ -215,7 +215,7 @@ fn apply_batches<Notes: Default>(
     };
     restart_transaction(tx)?;
     let (mut recorder, refused_index) = (Notes::default(), outcomes.len());
-    let retry = |(at, batch)| match at == refused_index {
+    let retry = |(index, batch)| match index == refused_index {
         true => Ok(Err(refused.clone())),
         false => apply_in_savepoint(tx, |c| apply(&mut recorder, c, batch)),
     };

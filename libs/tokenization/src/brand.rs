@@ -95,8 +95,8 @@ pub fn detect(digits: impl ExactSizeIterator<Item = u8>) -> Brand {
 
 /// The lengths of the card numbers that a brand issues; for an unknown brand, any length.
 pub fn lengths(brand: Brand) -> RangeInclusive<u8> {
-    let of_brand = || RANGES.iter().filter(|(.., b)| *b == brand).map(|(_, _, lengths, _)| lengths);
-    match (brand, of_brand().map(|l| *l.start()).min(), of_brand().map(|l| *l.end()).max()) {
+    let brand_lengths = || RANGES.iter().filter(|(.., b)| *b == brand).map(|(_, _, lengths, _)| lengths);
+    match (brand, brand_lengths().map(|l| *l.start()).min(), brand_lengths().map(|l| *l.end()).max()) {
         (Brand::Unknown, ..) | (_, None, _) | (_, _, None) => crate::pan::DIGITS_MIN..=crate::pan::DIGITS_MAX,
         (_, Some(min), Some(max)) => min..=max,
     }
@@ -110,9 +110,9 @@ mod tests {
     fn ranges_are_sorted_and_either_nested_or_disjoint() {
         assert!(RANGES.is_sorted_by_key(|(from, ..)| *from));
         for (a, b) in RANGES.iter().flat_map(|a| RANGES.iter().map(move |b| (a, b))) {
-            let apart = a.1 < b.0 || b.1 < a.0;
+            let disjoint = a.1 < b.0 || b.1 < a.0;
             let nested = (a.0 >= b.0 && a.1 <= b.1) || (b.0 >= a.0 && b.1 <= a.1);
-            assert!(apart || nested, "{a:?} {b:?}");
+            assert!(disjoint || nested, "{a:?} {b:?}");
         }
     }
 

@@ -182,8 +182,9 @@ impl TokenCall {
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadIntent> {
         let body: TokenCallBody = decode_canonical(bytes)?;
         let call = Self { call: call(&body)?, purpose: body.purpose };
-        let plain = call.purpose.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));
-        if call.purpose.len() > PURPOSE_MAX_BYTES || !plain {
+        let has_valid_chars =
+            call.purpose.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));
+        if call.purpose.len() > PURPOSE_MAX_BYTES || !has_valid_chars {
             return Err(BadIntent::Field { field: "purpose" });
         }
         // Fields that the call does not use must be empty.
@@ -192,11 +193,12 @@ impl TokenCall {
 }
 
 fn call(b: &TokenCallBody) -> Result<Call, BadIntent> {
-    let bad = |field| BadIntent::Field { field };
-    let digest = |bytes: &[u8], field| Digest::from_slice(bytes).ok_or(bad(field));
-    let token = || CardToken::parse(&b.token).map_err(|_| bad("token"));
-    let form = || Form::from_number(b.form).ok_or(bad("form"));
-    let rows_max = || if (1..=ROWS_MAX).contains(&b.rows_max) { Ok(b.rows_max) } else { Err(bad("rows_max")) };
+    let invalid_field = |field| BadIntent::Field { field };
+    let digest = |bytes: &[u8], field| Digest::from_slice(bytes).ok_or(invalid_field(field));
+    let token = || CardToken::parse(&b.token).map_err(|_| invalid_field("token"));
+    let form = || Form::from_number(b.form).ok_or(invalid_field("form"));
+    let rows_max =
+        || if (1..=ROWS_MAX).contains(&b.rows_max) { Ok(b.rows_max) } else { Err(invalid_field("rows_max")) };
     Ok(match Action::from_number(b.action) {
         Some(Action::Tokenize) => Call::Tokenize { card: digest(&b.card, "card")? },
         Some(Action::SearchToken) => Call::Search { card: digest(&b.card, "card")? },
@@ -211,12 +213,12 @@ fn call(b: &TokenCallBody) -> Result<Call, BadIntent> {
             import: match b.import.as_slice() {
                 [] => None,
                 id => Some(Import {
-                    id: RequestId::from_slice(id).ok_or(bad("import"))?,
+                    id: RequestId::from_slice(id).ok_or(invalid_field("import"))?,
                     source: digest(&b.source, "source")?,
                 }),
             },
         },
         Some(Action::RevealMany) => Call::RevealMany { rows_max: rows_max()?, form: form()? },
-        _ => return Err(bad("action")),
+        _ => return Err(invalid_field("action")),
     })
 }

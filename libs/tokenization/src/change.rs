@@ -130,19 +130,19 @@ impl DomainChange {
     /// [`BadIntent`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadIntent> {
         let body: DomainChangeBody = decode_canonical(bytes)?;
-        let bad = |field| BadIntent::Field { field };
-        let key = || RotatedKey::ALL.into_iter().find(|key| key.number() == body.key).ok_or(bad("key"));
+        let invalid_field = |field| BadIntent::Field { field };
+        let key = || RotatedKey::ALL.into_iter().find(|key| key.number() == body.key).ok_or(invalid_field("key"));
         let change = match body.change {
             1 => Self::Rotate(key()?),
             2 => Self::Shred,
             3 => Self::Pause(key()?),
             4 => Self::Continue(key()?),
             5 if body.version > 0 => Self::Retire(key()?, body.version),
-            5 => return Err(bad("version")),
+            5 => return Err(invalid_field("version")),
             6 => Self::Suspend,
             7 => Self::Resume,
             8 => Self::Delete,
-            _ => return Err(bad("change")),
+            _ => return Err(invalid_field("change")),
         };
         // Fields that the change does not use must be empty.
         if change.to_bytes() == bytes { Ok(change) } else { Err(BadIntent::NotCanonical) }

@@ -61,7 +61,7 @@ pub enum BadFormat {
 
 /// Formats of other products that this one refuses: name, how many first digits they keep, and whether the check digit
 /// is right.
-const REFUSED: [(&str, u32, bool); 4] = [
+const REFUSED_FORMATS: [(&str, u32, bool); 4] = [
     ("bin6-last4-luhn-valid", 6, true),
     ("bin8-last4-luhn-valid", 8, true),
     ("bin6-last4-digits", 6, true),
@@ -96,7 +96,7 @@ impl Format {
         if let Some(format) = Self::ALL.into_iter().find(|format| format.as_str() == text) {
             return Ok(format);
         }
-        match REFUSED.into_iter().find(|(name, ..)| *name == text) {
+        match REFUSED_FORMATS.into_iter().find(|(name, ..)| *name == text) {
             None => Err(BadFormat::Unknown),
             Some((format, _, true)) => Err(BadFormat::MayBePan { format }),
             Some((format, preserved_digits, false)) => {

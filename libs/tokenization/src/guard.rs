@@ -18,15 +18,15 @@ use tally_domain::{ClientId, SecretBytes, UnixMillis};
 /// reveals nothing.
 pub const DISTINCT_MAX: usize = 20;
 
-/// The window: an hour if at least [`GUESSES`] card numbers share the known digits, so that waiting it out is no way
-/// around the guard. If fewer do, the window is longer by the same factor.
+/// The window: an hour if at least [`BASELINE_CANDIDATES`] card numbers share the known digits, so that waiting it out
+/// is no way around the guard. If fewer do, the window is longer by the same factor.
 pub const WINDOW_MS: u64 = 3_600_000;
 
 /// How many card numbers of sixteen digits share the first six and the last four.
-const GUESSES: u64 = 100_000;
+const BASELINE_CANDIDATES: u64 = 100_000;
 
 /// The number of leading digits that are commonly known from other sources, such as receipts.
-const KNOWN_ELSEWHERE: usize = 6;
+const PUBLIC_PREFIX_DIGITS: usize = 6;
 
 /// Maximum number of tracked buckets (client, first digits, last digits), about 60 MB at worst. A card number counts in
 /// up to two.
@@ -92,9 +92,9 @@ impl EnumerationGuard {
         let tag = self.tag(pan);
         // Receipts of other companies show six digits at most; this product shows up to eight.
         let visible = pan.visible_prefix_len();
-        let known = BTreeSet::from([visible.min(KNOWN_ELSEWHERE), visible]);
+        let known = BTreeSet::from([visible.min(PUBLIC_PREFIX_DIGITS), visible]);
         let buckets = known.into_iter().map(|digits| {
-            let visible_digits = format!("{}*{}", pan.first(digits), pan.last());
+            let visible_digits = format!("{}*{}", pan.first_digits(digits), pan.last_four_digits());
             (
                 Bucket { client: client.clone(), visible_digits },
                 self.limits.window_ms.saturating_mul(window_factor(pan, digits)),
@@ -102,24 +102,24 @@ impl EnumerationGuard {
         });
         let buckets: Vec<_> = buckets.collect();
         let mut all: Vec<_> = buckets.into_iter().map(|(bucket, ms)| (self.take(&bucket), bucket, ms)).collect();
-        let mut refused: Option<TooManyQueries> = None;
-        for (seen, _, window_ms) in &mut all {
-            seen.retain(|s| s.at.plus(*window_ms) > now);
-            if seen.len() >= self.limits.distinct_max && seen.iter().all(|s| s.tag != tag) {
-                let oldest = seen.iter().map(|s| s.at).min().unwrap_or(now);
-                let retry_at = oldest.plus(*window_ms).max(refused.map_or(now, |refused| refused.retry_at));
-                refused = Some(TooManyQueries { retry_at });
+        let mut refusal: Option<TooManyQueries> = None;
+        for (queries, _, window_ms) in &mut all {
+            queries.retain(|s| s.at.plus(*window_ms) > now);
+            if queries.len() >= self.limits.distinct_max && queries.iter().all(|s| s.tag != tag) {
+                let oldest = queries.iter().map(|s| s.at).min().unwrap_or(now);
+                let retry_at = oldest.plus(*window_ms).max(refusal.map_or(now, |refusal| refusal.retry_at));
+                refusal = Some(TooManyQueries { retry_at });
             }
         }
-        for (mut seen, bucket, _) in all {
-            match seen.iter_mut().find(|s| s.tag == tag) {
-                _ if refused.is_some() => {}
+        for (mut queries, bucket, _) in all {
+            match queries.iter_mut().find(|s| s.tag == tag) {
+                _ if refusal.is_some() => {}
                 Some(known) => known.at = known.at.max(now),
-                None => seen.push(Query { tag, at: now }),
+                None => queries.push(Query { tag, at: now }),
             }
-            self.put(bucket, seen);
+            self.put(bucket, queries);
         }
-        refused.map_or(Ok(()), Err)
+        refusal.map_or(Ok(()), Err)
     }
 
     /// How many buckets (client, first digits, last digits) are remembered.
@@ -135,17 +135,17 @@ impl EnumerationGuard {
     }
 
     fn take(&mut self, bucket: &Bucket) -> Vec<Query> {
-        let seen = self.buckets.remove(bucket).unwrap_or_default();
-        self.eviction_order.remove(&eviction_key(bucket.clone(), &seen));
-        seen
+        let queries = self.buckets.remove(bucket).unwrap_or_default();
+        self.eviction_order.remove(&eviction_key(bucket.clone(), &queries));
+        queries
     }
 
-    fn put(&mut self, bucket: Bucket, seen: Vec<Query>) {
-        self.eviction_order.insert(eviction_key(bucket.clone(), &seen));
-        self.buckets.insert(bucket, seen);
+    fn put(&mut self, bucket: Bucket, queries: Vec<Query>) {
+        self.eviction_order.insert(eviction_key(bucket.clone(), &queries));
+        self.buckets.insert(bucket, queries);
         while self.buckets.len() > self.limits.buckets_max {
-            let Some((.., least)) = self.eviction_order.pop_first() else { break };
-            self.buckets.remove(&least);
+            let Some((.., evicted_bucket)) = self.eviction_order.pop_first() else { break };
+            self.buckets.remove(&evicted_bucket);
         }
     }
 }
@@ -154,10 +154,10 @@ impl EnumerationGuard {
 fn window_factor(pan: &Pan, first: usize) -> u64 {
     let hidden = usize::from(pan.digits()).saturating_sub(first + 4);
     // The check digit follows from the others.
-    let free = u32::try_from(hidden.saturating_sub(1)).unwrap_or(u32::MAX);
-    (GUESSES / 10_u64.checked_pow(free).unwrap_or(GUESSES)).max(1)
+    let free_digits = u32::try_from(hidden.saturating_sub(1)).unwrap_or(u32::MAX);
+    (BASELINE_CANDIDATES / 10_u64.checked_pow(free_digits).unwrap_or(BASELINE_CANDIDATES)).max(1)
 }
 
-fn eviction_key(bucket: Bucket, seen: &[Query]) -> (usize, UnixMillis, Bucket) {
-    (seen.len(), seen.iter().map(|s| s.at).max().unwrap_or(UnixMillis(0)), bucket)
+fn eviction_key(bucket: Bucket, queries: &[Query]) -> (usize, UnixMillis, Bucket) {
+    (queries.len(), queries.iter().map(|s| s.at).max().unwrap_or(UnixMillis(0)), bucket)
 }

@@ -19,7 +19,7 @@ const INPUT_MAX_CHARS: usize = 2 * DIGITS_MAX as usize + 1;
 pub const HIDDEN_MIN: usize = 4;
 
 /// Length from which a BIN has eight digits (PCI SSC FAQ 1091: first eight and any other four, of sixteen or more).
-const LONG_BIN_FROM: usize = 16;
+const LONG_BIN_MIN_PAN_DIGITS: usize = 16;
 
 /// Digits of a BIN for shorter card numbers.
 const SHORT_BIN_DIGITS: usize = 6;
@@ -28,7 +28,7 @@ const SHORT_BIN_DIGITS: usize = 6;
 pub(crate) const GROUP_DIGITS: usize = 4;
 
 /// Digits of a verification code.
-const CODE_DIGITS: std::ops::RangeInclusive<usize> = 3..=4;
+const CVV_DIGITS: std::ops::RangeInclusive<usize> = 3..=4;
 
 /// A valid card number. Only [`Pan::expose`] returns its digits, so every use is easy to search for.
 pub struct Pan(Zeroizing<Vec<u8>>);
@@ -163,22 +163,24 @@ impl Pan {
     /// Its first digits, as many as may be stored: eight if it has sixteen or more, otherwise six, and fewer if less
     /// than [`HIDDEN_MIN`] would stay hidden.
     pub fn bin(&self) -> Option<Bin> {
-        Bin::parse(&self.first(bin_digits(self.0.len())))
+        Bin::parse(&self.first_digits(bin_digits(self.0.len())))
     }
 
     /// Its last four digits.
     pub fn last4(&self) -> Option<Last4> {
-        Last4::parse(&self.last())
+        Last4::parse(&self.last_four_digits())
     }
 
     /// Shows as much of it as the form says.
     pub fn reveal(self, form: Form) -> RevealedPan {
         match form {
             Form::Full => RevealedPan::Full(self),
-            Form::Masked => RevealedPan::Masked(masked(self.digits(), "", &self.last())),
-            Form::BinLast4 => {
-                RevealedPan::Masked(masked(self.digits(), &self.first(bin_digits(self.0.len())), &self.last()))
-            }
+            Form::Masked => RevealedPan::Masked(masked(self.digits(), "", &self.last_four_digits())),
+            Form::BinLast4 => RevealedPan::Masked(masked(
+                self.digits(),
+                &self.first_digits(bin_digits(self.0.len())),
+                &self.last_four_digits(),
+            )),
         }
     }
 
@@ -188,12 +190,12 @@ impl Pan {
     }
 
     /// Its first digits.
-    pub(crate) fn first(&self, count: usize) -> String {
+    pub(crate) fn first_digits(&self, count: usize) -> String {
         self.0.iter().take(count).map(|b| char::from(*b)).collect()
     }
 
     /// Its last four digits.
-    pub(crate) fn last(&self) -> String {
+    pub(crate) fn last_four_digits(&self) -> String {
         self.0.iter().skip(self.0.len().saturating_sub(4)).map(|b| char::from(*b)).collect()
     }
 
@@ -207,8 +209,8 @@ impl Pan {
 /// issues the full number.
 fn has_trailing_data(text: &str) -> bool {
     let mut card = Zeroizing::new(Vec::with_capacity(usize::from(DIGITS_MAX)));
-    let (mut groups, mut in_fours, mut before) = (0, true, 0);
-    for (at, character) in text.char_indices() {
+    let (mut groups, mut in_fours, mut group_start) = (0, true, 0);
+    for (offset, character) in text.char_indices() {
         if let Some(digit) = character.to_digit(10).and_then(|digit| u8::try_from(digit).ok()) {
             if card.len() == usize::from(DIGITS_MAX) {
                 return false;
@@ -216,12 +218,12 @@ fn has_trailing_data(text: &str) -> bool {
             card.push(digit);
             continue;
         }
-        if card.len() > before {
+        if card.len() > group_start {
             groups += 1;
-            in_fours &= card.len() - before == GROUP_DIGITS;
-            before = card.len();
-            let rest = text.get(at..).unwrap_or_default();
-            if is_issued(&card) && is_extra_data(rest) && !(in_fours && is_last_group(&card, groups, rest)) {
+            in_fours &= card.len() - group_start == GROUP_DIGITS;
+            group_start = card.len();
+            let rest = text.get(offset..).unwrap_or_default();
+            if is_known_brand_pan(&card) && is_extra_data(rest) && !(in_fours && is_last_group(&card, groups, rest)) {
                 return true;
             }
         }
@@ -236,7 +238,7 @@ fn has_trailing_data(text: &str) -> bool {
 fn is_extra_data(rest: &str) -> bool {
     let digits = rest.bytes().filter(u8::is_ascii_digit).count();
     let is_fraction = rest.starts_with(['.', ',']) && rest.bytes().skip(1).all(|b| b == b'0');
-    !is_fraction && (CODE_DIGITS.contains(&digits) || (!is_grouped(rest) && digits >= *CODE_DIGITS.start()))
+    !is_fraction && (CVV_DIGITS.contains(&digits) || (!is_grouped(rest) && digits >= *CVV_DIGITS.start()))
 }
 
 /// Whether a text has only digits and characters that may stand between them.
@@ -248,13 +250,15 @@ fn is_grouped(text: &str) -> bool {
 fn is_last_group(card: &[u8], groups: usize, rest: &str) -> bool {
     let mut whole = Zeroizing::new(Vec::with_capacity(card.len() + rest.len()));
     whole.extend(card.iter().copied().chain(rest.bytes().filter(u8::is_ascii_digit).map(|b| b - b'0')));
-    is_grouped(rest) && (groups < GROUP_DIGITS || is_issued(&whole))
+    is_grouped(rest) && (groups < GROUP_DIGITS || is_known_brand_pan(&whole))
 }
 
 /// Whether these digits are a card number of a known brand, with a length that it issues.
-fn is_issued(digits: &[u8]) -> bool {
-    let fits = (usize::from(DIGITS_MIN)..=usize::from(DIGITS_MAX)).contains(&digits.len());
-    fits && luhn::is_valid(digits.iter().copied()) && brand::detect(digits.iter().copied()) != Brand::Unknown
+fn is_known_brand_pan(digits: &[u8]) -> bool {
+    let has_valid_length = (usize::from(DIGITS_MIN)..=usize::from(DIGITS_MAX)).contains(&digits.len());
+    has_valid_length
+        && luhn::is_valid(digits.iter().copied())
+        && brand::detect(digits.iter().copied()) != Brand::Unknown
 }
 
 /// Builds a masked card number from its length and its first and last digits, which a stored row has unencrypted.
@@ -264,6 +268,6 @@ pub fn masked(digits: u8, first: &str, last: &str) -> String {
 }
 
 fn bin_digits(digits: usize) -> usize {
-    let wanted = if digits >= LONG_BIN_FROM { BIN_MAX_DIGITS } else { SHORT_BIN_DIGITS };
+    let wanted = if digits >= LONG_BIN_MIN_PAN_DIGITS { BIN_MAX_DIGITS } else { SHORT_BIN_DIGITS };
     wanted.min(digits.saturating_sub(4 + HIDDEN_MIN))
 }

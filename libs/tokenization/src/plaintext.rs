@@ -83,29 +83,29 @@ fn scan_raw_content(content: &[u8]) -> Option<&'static str> {
 /// Removes from a text everything that may have been meant as a card number, even if mistyped, to show it to the person
 /// who typed it.
 pub fn redact_possible_pans(text: &str) -> String {
-    let (mut out, mut done, mut run) = (String::with_capacity(text.len()), 0, Run::default());
-    for (at, c) in text.char_indices().chain([(text.len(), '\n')]) {
+    let (mut out, mut copied_up_to, mut run) = (String::with_capacity(text.len()), 0, DigitRun::default());
+    for (offset, c) in text.char_indices().chain([(text.len(), '\n')]) {
         match classify(c) {
-            CharClass::Digit(digit) => run.add(digit, at, at + c.len_utf8()),
+            CharClass::Digit(digit) => run.add(digit, offset, offset + c.len_utf8()),
             CharClass::ZeroWidth => {}
             CharClass::Separator(separator) if run.continues_after(separator) => run.group = 0,
             CharClass::Separator(_) | CharClass::Letter | CharClass::Other => {
                 if run.may_be_card() {
-                    out.push_str(text.get(done..run.start).unwrap_or_default());
+                    out.push_str(text.get(copied_up_to..run.start).unwrap_or_default());
                     out.push_str(&String::from_utf8_lossy(MASK));
-                    done = run.end;
+                    copied_up_to = run.end;
                 }
-                run = Run::default();
+                run = DigitRun::default();
             }
         }
     }
-    out.push_str(text.get(done..).unwrap_or_default());
+    out.push_str(text.get(copied_up_to..).unwrap_or_default());
     out
 }
 
 /// A run of digits with at most one separator between any two.
 #[derive(Default)]
-struct Run {
+struct DigitRun {
     start: usize,
     end: usize,
     digits: usize,
@@ -114,7 +114,7 @@ struct Run {
     has_other_than_zero: bool,
 }
 
-impl Run {
+impl DigitRun {
     fn add(&mut self, digit: u8, start: usize, end: usize) {
         if self.digits == 0 {
             self.start = start;

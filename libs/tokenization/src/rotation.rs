@@ -72,7 +72,7 @@ impl Rotation {
 impl Running {
     /// The token after which the next page starts.
     pub fn after(&self) -> Option<&CardToken> {
-        self.0.row.after.as_ref()
+        self.0.row.last_token.as_ref()
     }
 
     /// Records a finished page, up to its last card token. The write must go in the write batch that stores the page.
@@ -89,10 +89,10 @@ impl Running {
             return Err(PageOutOfOrder);
         }
         let Position { domain, row } = &mut self.0;
-        row.done = row.done.saturating_add(u64::from(tokens));
-        row.after = Some(last.clone());
+        row.tokens_done = row.tokens_done.saturating_add(u64::from(tokens));
+        row.last_token = Some(last.clone());
         row.updated_at = at;
-        let write = CursorWrite::Rotated { domain: domain.clone(), kind: row.kind, after: last, tokens, at };
+        let write = CursorWrite::Rotated { domain: domain.clone(), kind: row.kind, last_token: last, tokens, at };
         Ok((self, write))
     }
 
@@ -120,7 +120,7 @@ impl Paused {
 impl Finished {
     /// The key version that all tokens are now under.
     pub fn target_version(&self) -> u32 {
-        self.0.row.to
+        self.0.row.target_version
     }
 }
 

@@ -22,22 +22,22 @@ const DIGITS_MIN: usize = 13;
 const DIGITS_MAX: usize = crate::pan::DIGITS_MAX as usize;
 
 /// Digits in one of several groups: cards are printed 4-4-4-4, 4-6-5 and 4-6-4.
-const GROUPED: std::ops::RangeInclusive<usize> = 2..=6;
+const GROUP_LENGTHS: std::ops::RangeInclusive<usize> = 2..=6;
 
 /// The zeros of the digits that keyboards type: Latin, Arabic, Persian, Devanagari, Bengali, Thai, and full-width ones.
 const ZEROS: [char; 7] = ['0', '\u{660}', '\u{6f0}', '\u{966}', '\u{9e6}', '\u{e50}', '\u{ff10}'];
 
 /// Removes card numbers from a text; also returns how many there were.
 pub fn scrub(text: &[u8]) -> (Vec<u8>, u64) {
-    let (mut search, mut at) = (Search::new(text), 0);
+    let (mut search, mut position) = (PanScanner::new(text), 0);
     for chunk in text.utf8_chunks() {
         for c in chunk.valid().chars() {
-            search.read(c, at);
-            at += c.len_utf8();
+            search.read(c, position);
+            position += c.len_utf8();
         }
         if !chunk.invalid().is_empty() {
-            search.read(char::REPLACEMENT_CHARACTER, at);
-            at += chunk.invalid().len();
+            search.read(char::REPLACEMENT_CHARACTER, position);
+            position += chunk.invalid().len();
         }
     }
     search.finish()
@@ -73,8 +73,8 @@ pub(crate) fn classify(c: char) -> CharClass {
 }
 
 fn digit(c: char) -> Option<u8> {
-    let above = |zero: char| u32::from(c).checked_sub(u32::from(zero)).and_then(|n| u8::try_from(n).ok());
-    ZEROS.into_iter().filter_map(above).find(|digit| *digit < 10)
+    let offset_from = |zero: char| u32::from(c).checked_sub(u32::from(zero)).and_then(|n| u8::try_from(n).ok());
+    ZEROS.into_iter().filter_map(offset_from).find(|digit| *digit < 10)
 }
 
 /// Whether a separator is a space or a dash. The others also occur in amounts, addresses and IDs.
@@ -93,35 +93,44 @@ struct Group {
 
 /// The state of a search through one text. It holds offsets rather than digits, so that it leaves no card number in
 /// memory.
-struct Search<'a> {
+struct PanScanner<'a> {
     text: &'a [u8],
     /// The text up to `done`, without card numbers.
     out: Vec<u8>,
-    done: usize,
-    masked: u64,
+    copied_up_to: usize,
+    masked_count: u64,
     /// Whole groups that may be the beginning of a card number.
     groups: Vec<Group>,
     /// The unfinished group.
-    open: Option<Group>,
+    current_group: Option<Group>,
     /// The last separator after a group.
     separator: char,
     /// Whether the position is inside a word, or inside a number too long for a card. Digits there are passed over.
     in_word: bool,
 }
 
-impl<'a> Search<'a> {
+impl<'a> PanScanner<'a> {
     fn new(text: &'a [u8]) -> Self {
         let out = Vec::with_capacity(text.len());
-        Self { text, out, done: 0, masked: 0, groups: Vec::new(), open: None, separator: ' ', in_word: false }
+        Self {
+            text,
+            out,
+            copied_up_to: 0,
+            masked_count: 0,
+            groups: Vec::new(),
+            current_group: None,
+            separator: ' ',
+            in_word: false,
+        }
     }
 
-    /// Processes the character at offset `at`.
-    fn read(&mut self, c: char, at: usize) {
+    /// Processes the character at offset `position`.
+    fn read(&mut self, c: char, position: usize) {
         match classify(c) {
             CharClass::Digit(_) if self.in_word => {}
-            CharClass::Digit(_) => self.digit(at, at + c.len_utf8()),
+            CharClass::Digit(_) => self.digit(position, position + c.len_utf8()),
             CharClass::ZeroWidth => {}
-            CharClass::Separator(separator) if self.open.is_some() => {
+            CharClass::Separator(separator) if self.current_group.is_some() => {
                 self.end_group();
                 self.separator = separator;
             }
@@ -140,12 +149,12 @@ impl<'a> Search<'a> {
     /// Ends the text.
     fn finish(mut self) -> (Vec<u8>, u64) {
         self.end_group();
-        self.out.extend_from_slice(self.text.get(self.done..).unwrap_or_default());
-        (self.out, self.masked)
+        self.out.extend_from_slice(self.text.get(self.copied_up_to..).unwrap_or_default());
+        (self.out, self.masked_count)
     }
 
     fn digit(&mut self, start: usize, end: usize) {
-        let group = self.open.get_or_insert(Group { separator: self.separator, start, end, digits: 0 });
+        let group = self.current_group.get_or_insert(Group { separator: self.separator, start, end, digits: 0 });
         group.end = end;
         group.digits += 1;
         if group.digits > DIGITS_MAX {
@@ -156,43 +165,43 @@ impl<'a> Search<'a> {
 
     /// Ends the current group, and checks whether it completes a card number, alone or with groups before it.
     fn end_group(&mut self) {
-        let Some(group) = self.open.take() else { return };
+        let Some(group) = self.current_group.take() else { return };
         let end = group.end;
         self.groups.push(group);
         while self.groups.iter().map(|group| group.digits).sum::<usize>() > DIGITS_MAX {
             self.groups.remove(0);
         }
-        let begins_card = |(at, first): &(usize, &Group)| {
-            is_grouping(self.groups.get(*at..).unwrap_or_default())
+        let begins_card = |(position, first): &(usize, &Group)| {
+            is_valid_grouping(self.groups.get(*position..).unwrap_or_default())
                 && is_card(self.text.get(first.start..end).unwrap_or_default())
         };
         let start = self.groups.iter().enumerate().find(begins_card).map(|(_, first)| first.start);
         if let Some(start) = start {
-            self.out.extend_from_slice(self.text.get(self.done..start).unwrap_or_default());
+            self.out.extend_from_slice(self.text.get(self.copied_up_to..start).unwrap_or_default());
             self.out.extend_from_slice(MASK);
-            self.done = end;
-            self.masked += 1;
+            self.copied_up_to = end;
+            self.masked_count += 1;
             self.groups.clear();
         }
     }
 
     fn reset(&mut self) {
         self.groups.clear();
-        self.open = None;
+        self.current_group = None;
     }
 }
 
 /// Whether groups may be one card number.
-fn is_grouping(groups: &[Group]) -> bool {
+fn is_valid_grouping(groups: &[Group]) -> bool {
     let separators = || groups.iter().skip(1).map(|group| group.separator);
     if separators().all(is_space_or_dash) {
-        return groups.len() == 1 || groups.iter().all(|group| GROUPED.contains(&group.digits));
+        return groups.len() == 1 || groups.iter().all(|group| GROUP_LENGTHS.contains(&group.digits));
     }
-    separators().all(|separator| separators().next() == Some(separator)) && is_printed(groups)
+    separators().all(|separator| separators().next() == Some(separator)) && is_printed_layout(groups)
 }
 
 /// Whether these are groups as printed on cards: fours with a remainder, 4-6-5 or 4-6-4.
-fn is_printed(groups: &[Group]) -> bool {
+fn is_printed_layout(groups: &[Group]) -> bool {
     let sizes = || groups.iter().map(|group| group.digits);
     let in_fours = groups.split_last().is_some_and(|(last, fours)| {
         last.digits <= GROUP_DIGITS && fours.iter().all(|group| group.digits == GROUP_DIGITS)

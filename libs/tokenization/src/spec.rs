@@ -129,25 +129,25 @@ impl DomainSpec {
     /// [`BadSpec::Encoding`]. The specification itself is not checked yet: see [`DomainSpec::check`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSpec> {
         let b: TokenDomainBody = decode_canonical(bytes)?;
-        let bad = |field| BadIntent::Field { field };
-        let small = |n: u32| u8::try_from(n).ok();
+        let invalid_field = |field| BadIntent::Field { field };
+        let to_u8 = |n: u32| u8::try_from(n).ok();
         let uses = NonZeroU32::new(b.uses);
         let keeping = match (b.keeping, uses) {
             (1, uses) => Reversibility::Reversible { mode: Mode::Strict, uses },
             (2, uses) => Reversibility::Reversible { mode: Mode::Hybrid, uses },
             (3, None) => Reversibility::OneWay,
-            _ => return Err(bad("keeping").into()),
+            _ => return Err(invalid_field("keeping").into()),
         };
-        let brands: Option<BTreeSet<Brand>> = b.brands.iter().map(|n| small(*n).and_then(Brand::from_number)).collect();
-        let brands = brands.filter(|_| b.brands.is_sorted_by(|a, b| a < b)).ok_or(bad("brands"))?;
+        let brands: Option<BTreeSet<Brand>> = b.brands.iter().map(|n| to_u8(*n).and_then(Brand::from_number)).collect();
+        let brands = brands.filter(|_| b.brands.is_sorted_by(|a, b| a < b)).ok_or(invalid_field("brands"))?;
         Ok(Self {
             domain: TokenDomain {
-                tenant: Tenant::parse(&b.tenant).map_err(|_| bad("tenant"))?,
-                name: DomainName::parse(&b.name).map_err(|_| bad("name"))?,
+                tenant: Tenant::parse(&b.tenant).map_err(|_| invalid_field("tenant"))?,
+                name: DomainName::parse(&b.name).map_err(|_| invalid_field("name"))?,
             },
-            home: NodeName::parse(&b.home).map_err(|_| bad("home"))?,
-            format: Format::from_number(b.format).ok_or(bad("format"))?,
-            reuse: small(b.reuse).and_then(Reuse::from_number).ok_or(bad("reuse"))?,
+            home: NodeName::parse(&b.home).map_err(|_| invalid_field("home"))?,
+            format: Format::from_number(b.format).ok_or(invalid_field("format"))?,
+            reuse: to_u8(b.reuse).and_then(Reuse::from_number).ok_or(invalid_field("reuse"))?,
             keeping,
             life_s: NonZeroU32::new(b.life_s),
             brands,
@@ -171,7 +171,8 @@ impl DomainSpec {
             }
         }
         for brand in &self.brands {
-            // If a brand issues several lengths, the longest must fit. A card number that is too short for the format is refused when it is tokenized.
+            // If a brand issues several lengths, the longest must fit. A card number that is too short for the format
+            // is refused when it is tokenized.
             let fits = self.format.fits(*brand::lengths(*brand).end());
             fits.map_err(|format| BadSpec::Format { brand: *brand, format })?;
         }

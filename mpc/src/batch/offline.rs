@@ -23,10 +23,10 @@ pub struct BatchOffline {
     count: usize,
     group: u8,
     /// The state machines of the current group. Empty after completion or a fault.
-    running: Vec<Offline>,
+    machines: Vec<Offline>,
     completed: Vec<Presignature>,
     /// Buffered first messages of the next group. A faster peer cannot be further ahead than that.
-    early: BTreeMap<PartyIndex, Zeroizing<Vec<u8>>>,
+    early_messages: BTreeMap<PartyIndex, Zeroizing<Vec<u8>>>,
 }
 
 impl BatchOffline {
@@ -44,8 +44,8 @@ impl BatchOffline {
         if !(1..=SIGNATURES_MAX).contains(&count) {
             return Err(Fault::caller(Misuse::Count));
         }
-        let (running, completed, early) = Default::default();
-        let mut this = Self { session, signers: signers.clone(), count, group: 0, running, completed, early };
+        let (machines, completed, early_messages) = Default::default();
+        let mut this = Self { session, signers: signers.clone(), count, group: 0, machines, completed, early_messages };
         let outgoing = this.start_group(share, rng)?;
         Ok((this, outgoing))
     }
@@ -70,7 +70,7 @@ impl BatchOffline {
             Ok(outgoing) => Ok(Progress::Done(outgoing, Presignatures(std::mem::take(&mut self.completed)))),
             Err(fault @ Fault::Caller { .. }) => Err(fault),
             Err(fault) => {
-                (self.running, self.completed, self.early) = Default::default();
+                (self.machines, self.completed, self.early_messages) = Default::default();
                 Err(fault)
             }
         }
@@ -78,7 +78,7 @@ impl BatchOffline {
 
     /// The parties whose message for this round is missing. Empty when the batch is done or has failed.
     pub fn missing(&self) -> Vec<PartyIndex> {
-        self.running.first().map_or_else(Vec::new, Offline::missing)
+        self.machines.first().map_or_else(Vec::new, Offline::missing)
     }
 
     fn start_group<R: CryptoRng + ?Sized>(&mut self, share: &KeyShare, rng: &mut R) -> Result<Vec<Outgoing>, Fault> {
@@ -86,8 +86,8 @@ impl BatchOffline {
         let session = |index| if self.count == 1 { self.session } else { self.session.for_presignature(index) };
         let indices = (self.completed.len()..self.count).take(size);
         let started = indices.map(|index| Offline::start(share, &self.signers, session(index), rng));
-        let (running, outgoing) = started.collect::<Result<_, _>>()?;
-        self.running = running;
+        let (machines, outgoing) = started.collect::<Result<_, _>>()?;
+        self.machines = machines;
         self.merge(outgoing)
     }
 
@@ -99,12 +99,12 @@ impl BatchOffline {
         bytes: &[u8],
         rng: &mut R,
     ) -> Result<Vec<Outgoing>, Fault> {
-        let round = self.running.first().ok_or(Fault::caller(Misuse::Ended))?.round();
+        let round = self.machines.first().ok_or(Fault::caller(Misuse::Ended))?.round();
         let parts = self.accept(from, bytes).map_err(|what| Fault::Violation { culprit: from, round, what })?;
         let Some(parts) = parts else { return Ok(Vec::new()) };
-        let group_end = self.completed.len() + self.running.len();
+        let group_end = self.completed.len() + self.machines.len();
         let mut per_machine = Vec::new();
-        for (machine, part) in self.running.iter_mut().zip(parts) {
+        for (machine, part) in self.machines.iter_mut().zip(parts) {
             per_machine.push(match machine.message(share, from, part, rng)? {
                 Progress::Wait(outgoing) => outgoing,
                 Progress::Done(outgoing, presignature) => {
@@ -115,11 +115,11 @@ impl BatchOffline {
         }
         let mut outgoing = self.merge(per_machine)?;
         if self.completed.len() == self.count {
-            self.running.clear();
+            self.machines.clear();
         } else if self.completed.len() == group_end {
             self.group += 1;
             outgoing.extend(self.start_group(share, rng)?);
-            for (from, bytes) in std::mem::take(&mut self.early) {
+            for (from, bytes) in std::mem::take(&mut self.early_messages) {
                 outgoing.extend(self.advance(share, from, &bytes, rng)?);
             }
         }
@@ -137,14 +137,14 @@ impl BatchOffline {
         }
         let (group, rest) = bytes.split_first().ok_or(BadMessage::Malformed)?;
         if *group == self.group {
-            let parts = split(rest, self.running.len()).ok_or(BadMessage::Malformed)?;
+            let parts = split(rest, self.machines.len()).ok_or(BadMessage::Malformed)?;
             // Parts of different rounds would bring the machines out of step.
             return if wire::same_round(&parts) { Ok(Some(parts)) } else { Err(BadMessage::OutOfTurn) };
         }
-        if *group != self.group + 1 || self.completed.len() + self.running.len() == self.count {
+        if *group != self.group + 1 || self.completed.len() + self.machines.len() == self.count {
             return Err(BadMessage::OutOfTurn);
         }
-        match self.early.insert(from, Zeroizing::new(bytes.to_vec())) {
+        match self.early_messages.insert(from, Zeroizing::new(bytes.to_vec())) {
             None => Ok(None),
             Some(_) => Err(BadMessage::Duplicate),
         }

@@ -12,20 +12,20 @@ use std::collections::BTreeMap;
 use tally_domain::{DerivationPath, Digest};
 
 /// Maximum number of cached root keys, at 200 bytes each. The cache is cleared when it overflows.
-const ROOTS_MAX: usize = 1_024;
+const ROOT_CACHE_MAX: usize = 1_024;
 
 /// Cache of validated root points. Validation costs a scalar multiplication, and one signature derives several times.
-static ROOTS: Mutex<BTreeMap<Vec<u8>, VerifyingKey<Ed25519>>> = Mutex::new(BTreeMap::new());
+static ROOT_CACHE: Mutex<BTreeMap<Vec<u8>, VerifyingKey<Ed25519>>> = Mutex::new(BTreeMap::new());
 
 /// Refuses the identity, points with torsion and non-canonical encodings.
 fn read_root(bytes: &[u8]) -> Result<VerifyingKey<Ed25519>, Fault> {
-    let roots = || ROOTS.lock();
+    let roots = || ROOT_CACHE.lock();
     if let Some(root) = roots().get(bytes) {
         return Ok(*root);
     }
     let root = VerifyingKey::deserialize(bytes).map_err(|_| Fault::caller(Misuse::BadPublicKey))?;
     let mut roots = roots();
-    if roots.len() >= ROOTS_MAX {
+    if roots.len() >= ROOT_CACHE_MAX {
         roots.clear();
     }
     roots.insert(bytes.to_vec(), root);
@@ -41,14 +41,14 @@ pub(super) fn child(
     let root = read_root(public_key)?;
     let mut key = public_key.to_vec();
     let mut tweak = Ed25519ScalarField::zero();
-    let mut chain = *chain_code;
+    let mut current_chain_code = *chain_code;
     for step in path.steps() {
-        let (left, next) = hmac_step(&chain, &key, *step)?;
+        let (left, next_chain_code) = hmac_step(&current_chain_code, &key, *step)?;
         tweak += Scalar::<Ed25519>::from_bytes_mod_order(left);
         let point = root.to_element() + Ed25519Group::generator() * tweak;
         // The library refuses to serialise the identity point, which is not a valid key.
         key = Ed25519Group::serialize(&point).map_err(|_| Fault::caller(Misuse::NoSuchChild))?.to_vec();
-        chain = next;
+        current_chain_code = next_chain_code;
     }
-    Ok((key, Ed25519ScalarField::serialize(&tweak), chain))
+    Ok((key, Ed25519ScalarField::serialize(&tweak), current_chain_code))
 }

@@ -18,16 +18,16 @@ pub(super) fn child(
     let root = parse(public_key)?;
     let mut key = root;
     let mut tweak = Scalar::ZERO;
-    let mut chain = *chain_code;
+    let mut current_chain_code = *chain_code;
     for step in path.steps() {
-        let (left, next) = hmac_step(&chain, &encode(&key), *step)?;
+        let (left, next_chain_code) = hmac_step(&current_chain_code, &encode(&key), *step)?;
         // BIP-32 does not reduce the left half of the HMAC. If it is at least the group order, the child does not
         // exist.
         tweak += canonical_scalar(left)?;
         key = add_tweak(&root, &tweak)?;
-        chain = next;
+        current_chain_code = next_chain_code;
     }
-    Ok((key, tweak.to_repr().into(), chain))
+    Ok((key, tweak.to_repr().into(), current_chain_code))
 }
 
 /// Encodes the root key as a BIP-32 `xpub` of depth 0. Its holder can compute every address, and nothing else.
@@ -50,12 +50,13 @@ pub fn xpub(public_key: &[u8], chain_code: &Digest) -> Result<String, Fault> {
 /// # Errors
 /// [`Misuse::BadPublicKey`] when no point has that x; [`Misuse::NoSuchChild`] with a probability below 2^-127.
 pub fn output_key(internal: &[u8; 32], merkle_root: Option<&Digest>) -> Result<[u8; 32], Fault> {
-    let even = Option::<AffinePoint>::from(AffinePoint::decompact(&FieldBytes::from(*internal)));
-    let even = even.and_then(|point| PublicKey::from_affine(point).ok()).ok_or(Fault::caller(Misuse::BadPublicKey))?;
+    let even_y_point = Option::<AffinePoint>::from(AffinePoint::decompact(&FieldBytes::from(*internal)));
+    let even_y_point =
+        even_y_point.and_then(|point| PublicKey::from_affine(point).ok()).ok_or(Fault::caller(Misuse::BadPublicKey))?;
     let tag = Sha256::digest("TapTweak");
     let hash = Sha256::new().chain_update(tag).chain_update(tag).chain_update(internal);
     let hash = merkle_root.into_iter().fold(hash, |hash, root| hash.chain_update(root.as_bytes())).finalize();
-    Ok(x_only(&add_tweak(&even, &canonical_scalar(hash.into())?)?))
+    Ok(x_only(&add_tweak(&even_y_point, &canonical_scalar(hash.into())?)?))
 }
 
 pub(super) fn x_only(key: &PublicKey) -> [u8; 32] {

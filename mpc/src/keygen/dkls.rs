@@ -55,7 +55,7 @@ pub(crate) struct Reveals {
     threshold: Threshold,
     session: DkgSession<Secp256k1>,
     proof: ProofCommitment<Secp256k1>,
-    committed: BTreeMap<PartyIndex, BroadcastCommitments>,
+    commitments_by_party: BTreeMap<PartyIndex, BroadcastCommitments>,
     zero_share_commitments: Vec<TransmitInitZeroSharePhase2to4>,
     own_chain_code: BroadcastDerivationPhase3to4,
     echo: Digest,
@@ -94,7 +94,7 @@ struct Reveal {
 
 fn session(ctx: &PartyContext, threshold: Threshold) -> Result<DkgSession<Secp256k1>, Fault> {
     let parameters = Parameters::new(threshold.t(), threshold.n()).map_err(|_| Fault::Bug { what: "threshold" })?;
-    Ok(DkgSession::new(parameters, dkls::index(ctx.me)?, ctx.session.as_bytes().to_vec()))
+    Ok(DkgSession::new(parameters, dkls::library_index(ctx.me)?, ctx.session.as_bytes().to_vec()))
 }
 
 fn scalar(bytes: &[u8; 32]) -> Option<Scalar> {
@@ -114,9 +114,9 @@ pub(crate) fn start_with_share(
 
 pub(super) fn start(ctx: &PartyContext, threshold: Threshold) -> Result<(Fragments, Messages), Fault> {
     let session = session(ctx, threshold)?;
-    let all: Zeroizing<Vec<Scalar>> = Zeroizing::new(session.phase1());
+    let fragments: Zeroizing<Vec<Scalar>> = Zeroizing::new(session.phase1());
     let fragment = |to: PartyIndex| {
-        let scalar = all.get(usize::from(to.get()) - 1).ok_or(Fault::Bug { what: "no fragment for a party" })?;
+        let scalar = fragments.get(usize::from(to.get()) - 1).ok_or(Fault::Bug { what: "no fragment for a party" })?;
         Ok(Zeroizing::new(<[u8; 32]>::from(scalar.to_repr())))
     };
     let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| Ok(*fragment(to)?))?;
@@ -139,7 +139,8 @@ impl Commitments {
         mut session: DkgSession<Secp256k1>,
         fragments: &[Scalar],
     ) -> Result<(Self, Messages), Fault> {
-        let (proof, zero, chain_code) = session.phase2(fragments).map_err(|abort| dkls::fault(&abort, ctx.me, 1))?;
+        let (proof, zero, chain_code) =
+            session.phase2(fragments).map_err(|abort| dkls::classify_abort(&abort, ctx.me, 1))?;
         let all = BroadcastCommitments { proof: proof.commitment, chain_code: chain_code.cc_commitment };
         let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
             let zero = zero.iter().find(|z| z.parties.receiver.as_u8() == to.get());
@@ -150,10 +151,12 @@ impl Commitments {
 
     pub(crate) fn step(mut self, ctx: &PartyContext, bodies: &RoundMessages) -> Result<(Reveals, Messages), Fault> {
         let received = bodies.decode(|from, c: &Commitment| dkls::check_parties(&c.zero.parties, from, ctx.me))?;
-        let own = BroadcastCommitments { proof: self.proof.commitment, chain_code: self.chain_code.cc_commitment };
-        let committed: BTreeMap<_, _> = received.iter().map(|(p, c)| (*p, c.all)).chain([(ctx.me, own)]).collect();
-        let echo = echo_hash(ctx, 2, &committed)?;
-        let (zero, mul, chain_code) = self.session.phase3().map_err(|abort| dkls::fault(&abort, ctx.me, 2))?;
+        let own_broadcast =
+            BroadcastCommitments { proof: self.proof.commitment, chain_code: self.chain_code.cc_commitment };
+        let commitments_by_party: BTreeMap<_, _> =
+            received.iter().map(|(p, c)| (*p, c.all)).chain([(ctx.me, own_broadcast)]).collect();
+        let echo = echo_hash(ctx, 2, &commitments_by_party)?;
+        let (zero, mul, chain_code) = self.session.phase3().map_err(|abort| dkls::classify_abort(&abort, ctx.me, 2))?;
         let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
             let zero = zero.iter().find(|z| z.parties.receiver.as_u8() == to.get());
             let mul = mul.iter().find(|m| m.parties.receiver.as_u8() == to.get());
@@ -174,7 +177,7 @@ impl Commitments {
                 threshold,
                 session,
                 proof,
-                committed,
+                commitments_by_party,
                 zero_share_commitments: zero,
                 own_chain_code: chain_code,
                 echo,
@@ -197,37 +200,48 @@ impl Reveals {
         if received.values().any(|reveal| reveal.echo != self.echo.0) {
             return Err(Fault::Mismatch { round: 3, what: Disagreement::Broadcast });
         }
-        let revealed = self.hash_reveals(ctx, &received)?;
-        let mut committed = BTreeMap::new();
-        let mut opened = BTreeMap::new();
-        for (party, c) in &self.committed {
-            let sender_index = dkls::index(*party)?;
-            committed.insert(sender_index, BroadcastDerivationPhase2to4 { sender_index, cc_commitment: c.chain_code });
+        let reveals_hash = self.hash_reveals(ctx, &received)?;
+        let mut commitments_by_party = BTreeMap::new();
+        let mut chain_code_openings = BTreeMap::new();
+        for (party, c) in &self.commitments_by_party {
+            let sender_index = dkls::library_index(*party)?;
+            commitments_by_party
+                .insert(sender_index, BroadcastDerivationPhase2to4 { sender_index, cc_commitment: c.chain_code });
         }
-        opened.insert(dkls::index(ctx.me)?, self.own_chain_code);
+        chain_code_openings.insert(dkls::library_index(ctx.me)?, self.own_chain_code);
         let mut proofs = vec![self.proof];
         let (mut zero, mut mul) = (Vec::new(), Vec::new());
         for (from, reveal) in received {
-            let index = dkls::index(from)?;
-            let commitment = self.committed.get(&from).ok_or(Fault::Bug { what: "no commitment of a peer" })?.proof;
+            let index = dkls::library_index(from)?;
+            let commitment =
+                self.commitments_by_party.get(&from).ok_or(Fault::Bug { what: "no commitment of a peer" })?.proof;
             proofs.push(ProofCommitment { index, proof: reveal.proof, commitment });
             let (aux_chain_code, cc_salt) = (reveal.chain_code, reveal.chain_code_salt);
-            opened.insert(index, BroadcastDerivationPhase3to4 { sender_index: index, aux_chain_code, cc_salt });
+            chain_code_openings
+                .insert(index, BroadcastDerivationPhase3to4 { sender_index: index, aux_chain_code, cc_salt });
             zero.push(reveal.zero);
             mul.push(reveal.mul);
         }
         let (mut party, group) = self
             .session
-            .phase4(&proofs, &self.zero_share_commitments, &zero, &mul, &committed, &opened, |_| String::new())
-            .map_err(|abort| dkls::fault(&abort, ctx.me, 3))?;
-        let public_share = |p| group.verifying_share(dkls::index(p)?).map_or_else(no_share, point_bytes);
+            .phase4(
+                &proofs,
+                &self.zero_share_commitments,
+                &zero,
+                &mul,
+                &commitments_by_party,
+                &chain_code_openings,
+                |_| String::new(),
+            )
+            .map_err(|abort| dkls::classify_abort(&abort, ctx.me, 3))?;
+        let public_share = |p| group.verifying_share(dkls::library_index(p)?).map_or_else(no_share, point_bytes);
         let public = KeyPublic {
             scheme: Scheme::EcdsaSecp256k1,
             threshold: self.threshold,
             public_key: point_bytes(&party.pk)?,
             public_shares: self.threshold.parties().map(public_share).collect::<Result<_, _>>()?,
         };
-        let mut broadcasts = vec![self.echo, revealed];
+        let mut broadcasts = vec![self.echo, reveals_hash];
         if let Some(existing) = existing {
             if public != existing.public {
                 return Err(Fault::Mismatch { round: 3, what: Disagreement::PublicKey });
@@ -243,9 +257,9 @@ impl Reveals {
     /// Hashes the values that each party revealed to all others.
     fn hash_reveals(&self, ctx: &PartyContext, received: &BTreeMap<PartyIndex, Reveal>) -> Result<Digest, Fault> {
         let (chain_code, salt) = (&self.own_chain_code.aux_chain_code, &self.own_chain_code.cc_salt);
-        let own = (&self.proof.proof, chain_code, salt);
+        let own_broadcast = (&self.proof.proof, chain_code, salt);
         let others = received.iter().map(|(p, r)| (*p, (&r.proof, &r.chain_code, &r.chain_code_salt)));
-        echo_hash(ctx, 3, &others.chain([(ctx.me, own)]).collect())
+        echo_hash(ctx, 3, &others.chain([(ctx.me, own_broadcast)]).collect())
     }
 }
 

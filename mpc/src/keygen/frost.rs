@@ -57,10 +57,10 @@ pub(super) fn start<C: Suite, R: CryptoRng + ?Sized>(
     let mut entropy = [0; 32];
     rng.fill_bytes(&mut entropy);
     let (secret, package) = dkg::part1(frost::identifier(ctx.me)?, n, t, RngCompat(rng))
-        .map_err(|e| frost::fault(&e, 1, Disagreement::PublicKey))?;
-    let own = Commitment { package, entropy };
-    let messages = Messages::per_receiver(ctx.peers.iter().copied(), |_| Ok(&own))?;
-    Ok((Commitments { threshold, secret, own_commitment: own }, messages))
+        .map_err(|e| frost::classify_error(&e, 1, Disagreement::PublicKey))?;
+    let own_commitment = Commitment { package, entropy };
+    let messages = Messages::per_receiver(ctx.peers.iter().copied(), |_| Ok(&own_commitment))?;
+    Ok((Commitments { threshold, secret, own_commitment }, messages))
 }
 
 impl<C: Suite> Commitments<C> {
@@ -80,7 +80,7 @@ impl<C: Suite> Commitments<C> {
             .map(|(from, c)| Ok((frost::identifier(from)?, c.package)))
             .collect::<Result<_, Fault>>()?;
         let (secret, outgoing) =
-            dkg::part2(self.secret, &packages).map_err(|e| frost::fault(&e, 1, Disagreement::PublicKey))?;
+            dkg::part2(self.secret, &packages).map_err(|e| frost::classify_error(&e, 1, Disagreement::PublicKey))?;
         let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
             let package = outgoing.get(&frost::identifier(to)?).ok_or(Fault::Bug { what: "no package for a peer" })?;
             Ok(Share { echo: echo.0, package: package.clone() })
@@ -99,7 +99,7 @@ impl<C: Suite> Shares<C> {
             .into_iter()
             .map(|(from, share)| Ok((frost::identifier(from)?, share.package)))
             .collect::<Result<_, Fault>>()?;
-        let mismatch = |e| frost::fault(&e, 2, Disagreement::PublicKey);
+        let mismatch = |e| frost::classify_error(&e, 2, Disagreement::PublicKey);
         let (key, group) = dkg::part3(&self.secret, &self.packages, &shares).map_err(mismatch)?;
         let public_share = |party: PartyIndex| {
             let share = group.verifying_shares().get(&frost::identifier(party)?);
@@ -121,9 +121,10 @@ impl<C: Suite> Shares<C> {
 fn chain_code<C: Suite>(
     ctx: &PartyContext,
     received: &BTreeMap<PartyIndex, Commitment<C>>,
-    own: &Commitment<C>,
+    own_commitment: &Commitment<C>,
 ) -> Digest {
-    let all: BTreeMap<_, _> = received.iter().map(|(from, c)| (*from, c)).chain([(ctx.me, own)]).collect();
+    let by_party: BTreeMap<_, _> =
+        received.iter().map(|(from, c)| (*from, c)).chain([(ctx.me, own_commitment)]).collect();
     let start = TaggedHash::new("tally/v1/chain-code").field(ctx.session.as_bytes());
-    all.into_iter().fold(start, |hash, (from, c)| hash.number(u64::from(from.get())).field(&c.entropy)).finish()
+    by_party.into_iter().fold(start, |hash, (from, c)| hash.number(u64::from(from.get())).field(&c.entropy)).finish()
 }

@@ -61,10 +61,11 @@ pub(crate) struct Material {
 pub(crate) fn start(ctx: &PartyContext, party: &Party<Secp256k1>) -> Result<(Commitments, Messages), Fault> {
     let data = SignData {
         sign_id: ctx.session.as_bytes().to_vec(),
-        counterparties: ctx.peers.iter().map(|p| dkls::index(*p)).collect::<Result<_, _>>()?,
+        counterparties: ctx.peers.iter().map(|p| dkls::library_index(*p)).collect::<Result<_, _>>()?,
         message_hash: [0; 32],
     };
-    let (unique, peer_state, transmit) = party.sign_phase1(&data).map_err(|abort| dkls::fault(&abort, ctx.me, 1))?;
+    let (unique, peer_state, transmit) =
+        party.sign_phase1(&data).map_err(|abort| dkls::classify_abort(&abort, ctx.me, 1))?;
     let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
         let message = transmit.iter().find(|m| m.parties.receiver.as_u8() == to.get());
         message.ok_or(Fault::Bug { what: "no message for a peer" })
@@ -133,7 +134,7 @@ fn run_check<T>(
         let culprit = senders.first().copied().filter(|_| senders.len() == 1);
         return Err(Fault::Crashed { culprit, round });
     };
-    outcome.map_err(|abort| dkls::fault(&abort, me, round))
+    outcome.map_err(|abort| dkls::classify_abort(&abort, me, round))
 }
 
 /// Validates lengths and indices before the library sees them (S-3.21). Detecting a wrong length uses no secret, so it
@@ -141,10 +142,10 @@ fn run_check<T>(
 fn check_products(m: &TransmitPhase2to3<Secp256k1>, from: PartyIndex, me: PartyIndex) -> Result<(), BadMessage> {
     dkls::check_parties(&m.parties, from, me)?;
     let MulDataToReceiver { vector_of_tau, verify_u, gamma_sender, .. } = &m.mul_transmit;
-    let tau = vector_of_tau.len() == usize::from(OT_WIDTH)
+    let tau_is_valid = vector_of_tau.len() == usize::from(OT_WIDTH)
         && vector_of_tau.iter().all(|row| row.len() == usize::from(BATCH_SIZE));
-    let rest = [verify_u.len(), gamma_sender.len()] == [usize::from(L); 2] && m.salt.len() == SALT_BYTES;
-    if tau && rest { Ok(()) } else { Err(BadMessage::Malformed) }
+    let lengths_are_valid = [verify_u.len(), gamma_sender.len()] == [usize::from(L); 2] && m.salt.len() == SALT_BYTES;
+    if tau_is_valid && lengths_are_valid { Ok(()) } else { Err(BadMessage::Malformed) }
 }
 
 #[cfg(test)]

@@ -76,7 +76,8 @@ impl<C: Suite> Commitment<C> {
     }
 
     fn to_bytes(self) -> Result<Vec<u8>, Fault> {
-        let bytes = |c: NonceCommitment<C>| c.serialize().map_err(|e| frost::fault(&e, 1, Disagreement::Input));
+        let bytes =
+            |c: NonceCommitment<C>| c.serialize().map_err(|e| frost::classify_error(&e, 1, Disagreement::Input));
         Ok([bytes(self.hiding)?, bytes(self.binding)?].concat())
     }
 }

@@ -24,7 +24,7 @@ struct Partial<'a> {
 /// The commitment list and key that this signer used. The other partials are expected to use the same.
 pub(crate) struct Cached<C: Suite> {
     list: CommitmentList<C>,
-    encoded: Vec<u8>,
+    encoded_list: Vec<u8>,
     keys: PublicKeyPackage<C>,
 }
 
@@ -51,13 +51,13 @@ pub(super) fn partial<C: Suite>(
     let package = frost::signing_share(secret.package(), &task.derived)?;
     // The library checks that the list contains our own commitments unchanged.
     let list = material.list();
-    let signing = SigningPackage::new(list.to_library()?, &task.input.message);
-    let share = round2::sign(&signing, &material.nonces, &package)
-        .map_err(|e| frost::fault(&e, task.round(), Disagreement::Input))?;
-    let encoded = wire::encode(&list)?.to_vec();
-    let bytes = task.add_header(&[&task.context.0, encoded.as_slice(), &share.serialize()].concat())?;
+    let signing_package = SigningPackage::new(list.to_library()?, &task.input.message);
+    let share = round2::sign(&signing_package, &material.nonces, &package)
+        .map_err(|e| frost::classify_error(&e, task.round(), Disagreement::Input))?;
+    let encoded_list = wire::encode(&list)?.to_vec();
+    let bytes = task.add_header(&[&task.context.0, encoded_list.as_slice(), &share.serialize()].concat())?;
     let keys = secret.public(&task.key)?.clone();
-    Ok((bytes, C::wrap_cached(Cached { list, encoded, keys })))
+    Ok((bytes, C::wrap_cached(Cached { list, encoded_list, keys })))
 }
 
 pub(super) fn check_encoding<C: Suite>(
@@ -68,7 +68,7 @@ pub(super) fn check_encoding<C: Suite>(
 ) -> Result<(), Fault> {
     let partial = Partial::read(task, from, bytes)?;
     match cached {
-        Some(cached) if cached.encoded == partial.list => Ok(()),
+        Some(cached) if cached.encoded_list == partial.list => Ok(()),
         _ => partial.read_list::<C>(task, from).map(drop),
     }
 }
@@ -81,14 +81,14 @@ pub(super) fn combine<C: Suite>(
     let partials = partials.iter().map(|(from, bytes)| Ok((*from, Partial::read(task, *from, bytes)?)));
     let partials: BTreeMap<_, _> = partials.collect::<Result<_, Fault>>()?;
     let (from, first) = partials.iter().next().ok_or(Fault::caller(Misuse::MissingSigner))?;
-    let same = |p: &Partial<'_>| *p.context == task.context.0 && p.list == first.list;
-    if !partials.values().all(same) {
+    let matches_first = |p: &Partial<'_>| *p.context == task.context.0 && p.list == first.list;
+    if !partials.values().all(matches_first) {
         // A partial was made for another input or list. The first partial may be the dishonest one, so nobody is
         // blamed.
         return Err(task.mismatch(Disagreement::Input));
     }
     let (list, keys) = match cached {
-        Some(cached) if cached.encoded == first.list => (cached.list.clone(), cached.keys.clone()),
+        Some(cached) if cached.encoded_list == first.list => (cached.list.clone(), cached.keys.clone()),
         _ => (first.read_list(task, *from)?, frost::public_keys(&task.key)?),
     };
     if !list.0.keys().copied().eq(task.signers.iter()) {
@@ -100,10 +100,10 @@ pub(super) fn combine<C: Suite>(
         let share = share.map_err(|_| task.violation(*party, BadMessage::Malformed))?;
         shares.insert(frost::identifier(*party)?, share);
     }
-    let signing = SigningPackage::new(list.to_library()?, &task.input.message);
+    let signing_package = SigningPackage::new(list.to_library()?, &task.input.message);
     let keys = frost::signing_public::<C>(keys, &task.derived)?;
-    let signature = frost_core::aggregate(&signing, &shares, &keys)
-        .map_err(|e| frost::fault(&e, task.round(), Disagreement::Signature))?;
+    let signature = frost_core::aggregate(&signing_package, &shares, &keys)
+        .map_err(|e| frost::classify_error(&e, task.round(), Disagreement::Signature))?;
     let bytes = signature.serialize().map_err(|_| task.mismatch(Disagreement::Signature))?;
     Ok(C::signature(bytes.try_into().map_err(|_| Fault::Bug { what: "length of a signature" })?))
 }

@@ -10,7 +10,7 @@ use crate::keygen::echo;
 use crate::machine::{PartyContext, RoundMessages};
 use crate::share::KeyPublic;
 use crate::sharing::{
-    Polynomial, SecretScalar, committed_at, lagrange, point_bytes, read_point, read_secret, secret, sum,
+    Polynomial, SecretScalar, evaluate_commitment, lagrange, point_bytes, read_point, read_secret, secret, sum,
     times_generator,
 };
 use frost_core::{Element, Group as _};
@@ -63,21 +63,23 @@ pub(super) fn receive<C: Suite>(
         if dealing.is_some() == plan.dealers.contains_key(&from) { Ok(()) } else { Err(BadMessage::Malformed) }
     })?;
     received.insert(ctx.me, own_dealing);
-    let mut joint = vec![C::Group::identity(); usize::from(plan.to.t())];
+    let mut joint_commitment = vec![C::Group::identity(); usize::from(plan.to.t())];
     let (mut terms, mut broadcasts) = (Vec::with_capacity(plan.dealers.len()), Vec::new());
     for (dealer, old_index) in &plan.dealers {
         let dealing = received.remove(dealer).flatten().ok_or(Fault::Bug { what: "no dealing of a dealer" })?;
         let (commitment, term) = check::<C>(plan, &dealing, (*dealer, *old_index), ctx.me)?;
-        joint.iter_mut().zip(commitment).for_each(|(sum, point)| *sum = *sum + point);
+        joint_commitment.iter_mut().zip(commitment).for_each(|(sum, point)| *sum = *sum + point);
         terms.push(term);
         broadcasts.push((*dealer, dealing.commitment.concat()));
     }
     let mismatch = Fault::Mismatch { round: 1, what: Disagreement::PublicKey };
     // With a highest coefficient of zero, fewer than t shares would give the key.
-    if joint.first().copied() != read_point::<C>(&plan.from.public_key) || joint.last() == Some(&C::Group::identity()) {
+    if joint_commitment.first().copied() != read_point::<C>(&plan.from.public_key)
+        || joint_commitment.last() == Some(&C::Group::identity())
+    {
         return Err(mismatch);
     }
-    let public_share = |party| point_bytes::<C>(committed_at::<C>(&joint, party)?).ok_or(mismatch);
+    let public_share = |party| point_bytes::<C>(evaluate_commitment::<C>(&joint_commitment, party)?).ok_or(mismatch);
     let public_shares = plan.to.parties().map(public_share).collect::<Result<_, _>>()?;
     Ok(NewShare {
         share: SecretBytes::new(sum(&terms).serialize()),
@@ -100,14 +102,14 @@ fn check<C: Suite>(
     let points = dealing.commitment.iter().map(|point| read_point::<C>(point));
     let commitment = points.collect::<Option<Vec<_>>>().ok_or(malformed)?;
     let term = read_secret::<C>(&dealing.term).map_err(|_| malformed)?;
-    let old_share = KeyPublic::from_record(&plan.from).share_of(old_index).and_then(read_point::<C>);
+    let old_share = KeyPublic::from_record(&plan.from).public_share(old_index).and_then(read_point::<C>);
     let old_share = old_share.ok_or(Fault::caller(Misuse::BadPublicKey))?;
-    let cheat = |what| Fault::Malicious { culprit: dealer, round: 1, what };
+    let malicious_dealer = |what| Fault::Malicious { culprit: dealer, round: 1, what };
     if commitment.first() != Some(&(old_share * lagrange::<C>(plan.dealers.values().copied(), old_index)?)) {
-        return Err(cheat(FailedCheck::ConstantTerm));
+        return Err(malicious_dealer(FailedCheck::ConstantTerm));
     }
-    if times_generator(&term) != committed_at::<C>(&commitment, me)? {
-        return Err(cheat(FailedCheck::SecretShare));
+    if times_generator(&term) != evaluate_commitment::<C>(&commitment, me)? {
+        return Err(malicious_dealer(FailedCheck::SecretShare));
     }
     Ok((commitment, term))
 }

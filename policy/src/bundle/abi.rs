@@ -51,13 +51,13 @@ struct Artifact {
 }
 
 /// Returns `NAME` if the path has the form `abi/NAME.json`.
-pub(crate) fn name_of(path: &str) -> Option<String> {
+pub(crate) fn name_from_path(path: &str) -> Option<String> {
     valid_name(path.strip_prefix("abi/")?.strip_suffix(".json")?)
 }
 
 /// All ABIs of a bundle.
 pub(super) fn load_all(files: &BTreeMap<String, Vec<u8>>) -> Result<Abis, BundleError> {
-    let named = files.keys().filter_map(|path| Some((path, name_of(path)?)));
+    let named = files.keys().filter_map(|path| Some((path, name_from_path(path)?)));
     named.map(|(path, name)| Ok((name, Abi::load(path, parse::text(files, path)?)?))).collect()
 }
 
@@ -125,7 +125,11 @@ impl Function {
         if types.len() != given.len() {
             return None;
         }
-        let values = types.iter().zip(given).map(|(of, text)| of.coerce_str(text).ok()).collect::<Option<Vec<_>>>()?;
+        let values = types
+            .iter()
+            .zip(given)
+            .map(|(sol_type, text)| sol_type.coerce_str(text).ok())
+            .collect::<Option<Vec<_>>>()?;
         self.codec.abi_encode_input(&values).ok()
     }
 }

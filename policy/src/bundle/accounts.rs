@@ -37,9 +37,9 @@ impl AccountIndex {
         let mut index = Self::default();
         if edition < Edition::Two {
             let payment_fields = EDITION_TWO_FIELDS.into_iter().map(|field| ("payment", field));
-            let mut newer = payment_fields.chain(EXACT_FIELDS.into_iter().map(|field| ("tx", field)));
-            let used_field =
-                newer.find(|(record, field)| rules.list().iter().any(|rule| reads_field(&rule.ast, record, field)));
+            let mut edition_two_fields = payment_fields.chain(EXACT_FIELDS.into_iter().map(|field| ("tx", field)));
+            let used_field = edition_two_fields
+                .find(|(record, field)| rules.list().iter().any(|rule| reads_field(&rule.ast, record, field)));
             let edition_error = |(_, field)| Err(error(files, POLICY, field, Problem::FieldNeedsEditionTwo { field }));
             return used_field.map_or(Ok(index), edition_error);
         }
@@ -100,8 +100,8 @@ impl AccountIndex {
     /// Returns every identifier of an account's bank: those from the payment file, and each BIC in the rules that
     /// matches the bank code in the account's IBAN.
     pub(crate) fn banks(&self, account: &Account, given: Option<&Agent>) -> BTreeSet<String> {
-        let by_letters = self.banks.iter().filter(|bic| account.matches_bic(bic)).cloned();
-        account.banks(given).into_iter().chain(by_letters).collect()
+        let matching_bics = self.banks.iter().filter(|bic| account.matches_bic(bic)).cloned();
+        account.banks(given).into_iter().chain(matching_bics).collect()
     }
 
     /// Returns the other identifiers in the bundle that may refer to the same account.
@@ -122,7 +122,7 @@ fn error(files: &Files, file: &str, found: &str, problem: Problem) -> BundleErro
 
 /// Whether a rule refers to this field of a record.
 fn reads_field(rule: &Value, record: &str, field: &str) -> bool {
-    let attr = |of: &Value| of.get("attr").and_then(Value::as_str).map(str::to_owned);
+    let attr = |expression: &Value| expression.get("attr").and_then(Value::as_str).map(str::to_owned);
     let is_match = attr(rule).as_deref() == Some(field)
         && rule.get("left").and_then(|left| left.get(".")).and_then(attr).as_deref() == Some(record);
     is_match

@@ -97,9 +97,9 @@ impl Assets {
                 return Err(source.error(&row.symbol, Problem::DuplicateAsset { value }));
             }
             if assets.insert((chain, asset), Asset { symbol, decimals, is_nft: row.items }).is_some() {
-                let at = row.contract.as_ref().unwrap_or(&row.chain);
-                let value = at.get_ref().clone();
-                return Err(source.error(at, Problem::Duplicate { what: "contract or native coin of", value }));
+                let setting = row.contract.as_ref().unwrap_or(&row.chain);
+                let value = setting.get_ref().clone();
+                return Err(source.error(setting, Problem::Duplicate { what: "contract or native coin of", value }));
             }
             // These are two assets on chain but one to users, so their amounts add up in whole units.
             if let Some((also, erc20_asset)) = erc20_interface(&source, row, warnings)? {
@@ -174,7 +174,7 @@ impl Assets {
     }
 
     /// The decimals of a symbol, on each chain that has it.
-    pub(crate) fn decimals_of(&self, symbol: &str) -> impl Iterator<Item = u8> {
+    pub(crate) fn decimals_per_chain(&self, symbol: &str) -> impl Iterator<Item = u8> {
         self.0.values().filter(move |a| a.symbol == symbol).map(|a| a.decimals)
     }
 
@@ -237,8 +237,8 @@ fn erc20_interface<'a>(
     let (also, decimals) = match (&row.also, &row.also_decimals) {
         (None, None) => return Ok(None),
         (Some(also), Some(decimals)) if row.contract.is_none() => (also, decimals),
-        (Some(at), _) => return Err(source.error(at, Problem::InvalidAlso)),
-        (None, Some(at)) => return Err(source.error(at, Problem::InvalidAlso)),
+        (Some(setting), _) => return Err(source.error(setting, Problem::InvalidAlso)),
+        (None, Some(setting)) => return Err(source.error(setting, Problem::InvalidAlso)),
     };
     if warnings.edition() < Edition::Two {
         return Err(source.error(also, Problem::NeedsEditionTwo { what: "`also`" }));

@@ -37,7 +37,7 @@ const PASSKEY_FIELD_FORM: &str = "copy it unchanged from the console's passkey e
 #[derive(Debug, Clone)]
 pub struct Console {
     /// The cluster's WebAuthn relying party, with the console URLs of the nodes in the roster.
-    pub party: Arc<RelyingParty>,
+    pub relying_party: Arc<RelyingParty>,
     /// The enrolled passkeys, in file order.
     pub passkeys: Vec<EnrolledPasskey>,
     /// The view rules, in file order.
@@ -119,7 +119,7 @@ impl Console {
             .used_keys
             .extend(holders.groups.approvers().flat_map(|(_, person)| &person.keys).map(ToString::to_string));
         let passkeys = rows.passkey.iter().map(|row| holders.enrol(&source, row, &party)).collect::<Result<_, _>>()?;
-        Ok(Self { party, passkeys, views, declared_urls })
+        Ok(Self { relying_party: party, passkeys, views, declared_urls })
     }
 }
 
@@ -153,7 +153,7 @@ impl PasskeyHolders<'_> {
                 return Err(source.error(at, Problem::Duplicate { what, value }));
             }
         }
-        if let Some(group) = self.groups.device_bound_group_of(&approver).filter(|_| passkey.synced) {
+        if let Some(group) = self.groups.device_bound_group(&approver).filter(|_| passkey.synced) {
             return Err(source.error(&row.synced, Problem::SyncedPasskey { person: name.clone(), group: group.into() }));
         }
         if row.admin && !self.admins.enrol(name, &passkey) {
@@ -202,8 +202,9 @@ fn domain(text: &str) -> Option<String> {
         let plain = label.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
         plain && (1..=63).contains(&label.len())
     };
-    let is_named = text.rsplit('.').next().is_some_and(|last| last.starts_with(|c: char| c.is_ascii_lowercase()));
-    (is_named && text.len() <= 253 && text.split('.').all(is_label)).then(|| text.to_owned())
+    let has_alphabetic_tld =
+        text.rsplit('.').next().is_some_and(|last| last.starts_with(|c: char| c.is_ascii_lowercase()));
+    (has_alphabetic_tld && text.len() <= 253 && text.split('.').all(is_label)).then(|| text.to_owned())
 }
 
 /// Whether a text is an origin exactly as browsers write it (RFC 6454, section 6.2), and may use passkeys of `rp_id`.

@@ -65,11 +65,11 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
         contracts: &contracts,
         risk_providers: &providers,
         approvers: &groups,
-        keys: KeyNames::default().with(limits.iter().filter_map(|limit| limit.scope.key.as_deref())),
+        keys: KeyNames::default().with_names(limits.iter().filter_map(|limit| limit.scope.key.as_deref())),
         warnings: &warnings,
     };
     let rules = Rules::load(POLICY, policy, &vocabulary.schema, &definitions)?;
-    let keys = definitions.keys.with(rules.keys());
+    let keys = definitions.keys.with_names(rules.keys());
     if files.contains_key(LIMITS) {
         limits::check_keys(LIMITS, parse::text(files, LIMITS)?, &keys, &rules, &warnings)?;
     }
@@ -143,8 +143,9 @@ fn check_files(files: &Files) -> Result<(), BundleError> {
         return Err(BundleError::in_file("bundle", problem));
     }
     let fixed = [POLICY, ASSETS, ROSTER, BUNDLE, LIMITS, GROUPS, CONTRACTS, NETWORKS, SOURCES, CONSOLE];
-    let named =
-        |path: &str| lists::name_of(path).or_else(|| case_file_name(path)).or_else(|| abi::name_of(path)).is_some();
+    let named = |path: &str| {
+        lists::name_from_path(path).or_else(|| case_file_name(path)).or_else(|| abi::name_from_path(path)).is_some()
+    };
     let is_known = |path: &str| fixed.contains(&path) || named(path);
     match files.keys().find(|path| !is_known(path)) {
         Some(unknown) if is_stray_file(unknown) => Err(BundleError::in_file(unknown, Problem::StrayFile)),

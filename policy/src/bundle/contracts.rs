@@ -96,7 +96,7 @@ impl Contracts {
         }
         let (mut contracts, mut names, mut functions) = (BTreeMap::new(), BTreeSet::new(), 0);
         for row in &rows.contract {
-            let (at, contract) = read(&source, row, abis, assets, warnings)?;
+            let (location, contract) = read(&source, row, abis, assets, warnings)?;
             functions += contract.abi.functions().count();
             if functions > FUNCTIONS_MAX {
                 let problem = Problem::TooLarge { what: "the number of functions", limit: FUNCTIONS_MAX };
@@ -106,7 +106,7 @@ impl Contracts {
                 let value = contract.name;
                 return Err(source.error(&row.name, Problem::Duplicate { what: "contract", value }));
             }
-            if contracts.insert(at, contract).is_some() {
+            if contracts.insert(location, contract).is_some() {
                 let value = row.address.get_ref().clone();
                 return Err(source.error(&row.address, Problem::Duplicate { what: "address", value }));
             }
@@ -127,7 +127,7 @@ impl Contracts {
         };
         // Try the whole data first: an argument may end with the same bytes as an attribution.
         let attributed = || {
-            let (length, to) = call.attributed.as_ref()?;
+            let (length, to) = call.attribution.as_ref()?;
             Some((function.decode(call.input.get(..*length)?).ok()?, to.as_str()))
         };
         let read = function.decode(&call.input).map(|args| (args, "")).or_else(|why| attributed().ok_or(why));
@@ -158,11 +158,11 @@ impl Contracts {
     /// The kind of the argument at that path, for each function that has one.
     pub(crate) fn arguments(&self, path: &[&str]) -> Vec<&ArgType> {
         let functions = self.0.values().flat_map(|contract| contract.abi.functions());
-        functions.filter_map(|function| kind_at(&function.args, path)).collect()
+        functions.filter_map(|function| argument_type_at(&function.args, path)).collect()
     }
 
     /// Each contract, and the number of its functions that can be decoded.
-    pub(crate) fn sizes(&self) -> BTreeMap<String, usize> {
+    pub(crate) fn function_counts(&self) -> BTreeMap<String, usize> {
         self.0.values().map(|c| (c.name.clone(), c.abi.functions().count())).collect()
     }
 
@@ -204,8 +204,8 @@ fn read(
         return Err(source.error(&row.address, Problem::Value { what: "contract", given: address, want }));
     }
     let hint = "ABIs are the files abi/*.json of the bundle";
-    let unknown = |of: &Spanned<String>, what, hint| {
-        source.error(of, Problem::UnknownName { what, name: of.get_ref().clone(), known: hint })
+    let unknown = |setting: &Spanned<String>, what, hint| {
+        source.error(setting, Problem::UnknownName { what, name: setting.get_ref().clone(), known: hint })
     };
     let mut abi = abis.get(row.abi.get_ref()).cloned().ok_or_else(|| unknown(&row.abi, "ABI", hint))?;
     for (path, symbol) in &row.amounts {
@@ -220,10 +220,10 @@ fn read(
     Ok(((chain, address), Contract { name, abi }))
 }
 
-fn kind_at<'a>(fields: &'a [(String, ArgType)], path: &[&str]) -> Option<&'a ArgType> {
+fn argument_type_at<'a>(fields: &'a [(String, ArgType)], path: &[&str]) -> Option<&'a ArgType> {
     let (name, rest) = path.split_first()?;
     match fields.iter().find(|(field, _)| field == name)? {
-        (_, ArgType::Record(inner)) if !rest.is_empty() => kind_at(inner, rest),
+        (_, ArgType::Record(inner)) if !rest.is_empty() => argument_type_at(inner, rest),
         (_, kind) => rest.is_empty().then_some(kind),
     }
 }

@@ -129,14 +129,14 @@ impl Groups {
     }
 
     /// The groups that an approver belongs to.
-    pub(crate) fn groups_of(&self, approver: &ApproverName) -> BTreeSet<String> {
+    pub(crate) fn groups_containing(&self, approver: &ApproverName) -> BTreeSet<String> {
         self.groups.iter().filter(|(_, members)| members.contains(approver)).map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns one of the approver's groups that forbids synced passkeys.
-    pub(super) fn device_bound_group_of(&self, approver: &ApproverName) -> Option<&str> {
-        let has = |group: &&String| self.group(group).is_some_and(|members| members.contains(approver));
-        self.device_bound.iter().find(has).map(String::as_str)
+    pub(super) fn device_bound_group(&self, approver: &ApproverName) -> Option<&str> {
+        let contains_approver = |group: &&String| self.group(group).is_some_and(|members| members.contains(approver));
+        self.device_bound.iter().find(contains_approver).map(String::as_str)
     }
 
     /// Looks up an approver by name.

@@ -13,7 +13,7 @@ pub(crate) struct KeyNames(BTreeMap<String, usize>);
 
 impl KeyNames {
     /// Returns a copy with more names added.
-    pub(crate) fn with<'a>(&self, more: impl IntoIterator<Item = &'a str>) -> Self {
+    pub(crate) fn with_names<'a>(&self, more: impl IntoIterator<Item = &'a str>) -> Self {
         let mut names = self.0.clone();
         for name in more {
             *names.entry(name.to_owned()).or_default() += 1;

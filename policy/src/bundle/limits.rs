@@ -233,7 +233,7 @@ impl Reader<'_> {
 
     fn scope(&self, row: &LimitToml) -> Result<Scope, BundleError> {
         let Definitions { roster, lists, assets, vocabulary, warnings } = self.definitions;
-        let named = |given: &Option<Spanned<String>>, what, hint, exists: &dyn Fn(&str) -> bool| match given {
+        let known_name = |given: &Option<Spanned<String>>, what, hint, exists: &dyn Fn(&str) -> bool| match given {
             Some(given) if !exists(given.get_ref()) => {
                 let problem = Problem::UnknownName { what, name: given.get_ref().clone(), known: hint };
                 Err(self.source.error(given, problem))
@@ -248,8 +248,8 @@ impl Reader<'_> {
         Ok(Scope {
             key: optional(&row.key, "key name", NAME_FORM, valid_name)?,
             domain: optional(&row.domain, "token domain name", NAME_FORM, valid_name)?,
-            client: named(&row.client, "client", "clients are defined in roster.toml", &is_client)?,
-            asset: named(
+            client: known_name(&row.client, "client", "clients are defined in roster.toml", &is_client)?,
+            asset: known_name(
                 &row.asset,
                 "asset with decimals",
                 "a limit can count assets from assets.toml and ISO 4217 currencies",
@@ -261,10 +261,10 @@ impl Reader<'_> {
                 }
                 _ => optional(&row.to, "bank account", ACCOUNT_FORM, account)?,
             },
-            list: named(&row.list, "list", "lists are the files lists/*.txt of the bundle", &|name| {
+            list: known_name(&row.list, "list", "lists are the files lists/*.txt of the bundle", &|name| {
                 lists.contains_key(name)
             })?,
-            action: named(&row.action, "action", "actions are defined in the schema, such as `sign`", &|name| {
+            action: known_name(&row.action, "action", "actions are defined in the schema, such as `sign`", &|name| {
                 vocabulary.has_action(name)
             })?,
         })
@@ -301,7 +301,7 @@ impl Reader<'_> {
 
 /// The decimals in which an asset is counted: the most that it has on any chain, so that every amount is exact.
 fn decimals(assets: &Assets, symbol: &str) -> Option<u8> {
-    assets.decimals_of(symbol).chain(Currency::parse(symbol).map(Currency::decimals)).max()
+    assets.decimals_per_chain(symbol).chain(Currency::parse(symbol).map(Currency::decimals)).max()
 }
 
 fn account(text: &str) -> Option<String> {

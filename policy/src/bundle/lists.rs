@@ -44,7 +44,7 @@ const NAME_MAX_CHARS: usize = 140;
 const NUMBER_DIGITS: usize = 8;
 
 /// Returns `NAME` if the path has the form `lists/NAME.txt`.
-pub(crate) fn name_of(path: &str) -> Option<String> {
+pub(crate) fn name_from_path(path: &str) -> Option<String> {
     valid_name(path.strip_prefix("lists/")?.strip_suffix(".txt")?)
 }
 
@@ -54,8 +54,8 @@ pub(crate) fn load_all(
     warnings: &Warnings,
 ) -> Result<(Lists, PayeeNames), BundleError> {
     let (mut lists, mut names) = (Lists::new(), PayeeNames::new());
-    for (path, name) in files.keys().filter_map(|path| Some((path, name_of(path)?))) {
-        let file = File { path, text: parse::text(files, path)?, warnings };
+    for (path, name) in files.keys().filter_map(|path| Some((path, name_from_path(path)?))) {
+        let file = ListFile { path, text: parse::text(files, path)?, warnings };
         lists.insert(name, file.load(&mut names)?);
     }
     Ok((lists, names))
@@ -79,13 +79,13 @@ pub(crate) fn line_has_payee(line: &str, payee: &str) -> bool {
         .any(|entry| entry == payee)
 }
 
-struct File<'a> {
+struct ListFile<'a> {
     path: &'a str,
     text: &'a str,
     warnings: &'a Warnings,
 }
 
-impl File<'_> {
+impl ListFile<'_> {
     fn error(&self, byte: usize, problem: Problem) -> BundleError {
         BundleError::at(self.path, self.text, byte, problem)
     }
@@ -108,8 +108,8 @@ impl File<'_> {
             } else {
                 Ok(single_field(line))
             };
-            let fields = fields.map_err(|at| self.error(start + at, Problem::HashInName))?;
-            let fields: Vec<Field<'_>> = fields.into_iter().map(|(at, field)| (start + at, field)).collect();
+            let fields = fields.map_err(|offset| self.error(start + offset, Problem::HashInName))?;
+            let fields: Vec<Field<'_>> = fields.into_iter().map(|(offset, field)| (start + offset, field)).collect();
             if fields.is_empty() {
                 continue;
             }
@@ -125,13 +125,15 @@ impl File<'_> {
     /// Extracts the address or account from a line's fields, and the payee name if present. They may be in either
     /// order.
     fn entry_and_name<'a>(&self, fields: &[Field<'a>]) -> Result<(ListEntry, Option<Field<'a>>), BundleError> {
-        let found =
-            fields.iter().enumerate().find_map(|(at, (byte, text))| Some((at, *byte, *text, self.parse_entry(text)?)));
-        let Some((at, byte, given, entry)) = found else { return Err(self.invalid_entry_error(fields)) };
+        let found = fields
+            .iter()
+            .enumerate()
+            .find_map(|(index, (byte, text))| Some((index, *byte, *text, self.parse_entry(text)?)));
+        let Some((index, byte, given, entry)) = found else { return Err(self.invalid_entry_error(fields)) };
         if has_bad_checksum(given) {
             self.warnings.error_or_warn(self.error(byte, Problem::Checksum { given: given.into() }))?;
         }
-        let others = fields.iter().enumerate().filter(|(other, _)| *other != at).map(|(_, field)| *field);
+        let others = fields.iter().enumerate().filter(|(other, _)| *other != index).map(|(_, field)| *field);
         let mut others: Vec<Field<'_>> = others.collect();
         // A second payee on the line must not be taken for a name, or it would be missing from the list.
         if let Some((byte, _)) = others.iter().find(|(_, text)| detect::count_payees(text) > 0) {

@@ -72,7 +72,7 @@ impl Networks {
             return Err(BundleError::in_file(file, Problem::NeedsEditionTwo { what: "this file" }));
         }
         let (source, rows) = (Source { file, text }, parse::toml::<NetworksToml>(file, text)?.key);
-        let key_names = key_names.with(rows.iter().map(|row| row.name.get_ref().as_str()));
+        let key_names = key_names.with_names(rows.iter().map(|row| row.name.get_ref().as_str()));
         let mut keys = BTreeMap::new();
         for row in &rows {
             let name = source.value(&row.name, "key name", NAME_FORM, valid_name)?;

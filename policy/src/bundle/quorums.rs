@@ -64,37 +64,37 @@ pub(crate) fn parse(text: &str, groups: &Groups) -> Result<Vec<Quorum>, Problem>
 /// An approver in several groups counts for only one, the one where it helps most. Approvers are assigned to slots by
 /// augmenting paths (Kuhn's algorithm for bipartite matching).
 pub(crate) fn missing(quorums: &[Quorum], groups: &Groups, approved: &BTreeSet<&ApproverName>) -> Vec<Quorum> {
-    let seats: Vec<&str> = quorums.iter().flat_map(|q| std::iter::repeat_n(q.group.as_str(), q.needed)).collect();
+    let slots: Vec<&str> = quorums.iter().flat_map(|q| std::iter::repeat_n(q.group.as_str(), q.needed)).collect();
     let mut assigned: BTreeMap<usize, &ApproverName> = BTreeMap::new();
     for approver in approved {
         let mut tried = BTreeSet::new();
-        assign_seat(approver, &seats, groups, &mut assigned, &mut tried);
+        assign_slot(approver, &slots, groups, &mut assigned, &mut tried);
     }
     let filled =
-        |group: &str| seats.iter().enumerate().filter(|(i, g)| **g == group && assigned.contains_key(i)).count();
+        |group: &str| slots.iter().enumerate().filter(|(i, g)| **g == group && assigned.contains_key(i)).count();
     let shortfall = quorums.iter().map(|q| Quorum { group: q.group.clone(), needed: q.needed - filled(&q.group) });
     shortfall.filter(|q| q.needed > 0).collect()
 }
 
 /// Finds a slot for the approver, reassigning others if that frees one.
-fn assign_seat<'a>(
+fn assign_slot<'a>(
     approver: &'a ApproverName,
-    seats: &[&str],
+    slots: &[&str],
     groups: &Groups,
     assigned: &mut BTreeMap<usize, &'a ApproverName>,
     tried: &mut BTreeSet<usize>,
 ) -> bool {
-    for (at, group) in seats.iter().enumerate() {
+    for (slot, group) in slots.iter().enumerate() {
         let member = groups.group(group).is_some_and(|members| members.contains(approver));
-        if !member || !tried.insert(at) {
+        if !member || !tried.insert(slot) {
             continue;
         }
-        let free = match assigned.get(&at).copied() {
+        let free = match assigned.get(&slot).copied() {
             None => true,
-            Some(other) => assign_seat(other, seats, groups, assigned, tried),
+            Some(other) => assign_slot(other, slots, groups, assigned, tried),
         };
         if free {
-            assigned.insert(at, approver);
+            assigned.insert(slot, approver);
             return true;
         }
     }

@@ -171,7 +171,7 @@ impl Reader<'_> {
         let tolerance = Tolerance { faulty: row.faulty, restored: row.restored };
         let keys_lost = row.keys_lost.iter().map(|key| self.name(key, "key", |s| KeyName::parse(s).ok()));
         Ok(EarlierRoster {
-            roster: Roster::of_voters(cluster.clone(), nodes, tolerance),
+            roster: Roster::from_voters(cluster.clone(), nodes, tolerance),
             keys_lost: keys_lost.collect::<Result<_, _>>()?,
         })
     }
@@ -183,7 +183,7 @@ impl Reader<'_> {
         let Some(row) = row else { return Ok(Tolerance::default_for(signers, nodes.len())) };
         let (faulty, restored) = (*row.get_ref().faulty.get_ref(), *row.get_ref().restored.get_ref());
         let tolerance = Tolerance { faulty, restored };
-        if Quorum::new(nodes.iter().map(|n| n.name.clone()).collect(), tolerance).spare().is_some() {
+        if Quorum::new(nodes.iter().map(|n| n.name.clone()).collect(), tolerance).spare_voters().is_some() {
             return Ok(tolerance);
         }
         let given = format!("faulty = {faulty}, restored = {restored}");

@@ -99,12 +99,12 @@ pub(crate) struct Evaluation<'a> {
 }
 
 /// The text of the file while it is checked.
-struct File<'a> {
+struct PolicyFile<'a> {
     name: &'a str,
     text: &'a str,
 }
 
-impl File<'_> {
+impl PolicyFile<'_> {
     fn error(&self, byte: usize, problem: Problem) -> BundleError {
         BundleError::at(self.name, self.text, byte, problem)
     }
@@ -142,7 +142,7 @@ impl Rules {
         schema: &Schema,
         definitions: &Definitions<'_>,
     ) -> Result<Self, BundleError> {
-        let file = File { name, text };
+        let file = PolicyFile { name, text };
         let tokens = source::tokens(text);
         let rule_tokens = source::rules(&tokens);
         check_sizes(&file, &rule_tokens)?;
@@ -181,7 +181,7 @@ impl Rules {
     }
 
     /// Returns the source text of each of a rule's conditions.
-    pub(crate) fn conditions_of(&self, rule: &Rule) -> Vec<&str> {
+    pub(crate) fn condition_texts(&self, rule: &Rule) -> Vec<&str> {
         rule.conditions.iter().map(|number| self.conditions.display(*number)).collect()
     }
 
@@ -208,14 +208,14 @@ impl Rules {
         let matched = self.scopes.evaluate(request, entities);
         let (unattested, others): (Vec<_>, Vec<_>) =
             matched.failed.into_iter().partition(|failed| failed.missing_attribute.as_deref().is_some_and(&is_missing));
-        let provider_of =
+        let missing_provider =
             |rule: &Rule| unattested.iter().find(|failed| failed.rule == rule.id)?.missing_attribute.clone();
-        let missing_attestation = self.list.iter().filter_map(|rule| Some((rule, provider_of(rule)?))).collect();
+        let missing_attestation = self.list.iter().filter_map(|rule| Some((rule, missing_provider(rule)?))).collect();
         let mut errors: Vec<_> = others.into_iter().map(|failed| failed.message).collect();
         errors.sort();
-        let is = |effect| move |rule: &&Rule| rule.effect == effect;
+        let has_effect = |effect| move |rule: &&Rule| rule.effect == effect;
         let rules = self.list.iter().filter(|rule| matched.rules.contains(&rule.id));
-        let forbids: Vec<_> = rules.clone().filter(is(Effect::Forbid)).collect();
+        let forbids: Vec<_> = rules.clone().filter(has_effect(Effect::Forbid)).collect();
         let permitted = forbids.is_empty() && rules.clone().next().is_some();
         let decided_by = if forbids.is_empty() { rules.collect() } else { forbids };
         Evaluation { permitted, decided_by, errors, missing_attestation, scopes: matched.scopes }
@@ -302,17 +302,17 @@ impl Rule {
 
     /// Whether the rule's scope covers `key` and names an action that uses a key, such as `sign` or `wrap`.
     fn may_use(&self, key: &str) -> bool {
-        let named = |kind: &str, part: &str| {
+        let ids_in_scope = |kind: &str, part: &str| {
             self.ast.get(part).map(|scope| references::entity_ids(kind, scope)).unwrap_or_default()
         };
         let uses = |action: &&str| actions::find(action).is_some_and(RuleAction::uses_key);
-        let keys = named("Key", "resource");
-        named("Action", "action").iter().any(uses) && (keys.is_empty() || keys.contains(&key))
+        let keys = ids_in_scope("Key", "resource");
+        ids_in_scope("Action", "action").iter().any(uses) && (keys.is_empty() || keys.contains(&key))
     }
 }
 
 /// Bounds the input to Cedar's recursive parser.
-fn check_sizes(file: &File<'_>, rule_tokens: &[&[Token<'_>]]) -> Result<(), BundleError> {
+fn check_sizes(file: &PolicyFile<'_>, rule_tokens: &[&[Token<'_>]]) -> Result<(), BundleError> {
     let start = |tokens: &[Token<'_>]| tokens.first().map_or(0, |t| t.start);
     if let Some(first_excess) = rule_tokens.get(RULES_MAX) {
         let problem = Problem::TooLarge { what: "the number of rules", limit: RULES_MAX };
@@ -333,7 +333,7 @@ fn check_sizes(file: &File<'_>, rule_tokens: &[&[Token<'_>]]) -> Result<(), Bund
 }
 
 /// Lets Cedar read the file as a whole, so that a syntax error is placed where the author made it.
-fn check_syntax(file: &File<'_>, tokens: &[Token<'_>], rule_count: usize) -> Result<(), BundleError> {
+fn check_syntax(file: &PolicyFile<'_>, tokens: &[Token<'_>], rule_count: usize) -> Result<(), BundleError> {
     // Cedar also rejects such a number, but cannot suggest an alternative.
     let too_precise = |window: &&[Token<'_>]| {
         let [name, _, number] = window else { return false };
@@ -358,15 +358,19 @@ fn check_syntax(file: &File<'_>, tokens: &[Token<'_>], rule_count: usize) -> Res
     Ok(())
 }
 
-fn parse_rule<'a>(file: &File<'_>, approvers: &Groups, tokens: &'a [Token<'a>]) -> Result<ParsedRule<'a>, BundleError> {
+fn parse_rule<'a>(
+    file: &PolicyFile<'_>,
+    approvers: &Groups,
+    tokens: &'a [Token<'a>],
+) -> Result<ParsedRule<'a>, BundleError> {
     let start = tokens.first().map_or(0, |t| t.start);
     let normalized = NormalizedText::new(source::span(file.text, tokens));
     let policy = Policy::parse(None, &normalized.text)
         .map_err(|e| file.cedar_error(start, &normalized, &DetailedError::from(&e)))?;
     for (name, _) in policy.annotations() {
         if !matches!(name, "id" | "description" | "approvals") {
-            let at = source::annotation(tokens, name).unwrap_or(start);
-            return Err(file.error(at, Problem::UnknownAnnotation { name: name.into() }));
+            let offset = source::annotation(tokens, name).unwrap_or(start);
+            return Err(file.error(offset, Problem::UnknownAnnotation { name: name.into() }));
         }
     }
     let id = policy.annotation("id").ok_or_else(|| file.error(start, Problem::NoId))?;
@@ -412,7 +416,7 @@ fn unapprovable_action(policy: &Policy) -> Option<String> {
 
 /// Strict validation. A warning is an error here: a rule that can never match does not do what its author meant.
 fn validate(
-    file: &File<'_>,
+    file: &PolicyFile<'_>,
     schema: &Schema,
     set: &PolicySet,
     parsed_rules: &[ParsedRule<'_>],
@@ -439,7 +443,7 @@ fn validate(
 }
 
 fn check_references(
-    file: &File<'_>,
+    file: &PolicyFile<'_>,
     definitions: &Definitions<'_>,
     parsed_rules: &[ParsedRule<'_>],
 ) -> Result<(), BundleError> {
@@ -448,14 +452,14 @@ fn check_references(
     };
     let rules = parsed_rules.iter().map(json).collect::<Result<Vec<_>, _>>()?;
     let named = rules.iter().flat_map(|rule| references::entity_ids("Key", rule));
-    let definitions = Definitions { keys: definitions.keys.with(named), ..*definitions };
+    let definitions = Definitions { keys: definitions.keys.with_names(named), ..*definitions };
     for (parsed, rule) in parsed_rules.iter().zip(&rules) {
         for finding in references::findings(rule, &definitions) {
-            let at = source::literal(parsed.tokens, &finding.literal).unwrap_or(parsed.start);
+            let offset = source::literal(parsed.tokens, &finding.literal).unwrap_or(parsed.start);
             // An invisible or lookalike character makes an unknown name look like a known one, so report the character.
             let confusable = confusable_character(&finding.literal).filter(|_| finding.error_since.is_some());
             let error = file.error(
-                at,
+                offset,
                 confusable.map_or(finding.problem, |(_, character)| Problem::ConfusableCharacter { character }),
             );
             match finding.error_since {

@@ -23,13 +23,13 @@ pub enum Trust<'a> {
     /// The cluster's first bundle. Its digest is in the node's configuration, and its own admins have signed it.
     Pinned(Digest),
     /// It succeeds the given bundle, whose admins have signed it.
-    After(&'a Bundle),
-    /// It is a signed successor of the given bundle, and a quorum of nodes has since voted for it. They checked its validity period, which may have
-    /// ended by now.
-    Voted(&'a Bundle),
+    SuccessorOf(&'a Bundle),
+    /// It is a signed successor of the given bundle, and a quorum of nodes has since voted for it. They checked its
+    /// validity period, which may have ended by now.
+    CertifiedSuccessorOf(&'a Bundle),
     /// This node has verified it before, and stored its digest where nobody else can write. Signatures and time are not
     /// checked again. An expired bundle permits only freezes and vetoes, but the next bundle still chains to it.
-    Reopened(Digest),
+    PreviouslyVerified(Digest),
 }
 
 /// A bundle in its envelope. The signatures are unverified until [`SignedBundle::verify`] is called.
@@ -147,13 +147,13 @@ impl SignedBundle {
                 bundle.check_time(now)?;
                 Ok(bundle)
             }
-            Trust::After(previous) => {
+            Trust::SuccessorOf(previous) => {
                 let bundle = self.verify_successor(previous)?;
                 bundle.check_time(now)?;
                 Ok(bundle)
             }
-            Trust::Voted(previous) => self.verify_successor(previous),
-            Trust::Reopened(digest) => {
+            Trust::CertifiedSuccessorOf(previous) => self.verify_successor(previous),
+            Trust::PreviouslyVerified(digest) => {
                 self.check_digest(digest)?;
                 self.load()
             }

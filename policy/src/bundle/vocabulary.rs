@@ -2,7 +2,7 @@
 
 mod fields;
 
-pub(crate) use fields::{ALLOWANCE_METHODS, Form, SERVICES, TRANSFER_METHODS, TYPES, form_of};
+pub(crate) use fields::{ALLOWANCE_METHODS, Form, SERVICES, TRANSFER_METHODS, TYPES, field_form};
 
 use crate::bundle::{Contracts, ListEntry, Lists, RiskProviders};
 use crate::error::Problem;
@@ -53,7 +53,7 @@ pub(crate) const SPEND_METHODS: &[&str] = &[CONSOLIDATE, CREATE_ACCOUNT, CREATE_
 pub(crate) struct Vocabulary {
     pub(crate) schema: Arc<Schema>,
     /// The same schema with optional attestations, for validating requests. `None` if there are no risk providers.
-    lenient: Option<Arc<Schema>>,
+    lenient_schema: Option<Arc<Schema>>,
     /// The schema's text.
     pub(crate) text: String,
     client: EntityTypeName,
@@ -88,12 +88,12 @@ impl Vocabulary {
             format!("{signing}{FIRST_NON_SIGNING_ACTION}{others}{calls}")
         };
         let read = |text: &str| parse_schema(text).ok_or(internal("schema"));
-        let lenient = (!providers.is_empty()).then(|| read(&text("?"))).transpose()?;
+        let lenient_schema = (!providers.is_empty()).then(|| read(&text("?"))).transpose()?;
         let text = text("");
         let kind = |name| EntityTypeName::from_str(name).map_err(|_| internal("entity type"));
         Ok(Self {
             schema: read(&text)?,
-            lenient,
+            lenient_schema,
             text,
             client: kind("Client")?,
             group: kind("Group")?,
@@ -108,7 +108,7 @@ impl Vocabulary {
 
     /// The schema that the facts of a request must fit.
     pub(crate) fn request_schema(&self) -> &Schema {
-        self.lenient.as_ref().unwrap_or(&self.schema)
+        self.lenient_schema.as_ref().unwrap_or(&self.schema)
     }
 
     pub(crate) fn client(&self, id: &str) -> EntityUid {
@@ -154,15 +154,15 @@ impl Vocabulary {
         groups: &BTreeSet<String>,
         lists: &Lists,
     ) -> Result<Entities, Problem> {
-        let mut lists_of: BTreeMap<EntityUid, HashSet<EntityUid>> = BTreeMap::new();
-        let listed = |entry: &ListEntry| match entry {
+        let mut lists_by_entry: BTreeMap<EntityUid, HashSet<EntityUid>> = BTreeMap::new();
+        let entry_uid = |entry: &ListEntry| match entry {
             ListEntry::Address(address) => self.address(address),
             ListEntry::Account(account) if edition >= Edition::Two => self.account(account.canonical().as_str()),
             ListEntry::Account(account) => self.account(account.as_str()),
         };
         for (name, entries) in lists {
             for entry in entries {
-                lists_of.entry(listed(entry)).or_default().insert(uid(&self.list, name));
+                lists_by_entry.entry(entry_uid(entry)).or_default().insert(uid(&self.list, name));
             }
         }
         let without_parents = |id| Entity::new_no_attrs(id, HashSet::new());
@@ -173,7 +173,7 @@ impl Vocabulary {
         let all = clients
             .chain(groups.iter().map(|g| without_parents(uid(&self.group, g))))
             .chain(lists.keys().map(|l| without_parents(uid(&self.list, l))))
-            .chain(lists_of.into_iter().map(|(entry, parents)| Entity::new_no_attrs(entry, parents)));
+            .chain(lists_by_entry.into_iter().map(|(entry, parents)| Entity::new_no_attrs(entry, parents)));
         Entities::from_entities(all, Some(&self.schema)).map_err(|_| Problem::Internal { what: "entities" })
     }
 }

@@ -7,8 +7,8 @@ use tally_domain::Edition;
 /// The maximum number of warnings collected. An author fixes a few and then checks again.
 const WARNINGS_MAX: usize = 20;
 
-/// Collects mistakes while a bundle is read. Definite mistakes are errors only from edition 2 on, because nodes have bundles of
-/// edition 1 on their disks and must load them.
+/// Collects mistakes while a bundle is read. Definite mistakes are errors only from edition 2 on, because nodes have
+/// bundles of edition 1 on their disks and must load them.
 pub(crate) struct Warnings {
     edition: Edition,
     found: RefCell<Vec<BundleError>>,

@@ -13,7 +13,7 @@ use tally_domain::decimal;
 
 /// A threshold in the policy, and a different value with which all cases still pass.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Threshold {
+pub struct UntestedThreshold {
     /// The file.
     pub file: String,
     /// The location in the file.
@@ -28,7 +28,7 @@ pub struct Threshold {
 ///
 /// # Errors
 /// [`BundleError`] when the files are not a valid bundle.
-pub fn untested_thresholds(files: &Files, cases: &[Case]) -> Result<Vec<Threshold>, BundleError> {
+pub fn untested_thresholds(files: &Files, cases: &[Case]) -> Result<Vec<UntestedThreshold>, BundleError> {
     let mut numbers: Vec<(&str, Range<usize>)> =
         rule_numbers(file_text(files, POLICY)?).into_iter().map(|range| (POLICY, range)).collect();
     if files.contains_key(LIMITS) {
@@ -46,8 +46,8 @@ pub fn untested_thresholds(files: &Files, cases: &[Case]) -> Result<Vec<Threshol
             // A change that stops the bundle from loading cannot go unnoticed.
             let Ok(bundle) = Bundle::load(&changed) else { continue };
             if cases.iter().all(|case| case.run(&bundle).mismatch.is_none()) {
-                let location = SourceLocation::of_byte(file_text(files, file)?, range.start);
-                found.push(Threshold { file: file.into(), location, current: current.into(), mutated });
+                let location = SourceLocation::from_offset(file_text(files, file)?, range.start);
+                found.push(UntestedThreshold { file: file.into(), location, current: current.into(), mutated });
             }
         }
     }

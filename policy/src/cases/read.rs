@@ -6,7 +6,7 @@ mod evm;
 mod shares;
 mod spend;
 
-use super::{Case, CaseAction, DENY, Expected, NEEDS_APPROVAL, PERMIT};
+use super::{Case, CaseAction, DENY, ExpectedDecision, NEEDS_APPROVAL, PERMIT};
 use crate::approvals::Approvals;
 use crate::bundle::{
     ACCOUNT_FORM, Bundle, Cap, Files, NAME_FORM, Source, Warnings, case_file_name, exact_units, file_text,
@@ -173,7 +173,7 @@ impl Reader<'_> {
         self.source.error(given, Problem::UnknownName { what, name: given.get_ref().clone(), known: hint })
     }
 
-    fn expected(&self, row: &CaseToml) -> Result<Expected, BundleError> {
+    fn expected(&self, row: &CaseToml) -> Result<ExpectedDecision, BundleError> {
         let verdicts = [PERMIT, DENY, NEEDS_APPROVAL];
         let want = "`permit`, `deny` or `needs approval`";
         let read = |s: &str| verdicts.into_iter().find(|verdict| *verdict == s);
@@ -184,7 +184,7 @@ impl Reader<'_> {
             let known = "rules are defined in policy.cedar";
             if exist { Ok(rule.get_ref().clone()) } else { Err(self.unknown(rule, "rule", known)) }
         };
-        Ok(Expected {
+        Ok(ExpectedDecision {
             verdict: self.source.value(&row.expect, "expectation", want, read)?,
             rule: row.rule.as_ref().map(rule).transpose()?,
             reason: row
@@ -300,7 +300,7 @@ impl Reader<'_> {
                 service: row.service.clone(),
                 other_services: Vec::new(),
                 instrument: row.instrument.clone(),
-                charges: row.charges.clone(),
+                charge_bearer: row.charges.clone(),
                 urgent: row.urgent,
             },
         };
@@ -309,7 +309,7 @@ impl Reader<'_> {
             debtor_name: String::new(),
             debtor: account(&row.debtor)?,
             debtor_currency: None,
-            execution: String::new(),
+            execution_date: String::new(),
             transfers: vec![transfer],
         };
         Ok(PaymentFacts {

@@ -22,10 +22,10 @@ struct Grant<'a> {
 }
 
 impl Evaluator<'_> {
-    pub(super) fn allowance_of_transaction(&self, tx: &TransactionFacts, allowance: &Allowance) -> Decision {
+    pub(super) fn transaction_allowance(&self, tx: &TransactionFacts, allowance: &Allowance) -> Decision {
         let contract = allowance.registry.as_str();
         let grant = |fee| Grant { chain: &tx.chain, method: &tx.method, contract, domain: "", fee };
-        let Some(native) = self.native(&tx.chain) else {
+        let Some(native) = self.native_asset(&tx.chain) else {
             let unknown = unknown_asset(&tx.chain, &AssetRef::Native, &allowance.spender);
             return self.unknown_asset_allowance(grant(decimal_max()), allowance, &unknown);
         };

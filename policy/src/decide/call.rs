@@ -11,7 +11,7 @@ impl Evaluator<'_> {
     /// Decides a contract call. The call is one action, and any native coin sent with it is evaluated as a transfer to
     /// the contract. Both must be permitted.
     pub(super) fn call(&self, call: &Call<'_>) -> Decision {
-        let Some(native) = self.native(call.chain) else {
+        let Some(native) = self.native_asset(call.chain) else {
             return self.opaque(&unknown_asset(call.chain, &AssetRef::Native, call.to));
         };
         let mut args = Fields::new();

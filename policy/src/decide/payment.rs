@@ -7,8 +7,8 @@ mod record;
 
 use super::{Decision, Evaluator, deny_with_error, pending};
 use crate::bundle::{GroupBy, Limit};
-use crate::charges::is_payee_of;
-use record::{Record, Terms};
+use crate::charges::scope_covers_payee;
+use record::{Terms, TransferRecord};
 use std::collections::BTreeMap;
 use std::iter::once;
 use tally_domain::facts::{CreditTransfer, PaymentBlock, PaymentFacts};
@@ -23,7 +23,7 @@ impl Evaluator<'_> {
     pub(super) fn payment(&self, payment: &PaymentFacts) -> Decision {
         let (count, mut cache) = (payment.count(), BTreeMap::new());
         let mut decide = |record| {
-            let class = Record::class(&record, self.bundle, payment);
+            let class = TransferRecord::class(&record, self.bundle, payment);
             let evaluate = || match record.fields(self.bundle, payment, count) {
                 Ok(fields) => self.evaluate("sign_payment", fields),
                 Err(too_large) => deny_with_error(too_large),
@@ -42,7 +42,7 @@ impl Evaluator<'_> {
         payment: &PaymentFacts,
         block: &'a PaymentBlock,
         transfer: &'a CreditTransfer,
-        decide: impl FnMut(Record<'a>) -> Decision,
+        decide: impl FnMut(TransferRecord<'a>) -> Decision,
     ) -> Decision {
         let names = |account| once(account).chain(self.bundle.accounts.aliases(account)).collect::<Vec<_>>();
         let creditors = names(&transfer.creditor);
@@ -58,13 +58,13 @@ impl Evaluator<'_> {
         let (debtors, creditors) = (accounts.identifiers(&block.debtor), accounts.identifiers(&transfer.creditor));
         let records = services.flat_map(|service| {
             let pairs = debtors.iter().flat_map(|debtor| creditors.iter().map(move |creditor| (*debtor, *creditor)));
-            pairs.map(move |(debtor, creditor)| Record {
+            pairs.map(move |(debtor, creditor)| TransferRecord {
                 terms: Terms {
                     debtor,
                     debtor_currency: block.debtor_currency.map_or("", Currency::code),
                     service,
                     instrument: &transfer.terms.instrument,
-                    charges: &transfer.terms.charges,
+                    charges: &transfer.terms.charge_bearer,
                     urgent: transfer.terms.urgent,
                 },
                 creditor,
@@ -97,7 +97,7 @@ impl Evaluator<'_> {
             && field_matches(&scope.action, "sign_payment")
             && field_matches(&scope.asset, payment.currency.code());
         let matching_aliases =
-            || creditors.iter().filter(|account| is_payee_of(self.bundle, scope, account.as_str())).count();
+            || creditors.iter().filter(|account| scope_covers_payee(self.bundle, scope, account.as_str())).count();
         let may_split_bucket =
             || limit.by.contains(&GroupBy::To) && creditors.iter().any(|account| account.naming_hint().is_some());
         in_scope

@@ -6,17 +6,17 @@ use crate::bundle::{KeyNetwork, ListEntry};
 use tally_domain::facts::{Amount, AssetRef, Facts, Movement, Payee, Payout, SpendFacts, SpendTerms};
 use tally_domain::{ExactNetwork, Reason};
 
-/// A Bitcoin fee above this many satoshis is excessive if it also exceeds the amount sent divided by [`FEE_SHARE`].
-/// This is the cost of a two-input transaction at 500 satoshis per virtual byte.
-const FEE_SATOSHIS: u64 = 100_000;
-const FEE_SHARE: u128 = 10;
+/// A Bitcoin fee above this many satoshis is excessive if it also exceeds the amount sent divided by
+/// [`FEE_CAP_DIVISOR`]. This is the cost of a two-input transaction at 500 satoshis per virtual byte.
+const MIN_FEE_CAP_SATOSHIS: u64 = 100_000;
+const FEE_CAP_DIVISOR: u128 = 10;
 
 /// The maximum fee rate in satoshis per virtual byte: a tenth of the `maxfeerate` at which Bitcoin Core refuses to
 /// send.
 const FEE_RATE_MAX: u64 = 1_000;
 
 /// Highest fee of Solana without rent, 0.01 SOL: 2,000 times that of a plain transfer.
-const FEE_LAMPORTS: u64 = 10_000_000;
+const FEE_CAP_LAMPORTS: u64 = 10_000_000;
 
 impl Evaluator<'_> {
     /// Denies content for a network other than the one that `networks.toml` binds the key to. A key without an entry
@@ -73,7 +73,7 @@ impl Evaluator<'_> {
 
     fn payout(&self, spend: &SpendFacts, payout: &Payout) -> Decision {
         let chain = spend.network.chain();
-        let Some(native) = self.native(chain) else {
+        let Some(native) = self.native_asset(chain) else {
             return self.opaque(&unknown_asset(chain, &AssetRef::Native, &payout.to));
         };
         let (inputs, lock_time) = match spend.terms {
@@ -82,7 +82,7 @@ impl Evaluator<'_> {
         };
         let fee = Amount::from(u128::from(spend.fee));
         let exact = ExactFields {
-            total: spend.paid(&payout.asset).into(),
+            total: spend.total_paid(&payout.asset).into(),
             fee,
             fee_rate: spend.fee_rate,
             change: spend.retained(&payout.asset).into(),
@@ -123,7 +123,7 @@ impl Evaluator<'_> {
 }
 
 fn check_fee(spend: &SpendFacts, settings: &KeyNetwork) -> Result<(), Box<Denial>> {
-    let too_high = |what: &str, actual: u64, cap: u64, unit: &str, setting: &str| {
+    let check_cap = |what: &str, actual: u64, cap: u64, unit: &str, setting: &str| {
         let why =
             format!("the {what} is {actual} {unit}, which exceeds the maximum of {cap} (`{setting}` in networks.toml)");
         if actual > cap { Err(builtin_denial(Reason::FeeTooHigh, why)) } else { Ok(()) }
@@ -131,16 +131,16 @@ fn check_fee(spend: &SpendFacts, settings: &KeyNetwork) -> Result<(), Box<Denial
     match spend.terms {
         SpendTerms::Bitcoin { .. } => {
             let coin = &AssetRef::Native;
-            let sent = if spend.payouts.is_empty() { spend.retained(coin) } else { spend.paid(coin) };
-            let default_cap = u64::try_from(sent / FEE_SHARE).unwrap_or(u64::MAX).max(FEE_SATOSHIS);
-            too_high("fee", spend.fee, settings.max_fee.unwrap_or(default_cap), "satoshis", "max_fee")?;
+            let sent = if spend.payouts.is_empty() { spend.retained(coin) } else { spend.total_paid(coin) };
+            let default_cap = u64::try_from(sent / FEE_CAP_DIVISOR).unwrap_or(u64::MAX).max(MIN_FEE_CAP_SATOSHIS);
+            check_cap("fee", spend.fee, settings.max_fee.unwrap_or(default_cap), "satoshis", "max_fee")?;
             let cap = settings.max_fee_rate.unwrap_or(FEE_RATE_MAX);
-            too_high("fee rate", spend.fee_rate, cap, "satoshis per virtual byte", "max_fee_rate")
+            check_cap("fee rate", spend.fee_rate, cap, "satoshis per virtual byte", "max_fee_rate")
         }
-        SpendTerms::Solana { rent, .. } => too_high(
+        SpendTerms::Solana { rent, .. } => check_cap(
             "fee",
             spend.fee.saturating_sub(rent),
-            settings.max_fee.unwrap_or(FEE_LAMPORTS),
+            settings.max_fee.unwrap_or(FEE_CAP_LAMPORTS),
             "lamports",
             "max_fee",
         ),

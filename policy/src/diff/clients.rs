@@ -27,7 +27,7 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>)
                 let description = format!("the client is added ({})", describe(new_client));
                 all.push(Change::new(Permissive, ROSTER, new_client.id.as_str(), description));
             }
-            Some(old_client) => all.extend(changed(old_client, new_client, old, new, rights)),
+            Some(old_client) => all.extend(client_changes(old_client, new_client, old, new, rights)),
         }
     }
     all
@@ -38,7 +38,7 @@ fn describe(client: &RosterClient) -> String {
     format!("tenant {}, groups {groups}", client.tenant)
 }
 
-fn changed(
+fn client_changes(
     old_client: &RosterClient,
     new_client: &RosterClient,
     old: &Bundle,
@@ -59,13 +59,14 @@ fn changed(
     }
     let (before, after) = (set(&old_client.tls_spki_sha256), set(tls_spki_sha256));
     // Removing a TLS key may remove the client's ability to freeze or veto, because its other keys may be offline.
-    let lost = |key: &&String| change(Restrictive, format!("TLS key {key} is removed")).revoking(rights.held_by(id));
-    all.extend((&before - &after).iter().map(lost));
+    let tls_key_removal =
+        |key: &&String| change(Restrictive, format!("TLS key {key} is removed")).revoking(rights.held_by(id));
+    all.extend((&before - &after).iter().map(tls_key_removal));
     all.extend((&after - &before).iter().map(|key| change(Permissive, format!("TLS key {key} is added"))));
     let (before, after) = (set(&old_client.groups), set(groups));
-    let used = |group| {
+    let group_use = |group| {
         let group = SetName::Group(group);
-        group.used_by(old.rules.list()).and(group.used_by(new.rules.list()))
+        group.used_by(old.rules.list()).combine(group.used_by(new.rules.list()))
     };
     let revoked = |group| {
         let mut revoked = rights.affected_through(SetName::Group(group), old, new);
@@ -74,12 +75,12 @@ fn changed(
     };
     for group in &before - &after {
         // Leaving a group that a forbid names lets the client do more.
-        let is_restrictive = matches!(used(group), NameUse::Unused | NameUse::Allow);
+        let is_restrictive = matches!(group_use(group), NameUse::Unused | NameUse::Allow);
         let direction = if is_restrictive { Restrictive } else { Permissive };
         all.push(change(direction, format!("the client leaves group {group}")).revoking(revoked(group)));
     }
     for group in &after - &before {
-        let direction = if used(group) == NameUse::Deny && group != AUDITORS { Restrictive } else { Permissive };
+        let direction = if group_use(group) == NameUse::Deny && group != AUDITORS { Restrictive } else { Permissive };
         all.push(change(direction, format!("the client joins group {group}")).revoking(revoked(group)));
     }
     all

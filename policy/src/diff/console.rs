@@ -10,10 +10,14 @@ pub(super) fn changes(old: Option<&Console>, new: Option<&Console>) -> Vec<Chang
     let change = |direction, item: &str, description: String| Change::new(direction, CONSOLE, item, description);
     let mut all = Vec::new();
     if let Some((old, new)) = old.zip(new) {
-        if old.party.id != new.party.id {
-            all.push(change(Permissive, "", format!("rp_id changes from {} to {}", old.party.id, new.party.id)));
+        if old.relying_party.id != new.relying_party.id {
+            all.push(change(
+                Permissive,
+                "",
+                format!("rp_id changes from {} to {}", old.relying_party.id, new.relying_party.id),
+            ));
         }
-        let (before, after) = (old.party.consoles_needed, new.party.consoles_needed);
+        let (before, after) = (old.relying_party.consoles_needed, new.relying_party.consoles_needed);
         if before != after {
             let direction = if after > before { Restrictive } else { Permissive };
             all.push(change(

@@ -17,19 +17,19 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>)
         let entries = |lists: &'_ Lists| lists.get(name).cloned().unwrap_or_default();
         let (before, after) = (entries(&old.lists), entries(&new.lists));
         let list = SetName::List(name);
-        let using = |bundle: &Bundle| {
+        let use_in_bundle = |bundle: &Bundle| {
             let limited = bundle.limits.iter().any(|l| l.scope.list.as_ref() == Some(name));
-            list.used_by(bundle.rules.list()).and(if limited { NameUse::Mixed } else { NameUse::Unused })
+            list.used_by(bundle.rules.list()).combine(if limited { NameUse::Mixed } else { NameUse::Unused })
         };
         // Consider the rules of both bundles, because either set of rules may use the list while its bundle is active.
-        let used = using(old).and(using(new));
+        let list_use = use_in_bundle(old).combine(use_in_bundle(new));
         let (added, removed) = (&after - &before, &before - &after);
         let file = format!("lists/{name}.txt");
         let mut changed = |restrictive_use: NameUse, entries: &BTreeSet<ListEntry>, verb: &str| {
             if entries.is_empty() {
                 return;
             }
-            let direction = if used == restrictive_use { Direction::Restrictive } else { Direction::Permissive };
+            let direction = if list_use == restrictive_use { Direction::Restrictive } else { Direction::Permissive };
             let description = format!(
                 "{} {verb}: {}",
                 entries.len(),

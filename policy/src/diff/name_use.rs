@@ -26,7 +26,7 @@ pub(super) enum NameUse {
 }
 
 impl NameUse {
-    pub(super) fn and(self, other: Self) -> Self {
+    pub(super) fn combine(self, other: Self) -> Self {
         match (self, other) {
             (Self::Unused, used) | (used, Self::Unused) => used,
             (a, b) if a == b => a,
@@ -38,7 +38,7 @@ impl NameUse {
 impl SetName<'_> {
     /// How these rules use it.
     pub(super) fn used_by(self, rules: &[Rule]) -> NameUse {
-        rules.iter().map(|rule| by_rule(rule, self)).fold(NameUse::Unused, NameUse::and)
+        rules.iter().map(|rule| use_by_rule(rule, self)).fold(NameUse::Unused, NameUse::combine)
     }
 
     /// Whether the rule names it at all.
@@ -55,7 +55,7 @@ impl SetName<'_> {
     }
 }
 
-fn by_rule(rule: &Rule, name: SetName<'_>) -> NameUse {
+fn use_by_rule(rule: &Rule, name: SetName<'_>) -> NameUse {
     let conditions = rule.ast.get("conditions").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
     let polarity = |condition: &Value| match condition.get("kind").and_then(Value::as_str) {
         Some("when") => Polarity::Positive,

@@ -8,7 +8,8 @@ use tally_domain::{ApproverName, ClientId};
 
 use Direction::{Permissive, Restrictive};
 
-/// Changes to approvers and their groups. Fewer approvers can approve less, so removing an approver, a key or a group membership is restrictive.
+/// Changes to approvers and their groups. Fewer approvers can approve less, so removing an approver, a key or a group
+/// membership is restrictive.
 pub(super) fn approvers(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let change = |direction, item: &str, description: String| Change::new(direction, GROUPS, item, description);
     let mut all = Vec::new();
@@ -73,10 +74,10 @@ pub(super) fn admins(old: &Admins, new: &Admins) -> Vec<Change> {
     let change = |direction, item: &str, description: String| Change::new(direction, ROSTER, item, description);
     let (before, after) = (old.keys_by_name(), new.keys_by_name());
     // If too few admins remain, they can sign nothing unless the required number is lowered.
-    let enough = old.needed().is_some_and(|needed| after.len() >= needed);
+    let enough_admins_remain = old.needed().is_some_and(|needed| after.len() >= needed);
     let mut all = Vec::new();
     for name in before.keys().filter(|name| !after.contains_key(*name)) {
-        let direction = if enough { Restrictive } else { Permissive };
+        let direction = if enough_admins_remain { Restrictive } else { Permissive };
         all.push(change(direction, name, "the admin is removed".into()));
     }
     for (name, keys) in &after {

@@ -14,9 +14,9 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>)
     let (before, after) = (old.rules.list(), new.rules.list());
     let find = |rules: &'_ [Rule], id: &str| rules.iter().position(|r| r.id == id);
     let removed = before.iter().filter(|rule| find(after, &rule.id).is_none());
-    let mut all: Vec<_> = removed.map(|rule| deleted(rule, new, rights)).collect();
+    let mut all: Vec<_> = removed.map(|rule| removal_change(rule, new, rights)).collect();
     for rule in after {
-        let previous = find(before, &rule.id).and_then(|at| before.get(at));
+        let previous = find(before, &rule.id).and_then(|index| before.get(index));
         let text = |rule: &Rule| Some(rule.text.clone());
         let (direction, description, revoked) = match (previous, rule.effect) {
             (Some(previous), _) if previous.ast != rule.ast => {
@@ -37,7 +37,7 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>)
     all
 }
 
-fn deleted(rule: &Rule, new: &Bundle, rights: &ProtectiveRights<'_>) -> Change {
+fn removal_change(rule: &Rule, new: &Bundle, rights: &ProtectiveRights<'_>) -> Change {
     let removed_client = only_client(rule).filter(|client| new.roster().clients.iter().all(|c| c.id != *client));
     let (direction, description) = match (rule.effect, removed_client.clone()) {
         // No client remains whose requests the rule could have denied, by matching or by failing.

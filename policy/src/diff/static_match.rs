@@ -26,8 +26,8 @@ pub(super) fn rule_matches(rule: &Rule, client: &RosterClient, action: &str) -> 
     parts.fold((Always, false), and).0
 }
 
-/// Whether evaluation can fail, other than on a missing attestation. In strict mode only arithmetic can, by overflow. An error denies the request, so
-/// removing such a permit could allow more.
+/// Whether evaluation can fail, other than on a missing attestation. In strict mode only arithmetic can, by overflow.
+/// An error denies the request, so removing such a permit could allow more.
 pub(super) fn can_fail(ast: &Value) -> bool {
     match ast {
         Value::Object(fields) => {
@@ -41,14 +41,14 @@ pub(super) fn can_fail(ast: &Value) -> bool {
 
 /// Computes `before && part`. Each pair holds a result and whether its evaluation can fail. Cedar short-circuits, so a
 /// false `before` always gives `Never`. A false `part` gives `Never` only if `before` cannot fail.
-fn and((before, failing): (Holds, bool), (part, fails): (Holds, bool)) -> (Holds, bool) {
+fn and((before, before_can_fail): (Holds, bool), (part, part_can_fail): (Holds, bool)) -> (Holds, bool) {
     let both = match (before, part) {
         (Never, _) => Never,
-        (_, Never) if !failing => Never,
+        (_, Never) if !before_can_fail => Never,
         (Always, Always) => Always,
         _ => Maybe,
     };
-    (both, failing || fails)
+    (both, before_can_fail || part_can_fail)
 }
 
 fn not(result: Holds) -> Holds {
@@ -101,8 +101,8 @@ impl PartialRequest<'_> {
             "&&" => and(holds(left), holds(right)).0,
             // De Morgan's law: `a || b` equals `!(!a && !b)`.
             "||" => {
-                let neither = |(result, fails)| (not(result), fails);
-                not(and(neither(holds(left)), neither(holds(right))).0)
+                let negate = |(result, part_can_fail)| (not(result), part_can_fail);
+                not(and(negate(holds(left)), negate(holds(right))).0)
             }
             "!" => not(self.expression(part("arg"))),
             "if-then-else" => match self.expression(part("if")) {

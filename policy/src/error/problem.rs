@@ -392,9 +392,9 @@ pub enum Problem {
     },
     /// A test case specifies no action, or more than one.
     #[error(
-        "a policy test case must have exactly one of `transfer`, `spend`, `allowance`, `call`, `typed_data`, `payment`, \
-         `message`, `raw`, `opaque`, `create_key`, `retire_key`, `destroy_key`, `refresh_key`, `repair_key` and \
-         `reshare_key`"
+        "a policy test case must have exactly one of `transfer`, `spend`, `allowance`, `call`, `typed_data`, \
+         `payment`, `message`, `raw`, `opaque`, `create_key`, `retire_key`, `destroy_key`, `refresh_key`, \
+         `repair_key` and `reshare_key`"
     )]
     CaseNeedsOneAction,
     /// A case's key has fields that do not fit its backing.

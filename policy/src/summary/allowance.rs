@@ -1,20 +1,20 @@
 //! Describes allowances and EIP-712 typed data for approvers. They sign this text, so its wording can change only with
 //! a new bundle edition. In it, "pieces" are NFTs, and "handed in" means submitted to the chain.
 
-use super::{amount_of, contract, movement_text, on_behalf, payee_suffix, safe, sanitize};
+use super::{amount_text, contract, movement_text, on_behalf, payee_suffix, safe, sanitize};
 use crate::bundle::Bundle;
 use std::fmt::Write as _;
 use tally_domain::UnixMillis;
 use tally_domain::facts::{Allowance, AllowanceCap, AssetRef, Authorization, TypedDataFacts};
 
 pub(super) fn typed_data(bundle: &Bundle, typed: &TypedDataFacts) -> String {
-    let or = |text: &str, none: &str| if text.is_empty() { none.to_owned() } else { sanitize(text) };
+    let text_or = |text: &str, fallback: &str| if text.is_empty() { fallback.to_owned() } else { sanitize(text) };
     let mut text = format!(
         "typed data {} of {} for contract {} on {}",
         sanitize(&typed.primary_type),
-        or(&typed.name, "a domain without a name"),
-        or(&typed.contract, "of any address"),
-        or(&typed.chain, "any chain")
+        text_or(&typed.name, "a domain without a name"),
+        text_or(&typed.contract, "of any address"),
+        text_or(&typed.chain, "any chain")
     );
     if !typed.salt.is_empty() {
         // Writing to a string does not fail.
@@ -45,8 +45,9 @@ pub(super) fn typed_data(bundle: &Bundle, typed: &TypedDataFacts) -> String {
 
 /// Describes the period in which a payment can be submitted. Both bounds are exclusive.
 fn submission_window(after: Option<u64>, before: Option<u64>) -> String {
-    let after = after.map(|at| format!(" after {}", format_timestamp(at))).unwrap_or_default();
-    let before = before.map_or_else(|| " at any time".to_owned(), |at| format!(" before {}", format_timestamp(at)));
+    let after = after.map(|timestamp| format!(" after {}", format_timestamp(timestamp))).unwrap_or_default();
+    let before = before
+        .map_or_else(|| " at any time".to_owned(), |timestamp| format!(" before {}", format_timestamp(timestamp)));
     format!(", if handed in{after}{before}")
 }
 
@@ -54,14 +55,14 @@ pub(super) fn allowance(bundle: &Bundle, chain: &str, allowance: &Allowance) -> 
     let revoked = bundle.revokes_nft_allowance(chain, allowance);
     let what = match (allowance.cap, &allowance.asset) {
         (AllowanceCap::Unlimited, AssetRef::Collection(_)) => {
-            format!("all pieces of {}", name(bundle, chain, &allowance.asset))
+            format!("all pieces of {}", asset_name(bundle, chain, &allowance.asset))
         }
-        (AllowanceCap::Unlimited, asset) => format!("any amount of {}", name(bundle, chain, asset)),
+        (AllowanceCap::Unlimited, asset) => format!("any amount of {}", asset_name(bundle, chain, asset)),
         (AllowanceCap::UpTo(_), AssetRef::Collection(_)) => {
-            format!("no more pieces of {}", name(bundle, chain, &allowance.asset))
+            format!("no more pieces of {}", asset_name(bundle, chain, &allowance.asset))
         }
-        (AllowanceCap::UpTo(amount), asset) if revoked => amount_of(bundle, chain, asset, amount),
-        (AllowanceCap::UpTo(amount), asset) => format!("up to {}", amount_of(bundle, chain, asset, amount)),
+        (AllowanceCap::UpTo(amount), asset) if revoked => amount_text(bundle, chain, asset, amount),
+        (AllowanceCap::UpTo(amount), asset) => format!("up to {}", amount_text(bundle, chain, asset, amount)),
     };
     if revoked {
         return format!("nobody may move {what} any more");
@@ -75,13 +76,13 @@ pub(super) fn allowance(bundle: &Bundle, chain: &str, allowance: &Allowance) -> 
     match allowance.expires_at {
         // Permit2's `approve` without an expiration.
         Some(0) if allowance.submit_by.is_none() => text.push_str(" within the block of this transaction alone"),
-        Some(at) => {
-            let _ = write!(text, " until {}", format_timestamp(at));
+        Some(timestamp) => {
+            let _ = write!(text, " until {}", format_timestamp(timestamp));
         }
         None => text.push_str(" without end"),
     }
-    if let Some(at) = allowance.submit_by {
-        let _ = write!(text, ", if handed in by {}", format_timestamp(at));
+    if let Some(timestamp) = allowance.submit_by {
+        let _ = write!(text, ", if handed in by {}", format_timestamp(timestamp));
     }
     text
 }
@@ -97,7 +98,7 @@ fn format_timestamp(seconds: u64) -> String {
     }
 }
 
-fn name(bundle: &Bundle, chain: &str, asset: &AssetRef) -> String {
+fn asset_name(bundle: &Bundle, chain: &str, asset: &AssetRef) -> String {
     let contract = contract(asset);
     let resolved = bundle.assets.resolve(chain, asset, tally_domain::facts::Amount::from(0));
     resolved.map_or(contract.clone(), |c| format!("{} ({contract})", c.asset.symbol))

@@ -1,6 +1,6 @@
 //! Builds the text that approvers read for calls to contracts whose ABI is in the bundle.
 
-use super::{amount_of, attribution_suffix, sanitize};
+use super::{amount_text, attribution_suffix, sanitize};
 use crate::bundle::{Bundle, Call, Value};
 use std::fmt::Write as _;
 use tally_domain::Edition;
@@ -11,7 +11,7 @@ pub(super) fn call(bundle: &Bundle, call: &Call<'_>) -> String {
     for (name, value) in &call.args {
         argument(&mut text, bundle.edition(), name, value);
     }
-    let fee = amount_of(bundle, call.chain, &AssetRef::Native, call.fee_max);
+    let fee = amount_text(bundle, call.chain, &AssetRef::Native, call.fee_max);
     format!("{text}{}; fee at most {fee}{}", attached_value(bundle, call), attribution_suffix(call.attribution))
 }
 
@@ -29,7 +29,7 @@ fn attached_value(bundle: &Bundle, call: &Call<'_>) -> String {
     if call.value == Amount::from(0) {
         return String::new();
     }
-    format!("; {} are sent along", amount_of(bundle, call.chain, &AssetRef::Native, call.value))
+    format!("; {} are sent along", amount_text(bundle, call.chain, &AssetRef::Native, call.value))
 }
 
 fn argument(text: &mut String, edition: Edition, path: &str, value: &Value) {

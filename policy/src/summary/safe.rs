@@ -9,10 +9,10 @@ use tally_domain::facts::{Facts, SafeCall, SafeTransaction};
 /// Each call of the transaction of the Safe at the address `safe_address`.
 pub(super) fn transaction(bundle: &Bundle, safe_address: &str, safe: &SafeTransaction) -> String {
     let mut text = String::new();
-    if !safe.batch.is_empty() {
-        let (count, by) = (safe.calls.len(), sanitize(&safe.batch));
+    if !safe.multisend_address.is_empty() {
+        let (count, batch_contract) = (safe.calls.len(), sanitize(&safe.multisend_address));
         // Writing to a string does not fail.
-        let _ = write!(text, "; a batch of {count}, by delegatecall to Safe's own MultiSend {by}");
+        let _ = write!(text, "; a batch of {count}, by delegatecall to Safe's own MultiSend {batch_contract}");
     }
     safe.calls.iter().for_each(|one| text.push_str(&one_call(bundle, safe_address, one)));
     text
@@ -20,7 +20,7 @@ pub(super) fn transaction(bundle: &Bundle, safe_address: &str, safe: &SafeTransa
 
 fn one_call(bundle: &Bundle, safe_address: &str, call: &SafeCall) -> String {
     let to = format!("{}{}", sanitize(&call.to), payee_suffix(bundle, &call.to));
-    let head = match call.delegated {
+    let head = match call.is_delegatecall {
         true => format!(
             "; DELEGATECALL: the code of {to} runs as the Safe itself. It may take all that the Safe has, and change \
              its owners"

@@ -4,7 +4,7 @@
 //! Approvers sign this text, so its wording can change only with a new bundle edition. In it, a "coin" is a Bitcoin
 //! input, and amounts that "stay with the key" are change or other payments to the key's own addresses.
 
-use super::{amount_of, payee_suffix, sanitize};
+use super::{amount_text, payee_suffix, sanitize};
 use crate::bundle::Bundle;
 use tally_domain::facts::{AssetRef, CANCEL_NONCE, Payee, Payout, SpendFacts, SpendTerms, TRANSFER};
 
@@ -13,15 +13,16 @@ const LOCKTIME_THRESHOLD: u32 = 500_000_000;
 
 pub(super) fn spend(bundle: &Bundle, spend: &SpendFacts) -> String {
     let (network, coin) = (spend.network, &AssetRef::Native);
-    let amount = |asset: &AssetRef, units: u128| amount_of(bundle, network.chain(), asset, units.into());
-    let what = match (spend.payouts.len(), spend.method_without_payee()) {
+    let amount = |asset: &AssetRef, units: u128| amount_text(bundle, network.chain(), asset, units.into());
+    let headline = match (spend.payouts.len(), spend.method_without_payee()) {
         (0, CANCEL_NONCE) => "cancels what else has its nonce, and pays nobody".into(),
         (0, _) => "pays nobody".into(),
         (1, _) => "1 payment".into(),
         (count, _) => format!("{count} payments"),
     };
-    let (fee, total_out) = (amount(coin, spend.fee.into()), amount(coin, spend.paid(coin) + u128::from(spend.fee)));
-    let mut parts = vec![format!("{what} on {network}")];
+    let (fee, total_out) =
+        (amount(coin, spend.fee.into()), amount(coin, spend.total_paid(coin) + u128::from(spend.fee)));
+    let mut parts = vec![format!("{headline} on {network}")];
     match &spend.terms {
         SpendTerms::Bitcoin { inputs, lock_time, .. } => {
             parts.push(format!(
@@ -41,8 +42,8 @@ pub(super) fn spend(bundle: &Bundle, spend: &SpendFacts) -> String {
             parts.push(format!("fee at most {fee}{}", with_rent.unwrap_or_default()));
             parts.extend(fee_payer.iter().map(|payer| format!("the network's fee is paid by {payer}")));
             parts.extend(nonce.iter().map(|nonce| {
-                let by = nonce.authority.as_deref().unwrap_or("this key");
-                format!("DOES NOT EXPIRE once signed, until {by} advances the nonce account {}", nonce.account)
+                let authority = nonce.authority.as_deref().unwrap_or("this key");
+                format!("DOES NOT EXPIRE once signed, until {authority} advances the nonce account {}", nonce.account)
             }));
         }
     }

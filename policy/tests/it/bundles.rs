@@ -21,7 +21,7 @@ fn verified_first() -> Bundle {
 }
 
 fn refused_after(previous: &Bundle, next: &SignedBundle) -> BundleVerifyError {
-    refused_at(next, Trust::After(previous), EVENING)
+    refused_at(next, Trust::SuccessorOf(previous), EVENING)
 }
 
 fn refused_at(signed: &SignedBundle, trust: Trust<'_>, now: UnixMillis) -> BundleVerifyError {
@@ -39,12 +39,12 @@ fn s_2_3_each_bundle_is_signed_by_the_admins_of_its_predecessor() {
     // The admins of the first bundle sign the second. Admins added by the second cannot sign it.
     change(&mut files, "roster.toml", "5c9c6df261c9cb840475776aaefcd944b405328fab28f9b3a95ef40490d3de84", &pubkey(50));
     let second = signed(&files, Some(&first), &[ERIN, GRACE]);
-    let second = second.verify(Trust::After(&first), EVENING).unwrap();
+    let second = second.verify(Trust::SuccessorOf(&first), EVENING).unwrap();
     assert_eq!((second.version(), second.header().previous), (2, Some(first.digest())));
     let third = signed(&next(3), Some(&second), &[ERIN, FRANK]);
     assert!(matches!(refused_after(&second, &third), BundleVerifyError::Signature { key } if key.contains("5c9c6df2")));
     let third = signed(&next(3), Some(&second), &[50, FRANK]);
-    assert_eq!(third.verify(Trust::After(&second), EVENING).unwrap().digest(), third.digest());
+    assert_eq!(third.verify(Trust::SuccessorOf(&second), EVENING).unwrap().digest(), third.digest());
 }
 
 fn pubkey(seed: u8) -> String {
@@ -55,7 +55,7 @@ fn pubkey(seed: u8) -> String {
 #[test]
 fn a_bundle_with_one_signature_too_few_is_refused() {
     let first = verified_first();
-    let open = |by: &[u8]| signed(&next(2), Some(&first), by).verify(Trust::After(&first), EVENING).map(|_| ());
+    let open = |by: &[u8]| signed(&next(2), Some(&first), by).verify(Trust::SuccessorOf(&first), EVENING).map(|_| ());
     let too_few = |have| Err(BundleVerifyError::TooFewSignatures { have, need: 2 });
     assert_eq!(open(&[]), too_few(0));
     assert_eq!(open(&[ERIN]), too_few(1));
@@ -69,7 +69,7 @@ fn a_bundle_with_one_signature_too_few_is_refused() {
 
     let pinned = signed(&treasury(), None, &[ERIN]);
     assert_eq!(refused_at(&pinned, Trust::Pinned(pinned.digest()), EVENING).to_string(), message);
-    assert_eq!(pinned.verify(Trust::Reopened(pinned.digest()), EVENING).unwrap().digest(), pinned.digest());
+    assert_eq!(pinned.verify(Trust::PreviouslyVerified(pinned.digest()), EVENING).unwrap().digest(), pinned.digest());
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn bundle_is_usable_only_during_its_validity_period() {
     assert_eq!(at(end.plus(1_000)), Err(BundleVerifyError::Expired { not_after: end }));
 
     // An expired bundle denies every request, but is still the predecessor of the next bundle.
-    let bundle = first.verify(Trust::Reopened(first.digest()), end.plus(DAY_MS)).unwrap();
+    let bundle = first.verify(Trust::PreviouslyVerified(first.digest()), end.plus(DAY_MS)).unwrap();
     let facts = payout(1);
     let late = sign_as(&bundle, "payout-service", "hot", &facts, end.plus(DAY_MS));
     assert_eq!(denied(late).reason, Reason::BundleExpired);
@@ -91,7 +91,7 @@ fn bundle_is_usable_only_during_its_validity_period() {
     let validity = Validity { not_before: end, not_after: end.plus(DAY_MS) };
     let mut next = SignedBundle::pack(&next(2), Some(&bundle), validity).unwrap();
     [ERIN, FRANK].iter().for_each(|seed| next.sign(&key(*seed)));
-    assert!(next.verify(Trust::After(&bundle), end).is_ok());
+    assert!(next.verify(Trust::SuccessorOf(&bundle), end).is_ok());
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn a_bundle_is_valid_for_a_month_at_most() {
     assert!(matches!(refused_at(&long, Trust::Pinned(long.digest()), EVENING), BundleVerifyError::Validity { .. }));
     let unlimited = edited(&first(), |body| (body.not_before_ms, body.not_after_ms) = (0, 0));
     assert!(matches!(
-        refused_at(&unlimited, Trust::Reopened(unlimited.digest()), EVENING),
+        refused_at(&unlimited, Trust::PreviouslyVerified(unlimited.digest()), EVENING),
         BundleVerifyError::Validity { .. }
     ));
 }
@@ -117,7 +117,7 @@ fn a_bundle_is_valid_for_a_month_at_most() {
 #[test]
 fn s_2_4_forks_downgrades_and_broken_chains_are_refused() {
     let first = verified_first();
-    let second = signed(&next(2), Some(&first), &[ERIN, FRANK]).verify(Trust::After(&first), EVENING).unwrap();
+    let second = signed(&next(2), Some(&first), &[ERIN, FRANK]).verify(Trust::SuccessorOf(&first), EVENING).unwrap();
     let handcrafted = |files: &Files, previous: Option<Digest>| {
         let mut signed = edited(&signed(files, None, &[]), |body| {
             body.previous = previous.map(|d| d.0.to_vec()).unwrap_or_default();
@@ -130,7 +130,7 @@ fn s_2_4_forks_downgrades_and_broken_chains_are_refused() {
     change(&mut other, "policy.cedar", "500000", "500001");
     let fork = handcrafted(&other, Some(first.digest()));
     assert_eq!(refused_after(&second, &fork), BundleVerifyError::Forked { version: 2, active: second.digest() });
-    assert!(fork.verify(Trust::After(&first), EVENING).is_ok());
+    assert!(fork.verify(Trust::SuccessorOf(&first), EVENING).is_ok());
     // The same one once more.
     let again = signed(&next(2), Some(&first), &[GRACE, FRANK]);
     assert_eq!(refused_after(&second, &again), BundleVerifyError::AlreadyActive);
@@ -146,7 +146,9 @@ fn s_2_4_forks_downgrades_and_broken_chains_are_refused() {
     }
     // Version numbers may be skipped, because bundles can be vetoed.
     for version in [3, 2 + VERSION_STEP_MAX] {
-        assert!(handcrafted(&next(version), Some(second.digest())).verify(Trust::After(&second), EVENING).is_ok());
+        assert!(
+            handcrafted(&next(version), Some(second.digest())).verify(Trust::SuccessorOf(&second), EVENING).is_ok()
+        );
     }
     // Packing fails early, so admins are not asked to sign a bundle that no node would accept.
     let packed = SignedBundle::pack(&next(99), Some(&second), month());
@@ -159,7 +161,7 @@ fn first_bundle_must_match_the_pin() {
     let other = Digest([1; 32]);
     let expected = BundleVerifyError::OtherDigest { expected: other, found: first.digest() };
     assert_eq!(refused_at(&first, Trust::Pinned(other), EVENING), expected);
-    assert_eq!(refused_at(&first, Trust::Reopened(other), EVENING), expected);
+    assert_eq!(refused_at(&first, Trust::PreviouslyVerified(other), EVENING), expected);
     let mut elsewhere = next(2);
     change(&mut elsewhere, "roster.toml", "cluster = \"example\"", "cluster = \"other\"");
     let e = SignedBundle::pack(&elsewhere, Some(&verified_first()), month()).unwrap_err();
@@ -176,10 +178,10 @@ fn newer_format_versions_are_reported() {
     assert_eq!(e, BundleVerifyError::UnknownFormat { found: 2, known: 1 });
     // The signed header must match the files.
     let other_version = edited(&first(), |body| body.version = 7);
-    let e = refused_at(&other_version, Trust::Reopened(other_version.digest()), EVENING).to_string();
+    let e = refused_at(&other_version, Trust::PreviouslyVerified(other_version.digest()), EVENING).to_string();
     assert!(e.starts_with("bundle.toml: the version here is not the one"), "{e}");
     let other_delay = edited(&first(), |body| body.loosening_delay_ms -= 1);
-    let e = refused_at(&other_delay, Trust::Reopened(other_delay.digest()), EVENING).to_string();
+    let e = refused_at(&other_delay, Trust::PreviouslyVerified(other_delay.digest()), EVENING).to_string();
     assert!(e.starts_with("bundle.toml: the time lock here is not the one"), "{e}");
 }
 
@@ -259,11 +261,11 @@ struct File {
 fn every_flipped_byte_of_a_signed_bundle_is_refused() {
     let first = verified_first();
     let good = signed(&next(2), Some(&first), &[ERIN, GRACE]).to_bytes();
-    assert!(SignedBundle::from_bytes(&good).unwrap().verify(Trust::After(&first), EVENING).is_ok());
+    assert!(SignedBundle::from_bytes(&good).unwrap().verify(Trust::SuccessorOf(&first), EVENING).is_ok());
     for at in 0..good.len() {
         let mut bad = good.clone();
         bad[at] ^= 1 << (at % 8);
-        let verified = SignedBundle::from_bytes(&bad).and_then(|b| b.verify(Trust::After(&first), EVENING));
+        let verified = SignedBundle::from_bytes(&bad).and_then(|b| b.verify(Trust::SuccessorOf(&first), EVENING));
         assert!(verified.is_err(), "byte {at}");
     }
 }
@@ -323,6 +325,6 @@ fn invalid_bundle_is_rejected_with_the_source_location() {
         let policy = body.files.iter_mut().find(|f| f.path == "policy.cedar").unwrap();
         policy.content.clone_from(&wrong["policy.cedar"]);
     });
-    let verified = refused_at(&handcrafted, Trust::Reopened(handcrafted.digest()), EVENING);
+    let verified = refused_at(&handcrafted, Trust::PreviouslyVerified(handcrafted.digest()), EVENING);
     assert!(matches!(&verified, BundleVerifyError::Content(content) if content.to_string() == e), "{verified}");
 }

@@ -2,7 +2,7 @@
 
 use crate::common::bundle::*;
 use crate::common::treasury::*;
-use tally_policy::{Case, CaseReport, Threshold, untested_thresholds};
+use tally_policy::{Case, CaseReport, UntestedThreshold, untested_thresholds};
 
 const CASES: &str = "tests/payouts.case.toml";
 
@@ -12,7 +12,7 @@ fn run(files: &Files) -> Vec<CaseReport> {
     cases.iter().map(|case| case.run(&bundle)).collect()
 }
 
-fn untested(files: &Files) -> Vec<Threshold> {
+fn untested(files: &Files) -> Vec<UntestedThreshold> {
     let cases = Case::load_all(&bundle(files), files).unwrap();
     untested_thresholds(files, &cases).unwrap()
 }
@@ -49,7 +49,7 @@ fn failed_case_shows_actual_and_expected_results() {
 fn uncovered_thresholds_are_reported() {
     let files = changed(CASES, "amount = \"1001\"", "amount = \"1002\"");
     let location = |line, column| tally_policy::SourceLocation { line, column };
-    let expected = Threshold {
+    let expected = UntestedThreshold {
         file: "policy.cedar".into(),
         location: location(8, 54),
         current: "1000".into(),

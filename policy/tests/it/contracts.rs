@@ -58,7 +58,7 @@ fn abi(functions: &[&str]) -> String {
 
 fn call_of(to: &str, value: u128, input: &[u8]) -> Facts {
     let fee_max = amount(1_000_000_000_000_000);
-    let call = UndecodedCall { value: amount(value), input: input.to_vec(), fee_max, nonce: 0, attributed: None };
+    let call = UndecodedCall { value: amount(value), input: input.to_vec(), fee_max, nonce: 0, attribution: None };
     let why = "contract call with a selector".into();
     Facts::Opaque(OpaqueFacts { chain: "eip155:1".into(), to: to.into(), description: why, call: Some(call) })
 }
@@ -231,8 +231,8 @@ fn safe_calls_are_displayed_like_transaction_calls() {
     put(&mut files, "bundle.toml", "version = 1\nedition = 2\n");
     let b = bundle(&files);
     let rendered = |batch: &str, delegated, effect| {
-        let call = SafeCall { to: CONTRACT.into(), delegated, effect };
-        let safe = SafeTransaction { batch: batch.into(), calls: vec![call] };
+        let call = SafeCall { to: CONTRACT.into(), is_delegatecall: delegated, effect };
+        let safe = SafeTransaction { multisend_address: batch.into(), calls: vec![call] };
         summary(
             &b,
             &Facts::TypedData(TypedDataFacts {
@@ -276,7 +276,7 @@ fn attribution_suffix_is_reported_and_does_not_change_the_call() {
     let b = bundle(&files);
     let attributed = |call: &[u8], to: &str, length: usize| {
         let Facts::Opaque(mut opaque) = call_of(CONTRACT, 0, &[call, &[0x80; 9]].concat()) else { panic!() };
-        opaque.call.as_mut().unwrap().attributed = Some((length, to.into()));
+        opaque.call.as_mut().unwrap().attribution = Some((length, to.into()));
         Facts::Opaque(opaque)
     };
     let call = deposit(1_000_000, VENDOR);

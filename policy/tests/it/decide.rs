@@ -154,7 +154,7 @@ fn denial_for_an_unknown_contract_explains_how_to_add_it() {
         input: vec![0x69, 0x0e, 0x7c, 0x09],
         fee_max: amount(1),
         nonce: 0,
-        attributed: None,
+        attribution: None,
     };
     let facts = Facts::Opaque(OpaqueFacts {
         chain: "eip155:1".into(),
@@ -412,7 +412,7 @@ fn payment(amount: Amount, code: String, to: String) -> Facts {
             service: code.clone(),
             other_services: vec![],
             instrument: code.clone(),
-            charges: code,
+            charge_bearer: code,
             urgent: true,
         },
     };
@@ -422,7 +422,7 @@ fn payment(amount: Amount, code: String, to: String) -> Facts {
         debtor_name,
         debtor: account,
         debtor_currency: None,
-        execution,
+        execution_date: execution,
         transfers,
     }];
     let (message_id, created, initiator) = (to.clone(), to.clone(), to);

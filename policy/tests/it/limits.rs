@@ -222,7 +222,7 @@ fn limits_apply_to_fiat_payments_as_to_coins() {
         debtor_name: "Payer".into(),
         debtor: Account::parse("DE89370400440532013000").unwrap(),
         debtor_currency: None,
-        execution: "2026-11-23".into(),
+        execution_date: "2026-11-23".into(),
         transfers: vec![transfer(100), transfer(50)],
     };
     let facts = Facts::Payment(PaymentFacts {

@@ -140,7 +140,7 @@ static CHAIN: LazyLock<Chain> = LazyLock::new(|| {
 static UNCHANGED: LazyLock<Digest> = LazyLock::new(|| bundle(&treasury()).digest());
 
 fn verify(bytes: &[u8]) -> Result<Bundle, BundleVerifyError> {
-    SignedBundle::from_bytes(bytes)?.verify(Trust::After(&CHAIN.first), EVENING)
+    SignedBundle::from_bytes(bytes)?.verify(Trust::SuccessorOf(&CHAIN.first), EVENING)
 }
 
 /// This payload, signed by enough admins.

@@ -4,8 +4,8 @@ use crate::common::bundle::{bundle, example, example_with};
 use tally_domain::NodeName;
 use tally_domain::dsse::SigningKey;
 use tally_domain::quorum::{
-    BadNodeAssignment, BadRosterChange, NodeAssignment, RosterChange, Tolerance, check_successor, consents,
-    required_consenters, survives_a_loss, sync_sources,
+    BadNodeAssignment, BadRosterChange, NodeAssignment, RosterChange, Tolerance, can_replace_lost_node,
+    check_successor, consents, required_consenters, sync_sources,
 };
 use tally_domain::roster::{NodeRole, RosterNode};
 use tally_policy::{BundleVerifyError, node_change, read_roster, with_nodes, with_nodes_and_voting};
@@ -55,7 +55,7 @@ fn roster_change_must_retain_enough_nodes_and_not_reuse_removed_names_or_keys() 
         last(&[&[1, 2, 3, 4], &[1, 2, 3], &[1, 2, 13]]),
         Some(BadRosterChange::TooFewStay { stay: 2, needed: 3 })
     );
-    assert!(!survives_a_loss(&read_roster(&next_roster(&initial_roster(&[1, 2, 3, 4]), &[1, 2, 3])).unwrap()));
+    assert!(!can_replace_lost_node(&read_roster(&next_roster(&initial_roster(&[1, 2, 3, 4]), &[1, 2, 3])).unwrap()));
     assert_eq!(last(&[&[1, 2, 3], &[1, 2], &[1, 2, 13]]), Some(BadRosterChange::NameReused(name(3))));
     assert_eq!(last(&[&[1, 2, 3], &[1, 2, 13], &[1, 2, 3]]), Some(BadRosterChange::KeyReused(name(3))));
     let (first, second) = (initial_roster(&[1, 2, 3]), next_roster(&initial_roster(&[1, 2, 3]), &[1, 2, 13]));

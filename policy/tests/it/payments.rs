@@ -55,7 +55,7 @@ fn file(blocks: Vec<Vec<CreditTransfer>>) -> PaymentFacts {
         debtor_name: "Payer".into(),
         debtor: Account::parse(OURS).unwrap(),
         debtor_currency: None,
-        execution: "2026-11-23".into(),
+        execution_date: "2026-11-23".into(),
         transfers,
     };
     PaymentFacts {
@@ -117,7 +117,7 @@ fn rules_can_check_amounts_totals_counts_and_accounts() {
     assert_eq!(miss(from_elsewhere), format!(r#"context.payment.debtor == Account::"{OURS}""#));
 
     let mut at_their_cost = one(1);
-    at_their_cost.blocks[0].transfers[0].terms.charges = "CRED".into();
+    at_their_cost.blocks[0].transfers[0].terms.charge_bearer = "CRED".into();
     assert_eq!(denied(pay(&b, at_their_cost)).forbidden_by, ["not-at-their-cost"]);
     let mut urgent = one(1);
     urgent.blocks[0].transfers[0].bank = Agent::bic("CHASUS33");

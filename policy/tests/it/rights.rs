@@ -389,7 +389,7 @@ fn removing_freeze_or_veto_rights_is_never_immediate() {
 fn freeze_and_veto_remain_permitted_after_the_bundle_expires() {
     let first = crate::common::treasury::signed(&treasury(), None, &[16, 17]);
     let late = crate::common::treasury::month().not_after.plus(3_600_000);
-    let expired = first.verify(tally_policy::Trust::Reopened(first.digest()), late).unwrap();
+    let expired = first.verify(tally_policy::Trust::PreviouslyVerified(first.digest()), late).unwrap();
     let key = KeyName::parse("hot").unwrap();
     let scope = Scope::Key(key);
     for (action, permitted) in [

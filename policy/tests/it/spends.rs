@@ -50,7 +50,7 @@ fn btc(amount: u64, fee: u64) -> SpendFacts {
         fee,
         fee_rate: 10,
         memos: Vec::new(),
-        terms: SpendTerms::Bitcoin { inputs: 2, lock_time: 0, anchor: [1; 36] },
+        terms: SpendTerms::Bitcoin { inputs: 2, lock_time: 0, exclusion_outpoint: [1; 36] },
     }
 }
 
@@ -179,7 +179,7 @@ fn fee_counts_towards_amount_limits_not_grouped_by_payee() {
     );
 
     let once = |spend| single_use_id(&bundle(&wallets()), &Facts::Spend(spend));
-    let other_coin = SpendTerms::Bitcoin { inputs: 2, lock_time: 0, anchor: [2; 36] };
+    let other_coin = SpendTerms::Bitcoin { inputs: 2, lock_time: 0, exclusion_outpoint: [2; 36] };
     assert_eq!(once(btc(1_001, 7)).unwrap(), once(btc(1_001, 700)).unwrap());
     assert_ne!(once(btc(1_001, 7)), once(SpendFacts { terms: other_coin, ..btc(1_001, 7) }));
     assert_eq!(once(usdc(FREIGHT, Payee::Wallet)), None);

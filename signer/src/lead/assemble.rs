@@ -38,32 +38,41 @@ impl Exclusions {
 
     /// Chooses the error for the client. If signers or attempts have run out and a peer's store has failed, returns
     /// that failure, whichever peer was tried last. It tells the operator what to repair.
-    pub(super) fn explain(&mut self, refusal: Refusal) -> Refusal {
+    pub(super) fn client_error(&mut self, refusal: Refusal) -> Refusal {
         let has_run_out = matches!(refusal.reason, Reason::Signers | Reason::SessionAborted);
         self.storage_error.take().filter(|_| has_run_out).unwrap_or(refusal)
     }
 
     /// Marks the members of a failed attempt with no identified culprit as suspects, to be asked last.
-    pub(super) fn suspect(&mut self, members: &[NodeName]) {
+    pub(super) fn mark_suspects(&mut self, members: &[NodeName]) {
         self.suspects.extend(members.iter().cloned());
     }
 }
 
 /// The peers to ask, best first. Culprits and banned, blocked or fenced peers are left out; suspects and nodes in state
 /// sync come last.
-fn candidates(host: &impl LeaderHost, record: &KeyRecord, exclusions: &Exclusions, needed: usize) -> Vec<NodeName> {
+fn candidates(
+    host: &impl LeaderHost,
+    record: &KeyRecord,
+    exclusions: &Exclusions,
+    peers_needed: usize,
+) -> Vec<NodeName> {
     let mut peers = host.peers();
     peers.retain(|p| {
-        let barred = exclusions.excluded.contains(p) || host.is_banned(&record.name, p) || host.is_fenced(p);
-        record.party(p).is_some() && !barred && checks::check_not_blocked(host, record, p).is_ok()
+        let is_excluded = exclusions.excluded.contains(p) || host.is_banned(&record.name, p) || host.is_fenced(p);
+        record.party(p).is_some() && !is_excluded && checks::check_not_blocked(host, record, p).is_ok()
     });
     peers.sort_by_key(|p| (host.is_syncing(p), exclusions.suspects.contains(p)));
-    peers.truncate(needed);
+    peers.truncate(peers_needed);
     peers
 }
 
 /// Takes a stored presignature whose peers are all ready and neither excluded nor suspect. Returns it with those peers.
-fn from_pool(host: &impl LeaderHost, permit: &Permit, exclusions: &Exclusions) -> Option<(Presigned, Vec<NodeName>)> {
+fn take_pooled_presignature(
+    host: &impl LeaderHost,
+    permit: &Permit,
+    exclusions: &Exclusions,
+) -> Option<(Presigned, Vec<NodeName>)> {
     let record = permit.subject().record();
     let usable = |peer: &NodeName| {
         !exclusions.excluded.contains(peer) && !exclusions.suspects.contains(peer) && is_ready(host, &record.name, peer)
@@ -86,7 +95,8 @@ pub(super) struct AssembledSigners<Seat> {
     pub(super) presigned: Option<Presigned>,
 }
 
-/// Finds t - 1 peers that admit the request and will take part. Conflicting reservations that peers report go into `budget_search`, the search for free ranges of the limit buckets.
+/// Finds t - 1 peers that admit the request and will take part. Conflicting reservations that peers report go into
+/// `budget_search`, the search for free ranges of the limit buckets.
 pub(super) async fn assemble<H: LeaderHost>(
     host: &H,
     permit: &Permit,
@@ -96,22 +106,22 @@ pub(super) async fn assemble<H: LeaderHost>(
     budget_search: &mut BudgetSearch,
 ) -> Result<AssembledSigners<H::Inbox>, AttemptError> {
     let record = permit.subject().record();
-    let needed = usize::from(record.threshold.t()) - 1;
+    let peers_needed = usize::from(record.threshold.t()) - 1;
     let mut peer_error: Option<Refusal> = None;
     // If too few signers are left because one is blocked after interrupted checks (see `crate::checks`), the client
     // must be told that a refresh helps.
-    let detail_of = |refusal: &Refusal| refusal.metadata.get("detail").cloned();
+    let refusal_detail = |refusal: &Refusal| refusal.metadata.get("detail").cloned();
     let mut detail = None;
     loop {
-        let (presigned, peers) = from_pool(host, permit, exclusions).unzip();
-        let peers = peers.unwrap_or_else(|| candidates(host, record, exclusions, needed));
-        if peers.len() < needed {
+        let (presigned, peers) = take_pooled_presignature(host, permit, exclusions).unzip();
+        let peers = peers.unwrap_or_else(|| candidates(host, record, exclusions, peers_needed));
+        if peers.len() < peers_needed {
             let refusal = peer_error.filter(|r| r.reason != Reason::Signers).unwrap_or_else(|| {
-                let too_few = Cause::TooFew { needed: needed + 1, available: peers.len() + 1 };
+                let too_few = Cause::TooFew { needed: peers_needed + 1, available: peers.len() + 1 };
                 let local_detail = record
                     .participants
                     .iter()
-                    .find_map(|p| detail_of(&checks::check_not_blocked(host, record, p).err()?));
+                    .find_map(|p| refusal_detail(&checks::check_not_blocked(host, record, p).err()?));
                 let refusal = Refusal::new(Reason::Signers).with_cause(too_few);
                 local_detail.or(detail).into_iter().fold(refusal, |refusal, text| refusal.with("detail", text))
             });
@@ -127,23 +137,24 @@ pub(super) async fn assemble<H: LeaderHost>(
             signers: signers.to_bytes(),
             reservations: reservations.map(Reservations::to_bytes).unwrap_or_default(),
             abandonments: attempt.abandonments.to_vec(),
-            pooled: presigned
-                .as_ref()
-                .map(|presigned| ProposedPresignature { presignature: presigned.binding(), offer: None }),
+            pooled_presignature: presigned.as_ref().map(|presigned| ProposedPresignature {
+                presignature: presigned.binding(),
+                direct_signing_offer: None,
+            }),
         };
         let responses = host.propose(&peers, permit, &proposal).await;
         if responses.iter().all(|response| matches!(response, Ok(ProposalResponse::Joined(())))) {
             return Ok(AssembledSigners { inbox, members, signers, presigned });
         }
-        let (mut refused, mut completed, mut has_conflict) = (Vec::new(), None, false);
+        let (mut refusals, mut stored_result, mut has_conflict) = (Vec::new(), None, false);
         for (peer, response) in peers.into_iter().zip(responses) {
             match response {
                 Ok(ProposalResponse::Joined(())) => {
                     host.send(&peer, &record.name, session, members.me(), SessionError::dismissal());
                 }
-                Ok(ProposalResponse::Completed(result)) => completed = Some(result),
-                Ok(ProposalResponse::Conflict(found)) => {
-                    budget_search.note_conflicts(&found);
+                Ok(ProposalResponse::Completed(result)) => stored_result = Some(result),
+                Ok(ProposalResponse::Conflict(conflicts)) => {
+                    budget_search.note_conflicts(&conflicts);
                     has_conflict = true;
                 }
                 Ok(ProposalResponse::PresignatureMissing) if presigned.is_some() => {
@@ -152,35 +163,36 @@ pub(super) async fn assemble<H: LeaderHost>(
                 }
                 // The answer does not match the proposal, so treat the peer as unreachable.
                 Ok(ProposalResponse::PresignatureMissing | ProposalResponse::Signed(_)) => {
-                    refused.push((peer, Reason::Signers.into()))
+                    refusals.push((peer, Reason::Signers.into()))
                 }
-                Err(refusal) => refused.push((peer, refusal)),
+                Err(refusal) => refusals.push((peer, refusal)),
             }
         }
-        if let Some(result) = completed {
+        if let Some(result) = stored_result {
             return Err(AttemptError::Completed(result));
         }
         if has_conflict {
-            return Err(AttemptError::Conflict);
+            return Err(AttemptError::ReservationConflict);
         }
-        detail = detail.or_else(|| refused.iter().find_map(|(_, refusal)| detail_of(refusal)));
-        exclude_peers(refused, exclusions, &mut peer_error)?;
+        detail = detail.or_else(|| refusals.iter().find_map(|(_, refusal)| refusal_detail(refusal)));
+        exclude_peers(refusals, exclusions, &mut peer_error)?;
     }
 }
 
 /// Excludes peers that cannot take part. A refusal that any other node would give too ends the call.
 fn exclude_peers(
-    refused: Vec<(NodeName, Refusal)>,
+    refusals: Vec<(NodeName, Refusal)>,
     exclusions: &mut Exclusions,
     peer_error: &mut Option<Refusal>,
 ) -> Result<(), AttemptError> {
-    for (peer, refusal) in refused {
+    for (peer, refusal) in refusals {
         match refusal.reason {
-            Reason::InDoubt => return Err(AttemptError::NeedsRecovery),
+            Reason::InDoubt => return Err(AttemptError::CheckEarlierAttempts),
             reason if reason.is_of_the_node() => {
                 exclusions.excluded.insert(peer);
                 exclusions.note_refusal(&refusal);
-                // For a single peer, `SIGNERS` means that it is unreachable or cannot sign now. Any other reason better explains why there are too few signers.
+                // For a single peer, `SIGNERS` means that it is unreachable or cannot sign now. Any other reason better
+                // explains why there are too few signers.
                 if peer_error.as_ref().is_none_or(|r| r.reason == Reason::Signers) {
                     *peer_error = Some(refusal);
                 }

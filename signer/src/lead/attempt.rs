@@ -9,7 +9,7 @@ use crate::result::SignResult;
 use crate::session::FailedSession;
 use crate::sign_permit::Permit;
 use crate::sign_session::SignInputs;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::{Reason, Refusal};
 use tally_ports::store::WriteBatch;
 
@@ -17,14 +17,15 @@ use tally_ports::store::WriteBatch;
 pub(super) enum AttemptError {
     /// A peer has the result already.
     Completed(Vec<u8>),
-    /// The leader must first ask its peers how an earlier attempt ended: a peer knows of one, or this one ended after the vote.
-    NeedsRecovery,
+    /// The leader must first ask its peers how an earlier attempt ended: a peer knows of one, or this one ended after
+    /// the vote.
+    CheckEarlierAttempts,
     /// A limit has too little budget left, as far as this node knows.
     BudgetExhausted(BudgetExhausted),
     /// Too few voters are reachable to certify the limit reservations.
     VotersUnreachable(Refusal),
     /// Reservations of other requests conflicted. Another range of the limit bucket may be free.
-    Conflict,
+    ReservationConflict,
     /// No further try will help.
     Refused(Refusal),
     /// The session failed.
@@ -41,7 +42,7 @@ impl From<Refusal> for AttemptError {
 pub(super) async fn attempt_once(
     host: &impl LeaderHost,
     permit: &Permit,
-    origin: &Origin,
+    origin: &IntentSender,
     params: &AttemptParams<'_>,
     exclusions: &mut Exclusions,
     budget_search: &mut BudgetSearch,
@@ -64,9 +65,9 @@ pub(super) async fn attempt_once(
         assemble(host, permit, reservations.as_ref(), params, exclusions, budget_search).await?;
     let reserved = attach_reservations(permit.clone(), reservations, host.now()).map_err(Refusal::from)?;
     if presigned.is_none()
-        && let Some(mark) = checks::mark_check_pending(host, &mut inbox, record, &members)?
+        && let Some(marker_write) = checks::mark_check_pending(host, &mut inbox, record, &members)?
     {
-        host.commit(WriteBatch { writes: vec![mark], log_entries: Vec::new() }).await?;
+        host.commit(WriteBatch { writes: vec![marker_write], log_entries: Vec::new() }).await?;
     }
     let (boot, bundle, leader) = (host.boot().clone(), host.bundle(), host.name().clone());
     let inputs = SignInputs { reserved, share, boot, bundle, members, signers, attempt: params.attempt, leader };

@@ -15,7 +15,7 @@ use crate::result;
 use crate::sign_permit::Permit;
 use prost::Message as _;
 use std::collections::BTreeSet;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::boot::SignedMessage;
 use tally_domain::{Attempt, Intent, NodeName, Reason, Refusal};
 
@@ -43,36 +43,44 @@ enum State {
 struct Attempts<'a, H> {
     host: &'a H,
     permit: &'a Permit,
-    origin: &'a Origin,
+    origin: &'a IntentSender,
     budget_search: &'a mut BudgetSearch,
     exclusions: Exclusions,
     /// Attempts whose stored partials do not combine into a valid signature.
     uncombinable: BTreeSet<Attempt>,
     last_failure: Option<Refusal>,
-    tried: u32,
+    attempt_count: u32,
 }
 
 /// Whether nothing at this node shows an earlier attempt.
-pub(super) fn is_new(host: &impl LeaderHost, intent: &Intent) -> Result<bool, Refusal> {
+pub(super) fn has_no_earlier_attempt(host: &impl LeaderHost, intent: &Intent) -> Result<bool, Refusal> {
     Ok(host.attempts(intent)?.is_empty()
         && host.former_holders(intent)?.is_empty()
-        && host.inherited(intent)?.is_none())
+        && host.inherited_request(intent)?.is_none())
 }
 
 /// Tries to get the request's result.
 pub(super) async fn run(
     host: &impl LeaderHost,
     permit: &Permit,
-    origin: &Origin,
+    origin: &IntentSender,
     budget_search: &mut BudgetSearch,
     direct_attempt: Option<DirectAttempt>,
 ) -> Result<Vec<u8>, Refusal> {
     let (exclusions, uncombinable) = Default::default();
-    let mut attempts =
-        Attempts { host, permit, origin, budget_search, exclusions, uncombinable, last_failure: None, tried: 0 };
+    let mut attempts = Attempts {
+        host,
+        permit,
+        origin,
+        budget_search,
+        exclusions,
+        uncombinable,
+        last_failure: None,
+        attempt_count: 0,
+    };
     let mut state = match direct_attempt {
         Some(direct_attempt) => State::Direct(Box::new(direct_attempt)),
-        None if is_new(host, permit.subject().intent())? => State::First,
+        None if has_no_earlier_attempt(host, permit.subject().intent())? => State::First,
         None => State::Recover,
     };
     loop {
@@ -95,9 +103,9 @@ impl<H: LeaderHost> Attempts<'_, H> {
     /// Checks that attempts are left, the caller still waits, the bundle is still the one that permitted the request,
     /// and the key has the same shares and is not frozen.
     fn check_can_continue(&mut self) -> Result<(), Refusal> {
-        if self.tried >= ATTEMPTS_MAX {
+        if self.attempt_count >= ATTEMPTS_MAX {
             let last = self.last_failure.take().unwrap_or_else(|| Reason::SessionAborted.into());
-            return Err(self.exclusions.explain(last));
+            return Err(self.exclusions.client_error(last));
         }
         self.host.check_deadline()?;
         if self.host.bundle().digest() != self.permit.bundle() {
@@ -124,7 +132,7 @@ impl<H: LeaderHost> Attempts<'_, H> {
             Err(AttemptError::BudgetExhausted(_)) => Ok(State::Recover),
             Err(AttemptError::VotersUnreachable(refusal)) => Ok(State::RecoverOnly(refusal)),
             // Nobody has voted, so the attempt's number is still free.
-            Err(error @ AttemptError::Conflict) => self.on_error(error).await.map(|_| State::First),
+            Err(error @ AttemptError::ReservationConflict) => self.on_error(error).await.map(|_| State::First),
             Err(error) => self.on_error(error).await,
         }
     }
@@ -139,24 +147,24 @@ impl<H: LeaderHost> Attempts<'_, H> {
 
     async fn recover(&mut self) -> Result<State, Refusal> {
         self.check_can_continue()?;
-        let (host, subject) = (self.host, self.permit.subject());
-        match recover::choose_next_step(host, subject, &self.uncombinable).await? {
-            RecoveryState::Completed(bytes) => recover::adopt(host, subject, bytes).await.map(State::Done),
+        let (host, sign_request) = (self.host, self.permit.subject());
+        match recover::choose_next_step(host, sign_request, &self.uncombinable).await? {
+            RecoveryState::Completed(bytes) => recover::adopt(host, sign_request, bytes).await.map(State::Done),
             RecoveryState::Next(RecoveryAction::Start { attempt, abandonments }) => {
                 Ok(State::Retry { attempt, abandonments })
             }
             RecoveryState::Next(RecoveryAction::InDoubt { attempt, missing }) => Err(in_doubt(attempt, &missing)),
             RecoveryState::Next(RecoveryAction::Combine { vote, certificate, partials }) => {
-                match in_any_epoch(host, subject, |subject| {
-                    result::combine(subject, &vote, certificate.clone(), &partials)
+                match in_any_epoch(host, sign_request, |sign_request| {
+                    result::combine(sign_request, &vote, certificate.clone(), &partials)
                 }) {
-                    Ok(result) => recover::finish(host, subject, &result).await.map(State::Done),
+                    Ok(result) => recover::finish(host, sign_request, &result).await.map(State::Done),
                     Err(refusal) => {
                         // A partial is invalid, and honest members never compute a second partial, so the attempt can
                         // never complete.
                         host.note_uncombinable(vote.attempt, &refusal);
                         self.uncombinable.insert(vote.attempt);
-                        self.exclusions.suspect(&vote.signers);
+                        self.exclusions.mark_suspects(&vote.signers);
                         Ok(State::Recover)
                     }
                 }
@@ -166,7 +174,7 @@ impl<H: LeaderHost> Attempts<'_, H> {
 
     /// Makes an attempt, and announces its result.
     async fn attempt(&mut self, attempt: Attempt, abandonments: &[SignedMessage]) -> Result<Vec<u8>, AttemptError> {
-        self.tried += 1;
+        self.attempt_count += 1;
         let params = AttemptParams { attempt, abandonments };
         let result =
             attempt_once(self.host, self.permit, self.origin, &params, &mut self.exclusions, self.budget_search)
@@ -182,17 +190,21 @@ impl<H: LeaderHost> Attempts<'_, H> {
         let (host, permit) = (self.host, self.permit);
         match error {
             AttemptError::Completed(bytes) => recover::adopt(host, permit.subject(), bytes).await.map(State::Done),
-            AttemptError::NeedsRecovery => Ok(State::Recover),
+            AttemptError::CheckEarlierAttempts => Ok(State::Recover),
             AttemptError::VotersUnreachable(refusal) => Err(refusal),
-            AttemptError::BudgetExhausted(full) => {
-                Err(buckets::exhausted_refusal(host.buckets(), &permit.claimant(), permit.charges(), full, host.now())?)
-            }
-            AttemptError::Conflict => {
+            AttemptError::BudgetExhausted(exhausted) => Err(buckets::exhausted_refusal(
+                host.buckets(),
+                &permit.claimant(),
+                permit.charges(),
+                exhausted,
+                host.now(),
+            )?),
+            AttemptError::ReservationConflict => {
                 self.last_failure = Some(Reason::Contention.into());
                 Ok(State::Recover)
             }
             AttemptError::Refused(refusal) => {
-                Err(self.exclusions.explain(with_earlier(refusal, self.last_failure.take())))
+                Err(self.exclusions.client_error(with_earlier_failure(refusal, self.last_failure.take())))
             }
             AttemptError::Failed(failed) => {
                 self.budget_search.note_conflicts(&failed.conflicts);
@@ -203,7 +215,7 @@ impl<H: LeaderHost> Attempts<'_, H> {
                 }
                 self.exclusions.note_refusal(&failed.refusal);
                 self.exclusions.excluded.extend(failed.excluded);
-                self.exclusions.suspect(&failed.suspects);
+                self.exclusions.mark_suspects(&failed.suspects);
                 self.last_failure = Some(failed.refusal);
                 // Even if this node has not voted, a peer may have, and then the attempt's number is used up.
                 Ok(State::Recover)
@@ -226,7 +238,7 @@ fn node_field(reason: Reason) -> &'static str {
 }
 
 /// Adds the earlier failure to a refusal for lack of signers: it tells why too few are left.
-fn with_earlier(refusal: Refusal, earlier: Option<Refusal>) -> Refusal {
+fn with_earlier_failure(refusal: Refusal, earlier: Option<Refusal>) -> Refusal {
     let Some(earlier) = earlier.filter(|_| refusal.reason == Reason::Signers) else { return refusal };
     let refusal = refusal.with("earlier", earlier.reason.as_str());
     match earlier.metadata.get("node") {
@@ -247,7 +259,7 @@ mod tests {
         let response = |failures: &[&Refusal], last: Reason| {
             let mut exclusions = Exclusions::default();
             failures.iter().for_each(|failure| exclusions.note_refusal(failure));
-            exclusions.explain(last.into())
+            exclusions.client_error(last.into())
         };
         for failures in [[&full, &unreachable], [&unreachable, &full]] {
             assert_eq!(response(&failures, Reason::Signers), full);
@@ -260,7 +272,7 @@ mod tests {
     #[test]
     fn earlier_failure_is_reported_with_its_node_if_known() {
         let metadata = |earlier: Refusal| {
-            let refusal = with_earlier(Reason::Signers.into(), Some(earlier));
+            let refusal = with_earlier_failure(Reason::Signers.into(), Some(earlier));
             refusal.metadata.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>()
         };
         assert_eq!(metadata(Reason::Contention.into()), ["earlier=CONTENTION"]);

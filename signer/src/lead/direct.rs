@@ -19,7 +19,7 @@ use tally_ports::store::WriteBatch;
 pub(super) struct DirectAttempt {
     inputs: SignInputs,
     peer: NodeName,
-    voted: DirectVote,
+    own_vote: DirectVote,
 }
 
 /// Votes for a request that [is eligible](crate::direct::is_eligible) and has had no attempt, if a presignature is
@@ -34,13 +34,13 @@ pub(super) async fn begin(host: &impl LeaderHost, permit: &Permit) -> Option<(Di
     let reserved = attach_reservations(permit.clone(), None, host.now()).ok()?;
     let (boot, bundle, leader) = (host.boot().clone(), host.bundle(), host.name().clone());
     let inputs = SignInputs { reserved, share, boot, bundle, members, signers, attempt: Attempt(1), leader };
-    let (voted, batch) = DirectVote::new(&inputs, presigned, host.now());
-    Some((DirectAttempt { inputs, peer: peers.into_iter().next()?, voted }, batch))
+    let (own_vote, batch) = DirectVote::new(&inputs, presigned, host.now());
+    Some((DirectAttempt { inputs, peer: peers.into_iter().next()?, own_vote }, batch))
 }
 
 /// Offers the durable vote to the peer, and completes the signature with its reply. Returns the encoded result.
 pub(super) async fn finish(host: &impl LeaderHost, direct_attempt: DirectAttempt) -> Result<Vec<u8>, AttemptError> {
-    let DirectAttempt { inputs, peer, voted } = direct_attempt;
+    let DirectAttempt { inputs, peer, own_vote } = direct_attempt;
     let (permit, stage) = (inputs.reserved.permit(), host.begin_stage(STAGE));
     if host.is_banned(&permit.subject().intent().key, &peer) {
         return Err(abandon(host, &inputs, &SessionError::Banned { peer }).await);
@@ -51,7 +51,10 @@ pub(super) async fn finish(host: &impl LeaderHost, direct_attempt: DirectAttempt
         signers: inputs.signers.to_bytes(),
         reservations: Vec::new(),
         abandonments: Vec::new(),
-        pooled: Some(ProposedPresignature { presignature: voted.binding(), offer: Some(voted.offer()) }),
+        pooled_presignature: Some(ProposedPresignature {
+            presignature: own_vote.binding(),
+            direct_signing_offer: Some(own_vote.offer()),
+        }),
     };
     let response = host.propose(std::slice::from_ref(&peer), permit, &proposal).await.pop();
     drop(stage);
@@ -60,7 +63,7 @@ pub(super) async fn finish(host: &impl LeaderHost, direct_attempt: DirectAttempt
         Ok(ProposalResponse::Completed(result)) => return Err(AttemptError::Completed(result)),
         Ok(ProposalResponse::PresignatureMissing) => {
             host.pool().clear(&PoolScope::new(permit.subject().record(), host.name(), &inputs.members));
-            return Err(AttemptError::NeedsRecovery);
+            return Err(AttemptError::CheckEarlierAttempts);
         }
         Ok(ProposalResponse::Joined(()) | ProposalResponse::Conflict(_)) => {
             let what = "the response is neither a partial signature nor an error".into();
@@ -69,7 +72,7 @@ pub(super) async fn finish(host: &impl LeaderHost, direct_attempt: DirectAttempt
         Err(refusal) => return Err(on_refusal(host, &inputs, refusal).await),
     };
     let stage = host.begin_stage("combine");
-    let combined = host.compute(|| combine(&inputs, voted, reply, host.now())).await;
+    let combined = host.compute(|| combine(&inputs, own_vote, reply, host.now())).await;
     drop(stage);
     match combined.unwrap_or(Err(SessionError::Crashed { stage: STAGE })) {
         Ok((result, batch)) => {
@@ -91,19 +94,20 @@ pub(super) async fn finish(host: &impl LeaderHost, direct_attempt: DirectAttempt
 /// Returns the result, and the write batch that releases this node's partial and records the result.
 fn combine(
     inputs: &SignInputs,
-    voted: DirectVote,
+    own_vote: DirectVote,
     reply: Reply,
     now: UnixMillis,
 ) -> Result<(SignResult, WriteBatch), SessionError> {
     let (permit, boot) = (inputs.reserved.permit(), &inputs.boot);
     let (party, _) = inputs.members.others().next().ok_or(SessionError::Crashed { stage: STAGE })?;
-    let unreleased = voted.partial(inputs, reply.offer, now)?;
+    let unreleased = own_vote.partial(inputs, reply.offer, now)?;
     let release = unreleased.batch(boot, now);
     let (signatures, certificate) = unreleased.combine(party, &reply.partial).map_err(SessionError::Fault)?;
-    let subject = permit.subject();
-    let result = result::from_combined(subject, permit.rule(), &signatures, certificate).map_err(SessionError::Own)?;
-    let batch = concat_batches(release, result::complete_batch(subject, &result, boot, now));
-    Ok((result, unless_frozen(batch, &subject.intent().key)))
+    let sign_request = permit.subject();
+    let result =
+        result::from_combined(sign_request, permit.rule(), &signatures, certificate).map_err(SessionError::Own)?;
+    let batch = concat_batches(release, result::complete_batch(sign_request, &result, boot, now));
+    Ok((result, unless_frozen(batch, &sign_request.intent().key)))
 }
 
 /// Abandons the attempt after the peer's refusal. If any other node would refuse too, the call ends.

@@ -11,12 +11,12 @@ use tally_domain::{NodeName, Reason, Refusal};
 /// with.
 pub(super) fn in_any_epoch<T>(
     host: &impl LeaderHost,
-    subject: &SignRequest,
+    sign_request: &SignRequest,
     read: impl Fn(&SignRequest) -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
-    read(subject).or_else(|refusal| {
-        let former = host.former_records(&subject.intent().key)?;
-        former.iter().find_map(|record| read(&subject.in_epoch(record)).ok()).ok_or(refusal)
+    read(sign_request).or_else(|refusal| {
+        let former_records = host.former_records(&sign_request.intent().key)?;
+        former_records.iter().find_map(|record| read(&sign_request.in_epoch(record)).ok()).ok_or(refusal)
     })
 }
 
@@ -25,16 +25,16 @@ pub(super) fn in_any_epoch<T>(
 /// machine that has replaced a holder answers from its state sync data. No node answers for a holder that has left.
 pub(super) fn check_former_holders(
     host: &impl LeaderHost,
-    former: &[KeyRecord],
+    former_records: &[KeyRecord],
     peers: &[NodeName],
     responses: &[Result<Reports, Refusal>],
 ) -> Result<(), Refusal> {
-    for record in former {
+    for record in former_records {
         let holders = peers.iter().zip(responses).filter(|(peer, _)| record.party(peer).is_some());
         let failed: Vec<_> =
             holders.clone().filter_map(|(peer, response)| Some((peer, response.as_ref().err()?))).collect();
-        let reported = holders.count() - failed.len() + usize::from(record.party(host.name()).is_some());
-        if failed.is_empty() || reported >= record.blocking_set_size() {
+        let report_count = holders.count() - failed.len() + usize::from(record.party(host.name()).is_some());
+        if failed.is_empty() || report_count >= record.blocking_set_size() {
             continue;
         }
         if failed.iter().any(|(_, why)| why.reason == Reason::RequestIdConflict) {

@@ -9,7 +9,7 @@ use crate::session::FailedSession;
 use crate::sign_permit::{Permit, SignRequest};
 use crate::sign_session::SignInputs;
 use std::time::Duration;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::key::KeyRecord;
 use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Refusal};
 use tally_mpc::Presigned;
@@ -40,21 +40,21 @@ pub trait LeaderHost: Host {
     async fn decide_with_approvals(
         &self,
         verified: &VerifiedIntent,
-        origin: &Origin,
+        origin: &IntentSender,
         admit: impl Fn(VerifiedIntent) -> Result<Permit, Refusal>,
     ) -> Result<Permit, Refusal>;
     /// Registers the request ID and logs the intent, without a decision.
-    async fn log_received(&self, verified: &VerifiedIntent, origin: &Origin) -> Result<(), Refusal>;
+    async fn log_received(&self, verified: &VerifiedIntent, origin: &IntentSender) -> Result<(), Refusal>;
     /// As [`Host::log_refusal`], with the usage of the limits.
     async fn log_budget_exhausted(
         &self,
         permit: &Permit,
-        origin: &Origin,
+        origin: &IntentSender,
         search: &BudgetSearch,
         refusal: Refusal,
     ) -> Refusal;
     /// Logs the permit again, if the last entry about the request says that a limit was exhausted.
-    async fn log_budget_found(&self, permit: &Permit, origin: &Origin) -> Result<(), Refusal>;
+    async fn log_budget_found(&self, permit: &Permit, origin: &IntentSender) -> Result<(), Refusal>;
 
     /// The key's earlier records whose holders may have signed this request without any node of the current signer set.
     fn former_holders(&self, _intent: &Intent) -> Result<Vec<KeyRecord>, Refusal> {
@@ -92,9 +92,9 @@ pub trait LeaderHost: Host {
         presigned: Option<Presigned>,
     ) -> Result<SignResult, FailedSession>;
     /// Like [`LeaderHost::announce`] to the signers, but waits until `member` has the message or is unreachable.
-    async fn deliver_result(&self, member: &NodeName, subject: &SignRequest, result: &[u8]);
+    async fn deliver_result(&self, member: &NodeName, sign_request: &SignRequest, result: &[u8]);
     /// Announces a durable result in the background.
-    fn announce(&self, to: Audience, subject: &SignRequest, result: &[u8]);
+    fn announce(&self, to: Audience, sign_request: &SignRequest, result: &[u8]);
 
     /// Starts timing a stage, for operators.
     fn begin_stage(&self, stage: &'static str) -> Self::Stage;

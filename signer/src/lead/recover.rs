@@ -28,22 +28,24 @@ pub(super) enum RecoveryState {
 /// key, and decides on the next step. `uncombinable` attempts, whose stored partials make no signature, are left out.
 pub(super) async fn choose_next_step(
     host: &impl LeaderHost,
-    subject: &SignRequest,
+    sign_request: &SignRequest,
     uncombinable: &BTreeSet<Attempt>,
 ) -> Result<RecoveryState, Refusal> {
-    let mut reports = own_reports(host, subject.intent()).await?;
+    let mut reports = own_reports(host, sign_request.intent()).await?;
     if reports.is_empty()
-        && host.inherited(subject.intent())?.is_some_and(|b| b.intent != Some(subject.verified().digest()))
+        && host
+            .inherited_request(sign_request.intent())?
+            .is_some_and(|b| b.intent != Some(sign_request.verified().digest()))
     {
         return Err(Reason::RequestIdConflict.into());
     }
-    let (bundle, former) = (host.bundle(), host.former_holders(subject.intent())?);
+    let (bundle, former_records) = (host.bundle(), host.former_holders(sign_request.intent())?);
     let holders: BTreeSet<_> =
-        former.iter().chain([subject.record()]).flat_map(|record| &record.participants).collect();
+        former_records.iter().chain([sign_request.record()]).flat_map(|record| &record.participants).collect();
     let others = holders.into_iter().filter(|p| *p != host.name() && bundle.roster().node(p).is_some());
     let others: Vec<_> = others.cloned().collect();
-    let responses = host.request_reports(&others, subject.verified()).await;
-    let holders_check = check_former_holders(host, &former, &others, &responses);
+    let responses = host.request_reports(&others, sign_request.verified()).await;
+    let holders_check = check_former_holders(host, &former_records, &others, &responses);
     let mut storage_errors = Vec::new();
     for (peer, response) in others.iter().zip(responses) {
         let response = match response {
@@ -53,11 +55,12 @@ pub(super) async fn choose_next_step(
                 continue;
             }
         };
-        if let Some(result) = response.result.filter(|result| verify_result(host, subject, result).is_ok()) {
+        if let Some(result) = response.result.filter(|result| verify_result(host, sign_request, result).is_ok()) {
             return Ok(RecoveryState::Completed(result));
         }
-        reports
-            .extend(response.attempts.into_iter().filter(|report| is_proved(report, peer, subject, bundle.roster())));
+        reports.extend(
+            response.attempts.into_iter().filter(|report| is_proved(report, peer, sign_request, bundle.roster())),
+        );
     }
     holders_check?;
     let last_attempt = reports.iter().map(|r| r.vote.attempt).max();
@@ -75,7 +78,7 @@ pub(super) async fn choose_next_step(
                 None => RecoveryAction::InDoubt { attempt, missing },
             }
         }
-        (decided, _) => decided,
+        (action, _) => action,
     }))
 }
 
@@ -88,22 +91,22 @@ pub(super) async fn result_despite_conflict(host: &impl LeaderHost, verified: &V
         return None;
     }
     let (record, state) = host.key(&verified.intent().key)?;
-    let subject = admit::subject(verified.clone(), Some((&*record, state))).ok()?;
+    let sign_request = admit::decode_sign_request(verified.clone(), Some((&*record, state))).ok()?;
     let others: Vec<_> = record.participants.iter().filter(|holder| *holder != host.name()).cloned().collect();
     let responses = host.request_reports(&others, verified).await;
     responses
         .into_iter()
         .filter_map(|response| response.ok()?.result)
-        .find(|result| verify_result(host, &subject, result).is_ok())
+        .find(|result| verify_result(host, &sign_request, result).is_ok())
 }
 
 /// Whether a peer's report is about its own part in this request, and its signed promise or certificate proves it.
-fn is_proved(report: &AttemptReport, peer: &NodeName, subject: &SignRequest, roster: &Roster) -> bool {
-    let (vote, intent) = (&report.vote, subject.intent());
+fn is_proved(report: &AttemptReport, peer: &NodeName, sign_request: &SignRequest, roster: &Roster) -> bool {
+    let (vote, intent) = (&report.vote, sign_request.intent());
     let matches_request = report.node == *peer
         && vote.tenant == intent.tenant
         && vote.request_id == intent.request_id
-        && vote.intent_digest == subject.verified().digest()
+        && vote.intent_digest == sign_request.verified().digest()
         && vote.attempt.is_possible()
         && vote.signers.contains(peer);
     matches_request
@@ -122,26 +125,34 @@ fn is_proved(report: &AttemptReport, peer: &NodeName, subject: &SignRequest, ros
         }
 }
 
-fn verify_result(host: &impl LeaderHost, subject: &SignRequest, result: &[u8]) -> Result<SignResult, Refusal> {
-    in_any_epoch(host, subject, |subject| check(result, subject, host.bundle().roster()))
+fn verify_result(host: &impl LeaderHost, sign_request: &SignRequest, result: &[u8]) -> Result<SignResult, Refusal> {
+    in_any_epoch(host, sign_request, |sign_request| check(result, sign_request, host.bundle().roster()))
 }
 
 /// Checks a result that a peer has sent, and stores it.
-pub(super) async fn adopt(host: &impl LeaderHost, subject: &SignRequest, bytes: Vec<u8>) -> Result<Vec<u8>, Refusal> {
-    let result = verify_result(host, subject, &bytes)?;
-    host.commit(complete_batch(subject, &result, host.boot(), host.now())).await?;
-    host.note_adopted(&subject.intent().key);
+pub(super) async fn adopt(
+    host: &impl LeaderHost,
+    sign_request: &SignRequest,
+    bytes: Vec<u8>,
+) -> Result<Vec<u8>, Refusal> {
+    let result = verify_result(host, sign_request, &bytes)?;
+    host.commit(complete_batch(sign_request, &result, host.boot(), host.now())).await?;
+    host.note_adopted(&sign_request.intent().key);
     Ok(bytes)
 }
 
 /// Stores a result that was combined from stored partials, unless the key has been frozen meanwhile, and announces it.
 pub(super) async fn finish(
     host: &impl LeaderHost,
-    subject: &SignRequest,
+    sign_request: &SignRequest,
     result: &SignResult,
 ) -> Result<Vec<u8>, Refusal> {
-    host.commit(unless_frozen(complete_batch(subject, result, host.boot(), host.now()), &subject.intent().key)).await?;
+    host.commit(unless_frozen(
+        complete_batch(sign_request, result, host.boot(), host.now()),
+        &sign_request.intent().key,
+    ))
+    .await?;
     let bytes = result.encode_to_vec();
-    host.announce(Audience::All, subject, &bytes);
+    host.announce(Audience::All, sign_request, &bytes);
     Ok(bytes)
 }

@@ -19,14 +19,14 @@ pub(super) async fn check_quorum_reachable(host: &impl LeaderHost, permit: &Perm
     let bundle = host.bundle();
     let quorum = Quorum::for_roster(bundle.roster());
     let reachable = reachable_voters(host, &quorum);
-    if quorum.reached(&reachable) {
+    if quorum.is_reached_by(&reachable) {
         return Ok(());
     }
     let voters = quorum.voters();
     let unreachable: Vec<_> = voters.difference(&reachable).cloned().collect();
     host.probe(&unreachable).await;
     let reachable = reachable_voters(host, &quorum);
-    if quorum.reached(&reachable) {
+    if quorum.is_reached_by(&reachable) {
         return Ok(());
     }
     let names: Vec<_> = voters.difference(&reachable).map(NodeName::as_str).collect();
@@ -70,8 +70,9 @@ pub fn read_vote(voter: &NodeName, response: Result<VoteOutcome, Refusal>) -> Re
 
 /// Whether the votes for a limit failed because voters do not answer: another attempt would wait for the same voters,
 /// so the call ends, and the client can ask again with the same request id. A voter that answers but cannot vote yet
-/// (`unready`) does not count: it may be able to a moment later.
+/// (`not_ready_reasons`) does not count: it may be able to a moment later.
 pub(super) fn are_unreachable(refusal: &Refusal) -> bool {
-    let unready = [Reason::KeyNotFound, Reason::KeyNotActive, Reason::BundleMismatch, Reason::Overloaded];
-    refusal.reason == Reason::Voters && !refusal.voter_reason().is_some_and(|reason| unready.contains(&reason))
+    let not_ready_reasons = [Reason::KeyNotFound, Reason::KeyNotActive, Reason::BundleMismatch, Reason::Overloaded];
+    refusal.reason == Reason::Voters
+        && !refusal.voter_reason().is_some_and(|reason| not_ready_reasons.contains(&reason))
 }

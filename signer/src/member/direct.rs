@@ -5,7 +5,7 @@ use crate::direct::{DirectVote, Offer, Reply, is_eligible, record_failure};
 use crate::host::Host;
 use crate::session::{SessionError, concat_batches};
 use crate::sign_session::{SignInputs, failure};
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::{Reason, Refusal};
 use tally_mpc::Presigned;
 
@@ -13,7 +13,7 @@ use tally_mpc::Presigned;
 /// is sent.
 pub(super) async fn reply(
     host: &impl Host,
-    origin: &Origin,
+    origin: &IntentSender,
     inputs: SignInputs,
     presigned: Presigned,
     offer: Offer,
@@ -24,10 +24,10 @@ pub(super) async fn reply(
     }
     let now = host.now();
     let computed = host.compute(|| {
-        let (voted, vote) = DirectVote::new(&inputs, presigned, now);
-        let own_offer = voted.offer();
-        let unreleased = voted.partial(&inputs, offer, now)?;
-        Ok::<_, SessionError>((own_offer, concat_batches(vote, unreleased.batch(&inputs.boot, now)), unreleased))
+        let (own_vote, vote_batch) = DirectVote::new(&inputs, presigned, now);
+        let own_offer = own_vote.offer();
+        let unreleased = own_vote.partial(&inputs, offer, now)?;
+        Ok::<_, SessionError>((own_offer, concat_batches(vote_batch, unreleased.batch(&inputs.boot, now)), unreleased))
     });
     let (offer, batch, unreleased) = match computed.await? {
         Ok(computed) => computed,

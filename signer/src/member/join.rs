@@ -13,7 +13,7 @@ use crate::session::Members;
 use crate::sign_permit::SignRequest;
 use crate::sign_session::SignInputs;
 use std::collections::BTreeMap;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyRecord;
 use tally_domain::vote::VoteBody;
@@ -35,7 +35,7 @@ pub struct Proposal {
     /// The signed promises that end the attempts before this one.
     pub abandonments: Vec<SignedMessage>,
     /// The presignature to use; without one the session makes its own.
-    pub pooled: Option<ProposedPresignature>,
+    pub pooled_presignature: Option<ProposedPresignature>,
 }
 
 /// A presignature that was made ahead of time, as a leader proposes it.
@@ -44,7 +44,7 @@ pub struct ProposedPresignature {
     /// The hash that identifies the presignature (its binding).
     pub presignature: Digest,
     /// The leader's vote, if it asks for a [signature in one call](crate::direct).
-    pub offer: Option<Offer>,
+    pub direct_signing_offer: Option<Offer>,
 }
 
 /// A member's answer to a proposal. At the member itself, `S` is the session that it must now run.
@@ -88,7 +88,7 @@ pub async fn join<H: Host>(
     if let Some(result) = host.stored_result(verified)? {
         return Ok(ProposalResponse::Completed(result));
     }
-    let (intent, origin) = (verified.intent(), Origin::Peer(leader.clone()));
+    let (intent, origin) = (verified.intent(), IntentSender::Peer(leader.clone()));
     let guard = host.try_lock(intent).ok_or(Reason::Contention)?;
     // The request may have completed between the first check and taking the lock.
     if let Some(result) = host.stored_result(verified)? {
@@ -115,15 +115,19 @@ pub async fn join<H: Host>(
     let share = host.share(record).await?;
     // A leader that has given up meanwhile would not answer in the session.
     host.check_deadline()?;
-    let presigned = proposal.pooled.as_ref().filter(|_| permit.subject().jobs().count() == 1).and_then(|pooled| {
-        host.pool().take(&PoolScope::new(record, &leader, &members), pooled.presignature, host.now())
-    });
+    let presigned = proposal.pooled_presignature.as_ref().filter(|_| permit.subject().jobs().count() == 1).and_then(
+        |pooled_presignature| {
+            host.pool().take(&PoolScope::new(record, &leader, &members), pooled_presignature.presignature, host.now())
+        },
+    );
     let (boot, bundle) = (host.boot().clone(), host.bundle());
     let inputs = SignInputs { reserved, share, boot, bundle, members, signers, attempt: proposal.attempt, leader };
-    match (proposal.pooled.clone(), presigned) {
+    match (proposal.pooled_presignature.clone(), presigned) {
         (Some(_), None) => Ok(ProposalResponse::PresignatureMissing),
-        (Some(ProposedPresignature { offer: Some(offer), .. }), Some(presigned)) => {
-            Ok(ProposalResponse::Signed(Box::new(direct::reply(host, &origin, inputs, presigned, offer).await?)))
+        (Some(ProposedPresignature { direct_signing_offer: Some(direct_signing_offer), .. }), Some(presigned)) => {
+            Ok(ProposalResponse::Signed(Box::new(
+                direct::reply(host, &origin, inputs, presigned, direct_signing_offer).await?,
+            )))
         }
         (_, presigned) => {
             let inbox = open_session(host, &origin, proposal.session, &inputs, presigned.is_none()).await?;
@@ -132,23 +136,23 @@ pub async fn join<H: Host>(
     }
 }
 
-/// Opens the session's inbox and commits the permit. A session that `presigns` checks peer messages, so its
-/// [pending-check marker](crate::checks) is written too.
+/// Opens the session's inbox and commits the permit. A session that `generates_presignatures` checks peer messages, so
+/// its [pending-check marker](crate::checks) is written too.
 async fn open_session<H: Host>(
     host: &H,
-    origin: &Origin,
+    origin: &IntentSender,
     session: SessionKey,
     inputs: &SignInputs,
-    presigns: bool,
+    generates_presignatures: bool,
 ) -> Result<H::Inbox, Refusal> {
     let permit = inputs.reserved.permit();
     let mut inbox = host.open_inbox(session, &inputs.members)?;
-    let mark = if presigns {
+    let marker_write = if generates_presignatures {
         checks::mark_check_pending(host, &mut inbox, permit.subject().record(), &inputs.members)?
     } else {
         None
     };
-    host.commit_permit(permit, origin, host.permit_batch(permit, origin, Vec::from_iter(mark))).await?;
+    host.commit_permit(permit, origin, host.permit_batch(permit, origin, Vec::from_iter(marker_write))).await?;
     host.store_approvals(permit).await?;
     check_still_active(host, permit).map(|()| inbox)
 }
@@ -185,18 +189,19 @@ pub(crate) fn read_signer_set(
 
 /// Checks that the proposed attempt may start. This node must not have voted in it or in a later one. Every earlier
 /// attempt that it voted in must have been proved abandoned.
-fn check_attempt(host: &impl Host, subject: &SignRequest, proposal: &Proposal) -> Result<(), Refusal> {
-    check_inherited_attempts(host, subject, proposal.attempt, &proposal.abandonments)?;
-    let rows = host.attempts(subject.intent())?;
+fn check_attempt(host: &impl Host, sign_request: &SignRequest, proposal: &Proposal) -> Result<(), Refusal> {
+    check_inherited_attempts(host, sign_request, proposal.attempt, &proposal.abandonments)?;
+    let rows = host.attempts(sign_request.intent())?;
     if !proposal.attempt.is_possible() || rows.iter().any(|r| r.attempt >= proposal.attempt) {
         return Err(Reason::InDoubt.into());
     }
-    let mut voted = Vec::new();
+    let mut voted_attempts = Vec::new();
     for row in rows.iter().filter(|r| !matches!(r.state, AttemptState::Abandoned(_))) {
         let body = row.vote_body.as_deref().ok_or(Reason::Tampered)?;
-        voted.push((row.attempt, VoteBody::from_bytes(body).map_err(|_| Reason::Tampered)?.signers));
+        voted_attempts.push((row.attempt, VoteBody::from_bytes(body).map_err(|_| Reason::Tampered)?.signers));
     }
-    if proves_abandoned(&voted, proposal.attempt, subject, &proposal.abandonments, host.bundle().roster()) {
+    if proves_abandoned(&voted_attempts, proposal.attempt, sign_request, &proposal.abandonments, host.bundle().roster())
+    {
         Ok(())
     } else {
         Err(Reason::InDoubt.into())

@@ -36,7 +36,7 @@ pub async fn report(host: &impl Host, verified: &VerifiedIntent) -> Result<Repor
     let attempts = own_reports(host, intent).await?;
     // An empty report asserts that neither this machine nor its predecessors signed. If it has voted, it has already
     // seen proof that the attempts from state sync ended.
-    if let Some(inherited) = host.inherited(intent)?.filter(|_| attempts.is_empty()) {
+    if let Some(inherited) = host.inherited_request(intent)?.filter(|_| attempts.is_empty()) {
         if inherited.intent != Some(verified.digest()) {
             return Err(Reason::RequestIdConflict.into());
         }
@@ -62,7 +62,7 @@ pub(crate) async fn own_reports(host: &impl Host, intent: &Intent) -> Result<Vec
 fn own_report(me: &NodeName, row: &AttemptRow) -> Result<Option<AttemptReport>, Refusal> {
     let Some(body) = &row.vote_body else { return Ok(None) };
     let vote = VoteBody::from_bytes(body).map_err(|_| Reason::Tampered)?;
-    let end = match &row.state {
+    let outcome = match &row.state {
         AttemptState::Voted(_) => return Ok(None),
         AttemptState::Released { partial, certificate } => AttemptOutcome::Released {
             partial: partial.clone(),
@@ -72,5 +72,5 @@ fn own_report(me: &NodeName, row: &AttemptRow) -> Result<Option<AttemptReport>, 
             AttemptOutcome::Abandoned(SignedMessage::decode(bytes.as_slice()).map_err(|_| Reason::Tampered)?)
         }
     };
-    Ok(Some(AttemptReport { node: me.clone(), vote, outcome: end }))
+    Ok(Some(AttemptReport { node: me.clone(), vote, outcome }))
 }

@@ -6,7 +6,7 @@ use crate::freeze::unless_frozen;
 use crate::host::{Host, KeyWithState};
 use crate::intent::VerifiedIntent;
 use crate::reservations::{BucketConflict, buckets, check_vote_request};
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::boot::SignedMessage;
 use tally_domain::vote::VoteBody;
 use tally_domain::{NodeName, Reason, Refusal};
@@ -54,16 +54,17 @@ pub async fn vote<H: Host>(
     pending: PendingVote<H>,
 ) -> Result<VoteOutcome, Refusal> {
     let PendingVote { body, _guard } = pending;
-    let (intent, origin) = (verified.intent(), Origin::Peer(leader));
+    let (intent, origin) = (verified.intent(), IntentSender::Peer(leader));
     let admitted = admit_locally(host, verified.clone(), key.as_ref(), &host.bundle());
-    let checked = match admitted.and_then(|permit| check_vote_request(permit, body, host.name(), host.now())) {
-        Ok(checked) => checked,
+    let checked_vote = match admitted.and_then(|permit| check_vote_request(permit, body, host.name(), host.now())) {
+        Ok(checked_vote) => checked_vote,
         Err(refusal) => return Err(host.log_refusal(verified, &origin, refusal).await),
     };
-    let permit = checked.permit();
-    let found = buckets::find_conflicts(host.buckets(), &permit.claimant(), checked.body().reservations.as_ref())?;
-    if !found.is_empty() {
-        return Ok(VoteOutcome::Conflict(found));
+    let permit = checked_vote.permit();
+    let conflicts =
+        buckets::find_conflicts(host.buckets(), &permit.claimant(), checked_vote.body().reservations.as_ref())?;
+    if !conflicts.is_empty() {
+        return Ok(VoteOutcome::Conflict(conflicts));
     }
     if !permit.approvals().is_empty() {
         // The store accepts approvals only for a known request, and this one may be new to this node.
@@ -71,10 +72,10 @@ pub async fn vote<H: Host>(
         host.store_approvals(permit).await?;
     }
     // Otherwise the decision and the vote share one write batch, so that a voter waits for the disk only once.
-    let (vote, voted) = checked.vote(host.boot(), host.now());
+    let (vote, vote_batch) = checked_vote.vote(host.boot(), host.now());
     let mut batch = host.permit_batch(permit, &origin, Vec::new());
-    batch.writes.extend(voted.writes);
-    batch.log_entries.extend(voted.log_entries);
+    batch.writes.extend(vote_batch.writes);
+    batch.log_entries.extend(vote_batch.log_entries);
     host.commit_permit(permit, &origin, unless_rejected(unless_frozen(batch, &intent.key), intent)).await?;
     Ok(VoteOutcome::Vote(vote))
 }

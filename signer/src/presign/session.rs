@@ -51,7 +51,7 @@ pub struct PresignSession {
     seeds: Vec<Seed>,
     commitments: BTreeMap<PartyIndex, Vec<Digest>>,
     /// The members that have added their parts to their pools.
-    pooled: BTreeSet<PartyIndex>,
+    finished_members: BTreeSet<PartyIndex>,
     stage: Stage,
 }
 
@@ -59,7 +59,7 @@ enum Stage {
     /// Waiting for every member's seed commitments. `early` buffers each member's first protocol message, if that
     /// arrives before all commitments have.
     Committing {
-        early: BTreeMap<PartyIndex, Message>,
+        early_messages: BTreeMap<PartyIndex, Message>,
     },
     Offline {
         echo: Digest,
@@ -79,11 +79,23 @@ impl PresignSession {
         let PresignInputs { record, share, boot, members, signers, leader, count, refill } = inputs;
         let seeds: Vec<_> = (0..count).map(|_| Seed::random(rng)).collect();
         let own_commitments = seeds.iter().map(|seed| seed.commitment(members.me())).collect();
-        let (commitments, pooled) = (BTreeMap::from([(members.me(), own_commitments)]), BTreeSet::new());
-        let (refill, stage) = (Some(refill), Stage::Committing { early: BTreeMap::new() });
-        let this =
-            Self { record, share, boot, members, signers, leader, count, refill, seeds, commitments, pooled, stage };
-        let actions = if this.leads() { this.broadcast_commitments() } else { Vec::new() };
+        let (commitments, finished_members) = (BTreeMap::from([(members.me(), own_commitments)]), BTreeSet::new());
+        let (refill, stage) = (Some(refill), Stage::Committing { early_messages: BTreeMap::new() });
+        let this = Self {
+            record,
+            share,
+            boot,
+            members,
+            signers,
+            leader,
+            count,
+            refill,
+            seeds,
+            commitments,
+            finished_members,
+            stage,
+        };
+        let actions = if this.is_leader() { this.broadcast_commitments() } else { Vec::new() };
         (this, actions)
     }
 
@@ -116,7 +128,7 @@ impl PresignSession {
         let (stage, missing) = match &self.stage {
             Stage::Committing { .. } => ("hello", others.filter(|p| !self.commitments.contains_key(p)).collect()),
             Stage::Offline { machine, .. } => ("offline", machine.missing()),
-            Stage::Pooling { .. } => ("stock", others.filter(|p| !self.pooled.contains(p)).collect()),
+            Stage::Pooling { .. } => ("stock", others.filter(|p| !self.finished_members.contains(p)).collect()),
         };
         (stage, missing.into_iter().filter_map(|party| self.members.name(party)).collect())
     }
@@ -134,11 +146,11 @@ impl PresignSession {
         message: Message,
         rng: &mut R,
     ) -> Result<Actions, SessionError> {
-        let (leads, out_of_turn) = (self.leads(), self.violation(from, "message out of turn"));
+        let (is_leader, out_of_turn) = (self.is_leader(), self.violation(from, "message out of turn"));
         match (message, &mut self.stage) {
             (Message::Abort(reason), _) => Err(SessionError::aborted(from, &reason)),
-            (Message::Commitments { about, list }, Stage::Committing { .. }) => {
-                if about != self.id(BTreeMap::new()).digest().0 {
+            (Message::Commitments { about: context_digest, list }, Stage::Committing { .. }) => {
+                if context_digest != self.id(BTreeMap::new()).digest().0 {
                     return Err(SessionError::Mismatch { stage: "hello" });
                 }
                 let list: Vec<_> = list.into_iter().map(Digest).collect();
@@ -149,8 +161,8 @@ impl PresignSession {
                 actions.extend(self.begin_offline(rng)?);
                 Ok(actions)
             }
-            (message @ Message::Protocol { .. }, Stage::Committing { early }) => {
-                early.insert(party, message).map_or(Ok(Vec::new()), |_| Err(out_of_turn))
+            (message @ Message::Protocol { .. }, Stage::Committing { early_messages }) => {
+                early_messages.insert(party, message).map_or(Ok(Vec::new()), |_| Err(out_of_turn))
             }
             (Message::Protocol { echo: peer_echo, bytes }, Stage::Offline { echo, machine }) => {
                 if peer_echo != echo.0 {
@@ -168,16 +180,16 @@ impl PresignSession {
                     }
                 }
             }
-            (Message::Stocked, _) if leads => self.pooled.insert(party).then(Vec::new).ok_or(out_of_turn),
+            (Message::Stocked, _) if is_leader => self.finished_members.insert(party).then(Vec::new).ok_or(out_of_turn),
             _ => Err(out_of_turn),
         }
     }
 
     fn broadcast_commitments(&self) -> Actions {
         let own_commitments = self.commitments.get(&self.members.me()).into_iter().flatten();
-        let (about, list) =
+        let (context_digest, list) =
             (self.id(BTreeMap::new()).digest().0, own_commitments.map(|commitment| commitment.0).collect());
-        self.members.broadcast(&Message::Commitments { about, list }.encode())
+        self.members.broadcast(&Message::Commitments { about: context_digest, list }.encode())
     }
 
     /// Begins the protocol once all have committed. The commitments are the session's fresh randomness.
@@ -191,8 +203,10 @@ impl PresignSession {
         let started = BatchOffline::start(&self.share, &self.signers, self.id(nonces), self.count, rng);
         let (machine, out) = started.map_err(SessionError::Fault)?;
         let mut actions = self.members.wrap_protocol_messages(&echo, out);
-        if let Stage::Committing { early } = std::mem::replace(&mut self.stage, Stage::Offline { echo, machine }) {
-            for (party, message) in early {
+        if let Stage::Committing { early_messages } =
+            std::mem::replace(&mut self.stage, Stage::Offline { echo, machine })
+        {
+            for (party, message) in early_messages {
                 let Some(from) = self.members.name(party) else { continue };
                 actions.extend(self.on_message(party, &from, message, rng)?);
             }
@@ -201,16 +215,17 @@ impl PresignSession {
     }
 
     fn add_to_pool(&mut self, now: UnixMillis) -> Actions {
-        let leads = self.leads();
-        let is_due = !leads || self.pooled.len() + 1 == self.signers.len();
+        let is_leader = self.is_leader();
+        let is_due = !is_leader || self.finished_members.len() + 1 == self.signers.len();
         let Stage::Pooling { generated } = &mut self.stage else { return Vec::new() };
         let Some(refill) = self.refill.take_if(|_| is_due) else { return Vec::new() };
         refill.finish(std::mem::take(generated), now);
-        let notification = (!leads).then(|| Action::Send { to: self.leader.clone(), bytes: Message::Stocked.encode() });
+        let notification =
+            (!is_leader).then(|| Action::Send { to: self.leader.clone(), bytes: Message::Stocked.encode() });
         notification.into_iter().chain([Action::Done(())]).collect()
     }
 
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.boot.node == self.leader
     }
 

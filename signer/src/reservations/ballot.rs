@@ -30,15 +30,15 @@ pub struct SessionBinding {
 /// vote for a request that it did not admit nor omit the reservations.
 pub fn vote_body(reserved: &ReservedPermit, binding: &SessionBinding) -> VoteBody {
     let permit = reserved.permit();
-    let subject = permit.subject();
-    let intent = subject.intent();
+    let sign_request = permit.subject();
+    let intent = sign_request.intent();
     VoteBody {
         tenant: intent.tenant.clone(),
         request_id: intent.request_id,
-        intent_digest: subject.verified().digest(),
+        intent_digest: sign_request.verified().digest(),
         attempt: binding.attempt,
         signers: binding.signers.clone(),
-        digest: subject.digest_to_sign(),
+        digest: sign_request.digest_to_sign(),
         nonce_binding: binding.nonce_binding,
         session: binding.session,
         bundle: permit.bundle(),
@@ -75,7 +75,7 @@ pub struct Ballot {
     body: VoteBody,
     quorum: Quorum,
     votes: BTreeMap<NodeName, SignedMessage>,
-    refused: BTreeSet<NodeName>,
+    refusing_voters: BTreeSet<NodeName>,
 }
 
 /// Why a vote does not count.
@@ -140,7 +140,7 @@ impl Ballot {
     /// Opens a ballot with this node's own vote. The vote is either already durable or in the same write batch as its
     /// partial signature.
     pub fn open(body: VoteBody, me: NodeName, own_vote: SignedMessage, quorum: Quorum) -> Self {
-        Self { body, quorum, votes: BTreeMap::from([(me, own_vote)]), refused: BTreeSet::new() }
+        Self { body, quorum, votes: BTreeMap::from([(me, own_vote)]), refusing_voters: BTreeSet::new() }
     }
 
     /// Counts a vote that `from` sent.
@@ -167,8 +167,8 @@ impl Ballot {
     fn count(&mut self, voter: NodeName, peer_body: &VoteBody, vote: SignedMessage) -> Result<(), BadVote> {
         if *peer_body != self.body {
             let VoteBody { intent_digest, nonce_binding, .. } = peer_body.clone();
-            let blameless = VoteBody { intent_digest, nonce_binding, ..self.body.clone() };
-            return Err(BadVote::Differs { self_contradictory: *peer_body != blameless });
+            let with_excusable_differences = VoteBody { intent_digest, nonce_binding, ..self.body.clone() };
+            return Err(BadVote::Differs { self_contradictory: *peer_body != with_excusable_differences });
         }
         self.votes.insert(voter, vote);
         Ok(())
@@ -191,19 +191,19 @@ impl Ballot {
 
     /// Records that a voter outside S refuses. Returns whether a quorum is still possible.
     pub fn record_refusal(&mut self, voter: NodeName) -> bool {
-        self.refused.insert(voter);
-        let mut possible = self.quorum.voters().clone();
-        possible.retain(|v| !self.refused.contains(v) || self.votes.contains_key(v));
-        self.quorum.reached(&possible)
+        self.refusing_voters.insert(voter);
+        let mut possible_voters = self.quorum.voters().clone();
+        possible_voters.retain(|v| !self.refusing_voters.contains(v) || self.votes.contains_key(v));
+        self.quorum.is_reached_by(&possible_voters)
     }
 
     /// Voters outside S that will not vote.
-    pub fn refused(&self) -> impl Iterator<Item = &NodeName> {
-        self.refused.iter()
+    pub fn refusing_voters(&self) -> impl Iterator<Item = &NodeName> {
+        self.refusing_voters.iter()
     }
 
     /// The votes of voters outside S, for forwarding.
-    pub fn outside_votes(&self) -> Vec<SignedMessage> {
+    pub fn non_signer_votes(&self) -> Vec<SignedMessage> {
         let others = self.votes.iter().filter(|(voter, _)| !self.body.signers.contains(voter));
         others.map(|(_, vote)| vote.clone()).collect()
     }
@@ -231,14 +231,14 @@ impl Ballot {
         }
         // Order the votes of S by party, so that every member encodes them identically.
         let signer_votes = self.body.signers.iter().filter_map(|s| self.votes.get(s).cloned());
-        let votes = signer_votes.chain(self.outside_votes()).collect();
+        let votes = signer_votes.chain(self.non_signer_votes()).collect();
         Ok((self.body, QuorumCertificate { votes }))
     }
 
     /// Whether all needed votes are there.
     pub fn is_complete(&self) -> bool {
         let voted = self.votes.keys().cloned().collect();
-        self.missing_signers().is_empty() && (self.body.reservations.is_none() || self.quorum.reached(&voted))
+        self.missing_signers().is_empty() && (self.body.reservations.is_none() || self.quorum.is_reached_by(&voted))
     }
 }
 
@@ -246,7 +246,7 @@ impl Ballot {
 /// arrive without being requested, so they count as present.
 pub(crate) fn missing_voters(body: &VoteBody, quorum: &Quorum, voted: &BTreeSet<NodeName>) -> Vec<NodeName> {
     let with_signers = voted.iter().chain(&body.signers).cloned().collect();
-    if body.reservations.is_none() || quorum.reached(&with_signers) {
+    if body.reservations.is_none() || quorum.is_reached_by(&with_signers) {
         return Vec::new();
     }
     quorum.voters().difference(&with_signers).cloned().collect()

@@ -45,11 +45,12 @@ pub(crate) fn reserve(
     // Load uncached buckets first, because the search below locks all other requests out of the holds.
     budget_search.charges().try_for_each(|charge| buckets.with_ledger(charge.bucket, |_| ()))?;
     let mut refused = None;
-    let placed = holds.reserve(claimant, |others| {
-        let placed = search(buckets, claimant, budget_search, |bucket| others.in_bucket(bucket).collect(), now(), rng);
-        placed.map_err(|refusal| refused = Some(refusal)).ok()?.ok()
+    let placement = holds.reserve(claimant, |others| {
+        let placement =
+            search(buckets, claimant, budget_search, |bucket| others.in_bucket(bucket).collect(), now(), rng);
+        placement.map_err(|refusal| refused = Some(refusal)).ok()?.ok()
     });
-    match (placed, refused) {
+    match (placement, refused) {
         (Some((reservations, hold)), _) => Ok(ReserveOutcome::Reserved(reservations, hold)),
         (None, Some(refusal)) => Err(refusal),
         (None, None) => Ok(match find_budget(buckets, claimant, budget_search, now(), rng)? {
@@ -122,11 +123,11 @@ pub fn find_conflicts(
     reservations: Option<&Reservations>,
 ) -> Result<Vec<BucketConflict>, Refusal> {
     let Some(reservations) = reservations else { return Ok(Vec::new()) };
-    let mut found = Vec::new();
+    let mut conflicts = Vec::new();
     for reservation in reservations.buckets() {
-        found.extend(buckets.with_ledger(reservation.bucket(), |ledger| {
+        conflicts.extend(buckets.with_ledger(reservation.bucket(), |ledger| {
             find_conflict(claimant, reservation, reservations.issued_at(), ledger)
         })??);
     }
-    Ok(found)
+    Ok(conflicts)
 }

@@ -22,9 +22,9 @@ pub struct BucketSearch<'a> {
     /// The charge that needs budget.
     pub charge: &'a Charge,
     /// The partition of the bucket to search first.
-    pub preferred: Option<Interval>,
+    pub preferred_partition: Option<Interval>,
     /// Ranges reserved by other requests, as reported by voters.
-    pub hints: &'a [Interval],
+    pub reported_ranges: &'a [Interval],
 }
 
 /// A limit bucket as one request's search sees it.
@@ -78,7 +78,7 @@ impl FreeBudget {
     pub fn from_ledger(ledger: &BucketLedger, charge: &Charge, at: UnixMillis) -> Self {
         let gaps = Gaps::new(charge.max);
         let mut budget = Self { max: charge.max, window_ms: charge.window_ms, at, gaps, expiries: BTreeSet::new() };
-        ledger.voted().for_each(|voted| budget.record(voted));
+        ledger.voted().for_each(|reservation| budget.record(reservation));
         budget
     }
 
@@ -88,10 +88,10 @@ impl FreeBudget {
     }
 
     /// Accounts for a reservation that the node has recorded.
-    pub fn record(&mut self, voted: &VotedReservation) {
-        let free_at = self.free_at(voted);
+    pub fn record(&mut self, reservation: &VotedReservation) {
+        let free_at = self.free_at(reservation);
         if free_at > self.at {
-            for range in &voted.intervals {
+            for range in &reservation.intervals {
                 self.gaps.reserve(*range);
                 self.expiries.insert((free_at, *range));
             }
@@ -123,27 +123,28 @@ impl FreeBudget {
         rng: &mut R,
     ) -> BucketView {
         let charge = search.charge;
-        let excluded = merged(held.chain(search.hints.iter().copied()).collect());
+        let excluded = merged(held.chain(search.reported_ranges.iter().copied()).collect());
         // Use the request's own latest reservation, or else the latest one for the same effect.
-        let own_latest = ledger
-            .reservations_of(claimant)
-            .max_by_key(|v| if v.claimant == *claimant { (true, v.nth.into()) } else { (false, v.last_issued_at.0) });
-        let previous = own_latest.filter(|voted| {
+        let own_latest = ledger.claimant_reservations(claimant).max_by_key(|v| {
+            if v.claimant == *claimant { (true, v.sequence.into()) } else { (false, v.last_issued_at.0) }
+        });
+        let previous = own_latest.filter(|reservation| {
             let is_free = |range: &Interval| {
                 self.other_ranges(ledger, claimant, *range).is_empty() && subtract(*range, &excluded) == [*range]
             };
-            voted.intervals.iter().all(is_free) && BucketReservation::new(charge, voted.intervals.clone()).is_ok()
+            reservation.intervals.iter().all(is_free)
+                && BucketReservation::new(charge, reservation.intervals.clone()).is_ok()
         });
         BucketView {
-            gaps: self.gaps.candidates(&self.own_ranges(ledger, claimant), &excluded, search.preferred, rng),
-            previous: previous.map(|voted| voted.intervals.clone()),
+            gaps: self.gaps.candidates(&self.own_ranges(ledger, claimant), &excluded, search.preferred_partition, rng),
+            previous: previous.map(|reservation| reservation.intervals.clone()),
             replaced: match own_latest {
-                Some(voted) if voted.claimant != *claimant => {
+                Some(reservation) if reservation.claimant != *claimant => {
                     self.own_ranges(ledger, claimant).into_iter().flat_map(|range| subtract(range, &excluded)).collect()
                 }
                 _ => Vec::new(),
             },
-            overdrawn: ledger.is_overdrawn(claimant, self.at, charge.window_ms, charge.max, charge.amount),
+            overdrawn: ledger.exceeds_lowered_limit(claimant, self.at, charge.window_ms, charge.max, charge.amount),
         }
     }
 
@@ -156,7 +157,7 @@ impl FreeBudget {
         let mut expiries = self.expiries.iter().copied().peekable();
         for _ in 0..EXPIRIES_MAX {
             let has_budget = self.gaps.sum_of_largest(INTERVALS_MAX) >= charge.amount;
-            if has_budget && !ledger.is_overdrawn(claimant, at, charge.window_ms, charge.max, charge.amount) {
+            if has_budget && !ledger.exceeds_lowered_limit(claimant, at, charge.window_ms, charge.max, charge.amount) {
                 break;
             }
             let Some((next, _)) = expiries.peek().copied() else { break };
@@ -178,8 +179,8 @@ impl FreeBudget {
 
     /// Returns the ranges that only this request has reserved.
     fn own_ranges(&self, ledger: &BucketLedger, claimant: &Claimant) -> Vec<Interval> {
-        let live = ledger.reservations_of(claimant).filter(|voted| self.free_at(voted) > self.at);
-        let ranges = live.flat_map(|voted| &voted.intervals);
+        let live = ledger.claimant_reservations(claimant).filter(|reservation| self.free_at(reservation) > self.at);
+        let ranges = live.flat_map(|reservation| &reservation.intervals);
         ranges.flat_map(|range| subtract(*range, &merged(self.other_ranges(ledger, claimant, *range)))).collect()
     }
 
@@ -189,8 +190,8 @@ impl FreeBudget {
         others.map(|(range, _)| range).collect()
     }
 
-    fn free_at(&self, voted: &VotedReservation) -> UnixMillis {
-        voted.last_issued_at.plus(horizon_ms(self.window_ms))
+    fn free_at(&self, reservation: &VotedReservation) -> UnixMillis {
+        reservation.last_issued_at.plus(horizon_ms(self.window_ms))
     }
 }
 
@@ -210,14 +211,14 @@ pub(super) fn merged(mut ranges: Vec<Interval>) -> Vec<Interval> {
 /// Returns the parts of `range` outside `taken`, which must be sorted and merged.
 pub(super) fn subtract(range: Interval, taken: &[Interval]) -> Vec<Interval> {
     let first = taken.partition_point(|t| t.to() <= range.from());
-    let mut left = Vec::new();
+    let mut remainder = Vec::new();
     let mut from = range.from();
     for taken in taken.iter().skip(first).take_while(|t| t.from() < range.to()) {
-        left.extend(Interval::new(from, taken.from()));
+        remainder.extend(Interval::new(from, taken.from()));
         from = taken.to();
     }
-    left.extend(Interval::new(from, range.to()));
-    left
+    remainder.extend(Interval::new(from, range.to()));
+    remainder
 }
 
 /// The smallest interval that contains both.

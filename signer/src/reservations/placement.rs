@@ -29,7 +29,7 @@ pub struct BudgetExhausted {
 pub struct BudgetSearch {
     buckets: Vec<BucketHints>,
     partition: Partition,
-    collided: bool,
+    has_collided: bool,
 }
 
 /// The partition of each limit bucket in which a leader starts its search.
@@ -63,7 +63,7 @@ impl BudgetSearch {
     /// Starts a search for these charges.
     pub fn new(charges: &[Charge]) -> Self {
         let bucket = |charge: &Charge| BucketHints { charge: charge.clone(), hints: Vec::new() };
-        Self { buckets: charges.iter().map(bucket).collect(), partition: Partition::WHOLE, collided: false }
+        Self { buckets: charges.iter().map(bucket).collect(), partition: Partition::WHOLE, has_collided: false }
     }
 
     /// Sets the partition of each bucket to search first.
@@ -79,7 +79,7 @@ impl BudgetSearch {
 
     /// Records the reserved ranges that a voter reported. From then on, positions are chosen at random.
     pub fn note_taken(&mut self, bucket: BucketId, taken: impl IntoIterator<Item = Interval>) {
-        self.collided = true;
+        self.has_collided = true;
         if let Some(bucket) = self.bucket(bucket) {
             let left = HINTS_MAX.saturating_sub(bucket.hints.len());
             bucket.hints.extend(taken.into_iter().take(left));
@@ -87,8 +87,8 @@ impl BudgetSearch {
     }
 
     /// Records all conflicts that a refusing voter reported.
-    pub fn note_conflicts(&mut self, found: &[BucketConflict]) {
-        found.iter().for_each(|f| self.note_taken(f.bucket, f.taken.iter().copied()));
+    pub fn note_conflicts(&mut self, conflicts: &[BucketConflict]) {
+        conflicts.iter().for_each(|f| self.note_taken(f.bucket, f.taken.iter().copied()));
     }
 
     /// The ranges of a bucket that other requests have reserved, as reported by voters.
@@ -110,9 +110,9 @@ impl BudgetSearch {
         let mut reservations = Vec::new();
         for BucketHints { charge, hints } in &self.buckets {
             let exhausted = BudgetExhausted { limit: charge.limit.clone() };
-            let preferred = if self.collided { None } else { self.partition.range(charge.max) };
-            let view = view_bucket(&BucketSearch { charge, preferred, hints }, rng)?;
-            let reservation = match ranges_in(charge, &view, preferred, rng) {
+            let preferred_partition = if self.has_collided { None } else { self.partition.range(charge.max) };
+            let view = view_bucket(&BucketSearch { charge, preferred_partition, reported_ranges: hints }, rng)?;
+            let reservation = match ranges_in(charge, &view, preferred_partition, rng) {
                 Some(ranges) => BucketReservation::new(charge, ranges),
                 None => return Ok(Err(exhausted)),
             };
@@ -142,15 +142,15 @@ impl From<BudgetExhausted> for Refusal {
 fn ranges_in<R: Rng>(
     charge: &Charge,
     view: &BucketView,
-    preferred: Option<Interval>,
+    preferred_partition: Option<Interval>,
     rng: &mut R,
 ) -> Option<Vec<Interval>> {
     if view.is_overdrawn() {
         return None;
     }
     let previous = view.previous().map(<[_]>::to_vec);
-    let held = previous.or_else(|| reuse_ranges(charge, view, preferred, rng));
-    held.or_else(|| find_ranges(charge, view.gaps(), preferred, rng))
+    let held = previous.or_else(|| reuse_ranges(charge, view, preferred_partition, rng));
+    held.or_else(|| find_ranges(charge, view.gaps(), preferred_partition, rng))
 }
 
 /// Reuses the ranges that earlier requests reserved for the same one-time effect. Takes as many of their units as are
@@ -159,7 +159,7 @@ fn ranges_in<R: Rng>(
 fn reuse_ranges<R: Rng>(
     charge: &Charge,
     view: &BucketView,
-    preferred: Option<Interval>,
+    preferred_partition: Option<Interval>,
     rng: &mut R,
 ) -> Option<Vec<Interval>> {
     let held = merged(view.replaced().to_vec());
@@ -170,30 +170,32 @@ fn reuse_ranges<R: Rng>(
         Some(amount) => Charge { amount, ..charge.clone() },
     };
     let free: Vec<_> = view.gaps().iter().flat_map(|gap| subtract(*gap, &held)).collect();
-    let all = merged(held.into_iter().chain(find_ranges(&rest, &free, preferred, rng)?).collect());
+    let all = merged(held.into_iter().chain(find_ranges(&rest, &free, preferred_partition, rng)?).collect());
     (all.len() <= INTERVALS_MAX).then_some(all)
 }
 
-/// Finds ranges for a charge in these gaps. Takes the first fit in the partition `preferred`, or else a random one. If
-/// no single gap is large enough, takes up to eight ranges. Always succeeds if eight gaps together are large enough.
+/// Finds ranges for a charge in these gaps. Takes the first fit in the partition `preferred_partition`, or else a
+/// random one. If no single gap is large enough, takes up to eight ranges. Always succeeds if eight gaps together are
+/// large enough.
 pub fn find_ranges<R: Rng>(
     charge: &Charge,
     gaps: &[Interval],
-    preferred: Option<Interval>,
+    preferred_partition: Option<Interval>,
     rng: &mut R,
 ) -> Option<Vec<Interval>> {
-    let fits: Vec<Interval> = gaps.iter().copied().filter(|g| g.units() >= charge.amount).collect();
-    let in_one = preferred
-        .and_then(|partition| first_fit(&fits, partition, charge.amount))
-        .or_else(|| random_fit(&fits, charge.amount, rng));
-    let scattered = || preferred.is_none().then(|| ranges(&shuffled(gaps, rng), charge.amount)).flatten();
-    in_one.or_else(scattered).or_else(|| from_largest_gaps(gaps.to_vec(), charge.amount))
+    let fitting_gaps: Vec<Interval> = gaps.iter().copied().filter(|g| g.units() >= charge.amount).collect();
+    let single_range = preferred_partition
+        .and_then(|partition| first_fit(&fitting_gaps, partition, charge.amount))
+        .or_else(|| random_fit(&fitting_gaps, charge.amount, rng));
+    let scattered = || preferred_partition.is_none().then(|| ranges(&shuffled(gaps, rng), charge.amount)).flatten();
+    single_range.or_else(scattered).or_else(|| from_largest_gaps(gaps.to_vec(), charge.amount))
 }
 
 /// Returns the first fitting range that starts in this partition.
-fn first_fit(fits: &[Interval], partition: Interval, amount: u128) -> Option<Vec<Interval>> {
-    let mut candidates =
-        fits.iter().filter_map(|gap| interval(gap.from().max(partition.from()), amount).filter(|p| p.to() <= gap.to()));
+fn first_fit(fitting_gaps: &[Interval], partition: Interval, amount: u128) -> Option<Vec<Interval>> {
+    let mut candidates = fitting_gaps
+        .iter()
+        .filter_map(|gap| interval(gap.from().max(partition.from()), amount).filter(|p| p.to() <= gap.to()));
     candidates
         .find(|candidate| partition.from() <= candidate.from() && candidate.from() < partition.to())
         .map(|candidate| vec![candidate])
@@ -201,11 +203,11 @@ fn first_fit(fits: &[Interval], partition: Interval, amount: u128) -> Option<Vec
 
 /// Picks a random position whose offset from a gap's start is a multiple of the amount. Leaders with similar amounts
 /// then rarely collide, and leave no small fragments between their ranges.
-fn random_fit<R: Rng>(fits: &[Interval], amount: u128, rng: &mut R) -> Option<Vec<Interval>> {
+fn random_fit<R: Rng>(fitting_gaps: &[Interval], amount: u128, rng: &mut R) -> Option<Vec<Interval>> {
     let slots = |gap: &Interval| gap.units().checked_div(amount).unwrap_or(0);
-    let all = fits.iter().fold(0u128, |sum, g| sum.saturating_add(slots(g)));
+    let all = fitting_gaps.iter().fold(0u128, |sum, g| sum.saturating_add(slots(g)));
     let mut slot = random_below(all, rng)?;
-    for gap in fits {
+    for gap in fitting_gaps {
         match slot.checked_sub(slots(gap)) {
             Some(rest) => slot = rest,
             None => return interval(gap.from() + slot * amount, amount).map(|interval| vec![interval]),
@@ -238,8 +240,10 @@ fn shuffled<R: Rng>(gaps: &[Interval], rng: &mut R) -> Vec<Interval> {
     let mut left = gaps.to_vec();
     let mut drawn = Vec::new();
     while drawn.len() < INTERVALS_MAX && !left.is_empty() {
-        let Some(at) = random_below(left.len() as u128, rng).and_then(|at| usize::try_from(at).ok()) else { break };
-        drawn.push(left.swap_remove(at));
+        let Some(index) = random_below(left.len() as u128, rng).and_then(|index| usize::try_from(index).ok()) else {
+            break;
+        };
+        drawn.push(left.swap_remove(index));
     }
     drawn
 }

@@ -73,7 +73,7 @@ mod tests {
     fn voted(n: u8, nth: u32, from: u128, to: u128, last: UnixMillis) -> VotedReservation {
         VotedReservation {
             claimant: claimant(n),
-            nth,
+            sequence: nth,
             intervals: vec![Interval::new(from, to).unwrap()],
             first_issued_at: last,
             last_issued_at: last,

@@ -50,7 +50,9 @@ impl Report {
                     active = EpochCertificate::decode(certificate.as_slice()).map_err(|_| Reason::Tampered)?;
                 }
                 EpochState::Voted { .. } => last = row.record.epoch,
-                EpochState::Prepared { request: by, .. } if Some(by) == request => prepared = Some(row.record),
+                EpochState::Prepared { request: prepared_for, .. } if Some(prepared_for) == request => {
+                    prepared = Some(row.record)
+                }
                 EpochState::Prepared { .. } | EpochState::Discarded | EpochState::Replaced { .. } => {}
             }
         }
@@ -122,9 +124,11 @@ impl ChangeShares {
             );
         }
         let t = usize::from(self.from.threshold.t());
-        let leaving = self.from.participants.iter().filter(|node| !self.holders().contains(node));
-        let more = t.saturating_sub(dealers.len());
-        dealers.extend(leaving.filter(|node| has_share(node) && !excluded.contains(node)).take(more).cloned());
+        let departing_holders = self.from.participants.iter().filter(|node| !self.holders().contains(node));
+        let dealers_needed = t.saturating_sub(dealers.len());
+        dealers.extend(
+            departing_holders.filter(|node| has_share(node) && !excluded.contains(node)).take(dealers_needed).cloned(),
+        );
         require_nodes(t, &self.from.participants, |node| dealers.contains(node))?;
         Ok(NextAction::Deal(Proposal { epoch, dealers, leader: leader.clone() }))
     }

@@ -60,7 +60,7 @@ pub struct SharesSession {
     stage: Stage,
     hellos: BTreeMap<PartyIndex, [u8; 32]>,
     /// At the leader: the record that each holder has prepared.
-    ready: BTreeMap<PartyIndex, KeyRecord>,
+    prepared_records: BTreeMap<PartyIndex, KeyRecord>,
 }
 
 impl SharesSession {
@@ -70,7 +70,10 @@ impl SharesSession {
         rng.fill_bytes(&mut nonce);
         let actions = start.members.broadcast(&Message::Hello { nonce, about: start.context_digest().0 }.encode());
         let hellos = BTreeMap::from([(start.members.me(), nonce)]);
-        (Self { start, stage: Stage::Hello { early: BTreeMap::new() }, hellos, ready: BTreeMap::new() }, actions)
+        (
+            Self { start, stage: Stage::Hello { early: BTreeMap::new() }, hellos, prepared_records: BTreeMap::new() },
+            actions,
+        )
     }
 
     /// Handles an event.
@@ -88,8 +91,8 @@ impl SharesSession {
             Event::Vote(_) | Event::NoVote { .. } => Vec::new(),
         };
         if matches!(self.stage, Stage::Ready) && self.waiting_for().1.is_empty() {
-            let first = self.ready.values().next();
-            if self.ready.values().any(|other| Some(other) != first) {
+            let first = self.prepared_records.values().next();
+            if self.prepared_records.values().any(|other| Some(other) != first) {
                 return Err(SessionError::Mismatch { stage: "ready" });
             }
             actions.push(Action::Done(first.cloned()));
@@ -101,8 +104,12 @@ impl SharesSession {
     pub fn on_sealed(&mut self, sealed_share: Vec<u8>, now: UnixMillis) -> Vec<Action<PreparedRecord>> {
         let Stage::Storing(record) = &self.stage else { return Vec::new() };
         let (intent, from) = (self.start.permit.intent(), self.start.permit.operation().from.epoch);
-        let write =
-            EpochWrite::Prepare { from, request: intent.request_id, expires_at: intent.expires_at, sealed_share };
+        let write = EpochWrite::Prepare {
+            active_epoch: from,
+            request: intent.request_id,
+            expires_at: intent.expires_at,
+            sealed_share,
+        };
         let entries = vec![self.start.boot.log_entry(now, EventBody::KeyPending { record: record.to_bytes() })];
         vec![Action::Persist {
             id: PersistId(1),
@@ -117,7 +124,7 @@ impl SharesSession {
             Stage::Hello { .. } => ("hello", others.filter(|party| !self.hellos.contains_key(party)).collect()),
             Stage::Rounds(machine) => ("deal", machine.missing()),
             Stage::Storing(_) => ("seal", Vec::new()),
-            Stage::Ready => ("ready", others.filter(|party| self.awaits_record_of(*party)).collect()),
+            Stage::Ready => ("ready", others.filter(|party| self.awaits_record_from(*party)).collect()),
         };
         (stage, missing.into_iter().filter_map(|party| self.start.members.name(party)).collect())
     }
@@ -127,20 +134,22 @@ impl SharesSession {
         Failure::without_ban(error, &self.start.members, self.start.permit.intent().request_id, &self.start.boot, now)
     }
 
-    fn awaits_record_of(&self, party: PartyIndex) -> bool {
+    fn awaits_record_from(&self, party: PartyIndex) -> bool {
         let is_holder = usize::from(party.get()) <= self.start.permit.operation().holders().len();
-        self.start.leads() && is_holder && !self.ready.contains_key(&party)
+        self.start.is_leader() && is_holder && !self.prepared_records.contains_key(&party)
     }
 
     fn on_message<R: CryptoRng>(&mut self, party: PartyIndex, message: Message, rng: &mut R) -> Actions {
         let Some(from) = self.start.members.name(party) else { return Ok(Vec::new()) };
-        let (awaits_record, own_echo) = (self.awaits_record_of(party), wire::echo(&self.hellos));
+        let (awaits_record, own_echo) = (self.awaits_record_from(party), wire::echo(&self.hellos));
         match (&mut self.stage, message) {
             (_, Message::Abort(reason)) => {
                 Err(SessionError::PeerAborted { from, reason: reason.chars().take(32).collect() })
             }
-            (Stage::Hello { .. }, Message::Hello { nonce, about }) if !self.hellos.contains_key(&party) => {
-                if Digest(about) != self.start.context_digest() {
+            (Stage::Hello { .. }, Message::Hello { nonce, about: context_digest })
+                if !self.hellos.contains_key(&party) =>
+            {
+                if Digest(context_digest) != self.start.context_digest() {
                     return Err(SessionError::Mismatch { stage: "hello" });
                 }
                 self.hellos.insert(party, nonce);
@@ -163,7 +172,7 @@ impl SharesSession {
             }
             (_, Message::Statement(bytes)) if awaits_record => {
                 let record = KeyRecord::from_bytes(&bytes).map_err(|_| self.violation(&from, "malformed record"))?;
-                self.ready.insert(party, record);
+                self.prepared_records.insert(party, record);
                 Ok(Vec::new())
             }
             _ => Err(self.violation(&from, "message out of turn")),
@@ -206,8 +215,8 @@ impl SharesSession {
         let Stage::Storing(record) = &self.stage else { return Vec::new() };
         let record = KeyRecord::clone(record);
         self.stage = Stage::Ready;
-        if self.start.leads() {
-            self.ready.insert(self.start.members.me(), record);
+        if self.start.is_leader() {
+            self.prepared_records.insert(self.start.members.me(), record);
             return Vec::new();
         }
         vec![Action::Send {
@@ -228,7 +237,7 @@ impl SharesSession {
 }
 
 impl SharesInputs {
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.proposal.leader == self.boot.node
     }
 

@@ -22,7 +22,7 @@ pub struct SignedEpochVote {
     /// Its vote.
     pub vote: SignedMessage,
     /// Its signature on the record, if it is a holder.
-    pub holder: Option<SignedMessage>,
+    pub record_signature: Option<SignedMessage>,
 }
 
 impl ClearedPermit<ChangeShares> {
@@ -48,7 +48,7 @@ impl ClearedPermit<ChangeShares> {
             return Err(Refusal::new(Reason::ParameterRange).with("field", "record"));
         }
         let vote = self.epoch_vote(record).sign(boot.key(), boot.cert());
-        let holder = record.party(&boot.node).map(|_| record.sign(boot.key(), boot.cert()));
+        let record_signature = record.party(&boot.node).map(|_| record.sign(boot.key(), boot.cert()));
         // Also store the vote like a released partial. The store then refuses it after a rejection or cancellation, and
         // a later cancellation sees that it was released. The bytes are the same for every retry of the request.
         let attempt =
@@ -57,7 +57,7 @@ impl ClearedPermit<ChangeShares> {
         let writes = vec![
             Write::Epoch(
                 Box::new(record.clone()),
-                EpochWrite::Vote { from: operation.from.epoch, is_holder: holder.is_some() },
+                EpochWrite::Vote { active_epoch: operation.from.epoch, is_holder: record_signature.is_some() },
             ),
             Write::Vote { attempt: attempt.clone(), message: body.clone(), body: body.clone() },
             Write::Release { attempt, partial: body, certificate: Vec::new() },
@@ -65,7 +65,7 @@ impl ClearedPermit<ChangeShares> {
         let batch =
             WriteBatch { writes, log_entries: vec![boot.log_entry(now, EventBody::EpochVoted { vote: vote.clone() })] };
         let batch = if operation.is_reshare() { unless_frozen(batch, &record.name) } else { batch };
-        Ok((SignedEpochVote { vote, holder }, while_bundle_active(batch, self.bundle())))
+        Ok((SignedEpochVote { vote, record_signature }, while_bundle_active(batch, self.bundle())))
     }
 
     /// Builds the quorum certificate from the nodes' valid answers.
@@ -79,18 +79,19 @@ impl ClearedPermit<ChangeShares> {
         roster: &Roster,
     ) -> Result<CertifiedEpoch, Refusal> {
         let (expected, bytes) = (self.epoch_vote(record), record.to_bytes());
-        responses.retain(|node, SignedEpochVote { vote, holder }| {
-            let holds = |signed: &SignedMessage| {
+        responses.retain(|node, SignedEpochVote { vote, record_signature }| {
+            let signs_record = |signed: &SignedMessage| {
                 signed.open(KEY_TYPE, roster).is_ok_and(|(by, body)| by.node == *node && body == bytes)
             };
             EpochVote::verify(vote, roster).is_ok_and(|(by, vote)| by == *node && vote == expected)
-                && holder.as_ref().map(holds) == record.party(node).map(|_| true)
+                && record_signature.as_ref().map(signs_record) == record.party(node).map(|_| true)
         });
         let has_voted = |node: &NodeName| responses.contains_key(node);
         require_nodes(record.participants.len(), &record.participants, has_voted)?;
         require_nodes(Quorum::for_roster(roster).votes(), roster.nodes.iter().map(|node| &node.name), has_voted)?;
-        let holders =
-            KeyCertificate { signed_records: responses.values().filter_map(|signed| signed.holder.clone()).collect() };
+        let holders = KeyCertificate {
+            signed_records: responses.values().filter_map(|signed| signed.record_signature.clone()).collect(),
+        };
         CertifiedEpoch::verify(
             EpochCertificate { holders, votes: responses.into_values().map(|signed| signed.vote).collect() },
             roster,
@@ -168,7 +169,7 @@ impl CertifiedEpoch {
             return Ok(None);
         }
         let (holders, tenant) = (certificate.holders.encode_to_vec(), record.tenant.clone());
-        let switch = EpochWrite::Switch { holders, certificate: certificate.encode_to_vec(), at };
+        let switch = EpochWrite::Switch { key_certificate: holders, certificate: certificate.encode_to_vec(), at };
         let mut writes = vec![Write::Epoch(Box::new(record), switch)];
         let Some(vote) = certificate.unverified_vote() else {
             return Ok(Some(WriteBatch {

@@ -1,6 +1,6 @@
 //! Decodes a signing request's payload against its key, both for signing and for policy queries.
 
-use super::sender;
+use super::sender_public_key;
 use crate::intent::check_purpose;
 use tally_chains::{ChainError, Decoded, Wallet, decode_as, decode_hsm_as};
 use tally_domain::key::KeyRecord;
@@ -20,7 +20,7 @@ pub(crate) fn for_threshold_key(edition: Edition, intent: &Intent, record: &KeyR
     }
     let decoded = decode_as(edition, kind, record.scheme, &intent.chain, &intent.content).map_err(refusal)?;
     let decoded = Decoded { jobs: decoded.jobs.within(&intent.path).map_err(refusal)?, ..decoded };
-    Ok(decoded.sent_by(edition, &intent.content, || sender(record, intent)))
+    Ok(decoded.with_signer_facts(edition, &intent.content, || sender_public_key(record, intent)))
 }
 
 /// The payload as a key in an HSM signs it.
@@ -36,7 +36,7 @@ pub(crate) fn for_hsm_key(edition: Edition, intent: &Intent, record: &HsmKeyReco
         return for_wallet(edition, kind, intent, &Wallet::from_hsm_key(public_key).ok_or_else(other_scheme)?);
     }
     let decoded = decode_hsm_as(edition, kind, public_key.scheme(), &intent.chain, &intent.content).map_err(refusal)?;
-    Ok(decoded.sent_by(edition, &intent.content, || public_key.secp256k1_compressed()))
+    Ok(decoded.with_signer_facts(edition, &intent.content, || public_key.secp256k1_compressed()))
 }
 
 fn for_wallet(edition: Edition, kind: WalletFormat, intent: &Intent, wallet: &Wallet) -> Result<Decoded, Refusal> {

@@ -97,8 +97,8 @@ pub(crate) fn context_digest(inputs: &SignInputs, presignature: Option<Digest>) 
 }
 
 pub(super) fn context(inputs: &SignInputs, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionContext {
-    let subject = inputs.reserved.permit().subject();
-    let (intent, record) = (subject.intent(), subject.record());
+    let sign_request = inputs.reserved.permit().subject();
+    let (intent, record) = (sign_request.intent(), sign_request.record());
     SessionContext {
         protocol: Protocol::Sign,
         scheme: record.scheme,
@@ -110,7 +110,7 @@ pub(super) fn context(inputs: &SignInputs, nonces: BTreeMap<PartyIndex, [u8; 32]
         tenant: intent.tenant.clone(),
         request: intent.request_id,
         attempt: inputs.attempt,
-        digest: subject.digest_to_sign(),
+        digest: sign_request.digest_to_sign(),
         path: intent.path.clone(),
         bundle: decision_digest(&inputs.reserved),
         nonces,

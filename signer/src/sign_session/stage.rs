@@ -42,7 +42,7 @@ impl Stage {
     }
 
     /// Which kind of message this stage takes, if any: kinds are numbered in the order of the stages.
-    pub(super) fn expects(&self) -> Option<u8> {
+    pub(super) fn expected_message_kind(&self) -> Option<u8> {
         match self {
             Self::Hello { .. } => Some(0),
             Self::Offline { .. } => Some(1),
@@ -56,9 +56,10 @@ impl Stage {
     }
 
     /// Whether a message is for an earlier stage, this one, or a later one.
-    pub(super) fn order_of(&self, message: &Message) -> Ordering {
-        // The pair is the next kind of message and whether the stage accepts it yet. During a commit it does not, so such a message is buffered.
-        let at: (u8, bool) = match self {
+    pub(super) fn compare_message_stage(&self, message: &Message) -> Ordering {
+        // The pair is the next kind of message and whether the stage accepts it yet. During a commit it does not, so
+        // such a message is buffered.
+        let position: (u8, bool) = match self {
             Self::Hello { .. } => (0, true),
             Self::Offline { .. } => (1, true),
             Self::PersistingVote { .. } => (2, false),
@@ -67,8 +68,8 @@ impl Stage {
             Self::Combining { .. } => (3, true),
             Self::PersistingResult { .. } | Self::Ended => (4, false),
         };
-        match stage_index(message).cmp(&at.0) {
-            Ordering::Equal if !at.1 => Ordering::Greater,
+        match stage_index(message).cmp(&position.0) {
+            Ordering::Equal if !position.1 => Ordering::Greater,
             other => other,
         }
     }
@@ -101,8 +102,8 @@ impl EarlyMessages {
     pub(super) fn next_for(&mut self, expected: Option<u8>) -> Option<(PartyIndex, Message)> {
         let expected = expected?;
         self.0.iter_mut().find_map(|(party, queue)| {
-            let at = queue.iter().position(|m| stage_index(m) == expected)?;
-            queue.remove(at).map(|m| (*party, m))
+            let position = queue.iter().position(|m| stage_index(m) == expected)?;
+            queue.remove(position).map(|m| (*party, m))
         })
     }
 }

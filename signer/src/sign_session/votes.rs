@@ -33,7 +33,7 @@ impl SignSession {
     pub fn awaits_quorum(&self) -> Option<QuorumWait> {
         let Stage::Voting { ballot, .. } = &self.stage else { return None };
         let waits = ballot.missing_signers().is_empty() && !ballot.missing_voters().is_empty();
-        waits.then_some(if self.leads() { QuorumWait::ForVoters } else { QuorumWait::ForLeader })
+        waits.then_some(if self.is_leader() { QuorumWait::ForVoters } else { QuorumWait::ForLeader })
     }
 
     pub(super) fn on_vote(
@@ -58,7 +58,7 @@ impl SignSession {
     /// Asks voters outside S, if this node leads and a limit applies.
     pub(super) fn request_votes(&self, body: &VoteBody) -> Option<Action<SignResult>> {
         let voters = reservations::missing_voters(body, &self.quorum(), &BTreeSet::new());
-        if !self.leads() || voters.is_empty() {
+        if !self.is_leader() || voters.is_empty() {
             return None;
         }
         let permit = self.start.reserved.permit();
@@ -78,18 +78,18 @@ impl SignSession {
         now: UnixMillis,
     ) -> Result<Vec<Action<SignResult>>, SessionError> {
         if matches!(self.stage, Stage::PersistingVote { .. }) {
-            self.responses.push(response);
+            self.early_voter_responses.push(response);
             return Ok(Vec::new());
         }
         match response {
-            VoterResponse::Vote(vote) => self.on_outside_vote(vote, now),
+            VoterResponse::Vote(vote) => self.on_non_signer_vote(vote, now),
             VoterResponse::NoVote { voter, why } => self.on_voter_refusal(voter, why),
         }
     }
 
     /// Counts the vote of a voter outside S. Once there are enough votes, the leader forwards them to the members.
     /// Later votes are dropped.
-    fn on_outside_vote(
+    fn on_non_signer_vote(
         &mut self,
         vote: SignedMessage,
         now: UnixMillis,
@@ -102,7 +102,7 @@ impl SignSession {
         if !ballot.missing_voters().is_empty() {
             return Ok(Vec::new());
         }
-        let votes = ballot.outside_votes().iter().map(prost::Message::encode_to_vec).collect();
+        let votes = ballot.non_signer_votes().iter().map(prost::Message::encode_to_vec).collect();
         let mut actions = self.start.members.broadcast(&Message::Votes(votes).encode());
         actions.extend(self.close_ballot(now)?);
         Ok(actions)
@@ -116,7 +116,7 @@ impl SignSession {
             return Ok(Vec::new());
         }
         // If voters are unreachable, name all of them.
-        let names: Vec<_> = ballot.refused().map(NodeName::as_str).collect();
+        let names: Vec<_> = ballot.refusing_voters().map(NodeName::as_str).collect();
         Err(SessionError::Own(if why.reason == Reason::Voters { why.with("node", names.join(",")) } else { why }))
     }
 
@@ -157,7 +157,7 @@ impl SignSession {
                 .map_err(SessionError::Fault)?;
         let batch = unless_frozen(unreleased.batch(&self.start.boot, now), self.key());
         // A commit that reports an error may still be on disk, so the attempt must not be abandoned from here on.
-        self.released = true;
+        self.has_released = true;
         let id = self.persist_id();
         self.stage = Stage::PersistingRelease { id, unreleased };
         Ok(vec![Action::Persist { id, batch }])
@@ -167,7 +167,7 @@ impl SignSession {
         match ballot.missing_signers() {
             missing if !missing.is_empty() => (self.stage.name(), missing),
             // Members receive outside votes only from the leader.
-            _ if !self.leads() => (QUORUM, vec![self.start.leader.clone()]),
+            _ if !self.is_leader() => (QUORUM, vec![self.start.leader.clone()]),
             _ => (QUORUM, ballot.missing_voters()),
         }
     }

@@ -90,8 +90,8 @@ fn select_record<'a>(reported: &'a [SyncedKeyName], bundle: &Bundle) -> Option<(
     let certified: Vec<_> =
         reported.iter().filter_map(|reported| Some((reported, CertifiedKey::verify(reported, roster)?))).collect();
     let is_vouched = |(reported, key): &&(&SyncedKeyName, CertifiedKey)| {
-        let same = certified.iter().filter(|(other, _)| other.record == reported.record);
-        let mut vouchers: BTreeSet<_> = same.map(|(other, _)| other.sync_source.clone()).collect();
+        let matching_reports = certified.iter().filter(|(other, _)| other.record == reported.record);
+        let mut vouchers: BTreeSet<_> = matching_reports.map(|(other, _)| other.sync_source.clone()).collect();
         if vouchers.len() == certified.len() {
             let boots = key.messages().iter().filter_map(|s| BootCert::verify(s.boot_cert.as_ref()?, roster).ok());
             vouchers.extend(boots.map(|boot| boot.node));
@@ -105,7 +105,7 @@ fn select_record<'a>(reported: &'a [SyncedKeyName], bundle: &Bundle) -> Option<(
 
 /// Returns the sync sources' reports for a name that has no key on this node. A key that was restored from a backup, or
 /// stored before a crash, is left unchanged.
-fn unresolved(store: &dyn Store, name: &KeyName) -> Result<Vec<SyncedKeyName>, StoreError> {
+fn unresolved_reports(store: &dyn Store, name: &KeyName) -> Result<Vec<SyncedKeyName>, StoreError> {
     if store.key(name)?.is_some() || store.hsm_key(name)?.is_some() { Ok(Vec::new()) } else { store.synced_name(name) }
 }
 
@@ -116,7 +116,7 @@ pub(super) async fn resolve(host: &impl SyncHost, sync_sources: &BTreeSet<NodeNa
         let mut names = host.read(|store| store.list_names(after.as_ref(), NAMES_PER_BATCH))?;
         let (mut batch, mut keys) = (WriteBatch::default(), Vec::new());
         for name in &names {
-            let mut reported = host.read(|store| unresolved(store, name))?;
+            let mut reported = host.read(|store| unresolved_reports(store, name))?;
             reported
                 .retain(|reported| sync_sources.contains(&reported.sync_source) && !reported.certificate.is_empty());
             match select_record(&reported, &bundle) {

@@ -59,8 +59,8 @@ pub(super) fn decode_page(
         );
         return Err(Refusal::new(Reason::ClockSkew).with("node", progress.sync_source.as_str()).with("detail", detail));
     }
-    let latest = now.max(UnixMillis(page.time_ms)).plus(AHEAD_MAX_MS);
-    controls(&page).zip(writes(page, progress, bundle, latest)).ok_or_else(violation)
+    let latest_allowed = now.max(UnixMillis(page.time_ms)).plus(AHEAD_MAX_MS);
+    controls(&page).zip(writes(page, progress, bundle, latest_allowed)).ok_or_else(violation)
 }
 
 fn controls(page: &Page) -> Option<Vec<KeyControl>> {
@@ -75,11 +75,11 @@ fn controls(page: &Page) -> Option<Vec<KeyControl>> {
     freezes.chain(decode_all(&page.retirements, KeyControl::Retirement)).collect()
 }
 
-/// Times are capped at `latest`. Otherwise one false timestamp would block a limit bucket forever.
-fn writes(page: Page, progress: SyncSourceRow, bundle: &Bundle, latest: UnixMillis) -> Option<Vec<Write>> {
+/// Times are capped at `latest_allowed`. Otherwise one false timestamp would block a limit bucket forever.
+fn writes(page: Page, progress: SyncSourceRow, bundle: &Bundle, latest_allowed: UnixMillis) -> Option<Vec<Write>> {
     let mut writes = vec![StateSyncWrite::Progress(SyncSourceRow {
         sync_source: progress.sync_source.clone(),
-        next: page.next,
+        next_cursor: page.next,
         pages: progress.pages + 1,
         ids: progress.ids + page.requests.len() as u64,
         reservations: progress.reservations + page.reservations.len() as u64,
@@ -91,11 +91,11 @@ fn writes(page: Page, progress: SyncSourceRow, bundle: &Bundle, latest: UnixMill
     for reservation in &page.reservations {
         writes.push(StateSyncWrite::Reservation(
             BucketId(Digest::from_slice(&reservation.bucket)?),
-            decode_reservation(reservation, latest)?,
+            decode_reservation(reservation, latest_allowed)?,
         ));
     }
     for bucket in &page.buckets {
-        let pruned_before = UnixMillis(bucket.pruned_before_ms).min(latest);
+        let pruned_before = UnixMillis(bucket.pruned_before_ms).min(latest_allowed);
         writes.push(StateSyncWrite::PrunedBefore(BucketId(Digest::from_slice(&bucket.bucket)?), pruned_before));
     }
     for KeyEntry { name, record, certificate, intent } in page.names {
@@ -112,22 +112,22 @@ fn writes(page: Page, progress: SyncSourceRow, bundle: &Bundle, latest: UnixMill
 fn check_objection(inherited: InheritedRequest, bundle: &Bundle) -> InheritedRequest {
     let Some(objection) = &inherited.objection else { return inherited };
     let reported = inherited.intent.map(|intent| (inherited.request, intent));
-    if reported.is_some() && signed_for(objection, &inherited, bundle) == reported {
+    if reported.is_some() && objection_target(objection, &inherited, bundle) == reported {
         inherited
     } else {
-        inherited.barred()
+        inherited.bar_all_intents()
     }
 }
 
 /// The request and intent that an objection is signed for.
-fn signed_for(
+fn objection_target(
     objection: &RejectionOrCancellation,
     inherited: &InheritedRequest,
     bundle: &Bundle,
 ) -> Option<(RequestId, Digest)> {
     let envelope = Envelope::decode(objection.envelope.as_slice()).ok()?;
     if let Some(approver) = &objection.rejected_by {
-        let signed = Approval::verify(&envelope, &bundle.keys_of(approver)?).ok()?;
+        let signed = Approval::verify(&envelope, &bundle.approver_keys(approver)?).ok()?;
         return (signed.verdict == Verdict::Reject).then_some((signed.request_id, signed.intent_digest));
     }
     let client = bundle.roster().client(&Cancellation::claimed_client(&envelope).ok()?)?;
@@ -135,7 +135,7 @@ fn signed_for(
     (client.tenant == inherited.tenant).then_some((signed.request_id, signed.intent_digest))
 }
 
-fn decode_reservation(reservation: &Reservation, latest: UnixMillis) -> Option<VotedReservation> {
+fn decode_reservation(reservation: &Reservation, latest_allowed: UnixMillis) -> Option<VotedReservation> {
     let intervals: Vec<_> =
         reservation.intervals.iter().map(|bytes| Interval::from_bytes(bytes)).collect::<Option<_>>()?;
     let ascending = intervals.is_sorted_by(|a, b| a.to() < b.from());
@@ -145,8 +145,14 @@ fn decode_reservation(reservation: &Reservation, latest: UnixMillis) -> Option<V
         exclusion_key: Digest::from_slice(&reservation.exclusion_key)?,
         request: RequestId::from_slice(&reservation.request)?,
     };
-    let [first, last] = [reservation.first_ms, reservation.last_ms].map(|ms| UnixMillis(ms).min(latest));
-    is_valid.then_some(VotedReservation { claimant, nth: 1, intervals, first_issued_at: first, last_issued_at: last })
+    let [first, last] = [reservation.first_ms, reservation.last_ms].map(|ms| UnixMillis(ms).min(latest_allowed));
+    is_valid.then_some(VotedReservation {
+        claimant,
+        sequence: 1,
+        intervals,
+        first_issued_at: first,
+        last_issued_at: last,
+    })
 }
 
 /// Returns a limit bucket's name, if the name hashes to the bucket's ID.

@@ -224,7 +224,7 @@ fn request_state(store: &dyn Store, row: &RequestIdRow) -> Result<Option<Inherit
             .map(|row| RejectionOrCancellation { rejected_by: None, envelope: row.envelope }),
     };
     if inherited.objection.as_ref().is_some_and(|objection| objection.envelope.len() > OBJECTION_MAX_BYTES) {
-        return Ok(Some(inherited.barred()));
+        return Ok(Some(inherited.bar_all_intents()));
     }
     Ok((!row.refused || row.voted || last_vote.is_some() || has_verdicts || inherited.objection.is_some())
         .then_some(inherited))

@@ -1,7 +1,7 @@
 //! Admission of a wrapping call on a node that votes on a limit but is not the KEK's home node. The voter has the
 //! intent and the KEK's record. It has neither the KEK's versions nor the data to wrap or unwrap, which may be secret.
 
-use super::{facts, spec_of};
+use super::{facts, read_spec};
 use crate::freeze_ledger::Freezes;
 use crate::intent::VerifiedIntent;
 use crate::kek::KekView;
@@ -27,7 +27,7 @@ pub fn admit_wrap_as_voter(
     let intent = verified.intent();
     WrapKind::of(intent.action).ok_or_else(|| Refusal::malformed("action"))?;
     KekView { record, state, versions: &[], freezes }.check(intent, &record.home, bundle, now)?;
-    let spec = spec_of(intent)?;
+    let spec = read_spec(intent)?;
     let (bytes, version) = match spec.call {
         WrapCall::GenerateDataKey { bytes, version, .. } => (Some(bytes), version),
         WrapCall::Wrap { version, .. } | WrapCall::Rewrap { version, .. } => (None, version),

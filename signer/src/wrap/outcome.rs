@@ -7,7 +7,7 @@ use crate::kek::request_ref;
 use crate::request::complete;
 use crate::reservations::HomeWork;
 use prost::Message as _;
-use tally_audit::event::{EventBody, Wrapped};
+use tally_audit::event::{EventBody, KekUsed};
 use tally_domain::{
     Digest, KekNumber, Reason, Refusal, SecretBytes, UnixMillis, WrapCall, WrapKind, WrapLabel, WrappedKey,
 };
@@ -91,13 +91,13 @@ impl WrapOutcome {
         let mut writes = vec![used(label.number, call.kind() != WrapKind::Unwrap)];
         writes.extend(from.filter(|from| *from != label.number).map(|from| used(from, false)));
         writes.push(complete(verified.intent(), self.to_bytes(), now));
-        let event = EventBody::Wrapped(Wrapped {
+        let event = EventBody::Wrapped(KekUsed {
             cause: request_ref(verified),
             kind: call.kind(),
             kek: label.kek.clone(),
             number: label.number,
-            from: *from,
-            blob: self.wrapped_digest,
+            source_version: *from,
+            blob_digest: self.wrapped_digest,
         });
         unless_frozen(WriteBatch { writes, log_entries: vec![boot.log_entry(now, event)] }, &label.kek)
     }

@@ -72,7 +72,7 @@ proptest! {
             budget.advance(&ledger, now);
 
             let begin = event.at.map(|from| range(from, from + 40));
-            let search = BucketSearch { charge: &charge, preferred: begin, hints: &excluded };
+            let search = BucketSearch { charge: &charge, preferred_partition: begin, reported_ranges: &excluded };
             let view = budget.view(&ledger, &by, &search, std::iter::empty(), &mut rng);
             let free = gaps(&ledger, &by, now, max, &excluded);
             let found = find_ranges(&charge, view.gaps(), begin, &mut rng);
@@ -117,7 +117,7 @@ fn gap_sampling_includes_the_longest_gaps_and_picks_the_rest_at_random() {
     let find = |amount, seed| {
         let charge = charge(max, WINDOW, amount);
         let mut rng = StdRng::seed_from_u64(seed);
-        let search = BucketSearch { charge: &charge, preferred: None, hints: &[] };
+        let search = BucketSearch { charge: &charge, preferred_partition: None, reported_ranges: &[] };
         let view = FreeBudget::from_ledger(&ledger, &charge, NOW).view(
             &ledger,
             &claimant(9),

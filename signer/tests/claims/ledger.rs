@@ -98,7 +98,7 @@ fn requests_for_the_same_one_time_payment_are_charged_its_largest_amount() {
     assert_eq!(ledger.reserved_by_others(&claimant(5), NOW, WINDOW), 6);
     // Each request has its own three reservations. Other claimants are excluded from a range until its last reservation
     // expires.
-    assert_eq!(ledger.reservations_of(&claimant(1)).map(|v| v.nth).collect::<Vec<_>>(), [1, 1, 1]);
+    assert_eq!(ledger.claimant_reservations(&claimant(1)).map(|v| v.sequence).collect::<Vec<_>>(), [1, 1, 1]);
     let late = NOW.plus(horizon_ms(WINDOW) + 6);
     assert_eq!(
         vote(&mut ledger, 5, &reservation(10, WINDOW, &[(1, 2)]), late),
@@ -121,7 +121,7 @@ fn request_may_reserve_three_times_and_renew_without_limit() {
     assert_eq!(ledger.len(), RESERVATIONS_MAX);
     let stored = ledger.voted().find(|v| v.intervals == [range(10, 15)]).unwrap();
     assert_eq!((stored.first_issued_at, stored.last_issued_at), (NOW, NOW.plus(19)));
-    let own: Vec<_> = ledger.reservations_of(&claimant(1)).map(|v| v.nth).collect();
+    let own: Vec<_> = ledger.claimant_reservations(&claimant(1)).map(|v| v.sequence).collect();
     assert_eq!(own, [1, 2, 3]);
 }
 
@@ -186,7 +186,7 @@ proptest! {
             prop_assert_eq!(normalize(&a), normalize(&b));
             if let (Ok(a), Ok(b)) = (a, b) {
                 pruning.record(a, window);
-                let known: Vec<_> = perfect.voted().filter(|v| (&v.claimant, v.nth) != (&b.claimant, b.nth)).cloned().collect();
+                let known: Vec<_> = perfect.voted().filter(|v| (&v.claimant, v.sequence) != (&b.claimant, b.sequence)).cloned().collect();
                 perfect = BucketLedger::new(UnixMillis(0), [known, vec![b]].concat());
             }
             pruned = pruned.max(perfect.len() - pruning.len());

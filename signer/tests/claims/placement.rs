@@ -38,7 +38,7 @@ proptest! {
         let mut rng = StdRng::seed_from_u64(seed);
         let begin = begin.map(|(from, units)| range(from, from + units));
         let ledger = ledger(&occupied, None);
-        let search = BucketSearch { charge: &charge, preferred: begin, hints: &[] };
+        let search = BucketSearch { charge: &charge, preferred_partition: begin, reported_ranges: &[] };
         let view = FreeBudget::from_ledger(&ledger, &charge, NOW).view(&ledger, &claimant(ME), &search, std::iter::empty(), &mut rng);
         let found = find_ranges(&charge, view.gaps(), begin, &mut rng);
         let taken = taken(max, &occupied);
@@ -71,8 +71,13 @@ const ME: u8 = 200;
 
 /// Builds a bucket with one other request for each range in `taken`, and the searching request's `own` ranges.
 fn ledger(taken: &[Interval], own: Option<&[Interval]>) -> BucketLedger {
-    let voted =
-        |by, intervals| VotedReservation { claimant: by, nth: 1, intervals, first_issued_at: NOW, last_issued_at: NOW };
+    let voted = |by, intervals| VotedReservation {
+        claimant: by,
+        sequence: 1,
+        intervals,
+        first_issued_at: NOW,
+        last_issued_at: NOW,
+    };
     let others = (0_u64..).zip(taken).map(|(n, range)| {
         let mut request = [0; 16];
         request[..8].copy_from_slice(&n.to_be_bytes());
@@ -183,14 +188,14 @@ fn resent_payment_reuses_the_earlier_reservation_before_reserving_more() {
     let held = [range(40, 50), range(70, 75)];
     let before = VotedReservation {
         claimant: resent(ME, 3),
-        nth: 1,
+        sequence: 1,
         intervals: held.to_vec(),
         first_issued_at: NOW,
         last_issued_at: NOW,
     };
     let other = VotedReservation {
         claimant: claimant(4),
-        nth: 1,
+        sequence: 1,
         intervals: vec![range(75, 90)],
         first_issued_at: NOW,
         last_issued_at: NOW,

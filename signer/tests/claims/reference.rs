@@ -60,10 +60,10 @@ impl Reference {
         if own.len() >= RESERVATIONS_MAX {
             return Err(ReservationConflict::TooMany);
         }
-        let nth = own.iter().map(|v| v.nth).max().unwrap_or(0) + 1;
+        let nth = own.iter().map(|v| v.sequence).max().unwrap_or(0) + 1;
         Ok(VotedReservation {
             claimant: by.clone(),
-            nth,
+            sequence: nth,
             intervals: reservation.intervals().to_vec(),
             first_issued_at: at,
             last_issued_at: at,
@@ -83,7 +83,7 @@ impl Reference {
     fn store(&mut self, voted: VotedReservation, window: u64) {
         self.pruned_before = self.pruned_before.max(prune_cutoff(voted.last_issued_at, window).0);
         self.voted.retain(|v| {
-            (&v.claimant, v.nth) != (&voted.claimant, voted.nth) && v.last_issued_at.0 >= self.pruned_before
+            (&v.claimant, v.sequence) != (&voted.claimant, voted.sequence) && v.last_issued_at.0 >= self.pruned_before
         });
         self.voted.push(voted);
     }
@@ -176,7 +176,7 @@ proptest! {
         for (by, last, length) in reservations {
             let nth = u32::try_from(voted.len()).unwrap();
             let last = NOW.plus(last);
-            voted.push(VotedReservation { claimant: claimant(by), nth, intervals: vec![range(0, u128::MAX - length)], first_issued_at: last, last_issued_at: last });
+            voted.push(VotedReservation { claimant: claimant(by), sequence: nth, intervals: vec![range(0, u128::MAX - length)], first_issued_at: last, last_issued_at: last });
         }
         let ledger = BucketLedger::new(UnixMillis(0), voted.clone());
         let reference = Reference { voted, pruned_before: 0 };

@@ -38,11 +38,11 @@ fn node(machine: usize) -> RosterNode {
 /// A roster of `n` machines and those after it. In each step the first `gone` leave, and `come` new ones join.
 fn rosters(n: usize, (faulty, restored): (u8, u8), steps: &[(usize, usize)]) -> Vec<Roster> {
     let (tolerance, mut unused) = (Tolerance { faulty, restored }, n..MACHINES);
-    let mut all = vec![Roster::of_voters(ClusterId::parse("model").unwrap(), (0..n).map(node).collect(), tolerance)];
+    let mut all = vec![Roster::from_voters(ClusterId::parse("model").unwrap(), (0..n).map(node).collect(), tolerance)];
     for &(gone, come) in steps.iter().filter(|step| **step != (0, 0)) {
         let last = all.last().unwrap();
         let nodes = last.nodes.iter().skip(gone).cloned().chain(unused.by_ref().take(come).map(node));
-        all.push(last.followed_by(nodes.collect(), tolerance));
+        all.push(last.successor(nodes.collect(), tolerance));
     }
     all
 }
@@ -130,7 +130,7 @@ fn join_and_leave(first: &[(usize, u8)], at_once: usize, nodes_max: usize) -> [u
             let rosters = rosters(n, (faulty, 0), &steps);
             if !rosters
                 .iter()
-                .all(|r| (2..=nodes_max).contains(&r.nodes.len()) && Quorum::for_roster(r).spare().is_some())
+                .all(|r| (2..=nodes_max).contains(&r.nodes.len()) && Quorum::for_roster(r).spare_voters().is_some())
             {
                 continue;
             }
@@ -184,7 +184,9 @@ fn both_follow(n: usize, tolerance: (u8, u8), gone: [Set; 2]) -> bool {
     let roster = &rosters(n, tolerance, &[])[0];
     let names = |set| members(set).map(name).collect();
     let [one, other] = gone.map(|gone| {
-        (0..1 << n).filter(|voted| quorum_without(roster, &names(gone)).reached(&names(*voted))).collect::<Vec<Set>>()
+        (0..1 << n)
+            .filter(|voted| quorum_without(roster, &names(gone)).is_reached_by(&names(*voted)))
+            .collect::<Vec<Set>>()
     });
     one.iter().any(|a| other.iter().any(|b| (a & b).count_ones() <= (tolerance.0 + tolerance.1).into()))
 }

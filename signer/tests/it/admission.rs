@@ -6,7 +6,7 @@ use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::*;
-use tally_signer::admit::{admit_create, check_sign_times, subject, verdict, verify_intent};
+use tally_signer::admit::{admit_create, check_sign_times, decode_sign_request, verdict, verify_intent};
 use tally_signer::freeze::Freezes;
 
 fn reason(w: &World, change: impl FnOnce(&mut Intent)) -> Reason {
@@ -197,7 +197,7 @@ fn a_result_can_be_checked_after_the_intent_has_expired() {
     let intent = w.note();
     let record = w.record(&intent.key);
     let verified = verify_intent(&w.bundle, w.sign_intent(&intent)).unwrap();
-    assert!(subject(verified, Some((&record, KeyState::Active))).is_ok());
+    assert!(decode_sign_request(verified, Some((&record, KeyState::Active))).is_ok());
 }
 
 #[test]

@@ -33,7 +33,7 @@ fn admit(w: &World, intent: &Intent, verdicts: &[Envelope], now: UnixMillis) -> 
 /// Calls `inspect` with the policy question for an intent, without deciding it.
 fn with_query<T>(w: &World, intent: &Intent, inspect: impl FnOnce(ApprovalQuery<'_>) -> T) -> T {
     let record = w.record(&intent.key);
-    let subject = admit::subject(verified(w, intent, &[]), Some((&record, KeyState::Active))).unwrap();
+    let subject = admit::decode_sign_request(verified(w, intent, &[]), Some((&record, KeyState::Active))).unwrap();
     inspect(ApprovalQuery::new(subject.verified(), subject.facts()))
 }
 

@@ -62,7 +62,7 @@ impl Peer {
         proof: Option<ConsistencyProof>,
     ) -> HeartbeatVerdict {
         let (cert, (log, _)) = (cert(w, boot), log(w, leaves));
-        let heartbeat = HeartbeatContent { cert: &cert, earlier, log: &log, proof: proof.as_ref() };
+        let heartbeat = HeartbeatContent { cert: &cert, earlier_starts: earlier, log: &log, proof: proof.as_ref() };
         self.record.evaluate(w.bundle.roster(), Some(self.last), Some(&self.head), &heartbeat)
     }
 }

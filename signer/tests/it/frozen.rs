@@ -59,7 +59,7 @@ pub fn frozen(w: &World, i: usize, id: u8, scope: &Scope) -> SignedFreeze {
 
 pub fn freezes_of(frozen: &[&SignedFreeze]) -> Freezes {
     let mut freezes = Freezes::default();
-    frozen.iter().for_each(|f| freezes.note((*f).clone()));
+    frozen.iter().for_each(|f| freezes.note_freeze((*f).clone()));
     freezes
 }
 
@@ -243,13 +243,13 @@ fn majority_of_unfreeze_votes_permanently_lifts_only_the_named_freezes() {
     freezes.note_lifted(second.name());
     assert_eq!(freezes.check(&key), Ok(()));
     // Replaying the old signed freezes has no effect, but a new freeze does.
-    freezes.note(first.clone());
-    freezes.note(second);
+    freezes.note_freeze(first.clone());
+    freezes.note_freeze(second);
     assert_eq!(freezes.check(&key), Ok(()));
     assert!(
         freezes.is_lifted(&first.name()) && freezes.contains(&first.name()) && freezes.scope(&first.name()).is_none()
     );
-    freezes.note(frozen(&w, 1, 9, &notes()));
+    freezes.note_freeze(frozen(&w, 1, 9, &notes()));
     assert!(freezes.check(&key).is_err());
 }
 
@@ -260,7 +260,7 @@ fn one_node_cannot_flood_its_peers_with_freezes() {
     let mut freezes = Freezes::default();
     for id in 0..u8::try_from(IN_FORCE_MAX).unwrap() {
         freezes.check_quota(&name(0), &notes(), w.bundle.roster(), false).unwrap();
-        freezes.note(frozen(&w, 0, id, &notes()));
+        freezes.note_freeze(frozen(&w, 0, id, &notes()));
     }
     assert_eq!(
         freezes.check_quota(&name(0), &notes(), w.bundle.roster(), false).unwrap_err().reason,
@@ -273,7 +273,7 @@ fn one_node_cannot_flood_its_peers_with_freezes() {
     freezes.check_quota(&name(0), &notes(), &replaced, true).unwrap_err();
     freezes.check_quota(&name(1), &notes(), w.bundle.roster(), false).unwrap();
     freezes.check_quota(&name(0), &Scope::All, w.bundle.roster(), false).unwrap();
-    freezes.note(all);
+    freezes.note_freeze(all);
     freezes.note_lifted(FreezeName { by: name(0), id: FreezeId([0; 16]) });
     freezes.check_quota(&name(0), &notes(), w.bundle.roster(), false).unwrap();
 }

@@ -5,7 +5,7 @@ use crate::keks::{vault, verified, wrap_intent};
 use crate::world::*;
 use tally_audit::event::{Event, EventBody};
 use tally_domain::boot::SignedMessage;
-use tally_domain::evidence::{Contradiction, prove};
+use tally_domain::evidence::{Contradiction, prove_double_vote};
 use tally_domain::key::KeyState;
 use tally_domain::reservation::CERTIFICATE_TTL_MS;
 use tally_domain::vote::{BadCertificate, QuorumCertificate, VoteBody};
@@ -223,11 +223,11 @@ fn two_votes_for_one_limit_unit_prove_double_voting_for_any_operation() {
     let (home_vote, session) = (reserved(&w, 2, 1, 0).body().clone(), session_vote(&w, &[0, 1]));
     let bucket = permit(&w, 1).work().charges()[0].bucket;
     let requests = [RequestId([2; 16]), RequestId([1; 16])];
-    let proof = prove(&vote_by(&w, 2, &home_vote), &vote_by(&w, 2, &session), roster);
+    let proof = prove_double_vote(&vote_by(&w, 2, &home_vote), &vote_by(&w, 2, &session), roster);
     assert_eq!(proof, Ok((name(2), Contradiction::Bucket { bucket, requests })));
     let again = reserved(&w, 2, 1, 7).body().clone();
     let attempt = Contradiction::Attempt { request: requests[0], attempt: Attempt(1) };
-    assert_eq!(prove(&vote_by(&w, 0, &home_vote), &vote_by(&w, 0, &again), roster), Ok((name(0), attempt)));
+    assert_eq!(prove_double_vote(&vote_by(&w, 0, &home_vote), &vote_by(&w, 0, &again), roster), Ok((name(0), attempt)));
 }
 
 #[test]

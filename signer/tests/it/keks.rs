@@ -259,7 +259,10 @@ fn one_write_batch_holds_usage_result_and_log_entry_but_no_plaintext() {
     assert!(matches!(&batch.writes[2], Write::Complete { result, .. } if *result == outcome.to_bytes()));
     let what = Event::from_entry(&batch.log_entries[0]).unwrap().body;
     let EventBody::Wrapped(entry) = what else { panic!("another leaf") };
-    assert_eq!((entry.kind, entry.blob, entry.number), (WrapKind::Wrap, Digest::of(&wrapped.to_bytes()), KekNumber(2)));
+    assert_eq!(
+        (entry.kind, entry.blob_digest, entry.number),
+        (WrapKind::Wrap, Digest::of(&wrapped.to_bytes()), KekNumber(2))
+    );
     let everything = format!("{batch:?}");
     assert!(!everything.contains("197, 197, 197") && !outcome.to_bytes().windows(3).any(|b| b == [0xc5; 3]));
 

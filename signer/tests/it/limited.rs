@@ -4,7 +4,7 @@
 use crate::world::*;
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
-use tally_domain::evidence::{Contradiction, NoProof, prove};
+use tally_domain::evidence::{BadEvidence, Contradiction, prove_double_vote};
 use tally_domain::reservation::{BucketLedger, CERTIFICATE_TTL_MS, Claimant};
 use tally_domain::vote::{BadCertificate, QuorumCertificate, VoteBody};
 use tally_domain::*;
@@ -199,23 +199,38 @@ fn two_votes_for_one_limit_unit_prove_double_voting() {
     let roster = w.bundle.roster();
     let (mine, overlapping, adjacent) = (body(&w, 1, 0), body(&w, 2, 5), body(&w, 2, 10));
     let requests = [RequestId([1; 16]), RequestId([2; 16])];
-    let proof = prove(&vote_by(&w, 2, &mine), &vote_by(&w, 2, &overlapping), roster).unwrap();
+    let proof = prove_double_vote(&vote_by(&w, 2, &mine), &vote_by(&w, 2, &overlapping), roster).unwrap();
     assert_eq!(proof, (name(2), Contradiction::Bucket { bucket: charge().bucket, requests }));
-    assert_eq!(prove(&vote_by(&w, 2, &mine), &vote_by(&w, 2, &adjacent), roster), Err(NoProof::NoContradiction));
-    assert_eq!(prove(&vote_by(&w, 2, &mine), &vote_by(&w, 1, &overlapping), roster), Err(NoProof::TwoVoters));
-    assert_eq!(prove(&vote_by(&w, 2, &mine), &vote_by(&w, 2, &mine), roster), Err(NoProof::NoContradiction));
+    assert_eq!(
+        prove_double_vote(&vote_by(&w, 2, &mine), &vote_by(&w, 2, &adjacent), roster),
+        Err(BadEvidence::NoContradiction)
+    );
+    assert_eq!(
+        prove_double_vote(&vote_by(&w, 2, &mine), &vote_by(&w, 1, &overlapping), roster),
+        Err(BadEvidence::TwoVoters)
+    );
+    assert_eq!(
+        prove_double_vote(&vote_by(&w, 2, &mine), &vote_by(&w, 2, &mine), roster),
+        Err(BadEvidence::NoContradiction)
+    );
 
     let another_time = VoteBody { nonce_binding: Digest([5; 32]), ..mine.clone() };
     let attempt = Contradiction::Attempt { request: requests[0], attempt: Attempt(2) };
-    assert_eq!(prove(&vote_by(&w, 0, &mine), &vote_by(&w, 0, &another_time), roster), Ok((name(0), attempt)));
     assert_eq!(
-        prove(&vote_by(&w, 2, &mine), &vote_by(&w, 2, &another_time), roster),
-        Err(NoProof::NoContradiction),
+        prove_double_vote(&vote_by(&w, 0, &mine), &vote_by(&w, 0, &another_time), roster),
+        Ok((name(0), attempt))
+    );
+    assert_eq!(
+        prove_double_vote(&vote_by(&w, 2, &mine), &vote_by(&w, 2, &another_time), roster),
+        Err(BadEvidence::NoContradiction),
         "outside S"
     );
     let another_intent = VoteBody { attempt: Attempt(3), intent_digest: Digest([6; 32]), ..mine.clone() };
     let request = Contradiction::Request { request: requests[0] };
-    assert_eq!(prove(&vote_by(&w, 2, &mine), &vote_by(&w, 2, &another_intent), roster), Ok((name(2), request)));
+    assert_eq!(
+        prove_double_vote(&vote_by(&w, 2, &mine), &vote_by(&w, 2, &another_intent), roster),
+        Ok((name(2), request))
+    );
 }
 
 #[test]
@@ -229,6 +244,9 @@ fn any_changed_byte_invalidates_a_proof_or_vote() {
         payload[at] ^= 1;
         let signed = Some(Envelope { payload, ..signed.clone() });
         let changed = SignedMessage { signed, ..second.clone() };
-        assert!(matches!(prove(&first, &changed, w.bundle.roster()), Err(NoProof::Vote(_))), "byte {at}");
+        assert!(
+            matches!(prove_double_vote(&first, &changed, w.bundle.roster()), Err(BadEvidence::Vote(_))),
+            "byte {at}"
+        );
     }
 }

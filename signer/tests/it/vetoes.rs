@@ -1,7 +1,7 @@
 //! Tests vetoes, which any one node can issue, and write batches that require the deciding bundle to be active.
 
 use crate::world::*;
-use tally_domain::activation::{BundleName, BundleVeto, VetoSpec};
+use tally_domain::activation::{BundleName, BundleVeto, VetoParams};
 use tally_domain::*;
 use tally_ports::store::{BundleWrite, Write, WriteBatch};
 use tally_signer::admit::verify_intent;
@@ -16,15 +16,15 @@ fn vetoed() -> BundleName {
 fn veto_intent(w: &World) -> Intent {
     Intent {
         action: Action::VetoPolicy,
-        key: VetoSpec::intent_key().unwrap(),
+        key: VetoParams::intent_key().unwrap(),
         kind: ContentKind::VetoSpec,
         purpose: Purpose::Message,
-        content: VetoSpec { bundle: vetoed() }.to_bytes(),
+        content: VetoParams { bundle: vetoed() }.to_bytes(),
         ..w.note()
     }
 }
 
-fn admitted(w: &World, change: impl FnOnce(&mut Intent)) -> Result<Permit<VetoSpec>, Reason> {
+fn admitted(w: &World, change: impl FnOnce(&mut Intent)) -> Result<Permit<VetoParams>, Reason> {
     let mut intent = veto_intent(w);
     change(&mut intent);
     let verified = verify_intent(&w.bundle, w.sign_intent(&intent)).unwrap();
@@ -58,7 +58,7 @@ fn malformed_or_untimely_veto_is_refused() {
     assert_eq!(
         refused(|i| {
             let bundle = BundleName { version: 100, ..vetoed() };
-            i.content = VetoSpec { bundle }.to_bytes();
+            i.content = VetoParams { bundle }.to_bytes();
         }),
         Reason::PolicyDenied
     );

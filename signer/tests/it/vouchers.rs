@@ -13,7 +13,7 @@ fn one_node_with_the_keys_of_former_nodes_cannot_unfreeze() {
     for (index, seed) in [(1, 91), (2, 92)] {
         let mut nodes = roster.nodes.clone();
         nodes[index].identity = SigningKey::ed25519(&[seed; 32]).verifying_key();
-        roster = roster.followed_by(nodes, roster.tolerance);
+        roster = roster.successor(nodes, roster.tolerance);
     }
     let vouchers = Vouchers::default();
     let sent = |intent: u8, signers: &[usize], from: usize| {

@@ -50,7 +50,7 @@ struct Session {
     /// session's handle refers to a different object or to none.
     objects: Vec<CK_OBJECT_HANDLE>,
     /// The IV to append to the encryption that has begun.
-    appended: Vec<u8>,
+    iv_to_append: Vec<u8>,
 }
 
 impl Device {
@@ -127,18 +127,19 @@ fn is_unsupported(mechanism: &CK_MECHANISM) -> bool {
 }
 
 /// # Safety
-/// `at` is null, or points to `count` items that outlive the call.
-unsafe fn items<'a, T>(at: *mut T, count: CK_ULONG) -> &'a mut [T] {
+/// `pointer` is null, or points to `count` items that outlive the call.
+unsafe fn slice_from_raw<'a, T>(pointer: *mut T, count: CK_ULONG) -> &'a mut [T] {
     // SAFETY: by this function's contract.
-    if at.is_null() { &mut [] } else { unsafe { std::slice::from_raw_parts_mut(at, count as usize) } }
+    if pointer.is_null() { &mut [] } else { unsafe { std::slice::from_raw_parts_mut(pointer, count as usize) } }
 }
 
 unsafe extern "C" fn get_token_info(slot: CK_SLOT_ID, info: *mut CK_TOKEN_INFO) -> CK_RV {
-    let (maker, model) = if Device::LunaFips.is_emulated() { ("SafeNet", "LunaSA 7") } else { ("Marvell", "CloudHSM") };
+    let (manufacturer, model) =
+        if Device::LunaFips.is_emulated() { ("SafeNet", "LunaSA 7") } else { ("Marvell", "CloudHSM") };
     // SAFETY: the host's arguments; the real module has filled `info`.
     unsafe {
         real!(C_GetTokenInfo(slot, info));
-        (*info).manufacturerID.copy_from_slice(format!("{maker:32}").as_bytes());
+        (*info).manufacturerID.copy_from_slice(format!("{manufacturer:32}").as_bytes());
         (*info).model.copy_from_slice(format!("{model:16}").as_bytes());
     }
     CKR_OK

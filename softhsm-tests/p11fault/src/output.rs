@@ -24,8 +24,8 @@ impl Output {
     pub fn has_data(self) -> bool {
         match self {
             Self::Nothing => false,
-            Self::Bytes(at, _) | Self::Fixed(at, _) => !at.is_null(),
-            Self::Handle(at) | Self::Handles(at, _) => !at.is_null(),
+            Self::Bytes(pointer, _) | Self::Fixed(pointer, _) => !pointer.is_null(),
+            Self::Handle(pointer) | Self::Handles(pointer, _) => !pointer.is_null(),
             // SAFETY: as in `flip`.
             Self::Attributes(list, n) => unsafe { first_value(list, n) }.is_some(),
         }
@@ -39,16 +39,16 @@ impl Output {
     pub unsafe fn flip(self) {
         // SAFETY: valid by this function's contract; a length is looked at before its data is touched.
         unsafe {
-            let place: *mut CK_BYTE = match self {
-                Self::Bytes(at, n) if !n.is_null() => last(at, *n),
-                Self::Fixed(at, n) => last(at, n),
-                Self::Handle(at) => at.cast(),
-                Self::Handles(at, n) if !n.is_null() && *n > 0 => at.cast(),
+            let target_byte: *mut CK_BYTE = match self {
+                Self::Bytes(pointer, n) if !n.is_null() => last_byte(pointer, *n),
+                Self::Fixed(pointer, n) => last_byte(pointer, n),
+                Self::Handle(pointer) => pointer.cast(),
+                Self::Handles(pointer, n) if !n.is_null() && *n > 0 => pointer.cast(),
                 Self::Attributes(list, n) => first_value(list, n).unwrap_or(std::ptr::null_mut()),
                 _ => std::ptr::null_mut(),
             };
-            if !place.is_null() {
-                *place ^= 1;
+            if !target_byte.is_null() {
+                *target_byte ^= 1;
             }
         }
     }
@@ -57,11 +57,11 @@ impl Output {
 /// The last of `n` bytes; null if there are none.
 ///
 /// # Safety
-/// `at` points to `n` bytes, or is null.
-unsafe fn last(at: *mut CK_BYTE, n: CK_ULONG) -> *mut CK_BYTE {
+/// `pointer` points to `n` bytes, or is null.
+unsafe fn last_byte(pointer: *mut CK_BYTE, n: CK_ULONG) -> *mut CK_BYTE {
     match usize::try_from(n).ok().and_then(|n| n.checked_sub(1)) {
         // SAFETY: within the `n` bytes that are there by contract.
-        Some(offset) if !at.is_null() => unsafe { at.add(offset) },
+        Some(offset) if !pointer.is_null() => unsafe { pointer.add(offset) },
         _ => std::ptr::null_mut(),
     }
 }
@@ -71,6 +71,6 @@ unsafe fn first_value(list: *mut CK_ATTRIBUTE, n: CK_ULONG) -> Option<*mut CK_BY
     let n = usize::try_from(n).ok().filter(|_| !list.is_null())?;
     // SAFETY: `list` has `n` attributes by the contract of `C_GetAttributeValue`, which the caller has just used.
     let attributes = unsafe { std::slice::from_raw_parts(list, n) };
-    let valued = |a: &&CK_ATTRIBUTE| !a.pValue.is_null() && ![0, CK_UNAVAILABLE_INFORMATION].contains(&a.ulValueLen);
-    attributes.iter().find(valued).map(|a| a.pValue.cast())
+    let has_value = |a: &&CK_ATTRIBUTE| !a.pValue.is_null() && ![0, CK_UNAVAILABLE_INFORMATION].contains(&a.ulValueLen);
+    attributes.iter().find(has_value).map(|a| a.pValue.cast())
 }

@@ -52,19 +52,19 @@ struct Rule {
 /// output.
 pub fn fault_for(function: &str, has_output: bool) -> Option<(Fault, Version)> {
     let mut rules = RULES.lock();
-    let now = version();
-    if rules.version != now {
+    let current_version = version();
+    if rules.version != current_version {
         let text = file().and_then(|path| fs::read_to_string(path).ok()).unwrap_or_default();
-        let named = |line: &str| Device::parse(line.strip_prefix("device ")?.trim());
-        let list = text.lines().filter(|line| named(line).is_none()).filter_map(parse).collect();
-        *rules = Rules { version: now, device: text.lines().find_map(named), list };
+        let parse_device = |line: &str| Device::parse(line.strip_prefix("device ")?.trim());
+        let list = text.lines().filter(|line| parse_device(line).is_none()).filter_map(parse).collect();
+        *rules = Rules { version: current_version, device: text.lines().find_map(parse_device), list };
     }
     let fault = match &mut rules.list {
         Ok(rules) => rules.iter_mut().find_map(|rule| rule.apply(function, has_output))?,
         Err(()) => Fault { rv: Some(UNREADABLE), ..Fault::default() },
     };
     log_fault(function);
-    Some((fault, now))
+    Some((fault, current_version))
 }
 
 /// The device that the file named when it was last read.

@@ -22,7 +22,7 @@ pub fn gcm_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
         for test in group.tests {
             let usage = [Attribute::Encrypt(true), Attribute::Decrypt(true)];
             let key = import(&session, KeyType::AES, &test.key, &usage);
-            let outcome = with_key(&session, key, |key| both_ways(&session, key, &test));
+            let outcome = with_key(&session, key, |key| accepts_vector(&session, key, &test));
             verdicts.record(test.tc_id, test.result, outcome);
         }
     }
@@ -30,7 +30,7 @@ pub fn gcm_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
 }
 
 /// Whether the module accepts the vector. Unless the vector is invalid, both decryption and encryption must match it.
-fn both_ways(session: &Session, key: ObjectHandle, test: &Test) -> Result<bool> {
+fn accepts_vector(session: &Session, key: ObjectHandle, test: &Test) -> Result<bool> {
     let sealed = [test.ct.as_slice(), &test.tag].concat();
     let mut iv = test.nonce.to_vec();
     let params = GcmParams::new(&mut iv, &test.aad, (TAG_BITS as u64).into())?;

@@ -16,14 +16,14 @@ pub fn aes_kw_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
     for test in TestSet::load(TestName::AesKeyWrap).unwrap().test_groups.into_iter().flat_map(|g| g.tests) {
         let usage = [Attribute::Wrap(true), Attribute::Unwrap(true)];
         let key = import(&session, KeyType::AES, &test.key, &usage);
-        let outcome = with_key(&session, key, |key| both_ways(&session, key, &test));
+        let outcome = with_key(&session, key, |key| accepts_vector(&session, key, &test));
         verdicts.record(test.tc_id, test.result, outcome);
     }
     verdicts.finish::<K>();
 }
 
 /// Whether the module accepts the vector. Unless the vector is invalid, both unwrapping and wrapping must match it.
-fn both_ways(session: &Session, key: ObjectHandle, test: &Test) -> Result<bool> {
+fn accepts_vector(session: &Session, key: ObjectHandle, test: &Test) -> Result<bool> {
     // These vectors have no ciphertext, because wrapping must fail.
     if test.flags.contains(&TestFlag::WrongDataSize) {
         return wrap(session, key, &test.pt).map(|_| true);

@@ -23,14 +23,14 @@ fn run_vectors<K: Kind>(dir: &Path, set: &'static str, name: TestName, key_type:
     for test in TestSet::load(name).unwrap().test_groups.into_iter().flat_map(|g| g.tests) {
         let usage = [Attribute::Sign(true), Attribute::Verify(true)];
         let key = import(&session, key_type, &test.key, &usage);
-        let outcome = with_key(&session, key, |key| both_ways(&session, key, mechanism, &test));
+        let outcome = with_key(&session, key, |key| accepts_vector(&session, key, mechanism, &test));
         verdicts.record(test.tc_id, test.result, outcome);
     }
     verdicts.finish::<K>();
 }
 
 /// Whether the module computes the expected tag and, for a full-length tag, also verifies it.
-fn both_ways(session: &Session, key: ObjectHandle, mechanism: &Mechanism, test: &Test) -> Result<bool> {
+fn accepts_vector(session: &Session, key: ObjectHandle, mechanism: &Mechanism, test: &Test) -> Result<bool> {
     let tag = session.sign(mechanism, key, &test.msg)?;
     if tag.len() != test.tag.len() {
         return Ok(tag.starts_with(&test.tag));

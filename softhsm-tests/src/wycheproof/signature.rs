@@ -19,7 +19,7 @@ const SECP256K1: &[u8] = &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x0a];
 const ED25519: &[u8] = &[0x06, 0x03, 0x2b, 0x65, 0x70];
 
 pub fn ecdsa_p256_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
-    ecdsa_verdicts::<K>(
+    run_ecdsa_vectors::<K>(
         dir,
         HsmScheme::EcdsaP256,
         "ecdsa_secp256r1_sha256_p1363",
@@ -29,7 +29,7 @@ pub fn ecdsa_p256_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
 }
 
 pub fn ecdsa_secp256k1_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
-    ecdsa_verdicts::<K>(
+    run_ecdsa_vectors::<K>(
         dir,
         HsmScheme::EcdsaSecp256k1,
         "ecdsa_secp256k1_sha256_p1363",
@@ -44,7 +44,7 @@ pub fn ed25519_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
     let mut verdicts = Verdicts::new("ed25519");
     for group in eddsa::TestSet::load(eddsa::TestName::Ed25519).unwrap().test_groups {
         for test in group.tests {
-            let key = point(&session, KeyType::EC_EDWARDS, ED25519, &group.key.pk);
+            let key = import_ec_key(&session, KeyType::EC_EDWARDS, ED25519, &group.key.pk);
             let outcome = with_key(&session, key, |key| session.verify(&mechanism, key, &test.msg, &test.sig));
             verdicts.record(test.tc_id, test.result, outcome.map(|()| true));
         }
@@ -63,7 +63,7 @@ pub fn rsa_pss_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
     let set = rsa_pss_verify::TestSet::load(rsa_pss_verify::TestName::RsaPss3072Sha256Mgf1SaltLen32).unwrap();
     for group in set.test_groups {
         for test in group.tests {
-            let key = public(
+            let key = import_public_key(
                 &session,
                 &[
                     Attribute::KeyType(KeyType::RSA),
@@ -79,13 +79,13 @@ pub fn rsa_pss_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
     verdicts.finish::<K>();
 }
 
-fn ecdsa_verdicts<K: Kind>(dir: &Path, scheme: HsmScheme, set: &'static str, name: ecdsa::TestName, curve: &[u8]) {
+fn run_ecdsa_vectors<K: Kind>(dir: &Path, scheme: HsmScheme, set: &'static str, name: ecdsa::TestName, curve: &[u8]) {
     let session = TestHsm::create::<K>(dir).standalone_session();
     let mut verdicts = Verdicts::new(set);
     let offered = K::SCHEMES.contains(&scheme);
     for group in ecdsa::TestSet::load(name).unwrap().test_groups {
         for test in group.tests {
-            let key = point(&session, KeyType::EC, curve, &group.key.key);
+            let key = import_ec_key(&session, KeyType::EC, curve, &group.key.key);
             if !offered {
                 assert!(key.is_err(), "{scheme} is offered after all");
                 return;
@@ -99,19 +99,22 @@ fn ecdsa_verdicts<K: Kind>(dir: &Path, scheme: HsmScheme, set: &'static str, nam
 }
 
 /// A public key on a curve. Its point is written as an octet string in DER, which every module reads.
-fn point(session: &Session, key_type: KeyType, curve: &[u8], bytes: &[u8]) -> Result<ObjectHandle> {
+fn import_ec_key(session: &Session, key_type: KeyType, curve: &[u8], bytes: &[u8]) -> Result<ObjectHandle> {
     let der = [&[0x04, u8::try_from(bytes.len()).unwrap()], bytes].concat();
-    public(session, &[Attribute::KeyType(key_type), Attribute::EcParams(curve.to_vec()), Attribute::EcPoint(der)])
+    import_public_key(
+        session,
+        &[Attribute::KeyType(key_type), Attribute::EcParams(curve.to_vec()), Attribute::EcPoint(der)],
+    )
 }
 
-fn public(session: &Session, shape: &[Attribute]) -> Result<ObjectHandle> {
+fn import_public_key(session: &Session, key_attributes: &[Attribute]) -> Result<ObjectHandle> {
     let common = [
         Attribute::Class(ObjectClass::PUBLIC_KEY),
         Attribute::Token(false),
         Attribute::Private(false),
         Attribute::Verify(true),
     ];
-    let template: Vec<_> = common.into_iter().chain(shape.iter().cloned()).collect();
+    let template: Vec<_> = common.into_iter().chain(key_attributes.iter().cloned()).collect();
     session.create_object(&template)
 }
 

@@ -45,7 +45,7 @@ impl TestBundle {
 
     pub fn of(envelope: SignedBundle) -> Self {
         let files = envelope.files().unwrap();
-        let bundle = envelope.verify(Trust::Reopened(envelope.digest()), now()).unwrap();
+        let bundle = envelope.verify(Trust::PreviouslyVerified(envelope.digest()), now()).unwrap();
         Self { envelope, bundle, files }
     }
 

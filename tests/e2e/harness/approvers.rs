@@ -25,7 +25,7 @@ impl BundleRules for BundleApprovers<'_> {
     }
 
     fn keys(&self, approver: &ApproverName) -> Option<Vec<ApproverKey>> {
-        self.0.keys_of(approver)
+        self.0.approver_keys(approver)
     }
 
     fn is_satisfied(&self, rule: &str, client: &ClientId, approvers: &BTreeSet<ApproverName>) -> bool {

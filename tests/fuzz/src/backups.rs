@@ -53,7 +53,7 @@ fn manifest() -> Manifest {
 }
 
 fn manifest_file() -> Backup {
-    let (key, cert) = world::boot_of(1);
+    let (key, cert) = world::boot_key_and_cert(1);
     with_header(machine().manifest_draft(&manifest(), &key, &cert))
 }
 
@@ -88,15 +88,15 @@ pub fn file(bytes: &[u8]) -> Verdict {
 
 /// A share, a certificate, a manifest, and a domain's file.
 pub fn files() -> Vec<Vec<u8>> {
-    let (record, (key, cert)) = (share::record(&Backup::parse(SHARE).unwrap()).unwrap(), world::boot_of(1));
+    let (record, (key, cert)) = (share::record(&Backup::parse(SHARE).unwrap()).unwrap(), world::boot_key_and_cert(1));
     let certificate =
         KeyCertificate { signed_records: vec![SignedMessage::sign("record", record.to_bytes(), &key, &cert)] };
     let certificate =
         share::certificate_draft(BackupKind::Certificate, &record, &world::node(1), &certificate.encode_to_vec());
     let fields = [("pages".to_owned(), "01".repeat(8))].into();
     let domain = Draft { fields, wrapped: vec![vec![7; 8]], ..draft(BackupKind::Domain, &[]) };
-    let made = [with_header(certificate), manifest_file(), with_header(domain)];
-    made.iter().map(|backup| backup.to_text().into_bytes()).chain([SHARE.to_vec()]).collect()
+    let backups = [with_header(certificate), manifest_file(), with_header(domain)];
+    backups.iter().map(|backup| backup.to_text().into_bytes()).chain([SHARE.to_vec()]).collect()
 }
 
 fn draft(kind: BackupKind, secret: &[u8]) -> Draft {
@@ -140,9 +140,9 @@ const READERS: [Read; 9] = [
 
 /// Parses a recovery key, a recovery share, a receipt, or the decrypted contents of a backup.
 pub fn recovery_input(bytes: &[u8]) -> Verdict {
-    let Some((which, bytes)) = bytes.split_first() else { return Verdict::Refused("empty".into()) };
-    let which = usize::from(*which) % READERS.len();
-    Verdict::from_result(READERS[which](bytes), |word| format!("{which} {word}"))
+    let Some((selector, bytes)) = bytes.split_first() else { return Verdict::Refused("empty".into()) };
+    let selector = usize::from(*selector) % READERS.len();
+    Verdict::from_result(READERS[selector](bytes), |word| format!("{selector} {word}"))
 }
 
 fn key(bytes: &[u8]) -> Result<String, RecoveryError> {
@@ -197,7 +197,7 @@ fn grant(bytes: &[u8]) -> Result<String, RecoveryError> {
 
 /// Parses arbitrary bytes as a manifest that the machine has validly signed.
 fn manifest_body(bytes: &[u8]) -> Result<String, RecoveryError> {
-    let (mut file, (key, cert)) = (manifest_file(), world::boot_of(1));
+    let (mut file, (key, cert)) = (manifest_file(), world::boot_key_and_cert(1));
     let signed = SignedMessage::sign(MANIFEST_TYPE, bytes.to_vec(), &key, &cert);
     file.fields.insert("manifest".into(), hex::encode(signed.encode_to_vec()));
     Ok(Manifest::verify(&file)?.1.keys.len().to_string())
@@ -207,17 +207,28 @@ fn key_image(bytes: &[u8]) -> Result<String, RecoveryError> {
     let file = sealed(BackupKind::Kek, bytes)?;
     let key =
         Reader { find: &|_| Some(file.clone()), decryptor: &FixedKeyOpener }.key(&world::key_name(), file.digest())?;
-    let (lacking, copies) =
-        (hsm_backup::keys_without_backup(&key.image), key.live.iter().filter_map(|live| key.image.copy_of(*live)));
-    assert_eq!(lacking.len() + copies.count(), key.live.len(), "a key is neither copied nor named as lacking");
-    Ok(format!("{} {} {}", key.live.len(), lacking.len(), hsm_backup::check_recovery_key(&key.image, KEY.id()).is_ok()))
+    let (keys_without_backup, copies) = (
+        hsm_backup::keys_without_backup(&key.image),
+        key.live_keys.iter().filter_map(|live| key.image.wrapped_copy(*live)),
+    );
+    assert_eq!(
+        keys_without_backup.len() + copies.count(),
+        key.live_keys.len(),
+        "a key is neither copied nor named as lacking"
+    );
+    Ok(format!(
+        "{} {} {}",
+        key.live_keys.len(),
+        keys_without_backup.len(),
+        hsm_backup::check_recovery_key(&key.image, KEY.id()).is_ok()
+    ))
 }
 
 fn page_image(bytes: &[u8]) -> Result<String, RecoveryError> {
     let file = sealed(BackupKind::Cards, bytes)?;
     let image =
         KeyImage { pages: vec![PageRef { number: 0, digest: file.digest().0.to_vec() }], ..KeyImage::default() };
-    let key = KeyFile { record: bodies::hsm_record(), image, live: Vec::new() };
+    let key = KeyFile { record: bodies::hsm_record(), image, live_keys: Vec::new() };
     let page = Reader { find: &|_| Some(file.clone()), decryptor: &FixedKeyOpener }.pages(&key).next().unwrap()?;
     assert_eq!(PageImage::decode(page.encode_to_vec().as_slice()).unwrap(), page, "the round trip fails");
     Ok(page.cards.len().min(2).to_string())
@@ -230,7 +241,7 @@ pub fn recovery_inputs() -> Vec<Vec<u8>> {
     let receipt = Receipt { proven: [Digest([1; 32]).to_string()].into(), ..Receipt::default() };
     let manifest = SignedMessage::decode(manifest_file().hex_field("manifest").unwrap().as_slice()).unwrap();
     let (object, state) = (vec![1; 16], KekState::Enabled.as_str().into());
-    let of_domain = vec![DomainKeyImage { number: 1, object: vec![2; 16], state: 1, ..DomainKeyImage::default() }];
+    let domain_keys = vec![DomainKeyImage { number: 1, object: vec![2; 16], state: 1, ..DomainKeyImage::default() }];
     let image = KeyImage {
         record: bodies::hsm_record().to_bytes(),
         copies: vec![KeyCopy { object: object.clone(), recovery_key: KEY.id().0.to_vec(), ..KeyCopy::default() }],
@@ -241,7 +252,7 @@ pub fn recovery_inputs() -> Vec<Vec<u8>> {
             state,
             ..VersionImage::default()
         }],
-        domain: Some(DomainImage { keks: of_domain.clone(), index_keys: of_domain, ..DomainImage::default() }),
+        domain: Some(DomainImage { keks: domain_keys.clone(), index_keys: domain_keys, ..DomainImage::default() }),
         pages: [0, 1].map(|number| PageRef { number, digest: vec![1; 32] }).into(),
         ..KeyImage::default()
     };
@@ -257,5 +268,5 @@ pub fn recovery_inputs() -> Vec<Vec<u8>> {
         image.encode_to_vec(),
         PageImage { cards: vec![card], ..PageImage::default() }.encode_to_vec(),
     ];
-    (0..).zip(all).map(|(which, bytes)| [vec![which], bytes].concat()).collect()
+    (0..).zip(all).map(|(selector, bytes)| [vec![selector], bytes].concat()).collect()
 }

@@ -28,7 +28,7 @@ type Reader = fn(&[u8]) -> Option<Vec<u8>>;
 /// Append new parsers at the end, because the last release's examples refer to them by index.
 const READERS: [(&str, Reader); 9] = [
     ("vote", |b| VoteBody::from_bytes(b).ok().map(|vote| vote.to_bytes())),
-    ("claims", |b| Reservations::from_bytes(b).ok().map(|claims| checked(&claims))),
+    ("claims", |b| Reservations::from_bytes(b).ok().map(|claims| check_and_encode(&claims))),
     ("record", |b| KeyRecord::from_bytes(b).ok().map(|record| record.to_bytes())),
     ("hsm-record", |b| HsmKeyRecord::from_bytes(b).ok().map(|record| record.to_bytes())),
     ("freeze", |b| Freeze::from_bytes(b).ok().map(|freeze| freeze.to_bytes())),
@@ -48,7 +48,7 @@ const READERS: [(&str, Reader); 9] = [
 ];
 
 /// Checks that parsed reservations have disjoint ranges within their limit buckets, and sums that do not overflow.
-fn checked(reservations: &Reservations) -> Vec<u8> {
+fn check_and_encode(reservations: &Reservations) -> Vec<u8> {
     for bucket in reservations.buckets() {
         assert!(bucket.amount() <= bucket.max(), "the reservation exceeds the bucket's maximum");
         let ranges = bucket.intervals();
@@ -60,11 +60,11 @@ fn checked(reservations: &Reservations) -> Vec<u8> {
 
 /// The first byte selects the parser for the rest.
 pub fn body(bytes: &[u8]) -> Verdict {
-    let Some((which, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
-    let Some((name, read)) = READERS.get(usize::from(*which)) else { return Verdict::from_message("none of them") };
+    let Some((selector, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let Some((name, read)) = READERS.get(usize::from(*selector)) else { return Verdict::from_message("none of them") };
     match read(bytes) {
-        Some(again) => {
-            assert_eq!(again, bytes, "{name}: re-encoding differs");
+        Some(reencoded) => {
+            assert_eq!(reencoded, bytes, "{name}: re-encoding differs");
             Verdict::Accepted((*name).into())
         }
         None => Verdict::Refused((*name).into()),
@@ -165,7 +165,7 @@ pub fn hsm_record() -> HsmKeyRecord {
 }
 
 /// A vote with limit reservations.
-pub fn limited_vote() -> VoteBody {
+pub fn vote_with_reservations() -> VoteBody {
     VoteBody { reservations: Some(reservations()), ..vote(&[1, 2]) }
 }
 
@@ -219,8 +219,8 @@ fn approval() -> Approval {
 }
 
 fn acceptance() -> Acceptance {
-    let start = |n| Start { incarnation: Incarnation(n), key: Digest([9; 32]) };
-    Acceptance { node: world::node(2), entries_seen: 7, starts: vec![start(1), start(2)], at: NOW }
+    let start = |n| Start { incarnation: Incarnation(n), boot_key_digest: Digest([9; 32]) };
+    Acceptance { node: world::node(2), entries_seen: 7, starts: vec![start(1), start(2)], accepted_at: NOW }
 }
 
 /// Examples of every body, each prefixed with its parser's index.
@@ -228,8 +228,8 @@ pub fn examples() -> Vec<Vec<u8>> {
     let signing = HsmKeyRecord { purpose: Purpose::Message, material: Material::Signing(public_key()), ..kek_record() };
     let all = [
         (0, vote(&[1, 2]).to_bytes()),
-        (0, limited_vote().to_bytes()),
-        (0, VoteBody { exclusion_key: Some(Digest([7; 32])), ..limited_vote() }.to_bytes()),
+        (0, vote_with_reservations().to_bytes()),
+        (0, VoteBody { exclusion_key: Some(Digest([7; 32])), ..vote_with_reservations() }.to_bytes()),
         (1, reservations().to_bytes()),
         (2, record().to_bytes()),
         (3, kek_record().to_bytes()),
@@ -241,5 +241,5 @@ pub fn examples() -> Vec<Vec<u8>> {
         (7, acceptance().to_bytes()),
         (8, outcome().to_bytes()),
     ];
-    all.into_iter().map(|(which, bytes)| [&[which], bytes.as_slice()].concat()).collect()
+    all.into_iter().map(|(selector, bytes)| [&[selector], bytes.as_slice()].concat()).collect()
 }

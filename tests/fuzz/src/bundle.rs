@@ -85,7 +85,7 @@ const CONSOLE: &str = "console.toml";
 const RULES: &str = "policy.cedar";
 
 /// The example bundle reduced to one rule, for fuzzing the other files.
-fn few_rules() -> Files {
+fn one_rule_bundle() -> Files {
     let mut files = example();
     let rule = b"@id(\"one\")\npermit (principal, action == Action::\"sign_message\", resource);\n";
     files.insert(RULES.into(), rule.to_vec());
@@ -111,7 +111,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
             files
         }
         test_path if test_path.starts_with("tests/") => example(),
-        _ => few_rules(),
+        _ => one_rule_bundle(),
     };
     files.insert(path.clone(), text.to_vec());
     let read = Bundle::load(&files);
@@ -176,7 +176,7 @@ const ANY_CALL: &str = "@id(\"any\") permit (principal, action in Action::\"sign
 const CONTRACT: &str = "0x0000000000000000000000000000000000004626";
 
 static WITH_ABI: LazyLock<Bundle> = LazyLock::new(|| {
-    let mut files = few_rules();
+    let mut files = one_rule_bundle();
     let row = format!("[[contract]]\nname = \"c\"\nchain = \"eip155:1\"\naddress = \"{CONTRACT}\"\nabi = \"x\"\n");
     files.remove("limits.toml");
     for (path, text) in [(RULES, ANY_CALL), ("abi/x.json", ABI), ("contracts.toml", row.as_str())] {
@@ -199,7 +199,7 @@ pub fn contract_call(input: &[u8]) -> Verdict {
         input: input.to_vec(),
         fee_max: Amount::from(1_u128),
         nonce: 0,
-        attributed: None,
+        attribution: None,
     };
     let why = "contract call with a selector".to_owned();
     let facts = Facts::Opaque(OpaqueFacts {
@@ -234,13 +234,13 @@ pub fn contract_call(input: &[u8]) -> Verdict {
 
 pub fn contract_calls() -> Vec<Vec<u8>> {
     let word = |n: u8| [[0; 31].as_slice(), &[n]].concat();
-    let left = |text: &str| [text.as_bytes(), &vec![0; 32 - text.len()]].concat();
+    let left_aligned = |text: &str| [text.as_bytes(), &vec![0; 32 - text.len()]].concat();
     let call = |selector: &str, words: &[Vec<u8>]| [hex::decode(selector).unwrap(), words.concat()].concat();
     let pay = alloy_primitives::keccak256("pay((address,int64))");
     vec![
         call("cdcd77c0", &[word(69), word(1)]),
-        call("fce353f6", &[left("abc"), left("def")]),
-        call("a5643bf2", &[word(0x60), word(1), word(0xa0), word(4), left("dave"), word(2), word(1), word(2)]),
+        call("fce353f6", &[left_aligned("abc"), left_aligned("def")]),
+        call("a5643bf2", &[word(0x60), word(1), word(0xa0), word(4), left_aligned("dave"), word(2), word(1), word(2)]),
         call(&hex::encode(&pay[..4]), &[word(7), word(5)]),
     ]
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use tally_domain::activation::BundleCertificate;
 use tally_domain::boot::SignedMessage;
-use tally_domain::evidence::prove;
+use tally_domain::evidence::prove_double_vote;
 use tally_domain::freeze::UnfreezeCertificate;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::KeyCertificate;
@@ -21,8 +21,8 @@ use tally_domain::{Digest, RequestId};
 static ROSTER: LazyLock<Roster> = LazyLock::new(world::roster);
 
 /// Bodies that both nodes have signed.
-static SIGNED: LazyLock<BTreeSet<Vec<u8>>> = LazyLock::new(|| {
-    let limited = bodies::limited_vote();
+static SIGNED_BODIES: LazyLock<BTreeSet<Vec<u8>>> = LazyLock::new(|| {
+    let limited = bodies::vote_with_reservations();
     BTreeSet::from([
         bodies::vote(&[1, 2]).to_bytes(),
         limited.to_bytes(),
@@ -68,66 +68,68 @@ fn decode_and_verify<C: Message + Default, E: ToString>(
 
 /// The first byte selects the certificate type. Any other value selects the proof that a node has voted twice.
 pub fn certificate(bytes: &[u8]) -> Verdict {
-    let Some((which, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
-    let later = [KEY_RETIREMENT, EPOCH].into_iter().find(|(first, _)| first == which).map(|(_, reader)| reader);
-    let reader = later.or(READERS.get(usize::from(*which)).copied());
-    let Some((name, read)) = reader else { return evidence(bytes) };
+    let Some((selector, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let later_reader =
+        [KEY_RETIREMENT, EPOCH].into_iter().find(|(first, _)| first == selector).map(|(_, reader)| reader);
+    let reader = later_reader.or(READERS.get(usize::from(*selector)).copied());
+    let Some((name, read)) = reader else { return double_vote_proof(bytes) };
     match read(bytes) {
         None => Verdict::from_message("not protobuf"),
         Some(Ok(body)) => {
-            assert!(SIGNED.contains(&body), "{name}: not all have signed this");
+            assert!(SIGNED_BODIES.contains(&body), "{name}: not all have signed this");
             Verdict::Accepted((*name).into())
         }
         Some(Err(why)) => Verdict::Refused(format!("{name} {why}")),
     }
 }
 
-/// Reads two votes as a proof of double voting. Node 1 has voted twice, but no input may prove that of node 2. The result must not depend on the order of the votes.
-fn evidence(bytes: &[u8]) -> Verdict {
+/// Reads two votes as a proof of double voting. Node 1 has voted twice, but no input may prove that of node 2. The
+/// result must not depend on the order of the votes.
+fn double_vote_proof(bytes: &[u8]) -> Verdict {
     let Ok(QuorumCertificate { votes }) = QuorumCertificate::decode(bytes) else {
         return Verdict::from_message("not protobuf");
     };
     let [first, second] = votes.as_slice() else { return Verdict::from_message("not two") };
-    let proved = prove(first, second, &ROSTER);
-    if let Ok((culprit, how)) = &proved {
+    let proved = prove_double_vote(first, second, &ROSTER);
+    if let Ok((culprit, contradiction)) = &proved {
         assert_eq!(*culprit, world::node(1), "an honest voter is accused of double voting");
-        let again = prove(second, first, &ROSTER);
-        assert_eq!(again.as_ref().map(|(culprit, _)| culprit), Ok(culprit), "one order only: {how:?}");
+        let again = prove_double_vote(second, first, &ROSTER);
+        assert_eq!(again.as_ref().map(|(culprit, _)| culprit), Ok(culprit), "one order only: {contradiction:?}");
     }
-    Verdict::from_result(proved, |(_, how)| format!("{how:?}"))
+    Verdict::from_result(proved, |(_, contradiction)| format!("{contradiction:?}"))
 }
 
 /// One certificate of each type, signed by both nodes, and two conflicting votes by one node.
 pub fn certificates() -> Vec<Vec<u8>> {
-    let boots = [1, 2].map(world::boot_of);
+    let boots = [1, 2].map(world::boot_key_and_cert);
     let votes = |vote: tally_domain::vote::VoteBody| {
         QuorumCertificate { votes: boots.iter().map(|(key, cert)| vote.sign(key, cert)).collect() }.encode_to_vec()
     };
-    let all = |sign: &dyn Fn(usize) -> SignedMessage| (0..2).map(sign).collect::<Vec<_>>();
-    let record = all(&|i| bodies::record().sign(&boots[i].0, &boots[i].1));
-    let hsm_record = all(&|i| bodies::hsm_record().sign(&boots[i].0, &boots[i].1));
-    let unfreeze = all(&|i| bodies::unfreeze().sign(&boots[i].0, &boots[i].1));
-    let bundle = all(&|i| bodies::bundle_vote().sign(&boots[i].0, &boots[i].1));
-    let retirement = all(&|i| bodies::retirement_vote().sign(&boots[i].0, &boots[i].1));
+    let sign_by_all = |sign: &dyn Fn(usize) -> SignedMessage| (0..2).map(sign).collect::<Vec<_>>();
+    let record = sign_by_all(&|i| bodies::record().sign(&boots[i].0, &boots[i].1));
+    let hsm_record = sign_by_all(&|i| bodies::hsm_record().sign(&boots[i].0, &boots[i].1));
+    let unfreeze = sign_by_all(&|i| bodies::unfreeze().sign(&boots[i].0, &boots[i].1));
+    let bundle = sign_by_all(&|i| bodies::bundle_vote().sign(&boots[i].0, &boots[i].1));
+    let retirement = sign_by_all(&|i| bodies::retirement_vote().sign(&boots[i].0, &boots[i].1));
     let holders = KeyCertificate { signed_records: record.clone() };
-    let epoch = EpochCertificate { holders, votes: all(&|i| epoch().sign(&boots[i].0, &boots[i].1)) };
-    let other = tally_domain::vote::VoteBody { digest: Digest([0x22; 32]), ..bodies::vote(&[1, 2]) };
-    let elsewhere = tally_domain::vote::VoteBody { request_id: RequestId([8; 16]), ..bodies::vote(&[1, 2]) };
-    let by_one = [bodies::vote(&[1, 2]), other].map(|vote| vote.sign(&boots[0].0, &boots[0].1));
+    let epoch = EpochCertificate { holders, votes: sign_by_all(&|i| epoch().sign(&boots[i].0, &boots[i].1)) };
+    let other_digest_vote = tally_domain::vote::VoteBody { digest: Digest([0x22; 32]), ..bodies::vote(&[1, 2]) };
+    let other_request_vote = tally_domain::vote::VoteBody { request_id: RequestId([8; 16]), ..bodies::vote(&[1, 2]) };
+    let conflicting_votes = [bodies::vote(&[1, 2]), other_digest_vote].map(|vote| vote.sign(&boots[0].0, &boots[0].1));
     // Not a contradiction: it is another request.
-    let honest = [bodies::vote(&[1, 2]), elsewhere].map(|vote| vote.sign(&boots[1].0, &boots[1].1));
-    assert!(prove(&honest[0], &honest[1], &ROSTER).is_err());
+    let honest = [bodies::vote(&[1, 2]), other_request_vote].map(|vote| vote.sign(&boots[1].0, &boots[1].1));
+    assert!(prove_double_vote(&honest[0], &honest[1], &ROSTER).is_err());
     let examples = [
         (0, votes(bodies::vote(&[1, 2]))),
-        (0, votes(bodies::limited_vote())),
+        (0, votes(bodies::vote_with_reservations())),
         (1, votes(bodies::vote(&[1, 2]))),
         (2, KeyCertificate { signed_records: record }.encode_to_vec()),
         (3, HsmKeyCertificate { signed_records: hsm_record }.encode_to_vec()),
         (4, UnfreezeCertificate { votes: unfreeze }.encode_to_vec()),
         (5, BundleCertificate { votes: bundle }.encode_to_vec()),
-        (6, QuorumCertificate { votes: by_one.to_vec() }.encode_to_vec()),
+        (6, QuorumCertificate { votes: conflicting_votes.to_vec() }.encode_to_vec()),
         (KEY_RETIREMENT.0, RetirementCertificate { votes: retirement }.encode_to_vec()),
         (EPOCH.0, epoch.encode_to_vec()),
     ];
-    examples.into_iter().map(|(which, bytes)| [&[which], bytes.as_slice()].concat()).collect()
+    examples.into_iter().map(|(selector, bytes)| [&[selector], bytes.as_slice()].concat()).collect()
 }

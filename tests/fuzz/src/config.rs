@@ -40,9 +40,9 @@ pub const DICTIONARY: &[&str] = &[
 /// The first byte selects the parser: node configuration, HSM capabilities, a cursor for node-1 with 1,000 log entries,
 /// client profile, key file, HSM doctor messages, or the start position for events.
 pub fn file(bytes: &[u8]) -> Verdict {
-    let Some((which, text)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let Some((selector, text)) = bytes.split_first() else { return Verdict::from_message("nothing") };
     let Ok(text) = std::str::from_utf8(text) else { return Verdict::from_message("no text") };
-    match which {
+    match selector {
         0 => {
             let read = Config::parse(text, Path::new("/etc/tally/node.toml"));
             if let Ok(config) = &read {
@@ -174,5 +174,5 @@ pub fn files() -> Vec<Vec<u8>> {
         (4, ed25519.as_str()),
         (4, p256.as_str()),
     ];
-    all.map(|(which, text)| [&[which], text.as_bytes()].concat()).into()
+    all.map(|(selector, text)| [&[selector], text.as_bytes()].concat()).into()
 }

@@ -28,35 +28,35 @@ const BOUNDARY_VALUES: [&str; 8] = [
 pub struct Edits<'a>(pub &'a [u8]);
 
 impl Edits<'_> {
-    /// Applies the edits for the message that follows those in `before`, and returns it as it arrives.
-    pub fn apply(&self, before: &[Vec<u8>], sent: &[u8]) -> Vec<u8> {
+    /// Applies the edits for the message that follows those in `earlier_messages`, and returns it as it arrives.
+    pub fn apply(&self, earlier_messages: &[Vec<u8>], sent: &[u8]) -> Vec<u8> {
         let mut bytes = sent.to_vec();
         for edit in self.0.chunks_exact(EDIT_BYTES).take(EDITS_MAX) {
-            if usize::from(edit[0]) == before.len() && !bytes.is_empty() {
-                let at = usize::from(u16::from_be_bytes([edit[2], edit[3]])) % bytes.len();
-                change(&mut bytes, edit[1], at, edit[4], before);
+            if usize::from(edit[0]) == earlier_messages.len() && !bytes.is_empty() {
+                let offset = usize::from(u16::from_be_bytes([edit[2], edit[3]])) % bytes.len();
+                change(&mut bytes, edit[1], offset, edit[4], earlier_messages);
             }
         }
         bytes
     }
 }
 
-fn change(bytes: &mut Vec<u8>, kind: u8, at: usize, value: u8, before: &[Vec<u8>]) {
-    let end = (at + FIELD_BYTES).min(bytes.len());
-    let earlier = before.get(usize::from(value) % before.len().max(1));
+fn change(bytes: &mut Vec<u8>, kind: u8, offset: usize, value: u8, earlier_messages: &[Vec<u8>]) {
+    let end = (offset + FIELD_BYTES).min(bytes.len());
+    let earlier = earlier_messages.get(usize::from(value) % earlier_messages.len().max(1));
     match kind % 9 {
-        0 => bytes[at] ^= value,
-        1 => bytes[at] = value,
-        2 => bytes.truncate(at),
-        3 => bytes.insert(at, value),
-        4 => drop(bytes.remove(at)),
+        0 => bytes[offset] ^= value,
+        1 => bytes[offset] = value,
+        2 => bytes.truncate(offset),
+        3 => bytes.insert(offset, value),
+        4 => drop(bytes.remove(offset)),
         5 => {
             let field = hex::decode(BOUNDARY_VALUES[usize::from(value) % BOUNDARY_VALUES.len()]).unwrap();
-            bytes[at..end].copy_from_slice(&field[..end - at]);
+            bytes[offset..end].copy_from_slice(&field[..end - offset]);
         }
         6 => {
-            if let Some(field) = earlier.and_then(|earlier| earlier.get(at..end)) {
-                bytes[at..end].copy_from_slice(field);
+            if let Some(field) = earlier.and_then(|earlier| earlier.get(offset..end)) {
+                bytes[offset..end].copy_from_slice(field);
             }
         }
         7 => {
@@ -64,6 +64,6 @@ fn change(bytes: &mut Vec<u8>, kind: u8, at: usize, value: u8, before: &[Vec<u8>
                 bytes.clone_from(earlier);
             }
         }
-        _ => bytes.extend_from_within(at..),
+        _ => bytes.extend_from_within(offset..),
     }
 }

@@ -5,7 +5,8 @@ use alloy_consensus::transaction::RlpEcdsaDecodableTx;
 use alloy_consensus::{Transaction, TxEip1559, TxEip2930, TxLegacy};
 use serde_json::Value;
 use tally_chains::{
-    Decoded, Eip1559, ToSign, TransactionRequest, chain_of, decode, eip1559_unsigned, evm_unsigned, signed_transaction,
+    Decoded, Eip1559, ToSign, TransactionRequest, declared_chain, decode, eip1559_unsigned, evm_unsigned,
+    signed_transaction,
 };
 use tally_domain::facts::{AssetRef, Facts};
 use tally_domain::{PayloadKind, Scheme};
@@ -15,7 +16,7 @@ const TYPED: &str = include_str!("../../../libs/chains/tests/vectors/ethers/type
 
 /// Decodes content as a node does, and checks that the result is deterministic.
 pub fn decode_checked(kind: PayloadKind, content: &[u8]) -> Result<Decoded, tally_chains::ChainError> {
-    let chain = chain_of(kind, content)?;
+    let chain = declared_chain(kind, content)?;
     let decoded = decode(kind, Scheme::EcdsaSecp256k1, &chain, content)?;
     assert_eq!(
         decode(kind, Scheme::EcdsaSecp256k1, &chain, content).as_ref(),
@@ -64,25 +65,28 @@ pub fn transaction(content: &[u8]) -> Verdict {
     let Ok(decoded) = read else { return Verdict::refused(&read) };
     // The encoding is canonical: the signed digest is the hash of exactly these bytes.
     assert_eq!(digest(&decoded), alloy_primitives::keccak256(content).0);
-    assert!(chain_of(PayloadKind::EvmTransaction, &[content, &[0]].concat()).is_err(), "trailing bytes are accepted");
+    assert!(
+        declared_chain(PayloadKind::EvmTransaction, &[content, &[0]].concat()).is_err(),
+        "trailing bytes are accepted"
+    );
     let signed = signed_transaction(content, [1; 32], [2; 32], 1).unwrap();
-    assert!(chain_of(PayloadKind::EvmTransaction, &signed).is_err(), "a signed transaction is signed again");
-    let seen = decode_with_alloy(&signed);
+    assert!(declared_chain(PayloadKind::EvmTransaction, &signed).is_err(), "a signed transaction is signed again");
+    let alloy_fields = decode_with_alloy(&signed);
     match decoded.facts {
         Facts::Transaction(tx) => {
-            assert_eq!(tx.chain, format!("eip155:{}", seen.chain_id.unwrap()));
+            assert_eq!(tx.chain, format!("eip155:{}", alloy_fields.chain_id.unwrap()));
             let sent = tx.movements.iter().find(|m| m.asset == AssetRef::Native);
-            assert_eq!(sent.map_or([0; 32], |m| m.amount.0), seen.value);
+            assert_eq!(sent.map_or([0; 32], |m| m.amount.0), alloy_fields.value);
             if let Some(sent) = sent {
-                assert_eq!(sent.to, format!("0x{}", hex::encode(seen.to.unwrap())));
+                assert_eq!(sent.to, format!("0x{}", hex::encode(alloy_fields.to.unwrap())));
             }
             assert!(!tx.movements.is_empty() || !tx.allowances.is_empty());
             let native = tx.allowances.is_empty() && tx.movements.iter().all(|m| m.asset == AssetRef::Native);
-            assert_eq!(seen.input.is_empty(), native);
+            assert_eq!(alloy_fields.input.is_empty(), native);
             Verdict::Accepted(format!("{} {}", tx.method, tx.movements.len().min(4)))
         }
         Facts::Opaque(opaque) => {
-            assert!(!opaque.description.is_empty() && (seen.to.is_none() || !seen.input.is_empty()));
+            assert!(!opaque.description.is_empty() && (alloy_fields.to.is_none() || !alloy_fields.input.is_empty()));
             let word =
                 opaque.description.split_whitespace().filter(|word| !word.contains("0x")).collect::<Vec<_>>().join(" ");
             Verdict::Accepted(format!("opaque {word}"))
@@ -96,7 +100,7 @@ fn cases(text: &str, field: &str) -> Vec<Vec<u8>> {
     let bytes = |case: &Value| hex::decode(case[field].as_str().unwrap().strip_prefix("0x").unwrap()).unwrap();
     let all = cases.iter().filter(|case| case["chainId"] != 0).map(bytes);
     // A few ethers vectors have gas values above 64 bits, which no chain accepts.
-    all.filter(|tx| chain_of(PayloadKind::EvmTransaction, tx).is_ok()).collect()
+    all.filter(|tx| declared_chain(PayloadKind::EvmTransaction, tx).is_ok()).collect()
 }
 
 /// The published ethers vectors, and calls that the decoder recognizes.
@@ -131,10 +135,13 @@ pub fn assert_consistent(request: &TransactionRequest) {
     let unsigned = evm_unsigned(&request.fields);
     let read = decode_checked(PayloadKind::EvmTransaction, &unsigned).unwrap();
     assert_eq!(digest(&read), alloy_primitives::keccak256(&unsigned).0);
-    let seen = decode_with_alloy(&signed_transaction(&unsigned, [1; 32], [2; 32], 0).unwrap());
+    let alloy_fields = decode_with_alloy(&signed_transaction(&unsigned, [1; 32], [2; 32], 0).unwrap());
     let fields = &request.fields;
-    assert_eq!((seen.chain_id, seen.to, seen.value), (Some(fields.chain_id), fields.to, fields.value.0));
-    assert_eq!(seen.input, fields.input);
+    assert_eq!(
+        (alloy_fields.chain_id, alloy_fields.to, alloy_fields.value),
+        (Some(fields.chain_id), fields.to, fields.value.0)
+    );
+    assert_eq!(alloy_fields.input, fields.input);
 }
 
 /// Reads a transaction in JSON.

@@ -6,7 +6,7 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use tally_audit::event::{EventBody, Origin};
+use tally_audit::event::{EventBody, IntentSender};
 use tally_audit::{Checkpoint, Frontier, checkpoint as checkpoints, merkle};
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
@@ -90,8 +90,8 @@ impl Fixture {
     }
 
     /// Returns the client's request.
-    pub fn subject(&self) -> SignRequest {
-        admit::subject(self.verified_intent(), Some((&self.record, KeyState::Active))).unwrap()
+    pub fn sign_request(&self) -> SignRequest {
+        admit::decode_sign_request(self.verified_intent(), Some((&self.record, KeyState::Active))).unwrap()
     }
 
     /// Returns node 1's log after key generation and one signature.
@@ -103,7 +103,7 @@ impl Fixture {
             EventBody::Boot { boot_cert: boot.cert().clone(), bundle: self.bundle.digest(), version: "0.1.0".into() },
             EventBody::IntentReceived {
                 envelope: verified_intent.envelope().clone(),
-                from: Origin::Client(intent.client.clone()),
+                sender: IntentSender::Client(intent.client.clone()),
                 digest: verified_intent.digest(),
             },
             EventBody::Decided {
@@ -132,13 +132,13 @@ impl Fixture {
     }
 
     fn verified_intent(&self) -> VerifiedIntent {
-        admit::verify_intent(&self.bundle, self.world.note(2, "what is signed")).unwrap()
+        admit::verify_intent(&self.bundle, self.world.message_request(2, "what is signed")).unwrap()
     }
 
     fn permit(&self, verified_intent: VerifiedIntent, kind: SessionKind) -> Permit {
-        let charges = |subject: &SignRequest| match kind {
+        let charges = |sign_request: &SignRequest| match kind {
             SessionKind::Sign | SessionKind::Keygen(_) => Ok(Vec::new()),
-            SessionKind::LimitedFollowing | SessionKind::LimitedLeading => self.world.charges(subject),
+            SessionKind::LimitedFollowing | SessionKind::LimitedLeading => self.world.charges(sign_request),
         };
         let key = Some((&self.record, KeyState::Active));
         admit::admit_sign(verified_intent, key, &Freezes::default(), &self.bundle, START_OF_TIME, charges).unwrap()
@@ -147,8 +147,8 @@ impl Fixture {
     fn members(&self, me: &NodeName) -> Members {
         let names: BTreeMap<PartyIndex, NodeName> =
             threshold().parties().zip(self.world.names.iter().cloned()).collect();
-        let mine = *names.iter().find(|(_, name)| *name == me).unwrap().0;
-        Members::new(mine, names)
+        let own_index = *names.iter().find(|(_, name)| *name == me).unwrap().0;
+        Members::new(own_index, names)
     }
 
     fn sign_inputs(&self, kind: SessionKind, me: &NodeName) -> SignInputs {
@@ -168,7 +168,7 @@ impl Fixture {
     }
 
     /// Returns a voter's response to the leader.
-    fn witness(&self, kind: SessionKind, voter: &NodeName, envelope: &Envelope, body: &[u8]) -> SignedMessage {
+    fn witness_vote(&self, kind: SessionKind, voter: &NodeName, envelope: &Envelope, body: &[u8]) -> SignedMessage {
         let permit = self.permit(admit::verify_intent(&self.bundle, envelope.clone()).unwrap(), kind);
         let checked_vote =
             check_vote_request(permit, VoteBody::from_bytes(body).unwrap(), voter, START_OF_TIME).unwrap();
@@ -176,7 +176,8 @@ impl Fixture {
     }
 
     fn keygen_inputs(&self, scheme: Scheme, me: &NodeName) -> keygen_session::KeygenInputs {
-        let verified_intent = admit::verify_intent(&self.bundle, self.world.key(scheme, threshold())).unwrap();
+        let verified_intent =
+            admit::verify_intent(&self.bundle, self.world.create_key_request(scheme, threshold())).unwrap();
         let permit = admit::admit_create(verified_intent, None, &Freezes::default(), me, &self.bundle, START_OF_TIME);
         keygen_session::KeygenInputs {
             permit: permit.unwrap().start_uncharged().unwrap(),
@@ -275,7 +276,7 @@ impl Session {
                     Effect::RequestVotes(voters, envelope, body) => {
                         let mut more = Vec::new();
                         for voter in voters {
-                            let vote = fixture.witness(*kind, &voter, &envelope, &body);
+                            let vote = fixture.witness_vote(*kind, &voter, &envelope, &body);
                             more.extend(session.handle(Event::Vote(vote), START_OF_TIME, rng)?);
                         }
                         Ok(more)

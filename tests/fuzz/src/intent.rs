@@ -4,7 +4,7 @@ use crate::target::Verdict;
 use crate::world;
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
-use tally_domain::activation::{BundleName, VetoSpec};
+use tally_domain::activation::{BundleName, VetoParams};
 use tally_domain::detached::ContentRef;
 use tally_domain::dsse::content_digest;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
@@ -35,10 +35,10 @@ pub fn intent(bytes: &[u8]) -> Verdict {
         assert_eq!(intent.to_bytes(), bytes, "re-encoding differs");
         assert_eq!(intent.digest(), content_digest(&envelope), "another digest");
         assert_eq!(Intent::claimed_client(&envelope).as_ref(), Ok(&intent.client));
-        let elsewhere = key.seal("application/octet-stream", bytes.to_vec());
-        assert!(Intent::open(&elsewhere, &key.verifying_key()).is_err(), "another type");
-        let more = key.seal(PAYLOAD_TYPE, [bytes, &[0]].concat());
-        assert!(Intent::open(&more, &key.verifying_key()).is_err(), "trailing bytes are accepted");
+        let wrong_type = key.seal("application/octet-stream", bytes.to_vec());
+        assert!(Intent::open(&wrong_type, &key.verifying_key()).is_err(), "another type");
+        let with_trailing_byte = key.seal(PAYLOAD_TYPE, [bytes, &[0]].concat());
+        assert!(Intent::open(&with_trailing_byte, &key.verifying_key()).is_err(), "trailing bytes are accepted");
     }
     Verdict::from_result(read, |intent| format!("{:?} {:?}", intent.action, intent.kind))
 }
@@ -82,7 +82,7 @@ const READERS: [(&str, Reader); 13] = [
     ("wrap", |b| WrapSpec::from_bytes(b).map(|spec| spec.to_bytes())),
     ("freeze", |b| FreezeSpec::from_bytes(b).map(|spec| spec.to_bytes())),
     ("unfreeze", |b| UnfreezeSpec::from_bytes(b).map(|spec| spec.to_bytes())),
-    ("veto", |b| VetoSpec::from_bytes(b).map(|spec| spec.to_bytes())),
+    ("veto", |b| VetoParams::from_bytes(b).map(|spec| spec.to_bytes())),
     ("token", |b| TokenCall::from_bytes(b).map(|call| call.to_bytes())),
     ("change", |b| DomainChange::from_bytes(b).map(DomainChange::to_bytes)),
     ("domain", |b| domain(b).ok_or(BadIntent::NotCanonical)),
@@ -105,13 +105,13 @@ fn shares(action: Action, bytes: &[u8]) -> Result<Vec<u8>, BadIntent> {
 
 /// The first byte selects the decoder for the rest.
 pub fn spec(bytes: &[u8]) -> Verdict {
-    let Some((which, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
-    let Some((name, read)) = READERS.get(usize::from(*which)) else { return Verdict::from_message("none of them") };
-    let again = read(bytes);
-    if let Ok(again) = &again {
-        assert_eq!(again, bytes, "{name}: re-encoding differs");
+    let Some((selector, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let Some((name, read)) = READERS.get(usize::from(*selector)) else { return Verdict::from_message("none of them") };
+    let reencoded = read(bytes);
+    if let Ok(reencoded) = &reencoded {
+        assert_eq!(reencoded, bytes, "{name}: re-encoding differs");
     }
-    match again {
+    match reencoded {
         Ok(_) => Verdict::Accepted((*name).into()),
         Err(error) => Verdict::refused(&format_args!("{name} {error:?}")),
     }
@@ -149,7 +149,7 @@ pub fn specs() -> Vec<Vec<u8>> {
         (4, FreezeSpec { scope: Scope::All }.to_bytes()),
         (4, FreezeSpec { scope: Scope::Key(world::key_name()) }.to_bytes()),
         (5, UnfreezeSpec { scope: Scope::All, lifts: BTreeSet::from([lift]) }.to_bytes()),
-        (6, VetoSpec { bundle: BundleName { version: 2, digest: card } }.to_bytes()),
+        (6, VetoParams { bundle: BundleName { version: 2, digest: card } }.to_bytes()),
         (7, TokenCall { purpose: purpose(), call: Call::TokenizeMany { rows_max: 9, import } }.to_bytes()),
         (7, TokenCall { purpose: purpose(), call: Call::Reveal { token, form: Form::Masked } }.to_bytes()),
         (8, DomainChange::Retire(RotatedKey::ALL[0], 3).to_bytes()),
@@ -166,5 +166,5 @@ pub fn specs() -> Vec<Vec<u8>> {
             .to_bytes(),
         ),
     ];
-    all.into_iter().map(|(which, bytes)| [&[which], bytes.as_slice()].concat()).collect()
+    all.into_iter().map(|(selector, bytes)| [&[selector], bytes.as_slice()].concat()).collect()
 }

@@ -2,7 +2,7 @@
 //! run's randomness, so they cannot be replayed from a recording.
 
 use crate::edits::Edits;
-use crate::rounds::{Key, PartyOutput, Run, SCHEMES, keys, me, other, run};
+use crate::rounds::{Key, PartyOutput, Run, SCHEMES, fuzzed_party, honest_party, keys, run};
 use crate::target::Verdict;
 use secp256k1::{Message, XOnlyPublicKey, ecdsa, schnorr};
 use tally_domain::dsse::VerifyingKey;
@@ -26,22 +26,22 @@ pub fn round(bytes: &[u8]) -> Verdict {
         Ok(run) => run,
         Err(fault) => return check_blame(protocol_index, &fault),
     };
-    match (run.outputs.remove(&me()), run.outputs.remove(&other())) {
+    match (run.outputs.remove(&honest_party()), run.outputs.remove(&fuzzed_party())) {
         (None, _) => Verdict::Refused(format!("{} waits", name(protocol_index))),
-        (Some(PartyOutput::Key(key)), theirs) => {
+        (Some(PartyOutput::Key(key)), peer_output) => {
             let share = KeyShare::from_bytes(&key.share.to_bytes().unwrap()).unwrap();
-            assert_eq!((share.party(), share.public_key()), (me(), key.public_key.as_slice()));
+            assert_eq!((share.party(), share.public_key()), (honest_party(), key.public_key.as_slice()));
             // The same transcript must imply the same key. This is why the key record is signed.
-            if let Some(PartyOutput::Key(theirs)) = theirs {
-                let same = theirs.transcript == key.transcript;
+            if let Some(PartyOutput::Key(peer_output)) = peer_output {
+                let same = peer_output.transcript == key.transcript;
                 let public =
                     |key: &tally_mpc::KeygenOutput| (key.public_key.clone(), key.public_shares.clone(), key.chain_code);
-                assert!(!same || public(&key) == public(&theirs), "one transcript, two keys");
+                assert!(!same || public(&key) == public(&peer_output), "one transcript, two keys");
             }
             Verdict::Accepted(format!("{} made", name(protocol_index)))
         }
-        (Some(PartyOutput::Presignature(mine)), Some(PartyOutput::Presignature(theirs))) if signs => {
-            combine_and_verify(protocol_index, *mine, *theirs, &run, &edits)
+        (Some(PartyOutput::Presignature(own_presignature)), Some(PartyOutput::Presignature(peer_output))) if signs => {
+            combine_and_verify(protocol_index, *own_presignature, *peer_output, &run, &edits)
         }
         (Some(PartyOutput::Presignature(_)), _) => Verdict::Accepted(format!("{} prepared", name(protocol_index))),
     }
@@ -50,19 +50,19 @@ pub fn round(bytes: &[u8]) -> Verdict {
 /// The honest party combines the partial signatures, if both presignatures match.
 fn combine_and_verify(
     protocol_index: usize,
-    mine: Presignature,
-    theirs: Presignature,
+    own_presignature: Presignature,
+    peer_output: Presignature,
     run: &Run,
     edits: &Edits<'_>,
 ) -> Verdict {
-    if mine.binding() != theirs.binding() {
+    if own_presignature.binding() != peer_output.binding() {
         return Verdict::Refused(format!("{} prepared apart", name(protocol_index)));
     }
     let key = keys().find(|key| key.scheme == SCHEMES[protocol_index % SCHEMES.len()]).unwrap();
-    let (mut combiner, _) = partial_signature(key, me(), mine);
-    let (_, sent) = partial_signature(key, other(), theirs);
+    let (mut combiner, _) = partial_signature(key, honest_party(), own_presignature);
+    let (_, sent) = partial_signature(key, fuzzed_party(), peer_output);
     let arrived = edits.apply(&run.sent, &sent);
-    match combiner.add(other(), &arrived) {
+    match combiner.add(fuzzed_party(), &arrived) {
         Ok(Some(signature)) => {
             assert_verifies(key, &signature);
             Verdict::Accepted(format!("{} signed", name(protocol_index)))
@@ -71,15 +71,16 @@ fn combine_and_verify(
         Err(fault) => {
             assert_ne!(arrived, sent, "both prepared the same, and nothing was changed since: {fault:?}");
             // No culprit can be identified for a bad DKLs23 partial signature, or for mismatched inputs.
-            let unnamed = matches!(fault, Fault::Mismatch { what: Disagreement::Signature | Disagreement::Input, .. });
-            assert!(unnamed || fault.culprit() == Some(other()), "{fault:?}");
+            let has_no_culprit =
+                matches!(fault, Fault::Mismatch { what: Disagreement::Signature | Disagreement::Input, .. });
+            assert!(has_no_culprit || fault.culprit() == Some(fuzzed_party()), "{fault:?}");
             check_blame(protocol_index, &fault)
         }
     }
 }
 
-fn partial_signature(key: &Key, at: PartyIndex, presignature: Presignature) -> (Combiner, Vec<u8>) {
-    partial(presignature, &key.share_of(at), &key.chain_code, &input()).unwrap()
+fn partial_signature(key: &Key, party: PartyIndex, presignature: Presignature) -> (Combiner, Vec<u8>) {
+    partial(presignature, &key.party_share(party), &key.chain_code, &input()).unwrap()
 }
 
 fn input() -> SignInput {
@@ -112,7 +113,7 @@ fn assert_verifies(key: &Key, signature: &Signature) {
 
 fn check_blame(protocol_index: usize, fault: &Fault) -> Verdict {
     assert!(!matches!(fault, Fault::Bug { .. } | Fault::Caller { .. } | Fault::Crashed { .. }), "{fault:?}");
-    assert!(fault.culprit().is_none_or(|culprit| culprit == other()), "{fault:?}");
+    assert!(fault.culprit().is_none_or(|culprit| culprit == fuzzed_party()), "{fault:?}");
     Verdict::refused(&format_args!("{} {fault:?}", name(protocol_index)))
 }
 
@@ -134,10 +135,10 @@ fn name(protocol_index: usize) -> &'static str {
 
 /// Each protocol without edits, and with no-op edits for the fuzzer to mutate.
 pub fn runs() -> Vec<Vec<u8>> {
-    let idle = |message: u8| [message, 0, 0, 40 * message, 0];
+    let no_op_edit = |message: u8| [message, 0, 0, 40 * message, 0];
     (0..9)
         .flat_map(|protocol_index| {
-            [vec![protocol_index], [vec![protocol_index], (0..5).flat_map(idle).collect()].concat()]
+            [vec![protocol_index], [vec![protocol_index], (0..5).flat_map(no_op_edit).collect()].concat()]
         })
         .collect()
 }

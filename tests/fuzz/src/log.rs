@@ -2,7 +2,7 @@
 
 use crate::target::Verdict;
 use crate::{bodies, world};
-use tally_audit::event::{Event, EventBody, LoggedSignature, Origin, Verdict as LoggedVerdict};
+use tally_audit::event::{Event, EventBody, IntentSender, LoggedSignature, Verdict as LoggedVerdict};
 use tally_audit::export::{encode_entries, parse_entries};
 use tally_audit::{Checkpoint, Frontier, checkpoint as audit_checkpoint, merkle};
 use tally_domain::boot::SignedMessage;
@@ -24,17 +24,17 @@ pub fn entry(bytes: &[u8]) -> Verdict {
 
 /// Entries of most kinds. `corpus/leaf` has the others.
 pub fn entries() -> Vec<Vec<u8>> {
-    let (key, cert) = world::boot_of(1);
+    let (key, cert) = world::boot_key_and_cert(1);
     let vote = bodies::vote(&[1, 2]).sign(&key, &cert);
     let certificate = || QuorumCertificate { votes: vec![vote.clone()] };
     let intent = world::intent(Action::Sign, ContentKind::Message, b"hello".to_vec());
     let envelope = world::client().seal(PAYLOAD_TYPE, intent.to_bytes());
     let (tenant, request_id, digest) = (world::tenant(), RequestId([7; 16]), Digest([1; 32]));
-    let failed: SignedMessage = bodies::freeze().sign(&key, &cert);
+    let signed_freeze: SignedMessage = bodies::freeze().sign(&key, &cert);
     let all = [
         EventBody::Boot { boot_cert: cert.clone(), bundle: digest, version: "0.1.0".into() },
         EventBody::IntentReceived {
-            from: Origin::Client(ClientId::parse("payouts").unwrap()),
+            sender: IntentSender::Client(ClientId::parse("payouts").unwrap()),
             digest: content_digest(&envelope),
             envelope,
         },
@@ -84,16 +84,16 @@ pub fn entries() -> Vec<Vec<u8>> {
         EventBody::BackedUp {
             key: world::key_name(),
             epoch: Epoch(1),
-            file: Digest([1; 32]),
+            file_digest: Digest([1; 32]),
             recovery_key: Digest([2; 32]),
         },
-        EventBody::RestoreAccepted { message: failed.clone() },
-        EventBody::Frozen { message: failed },
+        EventBody::RestoreAccepted { message: signed_freeze.clone() },
+        EventBody::Frozen { message: signed_freeze },
         EventBody::Banned {
             key: world::key_name(),
             epoch: Epoch(1),
             peer: world::node(2),
-            check: "a check failed".into(),
+            failed_check: "a check failed".into(),
         },
         EventBody::StateSynced { sync_sources: vec![world::node(2)] },
         EventBody::BanLifted { key: world::key_name(), peer: world::node(2) },

@@ -35,40 +35,40 @@ impl Mutator {
     }
 
     fn mutate_once(&mut self, bytes: &mut Vec<u8>, other: &[u8], dictionary: &[&str]) {
-        let at = self.below(bytes.len());
+        let offset = self.below(bytes.len());
         let max_length = [4, 40, 400][self.below(3)];
         let length = 1 + self.below(max_length);
-        let end = (at + length).min(bytes.len());
+        let end = (offset + length).min(bytes.len());
         match self.below(12) {
-            0 if !bytes.is_empty() => bytes[at] ^= 1 << self.below(8),
-            1 if !bytes.is_empty() => bytes[at] = BOUNDARY_BYTES[self.below(BOUNDARY_BYTES.len())],
-            2 if !bytes.is_empty() => bytes[at] = bytes[at].wrapping_add([1, 0xff][self.below(2)]),
-            3 => drop(bytes.drain(at..end)),
-            4 => bytes.extend_from_within(at..end),
-            5 => bytes.truncate(at),
+            0 if !bytes.is_empty() => bytes[offset] ^= 1 << self.below(8),
+            1 if !bytes.is_empty() => bytes[offset] = BOUNDARY_BYTES[self.below(BOUNDARY_BYTES.len())],
+            2 if !bytes.is_empty() => bytes[offset] = bytes[offset].wrapping_add([1, 0xff][self.below(2)]),
+            3 => drop(bytes.drain(offset..end)),
+            4 => bytes.extend_from_within(offset..end),
+            5 => bytes.truncate(offset),
             6 => {
                 let from = self.below(other.len());
                 let slice = other[from..(from + length).min(other.len())].to_vec();
-                drop(bytes.splice(at..end, slice));
+                drop(bytes.splice(offset..end, slice));
             }
             7 => {
-                let slice = bytes[at..end].repeat(1 + self.below(COPIES_MAX));
-                drop(bytes.splice(at..at, slice));
+                let slice = bytes[offset..end].repeat(1 + self.below(COPIES_MAX));
+                drop(bytes.splice(offset..offset, slice));
             }
             8 | 9 if !dictionary.is_empty() => {
                 let word = dictionary[self.below(dictionary.len())];
-                let end = if self.below(2) == 0 { at } else { end };
-                drop(bytes.splice(at..end, word.bytes()));
+                let end = if self.below(2) == 0 { offset } else { end };
+                drop(bytes.splice(offset..end, word.bytes()));
             }
             10 if !bytes.is_empty() => {
                 let to = self.below(bytes.len());
-                let slice: Vec<u8> = bytes.drain(at..end).collect();
+                let slice: Vec<u8> = bytes.drain(offset..end).collect();
                 let to = to.min(bytes.len());
                 drop(bytes.splice(to..to, slice));
             }
             _ => {
                 let byte = self.next_u64() as u8;
-                bytes.insert(at, byte);
+                bytes.insert(offset, byte);
             }
         }
     }

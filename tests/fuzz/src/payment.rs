@@ -44,7 +44,7 @@ pub fn file(content: &[u8]) -> Verdict {
     let transfers: Vec<_> = facts.blocks.iter().flat_map(|block| &block.transfers).collect();
     assert!(!transfers.is_empty() && facts.blocks.iter().all(|block| !block.transfers.is_empty()));
     let sum = transfers.iter().try_fold(0_u128, |sum, transfer| {
-        let amount = low(&transfer.amount)?;
+        let amount = to_u128(&transfer.amount)?;
         assert!(amount > 0, "a transfer has a zero amount");
         sum.checked_add(amount)
     });
@@ -70,7 +70,7 @@ pub fn file(content: &[u8]) -> Verdict {
     Verdict::Accepted(format!("{} blocks, {} transfers", facts.blocks.len().min(4), transfers.len().min(9)))
 }
 
-fn low(amount: &Amount) -> Option<u128> {
+fn to_u128(amount: &Amount) -> Option<u128> {
     let (high, low) = amount.0.split_at(16);
     let low = <[u8; 16]>::try_from(low).ok()?;
     high.iter().all(|b| *b == 0).then(|| u128::from_be_bytes(low))

@@ -20,8 +20,8 @@ const PAUSE_MAX_MS: u128 = 15_000;
 
 /// The first byte selects the response type as which the rest is decoded.
 pub fn response(bytes: &[u8]) -> Verdict {
-    let Some((which, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
-    let Some((name, read)) = DECODERS.get(usize::from(*which)) else { return Verdict::from_message("none of them") };
+    let Some((selector, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let Some((name, read)) = DECODERS.get(usize::from(*selector)) else { return Verdict::from_message("none of them") };
     match read(bytes) {
         DecodedResponse::NotProtobuf => Verdict::from_message("not protobuf"),
         DecodedResponse::BadField(field) => Verdict::Refused(format!("{name} {field}")),
@@ -239,8 +239,8 @@ pub fn responses() -> Vec<Vec<u8>> {
         ("ended", retirement().encode_to_vec()),
     ];
     let numbered = |(name, bytes): (&str, Vec<u8>)| {
-        let which = DECODERS.iter().position(|(known, _)| *known == name).unwrap();
-        [&[which as u8], bytes.as_slice()].concat()
+        let selector = DECODERS.iter().position(|(known, _)| *known == name).unwrap();
+        [&[selector as u8], bytes.as_slice()].concat()
     };
     all.into_iter().map(numbered).collect()
 }

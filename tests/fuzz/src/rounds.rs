@@ -21,12 +21,12 @@ pub const SCHEMES: [Scheme; 3] = [Scheme::Ed25519, Scheme::Taproot, Scheme::Ecds
 const MESSAGES_MAX: usize = 5;
 
 /// The honest party.
-pub fn me() -> PartyIndex {
+pub fn honest_party() -> PartyIndex {
     PartyIndex::new(1).unwrap()
 }
 
 /// The party whose messages are fuzzed.
-pub fn other() -> PartyIndex {
+pub fn fuzzed_party() -> PartyIndex {
     PartyIndex::new(2).unwrap()
 }
 
@@ -42,14 +42,14 @@ fn session(protocol: Protocol, scheme: Scheme) -> SessionId {
         key: world::key_name(),
         epoch: Epoch(1),
         threshold: threshold(),
-        parties: vec![(me(), world::node(1)), (other(), world::node(2))],
+        parties: vec![(honest_party(), world::node(1)), (fuzzed_party(), world::node(2))],
         tenant: world::tenant(),
         request: RequestId([7; 16]),
         attempt: Attempt(1),
         digest: Digest([9; 32]),
         path: DerivationPath::default(),
         bundle: Digest([3; 32]),
-        nonces: BTreeMap::from([(me(), [1; 32]), (other(), [2; 32])]),
+        nonces: BTreeMap::from([(honest_party(), [1; 32]), (fuzzed_party(), [2; 32])]),
     }
     .id()
 }
@@ -68,16 +68,16 @@ pub struct Key {
 impl Key {
     /// The honest party's share.
     pub fn share(&self) -> KeyShare {
-        self.share_of(me())
+        self.party_share(honest_party())
     }
 
     /// A party's share.
-    pub fn share_of(&self, party: PartyIndex) -> KeyShare {
+    pub fn party_share(&self, party: PartyIndex) -> KeyShare {
         KeyShare::from_bytes(&self.shares[&party]).unwrap()
     }
 }
 
-static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| SCHEMES.map(made).into());
+static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| SCHEMES.map(generate_key).into());
 
 /// One key of each scheme.
 pub fn keys() -> impl Iterator<Item = &'static Key> {
@@ -106,15 +106,15 @@ enum Transition {
 
 impl Party {
     /// Starts a party with fixed randomness. DKLs23 also draws its own, which differs on each run.
-    fn start(protocol_index: usize, at: PartyIndex) -> (Self, Vec<Outgoing>) {
-        let mut rng = StdRng::seed_from_u64(u64::from(at.get()));
+    fn start(protocol_index: usize, party_index: PartyIndex) -> (Self, Vec<Outgoing>) {
+        let mut rng = StdRng::seed_from_u64(u64::from(party_index.get()));
         let scheme = SCHEMES[protocol_index % SCHEMES.len()];
         if protocol_index < SCHEMES.len() {
             let session = session(Protocol::Keygen, scheme);
-            let (machine, first) = Keygen::start(scheme, threshold(), at, session, &mut rng).unwrap();
+            let (machine, first) = Keygen::start(scheme, threshold(), party_index, session, &mut rng).unwrap();
             return (Self::Keygen(Box::new(machine)), first);
         }
-        let share = keys().find(|key| key.scheme == scheme).unwrap().share_of(at);
+        let share = keys().find(|key| key.scheme == scheme).unwrap().party_share(party_index);
         let (machine, first) = Offline::start(&share, &signers(), session(Protocol::Sign, scheme), &mut rng).unwrap();
         (Self::Presign(Box::new(machine), share), first)
     }
@@ -124,18 +124,18 @@ impl Party {
         match self {
             Self::Keygen(machine) => Ok(match machine.message(from, bytes, &mut rng)? {
                 Progress::Wait(out) => Transition::Wait(out),
-                Progress::Done(out, made) => Transition::Done(out, PartyOutput::Key(Box::new(made))),
+                Progress::Done(out, output) => Transition::Done(out, PartyOutput::Key(Box::new(output))),
             }),
             Self::Presign(machine, share) => Ok(match machine.message(share, from, bytes, &mut rng)? {
                 Progress::Wait(out) => Transition::Wait(out),
-                Progress::Done(out, made) => Transition::Done(out, PartyOutput::Presignature(Box::new(made))),
+                Progress::Done(out, output) => Transition::Done(out, PartyOutput::Presignature(Box::new(output))),
             }),
         }
     }
 }
 
 fn signers() -> SignerSet {
-    SignerSet::new(threshold(), &[me(), other()]).unwrap()
+    SignerSet::new(threshold(), &[honest_party(), fuzzed_party()]).unwrap()
 }
 
 /// The result of a two-party run.
@@ -155,13 +155,13 @@ pub struct Run {
 /// messages that it never sent.
 pub fn run(protocol_index: usize, transform: impl Fn(&[Vec<u8>], &[u8]) -> Vec<u8>) -> Result<Run, Fault> {
     let (mut parties, mut queue, mut run) = (BTreeMap::new(), VecDeque::new(), Run::default());
-    for at in [me(), other()] {
-        let (party, first) = Party::start(protocol_index, at);
-        parties.insert(at, party);
-        queue.extend(first.into_iter().map(|out| (at, out)));
+    for party_index in [honest_party(), fuzzed_party()] {
+        let (party, first) = Party::start(protocol_index, party_index);
+        parties.insert(party_index, party);
+        queue.extend(first.into_iter().map(|out| (party_index, out)));
     }
     while let Some((from, Outgoing { to, bytes })) = queue.pop_front() {
-        let bytes = if from == other() {
+        let bytes = if from == fuzzed_party() {
             let arrived = transform(&run.sent, &bytes);
             run.sent.push(bytes);
             arrived
@@ -171,12 +171,12 @@ pub fn run(protocol_index: usize, transform: impl Fn(&[Vec<u8>], &[u8]) -> Vec<u
         let Some(party) = parties.get_mut(&to) else { continue };
         let more = match party.message(from, &bytes) {
             Ok(Transition::Wait(out)) => out,
-            Ok(Transition::Done(out, made)) => {
+            Ok(Transition::Done(out, output)) => {
                 parties.remove(&to);
-                run.outputs.insert(to, made);
+                run.outputs.insert(to, output);
                 out
             }
-            Err(fault) if to == me() => return Err(fault),
+            Err(fault) if to == honest_party() => return Err(fault),
             Err(_) => {
                 parties.remove(&to);
                 continue;
@@ -187,20 +187,20 @@ pub fn run(protocol_index: usize, transform: impl Fn(&[Vec<u8>], &[u8]) -> Vec<u
     Ok(run)
 }
 
-fn honest(protocol_index: usize) -> Run {
+fn run_honest(protocol_index: usize) -> Run {
     run(protocol_index, |_, bytes| bytes.to_vec()).unwrap()
 }
 
-fn made(scheme: Scheme) -> Key {
+fn generate_key(scheme: Scheme) -> Key {
     let protocol_index = SCHEMES.iter().position(|s| *s == scheme).unwrap();
-    let Run { sent, outputs: made } = honest(protocol_index);
+    let Run { sent, outputs: output } = run_honest(protocol_index);
     let mut chain_code = None;
-    let share = |(at, made)| {
-        let PartyOutput::Key(key) = made else { panic!("a key") };
+    let share = |(party_index, output)| {
+        let PartyOutput::Key(key) = output else { panic!("a key") };
         chain_code = Some(key.chain_code);
-        (at, key.share.to_bytes().unwrap())
+        (party_index, key.share.to_bytes().unwrap())
     };
-    let shares = made.into_iter().map(share).collect();
+    let shares = output.into_iter().map(share).collect();
     Key { scheme, chain_code: chain_code.unwrap(), shares, sent }
 }
 
@@ -212,22 +212,26 @@ pub fn round(bytes: &[u8]) -> Verdict {
     if protocol_index >= 2 * SCHEMES.len() {
         return Verdict::from_message("none of them");
     }
-    let (mut party, _) = Party::start(protocol_index, me());
-    for taken in 0..MESSAGES_MAX {
+    let (mut party, _) = Party::start(protocol_index, honest_party());
+    for message_count in 0..MESSAGES_MAX {
         let Some(([high, middle, low], tail)) = rest.split_first_chunk::<3>() else {
-            return Verdict::Accepted(format!("{protocol_index} waits after {taken}"));
+            return Verdict::Accepted(format!("{protocol_index} waits after {message_count}"));
         };
         let length = u32::from_be_bytes([0, *high, *middle, *low]) as usize;
         let length = length.min(tail.len());
         let (message, tail) = tail.split_at(length);
         rest = tail;
-        match party.message(other(), message) {
+        match party.message(fuzzed_party(), message) {
             Ok(Transition::Wait(_)) => {}
             Ok(Transition::Done(..)) => return Verdict::Accepted(format!("{protocol_index} done")),
             Err(fault) => {
                 assert!(!matches!(fault, Fault::Bug { .. } | Fault::Crashed { .. }), "{fault:?}");
-                assert!(fault.culprit().is_none_or(|culprit| culprit == other()), "{fault:?}");
-                return Verdict::refused(&format_args!("{} {} {fault:?}", letter(protocol_index), letter(taken)));
+                assert!(fault.culprit().is_none_or(|culprit| culprit == fuzzed_party()), "{fault:?}");
+                return Verdict::refused(&format_args!(
+                    "{} {} {fault:?}",
+                    letter(protocol_index),
+                    letter(message_count)
+                ));
             }
         }
     }
@@ -242,7 +246,7 @@ fn letter(n: usize) -> char {
 /// The messages that an honest peer sends in each protocol.
 pub fn messages() -> Vec<Vec<u8>> {
     let keygen = keys().map(|key| key.sent.clone());
-    let presign = (SCHEMES.len()..2 * SCHEMES.len()).map(|protocol_index| honest(protocol_index).sent);
+    let presign = (SCHEMES.len()..2 * SCHEMES.len()).map(|protocol_index| run_honest(protocol_index).sent);
     let framed = |(protocol_index, sent): (usize, Vec<Vec<u8>>)| {
         let mut bytes = vec![protocol_index as u8];
         for message in sent {

@@ -34,18 +34,18 @@ pub enum SessionOutput {
 
 /// The first byte selects the session. Messages follow, each with a two-byte length prefix.
 pub fn session(bytes: &[u8]) -> Verdict {
-    let Some((which, mut rest)) = bytes.split_first() else { return Verdict::from_message("nothing") };
-    let Some(kind) = SESSIONS.get(usize::from(*which)) else { return Verdict::from_message("no session") };
+    let Some((selector, mut rest)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let Some(kind) = SESSIONS.get(usize::from(*selector)) else { return Verdict::from_message("no session") };
     let (fixture, peer) = (&*FIXTURE, Fixture::node(2));
     let (mut session, first) = Session::start(fixture, *kind, &Fixture::node(1));
-    let (mut sent, mut taken) = (first.iter().map(Vec::len).sum::<usize>(), 0);
+    let (mut sent, mut message_count) = (first.iter().map(Vec::len).sum::<usize>(), 0);
     while let Some(([high, low], tail)) = rest.split_first_chunk::<2>() {
-        if taken == MESSAGES_MAX {
+        if message_count == MESSAGES_MAX {
             break;
         }
         let length = usize::from(u16::from_be_bytes([*high, *low])).min(tail.len());
         let (message, tail) = tail.split_at(length);
-        (rest, taken) = (tail, taken + 1);
+        (rest, message_count) = (tail, message_count + 1);
         let mut out = Output::default();
         match session.message(fixture, &peer, message, &mut out) {
             Ok(Some(done)) => return check_output(fixture, &done),
@@ -53,7 +53,7 @@ pub fn session(bytes: &[u8]) -> Verdict {
             Err(error) => return check_failure(session, &error, &peer),
         }
         sent += out.sent.iter().map(Vec::len).sum::<usize>();
-        assert!(sent <= SENT_MAX_BYTES, "{sent} bytes are sent for {taken} messages");
+        assert!(sent <= SENT_MAX_BYTES, "{sent} bytes are sent for {message_count} messages");
     }
     Verdict::Accepted(format!("{kind:?} waits: {}", session.stage()))
 }
@@ -63,7 +63,7 @@ fn check_output(fixture: &Fixture, done: &SessionOutput) -> Verdict {
     match done {
         SessionOutput::Signed(result) => {
             assert_valid(fixture, result);
-            let verified = check(&result.encode_to_vec(), &fixture.subject(), fixture.bundle.roster());
+            let verified = check(&result.encode_to_vec(), &fixture.sign_request(), fixture.bundle.roster());
             assert_eq!(verified.as_ref(), Ok(&**result), "peers would reject this node's result");
             Verdict::Accepted("signed".into())
         }
@@ -77,7 +77,7 @@ fn check_output(fixture: &Fixture, done: &SessionOutput) -> Verdict {
 
 /// Asserts that the signature covers the client's content, and that both signers have voted for it.
 fn assert_valid(fixture: &Fixture, result: &SignResult) {
-    let content = &fixture.subject().intent().content.clone();
+    let content = &fixture.sign_request().intent().content.clone();
     assert_eq!(&result.signed_bytes, content, "something else is signed");
     let key = VerifyingKey::ed25519(&result.public_key).unwrap();
     let signature = result.signature.as_ref().unwrap();
@@ -105,8 +105,8 @@ fn check_failure(session: Session, error: &SessionError, peer: &NodeName) -> Ver
 
 /// The messages that an honest participant sends in each session.
 pub fn sessions() -> Vec<Vec<u8>> {
-    let framed = |(which, kind)| {
-        let mut bytes = vec![which];
+    let framed = |(selector, kind)| {
+        let mut bytes = vec![selector];
         for message in run_honest(&FIXTURE, kind).sent {
             bytes.extend(u16::try_from(message.len()).unwrap().to_be_bytes());
             bytes.extend(message);
@@ -123,7 +123,7 @@ static RESULT: LazyLock<Vec<u8>> = LazyLock::new(|| match run_honest(&FIXTURE, S
 
 /// Checks another node's report of a completed request. Only the genuine result may pass verification.
 pub fn result(bytes: &[u8]) -> Verdict {
-    let read = check(bytes, &FIXTURE.subject(), FIXTURE.bundle.roster());
+    let read = check(bytes, &FIXTURE.sign_request(), FIXTURE.bundle.roster());
     if let Ok(result) = &read {
         assert_valid(&FIXTURE, result);
         assert_eq!(bytes, *RESULT, "a second result of one request");
@@ -161,7 +161,7 @@ pub fn run_honest(fixture: &Fixture, kind: SessionKind) -> Transcript {
         sessions.push(session);
         queue.extend(first.into_iter().map(|bytes| (from, bytes)));
     }
-    let (mut sent, mut entries, mut mine) = (Vec::new(), Vec::new(), None);
+    let (mut sent, mut entries, mut first_output) = (Vec::new(), Vec::new(), None);
     while let Some((from, bytes)) = queue.pop_front() {
         let (to, mut out) = (1 - from, Output::default());
         let done = sessions[to].message(fixture, &names[from], &bytes, &mut out);
@@ -170,15 +170,15 @@ pub fn run_honest(fixture: &Fixture, kind: SessionKind) -> Transcript {
         if to == 0 {
             sent.push(bytes);
             entries.extend(out.entries);
-            mine = mine.or(done);
+            first_output = first_output.or(done);
         }
     }
-    Transcript { sent, entries, done: mine.unwrap_or_else(|| panic!("{kind:?} has no end")) }
+    Transcript { sent, entries, done: first_output.unwrap_or_else(|| panic!("{kind:?} has no end")) }
 }
 
 /// Verifies a file of audit log entries as an auditor does. With the honest checkpoint, only the original entries pass.
 /// With a checkpoint over the mutated entries, a malicious node's log may pass, but the report must match its content.
-pub fn audited(bytes: &[u8]) -> Verdict {
+pub fn audit_log(bytes: &[u8]) -> Verdict {
     let Ok(entries) = parse_entries(bytes) else { return Verdict::from_message("no leaves") };
     let (roster, node) = (FIXTURE.bundle.roster(), Fixture::node(1));
     let honest = verify_log(roster, &node, &entries, &LOG.1);
@@ -195,10 +195,10 @@ pub fn audited(bytes: &[u8]) -> Verdict {
                 report.signatures.min(3)
             ))
         }
-        Err(found) => {
-            assert!(!found.is_empty() && found.len() <= FINDINGS_MAX);
-            assert!(found.iter().all(|finding| !finding.to_string().is_empty()));
-            Verdict::refused(&found[0].problem)
+        Err(findings) => {
+            assert!(!findings.is_empty() && findings.len() <= FINDINGS_MAX);
+            assert!(findings.iter().all(|finding| !finding.to_string().is_empty()));
+            Verdict::refused(&findings[0].problem)
         }
     }
 }

@@ -32,22 +32,24 @@ static SIGNED: LazyLock<BTreeSet<(String, Vec<u8>)>> = LazyLock::new(|| {
 /// Decodes an envelope with both the domain type and the protobuf API type, which must agree. Then verifies it with
 /// every key.
 pub fn envelope(bytes: &[u8]) -> Verdict {
-    let (ours, wire) = (Envelope::decode(bytes), v1::Envelope::decode(bytes));
-    assert_eq!(ours.is_ok(), wire.is_ok(), "the two decoders disagree");
-    let Ok((ours, wire)) = ours.and_then(|ours| wire.map(|wire| (ours, wire))) else {
+    let (domain_envelope, wire) = (Envelope::decode(bytes), v1::Envelope::decode(bytes));
+    assert_eq!(domain_envelope.is_ok(), wire.is_ok(), "the two decoders disagree");
+    let Ok((domain_envelope, wire)) =
+        domain_envelope.and_then(|domain_envelope| wire.map(|wire| (domain_envelope, wire)))
+    else {
         return Verdict::from_message("not protobuf");
     };
-    assert_eq!((&ours.payload, &ours.payload_type), (&wire.payload, &wire.payload_type));
+    assert_eq!((&domain_envelope.payload, &domain_envelope.payload_type), (&wire.payload, &wire.payload_type));
     let signatures =
         wire.signatures.iter().map(|s| Signature { key_id: s.key_id.clone(), signature: s.signature.clone() });
-    assert_eq!(ours.signatures, signatures.collect::<Vec<_>>());
-    let verifies = |key: &VerifyingKey| key.verify_envelope(&ours, &ours.payload_type).is_ok();
+    assert_eq!(domain_envelope.signatures, signatures.collect::<Vec<_>>());
+    let verifies = |key: &VerifyingKey| key.verify_envelope(&domain_envelope, &domain_envelope.payload_type).is_ok();
     let verified = KEYS.iter().any(|key| verifies(&key.verifying_key()));
     if verified {
-        let signed = (ours.payload_type.clone(), ours.payload.clone());
+        let signed = (domain_envelope.payload_type.clone(), domain_envelope.payload.clone());
         assert!(SIGNED.contains(&signed), "a signature verifies over what nobody signed");
     }
-    Verdict::Accepted(format!("{} signatures, verified: {verified}", ours.signatures.len().min(3)))
+    Verdict::Accepted(format!("{} signatures, verified: {verified}", domain_envelope.signatures.len().min(3)))
 }
 
 /// Example envelopes, signed with an Ed25519 key and with a P-256 key.
@@ -68,7 +70,7 @@ pub fn statement(bytes: &[u8]) -> Verdict {
     let roster = &*ROSTER;
     let cert = statement.boot_cert.as_ref().map(|cert| BootCert::verify(cert, roster));
     if let Some(Ok(cert)) = &cert {
-        let honest = [1, 2].map(|i| world::boot_of(i).0.verifying_key());
+        let honest = [1, 2].map(|i| world::boot_key_and_cert(i).0.verifying_key());
         assert!(honest.contains(&cert.boot_key), "a boot certificate that no identity key signed");
     }
     let one = vec![statement.clone()];
@@ -102,12 +104,12 @@ fn payload(statement: &SignedMessage) -> Option<Vec<u8>> {
 }
 
 fn signed_messages() -> Vec<SignedMessage> {
-    let (key, cert) = world::boot_of(1);
+    let (key, cert) = world::boot_key_and_cert(1);
     let abandoned =
         Abandonment { tenant: world::tenant(), request_id: RequestId([7; 16]), attempt: Attempt(1) }.sign(&key, &cert);
-    let alone = bodies::vote(&[1]);
+    let single_signer_vote = bodies::vote(&[1]);
     vec![
-        alone.sign(&key, &cert),
+        single_signer_vote.sign(&key, &cert),
         abandoned,
         bodies::freeze().sign(&key, &cert),
         bodies::unfreeze().sign(&key, &cert),

@@ -139,9 +139,9 @@ fn waiting() -> Vec<Write> {
         tenant: tenant.clone(),
         request: request(4),
         intent: bytes("intent"),
-        owner: world::node(2),
+        leader: world::node(2),
         bundle: bundle().digest,
-        summary: Digest([2; 32]),
+        summary_digest: Digest([2; 32]),
         expires_at: NOW.plus(60_000),
         at: NOW,
     };
@@ -239,7 +239,7 @@ fn cards() -> Vec<Write> {
         VaultWrite::Cursor(CursorWrite::Imported(ImportRow {
             domain: domain(),
             import: request(100),
-            source: [1; 32],
+            file_digest: [1; 32],
             lines: 10,
             rejected: 1,
             updated_at: NOW,

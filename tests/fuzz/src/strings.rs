@@ -100,8 +100,8 @@ fn check_duration(text: &str, time: Duration) -> String {
 
 /// The first byte selects the parser. Values beyond the string parsers select keys and addresses.
 pub fn parse(bytes: &[u8]) -> Verdict {
-    let Some((which, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
-    let Some((name, read)) = READERS.get(usize::from(*which)) else { return key(*which, bytes) };
+    let Some((selector, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let Some((name, read)) = READERS.get(usize::from(*selector)) else { return key(*selector, bytes) };
     let Ok(text) = std::str::from_utf8(bytes) else { return Verdict::from_message("no text") };
     match read(text) {
         Some(again) => {
@@ -115,8 +115,8 @@ pub fn parse(bytes: &[u8]) -> Verdict {
 /// The selector of the first binary parser.
 const KEYS: u8 = 100;
 
-fn key(which: u8, bytes: &[u8]) -> Verdict {
-    match which {
+fn key(selector: u8, bytes: &[u8]) -> Verdict {
+    match selector {
         KEYS => {
             let read = PublicKey::from_spki(bytes);
             if let Ok(key) = &read {
@@ -193,7 +193,7 @@ pub fn examples() -> Vec<Vec<u8>> {
         "24h",
         "250m",
     ];
-    let texts = texts.iter().zip(0..).map(|(text, which)| [&[which], text.as_bytes()].concat());
+    let texts = texts.iter().zip(0..).map(|(text, selector)| [&[selector], text.as_bytes()].concat());
     let Ok(VerifyingKey::Ed25519(ed25519)) = VerifyingKey::parse(&key) else { panic!("an Ed25519 key") };
     let ed25519 = PublicKey::from_key(HsmScheme::Ed25519, ed25519.as_bytes()).unwrap();
     // The generator of secp256k1 (SEC 2, 2.4.1).
@@ -207,5 +207,5 @@ pub fn examples() -> Vec<Vec<u8>> {
         (102, [[1; 32], [2; 32]].concat()),
         (103, address.as_bytes().to_vec()),
     ];
-    texts.chain(keys.into_iter().map(|(which, bytes)| [&[which], bytes.as_slice()].concat())).collect()
+    texts.chain(keys.into_iter().map(|(selector, bytes)| [&[selector], bytes.as_slice()].concat())).collect()
 }

@@ -110,7 +110,7 @@ pub const TARGETS: [Target; 38] = [
     },
     Target { name: "row", run: rows::rows, examples: rows::examples, dictionary: rows::DICTIONARY },
     Target { name: "vault-row", run: rows::stored_card, examples: rows::stored_cards, dictionary: &[] },
-    Target { name: "audit", run: sessions::audited, examples: sessions::logs, dictionary: signed::DICTIONARY },
+    Target { name: "audit", run: sessions::audit_log, examples: sessions::logs, dictionary: signed::DICTIONARY },
     Target {
         name: "answer",
         run: responses::response,

@@ -44,21 +44,21 @@ pub fn document(content: &[u8]) -> Verdict {
     let Facts::TypedData(facts) = decoded.facts else { panic!("typed data") };
     let document = as_alloy(content, &facts.primary_type);
     let standard = has_standard_domain(&document);
-    let second: TypedData = match serde_json::from_value(document) {
-        Ok(second) => second,
+    let alloy_data: TypedData = match serde_json::from_value(document) {
+        Ok(alloy_data) => alloy_data,
         // Alloy does not accept a colon in a type name.
         Err(_) if content.windows(2).any(|two| two[0].is_ascii_alphanumeric() && two[1] == b':') => {
             return Verdict::Accepted("a colon".into());
         }
         Err(e) => panic!("{e}"),
     };
-    match second.eip712_signing_hash() {
+    match alloy_data.eip712_signing_hash() {
         Ok(hash) => assert!(!standard || digest == hash.0),
         // Alloy rejects recursive types, although a message of such a type is still finite.
         Err(alloy_dyn_abi::Error::TypeParser(_) | alloy_dyn_abi::Error::CircularDependency(_)) => {}
         Err(e) => panic!("{e}"),
     }
-    let contract = second.domain.verifying_contract.map(|c| format!("0x{}", hex::encode(c))).unwrap_or_default();
+    let contract = alloy_data.domain.verifying_contract.map(|c| format!("0x{}", hex::encode(c))).unwrap_or_default();
     assert_eq!(facts.contract, contract);
     Verdict::Accepted(format!("{} {}", facts.chain.is_empty(), contract.is_empty()))
 }
@@ -103,8 +103,8 @@ fn has_standard_domain(document: &Value) -> bool {
     let standard = ["string name", "string version", "uint256 chainId", "address verifyingContract", "bytes32 salt"];
     let Some(declared) = document["types"].get("EIP712Domain").and_then(Value::as_array) else { return true };
     let member = |m: &Value| format!("{} {}", m["type"].as_str().unwrap(), m["name"].as_str().unwrap());
-    let places: Vec<_> = declared.iter().map(|m| standard.iter().position(|s| *s == member(m))).collect();
-    places.iter().all(Option::is_some) && places.is_sorted()
+    let positions: Vec<_> = declared.iter().map(|m| standard.iter().position(|s| *s == member(m))).collect();
+    positions.iter().all(Option::is_some) && positions.is_sorted()
 }
 
 /// Ethers' published cases.

@@ -36,7 +36,7 @@ pub fn psbt(content: &[u8]) -> Verdict {
     // The `bitcoin` crate reads only version 0, and also validates fields that do not concern a signer.
     if let Ok(reference) = Psbt::deserialize(content) {
         let sent: u64 = reference.unsigned_tx.output.iter().map(|output| output.value.to_sat()).sum();
-        assert_eq!(facts.paid(&AssetRef::Native) + facts.retained(&AssetRef::Native), sent.into());
+        assert_eq!(facts.total_paid(&AssetRef::Native) + facts.retained(&AssetRef::Native), sent.into());
         assert_eq!(reference.fee().unwrap().to_sat(), facts.fee);
     }
     Verdict::Accepted(format!("{} paid, {} kept", facts.payouts.len(), facts.retained.len()))

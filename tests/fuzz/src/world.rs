@@ -40,7 +40,7 @@ pub fn identity(i: u8) -> SigningKey {
 }
 
 /// A node's boot key for its first start, and the certificate for that key.
-pub fn boot_of(i: u8) -> (SigningKey, Envelope) {
+pub fn boot_key_and_cert(i: u8) -> (SigningKey, Envelope) {
     let key = SigningKey::ed25519(&[10 + i; 32]);
     let cert =
         BootCert { cluster: cluster(), node: node(i), incarnation: Incarnation(1), boot_key: key.verifying_key() };

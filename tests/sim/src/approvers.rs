@@ -28,7 +28,7 @@ const KEYS: [(&str, &[&str]); 4] =
     [("alice", &["alice", "alice-2"]), ("bob", &["bob"]), ("carol", &["carol"]), ("dora", &["dora"])];
 
 /// Derives a key from its name. A name that is not in `KEYS` gives a key that the bundle does not list.
-pub fn key_of(name: &str) -> SigningKey {
+pub fn approver_key(name: &str) -> SigningKey {
     let seed = tally_domain::digest::TaggedHash::new("sim/person").field(name.as_bytes()).finish();
     SigningKey::ed25519(&seed.0)
 }
@@ -37,7 +37,7 @@ pub fn key_of(name: &str) -> SigningKey {
 pub(crate) fn groups() -> String {
     let mut text = String::new();
     for (name, keys) in KEYS {
-        let keys: Vec<_> = keys.iter().map(|key| format!("\"{}\"", key_of(key).verifying_key())).collect();
+        let keys: Vec<_> = keys.iter().map(|key| format!("\"{}\"", approver_key(key).verifying_key())).collect();
         let clients = if name == "carol" { format!("clients = [\"{DESK}\"]\n") } else { String::new() };
         write!(text, "[[person]]\nname = \"{name}\"\nkeys = [{}]\n{clients}", keys.join(", ")).expect("a string");
     }
@@ -49,7 +49,7 @@ pub(crate) fn has_enough_approvals<'a>(intent: Digest, verdicts: impl Iterator<I
     let mut approvers = BTreeSet::new();
     for verdict in verdicts {
         for (name, keys) in KEYS.iter().filter(|(name, _)| ELIGIBLE.contains(name)) {
-            let keys: Vec<_> = keys.iter().map(|key| key_of(key).verifying_key()).collect();
+            let keys: Vec<_> = keys.iter().map(|key| approver_key(key).verifying_key()).collect();
             let signed = Approval::verify(verdict, &keys);
             let counts = |a: &Approval| {
                 a.approver.as_str() == *name && a.verdict == Verdict::Approve && a.intent_digest == intent
@@ -72,21 +72,22 @@ impl World {
         key_name: &str,
     ) -> Envelope {
         let verified = admit::verify_intent(&self.bundle, request.clone()).expect("clients are honest");
-        let subject = admit::subject(verified, Some((record, KeyState::Active))).expect("an honest intent");
-        let intent = subject.intent();
-        let text = ApprovalQuery::new(subject.verified(), subject.facts()).summary(&self.bundle);
+        let sign_request =
+            admit::decode_sign_request(verified, Some((record, KeyState::Active))).expect("an honest intent");
+        let intent = sign_request.intent();
+        let text = ApprovalQuery::new(sign_request.verified(), sign_request.facts()).summary(&self.bundle);
         let approval = Approval {
             cluster: intent.cluster.clone(),
             tenant: intent.tenant.clone(),
             request_id: intent.request_id,
-            intent_digest: subject.verified().digest(),
+            intent_digest: sign_request.verified().digest(),
             summary_digest: text.digest,
             bundle: self.bundle.digest(),
             verdict: decision.1,
             approver: ApproverName::parse(decision.0).expect("a name"),
             expires_at: intent.expires_at,
         };
-        approval.sign(&key_of(key_name))
+        approval.sign(&approver_key(key_name))
     }
 }
 
@@ -99,7 +100,7 @@ impl BundleRules for BundleApprovers<'_> {
     }
 
     fn keys(&self, approver: &ApproverName) -> Option<Vec<ApproverKey>> {
-        self.0.keys_of(approver)
+        self.0.approver_keys(approver)
     }
 
     fn is_satisfied(&self, rule: &str, client: &ClientId, approvers: &BTreeSet<ApproverName>) -> bool {

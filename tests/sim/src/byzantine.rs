@@ -134,7 +134,7 @@ pub(crate) struct MaliciousMember {
 impl Cluster {
     /// Makes this node the malicious member. It only observes until it is given a behaviour.
     pub fn corrupt(&mut self, node: &NodeName) {
-        self.malicious = Some(MaliciousMember {
+        self.malicious_member = Some(MaliciousMember {
             node: node.clone(),
             behaviour: Behaviour::Watch,
             silent: false,
@@ -146,15 +146,15 @@ impl Cluster {
     }
 
     /// Whether this node cheats by voting for everything that it is asked for.
-    pub(crate) fn votes_for_all(&self, at: &NodeName) -> bool {
-        self.malicious
+    pub(crate) fn votes_for_all(&self, this_node: &NodeName) -> bool {
+        self.malicious_member
             .as_ref()
-            .is_some_and(|malicious| malicious.node == *at && malicious.behaviour == Behaviour::VoteForAll)
+            .is_some_and(|malicious| malicious.node == *this_node && malicious.behaviour == Behaviour::VoteForAll)
     }
 
     /// Sets the malicious member's behaviour.
     pub fn misbehave(&mut self, behaviour: Behaviour) {
-        if let Some(malicious) = &mut self.malicious {
+        if let Some(malicious) = &mut self.malicious_member {
             (malicious.behaviour, malicious.silent) = (behaviour, false);
         }
     }
@@ -193,15 +193,17 @@ impl MaliciousMember {
     /// Changes a proposal with a presignature, or the member's reply in direct (single-call) signing.
     fn tamper_call(&mut self, cluster: &Cluster, body: &mut Body) {
         let offer = match body {
-            Body::Propose { request, .. } => Arc::make_mut(request).proposal.pooled.as_mut().and_then(|pooled| {
-                if self.behaviour == Behaviour::SamePresignature {
-                    pooled.presignature = *self.presignature.get_or_insert(pooled.presignature);
-                }
-                pooled.offer.as_mut()
-            }),
+            Body::Propose { request, .. } => {
+                Arc::make_mut(request).proposal.pooled_presignature.as_mut().and_then(|pooled| {
+                    if self.behaviour == Behaviour::SamePresignature {
+                        pooled.presignature = *self.presignature.get_or_insert(pooled.presignature);
+                    }
+                    pooled.direct_signing_offer.as_mut()
+                })
+            }
             Body::ProposeReply { response: Ok(ProposalResponse::Signed(reply)), .. } => {
-                let at = reply.partial.len() - 32;
-                reply.partial[at] ^= u8::from(self.behaviour == Behaviour::FlipPartial);
+                let offset = reply.partial.len() - 32;
+                reply.partial[offset] ^= u8::from(self.behaviour == Behaviour::FlipPartial);
                 Some(&mut reply.offer)
             }
             _ => None,
@@ -223,16 +225,16 @@ impl MaliciousMember {
     fn tamper(&mut self, cluster: &Cluster, to: &NodeName, message: Message, original: Vec<u8>) -> Vec<Vec<u8>> {
         use Behaviour as B;
         if let B::SilentAt(stage) = self.behaviour {
-            self.silent |= stage_of(&message).is_none_or(|at| at >= stage);
+            self.silent |= message_stage(&message).is_none_or(|position| position >= stage);
             return if self.silent { Vec::new() } else { vec![original] };
         }
         if let B::SilentInRound(round) = self.behaviour {
-            self.silent |= round_of(&message).is_none_or(|at| at >= round);
+            self.silent |= message_round(&message).is_none_or(|position| position >= round);
             return if self.silent { Vec::new() } else { vec![original] };
         }
         let reason = match self.behaviour {
-            B::AbortAt(stage) if stage_of(&message) == Some(stage) => Some("SESSION_ABORTED"),
-            B::InvalidAbortAt(stage) if stage_of(&message) == Some(stage) => Some("I had to go"),
+            B::AbortAt(stage) if message_stage(&message) == Some(stage) => Some("SESSION_ABORTED"),
+            B::InvalidAbortAt(stage) if message_stage(&message) == Some(stage) => Some("I had to go"),
             _ => None,
         };
         if let Some(reason) = reason {
@@ -277,8 +279,8 @@ impl MaliciousMember {
                 Message::Protocol { echo, bytes: self.protocol.clone().expect("an earlier session") }
             }
             (B::FlipPartial, Message::Partial(mut bytes)) => {
-                let at = bytes.len() - 32;
-                bytes[at] ^= 1;
+                let position = bytes.len() - 32;
+                bytes[position] ^= 1;
                 Message::Partial(bytes)
             }
             (B::ReplayedPartial, Message::Partial(_)) => {
@@ -292,23 +294,23 @@ impl MaliciousMember {
 
     fn vote(&self, cluster: &Cluster, original: Vec<u8>) -> Vec<u8> {
         use Behaviour as B;
-        let live = cluster.nodes[&self.node].live.as_ref().expect("a cheat that votes is up");
+        let live = cluster.nodes[&self.node].running.as_ref().expect("a cheat that votes is up");
         let message = SignedMessage::decode(original.as_slice()).expect("an honest vote");
         let payload = message.signed.as_ref().expect("an honest vote").payload.clone();
         let vote = VoteBody::from_bytes(&payload).expect("an honest vote");
-        let elsewhere = Digest::of(b"something else");
+        let other_digest = Digest::of(b"something else");
         let other = match self.behaviour {
-            B::VoteDigest => VoteBody { digest: elsewhere, ..vote },
+            B::VoteDigest => VoteBody { digest: other_digest, ..vote },
             B::VoteAttempt => VoteBody { attempt: Attempt(vote.attempt.0 + 1), ..vote },
             B::VoteSigners => {
                 let mut signers = vote.signers.clone();
                 let absent = (1..).map(node_name).find(|n| !signers.contains(n)).expect("another name");
-                let at = signers.iter().position(|n| *n != self.node).expect("another member");
-                signers[at] = absent;
+                let index = signers.iter().position(|n| *n != self.node).expect("another member");
+                signers[index] = absent;
                 VoteBody { signers, ..vote }
             }
-            B::VoteBundle => VoteBody { bundle: elsewhere, ..vote },
-            B::VoteNonce => VoteBody { nonce_binding: elsewhere, ..vote },
+            B::VoteBundle => VoteBody { bundle: other_digest, ..vote },
+            B::VoteNonce => VoteBody { nonce_binding: other_digest, ..vote },
             B::VoteOfOtherMember => return self.vote_of_another.clone().expect("an earlier session"),
             B::VoteForgedBoot => {
                 let cluster = live.boot.cluster.clone();
@@ -329,7 +331,7 @@ impl MaliciousMember {
 }
 
 /// The round of the threshold protocol that a message belongs to: 0 for the handshake, `None` after the protocol.
-pub(crate) fn round_of(message: &Message) -> Option<u8> {
+pub(crate) fn message_round(message: &Message) -> Option<u8> {
     match message {
         Message::Hello { .. } | Message::Commitments { .. } => Some(0),
         // Version and round begin every message of `tally-mpc`.
@@ -342,7 +344,7 @@ pub(crate) fn round_of(message: &Message) -> Option<u8> {
     }
 }
 
-fn stage_of(message: &Message) -> Option<Stage> {
+fn message_stage(message: &Message) -> Option<Stage> {
     match message {
         Message::Hello { .. } | Message::Commitments { .. } => Some(Stage::Hello),
         Message::Protocol { .. } | Message::PresignaturesStored => Some(Stage::Offline),

@@ -70,7 +70,7 @@ impl Cluster {
             }
         }
         self.history.violations.extend(violations);
-        self.verify_order(honest);
+        self.verify_attempt_order(honest);
     }
 
     /// I4: two requests never have certified reservations for overlapping ranges of a limit bucket, unless the earlier
@@ -99,7 +99,7 @@ impl Cluster {
 
     /// G4: an honest node releases a partial signature in a later attempt only if a signer of the earlier attempt has
     /// abandoned it.
-    fn verify_order(&mut self, honest: &BTreeSet<NodeName>) {
+    fn verify_attempt_order(&mut self, honest: &BTreeSet<NodeName>) {
         let mut violations = Vec::new();
         let has_abandoned = |n: &NodeName, request: &RequestKey, attempt| {
             let former = self.replaced_disks.iter().filter(|(node, _)| node == n).map(|(_, journal)| journal);
@@ -135,7 +135,7 @@ impl Cluster {
             }
         }
         for (request, bytes) in &results {
-            let matching = requests.iter().filter(|e| request_of(e) == request.1);
+            let matching = requests.iter().filter(|e| envelope_request_id(e) == request.1);
             if !matching.into_iter().any(|envelope| self.verifies(genesis, envelope, bytes)) {
                 violations.push(format!("the result of request {} does not verify", request.1));
             }
@@ -147,9 +147,10 @@ impl Cluster {
     fn verifies(&self, genesis: &Genesis, envelope: &Envelope, bytes: &[u8]) -> bool {
         let record = &genesis.created.record;
         let verified = admit::verify_intent(&self.world.bundle, envelope.clone()).expect("an honest intent");
-        let subject = admit::subject(verified, Some((record, KeyState::Active))).expect("an honest intent");
-        let Ok(result) = check(bytes, &subject, self.world.bundle.roster()) else { return false };
-        subject.jobs().iter().zip(result.iter_signatures()).all(|(job, (signature, public_key, _))| {
+        let sign_request =
+            admit::decode_sign_request(verified, Some((record, KeyState::Active))).expect("an honest intent");
+        let Ok(result) = check(bytes, &sign_request, self.world.bundle.roster()) else { return false };
+        sign_request.jobs().iter().zip(result.iter_signatures()).all(|(job, (signature, public_key, _))| {
             match record.scheme {
                 Scheme::Ed25519 => VerifyingKey::ed25519(public_key)
                     .is_ok_and(|key| key.verify(job.to_sign.message(), &signature.bytes).is_ok()),
@@ -177,15 +178,15 @@ impl Cluster {
                     break;
                 }
             }
-            let doubt = |down: &NodeName| match &last {
+            let is_in_doubt = |down: &NodeName| match &last {
                 Some(Err(refusal)) => {
                     refusal.reason == Reason::InDoubt
                         && refusal.metadata.get("node").is_some_and(|n| n.split(',').any(|n| n == down.as_str()))
                 }
                 _ => false,
             };
-            if !is_final(last.as_ref()) && !stay_down.is_some_and(doubt) {
-                let violation = format!("liveness: request {} ends as {last:?}", request_of(envelope));
+            if !is_final(last.as_ref()) && !stay_down.is_some_and(is_in_doubt) {
+                let violation = format!("liveness: request {} ends as {last:?}", envelope_request_id(envelope));
                 self.history.record_violation(violation);
             }
             self.replay(envelope, last.and_then(Result::ok));
@@ -212,12 +213,14 @@ impl Cluster {
         let logs: Vec<_> = names.iter().map(|n| export(self, n)).collect();
         let bundle_approvers = BundleApprovers(&self.world.bundle);
         let approvers: [&dyn BundleRules; 1] = [&bundle_approvers];
-        let basis = TrustedInputs::from(self.world.bundle.roster()).with_rules(&approvers);
+        let trusted_inputs = TrustedInputs::from(self.world.bundle.roster()).with_rules(&approvers);
         let mut findings = Vec::new();
         for log in &logs {
-            findings.extend(verify_log(basis, &log.node, &log.entries, &log.checkpoint).err().into_iter().flatten());
+            findings.extend(
+                verify_log(trusted_inputs, &log.node, &log.entries, &log.checkpoint).err().into_iter().flatten(),
+            );
         }
-        let reports = verify_partial(basis, &logs).unwrap_or_else(|found| {
+        let reports = verify_partial(trusted_inputs, &logs).unwrap_or_else(|found| {
             findings.extend(found);
             Vec::new()
         });
@@ -234,7 +237,7 @@ fn is_final(response: Option<&Result<Vec<u8>, Refusal>>) -> bool {
 }
 
 /// The request that an envelope names.
-fn request_of(envelope: &Envelope) -> tally_domain::RequestId {
+fn envelope_request_id(envelope: &Envelope) -> tally_domain::RequestId {
     Intent::read_unverified(envelope).expect("an honest intent").request_id
 }
 

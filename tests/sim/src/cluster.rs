@@ -9,7 +9,7 @@ use crate::guards::Guard;
 use crate::history::History;
 use crate::journal::Journal;
 use crate::malicious_leader::MaliciousLeader;
-use crate::node::{Call, Node};
+use crate::node::{CallId, Node};
 use crate::packet::{Body, Packet};
 use crate::state_sync::PageTamper;
 use crate::tasks::{SharedCluster, Timers};
@@ -48,9 +48,9 @@ impl From<Reason> for Interruption {
 
 /// A client's call that has not been made yet.
 #[derive(Clone)]
-pub(crate) struct Arrival {
-    pub(crate) call: Call,
-    pub(crate) at: NodeName,
+pub(crate) struct ScheduledCall {
+    pub(crate) call: CallId,
+    pub(crate) node: NodeName,
     pub(crate) envelope: Envelope,
 }
 
@@ -63,14 +63,14 @@ pub struct Cluster {
     pub(crate) nodes: BTreeMap<NodeName, Node>,
     pub(crate) rng: StdRng,
     pub(crate) now: UnixMillis,
-    pub(crate) malicious: Option<MaliciousMember>,
+    pub(crate) malicious_member: Option<MaliciousMember>,
     pub(crate) attacker: Option<MaliciousLeader>,
     /// Whether nodes exchange heartbeats and keep each other's signatures.
     pub(crate) heartbeats_enabled: bool,
     /// Whether nodes make presignatures ahead of time.
-    pub(crate) presigns: bool,
+    pub(crate) presigning_enabled: bool,
     /// Whether nodes activate bundles and run state sync on their own.
-    pub(crate) catches_up: bool,
+    pub(crate) catch_up_enabled: bool,
     /// The disks of machines that were replaced.
     pub(crate) replaced_disks: Vec<(NodeName, Journal)>,
     /// The behaviour of each malicious sync source.
@@ -83,12 +83,12 @@ pub struct Cluster {
     pub(crate) timeouts: Timers,
     /// The timers of sleeping tasks.
     pub(crate) pauses: Timers,
-    arrivals: Vec<Arrival>,
+    arrivals: Vec<ScheduledCall>,
     /// Freezes that clients will ask for, each with the node.
     pub(crate) pending_freezes: Vec<(NodeName, Envelope)>,
     /// Scheduled approvals and rejections, each with its target node.
     pub(crate) pending_verdicts: Vec<PendingVerdict>,
-    responses: BTreeMap<Call, Result<Vec<u8>, Refusal>>,
+    responses: BTreeMap<CallId, Result<Vec<u8>, Refusal>>,
     pub(crate) faults: Faults,
     /// The safety mechanism that a test has switched off.
     pub(crate) disabled_guard: Option<Guard>,
@@ -114,11 +114,11 @@ impl Cluster {
             nodes: BTreeMap::new(),
             rng: StdRng::seed_from_u64(seed),
             now: START_OF_TIME.plus(1),
-            malicious: None,
+            malicious_member: None,
             attacker: None,
             heartbeats_enabled: false,
-            presigns: false,
-            catches_up: false,
+            presigning_enabled: false,
+            catch_up_enabled: false,
             replaced_disks: Vec::new(),
             page_tampers: BTreeMap::new(),
             net: Vec::new(),
@@ -139,15 +139,15 @@ impl Cluster {
         }
     }
 
-    /// Schedules a client's call to `at` for a random time. Returns the call's ID.
-    pub fn call(&mut self, at: &NodeName, envelope: &Envelope) -> Call {
+    /// Schedules a client's call to `this_node` for a random time. Returns the call's ID.
+    pub fn call(&mut self, this_node: &NodeName, envelope: &Envelope) -> CallId {
         let call = self.fresh_id();
-        self.arrivals.push(Arrival { call, at: at.clone(), envelope: envelope.clone() });
+        self.arrivals.push(ScheduledCall { call, node: this_node.clone(), envelope: envelope.clone() });
         call
     }
 
     /// The answer to a call, if there is one: a leader that crashes answers nothing.
-    pub fn response(&self, call: Call) -> Option<&Result<Vec<u8>, Refusal>> {
+    pub fn response(&self, call: CallId) -> Option<&Result<Vec<u8>, Refusal>> {
         self.responses.get(&call)
     }
 
@@ -163,17 +163,17 @@ impl Cluster {
         for name in self.world.names.clone() {
             if Some(&name) == stay_down {
                 self.crash(&name);
-            } else if self.nodes[&name].live.is_none() {
+            } else if self.nodes[&name].running.is_none() {
                 self.start(&name);
             } else {
-                self.live(&name).unreachable.clear();
+                self.running_node(&name).unreachable.clear();
             }
         }
     }
 
     /// Whether a node is up.
     pub fn is_up(&self, name: &NodeName) -> bool {
-        self.nodes[name].live.is_some()
+        self.nodes[name].running.is_some()
     }
 
     /// Reintroduces a bug of the first software version, to show that the invariant checks detect it: every node frees
@@ -193,8 +193,8 @@ impl Cluster {
     }
 
     /// A node's own clock.
-    pub(crate) fn clock(&self, at: &NodeName) -> UnixMillis {
-        self.now.plus(self.skew_ms.get(at).copied().unwrap_or_default())
+    pub(crate) fn clock(&self, this_node: &NodeName) -> UnixMillis {
+        self.now.plus(self.skew_ms.get(this_node).copied().unwrap_or_default())
     }
 
     /// Advances the clock of all nodes.
@@ -227,12 +227,12 @@ impl Cluster {
         let timeouts = if may_time_out { self.timeouts.count() } else { 0 };
         let probability = if idle { 0.3 } else { 0.05 };
         if arrivals + pauses > 0 && (idle && timeouts == 0 || self.rng.random_bool(probability)) {
-            let which = self.rng.random_range(0..arrivals + pauses);
-            if which < arrivals {
-                let arrival = self.arrivals.swap_remove(which);
+            let index = self.rng.random_range(0..arrivals + pauses);
+            if index < arrivals {
+                let arrival = self.arrivals.swap_remove(index);
                 self.on_client_call(arrival);
             } else {
-                self.pauses.fire(which - arrivals);
+                self.pauses.fire(index - arrivals);
             }
             return true;
         }
@@ -243,8 +243,8 @@ impl Cluster {
         if idle {
             return !self.pending_freezes.is_empty() || !self.pending_verdicts.is_empty();
         }
-        let at = self.rng.random_range(0..self.net.len());
-        let packet = self.net.swap_remove(at);
+        let index = self.rng.random_range(0..self.net.len());
+        let packet = self.net.swap_remove(index);
         let crosses_partition = self.partition.contains(&packet.from) != self.partition.contains(&packet.to);
         let partial = match &packet.body {
             Body::Session { bytes, .. } => matches!(read(bytes), Some(Message::Partial(_))),
@@ -265,7 +265,7 @@ impl Cluster {
     fn inject_faults(&mut self) {
         for name in self.world.names.clone() {
             self.maybe_catch_up(&name);
-            if self.nodes[&name].live.is_some() {
+            if self.nodes[&name].running.is_some() {
                 if self.rng.random_bool(self.faults.crash) {
                     self.crash(&name);
                 }
@@ -282,7 +282,7 @@ impl Cluster {
     }
 
     fn deliver(&mut self, packet: Packet) {
-        if self.nodes[&packet.to].live.is_none() || !self.accepts_from(&packet.to, &packet.from) {
+        if self.nodes[&packet.to].running.is_none() || !self.accepts_from(&packet.to, &packet.from) {
             return;
         }
         // State sync skips the simulated TLS check, so that the sync source's own check of the machine must suffice.
@@ -291,10 +291,10 @@ impl Cluster {
             return;
         }
         let Some(Packet { from, to, mut body }) = self.intercept(packet) else { return };
-        if let Some(malicious) = self.malicious.as_mut().filter(|c| c.node == to) {
-            malicious.on_receive(&mut body);
+        if let Some(malicious_member) = self.malicious_member.as_mut().filter(|c| c.node == to) {
+            malicious_member.on_receive(&mut body);
         }
-        self.live(&to).unreachable.remove(&from);
+        self.running_node(&to).unreachable.remove(&from);
         match body {
             Body::Session { key, bytes } => self.deliver_to_session(&to, from, key, Inbound::Message(bytes)),
             Body::VoteReply { key, response } => {
@@ -314,7 +314,7 @@ impl Cluster {
             | Body::RecoverReply { rpc, .. }
             | Body::ProbeReply { rpc }
             | Body::SyncPageReply { rpc, .. } => {
-                self.live(&to).replies.entry((rpc, from)).or_insert(body);
+                self.running_node(&to).replies.entry((rpc, from)).or_insert(body);
             }
             Body::Verdicts { envelope, owner, verdicts } => {
                 self.receive_verdicts(&to, &from, envelope, &owner, &verdicts)
@@ -327,14 +327,14 @@ impl Cluster {
     /// Sends a packet, after comparing it with the sender's disk.
     pub(crate) fn send(&mut self, from: &NodeName, to: &NodeName, body: Body) {
         self.send_last_entry(from, to, &body);
-        let bodies = match self.malicious.take() {
-            Some(mut malicious) if malicious.node == *from => {
-                let bodies = malicious.send(self, to, body);
-                self.malicious = Some(malicious);
+        let bodies = match self.malicious_member.take() {
+            Some(mut malicious_member) if malicious_member.node == *from => {
+                let bodies = malicious_member.send(self, to, body);
+                self.malicious_member = Some(malicious_member);
                 bodies
             }
             other => {
-                self.malicious = other;
+                self.malicious_member = other;
                 if !self.is_malicious(from) {
                     self.history.check_outgoing(from, &self.nodes[from], &body);
                     self.history.check_not_banned(from, to, &self.nodes[from], &body);
@@ -346,9 +346,9 @@ impl Cluster {
     }
 
     /// Sends a packet to every other node.
-    pub(crate) fn gossip(&mut self, at: &NodeName, body: &Body) {
-        for peer in self.world.names.clone().iter().filter(|n| *n != at) {
-            self.send(at, peer, body.clone());
+    pub(crate) fn gossip(&mut self, this_node: &NodeName, body: &Body) {
+        for peer in self.world.names.clone().iter().filter(|n| *n != this_node) {
+            self.send(this_node, peer, body.clone());
         }
     }
 
@@ -358,14 +358,14 @@ impl Cluster {
     }
 
     /// Commits a write batch. May inject a crash before or after it, or a full disk.
-    pub(crate) fn commit(&mut self, at: &NodeName, mut batch: WriteBatch) -> Result<(), Interruption> {
-        if self.votes_for_all(at) {
+    pub(crate) fn commit(&mut self, this_node: &NodeName, mut batch: WriteBatch) -> Result<(), Interruption> {
+        if self.votes_for_all(this_node) {
             batch.writes.retain(|write| !matches!(write, Write::ReserveBudget { .. }));
         }
         let crash = self.rng.random_bool(self.faults.crash_at_write);
         let before = self.rng.random_bool(0.5);
         if crash && before {
-            self.crash(at);
+            self.crash(this_node);
             return Err(Interruption::Crashed);
         }
         if self.rng.random_bool(self.faults.storage) {
@@ -376,46 +376,46 @@ impl Cluster {
             Write::Release { attempt, .. } => Some((attempt.tenant.clone(), attempt.request)),
             _ => None,
         });
-        let done = self.write(at, batch);
-        if done.is_ok() && !self.is_malicious(at) {
+        let outcome = self.write(this_node, batch);
+        if outcome.is_ok() && !self.is_malicious(this_node) {
             self.history.record_releases(releases);
             if let Some(request) = released {
-                self.history.check_approved(at, &self.nodes[at], &request);
+                self.history.check_approved(this_node, &self.nodes[this_node], &request);
             }
         }
-        match done {
+        match outcome {
             Ok(()) if crash => {
-                self.crash(at);
+                self.crash(this_node);
                 Err(Interruption::Crashed)
             }
             Ok(()) => Ok(()),
             Err(conflict) => {
-                self.history.record_conflict(at, &conflict);
+                self.history.record_conflict(this_node, &conflict);
                 Err(Interruption::Refused(conflict.into()))
             }
         }
     }
 
     /// Whether this node is one of those that cheat.
-    pub(crate) fn is_malicious(&self, at: &NodeName) -> bool {
-        let attacker = self.attacker.as_ref().is_some_and(|attacker| attacker.node == *at);
-        attacker || self.malicious.as_ref().is_some_and(|malicious| malicious.node == *at)
+    pub(crate) fn is_malicious(&self, this_node: &NodeName) -> bool {
+        let attacker = self.attacker.as_ref().is_some_and(|attacker| attacker.node == *this_node);
+        attacker || self.malicious_member.as_ref().is_some_and(|malicious_member| malicious_member.node == *this_node)
     }
 
     /// Crashes a node.
-    pub fn crash(&mut self, at: &NodeName) {
-        self.nodes.get_mut(at).expect("a node").crash();
+    pub fn crash(&mut self, this_node: &NodeName) {
+        self.nodes.get_mut(this_node).expect("a node").crash();
     }
 
-    pub(crate) fn start(&mut self, at: &NodeName) {
+    pub(crate) fn start(&mut self, this_node: &NodeName) {
         let seed = self.rng.random();
-        let node = self.nodes.get_mut(at).expect("a node");
-        node.boot(&self.world, at, &seed, self.now);
-        self.init_pool(at);
+        let node = self.nodes.get_mut(this_node).expect("a node");
+        node.boot(&self.world, this_node, &seed, self.now);
+        self.init_pool(this_node);
     }
 
     /// Records the response to a call.
-    pub(crate) fn record_response(&mut self, call: Call, response: Result<Vec<u8>, Refusal>) {
+    pub(crate) fn record_response(&mut self, call: CallId, response: Result<Vec<u8>, Refusal>) {
         self.responses.insert(call, response);
     }
 
@@ -424,7 +424,7 @@ impl Cluster {
         self.next_id
     }
 
-    pub(crate) fn live(&mut self, at: &NodeName) -> &mut crate::node::RunningNode {
-        self.nodes.get_mut(at).and_then(|n| n.live.as_mut()).expect("a node that acts is up")
+    pub(crate) fn running_node(&mut self, this_node: &NodeName) -> &mut crate::node::RunningNode {
+        self.nodes.get_mut(this_node).and_then(|n| n.running.as_mut()).expect("a node that acts is up")
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::cluster::{Cluster, Interruption};
 use crate::journal::RequestKey;
-use tally_audit::event::{EventBody, Origin};
+use tally_audit::event::{EventBody, IntentSender};
 use tally_domain::{NodeName, Refusal};
 use tally_ports::store::{ReserveId, Write, WriteBatch};
 use tally_signer::admit::{self, VerifiedIntent};
@@ -16,19 +16,26 @@ pub(crate) fn request_key(verified: &VerifiedIntent) -> RequestKey {
 
 impl Cluster {
     /// Returns the write batch that reserves the request ID and logs the intent.
-    pub(crate) fn received_batch(&mut self, at: &NodeName, verified: &VerifiedIntent, from: &Origin) -> WriteBatch {
-        let (envelope, digest, now) = (verified.envelope().clone(), verified.digest(), self.clock(at));
-        let entry =
-            self.live(at).boot.log_entry(now, EventBody::IntentReceived { envelope, from: from.clone(), digest });
+    pub(crate) fn received_batch(
+        &mut self,
+        node: &NodeName,
+        verified: &VerifiedIntent,
+        from: &IntentSender,
+    ) -> WriteBatch {
+        let (envelope, digest, now) = (verified.envelope().clone(), verified.digest(), self.clock(node));
+        let entry = self
+            .running_node(node)
+            .boot
+            .log_entry(now, EventBody::IntentReceived { envelope, sender: from.clone(), digest });
         WriteBatch { writes: vec![self.reserve_id(verified)], log_entries: vec![entry] }
     }
 
     /// As [`Self::received_batch`], with the decision: the rule that permits, or the refusal.
     pub(crate) fn decision_batch(
         &mut self,
-        at: &NodeName,
+        node: &NodeName,
         verified: &VerifiedIntent,
-        from: &Origin,
+        from: &IntentSender,
         outcome: Result<&str, &Refusal>,
     ) -> WriteBatch {
         let (tenant, request_id) = request_key(verified);
@@ -41,23 +48,23 @@ impl Cluster {
             summary: String::new(),
             limits: Vec::new(),
         };
-        let (mut batch, now) = (self.received_batch(at, verified, from), self.clock(at));
-        batch.log_entries.push(self.live(at).boot.log_entry(now, decided));
+        let (mut batch, now) = (self.received_batch(node, verified, from), self.clock(node));
+        batch.log_entries.push(self.running_node(node).boot.log_entry(now, decided));
         batch
     }
 
     /// Makes a decision durable; logs the conflict if the store refuses it.
     pub(crate) fn commit_decision(
         &mut self,
-        at: &NodeName,
+        node: &NodeName,
         verified: &VerifiedIntent,
-        from: &Origin,
+        from: &IntentSender,
         batch: WriteBatch,
     ) -> Result<(), Interruption> {
-        let done = self.commit(at, batch);
+        let done = self.commit(node, batch);
         if let Err(Interruption::Refused(conflict)) = &done {
-            let entries = self.decision_batch(at, verified, from, Err(conflict)).log_entries;
-            self.commit(at, WriteBatch { writes: Vec::new(), log_entries: entries })?;
+            let entries = self.decision_batch(node, verified, from, Err(conflict)).log_entries;
+            self.commit(node, WriteBatch { writes: Vec::new(), log_entries: entries })?;
         }
         done
     }
@@ -65,15 +72,15 @@ impl Cluster {
     /// Logs a denial and still reserves the request ID.
     pub(crate) fn log_refusal(
         &mut self,
-        at: &NodeName,
+        node: &NodeName,
         verified: &VerifiedIntent,
-        from: &Origin,
+        from: &IntentSender,
         refusal: &Refusal,
     ) -> Result<(), Interruption> {
         let (tenant, request) = request_key(verified);
-        let mut batch = self.decision_batch(at, verified, from, Err(refusal));
+        let mut batch = self.decision_batch(node, verified, from, Err(refusal));
         batch.writes.push(Write::Refuse { tenant, request, reason: refusal.reason.as_str().into(), at: self.now });
-        self.commit_decision(at, verified, from, batch)
+        self.commit_decision(node, verified, from, batch)
     }
 
     pub(crate) fn reserve_id(&self, verified: &VerifiedIntent) -> Write {
@@ -90,7 +97,7 @@ impl Cluster {
     }
 
     /// The stored result, if the request is done here.
-    pub(crate) fn completed(&self, at: &NodeName, verified: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
-        stored_result(self.journal(at).request_row(&request_key(verified)), verified)
+    pub(crate) fn completed(&self, node: &NodeName, verified: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
+        stored_result(self.journal(node).request_row(&request_key(verified)), verified)
     }
 }

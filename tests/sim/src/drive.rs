@@ -48,24 +48,30 @@ impl Cluster {
     /// Opens a session, and gives it the messages that came before it.
     pub(crate) fn open_inbox(
         &mut self,
-        at: &NodeName,
+        node: &NodeName,
         session: SessionKey,
         members: &Members,
     ) -> Result<InboxHandle, Refusal> {
-        let live = self.live(at);
+        let live = self.running_node(node);
         if live.inboxes.get(&session).and_then(Weak::upgrade).is_some() {
             return Err(Refusal::malformed("session"));
         }
         let inbox = Rc::new(Inbox { session, members: members.clone(), queue: RefCell::default() });
         live.inboxes.insert(session, Rc::downgrade(&inbox));
         for (from, bytes) in live.early_messages.remove(&session).unwrap_or_default() {
-            self.deliver_to_session(at, from, session, Inbound::Message(bytes));
+            self.deliver_to_session(node, from, session, Inbound::Message(bytes));
         }
         Ok(inbox)
     }
 
-    pub(crate) fn deliver_to_session(&mut self, at: &NodeName, from: NodeName, session: SessionKey, inbound: Inbound) {
-        let live = self.live(at);
+    pub(crate) fn deliver_to_session(
+        &mut self,
+        node: &NodeName,
+        from: NodeName,
+        session: SessionKey,
+        inbound: Inbound,
+    ) {
+        let live = self.running_node(node);
         match (live.inboxes.get(&session).and_then(Weak::upgrade), inbound) {
             (Some(inbox), Inbound::Message(_)) if inbox.members.party(&from).is_none() => {}
             (Some(inbox), inbound) => inbox.queue.borrow_mut().push_back((from, inbound)),
@@ -77,22 +83,22 @@ impl Cluster {
     }
 
     /// Counts an interruption of a node's checks of a peer's messages.
-    pub fn count_interruption(&mut self, at: &NodeName, key: &KeyName, peer: &NodeName) {
+    pub fn count_interruption(&mut self, node: &NodeName, key: &KeyName, peer: &NodeName) {
         let count = Write::CheckInterrupted { key: key.clone(), peer: peer.clone(), at: self.now() };
-        self.write(at, WriteBatch { writes: vec![count], log_entries: Vec::new() }).expect("a count never conflicts");
+        self.write(node, WriteBatch { writes: vec![count], log_entries: Vec::new() }).expect("a count never conflicts");
     }
 
     /// Sends a message of a session about `key`, unless the peer is banned for that key.
     pub(crate) fn send_in_session(
         &mut self,
-        at: &NodeName,
+        node: &NodeName,
         to: &NodeName,
         key: &KeyName,
         session: SessionKey,
         bytes: Vec<u8>,
     ) {
-        if !self.enforces_ban_in_session(at, key, to) {
-            self.send(at, to, Body::Session { key: session, bytes });
+        if !self.enforces_ban_in_session(node, key, to) {
+            self.send(node, to, Body::Session { key: session, bytes });
         }
     }
 }
@@ -148,37 +154,37 @@ struct Driver<'a, M> {
 pub(crate) async fn drive(
     host: &SimHost,
     inbox: InboxHandle,
-    start: SignInputs,
+    inputs: SignInputs,
     presigned: Option<Presigned>,
 ) -> Result<SignResult, FailedSession> {
-    let key = start.reserved.permit().subject().intent().key.clone();
-    host.with(|cluster, at| {
-        cluster.history.record_session(at, inbox.session, &start, presigned.as_ref().map(Presigned::binding))
+    let key = inputs.reserved.permit().subject().intent().key.clone();
+    host.with(|cluster, node| {
+        cluster.history.record_session(node, inbox.session, &inputs, presigned.as_ref().map(Presigned::binding))
     });
     let mut rng = host.with(|cluster, _| cluster.session_rng());
-    let (machine, first) = match presigned {
-        Some(presigned) => SignSession::start_presigned(start, presigned),
-        None => SignSession::start(start, &mut rng),
+    let (machine, first_actions) = match presigned {
+        Some(presigned) => SignSession::start_presigned(inputs, presigned),
+        None => SignSession::start(inputs, &mut rng),
     };
-    Driver { host, inbox, key, machine, rng, conflicts: Vec::new() }.finish(first).await
+    Driver { host, inbox, key, machine, rng, conflicts: Vec::new() }.finish(first_actions).await
 }
 
 /// Runs a presigning session to completion.
 pub(crate) async fn drive_presigning(
     host: &SimHost,
     inbox: InboxHandle,
-    start: presign::PresignInputs,
+    inputs: presign::PresignInputs,
 ) -> Result<(), FailedSession> {
-    let key = start.record.name.clone();
+    let key = inputs.record.name.clone();
     host.with(|cluster, _| cluster.history.record_session_key(inbox.session, &key));
     let mut rng = host.with(|cluster, _| cluster.presigning_rng());
-    let (machine, first) = PresignSession::start(start, &mut rng);
-    Driver { host, inbox, key, machine, rng, conflicts: Vec::new() }.finish(first).await
+    let (machine, first_actions) = PresignSession::start(inputs, &mut rng);
+    Driver { host, inbox, key, machine, rng, conflicts: Vec::new() }.finish(first_actions).await
 }
 
 impl<M: Machine> Driver<'_, M> {
-    async fn finish(mut self, first: Actions<M>) -> Result<M::Output, FailedSession> {
-        match self.run(first.into()).await {
+    async fn finish(mut self, first_actions: Actions<M>) -> Result<M::Output, FailedSession> {
+        match self.run(first_actions.into()).await {
             Ok(output) => Ok(output),
             Err(error) => Err(self.end(&error).await),
         }
@@ -189,11 +195,11 @@ impl<M: Machine> Driver<'_, M> {
         loop {
             let action = actions.pop_front();
             if !matches!(action, Some(Action::Done(_))) {
-                host.with(|cluster, at| self.check_bans(cluster, at))?;
+                host.with(|cluster, node| self.check_bans(cluster, node))?;
             }
             match action {
                 Some(Action::Send { to, bytes }) => {
-                    host.with(|cluster, at| cluster.send_in_session(at, &to, &self.key, session, bytes));
+                    host.with(|cluster, node| cluster.send_in_session(node, &to, &self.key, session, bytes));
                 }
                 Some(Action::Persist { id, mut batch }) => {
                     if batch.writes.iter().any(|write| matches!(write, Write::Vote { .. })) {
@@ -205,7 +211,9 @@ impl<M: Machine> Driver<'_, M> {
                 Some(Action::RequestVotes { voters, envelope, approvals, body }) => {
                     let (envelope, verdicts, body) = (Arc::from(envelope), Arc::new(approvals), Arc::new(body));
                     let request = Body::Vote { key: session, envelope, verdicts, body };
-                    host.with(|cluster, at| voters.iter().for_each(|voter| cluster.send(at, voter, request.clone())));
+                    host.with(|cluster, node| {
+                        voters.iter().for_each(|voter| cluster.send(node, voter, request.clone()))
+                    });
                 }
                 Some(Action::Seal(_)) => panic!("a signing session seals nothing"),
                 Some(Action::Done(result)) => return Ok(result),
@@ -218,15 +226,16 @@ impl<M: Machine> Driver<'_, M> {
         self.machine.on_event(event, self.host.now(), &mut self.rng)
     }
 
-    fn check_bans(&self, cluster: &Cluster, at: &NodeName) -> Result<(), SessionError> {
-        let banned = self.inbox.members.others().find(|(_, peer)| cluster.enforces_ban_in_session(at, &self.key, peer));
+    fn check_bans(&self, cluster: &Cluster, node: &NodeName) -> Result<(), SessionError> {
+        let banned =
+            self.inbox.members.others().find(|(_, peer)| cluster.enforces_ban_in_session(node, &self.key, peer));
         banned.map_or(Ok(()), |(_, peer)| Err(SessionError::Banned { peer: peer.clone() }))
     }
 
     /// Waits for a member's message or a voter's answer, and gives it to the machine.
     async fn receive(&mut self) -> Result<Actions<M>, SessionError> {
-        let next = |cluster: &mut Cluster, at: &NodeName| {
-            self.check_bans(cluster, at).map(|()| self.inbox.queue.borrow_mut().pop_front()).transpose()
+        let next = |cluster: &mut Cluster, node: &NodeName| {
+            self.check_bans(cluster, node).map(|()| self.inbox.queue.borrow_mut().pop_front()).transpose()
         };
         match self.host.until_or_timeout(next).await.transpose()? {
             Some((from, Inbound::Message(bytes))) => self.handle(Event::Message { from: &from, bytes: &bytes }),
@@ -240,7 +249,8 @@ impl<M: Machine> Driver<'_, M> {
             None => {
                 let ((stage, missing), are_voters) = self.machine.wait_state();
                 if are_voters {
-                    self.host.with(|cluster, at| cluster.live(at).unreachable.extend(missing.iter().cloned()));
+                    self.host
+                        .with(|cluster, node| cluster.running_node(node).unreachable.extend(missing.iter().cloned()));
                 }
                 Err(SessionError::Silent { missing, stage })
             }
@@ -251,13 +261,13 @@ impl<M: Machine> Driver<'_, M> {
     async fn end(self, error: &SessionError) -> FailedSession {
         let Self { host, inbox, key, machine, conflicts, .. } = self;
         let failure = machine.end(error, host.now());
-        host.with(|cluster, at| cluster.history.record_failure(at, error, &failure));
+        host.with(|cluster, node| cluster.history.record_failure(node, error, &failure));
         let others = inbox.members.others().map(|(_, peer)| peer.clone()).collect();
         let exit = SimExit { host: host.clone(), inbox, key, abort: SignSession::abort_message(&failure) };
         let ending = session::end(exit, failure, others, conflicts);
         let outcome = Rc::new(Cell::new(None));
         let sender = outcome.clone();
-        host.with(|cluster, at| cluster.spawn(at, async move |_| sender.set(Some(ending.await))));
+        host.with(|cluster, node| cluster.spawn(node, async move |_| sender.set(Some(ending.await))));
         host.until(|_, _| outcome.take()).await
     }
 }
@@ -272,7 +282,7 @@ struct SimExit {
 
 impl SessionExit for SimExit {
     fn ban(&self, ban: BanRow) {
-        self.host.with(|cluster, at| cluster.live(at).bans.insert((ban.key, ban.peer)));
+        self.host.with(|cluster, node| cluster.running_node(node).bans.insert((ban.key, ban.peer)));
     }
 
     async fn commit_last(&mut self, mut batch: WriteBatch) -> Result<(), Refusal> {
@@ -286,7 +296,7 @@ impl SessionExit for SimExit {
 
     fn send_abort(&self, to: &NodeName) {
         self.host
-            .with(|cluster, at| cluster.send_in_session(at, to, &self.key, self.inbox.session, self.abort.clone()));
+            .with(|cluster, node| cluster.send_in_session(node, to, &self.key, self.inbox.session, self.abort.clone()));
     }
 }
 
@@ -300,5 +310,5 @@ pub(crate) fn write_ban(host: &SimHost, ban: BanRow, check: Option<Digest>) {
         }
         host.sleep().await;
     };
-    host.with(|cluster, at| cluster.spawn(at, write));
+    host.with(|cluster, node| cluster.spawn(node, write));
 }

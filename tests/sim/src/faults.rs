@@ -7,8 +7,8 @@ use tally_domain::NodeName;
 
 impl Cluster {
     /// Sets a node's clock ahead for its decisions.
-    pub fn set_clock_ahead(&mut self, at: &NodeName, ms: u64) {
-        self.skew_ms.insert(at.clone(), ms);
+    pub fn set_clock_ahead(&mut self, node: &NodeName, ms: u64) {
+        self.skew_ms.insert(node.clone(), ms);
     }
 }
 

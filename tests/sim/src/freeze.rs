@@ -8,7 +8,7 @@ use crate::packet::Body;
 use rand::RngExt as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
@@ -18,9 +18,9 @@ use tally_signer::admit::{self, VerifiedIntent};
 use tally_signer::freeze::{SignedFreeze, admit_freeze, admit_unfreeze, unfreeze_batch};
 
 impl Cluster {
-    /// A client will ask `at` for a freeze at some moment, once it is up.
-    pub fn freeze(&mut self, at: &NodeName, envelope: &Envelope) {
-        self.pending_freezes.push((at.clone(), envelope.clone()));
+    /// A client will ask `node` for a freeze at some moment, once it is up.
+    pub fn freeze(&mut self, node: &NodeName, envelope: &Envelope) {
+        self.pending_freezes.push((node.clone(), envelope.clone()));
     }
 
     /// Decides at random whether a freeze happens now.
@@ -30,55 +30,55 @@ impl Cluster {
             return false;
         }
         let which = self.rng.random_range(0..self.pending_freezes.len());
-        let (at, envelope) = self.pending_freezes[which].clone();
-        if self.is_up(&at) {
+        let (node, envelope) = self.pending_freezes[which].clone();
+        if self.is_up(&node) {
             self.pending_freezes.swap_remove(which);
-            self.freeze_now(&at, &envelope);
+            self.freeze_now(&node, &envelope);
         }
         true
     }
 
-    fn freeze_now(&mut self, at: &NodeName, envelope: &Envelope) {
+    fn freeze_now(&mut self, node: &NodeName, envelope: &Envelope) {
         let verified = admit::verify_intent(&self.world.bundle, envelope.clone()).expect("clients are honest");
         let tenant = verified.intent().tenant.clone();
-        let permit = admit_freeze(verified.clone(), Some(&tenant), at, &self.world.bundle, self.now);
+        let permit = admit_freeze(verified.clone(), Some(&tenant), node, &self.world.bundle, self.now);
         let permit = permit.expect("permitted").start_uncharged().expect("no limit");
         let rule = permit.rule().to_owned();
-        let mut batch = self.permit_batch(at, &verified, &rule);
+        let mut batch = self.permit_batch(node, &verified, &rule);
         let (id, now) = (FreezeId(self.rng.random()), self.now);
-        let boot = self.live(at).boot.clone();
+        let boot = self.running_node(node).boot.clone();
         let frozen = permit.freeze(id, &boot, now);
         let WriteBatch { writes, log_entries: entries } = frozen.batch(&boot, now);
         batch.writes.extend(writes);
         batch.log_entries.extend(entries);
-        if self.commit(at, batch).is_ok() {
+        if self.commit(node, batch).is_ok() {
             self.history.record_freeze();
-            self.gossip(at, &Body::Freeze { message: Arc::new(frozen.message) });
+            self.gossip(node, &Body::Freeze { message: Arc::new(frozen.message) });
         }
     }
 
     /// Returns the write batch that reserves a request's ID and logs its permit.
-    fn permit_batch(&mut self, at: &NodeName, verified: &VerifiedIntent, rule: &str) -> WriteBatch {
-        let origin = Origin::Client(verified.intent().client.clone());
-        self.decision_batch(at, verified, &origin, Ok(rule))
+    fn permit_batch(&mut self, node: &NodeName, verified: &VerifiedIntent, rule: &str) -> WriteBatch {
+        let origin = IntentSender::Client(verified.intent().client.clone());
+        self.decision_batch(node, verified, &origin, Ok(rule))
     }
 
     /// A node receives a freeze from any other node.
-    pub(crate) fn receive_freeze(&mut self, at: &NodeName, message: &SignedMessage) {
+    pub(crate) fn receive_freeze(&mut self, node: &NodeName, message: &SignedMessage) {
         let Ok((by, freeze)) = Freeze::verify(message, self.world.bundle.roster()) else { return };
-        let frozen = SignedFreeze { by, freeze, message: message.clone() };
-        if !self.nodes[at].journal.freezes().contains(&frozen.name()) {
-            let (boot, now) = (self.live(at).boot.clone(), self.now);
+        let frozen = SignedFreeze { imposed_by: by, freeze, message: message.clone() };
+        if !self.nodes[node].journal.freezes().contains(&frozen.name()) {
+            let (boot, now) = (self.running_node(node).boot.clone(), self.now);
             // If the write fails, the freeze is announced again.
-            let _ = self.commit(at, frozen.batch(&boot, now));
+            let _ = self.commit(node, frozen.batch(&boot, now));
         }
     }
 
     /// A node receives an unfreeze certificate.
-    pub(crate) fn receive_unfreeze(&mut self, at: &NodeName, certificate: &UnfreezeCertificate) {
+    pub(crate) fn receive_unfreeze(&mut self, node: &NodeName, certificate: &UnfreezeCertificate) {
         let Ok(unfreeze) = certificate.verify(self.world.bundle.roster()) else { return };
-        let (boot, now) = (self.live(at).boot.clone(), self.now);
-        let _ = self.commit(at, unfreeze_batch(&unfreeze, certificate, &boot, now));
+        let (boot, now) = (self.running_node(node).boot.clone(), self.now);
+        let _ = self.commit(node, unfreeze_batch(&unfreeze, certificate, &boot, now));
     }
 
     /// Stops all faults and delivers every freeze to every node. Returns the freezes.
@@ -103,15 +103,15 @@ impl Cluster {
         let verified = admit::verify_intent(&self.world.bundle, envelope.clone()).expect("clients are honest");
         let tenant: Tenant = request_key(&verified).0;
         let mut messages = Vec::new();
-        for at in by {
-            let known = self.nodes[at].journal.freezes().clone();
-            let permit = admit_unfreeze(verified.clone(), Some(&tenant), &known, at, &self.world.bundle, self.now);
+        for node in by {
+            let known = self.nodes[node].journal.freezes().clone();
+            let permit = admit_unfreeze(verified.clone(), Some(&tenant), &known, node, &self.world.bundle, self.now);
             let permit = permit.expect("permitted, and known to all").start_uncharged().expect("no limit");
-            let permit_batch = self.permit_batch(at, &verified, permit.rule());
-            let (boot, now) = (self.live(at).boot.clone(), self.now);
+            let permit_batch = self.permit_batch(node, &verified, permit.rule());
+            let (boot, now) = (self.running_node(node).boot.clone(), self.now);
             let (message, vote_batch) = permit.sign_vote(&boot, now);
             for batch in [permit_batch, vote_batch] {
-                assert!(!matches!(self.commit(at, batch), Err(Interruption::Crashed)), "no faults");
+                assert!(!matches!(self.commit(node, batch), Err(Interruption::Crashed)), "no faults");
             }
             messages.push(message);
         }

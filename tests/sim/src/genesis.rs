@@ -1,6 +1,6 @@
 //! The beginning of every run: nodes that have made a key together, in real key generation sessions.
 
-use crate::byzantine::{read, round_of};
+use crate::byzantine::{message_round, read};
 use crate::journal::Journal;
 use crate::node::next_incarnation;
 use crate::world::{START_OF_TIME, World};
@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use tally_audit::event::{EventBody, Origin};
+use tally_audit::event::{EventBody, IntentSender};
 use tally_domain::{NodeName, PartyIndex, Refusal, Scheme, Threshold};
 use tally_ports::store::{ReserveId, Write, WriteBatch};
 use tally_signer::admit;
@@ -141,8 +141,8 @@ impl KeygenRun {
     /// Delivers messages until none is under way.
     fn deliver_all(&mut self) {
         while !self.packets.is_empty() {
-            let at = self.rng.random_range(0..self.packets.len());
-            let Packet { from, to, bytes } = self.packets.swap_remove(at);
+            let index = self.rng.random_range(0..self.packets.len());
+            let Packet { from, to, bytes } = self.packets.swap_remove(index);
             let session = self.sessions.get_mut(&to).expect("a participant");
             let event = Event::Message { from: &from, bytes: &bytes };
             let actions = session.handle(event, START_OF_TIME, &mut self.rng).expect("an honest message");
@@ -190,9 +190,9 @@ impl KeygenRun {
     /// Whether the message is dropped because its sender has fallen silent.
     fn is_withheld(&self, from: &NodeName, bytes: &[u8]) -> bool {
         let Some(silence) = self.silence.as_ref().filter(|silence| silence.node == *from) else { return false };
-        let at = read(bytes).as_ref().and_then(round_of);
-        match (at, silence.round) {
-            (Some(at), Some(round)) => at >= round,
+        let message_round_number = read(bytes).as_ref().and_then(message_round);
+        match (message_round_number, silence.round) {
+            (Some(message_round_number), Some(round)) => message_round_number >= round,
             (None, _) => true,
             (Some(_), None) => false,
         }
@@ -205,8 +205,8 @@ impl KeygenRun {
         self.boots.insert(name.clone(), boot.clone());
         let signers = &self.world.names[..self.world.signers];
         let threshold = Threshold::new(t, signers.len().try_into().expect("few nodes")).expect("a threshold");
-        let verified =
-            admit::verify_intent(&self.world.bundle, self.world.key(scheme, threshold)).expect("an honest intent");
+        let verified = admit::verify_intent(&self.world.bundle, self.world.create_key_request(scheme, threshold))
+            .expect("an honest intent");
         let permit = admit::admit_create(verified, None, &Freezes::default(), name, &self.world.bundle, START_OF_TIME)
             .and_then(Permit::start_uncharged)
             .expect("a permitted key");
@@ -238,19 +238,19 @@ impl KeygenRun {
         journal.commit(WriteBatch { writes: vec![pending, active], log_entries: Vec::new() }).expect("a free name");
     }
 
-    fn run_actions(&mut self, at: &NodeName, actions: Vec<Action<CreatedKey>>) {
+    fn run_actions(&mut self, node: &NodeName, actions: Vec<Action<CreatedKey>>) {
         let mut actions = VecDeque::from(actions);
         while let Some(action) = actions.pop_front() {
             if let Action::Send { bytes, .. } = &action
-                && self.is_withheld(at, bytes)
+                && self.is_withheld(node, bytes)
             {
                 continue;
             }
-            let session = self.sessions.get_mut(at).expect("a participant");
+            let session = self.sessions.get_mut(node).expect("a participant");
             match action {
-                Action::Send { to, bytes } => self.packets.push(Packet { from: at.clone(), to, bytes }),
+                Action::Send { to, bytes } => self.packets.push(Packet { from: node.clone(), to, bytes }),
                 Action::Persist { id, batch } => {
-                    self.journals.get_mut(at).expect("a node").commit(batch).expect("a valid write batch");
+                    self.journals.get_mut(node).expect("a node").commit(batch).expect("a valid write batch");
                     let event = Event::Persisted(id);
                     actions.extend(session.handle(event, START_OF_TIME, &mut self.rng).expect("no trouble"));
                 }
@@ -260,7 +260,7 @@ impl KeygenRun {
                 }
                 Action::RequestVotes { .. } => panic!("key generation is not charged to a limit"),
                 Action::Done(created) => {
-                    self.created.insert(at.clone(), created);
+                    self.created.insert(node.clone(), created);
                 }
             }
         }
@@ -280,7 +280,7 @@ pub(crate) fn reserve_id(permit: &Permit<impl tally_signer::request::Operation>,
     };
     let received = EventBody::IntentReceived {
         envelope: verified.envelope().clone(),
-        from: Origin::Client(intent.client.clone()),
+        sender: IntentSender::Client(intent.client.clone()),
         digest: verified.digest(),
     };
     let decided = EventBody::Decided {

@@ -81,11 +81,11 @@ impl Cluster {
     }
 
     /// Commits a write batch to a node's journal.
-    pub(crate) fn write(&mut self, at: &NodeName, mut batch: WriteBatch) -> Result<(), Conflict> {
+    pub(crate) fn write(&mut self, this_node: &NodeName, mut batch: WriteBatch) -> Result<(), Conflict> {
         if self.disabled_guard == Some(Guard::InheritedAttempts) {
             self.mishandle_inherited_attempts(&mut batch);
         }
-        let node = self.nodes.get_mut(at).expect("a node");
+        let node = self.nodes.get_mut(this_node).expect("a node");
         match self.disabled_guard {
             Some(Guard::ConflictCheck) => {
                 match node
@@ -117,8 +117,12 @@ impl Cluster {
     }
 
     /// The attempts at a request that a node finds on its disk.
-    pub(crate) fn read_attempts(&self, at: &NodeName, request: &RequestKey) -> Vec<AttemptRow> {
-        if self.disabled_guard == Some(Guard::SingleVote) { Vec::new() } else { self.journal(at).attempts(request) }
+    pub(crate) fn read_attempts(&self, this_node: &NodeName, request: &RequestKey) -> Vec<AttemptRow> {
+        if self.disabled_guard == Some(Guard::SingleVote) {
+            Vec::new()
+        } else {
+            self.journal(this_node).attempts(request)
+        }
     }
 
     /// The generator from which a session draws its one-time material.
@@ -137,17 +141,17 @@ impl Cluster {
     }
 
     /// Whether a node checks reservations against those that it has voted for or holds.
-    pub(crate) fn checks_reservations(&self, at: &NodeName) -> bool {
-        self.disabled_guard != Some(Guard::ConflictCheck) && !self.votes_for_all(at)
+    pub(crate) fn checks_reservations(&self, this_node: &NodeName) -> bool {
+        self.disabled_guard != Some(Guard::ConflictCheck) && !self.votes_for_all(this_node)
     }
 
     /// Whether a node keeps a peer out of new sessions with a key.
-    pub(crate) fn enforces_ban(&self, at: &NodeName, key: &KeyName, peer: &NodeName) -> bool {
-        self.disabled_guard != Some(Guard::Ban) && self.nodes[at].has_banned(key, peer)
+    pub(crate) fn enforces_ban(&self, this_node: &NodeName, key: &KeyName, peer: &NodeName) -> bool {
+        self.disabled_guard != Some(Guard::Ban) && self.nodes[this_node].has_banned(key, peer)
     }
 
     /// As [`Self::enforces_ban`], for sessions that are open.
-    pub(crate) fn enforces_ban_in_session(&self, at: &NodeName, key: &KeyName, peer: &NodeName) -> bool {
-        !self.faults.lax_bans && self.enforces_ban(at, key, peer)
+    pub(crate) fn enforces_ban_in_session(&self, this_node: &NodeName, key: &KeyName, peer: &NodeName) -> bool {
+        !self.faults.lax_bans && self.enforces_ban(this_node, key, peer)
     }
 }

@@ -39,13 +39,13 @@ fn hashes(journal: &Journal) -> Vec<Digest> {
     journal.entries().iter().map(|entry| leaf_hash(entry)).collect()
 }
 
-fn at(size: u64) -> usize {
+fn to_index(size: u64) -> usize {
     usize::try_from(size).expect("a short log")
 }
 
 impl Cluster {
     /// A copy of a node's disk as it is now.
-    pub fn copy_of(&self, name: &NodeName) -> Journal {
+    pub fn copy_disk(&self, name: &NodeName) -> Journal {
         self.nodes[name].journal.clone()
     }
 
@@ -80,28 +80,30 @@ impl Cluster {
             )
     }
 
-    /// Whether `at` takes messages of `from`: it may take part itself, and has not fenced `from`.
-    pub(crate) fn accepts_from(&self, at: &NodeName, from: &NodeName) -> bool {
-        self.may_take_part(at) && !self.has_fenced(at, from)
+    /// Whether `node` takes messages of `from`: it may take part itself, and has not fenced `from`.
+    pub(crate) fn accepts_from(&self, node: &NodeName, from: &NodeName) -> bool {
+        self.may_take_part(node) && !self.has_fenced(node, from)
     }
 
-    pub(crate) fn has_fenced(&self, at: &NodeName, peer: &NodeName) -> bool {
-        self.journal(at).peers.get(peer).and_then(|peer_state| peer_state.head).is_some_and(|head| head.fenced)
+    pub(crate) fn has_fenced(&self, node: &NodeName, peer: &NodeName) -> bool {
+        self.journal(node).peers.get(peer).and_then(|peer_state| peer_state.head).is_some_and(|head| head.fenced)
     }
 
     /// Votes, partial signatures and results carry the sender's last audit log entry. Here it reaches the receiver
     /// immediately.
     pub(crate) fn send_last_entry(&mut self, from: &NodeName, to: &NodeName, body: &Body) {
         let carries_entry = match body {
-            Body::Propose { request, .. } => {
-                request.proposal.pooled.as_ref().is_some_and(|pooled| pooled.offer.is_some())
-            }
+            Body::Propose { request, .. } => request
+                .proposal
+                .pooled_presignature
+                .as_ref()
+                .is_some_and(|pooled| pooled.direct_signing_offer.is_some()),
             Body::ProposeReply { response, .. } => matches!(response, Ok(ProposalResponse::Signed(_))),
             Body::Session { .. } | Body::VoteReply { .. } | Body::RecoverReply { .. } | Body::Complete { .. } => true,
             _ => false,
         };
         let Some(live) =
-            self.nodes[from].live.as_ref().filter(|_| self.heartbeats_enabled && carries_entry && self.is_up(to))
+            self.nodes[from].running.as_ref().filter(|_| self.heartbeats_enabled && carries_entry && self.is_up(to))
         else {
             return;
         };
@@ -112,15 +114,15 @@ impl Cluster {
         self.peer_state(to, from).record.signed.entry = Some(entry);
     }
 
-    fn peer_state(&mut self, at: &NodeName, peer: &NodeName) -> &mut PeerState {
-        self.nodes.get_mut(at).expect("a node").journal.peers.entry(peer.clone()).or_default()
+    fn peer_state(&mut self, node: &NodeName, peer: &NodeName) -> &mut PeerState {
+        self.nodes.get_mut(node).expect("a node").journal.peers.entry(peer.clone()).or_default()
     }
 
     /// Simulates one heartbeat, including the signatures that the receiver sends back.
     fn send_heartbeat(&mut self, from: &NodeName, to: &NodeName) {
         let world = self.world.clone();
         let roster = world.bundle.roster();
-        let boot = self.live(from).boot.clone();
+        let boot = self.running_node(from).boot.clone();
         let cert = BootCert::verify(boot.cert(), roster).expect("an own certificate");
         let log = hashes(self.journal(from));
         let (current, note) = checkpoint(self, from, self.journal(from).entries());
@@ -130,7 +132,7 @@ impl Cluster {
             from: known_size,
             hashes: consistency_proof(&log, known_size).expect("a size that the log has"),
         };
-        let heartbeat = HeartbeatContent { cert: &cert, earlier: &[], log: &current, proof: Some(&proof) };
+        let heartbeat = HeartbeatContent { cert: &cert, earlier_starts: &[], log: &current, proof: Some(&proof) };
         let verdict = peer_state.record.evaluate(roster, peer_state.last, peer_state.head.as_ref(), &heartbeat);
         let stored = self.peer_state(to, from);
         match verdict {
@@ -148,8 +150,8 @@ impl Cluster {
         let sender_state = CurrentState {
             start: boot.start(),
             size: current.size,
-            entry: signed.entry.as_ref().and_then(|(_, entry)| log.get(at(entry.index)).copied()),
-            root: signed.log.as_ref().and_then(|signed| log.get(..at(signed.size)).map(root)),
+            entry: signed.entry.as_ref().and_then(|(_, entry)| log.get(to_index(entry.index)).copied()),
+            root: signed.log.as_ref().and_then(|signed| log.get(..to_index(signed.size)).map(root)),
         };
         if find_lost_state(&signed, &sender_state).is_some() {
             self.peer_state(from, to).record.has_seen_lost_state = true;

@@ -17,7 +17,7 @@ use tally_domain::reservation::Claimant;
 use tally_domain::vote::{QuorumCertificate, VOTE_TYPE, VoteBody};
 use tally_domain::{Attempt, BucketReservation, Digest, Intent, KeyName, NodeName, Refusal, UnixMillis};
 use tally_ports::store::{Conflict, Write, WriteBatch};
-use tally_signer::approval::envelope_of;
+use tally_signer::approval::decode_verdict;
 use tally_signer::member::{ProposalResponse, VoteOutcome};
 use tally_signer::recovery::{AttemptOutcome, AttemptReport};
 use tally_signer::session::Failure;
@@ -44,7 +44,7 @@ const HEADER_BYTES: usize = 34;
 type NodeAttempt = (NodeName, RequestKey, Attempt);
 
 /// Names a node's part of a presignature that was made ahead of time.
-fn part_of(node: &NodeName, presignature: Digest) -> Digest {
+fn presignature_part_id(node: &NodeName, presignature: Digest) -> Digest {
     Digest::of(&[node.as_str().as_bytes(), &presignature.0].concat())
 }
 
@@ -64,7 +64,7 @@ pub struct History {
     /// The digest of each node's last protocol message in each session, which shows its one-time material.
     materials: BTreeMap<(NodeName, SessionKey), Digest>,
     /// The partial signature made from each piece of one-time material.
-    used: BTreeMap<Digest, Vec<u8>>,
+    partial_by_material: BTreeMap<Digest, Vec<u8>>,
     /// The key of each session.
     keys: BTreeMap<SessionKey, KeyName>,
     /// Releases of limited requests that honest nodes have made durable.
@@ -73,7 +73,7 @@ pub struct History {
 
 /// The release of a partial signature for a charged request: its time, the reservation's claimant and the units.
 pub(crate) struct ChargedRelease {
-    pub(crate) at: UnixMillis,
+    pub(crate) released_at: UnixMillis,
     pub(crate) claimant: Claimant,
     pub(crate) units: u128,
 }
@@ -89,7 +89,7 @@ impl History {
             abandonments: BTreeSet::new(),
             session_attempts: BTreeMap::new(),
             materials: BTreeMap::new(),
-            used: BTreeMap::new(),
+            partial_by_material: BTreeMap::new(),
             keys: BTreeMap::new(),
             releases: Vec::new(),
         }
@@ -101,17 +101,17 @@ impl History {
 
     /// Records a write that the store refused. A race with another request, an approver, a freeze or a roster change
     /// explains some conflicts. The node's own checks should prevent all others.
-    pub(crate) fn record_conflict(&mut self, at: &NodeName, conflict: &Conflict) {
+    pub(crate) fn record_conflict(&mut self, this_node: &NodeName, conflict: &Conflict) {
         use Conflict::{Frozen, OtherBundle, Rejected, RequestDigest, Reservation, Syncing};
         if !matches!(conflict, RequestDigest | Reservation { .. } | Rejected(_) | Frozen(..) | OtherBundle | Syncing) {
-            self.record_violation(format!("{at} attempted a write that its store must reject: {conflict}"));
+            self.record_violation(format!("{this_node} attempted a write that its store must reject: {conflict}"));
         }
     }
 
-    pub(crate) fn record_failure(&mut self, at: &NodeName, error: &dyn std::fmt::Debug, failure: &Failure) {
+    pub(crate) fn record_failure(&mut self, this_node: &NodeName, error: &dyn std::fmt::Debug, failure: &Failure) {
         self.count("failed session");
         self.failures.push(FailureRecord {
-            node: at.clone(),
+            node: this_node.clone(),
             error: format!("{error:?}"),
             refusal: failure.refusal.clone(),
             culprits: failure.culprits.clone(),
@@ -150,7 +150,12 @@ impl History {
             }
             Body::Propose { request, .. } => {
                 self.count("proposal");
-                if let Some(offer) = request.proposal.pooled.as_ref().and_then(|pooled| pooled.offer.as_ref()) {
+                if let Some(offer) = request
+                    .proposal
+                    .pooled_presignature
+                    .as_ref()
+                    .and_then(|pooled| pooled.direct_signing_offer.as_ref())
+                {
                     self.check_vote(from, node, &offer.vote.encode_to_vec());
                 }
             }
@@ -158,7 +163,7 @@ impl History {
                 self.count("direct reply");
                 let vote = self.check_vote(from, node, &reply.offer.vote.encode_to_vec());
                 self.check_partial((from.clone(), (vote.tenant, vote.request_id), vote.attempt), node, &reply.partial);
-                self.check_used_once(from, part_of(from, vote.nonce_binding), reply.partial.clone());
+                self.check_used_once(from, presignature_part_id(from, vote.nonce_binding), reply.partial.clone());
             }
             Body::ProposeReply { response: Ok(ProposalResponse::PresignatureMissing), .. } => {
                 self.count("presignature missing")
@@ -188,17 +193,18 @@ impl History {
     /// A signing session begins at a node, with a presignature from its pool or without.
     pub(crate) fn record_session(
         &mut self,
-        at: &NodeName,
+        this_node: &NodeName,
         session: SessionKey,
-        start: &SignInputs,
+        inputs: &SignInputs,
         presignature: Option<Digest>,
     ) {
-        let verified = start.reserved.permit().subject().verified();
+        let verified = inputs.reserved.permit().subject().verified();
         self.record_session_key(session, &verified.intent().key);
-        self.session_attempts.insert((at.clone(), session), (at.clone(), request_key(verified), start.attempt));
+        self.session_attempts
+            .insert((this_node.clone(), session), (this_node.clone(), request_key(verified), inputs.attempt));
         if let Some(presignature) = presignature {
             self.count("session with a presignature");
-            self.materials.insert((at.clone(), session), part_of(at, presignature));
+            self.materials.insert((this_node.clone(), session), presignature_part_id(this_node, presignature));
         }
     }
 
@@ -237,7 +243,7 @@ impl History {
         self.count("verdict gossip");
         let intent = Intent::read_unverified(request).expect("an honest intent");
         let rows = node.journal.verdicts(&(intent.tenant, intent.request_id));
-        let known: Vec<_> = rows.iter().filter_map(envelope_of).collect();
+        let known: Vec<_> = rows.iter().filter_map(decode_verdict).collect();
         if verdicts.iter().any(|message| !known.contains(message)) {
             self.record_violation(format!("{from} gossips an approver's verdict that it has not stored"));
         }
@@ -256,7 +262,7 @@ impl History {
             self.record_violation(format!("{from} votes or releases though {approver} has rejected it"));
         }
         let rows = node.journal.verdicts(request);
-        let verdicts: Vec<_> = rows.iter().filter_map(envelope_of).collect();
+        let verdicts: Vec<_> = rows.iter().filter_map(decode_verdict).collect();
         if !has_enough_approvals(reserved.intent_digest, verdicts.iter()) {
             self.record_violation(format!("{from} votes or releases with too few approvals"));
         }
@@ -271,7 +277,7 @@ impl History {
     }
 
     /// The releases in a write batch that are charged to the limit.
-    pub(crate) fn releases_in(&self, batch: &WriteBatch, at: UnixMillis) -> Vec<ChargedRelease> {
+    pub(crate) fn releases_in(&self, batch: &WriteBatch, released_at: UnixMillis) -> Vec<ChargedRelease> {
         let spent = |write: &Write| {
             let Write::Release { certificate, .. } = write else { return None };
             let certificate = QuorumCertificate::decode(certificate.as_slice()).expect("an own certificate");
@@ -282,7 +288,7 @@ impl History {
                 .verify_with_history(|past_roster| certificate.open(past_roster))
                 .expect("an own certificate");
             let units = body.reservations.as_ref()?.buckets().iter().map(BucketReservation::amount).sum();
-            Some(ChargedRelease { at, claimant: body.claimant(), units })
+            Some(ChargedRelease { released_at, claimant: body.claimant(), units })
         };
         batch.writes.iter().filter_map(spent).collect()
     }
@@ -296,7 +302,7 @@ impl History {
     pub(crate) fn verify_limit(&mut self) {
         let Some(Limit { max, window_ms }) = self.world.limit else { return };
         let within = |from: UnixMillis| -> u128 {
-            let inside = self.releases.iter().filter(|r| (from..from.plus(window_ms)).contains(&r.at));
+            let inside = self.releases.iter().filter(|r| (from..from.plus(window_ms)).contains(&r.released_at));
             // Of several releases for one effect that happens only once, the largest counts.
             let mut most: BTreeMap<_, u128> = BTreeMap::new();
             inside.for_each(|r| {
@@ -305,7 +311,7 @@ impl History {
             });
             most.values().sum()
         };
-        let most = self.releases.iter().map(|r| within(r.at)).max().unwrap_or(0);
+        let most = self.releases.iter().map(|r| within(r.released_at)).max().unwrap_or(0);
         if most > max {
             self.record_violation(format!("I5: {most} of {max} within one window"));
         }
@@ -362,7 +368,7 @@ impl History {
     /// I3: one-time material yields only one partial signature. Quorum certificates cannot reveal a second use, because
     /// a vote binds the material together with its session.
     fn check_used_once(&mut self, from: &NodeName, material: Digest, partial: Vec<u8>) {
-        if *self.used.entry(material).or_insert_with(|| partial.clone()) != partial {
+        if *self.partial_by_material.entry(material).or_insert_with(|| partial.clone()) != partial {
             self.record_violation(format!("I3: {from} released two partials from the same one-time material"));
         }
     }

@@ -9,7 +9,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, RngExt as _, SeedableRng as _};
 use std::rc::Rc;
 use std::sync::Arc;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::KeyRecord;
 use tally_domain::reservation::BucketLedger;
@@ -29,7 +29,7 @@ use tally_signer::reservations::holds::Holds;
 use tally_signer::session::{Failure, Members};
 use tally_signer::veto::while_bundle_active;
 
-fn request_key_of(intent: &Intent) -> RequestKey {
+fn intent_request_key(intent: &Intent) -> RequestKey {
     (intent.tenant.clone(), intent.request_id)
 }
 
@@ -42,7 +42,7 @@ impl Host for SimHost {
     }
 
     fn now(&self) -> UnixMillis {
-        self.with(|cluster, at| cluster.clock(at))
+        self.with(|cluster, node| cluster.clock(node))
     }
 
     fn rng(&self) -> impl Rng {
@@ -56,23 +56,24 @@ impl Host for SimHost {
     }
 
     fn bundle(&self) -> Arc<Bundle> {
-        self.with(|cluster, at| cluster.bundle_at(at))
+        self.with(|cluster, node| cluster.bundle_at(node))
     }
 
     fn freezes(&self) -> Arc<Freezes> {
-        self.with(|cluster, at| Arc::new(cluster.journal(at).freezes().clone()))
+        self.with(|cluster, node| Arc::new(cluster.journal(node).freezes().clone()))
     }
 
     fn key(&self, name: &KeyName) -> Option<KeyWithState> {
-        self.with(|cluster, at| cluster.live(at).key(name)).map(|held| (held.record, held.state))
+        self.with(|cluster, node| cluster.running_node(node).key(name))
+            .map(|loaded_key| (loaded_key.record, loaded_key.state))
     }
 
     async fn share(&self, record: &KeyRecord) -> Result<Arc<KeyShare>, Refusal> {
-        Ok(self.with(|cluster, at| cluster.live(at).key(&record.name)?.share).ok_or(Reason::NoShare)?)
+        Ok(self.with(|cluster, node| cluster.running_node(node).key(&record.name)?.share).ok_or(Reason::NoShare)?)
     }
 
     fn pool(&self) -> Arc<Pool> {
-        self.with(|cluster, at| cluster.live(at).pool.clone())
+        self.with(|cluster, node| cluster.running_node(node).pool.clone())
     }
 
     async fn compute<T>(&self, work: impl FnOnce() -> T) -> Result<T, Refusal> {
@@ -83,9 +84,9 @@ impl Host for SimHost {
     }
 
     fn note_failure(&self, failure: &Failure) {
-        self.with(|cluster, at| {
-            cluster.live(at).bans.extend(failure.ban().map(|ban| (ban.key, ban.peer)));
-            cluster.history.record_failure(at, &"direct", failure);
+        self.with(|cluster, node| {
+            cluster.running_node(node).bans.extend(failure.ban().map(|ban| (ban.key, ban.peer)));
+            cluster.history.record_failure(node, &"direct", failure);
         });
     }
 
@@ -94,15 +95,15 @@ impl Host for SimHost {
     }
 
     fn is_banned(&self, key: &KeyName, peer: &NodeName) -> bool {
-        self.with(|cluster, at| cluster.enforces_ban(at, key, peer))
+        self.with(|cluster, node| cluster.enforces_ban(node, key, peer))
     }
 
     fn is_fenced(&self, peer: &NodeName) -> bool {
-        self.with(|cluster, at| cluster.has_fenced(at, peer))
+        self.with(|cluster, node| cluster.has_fenced(node, peer))
     }
 
-    fn charges(&self, _: &Bundle, subject: &SignRequest) -> Result<Vec<Charge>, Refusal> {
-        self.with(|cluster, _| cluster.world.charges(subject))
+    fn charges(&self, _: &Bundle, sign_request: &SignRequest) -> Result<Vec<Charge>, Refusal> {
+        self.with(|cluster, _| cluster.world.charges(sign_request))
     }
 
     fn buckets(&self) -> &impl LimitBuckets {
@@ -110,23 +111,23 @@ impl Host for SimHost {
     }
 
     fn holds(&self) -> Arc<Holds> {
-        self.with(
-            |cluster, at| if cluster.checks_reservations(at) { cluster.live(at).holds.clone() } else { Arc::default() },
-        )
+        self.with(|cluster, node| {
+            if cluster.checks_reservations(node) { cluster.running_node(node).holds.clone() } else { Arc::default() }
+        })
     }
 
     fn try_lock(&self, intent: &Intent) -> Option<Rc<()>> {
-        self.with(|cluster, at| cluster.live(at).try_lock(request_key_of(intent)))
+        self.with(|cluster, node| cluster.running_node(node).try_lock(intent_request_key(intent)))
     }
 
     fn open_inbox(&self, session: SessionKey, members: &Members) -> Result<InboxHandle, Refusal> {
-        self.with(|cluster, at| cluster.open_inbox(at, session, members))
+        self.with(|cluster, node| cluster.open_inbox(node, session, members))
     }
 
     /// Unlike a real node, a simulated one does not count leftover pending-check markers as interruptions when it
     /// starts. Simulated crashes are so frequent that peers would soon be blocked (see [`tally_signer::checks`]).
     fn check_not_blocked(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal> {
-        let times = self.with(|cluster, at| cluster.journal(at).interruptions(&record.name, peer));
+        let times = self.with(|cluster, node| cluster.journal(node).interruptions(&record.name, peer));
         checks::check_interruptions(times, &record.name, self.name(), peer)
     }
 
@@ -135,15 +136,15 @@ impl Host for SimHost {
     }
 
     fn stored_result(&self, verified: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
-        self.with(|cluster, at| cluster.completed(at, verified))
+        self.with(|cluster, node| cluster.completed(node, verified))
     }
 
     fn attempts(&self, intent: &Intent) -> Result<Vec<AttemptRow>, Refusal> {
-        Ok(self.with(|cluster, at| cluster.read_attempts(at, &request_key_of(intent))))
+        Ok(self.with(|cluster, node| cluster.read_attempts(node, &intent_request_key(intent))))
     }
 
-    fn inherited(&self, intent: &Intent) -> Result<Option<InheritedRequest>, Refusal> {
-        Ok(self.with(|cluster, at| cluster.journal(at).inherited(&request_key_of(intent)).cloned()))
+    fn inherited_request(&self, intent: &Intent) -> Result<Option<InheritedRequest>, Refusal> {
+        Ok(self.with(|cluster, node| cluster.journal(node).inherited(&intent_request_key(intent)).cloned()))
     }
 
     /// The simulation's clients cancel nothing.
@@ -152,33 +153,33 @@ impl Host for SimHost {
     }
 
     async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal> {
-        self.write(|cluster, at| cluster.commit(at, batch)).await
+        self.write(|cluster, node| cluster.commit(node, batch)).await
     }
 
-    fn permit_batch(&self, permit: &Permit, origin: &Origin, extra_writes: Vec<Write>) -> WriteBatch {
+    fn permit_batch(&self, permit: &Permit, origin: &IntentSender, extra_writes: Vec<Write>) -> WriteBatch {
         let verified = permit.subject().verified();
-        let mut batch = self.with(|cluster, at| cluster.decision_batch(at, verified, origin, Ok(permit.rule())));
+        let mut batch = self.with(|cluster, node| cluster.decision_batch(node, verified, origin, Ok(permit.rule())));
         batch.writes.extend(extra_writes);
         while_bundle_active(batch, verified.bundle())
     }
 
-    async fn commit_permit(&self, permit: &Permit, origin: &Origin, batch: WriteBatch) -> Result<(), Refusal> {
-        self.write(|cluster, at| cluster.commit_decision(at, permit.subject().verified(), origin, batch)).await
+    async fn commit_permit(&self, permit: &Permit, origin: &IntentSender, batch: WriteBatch) -> Result<(), Refusal> {
+        self.write(|cluster, node| cluster.commit_decision(node, permit.subject().verified(), origin, batch)).await
     }
 
-    async fn log_refusal(&self, verified: &VerifiedIntent, origin: &Origin, refusal: Refusal) -> Refusal {
-        self.write(|cluster, at| cluster.log_refusal(at, verified, origin, &refusal)).await.err().unwrap_or(refusal)
+    async fn log_refusal(&self, verified: &VerifiedIntent, origin: &IntentSender, refusal: Refusal) -> Refusal {
+        self.write(|cluster, node| cluster.log_refusal(node, verified, origin, &refusal)).await.err().unwrap_or(refusal)
     }
 
     async fn store_approvals(&self, permit: &Permit) -> Result<(), Refusal> {
-        self.write(|cluster, at| cluster.store_approvals(at, permit.subject().verified(), permit.approvals())).await
+        self.write(|cluster, node| cluster.store_approvals(node, permit.subject().verified(), permit.approvals())).await
     }
 }
 
 impl LimitBuckets for SimHost {
     fn with_ledger<T>(&self, bucket: BucketId, read: impl FnOnce(&BucketLedger) -> T) -> Result<T, Refusal> {
         let ledger =
-            self.with(|cluster, at| cluster.checks_reservations(at).then(|| cluster.journal(at).bucket(&bucket)));
+            self.with(|cluster, node| cluster.checks_reservations(node).then(|| cluster.journal(node).bucket(&bucket)));
         Ok(read(&ledger.unwrap_or_default()))
     }
 
@@ -188,7 +189,7 @@ impl LimitBuckets for SimHost {
         now: UnixMillis,
         read: impl FnOnce(&BucketLedger, &mut FreeBudget) -> T,
     ) -> Result<T, Refusal> {
-        let ledger = self.with(|cluster, at| cluster.journal(at).bucket(&charge.bucket));
+        let ledger = self.with(|cluster, node| cluster.journal(node).bucket(&charge.bucket));
         Ok(read(&ledger, &mut FreeBudget::from_ledger(&ledger, charge, now)))
     }
 }

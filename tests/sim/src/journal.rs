@@ -77,7 +77,7 @@ impl Journal {
                     let message = SignedMessage::decode(message.as_slice()).expect("an own statement");
                     let signed = message.signed.as_ref().expect("a whole statement");
                     let freeze = Freeze::from_bytes(&signed.payload).expect("a freeze");
-                    self.freezes.note(SignedFreeze { by: name.by.clone(), freeze, message });
+                    self.freezes.note_freeze(SignedFreeze { imposed_by: name.by.clone(), freeze, message });
                 }
                 FreezeState::Lifted => self.freezes.note_lifted(name.clone()),
             }
@@ -194,7 +194,7 @@ impl Journal {
 
     /// How often checks of a peer's messages for a key were interrupted.
     pub fn interruptions(&self, key: &KeyName, peer: &NodeName) -> u32 {
-        self.rows.interrupted.get(&(key.clone(), peer.clone())).map_or(0, |row| row.times)
+        self.rows.interrupted.get(&(key.clone(), peer.clone())).map_or(0, |row| row.count)
     }
 
     /// Checks of peers' messages that have begun and not ended.

@@ -10,7 +10,7 @@ mod tamper;
 
 pub use attack::Attack;
 
-use crate::cluster::{Arrival, Cluster};
+use crate::cluster::{Cluster, ScheduledCall};
 use crate::node::SessionKey;
 use crate::packet::{Body, Packet};
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,13 +43,13 @@ pub(crate) struct MaliciousLeader {
     /// The genuine approvals of the request that it leads, and the ones that it shows to others.
     approvals: Vec<Envelope>,
     false_approvals: Vec<Envelope>,
-    recorded: Recorded,
+    recorded: ReplayMaterial,
     responses: Vec<HonestResponse>,
 }
 
 /// The parts of earlier requests that it may use again.
 #[derive(Default)]
-struct Recorded {
+struct ReplayMaterial {
     reservations: Option<Reservations>,
     votes: Vec<Vec<u8>>,
     result: Vec<u8>,
@@ -57,8 +57,8 @@ struct Recorded {
 
 /// One session that it leads.
 struct LedSession {
-    arrival: Arrival,
-    start: Option<SignInputs>,
+    arrival: ScheduledCall,
+    inputs: Option<SignInputs>,
     machine: Option<SignSession>,
     members: Members,
     /// Members that have not agreed yet.
@@ -67,7 +67,7 @@ struct LedSession {
     early: Vec<(NodeName, Vec<u8>)>,
     /// The number of unanswered vote requests, and the proposals that wait for the responses.
     pending_requests: usize,
-    held_back: Vec<(NodeName, Body)>,
+    delayed_proposals: Vec<(NodeName, Body)>,
     /// The votes of voters outside the signer set, and those that it obtained before the session began.
     votes: Vec<SignedMessage>,
     early_votes: Vec<Vec<u8>>,
@@ -85,7 +85,7 @@ impl Cluster {
             next_free_unit: 0,
             approvals: Vec::new(),
             false_approvals: Vec::new(),
-            recorded: Recorded::default(),
+            recorded: ReplayMaterial::default(),
             responses: Vec::new(),
         });
     }
@@ -109,8 +109,8 @@ impl Cluster {
 
     /// Whether this node is the malicious leader and is currently attacking. If so, it forwards no approvals or
     /// rejections.
-    pub(crate) fn is_attacking(&self, at: &NodeName) -> bool {
-        self.attacker.as_ref().is_some_and(|attacker| attacker.node == *at && attacker.attack.is_some())
+    pub(crate) fn is_attacking(&self, this_node: &NodeName) -> bool {
+        self.attacker.as_ref().is_some_and(|attacker| attacker.node == *this_node && attacker.attack.is_some())
     }
 
     /// Returns the honest nodes' responses to the malicious leader so far.
@@ -119,14 +119,14 @@ impl Cluster {
     }
 
     /// A client calls a node.
-    pub(crate) fn on_client_call(&mut self, arrival: Arrival) {
-        if !self.may_take_part(&arrival.at) {
+    pub(crate) fn on_client_call(&mut self, arrival: ScheduledCall) {
+        if !self.may_take_part(&arrival.node) {
             return self.record_response(arrival.call, Err(Reason::Recovering.into()));
         }
-        let at = arrival.at.clone();
-        match self.is_up(&at) {
-            true if self.is_attacking(&at) => self.lead_maliciously(&arrival),
-            true => self.spawn(&at, async move |host| host.serve_client(arrival).await),
+        let this_node = arrival.node.clone();
+        match self.is_up(&this_node) {
+            true if self.is_attacking(&this_node) => self.lead_maliciously(&arrival),
+            true => self.spawn(&this_node, async move |host| host.serve_client(arrival).await),
             false => {}
         }
     }

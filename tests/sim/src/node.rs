@@ -20,14 +20,14 @@ use tally_signer::reservations::holds::Holds;
 use tally_signer::state_sync;
 
 /// Names a client's call.
-pub(crate) type Call = u64;
+pub(crate) type CallId = u64;
 
 /// One node.
 pub(crate) struct Node {
     pub(crate) journal: Journal,
     /// The journal state that survives a crash, if some writes are not flushed.
     pub(crate) flushed: Option<Journal>,
-    pub(crate) live: Option<RunningNode>,
+    pub(crate) running: Option<RunningNode>,
 }
 
 /// The state that is lost in a crash.
@@ -63,12 +63,12 @@ pub(crate) struct LoadedKey {
 impl Node {
     /// A node that has never been up since its journal was written.
     pub(crate) fn new(journal: Journal) -> Self {
-        Self { journal, flushed: None, live: None }
+        Self { journal, flushed: None, running: None }
     }
 
     /// Goes down, with all of its tasks.
     pub(crate) fn crash(&mut self) {
-        self.live = None;
+        self.running = None;
         if let Some(flushed) = self.flushed.take() {
             self.journal = flushed;
         }
@@ -85,7 +85,7 @@ impl Node {
             LoadedKey { record, state, share }
         };
         let keys = self.journal.keys().map(|(name, k)| (name.clone(), load(&k.record, &k.share, k.state))).collect();
-        self.live = Some(RunningNode {
+        self.running = Some(RunningNode {
             boot,
             keys,
             tasks: Vec::new(),
@@ -104,7 +104,7 @@ impl Node {
     /// Whether a peer is banned for a key, on the disk or in memory.
     pub(crate) fn has_banned(&self, key: &KeyName, peer: &NodeName) -> bool {
         let in_memory = |live: &RunningNode| live.bans.iter().any(|(k, p)| (k, p) == (key, peer));
-        self.journal.banned(key, peer) || self.live.as_ref().is_some_and(in_memory)
+        self.journal.banned(key, peer) || self.running.as_ref().is_some_and(in_memory)
     }
 }
 
@@ -144,7 +144,7 @@ pub(crate) fn next_incarnation(
     let incarnation = Incarnation(journal.incarnation().0 + 1);
     let uncertified = UncertifiedBootKey::new(cluster, name.clone(), incarnation, seed);
     let identity = machine_identity(name, journal.machine);
-    let bundle = world.active_on(journal);
+    let bundle = world.active_bundle_on(journal);
     let signature = identity.sign(&uncertified.to_sign());
     let boot = uncertified.certify(identity.verifying_key().to_string(), signature);
     let event = EventBody::Boot { boot_cert: boot.cert().clone(), bundle: bundle.digest(), version: "sim".into() };

@@ -18,15 +18,15 @@ const PER_KEY_MAX: usize = 2;
 impl Cluster {
     /// From now on nodes make presignatures after each call. Each signer that is up fills its pool now, undisturbed.
     pub fn presign(&mut self) {
-        self.presigns = true;
+        self.presigning_enabled = true;
         let (faults, names) = (std::mem::replace(&mut self.faults, Faults::NONE), self.world.names.clone());
         let up: Vec<_> = names.into_iter().filter(|name| self.is_up(name)).collect();
         up.iter().for_each(|name| self.init_pool(name));
         for name in &up {
             let now = self.clock(name);
-            let live = self.live(name);
-            for held in live.keys().filter(|held| held.share.is_some()) {
-                (0..PER_KEY_MAX).for_each(|_| live.pool.note_demand(&held.record, now));
+            let live = self.running_node(name);
+            for loaded_key in live.keys().filter(|loaded_key| loaded_key.share.is_some()) {
+                (0..PER_KEY_MAX).for_each(|_| live.pool.note_demand(&loaded_key.record, now));
             }
             self.spawn(name, async |host| host.refill().await);
         }
@@ -36,22 +36,22 @@ impl Cluster {
     }
 
     /// How many presignatures a node has for its own requests, and for other leaders.
-    pub fn presignatures(&mut self, at: &NodeName) -> (usize, usize) {
-        let levels = self.live(at).pool.levels();
+    pub fn presignatures(&mut self, node: &NodeName) -> (usize, usize) {
+        let levels = self.running_node(node).pool.levels();
         levels.values().fold((0, 0), |(own, others), level| (own + level.ready, others + level.for_peers))
     }
 
     /// Gives a node that has started its empty pool.
-    pub(crate) fn init_pool(&mut self, at: &NodeName) {
-        let per_key_max = if self.presigns { PER_KEY_MAX } else { 0 };
-        self.live(at).pool = Arc::new(Pool::new(at.clone(), per_key_max));
+    pub(crate) fn init_pool(&mut self, node: &NodeName) {
+        let per_key_max = if self.presigning_enabled { PER_KEY_MAX } else { 0 };
+        self.running_node(node).pool = Arc::new(Pool::new(node.clone(), per_key_max));
     }
 }
 
 impl SimHost {
     /// Requests one batch for each key that lacks presignatures.
     pub(crate) async fn refill(&self) {
-        presign::sweep(self);
+        presign::drop_unusable(self);
         for (key, count) in self.pool().shortfalls(self.now()) {
             let Ok(record) = presign::signing_key(self, &key) else { continue };
             let mut peers = self.peers();

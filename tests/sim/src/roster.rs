@@ -20,7 +20,7 @@ use tally_ports::store::{BundleWrite, Write, WriteBatch};
 /// The probability, per event, that a lagging node receives the next bundle, or that a new machine retries state sync.
 const CATCH_UP_PROBABILITY: f64 = 0.03;
 
-fn name_of(bundle: &Bundle) -> BundleName {
+fn bundle_name(bundle: &Bundle) -> BundleName {
     BundleName { version: bundle.version(), digest: bundle.digest() }
 }
 
@@ -51,7 +51,7 @@ impl Cluster {
         self.publish(&nodes)?;
         let mut journal = Journal::default();
         journal.machine = machine;
-        let begin = BundleWrite::Begin { bundle: name_of(&self.world.bundle), envelope: None, at: self.now };
+        let begin = BundleWrite::Begin { bundle: bundle_name(&self.world.bundle), envelope: None, at: self.now };
         journal.commit(batch(Write::Bundle(begin))).expect("an empty disk");
         self.install_machine(name, journal);
         Ok(())
@@ -67,7 +67,7 @@ impl Cluster {
     }
 
     fn publish(&mut self, nodes: &[RosterNode]) -> Result<(), BadRosterChange> {
-        let next = Arc::new(self.world.followed_by(nodes));
+        let next = Arc::new(self.world.with_next_roster(nodes));
         if self.disabled_guard != Some(Guard::RosterSuccession) {
             check_successor(self.world.bundle.roster(), next.bundle.roster())?;
         }
@@ -77,12 +77,12 @@ impl Cluster {
 
     /// Reconnects a node's previous machine in place of its current one, as if the previous one had never been lost.
     pub fn swap_machines(&mut self, name: &NodeName) {
-        let at = self
+        let index = self
             .replaced_disks
             .iter()
             .rposition(|(disk_node, _)| disk_node == name)
             .expect("a seat that has had two machines");
-        let (_, journal) = self.replaced_disks.remove(at);
+        let (_, journal) = self.replaced_disks.remove(index);
         self.install_machine(name, journal);
     }
 
@@ -111,39 +111,43 @@ impl Cluster {
     }
 
     /// A node's active bundle.
-    pub(crate) fn bundle_at(&self, at: &NodeName) -> Arc<Bundle> {
-        self.world.active_on(self.journal(at)).clone()
+    pub(crate) fn bundle_at(&self, this_node: &NodeName) -> Arc<Bundle> {
+        self.world.active_bundle_on(self.journal(this_node)).clone()
     }
 
     /// Activates the next bundle at a node, if there is one that lists its machine. Returns whether it did.
-    pub fn activate_next(&mut self, at: &NodeName) -> bool {
-        let (world, active) = (self.world.clone(), self.bundle_at(at));
+    pub fn activate_next(&mut self, this_node: &NodeName) -> bool {
+        let (world, active) = (self.world.clone(), self.bundle_at(this_node));
         let Some(next) = world.bundles().find(|next| next.version() > active.version()) else { return false };
-        let gone = RosterChange::between(active.roster(), next.roster()).removed;
-        if gone.contains(at) {
+        let removed_nodes = RosterChange::between(active.roster(), next.roster()).removed;
+        if removed_nodes.contains(this_node) {
             return false;
         }
-        let (bundle, previous, (envelope, certificate)) = (name_of(next), active.digest(), Default::default());
+        let (bundle, previous, (envelope, certificate)) = (bundle_name(next), active.digest(), Default::default());
         let write = BundleWrite::Activate { bundle, previous, envelope, certificate, at: self.now };
-        self.write(at, batch(Write::Bundle(write))).expect("the next bundle");
-        self.nodes.get_mut(at).expect("a node").journal.peers.retain(|peer, _| !gone.contains(peer));
+        self.write(this_node, batch(Write::Bundle(write))).expect("the next bundle");
+        self.nodes.get_mut(this_node).expect("a node").journal.peers.retain(|peer, _| !removed_nodes.contains(peer));
         true
     }
 
     /// From now on, nodes activate the next bundle and new machines run state sync at random moments.
     pub fn enable_catch_up(&mut self) {
-        self.catches_up = true;
+        self.catch_up_enabled = true;
     }
 
-    pub(crate) fn maybe_catch_up(&mut self, at: &NodeName) {
-        if self.catches_up && self.is_up(at) && self.rng.random_bool(CATCH_UP_PROBABILITY) && !self.activate_next(at) {
-            self.begin_sync(at);
+    pub(crate) fn maybe_catch_up(&mut self, this_node: &NodeName) {
+        if self.catch_up_enabled
+            && self.is_up(this_node)
+            && self.rng.random_bool(CATCH_UP_PROBABILITY)
+            && !self.activate_next(this_node)
+        {
+            self.begin_sync(this_node);
         }
     }
 
     /// Whether the bundle of each of two machines lists the other, as mutual TLS demands.
     pub(crate) fn know_each_other(&self, a: &NodeName, b: &NodeName) -> bool {
-        let both = [a, b].map(|at| self.world.active_on(self.journal(at)).roster());
+        let both = [a, b].map(|this_node| self.world.active_bundle_on(self.journal(this_node)).roster());
         [a, b].into_iter().all(|name| both[0].node(name) == both[1].node(name))
     }
 }

@@ -1,7 +1,7 @@
 //! A node's handlers. Each verifies the intent, calls `tally_signer::lead` or `tally_signer::member`, and sends the
 //! response.
 
-use crate::cluster::Arrival;
+use crate::cluster::ScheduledCall;
 use crate::drive::{drive, drive_presigning};
 use crate::packet::{Body, ProposeRequest};
 use crate::tasks::SimHost;
@@ -9,7 +9,7 @@ use rand::RngExt as _;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::dsse::Envelope;
 use tally_domain::vote::VoteBody;
 use tally_domain::{NodeName, Reason, Refusal};
@@ -21,9 +21,9 @@ use tally_signer::presign;
 
 impl SimHost {
     /// A client asks for a signature.
-    pub(crate) async fn serve_client(&self, arrival: Arrival) {
+    pub(crate) async fn serve_client(&self, arrival: ScheduledCall) {
         let verified = self.verify_intent(&arrival.envelope).expect("clients are honest");
-        let origin = Origin::Client(verified.intent().client.clone());
+        let origin = IntentSender::Client(verified.intent().client.clone());
         let mut work = pin!(lead::sign(self, &verified, &origin));
         let response =
             poll_fn(|context| match self.with(|cluster, _| cluster.rng.random_bool(cluster.faults.deadline)) {
@@ -32,12 +32,14 @@ impl SimHost {
             })
             .await;
         self.with(|cluster, _| cluster.record_response(arrival.call, response));
-        self.with(|cluster, at| cluster.presigns.then(|| cluster.spawn(at, async |host| host.refill().await)));
+        self.with(|cluster, node| {
+            cluster.presigning_enabled.then(|| cluster.spawn(node, async |host| host.refill().await))
+        });
     }
 
     /// A peer calls.
     pub(crate) async fn serve_peer(&self, from: &NodeName, call: Body) {
-        let reply = |body| self.with(|cluster, at| cluster.send(at, from, body));
+        let reply = |body| self.with(|cluster, node| cluster.send(node, from, body));
         match call {
             Body::Propose { rpc, request } => {
                 let reply = |response| reply(Body::ProposeReply { rpc, response });
@@ -72,7 +74,7 @@ impl SimHost {
             Body::SyncPage { rpc, cursor } => {
                 reply(Body::SyncPageReply {
                     rpc,
-                    response: self.with(|cluster, at| cluster.serve_page(at, from, &cursor)),
+                    response: self.with(|cluster, node| cluster.serve_page(node, from, &cursor)),
                 });
             }
             Body::Probe { rpc } => reply(Body::ProbeReply { rpc }),
@@ -105,7 +107,7 @@ impl SimHost {
         verdicts: &[Envelope],
         body: &[u8],
     ) -> Result<VoteOutcome, Refusal> {
-        if self.with(|cluster, at| cluster.votes_for_all(at)) {
+        if self.with(|cluster, node| cluster.votes_for_all(node)) {
             let body = VoteBody::from_bytes(body).expect("it votes for what can be read");
             return Ok(VoteOutcome::Vote(body.sign(self.boot.key(), self.boot.cert())));
         }
@@ -123,7 +125,8 @@ impl SimHost {
         if self.stored_result(&verified)?.is_some() {
             return Ok(());
         }
-        let received = self.with(|cluster, at| cluster.received_batch(at, &verified, &Origin::Peer(from.clone())));
+        let received =
+            self.with(|cluster, node| cluster.received_batch(node, &verified, &IntentSender::Peer(from.clone())));
         let (key, bundle) = (self.key(&verified.intent().key), self.bundle());
         self.commit(member::result_batch(received, &verified, key, result, bundle.roster(), &self.boot, self.now())?)
             .await

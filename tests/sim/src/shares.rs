@@ -45,8 +45,8 @@ pub struct ShareChangeRun {
     world: Arc<World>,
     disks: BTreeMap<NodeName, Journal>,
     boots: BTreeMap<NodeName, Arc<BootIdentity>>,
-    first: KeyRecord,
-    copies: Vec<Journal>,
+    first_record: KeyRecord,
+    disk_copies: Vec<Journal>,
     request_count: u8,
     prepared: Vec<(Envelope, KeyRecord)>,
     is_healed: bool,
@@ -66,13 +66,13 @@ impl ShareChangeRun {
             (name.clone(), Arc::new(next_incarnation(disk, &world, name, &rng.random(), NOW)))
         };
         let (boots, first) = (disks.iter_mut().map(boot).collect(), genesis.created.record.clone());
-        let (copies, prepared, certified) = (vec![disks[&world.names[0]].clone()], Vec::new(), Vec::new());
+        let (disk_copies, prepared, certified) = (vec![disks[&world.names[0]].clone()], Vec::new(), Vec::new());
         Self {
             world,
             disks,
             boots,
-            first,
-            copies,
+            first_record: first,
+            disk_copies,
             request_count: 0,
             prepared,
             is_healed: false,
@@ -120,8 +120,8 @@ impl ShareChangeRun {
                 self.commit(&node, WriteBatch { writes, log_entries: Vec::new() });
             }
             (8, ..) => {
-                let older = self.copies.choose(&mut self.rng).expect("a copy").clone();
-                self.copies.extend(self.disks.insert(restored, older));
+                let older = self.disk_copies.choose(&mut self.rng).expect("a copy").clone();
+                self.disk_copies.extend(self.disks.insert(restored, older));
             }
             _ => {
                 let prepared = self.prepare(&node);
@@ -133,7 +133,7 @@ impl ShareChangeRun {
     /// Checks that each epoch has one record, and that the latest epoch's shares reconstruct the key without the
     /// restored node's share.
     fn check(&self) -> Result<(), String> {
-        let records = || self.certified.iter().map(CertifiedEpoch::record).chain([&self.first]);
+        let records = || self.certified.iter().map(CertifiedEpoch::record).chain([&self.first_record]);
         if records().any(|one| records().any(|other| one.epoch == other.epoch && one != other)) {
             return Err("two records of one epoch are certified".into());
         }
@@ -142,7 +142,11 @@ impl ShareChangeRun {
         let shares: Option<Vec<_>> = holders.map(|holder| self.share(holder, latest)).collect();
         tally_mpc::reconstruct_key(latest, &shares.ok_or("a holder has lost its share of the latest epoch")?)
             .map_err(|e| e.to_string())?;
-        if latest.identity() == self.first.identity() { Ok(()) } else { Err("the key's identity has changed".into()) }
+        if latest.identity() == self.first_record.identity() {
+            Ok(())
+        } else {
+            Err("the key's identity has changed".into())
+        }
     }
 
     fn happens(&mut self, chance: f64) -> bool {
@@ -175,7 +179,7 @@ impl ShareChangeRun {
     fn reports(&mut self) -> Reports {
         let reachable = self.reachable();
         let report = |node: NodeName| {
-            let own = Report::from_store(&self.disks[&node].as_store(), &self.first.name, None).expect("rows");
+            let own = Report::from_store(&self.disks[&node].as_store(), &self.first_record.name, None).expect("rows");
             (
                 node.clone(),
                 if self.is_malicious(&node) { Report { highest_epoch: 0, has_share: true, ..own } } else { own },
@@ -273,7 +277,7 @@ impl ShareChangeRun {
     /// Carries out a session's actions; `None` if the node crashes, or its store refuses.
     fn run_actions(
         &mut self,
-        at: &NodeName,
+        this_node: &NodeName,
         session: &mut SharesSession,
         first: Vec<Action<PreparedRecord>>,
         packets: &mut Vec<Packet>,
@@ -283,12 +287,13 @@ impl ShareChangeRun {
             match action {
                 Action::Send { to, mut bytes } => {
                     let flipped = self.rng.random_range(0..bytes.len());
-                    bytes[flipped] ^= u8::from(self.is_malicious(at) && self.happens(3.0 * FAULT_RATE));
-                    packets.push((at.clone(), to, bytes));
+                    bytes[flipped] ^= u8::from(self.is_malicious(this_node) && self.happens(3.0 * FAULT_RATE));
+                    packets.push((this_node.clone(), to, bytes));
                 }
                 Action::Seal(request) => actions.extend(session.on_sealed(request.share.expose().to_vec(), NOW)),
                 Action::Persist { id, batch } => {
-                    (!self.happens(FAULT_RATE) && self.commit(at, batch) && !self.happens(FAULT_RATE)).then_some(())?;
+                    (!self.happens(FAULT_RATE) && self.commit(this_node, batch) && !self.happens(FAULT_RATE))
+                        .then_some(())?;
                     actions.extend(session.handle(Event::Persisted(id), &mut self.rng).ok()?);
                 }
                 Action::RequestVotes { .. } => panic!("a share change is not charged to a limit"),
@@ -299,7 +304,7 @@ impl ShareChangeRun {
     }
 
     fn vote(&mut self, (request, record): &(Envelope, KeyRecord)) {
-        let (mut responses, mut any) = (BTreeMap::new(), None);
+        let (mut responses, mut any_permit) = (BTreeMap::new(), None);
         for node in self.reachable() {
             let Some(permit) = self.admit(&node, request) else { continue };
             let Ok((vote, batch)) = permit.sign_vote(record, &self.boots[&node], NOW) else { continue };
@@ -308,12 +313,13 @@ impl ShareChangeRun {
             } else {
                 self.commit(&node, batch)
             };
-            if (is_written || (self.is_malicious(&node) && vote.holder.is_none())) && !self.happens(MISS_RATE) {
+            if (is_written || (self.is_malicious(&node) && vote.record_signature.is_none())) && !self.happens(MISS_RATE)
+            {
                 responses.insert(node, vote);
             }
-            any = Some(permit);
+            any_permit = Some(permit);
         }
         self.certified
-            .extend(any.and_then(|permit| permit.certify(record, responses, self.world.bundle.roster()).ok()));
+            .extend(any_permit.and_then(|permit| permit.certify(record, responses, self.world.bundle.roster()).ok()));
     }
 }

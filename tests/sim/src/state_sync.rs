@@ -30,43 +30,49 @@ impl Cluster {
 
     /// Runs state sync to completion. The new machine queries each sync source until it finishes or fails. Returns
     /// whether the machine may now vote.
-    pub fn sync_state(&mut self, at: &NodeName) -> bool {
-        self.begin_sync(at);
+    pub fn sync_state(&mut self, node: &NodeName) -> bool {
+        self.begin_sync(node);
         self.run_tasks();
         self.run();
-        !self.journal(at).is_syncing()
+        !self.journal(node).is_syncing()
     }
 
-    pub(crate) fn begin_sync(&mut self, at: &NodeName) {
-        if !self.journal(at).is_syncing() || std::mem::replace(&mut self.live(at).is_syncing, true) {
+    pub(crate) fn begin_sync(&mut self, node: &NodeName) {
+        if !self.journal(node).is_syncing() || std::mem::replace(&mut self.running_node(node).is_syncing, true) {
             return;
         }
         let peers = self.world.names.clone();
-        self.spawn(at, async move |host| {
+        self.spawn(node, async move |host| {
             for peer in &peers {
                 while state_sync::sync_page(&host, peer).await == Ok(true) {}
             }
             // If the disk is full, the next round tries again.
             let _ = state_sync::finish(&host).await;
-            host.with(|cluster, at| cluster.live(at).is_syncing = false);
+            host.with(|cluster, node| cluster.running_node(node).is_syncing = false);
         });
     }
 
     /// Returns a sync source's response.
     pub(crate) fn serve_page(
         &mut self,
-        at: &NodeName,
+        node: &NodeName,
         requester: &NodeName,
         cursor: &[u8],
     ) -> Result<Vec<u8>, Refusal> {
         let bundle =
-            self.bundle_at(if self.disabled_guard == Some(Guard::SyncAfterActivation) { requester } else { at });
+            self.bundle_at(if self.disabled_guard == Some(Guard::SyncAfterActivation) { requester } else { node });
         let identity = machine_identity(requester, self.journal(requester).machine).verifying_key().to_string();
-        let store = self.journal(at).as_store();
-        let bytes =
-            state_sync::build_page(&store, bundle.roster(), (requester, &identity), cursor, PAGE_ROWS, self.clock(at))?;
+        let store = self.journal(node).as_store();
+        let bytes = state_sync::build_page(
+            &store,
+            bundle.roster(),
+            (requester, &identity),
+            cursor,
+            PAGE_ROWS,
+            self.clock(node),
+        )?;
         let mut page = Page::decode(bytes.as_slice()).expect("an own page");
-        self.page_tampers.get(at).into_iter().for_each(|tamper| tamper(&mut page));
+        self.page_tampers.get(node).into_iter().for_each(|tamper| tamper(&mut page));
         if !page.reservations.is_empty() {
             self.history.count("page with reservations");
         }
@@ -88,7 +94,7 @@ impl SyncHost for SimHost {
     }
 
     fn read<T>(&self, read: impl FnOnce(&dyn Store) -> T) -> T {
-        read(&self.with(|cluster, at| cluster.journal(at).as_store()))
+        read(&self.with(|cluster, node| cluster.journal(node).as_store()))
     }
 
     async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal> {
@@ -112,7 +118,9 @@ impl SyncHost for SimHost {
         let batch = match control {
             KeyControl::Freeze(message) => {
                 let verified = bundle.roster().verify_with_history(|past_roster| Freeze::verify(&message, past_roster));
-                verified.ok().map(|(by, freeze)| SignedFreeze { by, freeze, message }.batch(&self.boot, now))
+                verified
+                    .ok()
+                    .map(|(by, freeze)| SignedFreeze { imposed_by: by, freeze, message }.batch(&self.boot, now))
             }
             KeyControl::Unfreeze(certificate) => {
                 let verified = bundle.roster().verify_with_history(|past_roster| certificate.verify(past_roster));
@@ -126,7 +134,7 @@ impl SyncHost for SimHost {
 
     fn note_key(&self, key: CertifiedKey) {
         let CertifiedKey::Threshold(record, _) = key else { panic!("a run has no key in an HSM") };
-        self.with(|cluster, at| cluster.live(at).note_key(record));
+        self.with(|cluster, node| cluster.running_node(node).note_key(record));
     }
 
     fn note_disputed(&self, _: &KeyName) {

@@ -82,7 +82,7 @@ impl SimHost {
         mut ready: impl FnMut(&mut Cluster, &NodeName) -> Option<T>,
     ) -> Option<T> {
         let timer = self.with(|cluster, _| cluster.timeouts.set());
-        self.until(|cluster, at| ready(cluster, at).map(Some).or(timer.has_fired().then_some(None))).await
+        self.until(|cluster, node| ready(cluster, node).map(Some).or(timer.has_fired().then_some(None))).await
     }
 
     /// Lets other events happen first.
@@ -109,9 +109,9 @@ impl SimHost {
 
 impl Cluster {
     /// Starts a task at a node that is up.
-    pub(crate) fn spawn(&mut self, at: &NodeName, work: impl AsyncFnOnce(SimHost) + 'static) {
-        let host = SimHost { boot: self.live(at).boot.clone(), shared: self.shared.clone() };
-        self.live(at).tasks.push(Box::pin(work(host)));
+    pub(crate) fn spawn(&mut self, node: &NodeName, work: impl AsyncFnOnce(SimHost) + 'static) {
+        let host = SimHost { boot: self.running_node(node).boot.clone(), shared: self.shared.clone() };
+        self.running_node(node).tasks.push(Box::pin(work(host)));
         self.progress = true;
     }
 
@@ -121,7 +121,7 @@ impl Cluster {
         shared.0.replace(Some(std::mem::replace(self, Self::without_nodes(world.clone(), 0))));
         loop {
             shared.with(|cluster| cluster.progress = false);
-            world.names.iter().for_each(|at| poll_node(&shared, at));
+            world.names.iter().for_each(|node| poll_node(&shared, node));
             if !shared.with(|cluster| cluster.progress) {
                 break;
             }
@@ -130,13 +130,15 @@ impl Cluster {
     }
 }
 
-fn poll_node(shared: &SharedCluster, at: &NodeName) {
-    let tasks = shared.with(|cluster| cluster.is_up(at).then(|| std::mem::take(&mut cluster.live(at).tasks)));
+fn poll_node(shared: &SharedCluster, node: &NodeName) {
+    let tasks =
+        shared.with(|cluster| cluster.is_up(node).then(|| std::mem::take(&mut cluster.running_node(node).tasks)));
     for mut task in tasks.into_iter().flatten() {
         let waits = task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending();
-        if !shared.with(|cluster| cluster.is_up(at)) {
+        if !shared.with(|cluster| cluster.is_up(node)) {
             return;
         }
-        shared.with(|cluster| if waits { cluster.live(at).tasks.push(task) } else { cluster.progress = true });
+        shared
+            .with(|cluster| if waits { cluster.running_node(node).tasks.push(task) } else { cluster.progress = true });
     }
 }

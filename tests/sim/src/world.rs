@@ -158,7 +158,7 @@ impl World {
     }
 
     /// The world whose next bundle has these nodes.
-    pub(crate) fn followed_by(&self, nodes: &[RosterNode]) -> Self {
+    pub(crate) fn with_next_roster(&self, nodes: &[RosterNode]) -> Self {
         let mut files = self.files.clone();
         let roster = tally_policy::with_nodes(&String::from_utf8_lossy(&files["roster.toml"]), nodes, &[]);
         files.insert("roster.toml".into(), roster.expect("a roster that loads").into());
@@ -189,7 +189,7 @@ impl World {
     }
 
     /// The bundle that is active on a disk: the first, unless the disk names another.
-    pub(crate) fn active_on(&self, journal: &Journal) -> &Arc<Bundle> {
+    pub(crate) fn active_bundle_on(&self, journal: &Journal) -> &Arc<Bundle> {
         let active = journal.active_bundle();
         self.bundles().find(|bundle| active.is_none_or(|digest| digest == bundle.digest())).expect("a known bundle")
     }
@@ -198,9 +198,9 @@ impl World {
     ///
     /// # Errors
     /// `VELOCITY_LIMIT` when it is longer than the limit by itself.
-    pub fn charges(&self, subject: &SignRequest) -> Result<Vec<Charge>, Refusal> {
+    pub fn charges(&self, sign_request: &SignRequest) -> Result<Vec<Charge>, Refusal> {
         let Some(Limit { max, window_ms }) = self.limit else { return Ok(Vec::new()) };
-        let amount = subject.intent().content.len() as u128;
+        let amount = sign_request.intent().content.len() as u128;
         if amount > max {
             return Err(Reason::VelocityLimit.into());
         }
@@ -214,7 +214,7 @@ impl World {
     }
 
     /// A request to sign a message, which needs nobody's approval.
-    pub fn note(&self, id: u8, text: &str) -> Envelope {
+    pub fn message_request(&self, id: u8, text: &str) -> Envelope {
         if self.signs_lists {
             let raw = |child| RawDigest {
                 digest: Digest::of(format!("{text} {child}").as_bytes()),
@@ -230,7 +230,7 @@ impl World {
     }
 
     /// A request from the client `desk` to sign a message, which needs approval.
-    pub fn note_needing_approval(&self, id: u8, text: &str) -> Envelope {
+    pub fn message_request_needing_approval(&self, id: u8, text: &str) -> Envelope {
         let client = ClientId::parse(DESK).expect("a name");
         let intent = Intent { client, content: text.as_bytes().to_vec(), ..base_intent(id, NOTES) };
         self.desk.seal(PAYLOAD_TYPE, intent.to_bytes())
@@ -261,7 +261,7 @@ impl World {
     }
 
     /// A request to make the key of a scheme.
-    pub fn key(&self, scheme: Scheme, threshold: Threshold) -> Envelope {
+    pub fn create_key_request(&self, scheme: Scheme, threshold: Threshold) -> Envelope {
         let (name, purpose) = match scheme {
             Scheme::EcdsaSecp256k1 => (HOT, Purpose::Transaction),
             Scheme::Taproot if self.signs_lists => (NOTES, Purpose::Raw),

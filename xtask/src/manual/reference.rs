@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 
 use super::{files_below, read};
-use crate::ci::{BUILD_ALL, execute, linting_cargo, target_dir};
+use crate::ci::{BUILD_ALL, cargo_with_lint_settings, execute, target_dir};
 use crate::codegen;
 
 const FOLDER: &str = "docs/reference";
@@ -26,7 +26,7 @@ pub const MARKER: &str = "<!-- `cargo xtask reference` generates the rest of thi
 
 /// Builds the programs as `cargo xtask ci` does, and returns their folder.
 pub fn build_programs(root: &Path) -> anyhow::Result<PathBuf> {
-    execute(root, linting_cargo().args(BUILD_ALL))?;
+    execute(root, cargo_with_lint_settings().args(BUILD_ALL))?;
     Ok(built_programs(root))
 }
 
@@ -80,14 +80,14 @@ fn stale_pages(root: &Path, programs: &Path) -> anyhow::Result<Vec<(String, Stri
         let name = format!("{FOLDER}/{name}.md");
         let page = source(&name)?;
         let text =
-            generated.and_then(|text| updated(&page, &text)).with_context(|| format!("cannot generate {name}"))?;
+            generated.and_then(|text| updated_page(&page, &text)).with_context(|| format!("cannot generate {name}"))?;
         stale.extend(text.map(|text| (name, text)));
     }
     Ok(stale)
 }
 
 /// The page with `generated` after its marker, or `None` if the page already has that text.
-pub fn updated(page: &str, generated: &str) -> anyhow::Result<Option<String>> {
+pub fn updated_page(page: &str, generated: &str) -> anyhow::Result<Option<String>> {
     let (introduction, _) = page.split_once(MARKER).with_context(|| format!("the page lacks the line {MARKER}"))?;
     let text = format!("{introduction}{MARKER}\n{}\n", generated.trim());
     Ok((text != page).then_some(text))
@@ -115,7 +115,7 @@ fn link(name: &str) -> String {
 
 /// The trimmed, non-empty lines between the line `opening` and its closing brace. xtask does not link the product's
 /// crates, so it reads their declarations as text, and relies on rustfmt's layout.
-fn block<'a>(source: &'a str, opening: &str) -> anyhow::Result<impl Iterator<Item = &'a str> + use<'a>> {
+fn block_lines<'a>(source: &'a str, opening: &str) -> anyhow::Result<impl Iterator<Item = &'a str> + use<'a>> {
     let mut lines = source.lines();
     ensure!(lines.any(|line| line == opening), "the source has no line `{opening}`");
     Ok(lines.take_while(|line| *line != "}").map(str::trim).filter(|line| !line.is_empty()))

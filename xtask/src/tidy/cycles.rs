@@ -38,10 +38,15 @@ pub fn check(files: &[SourceFile]) -> Vec<Finding> {
         for (module, uses) in &graph {
             if !reported.contains(module)
                 && let Some(cycle) = shortest_cycle(&graph, module)
-                && let Some(at) = cycle.get(1).and_then(|next| uses.get(next))
+                && let Some(location) = cycle.get(1).and_then(|next| uses.get(next))
             {
                 let advice = format!("module cycle {}: move the shared items to a lower module", cycle.join(" -> "));
-                findings.push(Finding { path: at.file.path.clone(), line: at.line, rule: "cycles", advice });
+                findings.push(Finding {
+                    path: location.file.path.clone(),
+                    line: location.line,
+                    rule: "cycles",
+                    advice,
+                });
                 reported.extend(cycle);
             }
         }
@@ -71,7 +76,7 @@ fn graph<'a>(files: impl Iterator<Item = &'a SourceFile>) -> Graph<'a> {
 
 /// The path of a file's module in the library, which is empty for `lib.rs`. Tests and programs have none.
 fn module_path(file: &SourceFile) -> Option<Vec<&str>> {
-    let inner = file.inner.to_str()?.strip_prefix("src/")?.strip_suffix(".rs")?;
+    let inner = file.path_in_crate.to_str()?.strip_prefix("src/")?.strip_suffix(".rs")?;
     let path: Vec<_> = inner.split('/').filter(|segment| *segment != "mod").collect();
     match path.as_slice() {
         ["lib"] => Some(Vec::new()),
@@ -169,7 +174,7 @@ mod tests {
         let files = files.map(|(path, text)| SourceFile {
             short_name: short_name.into(),
             path: path.into(),
-            inner: path.into(),
+            path_in_crate: path.into(),
             text: text.into(),
             lexed: lex(text),
         });

@@ -21,7 +21,7 @@ pub fn check_paths(root: &Path) -> anyhow::Result<Vec<Finding>> {
         let text = fs::read_to_string(root.join(&path)).with_context(|| format!("cannot read {}", path.display()))?;
         for (index, line) in text.lines().enumerate() {
             // After splitting a line at its backticks, every second piece is inline code.
-            let names = line.split('`').skip(1).step_by(2).flat_map(alternatives);
+            let names = line.split('`').skip(1).step_by(2).flat_map(expand_braces);
             findings.extend(names.filter(|name| is_path(root, name) && !exists(root, name)).map(|name| Finding {
                 path: path.clone(),
                 line: index + 1,
@@ -77,20 +77,20 @@ fn documents(root: &Path) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 /// `a/b.rs` and `a/c.rs` for `a/{b,c}.rs`.
-fn alternatives(name: &str) -> Vec<String> {
+fn expand_braces(name: &str) -> Vec<String> {
     let braces = name.split_once('{').and_then(|(before, rest)| Some((before, rest.split_once('}')?)));
     let Some((before, (inside, after))) = braces else { return vec![name.to_owned()] };
-    inside.split(',').flat_map(|one| alternatives(&format!("{before}{one}{after}"))).collect()
+    inside.split(',').flat_map(|one| expand_braces(&format!("{before}{one}{after}"))).collect()
 }
 
 /// Whether `name` is meant as a path of this repository: a Rust file, or something below one of its folders.
 fn is_path(root: &Path, name: &str) -> bool {
-    let below = name.split_once('/').is_some_and(|(folder, _)| {
+    let is_in_repo_folder = name.split_once('/').is_some_and(|(folder, _)| {
         !["", ".", ".."].contains(&folder)
             && !EXEMPT_PREFIXES.iter().any(|other| name.starts_with(other))
             && root.join(folder).is_dir()
     });
-    !name.contains(char::is_whitespace) && (below || name.ends_with(".rs"))
+    !name.contains(char::is_whitespace) && (is_in_repo_folder || name.ends_with(".rs"))
 }
 
 /// `a/*.txt` exists if any such file does, and an architecture decision record may be cited by its number alone:
@@ -100,8 +100,8 @@ fn exists(root: &Path, name: &str) -> bool {
     let (Some(folder), Some(last)) = (path.parent(), path.file_name().and_then(|last| last.to_str())) else {
         return false;
     };
-    let record = format!("{last}-");
-    let (start, end) = last.split_once('*').unwrap_or((record.as_str(), ""));
+    let adr_prefix = format!("{last}-");
+    let (start, end) = last.split_once('*').unwrap_or((adr_prefix.as_str(), ""));
     let is_match = |other: &str| other.starts_with(start) && other.ends_with(end);
     let mut siblings = fs::read_dir(folder).into_iter().flatten().flatten();
     path.exists() || siblings.any(|entry| entry.file_name().to_str().is_some_and(is_match))
@@ -109,8 +109,8 @@ fn exists(root: &Path, name: &str) -> bool {
 
 /// The requirement that `word` begins with: `S-3.4` for `S-3.4.` and, with the prefix `s_` and the separator `_`, for
 /// the test name `s_3_4_what_holds`.
-fn id(word: &str, prefix: &str, dot: char) -> Option<String> {
-    let (chapter, rest) = word.strip_prefix(prefix)?.split_once(dot)?;
+fn id(word: &str, prefix: &str, separator: char) -> Option<String> {
+    let (chapter, rest) = word.strip_prefix(prefix)?.split_once(separator)?;
     let item: String = rest.chars().take_while(char::is_ascii_digit).collect();
     let is_id = !item.is_empty() && !chapter.is_empty() && chapter.chars().all(|c| c.is_ascii_digit());
     is_id.then(|| format!("S-{chapter}.{item}"))

@@ -58,11 +58,11 @@ const GROUPS: [&str; 2] = ["api", "features"];
 const ROOTS: [&str; 2] = ["lib", "main"];
 
 /// The module through which every write batch reaches the store.
-const WRITER: &str = "state/disk";
+const STORE_WRITER_MODULE: &str = "state/disk";
 
 /// Checks one file of `apps/node/src`.
 pub fn check(file: &SourceFile) -> Vec<Finding> {
-    let mut inner = file.inner.components().map(|part| part.as_os_str().to_string_lossy().into_owned());
+    let mut inner = file.path_in_crate.components().map(|part| part.as_os_str().to_string_lossy().into_owned());
     if file.short_name != "node" || inner.next().as_deref() != Some("src") {
         return Vec::new();
     }
@@ -73,7 +73,7 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
     }
     let finding = |line, rule, advice| Finding { path: file.path.clone(), line, rule, advice };
     let Some((layer_index, folder)) =
-        layer_of(&module).filter(|(_, folder)| *folder == name || !GROUPS.contains(folder))
+        find_layer(&module).filter(|(_, folder)| *folder == name || !GROUPS.contains(folder))
     else {
         let advice = format!(
             "`{name}` has no place among the folders of `apps/node/`: put the file into one, or add it to `ORDER`"
@@ -82,19 +82,21 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
     };
     let tokens = without_tests(&file.lexed.tokens);
     let mut findings = Vec::new();
-    for (at, token) in tokens.iter().enumerate() {
-        let rest = tokens.get(at..).unwrap_or_default();
-        let continues_path = matches!(tokens.get(..at), Some([.., a, b]) if a.text == ":" && b.text == ":");
+    for (index, token) in tokens.iter().enumerate() {
+        let rest = tokens.get(index..).unwrap_or_default();
+        let continues_path = matches!(tokens.get(..index), Some([.., a, b]) if a.text == ":" && b.text == ":");
         let begins_path = matches!(token.text.as_str(), "crate" | "super") && !continues_path;
         let used = if begins_path { paths(rest, &module) } else { Vec::new() };
-        for (_, name) in used.iter().filter_map(|path| layer_of(path)).filter(|(used, _)| *used < layer_index) {
+        for (_, name) in used.iter().filter_map(|path| find_layer(path)).filter(|(used, _)| *used < layer_index) {
             let advice =
                 format!("`{folder}` is below `{name}` and must not use it: move what it needs down, or this file up");
             findings.push(finding(token.line, "folders", advice));
         }
-        if folder != WRITER && is_store_commit(rest) {
-            let advice =
-                format!("write batches must reach the store through `{WRITER}.rs`, where they are counted and tested");
+        if folder != STORE_WRITER_MODULE && is_store_commit(rest) {
+            let advice = format!(
+                "write batches must reach the store through `{STORE_WRITER_MODULE}.rs`, where they are counted and \
+                 tested"
+            );
             findings.push(finding(token.line, "door", advice));
         }
     }
@@ -102,7 +104,7 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
 }
 
 /// The folder that contains a module or an item, and its position in [`ORDER`].
-fn layer_of(path: &[String]) -> Option<(usize, &'static str)> {
+fn find_layer(path: &[String]) -> Option<(usize, &'static str)> {
     let path = path.join("/") + "/";
     let containing = ORDER.iter().copied().enumerate().filter(|(_, folder)| path.starts_with(&format!("{folder}/")));
     containing.max_by_key(|(_, folder)| folder.len())

@@ -25,7 +25,7 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
             findings.push(finding(line, "write `TODO(#<issue>): …` with an issue that exists, or do it now"));
         }
     }
-    if file.inner.file_name().is_some_and(|name| name == "mod.rs") {
+    if file.path_in_crate.file_name().is_some_and(|name| name == "mod.rs") {
         findings.push(finding(
             1,
             "`foo/mod.rs` is `foo.rs`; tests share a file by `mod foo { pub mod part; }` and tests/foo/part.rs",
@@ -40,12 +40,12 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
 /// Lines of `#[ignore]`, `#[ignore = "…"]` and `#[cfg_attr(…, ignore)]`.
 fn ignored_tests(tokens: &[Token]) -> Vec<usize> {
     let mut lines = Vec::new();
-    for (at, window) in tokens.windows(3).enumerate() {
+    for (index, window) in tokens.windows(3).enumerate() {
         let [hash, bracket, name] = window else { continue };
         if hash.text != "#" || bracket.text != "[" {
             continue;
         }
-        let mut attribute = tokens.iter().skip(at + 3).take_while(|token| token.text != "]");
+        let mut attribute = tokens.iter().skip(index + 3).take_while(|token| token.text != "]");
         if name.text == "ignore" || (name.text == "cfg_attr" && attribute.any(|token| token.text == "ignore")) {
             lines.push(hash.line);
         }
@@ -66,7 +66,7 @@ fn todos_without_issue(comment: &Comment) -> Vec<usize> {
 }
 
 fn is_crate_root(file: &SourceFile) -> bool {
-    let inner = &file.inner;
+    let inner = &file.path_in_crate;
     inner == "src/lib.rs" || inner == "src/main.rs" || inner.parent().is_some_and(|parent| parent == "src/bin")
 }
 

@@ -105,18 +105,18 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 30] = [
 ];
 
 /// Each family of libraries (a name, alone or followed by a hyphen), with the only crates that may depend on it.
-const CONFINED: [(&str, &[&str]); 4] = [
+const RESTRICTED_LIBRARIES: [(&str, &[&str]); 4] = [
     ("cryptoki", &["hsm-adapter", "p11fault", "softhsm-tests"]),
     ("rusqlite", &["store", "activity"]),
     ("tokio-postgres", &["replica"]),
     ("tonic", &["proto", "node", "client", "cli"]),
 ];
 
-/// Code generators. They are linked into no program, so [`CONFINED`] does not apply to them.
+/// Code generators. They are linked into no program, so [`RESTRICTED_LIBRARIES`] does not apply to them.
 const BUILD_TOOLS: [&str; 2] = ["tonic-build", "tonic-prost-build"];
 
 /// Libraries that use sockets, files, threads or system randomness. A pure crate must not depend on them.
-const IMPURE: [&str; 11] = [
+const IMPURE_LIBRARIES: [&str; 11] = [
     "tokio",
     "tonic",
     "cryptoki",
@@ -184,7 +184,8 @@ fn check_direction(from: &str, to: &str, allowed: &[&str]) -> Option<String> {
 
 fn check_external(from: &str, dependency: &Dependency) -> Option<String> {
     let name = dependency.name.as_str();
-    let confined = CONFINED.iter().find(|(family, _)| is_in_family(name, family) && !BUILD_TOOLS.contains(&name));
+    let confined =
+        RESTRICTED_LIBRARIES.iter().find(|(family, _)| is_in_family(name, family) && !BUILD_TOOLS.contains(&name));
     if let Some((family, crates)) = confined
         && !crates.contains(&from)
     {
@@ -196,7 +197,7 @@ fn check_external(from: &str, dependency: &Dependency) -> Option<String> {
     if !PURE.contains(&from) {
         return None;
     }
-    if name == FUTURES || IMPURE.iter().any(|family| is_in_family(name, family)) {
+    if name == FUTURES || IMPURE_LIBRARIES.iter().any(|family| is_in_family(name, family)) {
         return Some(format!("`{name}` performs I/O, but `{from}` is a pure crate: pass the data in as an argument"));
     }
     os_randomness(dependency)
@@ -207,12 +208,14 @@ fn os_randomness(dependency: &Dependency) -> Option<String> {
     if !["rand", "rand_core"].contains(&name) {
         return None;
     }
-    let what = if name == "rand" && dependency.uses_default_features {
+    let feature_text = if name == "rand" && dependency.uses_default_features {
         "default features".to_owned()
     } else {
         format!("feature `{}`", dependency.features.iter().find(|f| OS_RANDOMNESS.contains(&f.as_str()))?)
     };
-    Some(format!("{what} of `{name}` uses the system's randomness: leave it out and take the generator as an argument"))
+    Some(format!(
+        "{feature_text} of `{name}` uses the system's randomness: leave it out and take the generator as an argument"
+    ))
 }
 
 fn is_in_family(name: &str, family: &str) -> bool {

@@ -21,18 +21,18 @@ const ITEM_WORDS: [&str; 10] = ["mod", "fn", "use", "struct", "enum", "impl", "c
 
 /// Checks one file. Test modules, and files outside a pure crate's `src/`, are exempt.
 pub fn check(file: &SourceFile) -> Vec<Finding> {
-    if !PURE.contains(&file.short_name.as_str()) || !file.inner.starts_with("src") || is_test_file(file) {
+    if !PURE.contains(&file.short_name.as_str()) || !file.path_in_crate.starts_with("src") || is_test_file(file) {
         return Vec::new();
     }
     let tokens = without_tests(&file.lexed.tokens);
-    let found = (0..tokens.len()).filter_map(|at| {
-        let rest = tokens.get(at..)?;
-        impure(rest).map(|what| Finding {
+    let found = (0..tokens.len()).filter_map(|position| {
+        let rest = tokens.get(position..)?;
+        find_impure_name(rest).map(|forbidden_name| Finding {
             path: file.path.clone(),
             line: rest.first().map_or(1, |token| token.line),
             rule: "purity",
             advice: format!(
-                "`{what}` in pure `{}`: take it as an argument or move this to an edge crate",
+                "`{forbidden_name}` in pure `{}`: take it as an argument or move this to an edge crate",
                 file.short_name
             ),
         })
@@ -42,11 +42,11 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
 
 /// By convention, a test module in its own file is called `tests`.
 fn is_test_file(file: &SourceFile) -> bool {
-    file.inner.components().any(|part| part.as_os_str() == "tests" || part.as_os_str() == "tests.rs")
+    file.path_in_crate.components().any(|part| part.as_os_str() == "tests" || part.as_os_str() == "tests.rs")
 }
 
 /// The forbidden name at the start of `tokens`, if there is one.
-fn impure(tokens: &[Token]) -> Option<String> {
+fn find_impure_name(tokens: &[Token]) -> Option<String> {
     let word = tokens.first()?.text.as_str();
     if word == "unsafe" || IMPURE_NAMES.contains(&word) {
         return Some(word.to_owned());
@@ -57,7 +57,7 @@ fn impure(tokens: &[Token]) -> Option<String> {
         "Instant" if next == "now" => Some("Instant::now".to_owned()),
         "std" if IMPURE_MODULES.contains(&next) => Some(format!("std::{next}")),
         "std" if next == "*" => Some("std::*".to_owned()),
-        "std" if next == "{" => grouped(tokens.get(4..)?).map(|module| format!("std::{module}")),
+        "std" if next == "{" => find_impure_module_in_group(tokens.get(4..)?).map(|module| format!("std::{module}")),
         // An alias for `std` would bypass the checks above.
         "std" if path(1) == "as" => Some("std as".to_owned()),
         _ => None,
@@ -65,7 +65,7 @@ fn impure(tokens: &[Token]) -> Option<String> {
 }
 
 /// The first forbidden module in `use std::{a, b::{c}}`; `tokens` starts behind the brace.
-fn grouped(tokens: &[Token]) -> Option<&'static str> {
+fn find_impure_module_in_group(tokens: &[Token]) -> Option<&'static str> {
     let (mut depth, mut at_start) = (0_usize, true);
     for token in tokens {
         match token.text.as_str() {
@@ -86,14 +86,14 @@ fn grouped(tokens: &[Token]) -> Option<&'static str> {
 
 /// The tokens without the items that exist only under `cfg(test)`.
 pub(super) fn without_tests(tokens: &[Token]) -> Vec<Token> {
-    let (mut remaining, mut at) = (Vec::new(), 0);
-    while let Some(token) = tokens.get(at) {
-        if let Some(after) = tokens.get(at..).and_then(test_attribute_len) {
-            at += after;
-            at += item_len(tokens.get(at..).unwrap_or_default());
+    let (mut remaining, mut position) = (Vec::new(), 0);
+    while let Some(token) = tokens.get(position) {
+        if let Some(after) = tokens.get(position..).and_then(test_attribute_len) {
+            position += after;
+            position += item_len(tokens.get(position..).unwrap_or_default());
         } else {
             remaining.push(token.clone());
-            at += 1;
+            position += 1;
         }
     }
     remaining
@@ -110,24 +110,24 @@ fn test_attribute_len(tokens: &[Token]) -> Option<usize> {
 
 /// The length of an item, field or variant with its further attributes: to its `;` or `,` or the end of its braces.
 fn item_len(tokens: &[Token]) -> usize {
-    let (mut at, mut is_item) = (0, false);
-    while let Some(token) = tokens.get(at) {
-        let rest = tokens.get(at..).unwrap_or_default();
+    let (mut position, mut is_item) = (0, false);
+    while let Some(token) = tokens.get(position) {
+        let rest = tokens.get(position..).unwrap_or_default();
         match token.text.as_str() {
-            ";" => return at + 1,
+            ";" => return position + 1,
             // In an item a comma stands between generic parameters.
-            "," if !is_item => return at + 1,
-            "{" => return at + group_len(rest),
+            "," if !is_item => return position + 1,
+            "{" => return position + group_len(rest),
             // This closes the type that contains a last field or variant.
-            "}" | ")" | "]" => return at,
-            "(" | "[" => at += group_len(rest),
+            "}" | ")" | "]" => return position,
+            "(" | "[" => position += group_len(rest),
             word => {
                 is_item |= ITEM_WORDS.contains(&word);
-                at += 1;
+                position += 1;
             }
         }
     }
-    at
+    position
 }
 
 /// The length of the bracketed group that starts `tokens`.

@@ -10,18 +10,18 @@ use super::tree::SourceFile;
 
 /// A compatibility test that imports every released type of the SDK. Those types are exempt from this check, because
 /// adding `#[non_exhaustive]` would break existing programs.
-const RELEASED: &str = "tests/compat/sdk/types.rs";
+const RELEASED_TYPES_FILE: &str = "tests/compat/sdk/types.rs";
 
 /// Re-exports renamed types under their released names.
-const RENAMED: &str = "clients/rust/src/renamed.rs";
+const ALIASES_FILE: &str = "clients/rust/src/renamed.rs";
 
 /// The fuzz targets' access to the decoders, behind a feature. It is not part of the SDK.
-const TESTING: &str = "src/testing.rs";
+const TESTING_FILE: &str = "src/testing.rs";
 
 /// The names of the released types; none if there is no released program, so that every type counts as new.
 pub fn released(root: &Path) -> BTreeSet<String> {
     let read = |path| lex(&fs::read_to_string(root.join(path)).unwrap_or_default()).tokens;
-    let (program, aliases) = (read(RELEASED), read(RENAMED));
+    let (program, aliases) = (read(RELEASED_TYPES_FILE), read(ALIASES_FILE));
     let program = words(&program);
     let imports = program.split(|word| *word == ";").filter_map(|item| item.strip_prefix(&["use", "tally_client"]));
     let mut names: BTreeSet<_> = imports.flatten().map(|word| (*word).to_owned()).collect();
@@ -37,13 +37,16 @@ pub fn released(root: &Path) -> BTreeSet<String> {
 
 /// Checks one file of `clients/rust/src`.
 pub fn check(released: &BTreeSet<String>, file: &SourceFile) -> Vec<Finding> {
-    if file.short_name != "client" || !file.inner.starts_with("src") || file.inner == Path::new(TESTING) {
+    if file.short_name != "client"
+        || !file.path_in_crate.starts_with("src")
+        || file.path_in_crate == Path::new(TESTING_FILE)
+    {
         return Vec::new();
     }
     let words = words(&file.lexed.tokens);
     let mut findings = Vec::new();
-    for (at, token) in file.lexed.tokens.iter().enumerate() {
-        let (before, item) = words.split_at(at);
+    for (index, token) in file.lexed.tokens.iter().enumerate() {
+        let (before, item) = words.split_at(index);
         let (names, advice) = match item {
             ["pub", kind @ ("struct" | "enum"), name, rest @ ..]
                 if !is_non_exhaustive(before) && (*kind == "enum" || !has_private_field(rest)) =>

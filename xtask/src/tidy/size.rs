@@ -79,13 +79,13 @@ fn list(entries: Vec<String>) -> String {
 
 /// Every function that has a body, from its `fn` to its closing brace.
 fn functions(tokens: &[Token]) -> Vec<Function> {
-    let starts = tokens.windows(2).enumerate().filter_map(|(at, pair)| match pair {
+    let starts = tokens.windows(2).enumerate().filter_map(|(index, pair)| match pair {
         // `fn(u8) -> u8` is a type, `fn name` a function.
-        [keyword, name] if keyword.text == "fn" && name.text != "(" => Some((at, keyword, name)),
+        [keyword, name] if keyword.text == "fn" && name.text != "(" => Some((index, keyword, name)),
         _ => None,
     });
-    let measured = starts.filter_map(|(at, keyword, name)| {
-        let end = body_end(tokens.get(at..)?)?;
+    let measured = starts.filter_map(|(index, keyword, name)| {
+        let end = body_end(tokens.get(index..)?)?;
         Some(Function { name: name.text.clone(), line: keyword.line, lines: end + 1 - keyword.line })
     });
     measured.collect()

@@ -16,8 +16,8 @@ const METHODS: [&str; 6] = ["execute", "execute_batch", "prepare", "prepare_cach
 
 /// Checks one file of `libs/store/src`.
 pub fn check(file: &SourceFile) -> Vec<Finding> {
-    let may_run_sql = ALLOWED_FILES.iter().any(|allowed| file.inner.as_path() == Path::new(allowed));
-    if file.short_name != "store" || !file.inner.starts_with("src") || may_run_sql {
+    let may_run_sql = ALLOWED_FILES.iter().any(|allowed| file.path_in_crate.as_path() == Path::new(allowed));
+    if file.short_name != "store" || !file.path_in_crate.starts_with("src") || may_run_sql {
         return Vec::new();
     }
     let calls = file.lexed.tokens.windows(2).filter_map(|pair| match pair {

@@ -38,7 +38,7 @@ pub struct SourceFile {
     /// Relative to the root.
     pub path: PathBuf,
     /// The path relative to the crate's directory, such as `src/lib.rs`.
-    pub inner: PathBuf,
+    pub path_in_crate: PathBuf,
     /// The file's content.
     pub text: String,
     /// The file's lexical tokens and comments.
@@ -76,7 +76,7 @@ impl SourceFile {
         Ok(Self {
             short_name: short_name.to_owned(),
             path: relative(path, root),
-            inner: relative(path, directory),
+            path_in_crate: relative(path, directory),
             text,
             lexed,
         })
@@ -104,7 +104,7 @@ fn read(path: &Path) -> anyhow::Result<String> {
 
 /// Every file below `directory` with this extension, except built and generated ones. They are sorted, so that a report
 /// does not depend on the file system.
-pub fn files(directory: &Path, ending: &str) -> anyhow::Result<Vec<PathBuf>> {
+pub fn files(directory: &Path, wanted_extension: &str) -> anyhow::Result<Vec<PathBuf>> {
     let (mut files, mut directories) = (Vec::new(), vec![directory.to_path_buf()]);
     while let Some(current) = directories.pop() {
         for entry in fs::read_dir(&current).with_context(|| format!("cannot read {}", current.display()))? {
@@ -116,7 +116,7 @@ pub fn files(directory: &Path, ending: &str) -> anyhow::Result<Vec<PathBuf>> {
                 if name != "target" && !is_crate && !current.join(name).ends_with(GENERATED) {
                     directories.push(path);
                 }
-            } else if path.extension().is_some_and(|extension| extension == ending) {
+            } else if path.extension().is_some_and(|extension| extension == wanted_extension) {
                 files.push(path);
             }
         }

@@ -26,8 +26,8 @@ pub struct BatchStore(PathBuf);
 
 impl BatchStore {
     /// Returns the file for a batch, named by a digest of all the command's inputs.
-    pub fn for_command(profile: &Path, command: &[&[u8]]) -> Self {
-        let digests: Vec<u8> = command.iter().flat_map(|part| Digest::of(part).0).collect();
+    pub fn for_command(profile: &Path, command_inputs: &[&[u8]]) -> Self {
+        let digests: Vec<u8> = command_inputs.iter().flat_map(|part| Digest::of(part).0).collect();
         Self(profile.with_file_name(DIR).join(format!("{PREFIX}{}", Digest::of(&digests))))
     }
 
@@ -58,8 +58,9 @@ impl BatchStore {
         expired: &[usize],
     ) -> anyhow::Result<Vec<SignedIntent>> {
         let mut renewed = Vec::new();
-        for at in expired {
-            let (params, intent) = requests.get(*at).zip(intents.get_mut(*at)).context("the batch has no such line")?;
+        for index in expired {
+            let (params, intent) =
+                requests.get(*index).zip(intents.get_mut(*index)).context("the batch has no such line")?;
             *intent = params.clone().sign(profile)?;
             renewed.push(intent.clone());
         }
@@ -94,8 +95,8 @@ impl BatchStore {
     fn prune(&self) {
         let Some(Ok(entries)) = self.0.parent().map(std::fs::read_dir) else { return };
         for entry in entries.flatten().filter(|entry| entry.file_name().to_string_lossy().starts_with(PREFIX)) {
-            let written = entry.metadata().and_then(|metadata| metadata.modified());
-            if written.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > RETENTION)) {
+            let modified_time = entry.metadata().and_then(|metadata| metadata.modified());
+            if modified_time.is_ok_and(|modified_at| modified_at.elapsed().is_ok_and(|age| age > RETENTION)) {
                 let _ = std::fs::remove_file(entry.path());
             }
         }

@@ -6,10 +6,10 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::path::{Path, PathBuf};
-use tally_cli_support::authority::Subject;
+use tally_cli_support::authority::CertSubject;
 use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::output::{CommandOutput, UsageError, field};
-use tally_cli_support::pem::{self, Chain};
+use tally_cli_support::pem::{self, CertChain};
 use tally_cli_support::{disk, input};
 use tally_domain::{ClientId, ClusterId, NodeName, Tenant};
 
@@ -45,11 +45,11 @@ pub struct TlsFiles {
 }
 
 /// The node or client that owns a TLS key and its certificate.
-pub struct TlsOwner {
+pub struct TlsIdentity {
     dir: PathBuf,
     pub cluster: ClusterId,
     /// For a node, the hosts are the one in its enrolment file, followed by those in its certificate.
-    pub subject: Subject,
+    pub subject: CertSubject,
     pub tls: TlsFiles,
     /// The enrolment file. `None` in a directory that was set up by hand.
     pub enrolment: Option<Enrolment>,
@@ -61,15 +61,14 @@ pub fn read_settings<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
         .map_err(|e| UsageError(format!("{}: {}", path.display(), e.to_string().trim_end())))?)
 }
 
-impl TlsOwner {
+impl TlsIdentity {
     /// Reads the configuration, enrolment file and current certificate in a node's or client's directory.
     pub fn open(dir: &Path) -> anyhow::Result<Self> {
         let (cluster, subject, tls) = match (dir.join(CONFIG).exists(), dir.join(PROFILE).exists()) {
             (true, false) => read_settings(&dir.join(CONFIG))
-                .map(|n: NodeToml| (n.cluster, Subject::Node(n.name, Vec::new()), n.tls))?,
-            (false, true) => {
-                read_settings(&dir.join(PROFILE)).map(|p: ProfileToml| (p.cluster, Subject::Client(p.client), p.tls))?
-            }
+                .map(|n: NodeToml| (n.cluster, CertSubject::Node(n.name, Vec::new()), n.tls))?,
+            (false, true) => read_settings(&dir.join(PROFILE))
+                .map(|p: ProfileToml| (p.cluster, CertSubject::Client(p.client), p.tls))?,
             _ => {
                 return Err(UsageError(format!(
                     "{} must be a directory with either {CONFIG} or {PROFILE}",
@@ -81,11 +80,11 @@ impl TlsOwner {
         let tls = TlsFiles { ca: dir.join(tls.ca), cert: dir.join(tls.cert), key: dir.join(tls.key) };
         let enrolment =
             dir.join(ENROLMENT_FILE).exists().then(|| Enrolment::read(&dir.join(ENROLMENT_FILE))).transpose()?;
-        let mut hosts = Chain::read(&tls.cert).map(|chain| chain.first.hosts).unwrap_or_default();
-        let mut holder = Self { dir: dir.into(), cluster, subject, tls, enrolment };
-        hosts.splice(..0, holder.enrolled_host());
-        holder.add_hosts(hosts);
-        Ok(holder)
+        let mut hosts = CertChain::read(&tls.cert).map(|chain| chain.first_details.hosts).unwrap_or_default();
+        let mut tls_identity = Self { dir: dir.into(), cluster, subject, tls, enrolment };
+        hosts.splice(..0, tls_identity.enrolled_host());
+        tls_identity.add_hosts(hosts);
+        Ok(tls_identity)
     }
 
     /// Returns the host at which peers reach the node, according to its enrolment file.
@@ -95,9 +94,9 @@ impl TlsOwner {
     }
 
     /// Adds hosts to a node's next certificate signing request. Does nothing for a client.
-    pub fn add_hosts(&mut self, more: Vec<String>) {
-        let Subject::Node(_, hosts) = &mut self.subject else { return };
-        for host in more {
+    pub fn add_hosts(&mut self, new_hosts: Vec<String>) {
+        let CertSubject::Node(_, hosts) = &mut self.subject else { return };
+        for host in new_hosts {
             if !hosts.contains(&host) {
                 hosts.push(host);
             }
@@ -105,15 +104,15 @@ impl TlsOwner {
     }
 
     /// Returns the path where a new key is stored until its certificate is installed.
-    pub fn next_key(&self) -> PathBuf {
+    pub fn pending_key_path(&self) -> PathBuf {
         disk::with_suffix(&self.tls.key, ".next")
     }
 
     /// Writes the certificate request for a key, and reports it with the enrolment file and the next steps.
     pub fn write_csr(&self, key: &KeyPair, next_step: &str) -> anyhow::Result<CommandOutput> {
         let (name, subject_args) = match &self.subject {
-            Subject::Node(name, hosts) => ("node.csr", format!("--node {name} --host {}", hosts.join(" --host "))),
-            Subject::Client(id) => ("client.csr", format!("--client {id}")),
+            CertSubject::Node(name, hosts) => ("node.csr", format!("--node {name} --host {}", hosts.join(" --host "))),
+            CertSubject::Client(id) => ("client.csr", format!("--client {id}")),
         };
         let (file, hash) = (self.dir.join(name), pem::spki_sha256(key));
         disk::replace(&file, self.subject.params(&self.cluster)?.serialize_request(key)?.pem()?)?;

@@ -1,6 +1,6 @@
 //! `tally cert install`: validates a certificate before it replaces a working one.
 
-use super::holder::TlsOwner;
+use super::holder::TlsIdentity;
 use anyhow::Context as _;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
@@ -9,10 +9,10 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{CertificateError, RootCertStore};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tally_cli_support::authority::Subject;
+use tally_cli_support::authority::CertSubject;
 use tally_cli_support::bundle::read;
 use tally_cli_support::output::{CommandOutput, UsageError};
-use tally_cli_support::pem::{self, Chain};
+use tally_cli_support::pem::{self, CertChain};
 use tally_cli_support::{disk, input};
 
 /// `tally cert install`
@@ -34,10 +34,10 @@ pub struct Install {
 
 impl Install {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
-        let (holder, chain) = (TlsOwner::open(&self.dir)?, Chain::read(&self.cert)?);
-        let (tls, hash, cert_path) = (&holder.tls, &chain.first.spki_sha256, self.cert.display());
+        let (tls_identity, chain) = (TlsIdentity::open(&self.dir)?, CertChain::read(&self.cert)?);
+        let (tls, hash, cert_path) = (&tls_identity.tls, &chain.first_details.spki_sha256, self.cert.display());
         let matches_key = |key: &Path| anyhow::Ok(key.exists() && pem::spki_sha256(&pem::read_key(key)?) == *hash);
-        let is_new_key = matches_key(&holder.next_key())?;
+        let is_new_key = matches_key(&tls_identity.pending_key_path())?;
         if !is_new_key && !matches_key(&tls.key)? {
             return Err(UsageError(format!(
                 "the first certificate in {cert_path} does not match the private key {}",
@@ -46,51 +46,54 @@ impl Install {
             .into());
         }
         let authorities = self.authorities(&tls.ca)?;
-        verify_chain(&holder, &chain, &authorities)
+        verify_chain(&tls_identity, &chain, &authorities)
             .map_err(|why| UsageError(format!("nodes would refuse {cert_path}: {why}")))?;
         [&tls.ca, &tls.cert].into_iter().try_for_each(|file| must_hold_no_key(file))?;
-        let mut next = Vec::new();
+        let mut next_steps = Vec::new();
         if is_new_key {
-            self.must_be_in_roster(&holder, hash)?;
+            self.must_be_in_roster(&tls_identity, hash)?;
         }
         if self.ca.is_some() {
             disk::replace(&tls.ca, authorities.text()?)?;
         }
         // If the command is interrupted between the key and the certificate, running it again completes the change.
-        if is_new_key && let Some(old) = promote_next_key(&holder, hash)? {
-            next.push(format!("The old key is {}: delete it once the new one works.", old.display()));
+        if is_new_key && let Some(old) = promote_next_key(&tls_identity, hash)? {
+            next_steps.push(format!("The old key is {}: delete it once the new one works.", old.display()));
         }
         disk::replace(&tls.cert, chain.text()?)?;
-        next.push(match holder.subject {
-            Subject::Node(..) => "Send SIGHUP to a running node to load the new TLS certificate.".into(),
-            Subject::Client(_) => "Programs use it when they next read the profile.".into(),
+        next_steps.push(match tls_identity.subject {
+            CertSubject::Node(..) => "Send SIGHUP to a running node to load the new TLS certificate.".into(),
+            CertSubject::Client(_) => "Programs use it when they next read the profile.".into(),
         });
-        super::render_written(&tls.cert, next.join("\n"))
+        super::render_written(&tls.cert, next_steps.join("\n"))
     }
 
     /// Returns the CAs to trust. Existing CAs are kept, because peers may still use certificates that they issued.
-    fn authorities(&self, trusted: &Path) -> anyhow::Result<Chain> {
-        let given = self.ca.as_deref().map(Chain::read).transpose()?;
-        if !trusted.exists() {
+    fn authorities(&self, trusted_ca_file: &Path) -> anyhow::Result<CertChain> {
+        let given = self.ca.as_deref().map(CertChain::read).transpose()?;
+        if !trusted_ca_file.exists() {
             return Ok(given
                 .ok_or_else(|| UsageError("no CA is trusted yet; pass the CA certificate with --ca FILE".into()))?);
         }
-        let mut chain = Chain::read(trusted)?;
-        let more: Vec<_> =
-            given.into_iter().flat_map(|given| given.all).filter(|one| !chain.all.contains(one)).collect();
-        chain.all.extend(more);
+        let mut chain = CertChain::read(trusted_ca_file)?;
+        let new_ca_certs: Vec<_> = given
+            .into_iter()
+            .flat_map(|given| given.certificates)
+            .filter(|ca_cert| !chain.certificates.contains(ca_cert))
+            .collect();
+        chain.certificates.extend(new_ca_certs);
         Ok(chain)
     }
 
     /// Checks that the roster lists the new key. Otherwise a node would not start, and a client would be rejected.
-    fn must_be_in_roster(&self, holder: &TlsOwner, hash: &str) -> anyhow::Result<()> {
-        let needed = "this TLS certificate is for the new key, which the roster must list first; pass the active \
-             bundle with --bundle FILE";
-        let file = self.bundle.as_deref().ok_or_else(|| UsageError(needed.into()))?;
+    fn must_be_in_roster(&self, tls_identity: &TlsIdentity, hash: &str) -> anyhow::Result<()> {
+        let missing_bundle_message = "this TLS certificate is for the new key, which the roster must list first; \
+             pass the active bundle with --bundle FILE";
+        let file = self.bundle.as_deref().ok_or_else(|| UsageError(missing_bundle_message.into()))?;
         let bundle = read::load(file)?.bundle;
-        let is_listed = match &holder.subject {
-            Subject::Node(name, _) => bundle.roster().node(name).is_some_and(|node| node.has_tls_key(hash)),
-            Subject::Client(id) => {
+        let is_listed = match &tls_identity.subject {
+            CertSubject::Node(name, _) => bundle.roster().node(name).is_some_and(|node| node.has_tls_key(hash)),
+            CertSubject::Client(id) => {
                 bundle.roster().client(id).is_some_and(|c| c.tls_spki_sha256.iter().any(|key| key == hash))
             }
         };
@@ -115,8 +118,8 @@ fn must_hold_no_key(file: &Path) -> anyhow::Result<()> {
 }
 
 /// Replaces the current key with the pending one. Returns the new path of the old key, if it still existed.
-fn promote_next_key(holder: &TlsOwner, hash: &str) -> anyhow::Result<Option<PathBuf>> {
-    let (key, next) = (&holder.tls.key, holder.next_key());
+fn promote_next_key(tls_identity: &TlsIdentity, hash: &str) -> anyhow::Result<Option<PathBuf>> {
+    let (key, next) = (&tls_identity.tls.key, tls_identity.pending_key_path());
     let old = key.exists().then(|| disk::with_suffix(key, &format!(".before-{hash:.8}")));
     old.as_deref().map(disk::must_be_new).transpose()?;
     let swap = || {
@@ -132,16 +135,16 @@ fn promote_next_key(holder: &TlsOwner, hash: &str) -> anyhow::Result<Option<Path
 }
 
 /// Verifies the chain with the verifiers that nodes use: as a TLS client and, for a node, also as a TLS server.
-fn verify_chain(holder: &TlsOwner, chain: &Chain, authorities: &Chain) -> anyhow::Result<()> {
-    let uri = holder.subject.uri(&holder.cluster);
+fn verify_chain(tls_identity: &TlsIdentity, chain: &CertChain, authorities: &CertChain) -> anyhow::Result<()> {
+    let uri = tls_identity.subject.uri(&tls_identity.cluster);
     anyhow::ensure!(
-        chain.first.uris == [uri.as_str()],
+        chain.first_details.uris == [uri.as_str()],
         "the certificate needs exactly one URI among its subject alternative names, and it must be {uri}"
     );
     let mut roots = RootCertStore::empty();
-    authorities.all.iter().try_for_each(|one| roots.add(one.clone()))?;
+    authorities.certificates.iter().try_for_each(|ca_cert| roots.add(ca_cert.clone()))?;
     let (roots, provider) = (Arc::new(roots), Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-    let (end_entity, intermediates) = chain.all.split_first().context("the chain holds no certificate")?;
+    let (end_entity, intermediates) = chain.certificates.split_first().context("the chain holds no certificate")?;
     let client_verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
     client_verifier.verify_client_cert(end_entity, intermediates, UnixTime::now()).map_err(|error| match error {
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
@@ -152,10 +155,10 @@ fn verify_chain(holder: &TlsOwner, chain: &Chain, authorities: &Chain) -> anyhow
         }
         other => other.into(),
     })?;
-    let Subject::Node(_, known_hosts) = &holder.subject else { return Ok(()) };
+    let CertSubject::Node(_, known_hosts) = &tls_identity.subject else { return Ok(()) };
     let server_verifier = WebPkiServerVerifier::builder_with_provider(roots, provider).build()?;
     // Without an enrolment file, any host in the old certificate could be the one in the roster.
-    let hosts = holder.enrolled_host().map_or_else(|| known_hosts.clone(), |host| vec![host]);
+    let hosts = tls_identity.enrolled_host().map_or_else(|| known_hosts.clone(), |host| vec![host]);
     for name in hosts.into_iter().filter_map(|host| ServerName::try_from(host).ok()) {
         server_verifier.verify_server_cert(end_entity, intermediates, &name, &[], UnixTime::now())?;
     }

@@ -1,10 +1,10 @@
 //! `tally cert renew`: writes the signing request for the next TLS certificate of a node or client. The key and
 //! certificate in use stay as they are.
 
-use super::holder::{ENROLMENT_FILE, TlsOwner};
+use super::holder::{ENROLMENT_FILE, TlsIdentity};
 use crate::enrolment::Entry;
 use std::path::PathBuf;
-use tally_cli_support::authority::Subject;
+use tally_cli_support::authority::CertSubject;
 use tally_cli_support::disk;
 use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::output::{CommandOutput, UsageError};
@@ -28,37 +28,37 @@ pub struct Renew {
 
 impl Renew {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
-        let (mut holder, dir) = (TlsOwner::open(&self.dir)?, shell_quote(&self.dir));
-        holder.add_hosts(self.hosts.clone());
-        let (enrolment_command, enrol) = match &holder.subject {
-            Subject::Node(_, hosts) if hosts.is_empty() => {
+        let (mut tls_identity, dir) = (TlsIdentity::open(&self.dir)?, shell_quote(&self.dir));
+        tls_identity.add_hosts(self.hosts.clone());
+        let (enrolment_command, admin_command) = match &tls_identity.subject {
+            CertSubject::Node(_, hosts) if hosts.is_empty() => {
                 return Err(UsageError(
                     "no enrolment file or TLS certificate contains this node's host name; pass --host".into(),
                 )
                 .into());
             }
-            Subject::Client(_) if !self.hosts.is_empty() => {
+            CertSubject::Client(_) if !self.hosts.is_empty() => {
                 return Err(UsageError("a client's certificate has no hosts; leave out --host".into()).into());
             }
-            Subject::Node(..) => (format!("tally node enrolment {dir} --address HOST:PORT"), "tally policy nodes"),
-            Subject::Client(_) => (format!("tally client enrolment {dir}"), "tally policy enrol"),
+            CertSubject::Node(..) => (format!("tally node enrolment {dir} --address HOST:PORT"), "tally policy nodes"),
+            CertSubject::Client(_) => (format!("tally client enrolment {dir}"), "tally policy enrol"),
         };
-        let next = holder.next_key();
-        if self.new_key && holder.enrolment.is_none() {
+        let pending_key_path = tls_identity.pending_key_path();
+        if self.new_key && tls_identity.enrolment.is_none() {
             return Err(UsageError(format!(
                 "a new key needs an enrolment file for the roster; create one first: {enrolment_command}"
             ))
             .into());
         }
         let key = match self.new_key {
-            false => pem::read_key(&holder.tls.key)?,
-            true if next.exists() => pem::read_key(&next)?,
-            true => pem::create_key(&next)?,
+            false => pem::read_key(&tls_identity.tls.key)?,
+            true if pending_key_path.exists() => pem::read_key(&pending_key_path)?,
+            true => pem::create_key(&pending_key_path)?,
         };
-        let Some(enrolment) = holder.enrolment.as_mut().filter(|_| self.new_key) else {
+        let Some(enrolment) = tls_identity.enrolment.as_mut().filter(|_| self.new_key) else {
             // The roster does not change, so the enrolment file is not needed.
-            holder.enrolment = None;
-            return holder.write_csr(&key, &format!("Then: tally cert install {dir} CERT"));
+            tls_identity.enrolment = None;
+            return tls_identity.write_csr(&key, &format!("Then: tally cert install {dir} CERT"));
         };
         match &mut enrolment.entry {
             Entry::Node(node) => node.tls_spki_sha256 = pem::spki_sha256(&key),
@@ -66,9 +66,11 @@ impl Renew {
         }
         disk::replace(&self.dir.join(ENROLMENT_FILE), enrolment.text())?;
         let install = format!("tally cert install {dir} CERT --bundle FILE");
-        holder.write_csr(
+        tls_identity.write_csr(
             &key,
-            &format!("Send the enrolment file to the admins (`{enrol}`). When their bundle is active: {install}"),
+            &format!(
+                "Send the enrolment file to the admins (`{admin_command}`). When their bundle is active: {install}"
+            ),
         )
     }
 }

@@ -118,24 +118,25 @@ impl Doctor {
 
 /// Summarizes whether a node can use the HSM, and which features it lacks.
 fn verdict(report: &Report) -> String {
-    let lacking = |only_needed: bool| {
-        let bad = report.findings.iter().filter(|finding| !is_good(finding) && (finding.needed || !only_needed));
-        bad.map(|finding| finding.check.as_str()).collect::<Vec<_>>().join(", ")
+    let missing_features = |only_required: bool| {
+        let failed_checks =
+            report.findings.iter().filter(|finding| !is_passing(finding) && (finding.needed || !only_required));
+        failed_checks.map(|finding| finding.check.as_str()).collect::<Vec<_>>().join(", ")
     };
-    match (report.usable, lacking(false)) {
+    match (report.usable, missing_features(false)) {
         (None, _) => "dry run: no checks were run".into(),
-        (Some(true), lacks) if lacks.is_empty() => "a node can use this HSM".into(),
-        (Some(true), lacks) => format!("a node can use this HSM, without: {lacks}"),
-        (Some(false), _) => format!("a node cannot use this HSM as it is; it needs: {}", lacking(true)),
+        (Some(true), missing) if missing.is_empty() => "a node can use this HSM".into(),
+        (Some(true), missing) => format!("a node can use this HSM, without: {missing}"),
+        (Some(false), _) => format!("a node cannot use this HSM as it is; it needs: {}", missing_features(true)),
     }
 }
 
-fn is_good(finding: &Finding) -> bool {
+fn is_passing(finding: &Finding) -> bool {
     matches!(finding.verdict.as_str(), "ok" | "differs" | "planned")
 }
 
 fn line(finding: &Finding) -> String {
-    let needed = if finding.needed && !is_good(finding) { "NEEDED, " } else { "" };
+    let needed = if finding.needed && !is_passing(finding) { "NEEDED, " } else { "" };
     let verdict = finding.verdict.replace('-', " ");
     let text = field(&finding.check, format!("{needed}{verdict}: {}", finding.what));
     match &finding.todo {

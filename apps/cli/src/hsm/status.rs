@@ -15,7 +15,8 @@ const STANDBY_CANARY: &str = "the standby's test key (not the identity key)";
 
 pub async fn run(client: &Client) -> anyhow::Result<CommandOutput> {
     let clients = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
-    let responses = join_all(clients.map(async |(endpoint, one)| (endpoint, one.once().node().await))).await;
+    let responses =
+        join_all(clients.map(async |(endpoint, node_client)| (endpoint, node_client.once().node().await))).await;
     let healthy = responses.iter().all(|(_, response)| response.as_ref().is_ok_and(|node| node.hsm.error.is_none()));
     let exit = if healthy { Exit::Done } else { Exit::Unavailable };
     let text: Vec<_> = responses.iter().map(|(endpoint, response)| status_text(endpoint, response)).collect();

@@ -178,8 +178,8 @@ impl AddressFormat {
 }
 
 /// Prints the warnings that a user should see before sharing an address in this format.
-fn warn(key: &KeyInfo, form: AddressFormat, out: Printer) {
-    if key.network.is_none() && key.purpose == Purpose::Transaction && !matches!(form, AddressFormat::Evm) {
+fn warn(key: &KeyInfo, address_format: AddressFormat, out: Printer) {
+    if key.network.is_none() && key.purpose == Purpose::Transaction && !matches!(address_format, AddressFormat::Evm) {
         out.note(&format!(
             "the active bundle's networks.toml does not name key {}: it is for the main network",
             key.name
@@ -206,18 +206,19 @@ pub async fn show_address(
         return Err(UsageError(format!("{message}; for another chain give --chain bitcoin or --chain solana")).into());
     }
     let wallet = wallet(&key, path)?;
-    let form = AddressFormat::select(&key, wallet.scheme, chain.network(), kind)?;
-    let address = form.address(&wallet.key_at(path).context("the key has no child key at this derivation path")?)?;
-    warn(&key, form, out);
+    let address_format = AddressFormat::select(&key, wallet.scheme, chain.network(), kind)?;
+    let address =
+        address_format.address(&wallet.key_at(path).context("the key has no child key at this derivation path")?)?;
+    warn(&key, address_format, out);
     let is_watched = matches!(path.steps(), [.., 0 | 1, _]) || wallet.chain_code.is_none();
-    if form.kind().is_some() && key.purpose == Purpose::Transaction && !is_watched {
+    if address_format.kind().is_some() && key.purpose == Purpose::Transaction && !is_watched {
         out.note(
             "a wallet using the key's descriptor will not find coins at this path; `tally key addresses` lists \
              the addresses that it watches",
         );
     }
     let json = json!({
-        "key": name.as_str(), "path": path.to_string(), "chain": form.chain(), "type": form.kind(), "address": address,
+        "key": name.as_str(), "path": path.to_string(), "chain": address_format.chain(), "type": address_format.kind(), "address": address,
         "public_key": hex::encode(child.public_key), "state": key.state,
     });
     Ok(CommandOutput::success(address, json))
@@ -230,22 +231,22 @@ impl Addresses {
         let wallet = wallet(&key, account)?;
         ensure!(wallet.chain_code.is_some(), UsageError(ONE_ADDRESS.into()));
         let key_network = key.network.as_deref().map_or(Some(wallet.main_network()), Network::of_chain);
-        let form =
+        let address_format =
             AddressFormat::select(&key, wallet.scheme, self.chain.map_or(key_network, Chain::network), &self.kind)?;
-        let (mut lines, mut listed) = (Vec::new(), Vec::<Value>::new());
+        let (mut lines, mut address_rows) = (Vec::new(), Vec::<Value>::new());
         for index in self.from..self.from.saturating_add(self.count).max(self.from) {
             let path = DerivationPath::new([account.steps(), &[self.change.into(), index]].concat());
             let path = path.map_err(|e| UsageError(e.to_string()))?;
-            let address =
-                form.address(&wallet.key_at(&path).context("the key has no child key at this derivation path")?)?;
+            let address = address_format
+                .address(&wallet.key_at(&path).context("the key has no child key at this derivation path")?)?;
             lines.push(format!("{path:<12} {address}", path = path.to_string()));
-            listed.push(json!({ "path": path.to_string(), "address": address }));
+            address_rows.push(json!({ "path": path.to_string(), "address": address }));
         }
-        warn(&key, form, out);
-        if form.kind().is_some() && self.from.saturating_add(self.count) > INDEX_MAX + 1 {
+        warn(&key, address_format, out);
+        if address_format.kind().is_some() && self.from.saturating_add(self.count) > INDEX_MAX + 1 {
             out.note(&format!("coins beyond index {INDEX_MAX} can be spent, but nodes send no change there"));
         }
-        let json = json!({ "key": key.name.as_str(), "chain": form.chain(), "type": form.kind(), "addresses": listed });
+        let json = json!({ "key": key.name.as_str(), "chain": address_format.chain(), "type": address_format.kind(), "addresses": address_rows });
         Ok(CommandOutput::success(lines.join("\n"), json))
     }
 }

@@ -69,21 +69,25 @@ impl RetirementArgs {
             .into());
         }
         let prepared = store.prepare(client, params, request_id)?;
-        let (outcome, goal) = match retirement {
+        let (outcome, target_state) = match retirement {
             KeyRetirement::Retire => (client.retire_key(&prepared.intent).await, RetirementState::Retired),
             KeyRetirement::Destroy => (client.destroy_key(&prepared.intent).await, RetirementState::Destroyed),
         };
-        Ok(render(&name, goal, &store.finish(&prepared, outcome)?))
+        Ok(render(&name, target_state, &store.finish(&prepared, outcome)?))
     }
 }
 
-fn render(name: &KeyName, goal: RetirementState, result: &RetiredKey) -> CommandOutput {
-    let missing: Vec<_> = result.missing(goal).into_iter().map(|node| node.as_str()).collect();
+fn render(name: &KeyName, target_state: RetirementState, result: &RetiredKey) -> CommandOutput {
+    let missing: Vec<_> = result.missing(target_state).into_iter().map(|node| node.as_str()).collect();
     let (exit, verdict) =
-        if missing.is_empty() { (Exit::Done, goal.as_str()) } else { (Exit::Unavailable, "unfinished") };
-    let (all, done) = (result.nodes.len(), result.nodes.len() - missing.len());
-    let mut lines = vec![format!("{}: {name} is {} at {done} of {all} nodes", verdict.to_uppercase(), goal.as_str())];
-    lines.extend(result.nodes.iter().map(|node_state| field(node_state.node.as_str(), progress(node_state))));
+        if missing.is_empty() { (Exit::Done, target_state.as_str()) } else { (Exit::Unavailable, "unfinished") };
+    let (node_count, done_count) = (result.nodes.len(), result.nodes.len() - missing.len());
+    let mut lines = vec![format!(
+        "{}: {name} is {} at {done_count} of {node_count} nodes",
+        verdict.to_uppercase(),
+        target_state.as_str()
+    )];
+    lines.extend(result.nodes.iter().map(|node_state| field(node_state.node.as_str(), node_progress_text(node_state))));
     lines.extend(result.rule.iter().map(|rule| field("rule", rule)));
     lines.push(field("request", result.certified_by));
     if !missing.is_empty() {
@@ -100,7 +104,7 @@ fn render(name: &KeyName, goal: RetirementState, result: &RetiredKey) -> Command
     CommandOutput::with_exit(exit, lines.join("\n"), json)
 }
 
-fn progress(node_state: &RetirementAtNode) -> String {
+fn node_progress_text(node_state: &RetirementAtNode) -> String {
     let state = node_state.state.map_or("unknown", RetirementState::as_str);
     match node_state.reason {
         None => state.into(),

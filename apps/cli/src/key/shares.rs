@@ -56,8 +56,8 @@ pub fn reject_duplicates(nodes: Vec<NodeName>) -> Result<BTreeSet<NodeName>, Usa
 struct Plan {
     key: KeyName,
     params: ShareChangeParams,
-    before: Holders,
-    after: Holders,
+    old_holders: Holders,
+    new_holders: Holders,
 }
 
 impl Shares {
@@ -92,7 +92,7 @@ impl Shares {
             if self.prepare {
                 return Ok(plan.render(intent, prepared));
             }
-            out.print_line(&format!("step 1 of 2: new shares are stored at {}", join_names(&plan.after.nodes)));
+            out.print_line(&format!("step 1 of 2: new shares are stored at {}", join_names(&plan.new_holders.nodes)));
             let _progress = Progress::start("step 2 of 2: switching to the new shares", None);
             outcome = client.change_shares(&request.intent).await;
         }
@@ -110,9 +110,9 @@ impl Shares {
             return Err(UsageError(format!("{key} is in one node's HSM and has no shares")).into());
         };
         // A retried request keeps its original epoch, even if it has completed in the meantime.
-        let earlier = self.request_id.map(|id| store.find(client, id)).transpose()?.flatten();
-        let earlier =
-            earlier.and_then(|signed| ShareChangeParams::from_bytes(change.action(), &signed.intent().content).ok());
+        let earlier_request = self.request_id.map(|id| store.find(client, id)).transpose()?.flatten();
+        let earlier_request = earlier_request
+            .and_then(|signed| ShareChangeParams::from_bytes(change.action(), &signed.intent().content).ok());
         let before = Holders { threshold, nodes: participants };
         if let Some(non_holder) = change.repaired().iter().find(|node| !before.nodes.contains(node)) {
             let holders = join_names(&before.nodes);
@@ -122,20 +122,21 @@ impl Shares {
             );
             return Err(UsageError(message).into());
         }
-        let after =
-            change.after(&before).map_err(|bad| UsageError(bad.metadata.get("detail").cloned().unwrap_or_default()))?;
+        let after = change
+            .after(&before)
+            .map_err(|error| UsageError(error.metadata.get("detail").cloned().unwrap_or_default()))?;
         Ok(Plan {
             key,
-            params: ShareChangeParams { from: earlier.map_or(epoch, |params| params.from), change },
-            before,
-            after,
+            params: ShareChangeParams { from: earlier_request.map_or(epoch, |params| params.from), change },
+            old_holders: before,
+            new_holders: after,
         })
     }
 }
 
 impl Plan {
     fn text(&self) -> String {
-        let Self { key, params, before, after } = self;
+        let Self { key, params, old_holders: before, new_holders: after } = self;
         let mut lines = vec![
             format!(
                 "PLAN: {} {key} from epoch {}; its addresses do not change, and it can sign throughout",
@@ -162,7 +163,7 @@ impl Plan {
         let holders = |holders: &Holders| json!({ "t": holders.threshold.t(), "nodes": names(&holders.nodes) });
         json!({
             "change": self.params.change.as_str(), "key": self.key.as_str(), "from_epoch": self.params.from.0,
-            "before": holders(&self.before), "after": holders(&self.after),
+            "before": holders(&self.old_holders), "after": holders(&self.new_holders),
             "repaired": names(&self.params.change.repaired()),
         })
     }
@@ -171,7 +172,7 @@ impl Plan {
         let (key, epoch, id) = (&self.key, shares.epoch.0, intent.request_id);
         let mut lines = if shares.switched {
             vec![
-                format!("SWITCHED: {key} signs with the shares of epoch {epoch}, {}", self.after),
+                format!("SWITCHED: {key} signs with the shares of epoch {epoch}, {}", self.new_holders),
                 field(
                     "backups",
                     "old backups from a threshold of nodes can still reconstruct the key: see `tally recovery status`",
@@ -185,7 +186,7 @@ impl Plan {
             ]
         };
         lines.extend(shares.rule.iter().map(|rule| field("rule", rule)));
-        let behind = |node| {
+        let lagging_node_line = |node| {
             field(
                 "behind",
                 format!(
@@ -194,7 +195,7 @@ impl Plan {
                 ),
             )
         };
-        lines.extend(shares.behind.iter().map(behind));
+        lines.extend(shares.behind.iter().map(lagging_node_line));
         let json = json!({
             "verdict": if shares.switched { "switched" } else { "prepared" }, "key": key.as_str(), "epoch": epoch,
             "request_id": id.to_string(), "rule": shares.rule, "behind": names(&shares.behind), "plan": self.json(),

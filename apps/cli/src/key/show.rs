@@ -40,13 +40,14 @@ pub fn list(keys: &[KeyInfo]) -> CommandOutput {
 
 /// Shows one key, the freezes that cover it, and the nodes that can currently sign with it.
 pub fn details(k: &KeyInfo, freezes: &[FreezeInfo], signers: Option<&SignerHealth>) -> CommandOutput {
-    let covering: Vec<_> = freezes.iter().filter(|f| f.scope.covers(&k.name)).collect();
+    let covering_freezes: Vec<_> = freezes.iter().filter(|f| f.scope.covers(&k.name)).collect();
     let mut lines = vec![key_text(k)];
     lines.extend(
         signers.map(|signers| field(if signers.is_healthy() { "now" } else { "UNHEALTHY" }, signers.describe())),
     );
-    lines.extend(covering.iter().map(|f| field("FROZEN", freeze::line(f))));
-    let document = merge(json!(k), json!({ "freezes": covering, "signers": signers.map(SignerHealth::to_json) }));
+    lines.extend(covering_freezes.iter().map(|f| field("FROZEN", freeze::line(f))));
+    let document =
+        merge(json!(k), json!({ "freezes": covering_freezes, "signers": signers.map(SignerHealth::to_json) }));
     CommandOutput::success(lines.join("\n"), document)
 }
 
@@ -95,13 +96,13 @@ pub fn key_text(k: &KeyInfo) -> String {
 }
 
 /// The maximum number of characters of a public key in a list.
-const SHORT_MAX: usize = 66;
+const ABBREVIATED_KEY_MAX_CHARS: usize = 66;
 
 /// Truncates a long public key, because an RSA key does not fit on one line.
 fn abbreviate(public_key: &[u8]) -> String {
     let text = hex::encode(public_key);
-    match text.char_indices().nth(SHORT_MAX) {
-        Some(_) => text.chars().take(SHORT_MAX - 3).chain("...".chars()).collect(),
+    match text.char_indices().nth(ABBREVIATED_KEY_MAX_CHARS) {
+        Some(_) => text.chars().take(ABBREVIATED_KEY_MAX_CHARS - 3).chain("...".chars()).collect(),
         None => text,
     }
 }

@@ -6,11 +6,11 @@ use tally_cli_support::output::field;
 use tally_client::{ClientError, NodeInfo};
 
 /// Formats the overall verdict, which is the first line.
-pub fn verdict(up: usize, all: usize, problem_count: usize) -> String {
+pub fn verdict(responding_count: usize, node_count: usize, problem_count: usize) -> String {
     match problem_count {
-        0 => format!("HEALTHY: {up} of {all} nodes respond"),
-        1 => format!("UNHEALTHY: {up} of {all} nodes respond; 1 problem"),
-        _ => format!("UNHEALTHY: {up} of {all} nodes respond; {problem_count} problems"),
+        0 => format!("HEALTHY: {responding_count} of {node_count} nodes respond"),
+        1 => format!("UNHEALTHY: {responding_count} of {node_count} nodes respond; 1 problem"),
+        _ => format!("UNHEALTHY: {responding_count} of {node_count} nodes respond; {problem_count} problems"),
     }
 }
 
@@ -20,9 +20,9 @@ pub fn status_text(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> 
         Err(error) => return format!("{endpoint} down\n{}", field("reason", error)),
     };
     let (role, hsm) = (node.role.as_str(), if node.hsm.error.is_none() { "ok" } else { "NOT OK" });
-    let (reached, peers) = (node.peers.iter().filter(|peer| peer.reachable).count(), node.peers.len());
+    let (reachable_count, peers) = (node.peers.iter().filter(|peer| peer.reachable).count(), node.peers.len());
     let mut lines = vec![format!(
-        "{} up at {endpoint}: {role}, {}, bundle {}, HSM {hsm}, {reached} of {peers} peers",
+        "{} up at {endpoint}: {role}, {}, bundle {}, HSM {hsm}, {reachable_count} of {peers} peers",
         node.node, node.version, node.bundle_version
     )];
     lines.extend(super::BundleValidity::from_node(node).warning().map(|warning| field("bundle", warning)));

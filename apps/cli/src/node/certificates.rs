@@ -10,12 +10,12 @@ use tally_domain::time::format_duration;
 /// How long before expiry to warn. It leaves enough time for a manual renewal.
 const WARNING_WINDOW_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 
-fn owner_name(node: &NodeInfo, certificate: &CertificateInfo) -> String {
+fn certificate_label(node: &NodeInfo, certificate: &CertificateInfo) -> String {
     match (certificate.whose.as_str(), &certificate.name) {
         ("node", _) => node.node.to_string(),
         ("authority", _) => format!("the authority of {}", node.node),
-        (owner, Some(name)) => format!("{owner} {name}"),
-        (owner, None) => owner.to_owned(),
+        (label, Some(name)) => format!("{label} {name}"),
+        (label, None) => label.to_owned(),
     }
 }
 
@@ -23,10 +23,12 @@ fn owner_name(node: &NodeInfo, certificate: &CertificateInfo) -> String {
 pub fn lines(node: &NodeInfo) -> Vec<String> {
     let expiring = node.certificates.iter().filter(|c| c.not_after <= node.time.plus(WARNING_WINDOW_MS));
     let line = |c: &CertificateInfo| {
-        let (owner, end) = (owner_name(node, c), utc(c.not_after));
+        let (label, end) = (certificate_label(node, c), utc(c.not_after));
         match c.not_after.0.saturating_sub(node.time.0) {
-            0 => format!("{owner}: EXPIRED at {end}, and no longer accepted"),
-            left => format!("{owner}: expires at {end}: RENEW IT, only {} are left", format_duration(left)),
+            0 => format!("{label}: EXPIRED at {end}, and no longer accepted"),
+            remaining_ms => {
+                format!("{label}: expires at {end}: RENEW IT, only {} are left", format_duration(remaining_ms))
+            }
         }
     };
     expiring.map(|c| field("TLS certificate", line(c))).collect()
@@ -37,8 +39,9 @@ pub fn expired(responses: &[NodeResponse<'_>]) -> BTreeSet<String> {
     let nodes = responses.iter().filter_map(|(_, response)| response.as_ref().ok());
     let past_expiry = nodes.flat_map(|node| {
         let past_expiry = node.certificates.iter().filter(|c| c.whose != "client" && c.not_after <= node.time);
-        past_expiry
-            .map(|c| format!("the TLS certificate of {} has expired", owner_name(node, c).trim_start_matches("peer ")))
+        past_expiry.map(|c| {
+            format!("the TLS certificate of {} has expired", certificate_label(node, c).trim_start_matches("peer "))
+        })
     });
     past_expiry.collect()
 }
@@ -53,16 +56,16 @@ mod tests {
     fn expiry_within_30_days_is_reported_and_expired_node_certificate_is_unhealthy() {
         const DAY_MS: u64 = 86_400_000;
         let now = UnixMillis(100 * DAY_MS);
-        let ends = |owner: &str, name: Option<&str>, days: u64| CertificateInfo {
-            whose: owner.into(),
+        let expiring_certificate = |label: &str, name: Option<&str>, days: u64| CertificateInfo {
+            whose: label.into(),
             name: name.map(str::to_owned),
             not_after: UnixMillis(days * DAY_MS),
         };
         let certificates = vec![
-            ends("node", None, 103),
-            ends("authority", None, 131),
-            ends("peer", Some("node-2"), 100),
-            ends("client", Some("payouts-1"), 99),
+            expiring_certificate("node", None, 103),
+            expiring_certificate("authority", None, 131),
+            expiring_certificate("peer", Some("node-2"), 100),
+            expiring_certificate("client", Some("payouts-1"), 99),
         ];
         let node = NodeInfo { time: now, certificates, ..node("node-1") };
         let text = lines(&node).join("\n");

@@ -33,9 +33,9 @@ impl BundleValidity {
     /// Returns the validity of a node's bundle, by the node's own clock.
     pub fn from_node(node: &NodeInfo) -> Self {
         let Some(until) = node.bundle_not_after else { return Self::Unlimited };
-        match until.0.checked_sub(node.time.0).filter(|left| *left > 0) {
+        match until.0.checked_sub(node.time.0).filter(|remaining_ms| *remaining_ms > 0) {
             None => Self::Expired(until),
-            Some(left) if left <= EXPIRY_NEAR_MS => Self::Expiring(until, left),
+            Some(remaining_ms) if remaining_ms <= EXPIRY_NEAR_MS => Self::Expiring(until, remaining_ms),
             Some(_) => Self::Valid(until),
         }
     }
@@ -50,8 +50,8 @@ impl BundleValidity {
         match self {
             Self::Unlimited => "does not expire".into(),
             Self::Valid(until) => format!("valid until {until}"),
-            Self::Expiring(until, left) => {
-                format!("valid until {until}: RENEW IT, only {} are left", format_duration(left))
+            Self::Expiring(until, remaining_ms) => {
+                format!("valid until {until}: RENEW IT, only {} are left", format_duration(remaining_ms))
             }
             Self::Expired(until) => format!("EXPIRED at {until}: nothing is signed until admins sign a new one"),
         }
@@ -88,8 +88,8 @@ pub fn problems(responses: &[NodeResponse<'_>]) -> Vec<String> {
         if node.hsm.error.is_some() || standby.is_some_and(|standby| standby.error.is_some()) {
             found.push(format!("an HSM of {} does not work", node.node));
         }
-        if let over @ BundleValidity::Expired(_) = BundleValidity::from_node(node) {
-            found.push(format!("the bundle of {} {}", node.node, over.describe()));
+        if let expired_validity @ BundleValidity::Expired(_) = BundleValidity::from_node(node) {
+            found.push(format!("the bundle of {} {}", node.node, expired_validity.describe()));
         }
     }
     found.extend(expired(responses));
@@ -140,18 +140,18 @@ pub struct VoterAvailability {
 impl VoterAvailability {
     /// Uses the views of the responding signers, because signers lead requests. `None` if no usable signer responds.
     pub fn from_responses(responses: &[NodeResponse<'_>]) -> Option<Self> {
-        let answering = responses.iter().filter_map(|(_, response)| response.as_ref().ok());
-        let leaders =
-            answering.filter(|node| node.role == NodeRole::Signer && !node.recovering && node.learning.is_none());
+        let responding_nodes = responses.iter().filter_map(|(_, response)| response.as_ref().ok());
+        let leaders = responding_nodes
+            .filter(|node| node.role == NodeRole::Signer && !node.recovering && node.learning.is_none());
         leaders.map(Self::seen_by).min_by_key(|votes| votes.missing.len())
     }
 
     fn seen_by(node: &NodeInfo) -> Self {
-        let unable = node.peers.iter().filter(|p| {
+        let unavailable_peers = node.peers.iter().filter(|p| {
             let other_bundle = p.bundle_digest.is_some_and(|digest| digest != node.bundle_digest);
             !p.reachable || p.fenced || p.learning || other_bundle || p.clock_offset_ms.is_some_and(is_skewed)
         });
-        Self { quorum: node.quorum, missing: unable.map(|p| p.node.clone()).collect() }
+        Self { quorum: node.quorum, missing: unavailable_peers.map(|p| p.node.clone()).collect() }
     }
 
     fn available_count(&self) -> u32 {
@@ -194,8 +194,8 @@ mod tests {
     use tally_domain::{Digest, Incarnation};
 
     const DAY_MS: i64 = 86_400_000;
-    const PLAIN: QuorumInfo = QuorumInfo { voters: 3, votes: 3, faulty: 1, restored: 1, limits: true };
-    const WITNESSED: QuorumInfo = QuorumInfo { voters: 5, votes: 4, ..PLAIN };
+    const THREE_VOTERS: QuorumInfo = QuorumInfo { voters: 3, votes: 3, faulty: 1, restored: 1, limits: true };
+    const FIVE_VOTERS: QuorumInfo = QuorumInfo { voters: 5, votes: 4, ..THREE_VOTERS };
 
     fn peer(name: &str, offset_ms: i64, reachable: bool) -> PeerInfo {
         PeerInfo {
@@ -222,30 +222,32 @@ mod tests {
     fn node_with_peers_down(down: usize) -> NodeInfo {
         let names = ["node-2", "node-3", "node-4", "node-5"];
         let peers = names.iter().enumerate().map(|(i, name)| peer(name, 0, i < names.len() - down));
-        NodeInfo { peers: peers.collect(), quorum: WITNESSED, ..node("node-1") }
+        NodeInfo { peers: peers.collect(), quorum: FIVE_VOTERS, ..node("node-1") }
     }
 
-    fn problems_of(node: NodeInfo) -> Vec<String> {
+    fn node_problems(node: NodeInfo) -> Vec<String> {
         problems(&[("a", Ok(node))])
     }
 
     #[test]
     fn status_explains_how_many_voters_a_limit_needs() {
         let describe = |quorum| VoterAvailability { quorum, missing: Vec::new() }.describe();
-        assert!(describe(PLAIN).starts_with("limits apply: all 3 voters must agree, and none may be unreachable"));
-        assert_eq!(describe(WITNESSED), "limits apply: 4 of 5 voters must agree; 1 may be unreachable");
-        let none = QuorumInfo { limits: false, ..WITNESSED };
+        assert!(
+            describe(THREE_VOTERS).starts_with("limits apply: all 3 voters must agree, and none may be unreachable")
+        );
+        assert_eq!(describe(FIVE_VOTERS), "limits apply: 4 of 5 voters must agree; 1 may be unreachable");
+        let none = QuorumInfo { limits: false, ..FIVE_VOTERS };
         assert_eq!(describe(none), "no limits apply; under a limit 4 of 5 voters would have to agree");
     }
 
     #[test]
     fn voter_shortage_is_reported_with_names_only_if_limits_apply() {
-        assert!(problems_of(node_with_peers_down(1)).is_empty());
+        assert!(node_problems(node_with_peers_down(1)).is_empty());
         let waits = "limits: 4 of 5 voters needed, 3 can vote: limited requests wait for node-4, node-5";
-        assert_eq!(problems_of(node_with_peers_down(2)), [waits]);
+        assert_eq!(node_problems(node_with_peers_down(2)), [waits]);
         let mut no_limits = node_with_peers_down(2);
         no_limits.quorum.limits = false;
-        assert!(problems_of(no_limits).is_empty());
+        assert!(node_problems(no_limits).is_empty());
         // Peers that are reachable but cannot vote: with a different bundle, fenced, or with a wrong clock.
         let disqualify: [fn(&mut PeerInfo); 3] = [
             |p| p.bundle_digest = Some(Digest::of(b"another")),
@@ -256,7 +258,7 @@ mod tests {
             let mut one = node_with_peers_down(1);
             disqualify(&mut one.peers[0]);
             assert!(
-                problems_of(one).iter().any(|t| t.contains("3 can vote: limited requests wait for node-2, node-5"))
+                node_problems(one).iter().any(|t| t.contains("3 can vote: limited requests wait for node-2, node-5"))
             );
         }
         // It is sufficient for one leader to reach a quorum.
@@ -275,25 +277,31 @@ mod tests {
         assert_eq!(found, expected);
         let found: Vec<_> = off(&[("c", Ok(wrong()))]);
         assert_eq!(found, [("node-3".to_owned(), DAY_MS - 40)]);
-        assert_eq!(problems_of(right()), ["the clock of node-3 is 1 day ahead, compared with most nodes: correct it"]);
-        assert!(problems_of(node_with_peer_offsets("node-1", &[("node-2", 4_999), ("node-3", -5_000)])).is_empty());
+        assert_eq!(
+            node_problems(right()),
+            ["the clock of node-3 is 1 day ahead, compared with most nodes: correct it"]
+        );
+        assert!(node_problems(node_with_peer_offsets("node-1", &[("node-2", 4_999), ("node-3", -5_000)])).is_empty());
     }
 
     #[test]
     fn status_shows_bundle_expiry_and_warns_in_advance() {
-        let at = |until: Option<u64>| {
+        let node_with_expiry = |until: Option<u64>| {
             let time = UnixMillis(1_000);
             NodeInfo { time, bundle_not_after: until.map(UnixMillis), ..node("node-1") }
         };
-        assert_eq!(BundleValidity::from_node(&at(None)), BundleValidity::Unlimited);
-        let long = at(Some(1_001 + EXPIRY_NEAR_MS));
+        assert_eq!(BundleValidity::from_node(&node_with_expiry(None)), BundleValidity::Unlimited);
+        let long = node_with_expiry(Some(1_001 + EXPIRY_NEAR_MS));
         assert_eq!(BundleValidity::from_node(&long).describe(), "valid until 1970-01-08T00:00:01.001Z");
-        let ending = at(Some(1_000 + 2 * DAY_MS as u64));
+        let ending = node_with_expiry(Some(1_000 + 2 * DAY_MS as u64));
         assert!(BundleValidity::from_node(&ending).describe().ends_with("RENEW IT, only 2 days are left"));
-        assert!(problems_of(long).is_empty() && problems_of(ending).is_empty());
-        let over = at(Some(1_000));
-        assert_eq!(problems_of(over).len(), 1);
-        assert!(problems_of(at(Some(1)))[0].contains("the bundle of node-1 EXPIRED at 1970-01-01T00:00:00.001Z"));
+        assert!(node_problems(long).is_empty() && node_problems(ending).is_empty());
+        let expired_validity = node_with_expiry(Some(1_000));
+        assert_eq!(node_problems(expired_validity).len(), 1);
+        assert!(
+            node_problems(node_with_expiry(Some(1)))[0]
+                .contains("the bundle of node-1 EXPIRED at 1970-01-01T00:00:00.001Z")
+        );
     }
 
     #[test]

@@ -21,10 +21,13 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
         replicas.owner, replicas.head, replicas.steps_of_followers
     );
     let follower = |follower: &FollowerInfo| {
-        let silent = follower.is_silent().then(|| format!(", SILENT for {} s", follower.silent.as_secs()));
-        let old = if follower.too_old { ", TOO OLD to take over" } else { "" };
+        let silent_note = follower.is_silent().then(|| format!(", SILENT for {} s", follower.silent.as_secs()));
+        let too_old_note = if follower.too_old { ", TOO OLD to take over" } else { "" };
         let FollowerInfo { address, behind, version, .. } = follower;
-        field("follower", format!("{address} ({version}): {behind} entries behind{}{old}", silent.unwrap_or_default()))
+        field(
+            "follower",
+            format!("{address} ({version}): {behind} entries behind{}{too_old_note}", silent_note.unwrap_or_default()),
+        )
     };
     [field("database", database), field("owner", owner)]
         .into_iter()

@@ -1,4 +1,5 @@
-//! Works out which nodes can sign with each key, by combining the status of all responding nodes. A node's report on its own share overrides its peers' reports. Two nodes can sign together only if each accepts the other.
+//! Works out which nodes can sign with each key, by combining the status of all responding nodes. A node's report on
+//! its own share overrides its peers' reports. Two nodes can sign together only if each accepts the other.
 //!
 //! A holder is a node that should have a share of the key, and `t` is the key's threshold. A node reports a holder as
 //! `barred` if it does not sign with it, for example because the holder is unreachable (`away`), fenced or banned. A
@@ -24,7 +25,7 @@ struct Holder {
 }
 
 impl Holder {
-    fn has_lost(&self) -> bool {
+    fn has_lost_share(&self) -> bool {
         self.share.is_some_and(ShareState::is_lost)
     }
 
@@ -50,7 +51,7 @@ pub struct SignerHealth {
     t: u32,
     holders: Vec<Holder>,
     /// The sets of holders that can sign now, as bitmasks over `holders`.
-    sets: Vec<u32>,
+    signer_sets: Vec<u32>,
 }
 
 /// Each responding node's report on one key.
@@ -64,8 +65,8 @@ pub fn signer_health(responses: &[NodeResponse<'_>]) -> Vec<SignerHealth> {
     let nodes: Vec<_> = responses.iter().filter_map(|(_, response)| response.as_ref().ok()).collect();
     let mut reports: BTreeMap<&KeyName, ReportIndices> = BTreeMap::new();
     for (by, node) in nodes.iter().enumerate() {
-        for (at, group) in node.key_signers.iter().enumerate() {
-            group.keys.iter().for_each(|key| reports.entry(key).or_default().push((by, at)));
+        for (group_index, group) in node.key_signers.iter().enumerate() {
+            group.keys.iter().for_each(|key| reports.entry(key).or_default().push((by, group_index)));
         }
     }
     let is_frozen = |key: &KeyName| nodes.iter().flat_map(|node| &node.freezes).any(|freeze| freeze.scope.covers(key));
@@ -73,9 +74,9 @@ pub fn signer_health(responses: &[NodeResponse<'_>]) -> Vec<SignerHealth> {
     for (key, by) in reports {
         groups.entry((is_frozen(key), by)).or_default().push(key.clone());
     }
-    let view = |(by, at): &(usize, usize)| {
+    let view = |(by, group_index): &(usize, usize)| {
         let node = nodes.get(*by)?;
-        Some((&node.node, node.key_signers.get(*at)?))
+        Some((&node.node, node.key_signers.get(*group_index)?))
     };
     let views = |by: &[(usize, usize)]| by.iter().filter_map(view).collect::<Views<'_>>();
     let mut all: Vec<SignerHealth> = Vec::new();
@@ -83,15 +84,15 @@ pub fn signer_health(responses: &[NodeResponse<'_>]) -> Vec<SignerHealth> {
         groups.into_iter().filter_map(|((frozen, by), keys)| SignerHealth::from_views(keys, frozen, &views(&by)))
     {
         match all.iter_mut().find(|other| {
-            (other.frozen, other.t, &other.holders, &other.sets)
-                == (health.frozen, health.t, &health.holders, &health.sets)
+            (other.frozen, other.t, &other.holders, &other.signer_sets)
+                == (health.frozen, health.t, &health.holders, &health.signer_sets)
         }) {
             Some(same) => same.keys.extend(health.keys),
             None => all.push(health),
         }
     }
     all.iter_mut().for_each(|health| health.keys.sort());
-    all.sort_by_key(|health| (health.sets.len(), health.keys.first().cloned()));
+    all.sort_by_key(|health| (health.signer_sets.len(), health.keys.first().cloned()));
     all
 }
 
@@ -99,7 +100,7 @@ impl SignerHealth {
     fn from_views(keys: Vec<KeyName>, frozen: bool, views: &Views<'_>) -> Option<Self> {
         let (_, first) = views.first()?;
         let holders: Vec<_> = first.signers.iter().map(|signer| holder(&signer.node, views)).collect();
-        let available_mask = bitmask_where(&holders, |holder| !holder.has_lost() && holder.unavailable.is_none());
+        let available_mask = bitmask_where(&holders, |holder| !holder.has_lost_share() && holder.unavailable.is_none());
         let accept_each_other = |a: &Holder, b: &Holder| accepts(views, a, b) && accepts(views, b, a);
         // For each holder, the holders that it can sign with, including itself.
         let partners: Vec<u32> =
@@ -107,10 +108,10 @@ impl SignerHealth {
         let can_sign = |set: &u32| {
             set.count_ones() == first.t
                 && set & !available_mask == 0
-                && partners.iter().enumerate().all(|(i, with)| set >> i & 1 == 0 || set & !with == 0)
+                && partners.iter().enumerate().all(|(i, partner_mask)| set >> i & 1 == 0 || set & !partner_mask == 0)
         };
         let sets = (0..1_u32 << holders.len()).filter(can_sign).collect();
-        Some(Self { keys, frozen, t: first.t, holders, sets })
+        Some(Self { keys, frozen, t: first.t, holders, signer_sets: sets })
     }
 
     /// Returns whether the group contains this key.
@@ -120,38 +121,40 @@ impl SignerHealth {
 
     /// Returns whether one more failure can stop signing, even though the key was created with spare shares.
     fn has_single_point_of_failure(&self) -> bool {
-        let in_every_set = self.sets.iter().fold(u32::MAX, |all, set| all & set);
+        let in_every_set = self.signer_sets.iter().fold(u32::MAX, |all, set| all & set);
         let spare = self.holders.len() > usize::try_from(self.t).unwrap_or(usize::MAX);
-        spare && in_every_set != 0 && !self.sets.is_empty()
+        spare && in_every_set != 0 && !self.signer_sets.is_empty()
     }
 
     /// Returns whether the keys are healthy and need no operator action.
     pub fn is_healthy(&self) -> bool {
-        !self.sets.is_empty() && !self.has_single_point_of_failure() && !self.holders.iter().any(Holder::has_lost)
+        !self.signer_sets.is_empty()
+            && !self.has_single_point_of_failure()
+            && !self.holders.iter().any(Holder::has_lost_share)
     }
 
     fn remaining_shares(&self) -> usize {
-        self.holders.iter().filter(|holder| !holder.has_lost()).count()
+        self.holders.iter().filter(|holder| !holder.has_lost_share()).count()
     }
 
     /// Describes which nodes can sign, the effect of one more loss, and the causes.
     pub fn describe(&self) -> String {
-        let (t, left) = (self.t, self.remaining_shares());
+        let (t, remaining_shares) = (self.t, self.remaining_shares());
         let threshold = usize::try_from(t).unwrap_or(usize::MAX);
         let frozen = if self.frozen { "FROZEN until a majority unfreezes it; after that: " } else { "" };
         let restored = self.holders.iter().filter(|holder| holder.share == Some(ShareState::Hollow)).count();
-        let mut text = match self.sets.as_slice() {
-            [] if left < threshold && left + restored >= threshold => {
+        let mut text = match self.signer_sets.as_slice() {
+            [] if remaining_shares < threshold && remaining_shares + restored >= threshold => {
                 "RESTORED: it signs after a refresh or repair".to_owned()
             }
-            [] if left < threshold => {
-                format!("LOST: {left} of the {t} required shares remain; a lost share must be restored")
+            [] if remaining_shares < threshold => {
+                format!("LOST: {remaining_shares} of the {t} required shares remain; a lost share must be restored")
             }
             [] => "CANNOT SIGN NOW".to_owned(),
             sets => self.describe_sets(sets),
         };
-        if !self.sets.is_empty() && self.has_single_point_of_failure() {
-            text += if left == threshold {
+        if !self.signer_sets.is_empty() && self.has_single_point_of_failure() {
+            text += if remaining_shares == threshold {
                 ": losing one more share loses the key"
             } else {
                 ": one more unreachable node can stop signing"
@@ -162,14 +165,14 @@ impl SignerHealth {
     }
 
     fn describe_sets(&self, sets: &[u32]) -> String {
-        let among = sets.iter().fold(0, |all, set| all | set);
-        let any_subset_works = choose(among.count_ones(), self.t) == sets.len();
+        let union_mask = sets.iter().fold(0, |all, set| all | set);
+        let any_subset_works = binomial(union_mask.count_ones(), self.t) == sets.len();
         match sets {
             [only] if self.holders.len() > only.count_ones() as usize => {
                 format!("signs only with {}", self.names(*only, " and "))
             }
             [all] => format!("signs with {}", self.names(*all, " and ")),
-            _ if any_subset_works => format!("signs with any {} of {}", self.t, self.names(among, ", ")),
+            _ if any_subset_works => format!("signs with any {} of {}", self.t, self.names(union_mask, ", ")),
             _ => {
                 let listed: Vec<_> = sets.iter().take(NAMES_MAX).map(|set| self.names(*set, " and ")).collect();
                 let more = if sets.len() > NAMES_MAX { ", and others" } else { "" };
@@ -178,8 +181,8 @@ impl SignerHealth {
         }
     }
 
-    fn names(&self, set: u32, between: &str) -> String {
-        self.in_set(set).collect::<Vec<_>>().join(between)
+    fn names(&self, set: u32, separator: &str) -> String {
+        self.in_set(set).collect::<Vec<_>>().join(separator)
     }
 
     fn in_set(&self, set: u32) -> impl Iterator<Item = &str> {
@@ -203,7 +206,7 @@ impl SignerHealth {
         let holder = |holder: &Holder| json!({ "node": holder.node.as_str(), "share": holder.share.map(ShareState::as_str), "out": holder.unavailable });
         json!({
             "keys": self.keys.iter().map(KeyName::as_str).collect::<Vec<_>>(), "t": self.t, "well": self.is_healthy(),
-            "sets": self.sets.iter().map(|set| self.in_set(*set).collect::<Vec<_>>()).collect::<Vec<_>>(),
+            "sets": self.signer_sets.iter().map(|set| self.in_set(*set).collect::<Vec<_>>()).collect::<Vec<_>>(),
             "signers": self.holders.iter().map(holder).collect::<Vec<_>>(),
         })
     }
@@ -214,7 +217,7 @@ fn bitmask_where(holders: &[Holder], predicate: impl Fn(&Holder) -> bool) -> u32
 }
 
 /// Returns the binomial coefficient. `n` is at most 16.
-fn choose(n: u32, k: u32) -> usize {
+fn binomial(n: u32, k: u32) -> usize {
     (0..k).fold(1_usize, |sets, i| sets * n.saturating_sub(i) as usize / (i as usize + 1))
 }
 
@@ -224,9 +227,13 @@ fn find_signer<'a>(view: &'a KeySigners, node: &NodeName) -> Option<&'a KeySigne
 
 /// Builds a holder's state from its own report, or from its peers' reports if it did not respond.
 fn holder(node: &NodeName, views: &Views<'_>) -> Holder {
-    let self_report = views.iter().find(|(by, _)| *by == node).and_then(|(_, view)| find_signer(view, node));
-    let others: Vec<_> =
-        views.iter().filter(|(by, _)| *by != node).filter_map(|(_, view)| find_signer(view, node)).collect();
+    let self_report =
+        views.iter().find(|(reporter, _)| *reporter == node).and_then(|(_, view)| find_signer(view, node));
+    let others: Vec<_> = views
+        .iter()
+        .filter(|(reporter, _)| *reporter != node)
+        .filter_map(|(_, view)| find_signer(view, node))
+        .collect();
     let reported = others.iter().filter_map(|signer| signer.share);
     let is_barred_as = |signer: &KeySigner, word: &str| signer.barred.as_deref() == Some(word);
     let is_unreachable =
@@ -249,10 +256,10 @@ fn holder(node: &NodeName, views: &Views<'_>) -> Holder {
 /// Returns whether `a` would sign with `b`, according to its status. A node that responded to us is up, even if `a`
 /// reports it as unreachable.
 fn accepts(views: &Views<'_>, a: &Holder, b: &Holder) -> bool {
-    let report_of = |holder: &Holder| views.iter().find(|(by, _)| **by == holder.node);
-    let view = report_of(a).and_then(|(_, view)| find_signer(view, &b.node));
+    let find_report = |holder: &Holder| views.iter().find(|(reporter, _)| **reporter == holder.node);
+    let view = find_report(a).and_then(|(_, view)| find_signer(view, &b.node));
     let barred = view.and_then(|signer| signer.barred.as_deref());
-    barred.is_none_or(|why| why == "away" && report_of(b).is_some())
+    barred.is_none_or(|why| why == "away" && find_report(b).is_some())
 }
 
 #[cfg(test)]
@@ -266,7 +273,7 @@ mod tests {
     const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 
     /// One node's report on the 2-of-3 key `hot`: each holder's share state, and the reason why it is excluded.
-    fn report_from(by: &str, states: [(&str, &str); 3]) -> NodeInfo {
+    fn report_from(reporter: &str, states: [(&str, &str); 3]) -> NodeInfo {
         let signer = |(name, (share, barred)): (&&str, (&str, &str))| KeySigner {
             node: NodeName::parse(name).unwrap(),
             share: ShareState::parse(share),
@@ -274,7 +281,7 @@ mod tests {
         };
         let signers = NODES.iter().zip(states).map(signer).collect();
         let keys = vec![KeyName::parse("hot").unwrap()];
-        NodeInfo { key_signers: vec![KeySigners { keys, count: 1, t: 2, signers }], ..node(by) }
+        NodeInfo { key_signers: vec![KeySigners { keys, count: 1, t: 2, signers }], ..node(reporter) }
     }
 
     fn verdict(nodes: Vec<NodeInfo>) -> (bool, String) {

@@ -8,17 +8,17 @@ use tally_client::{NodeInfo, SinkInfo};
 
 pub fn lines(node: &NodeInfo) -> Vec<String> {
     let line = |sink: &SinkInfo| {
-        let behind = match sink.oldest {
+        let lag_text = match sink.oldest {
             Some(oldest) => format!("{} entries behind, since {oldest}", sink.behind_leaves),
             None if sink.behind_leaves > 0 => format!("{} entries behind", sink.behind_leaves),
             None => "up to date".into(),
         };
         let state = match (&sink.failing, sink.next_try) {
-            (None, _) => behind,
-            (Some((since, fault)), Some(again)) => {
-                format!("FAILING since {since}: {fault}; {behind}; next try {again}")
+            (None, _) => lag_text,
+            (Some((since, fault)), Some(next_try)) => {
+                format!("FAILING since {since}: {fault}; {lag_text}; next try {next_try}")
             }
-            (Some((since, fault)), None) => format!("PAUSED, failing since {since}: {fault}; {behind}"),
+            (Some((since, fault)), None) => format!("PAUSED, failing since {since}: {fault}; {lag_text}"),
         };
         field("sink", format!("{} ({}) at {}: {state}", sink.name, sink.kind, sink.cursor))
     };

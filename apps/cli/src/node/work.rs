@@ -16,32 +16,30 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
     let (work, now) = (&node.work, node.time);
     let WorkInfo { calls, queued, requests, .. } = work;
     let mut lines = vec![field("queue", format!("{calls} calls, {queued} queued; {requests} requests"))];
-    let signed = |key: &KeyUse| match key.last_signature {
-        Some(at) => format!("last signature {} ago", age(now, at)),
+    let last_signature_text = |key: &KeyUse| match key.last_signature {
+        Some(time) => format!("last signature {} ago", age(now, time)),
         None => "no recent signature".into(),
     };
-    let presignature_text = |key: &KeyUse| match stock(node, key) {
+    let presignature_text = |key: &KeyUse| match presignature_stock(node, key) {
         PresignatureStock { ready: 0, wanted: 0 } => String::new(),
         PresignatureStock { ready, wanted } => format!("; {ready} presignatures ready, {wanted} wanted"),
     };
     let listed = work.keys.iter().take(KEYS_MAX);
-    lines.extend(
-        listed.map(|key| {
-            field("key", format!("{} ({}): {}{}", key.name, key.state, signed(key), presignature_text(key)))
-        }),
-    );
+    lines.extend(listed.map(|key| {
+        field("key", format!("{} ({}): {}{}", key.name, key.state, last_signature_text(key), presignature_text(key)))
+    }));
     match work.keys.len().saturating_sub(KEYS_MAX) {
         0 => {}
         more => lines.push(field("", format!("and {more} more; --json shows them"))),
     }
-    lines.extend(work.reload.iter().map(|(at, fault)| match fault {
-        None => field("reload", format!("TLS certificates reloaded {} ago", age(now, *at))),
-        Some(fault) => field("RELOAD REFUSED", format!("at {}: {fault}", utc(*at))),
+    lines.extend(work.reload.iter().map(|(time, fault)| match fault {
+        None => field("reload", format!("TLS certificates reloaded {} ago", age(now, *time))),
+        Some(fault) => field("RELOAD REFUSED", format!("at {}: {fault}", utc(*time))),
     }));
     lines
 }
 
-fn stock(node: &NodeInfo, key: &KeyUse) -> PresignatureStock {
+fn presignature_stock(node: &NodeInfo, key: &KeyUse) -> PresignatureStock {
     node.presignatures.get(&key.name).copied().unwrap_or_default()
 }
 

@@ -32,8 +32,8 @@ pub fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
     }
     found.extend(bundle.cluster_wide_permits().into_iter().map(|(rule, action)| cross_tenant_warning(rule, action)));
     found.extend(bundle.unsatisfiable_quorums().iter().map(unsatisfiable_approval_warning));
-    let empty = bundle.summary().lists.into_iter().filter(|(_, addresses)| *addresses == 0);
-    found.extend(empty.map(|(name, _)| format!("list `{name}` is empty: no address is in it")));
+    let empty_lists = bundle.summary().lists.into_iter().filter(|(_, addresses)| *addresses == 0);
+    found.extend(empty_lists.map(|(name, _)| format!("list `{name}` is empty: no address is in it")));
     let example_key_count =
         example_keys().filter(|key| text("groups.toml").contains(key) || text("roster.toml").contains(key)).count();
     if example_key_count > 0 {
@@ -85,7 +85,7 @@ fn example_keys() -> impl Iterator<Item = &'static str> {
 /// Returns the rules of a valid policy in order, without comments or whitespace. Strings are emptied unless they name
 /// an entity, so that a description is not mistaken for a condition.
 fn rules(policy: &str) -> Vec<String> {
-    let (mut done, mut rule) = (Vec::new(), String::new());
+    let (mut finished_rules, mut rule) = (Vec::new(), String::new());
     let mut rest = policy.chars().peekable();
     while let Some(c) = rest.next() {
         match c {
@@ -94,12 +94,12 @@ fn rules(policy: &str) -> Vec<String> {
                 let text = read_string_literal(&mut rest);
                 rule.push_str(if rule.ends_with("::") { &text } else { "\"\"" });
             }
-            ';' => done.push(std::mem::take(&mut rule)),
+            ';' => finished_rules.push(std::mem::take(&mut rule)),
             c if c.is_whitespace() => {}
             c => rule.push(c),
         }
     }
-    done
+    finished_rules
 }
 
 /// The rest of a string up to its closing quote, in quotes.

@@ -58,7 +58,7 @@ pub fn describe(old: &Bundle, new: &Bundle) -> (Vec<String>, Value) {
     lines.extend(plan);
     let split = SplitAdvice::from_changes(&changes);
     lines.extend(split.lines(&delay));
-    let listed: Vec<_> = changes.iter().map(json_of).collect();
+    let listed: Vec<_> = changes.iter().map(change_json).collect();
     let json = json!({
         "at_once": immediate, "loosening_delay_ms": old.header().time_lock_ms, "changes": listed,
         "split": split.json(), "nodes": nodes_json,
@@ -82,14 +82,14 @@ fn change_lines(change: &Change) -> Vec<String> {
 
 /// Makes another admin's text safe to review, by replacing characters that move the cursor or hide text.
 fn printable(line: &str) -> String {
-    let hides = |c: char| {
+    let is_hiding_char = |c: char| {
         c.is_control()
             || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
     };
-    line.chars().map(|c| if hides(c) { '\u{fffd}' } else { c }).collect()
+    line.chars().map(|c| if is_hiding_char(c) { '\u{fffd}' } else { c }).collect()
 }
 
-fn json_of(change: &Change) -> Value {
+fn change_json(change: &Change) -> Value {
     let revoked_rights: Vec<_> =
         change.revokes.iter().map(|t| json!({ "client": t.client.as_str(), "action": t.action })).collect();
     json!({
@@ -109,11 +109,13 @@ struct SplitAdvice<'a> {
 impl<'a> SplitAdvice<'a> {
     fn from_changes(changes: &'a [Change]) -> Self {
         let revoking = changes.iter().filter(|change| change.only_revokes_protection());
-        let waiting: BTreeSet<_> = revoking.flat_map(|change| &change.revokes).map(|taken| &taken.client).collect();
+        let clients_losing_rights: BTreeSet<_> =
+            revoking.flat_map(|change| &change.revokes).map(|revoked_right| &revoked_right.client).collect();
         // A rule that blocks a client must be removed together with that client. Otherwise the client regains its
         // rights.
-        let can_propose_separately =
-            |change: &&Change| change.removed_with.as_ref().is_none_or(|client| !waiting.contains(client));
+        let can_propose_separately = |change: &&Change| {
+            change.removed_with.as_ref().is_none_or(|client| !clients_losing_rights.contains(client))
+        };
         let restrictive = changes.iter().filter(|change| change.direction == Direction::Restrictive);
         let first = if restrictive.clone().count() < changes.len() {
             restrictive.filter(can_propose_separately).collect()
@@ -131,7 +133,7 @@ impl<'a> SplitAdvice<'a> {
         };
         Self {
             to_propose_first: first,
-            can_freeze_or_veto: waiting.into_iter().filter(|client| !is_blocked(client)).collect(),
+            can_freeze_or_veto: clients_losing_rights.into_iter().filter(|client| !is_blocked(client)).collect(),
         }
     }
 

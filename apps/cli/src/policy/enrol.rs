@@ -76,7 +76,7 @@ impl Enrol {
         let enrolments = self.cards.iter().map(|path| Enrolment::read(path)).collect::<Result<Vec<_>, _>>()?;
         let mut files = if self.dir.exists() { bundle::files(&self.dir)? } else { Files::new() };
         let is_new = files.is_empty();
-        let is_first = is_new || bundle::load(&self.dir, &files)?.version() == 1;
+        let is_first_bundle = is_new || bundle::load(&self.dir, &files)?.version() == 1;
         if is_new {
             files = self.first_files(&enrolments)?;
         }
@@ -84,7 +84,7 @@ impl Enrol {
         let (mut lines, mut enrolled) = (Vec::new(), Vec::new());
         for (enrolment, path) in enrolments.iter().zip(&self.cards) {
             let outcome = self
-                .add(&mut text, enrolment, is_first)
+                .add(&mut text, enrolment, is_first_bundle)
                 .map_err(|why| UsageError(format!("{}: {why}", path.display())))?;
             lines.extend(enrolment.entry.lines().into_iter().chain([field("roster", outcome)]));
             enrolled.push(json!({ "card": enrolment.entry.to_json(), "outcome": outcome }));
@@ -123,7 +123,7 @@ impl Enrol {
     }
 
     /// Adds an enrolment file's entry to the roster text, and returns the outcome.
-    fn add(&self, text: &mut String, enrolment: &Enrolment, is_first: bool) -> anyhow::Result<&'static str> {
+    fn add(&self, text: &mut String, enrolment: &Enrolment, is_first_bundle: bool) -> anyhow::Result<&'static str> {
         let roster = tally_policy::read_roster(text)?;
         anyhow::ensure!(
             roster.cluster == enrolment.cluster,
@@ -133,7 +133,7 @@ impl Enrol {
         );
         let outcome = match &enrolment.entry {
             Entry::Node(node) if roster.node(&node.name) == Some(node) => "unchanged",
-            Entry::Node(node) if is_first && roster.node(&node.name).is_none() => {
+            Entry::Node(node) if is_first_bundle && roster.node(&node.name).is_none() => {
                 text.push_str(&enrolment.entry.table());
                 "added"
             }
@@ -161,9 +161,11 @@ impl Enrol {
                 }
                 Some(old) if client.tls_spki_sha256.iter().all(|key| old.tls_spki_sha256.contains(key)) => "unchanged",
                 Some(_) => {
-                    let places = toml::from_str::<RosterSpans>(text)?.client;
-                    for list in
-                        places.iter().filter(|place| place.id == client.id.as_str()).map(|place| &place.tls_spki_sha256)
+                    let client_spans = toml::from_str::<RosterSpans>(text)?.client;
+                    for list in client_spans
+                        .iter()
+                        .filter(|spans| spans.id == client.id.as_str())
+                        .map(|spans| &spans.tls_spki_sha256)
                     {
                         let keys: String = client.tls_spki_sha256.iter().map(|key| format!("\"{key}\", ")).collect();
                         text.insert_str(list.span().start + 1, &keys);
@@ -197,7 +199,8 @@ impl Enrol {
 
 fn admin(text: &str) -> Result<(String, VerifyingKey), String> {
     let (name, given) = text.split_once('=').ok_or("write NAME=FILE.pub, or NAME= and the public key")?;
-    // Require the `.pub` extension. Half of all Ed25519 private keys also parse as public keys, so a private key file that was passed by mistake could end up in the roster.
+    // Require the `.pub` extension. Half of all Ed25519 private keys also parse as public keys, so a private key file
+    // that was passed by mistake could end up in the roster.
     let key = if keyfile::is_public(given.as_ref()) {
         input::text(given.as_ref()).map_err(|e| e.to_string())?
     } else {

@@ -55,10 +55,10 @@ pub fn fact_lines(evaluation: &EvaluationInfo) -> Vec<String> {
 
 /// Formats the reasons for a decision, excluding limits.
 pub fn reason_lines(evaluation: &EvaluationInfo) -> Vec<String> {
-    let near =
+    let near_miss_lines =
         evaluation.near_misses.iter().map(|(rule, condition)| field("near miss", format!("{rule}: {condition}")));
-    let mut lines: Vec<_> = near.collect();
-    lines.extend(evaluation.missing.iter().map(|way| field("missing", way)));
+    let mut lines: Vec<_> = near_miss_lines.collect();
+    lines.extend(evaluation.missing.iter().map(|approval_option| field("missing", approval_option)));
     let approvers: Vec<_> = evaluation.approvers.iter().map(ToString::to_string).collect();
     lines.extend((!approvers.is_empty()).then(|| field("approvers", approvers.join(", "))));
     // Undecodable content has no facts. Its error is labeled `detail`, as it is for a real signing request.
@@ -69,16 +69,20 @@ pub fn reason_lines(evaluation: &EvaluationInfo) -> Vec<String> {
 
 /// Describes a charge to a limit bucket, and the bucket's usage.
 pub fn charge_text(c: &LimitChargeInfo, when: UsageTime) -> String {
-    let by: Vec<_> = c.by.iter().map(|(name, value)| format!("{name} {value}")).collect();
-    let bucket = if by.is_empty() { c.limit.clone() } else { format!("{} for {}", c.limit, by.join(", ")) };
+    let bucket_fields: Vec<_> = c.by.iter().map(|(name, value)| format!("{name} {value}")).collect();
+    let bucket = if bucket_fields.is_empty() {
+        c.limit.clone()
+    } else {
+        format!("{} for {}", c.limit, bucket_fields.join(", "))
+    };
     let in_units = |n| units(c.decimals, n);
-    let charged =
+    let charge_summary =
         format!("{bucket}: uses {} of {} per {}", in_units(c.amount), in_units(c.max), format_duration(c.window_ms));
     match (&c.stands, when) {
-        (None, _) => charged,
+        (None, _) => charge_summary,
         (Some(usage), UsageTime::Now(now)) => {
             format!(
-                "{charged}; other requests have used {}, {} left{}",
+                "{charge_summary}; other requests have used {}, {} left{}",
                 in_units(usage.taken),
                 in_units(usage.left),
                 over_limit_suffix(usage, now)
@@ -86,7 +90,7 @@ pub fn charge_text(c: &LimitChargeInfo, when: UsageTime) -> String {
         }
         (Some(usage), UsageTime::Past(then)) => {
             format!(
-                "{charged}; other requests had used {}, {} was left{}",
+                "{charge_summary}; other requests had used {}, {} was left{}",
                 in_units(usage.taken),
                 in_units(usage.left),
                 over_limit_suffix(usage, then)
@@ -134,10 +138,10 @@ mod tests {
             EvaluationInfo { reason: Some("KEY_NOT_FOUND".into()), facts: String::new(), ..evaluation.clone() };
         let expected = format!("WOULD DENY KEY_NOT_FOUND: {}", Reason::KeyNotFound.sentence());
         assert_eq!(lines(&unread, UsageTime::Now(UnixMillis(0)))[0], expected);
-        let near: Vec<_> =
+        let near_miss_lines: Vec<_> =
             text.lines().filter_map(|line| line.trim().strip_prefix("near miss")).map(str::trim).collect();
         let first = "payouts-small: context.tx.amount.lessThanOrEqual(decimal(\"1000\"))";
-        assert_eq!(near, [first, "payouts-large: context.tx.to in List::\"vendors\""], "the nearest first");
+        assert_eq!(near_miss_lines, [first, "payouts-large: context.tx.to in List::\"vendors\""], "the nearest first");
         assert!(text.contains("vendors-day: also applies, but is not evaluated"), "{text}");
         let json = json!(evaluation);
         assert_eq!(
@@ -151,7 +155,7 @@ mod tests {
     fn limit_bucket_shows_used_and_remaining_budget_and_when_budget_frees_up() {
         let now = UnixMillis(1_795_298_460_000);
         let usage = BucketUsage { taken: 999_500_000, left: 500_000, full: false, room_at: None };
-        let charge_of = |usage| LimitChargeInfo {
+        let charge_with_usage = |usage| LimitChargeInfo {
             limit: "hot-day".into(),
             by: vec![("key".into(), "hot".into())],
             decimals: Some(6),
@@ -160,14 +164,15 @@ mod tests {
             window_ms: 86_400_000,
             stands: usage,
         };
-        let charged = "hot-day for key hot: uses 1.5 of 1000 per 24h";
-        assert_eq!(charge_text(&charge_of(None), UsageTime::Now(now)), charged);
-        let left = format!("{charged}; other requests have used 999.5, 0.5 left");
-        assert_eq!(charge_text(&charge_of(Some(usage)), UsageTime::Now(now)), left);
+        let charge_summary = "hot-day for key hot: uses 1.5 of 1000 per 24h";
+        assert_eq!(charge_text(&charge_with_usage(None), UsageTime::Now(now)), charge_summary);
+        let left = format!("{charge_summary}; other requests have used 999.5, 0.5 left");
+        assert_eq!(charge_text(&charge_with_usage(Some(usage)), UsageTime::Now(now)), left);
         let full = BucketUsage { full: true, room_at: Some(now.plus(3_600_000)), ..usage };
-        let had = format!("{charged}; other requests had used 999.5, 0.5 was left; OVER LIMIT, available in 1 h");
-        assert_eq!(charge_text(&charge_of(Some(full)), UsageTime::Past(now)), had);
-        let json = json!(charge_of(Some(full)));
+        let had =
+            format!("{charge_summary}; other requests had used 999.5, 0.5 was left; OVER LIMIT, available in 1 h");
+        assert_eq!(charge_text(&charge_with_usage(Some(full)), UsageTime::Past(now)), had);
+        let json = json!(charge_with_usage(Some(full)));
         assert_eq!((&json["takes"], &json["left"], &json["full"]), (&json!("1.5"), &json!("0.5"), &json!(true)));
     }
 }

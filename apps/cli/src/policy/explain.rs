@@ -19,10 +19,10 @@ pub async fn run(profile: &ProfileArg, id: RequestId) -> anyhow::Result<CommandO
     let mut explanations: Vec<(String, ExplanationInfo)> = Vec::new();
     let mut last_error = None;
     // Each node decided independently, so ask all of them.
-    for one in (0..client.endpoints().count()).filter_map(|i| client.only(i)) {
-        let name = one.endpoints().next().unwrap_or_default().to_owned();
-        match one.once().explain(id).await {
-            Ok(explained) => explanations.push((name, explained)),
+    for node_client in (0..client.endpoints().count()).filter_map(|i| client.only(i)) {
+        let name = node_client.endpoints().next().unwrap_or_default().to_owned();
+        match node_client.once().explain(id).await {
+            Ok(explanation) => explanations.push((name, explanation)),
             Err(error) => last_error = Some(error),
         }
     }
@@ -33,11 +33,13 @@ pub async fn run(profile: &ProfileArg, id: RequestId) -> anyhow::Result<CommandO
 }
 
 fn render(id: RequestId, explanations: &[(String, ExplanationInfo)], now: UnixMillis) -> CommandOutput {
-    let outcome = explanations.iter().filter_map(|(_, explained)| explained.outcome.as_ref()).min_by_key(|o| rank(o));
+    let outcome =
+        explanations.iter().filter_map(|(_, explanation)| explanation.outcome.as_ref()).min_by_key(|o| rank(o));
     let mut lines = vec![format!("{id}: {}", outcome.map_or("decided".into(), |o| describe_outcome(o, now)))];
-    lines.extend(outcome.iter().flat_map(|o| o.missing.iter().map(|way| field("missing", way))));
-    for (node, explained) in explanations {
-        lines.extend(node_lines(node, explained, now));
+    lines
+        .extend(outcome.iter().flat_map(|o| o.missing.iter().map(|approval_option| field("missing", approval_option))));
+    for (node, explanation) in explanations {
+        lines.extend(node_lines(node, explanation, now));
     }
     let decisions = explanations
         .iter()
@@ -77,18 +79,18 @@ fn describe_outcome(o: &OutcomeInfo, now: UnixMillis) -> String {
     }
 }
 
-fn node_lines(node: &str, explained: &ExplanationInfo, now: UnixMillis) -> Vec<String> {
+fn node_lines(node: &str, explanation: &ExplanationInfo, now: UnixMillis) -> Vec<String> {
     let mut lines = Vec::new();
-    match &explained.outcome {
+    match &explanation.outcome {
         Some(outcome) => lines.push(format!("{node}: {}", describe_outcome(outcome, now))),
         None => lines.push(format!("{node}: voted on the request; only the home node knows the outcome")),
     }
     // In the order of the log. The decoded request does not change, so it is shown once.
     let mut log_entries: Vec<(u64, Vec<String>)> = Vec::new();
-    for (nth, decided) in explained.decisions.iter().enumerate() {
-        log_entries.push((decided.leaf, decision_lines(decided, nth == 0)));
+    for (nth, decision) in explanation.decisions.iter().enumerate() {
+        log_entries.push((decision.leaf, decision_lines(decision, nth == 0)));
     }
-    log_entries.extend(explained.said.iter().map(|approval| (approval.leaf, vec![approval_line(approval)])));
+    log_entries.extend(explanation.said.iter().map(|approval| (approval.leaf, vec![approval_line(approval)])));
     log_entries.sort_by_key(|(index, _)| *index);
     lines.extend(log_entries.into_iter().flat_map(|(_, lines)| lines));
     lines
@@ -124,8 +126,8 @@ fn decision_lines(d: &DecisionInfo, with_facts: bool) -> Vec<String> {
 }
 
 fn approval_line(approval: &LoggedApproval) -> String {
-    let counts = approval.void.as_deref().map_or("counts".to_owned(), |why| format!("void: {why}"));
-    field(&approval.verdict, format!("by {} at {}; {counts}", approval.person, utc(approval.at)))
+    let validity_text = approval.void.as_deref().map_or("counts".to_owned(), |why| format!("void: {why}"));
+    field(&approval.verdict, format!("by {} at {}; {validity_text}", approval.person, utc(approval.at)))
 }
 
 #[cfg(test)]
@@ -160,14 +162,15 @@ mod tests {
         assert_eq!(all.iter().min_by_key(|o| rank(o)).unwrap().state, "completed");
     }
 
-    /// Nodes that have not received the rejection or cancellation still report an earlier state. A final state at one node is final for all.
+    /// Nodes that have not received the rejection or cancellation still report an earlier state. A final state at one
+    /// node is final for all.
     #[test]
     fn rejection_or_cancellation_at_any_node_is_final() {
         let explanations = |node: &str, state: &str, reason: Reason| {
             let (reason, missing) = (Some(reason.as_str().to_owned()), Vec::new());
             let outcome = OutcomeInfo { state: state.into(), reason, limit: None, room_at: None, missing };
-            let explained = ExplanationInfo { outcome: Some(outcome), decisions: Vec::new(), said: Vec::new() };
-            (node.to_owned(), explained)
+            let explanation = ExplanationInfo { outcome: Some(outcome), decisions: Vec::new(), said: Vec::new() };
+            (node.to_owned(), explanation)
         };
         for (word, reason) in [("cancelled", Reason::Cancelled), ("rejected", Reason::Rejected)] {
             let explanations = [

@@ -45,10 +45,10 @@ impl Fetch {
             .collect();
         // Admins will edit and sign these files, so require a majority of endpoints instead of trusting one node.
         let fetched = || responses.iter().filter_map(|(_, response)| response.as_ref().ok());
-        let agreed = fetched().find(|one| {
+        let majority_bundle = fetched().find(|one| {
             2 * fetched().filter(|other| other.bundle.digest() == one.bundle.digest()).count() > responses.len()
         });
-        let Some(read::LoadedBundle { bundle, files, signed: Some(signed) }) = agreed else {
+        let Some(read::LoadedBundle { bundle, files, signed: Some(signed) }) = majority_bundle else {
             if fetched().next().is_none() {
                 responses.into_iter().try_for_each(|(_, response)| response.map(drop))?;
             }

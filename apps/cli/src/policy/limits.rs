@@ -12,24 +12,24 @@ use tally_domain::UnixMillis;
 pub async fn run(client: &Client) -> anyhow::Result<CommandOutput> {
     let quorum = client.node().await?.quorum;
     let clients = (0..client.endpoints().count()).filter_map(|index| client.only(index));
-    let responses = join_all(clients.map(async |one| one.once().limits().await)).await;
+    let responses = join_all(clients.map(async |node_client| node_client.once().limits().await)).await;
     let responses: Vec<LimitsInfo> = responses.into_iter().filter_map(Result::ok).collect();
-    let (limits, responded, now) = (together(&responses), responses.len(), now());
-    let is_quorum = u32::try_from(responded).is_ok_and(|responded| responded >= quorum.votes);
+    let (limits, response_count, now) = (together(&responses), responses.len(), now());
+    let is_quorum = u32::try_from(response_count).is_ok_and(|response_count| response_count >= quorum.votes);
     let mut lines: Vec<String> = limits.iter().map(|limit| limit_text(limit, now)).collect();
     if limits.is_empty() {
         lines.push(empty_message(quorum.limits).into());
     } else {
         lines.push(format!(
-            "Based on the records of {responded} of {} voters. The usage shown is an upper bound{}. Failed attempts \
-             count until the window has passed.",
+            "Based on the records of {response_count} of {} voters. The usage shown is an upper bound{}. Failed \
+             attempts count until the window has passed.",
             quorum.voters,
             if is_quorum { "" } else { ", but fewer than a quorum responded, and other nodes may have recorded more" }
         ));
     }
     let exit = if is_quorum { Exit::Done } else { Exit::Unavailable };
     let document = json!({
-        "voters": quorum.voters, "votes": quorum.votes, "heard": responded, "is_quorum": is_quorum,
+        "voters": quorum.voters, "votes": quorum.votes, "heard": response_count, "is_quorum": is_quorum,
         "limits": limits,
     });
     Ok(CommandOutput::with_exit(exit, lines.join("\n"), document))
@@ -56,11 +56,11 @@ fn limit_text(limit: &LimitInfo, now: UnixMillis) -> String {
     if limit.lines.is_empty() {
         lines.push(field("", "no budget is used"));
     }
-    lines.extend(limit.lines.iter().map(|bucket| field(&name(bucket), bucket_usage(limit, bucket, now))));
+    lines.extend(limit.lines.iter().map(|bucket| field(&bucket_label(bucket), bucket_usage(limit, bucket, now))));
     lines.join("\n")
 }
 
-fn name(bucket: &BucketInfo) -> String {
+fn bucket_label(bucket: &BucketInfo) -> String {
     bucket.by.iter().map(|(field, value)| format!("{field} {value}")).collect::<Vec<_>>().join(", ")
 }
 

@@ -24,19 +24,19 @@ pub async fn propose(profile: &ProfileArg, file: &Path) -> anyhow::Result<Comman
     let signed = read::signed(file)?;
     let client = profile.client()?;
     // A client that cannot read the history may still propose.
-    let before = client.policy_history().await.unwrap_or_default();
+    let known_proposals = client.policy_history().await.unwrap_or_default();
     let progress = Progress::start("proposing", None);
     let proposed = client.propose(signed.to_bytes()).await;
     drop(progress);
     let proposed = proposed?;
-    Ok(outcome(&proposed, &before, signed.header().validity.map(|validity| validity.not_after)))
+    Ok(outcome(&proposed, &known_proposals, signed.header().validity.map(|validity| validity.not_after)))
 }
 
-/// Reports the outcome of a proposal. `before` lists the bundles known beforehand. `until` is the proposed bundle's
-/// expiry time, after which no node votes for it.
-fn outcome(proposed: &Proposed, before: &[ProposalInfo], until: Option<UnixMillis>) -> CommandOutput {
+/// Reports the outcome of a proposal. `known_proposals` lists the bundles known beforehand. `until` is the proposed
+/// bundle's expiry time, after which no node votes for it.
+fn outcome(proposed: &Proposed, known_proposals: &[ProposalInfo], until: Option<UnixMillis>) -> CommandOutput {
     let p = &proposed.proposal;
-    let competing = competing(before, p);
+    let competing = competing(known_proposals, p);
     let mut lines = vec![headline(p)];
     lines.extend(competing.iter().filter_map(|competitor| competition_line(p, competitor.name.version)));
     lines.extend(proposed.not_active.iter().map(|blocker| field("not active", blocker_text(blocker))));
@@ -48,8 +48,8 @@ fn outcome(proposed: &Proposed, before: &[ProposalInfo], until: Option<UnixMilli
     lines.extend(delivery_lines(&proposed.told));
     if p.state == READY {
         let activate = format!("tally policy activate {}", p.name.version);
-        let unaccepted = waits_for().any(|line| line.contains(Reason::NodeNotAccepted.as_str()));
-        let first = if unaccepted { "have those operators accept the change" } else { "bring nodes back" };
+        let needs_consent = waits_for().any(|line| line.contains(Reason::NodeNotAccepted.as_str()));
+        let first = if needs_consent { "have those operators accept the change" } else { "bring nodes back" };
         let next = format!("{first}, and the nodes continue automatically; `{activate}` makes them vote now");
         lines.push(field("next step", next));
         lines.push(field("check the nodes", "tally policy show --active"));
@@ -170,8 +170,8 @@ pub async fn active(profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
     lines.extend(active.rules.iter().map(|rule| field(&rule.effect, &rule.id)));
     let mut nodes = Vec::new();
     for node in node_statuses(&client).await {
-        let same = if node.bundle_digest == active.digest { "the same" } else { "DIFFERENT" };
-        lines.push(field(node.node.as_str(), format!("version {}, {same}", node.bundle_version)));
+        let comparison = if node.bundle_digest == active.digest { "the same" } else { "DIFFERENT" };
+        lines.push(field(node.node.as_str(), format!("version {}, {comparison}", node.bundle_version)));
         let digest = node.bundle_digest.to_string();
         nodes.push(json!({ "node": node.node, "version": node.bundle_version, "digest": digest }));
     }
@@ -182,8 +182,8 @@ pub async fn active(profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
 /// Returns the status of each node that responds.
 async fn node_statuses(client: &Client) -> Vec<NodeInfo> {
     let mut nodes = Vec::new();
-    for one in (0..client.endpoints().count()).filter_map(|i| client.only(i)) {
-        nodes.extend(one.once().node().await);
+    for node_client in (0..client.endpoints().count()).filter_map(|i| client.only(i)) {
+        nodes.extend(node_client.once().node().await);
     }
     nodes
 }
@@ -208,10 +208,10 @@ fn detail_lines(p: &ProposalInfo) -> Vec<String> {
             lines.push(field(name, names(nodes)));
         }
     }
-    let place = |file: &str, item: &str| if item.is_empty() { file.to_owned() } else { format!("{file} {item}") };
+    let location = |file: &str, item: &str| if item.is_empty() { file.to_owned() } else { format!("{file} {item}") };
     let changes = p.changes.iter();
     lines.extend(changes.map(|c| {
-        field(super::diff::direction_label(&c.direction), format!("{}: {}", place(&c.file, &c.item), c.words))
+        field(super::diff::direction_label(&c.direction), format!("{}: {}", location(&c.file, &c.item), c.words))
     }));
     lines
 }
@@ -266,19 +266,22 @@ mod tests {
 
     #[test]
     fn proposal_names_the_time_locked_bundle_that_it_supersedes() {
-        let of = |version: u8, previous: u8, state: &str| ProposalInfo {
+        let proposal_with = |version: u8, previous: u8, state: &str| ProposalInfo {
             name: BundleName { version: version.into(), digest: Digest([version; 32]) },
             previous: Some(Digest([previous; 32])),
             ..proposed(state, None).proposal
         };
-        let output = |state: &str, before: &[ProposalInfo]| {
-            let new = Proposed { proposal: of(3, 1, state), ..proposed(state, None) };
-            format!("{:?}", outcome(&new, before, None))
+        let output = |state: &str, known_proposals: &[ProposalInfo]| {
+            let new = Proposed { proposal: proposal_with(3, 1, state), ..proposed(state, None) };
+            format!("{:?}", outcome(&new, known_proposals, None))
         };
-        let waiting = [of(2, 1, "waiting")];
+        let waiting = [proposal_with(2, 1, "waiting")];
         assert!(output("active", &waiting).contains("supersedes       version 2, which was pending"));
         assert!(output("waiting", &waiting).contains("also pending     version 2: the first"));
         // An active bundle that is proposed again overtakes neither its successors nor vetoed bundles.
-        assert!(!output("active", &[of(4, 3, "waiting"), of(2, 1, "vetoed")]).contains("which was pending"));
+        assert!(
+            !output("active", &[proposal_with(4, 3, "waiting"), proposal_with(2, 1, "vetoed")])
+                .contains("which was pending")
+        );
     }
 }

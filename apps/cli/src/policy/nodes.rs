@@ -13,7 +13,7 @@ use tally_cli_support::bundle::membership::{edit_files, save};
 use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::output::{CommandOutput, UsageError, field};
 use tally_domain::quorum::{
-    BadRosterChange, RosterChange, Tolerance, consents, quorum_without, survives_a_loss, sync_sources,
+    BadRosterChange, RosterChange, Tolerance, can_replace_lost_node, consents, quorum_without, sync_sources,
 };
 use tally_domain::roster::{Roster, RosterNode};
 use tally_domain::{KeyName, NodeName};
@@ -114,16 +114,16 @@ impl Nodes {
             changed.push(node);
         }
         self.remove.iter().try_for_each(|name| find_node(name).map(drop))?;
-        let mut named = BTreeSet::new();
+        let mut changed_names = BTreeSet::new();
         if let Some(duplicate) =
-            changed.iter().map(|node| &node.name).chain(&self.remove).find(|name| !named.insert(*name))
+            changed.iter().map(|node| &node.name).chain(&self.remove).find(|name| !changed_names.insert(*name))
         {
             return Err(UsageError(format!(
                 "{duplicate} is named twice; an enrolment file is enough to replace the node with that name"
             ))
             .into());
         }
-        Ok(roster.nodes.iter().filter(|node| !named.contains(&node.name)).chain(&changed).cloned().collect())
+        Ok(roster.nodes.iter().filter(|node| !changed_names.contains(&node.name)).chain(&changed).cloned().collect())
     }
 }
 
@@ -131,16 +131,16 @@ impl Nodes {
 /// when it starts with an empty database, and its sync sources may no longer exist.
 fn check_all_can_vote(roster: &Roster) -> Result<(), String> {
     let cannot_sync =
-        |node: &&RosterNode| sync_sources(roster, &node.name).is_some_and(|quorum| quorum.spare().is_none());
-    let stuck: Vec<_> = roster.nodes.iter().filter(cannot_sync).map(|node| node.name.as_str()).collect();
-    if stuck.is_empty() {
+        |node: &&RosterNode| sync_sources(roster, &node.name).is_some_and(|quorum| quorum.spare_voters().is_none());
+    let unsyncable_nodes: Vec<_> = roster.nodes.iter().filter(cannot_sync).map(|node| node.name.as_str()).collect();
+    if unsyncable_nodes.is_empty() {
         return Ok(());
     }
     Err(format!(
         "{} would never vote: a machine that joined later needs state sync from the nodes that it joined, and too \
          few of them remain. Set up each such node again with `tally node init` and a new PKCS#11 token in its HSM, \
          and pass its enrolment file too",
-        stuck.join(", ")
+        unsyncable_nodes.join(", ")
     ))
 }
 
@@ -166,15 +166,15 @@ fn node_from_enrolment(roster: &Roster, path: &Path) -> anyhow::Result<RosterNod
 
 /// Lists the votes and operator actions that a membership change needs, as text lines and as JSON.
 pub(super) fn plan(before: &Roster, after: &Roster, change: &RosterChange) -> (Vec<String>, Value) {
-    let listed = |names: &BTreeSet<NodeName>| names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
+    let join_names = |names: &BTreeSet<NodeName>| names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
     let quorum = quorum_without(before, &change.removed);
     let consents: Vec<_> = consents(before, after).iter().map(ToString::to_string).collect();
-    let mut lines = vec![field("votes", format!("{} of {}", quorum.votes(), listed(quorum.voters())))];
+    let mut lines = vec![field("votes", format!("{} of {}", quorum.votes(), join_names(quorum.voters())))];
     lines.extend(
         consents.iter().map(|consent| field("their operators", format!("tallyd --config node.toml {consent}"))),
     );
     if !change.added.is_empty() {
-        let new = listed(&change.added);
+        let new = join_names(&change.added);
         lines.push(field(
             "caution",
             format!("operators must get the keys from the operator of {new}, not from this text"),
@@ -184,12 +184,12 @@ pub(super) fn plan(before: &Roster, after: &Roster, change: &RosterChange) -> (V
             format!("start {new} with this bundle pinned; do not restore any node until state sync has finished"),
         ));
     }
-    if !survives_a_loss(after) {
+    if !can_replace_lost_node(after) {
         lines.push(field("WARNING", "with so few nodes, one that is lost cannot be replaced; add a node"));
     }
     let json = json!({
         "gone": change.removed, "come": change.added, "altered": change.altered, "voters": quorum.voters(),
-        "votes_needed": quorum.votes(), "consents": consents, "survives_a_loss": survives_a_loss(after),
+        "votes_needed": quorum.votes(), "consents": consents, "survives_a_loss": can_replace_lost_node(after),
     });
     (lines, json)
 }

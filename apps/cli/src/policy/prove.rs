@@ -24,7 +24,7 @@ use tally_policy::{Bundle, Effect, Quorum, Rule};
 
 /// Rules that match requests which cannot occur, such as one with a negative amount. These requests are forbidden on
 /// both sides of every comparison, so that counterexamples are realistic.
-const IMPOSSIBLE: &str = r#"
+const FORBID_IMPOSSIBLE_REQUESTS: &str = r#"
 forbid (principal, action, resource)
 when { context.now.hour < 0 || context.now.hour > 23 || context.now.weekday < 1 || context.now.weekday > 7 };
 forbid (principal, action == Action::"sign", resource)
@@ -118,12 +118,12 @@ fn no_stricter_rules(bundle: &Bundle, permit: &Rule, except: Option<&Rule>) -> a
     set(bundle.full_rules().iter().filter(is_no_stricter))
 }
 
-fn requires_no_more(easy: &[Quorum], hard: &[Quorum]) -> bool {
-    easy.iter().all(|e| hard.iter().any(|h| h.group == e.group && h.needed >= e.needed))
+fn requires_no_more(candidate: &[Quorum], reference: &[Quorum]) -> bool {
+    candidate.iter().all(|e| reference.iter().any(|h| h.group == e.group && h.needed >= e.needed))
 }
 
 fn set<'a>(rules: impl Iterator<Item = &'a Rule>) -> anyhow::Result<PolicySet> {
-    let mut set = PolicySet::from_str(IMPOSSIBLE)
+    let mut set = PolicySet::from_str(FORBID_IMPOSSIBLE_REQUESTS)
         .context("cannot parse the built-in policy that excludes impossible requests")?;
     for rule in rules {
         set.add(policy(rule)?).context("two rules have the same name")?;
@@ -144,8 +144,9 @@ fn render(draft: &Bundle, old: Option<&Bundle>, findings: &[Finding]) -> Command
         lines.push(field(finding.kind, &finding.rule));
         lines.extend(finding.example.iter().flat_map(|example| example.lines.iter().map(|line| field("", line))));
     }
-    let unmet: Vec<_> = draft.unsatisfiable_quorums().iter().map(advice::unsatisfiable_approval_warning).collect();
-    lines.extend(unmet.iter().map(|warning| field("warning", warning)));
+    let approval_warnings: Vec<_> =
+        draft.unsatisfiable_quorums().iter().map(advice::unsatisfiable_approval_warning).collect();
+    lines.extend(approval_warnings.iter().map(|warning| field("warning", warning)));
     let count = |kind| findings.iter().filter(|f| f.kind == kind).count();
     lines.push(match count("can fail") {
         0 => format!("proven: none of the {rules} rules can fail"),
@@ -170,5 +171,9 @@ fn render(draft: &Bundle, old: Option<&Bundle>, findings: &[Finding]) -> Command
         .map(|f| json!({ "what": f.kind, "rule": f.rule, "example": f.example.as_ref().map(|e| &e.lines) }))
         .collect();
     let exit = if count("can fail") == 0 { Exit::Done } else { Exit::Other };
-    CommandOutput::with_exit(exit, lines.join("\n"), json!({ "rules": rules, "findings": listed, "warnings": unmet }))
+    CommandOutput::with_exit(
+        exit,
+        lines.join("\n"),
+        json!({ "rules": rules, "findings": listed, "warnings": approval_warnings }),
+    )
 }

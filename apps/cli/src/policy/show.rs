@@ -10,35 +10,35 @@ use tally_cli_support::output::{CommandOutput, field};
 use tally_policy::{Admins, Header, SignedBundle, format_duration};
 
 pub fn run(path: &Path, previous: Option<&Path>) -> anyhow::Result<CommandOutput> {
-    let read = read::load(path)?;
+    let loaded = read::load(path)?;
     let previous = previous.map(read::load).transpose()?;
-    let header = read.bundle.header();
-    let mut lines = vec![format!("bundle {}", read.bundle.digest())];
+    let header = loaded.bundle.header();
+    let mut lines = vec![format!("bundle {}", loaded.bundle.digest())];
     lines.extend(header_lines(header));
     let mut signatures = Value::Null;
-    if let Some(signed) = &read.signed {
+    if let Some(signed) = &loaded.signed {
         // Only the first bundle is signed by its own admins. Later ones are signed by their predecessor's admins.
         let admins = match (&previous, header.previous) {
             (Some(previous), _) => Some(previous.bundle.admins()),
-            (None, None) => Some(read.bundle.admins()),
+            (None, None) => Some(loaded.bundle.admins()),
             (None, Some(_)) => None,
         };
         let (line, json) = signed_by(signed, admins)?;
         lines.push(field("signed by", line));
         signatures = json;
     }
-    lines.extend(check::summary_lines(&read.bundle));
-    let (change_lines, changes) = previous.map(|previous| diff::describe(&previous.bundle, &read.bundle)).unzip();
+    lines.extend(check::summary_lines(&loaded.bundle));
+    let (change_lines, changes) = previous.map(|previous| diff::describe(&previous.bundle, &loaded.bundle)).unzip();
     lines.extend(change_lines.into_iter().flatten());
-    let text = |path: &str| read.files.get(path).map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    let text = |path: &str| loaded.files.get(path).map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     for path in ["policy.cedar", "limits.toml", "groups.toml", "contracts.toml"] {
         if let Some(text) = text(path) {
             lines.push(format!("\n--- {path}\n{}", text.trim_end()));
         }
     }
     let files: serde_json::Map<_, _> =
-        read.files.keys().filter_map(|path| Some((path.clone(), text(path)?.into()))).collect();
-    let json = json!({ "bundle": header_json(header, &read.bundle.digest().to_string()), "signatures": signatures, "files": files, "diff": changes });
+        loaded.files.keys().filter_map(|path| Some((path.clone(), text(path)?.into()))).collect();
+    let json = json!({ "bundle": header_json(header, &loaded.bundle.digest().to_string()), "signatures": signatures, "files": files, "diff": changes });
     Ok(CommandOutput::success(lines.join("\n"), json))
 }
 

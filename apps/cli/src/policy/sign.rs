@@ -103,12 +103,12 @@ impl Sign {
 async fn check_nodes(profile: &ProfileArg, bundle: &Bundle) -> anyhow::Result<Option<String>> {
     let mut statuses = Vec::new();
     if let Ok(client) = profile.client() {
-        for one in (0..).map_while(|index| client.only(index)) {
-            statuses.extend(one.once().node().await.ok());
+        for node_client in (0..).map_while(|index| client.only(index)) {
+            statuses.extend(node_client.once().node().await.ok());
         }
     }
     let needed = bundle.edition().number();
-    let supported = |name: &NodeName| {
+    let supported_edition = |name: &NodeName| {
         let reported = statuses
             .iter()
             .flat_map(|status| &status.peers)
@@ -121,21 +121,23 @@ async fn check_nodes(profile: &ProfileArg, bundle: &Bundle) -> anyhow::Result<Op
             .or_else(|| reachable_peer().map(|peer| peer.edition.map_or(Edition::One, |_| Edition::NEWEST).number()))
     };
     let node_names_where = |predicate: &dyn Fn(Option<u32>) -> bool| {
-        let nodes = bundle.roster().nodes.iter().filter(|node| predicate(supported(&node.name)));
+        let nodes = bundle.roster().nodes.iter().filter(|node| predicate(supported_edition(&node.name)));
         nodes.map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
     };
-    let (old, unknown) = (
-        node_names_where(&|supported| supported.is_some_and(|supported| supported < needed)),
-        node_names_where(&|supported| supported.is_none()),
+    let (outdated_nodes, unknown_nodes) = (
+        node_names_where(&|supported_edition| {
+            supported_edition.is_some_and(|supported_edition| supported_edition < needed)
+        }),
+        node_names_where(&|supported_edition| supported_edition.is_none()),
     );
     anyhow::ensure!(
-        old.is_empty(),
-        "nothing was signed: {old} cannot read console.toml and bundle edition {needed}; update them first"
+        outdated_nodes.is_empty(),
+        "nothing was signed: {outdated_nodes} cannot read console.toml and bundle edition {needed}; update them first"
     );
-    Ok((!unknown.is_empty()).then(|| {
+    Ok((!unknown_nodes.is_empty()).then(|| {
         field(
             "warning",
-            format!("it is not known whether {unknown} can read console.toml; pass --profile to query them"),
+            format!("it is not known whether {unknown_nodes} can read console.toml; pass --profile to query them"),
         )
     }))
 }

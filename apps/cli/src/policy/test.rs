@@ -8,7 +8,7 @@ use std::path::Path;
 use tally_cli_support::bundle;
 use tally_cli_support::output::{CommandOutput, field};
 use tally_client::Exit;
-use tally_policy::{Case, CaseReport, Threshold, untested_thresholds};
+use tally_policy::{Case, CaseReport, UntestedThreshold, untested_thresholds};
 
 /// The advice shown when a bundle has no test cases.
 const NO_CASES: &str = "\
@@ -69,7 +69,7 @@ fn line(report: &CaseReport) -> String {
     }
 }
 
-fn describe(threshold: &Threshold) -> String {
-    let Threshold { file, location: place, current: current_value, mutated: mutated_value } = threshold;
+fn describe(threshold: &UntestedThreshold) -> String {
+    let UntestedThreshold { file, location: place, current: current_value, mutated: mutated_value } = threshold;
     format!("{file}:{}:{}: {current_value} could be {mutated_value}", place.line, place.column)
 }

@@ -35,8 +35,8 @@ impl Prune {
     /// Runs the command. Every file is checked before the first is destroyed.
     pub async fn run(&self, client: &Client) -> anyhow::Result<CommandOutput> {
         let node = &self.node;
-        let mut reported = status::fetch_all(client).await.into_iter().filter_map(|(_, response)| response.ok());
-        let backups = reported.find(|backups| backups.node == *node).with_context(|| {
+        let mut node_report = status::fetch_all(client).await.into_iter().filter_map(|(_, response)| response.ok());
+        let backups = node_report.find(|backups| backups.node == *node).with_context(|| {
             format!(
                 "node `{node}` does not answer at any endpoint in the profile, and only that node can determine \
                  which of its backup files may be destroyed"
@@ -44,9 +44,11 @@ impl Prune {
         })?;
         let (mut to_destroy, mut retained, mut lines) = (Vec::new(), Vec::new(), Vec::new());
         for backup_dir in self.media.iter().map(|dir| BackupDir::at(dir)) {
-            let listed = backup_dir.list()?;
-            let has_node_backup =
-                listed.keys().filter_map(|file| backup_dir.read(file).ok()).any(|backup| backup.label.node == *node);
+            let dir_listing = backup_dir.list()?;
+            let has_node_backup = dir_listing
+                .keys()
+                .filter_map(|file| backup_dir.read(file).ok())
+                .any(|backup| backup.label.node == *node);
             ensure!(
                 has_node_backup,
                 "{} has no backup of {node}: pass that node's backup directory",
@@ -56,7 +58,7 @@ impl Prune {
                 HsmBackups::read(&backup_dir, &backups)?,
                 backups.recovery_key.is_some_and(|id| backup_dir.recovery_key(id).is_ok()),
             );
-            for old in backups.old.iter().filter(|old| listed.contains_key(&old.file)) {
+            for old in backups.old.iter().filter(|old| dir_listing.contains_key(&old.file)) {
                 let path = backup_dir.dir().join(&old.file).display().to_string();
                 if let Some(why) = &old.keep {
                     lines.push(field("kept", format!("{path}: {why}")));
@@ -72,7 +74,9 @@ impl Prune {
                     "the contents of {path} do not match the backup that {node} listed; nothing was destroyed"
                 );
                 let replaced = match backup.label.kind {
-                    BackupKind::Share => is_replaced(client, &backups, &backup_dir, listed.keys(), &backup).await?,
+                    BackupKind::Share => {
+                        is_replaced(client, &backups, &backup_dir, dir_listing.keys(), &backup).await?
+                    }
                     _ => hsm_backups.supersedes(client, &backup).await,
                 };
                 ensure!(
@@ -92,10 +96,11 @@ impl Prune {
             (_, false) => "nothing was destroyed; add --yes to destroy these backups permanently".into(),
             (_, true) => "Snapshots, flash memory and other copies may still hold them.".into(),
         });
-        let more = backups.old_count.saturating_sub(backups.old.len() as u64);
-        lines.extend((more > 0).then(|| format!("{node} has {more} more: run this again")));
+        let unlisted_count = backups.old_count.saturating_sub(backups.old.len() as u64);
+        lines.extend((unlisted_count > 0).then(|| format!("{node} has {unlisted_count} more: run this again")));
         let files: Vec<_> = to_destroy.iter().map(|(_, _, path)| path).collect();
-        let document = json!({ "node": node, "destroyed": self.yes, "files": files, "kept": retained, "more": more });
+        let document =
+            json!({ "node": node, "destroyed": self.yes, "files": files, "kept": retained, "more": unlisted_count });
         Ok(CommandOutput::success(lines.join("\n"), document))
     }
 }
@@ -104,25 +109,25 @@ impl Prune {
 /// checked only its own backup directory, not the copies.
 async fn is_replaced(
     client: &Client,
-    reported: &BackupsInfo,
+    node_report: &BackupsInfo,
     backup_dir: &BackupDir,
     files: impl Iterator<Item = &String>,
     old: &Backup,
 ) -> anyhow::Result<bool> {
     let key = client.key(&old.label.name.parse()?).await?;
-    let (KeyBacking::Threshold { epoch, .. }, Some(recovery_key)) = (key.backing, reported.recovery_key) else {
+    let (KeyBacking::Threshold { epoch, .. }, Some(recovery_key)) = (key.backing, node_report.recovery_key) else {
         return Ok(false);
     };
     let certificate_prefix =
         format!("{}.{}.", BackupKind::Certificate.as_str(), old.file_name().split('.').nth(1).unwrap_or_default());
-    let mut certified = files
+    let mut certified_records = files
         .filter(|file| file.starts_with(&certificate_prefix))
         .filter_map(|file| share::record(&backup_dir.read(file).ok()?).ok());
-    let has_current = certified.any(|record| {
-        let file = share::label(BackupKind::Share, &record, &reported.node).file_name(recovery_key);
+    let has_current = certified_records.any(|record| {
+        let file = share::label(BackupKind::Share, &record, &node_report.node).file_name(recovery_key);
         record.name == key.name
             && record.epoch == epoch
-            && (record.party(&reported.node).is_none() || backup_dir.read(&file).is_ok())
+            && (record.party(&node_report.node).is_none() || backup_dir.read(&file).is_ok())
     });
     Ok(has_current || matches!(key.state.as_str(), "destroying" | "destroyed"))
 }

@@ -13,7 +13,8 @@ use tally_domain::time::format_duration;
 /// Requests the backup status from every endpoint.
 pub async fn fetch_all(client: &Client) -> Vec<(String, Result<BackupsInfo, ClientError>)> {
     let clients = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
-    join_all(clients.map(async |(endpoint, one)| (endpoint.to_owned(), one.once().backups().await))).await
+    join_all(clients.map(async |(endpoint, node_client)| (endpoint.to_owned(), node_client.once().backups().await)))
+        .await
 }
 
 pub async fn run(client: &Client) -> CommandOutput {
@@ -56,7 +57,7 @@ pub async fn run(client: &Client) -> CommandOutput {
 }
 
 fn status_text(b: &BackupsInfo) -> String {
-    let ago = |at: UnixMillis| format!("{} ago", format_duration(b.time.0.saturating_sub(at.0) / 1_000 * 1_000));
+    let ago = |time: UnixMillis| format!("{} ago", format_duration(b.time.0.saturating_sub(time.0) / 1_000 * 1_000));
     let verdict = if b.is_healthy() { "" } else { " UNHEALTHY" };
     let mut lines = vec![format!(
         "{}{verdict}: {} backups expected, {} missing, {} old",
@@ -78,23 +79,23 @@ fn status_text(b: &BackupsInfo) -> String {
     lines.extend(b.faults.iter().map(|fault| field("FAULT", fault)));
     lines.push(field(
         "drill",
-        b.drill_passed.map_or("none has passed with this key".into(), |at| format!("passed {}", ago(at))),
+        b.drill_passed.map_or("none has passed with this key".into(), |time| format!("passed {}", ago(time))),
     ));
-    lines.extend(b.drill.iter().filter(|(outcome, _)| outcome != "passed").map(|(outcome, at)| {
-        let how = if outcome == "failed" { "has failed" } else { "was interrupted or is still running" };
-        field("LAST DRILL", format!("began {} and {how}", ago(*at)))
+    lines.extend(b.drill.iter().filter(|(outcome, _)| outcome != "passed").map(|(outcome, time)| {
+        let outcome_text = if outcome == "failed" { "has failed" } else { "was interrupted or is still running" };
+        field("LAST DRILL", format!("began {} and {outcome_text}", ago(*time)))
     }));
     for item in &b.items {
         let unit = if item.kind == "share" { "epoch" } else { "version" };
         let missing = || format!("NOT BACKED UP: {}", item.why.as_ref().unwrap_or(&item.state));
-        let state = item.made.map_or_else(missing, |at| format!("backed up {}", ago(at)));
+        let state = item.made.map_or_else(missing, |time| format!("backed up {}", ago(time)));
         lines.push(field(&item.kind, format!("{}, {unit} {}: {state}", item.name, item.version)));
     }
     for old in &b.old {
         let disposition = old.keep.as_ref().map_or("may be destroyed".into(), |why| format!("must be kept: {why}"));
         lines.push(field("old", format!("{}, created {}, {}; {disposition}", old.file, ago(old.made), old.why)));
     }
-    let more = b.item_count.saturating_add(b.old_count).saturating_sub((b.items.len() + b.old.len()) as u64);
-    lines.extend((more > 0).then(|| field("", format!("and {more} more"))));
+    let unlisted_count = b.item_count.saturating_add(b.old_count).saturating_sub((b.items.len() + b.old.len()) as u64);
+    lines.extend((unlisted_count > 0).then(|| field("", format!("and {unlisted_count} more"))));
     lines.join("\n")
 }

@@ -17,25 +17,25 @@ pub const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Watches a node. Cursors stay valid across outages, so the watch resumes when the node returns.
 pub async fn run(client: &Client, out: Printer, mut from: String, count: Option<u64>) -> anyhow::Result<CommandOutput> {
     let mut outage = OutageNotice::new(out, true);
-    let one = find_node(client, &from, &mut outage).await?;
-    let mut left = count.unwrap_or(u64::MAX);
+    let node_client = find_node(client, &from, &mut outage).await?;
+    let mut remaining_count = count.unwrap_or(u64::MAX);
     loop {
         let cursor = from.clone();
-        let result = one.watch_requests(&cursor, |watched: RequestUpdate| {
-            from = watched.cursor;
+        let result = node_client.watch_requests(&cursor, |update: RequestUpdate| {
+            from = update.cursor;
             outage.reset();
-            match watched.request {
+            match update.request {
                 None => out.print_line(&format!("watching from {from}")),
                 Some(request) => {
                     out.print_line(&line(&request));
                     out.json_line(&json!({ "cursor": from, "request": to_json(&request) }));
-                    left = left.saturating_sub(1);
+                    remaining_count = remaining_count.saturating_sub(1);
                 }
             }
-            if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if remaining_count == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
         match result.await {
-            Ok(()) if left == 0 => return Ok(CommandOutput::empty(Exit::Done)),
+            Ok(()) if remaining_count == 0 => return Ok(CommandOutput::empty(Exit::Done)),
             Err(error) if !error.is_transient() => return Err(error.into()),
             Err(error) => outage.note(&error.to_string()),
             Ok(()) => {}
@@ -86,7 +86,7 @@ pub async fn find_node(client: &Client, cursor: &str, outage: &mut OutageNotice)
     loop {
         let endpoints: Vec<_> = client.endpoints().map(str::to_owned).collect();
         let all = (0..endpoints.len()).filter_map(|index| client.only(index));
-        let names = all.map(async |one| one.once().node().await.map(|node| node.node.to_string()));
+        let names = all.map(async |node_client| node_client.once().node().await.map(|node| node.node.to_string()));
         let responses: Vec<NodeResponse> = endpoints.into_iter().zip(join_all(names).await).collect();
         match match_cursor(cursor, &responses) {
             CursorMatch::At(index) => return Ok(client.only(index).unwrap_or_else(|| client.clone())),
@@ -101,10 +101,10 @@ pub async fn find_node(client: &Client, cursor: &str, outage: &mut OutageNotice)
 }
 
 fn match_cursor(cursor: &str, responses: &[NodeResponse]) -> CursorMatch {
-    let named = cursor.rsplit_once('/').map(|(name, _)| name);
+    let cursor_node = cursor.rsplit_once('/').map(|(name, _)| name);
     let is_match =
-        |response: &NodeResponse| response.1.as_ref().is_ok_and(|node| named.is_none_or(|name| name == node));
-    if !cursor.is_empty() && named.is_none() {
+        |response: &NodeResponse| response.1.as_ref().is_ok_and(|node| cursor_node.is_none_or(|name| name == node));
+    if !cursor.is_empty() && cursor_node.is_none() {
         return CursorMatch::None("a cursor is a node's name, / and a number, such as node-1/0".into());
     }
     if let Some(index) = responses.iter().position(is_match) {
@@ -113,15 +113,15 @@ fn match_cursor(cursor: &str, responses: &[NodeResponse]) -> CursorMatch {
     let down: Vec<_> =
         responses.iter().filter_map(|(_, response)| Some(response.as_ref().err()?.to_string())).collect();
     let names: Vec<_> = responses.iter().filter_map(|(_, response)| response.as_deref().ok()).collect();
-    match named {
+    match cursor_node {
         _ if !down.is_empty() && names.is_empty() => CursorMatch::Wait(down.join("; ")),
         Some(name) if !down.is_empty() => {
             CursorMatch::Wait(format!("{name} is not among the endpoints that respond ({})", down.join("; ")))
         }
-        named => CursorMatch::None(format!(
+        cursor_node => CursorMatch::None(format!(
             "{} is not in the profile, whose endpoints are {}; use a profile with that node, or watch another one: \
              its cursors begin at {}/0",
-            named.unwrap_or_default(),
+            cursor_node.unwrap_or_default(),
             names.join(", "),
             names.first().unwrap_or(&"node-1"),
         )),

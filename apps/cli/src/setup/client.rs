@@ -68,7 +68,7 @@ impl Init {
         if endpoints.len() > ENDPOINTS_MAX {
             return Err(UsageError(format!("a profile has at most {ENDPOINTS_MAX} endpoints")).into());
         }
-        super::prepare(&dir, &[TLS_KEY, INTENT_KEY, "client.csr"])?;
+        super::prepare_dir(&dir, &[TLS_KEY, INTENT_KEY, "client.csr"])?;
         keyfile::create(&dir.join(INTENT_KEY), scheme)?;
         pem::create_key(&dir.join(TLS_KEY))?;
         let text = profile::to_toml([tenant.as_str(), id.as_str(), cluster.as_str()], &endpoints, "ca.pem");

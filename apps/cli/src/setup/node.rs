@@ -103,7 +103,7 @@ impl Setup {
 impl Init {
     fn run(&self) -> anyhow::Result<CommandOutput> {
         let (dir, text) = (&self.machine.dir, self.config()?);
-        super::prepare(dir, &[TLS_KEY, "node.csr"])?;
+        super::prepare_dir(dir, &[TLS_KEY, "node.csr"])?;
         disk::create(&dir.join(CONFIG), text, Mode::Public)?;
         // The HSM step is the most likely to fail. Remove the configuration then, so that the command can be run again.
         let identity = self.machine.identity().inspect_err(|_| drop(std::fs::remove_file(dir.join(CONFIG))))?;

@@ -18,10 +18,10 @@ const FILE_MAX_BYTES: u64 = 5 * PSBT_MAX_BYTES as u64;
 /// takes quadratic time.
 const SOLANA_FILE_MAX_BYTES: u64 = 16 * 1024;
 
-const MAGIC: &[u8] = b"psbt\xff";
+const PSBT_MAGIC: &[u8] = b"psbt\xff";
 
 /// The JSON members in which wallets and RPC servers return a transaction.
-const MEMBERS: [&str; 6] = ["psbt", "transaction", "serializedTransaction", "base64", "message", "result"];
+const TRANSACTION_MEMBERS: [&str; 6] = ["psbt", "transaction", "serializedTransaction", "base64", "message", "result"];
 
 /// A Base64 codec that also accepts missing padding, because chat programs and URLs drop it.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -73,7 +73,7 @@ pub(super) fn solana(path: &Path) -> anyhow::Result<(Vec<u8>, Encoding)> {
 }
 
 fn parse_psbt(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
-    let (bytes, encoding) = if file.starts_with(MAGIC) {
+    let (bytes, encoding) = if file.starts_with(PSBT_MAGIC) {
         (file, Encoding::Binary)
     } else if text::strip_bom(&file).starts_with(b"psbt") && !file.is_ascii() {
         return Err("this binary PSBT was corrupted by a program that treated it as text; export it again".into());
@@ -93,9 +93,10 @@ fn parse_psbt_text(words: &[String]) -> Result<(Vec<u8>, Encoding), String> {
         let is_hex = start.trim_start_matches("0x").starts_with("70736274ff");
         if word.starts_with("cHNidP") { Some(Encoding::Base64) } else { is_hex.then_some(Encoding::Hex) }
     };
-    let starts: Vec<_> = words.iter().enumerate().filter_map(|(at, word)| Some((at, detect_encoding(word)?))).collect();
+    let starts: Vec<_> =
+        words.iter().enumerate().filter_map(|(word_index, word)| Some((word_index, detect_encoding(word)?))).collect();
     let has_word_starting_with = |start: &str| words.iter().any(|word| word.to_ascii_lowercase().starts_with(start));
-    let (at, encoding) = match starts.as_slice() {
+    let (word_index, encoding) = match starts.as_slice() {
         [one] => *one,
         [] if has_word_starting_with("chnidp") => {
             return Err("the letter case of this Base64 text was changed; export the PSBT again".into());
@@ -111,29 +112,29 @@ fn parse_psbt_text(words: &[String]) -> Result<(Vec<u8>, Encoding), String> {
         }
         _ => return Err("the file contains several PSBTs; sign one at a time".into()),
     };
-    let bytes = encoding.read(&words.get(at..).unwrap_or_default().concat());
+    let bytes = encoding.read(&words.get(word_index..).unwrap_or_default().concat());
     Ok((bytes.ok_or(format!("the PSBT's {encoding:?} is truncated, or has other text inside or after it"))?, encoding))
 }
 
 /// A Solana transaction has no magic bytes, so this uses whichever decoding yields a well-formed transaction.
 fn parse_solana(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
-    if solana::is_framed(&file) {
+    if solana::has_wire_format(&file) {
         return Ok((file, Encoding::Binary));
     }
-    if file.starts_with(MAGIC) || file.starts_with(b"cHNidP") {
+    if file.starts_with(PSBT_MAGIC) || file.starts_with(b"cHNidP") {
         return Err("this is a Bitcoin PSBT; pass it with --psbt".into());
     }
     let not_found = "the file contains no Solana transaction (legacy or version 0): expected binary, Base64, Base58 \
          or hex, of at most 1,232 bytes, with nothing after it";
     let words = words(&file).map_err(|why| format!("{not_found} ({why})"))?;
     // The transaction may follow a short title, so try each of the first 32 words as its start.
-    let texts = (0..words.len().min(32)).map(|title| words.get(title..).unwrap_or_default().concat());
+    let texts = (0..words.len().min(32)).map(|title_words| words.get(title_words..).unwrap_or_default().concat());
     let mut found = texts.flat_map(|text| {
         [Encoding::Hex, Encoding::Base64, Encoding::Base58].map(|encoding| Some((encoding.read(&text)?, encoding)))
     });
-    let read = found.find_map(|read| read.filter(|(bytes, _)| solana::is_framed(bytes)));
+    let read = found.find_map(|read| read.filter(|(bytes, _)| solana::has_wire_format(bytes)));
     let is_transaction = |word: &String| {
-        [Encoding::Hex, Encoding::Base64].iter().any(|e| e.read(word).is_some_and(|b| solana::is_framed(&b)))
+        [Encoding::Hex, Encoding::Base64].iter().any(|e| e.read(word).is_some_and(|b| solana::has_wire_format(&b)))
     };
     if words.iter().filter(|word| is_transaction(word)).count() > 1 {
         return Err("the file contains several transactions; sign one at a time".into());
@@ -150,7 +151,7 @@ fn words(file: &[u8]) -> Result<Vec<String>, String> {
         return Err(format!("the file is not valid JSON ({error}); correct that, or save the transaction alone"));
     }
     if let Ok(mut json) = json {
-        while let Some(inner) = MEMBERS.iter().find_map(|member| json.get(member)) {
+        while let Some(inner) = TRANSACTION_MEMBERS.iter().find_map(|member| json.get(member)) {
             json = inner.clone();
         }
         if let Value::String(text) = json {
@@ -180,7 +181,7 @@ mod tests {
 
     #[test]
     fn psbt_is_read_in_common_encodings_and_returned_in_the_same_one() {
-        let psbt = [MAGIC, &[0xfb; 200]].concat();
+        let psbt = [PSBT_MAGIC, &[0xfb; 200]].concat();
         assert_eq!(parse_psbt(psbt.clone()), Ok((psbt.clone(), Encoding::Binary)));
         for encoding in [Encoding::Base64, Encoding::Hex] {
             for file in file_variants(String::from_utf8(encoding.write(&psbt)).unwrap().trim()) {

@@ -73,7 +73,7 @@ impl From<RequestParams> for SignInput {
 impl WalletOptions {
     /// Takes the key's network from a draft bundle. The nodes would report the network in the active bundle.
     pub fn with_draft(self, draft: &Bundle, key: &KeyName) -> Self {
-        Self { of_draft: Some(draft.network_of(key).and_then(Network::of_chain)), ..self }
+        Self { of_draft: Some(draft.key_chain(key).and_then(Network::of_chain)), ..self }
     }
 
     /// Rejects `--network` for content that is neither Bitcoin nor Solana.
@@ -93,13 +93,13 @@ impl WalletOptions {
             WalletKind::SolanaTransaction => encoded::solana(file)?,
             WalletKind::BitcoinMessage | WalletKind::SolanaMessage => (input::read(file)?, Encoding::Base64),
         };
-        let main = Wallet::main_network_of(kind);
+        let mainnet = Wallet::main_network_for(kind);
         let network = match (self.network, self.of_draft) {
             (Some(network), _) => network,
             (None, Some(draft_network)) => {
-                draft_network.filter(|draft_network| draft_network.main() == main).unwrap_or(main)
+                draft_network.filter(|draft_network| draft_network.main() == mainnet).unwrap_or(mainnet)
             }
-            (None, None) => client.key(&key).await?.network_of(main),
+            (None, None) => client.key(&key).await?.network_of(mainnet),
         };
         let mut notes = Vec::new();
         let params = match kind {
@@ -176,7 +176,7 @@ pub fn lines(kind: WalletKind, signed: &Signed, is_saved: bool) -> Vec<String> {
 }
 
 /// Returns the additional members for JSON output.
-pub fn members(kind: WalletKind, signed: &Signed) -> impl Iterator<Item = (String, Value)> {
+pub fn json_members(kind: WalletKind, signed: &Signed) -> impl Iterator<Item = (String, Value)> {
     let complete = (!kind.is_message()).then(|| ("complete", json!(signed.transaction_id.is_some())));
     let parts = parts(kind, signed).into_iter().map(|(name, value)| (name, Value::from(value)));
     parts.chain(complete).chain([("format", kind.as_str().into())]).map(|(name, value)| (name.to_owned(), value))
@@ -185,8 +185,10 @@ pub fn members(kind: WalletKind, signed: &Signed) -> impl Iterator<Item = (Strin
 /// Returns the address whose control a signed message proves.
 pub(super) fn proven_address(kind: WalletKind, intent: &Intent, signed: &Signed) -> anyhow::Result<Option<String>> {
     let network = Network::of_chain(&intent.chain).context("the request does not name a network")?;
-    let key =
-        tally_cli_support::crosscheck::all_signatures(signed).first().map(|made| made.bare_key()).unwrap_or_default();
+    let key = tally_cli_support::crosscheck::all_signatures(signed)
+        .first()
+        .map(|signature| signature.chain_public_key())
+        .unwrap_or_default();
     Ok(Some(match kind {
         WalletKind::Psbt | WalletKind::SolanaTransaction => return Ok(None),
         WalletKind::SolanaMessage => solana::address(&key),

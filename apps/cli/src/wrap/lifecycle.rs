@@ -87,7 +87,7 @@ impl Create {
         let progress = Progress::start(&format!("creating {}", self.name), None);
         let created = client.create_kek(&prepared.intent).await;
         drop(progress);
-        Ok(show::created(&prepared.intent, &store.finish(&prepared, created)?))
+        Ok(show::render_created(&prepared.intent, &store.finish(&prepared, created)?))
     }
 }
 
@@ -150,7 +150,7 @@ async fn apply_change(
     let params = RequestParams::change_kek(name.clone(), change).note(&request.note);
     let prepared = store.prepare(client, params, request.request_id)?;
     let result = store.finish(&prepared, client.change_kek(&prepared.intent).await)?;
-    Ok(show::changed(&name, &prepared.intent, &result))
+    Ok(show::render_changed(&name, &prepared.intent, &result))
 }
 
 /// Reads a version's number.

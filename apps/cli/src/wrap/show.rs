@@ -20,7 +20,7 @@ pub fn wrap_result(
     plaintext: Option<&Path>,
 ) -> CommandOutput {
     let blob = text::encode_blob(&wrapped.blob);
-    let mut document = by(kek, intent, &wrapped.by);
+    let mut document = verdict_json(kek, intent, &wrapped.by);
     let mut lines = verdict_lines(kek, intent, &wrapped.by);
     match out {
         Some(path) if !text::is_stdout(path) => lines.push(field("wrapped", path.display())),
@@ -43,7 +43,7 @@ pub fn wrap_result(
 
 /// Reports an unwrap. The plaintext has already been written, and is not shown.
 pub fn unwrap_result(kek: &KeyName, intent: &SignedIntent, unwrapped: &Unwrapped, out: &Path) -> CommandOutput {
-    let mut document = by(kek, intent, &unwrapped.by);
+    let mut document = verdict_json(kek, intent, &unwrapped.by);
     if let Value::Object(members) = &mut document {
         members.insert("bytes".into(), unwrapped.plaintext.len().into());
         members.insert("plaintext_out".into(), json!(out));
@@ -57,14 +57,14 @@ pub fn unwrap_result(kek: &KeyName, intent: &SignedIntent, unwrapped: &Unwrapped
 }
 
 /// Reports the creation of a KEK.
-pub fn created(intent: &SignedIntent, created: &CreatedKek) -> CommandOutput {
+pub fn render_created(intent: &SignedIntent, created: &CreatedKek) -> CommandOutput {
     let text = format!("PERMITTED by rule {}\n{}", created.rule, kek_text(&created.kek));
     let document = with_verdict(json!(created.kek), intent, &created.rule);
     CommandOutput::success(text, document)
 }
 
 /// Reports a KEK version that was created or whose state changed.
-pub fn changed(kek: &KeyName, intent: &SignedIntent, changed: &ChangedKek) -> CommandOutput {
+pub fn render_changed(kek: &KeyName, intent: &SignedIntent, changed: &ChangedKek) -> CommandOutput {
     let lines = [
         format!("PERMITTED by rule {}", changed.rule),
         field("request", intent.request_id()),
@@ -80,14 +80,17 @@ pub fn changed(kek: &KeyName, intent: &SignedIntent, changed: &ChangedKek) -> Co
 }
 
 /// Reports which version would be destroyed, and when.
-pub fn destruction_plan(kek: &KeyName, v: &KekVersionInfo, at: UnixMillis) -> CommandOutput {
+pub fn destruction_plan(kek: &KeyName, v: &KekVersionInfo, destroy_time: UnixMillis) -> CommandOutput {
     let lines = [
         format!("would destroy version {} of {kek}", v.number),
         field("now", line(v)),
-        field("destroyed", format!("{}, unless the node requires a longer delay (24 hours by default)", utc(at))),
+        field(
+            "destroyed",
+            format!("{}, unless the node requires a longer delay (24 hours by default)", utc(destroy_time)),
+        ),
         field("wrapped", format!("{} items, which could not be unwrapped afterwards", v.wraps)),
     ];
-    let document = json!({ "dry_run": true, "kek": kek.as_str(), "version": v, "destroy_at": utc(at) });
+    let document = json!({ "dry_run": true, "kek": kek.as_str(), "version": v, "destroy_at": utc(destroy_time) });
     CommandOutput::success(lines.join("\n"), document)
 }
 
@@ -120,21 +123,21 @@ fn line(v: &KekVersionInfo) -> String {
 }
 
 fn state(v: &KekVersionInfo) -> String {
-    let at = v.destroy_at.map(|at| format!(" at {}", utc(at))).unwrap_or_default();
-    format!("{} {}{at}, check value {}, created {}", v.number, v.state, v.check_value, utc(v.made_at))
+    let destroy_time = v.destroy_at.map(|destroy_time| format!(" at {}", utc(destroy_time))).unwrap_or_default();
+    format!("{} {}{destroy_time}, check value {}, created {}", v.number, v.state, v.check_value, utc(v.made_at))
 }
 
-fn verdict_lines(kek: &KeyName, intent: &SignedIntent, by: &WrappedBy) -> Vec<String> {
+fn verdict_lines(kek: &KeyName, intent: &SignedIntent, wrapped_by: &WrappedBy) -> Vec<String> {
     vec![
-        format!("PERMITTED by rule {}", by.rule),
+        format!("PERMITTED by rule {}", wrapped_by.rule),
         field("request", intent.request_id()),
-        field("KEK", format!("{kek} version {} in the HSM of {}", by.version, by.home)),
+        field("KEK", format!("{kek} version {} in the HSM of {}", wrapped_by.version, wrapped_by.home)),
     ]
 }
 
-fn by(kek: &KeyName, intent: &SignedIntent, by: &WrappedBy) -> Value {
-    let document = json!({ "kek": kek.as_str(), "version": by.version.0, "home": by.home.as_str() });
-    with_verdict(document, intent, &by.rule)
+fn verdict_json(kek: &KeyName, intent: &SignedIntent, wrapped_by: &WrappedBy) -> Value {
+    let document = json!({ "kek": kek.as_str(), "version": wrapped_by.version.0, "home": wrapped_by.home.as_str() });
+    with_verdict(document, intent, &wrapped_by.rule)
 }
 
 fn with_verdict(mut document: Value, intent: &SignedIntent, rule: &str) -> Value {

@@ -95,7 +95,7 @@ mod tests {
     fn wrapped_data_round_trips_with_optional_newline_and_other_input_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("blob");
-        let of = |text: &str| {
+        let parse_text = |text: &str| {
             std::fs::write(&path, text).unwrap();
             blob(&path).ok()
         };
@@ -104,9 +104,9 @@ mod tests {
         assert!(check_new(Some(&dir.path().join("no/blob"))).is_err());
         check_new(Some(&dir.path().join("new"))).unwrap();
         assert_eq!(blob(&path).unwrap(), [0, 255, 7]);
-        assert_eq!(of("  tally-wrap:v1:AP8H\r\n"), Some(vec![0, 255, 7]));
+        assert_eq!(parse_text("  tally-wrap:v1:AP8H\r\n"), Some(vec![0, 255, 7]));
         for bad in ["", "AP8H", "tally-wrap:v2:AP8H", "tally-wrap:v1:AP8=", "tally-wrap:v1:AP+H"] {
-            assert_eq!(of(bad), None, "{bad}");
+            assert_eq!(parse_text(bad), None, "{bad}");
         }
     }
 

@@ -40,12 +40,12 @@ async fn call(console: &Console, user: ConsoleUser, name: &str, body: &[u8]) -> 
         "search" => search::search(node, user, parse_body(body)?).await,
         "csv" => search::csv(node, user, parse_body(body)?).await,
         "report" => search::report(node, user, parse_body(body)?).await,
-        "rules" => rules::active(node, &user),
+        "rules" => rules::active_bundle(node, &user),
         "draft" => drafts::check(node, user, parse_body(body)?).await,
         "replay" => drafts::replay(node, user, parse_body(body)?).await,
         "sign" => drafts::sign(node, user, parse_body(body)?).await,
         "nodes" => nodes::status(node, &user).await,
-        "stop" => nodes::stop(node, &user, parse_body(body)?).await,
+        "stop" => nodes::freeze_or_veto(node, &user, parse_body(body)?).await,
         "logout" => {
             console.sessions.log_out(&user);
             Ok(json!({}))

@@ -142,9 +142,9 @@ impl MetricsPage {
             set(&names::PENDING_APPROVAL, usize_value(waiting.len()));
         }
         // Report the maximum over all keys, because one power cut interrupts the checks for all of them.
-        let interrupted = sign::pending_checks::interrupted(&node.sign);
+        let interrupted = sign::pending_checks::interrupted_checks(&node.sign);
         for peer in node.peers.by_reachability() {
-            let times = interrupted.iter().filter(|check| check.peer == peer).map(|check| check.times).max();
+            let times = interrupted.iter().filter(|check| check.peer == peer).map(|check| check.count).max();
             node.metrics.set(&names::INTERRUPTED, &[peer.as_str()], f64::from(times.unwrap_or(0)));
             let (peer_status, peer) = (node.peers.status(&peer), [peer.as_str()]);
             node.metrics.set(&names::PEER_UP, &peer, flag(peer_status.reachable));
@@ -209,7 +209,7 @@ impl MetricsPage {
             let set = |metric, value: f64| self.node.metrics.set(metric, &[hsm], value);
             set(&names::HSM_UP, flag(status.fault.is_none()));
             set(&names::HSM_QUEUED, f64::from(status.queued));
-            set(&names::HSM_HUNG, f64::from(status.hung));
+            set(&names::HSM_HUNG, f64::from(status.hung_workers));
             set(&names::HSM_RESTARTS, f64::from(status.restarts));
             self.node.metrics.raise_to(&names::HSM_REPLACED, &[hsm], u64::from(status.restarts));
         }

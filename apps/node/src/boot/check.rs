@@ -22,7 +22,7 @@ pub fn check_config(file: &Path) -> Vec<String> {
         // Nothing else can be checked.
         Err(error) => return vec![format!("{error:#}")],
     };
-    let loaded_bundle = startup_bundle::configured(&config);
+    let loaded_bundle = startup_bundle::load_configured(&config);
     let bundle = loaded_bundle.as_ref().ok();
     let mut outcomes = vec![config.log.filter().map(drop), check_data_dir(&config.data_dir)];
     outcomes.extend(check_listeners(&config));
@@ -142,7 +142,7 @@ fn check_module(setting: &str, path: &Path) -> anyhow::Result<()> {
     let path_name = path.display();
     let library = std::fs::read(path).with_context(|| format!("{setting}: cannot read {path_name}"))?;
     // A library contains the names of its functions as plain text.
-    let has_entry_point = library.windows(ENTRY_POINT.len()).any(|at| at == ENTRY_POINT);
+    let has_entry_point = library.windows(ENTRY_POINT.len()).any(|window| window == ENTRY_POINT);
     ensure!(
         has_entry_point,
         "{setting}: {path_name} is not a PKCS#11 module, because it has no function C_GetFunctionList: correct the path"
@@ -165,8 +165,8 @@ fn check_softhsm(section: &str, env: &BTreeMap<String, PathBuf>) -> anyhow::Resu
 }
 
 fn check_pin(section: &str, source: &anyhow::Result<PinSource>) -> anyhow::Result<()> {
-    // Only a PIN file is checked. Reading a file descriptor may consume the PIN, and a credential exists only when systemd
-    // starts the node.
+    // Only a PIN file is checked. Reading a file descriptor may consume the PIN, and a credential exists only when
+    // systemd starts the node.
     let Ok(source @ PinSource::File(_)) = source else { return Ok(()) };
     let read = source.read().map(drop);
     read.map_err(|error| {

@@ -42,8 +42,9 @@ impl Listeners {
         let host = section.host();
         let is_local =
             host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        let advertised = |at: SocketAddr| {
-            (at.port() != 0 && (is_local || !at.ip().is_loopback())).then(|| format!("{host}:{}", at.port()))
+        let advertised = |address: SocketAddr| {
+            (address.port() != 0 && (is_local || !address.ip().is_loopback()))
+                .then(|| format!("{host}:{}", address.port()))
         };
         Self {
             grpc: section.advertise.clone(),
@@ -104,7 +105,7 @@ pub async fn until_owner(
     // Release the listeners, because the node will bind the same addresses.
     serving.shutdown().await;
     tracing::info!("this replica is the owner now");
-    Ok(Some(WritableStore::owned(ownership, hsm)))
+    Ok(Some(WritableStore::for_owner(ownership, hsm)))
 }
 
 /// Opens the replica, retrying while the database is unreachable. Any other error aborts startup.

@@ -153,9 +153,9 @@ fn is_startup_entry(leaf: &[u8]) -> bool {
         .is_ok_and(|e| matches!(e.body, EventBody::Boot { .. } | EventBody::Bundle(BundleEvent::Pinned { .. })))
 }
 
-/// Splits the log into the subtrees that hold its last leaves, at most `first_max` together, and the others.
-fn split(frontier: &Frontier, first_max: u64) -> (Vec<Subtree>, Vec<Subtree>) {
-    let from = frontier.size().saturating_sub(first_max);
+/// Splits the log into the subtrees that hold its last leaves, at most `tail_max` together, and the others.
+fn split(frontier: &Frontier, tail_max: u64) -> (Vec<Subtree>, Vec<Subtree>) {
+    let from = frontier.size().saturating_sub(tail_max);
     frontier.subtrees().into_iter().rev().partition(|subtree| subtree.leaves.start >= from)
 }
 
@@ -217,10 +217,10 @@ mod tests {
     #[test]
     fn log_check_reads_the_tail_first_and_every_entry_once() {
         for size in (0..70).chain([1_000, 1_023, 1_024, 1_025]) {
-            for first_max in [0, 1, 5, 64, 1_000, size] {
-                let (first, rest) = split(&frontier(size), first_max);
+            for tail_max in [0, 1, 5, 64, 1_000, size] {
+                let (first, rest) = split(&frontier(size), tail_max);
                 let count: u64 = first.iter().map(|s| s.leaves.end - s.leaves.start).sum();
-                assert!(count <= first_max && (size > first_max || rest.is_empty()));
+                assert!(count <= tail_max && (size > tail_max || rest.is_empty()));
                 let mut end = size;
                 for subtree in first.iter().chain(&rest) {
                     assert_eq!(subtree.leaves.end, end);

@@ -86,10 +86,10 @@ pub async fn restore(
         from.context("the configuration has no [recovery] section: name the backup directory with --restore-from")?,
     );
     let (grant, names) = (tally_medium::read_backup(grant)?, backup_dir.list()?);
-    let Label { cluster, node: owner, .. } = &grant.label;
+    let Label { cluster, node: grant_node, .. } = &grant.label;
     ensure!(
-        (cluster, owner) == (&config.cluster, &config.name),
-        "the grant is for the backups of {owner} in cluster {cluster}: a node restores only its own"
+        (cluster, grant_node) == (&config.cluster, &config.name),
+        "the grant is for the backups of {grant_node} in cluster {cluster}: a node restores only its own"
     );
     ensure!(
         config.data_dir.join(REQUEST_FILE).exists(),
@@ -108,10 +108,10 @@ pub async fn restore(
             Err(error) => report.failed.push(error.to_string()),
         }
     }
-    let has_own_backup = files.iter().any(|stored| stored.label.node == *owner);
+    let has_own_backup = files.iter().any(|stored| stored.label.node == *grant_node);
     ensure!(
         has_own_backup,
-        "{} has no backup of {owner}: name that node's backup directory with --restore-from",
+        "{} has no backup of {grant_node}: name that node's backup directory with --restore-from",
         backup_dir.dir().display()
     );
     let context = RestoreContext { node, backup_dir, files, grant };

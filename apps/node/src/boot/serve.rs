@@ -116,8 +116,9 @@ async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'st
         accept(listener, move || own.server(), slots.clone())
     }));
     let own = node.clone();
-    let forwarded =
-        move |call: http::Request<Body>| forwarded_caller::replace_caller(call, own.name(), own.replication.key());
+    let forwarded = move |call: http::Request<Body>| {
+        forwarded_caller::replace_caller(call, own.name(), own.replication.journal_key())
+    };
     serve_metrics(&node).await?;
     let (health, health_service) = tonic_health::server::health_reporter();
     let reflection_builder = || {

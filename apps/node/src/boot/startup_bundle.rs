@@ -18,7 +18,7 @@ pub struct StartupBundle {
     /// The active bundle.
     pub bundle: Bundle,
     /// At the first start: the write, and the signed bundle for the log if there is one.
-    pub begin: Option<(Write, Option<Vec<u8>>)>,
+    pub initial_write: Option<(Write, Option<Vec<u8>>)>,
 }
 
 /// Finds the bundle with which the node starts.
@@ -52,8 +52,8 @@ pub fn find(config: &Config, store: &dyn Store) -> anyhow::Result<StartupBundle>
         (None, Some(dir)) => {
             let bundle = load_bundle(dir)?;
             let name = BundleName { version: bundle.version(), digest: bundle.digest() };
-            let begin = Write::Bundle(BundleWrite::Begin { bundle: name, envelope: None, at: now() });
-            Ok(StartupBundle { bundle, begin: Some((begin, None)) })
+            let initial_write = Write::Bundle(BundleWrite::Begin { bundle: name, envelope: None, at: now() });
+            Ok(StartupBundle { bundle, initial_write: Some((initial_write, None)) })
         }
         _ => bail!(NO_POLICY_SOURCE),
     }
@@ -64,12 +64,12 @@ pub fn find(config: &Config, store: &dyn Store) -> anyhow::Result<StartupBundle>
 ///
 /// # Errors
 /// An error message for the operator.
-pub fn configured(config: &Config) -> anyhow::Result<Bundle> {
+pub fn load_configured(config: &Config) -> anyhow::Result<Bundle> {
     check_development_settings(config)?;
     match (&config.policy, &config.bundle_dir) {
         (Some(policy), None) => {
             let pinned = policy.pinned.0;
-            let trust = if has_run(config) { Trust::Reopened(pinned) } else { Trust::Pinned(pinned) };
+            let trust = if has_run(config) { Trust::PreviouslyVerified(pinned) } else { Trust::Pinned(pinned) };
             read_pinned(policy, trust).map(|(bundle, _)| bundle)
         }
         (None, Some(dir)) => load_bundle(dir),
@@ -140,9 +140,9 @@ fn load_active(store: &dyn Store) -> anyhow::Result<StartupBundle> {
     let active = store.active_bundle()?.context("the store contains policy bundles, but none is active")?;
     let bytes = store.bundle(&active.digest)?.context("the active policy bundle is missing from the store")?;
     let signed = SignedBundle::from_bytes(&bytes).context("the active policy bundle in the store is damaged")?;
-    let verified = signed.verify(Trust::Reopened(active.digest), now());
+    let verified = signed.verify(Trust::PreviouslyVerified(active.digest), now());
     let bundle = verified.context("the active policy bundle in the store is damaged")?;
-    Ok(StartupBundle { bundle, begin: None })
+    Ok(StartupBundle { bundle, initial_write: None })
 }
 
 /// Warns if the configured file holds a bundle unknown to this node, because only the first start uses that file.
@@ -161,8 +161,8 @@ fn warn_if_unused(policy: &Policy, stored: &[BundleRow], active: Digest) {
 fn pinned(policy: &Policy) -> anyhow::Result<StartupBundle> {
     let (bundle, envelope) = read_pinned(policy, Trust::Pinned(policy.pinned.0))?;
     let name = BundleName { version: bundle.version(), digest: bundle.digest() };
-    let begin = BundleWrite::Begin { bundle: name, envelope: Some(envelope.clone()), at: now() };
-    Ok(StartupBundle { bundle, begin: Some((Write::Bundle(begin), Some(envelope))) })
+    let initial_write = BundleWrite::Begin { bundle: name, envelope: Some(envelope.clone()), at: now() };
+    Ok(StartupBundle { bundle, initial_write: Some((Write::Bundle(initial_write), Some(envelope))) })
 }
 
 /// Reads the configured file. Returns the unverified bundle and the file's bytes.

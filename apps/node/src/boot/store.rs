@@ -25,7 +25,8 @@ pub struct WritableStore {
     pub store: Arc<SqliteStore>,
     /// The lease, if the node has replicas.
     pub ownership: Option<Arc<Ownership>>,
-    /// The HSM connection, if opening the store needed one. It is kept because a PIN from a file descriptor may be readable only once, as with a pipe.
+    /// The HSM connection, if opening the store needed one. It is kept because a PIN from a file descriptor may be
+    /// readable only once, as with a pipe.
     hsm: Option<Arc<dyn Hsm>>,
 }
 
@@ -40,11 +41,11 @@ impl WritableStore {
         };
         let (store, hsm) = (open_file(config)?, hsm::connect(config).context("cannot use the HSM")?);
         let replica = replica(settings(config, section)?, store, &*hsm).await?;
-        Ok(Self::owned(blocking(move || Follower::new(replica, Vec::new()).take_over()).await??, hsm))
+        Ok(Self::for_owner(run_blocking(move || Follower::new(replica, Vec::new()).take_over()).await??, hsm))
     }
 
     /// The store of a replica that has become the owner.
-    pub fn owned(ownership: Ownership, hsm: Arc<dyn Hsm>) -> Self {
+    pub fn for_owner(ownership: Ownership, hsm: Arc<dyn Hsm>) -> Self {
         Self { store: ownership.replica().store.clone(), ownership: Some(Arc::new(ownership)), hsm: Some(hsm) }
     }
 
@@ -88,7 +89,7 @@ pub fn settings(config: &Config, section: &config::Store) -> anyhow::Result<Sett
 /// Builds the replica, decrypting the journal key with the HSM. A replica with the wrong HSM therefore fails at
 /// startup, not at takeover.
 pub async fn replica(settings: Settings, store: Arc<SqliteStore>, hsm: &dyn Hsm) -> anyhow::Result<Arc<Replica>> {
-    let (sealed, settings) = blocking(move || settings.sealed_key().map(|sealed| (sealed, settings))).await??;
+    let (sealed, settings) = run_blocking(move || settings.sealed_key().map(|sealed| (sealed, settings))).await??;
     let key = hsm.unseal(SEALING_KEY, settings.node.clone().into_bytes(), sealed.clone()).await.context(
         "the HSM cannot decrypt the journal key: every replica needs the node's own HSM, or a copy of it \
          made after `--store-to postgres`",
@@ -105,7 +106,7 @@ pub async fn new_journal_key(settings: &Settings, hsm: &dyn Hsm) -> anyhow::Resu
 }
 
 /// Runs database work on a blocking thread.
-pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> anyhow::Result<T> {
+pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> anyhow::Result<T> {
     tokio::task::spawn_blocking(work).await.context("the database task crashed")
 }
 

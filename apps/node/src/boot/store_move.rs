@@ -1,7 +1,7 @@
 //! `tallyd --store-to`: moves a stopped node's store to PostgreSQL or back, and reports the checks that show nothing
 //! was lost.
 
-use super::store::{self, blocking};
+use super::store::{self, run_blocking};
 use super::{hsm, log_check, startup_bundle};
 use crate::config::Config;
 use anyhow::{Context as _, ensure};
@@ -42,13 +42,13 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
     let check = move |copy: &SqliteStore| log_check::verify_all(copy, &check_config, &identity);
     let proof = match to {
         Destination::Postgres => {
-            let settings = blocking(move || tally_replica::check_move_in(&settings).map(|()| settings)).await??;
+            let settings = run_blocking(move || tally_replica::check_move_in(&settings).map(|()| settings)).await??;
             if dry_run {
                 return Ok(MoveReport { to, dry_run, proof: None });
             }
             let (store, key) = (store::open_file(config)?, store::new_journal_key(&settings, &*hsm).await?);
             tracing::info!("copying the store to the database and reading it back");
-            Some(blocking(move || tally_replica::move_in(&Replica { settings, store, key }, check)).await??)
+            Some(run_blocking(move || tally_replica::move_in(&Replica { settings, store, key }, check)).await??)
         }
         Destination::Sqlite => {
             ensure!(
@@ -57,7 +57,7 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
             );
             let replica: Arc<Replica> = store::replica(settings, store::open_file(config)?, &*hsm).await?;
             tracing::info!("waiting for the lease, then rebuilding the store from the database");
-            blocking(move || tally_replica::move_out(&replica, dry_run, check)).await??
+            run_blocking(move || tally_replica::move_out(&replica, dry_run, check)).await??
         }
     };
     Ok(MoveReport { to, dry_run, proof })
@@ -68,7 +68,7 @@ impl MoveReport {
     pub fn text(&self) -> String {
         let mut text = String::new();
         // Writing to a String cannot fail.
-        if let Some(MoveProof { tables, checked: (entries, root) }) = &self.proof {
+        if let Some(MoveProof { tables, check_result: (entries, root) }) = &self.proof {
             for table in tables.iter().filter(|table| table.rows > 0) {
                 let _ = writeln!(text, "{:<18} {:>10} rows  {}", table.table, table.rows, table.digest);
             }
@@ -95,8 +95,10 @@ impl MoveReport {
         let tables = self.proof.iter().flat_map(|proof| &proof.tables);
         let tables: Vec<_> =
             tables.map(|t| json!({ "table": t.table, "rows": t.rows, "sha256": t.digest.to_string() })).collect();
-        let log =
-            self.proof.as_ref().map(|proof| json!({ "size": proof.checked.0, "root": proof.checked.1.to_string() }));
+        let log = self
+            .proof
+            .as_ref()
+            .map(|proof| json!({ "size": proof.check_result.0, "root": proof.check_result.1.to_string() }));
         let to = if self.to == Destination::Postgres { "postgres" } else { "sqlite" };
         json!({ "to": to, "moved": !self.dry_run, "tables": tables, "log": log })
     }

@@ -65,11 +65,11 @@ const IDLE_PAUSE: Duration = Duration::from_secs(5);
 static QUERY_SLOTS: Semaphore = Semaphore::const_new(8);
 
 /// The result of an index query.
-pub struct Indexed<T> {
+pub struct QueryResult<T> {
     /// The answer.
     pub found: T,
     /// The number of audit log entries not yet indexed.
-    pub behind: u64,
+    pub unindexed_entries: u64,
 }
 
 /// Updates the index as far as time allows, then runs the query.
@@ -79,13 +79,13 @@ pub struct Indexed<T> {
 pub async fn query<T: Send + 'static>(
     ctx: &Arc<ActivityContext>,
     run_query: impl FnOnce(&Index, u64) -> Result<T, ActivityError> + Send + 'static,
-) -> Result<Indexed<T>, Refusal> {
+) -> Result<QueryResult<T>, Refusal> {
     ctx.queried_at.store(now().0, Ordering::Relaxed);
     let (permit, ctx) = (QUERY_SLOTS.try_acquire().map_err(|_| Reason::Overloaded)?, ctx.clone());
     let work = move || {
         let _permit = permit;
-        catch_up(&ctx, timings().index_catch_up, |index, behind| {
-            Ok(Indexed { found: run_query(index, behind)?, behind })
+        catch_up(&ctx, timings().index_catch_up, |index, unindexed_entries| {
+            Ok(QueryResult { found: run_query(index, unindexed_entries)?, unindexed_entries })
         })
     };
     Ok(tokio::task::spawn_blocking(work).await.map_err(|_| Reason::Bug)??)
@@ -94,7 +94,7 @@ pub async fn query<T: Send + 'static>(
 fn catch_up<T>(
     ctx: &Arc<ActivityContext>,
     time_limit: Duration,
-    then: impl FnOnce(&Index, u64) -> Result<T, ActivityError>,
+    run_query: impl FnOnce(&Index, u64) -> Result<T, ActivityError>,
 ) -> Result<T, ActivityError> {
     let (path, until) = (ctx.config.data_dir.join(FILE), Instant::now() + time_limit);
     let mut cached = ctx.index.lock();
@@ -105,7 +105,7 @@ fn catch_up<T>(
     let outcome = loop {
         match index.catch_up(&mut reader, end) {
             Ok(read) if read < end && Instant::now() < until => {}
-            read => break read.and_then(|read| then(index, end.saturating_sub(read))),
+            read => break read.and_then(|read| run_query(index, end.saturating_sub(read))),
         }
     };
     if outcome.as_ref().is_err_and(ActivityError::is_corruption) {
@@ -122,8 +122,10 @@ pub async fn maintain(ctx: Arc<ActivityContext>) {
         let (task_ctx, mut pause) = (ctx.clone(), IDLE_PAUSE);
         if now().minus(FOLLOW_MS).0 < ctx.queried_at.load(Ordering::Relaxed) {
             // Errors are ignored here. The next query hits the same error and reports it.
-            let indexing_result =
-                tokio::task::spawn_blocking(move || catch_up(&task_ctx, WORK_SLICE, |_, behind| Ok(behind))).await;
+            let indexing_result = tokio::task::spawn_blocking(move || {
+                catch_up(&task_ctx, WORK_SLICE, |_, unindexed_entries| Ok(unindexed_entries))
+            })
+            .await;
             pause = if matches!(indexing_result, Ok(Ok(1..))) { WORK_SLICE } else { IDLE_PAUSE };
         }
         tokio::time::sleep(pause).await;
@@ -139,15 +141,17 @@ pub async fn report(
     scope: Scope,
     period: Period,
     language: Language,
-) -> Result<Indexed<Option<Report>>, Refusal> {
+) -> Result<QueryResult<Option<Report>>, Refusal> {
     if period.since >= period.until {
         return Err(Refusal::new(Reason::ParameterRange).with("detail", "the period must begin before it ends"));
     }
     let ((size, note), name) = (checkpoint::note(&ctx.log).await?, origin(&ctx.boot.cluster, ctx.name()));
     let signed = Checkpoint::verify(&note, &name, &name, &ctx.hsm.identity()).map_err(|_| Reason::Tampered)?;
     let root = LogRoot { node: ctx.name().clone(), size, root: signed.root, checkpoint: note };
-    query(ctx, move |index, behind| (behind == 0).then(|| index.report(&scope, period, &root, language)).transpose())
-        .await
+    query(ctx, move |index, unindexed_entries| {
+        (unindexed_entries == 0).then(|| index.report(&scope, period, &root, language)).transpose()
+    })
+    .await
 }
 
 /// Logs a client's signed report of what happened to a transaction after it was signed.

@@ -92,9 +92,9 @@ pub async fn with_backup_dir<T: Send + 'static>(
     let (target, ctx) =
         (ctx.backups.target().context("the node has no [recovery] section in its configuration")?.clone(), ctx.clone());
     let done = async {
-        let busy = ctx.backups.io_lock.clone().lock_owned().await;
+        let io_guard = ctx.backups.io_lock.clone().lock_owned().await;
         tokio::task::spawn_blocking(move || {
-            let _busy = busy;
+            let _busy = io_guard;
             work(&ctx, &target)
         })
         .await?
@@ -126,7 +126,7 @@ pub async fn share(ctx: &Arc<BackupContext>, record: &KeyRecord, share: &BareSha
     }
     let StoredBackup { digest, recovery_key, .. } =
         store(ctx, share::draft(record, ctx.name(), share.scalar())).await?;
-    let body = EventBody::BackedUp { key: record.name.clone(), epoch: record.epoch, file: digest, recovery_key };
+    let body = EventBody::BackedUp { key: record.name.clone(), epoch: record.epoch, file_digest: digest, recovery_key };
     commit(ctx, WriteBatch { writes: Vec::new(), log_entries: vec![ctx.log_entry(body)] }).await
 }
 
@@ -144,12 +144,12 @@ pub async fn maintain(ctx: Arc<BackupContext>) {
             for key_entry in ctx.keys.all().into_iter().filter(|key_entry| key_entry.state == KeyState::Active) {
                 let name = &key_entry.record.name;
                 if retry
-                    || !ctx.backups.inventory().failed.contains_key(name)
+                    || !ctx.backups.inventory().share_errors.contains_key(name)
                     || has_backup(&ctx, BackupKind::Share, &key_entry.record)
                 {
                     match write_missing(&ctx, &key_entry.record).await {
-                        Ok(()) => ctx.backups.inventory().failed.remove(name),
-                        Err(refusal) => ctx.backups.inventory().failed.insert(name.clone(), refusal.to_string()),
+                        Ok(()) => ctx.backups.inventory().share_errors.remove(name),
+                        Err(refusal) => ctx.backups.inventory().share_errors.insert(name.clone(), refusal.to_string()),
                     };
                 }
             }

@@ -126,19 +126,20 @@ pub fn all(ctx: &BundleContext) -> Result<Vec<KnownBundle>, Refusal> {
     let known = rows.into_iter().map(|row| {
         let (bundle_vetoes, others) = std::mem::take(&mut vetoes).into_iter().partition(|v| v.bundle == row.bundle);
         vetoes = others;
-        let state = state_of(ctx, &row, &bundle_vetoes, &active);
+        let state = derive_state(ctx, &row, &bundle_vetoes, &active);
         KnownBundle { row, vetoes: bundle_vetoes, state }
     });
     Ok(known.collect())
 }
 
-fn state_of(ctx: &BundleContext, row: &BundleRow, vetoes: &[VetoRow], active: &Bundle) -> BundleState {
+fn derive_state(ctx: &BundleContext, row: &BundleRow, vetoes: &[VetoRow], active: &Bundle) -> BundleState {
     // An activation is committed to the store just before the active bundle in memory is replaced.
     let is_being_activated = row.activated.is_some() && row.bundle.version > active.version();
     // A stolen machine must not veto its own removal. A membership change is the only kind that is neither restrictive
     // nor time-locked. The vote checks that it removes this particular machine.
-    let changes_nodes = !row.restrictive && row.due == row.first_seen;
-    let is_effective = |veto: &VetoRow| !changes_nodes || consents::check_gone(ctx, active.roster(), &veto.by).is_err();
+    let changes_nodes = !row.restrictive && row.vote_due_at == row.first_seen;
+    let is_effective =
+        |veto: &VetoRow| !changes_nodes || consents::check_gone(ctx, active.roster(), &veto.vetoed_by).is_err();
     if row.bundle.digest == active.digest() || is_being_activated {
         BundleState::Active
     } else if row.activated.is_some() || row.previous.is_none() {
@@ -147,7 +148,7 @@ fn state_of(ctx: &BundleContext, row: &BundleRow, vetoes: &[VetoRow], active: &B
         BundleState::Vetoed
     } else if row.previous != Some(active.digest()) {
         BundleState::Overtaken
-    } else if now() < row.due {
+    } else if now() < row.vote_due_at {
         BundleState::TimeLocked
     } else {
         BundleState::Ready
@@ -191,6 +192,10 @@ pub fn load_stored(ctx: &BundleContext, digest: &Digest) -> Result<Arc<Bundle>, 
         return Ok(known);
     }
     let signed = SignedBundle::from_bytes(&bytes).map_err(|_| Reason::Tampered)?;
-    let opened = signed.verify(Trust::Reopened(*digest), now()).map_err(|_| Reason::Tampered)?;
-    if opened.header().cluster == active.header().cluster { Ok(Arc::new(opened)) } else { Err(Reason::Tampered.into()) }
+    let verified = signed.verify(Trust::PreviouslyVerified(*digest), now()).map_err(|_| Reason::Tampered)?;
+    if verified.header().cluster == active.header().cluster {
+        Ok(Arc::new(verified))
+    } else {
+        Err(Reason::Tampered.into())
+    }
 }

@@ -6,7 +6,7 @@ mod state;
 
 use crate::clock::now;
 use crate::net::wire;
-use crate::pipeline::request::tenants::{self, may_take, owner};
+use crate::pipeline::request::tenants::{self, key_tenant, may_take_slot};
 use crate::pipeline::request::{self};
 use crate::pipeline::state::Pipeline;
 use crate::pipeline::{self, ActionLock, Admitted, Call, Request, RunningRequest, Work, majority};
@@ -57,13 +57,13 @@ impl FreezeContext {
 /// # Errors
 /// A [`Refusal`].
 pub async fn freeze(ctx: Arc<FreezeContext>, call: Call) -> Result<v1::FreezeResponse, Refusal> {
-    let (frozen, rule) = pipeline::run(&ctx, call.verify(Action::Freeze).await?, admit).await?;
-    let acks = announce_to_all(&ctx, &FreezeItem::Freeze(frozen.name())).await;
-    Ok(v1::FreezeResponse { freeze: Some(wire::freeze_to_proto(&frozen)), rule, told: Some(acks) })
+    let (signed_freeze, rule) = pipeline::run(&ctx, call.verify(Action::Freeze).await?, admit).await?;
+    let acks = announce_to_all(&ctx, &FreezeItem::Freeze(signed_freeze.name())).await;
+    Ok(v1::FreezeResponse { freeze: Some(wire::freeze_to_proto(&signed_freeze)), rule, told: Some(acks) })
 }
 
-fn check_not_lifted(ctx: &FreezeContext, frozen: &SignedFreeze) -> Result<(), Refusal> {
-    if ctx.freezes.ledger().is_lifted(&frozen.name()) {
+fn check_not_lifted(ctx: &FreezeContext, signed_freeze: &SignedFreeze) -> Result<(), Refusal> {
+    if ctx.freezes.ledger().is_lifted(&signed_freeze.name()) {
         let detail = "this request's freeze has been lifted; use a new request ID to freeze again";
         return Err(Refusal::new(Reason::FreezeNotFound).with("detail", detail));
     }
@@ -71,8 +71,8 @@ fn check_not_lifted(ctx: &FreezeContext, frozen: &SignedFreeze) -> Result<(), Re
 }
 
 fn admit(ctx: &FreezeContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<FreezeWork> {
-    let owner = owner(ctx, &verified.intent().key);
-    let permit = admit_freeze(verified, owner.as_ref(), ctx.name(), &ctx.bundle(), now())?;
+    let key_owner = key_tenant(ctx, &verified.intent().key);
+    let permit = admit_freeze(verified, key_owner.as_ref(), ctx.name(), &ctx.bundle(), now())?;
     check_capacity(ctx, &permit.intent().tenant, &permit.operation().scope)?;
     Ok((permit, FreezeWork))
 }
@@ -84,12 +84,12 @@ impl Work for FreezeWork {
     type Operation = FreezeSpec;
     type Response = (SignedFreeze, String);
 
-    const TIME_MAX: Duration = pipeline::UNLIMITED;
+    const TIME_MAX: Duration = pipeline::NO_TIMEOUT;
 
-    fn repeat(ctx: &FreezeContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
-        let frozen = decode_stored(ctx.name(), result)?;
-        check_not_lifted(ctx, &frozen)?;
-        Ok(Some((frozen, String::new())))
+    fn response_for_retry(ctx: &FreezeContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+        let signed_freeze = decode_stored(ctx.name(), result)?;
+        check_not_lifted(ctx, &signed_freeze)?;
+        Ok(Some((signed_freeze, String::new())))
     }
 
     async fn work(
@@ -102,13 +102,13 @@ impl Work for FreezeWork {
         // another node's freeze instead, because a malicious node could have sent its peers different freezes under one
         // name.
         let (rule, id) = (cleared.rule().to_owned(), FreezeId::of_intent(&cleared.verified().digest()));
-        let frozen = cleared.freeze(id, &ctx.boot, now());
+        let signed_freeze = cleared.freeze(id, &ctx.boot, now());
         // A restored node may have forgotten the request, and must not report a lifted freeze as being in force.
-        check_not_lifted(ctx, &frozen)?;
-        running.complete(frozen.batch(&ctx.boot, now()), frozen.message.encode_to_vec()).await?;
-        tracing::warn!(scope = %frozen.freeze.scope, freeze = %frozen.name(), "frozen at a client's request");
-        ctx.freezes.record_freeze(frozen.clone());
-        Ok((frozen, rule))
+        check_not_lifted(ctx, &signed_freeze)?;
+        running.complete(signed_freeze.batch(&ctx.boot, now()), signed_freeze.message.encode_to_vec()).await?;
+        tracing::warn!(scope = %signed_freeze.freeze.scope, freeze = %signed_freeze.name(), "frozen at a client's request");
+        ctx.freezes.record_freeze(signed_freeze.clone());
+        Ok((signed_freeze, rule))
     }
 }
 
@@ -117,9 +117,12 @@ impl Work for FreezeWork {
 fn check_capacity(ctx: &FreezeContext, tenant: &Tenant, scope: &Scope) -> Result<(), Refusal> {
     let freezes = ctx.freezes.ledger();
     freezes.check_quota(ctx.name(), scope, ctx.bundle().roster(), false)?;
-    let own_freezes = freezes.in_force().filter(|frozen| frozen.by == *ctx.name());
-    let owners: Vec<Tenant> = own_freezes.filter_map(|frozen| owner(ctx, frozen.freeze.scope.key()?)).collect();
-    if *scope == Scope::All || may_take(IN_FORCE_MAX, &owners, tenant, &tenants::in_roster(ctx.bundle().roster())) {
+    let own_freezes = freezes.in_force().filter(|signed_freeze| signed_freeze.imposed_by == *ctx.name());
+    let key_tenants: Vec<Tenant> =
+        own_freezes.filter_map(|signed_freeze| key_tenant(ctx, signed_freeze.freeze.scope.key()?)).collect();
+    if *scope == Scope::All
+        || may_take_slot(IN_FORCE_MAX, &key_tenants, tenant, &tenants::in_roster(ctx.bundle().roster()))
+    {
         return Ok(());
     }
     let detail = "this node's remaining capacity for key freezes is reserved for other tenants; lift some freezes, \
@@ -142,8 +145,8 @@ pub async fn unfreeze(ctx: Arc<FreezeContext>, call: Call) -> Result<v1::Unfreez
 }
 
 fn admit_lift(ctx: &FreezeContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<UnfreezeWork> {
-    let (owner, freezes) = (owner(ctx, &verified.intent().key), ctx.freezes.ledger());
-    Ok((admit_unfreeze(verified, owner.as_ref(), &freezes, ctx.name(), &ctx.bundle(), now())?, UnfreezeWork))
+    let (key_owner, freezes) = (key_tenant(ctx, &verified.intent().key), ctx.freezes.ledger());
+    Ok((admit_unfreeze(verified, key_owner.as_ref(), &freezes, ctx.name(), &ctx.bundle(), now())?, UnfreezeWork))
 }
 
 struct UnfreezeWork;
@@ -153,17 +156,17 @@ impl Work for UnfreezeWork {
     type Operation = UnfreezeSpec;
     type Response = (UnfreezeCertificate, String);
 
-    const TIME_MAX: Duration = pipeline::UNLIMITED;
+    const TIME_MAX: Duration = pipeline::NO_TIMEOUT;
 
     /// Fetches the frozen key's record to find its tenant. A witness loses that record when it restarts.
     async fn prepare<'a>(ctx: &'a Arc<FreezeContext>, intent: &Intent) -> ActionLock<'a> {
-        if ctx.freezes.ledger().in_force().any(|frozen| frozen.freeze.scope.key() == Some(&intent.key)) {
+        if ctx.freezes.ledger().in_force().any(|signed_freeze| signed_freeze.freeze.scope.key() == Some(&intent.key)) {
             request::fetch_key_record(ctx, &intent.key).await;
         }
         None
     }
 
-    fn repeat(_: &FreezeContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn response_for_retry(_: &FreezeContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(Some((UnfreezeCertificate::decode(result).map_err(|_| Reason::Tampered)?, String::new())))
     }
 
@@ -183,12 +186,12 @@ impl Work for UnfreezeWork {
                 ctx.peers.call_with_probe(&peer, |mut p| async move { p.propose_unfreeze(proposal.clone()).await });
             Ok(response.await?.statement)
         };
-        let statements = majority::collect(ctx, own_vote, request_vote, |statement, roster| {
-            Unfreeze::verify(statement, roster)
+        let votes = majority::collect(ctx, own_vote, request_vote, |vote, roster| {
+            Unfreeze::verify(vote, roster)
                 .ok()
-                .and_then(|(by, peer_vote)| cleared.matches(&peer_vote).then_some(by))
+                .and_then(|(voter, peer_vote)| cleared.matches(&peer_vote).then_some(voter))
         });
-        let certificate = UnfreezeCertificate { votes: statements.await? };
+        let certificate = UnfreezeCertificate { votes: votes.await? };
         let unfreeze = certificate.verify(ctx.bundle().roster()).map_err(|_| Reason::Bug)?;
         let _lock = ctx.announcements.write_lock().await;
         running
@@ -211,13 +214,13 @@ pub async fn propose_unfreeze(
 ) -> Result<v1::ProposeUnfreezeResponse, Refusal> {
     let (request, _guard) = Request::from_leader(ctx, leader, proposal.intent).await?;
     let _action_lock = UnfreezeWork::prepare(ctx, request.verified.intent()).await;
-    let statement = sign_unfreeze(ctx, &pipeline::join(ctx, &request, admit_lift).await?).await?;
-    Ok(v1::ProposeUnfreezeResponse { statement: Some(wire::signed_message_to_proto(&statement)) })
+    let vote = sign_unfreeze(ctx, &pipeline::join(ctx, &request, admit_lift).await?).await?;
+    Ok(v1::ProposeUnfreezeResponse { statement: Some(wire::signed_message_to_proto(&vote)) })
 }
 
 /// Signs this node's unfreeze vote. The vote is durable before it is returned.
 async fn sign_unfreeze(ctx: &FreezeContext, cleared: &ClearedPermit<UnfreezeSpec>) -> Result<SignedMessage, Refusal> {
-    let (statement, batch) = cleared.sign_vote(&ctx.boot, now());
+    let (vote, batch) = cleared.sign_vote(&ctx.boot, now());
     commit(ctx, batch).await?;
-    Ok(statement)
+    Ok(vote)
 }

@@ -79,15 +79,15 @@ fn announced_edition() -> Edition {
     if cfg!(debug_assertions) { lowered().unwrap_or(Edition::NEWEST) } else { Edition::NEWEST }
 }
 
-/// Builds this node's heartbeat for a peer that is known to have seen `seen` entries of its audit log.
+/// Builds this node's heartbeat for a peer that is known to have seen `seen_entries` entries of its audit log.
 ///
 /// # Errors
 /// `HSM`, `STORAGE`, `TAMPERED`: there is no checkpoint to show.
-async fn build_heartbeat(ctx: &Arc<HeartbeatContext>, seen: u64) -> Result<v1::Greeting, Refusal> {
-    let (size, checkpoint, sequence) = checkpoint::note_with_sequence(&ctx.log).await?;
+async fn build_heartbeat(ctx: &Arc<HeartbeatContext>, seen_entries: u64) -> Result<v1::Greeting, Refusal> {
+    let (size, checkpoint, sequence) = checkpoint::signed_note_with_sequence(&ctx.log).await?;
     // Build the proof before reading the clock. It may take a second for a peer that is far behind, which would look
     // like clock skew.
-    let proof = log::proof::proof(&ctx.log, seen, size).await?;
+    let proof = log::proof::proof(&ctx.log, seen_entries, size).await?;
     Ok(v1::Greeting {
         boot_cert: Some(wire::envelope_to_proto(ctx.boot.cert())),
         bundle_digest: ctx.bundle().digest().0.to_vec(),
@@ -125,12 +125,12 @@ enum FollowUp {
 }
 
 async fn exchange(ctx: &Arc<HeartbeatContext>, peer: &NodeName) -> Result<FollowUp, Refusal> {
-    let (seen, lost_state, logged_acceptance) = ctx.fences.with_peer(peer, |state| {
+    let (seen_entries, lost_state, logged_acceptance) = ctx.fences.with_peer(peer, |state| {
         let lost_state = state.lost_state.map(|digest| digest.0.to_vec()).unwrap_or_default();
         (state.seen_entries, lost_state, state.record.received_acceptance.clone())
     });
     let request = v1::GreetRequest {
-        greeting: Some(build_heartbeat(ctx, seen).await?),
+        greeting: Some(build_heartbeat(ctx, seen_entries).await?),
         signed: Some(rollback::signatures_for(ctx, peer)?),
         lacks: lost_state.clone(),
         heard: logged_acceptance,
@@ -153,7 +153,7 @@ async fn exchange(ctx: &Arc<HeartbeatContext>, peer: &NodeName) -> Result<Follow
         }
     };
     shares::fetch_if_changed(&ctx.shares, peer, response.shares).await;
-    let peer_seen = response.signed.as_ref().map(|signed| signed.size);
+    let peer_seen_entries = response.signed.as_ref().map(|signed| signed.size);
     if let Some(signed) = response.signed {
         rollback::check_own_signatures(ctx, peer, signed).await?;
     }
@@ -170,7 +170,7 @@ async fn exchange(ctx: &Arc<HeartbeatContext>, peer: &NodeName) -> Result<Follow
         tracing::warn!(peer = %peer, reason = response.refusal, "the peer refuses this node, although this node has \
              lost no signed state; the peer's operator can accept it");
     }
-    Ok(if has_unreported_loss || peer_seen.is_some_and(|size| size != seen && seen == 0) {
+    Ok(if has_unreported_loss || peer_seen_entries.is_some_and(|size| size != seen_entries && seen_entries == 0) {
         FollowUp::SendAgain
     } else {
         FollowUp::None
@@ -181,7 +181,7 @@ async fn exchange(ctx: &Arc<HeartbeatContext>, peer: &NodeName) -> Result<Follow
 /// have accepted it.
 pub fn update_fenced_state(ctx: &HeartbeatContext, why: &str) {
     let must_stop = !ctx.fences.may_resume();
-    if must_stop == ctx.recovering.swap(must_stop, Ordering::Relaxed) {
+    if must_stop == ctx.is_fenced.swap(must_stop, Ordering::Relaxed) {
         return;
     }
     if must_stop {
@@ -204,7 +204,7 @@ pub async fn handle_heartbeat(
     peer: &NodeName,
     request: v1::GreetRequest,
 ) -> Result<v1::GreetResponse, Refusal> {
-    let seen = request.signed.as_ref().map(|signed| signed.size);
+    let seen_entries = request.signed.as_ref().map(|signed| signed.size);
     if let Some(signed) = request.signed {
         rollback::check_own_signatures(ctx, peer, signed).await?;
         update_fenced_state(ctx, &format!("{peer} holds this node's signature over state that this node has lost"));
@@ -216,7 +216,7 @@ pub async fn handle_heartbeat(
         Ok(()) => String::new(),
         Err(refusal) => {
             let has_evidence =
-                seen.is_some() && ctx.fences.with_peer(peer, |state| state.record.signed != Default::default());
+                seen_entries.is_some() && ctx.fences.with_peer(peer, |state| state.record.signed != Default::default());
             if !has_evidence || !matches!(refusal.reason, Reason::RolledBack | Reason::StaleIncarnation) {
                 return Err(refusal);
             }
@@ -224,8 +224,12 @@ pub async fn handle_heartbeat(
         }
     };
     Ok(v1::GreetResponse {
-        greeting: if refusal.is_empty() { Some(build_heartbeat(ctx, seen.unwrap_or_default()).await?) } else { None },
-        signed: seen.map(|_| rollback::signatures_for(ctx, peer)).transpose()?,
+        greeting: if refusal.is_empty() {
+            Some(build_heartbeat(ctx, seen_entries.unwrap_or_default()).await?)
+        } else {
+            None
+        },
+        signed: seen_entries.map(|_| rollback::signatures_for(ctx, peer)).transpose()?,
         acceptance: rollback::acceptance(ctx, peer),
         refusal,
         shares: ctx.shares.list_version(),
@@ -314,7 +318,7 @@ async fn store_heartbeat(
     }
     let (earlier, proof) =
         (wire::starts_from_proto(&heartbeat.earlier), heartbeat.proof.as_ref().map(wire::proof_from_proto));
-    let content = HeartbeatContent { cert, earlier: &earlier, log, proof: proof.as_ref() };
+    let content = HeartbeatContent { cert, earlier_starts: &earlier, log, proof: proof.as_ref() };
     let bundle = ctx.bundle();
     let verdict = ctx
         .fences

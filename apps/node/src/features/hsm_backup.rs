@@ -59,7 +59,7 @@ pub async fn wait_until_saved(ctx: &HsmBackupContext, key: &KeyName) -> Result<(
     }
     match tokio::time::timeout(WAIT_MAX, ctx.hsm_backups.wait(key)).await {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(_)) | Err(_) => Err(failed(ctx)),
+        Ok(Err(_)) | Err(_) => Err(backup_failed_error(ctx)),
     }
 }
 
@@ -71,7 +71,7 @@ pub async fn wait_until_verified(ctx: &HsmBackupContext, kek: &KeyName, version:
     if ctx.backup.backups().target().is_some()
         && ctx.vault_store.key_copy(&version.0)?.is_some_and(|(_, is_verified)| !is_verified)
     {
-        ctx.check_owner()?;
+        ctx.check_not_follower()?;
         return wait_until_saved(ctx, kek).await;
     }
     Ok(())
@@ -82,11 +82,11 @@ pub async fn wait_until_verified(ctx: &HsmBackupContext, kek: &KeyName, version:
 /// # Errors
 /// `BACKUP_FAILED`.
 pub fn check_backup_dir(ctx: &HsmBackupContext) -> Result<(), Refusal> {
-    ctx.check_owner()?;
-    if ctx.backup.backups().inventory().fault.is_some() { Err(failed(ctx)) } else { Ok(()) }
+    ctx.check_not_follower()?;
+    if ctx.backup.backups().inventory().fault.is_some() { Err(backup_failed_error(ctx)) } else { Ok(()) }
 }
 
-fn failed(ctx: &HsmBackupContext) -> Refusal {
+fn backup_failed_error(ctx: &HsmBackupContext) -> Refusal {
     Refusal::new(Reason::BackupFailed).with("node", ctx.name().as_str())
 }
 

@@ -82,7 +82,7 @@ impl Work for ChangeKek {
         Some(ctx.keks.change_lock().await)
     }
 
-    fn repeat(_: &KekContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn response_for_retry(_: &KekContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(Some(result.to_vec()))
     }
 
@@ -93,7 +93,7 @@ impl Work for ChangeKek {
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
         let kek = &cleared.intent().key;
-        let (version, transfer) = match cleared.operation().plan {
+        let (version, standby_copy) = match cleared.operation().plan {
             KekPlan::Generate(number) => {
                 let (id, created) = create_in_hsm(ctx).await?;
                 (new_version(number, id, &created, now()), created.wrapped_for_standby)
@@ -104,8 +104,8 @@ impl Work for ChangeKek {
             }
             KekPlan::Transition { from, to, .. } => (KekVersion { state: to, ..from }, None),
         };
-        running.record(cleared.batch(&version, transfer.clone(), &ctx.boot, now())).await?;
-        ctx.keks.put(kek, version, transfer);
+        running.record(cleared.batch(&version, standby_copy.clone(), &ctx.boot, now())).await?;
+        ctx.keks.put(kek, version, standby_copy);
         tracing::info!(%kek, version = %version.number, state = version.state.as_str(), "the KEK was changed");
         Ok(cleared.response(&version))
     }
@@ -114,10 +114,10 @@ impl Work for ChangeKek {
 /// Copies a version to the standby HSM. If the check values differ, that HSM holds a different key under the same ID.
 async fn replicate(ctx: &Arc<KekContext>, kek: &KeyName, version: &KekVersion) -> Result<(), Refusal> {
     let rows = ctx.store.kek_versions(Some(kek))?;
-    let transfer =
+    let standby_copy =
         rows.into_iter().find(|row| row.version.number == version.number).and_then(|row| row.wrapped_for_standby);
-    let transfer = transfer.ok_or(Reason::KekNotReplicable)?;
-    match ctx.hsm.replicate_kek(version.id, transfer).await {
+    let standby_copy = standby_copy.ok_or(Reason::KekNotReplicable)?;
+    match ctx.hsm.replicate_kek(version.id, standby_copy).await {
         Ok(check_value) if check_value == version.check_value => {
             ctx.keks.mark_transferred(version.id);
             Ok(())

@@ -115,7 +115,7 @@ impl Work for CreateKey {
         None
     }
 
-    fn repeat(ctx: &KeyContext, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn response_for_retry(ctx: &KeyContext, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         let entry = ctx.keys.get(&intent.key).ok_or(Reason::Tampered)?;
         Ok(Some((entry, history::permitting_rule(ctx, &intent.tenant, intent.request_id)?)))
     }
@@ -135,11 +135,11 @@ impl Work for CreateKey {
 async fn lead(ctx: &Arc<KeyContext>, permit: ClearedPermit<KeySpec>) -> Result<KeyEntry, Refusal> {
     let name = permit.intent().key.clone();
     let members = members(ctx)?;
-    let mut key: SessionKey = [0; 16];
-    fresh_rng().fill_bytes(&mut key);
-    let slot = ctx.sign.sessions().open(key, &members)?;
+    let mut session_id: SessionKey = [0; 16];
+    fresh_rng().fill_bytes(&mut session_id);
+    let session_handle = ctx.sign.sessions().open(session_id, &members)?;
     let request = v1::ProposeKeyRequest {
-        session: key.to_vec(),
+        session: session_id.to_vec(),
         intent: Some(wire::envelope_to_proto(permit.verified().envelope())),
         participants: members.names().iter().map(ToString::to_string).collect(),
         bundle_digest: ctx.bundle().digest().0.to_vec(),
@@ -155,7 +155,8 @@ async fn lead(ctx: &Arc<KeyContext>, permit: ClearedPermit<KeySpec>) -> Result<K
         // Tell the peers that joined to end the session. They would otherwise hold the request until it times out, and
         // reject a retry.
         let joined = others.iter().zip(&responses).filter(|(_, reply)| has_joined(reply));
-        let dismiss = |(peer, _)| deliver(&ctx.sign, &name, peer, key, members.me().get(), SessionError::dismissal());
+        let dismiss =
+            |(peer, _)| deliver(&ctx.sign, &name, peer, session_id, members.me().get(), SessionError::dismissal());
         join_all(joined.map(dismiss).collect::<Vec<_>>()).await;
     }
     for reply in responses {
@@ -169,7 +170,7 @@ async fn lead(ctx: &Arc<KeyContext>, permit: ClearedPermit<KeySpec>) -> Result<K
             return activate_from_certificate(ctx, &name, certificate).await;
         }
     }
-    let created = participate(ctx, slot, members, permit).await.map_err(|f: FailedSession| f.refusal)?;
+    let created = participate(ctx, session_handle, members, permit).await.map_err(|f: FailedSession| f.refusal)?;
     join_all(others.iter().map(|peer| wait_until_active(ctx, peer, &name))).await;
     Ok(KeyEntry { record: Arc::new(created.record), state: KeyState::Active })
 }
@@ -224,7 +225,7 @@ pub fn members(ctx: &KeyContext) -> Result<Members, Refusal> {
 /// [`FailedSession`].
 pub async fn participate(
     ctx: &Arc<KeyContext>,
-    slot: SessionHandle,
+    session_handle: SessionHandle,
     members: Members,
     permit: ClearedPermit<KeySpec>,
 ) -> Result<CreatedKey, FailedSession> {
@@ -232,7 +233,7 @@ pub async fn participate(
     let key = permit.intent().key.clone();
     let start = KeygenInputs { permit, boot: ctx.boot.clone(), bundle: ctx.bundle(), members };
     let (session, actions) = KeygenSession::start(start, &mut fresh_rng());
-    let created = drive(&ctx.sign, slot.into(), key, me, names, session, actions).await?;
+    let created = drive(&ctx.sign, session_handle.into(), key, me, names, session, actions).await?;
     ctx.keys.put(created.record.clone(), KeyState::Active);
     tracing::info!(key = %created.record.name, scheme = %created.record.scheme, "key is active");
     Ok(created)

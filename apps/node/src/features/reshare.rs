@@ -116,7 +116,7 @@ impl Work for Change {
     type Operation = ChangeShares;
     type Response = v1::ChangeSharesResponse;
 
-    const TIME_MAX: Duration = pipeline::UNLIMITED;
+    const TIME_MAX: Duration = pipeline::NO_TIMEOUT;
 
     /// Fetches the key's active epoch. This node may have been unreachable, or may never have held a share.
     async fn prepare<'a>(ctx: &'a Arc<ReshareContext>, intent: &Intent) -> ActionLock<'a> {
@@ -125,7 +125,7 @@ impl Work for Change {
         None
     }
 
-    fn repeat(ctx: &ReshareContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn response_for_retry(ctx: &ReshareContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         switched_response(ctx, result).map(Some)
     }
 
@@ -179,7 +179,7 @@ impl Change {
         let voters = reports.keys().cloned().collect();
         reports.insert(ctx.name().clone(), Report::from_store(&*ctx.store, key, request)?);
         let record = match permit.operation().next(ctx.name(), &reports, excluded, ctx.bundle().roster(), now())? {
-            NextAction::Deal(proposal) => deal(ctx, permit, proposal).await?,
+            NextAction::Deal(proposal) => run_dealing_session(ctx, permit, proposal).await?,
             NextAction::Vote(record) => *record,
         };
         let rule = permit.rule().into();
@@ -199,16 +199,20 @@ impl Change {
 
 /// Builds the response from a change's stored result. Fails if a later change has undone it.
 fn switched_response(ctx: &ReshareContext, result: &[u8]) -> Result<v1::ChangeSharesResponse, Refusal> {
-    let created = EpochVote::from_bytes(result).map_err(|_| Refusal::malformed("action"))?.record;
-    if let Some(later) = ctx.keys.get(&created.name).filter(|entry| entry.record.epoch > created.epoch) {
-        check_in_effect(&created, &later.record)?;
+    let new_record = EpochVote::from_bytes(result).map_err(|_| Refusal::malformed("action"))?.record;
+    if let Some(later) = ctx.keys.get(&new_record.name).filter(|entry| entry.record.epoch > new_record.epoch) {
+        check_in_effect(&new_record, &later.record)?;
     }
-    Ok(v1::ChangeSharesResponse { epoch: created.epoch.0, switched: true, ..Default::default() })
+    Ok(v1::ChangeSharesResponse { epoch: new_record.epoch.0, switched: true, ..Default::default() })
 }
 
 /// Runs the session with all members, or with none. All are asked even if this node refuses, so that the client learns
 /// of every operator whose consent is missing.
-async fn deal(ctx: &Arc<ReshareContext>, permit: &Permit, proposal: Proposal) -> Result<KeyRecord, FailedSession> {
+async fn run_dealing_session(
+    ctx: &Arc<ReshareContext>,
+    permit: &Permit,
+    proposal: Proposal,
+) -> Result<KeyRecord, FailedSession> {
     let (members, session) =
         (permit.operation().members(&proposal, ctx.name(), now())?, fresh_rng().random::<[u8; 16]>());
     let request = &v1::ProposeSharesRequest {
@@ -272,7 +276,7 @@ async fn certify(
                     wire::signed_message_from_proto(vote.unwrap_or_default()),
                     holder.map(wire::signed_message_from_proto),
                 );
-                responses.insert(peer, SignedEpochVote { vote, holder });
+                responses.insert(peer, SignedEpochVote { vote, record_signature: holder });
             }
             Err(refusal) if refusal.reason == Reason::Signers => {}
             Err(refusal) => refused = Some(refusal),

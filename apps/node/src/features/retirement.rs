@@ -102,7 +102,7 @@ pub async fn retire_or_destroy(
     let retired = ctx.retirements.get(key).ok_or(Reason::Tampered)?;
     own_record(ctx, &retired.vote)?;
     let (bundle, certificate) = (ctx.bundle(), certificate_to_proto(&retired.certificate));
-    let nodes = join_all(bundle.roster().nodes.iter().map(|at| announce(ctx, &at.name, key, &certificate))).await;
+    let nodes = join_all(bundle.roster().nodes.iter().map(|node| announce(ctx, &node.name, key, &certificate))).await;
     Ok(v1::KeyEnd { rule, request_id: retired.vote.request_id.0.to_vec(), certificate: Some(certificate), nodes })
 }
 
@@ -115,7 +115,7 @@ async fn is_certified(ctx: &Arc<RetirementContext>, verified: &VerifiedIntent, k
     {
         return false;
     }
-    let _action_lock = Certify::prepare(ctx, intent).await;
+    let _action_lock = RetirementWork::prepare(ctx, intent).await;
     let operation = ctx.with_key(&intent.key, |key| RetirementRequest::read(intent, key));
     let decided =
         operation.and_then(|operation| ApprovalQuery::for_operation(verified, &operation).decide(&ctx.bundle(), now()));
@@ -133,24 +133,24 @@ fn check_still_valid(ctx: &RetirementContext, verified: &VerifiedIntent) -> Resu
     check_not_rejected(&stored_approvals(ctx, &intent.tenant, intent.request_id)?)
 }
 
-fn admit(ctx: &RetirementContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<Certify> {
+fn admit(ctx: &RetirementContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<RetirementWork> {
     let (name, freezes) = (verified.intent().key.clone(), ctx.freezes.ledger());
     let permit =
         ctx.with_key(&name, |key| admit_retirement(verified, key, &freezes, ctx.name(), &ctx.bundle(), now()))?;
     // The name of a pending key may still be assigned to a different key record.
-    let state = ctx.hsm_keys.get(&name).map(|held| held.state()).or_else(|| Some(ctx.keys.get(&name)?.state));
-    if state == Some(KeyState::Active) { Ok((permit, Certify)) } else { Err(Reason::KeyNotActive.into()) }
+    let state = ctx.hsm_keys.get(&name).map(|entry| entry.state()).or_else(|| Some(ctx.keys.get(&name)?.state));
+    if state == Some(KeyState::Active) { Ok((permit, RetirementWork)) } else { Err(Reason::KeyNotActive.into()) }
 }
 
-struct Certify;
+struct RetirementWork;
 
-impl Work for Certify {
+impl Work for RetirementWork {
     type Context = RetirementContext;
     type Operation = RetirementRequest;
     /// The rule that permitted the request.
     type Response = String;
 
-    const TIME_MAX: Duration = pipeline::UNLIMITED;
+    const TIME_MAX: Duration = pipeline::NO_TIMEOUT;
 
     /// Fetches the record of a threshold key, because a witness has none of its own.
     async fn prepare<'a>(ctx: &'a Arc<RetirementContext>, intent: &Intent) -> ActionLock<'a> {
@@ -160,7 +160,7 @@ impl Work for Certify {
         None
     }
 
-    fn repeat(_: &RetirementContext, _: &Intent, _: &[u8]) -> Result<Option<String>, Refusal> {
+    fn response_for_retry(_: &RetirementContext, _: &Intent, _: &[u8]) -> Result<Option<String>, Refusal> {
         Ok(Some(String::new()))
     }
 
@@ -185,8 +185,10 @@ impl Work for Certify {
                 .await?
                 .vote)
         };
-        let votes = majority::collect(ctx, own_vote, request_vote, |statement, roster| {
-            RetirementVote::verify(statement, roster).ok().and_then(|(by, peer_vote)| (peer_vote == vote).then_some(by))
+        let votes = majority::collect(ctx, own_vote, request_vote, |message, roster| {
+            RetirementVote::verify(message, roster)
+                .ok()
+                .and_then(|(voter, peer_vote)| (peer_vote == vote).then_some(voter))
         });
         let (votes, needed) = (votes.await?, RetirementCertificate::votes_needed(ctx.bundle().roster()));
         if votes.len() < needed {
@@ -215,7 +217,7 @@ pub async fn on_proposal(
     let (mut request, _guard) = Request::from_leader(ctx, leader, proposal.intent).await?;
     let approvals = proposal.approvals.into_iter().map(|approval| wire::envelope_from_proto(Some(approval)));
     request.verified = request.verified.with_approvals(approvals.collect::<Result<_, _>>()?);
-    let _action_lock = Certify::prepare(ctx, request.verified.intent()).await;
+    let _action_lock = RetirementWork::prepare(ctx, request.verified.intent()).await;
     let vote = cast_vote(ctx, &pipeline::join(ctx, &request, admit).await?).await?;
     Ok(v1::ProposeKeyEndResponse { vote: Some(wire::signed_message_to_proto(&vote)) })
 }

@@ -18,7 +18,7 @@ use crate::state::{Core, extends};
 use crate::timings::{Task, timings};
 use changes::Epochs;
 pub use signers::{KeyHealth, count_by_health, key_signers};
-use state::{PeerShares, Shares};
+use state::{PeerShares, ShareHealth};
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub struct SharesContext {
     core: Arc<Core>,
     bans: Arc<Bans>,
     backup: Arc<BackupContext>,
-    health: Shares,
+    health: ShareHealth,
     epochs: Epochs,
 }
 
@@ -52,13 +52,13 @@ impl SharesContext {
             core: core.clone(),
             bans: bans.clone(),
             backup: backup.clone(),
-            health: Shares::default(),
+            health: ShareHealth::default(),
             epochs: Epochs::default(),
         })
     }
 
     /// Whether this node's and its peers' shares can still be decrypted.
-    pub fn health(&self) -> &Shares {
+    pub fn health(&self) -> &ShareHealth {
         &self.health
     }
 
@@ -76,7 +76,7 @@ impl SharesContext {
 /// Tests this node's shares one at a time as they become due, until the runtime ends.
 pub async fn maintain(ctx: Arc<SharesContext>) {
     loop {
-        for entry in signers::active(&ctx) {
+        for entry in signers::active_keys(&ctx) {
             if entry.record.party(ctx.name()).is_some() && ctx.health.is_due(&entry.record.name) {
                 // The decrypted share is dropped immediately.
                 let result = ctx.keys.unseal(&entry.record, ctx.name(), &*ctx.store, &*ctx.hsm).await.map(drop);
@@ -88,7 +88,7 @@ pub async fn maintain(ctx: Arc<SharesContext>) {
             }
         }
         ctx.metrics.count_round(Task::Shares);
-        tokio::time::sleep(timings().share_trial).await;
+        tokio::time::sleep(timings().share_test).await;
     }
 }
 

@@ -21,12 +21,12 @@ use crate::net::load::Load;
 use crate::pipeline::request::{decisions, offload_if};
 use crate::pipeline::state::Pipeline;
 use crate::state::extends;
-use checks::Checks;
+use checks::OtChecks;
 use host::NodeHost;
 use sessions::Sessions;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::dsse::Envelope;
 use tally_domain::{ClientId, Reason, Refusal};
 use tally_signer::admit::VerifiedIntent;
@@ -48,9 +48,9 @@ pub struct SignContext {
     load: Arc<Load>,
     sessions: Arc<Sessions>,
     presignatures: Arc<Pool>,
-    checks: Checks,
+    checks: OtChecks,
     /// Limit budget that this node's sessions are about to vote for.
-    holds: Arc<Holds>,
+    budget_holds: Arc<Holds>,
 }
 
 extends!(SignContext, pipeline: Pipeline);
@@ -79,8 +79,8 @@ impl SignContext {
                 pipeline.config.name.clone(),
                 pipeline.config.signing.presignatures.into(),
             )),
-            checks: Checks::load(&*pipeline.store, &pipeline.keys)?,
-            holds: Arc::default(),
+            checks: OtChecks::load(&*pipeline.store, &pipeline.keys)?,
+            budget_holds: Arc::default(),
         }))
     }
 
@@ -111,14 +111,14 @@ pub async fn sign(ctx: &Arc<SignContext>, caller: ClientId, envelope: Envelope) 
 pub async fn sign_verified(
     ctx: &Arc<SignContext>,
     verified: VerifiedIntent,
-    origin: Origin,
+    origin: IntentSender,
 ) -> Result<Vec<u8>, Refusal> {
     let is_large = verified.intent().detached.is_some();
     let work = async {
         match ctx.hsm_keys.get_for_tenant(&verified.intent().tenant, &verified.intent().key) {
-            Some(held) => hsm::sign(ctx, verified, origin, held).await,
+            Some(entry) => hsm::sign(ctx, verified, origin, entry).await,
             None => {
-                ctx.check_owner()?;
+                ctx.check_not_follower()?;
                 lead::sign(&NodeHost::new(ctx), &verified, &origin).await
             }
         }

@@ -97,9 +97,9 @@ pub async fn run(ctx: Arc<StateSyncContext>) {
     loop {
         join_all(ctx.peers.by_reachability().iter().map(|peer| sync_from(&host, peer))).await;
         // Prevent epoch switches between reading a key's row and updating the in-memory state.
-        let switching = ctx.shares.epochs().switch_lock.lock().await;
+        let switch_guard = ctx.shares.epochs().switch_lock.lock().await;
         let finished = state_sync::finish(&host).await;
-        drop(switching);
+        drop(switch_guard);
         match finished {
             Ok(true) => break,
             Ok(false) => {}
@@ -120,7 +120,7 @@ pub async fn run(ctx: Arc<StateSyncContext>) {
 async fn report_too_few_sources(ctx: Arc<StateSyncContext>) {
     while ctx.state_sync.in_progress() {
         if let Ok(Some(progress)) = SyncProgress::read(&*ctx.store, ctx.bundle().roster(), ctx.name())
-            && progress.quorum.spare().is_none()
+            && progress.quorum.spare_voters().is_none()
         {
             let (left, needed) = (progress.sync_sources.len(), progress.quorum.votes());
             return tracing::error!(
@@ -135,14 +135,16 @@ async fn report_too_few_sources(ctx: Arc<StateSyncContext>) {
 }
 
 /// Fetches pages from one sync source until no more are needed from it.
-async fn sync_from(host: &SyncingNode<'_>, teller: &NodeName) {
+async fn sync_from(host: &SyncingNode<'_>, source: &NodeName) {
     loop {
-        let result = state_sync::sync_page(host, teller).await;
-        let is_new = host.0.record_outcome(teller, result.as_ref().err().map(|refusal| refusal.reason));
+        let result = state_sync::sync_page(host, source).await;
+        let is_new = host.0.record_outcome(source, result.as_ref().err().map(|refusal| refusal.reason));
         match result {
             Ok(true) => continue,
             Ok(false) => return,
-            Err(refusal) if is_new => tracing::warn!(%teller, %refusal, "state sync is waiting for this sync source"),
+            Err(refusal) if is_new => {
+                tracing::warn!(teller = %source, %refusal, "state sync is waiting for this sync source")
+            }
             Err(_) => {}
         }
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -159,7 +161,7 @@ pub fn status(ctx: &StateSyncContext) -> Result<Option<v1::Learning>, Refusal> {
     if !ctx.state_sync.in_progress() {
         return Ok(None);
     }
-    let progress = SyncProgress::of_new_machine(&*ctx.store, ctx.bundle().roster(), ctx.name())?;
+    let progress = SyncProgress::for_new_machine(&*ctx.store, ctx.bundle().roster(), ctx.name())?;
     let sources = progress.sync_sources.iter().map(|row| v1::Teller {
         node: row.sync_source.to_string(),
         done: row.is_done(),
@@ -210,16 +212,16 @@ impl SyncHost for SyncingNode<'_> {
             KeyControl::Unfreeze(certificate) => {
                 freeze::gossip::store_unfreeze(&self.0.freeze, source, certificate).await.map(drop)
             }
-            KeyControl::Freeze(statement) => {
-                freeze::gossip::store_freeze(&self.0.freeze, source, statement).await.map(drop)
+            KeyControl::Freeze(message) => {
+                freeze::gossip::store_freeze(&self.0.freeze, source, message).await.map(drop)
             }
             KeyControl::Retirement(certificate) => {
                 retirement::gossip::receive_listed(&self.0.retirement, source, certificate).await
             }
         };
         match stored {
-            // Some other node has exceeded its freeze quota, or has caused one name to be assigned to two keys. That must not stall this
-            // sync source.
+            // Some other node has exceeded its freeze quota, or has caused one name to be assigned to two keys. That
+            // must not stall this sync source.
             Err(refusal) if matches!(refusal.reason, Reason::Overloaded | Reason::KeyExists) => Ok(()),
             stored => stored,
         }

@@ -13,7 +13,7 @@ pub mod stream;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use create_keys::{first_keys, new_data_key, new_index_key, new_kek};
+pub use create_keys::{create_initial_keys, new_data_key, new_index_key, new_kek};
 pub use maintain::{destroy_marked_keys, retire_index, rewrap, rotations, run_maintenance};
 pub use rows::{DecryptedRow, decrypt, encrypt, fingerprints};
 
@@ -51,7 +51,7 @@ impl VaultContext {
 }
 
 /// The token domain that a key's record belongs to.
-pub fn domain_of(record: &HsmKeyRecord) -> Result<TokenDomain, Refusal> {
+pub fn domain_for_record(record: &HsmKeyRecord) -> Result<TokenDomain, Refusal> {
     let name = DomainName::parse(record.name.as_str()).map_err(|_| Reason::DomainNotFound)?;
     Ok(TokenDomain { tenant: record.tenant.clone(), name })
 }
@@ -65,7 +65,7 @@ fn with_domain<T>(
 ) -> Result<(T, Arc<LoadedDomain>), Refusal> {
     let entry = ctx.hsm_keys.get(&verified.intent().key).ok_or(Reason::DomainNotFound)?;
     let is_home = entry.record.home == *ctx.name();
-    let loaded = if is_home { Some(ctx.vaults.load(&domain_of(&entry.record)?)?) } else { None };
+    let loaded = if is_home { Some(ctx.vaults.load(&domain_for_record(&entry.record)?)?) } else { None };
     let (domain_state, freezes) = (loaded.as_ref().map(|loaded| loaded.state), ctx.freezes.ledger());
     let view = DomainView { record: &entry.record, state: entry.state(), domain_state, freezes: &freezes };
     Ok((admit(verified, view, loaded.as_deref())?, loaded.ok_or(Reason::Bug)?))

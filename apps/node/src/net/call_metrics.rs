@@ -45,7 +45,7 @@ where
     }
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        let (metrics, begin) = (self.metrics.clone(), Instant::now());
+        let (metrics, started_at) = (self.metrics.clone(), Instant::now());
         let path = request.uri().path().to_owned();
         let future = self.inner.call(request);
         Box::pin(async move {
@@ -54,7 +54,7 @@ where
             // Callers make up the names of unknown methods: such a name must not become a label.
             let method = if outcome == UNKNOWN { UNKNOWN } else { path.rsplit('/').next().unwrap_or(UNKNOWN) };
             metrics.count(&names::CALLS, &[method, outcome]);
-            metrics.observe(&names::CALL_SECONDS, &[method], begin.elapsed());
+            metrics.observe(&names::CALL_SECONDS, &[method], started_at.elapsed());
             Ok(response)
         })
     }

@@ -51,9 +51,9 @@ pub struct Connections {
 
 #[derive(Default)]
 struct State {
-    open: HashMap<String, usize>,
+    open_by_caller: HashMap<String, usize>,
     clients: usize,
-    all: usize,
+    total: usize,
 }
 
 /// A connection's slot; freed on drop.
@@ -86,20 +86,20 @@ impl Connections {
         if !is_node && state.clients >= CLIENTS_MAX {
             return Err("clients");
         }
-        let open = state.open.entry(key.clone()).or_default();
+        let open = state.open_by_caller.entry(key.clone()).or_default();
         if *open >= PER_CALLER_MAX {
             return Err("caller");
         }
         *open += 1;
         state.clients += usize::from(!is_node);
-        state.all += 1;
+        state.total += 1;
         self.update_gauge(&state);
         self.certificates.on_connect(caller);
         Ok(ConnectionSlot { connections: self.clone(), caller: caller.clone() })
     }
 
     fn update_gauge(&self, state: &State) {
-        self.metrics.set(&names::CONNECTIONS, &[], f64::from(u32::try_from(state.all).unwrap_or(u32::MAX)));
+        self.metrics.set(&names::CONNECTIONS, &[], f64::from(u32::try_from(state.total).unwrap_or(u32::MAX)));
     }
 }
 
@@ -139,14 +139,14 @@ impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.connections.certificates.on_disconnect(&self.caller);
         let mut state = self.connections.state();
-        if let Some(open) = state.open.get_mut(self.caller.key()) {
+        if let Some(open) = state.open_by_caller.get_mut(self.caller.key()) {
             *open -= 1;
             if *open == 0 {
-                state.open.remove(self.caller.key());
+                state.open_by_caller.remove(self.caller.key());
             }
         }
         state.clients -= usize::from(!self.caller.is_node());
-        state.all -= 1;
+        state.total -= 1;
         self.connections.update_gauge(&state);
     }
 }
@@ -235,7 +235,7 @@ mod tests {
         drop(connections.take_slot(&client(99)).unwrap());
         drop((others, node));
         let state = connections.state();
-        assert_eq!((state.all, state.clients, state.open.len()), (0, 0, 0));
+        assert_eq!((state.total, state.clients, state.open_by_caller.len()), (0, 0, 0));
     }
 
     #[tokio::test]

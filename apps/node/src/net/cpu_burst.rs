@@ -17,9 +17,9 @@ pub struct RunningBurst {
 #[derive(Debug, Default, Clone, Copy)]
 pub struct BurstTiming {
     /// Time on a processor.
-    pub ran: Duration,
+    pub cpu_time: Duration,
     /// Time waiting for a processor.
-    pub waited: Duration,
+    pub wait_time: Duration,
 }
 
 impl QueuedBurst {
@@ -37,8 +37,8 @@ impl QueuedBurst {
 impl RunningBurst {
     /// Ends the burst.
     pub fn finish(self) -> BurstTiming {
-        let ran = thread_cpu_time().saturating_sub(self.cpu_time_before);
-        BurstTiming { ran, waited: self.queued_at.elapsed().saturating_sub(ran) }
+        let cpu_time = thread_cpu_time().saturating_sub(self.cpu_time_before);
+        BurstTiming { cpu_time, wait_time: self.queued_at.elapsed().saturating_sub(cpu_time) }
     }
 }
 

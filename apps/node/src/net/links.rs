@@ -176,7 +176,7 @@ impl Peers {
         C: FnOnce(PeerClient) -> F,
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
-        self.call_unless(std::future::pending(), peer, call).await
+        self.call_unless_hung(std::future::pending(), peer, call).await
     }
 
     /// As [`Peers::call`], but gives up on a hung peer within a second. Use it when a client is waiting and other peers
@@ -190,10 +190,15 @@ impl Peers {
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
         let link = self.link(peer).ok_or(Reason::UnknownNode)?;
-        self.call_unless(link.liveness.wait_until_hung(link.channel.clone()), peer, call).await
+        self.call_unless_hung(link.liveness.wait_until_hung(link.channel.clone()), peer, call).await
     }
 
-    async fn call_unless<T, F, C>(&self, hung: impl Future<Output = ()>, peer: &NodeName, call: C) -> Result<T, Refusal>
+    async fn call_unless_hung<T, F, C>(
+        &self,
+        hung: impl Future<Output = ()>,
+        peer: &NodeName,
+        call: C,
+    ) -> Result<T, Refusal>
     where
         C: FnOnce(PeerClient) -> F,
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
@@ -204,7 +209,7 @@ impl Peers {
             return Err(Reason::Deadline.into());
         }
         let unreachable = || Refusal::new(Reason::Signers).with("node", peer.as_str());
-        let begin = Instant::now();
+        let sent_at = Instant::now();
         let outcome = tokio::select! {
             biased;
             outcome = tokio::time::timeout(CALL_TIMEOUT.min(left), call(self.service(peer)?)) => outcome,
@@ -217,11 +222,11 @@ impl Peers {
         match outcome {
             Ok(Ok(response)) => {
                 self.update_status(peer, |s| s.reachable = true);
-                self.record_response(peer, begin);
+                self.record_response(peer, sent_at);
                 Ok(response.into_inner())
             }
             Ok(Err(status)) => {
-                let refusal = reply::refusal_of(&status);
+                let refusal = reply::refusal_from_status(&status);
                 let timed_out = matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded);
                 if caller_deadline_first && timed_out {
                     return Err(Reason::Deadline.into());
@@ -229,7 +234,7 @@ impl Peers {
                 let has_error_info = tonic_types::StatusExt::get_details_error_info(&status).is_some();
                 self.update_status(peer, |s| s.reachable = has_error_info);
                 if has_error_info {
-                    self.record_response(peer, begin);
+                    self.record_response(peer, sent_at);
                 }
                 if has_error_info { Err(refusal.with("node", peer.as_str())) } else { Err(unreachable()) }
             }

@@ -40,11 +40,11 @@ const CALLS_PER_CLIENT_MAX: usize = (WORK_MAX + QUEUE_MAX) / 2;
 const CALLS_PER_PEER_MAX: usize = 4 * SESSIONS_MAX;
 
 /// The gRPC path of the unary signing call.
-const SIGN: &str = "/tally.v1.SigningService/Sign";
+const SIGN_PATH: &str = "/tally.v1.SigningService/Sign";
 
 /// The calls that need protocol rounds, the HSM or both. All others are answered from memory or the store.
 const WORK_METHODS: [&str; 19] = [
-    SIGN,
+    SIGN_PATH,
     "/tally.v1.KeyService/CreateKey",
     "/tally.v1.KeyService/ChangeShares",
     "/tally.v1.KeyService/RetireKey",
@@ -66,7 +66,7 @@ const WORK_METHODS: [&str; 19] = [
 ];
 
 /// The path prefix of calls between nodes.
-const PEER: &str = "/tally.v1.PeerService/";
+const PEER_PATH_PREFIX: &str = "/tally.v1.PeerService/";
 
 /// Counts the calls of all callers, and gives out slots for work.
 pub struct Load {
@@ -123,7 +123,7 @@ impl Load {
     }
 
     /// The count of a caller's calls. Counts of callers without calls are dropped: anyone with a certificate can call.
-    fn calls_of(&self, caller: &str) -> Arc<AtomicUsize> {
+    fn call_counter(&self, caller: &str) -> Arc<AtomicUsize> {
         let mut callers = self.callers.lock();
         if !callers.contains_key(caller) {
             callers.retain(|_, calls| Arc::strong_count(calls) > 1);
@@ -132,7 +132,7 @@ impl Load {
     }
 
     fn shed(&self, path: &str) -> Refusal {
-        self.metrics.count(&names::SHED, &[if path.starts_with(PEER) { "peer" } else { "client" }]);
+        self.metrics.count(&names::SHED, &[if path.starts_with(PEER_PATH_PREFIX) { "peer" } else { "client" }]);
         Reason::Overloaded.into()
     }
 
@@ -141,7 +141,7 @@ impl Load {
     /// # Errors
     /// `OVERLOADED`, immediately, when the queue is also full.
     pub async fn take_signature_slot(&self, caller: &Caller) -> Result<deadline::Slot, Refusal> {
-        self.take_slot(caller.key(), SIGN).await.map(|slot| Arc::new(slot) as deadline::Slot)
+        self.take_slot(caller.key(), SIGN_PATH).await.map(|slot| Arc::new(slot) as deadline::Slot)
     }
 
     /// Takes a slot for a call, after a wait if there is none.
@@ -149,8 +149,8 @@ impl Load {
     /// # Errors
     /// `OVERLOADED`, immediately, when the queue is also full.
     async fn take_slot(&self, caller: &str, path: &str) -> Result<CallSlot, Refusal> {
-        let max = if path.starts_with(PEER) { CALLS_PER_PEER_MAX } else { CALLS_PER_CLIENT_MAX };
-        let call = CounterGuard::try_acquire(&self.calls_of(caller), max).ok_or_else(|| self.shed(path))?;
+        let max = if path.starts_with(PEER_PATH_PREFIX) { CALLS_PER_PEER_MAX } else { CALLS_PER_CLIENT_MAX };
+        let call = CounterGuard::try_acquire(&self.call_counter(caller), max).ok_or_else(|| self.shed(path))?;
         if !WORK_METHODS.contains(&path) {
             return Ok(CallSlot { _call: call, _work: None });
         }
@@ -263,12 +263,12 @@ mod tests {
     #[tokio::test]
     async fn flooding_client_does_not_starve_other_clients_or_peers() {
         let load = load();
-        let (_hog, refused) = flood(&load, "hog", SIGN, 1_000).await;
+        let (_hog, refused) = flood(&load, "hog", SIGN_PATH, 1_000).await;
         assert_eq!(refused, 1_000 - CALLS_PER_CLIENT_MAX);
         assert_eq!(load.counts(), (CALLS_PER_CLIENT_MAX, CALLS_PER_CLIENT_MAX - WORK_PER_CLIENT_MAX));
         // These calls are admitted immediately, ahead of the queued ones.
         let now = |caller, path| load.take_slot(caller, path).now_or_never().expect("this waits").map(drop);
-        now("honest", SIGN).unwrap();
+        now("honest", SIGN_PATH).unwrap();
         now("node-2", "/tally.v1.PeerService/ProposeSign").unwrap();
         let (_peer, refused) = flood(&load, "node-2", "/tally.v1.PeerService/Deliver", 300).await;
         assert_eq!(refused, 300 - CALLS_PER_PEER_MAX);
@@ -279,19 +279,19 @@ mod tests {
         let load = load();
         let (mut hogs, mut refused) = (Vec::new(), 0);
         for hog in ["a", "b", "c", "d"] {
-            let (tasks, more) = flood(&load, hog, SIGN, CALLS_PER_CLIENT_MAX).await;
+            let (tasks, more) = flood(&load, hog, SIGN_PATH, CALLS_PER_CLIENT_MAX).await;
             hogs.push(tasks);
             refused += more;
         }
         assert_eq!(load.counts(), (WORK_MAX + QUEUE_MAX, QUEUE_MAX));
         assert_eq!(refused, 4 * CALLS_PER_CLIENT_MAX - WORK_MAX - QUEUE_MAX);
         let now = |path| load.take_slot("honest", path).now_or_never().expect("this waits").map(drop);
-        assert_eq!(now(SIGN).unwrap_err().reason, Reason::Overloaded);
+        assert_eq!(now(SIGN_PATH).unwrap_err().reason, Reason::Overloaded);
         now("/tally.v1.FreezeService/Freeze").unwrap();
         drop(hogs);
         settle().await;
         assert_eq!(load.counts(), (0, 0));
-        now(SIGN).unwrap();
+        now(SIGN_PATH).unwrap();
     }
 
     #[tokio::test]
@@ -309,14 +309,14 @@ mod tests {
         });
         let service = LoadShedLayer(load.clone()).layer(service);
         let call = async |time: &str| {
-            let request = http::Request::post(SIGN).header("grpc-timeout", time).body(()).unwrap();
+            let request = http::Request::post(SIGN_PATH).header("grpc-timeout", time).body(()).unwrap();
             let response = service.clone().call(request).await.unwrap();
             tonic::Status::from_header_map(response.headers()).map(|status| status.code())
         };
         // The deadline has passed on arrival.
         assert_eq!(call("0n").await, Some(tonic::Code::DeadlineExceeded));
         // The deadline passes while the call waits for a slot.
-        let (busy, _) = flood(&load, "", SIGN, WORK_PER_CLIENT_MAX).await;
+        let (busy, _) = flood(&load, "", SIGN_PATH, WORK_PER_CLIENT_MAX).await;
         assert_eq!(call("20m").await, Some(tonic::Code::DeadlineExceeded));
         drop(busy);
         settle().await;
@@ -330,10 +330,10 @@ mod tests {
     #[tokio::test]
     async fn caller_that_leaves_the_queue_releases_its_slot() {
         let load = load();
-        let (_a, _) = flood(&load, "a", SIGN, WORK_PER_CLIENT_MAX).await;
-        let (_b, _) = flood(&load, "b", SIGN, WORK_PER_CLIENT_MAX).await;
-        assert!(load.take_slot("c", SIGN).now_or_never().is_none());
+        let (_a, _) = flood(&load, "a", SIGN_PATH, WORK_PER_CLIENT_MAX).await;
+        let (_b, _) = flood(&load, "b", SIGN_PATH, WORK_PER_CLIENT_MAX).await;
+        assert!(load.take_slot("c", SIGN_PATH).now_or_never().is_none());
         assert_eq!(load.counts().1, 2 * WORK_PER_CLIENT_MAX - WORK_MAX);
-        assert_eq!(load.calls_of("c").load(Ordering::Relaxed), 0);
+        assert_eq!(load.call_counter("c").load(Ordering::Relaxed), 0);
     }
 }

@@ -238,8 +238,8 @@ fn advice(error: &rustls::Error) -> &'static str {
 
 /// Whether only its owner, or the service that receives it as a systemd credential or Kubernetes secret, can read a
 /// file.
-pub fn is_private(mode: u32, owner: u32) -> bool {
-    mode & 0o077 == 0 || tally_domain::secret::is_managed_credential(mode, owner)
+pub fn is_private(mode: u32, owner_uid: u32) -> bool {
+    mode & 0o077 == 0 || tally_domain::secret::is_systemd_or_kubernetes_secret(mode, owner_uid)
 }
 
 /// Checks that only its owner can read a private key.
@@ -252,7 +252,7 @@ pub fn check_private(path: &std::path::Path) -> anyhow::Result<()> {
     if !is_private(metadata.mode(), metadata.uid()) {
         // Check for a wrong path first, because advice to run `chmod` would not help then.
         let contents = std::fs::read(path).unwrap_or_default();
-        let has = |marker: &str| contents.windows(marker.len()).any(|at| at == marker.as_bytes());
+        let has = |marker: &str| contents.windows(marker.len()).any(|window| window == marker.as_bytes());
         if has("-----BEGIN") && !has("PRIVATE KEY-----") {
             bail!("{path_name} holds no private key; correct the path in the configuration");
         }

@@ -113,7 +113,7 @@ pub fn hsm_to_proto(s: HsmStatus) -> v1::HsmStatus {
         capabilities: s.capabilities,
         breaker: s.breaker.to_string(),
         queued: s.queued,
-        hung: s.hung,
+        hung: s.hung_workers,
         pin: s.pin.to_string(),
         proven_ms_ago: s.last_signed_ms_ago,
         latencies: s.latencies.into_iter().map(latency).collect(),

@@ -18,14 +18,14 @@ use crate::pipeline::state::approvals::RequestName;
 use crate::state::disk::commit;
 use prost::Message as _;
 use std::sync::Arc;
-use tally_audit::event::{EventBody, Origin};
+use tally_audit::event::{EventBody, IntentSender};
 use tally_domain::dsse::Envelope;
 use tally_domain::key::change::ShareChange;
 use tally_domain::key::end::{KeyRetirement, RetirementCertificate};
 use tally_domain::{Approval, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis};
 use tally_ports::store::{ApprovalRow, PendingApprovalRow, RequestRow, RequestState, WriteBatch};
 use tally_signer::admit::{self, SignRequest, VerifiedIntent};
-use tally_signer::approval::{ApprovalQuery, check_not_rejected, envelope_of, new_approvals_batch, verdict_batch};
+use tally_signer::approval::{ApprovalQuery, check_not_rejected, decode_verdict, new_approvals_batch, verdict_batch};
 use tally_signer::hsm_sign::{self, HsmSignRequest};
 use tally_signer::retirement::RetirementRequest;
 use tally_signer::shares::ChangeShares;
@@ -53,9 +53,9 @@ impl DecodedRequest {
     /// The request as input to policy evaluation.
     pub fn policy_query(&self) -> ApprovalQuery<'_> {
         match self {
-            Self::Threshold(subject) => ApprovalQuery::new(subject.verified(), subject.facts()),
-            Self::Hsm(subject) => ApprovalQuery::new(subject.verified(), subject.facts()),
-            Self::Tokens(subject) => subject.approval_query(),
+            Self::Threshold(decoded) => ApprovalQuery::new(decoded.verified(), decoded.facts()),
+            Self::Hsm(decoded) => ApprovalQuery::new(decoded.verified(), decoded.facts()),
+            Self::Tokens(decoded) => decoded.approval_query(),
             Self::KeyRetirement(verified, operation, _) => ApprovalQuery::for_operation(verified, operation),
             Self::Shares(verified, operation, _) => ApprovalQuery::for_operation(verified, &**operation),
         }
@@ -64,17 +64,17 @@ impl DecodedRequest {
     /// The request.
     pub fn verified(&self) -> &VerifiedIntent {
         match self {
-            Self::Threshold(subject) => subject.verified(),
-            Self::Hsm(subject) => subject.verified(),
-            Self::Tokens(subject) => subject.verified(),
+            Self::Threshold(decoded) => decoded.verified(),
+            Self::Hsm(decoded) => decoded.verified(),
+            Self::Tokens(decoded) => decoded.verified(),
             Self::KeyRetirement(verified, ..) | Self::Shares(verified, ..) => verified,
         }
     }
 
     /// The number of nodes required to execute the request.
-    pub fn signers(&self) -> u32 {
+    pub fn nodes_needed(&self) -> u32 {
         match self {
-            Self::Threshold(subject) => subject.record().threshold.t().into(),
+            Self::Threshold(decoded) => decoded.record().threshold.t().into(),
             Self::Hsm(_) | Self::Tokens(_) => 1,
             Self::KeyRetirement(.., votes) | Self::Shares(.., votes) => *votes,
         }
@@ -109,12 +109,12 @@ pub async fn decode(ctx: &Arc<Pipeline>, verified: VerifiedIntent, peer: &NodeNa
             }
             return Ok(DecodedRequest::Tokens(Box::new(TokenRequest::read(verified)?)));
         }
-        let subject = hsm_sign::subject(verified, &entry.record, entry.state())?;
-        return Ok(DecodedRequest::Hsm(Box::new(subject)));
+        let decoded = hsm_sign::decode_hsm_sign_request(verified, &entry.record, entry.state())?;
+        return Ok(DecodedRequest::Hsm(Box::new(decoded)));
     }
     let entry = request::get_or_fetch_key(ctx, peer, &name).await;
     let key = entry.as_ref().map(|(record, state)| (&**record, *state));
-    Ok(DecodedRequest::Threshold(Box::new(admit::subject(verified, key)?)))
+    Ok(DecodedRequest::Threshold(Box::new(admit::decode_sign_request(verified, key)?)))
 }
 
 /// Verifies and decodes a stored request that is pending approval.
@@ -123,8 +123,9 @@ pub async fn decode(ctx: &Arc<Pipeline>, verified: VerifiedIntent, peer: &NodeNa
 /// `TAMPERED` when a stored row cannot be decoded; as [`decode`].
 pub async fn decode_row(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) -> Result<DecodedRequest, Refusal> {
     let envelope = Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered)?;
-    let verified = request::content::verify_with_content(ctx, envelope, &Origin::Peer(row.owner.clone())).await?;
-    decode(ctx, verified, &row.owner).await
+    let verified =
+        request::content::verify_with_content(ctx, envelope, &IntentSender::Peer(row.leader.clone())).await?;
+    decode(ctx, verified, &row.leader).await
 }
 
 /// The approvals and rejections of a request.
@@ -163,7 +164,7 @@ pub async fn decide_with_approvals<T>(
 pub async fn queue_or_refuse(
     ctx: &Arc<Pipeline>,
     verified: &VerifiedIntent,
-    origin: Origin,
+    origin: IntentSender,
     refusal: Refusal,
 ) -> Refusal {
     match refusal.reason {
@@ -185,7 +186,7 @@ pub fn check_open(ctx: &Pipeline, tenant: &Tenant, request: RequestId, rows: &[A
 async fn queue_for_approval(
     ctx: &Arc<Pipeline>,
     verified: &VerifiedIntent,
-    origin: Origin,
+    origin: IntentSender,
     approvals_required: Refusal,
 ) -> Refusal {
     match start_pending(ctx, verified, origin.clone(), &approvals_required).await {
@@ -203,7 +204,7 @@ async fn queue_for_approval(
 async fn start_pending(
     ctx: &Arc<Pipeline>,
     verified: &VerifiedIntent,
-    origin: Origin,
+    origin: IntentSender,
     approvals_required: &Refusal,
 ) -> Result<RequestName, Refusal> {
     let decoded = decode(ctx, verified.clone(), ctx.name()).await?;
@@ -222,8 +223,8 @@ async fn start_pending(
 async fn store_pending(
     ctx: &Arc<Pipeline>,
     decoded: &DecodedRequest,
-    origin: Origin,
-    owner: &NodeName,
+    origin: IntentSender,
+    origin_node: &NodeName,
     approvals_required: &Refusal,
 ) -> Result<bool, Refusal> {
     let (verified, intent) = (decoded.verified(), decoded.verified().intent());
@@ -232,14 +233,14 @@ async fn store_pending(
     let batch = if is_new {
         let all = ctx.store.pending_approvals()?;
         let tenants = tenants::in_roster(ctx.bundle().roster());
-        if !tenants::may_take(PENDING_MAX, all.iter().map(|row| &row.tenant), &intent.tenant, &tenants) {
+        if !tenants::may_take_slot(PENDING_MAX, all.iter().map(|row| &row.tenant), &intent.tenant, &tenants) {
             let detail = format!(
                 "this node allows {PENDING_MAX} requests pending approval, and this tenant has used up its quota; \
                  retry after some of its requests have completed or expired"
             );
             return Err(Refusal::new(Reason::Overloaded).with("detail", detail));
         }
-        decoded.policy_query().pending_batch(&ctx.bundle(), owner, &ctx.boot, now())
+        decoded.policy_query().pending_batch(&ctx.bundle(), origin_node, &ctx.boot, now())
     } else {
         WriteBatch::default()
     };
@@ -312,7 +313,7 @@ pub async fn submit(ctx: &Arc<Pipeline>, tenant: &Tenant, envelope: Envelope) ->
 
 /// Verifies and stores a signed approval or rejection, unless this node already has it. Returns whether it is new.
 async fn accept_approval(ctx: &Arc<Pipeline>, row: &PendingApprovalRow, envelope: &Envelope) -> Result<bool, Refusal> {
-    let is_duplicate = |stored: &[ApprovalRow]| stored.iter().filter_map(envelope_of).any(|e| e == *envelope);
+    let is_duplicate = |stored: &[ApprovalRow]| stored.iter().filter_map(decode_verdict).any(|e| e == *envelope);
     // Check for a duplicate before decoding too. Every peer announces every approval, and the request may be large.
     if is_duplicate(&stored_approvals(ctx, &row.tenant, row.request)?) {
         return Ok(false);

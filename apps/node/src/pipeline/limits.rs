@@ -28,9 +28,9 @@ use tokio::sync::mpsc;
 ///
 /// # Errors
 /// `VELOCITY_LIMIT` when a limit would never allow it, however much of it is left.
-pub fn charges(bundle: &Bundle, subject: &SignRequest) -> Result<Vec<Charge>, Refusal> {
-    let intent = subject.intent();
-    let action = PolicyAction::Sign(subject.facts());
+pub fn charges(bundle: &Bundle, sign_request: &SignRequest) -> Result<Vec<Charge>, Refusal> {
+    let intent = sign_request.intent();
+    let action = PolicyAction::Sign(sign_request.facts());
     let request = DecisionRequest::of(intent, action);
     tally_policy::charges(bundle, &request)
         .map_err(|over| Refusal::over_limit(over.limit().clone(), None).with("detail", over.to_string()))
@@ -41,9 +41,9 @@ pub fn bucket_name_writes(ctx: &Pipeline, permit: &Permit) -> Vec<Write> {
     if permit.charges().iter().all(|charge| ctx.named_buckets.contains(&charge.bucket)) {
         return Vec::new();
     }
-    let subject = permit.subject();
-    let intent = subject.intent();
-    let action = PolicyAction::Sign(subject.facts());
+    let sign_request = permit.subject();
+    let intent = sign_request.intent();
+    let action = PolicyAction::Sign(sign_request.facts());
     let request = DecisionRequest::of(intent, action);
     let mut named = tally_policy::buckets(&ctx.bundle(), &request);
     named.retain(|named| ctx.named_buckets.insert(named.bucket));
@@ -88,7 +88,7 @@ pub fn refuse_exhausted(
 ///
 /// # Errors
 /// As [`buckets::find_conflicts`].
-pub fn conflicts_of(
+pub fn find_conflicts(
     ctx: &Pipeline,
     claimant: &Claimant,
     reservations: &Reservations,
@@ -139,15 +139,15 @@ fn to_inbound(voter: NodeName, response: Result<v1::VoteResponse, Refusal>) -> I
 }
 
 /// Converts conflicting reservations to the wire format.
-pub fn conflicts_to_proto(found: &[BucketConflict]) -> Vec<v1::InTheWay> {
+pub fn conflicts_to_proto(conflicts: &[BucketConflict]) -> Vec<v1::InTheWay> {
     let range = |i: &Interval| [i.from().to_be_bytes(), i.to().to_be_bytes()].concat();
     let one =
         |f: &BucketConflict| v1::InTheWay { line: f.bucket.0.0.to_vec(), taken: f.taken.iter().map(range).collect() };
-    found.iter().map(one).collect()
+    conflicts.iter().map(one).collect()
 }
 
 /// Parses the conflicting reservations that a voter reports. They are only a hint, so malformed ones are skipped.
-pub fn conflicts_from_proto(found: &[v1::InTheWay]) -> Vec<BucketConflict> {
+pub fn conflicts_from_proto(conflicts: &[v1::InTheWay]) -> Vec<BucketConflict> {
     let number = |bytes: &[u8]| bytes.try_into().ok().map(u128::from_be_bytes);
     let range = |bytes: &Vec<u8>| {
         let (from, to) = bytes.split_at_checked(16)?;
@@ -157,7 +157,7 @@ pub fn conflicts_from_proto(found: &[v1::InTheWay]) -> Vec<BucketConflict> {
         let taken: Vec<_> = f.taken.iter().filter_map(range).collect();
         Some(BucketConflict { bucket: BucketId(Digest::from_slice(&f.line)?), taken })
     };
-    found.iter().filter_map(one).collect()
+    conflicts.iter().filter_map(one).collect()
 }
 
 impl LimitBuckets for Pipeline {

@@ -27,24 +27,24 @@ impl From<NoMajority> for Refusal {
     }
 }
 
-/// Asks all peers concurrently, and returns this node's `own` signed message followed by theirs. `signer` verifies a
-/// message, and returns the node that signed it if its content matches `own`.
+/// Asks all peers concurrently, and returns this node's `own_message` signed message followed by theirs. `signer`
+/// verifies a message, and returns the node that signed it if its content matches `own_message`.
 ///
 /// # Errors
 /// [`NoMajority`].
 pub async fn collect<Fut: Future<Output = Result<Option<v1::Statement>, Refusal>>>(
     ctx: &Pipeline,
-    own: SignedMessage,
+    own_message: SignedMessage,
     request_vote: impl Fn(NodeName) -> Fut,
     signer: impl Fn(&SignedMessage, &Roster) -> Option<NodeName>,
 ) -> Result<Vec<SignedMessage>, NoMajority> {
     let (bundle, peers) = (ctx.bundle(), ctx.peers.by_reachability());
     let responses = join_all(peers.clone().into_iter().map(request_vote)).await;
-    let (mut statements, mut refusals) = (vec![own], Vec::new());
+    let (mut messages, mut refusals) = (vec![own_message], Vec::new());
     for (peer, response) in peers.into_iter().zip(responses) {
-        let refusal = match response.map(|statement| wire::signed_message_from_proto(statement.unwrap_or_default())) {
-            Ok(statement) if signer(&statement, bundle.roster()).as_ref() == Some(&peer) => {
-                statements.push(statement);
+        let refusal = match response.map(|message| wire::signed_message_from_proto(message.unwrap_or_default())) {
+            Ok(message) if signer(&message, bundle.roster()).as_ref() == Some(&peer) => {
+                messages.push(message);
                 continue;
             }
             Ok(_) => Reason::ProtocolViolation.into(),
@@ -55,9 +55,9 @@ pub async fn collect<Fut: Future<Output = Result<Option<v1::Statement>, Refusal>
             refusals.push((peer, refusal));
         }
     }
-    let (needed, available) = (bundle.roster().majority(), statements.len());
+    let (needed, available) = (bundle.roster().majority(), messages.len());
     if available >= needed {
-        return Ok(statements);
+        return Ok(messages);
     }
     Err(NoMajority {
         too_few: Refusal::new(Reason::Participants).with_cause(Cause::TooFew { needed, available }),

@@ -19,7 +19,7 @@ use crate::pipeline::state::Pipeline;
 use crate::timings::timings;
 use futures_util::future::join_all;
 use std::sync::Arc;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::{KeyName, NodeName, Refusal};
@@ -34,7 +34,7 @@ use tally_signer::recovery;
 pub async fn verify_forwarded(
     ctx: &Arc<Pipeline>,
     envelope: Option<v1::Envelope>,
-    origin: &Origin,
+    origin: &IntentSender,
 ) -> Result<VerifiedIntent, Refusal> {
     let envelope: Envelope = wire::envelope_from_proto(envelope)?;
     match content::verify_with_content(ctx, envelope.clone(), origin).await {

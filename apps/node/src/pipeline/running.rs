@@ -4,7 +4,7 @@ use super::Request;
 use crate::clock::now;
 use crate::pipeline::approval;
 use crate::pipeline::request::decisions;
-use crate::pipeline::state::inflight::Guard;
+use crate::pipeline::state::inflight::InflightGuard;
 use crate::state::disk::commit;
 use std::sync::Arc;
 use tally_domain::{Reason, Refusal};
@@ -15,12 +15,12 @@ use tally_signer::request::complete;
 /// A request while its work runs.
 pub struct RunningRequest {
     pub(super) request: Request,
-    pub(super) unlogged: Option<UnloggedPermit>,
+    pub(super) unlogged_permit: Option<UnloggedPermit>,
     pub(super) was_approved: bool,
     /// The stored result, if the same intent was completed before.
     pub previous_result: Option<Vec<u8>>,
     /// The request's in-flight lock. A streaming call holds it beyond the first response.
-    pub guard: Arc<Guard>,
+    pub guard: Arc<InflightGuard>,
 }
 
 /// The policy's decision to allow the request, when it is logged together with the outcome instead of before the work.
@@ -50,7 +50,7 @@ impl RunningRequest {
     /// Prepends the request and its permit to a write batch, unless they are already logged.
     pub fn with_permit(&self, mut batch: WriteBatch) -> WriteBatch {
         let Request { ctx, verified, origin } = &self.request;
-        if let Some(UnloggedPermit { rule, summary }) = &self.unlogged {
+        if let Some(UnloggedPermit { rule, summary }) = &self.unlogged_permit {
             batch.writes.insert(0, decisions::reserve_id(verified));
             batch.log_entries.splice(0..0, decisions::permit_entries(ctx, verified, origin.clone(), rule, summary));
         }

@@ -2,9 +2,9 @@
 
 use crate::pipeline::request::{self, decisions};
 use crate::pipeline::state::Pipeline;
-use crate::pipeline::state::inflight::Guard;
+use crate::pipeline::state::inflight::InflightGuard;
 use std::sync::Arc;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::dsse::Envelope;
 use tally_domain::{Action, ClientId, NodeName, Reason, Refusal};
 use tally_proto::v1;
@@ -51,7 +51,7 @@ pub struct Request {
     /// The intent.
     pub verified: VerifiedIntent,
     /// Its sender, for the log.
-    pub origin: Origin,
+    pub origin: IntentSender,
 }
 
 impl Request {
@@ -64,8 +64,8 @@ impl Request {
         ctx: &Arc<Pipeline>,
         leader: NodeName,
         intent: Option<v1::Envelope>,
-    ) -> Result<(Self, Guard), Refusal> {
-        let origin = Origin::Peer(leader);
+    ) -> Result<(Self, InflightGuard), Refusal> {
+        let origin = IntentSender::Peer(leader);
         let verified = request::verify_forwarded(ctx, intent, &origin).await?;
         let intent = verified.intent();
         tracing::Span::current().record("request", intent.request_id.to_string());

@@ -64,10 +64,10 @@ impl BucketCache {
     /// Adds the reservations of a durable write batch to the cache.
     pub fn apply(&self, reserved: BatchReservations) {
         let mut buckets = self.lock();
-        for (by, reservations) in reserved.0 {
+        for (claimant, reservations) in reserved.0 {
             for reservation in reservations.buckets() {
                 let Some(CachedBucket { state, budget }) = buckets.get_mut(&reservation.bucket()) else { continue };
-                match state.evaluate(&by, reservation, reservations.issued_at()) {
+                match state.evaluate(&claimant, reservation, reservations.issued_at()) {
                     Ok(voted) => {
                         state.record(voted.clone(), reservation.window_ms());
                         budget.iter_mut().for_each(|budget| budget.record(&voted));
@@ -110,7 +110,7 @@ impl BatchReservations {
     /// Collects the reservations in a write batch.
     pub fn from_batch(batch: &WriteBatch) -> Self {
         let reservations = batch.writes.iter().filter_map(|write| match write {
-            Write::ReserveBudget { claimant: by, reservations, .. } => Some((by.clone(), reservations.clone())),
+            Write::ReserveBudget { claimant, reservations, .. } => Some((claimant.clone(), reservations.clone())),
             _ => None,
         });
         Self(reservations.collect())

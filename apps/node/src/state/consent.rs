@@ -20,20 +20,20 @@ pub const VALID_DAYS: u64 = 7;
 const DAY_MS: u64 = 24 * 3_600_000;
 
 /// The file that stores the consent on a topic. Each topic has its own.
-fn path(config: &Config, subject: &str) -> PathBuf {
+fn path(config: &Config, topic: &str) -> PathBuf {
     let escaped = |b: u8| match b {
         b' ' => "+".into(),
         b if b.is_ascii_alphanumeric() || b"-_.".contains(&b) => char::from(b).to_string(),
         b => format!("%{b:02x}"),
     };
-    config.data_dir.join(format!("{}.accepted", subject.bytes().map(escaped).collect::<String>()))
+    config.data_dir.join(format!("{}.accepted", topic.bytes().map(escaped).collect::<String>()))
 }
 
 /// Records a consent, in place of an earlier one on the same topic.
 ///
 /// # Errors
 /// A message for the operator.
-pub fn record(config: &Config, subject: &str, text: &str) -> anyhow::Result<()> {
+pub fn record(config: &Config, topic: &str, text: &str) -> anyhow::Result<()> {
     let dir = &config.data_dir;
     let has_run = dir.join("tally.db").try_exists();
     let has_run =
@@ -43,7 +43,7 @@ pub fn record(config: &Config, subject: &str, text: &str) -> anyhow::Result<()> 
         "{} contains no node database: run this command on the machine of a node that is in the cluster",
         dir.display()
     );
-    let path = path(config, subject);
+    let path = path(config, topic);
     let temp_path = path.with_extension(format!("{}.tmp", std::process::id()));
     let write = || -> std::io::Result<()> {
         let mut file = File::create(&temp_path)?;
@@ -58,8 +58,8 @@ pub fn record(config: &Config, subject: &str, text: &str) -> anyhow::Result<()> 
 }
 
 /// The text of the consent on a topic, if there is one that has not expired.
-pub fn read(config: &Config, subject: &str) -> Option<String> {
-    let content = std::fs::read_to_string(path(config, subject)).ok()?;
+pub fn read(config: &Config, topic: &str) -> Option<String> {
+    let content = std::fs::read_to_string(path(config, topic)).ok()?;
     let (until, text) = content.split_once('\n')?;
     (now() < UnixMillis(until.parse().ok()?)).then(|| text.trim_end().to_owned())
 }
@@ -68,8 +68,8 @@ pub fn read(config: &Config, subject: &str) -> Option<String> {
 ///
 /// # Errors
 /// A message for the operator.
-pub fn withdraw(config: &Config, subject: &str) -> anyhow::Result<bool> {
-    let path = path(config, subject);
+pub fn withdraw(config: &Config, topic: &str) -> anyhow::Result<bool> {
+    let path = path(config, topic);
     match std::fs::remove_file(&path).and_then(|()| File::open(&config.data_dir)?.sync_all()) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
         removed => removed.map(|()| true).with_context(|| format!("cannot remove {}", path.display())),

@@ -62,7 +62,7 @@ impl Fences {
     }
 
     /// Notes how many nodes a new roster has.
-    pub fn set_nodes(&self, nodes: usize) {
+    pub fn set_node_count(&self, nodes: usize) {
         self.node_count.store(nodes, Ordering::Relaxed);
     }
 

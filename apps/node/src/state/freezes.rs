@@ -25,12 +25,12 @@ impl Freezes {
         for row in store.freezes()? {
             match row.state {
                 FreezeState::Lifted => ledger.note_lifted(row.name),
-                FreezeState::InForce { scope, message: statement } => {
-                    let frozen = decode_stored(&row.name.by, &statement)?;
-                    if frozen.name() != row.name || frozen.freeze.scope != scope {
+                FreezeState::InForce { scope, message } => {
+                    let signed_freeze = decode_stored(&row.name.by, &message)?;
+                    if signed_freeze.name() != row.name || signed_freeze.freeze.scope != scope {
                         return Err(Reason::Tampered.into());
                     }
-                    ledger.note(frozen);
+                    ledger.note_freeze(signed_freeze);
                 }
             }
         }
@@ -44,8 +44,8 @@ impl Freezes {
     }
 
     /// Notes a freeze, after it is durable.
-    pub fn record_freeze(&self, frozen: SignedFreeze) {
-        Arc::make_mut(&mut self.ledger.write()).note(frozen);
+    pub fn record_freeze(&self, signed_freeze: SignedFreeze) {
+        Arc::make_mut(&mut self.ledger.write()).note_freeze(signed_freeze);
     }
 
     /// Notes a retirement, after it is durable.
@@ -63,9 +63,9 @@ impl Freezes {
 ///
 /// # Errors
 /// `TAMPERED`.
-pub fn decode_stored(by: &NodeName, statement: &[u8]) -> Result<SignedFreeze, Refusal> {
-    let statement = SignedMessage::decode(statement).map_err(|_| Reason::Tampered)?;
-    let body = statement.signed.as_ref().ok_or(Reason::Tampered)?;
+pub fn decode_stored(by: &NodeName, message: &[u8]) -> Result<SignedFreeze, Refusal> {
+    let message = SignedMessage::decode(message).map_err(|_| Reason::Tampered)?;
+    let body = message.signed.as_ref().ok_or(Reason::Tampered)?;
     let freeze = Freeze::from_bytes(&body.payload).map_err(|_| Reason::Tampered)?;
-    Ok(SignedFreeze { by: by.clone(), freeze, message: statement })
+    Ok(SignedFreeze { imposed_by: by.clone(), freeze, message })
 }

@@ -130,8 +130,8 @@ impl Keys {
         }
     }
 
-    /// Like [`Self::unseal`], but returns the share without its signing setup, so it also accepts one restored from a backup. That suffices to make a backup or to
-    /// deal new shares.
+    /// Like [`Self::unseal`], but returns the share without its signing setup, so it also accepts one restored from a
+    /// backup. That suffices to make a backup or to deal new shares.
     ///
     /// # Errors
     /// [`ShareError`].

@@ -52,7 +52,7 @@ impl Replication {
     }
 
     /// Returns the key that encrypts the replicas' journal in PostgreSQL, if this replica is the owner.
-    pub fn key(&self) -> Option<&JournalKey> {
+    pub fn journal_key(&self) -> Option<&JournalKey> {
         self.ownership().map(|ownership| &*ownership.replica().key)
     }
 }

@@ -12,7 +12,7 @@ pub struct StageTimer {
     metrics: Arc<Metrics>,
     session: &'static str,
     stage: &'static str,
-    since: Instant,
+    started_at: Instant,
     request: Span,
     span: Span,
 }
@@ -21,24 +21,24 @@ impl StageTimer {
     /// Starts a session's first stage, within the current span.
     pub fn begin(metrics: &Arc<Metrics>, session: &'static str, stage: &'static str) -> Self {
         let request = Span::current();
-        let span = span_of(&request, session, stage);
+        let span = stage_span(&request, session, stage);
         metrics.adjust(&ROUNDS, &[session, stage], 1.0);
-        Self { metrics: metrics.clone(), session, stage, since: Instant::now(), request, span }
+        Self { metrics: metrics.clone(), session, stage, started_at: Instant::now(), request, span }
     }
 
     /// Records the session's current stage. If it has changed, ends the previous one.
     pub fn enter(&mut self, stage: &'static str) {
         if stage != self.stage {
             self.end();
-            self.span = span_of(&self.request, self.session, stage);
-            (self.stage, self.since) = (stage, Instant::now());
+            self.span = stage_span(&self.request, self.session, stage);
+            (self.stage, self.started_at) = (stage, Instant::now());
             self.metrics.adjust(&ROUNDS, &[self.session, stage], 1.0);
         }
     }
 
     fn end(&self) {
         self.metrics.adjust(&ROUNDS, &[self.session, self.stage], -1.0);
-        self.metrics.observe(&STAGE_SECONDS, &[self.session, self.stage], self.since.elapsed());
+        self.metrics.observe(&STAGE_SECONDS, &[self.session, self.stage], self.started_at.elapsed());
     }
 }
 
@@ -48,7 +48,7 @@ impl Drop for StageTimer {
     }
 }
 
-fn span_of(request: &Span, session: &'static str, stage: &'static str) -> Span {
+fn stage_span(request: &Span, session: &'static str, stage: &'static str) -> Span {
     tracing::info_span!(target: TRACE, parent: request, "stage", session, stage)
 }
 

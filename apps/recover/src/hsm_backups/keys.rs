@@ -22,7 +22,7 @@ use tally_tokenization::{DomainSpec, Pan};
 use zeroize::Zeroizing;
 
 /// The AAD for a KEK's check value, which is a short fingerprint of the key (docs/adr/0006).
-const CHECK_VALUE: &[u8] = b"tally/v1/kcv";
+const CHECK_VALUE_AAD: &[u8] = b"tally/v1/kcv";
 
 /// A blob encrypted by a KEK starts with a version and the KEK's ID, and its plaintext starts with a digest
 /// (`hsm-adapter/src/worker_session/seal.rs`).
@@ -30,7 +30,7 @@ const BLOB_HEADER_BYTES: usize = 17;
 const BLOB_DIGEST_BYTES: usize = 32;
 
 /// The test message that an HSM key signs. No client message starts like this.
-const PROBE: &[u8] = b"tally/v1/backup-probe";
+const PROBE_MESSAGE: &[u8] = b"tally/v1/backup-probe";
 
 /// Decrypted keys, by their object IDs in the HSM.
 type Keys = BTreeMap<Vec<u8>, SecretBytes>;
@@ -38,12 +38,14 @@ type Keys = BTreeMap<Vec<u8>, SecretBytes>;
 /// Unwraps and uses every key copy in a key's file. Returns a description of the result.
 pub fn verify_keys(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String> {
     let mut keys = Keys::new();
-    for copy in file.live.iter().filter_map(|key| file.image.copy_of(*key)) {
+    for copy in file.live_keys.iter().filter_map(|key| file.image.wrapped_copy(*key)) {
         let decrypted = unwrap(&reader.decryptor.decrypt(&copy.carrier)?, &copy.wrapped);
         keys.insert(copy.object.clone(), decrypted.context("a key cannot be unwrapped")?);
     }
     match (&file.record.material, &file.image.domain) {
-        _ if file.live.is_empty() => Ok("the key is retired or destroyed, and the backup holds no key material".into()),
+        _ if file.live_keys.is_empty() => {
+            Ok("the key is retired or destroyed, and the backup holds no key material".into())
+        }
         (Material::Signing(public), _) => {
             let Some(private) = keys.values().next() else { return Ok("the key record is readable".into()) };
             check_key_pair(private, public)
@@ -128,7 +130,9 @@ impl DomainKeys {
         Ok(Self { name, data_keys, index_keys: index_keys.collect() })
     }
 
-    /// Returns `Some(true)` if the card number decrypts and matches its fingerprints, and `None` if it does not. Returns `Some(false)` if it cannot be checked: the record has no ciphertext, its data key is unavailable, or its IV has 16 bytes.
+    /// Returns `Some(true)` if the card number decrypts and matches its fingerprints, and `None` if it does not.
+    /// Returns `Some(false)` if it cannot be checked: the record has no ciphertext, its data key is unavailable, or its
+    /// IV has 16 bytes.
     fn decrypts(&self, card: &CardImage) -> Option<bool> {
         let (Some(number), Some(iv), Some(sealed)) = (card.data_key, &card.iv, &card.sealed) else {
             return Some(false);
@@ -169,27 +173,27 @@ fn decrypt(key: &LessSafeKey, iv: &[u8], aad: Digest, sealed: &[u8]) -> Option<S
 
 fn check_value(key: &SecretBytes) -> Option<Vec<u8>> {
     let (nonce, mut tag) = (Nonce::assume_unique_for_key([0; NONCE_LEN]), Vec::new());
-    cipher(key.expose())?.seal_in_place_append_tag(nonce, Aad::from(CHECK_VALUE), &mut tag).ok().map(|()| tag)
+    cipher(key.expose())?.seal_in_place_append_tag(nonce, Aad::from(CHECK_VALUE_AAD), &mut tag).ok().map(|()| tag)
 }
 
 fn check_key_pair(pkcs8: &SecretBytes, public: &PublicKey) -> Option<()> {
     let (der, scheme, rng) = (pkcs8.expose(), public.scheme(), aws_lc_rs::rand::SystemRandom::new());
     let ecdsa = |curve| {
-        let signature = EcdsaKeyPair::from_pkcs8(curve, der).ok()?.sign(&rng, PROBE).ok()?;
+        let signature = EcdsaKeyPair::from_pkcs8(curve, der).ok()?.sign(&rng, PROBE_MESSAGE).ok()?;
         tally_domain::spki::low_s(scheme, signature.as_ref()).ok()
     };
     let signature = match scheme {
         HsmScheme::EcdsaP256 => ecdsa(&ECDSA_P256_SHA256_FIXED_SIGNING)?,
         HsmScheme::EcdsaSecp256k1 => ecdsa(&ECDSA_P256K1_SHA256_FIXED_SIGNING)?,
         HsmScheme::Ed25519 => {
-            let signature = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der).ok()?.sign(PROBE);
-            return public.verify(PROBE, signature.as_ref()).ok();
+            let signature = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der).ok()?.sign(PROBE_MESSAGE);
+            return public.verify(PROBE_MESSAGE, signature.as_ref()).ok();
         }
         HsmScheme::Rsa3072 => {
             let key = RsaKeyPair::from_pkcs8(der).ok()?;
             let mut signature = vec![0; key.public_modulus_len()];
-            key.sign(&RSA_PSS_SHA256, &rng, PROBE, &mut signature).ok().map(|()| signature)?
+            key.sign(&RSA_PSS_SHA256, &rng, PROBE_MESSAGE, &mut signature).ok().map(|()| signature)?
         }
     };
-    public.verify(&Digest::of(PROBE).0, &signature).ok()
+    public.verify(&Digest::of(PROBE_MESSAGE).0, &signature).ok()
 }

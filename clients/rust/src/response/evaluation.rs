@@ -8,7 +8,8 @@ use tally_domain::activation::BundleName;
 use tally_domain::{ApproverName, Digest, RequestId, Tenant, UnixMillis};
 use tally_proto::v1;
 
-/// A bundle's decision on a request. Only auditors receive `rules`, `near_misses`, `missing`, `approvers`, `charges` and `errors`.
+/// A bundle's decision on a request. Only auditors receive `rules`, `near_misses`, `missing`, `approvers`, `charges`
+/// and `errors`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EvaluationInfo {
     /// The bundle.

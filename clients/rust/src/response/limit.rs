@@ -59,7 +59,7 @@ impl BucketInfo {
 
     /// Returns when the first reserved unit becomes available again.
     pub fn next_free(&self) -> Option<UnixMillis> {
-        self.taken.iter().map(|(_, free)| *free).min()
+        self.taken.iter().map(|(_, free_at)| *free_at).min()
     }
 }
 
@@ -75,17 +75,17 @@ pub fn together(reports: &[LimitsInfo]) -> Vec<LimitInfo> {
         }
     }
     for limit in &mut limits {
-        let mut lines: BTreeMap<BucketId, BucketInfo> = BTreeMap::new();
-        for line in std::mem::take(&mut limit.lines) {
-            match lines.get_mut(&line.line) {
+        let mut buckets: BTreeMap<BucketId, BucketInfo> = BTreeMap::new();
+        for bucket in std::mem::take(&mut limit.lines) {
+            match buckets.get_mut(&bucket.line) {
                 Some(existing) => {
-                    existing.taken = union(existing.taken.iter().chain(&line.taken).copied().collect());
-                    existing.more |= line.more;
+                    existing.taken = union(existing.taken.iter().chain(&bucket.taken).copied().collect());
+                    existing.more |= bucket.more;
                 }
-                None => drop(lines.insert(line.line, line)),
+                None => drop(buckets.insert(bucket.line, bucket)),
             }
         }
-        limit.lines = lines.into_values().collect();
+        limit.lines = buckets.into_values().collect();
     }
     limits
 }
@@ -94,14 +94,14 @@ pub fn together(reports: &[LimitsInfo]) -> Vec<LimitInfo> {
 fn union(mut ranges: Vec<(Interval, UnixMillis)>) -> Vec<(Interval, UnixMillis)> {
     ranges.sort_unstable();
     let mut merged: Vec<(Interval, UnixMillis)> = Vec::new();
-    for (range, free) in ranges {
-        if let Some((last, at)) = merged.last_mut()
+    for (range, free_at) in ranges {
+        if let Some((last, last_free_at)) = merged.last_mut()
             && range.from() <= last.to()
             && let Some(longer) = Interval::new(last.from(), last.to().max(range.to()))
         {
-            (*last, *at) = (longer, free.min(*at));
+            (*last, *last_free_at) = (longer, free_at.min(*last_free_at));
         } else {
-            merged.push((range, free));
+            merged.push((range, free_at));
         }
     }
     merged
@@ -160,7 +160,8 @@ mod tests {
     use super::*;
 
     fn limits_info(taken: &[(u128, u128, u64)]) -> LimitsInfo {
-        let range = |(from, to, free): &(u128, u128, u64)| (Interval::new(*from, *to).unwrap(), UnixMillis(*free));
+        let range =
+            |(from, to, free_at): &(u128, u128, u64)| (Interval::new(*from, *to).unwrap(), UnixMillis(*free_at));
         let taken = taken.iter().map(range).collect();
         let line = BucketInfo { line: BucketId(Digest::of(b"line")), by: Vec::new(), taken, more: false };
         let limit = LimitInfo {

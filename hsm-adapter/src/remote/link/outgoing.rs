@@ -55,9 +55,9 @@ impl Outgoing {
     /// Removes a frame if none of it has been sent, and returns whether it did.
     pub fn cancel(&self, id: u64) -> bool {
         let mut backlog = self.backlog.lock();
-        let found = backlog.frames.iter().position(|(waiting, _)| *waiting == id);
-        let Some(at) = found.filter(|at| *at > 0 || backlog.sent_bytes == 0) else { return false };
-        if let Some((_, frame)) = backlog.frames.remove(at) {
+        let found = backlog.frames.iter().position(|(queued_id, _)| *queued_id == id);
+        let Some(index) = found.filter(|index| *index > 0 || backlog.sent_bytes == 0) else { return false };
+        if let Some((_, frame)) = backlog.frames.remove(index) {
             backlog.bytes -= frame.len();
         }
         true
@@ -135,8 +135,8 @@ mod tests {
 
     #[test]
     fn senders_never_block_on_the_reader_and_unsent_frames_can_be_withdrawn() {
-        let (ours, mut theirs) = UnixStream::pair().unwrap();
-        let outgoing = Arc::new(Outgoing::new(ours));
+        let (node_socket, mut hsmd_socket) = UnixStream::pair().unwrap();
+        let outgoing = Arc::new(Outgoing::new(node_socket));
         // More than a socket holds.
         assert!(outgoing.send(1, frame(1, FRAME_MAX_BYTES)));
         assert!(outgoing.send(2, frame(2, 10)) && outgoing.send(3, frame(3, 10)));
@@ -146,10 +146,10 @@ mod tests {
         let flushing = Arc::clone(&outgoing);
         let flusher = std::thread::spawn(move || flushing.flush());
         let mut received = vec![0; FRAME_MAX_BYTES + 10];
-        theirs.read_exact(&mut received).unwrap();
+        hsmd_socket.read_exact(&mut received).unwrap();
         assert_eq!((received[0], received[FRAME_MAX_BYTES - 1], &received[FRAME_MAX_BYTES..]), (1, 1, &[3; 10][..]));
         outgoing.close();
         flusher.join().unwrap();
-        assert_eq!(theirs.read(&mut received).unwrap(), 0);
+        assert_eq!(hsmd_socket.read(&mut received).unwrap(), 0);
     }
 }

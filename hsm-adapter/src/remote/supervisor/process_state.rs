@@ -19,7 +19,7 @@ pub struct ProcessState {
 struct State {
     availability: Availability,
     /// The last status that the process reported.
-    last: HsmStatus,
+    last_status: HsmStatus,
     restarts: u32,
     shutdown_requested: bool,
 }
@@ -42,9 +42,9 @@ enum Availability {
 impl ProcessState {
     pub fn new(config: &RemoteConfig) -> Self {
         let serial = config.token_serial.as_deref();
-        let last = unreachable_status(&config.module, &config.token_label, serial, Isolation::Process);
+        let last_status = unreachable_status(&config.module, &config.token_label, serial, Isolation::Process);
         let availability = Availability::Down { why: "its process is being started".into(), restarting: true };
-        let state = State { availability, last, restarts: 0, shutdown_requested: false };
+        let state = State { availability, last_status, restarts: 0, shutdown_requested: false };
         Self { state: Mutex::new(state), changed: Condvar::new() }
     }
 
@@ -93,16 +93,16 @@ impl ProcessState {
         self.state.lock().shutdown_requested
     }
 
-    /// Waits for `time`, or until shutdown is requested. Returns whether shutdown was requested.
-    pub fn wait_for_shutdown(&self, time: Duration) -> bool {
+    /// Waits for `timeout`, or until shutdown is requested. Returns whether shutdown was requested.
+    pub fn wait_for_shutdown(&self, timeout: Duration) -> bool {
         let mut state = self.state.lock();
-        self.changed.wait_while_for(&mut state, |state| !state.shutdown_requested, time);
+        self.changed.wait_while_for(&mut state, |state| !state.shutdown_requested, timeout);
         state.shutdown_requested
     }
 
     /// Stores the status that a process has reported.
     pub fn record_status(&self, status: &HsmStatus) {
-        self.state.lock().last = status.clone();
+        self.state.lock().last_status = status.clone();
     }
 
     /// The status for an operator: as the process has just reported it, or else as last known.
@@ -110,23 +110,28 @@ impl ProcessState {
         let mut state = self.state.lock();
         let current = match reported {
             Ok(status) => {
-                state.last = status.clone();
+                state.last_status = status.clone();
                 status
             }
             Err(fault) => {
                 let breaker = match state.availability {
-                    Availability::Serving { .. } => state.last.breaker,
+                    Availability::Serving { .. } => state.last_status.breaker,
                     Availability::Down { restarting: true, .. } => BreakerState::HalfOpen,
                     Availability::Down { restarting: false, .. } | Availability::PinRefused => BreakerState::Open,
                 };
                 let pin = if matches!(state.availability, Availability::PinRefused) {
                     PinState::Refused
                 } else {
-                    state.last.pin
+                    state.last_status.pin
                 };
-                let unknown =
-                    HsmStatus { sessions: 0, hung: 0, queued: 0, last_signed_ms_ago: None, ..state.last.clone() };
-                HsmStatus { breaker, pin, fault: Some(fault), latencies: Vec::new(), ..unknown }
+                let stale_status = HsmStatus {
+                    sessions: 0,
+                    hung_workers: 0,
+                    queued: 0,
+                    last_signed_ms_ago: None,
+                    ..state.last_status.clone()
+                };
+                HsmStatus { breaker, pin, fault: Some(fault), latencies: Vec::new(), ..stale_status }
             }
         };
         let process = if let Availability::Serving { process, .. } = state.availability { Some(process) } else { None };

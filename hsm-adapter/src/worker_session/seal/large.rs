@@ -1,7 +1,8 @@
 //! Envelope encryption for shares that are too large for one HSM call. The HSM encrypts a fresh data key, and this
 //! process encrypts the share under that key.
 //!
-//! With lengths in bytes, and 4 as the format byte, the layout is `4 (1) || length (2) || encrypted data key || ciphertext || tag (16)`.
+//! With lengths in bytes, and 4 as the format byte, the layout is `4 (1) || length (2) || encrypted data key ||
+//! ciphertext || tag (16)`.
 //!
 //! The data key decrypts only this share, which passes through this process anyway. Destroying the sealing key makes
 //! both unrecoverable.
@@ -22,17 +23,17 @@ pub const FORMAT: u8 = 4;
 
 /// Encrypts, and checks that the result decrypts before returning it.
 pub fn seal(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8]) -> Result<Vec<u8>, Fault> {
-    let failed = || Fault::bad_result("sealing", "a fault of AES-GCM in software");
+    let cipher_fault = || Fault::bad_result("sealing", "a fault of AES-GCM in software");
     let mut data_key = Zeroizing::new([0; 32]);
-    aws_lc_rs::rand::fill(data_key.as_mut_slice()).map_err(|_| failed())?;
+    aws_lc_rs::rand::fill(data_key.as_mut_slice()).map_err(|_| cipher_fault())?;
     let sealed_key = seal_in_hsm(worker, key, &key_aad(aad), data_key.as_slice())?;
-    let length = u16::try_from(sealed_key.len()).map_err(|_| failed())?;
-    let cipher = cipher(data_key.as_slice()).ok_or_else(failed)?;
+    let length = u16::try_from(sealed_key.len()).map_err(|_| cipher_fault())?;
+    let cipher = cipher(data_key.as_slice()).ok_or_else(cipher_fault)?;
     // Reserve space for the tag up front, because a growing buffer leaves a copy in freed memory.
     let mut body = Zeroizing::new(Vec::with_capacity(plaintext.len() + TAG_BYTES));
     body.extend_from_slice(plaintext);
-    cipher.seal_in_place_append_tag(zero_nonce(), Aad::from(aad), &mut *body).map_err(|_| failed())?;
-    decrypted(&cipher, aad, &body).filter(|round_trip| round_trip.expose() == plaintext).ok_or_else(failed)?;
+    cipher.seal_in_place_append_tag(zero_nonce(), Aad::from(aad), &mut *body).map_err(|_| cipher_fault())?;
+    decrypt_body(&cipher, aad, &body).filter(|round_trip| round_trip.expose() == plaintext).ok_or_else(cipher_fault)?;
     Ok([&[FORMAT], length.to_be_bytes().as_slice(), &sealed_key, &body].concat())
 }
 
@@ -44,10 +45,10 @@ pub fn open(worker: &WorkerSession, key: Key, aad: &[u8], sealed: &[u8]) -> Resu
     let parts = rest.split_at_checked(length).filter(|_| length <= super::IN_HSM_MAX_BYTES);
     let (sealed_key, body) = parts.ok_or(HsmError::Integrity)?;
     let data_key = open_in_hsm(worker, key, &key_aad(aad), sealed_key)?;
-    Ok(cipher(data_key.expose()).and_then(|cipher| decrypted(&cipher, aad, body)).ok_or(HsmError::Integrity)?)
+    Ok(cipher(data_key.expose()).and_then(|cipher| decrypt_body(&cipher, aad, body)).ok_or(HsmError::Integrity)?)
 }
 
-fn decrypted(cipher: &LessSafeKey, aad: &[u8], body: &[u8]) -> Option<SecretBytes> {
+fn decrypt_body(cipher: &LessSafeKey, aad: &[u8], body: &[u8]) -> Option<SecretBytes> {
     let mut body = Zeroizing::new(body.to_vec());
     let plaintext = cipher.open_in_place(zero_nonce(), Aad::from(aad), &mut body).ok()?;
     Some(SecretBytes::new(plaintext.to_vec()))

@@ -16,7 +16,7 @@ pub struct ApprovalPending {
     /// Digest of the summary that this node shows; an approval must sign it.
     pub summary_digest: Digest,
     /// The node that received the request from the client. It leads the request once it is approved.
-    pub owner: NodeName,
+    pub leader: NodeName,
     /// When the intent expires.
     pub expires_at: UnixMillis,
 }

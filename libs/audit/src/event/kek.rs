@@ -51,14 +51,14 @@ pub struct HsmKeyRestored {
     /// The key.
     pub key: KeyName,
     /// The digest of the key's backup file.
-    pub file: Digest,
+    pub file_digest: Digest,
     /// The versions of a KEK, as the former machine left them.
     pub versions: Vec<KekVersion>,
 }
 
 /// A KEK has wrapped or unwrapped data, and the result is about to be returned to the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wrapped {
+pub struct KekUsed {
     /// The request.
     pub cause: CausingRequest,
     /// The operation.
@@ -68,7 +68,7 @@ pub struct Wrapped {
     /// The version that wrapped the data or, for an unwrap, the version that unwrapped it.
     pub number: KekNumber,
     /// For a rewrap, the version that unwrapped the input.
-    pub from: Option<KekNumber>,
+    pub source_version: Option<KekNumber>,
     /// SHA-256 of the wrapped data: the output, or for an unwrap the input.
-    pub blob: Digest,
+    pub blob_digest: Digest,
 }

@@ -34,7 +34,7 @@ pub struct TokensUsed {
     /// Number of rows that this entry covers.
     pub rows: u32,
     /// How many of them were refused.
-    pub refused: u32,
+    pub refused_rows: u32,
     /// The [`card_tokens_digest`] of the card tokens that a stream has created.
     pub created_digest: Option<Digest>,
 }

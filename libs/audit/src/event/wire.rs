@@ -10,38 +10,38 @@ mod kek;
 mod token;
 mod verdict;
 
-use super::{BadLogEntry, ENTRY_VERSION, Event, EventBody, Origin};
+use super::{BadLogEntry, ENTRY_VERSION, Event, EventBody, IntentSender};
 use crate::schema::entry::Body;
 use crate::schema::intent_received::Sender;
 use crate::schema::{
     BackedUp, BanLifted, Banned, Boot, CompletedBody, Content, DecidedBody, Entry, IntentReceived, Released,
     SessionFailed, StateSynced,
 };
-use fields::{digest, key, node, request_id, tenant};
+use fields::{parse_digest, parse_key, parse_node, parse_request_id, parse_tenant};
 use tally_domain::detached::ContentId;
 use tally_domain::{Attempt, ClientId, Epoch, Incarnation, UnixMillis};
 
 impl From<&Event> for Entry {
-    fn from(e: &Event) -> Self {
+    fn from(event: &Event) -> Self {
         Self {
             version: ENTRY_VERSION,
-            node: e.node.as_str().into(),
-            incarnation: e.incarnation.0,
-            time_ms: e.time.0,
-            body: Some(Body::from(&e.body)),
+            node: event.node.as_str().into(),
+            incarnation: event.incarnation.0,
+            time_ms: event.time.0,
+            body: Some(Body::from(&event.body)),
         }
     }
 }
 
 impl From<&EventBody> for Body {
-    fn from(what: &EventBody) -> Self {
-        match what {
+    fn from(detail: &EventBody) -> Self {
+        match detail {
             EventBody::Boot { boot_cert, bundle, version } => Self::Boot(Boot {
                 boot_cert: Some(boot_cert.clone()),
                 bundle: bundle.0.to_vec(),
                 version: version.clone(),
             }),
-            EventBody::IntentReceived { envelope, from, digest } => Self::IntentReceived(IntentReceived {
+            EventBody::IntentReceived { envelope, sender: from, digest } => Self::IntentReceived(IntentReceived {
                 envelope: Some(envelope.clone()),
                 digest: digest.0.to_vec(),
                 sender: Some(from.into()),
@@ -92,7 +92,7 @@ impl From<&EventBody> for Body {
             EventBody::RetirementVoted { vote } => Self::RetirementVoted(vote.clone()),
             EventBody::RetirementCertified { certificate } => Self::RetirementCertified(certificate.clone()),
             EventBody::KeyErased { key } => Self::KeyErased(key.as_str().into()),
-            EventBody::BackedUp { key, epoch, file, recovery_key } => Self::BackedUp(BackedUp {
+            EventBody::BackedUp { key, epoch, file_digest: file, recovery_key } => Self::BackedUp(BackedUp {
                 key: key.as_str().into(),
                 epoch: epoch.0,
                 file: file.0.to_vec(),
@@ -104,11 +104,11 @@ impl From<&EventBody> for Body {
             EventBody::OutcomeReported { outcome } => Self::OutcomeReported(outcome.clone()),
             EventBody::Bundle(event) => Self::Bundle(event.into()),
             EventBody::RestoreAccepted { message } => Self::RestoreAccepted(message.clone()),
-            EventBody::Banned { key, epoch, peer, check: what } => Self::Banned(Banned {
+            EventBody::Banned { key, epoch, peer, failed_check: detail } => Self::Banned(Banned {
                 key: key.as_str().into(),
                 epoch: epoch.0,
                 peer: peer.as_str().into(),
-                check: what.clone(),
+                check: detail.clone(),
             }),
             EventBody::StateSynced { sync_sources } => {
                 Self::StateSynced(StateSynced { sync_sources: sync_sources.iter().map(ToString::to_string).collect() })
@@ -116,10 +116,10 @@ impl From<&EventBody> for Body {
             EventBody::BanLifted { key, peer } => {
                 Self::BanLifted(BanLifted { key: key.as_str().into(), peer: peer.as_str().into() })
             }
-            EventBody::SessionFailed { request_id, reason: what, culprit, missing } => {
+            EventBody::SessionFailed { request_id, reason: detail, culprit, missing } => {
                 Self::SessionFailed(SessionFailed {
                     request_id: request_id.map(|r| r.0.to_vec()),
-                    reason: what.clone(),
+                    reason: detail.clone(),
                     culprit: culprit.as_ref().map(|c| c.as_str().into()),
                     missing: missing.iter().map(|m| m.as_str().into()).collect(),
                 })
@@ -128,11 +128,11 @@ impl From<&EventBody> for Body {
     }
 }
 
-impl From<&Origin> for Sender {
-    fn from(from: &Origin) -> Self {
+impl From<&IntentSender> for Sender {
+    fn from(from: &IntentSender) -> Self {
         match from {
-            Origin::Client(c) => Self::Client(c.as_str().into()),
-            Origin::Peer(n) => Self::Peer(n.as_str().into()),
+            IntentSender::Client(c) => Self::Client(c.as_str().into()),
+            IntentSender::Peer(n) => Self::Peer(n.as_str().into()),
         }
     }
 }
@@ -140,12 +140,12 @@ impl From<&Origin> for Sender {
 impl TryFrom<Entry> for Event {
     type Error = BadLogEntry;
 
-    fn try_from(w: Entry) -> Result<Self, BadLogEntry> {
+    fn try_from(entry: Entry) -> Result<Self, BadLogEntry> {
         Ok(Self {
-            node: node("node", &w.node)?,
-            incarnation: Incarnation(w.incarnation),
-            time: UnixMillis(w.time_ms),
-            body: w.body.ok_or(BadLogEntry::Field("what"))?.try_into()?,
+            node: parse_node("node", &entry.node)?,
+            incarnation: Incarnation(entry.incarnation),
+            time: UnixMillis(entry.time_ms),
+            body: entry.body.ok_or(BadLogEntry::Field("what"))?.try_into()?,
         })
     }
 }
@@ -157,34 +157,36 @@ impl TryFrom<Body> for EventBody {
         Ok(match body {
             Body::Boot(b) => Self::Boot {
                 boot_cert: b.boot_cert.ok_or(BadLogEntry::Field("boot_cert"))?,
-                bundle: digest("bundle", &b.bundle)?,
+                bundle: parse_digest("bundle", &b.bundle)?,
                 version: b.version,
             },
             Body::IntentReceived(i) => Self::IntentReceived {
                 envelope: i.envelope.ok_or(BadLogEntry::Field("envelope"))?,
-                digest: digest("digest", &i.digest)?,
-                from: match i.sender.ok_or(BadLogEntry::Field("from"))? {
-                    Sender::Client(c) => Origin::Client(ClientId::parse(&c).map_err(|_| BadLogEntry::Field("from"))?),
-                    Sender::Peer(n) => Origin::Peer(node("from", &n)?),
+                digest: parse_digest("digest", &i.digest)?,
+                sender: match i.sender.ok_or(BadLogEntry::Field("from"))? {
+                    Sender::Client(c) => {
+                        IntentSender::Client(ClientId::parse(&c).map_err(|_| BadLogEntry::Field("from"))?)
+                    }
+                    Sender::Peer(n) => IntentSender::Peer(parse_node("from", &n)?),
                 },
             },
             Body::Decided(d) => Self::Decided {
-                tenant: tenant(&d.tenant)?,
-                request_id: request_id(&d.request_id)?,
-                intent_digest: digest("intent_digest", &d.intent_digest)?,
+                tenant: parse_tenant(&d.tenant)?,
+                request_id: parse_request_id(&d.request_id)?,
+                intent_digest: parse_digest("intent_digest", &d.intent_digest)?,
                 verdict: d.decision.ok_or(BadLogEntry::Field("verdict"))?.into(),
-                bundle: digest("bundle", &d.bundle)?,
+                bundle: parse_digest("bundle", &d.bundle)?,
                 summary: d.summary,
                 limits: d.limits.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             },
-            Body::Content(c) => Self::Content { id: ContentId(digest("id", &c.id)?), chunk: c.chunk },
+            Body::Content(c) => Self::Content { id: ContentId(parse_digest("id", &c.id)?), chunk: c.chunk },
             Body::Voted(vote) => Self::Voted { vote },
             Body::Released(r) => Self::Released {
-                tenant: tenant(&r.tenant)?,
-                request_id: request_id(&r.request_id)?,
+                tenant: parse_tenant(&r.tenant)?,
+                request_id: parse_request_id(&r.request_id)?,
                 attempt: Attempt(r.attempt),
                 certificate: r.certificate.ok_or(BadLogEntry::Field("certificate"))?,
-                partial_digest: digest("partial_digest", &r.partial_digest)?,
+                partial_digest: parse_digest("partial_digest", &r.partial_digest)?,
             },
             Body::Certified(certificate) => Self::Certified { certificate },
             Body::Abandoned(message) => Self::Abandoned { message },
@@ -207,12 +209,12 @@ impl TryFrom<Body> for EventBody {
             Body::EpochErased(record) => Self::EpochErased { record },
             Body::RetirementVoted(vote) => Self::RetirementVoted { vote },
             Body::RetirementCertified(certificate) => Self::RetirementCertified { certificate },
-            Body::KeyErased(name) => Self::KeyErased { key: key(&name)? },
+            Body::KeyErased(name) => Self::KeyErased { key: parse_key(&name)? },
             Body::BackedUp(b) => Self::BackedUp {
-                key: key(&b.key)?,
+                key: parse_key(&b.key)?,
                 epoch: Epoch(b.epoch),
-                file: digest("file", &b.file)?,
-                recovery_key: digest("recovery_key", &b.recovery_key)?,
+                file_digest: parse_digest("file", &b.file)?,
+                recovery_key: parse_digest("recovery_key", &b.recovery_key)?,
             },
             Body::ApprovalPending(pending) => Self::ApprovalPending(pending.try_into()?),
             Body::ApproverDecided(approval) => Self::ApproverDecided { approval },
@@ -220,18 +222,21 @@ impl TryFrom<Body> for EventBody {
             Body::OutcomeReported(outcome) => Self::OutcomeReported { outcome },
             Body::Bundle(event) => Self::Bundle(event.try_into()?),
             Body::RestoreAccepted(message) => Self::RestoreAccepted { message },
-            Body::Banned(b) => {
-                Self::Banned { key: key(&b.key)?, epoch: Epoch(b.epoch), peer: node("peer", &b.peer)?, check: b.check }
-            }
-            Body::StateSynced(h) => Self::StateSynced {
-                sync_sources: h.sync_sources.iter().map(|t| node("tellers", t)).collect::<Result<_, _>>()?,
+            Body::Banned(b) => Self::Banned {
+                key: parse_key(&b.key)?,
+                epoch: Epoch(b.epoch),
+                peer: parse_node("peer", &b.peer)?,
+                failed_check: b.check,
             },
-            Body::BanLifted(b) => Self::BanLifted { key: key(&b.key)?, peer: node("peer", &b.peer)? },
+            Body::StateSynced(h) => Self::StateSynced {
+                sync_sources: h.sync_sources.iter().map(|t| parse_node("tellers", t)).collect::<Result<_, _>>()?,
+            },
+            Body::BanLifted(b) => Self::BanLifted { key: parse_key(&b.key)?, peer: parse_node("peer", &b.peer)? },
             Body::SessionFailed(s) => Self::SessionFailed {
-                request_id: s.request_id.as_deref().map(request_id).transpose()?,
+                request_id: s.request_id.as_deref().map(parse_request_id).transpose()?,
                 reason: s.reason,
-                culprit: s.culprit.as_deref().map(|c| node("culprit", c)).transpose()?,
-                missing: s.missing.iter().map(|m| node("missing", m)).collect::<Result<_, _>>()?,
+                culprit: s.culprit.as_deref().map(|c| parse_node("culprit", c)).transpose()?,
+                missing: s.missing.iter().map(|m| parse_node("missing", m)).collect::<Result<_, _>>()?,
             },
         })
     }

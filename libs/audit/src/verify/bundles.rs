@@ -32,7 +32,7 @@ pub struct Bundles {
 }
 
 /// The default when the caller supplies no bundles.
-pub(super) static NONE: Bundles = Bundles { first: None, by_digest: BTreeMap::new() };
+pub(super) static NO_BUNDLES: Bundles = Bundles { first: None, by_digest: BTreeMap::new() };
 
 impl Bundles {
     /// A chain that begins with a pinned bundle.
@@ -42,8 +42,8 @@ impl Bundles {
 
     /// Adds the bundles of another branch, which were signed and never became active.
     #[must_use]
-    pub fn merge(mut self, others: Self) -> Self {
-        self.by_digest.extend(others.by_digest);
+    pub fn merge(mut self, branch: Self) -> Self {
+        self.by_digest.extend(branch.by_digest);
         self
     }
 

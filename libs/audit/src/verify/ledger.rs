@@ -18,11 +18,11 @@ use tally_domain::vote::VoteBody;
 use tally_domain::{Attempt, Digest, Epoch, HsmKeyRecord, KeyName, Material, NodeName, RequestId, Scheme, Tenant};
 
 /// Identifies a request. It is permanently bound to one digest.
-pub(super) type Request = (Tenant, RequestId);
+pub(super) type RequestKey = (Tenant, RequestId);
 
 /// The set of logs available, which determines whether a missing event is a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(super) enum LogCoverage {
     /// One log: a missing event may be in another.
     OneLog,
     /// Several logs, but not of all share-holders.
@@ -38,11 +38,11 @@ pub(super) enum Fact {
     /// Every node of the signer set S voted.
     Certificate { body: Rc<VoteBody> },
     /// A node sent its partial signature.
-    Release { by: Machine, body: Rc<VoteBody>, partial: Digest },
+    Release { signer: Machine, body: Rc<VoteBody>, partial: Digest },
     /// A node promised never to send its partial signature for an attempt.
-    Abandonment { by: Machine, request: Request, attempt: Attempt },
+    Abandonment { signer: Machine, request: RequestKey, attempt: Attempt },
     /// Signatures that verify.
-    Completion { request: Request, intent_digest: Digest, completion: Rc<Completion>, method: SigningMethod },
+    Completion { request: RequestKey, intent_digest: Digest, completion: Rc<Completion>, method: SigningMethod },
     /// A key that all its participants certified.
     Key { record: Rc<KeyRecord> },
     /// A node assigned a name to an HSM key.
@@ -86,33 +86,33 @@ pub(super) struct EntryPosition {
 /// The signatures of a request as one entry records them.
 struct SignedRequest {
     position: EntryPosition,
-    request: Request,
+    request: RequestKey,
     intent_digest: Digest,
     completion: Rc<Completion>,
     method: SigningMethod,
 }
 
 /// Records the first occurrence of every fact that must be unique.
-pub(super) struct Ledger {
-    scope: Scope,
-    votes: BTreeMap<(Machine, Request, Attempt), Rc<VoteBody>>,
-    digests: BTreeMap<Request, (Rc<VoteBody>, EntryPosition)>,
+pub(super) struct FactLedger {
+    scope: LogCoverage,
+    votes: BTreeMap<(Machine, RequestKey, Attempt), Rc<VoteBody>>,
+    digests: BTreeMap<RequestKey, (Rc<VoteBody>, EntryPosition)>,
     nonces: BTreeMap<Digest, Rc<VoteBody>>,
     partials: BTreeMap<(Machine, Digest), Digest>,
     /// Whether each machine released or abandoned each attempt.
-    outcomes: BTreeMap<(Machine, Request, Attempt), AttemptOutcome>,
-    signatures: BTreeMap<Request, (Rc<Completion>, EntryPosition)>,
+    outcomes: BTreeMap<(Machine, RequestKey, Attempt), AttemptOutcome>,
+    signatures: BTreeMap<RequestKey, (Rc<Completion>, EntryPosition)>,
     /// Keyed by the first half of a signature: r, or R for Ed25519. The value includes a digest of the whole signature
     /// and the signed data.
-    nonce_points: BTreeMap<(KeyName, Vec<u8>), (Request, Digest)>,
+    nonce_points: BTreeMap<(KeyName, Vec<u8>), (RequestKey, Digest)>,
     keys: BTreeMap<KeyName, (Rc<KeyRecord>, EntryPosition)>,
     epochs: BTreeMap<(KeyName, Epoch), (Rc<KeyRecord>, EntryPosition)>,
     names: BTreeMap<(Machine, KeyName), Rc<HsmKeyRecord>>,
     hsm_keys: BTreeMap<KeyName, (Rc<HsmKeyRecord>, EntryPosition)>,
-    signed: Vec<SignedRequest>,
+    signed_requests: Vec<SignedRequest>,
     /// The certified limit reservations, and the reservations that each node has voted for.
-    certified: BucketReservations,
-    voted: BTreeMap<Machine, BucketReservations>,
+    certified_reservations: BucketReservations,
+    voted_reservations: BTreeMap<Machine, BucketReservations>,
     kek_uses: Vec<(EntryPosition, KeyName, FirstVersion)>,
     findings: Vec<Finding>,
     warnings: Vec<Warning>,
@@ -125,8 +125,8 @@ enum AttemptOutcome {
     Abandoned,
 }
 
-impl Ledger {
-    pub(super) fn new(scope: Scope) -> Self {
+impl FactLedger {
+    pub(super) fn new(scope: LogCoverage) -> Self {
         Self {
             scope,
             votes: BTreeMap::new(),
@@ -140,9 +140,9 @@ impl Ledger {
             epochs: BTreeMap::new(),
             names: BTreeMap::new(),
             hsm_keys: BTreeMap::new(),
-            signed: Vec::new(),
-            certified: BucketReservations::default(),
-            voted: BTreeMap::new(),
+            signed_requests: Vec::new(),
+            certified_reservations: BucketReservations::default(),
+            voted_reservations: BTreeMap::new(),
             kek_uses: Vec::new(),
             findings: Vec::new(),
             warnings: Vec::new(),
@@ -152,24 +152,24 @@ impl Ledger {
     /// Compares one fact with all before it.
     pub(super) fn add(&mut self, node: &NodeName, entry_index: u64, fact: &Fact) {
         let position = EntryPosition { node: node.clone(), entry_index };
-        let checked = match fact {
+        let result = match fact {
             Fact::Vote { voter, body } => {
-                self.voted.entry(voter.clone()).or_default().add(body, &position);
+                self.voted_reservations.entry(voter.clone()).or_default().add(body, &position);
                 self.check_single_vote(voter, body)
             }
             Fact::Certificate { body } => {
-                self.certified.add(body, &position);
+                self.certified_reservations.add(body, &position);
                 if let Err(problem) = self.check_single_digest(body, &position) {
                     self.add_finding(&position, problem);
                 }
                 self.check_nonce_unique(body)
             }
-            Fact::Release { by, body, partial } => self.check_single_partial(by, body, *partial),
-            Fact::Abandonment { by, request, attempt } => {
-                self.record_outcome(by, request, *attempt, AttemptOutcome::Abandoned)
+            Fact::Release { signer, body, partial } => self.check_single_partial(signer, body, *partial),
+            Fact::Abandonment { signer, request, attempt } => {
+                self.record_outcome(signer, request, *attempt, AttemptOutcome::Abandoned)
             }
             Fact::Completion { request, intent_digest, completion, method } => {
-                self.signed.push(SignedRequest {
+                self.signed_requests.push(SignedRequest {
                     position: position.clone(),
                     request: request.clone(),
                     intent_digest: *intent_digest,
@@ -189,7 +189,7 @@ impl Ledger {
                 Ok(())
             }
         };
-        if let Err(problem) = checked {
+        if let Err(problem) = result {
             self.add_finding(&position, problem);
         }
     }
@@ -197,7 +197,7 @@ impl Ledger {
     /// Checks every signature against its certificate and key, which may appear in any log. Returns all findings and
     /// warnings.
     pub(super) fn finish(mut self) -> (Vec<Finding>, Vec<Warning>) {
-        for signed in std::mem::take(&mut self.signed) {
+        for signed in std::mem::take(&mut self.signed_requests) {
             if let Err(problem) = self.check_certified(&signed) {
                 self.add_finding(&signed.position, problem);
             }
@@ -217,13 +217,14 @@ impl Ledger {
     /// Checks that no two claimants have certified reservations that overlap (invariant I4), and identifies nodes that
     /// voted for overlapping ones.
     fn check_overlaps(&mut self) {
-        for Overlap { position, bucket, request, other } in std::mem::take(&mut self.certified).overlaps() {
+        for Overlap { position, bucket, request, other } in std::mem::take(&mut self.certified_reservations).overlaps()
+        {
             self.add_finding(
                 &position,
                 Problem::ReservationsOverlap { bucket: bucket.0, request: request.1, other: other.1 },
             );
         }
-        for (voter, reservations) in std::mem::take(&mut self.voted) {
+        for (voter, reservations) in std::mem::take(&mut self.voted_reservations) {
             for Overlap { position, request, other, .. } in reservations.overlaps() {
                 let problem = Problem::ReservedTwice { voter: voter.node.clone(), request: request.1, other: other.1 };
                 self.add_finding(&position, problem);
@@ -262,11 +263,12 @@ impl Ledger {
     /// Checks that all attempts of a request certify the same digest.
     fn check_single_digest(&mut self, body: &Rc<VoteBody>, position: &EntryPosition) -> Result<(), Problem> {
         let request = (body.tenant.clone(), body.request_id);
-        let (first, at) = self.digests.entry(request).or_insert_with(|| (Rc::clone(body), position.clone()));
+        let (first, first_position) =
+            self.digests.entry(request).or_insert_with(|| (Rc::clone(body), position.clone()));
         if (first.digest, first.intent_digest) == (body.digest, body.intent_digest) {
             return Ok(());
         }
-        Err(Problem::TwoDigests { request: body.request_id, other: at.node.clone() })
+        Err(Problem::TwoDigests { request: body.request_id, other: first_position.node.clone() })
     }
 
     /// Checks that a nonce appears in only one certificate (S-3.4).
@@ -279,24 +281,24 @@ impl Ledger {
     }
 
     /// Checks that a nonce yields only one partial signature (S-3.3), and an abandoned attempt none.
-    fn check_single_partial(&mut self, by: &Machine, body: &VoteBody, partial: Digest) -> Result<(), Problem> {
-        if *self.partials.entry((by.clone(), body.nonce_binding)).or_insert(partial) != partial {
+    fn check_single_partial(&mut self, signer: &Machine, body: &VoteBody, partial: Digest) -> Result<(), Problem> {
+        if *self.partials.entry((signer.clone(), body.nonce_binding)).or_insert(partial) != partial {
             return Err(Problem::TwoPartials { request: body.request_id });
         }
-        self.record_outcome(by, &(body.tenant.clone(), body.request_id), body.attempt, AttemptOutcome::Released)
+        self.record_outcome(signer, &(body.tenant.clone(), body.request_id), body.attempt, AttemptOutcome::Released)
     }
 
     fn record_outcome(
         &mut self,
-        by: &Machine,
-        request: &Request,
+        signer: &Machine,
+        request: &RequestKey,
         attempt: Attempt,
         outcome: AttemptOutcome,
     ) -> Result<(), Problem> {
-        if *self.outcomes.entry((by.clone(), request.clone(), attempt)).or_insert(outcome) == outcome {
+        if *self.outcomes.entry((signer.clone(), request.clone(), attempt)).or_insert(outcome) == outcome {
             return Ok(());
         }
-        Err(Problem::ReleasedAndAbandoned { node: by.node.clone(), request: request.1, attempt })
+        Err(Problem::ReleasedAndAbandoned { node: signer.node.clone(), request: request.1, attempt })
     }
 
     /// Checks that a nonce point appears in only one signature, because two equations with one nonce reveal the key. An
@@ -304,17 +306,17 @@ impl Ledger {
     /// the identical signatures form a single equation.
     fn check_nonce_point_unique(
         &mut self,
-        request: &Request,
-        c: &Rc<Completion>,
+        request: &RequestKey,
+        completion: &Rc<Completion>,
         method: SigningMethod,
     ) -> Result<(), Problem> {
-        for logged in &c.signatures {
+        for logged in &completion.signatures {
             let point = logged.signature.iter().take(32).copied().collect();
             let equation = Digest::of(&[logged.signature.as_slice(), &logged.to_sign].concat());
-            let first = self.nonce_points.entry((c.key.clone(), point));
+            let first = self.nonce_points.entry((completion.key.clone(), point));
             let (first, first_equation) = first.or_insert_with(|| (request.clone(), equation));
             if *first_equation != equation || (first != request && method != SigningMethod::Hsm) {
-                return Err(Problem::SameNonce { key: c.key.clone(), request: request.1, other: first.1 });
+                return Err(Problem::SameNonce { key: completion.key.clone(), request: request.1, other: first.1 });
             }
         }
         Ok(())
@@ -323,34 +325,40 @@ impl Ledger {
     /// Checks that a request has only one result.
     fn check_single_result(
         &mut self,
-        request: &Request,
-        c: &Rc<Completion>,
+        request: &RequestKey,
+        completion: &Rc<Completion>,
         position: &EntryPosition,
     ) -> Result<(), Problem> {
-        let (first, at) = self.signatures.entry(request.clone()).or_insert_with(|| (Rc::clone(c), position.clone()));
+        let (first, first_position) =
+            self.signatures.entry(request.clone()).or_insert_with(|| (Rc::clone(completion), position.clone()));
         // Derivation paths are not compared, because another check reports a wrong path.
         let same = |(a, b): (&LoggedSignature, &LoggedSignature)| {
             (&a.signature, &a.to_sign, &a.public_key) == (&b.signature, &b.to_sign, &b.public_key)
         };
-        if first.signatures.len() == c.signatures.len() && first.signatures.iter().zip(&c.signatures).all(same) {
+        if first.signatures.len() == completion.signatures.len()
+            && first.signatures.iter().zip(&completion.signatures).all(same)
+        {
             return Ok(());
         }
-        Err(Problem::TwoSignatures { request: request.1, other: at.node.clone() })
+        Err(Problem::TwoSignatures { request: request.1, other: first_position.node.clone() })
     }
 
     /// Checks that a name has only one key, and each epoch only one record.
     fn check_single_key_record(&mut self, record: &Rc<KeyRecord>, position: &EntryPosition) -> Result<(), Problem> {
-        let (first, at) = self.keys.entry(record.name.clone()).or_insert_with(|| (Rc::clone(record), position.clone()));
+        let (first, first_position) =
+            self.keys.entry(record.name.clone()).or_insert_with(|| (Rc::clone(record), position.clone()));
         if first.identity() != record.identity() {
-            return Err(Problem::TwoKeys { key: record.name.clone(), other: at.node.clone() });
+            return Err(Problem::TwoKeys { key: record.name.clone(), other: first_position.node.clone() });
         }
         let epoch_entry = self.epochs.entry((record.name.clone(), record.epoch));
-        let (first, at) = epoch_entry.or_insert_with(|| (Rc::clone(record), position.clone()));
+        let (first, first_position) = epoch_entry.or_insert_with(|| (Rc::clone(record), position.clone()));
         if first != record {
-            return Err(Problem::TwoKeys { key: record.name.clone(), other: at.node.clone() });
+            return Err(Problem::TwoKeys { key: record.name.clone(), other: first_position.node.clone() });
         }
         match self.hsm_keys.get(&record.name) {
-            Some((_, at)) => Err(Problem::TwoKeys { key: record.name.clone(), other: at.node.clone() }),
+            Some((_, first_position)) => {
+                Err(Problem::TwoKeys { key: record.name.clone(), other: first_position.node.clone() })
+            }
             None => Ok(()),
         }
     }
@@ -367,7 +375,7 @@ impl Ledger {
     fn check_single_hsm_key(&mut self, record: &Rc<HsmKeyRecord>, position: &EntryPosition) -> Result<(), Problem> {
         let first = self.hsm_keys.entry(record.name.clone()).or_insert_with(|| (Rc::clone(record), position.clone()));
         let other = match self.keys.get(&record.name) {
-            Some((_, at)) => at,
+            Some((_, first_position)) => first_position,
             None if first.0 == *record => return Ok(()),
             None => &first.1,
         };
@@ -382,7 +390,7 @@ impl Ledger {
             let same = digest == Some(body.digest) && signed.intent_digest == body.intent_digest;
             return if same { Ok(()) } else { Err(Problem::NotCertified { request }) };
         }
-        if self.scope == Scope::AllSigners {
+        if self.scope == LogCoverage::AllSigners {
             return Err(Problem::NoCertificate { request });
         }
         // Another attempt, of other signers, may have completed what this node voted for.
@@ -396,12 +404,13 @@ impl Ledger {
         let SignedRequest { completion, request, .. } = signed;
         let key = completion.key.clone();
         let SigningMethod::Threshold { scheme, .. } = signed.method else { return self.check_hsm_signature(signed) };
-        let mut each = completion.signatures.iter();
-        let mut are_children = |record| each.all(|s| signature::is_child(record, &s.path, &s.public_key, &s.to_sign));
+        let mut signatures = completion.signatures.iter();
+        let mut are_children =
+            |record| signatures.all(|s| signature::is_child_key(record, &s.path, &s.public_key, &s.to_sign));
         match self.keys.get(&key) {
             Some((record, _)) if record.scheme == scheme && are_children(record) => {}
             Some(_) => return Err(Problem::OtherKey { request: request.1, key }),
-            None if self.scope == Scope::AllSigners => return Err(Problem::NoKey { request: request.1, key }),
+            None if self.scope == LogCoverage::AllSigners => return Err(Problem::NoKey { request: request.1, key }),
             None => self.warn(&signed.position, WarningKind::KeyElsewhere { key }),
         }
         Ok(())
@@ -414,7 +423,10 @@ impl Ledger {
         match self.hsm_keys.get(&key) {
             None => Err(Problem::NoKey { request, key }),
             Some((record, _))
-                if !completion.signatures.iter().all(|s| signature::is_key(record, &s.path, &s.public_key)) =>
+                if !completion
+                    .signatures
+                    .iter()
+                    .all(|s| signature::matches_hsm_key(record, &s.path, &s.public_key)) =>
             {
                 Err(Problem::OtherKey { request, key })
             }

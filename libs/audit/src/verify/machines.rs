@@ -5,7 +5,7 @@
 
 use super::TrustedInputs;
 use super::finding::{BundleProblem, Finding, Problem};
-use super::ledger::Scope;
+use super::ledger::LogCoverage;
 use super::walk::Walk;
 use super::warning::{Warning, WarningKind};
 use crate::merkle::{Frontier, leaf_hash};
@@ -32,7 +32,7 @@ impl Machine {
 }
 
 /// The prefix of a machine's log that a node had seen when the machine left the roster.
-pub(super) struct LastSeen {
+pub(super) struct FormerLogHead {
     pub(super) entry_index: u64,
     pub(super) machine: Machine,
     pub(super) size: u64,
@@ -51,7 +51,7 @@ fn activated<'w>(walks: &'w [Walk<'_>]) -> impl Iterator<Item = &'w Digest> {
 
 /// Determines whether every signature must have its certificate in these logs. A signature needs at least two signers,
 /// so one former signer's log may be missing or end early.
-pub(super) fn scope(last: &Roster, walks: &[Walk<'_>]) -> Scope {
+pub(super) fn scope(latest_roster: &Roster, walks: &[Walk<'_>]) -> LogCoverage {
     let signers =
         |roster: &Roster| roster.signers().map(|n| Machine::in_roster(roster, &n.name)).collect::<BTreeSet<_>>();
     let is_complete = |machine: &Machine| {
@@ -59,8 +59,13 @@ pub(super) fn scope(last: &Roster, walks: &[Walk<'_>]) -> Scope {
         let size = seen.map(|seen| seen.size).max().unwrap_or(0);
         walks.iter().any(|walk| walk.machine == *machine && walk.report.entries >= size)
     };
-    let incomplete: BTreeSet<_> = last.history().flat_map(signers).filter(|machine| !is_complete(machine)).collect();
-    if incomplete.len() <= 1 && incomplete.is_disjoint(&signers(last)) { Scope::AllSigners } else { Scope::SomeLogs }
+    let incomplete: BTreeSet<_> =
+        latest_roster.history().flat_map(signers).filter(|machine| !is_complete(machine)).collect();
+    if incomplete.len() <= 1 && incomplete.is_disjoint(&signers(latest_roster)) {
+        LogCoverage::AllSigners
+    } else {
+        LogCoverage::SomeLogs
+    }
 }
 
 /// Checks that new machines began with a bundle that was active, and that the logs of former ones are those that their
@@ -75,14 +80,17 @@ pub(super) fn check(trusted: TrustedInputs<'_>, walks: &[Walk<'_>]) -> (Vec<Find
             let problem = BundleProblem::NotPinned { pinned, found }.into();
             findings.push(Finding { node: node.clone(), entry_index: None, problem });
         }
-        for LastSeen { entry_index: entry, machine, size, root } in
+        for FormerLogHead { entry_index: entry, machine, size, root } in
             walk.bundles.former_machines.iter().filter(|seen| seen.size > 0)
         {
-            let entries = walks.iter().find(|old| old.machine == *machine).map_or(&[][..], |old| old.entries);
+            let entries = walks
+                .iter()
+                .find(|former_log| former_log.machine == *machine)
+                .map_or(&[][..], |former_log| former_log.entries);
             let Some(seen) = usize::try_from(*size).ok().and_then(|size| entries.get(..size)) else {
                 let kind = WarningKind::FormerLogShort {
                     node: machine.node.clone(),
-                    seen: *size,
+                    entries_seen: *size,
                     supplied: entries.len() as u64,
                 };
                 warnings.push(Warning { node: node.clone(), entry_index: *entry, kind });

@@ -7,7 +7,7 @@
 
 use super::FINDINGS_MAX;
 use super::finding::{EntryRef, Finding, Problem};
-use super::ledger::{Fact, Request, Scope};
+use super::ledger::{Fact, LogCoverage, RequestKey};
 use super::machines::Machine;
 use super::walk::{LoggedFact, Walk};
 use super::warning::{Warning, WarningKind};
@@ -24,7 +24,7 @@ pub const CLOCK_SLACK_MS: u64 = 5_000;
 pub const EXPORT_SLACK_MS: u64 = 60_000;
 
 /// One attempt of one request.
-type AttemptKey = (Request, Attempt);
+type AttemptKey = (RequestKey, Attempt);
 
 /// A node's actions according to its own log.
 struct OwnLog<'a> {
@@ -50,7 +50,7 @@ impl Evidence<'_> {
 }
 
 /// An event that is missing from a log.
-enum Omitted {
+enum OmittedEvent {
     Vote,
     Release,
 }
@@ -62,22 +62,22 @@ type Attempts = BTreeMap<Attempt, Vec<Machine>>;
 struct OmissionCheck<'a> {
     own_logs: BTreeMap<&'a Machine, OwnLog<'a>>,
     /// The latest end time of any log.
-    latest: UnixMillis,
+    latest_log_end: UnixMillis,
     findings: Vec<Finding>,
     warnings: Vec<Warning>,
 }
 
 /// Checks every given log against all the others.
-pub(super) fn check(walks: &[Walk<'_>], scope: Scope) -> (Vec<Finding>, Vec<Warning>) {
+pub(super) fn check(walks: &[Walk<'_>], scope: LogCoverage) -> (Vec<Finding>, Vec<Warning>) {
     let mut checker = OmissionCheck {
         own_logs: walks.iter().map(|walk| (&walk.machine, own_log(walk))).collect(),
-        latest: walks.iter().map(|walk| walk.time).max().unwrap_or(UnixMillis(0)),
+        latest_log_end: walks.iter().map(|walk| walk.time).max().unwrap_or(UnixMillis(0)),
         findings: Vec::new(),
         warnings: Vec::new(),
     };
     checker.votes(walks);
     // With fewer logs, the attempt that led to a signature may be in none of them.
-    if scope == Scope::AllSigners {
+    if scope == LogCoverage::AllSigners {
         checker.releases(walks);
     }
     (checker.findings, checker.warnings)
@@ -86,8 +86,8 @@ pub(super) fn check(walks: &[Walk<'_>], scope: Scope) -> (Vec<Finding>, Vec<Warn
 fn own_log<'a>(walk: &'a Walk<'_>) -> OwnLog<'a> {
     let ends_at = (walk.report.entries > 0).then_some(walk.time);
     let mut own_log = OwnLog { walk, ends_at, votes: BTreeSet::new(), releases: BTreeSet::new() };
-    for seen in &walk.facts {
-        match &seen.fact {
+    for logged_fact in &walk.facts {
+        match &logged_fact.fact {
             Fact::Vote { voter, body } if *voter == walk.machine => drop(own_log.votes.insert(attempt_key(body))),
             Fact::Release { body, .. } => drop(own_log.releases.insert(attempt_key(body))),
             _ => {}
@@ -101,21 +101,24 @@ fn attempt_key(body: &VoteBody) -> AttemptKey {
 }
 
 fn signers(walk: &Walk<'_>, body: &VoteBody) -> Vec<Machine> {
-    body.signers.iter().map(|signer| walk.machine_of(body, signer)).collect()
+    body.signers.iter().map(|signer| walk.machine_at_vote(body, signer)).collect()
 }
 
 /// Every fact with its log and its place.
 fn facts<'a>(walks: &'a [Walk<'a>]) -> impl Iterator<Item = (&'a Walk<'a>, Evidence<'a>, &'a Fact)> {
     walks.iter().flat_map(|walk| {
-        let evidence =
-            |seen: &'a LoggedFact| Evidence { time: seen.time, node: &walk.report.node, entry_index: seen.entry_index };
-        walk.facts.iter().map(move |seen| (walk, evidence(seen), &seen.fact))
+        let evidence = |logged_fact: &'a LoggedFact| Evidence {
+            time: logged_fact.time,
+            node: &walk.report.node,
+            entry_index: logged_fact.entry_index,
+        };
+        walk.facts.iter().map(move |logged_fact| (walk, evidence(logged_fact), &logged_fact.fact))
     })
 }
 
 /// Stores `evidence` under `key`, unless earlier evidence is already stored.
-fn record_earliest<'a, K: Ord>(first: &mut BTreeMap<K, Evidence<'a>>, key: K, evidence: Evidence<'a>) {
-    let earliest = first.entry(key).or_insert_with(|| evidence.clone());
+fn record_earliest<'a, K: Ord>(earliest_evidence: &mut BTreeMap<K, Evidence<'a>>, key: K, evidence: Evidence<'a>) {
+    let earliest = earliest_evidence.entry(key).or_insert_with(|| evidence.clone());
     if evidence < *earliest {
         *earliest = evidence;
     }
@@ -124,7 +127,7 @@ fn record_earliest<'a, K: Ord>(first: &mut BTreeMap<K, Evidence<'a>>, key: K, ev
 impl<'a> OmissionCheck<'a> {
     /// Checks that each vote in a certificate is in its voter's own log. A node logs a vote before sending it (S-3.3).
     fn votes(&mut self, walks: &'a [Walk<'_>]) {
-        let mut first = BTreeMap::new();
+        let mut earliest_evidence = BTreeMap::new();
         for (walk, evidence, fact) in facts(walks) {
             let (body, voters) = match fact {
                 Fact::Release { body, .. } => (body, signers(walk, body)),
@@ -138,19 +141,19 @@ impl<'a> OmissionCheck<'a> {
             };
             for voter in voters {
                 if self.own_logs.get(&voter).is_some_and(|own_log| !own_log.votes.contains(&attempt_key(body))) {
-                    record_earliest(&mut first, (voter, attempt_key(body)), evidence.clone());
+                    record_earliest(&mut earliest_evidence, (voter, attempt_key(body)), evidence.clone());
                 }
             }
         }
-        for ((voter, key), evidence) in first {
-            self.classify(&voter, key, &evidence, Omitted::Vote);
+        for ((voter, key), evidence) in earliest_evidence {
+            self.classify(&voter, key, &evidence, OmittedEvent::Vote);
         }
     }
 
     /// Checks that each signature has an attempt for which all signers logged a release. A certificate alone does not
     /// imply releases: a signer may have crashed first, and the request continued with another attempt.
     fn releases(&mut self, walks: &'a [Walk<'_>]) {
-        let (mut signed, mut attempts) = (BTreeMap::new(), BTreeMap::<Request, Attempts>::new());
+        let (mut signed, mut attempts) = (BTreeMap::new(), BTreeMap::<RequestKey, Attempts>::new());
         for (walk, evidence, fact) in facts(walks) {
             match fact {
                 Fact::Completion { request, .. } => record_earliest(&mut signed, request.clone(), evidence),
@@ -163,21 +166,23 @@ impl<'a> OmissionCheck<'a> {
         }
         for (request, evidence) in signed {
             let request_attempts = attempts.remove(&request).unwrap_or_default();
-            let lacking = request_attempts.into_iter().map(|(attempt, signers)| {
+            let missing_by_attempt = request_attempts.into_iter().map(|(attempt, signers)| {
                 let key = (request.clone(), attempt);
-                let lacks = |own_log: &OwnLog| !own_log.releases.contains(&key);
+                let lacks_release = |own_log: &OwnLog| !own_log.releases.contains(&key);
                 let missing_signers: Vec<_> =
-                    signers.into_iter().filter(|s| self.own_logs.get(s).is_none_or(lacks)).collect();
+                    signers.into_iter().filter(|s| self.own_logs.get(s).is_none_or(lacks_release)).collect();
                 (missing_signers, key)
             });
             // If no attempt is complete, assume that the one with the fewest missing releases produced the signature.
-            let Some((missing_signers, key)) = lacking.min_by_key(|(missing_signers, _)| missing_signers.len()) else {
+            let Some((missing_signers, key)) =
+                missing_by_attempt.min_by_key(|(missing_signers, _)| missing_signers.len())
+            else {
                 continue;
             };
             for signer in &missing_signers {
                 // If the log also lacks the vote, that omission has already been reported.
                 if self.own_logs.get(signer).is_some_and(|own_log| own_log.votes.contains(&key)) {
-                    self.classify(signer, key.clone(), &evidence, Omitted::Release);
+                    self.classify(signer, key.clone(), &evidence, OmittedEvent::Release);
                 }
             }
         }
@@ -189,26 +194,28 @@ impl<'a> OmissionCheck<'a> {
         machine: &Machine,
         ((_, request), attempt): AttemptKey,
         evidence: &Evidence<'_>,
-        omitted: Omitted,
+        omitted: OmittedEvent,
     ) {
         let (node, own_log) = (&machine.node, self.own_logs.get(machine));
-        if own_log.is_some_and(|own_log| own_log.walk.restores.was_lost(evidence.time)) {
+        if own_log.is_some_and(|own_log| own_log.walk.restores.is_in_lost_period(evidence.time)) {
             let kind = WarningKind::LostInRestore { node: node.clone(), request, attempt };
             self.warnings.push(Warning { node: evidence.node.clone(), entry_index: evidence.entry_index, kind });
             return;
         }
         let ends_at = own_log.and_then(|own_log| own_log.ends_at);
         // A node logs its start before it votes, so a log without entries must have been emptied.
-        let continues = ends_at.is_none_or(|ends_at| ends_at > evidence.time.plus(CLOCK_SLACK_MS));
+        let log_continues = ends_at.is_none_or(|ends_at| ends_at > evidence.time.plus(CLOCK_SLACK_MS));
         let evidence_at = evidence.entry_ref();
         let problem = match omitted {
-            Omitted::Vote if continues => Problem::VoteRemoved { voter: node.clone(), request, attempt, evidence_at },
-            Omitted::Release if continues => {
+            OmittedEvent::Vote if log_continues => {
+                Problem::VoteRemoved { voter: node.clone(), request, attempt, evidence_at }
+            }
+            OmittedEvent::Release if log_continues => {
                 Problem::ReleaseRemoved { signer: node.clone(), request, attempt, evidence_at }
             }
             // No later export can exist for a former machine.
-            _ if own_log.is_some_and(|own_log| own_log.walk.report.former) => return,
-            _ if self.latest > evidence.time.plus(EXPORT_SLACK_MS) => {
+            _ if own_log.is_some_and(|own_log| own_log.walk.report.is_former_machine) => return,
+            _ if self.latest_log_end > evidence.time.plus(EXPORT_SLACK_MS) => {
                 Problem::EndsEarly { node: node.clone(), request, attempt, evidence_at }
             }
             _ => {

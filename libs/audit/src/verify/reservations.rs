@@ -4,7 +4,7 @@
 //! A bucket's budget is modelled as the range of units `[0, max)`, and a reservation takes subranges of it. The horizon
 //! is the limit's window plus a margin for clock skew and for the lifetime of a quorum certificate.
 
-use super::ledger::{EntryPosition, Request};
+use super::ledger::{EntryPosition, RequestKey};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use tally_domain::reservation::horizon_ms;
@@ -19,8 +19,8 @@ pub(super) struct BucketReservations(BTreeMap<BucketId, Vec<ReservedRange>>);
 pub(super) struct Overlap {
     pub(super) position: EntryPosition,
     pub(super) bucket: BucketId,
-    pub(super) request: Request,
-    pub(super) other: Request,
+    pub(super) request: RequestKey,
+    pub(super) other: RequestKey,
 }
 
 #[derive(Clone)]
@@ -29,7 +29,7 @@ struct ReservedRange {
     issued_at: UnixMillis,
     window_ms: u64,
     exclusion_key: Digest,
-    request: Rc<Request>,
+    request: Rc<RequestKey>,
     position: EntryPosition,
 }
 
@@ -54,41 +54,49 @@ impl BucketReservations {
 
     /// Returns all overlaps between different claimants within the time horizon.
     pub(super) fn overlaps(self) -> Vec<Overlap> {
-        self.0.into_iter().flat_map(|(bucket, reserved)| sweep(bucket, reserved)).collect()
+        self.0.into_iter().flat_map(|(bucket, reserved)| find_overlaps(bucket, reserved)).collect()
     }
 }
 
 /// Processes reservations in time order and tracks the latest one for each unit. That is sufficient: if any earlier
 /// reservation conflicts with a new one, so does the latest, because it is closest in time.
-fn sweep(bucket: BucketId, mut all: Vec<ReservedRange>) -> Vec<Overlap> {
-    all.sort_by(|a, b| (a.issued_at, &a.request, a.exclusion_key).cmp(&(b.issued_at, &b.request, b.exclusion_key)));
-    let mut last: BTreeMap<u128, ReservedRange> = BTreeMap::new();
-    let mut found = Vec::new();
-    for reserved in all {
-        for before in remove_range(&mut last, reserved.interval) {
-            let apart = reserved.issued_at.0.saturating_sub(before.issued_at.0);
+fn find_overlaps(bucket: BucketId, mut ranges: Vec<ReservedRange>) -> Vec<Overlap> {
+    ranges.sort_by(|a, b| (a.issued_at, &a.request, a.exclusion_key).cmp(&(b.issued_at, &b.request, b.exclusion_key)));
+    let mut latest_by_start: BTreeMap<u128, ReservedRange> = BTreeMap::new();
+    let mut overlaps = Vec::new();
+    for reserved in ranges {
+        for earlier in remove_range(&mut latest_by_start, reserved.interval) {
+            let gap_ms = reserved.issued_at.0.saturating_sub(earlier.issued_at.0);
             // A voter applies the window of the request that it votes for last, which may be the one issued first.
-            let horizon = horizon_ms(reserved.window_ms.min(before.window_ms));
-            if before.exclusion_key != reserved.exclusion_key && apart < horizon {
-                let (request, other) = ((*reserved.request).clone(), (*before.request).clone());
-                found.push(Overlap { position: reserved.position.clone(), bucket, request, other });
+            let horizon = horizon_ms(reserved.window_ms.min(earlier.window_ms));
+            if earlier.exclusion_key != reserved.exclusion_key && gap_ms < horizon {
+                let (request, other) = ((*reserved.request).clone(), (*earlier.request).clone());
+                overlaps.push(Overlap { position: reserved.position.clone(), bucket, request, other });
             }
         }
-        last.insert(reserved.interval.from(), reserved);
+        latest_by_start.insert(reserved.interval.from(), reserved);
     }
-    found
+    overlaps
 }
 
-/// Removes the range `hole` from the reservations that overlap it, and returns those reservations.
-fn remove_range(last: &mut BTreeMap<u128, ReservedRange>, hole: Interval) -> Vec<ReservedRange> {
-    let from = last.range(..hole.from()).next_back().filter(|(_, t)| t.interval.overlaps(hole)).map(|(from, _)| *from);
-    let starts: Vec<u128> = last.range(from.unwrap_or(hole.from())..hole.to()).map(|(from, _)| *from).collect();
-    let holders: Vec<ReservedRange> = starts.iter().filter_map(|from| last.remove(from)).collect();
-    for holder in &holders {
-        let remainders = [(holder.interval.from(), hole.from()), (hole.to(), holder.interval.to())];
+/// Removes the range `removed_range` from the reservations that overlap it, and returns those reservations.
+fn remove_range(latest_by_start: &mut BTreeMap<u128, ReservedRange>, removed_range: Interval) -> Vec<ReservedRange> {
+    let from = latest_by_start
+        .range(..removed_range.from())
+        .next_back()
+        .filter(|(_, t)| t.interval.overlaps(removed_range))
+        .map(|(from, _)| *from);
+    let starts: Vec<u128> = latest_by_start
+        .range(from.unwrap_or(removed_range.from())..removed_range.to())
+        .map(|(from, _)| *from)
+        .collect();
+    let overlapping: Vec<ReservedRange> = starts.iter().filter_map(|from| latest_by_start.remove(from)).collect();
+    for reservation in &overlapping {
+        let remainders =
+            [(reservation.interval.from(), removed_range.from()), (removed_range.to(), reservation.interval.to())];
         for rest in remainders.into_iter().filter_map(|(from, to)| Interval::new(from, to)) {
-            last.insert(rest.from(), ReservedRange { interval: rest, ..holder.clone() });
+            latest_by_start.insert(rest.from(), ReservedRange { interval: rest, ..reservation.clone() });
         }
     }
-    holders
+    overlapping
 }

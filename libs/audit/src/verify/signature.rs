@@ -22,33 +22,34 @@ pub(super) enum KeyKind {
 }
 
 /// Whether `public_key` at `path` is the HSM key that `record` describes. HSM keys have no child keys.
-pub(super) fn is_key(record: &HsmKeyRecord, path: &DerivationPath, public_key: &[u8]) -> bool {
+pub(super) fn matches_hsm_key(record: &HsmKeyRecord, path: &DerivationPath, public_key: &[u8]) -> bool {
     path.is_root() && record.public_key().is_some_and(|key| key.to_spki() == public_key)
 }
 
 /// The kind of key that made a request's signatures, if all verify and agree on it.
-pub(super) fn all_verify(signatures: &[LoggedSignature]) -> Option<KeyKind> {
-    let mut each = signatures.iter().map(|logged| verifies(&logged.public_key, &logged.to_sign, &logged.signature));
-    let first = each.next()?;
-    first.filter(|_| each.all(|kind| kind == first))
+pub(super) fn verify_all(signatures: &[LoggedSignature]) -> Option<KeyKind> {
+    let mut key_kinds =
+        signatures.iter().map(|logged| verify_one(&logged.public_key, &logged.to_sign, &logged.signature));
+    let first = key_kinds.next()?;
+    first.filter(|_| key_kinds.all(|kind| kind == first))
 }
 
 /// The digest that votes have for the signatures of one request.
 pub(super) fn digest_in_votes(kind: KeyKind, signatures: &[LoggedSignature]) -> Option<Digest> {
-    let each = signatures.iter().map(|logged| {
+    let digests = signatures.iter().map(|logged| {
         let digest = match kind {
             KeyKind::Threshold(scheme) => digest_to_sign(scheme, &logged.to_sign),
             KeyKind::Hsm => digest_for_hsm_key(&logged.public_key, &logged.to_sign),
         };
         Some((&logged.path, digest?))
     });
-    Some(voted_digest(&each.collect::<Option<Vec<_>>>()?))
+    Some(voted_digest(&digests.collect::<Option<Vec<_>>>()?))
 }
 
 /// Verifies a signature as ECDSA over the 32-byte digest with low s, RSA-PSS over the digest, Ed25519 over the message,
 /// or BIP-340 over the digest. For BIP-340, the Merkle root of the output's scripts may follow the digest. The public
 /// key's length selects the scheme, except between Ed25519 and BIP-340. No signature is valid under both.
-fn verifies(public_key: &[u8], to_sign: &[u8], signature: &[u8]) -> Option<KeyKind> {
+fn verify_one(public_key: &[u8], to_sign: &[u8], signature: &[u8]) -> Option<KeyKind> {
     match public_key.len() {
         33 => ecdsa_verifies(public_key, to_sign, signature).map(|()| KeyKind::Threshold(Scheme::EcdsaSecp256k1)),
         32 => {
@@ -66,14 +67,14 @@ fn verifies(public_key: &[u8], to_sign: &[u8], signature: &[u8]) -> Option<KeyKi
 }
 
 fn bip340_verifies(public_key: &[u8], to_sign: &[u8], signature: &[u8]) -> Option<()> {
-    let (digest, _) = output_parts(to_sign)?;
+    let (digest, _) = split_taproot_message(to_sign)?;
     let key = k256::schnorr::VerifyingKey::from_slice(public_key).ok()?;
     let signature = k256::schnorr::Signature::try_from(signature).ok()?;
     key.verify_raw(&digest, &signature).ok()
 }
 
 /// The digest that a Taproot key signed, and the Merkle root of the output's scripts.
-fn output_parts(to_sign: &[u8]) -> Option<([u8; 32], Option<Digest>)> {
+fn split_taproot_message(to_sign: &[u8]) -> Option<([u8; 32], Option<Digest>)> {
     let (digest, root) = to_sign.split_first_chunk::<32>()?;
     let root = if root.is_empty() { None } else { Some(Digest::from_slice(root)?) };
     Some((*digest, root))
@@ -107,16 +108,18 @@ fn digest_for_hsm_key(public_key: &[u8], to_sign: &[u8]) -> Option<Digest> {
 
 /// Whether `public_key` is the child of the certified key at `path`. Uses BIP-32 public derivation, or its analogue for
 /// Ed25519. For Taproot, compares with the output key of that child and the scripts that `to_sign` names.
-pub(super) fn is_child(record: &KeyRecord, path: &DerivationPath, public_key: &[u8], to_sign: &[u8]) -> bool {
+pub(super) fn is_child_key(record: &KeyRecord, path: &DerivationPath, public_key: &[u8], to_sign: &[u8]) -> bool {
     let key = match record.scheme {
         Scheme::Ed25519 => ed25519_child(record, path).map(Vec::from),
-        Scheme::EcdsaSecp256k1 => child(record, path).map(Vec::from),
-        Scheme::Taproot => output_parts(to_sign).and_then(|(_, root)| output_key(&child(record, path)?, root)),
+        Scheme::EcdsaSecp256k1 => secp256k1_child(record, path).map(Vec::from),
+        Scheme::Taproot => {
+            split_taproot_message(to_sign).and_then(|(_, root)| output_key(&secp256k1_child(record, path)?, root))
+        }
     };
     key.is_some_and(|key| key == public_key)
 }
 
-fn child(record: &KeyRecord, path: &DerivationPath) -> Option<[u8; 33]> {
+fn secp256k1_child(record: &KeyRecord, path: &DerivationPath) -> Option<[u8; 33]> {
     let root = k256::ecdsa::VerifyingKey::from_sec1_bytes(&record.public_key).ok()?;
     let attrs = ExtendedKeyAttrs {
         depth: 0,
@@ -172,19 +175,19 @@ mod tests {
     const HALF_OF_P256: &str = "7fffffff800000007fffffffffffffffde737d56d38bcf4279dce5617e3192a8";
 
     /// Wycheproof accepts both high and low s. Only low s is accepted here, so that a request has a single signature.
-    fn ecdsa_verdicts(name: TestName, half: &str, public_key: impl Fn(&[u8]) -> Vec<u8>, expected: KeyKind) {
-        let mut seen = [0, 0];
+    fn ecdsa_verdicts(name: TestName, half_order: &str, public_key: impl Fn(&[u8]) -> Vec<u8>, expected: KeyKind) {
+        let mut case_counts = [0, 0];
         for group in ecdsa::TestSet::load(name).unwrap().test_groups {
             let key = public_key(&group.key.key);
             for test in group.tests {
-                let low = test.sig.get(32..).is_some_and(|s| hex::encode(s).as_str() <= half);
+                let low = test.sig.get(32..).is_some_and(|s| hex::encode(s).as_str() <= half_order);
                 let valid = test.result == TestResult::Valid && low;
-                let found = verifies(&key, &Sha256::digest(&*test.msg), &test.sig);
+                let found = verify_one(&key, &Sha256::digest(&*test.msg), &test.sig);
                 assert_eq!(found, valid.then_some(expected), "{}", test.tc_id);
-                seen[usize::from(valid)] += 1;
+                case_counts[usize::from(valid)] += 1;
             }
         }
-        assert!(seen.iter().all(|n| *n > 10), "{seen:?}");
+        assert!(case_counts.iter().all(|n| *n > 10), "{case_counts:?}");
     }
 
     #[test]
@@ -199,30 +202,30 @@ mod tests {
 
     #[test]
     fn hsm_ecdsa_verification_matches_wycheproof() {
-        for (scheme, name, half) in [
+        for (scheme, name, half_order) in [
             (HsmScheme::EcdsaP256, TestName::EcdsaSecp256r1Sha256P1363, HALF_OF_P256),
             (HsmScheme::EcdsaSecp256k1, TestName::EcdsaSecp256k1Sha256P1363, HALF_OF_SECP256K1),
         ] {
             let spki = |point: &[u8]| PublicKey::from_key(scheme, point).unwrap().to_spki();
-            ecdsa_verdicts(name, half, spki, KeyKind::Hsm);
+            ecdsa_verdicts(name, half_order, spki, KeyKind::Hsm);
         }
     }
 
     #[test]
     fn ed25519_verification_matches_wycheproof() {
-        let mut seen = [0, 0];
+        let mut case_counts = [0, 0];
         for group in eddsa::TestSet::load(eddsa::TestName::Ed25519).unwrap().test_groups {
             let spki = PublicKey::from_key(HsmScheme::Ed25519, &group.key.pk).unwrap().to_spki();
             for test in group.tests {
                 let valid = test.result == TestResult::Valid;
                 for (key, kind) in [(&group.key.pk[..], KeyKind::Threshold(Scheme::Ed25519)), (&spki[..], KeyKind::Hsm)]
                 {
-                    assert_eq!(verifies(key, &test.msg, &test.sig), valid.then_some(kind), "{}", test.tc_id);
+                    assert_eq!(verify_one(key, &test.msg, &test.sig), valid.then_some(kind), "{}", test.tc_id);
                 }
-                seen[usize::from(valid)] += 1;
+                case_counts[usize::from(valid)] += 1;
             }
         }
-        assert!(seen.iter().all(|n| *n > 10), "{seen:?}");
+        assert!(case_counts.iter().all(|n| *n > 10), "{case_counts:?}");
     }
 
     #[test]
@@ -233,7 +236,7 @@ mod tests {
             let key = PublicKey::from_key(HsmScheme::Rsa3072, modulus).unwrap().to_spki();
             for test in group.tests {
                 let valid = test.result == TestResult::Valid;
-                let found = verifies(&key, &Sha256::digest(&*test.msg), &test.sig);
+                let found = verify_one(&key, &Sha256::digest(&*test.msg), &test.sig);
                 assert_eq!(found, valid.then_some(KeyKind::Hsm), "{}", test.tc_id);
             }
         }

@@ -53,6 +53,6 @@ impl<'a> TrustedInputs<'a> {
 /// Without a bundle, the nodes are trusted to have verified approvers' signatures. The signed content is still checked.
 impl<'a> From<&'a Roster> for TrustedInputs<'a> {
     fn from(roster: &'a Roster) -> Self {
-        Self { roster, rules: &[], bundles: &bundles::NONE }
+        Self { roster, rules: &[], bundles: &bundles::NO_BUNDLES }
     }
 }

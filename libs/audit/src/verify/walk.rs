@@ -22,7 +22,7 @@ pub(super) use retirements::signed_after_retirement;
 
 use super::bundles::Bundles;
 use super::finding::{Finding, Problem};
-use super::ledger::{Completion, Fact, Request};
+use super::ledger::{Completion, Fact, RequestKey};
 use super::machines::Machine;
 use super::warning::{Warning, WarningKind};
 use super::{BundleRules, FINDINGS_MAX, PermitLine, RefusalLine, Report, TrustedInputs};
@@ -72,18 +72,18 @@ pub(super) struct Walk<'a> {
     intents: BTreeMap<Digest, Result<Intent, Problem>>,
     contents: contents::Contents<'a>,
     /// Request, intent and bundle of every permit.
-    permits: BTreeSet<(Request, Digest, Digest)>,
-    votes: BTreeMap<(Request, Attempt), Rc<VoteBody>>,
+    permits: BTreeSet<(RequestKey, Digest, Digest)>,
+    votes: BTreeMap<(RequestKey, Attempt), Rc<VoteBody>>,
     /// The certified digest of each request that this node performs alone as a home node, under a limit.
-    certified_home_tasks: BTreeMap<Request, Digest>,
+    certified_home_tasks: BTreeMap<RequestKey, Digest>,
     /// The number of signatures of each completed request.
-    signatures: BTreeMap<Request, u64>,
+    signatures: BTreeMap<RequestKey, u64>,
     keys: BTreeSet<KeyName>,
     /// The active record of each threshold key.
     records: BTreeMap<KeyName, Rc<KeyRecord>>,
     /// The state of each retired key, and the request that led to it.
     retirements: BTreeMap<KeyName, (RetirementState, RequestId)>,
-    keks: keks::Keks,
+    keks: keks::KekHistory,
 }
 
 /// A fact, with the position and time of its entry.
@@ -100,7 +100,7 @@ impl<'a> Walk<'a> {
         entries.iter().for_each(|entry| frontier.append(leaf_hash(entry)));
         let report = Report {
             node: node.clone(),
-            former: false,
+            is_former_machine: false,
             entries: frontier.size(),
             root: frontier.root(),
             intents: 0,
@@ -115,7 +115,7 @@ impl<'a> Walk<'a> {
             tokens: 0,
             warnings: Vec::new(),
         };
-        let roster = rosters::first(trusted, entries);
+        let roster = rosters::initial_roster(trusted, entries);
         let machine = Machine::in_roster(roster, node);
         let mut walk = Self {
             roster,
@@ -143,13 +143,13 @@ impl<'a> Walk<'a> {
             keys: BTreeSet::new(),
             records: BTreeMap::new(),
             retirements: BTreeMap::new(),
-            keks: keks::Keks::default(),
+            keks: keks::KekHistory::default(),
         };
-        walk.checkpoint(node, note);
+        walk.check_checkpoint(node, note);
         for entry in entries {
             match Event::from_entry(entry) {
-                Ok(event) => walk.event(event, entry),
-                Err(bad) => walk.add_finding(bad),
+                Ok(event) => walk.check_event(event, entry),
+                Err(error) => walk.add_finding(error),
             }
             walk.entry_index += 1;
         }
@@ -158,11 +158,11 @@ impl<'a> Walk<'a> {
         walk
     }
 
-    fn checkpoint(&mut self, node: &NodeName, note: &str) {
-        let Some(in_roster) = self.roster.node(node) else { return self.add_log_finding(Problem::UnknownNode) };
+    fn check_checkpoint(&mut self, node: &NodeName, note: &str) {
+        let Some(roster_node) = self.roster.node(node) else { return self.add_log_finding(Problem::UnknownNode) };
         let origin = checkpoint::origin(&self.roster.cluster, node);
-        match Checkpoint::verify(note, &origin, &origin, &in_roster.identity) {
-            Err(bad) => self.add_log_finding(Problem::Checkpoint(bad)),
+        match Checkpoint::verify(note, &origin, &origin, &roster_node.identity) {
+            Err(error) => self.add_log_finding(Problem::Checkpoint(error)),
             Ok(c) if c.size != self.report.entries => {
                 self.add_log_finding(Problem::Size { checkpoint: c.size, entries: self.report.entries });
             }
@@ -174,14 +174,14 @@ impl<'a> Walk<'a> {
     }
 
     fn add_finding(&mut self, problem: impl Into<Problem>) {
-        self.push(Some(self.entry_index), problem.into());
+        self.push_finding(Some(self.entry_index), problem.into());
     }
 
     fn add_log_finding(&mut self, problem: Problem) {
-        self.push(None, problem);
+        self.push_finding(None, problem);
     }
 
-    fn push(&mut self, entry_index: Option<u64>, problem: Problem) {
+    fn push_finding(&mut self, entry_index: Option<u64>, problem: Problem) {
         if self.findings.len() < FINDINGS_MAX {
             self.findings.push(Finding { node: self.report.node.clone(), entry_index, problem });
         }
@@ -195,65 +195,65 @@ impl<'a> Walk<'a> {
         self.facts.push(LoggedFact { entry_index: self.entry_index, time: self.time, fact });
     }
 
-    fn event(&mut self, event: Event, entry: &'a [u8]) {
+    fn check_event(&mut self, event: Event, entry: &'a [u8]) {
         if event.node != self.report.node {
             return self.add_finding(Problem::OtherNode { claimed: event.node });
         }
         if let EventBody::Boot { boot_cert, .. } = &event.body {
-            self.boot(boot_cert, &event);
+            self.check_boot(boot_cert, &event);
         } else if self.incarnation != Some(event.incarnation) {
             self.add_finding(Problem::NotBooted { claimed: event.incarnation });
         } else if event.time.plus(TIMESTAMP_REORDER_MS) < self.time {
             self.warn(WarningKind::ClockWentBack { ms: self.time.0 - event.time.0 });
         }
         self.time = event.time;
-        let checked = match event.body {
+        let result = match event.body {
             EventBody::SessionFailed { .. } | EventBody::StateSynced { .. } => Ok(()),
-            EventBody::Boot { bundle, .. } => self.booted_under(bundle),
-            EventBody::IntentReceived { envelope, digest, .. } => self.intent(&envelope, digest),
+            EventBody::Boot { bundle, .. } => self.check_boot_bundle(bundle),
+            EventBody::IntentReceived { envelope, digest, .. } => self.record_intent(&envelope, digest),
             EventBody::Content { id, .. } => {
                 self.contents.add(id, entry);
                 Ok(())
             }
             EventBody::Decided { tenant, request_id, intent_digest, verdict, bundle, summary, .. } => {
-                self.decided((tenant, request_id), intent_digest, verdict, bundle, summary)
+                self.check_decision((tenant, request_id), intent_digest, verdict, bundle, summary)
             }
-            EventBody::Voted { vote } => self.voted(&vote),
+            EventBody::Voted { vote } => self.check_vote(&vote),
             EventBody::Released { tenant, request_id, attempt, certificate, partial_digest } => {
-                self.released((tenant, request_id), attempt, &certificate, partial_digest)
+                self.check_release((tenant, request_id), attempt, &certificate, partial_digest)
             }
-            EventBody::Certified { certificate } => self.certified(&certificate),
-            EventBody::Abandoned { message } => self.abandoned(&message),
+            EventBody::Certified { certificate } => self.check_home_certificate(&certificate),
+            EventBody::Abandoned { message } => self.check_abandonment(&message),
             EventBody::Completed { tenant, request_id, intent_digest, key, signatures } => {
-                self.completed((tenant, request_id), intent_digest, Completion { key, signatures })
+                self.check_completion((tenant, request_id), intent_digest, Completion { key, signatures })
             }
-            EventBody::KeyPending { record } => self.key_pending(&record),
-            EventBody::KeyActive { certificate } => self.key_active(&certificate),
-            EventBody::HsmKeyPending { record } => self.hsm_key_pending(&record),
-            EventBody::HsmKeyActive { certificate } => self.hsm_key_active(&certificate),
-            EventBody::KekCreated(created) => self.kek_created(created),
-            EventBody::KekChanged(changed) => self.kek_changed(changed),
-            EventBody::HsmKeyRestored(restored) => self.hsm_key_restored(restored),
-            EventBody::Wrapped(wrapped) => self.wrapped(wrapped),
-            EventBody::DomainChanged(changed) => self.domain_changed(changed),
-            EventBody::TokensUsed(used) => self.tokens_used(used),
-            EventBody::Frozen { message } => self.frozen(&message),
-            EventBody::UnfreezeVoted { message } => self.unfreeze_voted(&message),
-            EventBody::Unfrozen { certificate } => self.unfrozen(&certificate),
-            EventBody::EpochVoted { vote } => self.epoch_voted(&vote),
-            EventBody::EpochActive { certificate } => self.epoch_active(&certificate),
-            EventBody::EpochErased { record } => self.epoch_erased(&record),
-            EventBody::RetirementVoted { vote } => self.retirement_voted(&vote),
-            EventBody::RetirementCertified { certificate } => self.retirement_certified(&certificate),
-            EventBody::KeyErased { key } => self.key_erased(key),
+            EventBody::KeyPending { record } => self.check_pending_key(&record),
+            EventBody::KeyActive { certificate } => self.check_key_certificate(&certificate),
+            EventBody::HsmKeyPending { record } => self.check_pending_hsm_key(&record),
+            EventBody::HsmKeyActive { certificate } => self.check_hsm_key_certificate(&certificate),
+            EventBody::KekCreated(created) => self.check_kek_creation(created),
+            EventBody::KekChanged(changed) => self.check_kek_change(changed),
+            EventBody::HsmKeyRestored(restored) => self.check_hsm_key_restore(restored),
+            EventBody::Wrapped(wrapped) => self.check_wrap_operation(wrapped),
+            EventBody::DomainChanged(changed) => self.check_domain_change(changed),
+            EventBody::TokensUsed(used) => self.check_token_operation(used),
+            EventBody::Frozen { message } => self.check_freeze(&message),
+            EventBody::UnfreezeVoted { message } => self.check_unfreeze_vote(&message),
+            EventBody::Unfrozen { certificate } => self.check_unfreeze(&certificate),
+            EventBody::EpochVoted { vote } => self.check_epoch_vote(&vote),
+            EventBody::EpochActive { certificate } => self.check_epoch_activation(&certificate),
+            EventBody::EpochErased { record } => self.check_epoch_erasure(&record),
+            EventBody::RetirementVoted { vote } => self.check_retirement_vote(&vote),
+            EventBody::RetirementCertified { certificate } => self.check_retirement_certificate(&certificate),
+            EventBody::KeyErased { key } => self.check_key_erasure(key),
             // Checking that the file decrypts needs the recovery key, so it is left to recovery drills.
             EventBody::BackedUp { .. } => Ok(()),
-            EventBody::ApprovalPending(pending) => self.approval_pending(&pending),
-            EventBody::ApproverDecided { approval } => self.approval(&approval),
-            EventBody::Cancelled { cancellation } => self.cancelled(&cancellation),
-            EventBody::OutcomeReported { outcome } => self.reported(&outcome),
-            EventBody::Bundle(event) => self.bundle(&event),
-            EventBody::RestoreAccepted { message } => self.restore_accepted(&message),
+            EventBody::ApprovalPending(pending) => self.check_approval_pending(&pending),
+            EventBody::ApproverDecided { approval } => self.check_approval(&approval),
+            EventBody::Cancelled { cancellation } => self.check_cancellation(&cancellation),
+            EventBody::OutcomeReported { outcome } => self.check_outcome(&outcome),
+            EventBody::Bundle(event) => self.check_bundle_event(&event),
+            EventBody::RestoreAccepted { message } => self.check_restore_acceptance(&message),
             EventBody::Banned { key, peer, .. } => {
                 self.warn(WarningKind::Banned { peer, key });
                 Ok(())
@@ -263,19 +263,19 @@ impl<'a> Walk<'a> {
                 Ok(())
             }
         };
-        if let Err(problem) = checked {
+        if let Err(problem) = result {
             self.add_finding(problem);
         }
     }
 
-    fn boot(&mut self, boot_cert: &Envelope, event: &Event) {
+    fn check_boot(&mut self, boot_cert: &Envelope, event: &Event) {
         let now = event.incarnation;
         match BootCert::verify(boot_cert, self.roster) {
-            Err(bad) => self.add_finding(Problem::BootCert(bad)),
+            Err(error) => self.add_finding(Problem::BootCert(error)),
             Ok(cert) if cert.node != self.report.node || cert.incarnation != now => {
                 self.add_finding(Problem::OtherBoot)
             }
-            Ok(cert) => self.started(&cert, event),
+            Ok(cert) => self.record_start(&cert, event),
         }
         if let Some(before) = self.incarnation.filter(|before| *before >= now) {
             self.add_finding(Problem::BootNotNewer { before, now });
@@ -284,7 +284,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Anyone can send an intent, so an invalid one is reported only if the node permits it.
-    fn intent(&mut self, envelope: &Envelope, digest: Digest) -> Result<(), Problem> {
+    fn record_intent(&mut self, envelope: &Envelope, digest: Digest) -> Result<(), Problem> {
         self.report.intents += 1;
         if content_digest(envelope) != digest {
             return Err(Problem::IntentDigest);
@@ -308,9 +308,9 @@ impl<'a> Walk<'a> {
         if intent.tenant == roster_client.tenant { Ok(intent) } else { Err(Problem::OtherTenant { client }) }
     }
 
-    fn decided(
+    fn check_decision(
         &mut self,
-        (tenant, request_id): Request,
+        (tenant, request_id): RequestKey,
         intent_digest: Digest,
         verdict: Verdict,
         bundle: Digest,
@@ -332,7 +332,7 @@ impl<'a> Walk<'a> {
                     return Err(Problem::IntentMismatch { request: request_id, field: "request_id" });
                 }
                 let attestations = self.attestations(intent, &rule, bundle);
-                self.approvals.permitted((tenant.clone(), request_id), &rule, bundle);
+                self.approvals.record_permit((tenant.clone(), request_id), &rule, bundle);
                 self.permits.insert(((tenant.clone(), request_id), intent_digest, bundle));
                 let descriptions = attestations.clone().unwrap_or_default();
                 self.report.permits.push(PermitLine {
@@ -348,7 +348,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn voted(&mut self, vote: &SignedMessage) -> Result<(), Problem> {
+    fn check_vote(&mut self, vote: &SignedMessage) -> Result<(), Problem> {
         let (cert, bytes) = vote.open(VOTE_TYPE, self.roster).map_err(Problem::Vote)?;
         let body = Rc::new(VoteBody::from_bytes(bytes).map_err(Problem::Vote)?);
         if cert.node != self.report.node || Some(cert.incarnation) != self.incarnation {
@@ -366,15 +366,15 @@ impl<'a> Walk<'a> {
         self.check_intent_not_frozen(body.intent_digest)
     }
 
-    fn released(
+    fn check_release(
         &mut self,
-        request: Request,
+        request: RequestKey,
         attempt: Attempt,
         certificate: &QuorumCertificate,
         partial: Digest,
     ) -> Result<(), Problem> {
         self.report.releases += 1;
-        let roster = self.roster_of_votes(certificate);
+        let roster = self.roster_for_certificate(certificate);
         let body = Rc::new(certificate.open(roster)?);
         let request_id = request.1;
         if (&body.tenant, body.request_id, body.attempt) != (&request.0, request_id, attempt) {
@@ -387,7 +387,7 @@ impl<'a> Walk<'a> {
             self.add_fact(Fact::Vote { voter: Machine::in_roster(roster, &voter), body: Rc::clone(&body) });
         }
         self.add_fact(Fact::Certificate { body: Rc::clone(&body) });
-        self.add_fact(Fact::Release { by: self.machine.clone(), body: Rc::clone(&body), partial });
+        self.add_fact(Fact::Release { signer: self.machine.clone(), body: Rc::clone(&body), partial });
         self.check_not_cancelled(&request)?;
         match self.votes.get(&(request, attempt)) {
             Some(own_vote) if **own_vote == *body => self.check_intent_not_frozen(body.intent_digest),
@@ -395,11 +395,11 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn abandoned(&mut self, message: &SignedMessage) -> Result<(), Problem> {
-        let (by, abandonment) = Abandonment::verify(message, self.roster).map_err(Problem::Abandonment)?;
-        let by = Machine::in_roster(self.roster, &by);
+    fn check_abandonment(&mut self, message: &SignedMessage) -> Result<(), Problem> {
+        let (signer, abandonment) = Abandonment::verify(message, self.roster).map_err(Problem::Abandonment)?;
+        let signer = Machine::in_roster(self.roster, &signer);
         self.add_fact(Fact::Abandonment {
-            by,
+            signer,
             request: (abandonment.tenant, abandonment.request_id),
             attempt: abandonment.attempt,
         });
@@ -407,7 +407,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Whether the node has permitted this intent under any bundle.
-    fn has_permitted(&self, request: &Request, intent: Digest) -> bool {
+    fn has_permitted(&self, request: &RequestKey, intent: Digest) -> bool {
         let permit = |bundle| (request.clone(), intent, Digest([bundle; 32]));
         self.permits.range(permit(0)..=permit(0xff)).next().is_some()
     }

@@ -27,14 +27,14 @@ impl fmt::Display for Warning {
 pub enum WarningKind {
     /// A former machine's log is missing, or was exported before its end.
     #[error(
-        "{node}'s former machine had {seen} audit log entries, but only {supplied} were supplied; verification has not \
-         checked what it did on its own after those entries"
+        "{node}'s former machine had {entries_seen} audit log entries, but only {supplied} were supplied; \
+         verification has not checked what it did on its own after those entries"
     )]
     FormerLogShort {
         /// The former machine's name.
         node: NodeName,
         /// Number of log entries that it had presented.
-        seen: u64,
+        entries_seen: u64,
         /// Number of its entries supplied for verification.
         supplied: u64,
     },
@@ -96,16 +96,16 @@ pub enum WarningKind {
     },
     /// The node was restored from an older copy, and another node's operator has accepted it.
     #[error(
-        "the node was restored from an older copy: its log resumes at entry {to}; {by} had seen {seen} entries, and \
-         its operator has accepted the restore"
+        "the node was restored from an older copy: its log resumes at entry {resumes_at}; {accepted_by} had seen \
+         {entries_seen} entries, and its operator has accepted the restore"
     )]
     Restored {
         /// Index of the first entry after the restore.
-        to: u64,
+        resumes_at: u64,
         /// The node whose operator accepted the restore.
-        by: NodeName,
+        accepted_by: NodeName,
         /// Number of entries that the accepting node had seen.
-        seen: u64,
+        entries_seen: u64,
     },
     /// The node did something that its log no longer has.
     #[error(

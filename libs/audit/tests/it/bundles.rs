@@ -130,7 +130,7 @@ fn s_2_3_an_activation_needs_a_quorum_signatures_and_the_bundle_before_it() {
     let broken = problems(&w, 0, vec![activated(&w, &[0, 1, 2], 2, 3)]);
     assert_eq!(broken, [BundleProblem::BrokenChain { bundle: name(3), active: name(1).digest }]);
     let back = vec![activated(&w, &[0, 1, 2], 1, 3), activated(&w, &[0, 1, 2], 3, 2)];
-    assert_eq!(problems(&w, 0, back), [BundleProblem::Rollback { bundle: name(2), before: 3 }]);
+    assert_eq!(problems(&w, 0, back), [BundleProblem::Rollback { bundle: name(2), previous_version: 3 }]);
 }
 
 #[test]
@@ -152,14 +152,14 @@ fn s_2_4_a_start_under_another_bundle_is_found() {
     };
     assert_eq!(check(again(2)), Ok(()));
     let (before, now) = (name(2).digest, name(1).digest);
-    assert_eq!(check(again(1)), Err(Problem::Bundle(BundleProblem::ChangedAtStart { before, now })));
+    assert_eq!(check(again(1)), Err(Problem::Bundle(BundleProblem::ChangedAtStart { at_stop: before, at_start: now })));
 }
 
 #[test]
 fn bundle_votes_are_cast_once_by_the_node_itself_and_never_for_a_vetoed_bundle() {
     let w = World::new();
     let foreign = problems(&w, 0, vec![voted(&w, 1, 1, 2)]);
-    assert_eq!(foreign, [BundleProblem::ForeignVote { by: node_name(1) }]);
+    assert_eq!(foreign, [BundleProblem::ForeignVote { voter: node_name(1) }]);
     let vetoed = vec![EventBody::Bundle(BundleEvent::Vetoed { message: veto(&w, 1, 3) }), voted(&w, 0, 1, 3)];
     assert_eq!(problems(&w, 0, vetoed), [BundleProblem::VotedVetoed { bundle: name(3) }]);
     let own = vec![EventBody::Bundle(BundleEvent::Vetoed { message: veto(&w, 0, 3) })];

@@ -24,10 +24,10 @@ fn build_all_kinds() -> Vec<Event> {
         key: key_name(HOT),
         epoch: Epoch(1),
         peer: node_name(1),
-        check: "check of OT failed".into(),
+        failed_check: "check of OT failed".into(),
     };
     log.push(banned);
-    let accepted = Acceptance { node: node_name(0), entries_seen: 9, starts: Vec::new(), at: UnixMillis(7) };
+    let accepted = Acceptance { node: node_name(0), entries_seen: 9, starts: Vec::new(), accepted_at: UnixMillis(7) };
     log.push(EventBody::RestoreAccepted { message: accepted.sign(&w.boots[1].0, &w.boots[1].1) });
     log.push(EventBody::BanLifted { key: key_name(HOT), peer: node_name(1) });
     let jwt = w.hsm_record("jwt", 0, 7);

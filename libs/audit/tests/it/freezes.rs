@@ -187,10 +187,10 @@ fn own_freeze_messages_need_a_matching_intent_and_its_permit() {
 
     let lift = w.unfreeze_intent(21, &hot, &[freeze_name(0, 20)]);
     assert_eq!(problems(&w, 0, only(w.unfreeze_voted(0, &lift))), unpermitted);
-    let other = [Problem::from(FreezeProblem::ForeignVote { by: node_name(1) })];
+    let other = [Problem::from(FreezeProblem::ForeignVote { signer: node_name(1) })];
     assert_eq!(problems(&w, 0, only(w.unfreeze_voted(1, &lift))), other);
     let unlogged = FreezeProblem::MessageRemoved {
-        by: node_name(0),
+        signer: node_name(0),
         evidence_at: EntryRef { node: node_name(0), entry_index: 1 },
     };
     assert_eq!(problems(&w, 0, only(w.unfrozen(&lift, &[0, 1]))), [Problem::from(unlogged)]);
@@ -215,7 +215,8 @@ fn freeze_not_logged_by_its_node_is_detected_once_that_log_continues() {
     let peer_log = [quiet(1), vec![w.frozen(0, 20, &Scope::All)]].concat();
     let evidence_at = EntryRef { node: node_name(1), entry_index: 2 };
     let moment = 5_000;
-    let removed = Problem::from(FreezeProblem::MessageRemoved { by: node_name(0), evidence_at: evidence_at.clone() });
+    let removed =
+        Problem::from(FreezeProblem::MessageRemoved { signer: node_name(0), evidence_at: evidence_at.clone() });
     let logs = |ends: u64| [until(&w, 0, quiet(0), ends), until(&w, 1, peer_log.clone(), moment)];
     assert_eq!(partial(&w, &logs(moment + CLOCK_SLACK_MS + 1)), (vec![removed], vec![]));
     // Its export may have ended a moment before.
@@ -224,7 +225,7 @@ fn freeze_not_logged_by_its_node_is_detected_once_that_log_continues() {
     // It is a fault if other logs continue much longer.
     let third = until(&w, 2, quiet(2), moment + EXPORT_SLACK_MS + 1);
     let [own, other] = logs(moment);
-    let ends = Problem::from(FreezeProblem::EndsEarly { by: node_name(0), evidence_at });
+    let ends = Problem::from(FreezeProblem::EndsEarly { signer: node_name(0), evidence_at });
     assert_eq!(partial(&w, &[own, other, third]), (vec![ends], vec![]));
 
     let logged = [quiet(0), freezes(&w, 0, 20, &Scope::All)].concat();
@@ -246,7 +247,7 @@ fn unfreeze_vote_not_logged_by_its_node_is_detected() {
     let log = until(&w, 1, lifted.concat(), 5_000);
     let silent = until(&w, 2, vec![w.boot(2), w.key_active(HOT)], 20_000);
     let evidence_at = EntryRef { node: node_name(1), entry_index: 7 };
-    let removed = Problem::from(FreezeProblem::MessageRemoved { by: node_name(2), evidence_at });
+    let removed = Problem::from(FreezeProblem::MessageRemoved { signer: node_name(2), evidence_at });
     assert_eq!(partial(&w, &[log.clone(), silent]), (vec![removed], vec![]));
     let voted = [vec![w.boot(2)], unfreeze_vote_events(&w, 2, &lift)].concat();
     assert_eq!(partial(&w, &[log, until(&w, 2, voted, 20_000)]), (vec![], vec![]));

@@ -186,7 +186,7 @@ fn restore_sets_initial_kek_versions_and_cannot_change_existing_ones() {
     let restored = |key, state| {
         let (id, check_value) = kek_key(key);
         let versions = vec![KekVersion { number: FIRST, id, check_value, state, created_at: UnixMillis(1) }];
-        EventBody::HsmKeyRestored(HsmKeyRestored { key: kek.clone(), file: blob(), versions })
+        EventBody::HsmKeyRestored(HsmKeyRestored { key: kek.clone(), file_digest: blob(), versions })
     };
     let used = |restored| {
         let begin = vec![w.hsm_active(&w.kek_record(0), &[0, 1]), restored];

@@ -204,7 +204,7 @@ fn consistency_proof_can_be_built_from_the_old_frontier_and_later_leaves() {
             proof.collect::<Vec<_>>(),
             consistency_proof(&leaves[..usize::try_from(new).unwrap()], old).unwrap()
         );
-        let before = of(new).before(old);
+        let before = of(new).prefix_up_to(old);
         assert!(before == of(before.size()) && before.size() <= old && (old < new || before.size() == new));
     }
 }

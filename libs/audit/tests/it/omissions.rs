@@ -99,7 +99,7 @@ fn acceptance(w: &World, of: usize) -> EventBody {
         node: node_name(of),
         entries_seen: 11,
         starts: vec![Start::from_boot_cert(&cert)],
-        at: UnixMillis(310_000),
+        accepted_at: UnixMillis(310_000),
     };
     EventBody::RestoreAccepted { message: accepted.sign(&w.boots[0].0, &w.boots[0].1) }
 }
@@ -117,7 +117,7 @@ fn entries_lost_in_an_accepted_restore_are_reported_as_forgotten_not_removed() {
     let reports = verify_together(&w.roster, &logs_with(&w, 1, restored.clone())).unwrap();
     let forgotten = WarningKind::LostInRestore { node: node_name(1), request: request(2), attempt: Attempt(1) };
     assert_eq!(reports[0].warnings, [Warning { node: node_name(0), entry_index: 10, kind: forgotten }]);
-    let warning = WarningKind::Restored { to: last as u64 - 2, by: node_name(0), seen: 11 };
+    let warning = WarningKind::Restored { resumes_at: last as u64 - 2, accepted_by: node_name(0), entries_seen: 11 };
     assert_eq!(reports[1].warnings, [Warning { node: node_name(1), entry_index: last as u64, kind: warning }]);
 
     // The acceptance covers entries lost between the copy and the next start, but not earlier entries that were

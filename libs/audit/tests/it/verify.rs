@@ -122,11 +122,13 @@ fn permitted_intents_must_be_signed_by_a_known_client() {
     );
 
     let forged = |permit: bool| {
-        let EventBody::IntentReceived { mut envelope, from, digest } = w.received(&intent) else { panic!("intent") };
+        let EventBody::IntentReceived { mut envelope, sender: from, digest } = w.received(&intent) else {
+            panic!("intent")
+        };
         envelope.signatures[0].signature[5] ^= 1;
         let verdict = Verdict::Refused { reason: "INTENT_SIGNATURE".into(), rule: "".into(), condition: "".into() };
         let decision = if permit { w.permitted(&intent) } else { decided(&intent, verdict) };
-        vec![w.boot(0), EventBody::IntentReceived { envelope, from, digest }, decision]
+        vec![w.boot(0), EventBody::IntentReceived { envelope, sender: from, digest }, decision]
     };
     assert_eq!(problems(&w, forged(true)), [Problem::Intent(BadIntent::Signature)]);
     check(&w, &w.export(0, forged(false))).unwrap();
@@ -143,8 +145,8 @@ fn permitted_intents_must_be_signed_by_a_known_client() {
         problems(&w, vec![w.boot(0), w.received(&tenant), w.permitted(&tenant)])[..],
         [Problem::OtherTenant { .. }]
     ));
-    let EventBody::IntentReceived { envelope, from, .. } = w.received(&intent) else { panic!("intent") };
-    let wrong = EventBody::IntentReceived { envelope, from, digest: Digest::of(b"other") };
+    let EventBody::IntentReceived { envelope, sender: from, .. } = w.received(&intent) else { panic!("intent") };
+    let wrong = EventBody::IntentReceived { envelope, sender: from, digest: Digest::of(b"other") };
     assert_eq!(problems(&w, vec![w.boot(0), wrong]), [Problem::IntentDigest]);
 
     // A forged copy that came first does not spoil the good one.

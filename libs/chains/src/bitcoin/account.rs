@@ -1,6 +1,6 @@
 //! A key's addresses, and what a watch-only wallet needs to find them all: extended keys and descriptors (BIP-380).
 
-use super::keys::{extended, root};
+use super::keys::{derive_xpub, root};
 use crate::{ChainError, Wallet};
 use bitcoin::bip32::Xpub;
 use bitcoin::hashes::Hash as _;
@@ -77,7 +77,7 @@ impl AddressType {
 /// [`ChainError::PublicKey`].
 pub fn address(public_key: &[u8], kind: AddressType, network: impl Into<ExactNetwork>) -> Result<String, ChainError> {
     let key = PublicKey::from_slice(public_key).map_err(|_| ChainError::PublicKey)?;
-    let address = Address::from_script(&kind.script(&key), super::params(network));
+    let address = Address::from_script(&kind.script(&key), super::library_network(network));
     address.map(|address| address.to_string()).map_err(|_| ChainError::PublicKey)
 }
 
@@ -87,7 +87,7 @@ pub fn address(public_key: &[u8], kind: AddressType, network: impl Into<ExactNet
 /// [`ChainError::PublicKey`].
 pub fn output_address(output_key: &[u8], network: Network) -> Result<String, ChainError> {
     let key = XOnlyPublicKey::from_slice(output_key).map_err(|_| ChainError::PublicKey)?;
-    Ok(Address::p2tr_tweaked(key.dangerous_assume_tweaked(), super::params(network)).to_string())
+    Ok(Address::p2tr_tweaked(key.dangerous_assume_tweaked(), super::library_network(network)).to_string())
 }
 
 /// An account as exported to wallets. The key itself is the account unless a path selects a child. Below the account,
@@ -107,8 +107,8 @@ impl Account {
     /// # Errors
     /// [`ChainError::PublicKey`].
     pub fn new(wallet: &Wallet, network: Network) -> Result<Self, ChainError> {
-        let (root, key) = root(wallet).zip(extended(wallet, &wallet.account)).ok_or(ChainError::PublicKey)?;
-        let key = Xpub { network: super::params(network).into(), ..key };
+        let (root, key) = root(wallet).zip(derive_xpub(wallet, &wallet.account)).ok_or(ChainError::PublicKey)?;
+        let key = Xpub { network: super::library_network(network).into(), ..key };
         Ok(Self { root, key, path: wallet.account.clone(), has_children: wallet.chain_code.is_some(), network })
     }
 

@@ -29,10 +29,11 @@ pub(crate) fn assemble(content: &[u8], produced: &[ProducedSignature<'_>]) -> Re
     let (mut tx, mut records, mut is_final) = (psbt.tx.clone(), Vec::new(), true);
     for (coin, input) in coins.iter().zip(&mut tx.input) {
         let to_sign = coin.to_sign().to_bytes();
-        let ours = produced.iter().filter(|one| one.signed_bytes == to_sign).map(|one| encode_signature(coin, one));
-        let ours: Vec<_> = ours.collect::<Option<_>>().ok_or(ChainError::StraySignature)?;
-        is_final &= finalise(coin, input, &ours);
-        records.push(ours.into_iter().map(|signed| record(coin, signed)).collect::<Vec<_>>());
+        let our_signatures =
+            produced.iter().filter(|one| one.signed_bytes == to_sign).map(|one| encode_signature(coin, one));
+        let our_signatures: Vec<_> = our_signatures.collect::<Option<_>>().ok_or(ChainError::StraySignature)?;
+        is_final &= finalise(coin, input, &our_signatures);
+        records.push(our_signatures.into_iter().map(|signed| signature_record(coin, signed)).collect::<Vec<_>>());
     }
     if records.iter().map(Vec::len).sum::<usize>() != produced.len() {
         return Err(ChainError::StraySignature);
@@ -50,7 +51,7 @@ pub(crate) fn assemble(content: &[u8], produced: &[ProducedSignature<'_>]) -> Re
 
 /// Encodes a signature for the coin's script. Returns `None` if the signing key cannot spend the coin.
 fn encode_signature(coin: &Coin<'_>, produced: &ProducedSignature<'_>) -> Option<KeySignature> {
-    let key = produced.bare_key();
+    let key = produced.chain_public_key();
     let mut signature = if coin.lock == Lock::Single(AddressType::P2tr) {
         (coin.output.script_pubkey.as_bytes().get(2..)? == key).then(|| produced.signature.to_vec())?
     } else {
@@ -65,7 +66,7 @@ pub(super) fn der(signature: &[u8]) -> Option<Vec<u8>> {
     Some(ecdsa::Signature::from_compact(signature).ok()?.serialize_der().to_vec())
 }
 
-fn record(coin: &Coin<'_>, (key, signature): KeySignature) -> Record {
+fn signature_record(coin: &Coin<'_>, (key, signature): KeySignature) -> Record {
     match coin.lock {
         Lock::Single(AddressType::P2tr) => (vec![input::TAP_KEY_SIG], signature),
         _ => ([&[input::PARTIAL_SIG], key.as_slice()].concat(), signature),
@@ -73,14 +74,14 @@ fn record(coin: &Coin<'_>, (key, signature): KeySignature) -> Record {
 }
 
 /// Makes an input final, if ours and the cosigners' signatures are enough.
-fn finalise(coin: &Coin<'_>, input: &mut TxIn, ours: &[KeySignature]) -> bool {
-    let ours = ours.iter().map(|(key, signature)| (key.as_slice(), signature.as_slice()));
-    let all: Vec<_> = ours.chain(coin.cosignatures.iter().copied()).collect();
+fn finalise(coin: &Coin<'_>, input: &mut TxIn, our_signatures: &[KeySignature]) -> bool {
+    let our_signatures = our_signatures.iter().map(|(key, signature)| (key.as_slice(), signature.as_slice()));
+    let all: Vec<_> = our_signatures.chain(coin.cosignatures.iter().copied()).collect();
     let (needed, signed): (_, Vec<_>) = match &coin.lock {
         Lock::Single(_) => (1, all),
         Lock::Multisig(multisig) => {
-            let by = |key: &&[u8]| all.iter().find(|(signer, _)| signer == key).copied();
-            (multisig.needed, multisig.keys.iter().filter_map(by).collect())
+            let signature_by_key = |key: &&[u8]| all.iter().find(|(signer, _)| signer == key).copied();
+            (multisig.needed, multisig.keys.iter().filter_map(signature_by_key).collect())
         }
     };
     signed.get(..needed).map(|signed| coin.lock.unlock(input, coin.redeem, signed)).is_some()

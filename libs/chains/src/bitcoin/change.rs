@@ -8,8 +8,8 @@ use super::account::AddressType;
 use super::coin::Coin;
 use super::fault::PsbtFault;
 use super::fields::{global, output};
-use super::keys::{Keys, hints};
-use super::lock::{COSIGNERS_MAX, Lock, Multisig, Wrap};
+use super::keys::{KeyDeriver, hints};
+use super::lock::{COSIGNERS_MAX, Lock, Multisig, ScriptWrapping};
 use super::maps::Map;
 use bitcoin::Script;
 use bitcoin::bip32::Xpub;
@@ -24,14 +24,14 @@ pub(super) struct OwnedInput<'c, 'a> {
 
 /// Distinguishes change from payments.
 pub(super) struct ChangeDetector<'c, 'a, 'w> {
-    keys: Keys<'w>,
+    keys: KeyDeriver<'w>,
     inputs: &'c [OwnedInput<'c, 'a>],
     /// The cosigners' extended keys, as the PSBT states them.
     xpubs: Vec<Xpub>,
 }
 
 impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
-    pub(super) fn new(keys: Keys<'w>, inputs: &'c [OwnedInput<'c, 'a>], global: &Map<'_>) -> Self {
+    pub(super) fn new(keys: KeyDeriver<'w>, inputs: &'c [OwnedInput<'c, 'a>], global: &Map<'_>) -> Self {
         // Some wallets write the version bytes of SLIP-132, which say nothing about the keys.
         let read = |(key, _): (&[u8], _)| Xpub::decode(&[&[0x04, 0x88, 0xb2, 0x1e], key.get(4..)?].concat()).ok();
         Self {
@@ -43,24 +43,24 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
 
     /// Returns the derivation path of a change output, or `None` if the output is a payment.
     pub(super) fn change_path(&mut self, script: &Script, map: &Map<'_>) -> Result<Option<DerivationPath>, PsbtFault> {
-        let is_same = |input: &OwnedInput<'_, '_>| *input.coin.output.script_pubkey == *script;
+        let has_same_script = |input: &OwnedInput<'_, '_>| *input.coin.output.script_pubkey == *script;
         // All inputs come from this same address, so returning funds to it adds no risk.
-        if self.inputs.iter().all(is_same) {
+        if self.inputs.iter().all(has_same_script) {
             return Ok(self.inputs.first().map(|input| input.path.clone()));
         }
         if let Some(OwnedInput { coin: Coin { lock: Lock::Single(kind), merkle_root: None, .. }, path }) =
-            self.inputs.iter().find(|input| is_same(input))
+            self.inputs.iter().find(|input| has_same_script(input))
         {
             return self.single_key_change_path(path, *kind, true);
         }
-        let (mut ours, mut is_marked_as_ours) = (Vec::new(), false);
+        let (mut our_keys, mut is_marked_as_ours) = (Vec::new(), false);
         for hint in hints(map, output::BIP32_DERIVATION, output::TAP_BIP32_DERIVATION) {
             let found = self.keys.find(&hint)?;
             is_marked_as_ours |= found.is_some() || self.keys.has_our_fingerprint(&hint)?;
-            ours.extend(found);
+            our_keys.extend(found);
         }
         let types = AddressType::for_scheme(self.keys.wallet.scheme);
-        for (path, key) in &ours {
+        for (path, key) in &our_keys {
             if let Some(kind) = types.iter().find(|kind| *kind.script(key) == *script) {
                 return self.single_key_change_path(path, *kind, false);
             }
@@ -68,7 +68,7 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
         match Lock::from_scripts(script, map.get(output::REDEEM_SCRIPT), map.get(output::WITNESS_SCRIPT)) {
             Ok(Lock::Multisig(multisig)) => {
                 let our_cosigner =
-                    ours.into_iter().find(|(_, key)| multisig.keys.contains(&key.serialize().as_slice()));
+                    our_keys.into_iter().find(|(_, key)| multisig.keys.contains(&key.serialize().as_slice()));
                 let Some((path, _)) = our_cosigner.filter(|(path, _)| self.keys.wallet.is_scanned_by_wallets(path))
                 else {
                     return Ok(None);
@@ -92,7 +92,7 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
         is_reused: bool,
     ) -> Result<Option<DerivationPath>, PsbtFault> {
         let wallet = self.keys.wallet;
-        let has_type = self.inputs.iter().any(|input| input.coin.lock == Lock::Single(kind));
+        let matches_input_type = self.inputs.iter().any(|input| input.coin.lock == Lock::Single(kind));
         match path.steps().strip_prefix(wallet.account.steps()) {
             // Another account of the key is a payee like any other.
             None => Ok(None),
@@ -100,7 +100,7 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
             Some(_) if !wallet.is_scanned_by_wallets(path) => {
                 Err(PsbtFault::LostChange { path: path.clone(), account: wallet.account.clone() })
             }
-            Some(_) if has_type => Ok(Some(path.clone())),
+            Some(_) if matches_input_type => Ok(Some(path.clone())),
             // A receiving address of another type is a deliberate choice. The funds leave this wallet, so the policy
             // decides.
             Some([0, _]) => Ok(None),
@@ -112,11 +112,11 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
     /// cosigner could add a small coin from a wallet that they constructed. The inputs authenticate the extended keys,
     /// because finding another extended key that derives the same key at `/branch/index` is infeasible.
     fn matches_input_wallet(&mut self, multisig: &Multisig<'_>, path: &DerivationPath) -> Result<bool, PsbtFault> {
-        let Some(wallet) = self.wallet_of(multisig, path)? else { return Ok(false) };
+        let Some(wallet) = self.identify_wallet(multisig, path)? else { return Ok(false) };
         let (mut all_sorted, mut same_order) = (multisig.keys.is_sorted(), true);
         for OwnedInput { coin, path } in self.inputs {
             let Lock::Multisig(spent) = &coin.lock else { return Ok(false) };
-            let Some(other) = self.wallet_of(spent, path)?.filter(|other| other.is_same_wallet(&wallet)) else {
+            let Some(other) = self.identify_wallet(spent, path)?.filter(|other| other.is_same_wallet(&wallet)) else {
                 return Ok(false);
             };
             all_sorted &= spent.keys.is_sorted();
@@ -128,7 +128,7 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
 
     /// The wallet of a script in which our key is at `path`, if each of its other keys is at the same branch and index
     /// below an extended key of the PSBT.
-    fn wallet_of(
+    fn identify_wallet(
         &mut self,
         multisig: &Multisig<'_>,
         path: &DerivationPath,
@@ -150,7 +150,7 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
 
 /// A multisig wallet.
 struct MultisigWallet {
-    wrap: Wrap,
+    wrap: ScriptWrapping,
     needed: usize,
     /// For each public key in the script, the index of the extended key that derives it. Index 0 is our account.
     cosigners: Vec<usize>,

@@ -28,7 +28,7 @@ pub(super) struct Coin<'a> {
     pub(super) lock: Lock<'a>,
     /// Whether the amount comes from a previous transaction that matches the outpoint, rather than only from the PSBT's
     /// claim.
-    pub(super) is_proven: bool,
+    pub(super) is_amount_proven: bool,
     /// The script that a P2SH output commits to; else empty.
     pub(super) redeem: &'a [u8],
     /// The Merkle root of a Taproot output's script tree, if it has one.
@@ -57,13 +57,13 @@ impl Coin<'_> {
 
 /// All inputs, in order.
 pub(super) fn read<'a>(psbt: &Psbt<'a>) -> Result<Vec<Coin<'a>>, BadPsbt> {
-    let at = |index| move |fault: PsbtFault| fault.at(PsbtPart::Input(index));
+    let at_input = |index| move |fault: PsbtFault| fault.at(PsbtPart::Input(index));
     let inputs = || psbt.inputs.iter().zip(&psbt.tx.input).enumerate();
-    let spent = inputs().map(|(index, (map, spends))| prevout(map, spends.previous_output).map_err(at(index)));
+    let spent = inputs().map(|(index, (map, spends))| prevout(map, spends.previous_output).map_err(at_input(index)));
     let spent: Vec<_> = spent.collect::<Result<_, _>>()?;
     let mut hashes = Sighashes { cache: SighashCache::new(&psbt.tx), spent: &spent };
     let coins = inputs().zip(&spent);
-    coins.map(|((index, (map, _)), output)| hashes.coin(index, map, output).map_err(at(index))).collect()
+    coins.map(|((index, (map, _)), output)| hashes.coin(index, map, output).map_err(at_input(index))).collect()
 }
 
 /// The output that an input spends (BIP-174, "Data Signers Check For").
@@ -75,8 +75,9 @@ fn prevout(map: &Map<'_>, outpoint: OutPoint) -> Result<TxOut, PsbtFault> {
     let stated = stated.map_err(|_| PsbtFault::Field { kind: input::WITNESS_UTXO })?;
     let output = match (map.get(input::NON_WITNESS_UTXO), stated) {
         (None, stated) => stated.ok_or(PsbtFault::MissingUtxo)?,
-        (Some(whole), stated) => {
-            let tx: Transaction = deserialize(whole).map_err(|_| PsbtFault::Field { kind: input::NON_WITNESS_UTXO })?;
+        (Some(previous_tx), stated) => {
+            let tx: Transaction =
+                deserialize(previous_tx).map_err(|_| PsbtFault::Field { kind: input::NON_WITNESS_UTXO })?;
             if tx.compute_txid() != outpoint.txid {
                 return Err(PsbtFault::TxidMismatch);
             }
@@ -104,7 +105,7 @@ impl Sighashes<'_> {
     fn coin<'a>(&mut self, index: usize, map: &Map<'a>, output: &TxOut) -> Result<Coin<'a>, PsbtFault> {
         let redeem = map.get(input::REDEEM_SCRIPT);
         let lock = Lock::from_scripts(&output.script_pubkey, redeem, map.get(input::WITNESS_SCRIPT))?;
-        let is_proven = map.get(input::NON_WITNESS_UTXO).is_some();
+        let is_amount_proven = map.get(input::NON_WITNESS_UTXO).is_some();
         let is_taproot = lock == Lock::Single(AddressType::P2tr);
         let has_sighash_byte = match map.get(input::SIGHASH_TYPE).and_then(number) {
             // Bitcoin Core writes 0 for the default type, which means `SIGHASH_ALL` for non-Taproot inputs.
@@ -122,7 +123,7 @@ impl Sighashes<'_> {
         Ok(Coin {
             output: output.clone(),
             lock,
-            is_proven,
+            is_amount_proven,
             redeem,
             merkle_root,
             has_sighash_byte,
@@ -131,9 +132,17 @@ impl Sighashes<'_> {
         })
     }
 
-    fn digest(&mut self, index: usize, lock: &Lock<'_>, output: &TxOut, redeem: &[u8], all: bool) -> Option<Digest> {
+    fn digest(
+        &mut self,
+        index: usize,
+        lock: &Lock<'_>,
+        output: &TxOut,
+        redeem: &[u8],
+        has_sighash_byte: bool,
+    ) -> Option<Digest> {
         let (cache, TxOut { value, script_pubkey }) = (&mut self.cache, output);
-        let (ecdsa, taproot) = (EcdsaSighashType::All, if all { TapSighashType::All } else { TapSighashType::Default });
+        let (ecdsa, taproot) =
+            (EcdsaSighashType::All, if has_sighash_byte { TapSighashType::All } else { TapSighashType::Default });
         let script = match lock {
             Lock::Multisig(multisig) => multisig.script,
             Lock::Single(AddressType::P2shP2wpkh) => Script::from_bytes(redeem),

@@ -185,9 +185,9 @@ pub enum PsbtFault {
     FalseChange,
     /// An output pays this key at a path that no wallet scans.
     #[error(
-        "the output pays this key at derivation path {path}, where no wallet of account {account} would find it: change goes to \
-         {account}/1/i with i up to {INDEX_MAX}. If the coins belong to another account, use that account as the \
-         request's path"
+        "the output pays this key at derivation path {path}, where no wallet of account {account} would find it: \
+         change goes to {account}/1/i with i up to {INDEX_MAX}. If the coins belong to another account, use that \
+         account as the request's path"
     )]
     LostChange {
         /// The output's path.

@@ -81,14 +81,14 @@ type FieldCheck = Result<(bool, bool), PsbtFault>;
 
 fn check_global(kind: u8, key: &[u8], value: &[u8], is_v2: bool) -> FieldCheck {
     use global::*;
-    let sized = |bytes| key.is_empty() && value.len() == bytes;
+    let has_length = |bytes| key.is_empty() && value.len() == bytes;
     Ok(match kind {
         UNSIGNED_TX => (key.is_empty() && !is_v2, false),
         XPUB => (key.len() == 78 && is_origin(value), false),
-        TX_VERSION | FALLBACK_LOCKTIME => (sized(4), true),
+        TX_VERSION | FALLBACK_LOCKTIME => (has_length(4), true),
         INPUT_COUNT | OUTPUT_COUNT => (key.is_empty() && matches!(compact_size(value), Some((_, []))), true),
-        TX_MODIFIABLE => (sized(1), true),
-        VERSION => (sized(4), false),
+        TX_MODIFIABLE => (has_length(1), true),
+        VERSION => (has_length(4), false),
         0x07 | 0x08 => return Err(PsbtFault::Unsupported { what: SILENT_PAYMENTS }),
         0x09 => return Err(PsbtFault::Unsupported { what: "a message (BIP-322) in the form of a transaction" }),
         _ => (true, false),
@@ -97,24 +97,24 @@ fn check_global(kind: u8, key: &[u8], value: &[u8], is_v2: bool) -> FieldCheck {
 
 fn check_input(kind: u8, key: &[u8], value: &[u8]) -> FieldCheck {
     use input::*;
-    let sized = |bytes| key.is_empty() && value.len() == bytes;
+    let has_length = |bytes| key.is_empty() && value.len() == bytes;
     let is_schnorr = matches!(value.len(), 64 | 65);
     let lock_time = number(value).filter(|_| key.is_empty());
     Ok(match kind {
         NON_WITNESS_UTXO | WITNESS_UTXO | REDEEM_SCRIPT | WITNESS_SCRIPT => (key.is_empty(), false),
         FINAL_SCRIPTSIG | FINAL_SCRIPTWITNESS => (key.is_empty(), false),
         PARTIAL_SIG => (is_key(key), false),
-        SIGHASH_TYPE => (sized(4), false),
+        SIGHASH_TYPE => (has_length(4), false),
         BIP32_DERIVATION => (is_key(key) && is_origin(value), false),
-        PREVIOUS_TXID => (sized(32), true),
-        OUTPUT_INDEX | SEQUENCE => (sized(4), true),
+        PREVIOUS_TXID => (has_length(32), true),
+        OUTPUT_INDEX | SEQUENCE => (has_length(4), true),
         REQUIRED_TIME_LOCKTIME => (matches!(lock_time, Some(LOCKTIME_THRESHOLD..)), true),
         REQUIRED_HEIGHT_LOCKTIME => (matches!(lock_time, Some(1..LOCKTIME_THRESHOLD)), true),
         TAP_KEY_SIG => (key.is_empty() && is_schnorr, false),
         TAP_SCRIPT_SIG => (key.len() == 64 && is_schnorr, false),
         TAP_LEAF_SCRIPT => (key.len() > 32 && key.len() % 32 == 1 && !value.is_empty(), false),
         TAP_BIP32_DERIVATION => (key.len() == 32 && taproot_origin(value).is_some(), false),
-        TAP_INTERNAL_KEY | TAP_MERKLE_ROOT => (sized(32), false),
+        TAP_INTERNAL_KEY | TAP_MERKLE_ROOT => (has_length(32), false),
         0x1a..=0x1c => return Err(PsbtFault::Unsupported { what: MUSIG }),
         0x1d | 0x1e => return Err(PsbtFault::Unsupported { what: SILENT_PAYMENTS }),
         _ => (true, false),

@@ -35,17 +35,17 @@ pub(super) fn root(wallet: &Wallet) -> Option<Xpub> {
 }
 
 /// The extended key at a path.
-pub(super) fn extended(wallet: &Wallet, path: &DerivationPath) -> Option<Xpub> {
-    Keys::new(wallet)?.derive_own(path.steps()).ok()?
+pub(super) fn derive_xpub(wallet: &Wallet, path: &DerivationPath) -> Option<Xpub> {
+    KeyDeriver::new(wallet)?.derive_own(path.steps()).ok()?
 }
 
 /// The key at a path.
 pub(crate) fn child(wallet: &Wallet, path: &DerivationPath) -> Option<PublicKey> {
-    extended(wallet, path).map(|key| key.public_key)
+    derive_xpub(wallet, path).map(|key| key.public_key)
 }
 
 /// A key with the origin that the PSBT states for it.
-pub(super) struct Hint<'a> {
+pub(super) struct KeyOriginHint<'a> {
     /// 33 bytes, or for Taproot 32.
     key: &'a [u8],
     fingerprint: &'a [u8],
@@ -54,26 +54,26 @@ pub(super) struct Hint<'a> {
 }
 
 /// The hints of a map, from its fields for ECDSA and for Taproot.
-pub(super) fn hints<'a>(map: &Map<'a>, ecdsa: u8, taproot: u8) -> impl Iterator<Item = Hint<'a>> {
-    let of_taproot = map.records_of_type(taproot).filter_map(|(key, value)| Some((key, taproot_origin(value)?)));
-    map.records_of_type(ecdsa).chain(of_taproot).filter_map(|(key, origin)| {
+pub(super) fn hints<'a>(map: &Map<'a>, ecdsa: u8, taproot: u8) -> impl Iterator<Item = KeyOriginHint<'a>> {
+    let taproot_origins = map.records_of_type(taproot).filter_map(|(key, value)| Some((key, taproot_origin(value)?)));
+    map.records_of_type(ecdsa).chain(taproot_origins).filter_map(|(key, origin)| {
         let (fingerprint, path) = origin.split_at_checked(4)?;
         let steps = path.as_chunks().0.iter().rev().map(|step| u32::from_le_bytes(*step));
         let mut steps: Vec<_> = steps.take_while(|step| *step < HARDENED).take(DerivationPath::MAX_DEPTH).collect();
         steps.reverse();
-        Some(Hint { key, fingerprint, steps })
+        Some(KeyOriginHint { key, fingerprint, steps })
     })
 }
 
 /// Derives and caches child keys. Fails after [`STEPS_MAX`] derivations, which bounds the work for one PSBT.
-pub(super) struct Keys<'w> {
+pub(super) struct KeyDeriver<'w> {
     pub(super) wallet: &'w Wallet,
     secp: Secp256k1<VerifyOnly>,
     root: Xpub,
     children: BTreeMap<(Xpub, u32), Option<Xpub>>,
 }
 
-impl<'w> Keys<'w> {
+impl<'w> KeyDeriver<'w> {
     pub(super) fn new(wallet: &'w Wallet) -> Option<Self> {
         Some(Self { wallet, secp: Secp256k1::verification_only(), root: root(wallet)?, children: BTreeMap::new() })
     }
@@ -111,7 +111,7 @@ impl<'w> Keys<'w> {
 
     /// Finds the path at which our root derives the hint's key. The wallet may count steps from the root or from the
     /// account, or put a made-up origin before the branch and index.
-    pub(super) fn find(&mut self, hint: &Hint<'_>) -> Result<Option<(DerivationPath, PublicKey)>, PsbtFault> {
+    pub(super) fn find(&mut self, hint: &KeyOriginHint<'_>) -> Result<Option<(DerivationPath, PublicKey)>, PsbtFault> {
         let (account, steps) = (self.wallet.account.steps(), hint.steps.as_slice());
         let last_two = steps.last_chunk::<2>().map_or(steps, |two| two);
         for steps in [steps.to_vec(), [account, steps].concat(), [account, last_two].concat()] {
@@ -125,7 +125,7 @@ impl<'w> Keys<'w> {
     }
 
     /// Whether the hint carries the fingerprint of our root or account. This does not prove that the key is ours.
-    pub(super) fn has_our_fingerprint(&mut self, hint: &Hint<'_>) -> Result<bool, PsbtFault> {
+    pub(super) fn has_our_fingerprint(&mut self, hint: &KeyOriginHint<'_>) -> Result<bool, PsbtFault> {
         let account = self.account_xpub()?;
         Ok(account.into_iter().chain([self.root]).any(|key| key.fingerprint().as_bytes() == hint.fingerprint))
     }

@@ -21,7 +21,7 @@ pub(super) enum Lock<'a> {
 /// `m KEY... n OP_CHECKMULTISIG`
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Multisig<'a> {
-    pub(super) wrap: Wrap,
+    pub(super) wrap: ScriptWrapping,
     pub(super) script: &'a Script,
     pub(super) needed: usize,
     pub(super) keys: Vec<&'a [u8]>,
@@ -29,7 +29,7 @@ pub(super) struct Multisig<'a> {
 
 /// How an output commits to a multisig script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wrap {
+pub(super) enum ScriptWrapping {
     P2sh,
     P2wsh,
     P2shP2wsh,
@@ -47,18 +47,19 @@ impl<'a> Lock<'a> {
         let hashes_to = |script: Option<&'a Script>, hash: fn(&Script) -> ScriptBuf, outer: &Script| {
             script.filter(|script| *hash(script) == *outer).ok_or(PsbtFault::ScriptMismatch)
         };
-        let of_witness = |program: &Script, wrap| Self::multisig(hashes_to(witness, Script::to_p2wsh, program)?, wrap);
+        let witness_multisig =
+            |program: &Script, wrap| Self::multisig(hashes_to(witness, Script::to_p2wsh, program)?, wrap);
         if output.is_p2sh() {
             let redeem = hashes_to(redeem, Script::to_p2sh, output)?;
             return match witness {
-                _ if redeem.is_p2wsh() => of_witness(redeem, Wrap::P2shP2wsh),
+                _ if redeem.is_p2wsh() => witness_multisig(redeem, ScriptWrapping::P2shP2wsh),
                 Some(_) => Err(PsbtFault::ScriptMismatch),
                 None if redeem.is_p2wpkh() => Ok(Self::Single(AddressType::P2shP2wpkh)),
-                None => Self::multisig(redeem, Wrap::P2sh),
+                None => Self::multisig(redeem, ScriptWrapping::P2sh),
             };
         }
         match (redeem, witness) {
-            (None, _) if output.is_p2wsh() => of_witness(output, Wrap::P2wsh),
+            (None, _) if output.is_p2wsh() => witness_multisig(output, ScriptWrapping::P2wsh),
             (None, None) if output.is_p2wpkh() => Ok(Self::Single(AddressType::P2wpkh)),
             (None, None) if output.is_p2pkh() => Ok(Self::Single(AddressType::P2pkh)),
             (None, None) if output.is_p2tr() => Ok(Self::Single(AddressType::P2tr)),
@@ -67,25 +68,32 @@ impl<'a> Lock<'a> {
         }
     }
 
-    fn multisig(script: &'a Script, wrap: Wrap) -> Result<Self, PsbtFault> {
+    fn multisig(script: &'a Script, wrap: ScriptWrapping) -> Result<Self, PsbtFault> {
         let read = || {
             let steps: Vec<_> = script.instructions_minimal().take(COSIGNERS_MAX + 4).collect::<Result<_, _>>().ok()?;
-            let [needed, keys @ .., all, Instruction::Op(OP_CHECKMULTISIG)] = steps.as_slice() else { return None };
+            let [needed, keys @ .., key_count, Instruction::Op(OP_CHECKMULTISIG)] = steps.as_slice() else {
+                return None;
+            };
             let count = |step: &Instruction<'_>| step.opcode().and(step.script_num()).and_then(|n| n.try_into().ok());
             let key = |step: &Instruction<'a>| match step {
                 Instruction::PushBytes(key) if key.len() == 33 => Some(key.as_bytes()),
                 _ => None,
             };
-            let (needed, all): (usize, usize) = (count(needed)?, count(all)?);
+            let (needed, key_count): (usize, usize) = (count(needed)?, count(key_count)?);
             let keys: Vec<_> = keys.iter().map(key).collect::<Option<_>>()?;
-            (all == keys.len() && (1..=all).contains(&needed)).then_some(Multisig { wrap, script, needed, keys })
+            (key_count == keys.len() && (1..=key_count).contains(&needed)).then_some(Multisig {
+                wrap,
+                script,
+                needed,
+                keys,
+            })
         };
         read().map(Self::Multisig).ok_or(PsbtFault::UnknownScript)
     }
 
     /// Whether its signatures commit to the coin's amount (BIP-143, BIP-341).
     pub(super) fn is_segwit(&self) -> bool {
-        !matches!(self, Self::Single(AddressType::P2pkh) | Self::Multisig(Multisig { wrap: Wrap::P2sh, .. }))
+        !matches!(self, Self::Single(AddressType::P2pkh) | Self::Multisig(Multisig { wrap: ScriptWrapping::P2sh, .. }))
     }
 
     /// Makes the input final with these signatures, each with its key: one for a single key, and for multisig as many

@@ -34,7 +34,7 @@ pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> 
 
 /// Builds the witness in its transaction encoding.
 pub(crate) fn assemble(content: &[u8], produced: &ProducedSignature<'_>) -> Result<Assembled, ChainError> {
-    let key = produced.bare_key();
+    let key = produced.chain_public_key();
     let (script, witness) = match PublicKey::from_slice(&key) {
         Ok(ecdsa) => {
             let signature = [der(produced.signature).ok_or(ChainError::Signature)?, vec![SIGHASH_ALL]].concat();
@@ -59,7 +59,7 @@ fn digest(script: ScriptBuf, message: &[u8]) -> Option<Digest> {
         input: vec![TxIn { previous_output, script_sig, sequence: Sequence::ZERO, witness: Witness::new() }],
         output: vec![TxOut { value: Amount::ZERO, script_pubkey }],
     };
-    let commitment = Builder::new().push_int(0).push_slice(super::tagged(TAG, message).0).into_script();
+    let commitment = Builder::new().push_int(0).push_slice(super::tagged_hash(TAG, message).0).into_script();
     let to_spend = transaction(OutPoint::null(), commitment, script.clone());
     let op_return = Builder::new().push_opcode(OP_RETURN).into_script();
     let mut to_sign =

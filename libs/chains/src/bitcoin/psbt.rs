@@ -66,12 +66,15 @@ impl<'a> Psbt<'a> {
     }
 
     /// Returns the outpoint by which velocity limits identify the transaction. Transactions that spend the same
-    /// outpoint conflict, so they count as one payment. It is the one in the `REPLACED_COIN` field if set, or else the smallest, ordered by the transaction ID's serialised bytes and then by output index.
+    /// outpoint conflict, so they count as one payment. It is the one in the `REPLACED_COIN` field if set, or else the
+    /// smallest, ordered by the transaction ID's serialised bytes and then by output index.
     pub(super) fn anchor(&self) -> Result<OutPoint, PsbtFault> {
         let mut spent = self.tx.input.iter().map(|input| input.previous_output);
-        let Some(named) = self.global.find(global::REPLACED_COIN) else { return spent.min().ok_or(PsbtFault::Empty) };
-        let named: OutPoint = deserialize(named).map_err(|_| PsbtFault::Field { kind: 0xfc })?;
-        spent.find(|coin| *coin == named).ok_or_else(|| PsbtFault::NoReplacement { coin: named.to_string() })
+        let Some(replaced) = self.global.find(global::REPLACED_COIN) else {
+            return spent.min().ok_or(PsbtFault::Empty);
+        };
+        let replaced: OutPoint = deserialize(replaced).map_err(|_| PsbtFault::Field { kind: 0xfc })?;
+        spent.find(|coin| *coin == replaced).ok_or_else(|| PsbtFault::NoReplacement { coin: replaced.to_string() })
     }
 
     /// Serialises the original file with these records set in its global map and its input maps.
@@ -86,43 +89,50 @@ impl<'a> Psbt<'a> {
     }
 }
 
-fn required<'a>(map: &Map<'a>, kind: u8) -> Result<&'a [u8], PsbtFault> {
+fn required_field<'a>(map: &Map<'a>, kind: u8) -> Result<&'a [u8], PsbtFault> {
     map.get(kind).ok_or(PsbtFault::Missing { kind })
 }
 
-fn parsed<T: bitcoin::consensus::Decodable>(map: &Map<'_>, kind: u8) -> Result<T, PsbtFault> {
-    deserialize(required(map, kind)?).map_err(|_| PsbtFault::Field { kind })
+fn parse_field<T: bitcoin::consensus::Decodable>(map: &Map<'_>, kind: u8) -> Result<T, PsbtFault> {
+    deserialize(required_field(map, kind)?).map_err(|_| PsbtFault::Field { kind })
 }
 
 fn count(map: &Map<'_>, kind: u8) -> Result<usize, PsbtFault> {
-    compact_size(required(map, kind)?).map(|(count, _)| count).ok_or(PsbtFault::Field { kind })
+    compact_size(required_field(map, kind)?).map(|(count, _)| count).ok_or(PsbtFault::Field { kind })
 }
 
 /// Parses the unsigned transaction of a version 0 PSBT. It must have neither scripts nor witnesses in its inputs.
 fn unsigned(global: &Map<'_>) -> Result<Transaction, PsbtFault> {
-    if required(global, global::UNSIGNED_TX)?.len() as u64 * 4 > WEIGHT_MAX {
+    if required_field(global, global::UNSIGNED_TX)?.len() as u64 * 4 > WEIGHT_MAX {
         return Err(PsbtFault::TooHeavy);
     }
-    let tx: Transaction = parsed(global, global::UNSIGNED_TX)?;
+    let tx: Transaction = parse_field(global, global::UNSIGNED_TX)?;
     let is_bare = tx.input.iter().all(|input| input.script_sig.is_empty() && input.witness.is_empty());
     if is_bare { Ok(tx) } else { Err(PsbtFault::Field { kind: global::UNSIGNED_TX }) }
 }
 
 /// Builds the transaction from the fields of a version 2 PSBT.
 fn from_v2_fields(global: &Map<'_>, inputs: &[Map<'_>], outputs: &[Map<'_>]) -> Result<Transaction, BadPsbt> {
-    let spend = |map: &Map<'_>| {
-        let previous_output = OutPoint::new(parsed(map, input::PREVIOUS_TXID)?, parsed(map, input::OUTPUT_INDEX)?);
+    let parse_input = |map: &Map<'_>| {
+        let previous_output =
+            OutPoint::new(parse_field(map, input::PREVIOUS_TXID)?, parse_field(map, input::OUTPUT_INDEX)?);
         let sequence = map.get(input::SEQUENCE).and_then(number).map_or(Sequence::MAX, Sequence);
         Ok::<_, PsbtFault>(TxIn { previous_output, sequence, ..TxIn::default() })
     };
-    let pay = |map: &Map<'_>| {
-        let script_pubkey = ScriptBuf::from_bytes(required(map, output::SCRIPT)?.to_vec());
-        Ok::<_, PsbtFault>(TxOut { value: Amount::from_sat(parsed(map, output::AMOUNT)?), script_pubkey })
+    let parse_output = |map: &Map<'_>| {
+        let script_pubkey = ScriptBuf::from_bytes(required_field(map, output::SCRIPT)?.to_vec());
+        Ok::<_, PsbtFault>(TxOut { value: Amount::from_sat(parse_field(map, output::AMOUNT)?), script_pubkey })
     };
-    let input = inputs.iter().enumerate().map(|(at, map)| spend(map).map_err(|fault| fault.at(PsbtPart::Input(at))));
-    let output = outputs.iter().enumerate().map(|(at, map)| pay(map).map_err(|fault| fault.at(PsbtPart::Output(at))));
+    let input = inputs
+        .iter()
+        .enumerate()
+        .map(|(index, map)| parse_input(map).map_err(|fault| fault.at(PsbtPart::Input(index))));
+    let output = outputs
+        .iter()
+        .enumerate()
+        .map(|(index, map)| parse_output(map).map_err(|fault| fault.at(PsbtPart::Output(index))));
     Ok(Transaction {
-        version: Version(parsed(global, global::TX_VERSION)?),
+        version: Version(parse_field(global, global::TX_VERSION)?),
         lock_time: LockTime::from_consensus(lock_time(global, inputs)?),
         input: input.collect::<Result<_, _>>()?,
         output: output.collect::<Result<_, _>>()?,

@@ -6,7 +6,7 @@ use super::change::{ChangeDetector, OwnedInput};
 use super::coin::{self, Coin};
 use super::fault::{BadPsbt, PsbtFault, PsbtPart};
 use super::fields::input;
-use super::keys::{Keys, hints};
+use super::keys::{KeyDeriver, hints};
 use super::lock::Lock;
 use super::maps::Map;
 use super::psbt::{Psbt, WEIGHT_MAX};
@@ -24,18 +24,18 @@ const ECDSA_BYTES: usize = 72;
 pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError> {
     let psbt = Psbt::read(content)?;
     let coins = coin::read(&psbt)?;
-    let mut keys = Keys::new(wallet).ok_or(ChainError::PublicKey)?;
+    let mut keys = KeyDeriver::new(wallet).ok_or(ChainError::PublicKey)?;
     let (mut jobs, mut inputs) = (Vec::new(), Vec::new());
     for (index, (coin, map)) in coins.iter().zip(&psbt.inputs).enumerate() {
-        let at = |fault: PsbtFault| fault.at(PsbtPart::Input(index));
-        let paths = signers(&mut keys, coin, map).map_err(at)?;
-        inputs.push(OwnedInput { coin, path: paths.first().ok_or(PsbtFault::Foreign).map_err(at)?.clone() });
+        let at_input = |fault: PsbtFault| fault.at(PsbtPart::Input(index));
+        let paths = signing_paths(&mut keys, coin, map).map_err(at_input)?;
+        inputs.push(OwnedInput { coin, path: paths.first().ok_or(PsbtFault::Foreign).map_err(at_input)?.clone() });
         // A SegWit version 0 signature commits only to the amount of its own input. With two requests that each
         // misstate the other input, a client gets two valid signatures and the difference goes to fees
         // (CVE-2020-14199). A Taproot signature commits to all amounts, and a legacy signature to none.
         let is_committed = wallet.scheme == Scheme::Taproot || coin.lock.is_segwit() && coins.len() == 1;
-        if !coin.is_proven && !is_committed {
-            return Err(at(PsbtFault::UnprovenAmount).into());
+        if !coin.is_amount_proven && !is_committed {
+            return Err(at_input(PsbtFault::UnprovenAmount).into());
         }
         jobs.extend(paths.into_iter().map(|path| Job { path, to_sign: coin.to_sign() }));
     }
@@ -44,18 +44,18 @@ pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> 
 }
 
 /// Returns the paths, at or below the request's path, of the keys that can sign for an input's UTXO.
-fn signers(keys: &mut Keys<'_>, coin: &Coin<'_>, map: &Map<'_>) -> Result<Vec<DerivationPath>, PsbtFault> {
+fn signing_paths(keys: &mut KeyDeriver<'_>, coin: &Coin<'_>, map: &Map<'_>) -> Result<Vec<DerivationPath>, PsbtFault> {
     let wallet = keys.wallet;
     if (coin.lock == Lock::Single(AddressType::P2tr)) != (wallet.scheme == Scheme::Taproot) {
         return Ok(Vec::new());
     }
-    let mut ours = Vec::new();
+    let mut our_keys = Vec::new();
     for hint in hints(map, input::BIP32_DERIVATION, input::TAP_BIP32_DERIVATION) {
-        ours.extend(keys.find(&hint)?);
+        our_keys.extend(keys.find(&hint)?);
     }
-    ours.extend(keys.account()?);
+    our_keys.extend(keys.account()?);
     let mut paths = Vec::new();
-    for (path, key) in ours {
+    for (path, key) in our_keys {
         if path.steps().starts_with(wallet.account.steps()) && !paths.contains(&path) && coin.is_spendable_by(&key) {
             paths.push(path);
         }
@@ -82,7 +82,7 @@ fn facts(
         fee,
         fee_rate: fee.div_ceil(virtual_bytes(psbt, coins)?),
         memos: Vec::new(),
-        terms: SpendTerms::Bitcoin { inputs: coins.len(), lock_time, anchor },
+        terms: SpendTerms::Bitcoin { inputs: coins.len(), lock_time, exclusion_outpoint: anchor },
     };
     let mut opaque_output = None;
     for (index, (output, map)) in tx.output.iter().zip(&psbt.outputs).enumerate() {
@@ -116,7 +116,7 @@ fn add_output(
         facts.retained.push(SelfPayment { asset, amount, path });
         return Ok(true);
     }
-    let Ok(address) = Address::from_script(script, super::params(facts.network)) else { return Ok(false) };
+    let Ok(address) = Address::from_script(script, super::library_network(facts.network)) else { return Ok(false) };
     let to = address.to_string();
     facts.payouts.push(Payout { method: TRANSFER, asset, amount, to, payee: Payee::Wallet, decimals: None });
     Ok(true)

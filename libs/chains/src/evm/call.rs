@@ -16,8 +16,8 @@ const INNER_CALLS_MAX: usize = 32;
 
 /// Position of the list offset in a `multicall`, directly after the selector. In the canonical encoding the offset is
 /// 32, so the number of calls follows it.
-const OFFSET_AT: usize = 4;
-const COUNT_AT: usize = OFFSET_AT + 32;
+const OFFSET_POSITION: usize = 4;
+const COUNT_POSITION: usize = OFFSET_POSITION + 32;
 
 /// Maximum number of value movements in one transaction.
 const MOVEMENTS_MAX: usize = 256;
@@ -90,11 +90,11 @@ pub(super) fn is_nonstandard(tx: &CommonFields<'_>) -> bool {
 fn inner_calls(contract: Address, input: &[u8]) -> Result<Effects, String> {
     // Check the count before decoding. Calls can share their bytes, so a small input could expand enormously.
     let word = |at: usize| input.get(at..at + 32).map(U256::from_be_slice).unwrap_or_default();
-    let count = word(COUNT_AT);
+    let count = word(COUNT_POSITION);
     if count.is_zero() || count > U256::from(INNER_CALLS_MAX) {
         return Err(format!("multicall of {count} calls; 1 to {INNER_CALLS_MAX} are looked into"));
     }
-    let has_canonical_offset = word(OFFSET_AT) == U256::from(32);
+    let has_canonical_offset = word(OFFSET_POSITION) == U256::from(32);
     let outer = has_canonical_offset
         .then(|| decode_canonical::<multicallCall>(input))
         .flatten()
@@ -128,17 +128,17 @@ fn call(contract: Address, input: &[u8]) -> Result<Effects, String> {
             new_movement(token(contract), amount(c.amount), Some(c.from), c.to)
         }),
         Erc721::safeTransferFromCall::SELECTOR => decode_transfer(input, |c: Erc721::safeTransferFromCall| {
-            new_movement(item(contract, c.id), Amount::from(1), Some(c.from), c.to)
+            new_movement(nft_asset(contract, c.id), Amount::from(1), Some(c.from), c.to)
         }),
         Erc721Data::safeTransferFromCall::SELECTOR => {
             decode_safe_transfer(input, |c: Erc721Data::safeTransferFromCall| {
-                (c.data.is_empty(), new_movement(item(contract, c.id), Amount::from(1), Some(c.from), c.to))
+                (c.data.is_empty(), new_movement(nft_asset(contract, c.id), Amount::from(1), Some(c.from), c.to))
             })
         }
         Erc1155::safeTransferFromCall::SELECTOR => decode_safe_transfer(input, |c: Erc1155::safeTransferFromCall| {
-            (c.data.is_empty(), new_movement(item(contract, c.id), amount(c.amount), Some(c.from), c.to))
+            (c.data.is_empty(), new_movement(nft_asset(contract, c.id), amount(c.amount), Some(c.from), c.to))
         }),
-        Erc1155::safeBatchTransferFromCall::SELECTOR => batch(contract, input),
+        Erc1155::safeBatchTransferFromCall::SELECTOR => decode_batch_transfer(contract, input),
         approveCall::SELECTOR => decode_allowance(input, |c: approveCall| Allowance {
             cap: allowance_cap(c.amount),
             ..default_allowance(contract, token(contract), c.spender)
@@ -181,7 +181,7 @@ fn not_canonical<C: SolCall>() -> String {
 
 fn decode_transfer<C: SolCall>(input: &[u8], movement: impl FnOnce(C) -> Movement) -> Result<Effects, String> {
     let movements = vec![movement(decode_canonical(input).ok_or_else(not_canonical::<C>)?)];
-    Ok(Effects { method: name::<C>(), movements, allowances: Vec::new() })
+    Ok(Effects { method: function_name::<C>(), movements, allowances: Vec::new() })
 }
 
 /// Decodes an NFT `safeTransferFrom` with a `data` argument. `movement` also returns whether `data` is empty, as it
@@ -191,45 +191,48 @@ fn decode_safe_transfer<C: SolCall>(
     movement: impl FnOnce(C) -> (bool, Movement),
 ) -> Result<Effects, String> {
     match movement(decode_canonical(input).ok_or_else(not_canonical::<C>)?) {
-        (true, movement) => Ok(Effects { method: name::<C>(), movements: vec![movement], allowances: Vec::new() }),
-        (false, _) => Err(with_data::<C>()),
+        (true, movement) => {
+            Ok(Effects { method: function_name::<C>(), movements: vec![movement], allowances: Vec::new() })
+        }
+        (false, _) => Err(recipient_data_error::<C>()),
     }
 }
 
 fn decode_allowance<C: SolCall>(input: &[u8], allowance: impl FnOnce(C) -> Allowance) -> Result<Effects, String> {
     let allowances = vec![allowance(decode_canonical(input).ok_or_else(not_canonical::<C>)?)];
-    Ok(Effects { method: name::<C>(), movements: Vec::new(), allowances })
+    Ok(Effects { method: function_name::<C>(), movements: Vec::new(), allowances })
 }
 
-fn batch(contract: Address, input: &[u8]) -> Result<Effects, String> {
+fn decode_batch_transfer(contract: Address, input: &[u8]) -> Result<Effects, String> {
     type Batch = Erc1155::safeBatchTransferFromCall;
     let c: Batch = decode_canonical(input).ok_or_else(not_canonical::<Batch>)?;
     if c.ids.len() != c.amounts.len() || c.ids.is_empty() || c.ids.len() > MOVEMENTS_MAX {
         return Err(format!("batch of {} kinds and {} amounts", c.ids.len(), c.amounts.len()));
     }
     if !c.data.is_empty() {
-        return Err(with_data::<Batch>());
+        return Err(recipient_data_error::<Batch>());
     }
     let kinds = c.ids.iter().zip(&c.amounts);
-    let movements = kinds.map(|(id, n)| new_movement(item(contract, *id), amount(*n), Some(c.from), c.to)).collect();
-    Ok(Effects { method: name::<Batch>(), movements, allowances: Vec::new() })
+    let movements =
+        kinds.map(|(id, n)| new_movement(nft_asset(contract, *id), amount(*n), Some(c.from), c.to)).collect();
+    Ok(Effects { method: function_name::<Batch>(), movements, allowances: Vec::new() })
 }
 
 /// The error for a call that passes data to the recipient, where it could trigger arbitrary behaviour.
-fn with_data<C: SolCall>() -> String {
+fn recipient_data_error<C: SolCall>() -> String {
     format!("{} with data for the recipient", C::SIGNATURE)
 }
 
 /// The function's name without its arguments.
-fn name<C: SolCall>() -> &'static str {
-    C::SIGNATURE.split_once('(').map_or(C::SIGNATURE, |(name, _)| name)
+fn function_name<C: SolCall>() -> &'static str {
+    C::SIGNATURE.split_once('(').map_or(C::SIGNATURE, |(function_name, _)| function_name)
 }
 
 fn token(contract: Address) -> AssetRef {
     AssetRef::Contract(lower_hex(contract))
 }
 
-fn item(contract: Address, id: U256) -> AssetRef {
+fn nft_asset(contract: Address, id: U256) -> AssetRef {
     AssetRef::Item { contract: lower_hex(contract), id: amount(id) }
 }
 

@@ -1,6 +1,6 @@
 //! Builds unsigned transactions from their fields.
 
-use super::unsigned::Unsigned;
+use super::unsigned::UnsignedTransaction;
 use alloy_consensus::{TxEip1559, TxEip2930, TxLegacy};
 use alloy_primitives::{Address, B256, TxKind, U256};
 use alloy_sol_types::SolCall;
@@ -106,14 +106,23 @@ pub fn evm_unsigned(fields: &EvmFields) -> Vec<u8> {
     let tx = match &fields.fees {
         EvmFees::Legacy { gas_price } => {
             let (chain_id, gas_price) = (Some(chain_id), *gas_price);
-            Unsigned::Legacy(TxLegacy { chain_id, nonce, gas_price, gas_limit, to, value, input })
+            UnsignedTransaction::Legacy(TxLegacy { chain_id, nonce, gas_price, gas_limit, to, value, input })
         }
         EvmFees::AccessList { gas_price, access_list } => {
             let (gas_price, access_list) = (*gas_price, list(access_list));
-            Unsigned::AccessList(TxEip2930 { chain_id, nonce, gas_price, gas_limit, to, value, access_list, input })
+            UnsignedTransaction::AccessList(TxEip2930 {
+                chain_id,
+                nonce,
+                gas_price,
+                gas_limit,
+                to,
+                value,
+                access_list,
+                input,
+            })
         }
         EvmFees::FeeMarket { max_priority_fee_per_gas, max_fee_per_gas, access_list } => {
-            Unsigned::FeeMarket(TxEip1559 {
+            UnsignedTransaction::FeeMarket(TxEip1559 {
                 chain_id,
                 nonce,
                 gas_limit,

@@ -160,11 +160,15 @@ fn fees(tx: &mut Members, chain_id: Option<u64>) -> Option<EvmFees> {
         (Field::Absent, _, false) => 2,
         (Field::Absent, false, true) => u64::from(!list.is_absent()),
     };
-    let listed = |list: &Vec<AccessListItem>| !list.is_empty();
+    let has_entries = |list: &Vec<AccessListItem>| !list.is_empty();
     let conflicting = match kind {
         2 => [price.name(), None, None],
         1 => [tip.name(), fee.name(), None],
-        _ => [tip.name(), fee.name(), list.name().filter(|_| matches!(&list, Field::Present(_, list) if listed(list)))],
+        _ => [
+            tip.name(),
+            fee.name(),
+            list.name().filter(|_| matches!(&list, Field::Present(_, list) if has_entries(list))),
+        ],
     };
     if let Some(field) = conflicting.into_iter().flatten().next() {
         tx.record_error(Bad::Fees { field: field.into() });

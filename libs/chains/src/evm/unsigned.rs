@@ -21,7 +21,7 @@ const SET_CODE_TYPE: u8 = 0x04;
 const RLP_LIST: u8 = 0xc0;
 
 /// A canonically encoded unsigned transaction.
-pub(super) enum Unsigned {
+pub(super) enum UnsignedTransaction {
     Legacy(TxLegacy),
     AccessList(TxEip2930),
     FeeMarket(TxEip1559),
@@ -40,7 +40,7 @@ pub(super) struct CommonFields<'a> {
     pub(super) input: &'a [u8],
 }
 
-impl Unsigned {
+impl UnsignedTransaction {
     /// Parses a transaction, and rejects it unless re-encoding produces the same bytes (S-2.2 step 9).
     pub(super) fn parse(content: &[u8]) -> Result<Self, ChainError> {
         let (&first_byte, rest) = content.split_first().ok_or(ChainError::Empty)?;
@@ -77,7 +77,7 @@ impl Unsigned {
         self.signable().signature_hash()
     }
 
-    pub(super) fn signed(&self, signature: &Signature) -> Vec<u8> {
+    pub(super) fn encode_signed(&self, signature: &Signature) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
             Self::Legacy(tx) => tx.eip2718_encode(signature, &mut out),
@@ -87,7 +87,7 @@ impl Unsigned {
         out
     }
 
-    pub(super) fn parts(&self) -> CommonFields<'_> {
+    pub(super) fn common_fields(&self) -> CommonFields<'_> {
         let tx = self.signable();
         CommonFields {
             nonce: tx.nonce(),

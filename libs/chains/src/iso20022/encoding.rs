@@ -29,7 +29,7 @@ enum SingleByte {
 }
 
 impl SingleByte {
-    fn named(name: &str) -> Option<Self> {
+    fn from_name(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {
             "us-ascii" | "ascii" => Some(Self::Ascii),
             "iso-8859-1" | "iso_8859-1" | "latin1" => Some(Self::Latin1),
@@ -68,7 +68,7 @@ pub(super) fn read(content: &[u8]) -> Result<Cow<'_, str>, BadPayment> {
     let Some(name) = declared.filter(|name| !name.eq_ignore_ascii_case("utf-8")) else {
         return text::read(content).map_err(not_text);
     };
-    let Some(encoding) = SingleByte::named(name) else {
+    let Some(encoding) = SingleByte::from_name(name) else {
         // .NET does this: it declares the encoding of its own strings, and saves the file in another.
         let declared = excerpt(name);
         let is_utf8 = name.to_ascii_lowercase().starts_with("utf-") && std::str::from_utf8(content).is_ok();

@@ -8,7 +8,7 @@ use super::xml::Element;
 pub(super) struct Fields {
     name: String,
     line: usize,
-    rest: Vec<Element>,
+    unread: Vec<Element>,
 }
 
 impl Fields {
@@ -18,13 +18,13 @@ impl Fields {
         element: Element,
         read: impl FnOnce(&mut Self) -> Result<T, BadPayment>,
     ) -> Result<T, BadPayment> {
-        no_attributes(&element)?;
+        reject_attributes(&element)?;
         if element.has_text() {
             return Err(element.fault(Fault::Text { element: element.name.clone() }));
         }
-        let mut fields = Self { name: element.name, line: element.line, rest: element.children };
+        let mut fields = Self { name: element.name, line: element.line, unread: element.children };
         let value = read(&mut fields)?;
-        match fields.rest.first() {
+        match fields.unread.first() {
             Some(unknown) => {
                 Err(unknown.fault(Fault::Unknown { element: unknown.name.clone(), within: fields.name.clone() }))
             }
@@ -65,12 +65,12 @@ impl Fields {
     }
 
     /// The children of this name, however many there are.
-    pub(super) fn any(&mut self, name: &str) -> Vec<Element> {
+    pub(super) fn zero_or_more(&mut self, name: &str) -> Vec<Element> {
         self.take(name)
     }
 
     /// Takes all children with this name, and fails if there are none.
-    pub(super) fn many(&mut self, name: &'static str) -> Result<Vec<Element>, BadPayment> {
+    pub(super) fn one_or_more(&mut self, name: &'static str) -> Result<Vec<Element>, BadPayment> {
         let found = self.take(name);
         if found.is_empty() { Err(self.missing(name)) } else { Ok(found) }
     }
@@ -81,7 +81,7 @@ impl Fields {
     }
 
     fn take(&mut self, name: &str) -> Vec<Element> {
-        self.rest.extract_if(.., |element| element.name == name).collect()
+        self.unread.extract_if(.., |element| element.name == name).collect()
     }
 
     /// The fault that a child is missing.
@@ -91,7 +91,7 @@ impl Fields {
 }
 
 /// Refuses any attribute.
-pub(super) fn no_attributes(element: &Element) -> Result<(), BadPayment> {
+pub(super) fn reject_attributes(element: &Element) -> Result<(), BadPayment> {
     match element.attributes.first() {
         Some((attribute, _)) => Err(unsupported_attribute(element, attribute)),
         None => Ok(()),

@@ -23,7 +23,7 @@ pub(super) const FIRST_EDITION_TRANSFERS_MAX: u64 = 256;
 const NAMESPACE: &str = "urn:iso:std:iso:20022:tech:xsd:pain.001.";
 
 /// The namespace of the Swiss banks' subset of version 03.
-const SWISS: &str = "http://www.six-interbank-clearing.com/de/pain.001.001.03.ch.02.xsd";
+const SWISS_NAMESPACE: &str = "http://www.six-interbank-clearing.com/de/pain.001.001.03.ch.02.xsd";
 
 /// Other attributes that the root may have: they say where a schema is.
 const SCHEMA_HINTS: [&str; 2] = ["xsi:schemaLocation", "xsi:noNamespaceSchemaLocation"];
@@ -32,24 +32,24 @@ const SCHEMA_HINTS: [&str; 2] = ["xsi:schemaLocation", "xsi:noNamespaceSchemaLoc
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Version {
     /// 03: `BIC`, and a date of execution.
-    Old,
+    V03,
     /// 09 and 11: `BICFI`, and a date or a time of execution.
-    New,
+    V09OrV11,
 }
 
 impl Version {
-    pub(super) fn bic(self) -> &'static str {
+    pub(super) fn bic_element(self) -> &'static str {
         match self {
-            Self::Old => "BIC",
-            Self::New => "BICFI",
+            Self::V03 => "BIC",
+            Self::V09OrV11 => "BICFI",
         }
     }
 
     /// The name of the same element in the other versions.
-    pub(super) fn other_bic(self) -> &'static str {
+    pub(super) fn other_bic_element(self) -> &'static str {
         match self {
-            Self::Old => Self::New.bic(),
-            Self::New => Self::Old.bic(),
+            Self::V03 => Self::V09OrV11.bic_element(),
+            Self::V09OrV11 => Self::V03.bic_element(),
         }
     }
 }
@@ -62,7 +62,7 @@ pub(super) fn facts(edition: Edition, mut document: Element) -> Result<PaymentFa
     Fields::read(initiation, |initiation| {
         let header = header(initiation.required("GrpHdr")?)?;
         let mut reader = Reader { edition, version, running: RunningTotals::default() };
-        let blocks = initiation.many("PmtInf")?.into_iter().map(|block| reader.block(block));
+        let blocks = initiation.one_or_more("PmtInf")?.into_iter().map(|block| reader.block(block));
         let blocks = blocks.collect::<Result<Vec<_>, _>>()?;
         let RunningTotals { currency: Some(currency), count, sum } = reader.running else {
             return Err(initiation.missing("CdtTrfTxInf"));
@@ -74,25 +74,25 @@ pub(super) fn facts(edition: Edition, mut document: Element) -> Result<PaymentFa
 }
 
 fn version(document: &Element) -> Result<Version, BadPayment> {
-    let other = |found: &str| document.fault(Fault::Namespace { found: excerpt(found) });
+    let namespace_error = |found: &str| document.fault(Fault::Namespace { found: excerpt(found) });
     if document.name != "Document" {
-        return Err(other(&document.name));
+        return Err(namespace_error(&document.name));
     }
     let mut version = None;
     for (name, value) in &document.attributes {
         if name == "xmlns" {
             version = match value.strip_prefix(NAMESPACE) {
                 // 002.03 and 003.03 are the German banks' subsets.
-                Some("001.03" | "002.03" | "003.03") => Some(Version::Old),
-                Some("001.09" | "001.11") => Some(Version::New),
-                _ if value == SWISS => Some(Version::Old),
-                _ => return Err(other(value)),
+                Some("001.03" | "002.03" | "003.03") => Some(Version::V03),
+                Some("001.09" | "001.11") => Some(Version::V09OrV11),
+                _ if value == SWISS_NAMESPACE => Some(Version::V03),
+                _ => return Err(namespace_error(value)),
             };
         } else if !SCHEMA_HINTS.contains(&name.as_str()) {
             return Err(unsupported_attribute(document, name));
         }
     }
-    version.ok_or_else(|| other("no namespace"))
+    version.ok_or_else(|| namespace_error("no namespace"))
 }
 
 struct Header {
@@ -186,25 +186,25 @@ impl Reader {
             // Whether the debits are booked as one, and for whom the debtor pays.
             block.skip_informational(&["BtchBookg", "UltmtDbtr"])?;
             let RunningTotals { count, sum, .. } = self.running;
-            let transfers = block.many("CdtTrfTxInf")?.into_iter().map(|element| self.transfer(element, &terms));
+            let transfers = block.one_or_more("CdtTrfTxInf")?.into_iter().map(|element| self.transfer(element, &terms));
             let transfers = transfers.collect::<Result<Vec<_>, _>>()?;
             if let Some(currency) = self.running.currency {
                 totals.check(currency, self.running.count - count, self.running.sum - sum)?;
             }
-            Ok(PaymentBlock { id, debtor_name, debtor, debtor_currency, execution, transfers })
+            Ok(PaymentBlock { id, debtor_name, debtor, debtor_currency, execution_date: execution, transfers })
         })
     }
 
     fn execution(&self, element: Element) -> Result<String, BadPayment> {
         match self.version {
-            Version::Old if element.children.iter().any(|e| matches!(e.name.as_str(), "Dt" | "DtTm")) => {
+            Version::V03 if element.children.iter().any(|e| matches!(e.name.as_str(), "Dt" | "DtTm")) => {
                 Err(element.fault(Fault::DateInElement))
             }
-            Version::Old => value::date(&element),
-            Version::New if element.has_text() && element.children.is_empty() => {
+            Version::V03 => value::date(&element),
+            Version::V09OrV11 if element.has_text() && element.children.is_empty() => {
                 Err(element.fault(Fault::BareDate { given: excerpt(element.text.trim()) }))
             }
-            Version::New => Fields::read(element, |choice| match choice.optional("DtTm")? {
+            Version::V09OrV11 => Fields::read(element, |choice| match choice.optional("DtTm")? {
                 Some(time) => value::date_time(&time),
                 None => value::date(&choice.required("Dt")?),
             }),

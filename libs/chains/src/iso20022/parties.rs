@@ -31,14 +31,14 @@ pub(super) fn account(
     bank: Option<&Agent>,
 ) -> Result<(Account, Option<Currency>), BadPayment> {
     Fields::read(element, |account| {
-        let currency = account.optional("Ccy")?.as_ref().map(value::currency_of).transpose()?;
+        let currency = account.optional("Ccy")?.as_ref().map(value::read_currency).transpose()?;
         account.skip_informational(&["Tp", "Nm"])?;
-        let named = Fields::read(account.required("Id")?, |id| match id.optional("IBAN")? {
+        let parsed = Fields::read(account.required("Id")?, |id| match id.optional("IBAN")? {
             Some(iban) => value::iban(&iban, edition),
             None => other_account(edition, id.required("Othr")?, bank),
         })?;
         let normalise = edition >= Edition::Two;
-        Ok((if normalise { named.canonical() } else { named }, currency))
+        Ok((if normalise { parsed.canonical() } else { parsed }, currency))
     })
 }
 
@@ -47,15 +47,17 @@ pub(super) fn agent(edition: Edition, version: Version, element: Option<Element>
     let Some(element) = element else { return Ok(None) };
     let institution = Fields::read(element, |agent| agent.required("FinInstnId"))?;
     Fields::read(institution, |institution| {
-        if let Some(other) = institution.optional(version.other_bic())? {
-            return Err(other.fault(Fault::OtherVersion { element: version.other_bic(), write: version.bic() }));
+        if let Some(other) = institution.optional(version.other_bic_element())? {
+            return Err(
+                other.fault(Fault::OtherVersion { element: version.other_bic_element(), write: version.bic_element() })
+            );
         }
-        let bic = institution.optional(version.bic())?;
+        let bic = institution.optional(version.bic_element())?;
         let bic = bic.map(|e| value::value(&e, "8 or 11 characters (ISO 9362)", Agent::bic)).transpose()?;
         let clearing = institution.optional("ClrSysMmbId")?.map(|e| clearing(edition, e, bic.as_ref())).transpose()?;
         if let Some(other) = institution.optional("Othr")? {
-            let none = "only `NOTPROVIDED` is supported";
-            Fields::read(other, |other| value::one_of(&other.required("Id")?, &["NOTPROVIDED"], none))?;
+            let hint = "only `NOTPROVIDED` is supported";
+            Fields::read(other, |other| value::one_of(&other.required("Id")?, &["NOTPROVIDED"], hint))?;
         }
         institution.skip_informational(&["Nm", "PstlAdr", "LEI"])?;
         Ok(match (bic, clearing) {
@@ -105,7 +107,7 @@ fn other_account(edition: Edition, element: Element, bank: Option<&Agent>) -> Re
         });
         let id = other.required("Id")?;
         if edition >= Edition::Two
-            && let Some(iban) = value::iban_as_number(&id)?
+            && let Some(iban) = value::iban_in_other_id(&id)?
         {
             return Ok(iban);
         }

@@ -50,7 +50,7 @@ impl Terms {
         let PaymentType { service, other_services, instrument, urgent } =
             own_or_inherited("PmtTpInf", self.kind, &block.kind)?;
         let charges = own_or_inherited("ChrgBr", self.charges, &block.charges)?;
-        Ok(PaymentTerms { service, other_services, instrument, charges, urgent })
+        Ok(PaymentTerms { service, other_services, instrument, charge_bearer: charges, urgent })
     }
 }
 
@@ -72,10 +72,10 @@ impl PaymentType {
             let priority = kind.optional("InstrPrty")?;
             let priority = priority.map(|e| value::one_of(&e, &["HIGH", "NORM"], "`HIGH` or `NORM`")).transpose()?;
             let services = match version {
-                Version::Old => kind.optional("SvcLvl")?.into_iter().collect(),
-                Version::New => kind.any("SvcLvl"),
+                Version::V03 => kind.optional("SvcLvl")?.into_iter().collect(),
+                Version::V09OrV11 => kind.zero_or_more("SvcLvl"),
             };
-            let services = services.into_iter().map(|e| code_of(e, SERVICE_MAX_CHARS));
+            let services = services.into_iter().map(|e| read_code_choice(e, SERVICE_MAX_CHARS));
             let mut services = services.collect::<Result<Vec<_>, _>>()?;
             // Drop tracking-only service levels (SWIFT gpi) if there is another service level, such as `SEPA`.
             services.sort_by_key(|service| is_tracking(service));
@@ -87,7 +87,8 @@ impl PaymentType {
             }
             let mut services = services.into_iter();
             let service = services.next().unwrap_or_default();
-            let instrument = kind.optional("LclInstrm")?.map(|e| code_of(e, INSTRUMENT_MAX_CHARS)).transpose()?;
+            let instrument =
+                kind.optional("LclInstrm")?.map(|e| read_code_choice(e, INSTRUMENT_MAX_CHARS)).transpose()?;
             kind.skip_informational(&["CtgyPurp"])?;
             Ok(Self {
                 service,
@@ -105,7 +106,7 @@ fn is_tracking(service: &str) -> bool {
 }
 
 /// A code of the standard, or one that the bank has agreed with its customer, with `Prtry:` before it.
-fn code_of(element: Element, max: usize) -> Result<String, BadPayment> {
+fn read_code_choice(element: Element, max: usize) -> Result<String, BadPayment> {
     Fields::read(element, |choice| match choice.optional("Prtry")? {
         Some(proprietary) => Ok(format!("Prtry:{}", value::id(&proprietary)?)),
         None => value::code(&choice.required("Cd")?, max),

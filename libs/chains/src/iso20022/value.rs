@@ -1,7 +1,7 @@
 //! Strict parsers for element text: names, codes, dates, numbers and amounts.
 
 use super::fault::{BadPayment, Fault, excerpt};
-use super::fields::{no_attributes, unsupported_attribute};
+use super::fields::{reject_attributes, unsupported_attribute};
 use super::xml::{Element, SPACE};
 use tally_domain::account::{BadIban, HiddenChar};
 use tally_domain::{Account, Currency, Edition};
@@ -50,11 +50,11 @@ impl Decimal {
 
 /// The text of an element that has nothing but text.
 pub(super) fn text_only(element: &Element) -> Result<&str, BadPayment> {
-    no_attributes(element)?;
-    childless(element)
+    reject_attributes(element)?;
+    leaf_text(element)
 }
 
-fn childless(element: &Element) -> Result<&str, BadPayment> {
+fn leaf_text(element: &Element) -> Result<&str, BadPayment> {
     match element.children.first() {
         Some(child) => Err(child.fault(Fault::Unknown { element: child.name.clone(), within: element.name.clone() })),
         None => Ok(&element.text),
@@ -112,7 +112,7 @@ pub(super) fn iban(element: &Element, edition: Edition) -> Result<Account, BadPa
 
 /// Recognises an IBAN in a field for other account numbers. A value with its country's length and structure but wrong
 /// check digits is rejected as a typo.
-pub(super) fn iban_as_number(element: &Element) -> Result<Option<Account>, BadPayment> {
+pub(super) fn iban_in_other_id(element: &Element) -> Result<Option<Account>, BadPayment> {
     let given = text_only(element)?;
     let plain: String = given.chars().filter(|c| !matches!(c, ' ' | '-' | '.' | '/')).collect();
     match Account::registered_iban(&plain.to_ascii_uppercase()) {
@@ -128,7 +128,7 @@ pub(super) fn currency(element: &Element, code: &str) -> Result<Currency, BadPay
 }
 
 /// The currency that an element names.
-pub(super) fn currency_of(element: &Element) -> Result<Currency, BadPayment> {
+pub(super) fn read_currency(element: &Element) -> Result<Currency, BadPayment> {
     currency(element, text_only(element)?)
 }
 
@@ -140,7 +140,7 @@ pub(super) fn amount(element: &Element) -> Result<(Currency, u128), BadPayment> 
     let missing = || element.fault(Fault::Missing { element: "Ccy", within: element.name.clone() });
     let (_, code) = element.attributes.first().ok_or_else(missing)?;
     let currency = currency(element, code)?;
-    let text = childless(element)?;
+    let text = leaf_text(element)?;
     let not_positive = || element.fault(Fault::NotPositive { given: excerpt(text) });
     if text.trim_start_matches(SPACE).starts_with('-') {
         return Err(not_positive());

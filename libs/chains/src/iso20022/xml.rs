@@ -77,17 +77,17 @@ pub(super) fn read(content: &[u8]) -> Result<Element, BadPayment> {
         return Err(Fault::Oversized.at(1));
     }
     let text = encoding::read(content)?;
-    if let Some((at, character)) = text.char_indices().find(|(_, c)| !is_xml_char(*c)) {
-        return Err(Fault::Control { character: HiddenChar(character) }.at(1 + newlines(text.as_bytes().get(..at))));
+    if let Some((offset, character)) = text.char_indices().find(|(_, c)| !is_xml_char(*c)) {
+        return Err(Fault::Control { character: HiddenChar(character) }.at(1 + newlines(text.as_bytes().get(..offset))));
     }
     let mut reader = Reader::from_str(&text);
-    let mut tree = Tree::default();
-    let (mut line, mut seen) = (1, 0);
+    let mut tree = TreeBuilder::default();
+    let (mut line, mut previous_offset) = (1, 0);
     loop {
-        let at = usize::try_from(reader.buffer_position()).unwrap_or(text.len());
-        line += newlines(text.as_bytes().get(seen..at));
-        seen = at;
-        let done = reader.read_event().map_err(|e| syntax(&e)).and_then(|event| tree.handle_event(event, line));
+        let offset = usize::try_from(reader.buffer_position()).unwrap_or(text.len());
+        line += newlines(text.as_bytes().get(previous_offset..offset));
+        previous_offset = offset;
+        let done = reader.read_event().map_err(|e| syntax_fault(&e)).and_then(|event| tree.handle_event(event, line));
         match done.map_err(|fault| fault.at(line))? {
             Step::More => {}
             Step::End(root) => return Ok(root),
@@ -97,16 +97,16 @@ pub(super) fn read(content: &[u8]) -> Result<Element, BadPayment> {
 
 /// The elements that are open, and the root once it is closed.
 #[derive(Default)]
-struct Tree {
+struct TreeBuilder {
     open: Vec<Element>,
     root: Option<Element>,
     elements: usize,
     /// Whether anything has been read: a declaration may only come first.
-    begun: bool,
+    has_started: bool,
     /// The (prefix, namespace) bindings in scope, innermost last. The default namespace has an empty prefix.
-    bound: Vec<(String, String)>,
+    bindings: Vec<(String, String)>,
     /// For each open element, the number of namespace bindings that were in scope before it opened.
-    bound_before: Vec<usize>,
+    binding_counts: Vec<usize>,
     /// The namespace of the root.
     namespace: Option<String>,
 }
@@ -116,9 +116,9 @@ enum Step {
     End(Element),
 }
 
-impl Tree {
+impl TreeBuilder {
     fn handle_event(&mut self, event: Event<'_>, line: usize) -> Result<Step, Fault> {
-        let first = !std::mem::replace(&mut self.begun, true);
+        let first = !std::mem::replace(&mut self.has_started, true);
         match event {
             Event::Start(tag) => self.open(&tag, line)?,
             Event::Empty(tag) => {
@@ -128,7 +128,7 @@ impl Tree {
             Event::End(_) => self.close()?,
             Event::Text(text) => self.text(&text.xml10_content())?,
             Event::GeneralRef(reference) => self.text(&character(&reference)?)?,
-            Event::Decl(declaration) if first => check(&declaration)?,
+            Event::Decl(declaration) if first => check_declaration(&declaration)?,
             Event::Decl(_) => return Err(malformed("the XML declaration is not at the start")),
             Event::DocType(_) => return Err(Fault::Doctype),
             Event::PI(_) => return Err(Fault::Instruction),
@@ -148,7 +148,7 @@ impl Tree {
         if self.open.len() >= DEPTH_MAX {
             return Err(Fault::TooDeep);
         }
-        self.bound_before.push(self.bound.len());
+        self.binding_counts.push(self.bindings.len());
         let attributes = self.attributes(tag)?;
         let name = tag.name().into_inner();
         let (prefix, name) = name.split_once(':').unwrap_or(("", name));
@@ -199,12 +199,12 @@ impl Tree {
             let value = value.map_err(|_| Fault::Entity { name: excerpt(attribute.value.trim_matches(['&', ';'])) })?;
             let name = attribute.key.into_inner();
             match name.split_once(':') {
-                None if name == "xmlns" => self.bound.push((String::new(), value.into_owned())),
-                Some(("xmlns", prefix)) => self.bound.push((prefix.to_owned(), value.into_owned())),
+                None if name == "xmlns" => self.bindings.push((String::new(), value.into_owned())),
+                Some(("xmlns", prefix)) => self.bindings.push((prefix.to_owned(), value.into_owned())),
                 _ => others.push((name.to_owned(), value.into_owned())),
             }
         }
-        if self.bound.len() > NAMESPACES_MAX {
+        if self.bindings.len() > NAMESPACES_MAX {
             return Err(Fault::TooManyNamespaces);
         }
         for (name, _) in &mut others {
@@ -219,7 +219,7 @@ impl Tree {
 
     /// Resolves a prefix in the current scope (Namespaces in XML 1.0, 6).
     fn namespace(&self, prefix: &str) -> Result<Option<&str>, Fault> {
-        match self.bound.iter().rev().find(|(bound, _)| bound == prefix) {
+        match self.bindings.iter().rev().find(|(bound, _)| bound == prefix) {
             Some((_, namespace)) => Ok(Some(namespace)),
             None if prefix.is_empty() => Ok(None),
             None => Err(Fault::Unbound { prefix: excerpt(prefix) }),
@@ -229,7 +229,7 @@ impl Tree {
     /// Closes the innermost open element. `quick_xml` has already checked that the end tag matches it.
     fn close(&mut self) -> Result<(), Fault> {
         let Some(mut element) = self.open.pop() else { return Ok(()) };
-        self.bound.truncate(self.bound_before.pop().unwrap_or_default());
+        self.bindings.truncate(self.binding_counts.pop().unwrap_or_default());
         element.check_text()?;
         // Most elements have one child, and a vector begins with room for four.
         element.children.shrink_to_fit();
@@ -280,7 +280,7 @@ fn character(reference: &BytesRef<'_>) -> Result<String, Fault> {
 }
 
 /// Checks the XML declaration. Its encoding has been read by then.
-fn check(declaration: &BytesDecl<'_>) -> Result<(), Fault> {
+fn check_declaration(declaration: &BytesDecl<'_>) -> Result<(), Fault> {
     let version = declaration.version().map_err(|_| Fault::Declaration)?;
     declaration.encoding().transpose().map_err(|_| Fault::Declaration)?;
     if version == "1.0" { Ok(()) } else { Err(Fault::Declaration) }
@@ -288,7 +288,7 @@ fn check(declaration: &BytesDecl<'_>) -> Result<(), Fault> {
 
 /// Converts a parser error. Every `quick_xml` syntax error except `InvalidBangMarkup` means that the file ends too
 /// early.
-fn syntax(e: &quick_xml::Error) -> Fault {
+fn syntax_fault(e: &quick_xml::Error) -> Fault {
     match e {
         quick_xml::Error::Syntax(s) if *s != SyntaxError::InvalidBangMarkup => Fault::Truncated,
         other => Fault::NotXml { message: excerpt(&other.to_string()) },

@@ -85,7 +85,7 @@ fn not_utf8(content: &[u8]) -> NotReadable {
 /// - Cosmos: `StdSignDoc`, SHA-256 of it or (`SIGN_MODE_EIP_191`) its hash under the prefix for messages. `fee` is missing
 ///   on chains that take a fixed one.
 /// - MultiversX: the transaction's JSON, which Ed25519 signs unchanged.
-const TRANSACTIONS: [(&str, &[&str]); 2] =
+const JSON_TRANSACTION_FORMATS: [(&str, &[&str]); 2] =
     [("Cosmos", &["chain_id", "msgs"]), ("MultiversX", &["chainID", "receiver", "sender"])];
 
 fn detect_transaction_chain(message: &str) -> Option<&'static str> {
@@ -93,15 +93,15 @@ fn detect_transaction_chain(message: &str) -> Option<&'static str> {
     if !message.trim_start().starts_with('{') {
         return None;
     }
-    let names = serde_json::Deserializer::from_str(message).deserialize_map(Names).ok()?;
+    let names = serde_json::Deserializer::from_str(message).deserialize_map(MemberNames).ok()?;
     let has = |name: &&str| names.iter().any(|other| other == name);
-    TRANSACTIONS.into_iter().find(|(_, members)| members.iter().all(has)).map(|(chains, _)| chains)
+    JSON_TRANSACTION_FORMATS.into_iter().find(|(_, members)| members.iter().all(has)).map(|(chains, _)| chains)
 }
 
 /// Collects an object's member names. Values are skipped without recursion, so deep nesting cannot hide a member.
-struct Names;
+struct MemberNames;
 
-impl<'de> Visitor<'de> for Names {
+impl<'de> Visitor<'de> for MemberNames {
     type Value = Vec<String>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

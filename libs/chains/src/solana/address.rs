@@ -50,9 +50,9 @@ pub(super) fn is_on_curve(key: &Key) -> bool {
 /// curve point (`find_program_address`). About half of all hashes qualify.
 pub fn token_account(owner: &[u8; 32], mint: &[u8; 32]) -> Option<[u8; 32]> {
     let seeds = Sha256::new().chain_update(owner).chain_update(TOKEN).chain_update(mint);
-    let with =
+    let hash_with_bump =
         |bump| seeds.clone().chain_update([bump]).chain_update(ASSOCIATED_TOKEN).chain_update("ProgramDerivedAddress");
-    (1..=u8::MAX).rev().map(|bump| with(bump).finalize().into()).find(|key| !is_on_curve(key))
+    (1..=u8::MAX).rev().map(|bump| hash_with_bump(bump).finalize().into()).find(|key| !is_on_curve(key))
 }
 
 /// Derives the child key at a path (docs/concepts/keys.md, "Children"). Signers derive it with separate code, and a

@@ -46,13 +46,14 @@ pub(super) enum Call<'a> {
     ComputeUnitPrice(u64),
     Memo(&'a [u8]),
     /// Sets the heap size or the limit on loaded account data. Neither changes the fee.
-    Budget,
+    OtherComputeBudget,
 }
 
 /// Decodes an instruction of a message without lookup tables. If it is not understood, the error describes it.
 pub(super) fn read<'a>(message: &Message<'_>, instruction: &Instruction<'a>) -> Result<Call<'a>, String> {
-    let named = instruction.accounts.iter().filter_map(|index| message.accounts.get(usize::from(*index)).copied());
-    let (accounts, data) = (named.collect::<Vec<_>>(), instruction.data);
+    let account_keys =
+        instruction.accounts.iter().filter_map(|index| message.accounts.get(usize::from(*index)).copied());
+    let (accounts, data) = (account_keys.collect::<Vec<_>>(), instruction.data);
     let unknown =
         |program: &str| format!("instruction {} of the {program} program", data.first().copied().unwrap_or(0));
     let token_2022 = "a call for Token-2022, whose mints can take fees, call programs and take tokens back";
@@ -81,14 +82,18 @@ fn amount(bytes: &[u8]) -> Option<u64> {
 fn system<'a>(accounts: &[Key], data: &[u8]) -> Option<Call<'a>> {
     let (kind, data) = data.split_first_chunk()?;
     // Lamports, space and owner. The owner must be the System program, because any other owner could drain the account.
-    let funded = |data: &[u8]| amount(data.strip_suffix(&SYSTEM).filter(|rest| rest.len() == 16)?.get(..8)?);
+    let funding_lamports = |data: &[u8]| amount(data.strip_suffix(&SYSTEM).filter(|rest| rest.len() == 16)?.get(..8)?);
     Some(match (u32::from_le_bytes(*kind), accounts) {
-        (0, &[by, account, ..]) => Call::CreateAccount { by, account, lamports: funded(data)? },
+        (0, &[by, account, ..]) => Call::CreateAccount { by, account, lamports: funding_lamports(data)? },
         (2, &[by, to, ..]) => Call::Transfer { by, to, lamports: amount(data)? },
         (3, &[by, account, ..]) => {
             // These are preceded by the base key and the length-prefixed seed.
             let (length, rest) = data.get(32..)?.split_at_checked(8)?;
-            Call::CreateAccount { by, account, lamports: funded(rest.get(usize::try_from(amount(length)?).ok()?..)?)? }
+            Call::CreateAccount {
+                by,
+                account,
+                lamports: funding_lamports(rest.get(usize::try_from(amount(length)?).ok()?..)?)?,
+            }
         }
         // The program accepts any signer of the instruction as the authority, so no further accounts are allowed.
         (4, &[account, _blockhashes, authority]) if data.is_empty() => Call::AdvanceNonce { account, authority },
@@ -114,7 +119,7 @@ fn token<'a>(accounts: &[Key], data: &[u8]) -> Option<Call<'a>> {
 /// `ComputeBudgetInstruction`
 fn budget<'a>(data: &[u8]) -> Option<Call<'a>> {
     Some(match data {
-        [1 | 4, _, _, _, _] => Call::Budget,
+        [1 | 4, _, _, _, _] => Call::OtherComputeBudget,
         [2, units @ ..] => Call::ComputeUnitLimit(u32::from_le_bytes(units.try_into().ok()?)),
         [3, price @ ..] => Call::ComputeUnitPrice(amount(price)?),
         _ => return None,

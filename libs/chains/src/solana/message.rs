@@ -56,12 +56,12 @@ impl<'a> Message<'a> {
         let header = rest.header()?;
         // One byte says how many signatures come before the message.
         (1 + usize::from(header.signers) * SIGNATURE_BYTES + bytes.len() <= TRANSACTION_MAX_BYTES).then_some(())?;
-        let count = rest.compact()?;
+        let count = rest.compact_u16()?;
         header.validate(count)?;
         let (accounts, _) = rest.take(count * KEY_BYTES)?.as_chunks();
         let _blockhash = rest.take(KEY_BYTES)?;
         let mut instructions = Vec::new();
-        for _ in 0..rest.compact()? {
+        for _ in 0..rest.compact_u16()? {
             // The first account pays the fee and cannot be a program.
             let program = rest.byte().filter(|index| *index != 0).and_then(|index| accounts.get(usize::from(index)))?;
             instructions.push(Instruction {
@@ -70,13 +70,13 @@ impl<'a> Message<'a> {
                 data: rest.length_prefixed()?,
             });
         }
-        let (tables, mut looked_up) = (if is_versioned { rest.compact()? } else { 0 }, 0);
+        let (tables, mut looked_up) = (if is_versioned { rest.compact_u16()? } else { 0 }, 0);
         for _ in 0..tables {
             rest.take(KEY_BYTES)?;
             looked_up += rest.length_prefixed()?.len() + rest.length_prefixed()?.len();
         }
-        let mut named = instructions.iter().flat_map(|instruction| instruction.accounts);
-        (named.all(|index| usize::from(*index) < count + looked_up) && rest.0.is_empty()).then_some(())?;
+        let mut account_indices = instructions.iter().flat_map(|instruction| instruction.accounts);
+        (account_indices.all(|index| usize::from(*index) < count + looked_up) && rest.0.is_empty()).then_some(())?;
         let signers = accounts.get(..header.signers.into())?;
         Some(Self { bytes, signers, accounts, instructions, has_tables: tables > 0 })
     }
@@ -94,11 +94,11 @@ fn v1(mut rest: Cursor<'_>) -> Option<()> {
     rest.take(accounts * KEY_BYTES + usize::try_from(settings.count_ones()).ok()? * 4)?;
     let mut payloads = 0;
     for _ in 0..instructions {
-        let [_program, called, low, high] = *rest.take(4)?.first_chunk()?;
-        payloads += usize::from(called) + usize::from(u16::from_le_bytes([low, high]));
+        let [_program, account_count, low, high] = *rest.take(4)?.first_chunk()?;
+        payloads += usize::from(account_count) + usize::from(u16::from_le_bytes([low, high]));
     }
-    let whole = message_bytes + usize::from(header.signers) * SIGNATURE_BYTES;
-    (rest.0.len() == payloads && whole <= V1_MAX_BYTES).then_some(())
+    let total_bytes = message_bytes + usize::from(header.signers) * SIGNATURE_BYTES;
+    (rest.0.len() == payloads && total_bytes <= V1_MAX_BYTES).then_some(())
 }
 
 /// How many accounts sign, and how many are only read.
@@ -112,8 +112,8 @@ impl Header {
     /// Checks that the header's counts do not exceed the number of accounts, and that a writable signer exists to pay
     /// the fee.
     fn validate(&self, accounts: usize) -> Option<()> {
-        let named = usize::from(self.signers) + usize::from(self.readonly_unsigned);
-        (self.readonly_signed < self.signers && named <= accounts).then_some(())
+        let min_accounts = usize::from(self.signers) + usize::from(self.readonly_unsigned);
+        (self.readonly_signed < self.signers && min_accounts <= accounts).then_some(())
     }
 }
 
@@ -137,7 +137,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// A number up to 65,535 in one to three bytes, seven bits each, the lowest first, in its shortest form.
-    fn compact(&mut self) -> Option<usize> {
+    fn compact_u16(&mut self) -> Option<usize> {
         let mut number = 0;
         for shift in [0, 7, 14] {
             let byte = self.byte()?;
@@ -152,7 +152,7 @@ impl<'a> Cursor<'a> {
 
     /// Reads length-prefixed bytes.
     fn length_prefixed(&mut self) -> Option<&'a [u8]> {
-        let count = self.compact()?;
+        let count = self.compact_u16()?;
         self.take(count)
     }
 }

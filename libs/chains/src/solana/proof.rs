@@ -19,22 +19,22 @@ const PREAMBLE_BYTES: usize = 16 + 1 + 32 + 1 + 1 + 32 + 2;
 pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError> {
     let key = child(wallet, &wallet.account).ok_or(ChainError::PublicKey)?;
     let proof = AddressProof { network, address: address(&key), message: message::facts(Edition::Two, content) };
-    let jobs = ToSign::Message(framed(&key, content)?).into();
+    let jobs = ToSign::Message(with_preamble(&key, content)?).into();
     Ok(Decoded { facts: Facts::AddressProof(proof), jobs, account_nonce: None })
 }
 
 /// Encodes the signed off-chain message: the number of signatures, the one signature, and the message.
 pub(crate) fn assemble(content: &[u8], produced: &ProducedSignature<'_>) -> Result<Assembled, ChainError> {
-    if framed(&produced.bare_key(), content)? != produced.signed_bytes {
+    if with_preamble(&produced.chain_public_key(), content)? != produced.signed_bytes {
         return Err(ChainError::StraySignature);
     }
     Ok(Assembled { payload: [&[1], produced.signature, produced.signed_bytes].concat(), ..Assembled::default() })
 }
 
-fn framed(signer: &[u8], text: &[u8]) -> Result<Vec<u8>, BadSolana> {
-    let whole = u16::try_from(PREAMBLE_BYTES + text.len()).ok().filter(|_| std::str::from_utf8(text).is_ok());
+fn with_preamble(signer: &[u8], text: &[u8]) -> Result<Vec<u8>, BadSolana> {
+    let total_bytes = u16::try_from(PREAMBLE_BYTES + text.len()).ok().filter(|_| std::str::from_utf8(text).is_ok());
     // The narrowest format that holds the text: printable ASCII or UTF-8 within a packet, or UTF-8 beyond one.
-    let format = match usize::from(whole.ok_or(BadSolana::NotText)?) {
+    let format = match usize::from(total_bytes.ok_or(BadSolana::NotText)?) {
         ..=TRANSACTION_MAX_BYTES => u8::from(!text.iter().all(|byte| matches!(byte, b' '..=b'~'))),
         _ => 2,
     };

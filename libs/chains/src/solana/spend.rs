@@ -34,11 +34,19 @@ const UNITS_MAX: u32 = 1_400_000;
 pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError> {
     let content = SolanaTransaction::from_bytes(content).map_err(BadSolana::Content)?;
     let message = Transaction::read(&content.transaction)?.message;
-    let ours = signers(wallet, &content.signers, &message)?;
+    let our_signers = signers(wallet, &content.signers, &message)?;
     let parse = |all: &[String]| all.iter().map(|text| parse_address(text)).collect::<Result<Vec<_>, _>>();
     let (payees, mints) = (parse(&content.payees)?, parse(&content.mints)?);
     let facts = match calls(&message).and_then(|calls| {
-        Reader { wallet, message: &message, ours: &ours, calls: &calls, payees: &payees, mints: &mints }.facts(network)
+        FactsBuilder {
+            wallet,
+            message: &message,
+            our_signers: &our_signers,
+            calls: &calls,
+            payees: &payees,
+            mints: &mints,
+        }
+        .facts(network)
     }) {
         Ok(facts) => Facts::Spend(facts),
         Err(Undecoded::Refused(bad)) => return Err(bad.into()),
@@ -47,7 +55,7 @@ pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> 
             Facts::Opaque(OpaqueFacts { chain: network.chain().into(), to, description: why, call: None })
         }
     };
-    let paths = message.signers.iter().filter_map(|signer| ours.get(signer).cloned());
+    let paths = message.signers.iter().filter_map(|signer| our_signers.get(signer).cloned());
     let jobs = paths.map(|path| Job { path, to_sign: ToSign::Message(message.bytes.to_vec()) });
     Ok(Decoded { facts, jobs: Jobs::new(jobs.collect())?, account_nonce: None })
 }
@@ -55,7 +63,7 @@ pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> 
 /// Maps the address of each of our signers to its derivation path.
 fn signers(
     wallet: &Wallet,
-    named: &[DerivationPath],
+    signing_paths: &[DerivationPath],
     message: &Message<'_>,
 ) -> Result<BTreeMap<Key, DerivationPath>, ChainError> {
     let account = &wallet.account;
@@ -69,7 +77,7 @@ fn signers(
             Err(BadSolana::NotASigner { path, address: address(&key) }.into())
         }
     };
-    if named.is_empty() { std::slice::from_ref(account) } else { named }.iter().map(signer).collect()
+    if signing_paths.is_empty() { std::slice::from_ref(account) } else { signing_paths }.iter().map(signer).collect()
 }
 
 /// Why a transaction has no facts.
@@ -103,16 +111,16 @@ fn calls<'a>(message: &Message<'a>) -> Result<Vec<Call<'a>>, Undecoded> {
     })
 }
 
-struct Reader<'a> {
+struct FactsBuilder<'a> {
     wallet: &'a Wallet,
     message: &'a Message<'a>,
-    ours: &'a BTreeMap<Key, DerivationPath>,
+    our_signers: &'a BTreeMap<Key, DerivationPath>,
     calls: &'a [Call<'a>],
     payees: &'a [Key],
     mints: &'a [Key],
 }
 
-impl Reader<'_> {
+impl FactsBuilder<'_> {
     fn facts(&self, network: ExactNetwork) -> Result<SpendFacts, Undecoded> {
         let (fee, fee_rate) = self.fee()?;
         let fee_payer = self.message.signers.first().and_then(|payer| self.third_party_address(payer));
@@ -126,9 +134,9 @@ impl Reader<'_> {
         let (payouts, self_payments, memos) = Default::default();
         let terms = SpendTerms::Solana { fee_payer, rent: 0, nonce };
         let mut facts = SpendFacts { network, payouts, retained: self_payments, fee, fee_rate, memos, terms };
-        let owners = self.owners()?;
+        let owners = self.token_account_owners()?;
         for (index, call) in self.calls.iter().enumerate() {
-            self.add(&mut facts, &owners, index, call)?;
+            self.add_instruction(&mut facts, &owners, index, call)?;
         }
         // A payee that nothing is paid to shows that the transaction is not the one that the client means.
         let is_paid = |payee: &&Key| {
@@ -143,7 +151,7 @@ impl Reader<'_> {
 
     /// The address, unless it is one of our signers.
     fn third_party_address(&self, key: &Key) -> Option<String> {
-        (!self.ours.contains_key(key)).then(|| address(key))
+        (!self.our_signers.contains_key(key)).then(|| address(key))
     }
 
     /// The most that the fee can be, and the price of a compute unit.
@@ -167,8 +175,9 @@ impl Reader<'_> {
         Ok((u64::try_from(fee).unwrap_or(u64::MAX), price))
     }
 
-    /// Maps the transaction's SPL token accounts to their owner and mint. An account is included only if its address derives from that owner and mint.
-    fn owners(&self) -> Result<BTreeMap<Key, (Key, Key)>, Undecoded> {
+    /// Maps the transaction's SPL token accounts to their owner and mint. An account is included only if its address
+    /// derives from that owner and mint.
+    fn token_account_owners(&self) -> Result<BTreeMap<Key, (Key, Key)>, Undecoded> {
         let (mut proven, mut mints) = (BTreeMap::new(), self.mints.to_vec());
         for call in self.calls {
             match *call {
@@ -185,8 +194,11 @@ impl Reader<'_> {
         }
         mints.sort_unstable();
         mints.dedup();
-        for (owner, mint) in
-            self.payees.iter().chain(self.ours.keys()).flat_map(|owner| mints.iter().map(move |mint| (owner, mint)))
+        for (owner, mint) in self
+            .payees
+            .iter()
+            .chain(self.our_signers.keys())
+            .flat_map(|owner| mints.iter().map(move |mint| (owner, mint)))
         {
             let named = token_account(owner, mint).filter(|account| self.message.accounts.contains(account));
             proven.extend(named.map(|account| (account, (*owner, *mint))));
@@ -194,7 +206,7 @@ impl Reader<'_> {
         Ok(proven)
     }
 
-    fn add(
+    fn add_instruction(
         &self,
         facts: &mut SpendFacts,
         owners: &BTreeMap<Key, (Key, Key)>,
@@ -211,14 +223,14 @@ impl Reader<'_> {
         };
         match *call {
             Call::Transfer { by, .. } | Call::CreateAccount { by, .. } | Call::TransferTokens { by, .. }
-                if !self.ours.contains_key(&by) =>
+                if !self.our_signers.contains_key(&by) =>
             {
                 return Err(opaque(format!(
                     "it moves what {} commands, which is none of the paths that sign (--signer)",
                     address(&by)
                 )));
             }
-            Call::Transfer { to, lamports, .. } => self.pay(facts, &to, sol(TRANSFER, lamports, &to)),
+            Call::Transfer { to, lamports, .. } => self.record_payment(facts, &to, sol(TRANSFER, lamports, &to)),
             Call::CreateAccount { account, lamports, .. } => {
                 let is_nonce = |call: &Call<'_>| matches!(call, Call::InitializeNonce { account: initialized, .. } if *initialized == account);
                 let method = if self.calls.iter().any(is_nonce) { CREATE_NONCE_ACCOUNT } else { CREATE_ACCOUNT };
@@ -232,9 +244,9 @@ impl Reader<'_> {
             }
             Call::TransferTokens { source, destination, amount, checked, .. } => {
                 let mint = checked.map(|(mint, _)| mint).or_else(|| owners.get(&source).map(|(_, mint)| *mint));
-                let unnamed = "a transfer of tokens that names no mint: use TransferChecked, or name the mint in the \
-                     request (--mint)";
-                let mint = mint.ok_or_else(|| opaque(unnamed))?;
+                let missing_mint = "a transfer of tokens that names no mint: use TransferChecked, or name the mint \
+                     in the request (--mint)";
+                let mint = mint.ok_or_else(|| opaque(missing_mint))?;
                 let (to, payee) = match owners.get(&destination) {
                     Some((owner, _)) if is_on_curve(owner) => (*owner, Payee::Wallet),
                     Some((owner, _)) => (*owner, Payee::ProgramAddress),
@@ -242,9 +254,13 @@ impl Reader<'_> {
                 };
                 let (asset, decimals) = (AssetRef::Contract(address(&mint)), checked.map(|(_, decimals)| decimals));
                 let payout = Payout { asset, payee, decimals, ..sol(TRANSFER, amount, &to) };
-                if payee == Payee::Wallet { self.pay(facts, &to, payout) } else { facts.payouts.push(payout) }
+                if payee == Payee::Wallet {
+                    self.record_payment(facts, &to, payout)
+                } else {
+                    facts.payouts.push(payout)
+                }
             }
-            Call::CreateTokenAccount { by, account, owner, .. } if self.ours.contains_key(&by) => {
+            Call::CreateTokenAccount { by, account, owner, .. } if self.our_signers.contains_key(&by) => {
                 let is_paid = |call: &Call<'_>| matches!(call, Call::TransferTokens { destination, .. } if *destination == account);
                 match &mut facts.terms {
                     // The rent is a cost of the payment. Without a payment it would be a gift that the owner can
@@ -260,7 +276,7 @@ impl Reader<'_> {
             }
             Call::Memo(text) => facts.memos.push(memo(text)),
             Call::InitializeNonce { .. } | Call::AdvanceNonce { .. } | Call::CreateTokenAccount { .. } => {}
-            Call::ComputeUnitLimit(_) | Call::ComputeUnitPrice(_) | Call::Budget => {}
+            Call::ComputeUnitLimit(_) | Call::ComputeUnitPrice(_) | Call::OtherComputeBudget => {}
         }
         Ok(())
     }
@@ -268,19 +284,19 @@ impl Reader<'_> {
     /// Returns the path of one of our signers, if funds sent there cannot go unnoticed: the path is the root, is
     /// scanned by ordinary wallets, or is our only signer.
     fn own_path(&self, key: &Key) -> Option<&DerivationPath> {
-        self.ours
+        self.our_signers
             .get(key)
             .filter(|path| path.is_root() || self.wallet.is_scanned_by_wallets(path) || self.is_only_signer(path))
     }
 
     /// Whether `path` is our only signer. A transfer from that signer to itself moves nothing.
     fn is_only_signer(&self, path: &DerivationPath) -> bool {
-        self.ours.values().all(|other| other == path)
+        self.our_signers.values().all(|other| other == path)
     }
 
     /// Records a payout. A transfer to one of our own signers is recorded in `retained` instead, as when deposits are
     /// swept to the fee payer.
-    fn pay(&self, facts: &mut SpendFacts, to: &Key, payout: Payout) {
+    fn record_payment(&self, facts: &mut SpendFacts, to: &Key, payout: Payout) {
         match self.own_path(to) {
             Some(path) => {
                 facts.retained.push(SelfPayment { asset: payout.asset, amount: payout.amount, path: path.clone() })

@@ -23,20 +23,20 @@ pub(super) struct Transaction<'a> {
 impl<'a> Transaction<'a> {
     /// Reads a whole transaction, or else its message alone.
     pub(super) fn read(bytes: &'a [u8]) -> Result<Self, BadSolana> {
-        let whole = || {
+        let with_signatures = || {
             let (count, rest) = bytes.split_first()?;
             let (signatures, message) = rest.split_at_checked(usize::from(*count) * SIGNATURE_BYTES)?;
             let message = Message::read(message).filter(|message| message.signers.len() == usize::from(*count))?;
             Some(Self { message, signatures: signatures.as_chunks().0.to_vec() })
         };
-        let bare =
+        let message_only =
             || Message::read(bytes).map(|message| Self { signatures: vec![UNSIGNED; message.signers.len()], message });
         // In version 1 the signatures follow the message, and its second byte counts them.
         let v1_signatures = bytes.get(1).map_or(0, |count| usize::from(*count) * SIGNATURE_BYTES);
         let looks_like_v1 =
             || is_v1(bytes) || bytes.get(..bytes.len().saturating_sub(v1_signatures)).is_some_and(is_v1);
         let unreadable = || if looks_like_v1() { BadSolana::VersionOne } else { BadSolana::Unreadable };
-        let transaction = whole().or_else(bare).ok_or_else(unreadable)?;
+        let transaction = with_signatures().or_else(message_only).ok_or_else(unreadable)?;
         transaction.check()?;
         Ok(transaction)
     }
@@ -58,7 +58,7 @@ impl<'a> Transaction<'a> {
 
 /// Whether the bytes have the wire format of a Solana transaction or message, even one that the nodes would refuse to
 /// sign.
-pub fn is_framed(bytes: &[u8]) -> bool {
+pub fn has_wire_format(bytes: &[u8]) -> bool {
     !matches!(Transaction::read(bytes), Err(BadSolana::Unreadable))
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn assemble(content: &[u8], produced: &[ProducedSignature<'_>]) -> Re
     let content = SolanaTransaction::from_bytes(content).map_err(BadSolana::Content)?;
     let Transaction { message, mut signatures } = Transaction::read(&content.transaction)?;
     for one in produced {
-        let key = one.bare_key();
+        let key = one.chain_public_key();
         let slot = message.signers.iter().zip(&mut signatures).find(|(signer, _)| **signer == *key);
         let (_, slot) = slot.filter(|_| one.signed_bytes == message.bytes).ok_or(ChainError::StraySignature)?;
         *slot = one.signature.try_into().map_err(|_| ChainError::Signature)?;

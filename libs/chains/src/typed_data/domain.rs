@@ -40,9 +40,10 @@ impl Domain {
             return Err(BadTypedData::Unsigned { path: format!("domain.{unknown}") });
         }
         let members = match types.domain_members() {
-            Some(declared) => {
-                declared.iter().map(|m| declared_as(&m.name, &m.type_name, &m.kind)).collect::<Result<_, _>>()?
-            }
+            Some(declared) => declared
+                .iter()
+                .map(|m| check_declared_member(&m.name, &m.type_name, &m.kind))
+                .collect::<Result<_, _>>()?,
             None => {
                 // For ethers and viem, a member that is null is not there.
                 let is_present = |member| given.iter().any(|(key, value)| key == member && *value != Json::Null);
@@ -53,10 +54,10 @@ impl Domain {
         let mut words = Vec::new();
         for (_, atom, member) in &members {
             let path = format!("domain.{member}");
-            let Some(at) = given.iter().position(|(key, _)| key == member) else {
+            let Some(index) = given.iter().position(|(key, _)| key == member) else {
                 return Err(BadTypedData::Missing { path });
             };
-            let value = scalar(*atom, &given.swap_remove(at).1, &path)?;
+            let value = scalar(*atom, &given.swap_remove(index).1, &path)?;
             words.extend(value.word());
             match (*member, value) {
                 ("name", Scalar::Text(text)) => name = Some(text),
@@ -93,7 +94,7 @@ impl Domain {
 }
 
 /// A member as the document declares it. A chain id may have any width; all else has the type that EIP-712 gives it.
-fn declared_as<'a>(
+fn check_declared_member<'a>(
     name: &str,
     given: &'a str,
     kind: &MemberType,

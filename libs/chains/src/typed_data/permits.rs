@@ -38,10 +38,10 @@ const TOKEN_PERMISSIONS: &str = "TokenPermissions(address token,uint256 amount";
 
 /// Substrings of permit type names such as `Permit`, `TokenPermit`, `ApproveWithAuthorization` and
 /// `IncreaseAllowanceWithAuthorization`.
-const NAMES: [&str; 3] = ["permit", "approv", "allowance"];
+const PERMIT_NAME_PARTS: [&str; 3] = ["permit", "approv", "allowance"];
 
 /// The names that permits have for the spender.
-const SPENDERS: [&str; 2] = ["spender", "operator"];
+const SPENDER_FIELDS: [&str; 2] = ["spender", "operator"];
 
 /// The allowances that the message gives; empty if it is not known to give any.
 pub(super) fn allowances(
@@ -56,8 +56,8 @@ pub(super) fn allowances(
         Edition::One => domain.chain_id.and_then(|_| standard_allowances(domain)).unwrap_or_default(),
         Edition::Two => {
             // A permit without a chain is valid on every chain, so its stated amount is not a bound.
-            let bounded = domain.chain_id.or_else(|| domain.chain_in_salt());
-            let read = bounded.and_then(|_| {
+            let chain_id = domain.chain_id.or_else(|| domain.chain_in_salt());
+            let read = chain_id.and_then(|_| {
                 standard_allowances(domain).or_else(|| nft_allowances(domain.contract?, encode_type, values))
             });
             read.unwrap_or_else(|| unrecognised_permit(domain, primary_type, values).into_iter().collect())
@@ -67,14 +67,14 @@ pub(super) fn allowances(
 
 /// The unlimited allowance of a message that is called a permit and has a spender, but is none of the known ones.
 fn unrecognised_permit(domain: &Domain, primary_type: &str, values: Values<'_>) -> Option<Allowance> {
-    let named = |path: &str| SPENDERS.contains(&path.rsplit('.').next().unwrap_or(path));
+    let is_spender_field = |path: &str| SPENDER_FIELDS.contains(&path.rsplit('.').next().unwrap_or(path));
     let spender = values.0.iter().find_map(|(path, scalar)| match scalar {
-        Scalar::Address(spender) if named(path) => Some(*spender),
+        Scalar::Address(spender) if is_spender_field(path) => Some(*spender),
         _ => None,
     });
     let contract = domain.contract.map(lower_hex).unwrap_or_default();
     let primary_type = primary_type.to_ascii_lowercase();
-    NAMES.iter().any(|name| primary_type.contains(name)).then_some(Allowance {
+    PERMIT_NAME_PARTS.iter().any(|name| primary_type.contains(name)).then_some(Allowance {
         asset: AssetRef::Contract(contract.clone()),
         cap: AllowanceCap::Unlimited,
         owner: String::new(),
@@ -132,12 +132,16 @@ fn standard_allowances(contract: Address, encode_type: &str, values: Values<'_>)
             )?])
         }
         PERMIT_SINGLE if contract == PERMIT2 => Some(vec![message.details("details")?]),
-        PERMIT_BATCH if contract == PERMIT2 => message.each("details", |path| message.details(path)),
-        TRANSFER_FROM if contract == PERMIT2 => Some(vec![message.permitted("permitted")?]),
-        BATCH_TRANSFER_FROM if contract == PERMIT2 => message.each("permitted", |path| message.permitted(path)),
-        encoded if contract == PERMIT2 && has_witness(encoded, WITNESS) => Some(vec![message.permitted("permitted")?]),
+        PERMIT_BATCH if contract == PERMIT2 => message.list_allowances("details", |path| message.details(path)),
+        TRANSFER_FROM if contract == PERMIT2 => Some(vec![message.token_permissions("permitted")?]),
+        BATCH_TRANSFER_FROM if contract == PERMIT2 => {
+            message.list_allowances("permitted", |path| message.token_permissions(path))
+        }
+        encoded if contract == PERMIT2 && has_witness(encoded, WITNESS) => {
+            Some(vec![message.token_permissions("permitted")?])
+        }
         encoded if contract == PERMIT2 && has_witness(encoded, BATCH_WITNESS) => {
-            message.each("permitted", |path| message.permitted(path))
+            message.list_allowances("permitted", |path| message.token_permissions(path))
         }
         _ => None,
     }
@@ -178,16 +182,16 @@ impl Permit<'_> {
     /// Permit2's `PermitDetails`. Without an expiration, the allowance ends within the block in which it is submitted.
     fn details(&self, path: &str) -> Option<Allowance> {
         let deadline = self.0.timestamp("sigDeadline");
-        let ends = self.0.timestamp(&format!("{path}.expiration"))?;
+        let expiration = self.0.timestamp(&format!("{path}.expiration"))?;
         Some(Allowance {
             cap: allowance_cap(self.0.uint(&format!("{path}.amount"))?),
-            expires_at: if ends == 0 { deadline } else { Some(ends) },
+            expires_at: if expiration == 0 { deadline } else { Some(expiration) },
             ..self.permit2(path, deadline)?
         })
     }
 
     /// Permit2's `TokenPermissions`: used once, by the deadline.
-    fn permitted(&self, path: &str) -> Option<Allowance> {
+    fn token_permissions(&self, path: &str) -> Option<Allowance> {
         let deadline = self.0.timestamp("deadline");
         let max_amount = allowance_cap(self.0.uint(&format!("{path}.amount"))?);
         Some(Allowance { cap: max_amount, expires_at: deadline, ..self.permit2(path, deadline)? })
@@ -206,7 +210,7 @@ impl Permit<'_> {
     }
 
     /// The allowance of each item of a list. `None` for an empty list, because its purpose is not known.
-    fn each(&self, list: &str, read: impl Fn(&str) -> Option<Allowance>) -> Option<Vec<Allowance>> {
+    fn list_allowances(&self, list: &str, read: impl Fn(&str) -> Option<Allowance>) -> Option<Vec<Allowance>> {
         let count = self.0.0.iter().filter(|(path, _)| {
             path.strip_prefix(list).is_some_and(|rest| rest.starts_with('[') && rest.ends_with("].token"))
         });

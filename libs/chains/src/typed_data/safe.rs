@@ -67,7 +67,7 @@ pub(super) fn transaction(
         None => (String::new(), vec![call]),
     };
     Some(SafeTransaction {
-        batch: batch_contract,
+        multisend_address: batch_contract,
         calls: calls.iter().map(|call| call.read(edition, chain, safe)).collect(),
     })
 }
@@ -105,7 +105,7 @@ impl Call<'_> {
             // An empty account would mean the signing key's own, but here the Safe is the sender.
             payers.chain(owners).filter(|account| account.is_empty()).for_each(|account| *account = lower_hex(safe));
         }
-        SafeCall { to: lower_hex(self.to), delegated: self.delegated, effect }
+        SafeCall { to: lower_hex(self.to), is_delegatecall: self.delegated, effect }
     }
 }
 

@@ -77,11 +77,11 @@ impl Types {
 
     /// Infers a missing primary type as ethers does: it is the only type that no other type refers to.
     pub(super) fn infer_primary_type(&self) -> Result<String, BadTypedData> {
-        let has = |(of, members): (&String, &Vec<Member>), name: &str| {
-            of != name && members.iter().any(|m| m.kind.structure() == Some(name))
+        let refers_to = |(parent, members): (&String, &Vec<Member>), name: &str| {
+            parent != name && members.iter().any(|m| m.kind.referenced_struct() == Some(name))
         };
         let message_types = self.0.keys().filter(|name| *name != domain::TYPE_NAME);
-        let roots: Vec<_> = message_types.filter(|name| !self.0.iter().any(|of| has(of, name))).collect();
+        let roots: Vec<_> = message_types.filter(|name| !self.0.iter().any(|parent| refers_to(parent, name))).collect();
         match roots.as_slice() {
             [only] => Ok((*only).clone()),
             [] => Err(BadTypedData::Missing { path: "primaryType".into() }),
@@ -96,10 +96,10 @@ impl Types {
     /// set of referenced struct types is collected, sorted by name and appended to the encoding" (definition of
     /// encodeType).
     pub(super) fn encode_type(&self, name: &str) -> Result<String, BadTypedData> {
-        let (mut found, mut open) = (BTreeSet::new(), vec![name]);
-        while let Some(next) = open.pop() {
+        let (mut found, mut to_visit) = (BTreeSet::new(), vec![name]);
+        while let Some(next) = to_visit.pop() {
             if found.insert(next) {
-                open.extend(self.members(next)?.iter().filter_map(|m| m.kind.structure()));
+                to_visit.extend(self.members(next)?.iter().filter_map(|m| m.kind.referenced_struct()));
             }
         }
         found.remove(name);
@@ -112,12 +112,12 @@ impl Types {
     /// the part before the first colon, and ethers by the whole name.
     fn check_colon_names(&self, name: &str, others: &BTreeSet<&str>) -> Result<(), BadTypedData> {
         let split = |name: &str| name.split_once(':').map(|(before, _)| before.to_owned());
-        let alone = others.is_empty() && split(name).is_none_or(|before| !self.0.contains_key(&before));
+        let is_unambiguous = others.is_empty() && split(name).is_none_or(|before| !self.0.contains_key(&before));
         match std::iter::once(&name).chain(others).find(|name| name.contains(':')) {
-            Some(marked) if !alone => {
+            Some(colon_name) if !is_unambiguous => {
                 let why =
                     "wallets hash a name with a colon inconsistently when other types are present; choose another name";
-                Err(BadTypedData::Type { name: (*marked).to_owned(), why })
+                Err(BadTypedData::Type { name: (*colon_name).to_owned(), why })
             }
             _ => Ok(()),
         }
@@ -131,11 +131,11 @@ impl Types {
 
 impl MemberType {
     /// Returns the struct's name if this type is a struct, or an array of structs.
-    fn structure(&self) -> Option<&str> {
+    fn referenced_struct(&self) -> Option<&str> {
         match self {
             Self::Atom(_) => None,
             Self::Struct(name) => Some(name),
-            Self::List(element, _) => element.structure(),
+            Self::List(element, _) => element.referenced_struct(),
         }
     }
 }
@@ -155,7 +155,7 @@ fn members(parent_name: &str, json: Json) -> Result<Vec<Member>, BadTypedData> {
         }
         let missing = |what: &str| BadTypedData::Missing { path: format!("{path}.{what}") };
         let (name, type_name) = (name.ok_or_else(|| missing("name"))?, type_name.ok_or_else(|| missing("type"))?);
-        if !identifier(&name) || !names.insert(name.clone()) {
+        if !is_identifier(&name) || !names.insert(name.clone()) {
             return Err(BadTypedData::Type { name, why: "the member name is invalid or duplicated" });
         }
         let Some(kind) = kind(&type_name) else {
@@ -176,11 +176,11 @@ fn not_a_type(name: &str) -> &'static str {
 
 /// Whether this is a valid struct name. Solidity allows no colon, but wallets accept it, and `encodeType` does not use
 /// it as a delimiter.
-fn struct_name(name: &str) -> bool {
-    name.len() <= NAME_MAX_BYTES && name.split(':').all(identifier)
+fn is_struct_name(name: &str) -> bool {
+    name.len() <= NAME_MAX_BYTES && name.split(':').all(is_identifier)
 }
 
-fn identifier(name: &str) -> bool {
+fn is_identifier(name: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '$';
     (1..=NAME_MAX_BYTES).contains(&name.len())
         && name.chars().all(plain)
@@ -192,7 +192,7 @@ fn kind(text: &str) -> Option<MemberType> {
     let (base, brackets) = text.split_at_checked(text.find('[').unwrap_or(text.len()))?;
     let mut kind = match atom(base) {
         Some(atom) => MemberType::Atom(atom),
-        None if struct_name(base) && !reserved(base) => MemberType::Struct(base.into()),
+        None if is_struct_name(base) && !is_reserved(base) => MemberType::Struct(base.into()),
         None => return None,
     };
     let mut rest = brackets;
@@ -225,7 +225,7 @@ fn atom(text: &str) -> Option<Atom> {
 
 /// Whether the name only resembles a built-in type: `uint`, `int7`, `bytes33`. A struct with such a name could be
 /// mistaken for one.
-fn reserved(name: &str) -> bool {
+fn is_reserved(name: &str) -> bool {
     let digits = |rest: &str| rest.bytes().all(|b| b.is_ascii_digit());
     ["uint", "int", "bytes"].iter().any(|atom| name.strip_prefix(atom).is_some_and(digits))
 }

@@ -11,7 +11,7 @@ pub(super) struct Values<'a>(pub(super) &'a Fields);
 
 impl Values<'_> {
     fn scalar(&self, path: &str) -> Option<&Scalar> {
-        self.0.iter().find(|(at, _)| at == path).map(|(_, scalar)| scalar)
+        self.0.iter().find(|(field_path, _)| field_path == path).map(|(_, scalar)| scalar)
     }
 
     pub(super) fn uint(&self, path: &str) -> Option<U256> {

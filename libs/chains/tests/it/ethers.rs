@@ -2,7 +2,7 @@
 
 use k256::ecdsa::{RecoveryId, Signature, VerifyingKey};
 use serde_json::{Value, json};
-use tally_chains::{ChainError, Decoded, ToSign, chain_of, decode, evm_address, signed_transaction};
+use tally_chains::{ChainError, Decoded, ToSign, declared_chain, decode, evm_address, signed_transaction};
 use tally_domain::{PayloadKind, Reason, Scheme};
 
 fn cases(text: &str) -> Vec<Value> {
@@ -104,7 +104,7 @@ fn legacy_transactions_are_accepted_only_with_eip_155() {
             }
         };
         read += 1;
-        assert_eq!(chain_of(PayloadKind::EvmTransaction, &content).unwrap(), "eip155:5");
+        assert_eq!(declared_chain(PayloadKind::EvmTransaction, &content).unwrap(), "eip155:5");
         let signed = bytes(&case, "signedTransactionChainId5");
         assert_matches_vector(&content, &decoded, &signed, &signed, case["accountAddress"].as_str().unwrap(), |v| {
             v - 35 - 2 * 5
@@ -126,7 +126,7 @@ fn transactions_of_eip_2930_and_eip_1559() {
         let decoded = evm(&format!("eip155:{chain_id}"), &content);
         if chain_id == 0 {
             assert_eq!(decoded.unwrap_err().reason(), Reason::ChainMismatch);
-            assert!(chain_of(PayloadKind::EvmTransaction, &content).is_err());
+            assert!(declared_chain(PayloadKind::EvmTransaction, &content).is_err());
             continue;
         }
         let decoded = decoded.unwrap_or_else(|e| panic!("{}: {e}", case["name"]));
@@ -145,7 +145,8 @@ fn typed_data_has_the_published_digests() {
             "types": case["types"], "primaryType": case["primaryType"], "domain": case["domain"], "message": case["data"],
         });
         let content = document.to_string().into_bytes();
-        let chain = chain_of(PayloadKind::TypedData, &content).unwrap_or_else(|e| panic!("{}: {e}", case["name"]));
+        let chain =
+            declared_chain(PayloadKind::TypedData, &content).unwrap_or_else(|e| panic!("{}: {e}", case["name"]));
         let decoded = decode(PayloadKind::TypedData, Scheme::EcdsaSecp256k1, &chain, &content).unwrap();
         assert_eq!(format!("0x{}", hex::encode(digest(&decoded))), case["digest"], "{}", case["name"]);
     }

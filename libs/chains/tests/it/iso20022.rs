@@ -66,7 +66,7 @@ fn everything_that_a_bank_acts_on_is_in_the_facts() {
     assert_eq!((f.initiator.as_str(), f.currency.code(), f.count()), ("Papier & Söhne GmbH", "EUR", 3));
     assert_eq!(f.total, Amount::from(165_035));
     let [first, second] = f.blocks.as_slice() else { panic!("{f:?}") };
-    assert_eq!((first.id.as_str(), first.execution.as_str()), ("PAYROLL-2026-11/1", "2026-11-23"));
+    assert_eq!((first.id.as_str(), first.execution_date.as_str()), ("PAYROLL-2026-11/1", "2026-11-23"));
     assert_eq!(
         (&first.debtor, first.debtor_name.as_str()),
         (&account("DE89370400440532013000"), "Papier & Söhne GmbH")
@@ -78,12 +78,16 @@ fn everything_that_a_bank_acts_on_is_in_the_facts() {
         creditor_name: "Inkt B.V.".into(),
         creditor: account("NL91ABNA0417164300"),
         bank: Agent::bic("ABNANL2A"),
-        terms: PaymentTerms { service: "SEPA".into(), charges: "SLEV".into(), ..PaymentTerms::default() },
+        terms: PaymentTerms { service: "SEPA".into(), charge_bearer: "SLEV".into(), ..PaymentTerms::default() },
     };
     assert_eq!(first.transfers[0], expected);
     assert_eq!((first.transfers[1].amount, first.transfers[1].bank.as_ref()), (Amount::from(50_010), None));
-    let terms =
-        PaymentTerms { instrument: "INST".into(), charges: "SHAR".into(), urgent: true, ..PaymentTerms::default() };
+    let terms = PaymentTerms {
+        instrument: "INST".into(),
+        charge_bearer: "SHAR".into(),
+        urgent: true,
+        ..PaymentTerms::default()
+    };
     assert_eq!(second.transfers[0].terms, terms);
 }
 
@@ -92,7 +96,7 @@ fn later_versions_are_parsed_with_their_own_element_names() {
     let f = facts(V9);
     let (block, transfer) = (&f.blocks[0], &f.blocks[0].transfers[0]);
     assert_eq!((f.currency, f.total), (Currency::parse("JPY").unwrap(), Amount::from(20_000)));
-    assert_eq!(block.execution, "2026-11-23T09:00:00Z");
+    assert_eq!(block.execution_date, "2026-11-23T09:00:00Z");
     assert_eq!(transfer.bank.as_ref().unwrap().as_str(), "DEUTDEFF500+DEBLZ:37040044");
     assert_eq!((transfer.terms.service.as_str(), transfer.terms.instrument.as_str()), ("URGP", "TRF1"));
 

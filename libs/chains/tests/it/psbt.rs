@@ -124,7 +124,10 @@ fn a_hundred_inputs_are_signed_and_one_more_is_refused() {
 fn replacement_is_anchored_to_a_coin_that_both_transactions_spend() {
     let owner = Owner::of(AddressType::P2wpkh);
     let anchor = |psbt: &[u8]| match owner.decode(psbt).unwrap().facts {
-        Facts::Spend(tally_domain::facts::SpendFacts { terms: SpendTerms::Bitcoin { anchor, .. }, .. }) => anchor,
+        Facts::Spend(tally_domain::facts::SpendFacts {
+            terms: SpendTerms::Bitcoin { exclusion_outpoint: anchor, .. },
+            ..
+        }) => anchor,
         other => panic!("{other:?}"),
     };
     let [first, more, most] = [1, 9, 12].map(|coins| owner.payment(&vec![AddressType::P2wpkh; coins]).serialize());

@@ -43,17 +43,20 @@ fn assert_pays(call: &SafeCall, units: u128) {
     let Facts::Transaction(tx) = &call.effect else { panic!("{call:?}") };
     let asset = AssetRef::Contract(USDC.into());
     let paid = Movement { asset, amount: Amount::from(units), from: SAFE.into(), to: ALICE.into() };
-    assert_eq!((call.delegated, tx.movements.as_slice()), (false, [paid].as_slice()));
+    assert_eq!((call.is_delegatecall, tx.movements.as_slice()), (false, [paid].as_slice()));
 }
 
 #[test]
 fn safe_call_is_decoded_as_a_transaction_of_the_safe() {
     let pays = read_safe(&safe_tx(USDC, 0, &transfer(5)));
-    assert_eq!((pays.batch.as_str(), pays.calls.len()), ("", 1));
+    assert_eq!((pays.multisend_address.as_str(), pays.calls.len()), ("", 1));
     assert_pays(&pays.calls[0], 5);
     // A `delegatecall` to a token contract changes no balance in that contract.
     let delegates = read_safe(&safe_tx(USDC, 1, &transfer(5)));
-    assert!(delegates.calls[0].delegated && matches!(delegates.calls[0].effect, Facts::Opaque(_)), "{delegates:?}");
+    assert!(
+        delegates.calls[0].is_delegatecall && matches!(delegates.calls[0].effect, Facts::Opaque(_)),
+        "{delegates:?}"
+    );
     // Edition 1 does not decode Safe transactions.
     let (document, kind) = (safe_tx(USDC, 0, &transfer(5)).to_string(), PayloadKind::TypedData);
     let first = decode_as(Edition::One, kind, Scheme::EcdsaSecp256k1, "eip155:1", document.as_bytes()).unwrap();
@@ -80,9 +83,9 @@ fn multi_send(calls: &[u8]) -> Vec<u8> {
 fn batch_through_the_official_safe_contract_is_decoded_call_by_call() {
     let two = [packed(0, USDC, &transfer(5)), packed(1, ALICE, &[1, 2, 3, 4])].concat();
     let batch = read_safe(&safe_tx(MULTI_SEND, 1, &multi_send(&two)));
-    assert_eq!((batch.batch.as_str(), batch.calls.len()), (MULTI_SEND, 2));
+    assert_eq!((batch.multisend_address.as_str(), batch.calls.len()), (MULTI_SEND, 2));
     assert_pays(&batch.calls[0], 5);
-    assert!(batch.calls[1].delegated);
+    assert!(batch.calls[1].is_delegatecall);
     let (more, to_zero) = ([two.as_slice(), &[0]].concat(), packed(0, ZERO_ADDRESS, &[]));
     for other in [
         // Anybody can write a contract with this function.
@@ -94,7 +97,7 @@ fn batch_through_the_official_safe_contract_is_decoded_call_by_call() {
         safe_tx(MULTI_SEND, 1, &[multi_send(&two), vec![0]].concat()),
     ] {
         let one = read_safe(&other);
-        assert_eq!((one.batch.as_str(), one.calls.len()), ("", 1));
+        assert_eq!((one.multisend_address.as_str(), one.calls.len()), ("", 1));
         assert!(matches!(one.calls[0].effect, Facts::Opaque(_)), "{one:?}");
     }
 }

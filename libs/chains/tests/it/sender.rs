@@ -14,7 +14,7 @@ fn key() -> Vec<u8> {
 fn on_behalf(edition: Edition, kind: PayloadKind, content: &str) -> Option<OnBehalf> {
     let chain = if kind == PayloadKind::TypedData { "eip155:1" } else { "" };
     let decoded = decode(kind, Scheme::EcdsaSecp256k1, chain, content.as_bytes()).unwrap();
-    let other = match decoded.sent_by(edition, content.as_bytes(), || Some(key())).facts {
+    let other = match decoded.with_signer_facts(edition, content.as_bytes(), || Some(key())).facts {
         Facts::TypedData(typed) => typed.on_behalf,
         Facts::Message(message) => message.on_behalf,
         other => panic!("{other:?}"),

@@ -351,7 +351,7 @@ fn attribution_suffix_is_not_part_of_the_call() {
 fn unknown_attributed_call_is_passed_on_with_its_length() {
     let call = call!("stake(uint256)", n(5));
     let Facts::Opaque(opaque) = facts_of(TOKEN, &[call.as_slice(), &attribution("kade")].concat(), 0) else { panic!() };
-    assert_eq!(opaque.call.unwrap().attributed, Some((call.len(), "kade".into())));
+    assert_eq!(opaque.call.unwrap().attribution, Some((call.len(), "kade".into())));
 }
 
 /// How a payment that is stuck is cancelled: an empty transaction to oneself with the same nonce.
@@ -360,7 +360,8 @@ fn an_empty_transaction_of_a_key_to_itself_cancels_a_nonce() {
     let key = k256::ecdsa::SigningKey::from_slice(&[0x46; 32]).unwrap().verifying_key().to_sec1_point(true);
     let own = Address::from(parse_evm_address(&evm_address(key.as_bytes()).unwrap()).unwrap());
     let method = |edition, to, input: &[u8], value| {
-        let decoded = decoded(edition, to, input, value).sent_by(edition, input, || Some(key.as_bytes().to_vec()));
+        let decoded =
+            decoded(edition, to, input, value).with_signer_facts(edition, input, || Some(key.as_bytes().to_vec()));
         match decoded.facts {
             Facts::Transaction(tx) => tx.method,
             other => panic!("{other:?}"),

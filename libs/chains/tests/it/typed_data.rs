@@ -3,7 +3,7 @@
 use crate::common::typed::*;
 use alloy_primitives::{B256, U256, b256, keccak256};
 use serde_json::{Value, json};
-use tally_chains::{ChainError, Decoded, ToSign, chain_of, decode, decode_as, decode_hsm, evm_address};
+use tally_chains::{ChainError, Decoded, ToSign, declared_chain, decode, decode_as, decode_hsm, evm_address};
 use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef, Authorization, Facts, Movement, TypedDataFacts};
 use tally_domain::{Edition, HsmScheme, PayloadKind, Reason, Scheme};
 
@@ -334,7 +334,7 @@ fn edition_1_does_not_recognise_permits_by_name() {
     domain.insert("salt".into(), format!("0x{:064x}", 137).into());
     for document in [salted, authorization("TransferWithAuthorization")] {
         let content = document.to_string().into_bytes();
-        let chain = chain_of(PayloadKind::TypedData, &content).unwrap();
+        let chain = declared_chain(PayloadKind::TypedData, &content).unwrap();
         let read = |edition| match decode_as(edition, PayloadKind::TypedData, Scheme::EcdsaSecp256k1, &chain, &content)
             .unwrap()
         {
@@ -372,7 +372,7 @@ fn chain_id_in_the_salt_identifies_the_chain() {
     let polygon = salted(format!("0x{:064x}", 137));
     let permit =
         Allowance { owner: ALICE.into(), ..allowed(USDC_E, USDC_E, up_to(5_000_000), Some(1_800_000_000), None) };
-    assert_eq!(chain_of(PayloadKind::TypedData, polygon.to_string().as_bytes()).unwrap(), "");
+    assert_eq!(declared_chain(PayloadKind::TypedData, polygon.to_string().as_bytes()).unwrap(), "");
     for chain in ["", "eip155:137"] {
         assert_eq!(facts(chain, &polygon), Some(("eip155:137".into(), vec![permit.clone()])), "{chain}");
     }
@@ -545,7 +545,7 @@ fn a_struct_may_have_a_colon_in_its_name() {
 
 #[test]
 fn domain_chain_must_match_the_intent_chain() {
-    assert_eq!(chain_of(PayloadKind::TypedData, mail().to_string().as_bytes()).unwrap(), "eip155:1");
+    assert_eq!(declared_chain(PayloadKind::TypedData, mail().to_string().as_bytes()).unwrap(), "eip155:1");
     for chain in ["", "eip155:2", "eip155:01", "solana:1"] {
         assert_eq!(read(chain, &mail()).unwrap_err().reason(), Reason::ChainMismatch, "{chain}");
     }
@@ -554,11 +554,11 @@ fn domain_chain_must_match_the_intent_chain() {
     for chain in ["", "eip155:0"] {
         assert_eq!(read(chain, &none).unwrap_err().reason(), Reason::ChainMismatch);
     }
-    assert!(chain_of(PayloadKind::TypedData, none.to_string().as_bytes()).is_err());
+    assert!(declared_chain(PayloadKind::TypedData, none.to_string().as_bytes()).is_err());
     let mut everywhere = mail();
     everywhere["domain"].as_object_mut().unwrap().remove("chainId");
     everywhere["types"].as_object_mut().unwrap().remove("EIP712Domain");
-    assert_eq!(chain_of(PayloadKind::TypedData, everywhere.to_string().as_bytes()).unwrap(), "");
+    assert_eq!(declared_chain(PayloadKind::TypedData, everywhere.to_string().as_bytes()).unwrap(), "");
     assert_eq!(read("eip155:1", &everywhere).unwrap_err().reason(), Reason::ChainMismatch);
 }
 

@@ -60,7 +60,7 @@ type NodeResponse = (String, Result<PendingInfo, ClientError>);
 pub async fn agreed_view(client: &Client, id: RequestId) -> anyhow::Result<AgreedView> {
     let endpoints: Vec<_> = client.endpoints().map(str::to_owned).collect();
     let clients = (0..endpoints.len()).filter_map(|i| client.only(i));
-    let responses = join_all(clients.map(async |one| one.once().summary(id).await)).await;
+    let responses = join_all(clients.map(async |node_client| node_client.once().summary(id).await)).await;
     agree(endpoints.into_iter().zip(responses).collect())
 }
 
@@ -103,10 +103,10 @@ fn agree(responses: Vec<NodeResponse>) -> anyhow::Result<AgreedView> {
     }
     let nodes: BTreeSet<_> = views.iter().map(|p| p.node.to_string()).collect();
     let needed = views.iter().map(|p| p.signers).max().unwrap_or(u32::MAX);
-    let enough = u32::try_from(nodes.len()).is_ok_and(|have| have >= needed);
+    let has_enough_nodes = u32::try_from(nodes.len()).is_ok_and(|have| have >= needed);
     let has_required_home_node = needed > 1 || nodes.contains(first.owner.as_str());
     let nodes: Vec<_> = nodes.into_iter().collect();
-    if !enough || !has_required_home_node {
+    if !has_enough_nodes || !has_required_home_node {
         // The request has ended, and the nodes that still show it are out of date.
         if let Some(refused) = finished {
             return Err(ClientError::Refused(refused).into());
@@ -140,9 +140,11 @@ fn ensure_same(a: &PendingInfo, b: &PendingInfo) -> anyhow::Result<()> {
         return Ok(());
     };
     // For a long text, show one screen starting just before the first difference.
-    let same = a.summary.lines().zip(b.summary.lines()).take_while(|(of_a, of_b)| of_a == of_b).count();
+    let common_line_count =
+        a.summary.lines().zip(b.summary.lines()).take_while(|(line_a, line_b)| line_a == line_b).count();
     let texts = [a, b].map(|p| {
-        let lines: Vec<_> = p.summary.lines().skip(same.saturating_sub(SCREEN_LINES / 2)).take(SCREEN_LINES).collect();
+        let lines: Vec<_> =
+            p.summary.lines().skip(common_line_count.saturating_sub(SCREEN_LINES / 2)).take(SCREEN_LINES).collect();
         format!("{}:\n{}", p.node, lines.join("\n"))
     });
     bail!("{} and {} {difference}; do not approve, and notify their operators\n{}", a.node, b.node, texts.join("\n"))

@@ -24,36 +24,37 @@ pub enum ApproverStatus {
 /// # Errors
 /// `APPROVAL_INITIATOR`, `NOT_AN_APPROVER`, or `ALREADY_APPROVED` if the approver has approved with another of their
 /// keys.
-pub fn identify(agreed: &AgreedView, key: &VerifyingKey, verdict: Verdict) -> Result<ApproverStatus, ClientError> {
-    let pending = &agreed.request;
-    let owner = |all: &[(ApproverName, Vec<VerifyingKey>)]| {
+pub fn identify(view: &AgreedView, key: &VerifyingKey, verdict: Verdict) -> Result<ApproverStatus, ClientError> {
+    let pending = &view.request;
+    let find_key_holder = |all: &[(ApproverName, Vec<VerifyingKey>)]| {
         all.iter().find(|(_, keys)| keys.contains(key)).map(|(approver, _)| approver.clone())
     };
-    if let Some(approver) = owner(&pending.initiators) {
+    if let Some(approver) = find_key_holder(&pending.initiators) {
         let details = [("person", approver.to_string()), ("operates", pending.client.to_string())];
-        return Err(refused(agreed, Reason::ApprovalInitiator, Code::PermissionDenied, details));
+        return Err(refused(view, Reason::ApprovalInitiator, Code::PermissionDenied, details));
     }
     // A denied request lists no approvers, so report the denial instead of `NOT_AN_APPROVER`.
     if let Some(reason) = pending.reason.as_deref().filter(|_| pending.state == "denied").and_then(Reason::parse) {
         let denial =
             format!("policy has denied it since it began to wait; see: tally policy explain {}", pending.request_id);
-        return Err(refused(agreed, reason, Code::PermissionDenied, [("detail", denial)]));
+        return Err(refused(view, reason, Code::PermissionDenied, [("detail", denial)]));
     }
-    let Some(approver) = owner(&pending.approvers) else {
+    let Some(approver) = find_key_holder(&pending.approvers) else {
         let eligible: Vec<_> = pending.approvers.iter().map(|(approver, _)| approver.as_str()).collect();
         let details = [("key", key.to_string()), ("asked", eligible.join(", "))];
-        return Err(refused(agreed, Reason::NotAnApprover, Code::PermissionDenied, details));
+        return Err(refused(view, Reason::NotAnApprover, Code::PermissionDenied, details));
     };
-    let Some(earlier) = agreed.decisions.iter().find(|s| s.person == approver && s.verdict == verdict_name(verdict))
+    let Some(earlier_decision) =
+        view.decisions.iter().find(|s| s.person == approver && s.verdict == verdict_name(verdict))
     else {
         return Ok(ApproverStatus::Undecided(approver));
     };
-    match &earlier.key {
+    match &earlier_decision.key {
         Some(other) if other != key && verdict == Verdict::Approve => {
-            let details = [("person", approver.to_string()), ("at", earlier.at.to_string())];
-            Err(refused(agreed, Reason::AlreadyApproved, Code::AlreadyExists, details))
+            let details = [("person", approver.to_string()), ("at", earlier_decision.at.to_string())];
+            Err(refused(view, Reason::AlreadyApproved, Code::AlreadyExists, details))
         }
-        _ => Ok(ApproverStatus::AlreadyDecided(Box::new(earlier.clone()))),
+        _ => Ok(ApproverStatus::AlreadyDecided(Box::new(earlier_decision.clone()))),
     }
 }
 
@@ -66,14 +67,9 @@ pub fn verdict_name(verdict: Verdict) -> &'static str {
 }
 
 /// Builds locally the error that a node would return.
-fn refused<const N: usize>(
-    agreed: &AgreedView,
-    reason: Reason,
-    code: Code,
-    details: [(&str, String); N],
-) -> ClientError {
+fn refused<const N: usize>(view: &AgreedView, reason: Reason, code: Code, details: [(&str, String); N]) -> ClientError {
     let metadata: BTreeMap<_, _> = details.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-    let endpoint = agreed.endpoint.clone();
+    let endpoint = view.endpoint.clone();
     ClientError::Refused(Box::new(Refused { endpoint, reason, code, metadata, retry_after: None }))
 }
 

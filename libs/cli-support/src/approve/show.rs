@@ -31,10 +31,10 @@ impl Approvals {
             listed.extend(finished);
         }
         if out.is_json() {
-            for one in &mut listed {
+            for request in &mut listed {
                 // A request that has just ended is listed without these details.
-                if let Ok(detailed) = client.summary(one.request_id).await {
-                    (one.summary, one.approvers) = (detailed.summary, detailed.approvers);
+                if let Ok(detailed) = client.summary(request.request_id).await {
+                    (request.summary, request.approvers) = (detailed.summary, detailed.approvers);
                 }
             }
         }
@@ -58,15 +58,17 @@ fn listing(listed: &[PendingInfo], omitted: usize, now: UnixMillis) -> CommandOu
     CommandOutput::success(lines.join("\n"), json!({ "requests": listed, "left_out": omitted }))
 }
 
-async fn all_requests(client: &Client, all: bool) -> anyhow::Result<Vec<PendingInfo>> {
+async fn all_requests(client: &Client, include_ended: bool) -> anyhow::Result<Vec<PendingInfo>> {
     let nodes = (0..client.endpoints().count()).filter_map(|i| client.only(i));
-    let fetch = async |one: Client| if all { one.once().pending_and_ended().await } else { one.once().pending().await };
+    let fetch = async |one: Client| {
+        if include_ended { one.once().pending_and_ended().await } else { one.once().pending().await }
+    };
     let responses = join_all(nodes.map(fetch)).await;
-    let (mut merged, mut answered, mut last_error) = (BTreeMap::new(), false, None);
+    let (mut merged, mut any_responded, mut last_error) = (BTreeMap::new(), false, None);
     for response in responses {
         match response {
             Ok(pending) => {
-                answered = true;
+                any_responded = true;
                 for one in pending {
                     merged.entry((one.expires_at, one.request_id)).or_insert(one);
                 }
@@ -74,7 +76,7 @@ async fn all_requests(client: &Client, all: bool) -> anyhow::Result<Vec<PendingI
             Err(error) => last_error = Some(error),
         }
     }
-    if let Some(error) = last_error.filter(|_| !answered) {
+    if let Some(error) = last_error.filter(|_| !any_responded) {
         return Err(error.into());
     }
     Ok(merged.into_values().collect())

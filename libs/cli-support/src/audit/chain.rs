@@ -9,41 +9,44 @@ use tally_policy::{Bundle, SignedBundle, Trust, changes, is_restrictive, was_res
 
 /// Returns two things: each bundle's roster, time lock and kind of change, which log verification needs; and the
 /// verified successors of the first bundle. Both are empty if the first bundle is an unsigned directory.
-pub fn verify_chain(first: &LoadedBundle, logs: &[ExportedLog]) -> (Bundles, Vec<Bundle>) {
-    if first.signed.is_none() {
+pub fn verify_chain(first_bundle: &LoadedBundle, logs: &[ExportedLog]) -> (Bundles, Vec<Bundle>) {
+    if first_bundle.signed.is_none() {
         return (Bundles::default(), Vec::new());
     }
     let found = logs.iter().flat_map(|log| envelopes(&log.entries));
     let mut unverified: BTreeMap<Vec<u8>, SignedBundle> =
         found.filter_map(|bytes| SignedBundle::from_bytes(&bytes).ok().map(|signed| (bytes, signed))).collect();
-    let mut facts = vec![facts(&first.bundle, true)];
+    let mut facts = vec![facts(&first_bundle.bundle, true)];
     let mut verified: BTreeMap<Digest, Bundle> = BTreeMap::new();
     // Each round verifies one bundle whose predecessor is already verified. Bundles with invalid signatures are
     // dropped.
     loop {
-        let find = |digest: &Digest| match *digest == first.bundle.digest() {
-            true => Some(&first.bundle),
+        let find = |digest: &Digest| match *digest == first_bundle.bundle.digest() {
+            true => Some(&first_bundle.bundle),
             false => verified.get(digest),
         };
         let next = unverified.iter().find_map(|(bytes, signed)| {
-            let before = find(&signed.header().previous?)?;
-            let after = signed.verify(Trust::Voted(before), UnixMillis(0)).ok();
-            Some((bytes.clone(), after.map(|after| (is_restrictive_change(before, &after), after))))
+            let predecessor = find(&signed.header().previous?)?;
+            let successor = signed.verify(Trust::CertifiedSuccessorOf(predecessor), UnixMillis(0)).ok();
+            Some((
+                bytes.clone(),
+                successor.map(|successor| (is_restrictive_change(predecessor, &successor), successor)),
+            ))
         });
-        let Some((bytes, after)) = next else { break };
+        let Some((bytes, successor)) = next else { break };
         unverified.remove(&bytes);
-        if let Some((is_restrictive, after)) = after {
-            facts.push(self::facts(&after, is_restrictive));
-            verified.insert(after.digest(), after);
+        if let Some((is_restrictive, successor)) = successor {
+            facts.push(self::facts(&successor, is_restrictive));
+            verified.insert(successor.digest(), successor);
         }
     }
-    (Bundles::from_pinned(first.bundle.digest(), facts), verified.into_values().collect())
+    (Bundles::from_pinned(first_bundle.bundle.digest(), facts), verified.into_values().collect())
 }
 
 /// Whether the change is restrictive under the current rules, or under those of version 0.1, which may have written the
 /// log.
-fn is_restrictive_change(before: &Bundle, after: &Bundle) -> bool {
-    let changes = changes(before, after);
+fn is_restrictive_change(predecessor: &Bundle, successor: &Bundle) -> bool {
+    let changes = changes(predecessor, successor);
     is_restrictive(&changes) || was_restrictive_in_0_1(&changes)
 }
 

@@ -38,22 +38,23 @@ pub async fn export(client: &Client, out: &Path) -> anyhow::Result<Vec<ExportRes
     }
     let endpoints = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.pinned(i)?)));
     // Fetch all checkpoints first. The logs are verified against each other, so they should end at about the same time.
-    let responses = join_all(endpoints.map(async |(endpoint, one)| (endpoint, fetch_checkpoint(one).await))).await;
+    let responses =
+        join_all(endpoints.map(async |(endpoint, node_client)| (endpoint, fetch_checkpoint(node_client).await))).await;
     let nodes: Vec<(NodeName, String)> =
         responses.iter().flat_map(|(_, response)| response).flat_map(known_peers).collect();
     let mut logs = Vec::new();
     for (endpoint, response) in responses {
         let (node, outcome) = match response {
             Ok(source) => (Some(source.info.node.clone()), write(&source, out).await),
-            Err(error) => (node_at(&nodes, endpoint), Err(error.into())),
+            Err(error) => (node_for_endpoint(&nodes, endpoint), Err(error.into())),
         };
         logs.push(ExportResult { endpoint: endpoint.to_owned(), node, outcome });
     }
-    let named: BTreeSet<_> = logs.iter().filter_map(|log| log.node.clone()).collect();
-    let mut others: Vec<_> = nodes.into_iter().filter(|(node, _)| !named.contains(node)).collect();
-    others.sort();
-    others.dedup();
-    logs.extend(others.into_iter().map(|(node, address)| ExportResult {
+    let covered_nodes: BTreeSet<_> = logs.iter().filter_map(|log| log.node.clone()).collect();
+    let mut uncovered_nodes: Vec<_> = nodes.into_iter().filter(|(node, _)| !covered_nodes.contains(node)).collect();
+    uncovered_nodes.sort();
+    uncovered_nodes.dedup();
+    logs.extend(uncovered_nodes.into_iter().map(|(node, address)| ExportResult {
         endpoint: address,
         node: Some(node),
         outcome: Err(anyhow!("this node did not answer at any endpoint in the profile")),
@@ -73,7 +74,7 @@ fn known_peers(source: &LogSource) -> impl Iterator<Item = (NodeName, String)> {
 }
 
 /// Looks up an endpoint's node name in the addresses that the reachable nodes report for their peers.
-fn node_at(nodes: &[(NodeName, String)], endpoint: &str) -> Option<NodeName> {
+fn node_for_endpoint(nodes: &[(NodeName, String)], endpoint: &str) -> Option<NodeName> {
     let address = endpoint.strip_prefix("https://")?;
     nodes.iter().find(|(_, peer_address)| peer_address == address).map(|(node, _)| node.clone())
 }
@@ -161,8 +162,8 @@ mod tests {
     fn unavailable_log_is_reported_by_node_name_and_exit_code() {
         let name = |n: &str| NodeName::parse(n).unwrap();
         let nodes = [(name("node-1"), "10.0.0.1:7101".to_owned()), (name("node-2"), "10.0.0.2:7101".to_owned())];
-        assert_eq!(node_at(&nodes, "https://10.0.0.2:7101"), Some(name("node-2")));
-        assert_eq!(node_at(&nodes, "https://balancer:7101"), None);
+        assert_eq!(node_for_endpoint(&nodes, "https://10.0.0.2:7101"), Some(name("node-2")));
+        assert_eq!(node_for_endpoint(&nodes, "https://balancer:7101"), None);
         let log = |node: &str, outcome| ExportResult { endpoint: "https://e".into(), node: Some(name(node)), outcome };
         let good = render(&[log("node-1", Ok(7)), log("node-2", Ok(8))]);
         assert!(format!("{good:?}").contains("exit: Done"));

@@ -31,7 +31,7 @@ pub fn load(path: &Path) -> anyhow::Result<LoadedBundle> {
 pub fn from_bytes(bytes: &[u8], name: &str) -> anyhow::Result<LoadedBundle> {
     let with_name = |e| anyhow::anyhow!("{name}: {e}");
     let signed = SignedBundle::from_bytes(bytes).map_err(with_name)?;
-    let bundle = signed.verify(Trust::Reopened(signed.digest()), UnixMillis(0)).map_err(with_name)?;
+    let bundle = signed.verify(Trust::PreviouslyVerified(signed.digest()), UnixMillis(0)).map_err(with_name)?;
     Ok(LoadedBundle { bundle, files: signed.files().map_err(with_name)?, signed: Some(signed) })
 }
 

@@ -22,8 +22,8 @@ impl Stages {
     pub async fn fetch(client: &Client) -> Self {
         let mut all = Self::default();
         let count = client.endpoints().count();
-        for one in (0..count).filter_map(|i| client.only(i)) {
-            let Ok(node) = one.once().node().await else { continue };
+        for node_client in (0..count).filter_map(|i| client.only(i)) {
+            let Ok(node) = node_client.once().node().await else { continue };
             for stage in node.work.stages.into_iter().filter(|stage| stage.session == SIGN) {
                 all.add(stage.stage, stage.count, stage.time);
             }
@@ -41,8 +41,8 @@ impl Stages {
     #[must_use]
     pub fn since(mut self, before: &Self) -> Self {
         for (stage, (count, time)) in &mut self.0 {
-            if let Some((earlier, spent)) = before.0.get(stage) {
-                (*count, *time) = (count.saturating_sub(*earlier), time.saturating_sub(*spent));
+            if let Some((earlier_count, earlier_time)) = before.0.get(stage) {
+                (*count, *time) = (count.saturating_sub(*earlier_count), time.saturating_sub(*earlier_time));
             }
         }
         self.0.retain(|_, (count, _)| *count > 0);

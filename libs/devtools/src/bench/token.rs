@@ -1,7 +1,7 @@
 //! `tally bench token`: measures tokenizing and revealing synthetic card numbers. In JSON output, `keeping` and `kept`
 //! refer to tokenization, and `floor` is the baseline of health check calls.
 
-use super::{CONCURRENCY_MAX, Load, measured, ratio_to_baseline, render};
+use super::{CONCURRENCY_MAX, Load, measure_with_baseline, ratio_to_baseline, render};
 use parking_lot::Mutex;
 use serde_json::json;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ impl Token {
         let collected = Arc::new(Mutex::new(Vec::new()));
         let (worker_domain, tokens) = (Arc::clone(&domain), Arc::clone(&collected));
         let (baseline, tokenizing) =
-            measured(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
+            measure_with_baseline(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
                 let (domain, tokens) = (Arc::clone(&worker_domain), Arc::clone(&tokens));
                 async move {
                     let id = c.new_request_id()?;
@@ -72,10 +72,10 @@ impl Token {
         let tokens = std::mem::take(&mut *collected.lock());
         if let Some(purpose) = self.purpose.filter(|_| !tokens.is_empty()) {
             let (_, revealing) =
-                measured(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
+                measure_with_baseline(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
                     // `tokens` is not empty.
-                    let at = usize::try_from(number).unwrap_or(0) % tokens.len();
-                    let call = tokens.get(at).map(|token| Call::Reveal { token: token.clone(), form: Form::Full });
+                    let index = usize::try_from(number).unwrap_or(0) % tokens.len();
+                    let call = tokens.get(index).map(|token| Call::Reveal { token: token.clone(), form: Form::Full });
                     let params = call.map(|call| RequestParams::tokens((*domain).clone(), &purpose, call));
                     async move {
                         let Some(params) = params else { return Ok(()) };
@@ -96,22 +96,22 @@ impl Token {
     }
 
     async fn run_streams(self, client: &Client) -> anyhow::Result<CommandOutput> {
-        let (mut next, end) = (start_index()?, Duration::from_secs(self.seconds));
-        let progress = Progress::start("measuring", Some(end));
+        let (mut next_card_index, duration) = (start_index()?, Duration::from_secs(self.seconds));
+        let progress = Progress::start("measuring", Some(duration));
         let call = Call::TokenizeMany { rows_max: 10_000_000, import: None };
         let mut stream =
             client.tokenize_many(&client.sign_intent(RequestParams::tokens(self.domain.clone(), "", call))?).await?;
         let (start_time, mut tokens, mut in_flight): (_, Vec<TokenText>, _) = (Instant::now(), Vec::new(), 0);
         let mut refused = 0_u64;
         loop {
-            let time_is_up = start_time.elapsed() >= end;
+            let time_is_up = start_time.elapsed() >= duration;
             if !time_is_up && in_flight < IN_FLIGHT_MAX {
-                let rows = (0..MESSAGE_ROWS_MAX as u64).map(|at| {
-                    let number = synthetic_pan(next.wrapping_add(at));
+                let rows = (0..MESSAGE_ROWS_MAX as u64).map(|index| {
+                    let number = synthetic_pan(next_card_index.wrapping_add(index));
                     CardRow { number, subject: None, line: 0 }
                 });
                 stream.send(rows.collect()).await?;
-                next = next.wrapping_add(MESSAGE_ROWS_MAX as u64);
+                next_card_index = next_card_index.wrapping_add(MESSAGE_ROWS_MAX as u64);
                 in_flight += 1;
                 continue;
             }
@@ -182,7 +182,8 @@ fn start_index() -> anyhow::Result<u64> {
     Ok(std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_secs().wrapping_mul(1_000_003))
 }
 
-/// Returns the n-th synthetic PAN. The numbers span many issuers, so that they do not trigger the node's guard against guessing card numbers.
+/// Returns the n-th synthetic PAN. The numbers span many issuers, so that they do not trigger the node's guard against
+/// guessing card numbers.
 fn synthetic_pan(n: u64) -> SecretBytes {
     let mixed = n.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let body = format!("4{:014}", mixed % 100_000_000_000_000);

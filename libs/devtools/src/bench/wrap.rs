@@ -1,6 +1,6 @@
 //! `tally bench wrap`: measures wrapping with a KEK. In JSON output, `floor` is the baseline of health check calls.
 
-use super::{CONCURRENCY_MAX, Load, measured, ratio_to_baseline, render};
+use super::{CONCURRENCY_MAX, Load, measure_with_baseline, ratio_to_baseline, render};
 use serde_json::json;
 use std::sync::Arc;
 use tally_cli_support::output::CommandOutput;
@@ -30,7 +30,7 @@ impl Wrap {
         let context = EncryptionContext::from_pairs([("app".to_owned(), "demo".to_owned())])?;
         let (target, bytes) = (Arc::new((kek, context)), self.bytes);
         let (baseline, wrapping) =
-            measured(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
+            measure_with_baseline(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
                 let target = Arc::clone(&target);
                 async move {
                     let id = c.new_request_id()?;

@@ -21,14 +21,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Sends a 2500 USDC transfer that needs two approvals, which come from alice and bob. The approval by carol is
 /// refused, because she operates the client. A 2600 USDC transfer is then rejected.
 pub async fn run(tour: &Tour) -> StepReport {
-    let (client, hot) = (tour.client()?, tour.hot()?);
+    let (client, hot) = (tour.client()?, tour.hot_key()?);
     let params = |nonce, usdc_amount| -> anyhow::Result<RequestParams> {
         let payload = sign::usdc_transfer(nonce, usdc_amount)?;
         Ok(RequestParams::sign_evm(hot.name.clone(), "eip155:1", payload).valid_for(VALID_MS).note("demo"))
     };
-    let large = client.sign_intent(params(20, 2_500)?)?;
-    let id = large.request_id();
-    let mut lines = vec![format!("2500 USDC: NEEDS APPROVAL, {}", expect_pending(client, &large).await?)];
+    let approved_intent = client.sign_intent(params(20, 2_500)?)?;
+    let id = approved_intent.request_id();
+    let mut lines = vec![format!("2500 USDC: NEEDS APPROVAL, {}", expect_pending(client, &approved_intent).await?)];
     let agreed = decide(client, id, &approver_key(tour, "alice"), Verdict::Approve).await?;
     ensure!(agreed.text().contains("2500 USDC"), "the summary is {:?}", agreed.text());
     lines.push(format!(
@@ -36,22 +36,27 @@ pub async fn run(tour: &Tour) -> StepReport {
         agreed.count(),
         agreed.text().replace('\n', " ")
     ));
-    lines.push(format!("still {}", expect_pending(client, &large).await?));
+    lines.push(format!("still {}", expect_pending(client, &approved_intent).await?));
     match decide(client, id, &approver_key(tour, "carol"), Verdict::Approve).await {
         Err(error) => lines.push(format!("carol operates the client: {error}")),
         Ok(_) => bail!("the initiator's approval was accepted"),
     }
     decide(client, id, &approver_key(tour, "bob"), Verdict::Approve).await?;
-    let signed = signed(client, id).await?;
-    lines.extend(sign::verify_permitted(tour, "bob approves, and the nodes sign without the client", &large, &signed)?);
-    ensure!(client.sign(&large).await? == signed, "the client is given another signature");
+    let signed = wait_for_signature(client, id).await?;
+    lines.extend(sign::verify_permitted(
+        tour,
+        "bob approves, and the nodes sign without the client",
+        &approved_intent,
+        &signed,
+    )?);
+    ensure!(client.sign(&approved_intent).await? == signed, "the client is given another signature");
 
-    let other = client.sign_intent(params(21, 2_600)?)?;
-    expect_pending(client, &other).await?;
-    decide(client, other.request_id(), &approver_key(tour, "bob"), Verdict::Reject).await?;
+    let rejected_intent = client.sign_intent(params(21, 2_600)?)?;
+    expect_pending(client, &rejected_intent).await?;
+    decide(client, rejected_intent.request_id(), &approver_key(tour, "bob"), Verdict::Reject).await?;
     for node in (0..client.endpoints().count()).filter_map(|i| client.only(i)) {
         let node = node.once();
-        let refused = expect_refusal(&node, &other).await?;
+        let refused = expect_refusal(&node, &rejected_intent).await?;
         // A witness signs nothing anyway.
         let is_final = [Reason::Rejected, Reason::NotASigner].contains(&refused.reason);
         ensure!(is_final, "the request was refused for an unexpected reason: {}", refused.reason.as_str());
@@ -83,12 +88,12 @@ pub async fn expect_refusal(client: &Client, intent: &SignedIntent) -> anyhow::R
     }
 }
 
-pub async fn signed(client: &Client, id: RequestId) -> anyhow::Result<Signed> {
-    let end = Instant::now() + SIGN_TIMEOUT;
+pub async fn wait_for_signature(client: &Client, id: RequestId) -> anyhow::Result<Signed> {
+    let deadline = Instant::now() + SIGN_TIMEOUT;
     loop {
         match client.request(id).await?.state {
             RequestState::Completed(Some(signed)) => return Ok(*signed),
-            state if Instant::now() > end => bail!("the request was not signed in time; its state is {state:?}"),
+            state if Instant::now() > deadline => bail!("the request was not signed in time; its state is {state:?}"),
             _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }

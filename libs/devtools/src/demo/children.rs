@@ -2,7 +2,7 @@
 //!
 //! `fast` and `tap` are the names of the demo's Ed25519 and Taproot threshold keys.
 
-use super::tour::{StepReport, Tour, create};
+use super::tour::{StepReport, Tour, create_threshold_key};
 use anyhow::{Context as _, ensure};
 use tally_chains::{BitcoinNetwork, taproot_address};
 use tally_cli_support::crosscheck;
@@ -10,7 +10,7 @@ use tally_client::{Client, KeyBacking, RequestParams};
 use tally_domain::{DerivationPath, KeyName, Purpose, Scheme};
 
 /// Signs a message with a child of each key. Independent libraries derive the same child from the root.
-pub async fn signed(tour: &Tour) -> StepReport {
+pub async fn run(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let path = DerivationPath::parse("m/0/7")?;
     let fast = client.key(&KeyName::parse("fast")?).await?;
@@ -21,7 +21,7 @@ pub async fn signed(tour: &Tour) -> StepReport {
     let child = crosscheck::ed25519_child(&fast.public_key, chain_code.0, path.steps())?;
     let fast_rule = sign_with_child(client, &fast.name, &path, &child).await?;
 
-    let (tap, tap_line) = create(client, "tap", Scheme::Taproot, Purpose::Message).await?;
+    let (tap, tap_line) = create_threshold_key(client, "tap", Scheme::Taproot, Purpose::Message).await?;
     let xpub = tap.xpub().context("tap has no extended public key")?;
     let output = crosscheck::taproot_child(xpub, path.steps())?;
     let tap_rule = sign_with_child(client, &tap.name, &path, &output).await?;

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 /// Leaves a 1200 USDC transfer pending with bob's approval, so that one more approval gets it signed.
 pub async fn leave_pending(tour: &Tour) -> StepReport {
     let client = tour.client()?;
-    let params = RequestParams::sign_evm(tour.hot()?.name.clone(), "eip155:1", sign::usdc_transfer(22, 1_200)?);
+    let params = RequestParams::sign_evm(tour.hot_key()?.name.clone(), "eip155:1", sign::usdc_transfer(22, 1_200)?);
     let intent =
         client.sign_intent(params.valid_for(APPROVAL_TIME_MAX_MS / 2).note("Invoice 2026-117, servers in December"))?;
     approve::expect_pending(client, &intent).await?;

@@ -7,12 +7,12 @@ use tally_client::{ClientError, RequestParams};
 use tally_domain::{Reason, Scope};
 
 /// Freezes a key at one node and checks that another refuses to sign. Then unfreezes it by majority and signs again.
-pub async fn frozen(tour: &Tour) -> StepReport {
-    let (client, hot) = (tour.client()?, tour.hot()?);
+pub async fn run(tour: &Tour) -> StepReport {
+    let (client, hot) = (tour.client()?, tour.hot_key()?);
     let scope = Scope::Key(hot.name.clone());
     let second_node = client.pinned(1).context("there is no second node")?;
     let frozen = second_node.freeze(&client.sign_intent(RequestParams::freeze(&scope)?.note("demo"))?).await?;
-    let by = &frozen.freeze.name.by;
+    let frozen_by = &frozen.freeze.name.by;
     ensure!(frozen.told.waiting.is_empty(), "{:?} have not acknowledged the freeze", frozen.told.waiting);
 
     let params = RequestParams::sign_evm(hot.name.clone(), "eip155:1", sign::usdc_transfer(9, 10)?);
@@ -29,15 +29,16 @@ pub async fn frozen(tour: &Tour) -> StepReport {
     );
     ensure!(client.key(&hot.name).await?.state == "frozen", "the key is not shown as frozen");
     let mut lines = vec![format!(
-        "{scope} is frozen by {by}, {} other nodes acknowledge it; node-1 responds DENIED {}",
+        "{scope} is frozen by {frozen_by}, {} other nodes acknowledge it; node-1 responds DENIED {}",
         frozen.told.acknowledged.len(),
         refused.reason.as_str()
     )];
     // Other keys are not affected.
     sign::message(tour).await?;
 
-    let lifts = client.with_duplicates(&frozen.freeze).await?;
-    let lifted = client.unfreeze(&client.sign_intent(RequestParams::unfreeze(&scope, lifts)?.note("demo"))?).await?;
+    let freezes_to_lift = client.with_duplicates(&frozen.freeze).await?;
+    let lifted =
+        client.unfreeze(&client.sign_intent(RequestParams::unfreeze(&scope, freezes_to_lift)?.note("demo"))?).await?;
     ensure!(lifted.signers >= 2, "only {} nodes voted to lift the freeze", lifted.signers);
     lines.push(format!("lifted by the votes of {} nodes", lifted.signers));
     let signed = client.sign(&intent).await?;

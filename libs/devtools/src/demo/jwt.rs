@@ -15,7 +15,7 @@ use tally_domain::{HsmKeySpec, HsmScheme, KeyName, Purpose};
 const VALID_SECONDS: u64 = 300;
 
 /// Signs a JWT with an HSM key, sending the request to a node other than the key's home node.
-pub async fn signed(tour: &Tour) -> StepReport {
+pub async fn run(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let home = client.node().await?.node;
     let spec = HsmKeySpec { scheme: HsmScheme::EcdsaP256, purpose: Purpose::Message, home };
@@ -27,18 +27,18 @@ pub async fn signed(tour: &Tour) -> StepReport {
     };
     ensure!(key.state == "active" && *home == spec.home, "the key is {} at {home}", key.state);
 
-    let head = json!({ "alg": "ES256", "typ": "JWT", "kid": "jwt" });
+    let header = json!({ "alg": "ES256", "typ": "JWT", "kid": "jwt" });
     let now = SystemTime::now().duration_since(UNIX_EPOCH).context("the clock is before 1970")?.as_secs();
     let claims = json!({ "iss": "tally-demo", "sub": "invoice-7", "iat": now, "exp": now + VALID_SECONDS });
-    let input = format!("{}.{}", encode_segment(&head), encode_segment(&claims));
+    let input = format!("{}.{}", encode_segment(&header), encode_segment(&claims));
     // The other node redirects the client to the home node.
     let intent = client.sign_intent(RequestParams::sign_message(key.name.clone(), input.clone().into_bytes()))?;
     let signed = client.rotated(1).sign(&intent).await?;
     let token = format!("{input}.{}", BASE64_URL_SAFE_NO_PAD.encode(&signed.signature));
     ensure!(verify_jwt(&key, &token)? == claims, "the JWT's claims differ from the signed claims");
-    let other = json!({ "iss": "tally-demo", "sub": "invoice-8", "iat": now, "exp": now + VALID_SECONDS });
+    let modified_claims = json!({ "iss": "tally-demo", "sub": "invoice-8", "iat": now, "exp": now + VALID_SECONDS });
     ensure!(
-        verify_jwt(&key, &token.replace(&encode_segment(&claims), &encode_segment(&other))).is_err(),
+        verify_jwt(&key, &token.replace(&encode_segment(&claims), &encode_segment(&modified_claims))).is_err(),
         "a modified JWT passed verification"
     );
     Ok(vec![

@@ -24,10 +24,10 @@ const TRIES_MAX: usize = 20;
 
 /// Sends concurrent requests through all leaders. The signed ones must add up to exactly the limit.
 pub async fn run(tour: &Tour) -> StepReport {
-    let (client, hot) = (tour.client()?, tour.hot()?);
+    let (client, hot) = (tour.client()?, tour.hot_key()?);
     let mut callers = JoinSet::new();
     for number in 0..TRANSFER_COUNT {
-        let payload = sign::usdc_to(SECOND_VENDOR, 100 + number, TRANSFER_AMOUNT.into())?;
+        let payload = sign::usdc_transfer_to(SECOND_VENDOR, 100 + number, TRANSFER_AMOUNT.into())?;
         let leader = client.rotated(usize::try_from(number % u64::from(SIGNERS))?);
         let params = RequestParams::sign_evm(hot.name.clone(), "eip155:1", payload);
         callers.spawn(async move { sign_or_hit_limit(&leader, params).await });
@@ -81,13 +81,14 @@ async fn sign_or_hit_limit(client: &Client, params: RequestParams) -> anyhow::Re
 }
 
 /// Returns the remaining budget, in the asset's main unit (such as USDC), of the limit bucket for the payee address
-/// `value`.
-async fn remaining_budget(client: &Client, id: &str, value: &str) -> anyhow::Result<String> {
+/// `payee`.
+async fn remaining_budget(client: &Client, id: &str, payee: &str) -> anyhow::Result<String> {
     let clients = (0..client.endpoints().count()).filter_map(|index| client.only(index));
-    let responses = join_all(clients.map(async |one| one.limits().await)).await;
+    let responses = join_all(clients.map(async |node_client| node_client.limits().await)).await;
     let limits = together(&responses.into_iter().collect::<Result<Vec<_>, _>>()?);
     let limit = limits.iter().find(|limit| limit.id.as_str() == id).context("there is no such limit")?;
-    let is_match = |bucket: &&BucketInfo| bucket.by.iter().any(|(_, counted)| counted.eq_ignore_ascii_case(value));
+    let is_match =
+        |bucket: &&BucketInfo| bucket.by.iter().any(|(_, bucket_value)| bucket_value.eq_ignore_ascii_case(payee));
     let used = limit.lines.iter().find(is_match).map_or(0, BucketInfo::used);
     Ok(units(limit.decimals, limit.max.saturating_sub(used)))
 }

@@ -12,10 +12,10 @@ use tally_domain::Reason;
 /// Exports and verifies the logs, then corrupts a copy and checks that verification detects it.
 pub async fn run(tour: &Tour) -> StepReport {
     let client = tour.client()?;
-    let (good, bad) = (tour.dir.join("logs"), tour.dir.join("logs-damaged"));
-    audit::export::export(client, &good).await?;
+    let (intact_dir, corrupted_dir) = (tour.dir.join("logs"), tour.dir.join("logs-damaged"));
+    audit::export::export(client, &intact_dir).await?;
     let first = read::load(&tour.dir.join("policy.bundle"))?;
-    let reports = match audit::verify(&good, &first, Coverage::All)? {
+    let reports = match audit::verify(&intact_dir, &first, Coverage::All)? {
         Ok(reports) => reports,
         Err(findings) => bail!("the logs do not verify:\n{}", findings.join("\n")),
     };
@@ -23,8 +23,8 @@ pub async fn run(tour: &Tour) -> StepReport {
     let mut lines: Vec<_> = reports.iter().map(|r| format!("{}: verified, {}", r.node, audit::counts(r))).collect();
     lines.extend(refusals(&reports)?);
 
-    flipped_copy(&good, &bad)?;
-    match audit::verify(&bad, &first, Coverage::All)? {
+    copy_with_flipped_bit(&intact_dir, &corrupted_dir)?;
+    match audit::verify(&corrupted_dir, &first, Coverage::All)? {
         Ok(_) => bail!("verification did not detect the byte that the demo changed in an audit log"),
         Err(findings) => {
             let first = findings.first().context("no finding was named")?;
@@ -41,14 +41,14 @@ fn refusals(reports: &[Report]) -> anyhow::Result<Vec<String>> {
         seen.entry((refusal.request_id, &refusal.reason)).or_insert(refusal);
     }
     for expected in [Reason::PolicyDenied, Reason::TxOpaque] {
-        let there = seen.keys().any(|(_, reason)| *reason == expected.as_str());
-        ensure!(there, "no log has the refusal {}", expected.as_str());
+        let is_logged = seen.keys().any(|(_, reason)| *reason == expected.as_str());
+        ensure!(is_logged, "no log has the refusal {}", expected.as_str());
     }
     Ok(seen.values().map(|r| format!("refused {}", audit::refusal_line(r))).collect())
 }
 
 /// Copies all logs and flips one bit in the middle of the first one's entries.
-fn flipped_copy(from: &Path, to: &Path) -> anyhow::Result<()> {
+fn copy_with_flipped_bit(from: &Path, to: &Path) -> anyhow::Result<()> {
     let mut dirs: Vec<_> = std::fs::read_dir(from)?.flatten().map(|entry| entry.file_name()).collect();
     dirs.sort();
     for (index, name) in dirs.iter().enumerate() {

@@ -3,7 +3,7 @@
 //! The custodians rehearse the recovery (a drill), and then issue a grant: a file that lets the new machine decrypt the
 //! old machine's backups.
 
-use super::tour::{StepReport, create};
+use super::tour::{StepReport, create_threshold_key};
 use super::{sign, token};
 use crate::dev::cluster::Cluster;
 use crate::dev::init::{Init, SIGNERS};
@@ -38,12 +38,12 @@ pub async fn replace_node(dir: &Path, tallyd: Option<&Path>) -> StepReport {
     let (mut cluster, client) = (Cluster::open(dir, tallyd)?, profile::client(&dir.join(profile::DEFAULT))?);
     cluster.start_all()?;
     cluster.wait_ready(&client).await?;
-    let (lost, name) = (client.only(0).context("there is no node")?, NodeName::parse("node-1")?);
-    let (domain, ..) = token::create_domain(&lost).await?;
-    let card = token::tokenize(&lost, &domain).await?;
-    let (hot, key_line) = create(&client, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
+    let (node_1_client, name) = (client.only(0).context("there is no node")?, NodeName::parse("node-1")?);
+    let (domain, ..) = token::create_domain(&node_1_client).await?;
+    let card = token::tokenize(&node_1_client, &domain).await?;
+    let (hot, key_line) = create_threshold_key(&client, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
     let (tallyd, recover) = (cluster.tallyd().to_owned(), programs::find("tally-recover", "", None)?);
-    wait_for_backups(&lost, &domain).await?;
+    wait_for_backups(&node_1_client, &domain).await?;
     let lines =
         RefCell::new(vec![key_line, format!("a card is tokenized at node-1, and backed up: {}", card.as_str())]);
 
@@ -64,10 +64,10 @@ pub async fn replace_node(dir: &Path, tallyd: Option<&Path>) -> StepReport {
         client.change_shares(&client.sign_intent(RequestParams::change_shares(hot.name.clone(), &params))?).await?;
     wait_for_epoch(&client, &hot.name, repaired.epoch).await?;
     lines.push(format!("both operators agreed, and their nodes repaired its share: epoch {}", repaired.epoch.0));
-    lines.push(sign_at_new_node(&lost, &hot).await?);
+    lines.push(sign_at_new_node(&node_1_client, &hot).await?);
     lines.push(check_old_share_useless(&client.only(1).context("there is no second node")?, &hot).await?);
     ensure!(
-        token::reveal(&lost, &domain, &card, Form::Full, "refund").await? == token::CARD,
+        token::reveal(&node_1_client, &domain, &card, Form::Full, "refund").await? == token::CARD,
         "the revealed card number is wrong"
     );
     lines.push("the card that the lost machine stored is revealed again".into());
@@ -98,8 +98,8 @@ async fn wait_for_backups(home: &Client, domain: &KeyName) -> anyhow::Result<()>
 }
 
 /// Waits until every node has the key in this epoch. The leader responds without waiting for slow nodes.
-async fn wait_for_epoch(client: &Client, key: &KeyName, to: Epoch) -> anyhow::Result<()> {
-    let has_epoch = |key: KeyInfo| matches!(key.backing, KeyBacking::Threshold { epoch, .. } if epoch == to);
+async fn wait_for_epoch(client: &Client, key: &KeyName, target_epoch: Epoch) -> anyhow::Result<()> {
+    let has_epoch = |key: KeyInfo| matches!(key.backing, KeyBacking::Threshold { epoch, .. } if epoch == target_epoch);
     let waiting = async {
         for node in (0..client.endpoints().count()).filter_map(|i| client.only(i)) {
             while !node.key(key).await.is_ok_and(has_epoch) {
@@ -126,9 +126,9 @@ fn restore(dir: &Path, tallyd: &Path, recover: &Path) -> anyhow::Result<()> {
 }
 
 /// Signs through the new machine. As the leader, it is one of the two signers.
-async fn sign_at_new_node(new: &Client, hot: &KeyInfo) -> anyhow::Result<String> {
-    let intent = new.seal(RequestParams::sign_evm(hot.name.clone(), "eip155:1", sign::usdc_transfer(0, 250)?))?;
-    let sender = crosscheck::verify(intent.intent(), &new.sign(&intent).await?)?.sender;
+async fn sign_at_new_node(new_node: &Client, hot: &KeyInfo) -> anyhow::Result<String> {
+    let intent = new_node.seal(RequestParams::sign_evm(hot.name.clone(), "eip155:1", sign::usdc_transfer(0, 250)?))?;
+    let sender = crosscheck::verify(intent.intent(), &new_node.sign(&intent).await?)?.sender;
     ensure!(sender == hot.evm_address, "the sender is {sender:?}");
     Ok(format!("the new machine and one other sign for the same address, {}", sender.context("there is no sender")?))
 }
@@ -150,12 +150,13 @@ async fn check_old_share_useless(survivor: &Client, hot: &KeyInfo) -> anyhow::Re
     let [lost, old_second, _, new, new_second, _] = &shares.concat()[..] else {
         bail!("the audit log does not contain exactly two epochs")
     };
-    let gives_key = |first, second| crosscheck::combine_public_shares(first, second).map(|key| key == hot.public_key);
+    let combines_to_key =
+        |first, second| crosscheck::combine_public_shares(first, second).map(|key| key == hot.public_key);
     ensure!(
-        gives_key(lost, old_second)? && gives_key(new, new_second)?,
+        combines_to_key(lost, old_second)? && combines_to_key(new, new_second)?,
         "shares of one epoch do not combine to the key"
     );
-    ensure!(!gives_key(lost, new_second)?, "the lost share combines with a new one");
+    ensure!(!combines_to_key(lost, new_second)?, "the lost share combines with a new one");
     Ok("two new public shares combine to the public key (checked with libsecp256k1); the lost one and a new one do not"
         .into())
 }

@@ -25,7 +25,7 @@ pub async fn one_down(tour: &mut Tour) -> StepReport {
 pub async fn two_down(tour: &mut Tour) -> StepReport {
     tour.cluster()?.0.stop(1).await?;
     let client = tour.client()?.clone();
-    let params = RequestParams::sign_evm(tour.hot()?.name.clone(), "eip155:1", sign::usdc_transfer(11, 20)?);
+    let params = RequestParams::sign_evm(tour.hot_key()?.name.clone(), "eip155:1", sign::usdc_transfer(11, 20)?);
     let intent = client.sign_intent(params)?;
     let start_time = Instant::now();
     let refused = match client.sign(&intent).await {
@@ -42,11 +42,11 @@ pub async fn two_down(tour: &mut Tour) -> StepReport {
         start_time.elapsed().as_secs_f64()
     )];
 
-    let one = client.only(0).context("the profile has no endpoint")?;
-    match one.request(intent.request_id()).await {
+    let node_client = client.only(0).context("the profile has no endpoint")?;
+    match node_client.request(intent.request_id()).await {
         Ok(request) => {
-            let open = !matches!(request.state, RequestState::Completed(_));
-            ensure!(open, "the request is completed though it was refused");
+            let is_unfinished = !matches!(request.state, RequestState::Completed(_));
+            ensure!(is_unfinished, "the request is completed though it was refused");
             lines.push(format!("request {} has no result at node-1", intent.request_id()));
         }
         Err(ClientError::Refused(refused)) if refused.reason == Reason::RequestNotFound => {
@@ -105,12 +105,12 @@ pub async fn restart(tour: &mut Tour) -> StepReport {
     cluster.start_all()?;
     cluster.wait_ready(client).await?;
     let client = tour.client()?;
-    let Some(done) = &tour.transfer else {
+    let Some(earlier_transfer) = &tour.transfer else {
         bail!("this demo step needs the transfer that an earlier step signs, but none was signed")
     };
-    sign::expect_same_result(client, done).await?;
+    sign::expect_same_result(client, earlier_transfer).await?;
     let mut lines = sign::one_transfer(tour, 12).await?;
     lines.extend(sign::message(tour).await?);
-    lines.push(format!("request {} still gives the same bytes", done.intent.request_id()));
+    lines.push(format!("request {} still gives the same bytes", earlier_transfer.intent.request_id()));
     Ok(lines)
 }

@@ -11,9 +11,9 @@ use tally_domain::{Edition, KeyName, Reason};
 use tally_policy::{SignedBundle, Trust, VALIDITY_MAX_MS, Validity};
 
 /// A message size that is permitted at first, and forbidden by the rule that this step adds.
-const LARGE: usize = 2_000;
+const LARGE_MESSAGE_BYTES: usize = 2_000;
 
-const FORBID: &str = r#"
+const FORBID_LARGE_MESSAGES: &str = r#"
 @id("no-large-messages")
 forbid (principal, action == Action::"sign_message", resource) when { context.message.bytes > 1024 };
 "#;
@@ -22,22 +22,22 @@ forbid (principal, action == Action::"sign_message", resource) when { context.me
 /// vetoed.
 pub async fn run(tour: &Tour) -> StepReport {
     let client = tour.client()?;
-    let large = || anyhow::Ok(RequestParams::sign_message(KeyName::parse("fast")?, vec![b'x'; LARGE]));
+    let large = || anyhow::Ok(RequestParams::sign_message(KeyName::parse("fast")?, vec![b'x'; LARGE_MESSAGE_BYTES]));
     client.sign(&client.sign_intent(large()?)?).await.context("the first bundle should permit a large message")?;
 
-    let restrictive = next_bundle(tour, client, 2, |policy| policy + FORBID).await?;
+    let restrictive = next_bundle(tour, client, 2, |policy| policy + FORBID_LARGE_MESSAGES).await?;
     let proposed = client.propose(restrictive).await?.proposal;
     ensure!(proposed.state == "active", "the restrictive change is {}", proposed.state);
     let mut lines =
         vec![format!("version 2 forbids large messages: active immediately with {} votes", proposed.voted_by.len())];
-    let refused = expect_denial(&client.rotated(1), large()?).await?;
-    lines.push(format!("the same message once more: DENIED {} by {refused}", Reason::PolicyDenied.as_str()));
+    let denying_rule = expect_denial(&client.rotated(1), large()?).await?;
+    lines.push(format!("the same message once more: DENIED {} by {denying_rule}", Reason::PolicyDenied.as_str()));
     sign::message(tour).await?;
 
     let relax = |policy: String| policy.replace("decimal(\"1000\")", "decimal(\"9000\")");
     let proposed = client.propose(next_bundle(tour, client, 3, relax).await?).await?.proposal;
     ensure!(proposed.state == "waiting", "the permissive change is {}", proposed.state);
-    let hot = tour.hot()?.name.clone();
+    let hot = tour.hot_key()?.name.clone();
     let transfer = RequestParams::sign_evm(hot, "eip155:1", sign::usdc_transfer(21, 5_000)?);
     expect_denial(client, transfer).await?;
     let change = proposed.changes.first().context("no change is shown")?;
@@ -48,8 +48,8 @@ pub async fn run(tour: &Tour) -> StepReport {
     let vetoed =
         client.rotated(2).veto(&client.sign_intent(RequestParams::veto_policy(proposed.name)?.note("demo"))?).await?;
     ensure!(vetoed.proposal.state == "vetoed", "the vetoed bundle is {}", vetoed.proposal.state);
-    let by: Vec<_> = vetoed.proposal.vetoed_by.iter().map(|node| node.as_str()).collect();
-    lines.push(format!("vetoed by {}, which the others honour", by.join(", ")));
+    let vetoing_nodes: Vec<_> = vetoed.proposal.vetoed_by.iter().map(|node| node.as_str()).collect();
+    lines.push(format!("vetoed by {}, which the others honour", vetoing_nodes.join(", ")));
     Ok(lines)
 }
 
@@ -73,7 +73,7 @@ async fn next_bundle(
 ) -> anyhow::Result<Vec<u8>> {
     let active = client.signed_policy().await?.context("the node's policy is not signed")?;
     let signed = SignedBundle::from_bytes(&active)?;
-    let previous = signed.verify(Trust::Reopened(signed.digest()), now())?;
+    let previous = signed.verify(Trust::PreviouslyVerified(signed.digest()), now())?;
     let mut files = signed.files()?;
     let policy = files.get("policy.cedar").context("the bundle has no rules")?.clone();
     files.insert("policy.cedar".into(), edit(String::from_utf8(policy)?).into_bytes());

@@ -62,7 +62,7 @@ impl Postgres {
         }
         let settings = ["-U", "tally", "--auth=scram-sha-256", "--no-sync", "-E", "UTF8", "--locale=C", "--pwfile"];
         run(program("initdb").arg(&data).args(settings).arg(&file))?;
-        let port = crate::dev::ports::one()?.to_string();
+        let port = crate::dev::ports::find_free_port()?.to_string();
         let mut server = program("postgres");
         server.arg("-D").arg(&data).args(["-h", "127.0.0.1", "-p", &port, "-k", ""]).stderr(Stdio::null());
         let this = Self { process: server.spawn().context("cannot run postgres")?, port, password, _dir: dir };

@@ -23,7 +23,7 @@ const OWNER_LOG_LINE: &str = "this replica is the owner now";
 
 /// The database, and the first replica of node-1.
 pub struct Replicas {
-    first: Child,
+    first_replica: Child,
     _server: Postgres,
 }
 
@@ -40,24 +40,29 @@ impl Replicas {
             );
             let config = dir.join("node.toml");
             disk::replace(&config, std::fs::read_to_string(&config)? + &section)?;
-            let moved = Command::new(cluster.tallyd())
+            let migration_output = Command::new(cluster.tallyd())
                 .arg("--config")
                 .arg(&config)
                 .args(["--store-to", "postgres"])
                 .output()?;
-            ensure!(moved.status.success(), "{}", String::from_utf8_lossy(&moved.stderr).trim());
+            ensure!(migration_output.status.success(), "{}", String::from_utf8_lossy(&migration_output.stderr).trim());
         }
         let dir = cluster.dir().join("node-1");
         let address = first_config(&dir, addresses.first().context("there is no node")?)?;
         let log = std::fs::File::options().create(true).append(true).open(dir.join(NODE_LOG))?;
-        let mut first = Command::new(cluster.tallyd());
-        first.arg("--config").arg(dir.join("first.toml")).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        let (this, end) = (
-            Self { first: first.spawn().context("cannot run tallyd")?, _server: server },
+        let mut first_replica = Command::new(cluster.tallyd());
+        first_replica
+            .arg("--config")
+            .arg(dir.join("first.toml"))
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(log);
+        let (this, deadline) = (
+            Self { first_replica: first_replica.spawn().context("cannot run tallyd")?, _server: server },
             Instant::now() + OWNER_TIMEOUT,
         );
         while !std::fs::read_to_string(dir.join(NODE_LOG))?.contains(OWNER_LOG_LINE) {
-            ensure!(Instant::now() < end, "the first replica of node-1 does not become the owner");
+            ensure!(Instant::now() < deadline, "the first replica of node-1 does not become the owner");
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok((this, format!("their journals are in PostgreSQL; node-1 has a second replica, its owner, at {address}")))
@@ -67,29 +72,29 @@ impl Replicas {
     pub async fn kill_owner(&mut self, client: &Client) -> StepReport {
         let node = client.only(0).context("there is no node")?.once();
         let owner = async || anyhow::Ok(node.node().await?.replicas.context("node-1 has no replicas")?.owner);
-        let (killed, intent) =
+        let (old_owner, intent) =
             (owner().await?, node.seal(RequestParams::sign_message(KeyName::parse("fast")?, b"taken over".to_vec()))?);
-        self.first.kill().context("cannot kill the owner")?;
+        self.first_replica.kill().context("cannot kill the owner")?;
         let start_time = Instant::now();
         while let Err(error) = node.sign(&intent).await {
             ensure!(start_time.elapsed() < OWNER_TIMEOUT, "no replica of node-1 takes over: {error}");
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let (seconds, next) = (start_time.elapsed().as_secs_f64(), owner().await?);
-        ensure!(next != killed, "the replica that was killed is still the owner");
+        let (seconds, new_owner) = (start_time.elapsed().as_secs_f64(), owner().await?);
+        ensure!(new_owner != old_owner, "the replica that was killed is still the owner");
         for other in (1..client.endpoints().count()).filter_map(|i| client.only(i)) {
             ensure!(other.node().await?.peers.iter().all(|peer| !peer.fenced), "a node is fenced for the takeover");
         }
         Ok(vec![format!(
-            "before this step, kill -9 of node-1's owner: {seconds:.1} s later its replica at {next} has signed; no \
-             node is fenced"
+            "before this step, kill -9 of node-1's owner: {seconds:.1} s later its replica at {new_owner} has \
+             signed; no node is fenced"
         )])
     }
 }
 
 /// Writes `first.toml`, a copy of node-1's configuration with its own data directory and ports. Returns its address.
 fn first_config(dir: &Path, roster_address: &str) -> anyhow::Result<String> {
-    let address = format!("127.0.0.1:{}", crate::dev::ports::one()?);
+    let address = format!("127.0.0.1:{}", crate::dev::ports::find_free_port()?);
     let text = std::fs::read_to_string(dir.join("node.toml"))?
         .replace(&format!("\"{roster_address}\""), &format!("\"{address}\""));
     let mut config: toml::Table = text.parse()?;
@@ -101,7 +106,7 @@ fn first_config(dir: &Path, roster_address: &str) -> anyhow::Result<String> {
 impl Drop for Replicas {
     fn drop(&mut self) {
         // Both calls fail only if the process has already exited.
-        let _ = self.first.kill();
-        let _ = self.first.wait();
+        let _ = self.first_replica.kill();
+        let _ = self.first_replica.wait();
     }
 }

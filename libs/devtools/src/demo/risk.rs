@@ -4,8 +4,8 @@ use super::approve::expect_refusal;
 use super::receiver::Receiver;
 use super::sign::usdc_transfer;
 use super::token::CARD;
-use super::tour::{StepReport, Tour, create};
-use crate::dev::files::{self, Mode, RISK, RISK_KEY, RISK_MODEL};
+use super::tour::{StepReport, Tour, create_threshold_key};
+use crate::dev::files::{self, Mode, RISK_KEY, RISK_MODEL, RISK_PROVIDER};
 use anyhow::{Context as _, ensure};
 use prost::Message as _;
 use serde_json::Value;
@@ -27,7 +27,7 @@ const EXPECTED_EVENTS: [Kind; 7] =
 pub async fn run(tour: &mut Tour) -> StepReport {
     let mut receiver = Receiver::start().await?;
     let config = tour.dir.join("node-1/node.toml");
-    let before = std::fs::read_to_string(&config).context("cannot read node.toml")?;
+    let original_config = std::fs::read_to_string(&config).context("cannot read node.toml")?;
     files::write(&config.with_file_name("webhook.secret"), &receiver.secret, Mode::Secret)?;
     let sink = format!(
         "\n[[sink]]\nname = \"ledger\"\nkind = \"webhook\"\nurl = \"{}\"\nallow = [\"127.0.0.1\"]\n\
@@ -38,32 +38,32 @@ pub async fn run(tour: &mut Tour) -> StepReport {
         std::fs::write(&config, text).context("cannot write node.toml")?;
         tour.cluster()?.0.reload(0)
     };
-    reload(tour, &[before.as_str(), &sink].concat())?;
+    reload(tour, &[original_config.as_str(), &sink].concat())?;
     let (mut lines, requests) = pay(tour).await?;
     lines.extend(receive_events(&mut receiver, &requests).await?);
-    reload(tour, &before)?;
+    reload(tour, &original_config)?;
     Ok(lines)
 }
 
 /// Sends the three payments. Returns the report lines and the request IDs.
 async fn pay(tour: &Tour) -> anyhow::Result<(Vec<String>, Vec<String>)> {
     let client = tour.client()?.only(0).context("there is no node")?;
-    let (key, _) = create(&client, "retail", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
-    let engine = signing_key(&tour.dir.join(RISK_KEY))?;
+    let (key, _) = create_threshold_key(&client, "retail", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
+    let provider_key = signing_key(&tour.dir.join(RISK_KEY))?;
     let with_score = |score: Option<u32>| -> anyhow::Result<SignedIntent> {
         let mut draft =
             RequestParams::sign_evm(key.name.clone(), "eip155:1", usdc_transfer(0, 250)?).draft(client.profile())?;
-        let (subject, expires_at) = (draft.intent().subject_digest(), draft.intent().expires_at);
+        let (intent_digest_to_attest, expires_at) = (draft.intent().subject_digest(), draft.intent().expires_at);
         if score.is_some() {
             let attestation = Attestation {
-                source: RISK.parse()?,
-                subject,
+                source: RISK_PROVIDER.parse()?,
+                subject: intent_digest_to_attest,
                 model: RISK_MODEL.parse()?,
                 score,
                 verdict: None,
                 expires_at,
             };
-            draft.add_attestation(&attestation.sign(&engine).encode_to_vec())?;
+            draft.add_attestation(&attestation.sign(&provider_key).encode_to_vec())?;
         }
         Ok(draft.sign(client.profile())?)
     };
@@ -101,7 +101,8 @@ async fn receive_events(receiver: &mut Receiver, requests: &[String]) -> StepRep
             request_events.push(event);
         }
     }
-    let kinds: Vec<_> = request_events.iter().filter_map(|event| Kind::of_type(event.get("type")?.as_str()?)).collect();
+    let kinds: Vec<_> =
+        request_events.iter().filter_map(|event| Kind::from_type_name(event.get("type")?.as_str()?)).collect();
     ensure!(kinds == EXPECTED_EVENTS, "the webhook received {kinds:?}");
     let names: Vec<_> = kinds.iter().map(|kind| kind.word()).collect();
     Ok(vec![

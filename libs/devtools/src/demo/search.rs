@@ -41,7 +41,8 @@ pub fn enable_telemetry(dir: &Path, collector: &Collector) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Waits until the collector has the span of the `Tokenize` call. Call this before killing a node, because a node that is killed does not send its last spans.
+/// Waits until the collector has the span of the `Tokenize` call. Call this before killing a node, because a node that
+/// is killed does not send its last spans.
 pub async fn wait_for_traces(collector: &Collector) -> anyhow::Result<()> {
     let waiting = async {
         while !contains_text(&collector.bytes()?, TOKENIZE_SPAN) {
@@ -53,7 +54,7 @@ pub async fn wait_for_traces(collector: &Collector) -> anyhow::Result<()> {
 }
 
 /// Searches everything that the demo has produced. Runs after the nodes have sent their last spans and restarted.
-pub async fn everything(tour: &Tour) -> StepReport {
+pub async fn search_all_outputs(tour: &Tour) -> StepReport {
     let traces = tour.collector()?.bytes()?;
     ensure!(contains_text(&traces, TOKENIZE_SPAN), "the traces do not have the calls with the card");
     ensure!(!contains_text(&traces, CARD), "the card number is in the traces");
@@ -67,15 +68,15 @@ pub async fn everything(tour: &Tour) -> StepReport {
 
 /// Searches each node's metrics. Returns the number of pages, and whether any of them counted the `Tokenize` call.
 pub async fn metrics(dir: &Path) -> anyhow::Result<(usize, bool)> {
-    let (nodes, mut counted) = (nodes(dir)?, false);
+    let (nodes, mut has_tokenize_metric) = (nodes(dir)?, false);
     for node in &nodes {
         let page =
             tokio::time::timeout(METRICS_TIMEOUT, page(node)).await.context("a node does not show its metrics")??;
         ensure!(contains_text(&page, "tally_build_info"), "{} shows no metrics", node.display());
         ensure!(!contains_text(&page, CARD), "the card number is in the metrics of {}", node.display());
-        counted |= contains_text(&page, TOKENIZE_LABEL);
+        has_tokenize_metric |= contains_text(&page, TOKENIZE_LABEL);
     }
-    Ok((nodes.len(), counted))
+    Ok((nodes.len(), has_tokenize_metric))
 }
 
 /// Checks that no file contains the card number, and returns the number of files searched.

@@ -17,7 +17,7 @@ const TENTH_OF_ETHER: u128 = 100_000_000_000_000_000;
 
 /// Two transfers that policy permits.
 pub async fn transfers(tour: &mut Tour) -> StepReport {
-    let (client, hot) = (tour.client()?, tour.hot()?);
+    let (client, hot) = (tour.client()?, tour.hot_key()?);
     let mut lines = Vec::new();
     let usdc = client.sign_intent(RequestParams::sign_evm(hot.name.clone(), "eip155:1", usdc_transfer(0, 250)?))?;
     let signed = client.sign(&usdc).await?;
@@ -60,7 +60,7 @@ pub async fn over_amount(tour: &Tour) -> StepReport {
 
 /// Checks that call data that the nodes cannot decode is denied.
 pub async fn opaque_call(tour: &Tour) -> StepReport {
-    let refused = refusal(tour, to_usdc(3, hex::decode("deadbeef")?)?).await?;
+    let refused = refusal(tour, usdc_contract_call(3, hex::decode("deadbeef")?)?).await?;
     ensure!(
         refused.reason == Reason::TxOpaque,
         "the request was denied for an unexpected reason: {}",
@@ -73,17 +73,17 @@ pub async fn opaque_call(tour: &Tour) -> StepReport {
 /// Repeats a request at every signer, then reuses its request ID with different content.
 pub async fn retry(tour: &Tour) -> StepReport {
     let client = tour.client()?;
-    let Some(done) = &tour.transfer else {
+    let Some(earlier_transfer) = &tour.transfer else {
         bail!("this demo step needs the transfer that an earlier step signs, but none was signed")
     };
     for index in 0..usize::from(SIGNERS) {
-        let Some(one) = client.only(index) else { continue };
-        expect_same_result(&one, done).await?;
+        let Some(node_client) = client.only(index) else { continue };
+        expect_same_result(&node_client, earlier_transfer).await?;
     }
-    let id = done.intent.request_id();
+    let id = earlier_transfer.intent.request_id();
     let conflict = expect_refusal(
         client,
-        RequestParams::sign_evm(tour.hot()?.name.clone(), "eip155:1", usdc_transfer(0, 251)?),
+        RequestParams::sign_evm(tour.hot_key()?.name.clone(), "eip155:1", usdc_transfer(0, 251)?),
         Some(id),
     );
     let conflict = conflict.await?;
@@ -99,9 +99,9 @@ pub async fn retry(tour: &Tour) -> StepReport {
 }
 
 /// Asks for a signed transfer again, and expects the very same answer.
-pub async fn expect_same_result(client: &Client, done: &SignedTransfer) -> anyhow::Result<()> {
-    let retry = client.sign(&done.intent).await?;
-    ensure!(retry == done.signed, "the same request gave a different answer");
+pub async fn expect_same_result(client: &Client, earlier_transfer: &SignedTransfer) -> anyhow::Result<()> {
+    let retry = client.sign(&earlier_transfer.intent).await?;
+    ensure!(retry == earlier_transfer.signed, "the same request gave a different answer");
     Ok(())
 }
 
@@ -109,7 +109,7 @@ pub async fn expect_same_result(client: &Client, done: &SignedTransfer) -> anyho
 pub async fn one_transfer(tour: &Tour, nonce: u64) -> anyhow::Result<Vec<String>> {
     let client = tour.client()?;
     let payload = usdc_transfer(nonce, 10)?;
-    let intent = client.sign_intent(RequestParams::sign_evm(tour.hot()?.name.clone(), "eip155:1", payload))?;
+    let intent = client.sign_intent(RequestParams::sign_evm(tour.hot_key()?.name.clone(), "eip155:1", payload))?;
     let signed = client.sign(&intent).await?;
     verify_permitted(tour, "10 USDC to a vendor", &intent, &signed)
 }
@@ -122,7 +122,7 @@ pub fn verify_permitted(
     signed: &Signed,
 ) -> anyhow::Result<Vec<String>> {
     let sender = crosscheck::verify(intent.intent(), signed)?.sender;
-    ensure!(sender == tour.hot()?.evm_address, "libsecp256k1 recovers {sender:?}, which is not the key's address");
+    ensure!(sender == tour.hot_key()?.evm_address, "libsecp256k1 recovers {sender:?}, which is not the key's address");
     ensure!(signed.certificate.votes.len() == 2, "the quorum certificate has {} votes", signed.certificate.votes.len());
     Ok(vec![
         format!(
@@ -136,15 +136,15 @@ pub fn verify_permitted(
 
 /// A USDC transfer to the vendor.
 pub fn usdc_transfer(nonce: u64, usdc_amount: u128) -> anyhow::Result<Vec<u8>> {
-    usdc_to(VENDOR, nonce, usdc_amount)
+    usdc_transfer_to(VENDOR, nonce, usdc_amount)
 }
 
 /// A USDC transfer.
-pub fn usdc_to(to: &str, nonce: u64, usdc_amount: u128) -> anyhow::Result<Vec<u8>> {
-    to_usdc(nonce, erc20_transfer_input(parse_evm_address(to)?, amount(usdc_amount * u128::from(USDC_UNIT))))
+pub fn usdc_transfer_to(to: &str, nonce: u64, usdc_amount: u128) -> anyhow::Result<Vec<u8>> {
+    usdc_contract_call(nonce, erc20_transfer_input(parse_evm_address(to)?, amount(usdc_amount * u128::from(USDC_UNIT))))
 }
 
-fn to_usdc(nonce: u64, input: Vec<u8>) -> anyhow::Result<Vec<u8>> {
+fn usdc_contract_call(nonce: u64, input: Vec<u8>) -> anyhow::Result<Vec<u8>> {
     transaction(nonce, USDC, amount(0), input)
 }
 
@@ -170,7 +170,8 @@ fn amount(n: u128) -> Amount {
 }
 
 async fn refusal(tour: &Tour, payload: Vec<u8>) -> anyhow::Result<Refused> {
-    expect_refusal(tour.client()?, RequestParams::sign_evm(tour.hot()?.name.clone(), "eip155:1", payload), None).await
+    expect_refusal(tour.client()?, RequestParams::sign_evm(tour.hot_key()?.name.clone(), "eip155:1", payload), None)
+        .await
 }
 
 /// Sends a request that must be refused, and returns the error.

@@ -137,14 +137,14 @@ pub struct Tour {
     store: Store,
     replicas: Option<Replicas>,
     collector: Option<Collector>,
-    hot: Option<KeyInfo>,
+    hot_key: Option<KeyInfo>,
     pub transfer: Option<SignedTransfer>,
 }
 
 impl Tour {
     /// A tour whose cluster will be in `dir`.
     pub(super) fn new(dir: PathBuf, tallyd: Option<PathBuf>, store: Store) -> Self {
-        Self { dir, tallyd, running: None, store, replicas: None, collector: None, hot: None, transfer: None }
+        Self { dir, tallyd, running: None, store, replicas: None, collector: None, hot_key: None, transfer: None }
     }
 
     /// Runs one step.
@@ -154,8 +154,8 @@ impl Tour {
             Step::Keys => self.keys().await,
             Step::Transfers => sign::transfers(self).await,
             Step::Message => sign::message(self).await,
-            Step::Children => children::signed(self).await,
-            Step::Jwt => jwt::signed(self).await,
+            Step::Children => children::run(self).await,
+            Step::Jwt => jwt::run(self).await,
             Step::Wrap => wrap::run(self).await,
             Step::Card => token::run(self).await,
             Step::OverAmount => sign::over_amount(self).await,
@@ -166,14 +166,14 @@ impl Tour {
             Step::Solana => wallets::solana(self).await,
             Step::Risk => risk::run(self).await,
             Step::Limit => limit::run(self).await,
-            Step::Freeze => freeze::frozen(self).await,
+            Step::Freeze => freeze::run(self).await,
             Step::Policy => policy::run(self).await,
             Step::OneDown => outage::one_down(self).await,
             Step::TwoDown => outage::two_down(self).await,
             Step::HsmOutage => outage::hsm_outage(self).await,
             Step::Restart => outage::restart(self).await,
             Step::Logs => logs::run(self).await,
-            Step::Search => search::everything(self).await,
+            Step::Search => search::search_all_outputs(self).await,
             Step::MachineLost => lost_node::replace_node(&self.dir.join("three-signers"), self.tallyd.as_deref()).await,
             Step::Console => console::leave_pending(self).await,
         }
@@ -203,8 +203,8 @@ impl Tour {
     }
 
     /// The demo's ECDSA threshold key for EVM transactions, which is named `hot`.
-    pub fn hot(&self) -> anyhow::Result<&KeyInfo> {
-        self.hot.as_ref().context("there is no key `hot`")
+    pub fn hot_key(&self) -> anyhow::Result<&KeyInfo> {
+        self.hot_key.as_ref().context("there is no key `hot`")
     }
 
     async fn start(&mut self) -> StepReport {
@@ -246,15 +246,15 @@ impl Tour {
 
     async fn keys(&mut self) -> StepReport {
         let client = self.client()?;
-        let (hot, hot_line) = create(client, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
-        let (_, fast_line) = create(client, "fast", Scheme::Ed25519, Purpose::Message).await?;
+        let (hot, hot_line) = create_threshold_key(client, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
+        let (_, fast_line) = create_threshold_key(client, "fast", Scheme::Ed25519, Purpose::Message).await?;
         let child_line = check_child_key(client, &hot).await?;
-        self.hot = Some(hot);
+        self.hot_key = Some(hot);
         Ok(vec![hot_line, fast_line, child_line])
     }
 }
 
-pub async fn create(
+pub async fn create_threshold_key(
     client: &Client,
     name: &str,
     scheme: Scheme,

@@ -1,7 +1,7 @@
 //! The steps with Bitcoin and Solana.
 
-use super::approve::{VALID_MS, approver_key, expect_pending, expect_refusal, signed};
-use super::tour::{StepReport, Tour, create};
+use super::approve::{VALID_MS, approver_key, expect_pending, expect_refusal, wait_for_signature};
+use super::tour::{StepReport, Tour, create_threshold_key};
 use crate::dev::samples::{self, Change};
 use anyhow::{Context as _, ensure};
 use tally_cli_support::approve::decide;
@@ -15,20 +15,20 @@ use tally_domain::{DerivationPath, Network, Purpose, Reason, Scheme};
 /// Pays two vendors from two UTXOs. The same transaction with its change sent elsewhere is refused.
 pub async fn bitcoin(tour: &Tour) -> StepReport {
     let client = tour.client()?;
-    let (btc, _) = create(client, "btc", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
+    let (btc, _) = create_threshold_key(client, "btc", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
     let wallet = wallet(&btc, &DerivationPath::default())?;
     let pay = |change| -> anyhow::Result<_> {
         let psbt = samples::psbt(&wallet, 0, 2, [1_000_000, 6_000_000], change)?;
         Ok(client.sign_intent(RequestParams::sign_psbt(btc.name.clone(), Network::Bitcoin, psbt))?)
     };
-    let (honest, stolen) = (pay(Change::Own)?, pay(Change::Elsewhere)?);
-    let facts = client.simulate(&honest, None).await?.facts;
+    let (own_change, diverted_change) = (pay(Change::Own)?, pay(Change::Elsewhere)?);
+    let facts = client.simulate(&own_change, None).await?.facts;
     let expected = ["2 payments", "from 2 coins", "0.029975 BTC stay with the key, at m/1/0"];
     ensure!(expected.iter().all(|part| facts.contains(part)), "the nodes read {facts:?}");
-    let signed = client.sign(&honest).await?;
-    crosscheck::verify(honest.intent(), &signed)?;
+    let signed = client.sign(&own_change).await?;
+    crosscheck::verify(own_change.intent(), &signed)?;
     let id = signed.transaction_id.context("the transaction is not complete")?;
-    let refused = expect_refusal(client, &stolen).await?;
+    let refused = expect_refusal(client, &diverted_change).await?;
     ensure!(
         refused.reason == Reason::TxUnsafe,
         "expected TX_UNSAFE, but the request was refused with {}",
@@ -47,7 +47,7 @@ pub async fn bitcoin(tour: &Tour) -> StepReport {
 /// Sends a 2500 USDC transfer with a durable nonce. It stays pending until it has two approvals.
 pub async fn solana(tour: &Tour) -> StepReport {
     let client = tour.client()?;
-    let (sol, _) = create(client, "sol", Scheme::Ed25519, Purpose::Transaction).await?;
+    let (sol, _) = create_threshold_key(client, "sol", Scheme::Ed25519, Purpose::Transaction).await?;
     let transaction = samples::usdc_transfer(&wallet(&sol, &DerivationPath::default())?, 2_500)?;
     let content = SolanaTransaction { transaction, ..SolanaTransaction::default() };
     let intent =
@@ -61,12 +61,12 @@ pub async fn solana(tour: &Tour) -> StepReport {
     );
     expect_pending(client, &intent).await?;
     decide(client, id, &approver_key(tour, "bob"), Verdict::Approve).await?;
-    let signed = signed(client, id).await?;
+    let signed = wait_for_signature(client, id).await?;
     crosscheck::verify(intent.intent(), &signed)?;
-    let sent = signed.transaction_id.context("the transaction is not complete")?;
+    let transaction_id = signed.transaction_id.context("the transaction is not complete")?;
     Ok(vec![
         format!("2500 USDC: NEEDS APPROVAL, {missing}; alice and bob approve:"),
         agreed.text().into(),
-        format!("PERMITTED by rule {}, verified by AWS-LC, ready to send as {sent}", signed.rule),
+        format!("PERMITTED by rule {}, verified by AWS-LC, ready to send as {transaction_id}", signed.rule),
     ])
 }

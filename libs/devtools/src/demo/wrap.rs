@@ -37,29 +37,35 @@ pub async fn run(tour: &Tour) -> StepReport {
     ensure!(unwrapped.plaintext.expose() == plaintext.expose(), "the unwrapped key differs from the original");
 
     let params = RequestParams::unwrap(vault.clone(), context("8")?, &rewrapped.blob);
-    let wrong = match client.unwrap(&client.sign_intent(params)?, &rewrapped.blob).await {
+    let wrong_context_reason = match client.unwrap(&client.sign_intent(params)?, &rewrapped.blob).await {
         Err(ClientError::Refused(refused)) => refused.reason,
         Err(other) => return Err(other.into()),
         Ok(_) => bail!("the data key was unwrapped with the wrong context"),
     };
     ensure!(
-        wrong == Reason::BlobTampered,
+        wrong_context_reason == Reason::BlobTampered,
         "expected BLOB_TAMPERED, but the request was refused with {}",
-        wrong.as_str()
+        wrong_context_reason.as_str()
     );
     let first = KekNumber(1);
     let pending = change_kek(client, &vault, KekChange::Destroy(first, DAY_SECONDS)).await?;
     let cancelled = change_kek(client, &vault, KekChange::Cancel(first)).await?;
     ensure!((pending.as_str(), cancelled.as_str()) == ("pending-destruction", "disabled"), "{pending}, {cancelled}");
-    Ok(report(&home, &created.rule, &key.wrapped, &rewrapped, wrong))
+    Ok(report(&home, &created.rule, &key.wrapped, &rewrapped, wrong_context_reason))
 }
 
-fn report(home: &NodeName, rule: &str, first: &Wrapped, rewrapped: &Wrapped, wrong: Reason) -> Vec<String> {
+fn report(
+    home: &NodeName,
+    rule: &str,
+    first: &Wrapped,
+    rewrapped: &Wrapped,
+    wrong_context_reason: Reason,
+) -> Vec<String> {
     vec![
         format!("vault: AES-256 in the HSM of {home} by rule {rule}"),
         format!("a data key of 32 bytes: PERMITTED by rule {}, {} bytes wrapped", first.by.rule, first.blob.len()),
         format!("rotated and rewrapped by version {}: it unwraps to the same key", rewrapped.by.version),
-        format!("with invoice=8 instead of invoice=7: INVALID_ARGUMENT {}", wrong.as_str()),
+        format!("with invoice=8 instead of invoice=7: INVALID_ARGUMENT {}", wrong_context_reason.as_str()),
         "version 1 was to be destroyed in a day; that was cancelled, and it is disabled".into(),
     ]
 }

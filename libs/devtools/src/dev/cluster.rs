@@ -154,15 +154,16 @@ impl Cluster {
     /// Waits until every running node accepts calls and reaches all other running nodes. The client's endpoints must be
     /// in node order.
     pub async fn wait_ready(&mut self, client: &Client) -> anyhow::Result<()> {
-        let until = Instant::now() + START_TIMEOUT;
+        let deadline = Instant::now() + START_TIMEOUT;
         let running = |(i, n): (usize, &Node)| matches!(n.state, State::Running(_)).then_some(i);
         let indices: Vec<_> = self.nodes.iter().enumerate().filter_map(running).collect();
         let peers = indices.len().saturating_sub(1);
         for index in indices {
-            let one = client.only(index).context("the profile has fewer endpoints than there are nodes")?.once();
-            while !is_ready(&one, peers).await {
+            let node_client =
+                client.only(index).context("the profile has fewer endpoints than there are nodes")?.once();
+            while !is_ready(&node_client, peers).await {
                 self.ensure_none_exited()?;
-                if Instant::now() > until {
+                if Instant::now() > deadline {
                     let name = self.nodes.get(index).map_or("", |n| n.name.as_str());
                     bail!("{name} is not ready after {} s; its log:\n{}", START_TIMEOUT.as_secs(), self.log_tail(name));
                 }
@@ -237,16 +238,16 @@ async fn is_ready(client: &Client, peers: usize) -> bool {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        let mut any = false;
+        let mut any_killed = false;
         for node in &mut self.nodes {
             if let State::Running(child) = &mut node.state {
-                any = true;
+                any_killed = true;
                 // Cleans up after an error. A process that cannot be killed has exited already.
                 let _ = child.kill();
                 let _ = child.wait();
             }
         }
-        if any {
+        if any_killed {
             let _ = pids::write(&self.dir, std::iter::empty());
         }
     }

@@ -96,14 +96,14 @@ network = "solana-devnet"
 "#;
 
 /// The risk provider: its name, its model, and where its key is below the cluster's directory.
-pub const RISK: &str = "risk";
+pub const RISK_PROVIDER: &str = "risk";
 pub const RISK_MODEL: &str = "demo-1";
 pub const RISK_KEY: &str = "risk.key";
 
 /// `sources.toml`, with the risk provider's public key.
 pub fn risk_providers(key: &str) -> String {
     format!(
-        "# The risk providers whose attestations the rules may read. The private key is ../{RISK_KEY}.\n\n[[source]]\nname = \"{RISK}\"\n\
+        "# The risk providers whose attestations the rules may read. The private key is ../{RISK_KEY}.\n\n[[source]]\nname = \"{RISK_PROVIDER}\"\n\
          keys = [\"{key}\"]\nmodels = [\"{RISK_MODEL}\"]\nmax_score = 100\n"
     )
 }
@@ -207,8 +207,8 @@ pub fn profile(addresses: &[String]) -> String {
 }
 
 /// `examples/usdc-<whole>.json`: a transfer to the vendor, as `tally sign --evm-tx` reads it.
-pub fn usdc_transfer(whole: u64) -> anyhow::Result<String> {
-    let amount = U256::from(whole) * U256::from(USDC_UNIT);
+pub fn usdc_transfer(usdc_amount: u64) -> anyhow::Result<String> {
+    let amount = U256::from(usdc_amount) * U256::from(USDC_UNIT);
     let input = erc20_transfer_input(parse_evm_address(VENDOR)?, Amount(amount.to_be_bytes()));
     Ok(format!(
         r#"{{
@@ -314,8 +314,8 @@ mod tests {
     #[test]
     fn a_transfer_is_bounded_in_amount_and_in_fee() {
         let (bundle, client, key) = (bundle(), ClientId::parse(CLIENT).unwrap(), KeyName::parse("hot").unwrap());
-        let evaluate = |whole, gas_price: &str| {
-            let tx = usdc_transfer(whole).unwrap().replace("20000000000", gas_price);
+        let evaluate = |usdc_amount, gas_price: &str| {
+            let tx = usdc_transfer(usdc_amount).unwrap().replace("20000000000", gas_price);
             let payload = tally_cli_support::evm_tx::parse(tx.as_bytes()).unwrap();
             let scheme = Scheme::EcdsaSecp256k1;
             let decoded = decode(PayloadKind::EvmTransaction, scheme, &payload.chain, &payload.bytes).unwrap();

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use serde_json::json;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use tally_cli_support::authority::{Authority, DAYS_MAX, Subject};
+use tally_cli_support::authority::{Authority, CertSubject, DAYS_MAX};
 use tally_cli_support::bundle;
 use tally_cli_support::disk::make_dir;
 use tally_cli_support::formatting::shell_quote;
@@ -94,13 +94,13 @@ impl Init {
             nodes.push(NodeEntry { name, role, address: address.clone(), identity, spki_sha256 });
         }
         let admins = create_keys(&dir.join("client/admins"), &files::ADMINS)?;
-        let groups = files::groups(&public(&create_keys(&dir.join("client/people"), &files::APPROVERS)?));
-        let roster = files::roster(&nodes, &intent_key, &client_spki, &public(&admins));
+        let groups = files::groups(&public_keys(&create_keys(&dir.join("client/people"), &files::APPROVERS)?));
+        let roster = files::roster(&nodes, &intent_key, &client_spki, &public_keys(&admins));
         let risk = keyfile::create(&dir.join(files::RISK_KEY), Scheme::Ed25519)?.verifying_key();
         policy(&dir.join("policy"), &roster, &groups, &files::risk_providers(&risk.to_string()))?;
         files::write(&dir.join("policy/console.toml"), &console::configure(&dir, &consoles)?, Mode::Public)?;
-        pin(&dir, &nodes, &admins)?;
-        examples(&dir.join("examples"))?;
+        pin_first_bundle(&dir, &nodes, &admins)?;
+        write_examples(&dir.join("examples"))?;
         Ok(addresses)
     }
 
@@ -112,10 +112,13 @@ impl Init {
     fn addresses(&self) -> anyhow::Result<(Vec<String>, Vec<String>)> {
         let count = u16::from(self.node_count());
         let mut all: Vec<String> = if self.base_port == 0 {
-            super::ports::free(2 * usize::from(count))?.iter().map(|port| format!("127.0.0.1:{port}")).collect()
+            super::ports::find_free_ports(2 * usize::from(count))?
+                .iter()
+                .map(|port| format!("127.0.0.1:{port}"))
+                .collect()
         } else {
-            let above = (0..count).chain(console::PORT_OFFSET..console::PORT_OFFSET + count);
-            let ports = above.map(|i| Some(format!("127.0.0.1:{}", self.base_port.checked_add(i)?)));
+            let port_offsets = (0..count).chain(console::PORT_OFFSET..console::PORT_OFFSET + count);
+            let ports = port_offsets.map(|i| Some(format!("127.0.0.1:{}", self.base_port.checked_add(i)?)));
             ports.collect::<Option<_>>().ok_or_else(|| UsageError("--base-port is too high".into()))?
         };
         let consoles = all.split_off(count.into());
@@ -138,16 +141,16 @@ fn new_dir(dir: &Path) -> anyhow::Result<PathBuf> {
 fn client(dir: &Path, authority: &Authority, addresses: &[String]) -> anyhow::Result<(String, String)> {
     let dir = dir.join("client");
     make_dir(&dir)?;
-    let spki_sha256 = issue_certificate(&dir.join("client"), authority, &Subject::Client(files::CLIENT.parse()?))?;
+    let spki_sha256 = issue_certificate(&dir.join("client"), authority, &CertSubject::Client(files::CLIENT.parse()?))?;
     let intent_key = keyfile::create(&dir.join("intent.key"), Scheme::Ed25519)?;
     files::write(&dir.join("profile.toml"), &files::profile(addresses), Mode::Public)?;
     Ok((intent_key.verifying_key().to_string(), spki_sha256))
 }
 
 /// Creates a TLS key in `STEM.key` and its certificate in `STEM.pem`. Returns the hash of the key.
-fn issue_certificate(stem: &Path, authority: &Authority, subject: &Subject) -> anyhow::Result<String> {
+fn issue_certificate(stem: &Path, authority: &Authority, subject: &CertSubject) -> anyhow::Result<String> {
     let key = pem::create_key(&stem.with_extension("key"))?;
-    files::write(&stem.with_extension("pem"), &authority.certify(subject, &key, DAYS_MAX)?, Mode::Public)?;
+    files::write(&stem.with_extension("pem"), &authority.issue_certificate(subject, &key, DAYS_MAX)?, Mode::Public)?;
     Ok(pem::spki_sha256(&key))
 }
 
@@ -157,12 +160,12 @@ fn create_keys(dir: &Path, names: &[&str]) -> anyhow::Result<Vec<SigningKey>> {
     names.iter().map(|name| keyfile::create(&dir.join(format!("{name}.key")), Scheme::Ed25519)).collect()
 }
 
-fn public(keys: &[SigningKey]) -> Vec<String> {
+fn public_keys(keys: &[SigningKey]) -> Vec<String> {
     keys.iter().map(|key| key.verifying_key().to_string()).collect()
 }
 
 /// Packs the policy, signs it as the first two admins, and pins it as every node's initial bundle.
-fn pin(dir: &Path, nodes: &[NodeEntry], admins: &[SigningKey]) -> anyhow::Result<()> {
+fn pin_first_bundle(dir: &Path, nodes: &[NodeEntry], admins: &[SigningKey]) -> anyhow::Result<()> {
     let policy = bundle::files(&dir.join("policy"))?;
     let signed = builder::sign_bundle(&policy, None, VALIDITY_MAX_MS, admins.iter().take(2))?;
     let pinned = builder::policy_section(signed.digest(), "../policy.bundle");
@@ -187,7 +190,7 @@ pub(super) fn node(
     for sub in ["tokens", "data"] {
         make_dir(&dir.join(sub))?;
     }
-    let subject = Subject::Node(name.parse()?, vec!["127.0.0.1".into(), "localhost".into()]);
+    let subject = CertSubject::Node(name.parse()?, vec!["127.0.0.1".into(), "localhost".into()]);
     let spki_sha256 = issue_certificate(&dir.join("node"), authority, &subject)?;
     let conf = dir.join("softhsm2.conf");
     files::write(&conf, &softhsm::configuration(&dir.join("tokens")), Mode::Public)?;
@@ -198,10 +201,10 @@ pub(super) fn node(
 }
 
 /// Writes three sample transfers: one that is permitted, one that needs approval, and one that is denied.
-fn examples(dir: &Path) -> anyhow::Result<()> {
+fn write_examples(dir: &Path) -> anyhow::Result<()> {
     make_dir(dir)?;
-    for whole in [250, 2_500, 5_000] {
-        files::write(&dir.join(format!("usdc-{whole}.json")), &files::usdc_transfer(whole)?, Mode::Public)?;
+    for usdc_amount in [250, 2_500, 5_000] {
+        files::write(&dir.join(format!("usdc-{usdc_amount}.json")), &files::usdc_transfer(usdc_amount)?, Mode::Public)?;
     }
     Ok(())
 }

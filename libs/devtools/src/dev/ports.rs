@@ -9,7 +9,7 @@ use std::ops::Range;
 const PORTS: Range<u16> = 10_000..20_000;
 
 /// `count` different ports of 127.0.0.1 on which nothing listens.
-pub fn free(count: usize) -> anyhow::Result<Vec<u16>> {
+pub fn find_free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
     // Start at a random port. Otherwise two clusters that are created before either is started would get the same
     // ports.
     let start = rand::random_range(PORTS);
@@ -21,6 +21,6 @@ pub fn free(count: usize) -> anyhow::Result<Vec<u16>> {
 }
 
 /// One port of 127.0.0.1 on which nothing listens.
-pub fn one() -> anyhow::Result<u16> {
-    free(1)?.pop().context("cannot find a free port")
+pub fn find_free_port() -> anyhow::Result<u16> {
+    find_free_ports(1)?.pop().context("cannot find a free port")
 }

@@ -19,7 +19,7 @@ use tally_cli_support::{bundle, disk, profile};
 use tally_client::Client;
 use tally_domain::NodeName;
 use tally_domain::dsse::SigningKey;
-use tally_domain::quorum::{NodeAssignment, survives_a_loss};
+use tally_domain::quorum::{NodeAssignment, can_replace_lost_node};
 use tally_domain::roster::RosterNode;
 use tally_policy::{SignedBundle, VALIDITY_MAX_MS};
 
@@ -73,9 +73,9 @@ impl Replace {
 /// The plan for replacing a node, whose prerequisites have been checked.
 pub struct Replacement {
     index: usize,
-    old: RosterNode,
-    others: Vec<(NodeName, Client)>,
-    active: LoadedBundle,
+    old_entry: RosterNode,
+    other_nodes: Vec<(NodeName, Client)>,
+    active_bundle: LoadedBundle,
     version: u64,
     admins: Vec<SigningKey>,
     authority: Authority,
@@ -88,9 +88,9 @@ impl Replacement {
         let dir = cluster.dir();
         let unknown = || UsageError(format!("the cluster has no {node}, only node-1 to node-{}", cluster.len()));
         let index = (0..cluster.len()).find(|i| node.as_str() == format!("node-{}", i + 1)).ok_or_else(unknown)?;
-        let mut others = Vec::new();
-        for one in (0..cluster.len()).filter(|i| *i != index).filter_map(|i| client.only(i)) {
-            let status = one.once().node().await;
+        let mut other_nodes = Vec::new();
+        for node_client in (0..cluster.len()).filter(|i| *i != index).filter_map(|i| client.only(i)) {
+            let status = node_client.once().node().await;
             let status =
                 status.with_context(|| format!("all other nodes must run: tally dev up --dir {}", shell_quote(dir)))?;
             ensure!(
@@ -98,13 +98,16 @@ impl Replacement {
                 "{} is new and has not finished state sync; retry when it has finished",
                 status.node
             );
-            others.push((status.node, one));
+            other_nodes.push((status.node, node_client));
         }
-        let (_, first) = others.first().context("there is no other node")?;
-        let active = first.signed_policy().await?.context("the cluster's policy is not signed")?;
-        let active = read::from_bytes(&active, "the active bundle")?;
-        let old = active.bundle.roster().node(node).ok_or_else(unknown)?.clone();
-        ensure!(survives_a_loss(active.bundle.roster()), "cannot replace the node: too few nodes would remain");
+        let (_, first) = other_nodes.first().context("there is no other node")?;
+        let active_bundle = first.signed_policy().await?.context("the cluster's policy is not signed")?;
+        let active_bundle = read::from_bytes(&active_bundle, "the active bundle")?;
+        let old_entry = active_bundle.bundle.roster().node(node).ok_or_else(unknown)?.clone();
+        ensure!(
+            can_replace_lost_node(active_bundle.bundle.roster()),
+            "cannot replace the node: too few nodes would remain"
+        );
         let history = first.policy_history().await?;
         if let Some(ready) = history.iter().find(|proposal| proposal.state == "ready" && proposal.tightens) {
             let version = ready.name.version;
@@ -118,16 +121,16 @@ impl Replacement {
             files::ADMINS.iter().map(|name| tally_client::signing_key(&dir.join(format!("client/admins/{name}.key"))));
         let (admins, authority, module) =
             (admins.collect::<Result<_, _>>()?, Authority::open(dir)?, softhsm::module()?);
-        let this = Self { index, old, others, active, version, admins, authority, module };
-        this.sign(&this.old)?
-            .signers(this.active.bundle.admins())
+        let this = Self { index, old_entry, other_nodes, active_bundle, version, admins, authority, module };
+        this.sign(&this.old_entry)?
+            .signers(this.active_bundle.bundle.admins())
             .context("the cluster now requires signatures by admins other than those in client/admins")?;
         Ok(this)
     }
 
     /// Destroys the node, and has the other nodes accept a new machine in its place. The new machine is not started.
     pub async fn admit_new_machine(&self, cluster: &mut Cluster, report: &dyn Fn(&str)) -> anyhow::Result<()> {
-        let (dir, name) = (cluster.dir().to_owned(), self.old.name.as_str());
+        let (dir, name) = (cluster.dir().to_owned(), self.old_entry.name.as_str());
         let (folder, version) = (dir.join(name), self.version);
         let config = folder.join("node.toml");
         cluster.stop(self.index).await?;
@@ -137,30 +140,34 @@ impl Replacement {
         }
         report(&format!("{name} is lost: its directory and software HSM are deleted"));
 
-        let tls = init::node(&folder, name, &self.old.address, &self.authority, &self.module)?;
+        let tls = init::node(&folder, name, &self.old_entry.address, &self.authority, &self.module)?;
         let identity = identity(cluster.tallyd(), &config)?;
         let assignment = NodeAssignment {
-            node: self.old.name.clone(),
-            machine: Some((identity.clone(), tls.clone(), self.old.role)),
+            node: self.old_entry.name.clone(),
+            machine: Some((identity.clone(), tls.clone(), self.old_entry.role)),
         };
         report(&format!("a new machine has the identity {identity}"));
-        let signed =
-            self.sign(&RosterNode { identity, tls_spki_sha256: tls, next_tls_spki_sha256: None, ..self.old.clone() })?;
+        let signed = self.sign(&RosterNode {
+            identity,
+            tls_spki_sha256: tls,
+            next_tls_spki_sha256: None,
+            ..self.old_entry.clone()
+        })?;
         disk::create(&folder.join("first.bundle"), signed.to_bytes(), Mode::Public)?;
         let pinned = builder::policy_section(signed.digest(), "first.bundle");
         disk::replace(&config, std::fs::read_to_string(&config)? + "\n" + &pinned)?;
         report(&format!("the admins have signed bundle {version}, which puts the new machine in the roster"));
 
-        for (other, _) in &self.others {
+        for (other, _) in &self.other_nodes {
             accept(cluster.tallyd(), &dir.join(other.as_str()), &assignment)?;
             report(&format!("the operator of {other} has accepted it: tallyd --accept-node {name}=..."));
         }
-        for (other, client) in &self.others {
+        for (other, client) in &self.other_nodes {
             activate(client, &signed).await.with_context(|| format!("bundle {version} is not active at {other}"))?;
         }
         report(&format!("bundle {version} is active; the next one follows {name}/first.bundle"));
         // Do not overwrite a draft that someone is editing in the policy directory.
-        if bundle::files(&dir.join("policy")).is_ok_and(|files| files == self.active.files) {
+        if bundle::files(&dir.join("policy")).is_ok_and(|files| files == self.active_bundle.files) {
             membership::save(&dir.join("policy"), &signed.files()?)?;
         }
         Ok(())
@@ -170,13 +177,13 @@ impl Replacement {
     pub async fn start(&self, cluster: &mut Cluster, client: &Client) -> anyhow::Result<()> {
         cluster.start(self.index)?;
         cluster.wait_ready(client).await?;
-        let (new, end) =
+        let (new, deadline) =
             (client.only(self.index).context("the profile has no endpoint for the node")?, Instant::now() + TIMEOUT);
         while new.node().await?.learning.is_some() {
             ensure!(
-                Instant::now() < end,
+                Instant::now() < deadline,
                 "the new {} did not finish state sync in time; see its tallyd.log",
-                self.old.name
+                self.old_entry.name
             );
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -184,10 +191,10 @@ impl Replacement {
     }
 
     fn sign(&self, new: &RosterNode) -> anyhow::Result<SignedBundle> {
-        let remaining = self.active.bundle.roster().nodes.iter().filter(|node| node.name != new.name);
+        let remaining = self.active_bundle.bundle.roster().nodes.iter().filter(|node| node.name != new.name);
         let all: Vec<_> = remaining.chain([new]).cloned().collect();
-        let files = membership::edit_files(self.active.files.clone(), self.version, &all, None, &[])?;
-        builder::sign_bundle(&files, Some(&self.active.bundle), VALIDITY_MAX_MS, &self.admins)
+        let files = membership::edit_files(self.active_bundle.files.clone(), self.version, &all, None, &[])?;
+        builder::sign_bundle(&files, Some(&self.active_bundle.bundle), VALIDITY_MAX_MS, &self.admins)
     }
 }
 
@@ -201,12 +208,12 @@ fn accept(tallyd: &Path, folder: &Path, assignment: &NodeAssignment) -> anyhow::
 
 /// Proposes until the bundle is active: nodes take a moment to notice that the old machine is gone.
 async fn activate(node: &Client, signed: &SignedBundle) -> anyhow::Result<()> {
-    let end = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let proposed = node.propose(signed.to_bytes()).await?;
         match proposed.not_active {
             _ if proposed.proposal.state == "active" => return Ok(()),
-            Some(_) if Instant::now() < end => tokio::time::sleep(POLL_INTERVAL).await,
+            Some(_) if Instant::now() < deadline => tokio::time::sleep(POLL_INTERVAL).await,
             Some(blocker) => bail!("the bundle waits for {}", blocker.waits_for.join("; ")),
             None => bail!("the bundle's state is {}", proposed.proposal.state),
         }

@@ -18,7 +18,7 @@ use tally_cli_support::public_key::wallet;
 use tally_domain::{DerivationPath, Digest, KeyName, Network, Scheme};
 
 /// The value of each UTXO: 0.05 BTC.
-const COIN: u64 = 5_000_000;
+const UTXO_SATOSHIS: u64 = 5_000_000;
 
 /// The fee for each input and output, in satoshis: about 10 per virtual byte.
 const FEE_PER_ITEM: u64 = 500;
@@ -74,7 +74,13 @@ fn script(address: &str) -> anyhow::Result<ScriptBuf> {
 }
 
 /// Builds a PSBT that pays both vendors from `coins` UTXOs. Each `number` yields different UTXOs.
-pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Change) -> anyhow::Result<Vec<u8>> {
+pub fn psbt(
+    wallet: &Wallet,
+    number: u64,
+    coins: u32,
+    vendor_amounts: [u64; 2],
+    change: Change,
+) -> anyhow::Result<Vec<u8>> {
     let (kind, fingerprint) =
         (AddressType::default_for(wallet.scheme), Account::new(wallet, Network::Bitcoin)?.fingerprint().parse()?);
     let derive_child = |steps: [u32; 2]| -> anyhow::Result<(PublicKey, KeySource, ScriptBuf)> {
@@ -92,19 +98,22 @@ pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Ch
         input,
         output,
     };
-    let (mut spent, mut inputs) = (Vec::new(), Vec::new());
+    let (mut tx_inputs, mut inputs) = (Vec::new(), Vec::new());
     for index in 0..coins {
         let (key, origin, script) = derive_child([0, index])?;
-        let before =
+        let funding_input =
             TxIn { script_sig: number.to_le_bytes().to_vec().into(), sequence: Sequence(index), ..TxIn::default() };
-        let previous = transaction(vec![before], vec![pay(COIN, script.clone())]);
-        spent.push(TxIn {
+        let previous = transaction(vec![funding_input], vec![pay(UTXO_SATOSHIS, script.clone())]);
+        tx_inputs.push(TxIn {
             previous_output: OutPoint::new(previous.compute_txid(), 0),
             sequence: Sequence::ENABLE_RBF_NO_LOCKTIME,
             ..TxIn::default()
         });
-        let mut input =
-            Input { witness_utxo: Some(pay(COIN, script)), non_witness_utxo: Some(previous), ..Input::default() };
+        let mut input = Input {
+            witness_utxo: Some(pay(UTXO_SATOSHIS, script)),
+            non_witness_utxo: Some(previous),
+            ..Input::default()
+        };
         if kind == AddressType::P2tr {
             input.tap_key_origins.insert(key.into(), (Vec::new(), origin));
         } else {
@@ -113,8 +122,10 @@ pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Ch
         inputs.push(input);
     }
     let (key, origin, change_script) = derive_child([1, 0])?;
-    let change_satoshis = u64::from(coins) * (COIN - FEE_PER_ITEM) - 3 * FEE_PER_ITEM - paid.iter().sum::<u64>();
-    let vendors = BITCOIN_VENDORS.into_iter().zip(paid).map(|(vendor, satoshis)| Ok(pay(satoshis, script(vendor)?)));
+    let change_satoshis =
+        u64::from(coins) * (UTXO_SATOSHIS - FEE_PER_ITEM) - 3 * FEE_PER_ITEM - vendor_amounts.iter().sum::<u64>();
+    let vendors =
+        BITCOIN_VENDORS.into_iter().zip(vendor_amounts).map(|(vendor, satoshis)| Ok(pay(satoshis, script(vendor)?)));
     let change_script = if change == Change::Own { Ok(change_script) } else { script(UNLISTED_ADDRESS) };
     let outputs = vendors
         .chain([change_script.map(|change_script| pay(change_satoshis, change_script))])
@@ -125,7 +136,7 @@ pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Ch
     } else {
         change_output.bip32_derivation.insert(key, origin);
     }
-    let unsigned = Psbt::from_unsigned_tx(transaction(spent, outputs))?;
+    let unsigned = Psbt::from_unsigned_tx(transaction(tx_inputs, outputs))?;
     Ok(Psbt { inputs, outputs: vec![Output::default(), Output::default(), change_output], ..unsigned }.serialize())
 }
 
@@ -134,9 +145,11 @@ pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Ch
 pub fn usdc_transfer(wallet: &Wallet, usdc_amount: u64) -> anyhow::Result<Vec<u8>> {
     let sender: [u8; 32] = wallet.public_key.as_slice().try_into()?;
     let (vendor, mint) = (solana::parse_address(SOLANA_VENDOR)?, solana::parse_address(USDC_MINT)?);
-    let tokens_of = |owner| solana::token_account(owner, &mint).context("cannot derive the Solana token account");
+    let token_account_for =
+        |owner| solana::token_account(owner, &mint).context("cannot derive the Solana token account");
     let nonce = Digest::of(&usdc_amount.to_le_bytes()).0;
-    let mut accounts = vec![sender, Digest::of(&sender).0, tokens_of(&sender)?, tokens_of(&vendor)?, vendor, mint];
+    let mut accounts =
+        vec![sender, Digest::of(&sender).0, token_account_for(&sender)?, token_account_for(&vendor)?, vendor, mint];
     for program in [
         "SysvarRecentB1ockHashes11111111111111111111",
         "11111111111111111111111111111111",

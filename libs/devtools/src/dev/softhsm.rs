@@ -52,7 +52,7 @@ pub fn init_token(conf: &Path, label: &str) -> anyhow::Result<SoftHsmToken> {
     let pins = ["--so-pin", so_pin.as_str(), "--pin", pin.as_str()];
     run(conf, &[&["--init-token", "--free", "--label", label], pins.as_slice()].concat())?;
     let slots = run(conf, &["--show-slots"])?;
-    let serial = serial_of(&String::from_utf8_lossy(&slots.stdout), label);
+    let serial = find_serial(&String::from_utf8_lossy(&slots.stdout), label);
     Ok(SoftHsmToken { serial: serial.with_context(|| format!("softhsm2-util shows no token `{label}`"))?, pin })
 }
 
@@ -75,7 +75,7 @@ fn run(conf: &Path, arguments: &[&str]) -> anyhow::Result<Output> {
 }
 
 /// Returns the serial number of the SoftHSM token with this label.
-fn serial_of(slots: &str, label: &str) -> Option<String> {
+fn find_serial(slots: &str, label: &str) -> Option<String> {
     let mut serial = None;
     for line in slots.lines() {
         if line.starts_with("Slot ") {
@@ -104,8 +104,8 @@ mod tests {
             )
         };
         let slots = format!("Available slots:\n{}{}{}", slot("a", "01"), slot("b", "02"), slot("", ""));
-        assert_eq!(serial_of(&slots, "b").as_deref(), Some("02"));
-        assert_eq!(serial_of(&slots, "c"), None);
-        assert_eq!(serial_of(&slots, ""), None);
+        assert_eq!(find_serial(&slots, "b").as_deref(), Some("02"));
+        assert_eq!(find_serial(&slots, "c"), None);
+        assert_eq!(find_serial(&slots, ""), None);
     }
 }

@@ -33,7 +33,7 @@ impl Up {
         let mut cluster = Cluster::open(&self.dir, self.tallyd.as_deref())?;
         pids::ensure_down(&self.dir)?;
         let client = profile::client(&self.dir.join(profile::DEFAULT))?;
-        ensure_free(&client)?;
+        ensure_ports_free(&client)?;
         let mut stop = StopSignal::listen()?;
         cluster.start_all()?;
         let starting = Progress::start("starting", None);
@@ -55,7 +55,7 @@ impl Up {
 }
 
 /// Refuses if another program listens where a node is to listen.
-fn ensure_free(client: &Client) -> anyhow::Result<()> {
+fn ensure_ports_free(client: &Client) -> anyhow::Result<()> {
     for address in client.endpoints().filter_map(|endpoint| endpoint.strip_prefix("https://")) {
         if let Err(e) = TcpListener::bind(address)
             && e.kind() == std::io::ErrorKind::AddrInUse
@@ -119,25 +119,28 @@ pub enum Keys {
 /// Returns the nodes' addresses and some commands to try.
 pub fn hints(dir: &Path, client: &Client, keys: Keys) -> String {
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-    let at = |name: &str| shell_quote(&dir.join(name));
+    let quoted_path = |name: &str| shell_quote(&dir.join(name));
     let mut lines: Vec<_> =
         client.endpoints().enumerate().map(|(i, e)| format!("node-{} listens at {e}", i + 1)).collect();
-    lines.extend(console::first_url(&dir).map(|page| format!("The console of node-1 is at {page}")));
-    lines.extend(["Try in another terminal:".to_owned(), format!("  export TALLY_PROFILE={}", at(profile::DEFAULT))]);
+    lines.extend(console::first_url(&dir).map(|url| format!("The console of node-1 is at {url}")));
+    lines.extend([
+        "Try in another terminal:".to_owned(),
+        format!("  export TALLY_PROFILE={}", quoted_path(profile::DEFAULT)),
+    ]);
     lines.push("  tally node status".into());
     if keys == Keys::Unknown {
         lines.push("  tally key create hot --scheme ecdsa-secp256k1 --threshold 2".into());
         lines.push("  tally key create fast --scheme ed25519 --threshold 2".into());
     }
     lines.extend([
-        format!("  tally sign hot --evm-tx {}", at("examples/usdc-250.json")),
-        format!("  tally sign hot --evm-tx {} --valid-for 1h", at("examples/usdc-2500.json")),
-        format!("  tally approvals; tally approve ID --key {}", at("client/people/alice.key")),
-        format!("  tally sign hot --evm-tx {}", at("examples/usdc-5000.json")),
+        format!("  tally sign hot --evm-tx {}", quoted_path("examples/usdc-250.json")),
+        format!("  tally sign hot --evm-tx {} --valid-for 1h", quoted_path("examples/usdc-2500.json")),
+        format!("  tally approvals; tally approve ID --key {}", quoted_path("client/people/alice.key")),
+        format!("  tally sign hot --evm-tx {}", quoted_path("examples/usdc-5000.json")),
         "  echo hello | tally sign fast --message -".into(),
         "  tally request list".into(),
-        format!("  tally audit export --out {}", at("exported")),
-        format!("  tally audit verify {} --bundle {} --verbose", at("exported"), at("policy.bundle")),
+        format!("  tally audit export --out {}", quoted_path("exported")),
+        format!("  tally audit verify {} --bundle {} --verbose", quoted_path("exported"), quoted_path("policy.bundle")),
     ]);
     lines.join("\n")
 }

@@ -12,7 +12,8 @@ use std::fmt;
 pub enum Edition {
     /// The default for bundles and nodes that do not state an edition.
     One,
-    /// Among other changes, requests of which only one can take effect share their limit reservations. An example is two EVM transactions with the same account and nonce.
+    /// Among other changes, requests of which only one can take effect share their limit reservations. An example is
+    /// two EVM transactions with the same account and nonce.
     Two,
 }
 

@@ -21,7 +21,7 @@ pub struct BadName {
     pub given: String,
 }
 
-fn checked(what: &'static str, given: &str) -> Result<String, BadName> {
+fn validate_name(what: &'static str, given: &str) -> Result<String, BadName> {
     let has_valid_length = (1..=NAME_MAX_BYTES).contains(&given.len());
     let has_valid_chars = given.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));
     if has_valid_length && has_valid_chars {
@@ -43,7 +43,7 @@ macro_rules! name {
             /// # Errors
             /// [`BadName`] when it is empty, longer than [`NAME_MAX_BYTES`] or has other characters.
             pub fn parse(s: &str) -> Result<Self, BadName> {
-                checked($what, s).map(Self)
+                validate_name($what, s).map(Self)
             }
 
             /// The name as text.

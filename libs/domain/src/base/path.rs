@@ -56,8 +56,9 @@ impl DerivationPath {
                     return Err(BadPath::Hardened);
                 }
                 // Reject leading zeros, so that a path has only one spelling.
-                let plain = !p.is_empty() && p.bytes().all(|b| b.is_ascii_digit()) && (p == "0" || !p.starts_with('0'));
-                if plain { p.parse::<u32>().map_err(|_| BadPath::Hardened) } else { Err(BadPath::Syntax) }
+                let is_canonical_number =
+                    !p.is_empty() && p.bytes().all(|b| b.is_ascii_digit()) && (p == "0" || !p.starts_with('0'));
+                if is_canonical_number { p.parse::<u32>().map_err(|_| BadPath::Hardened) } else { Err(BadPath::Syntax) }
             })
             .collect::<Result<Vec<_>, _>>()?;
         Self::new(steps)

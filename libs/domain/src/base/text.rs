@@ -67,18 +67,20 @@ pub fn strip_bom(bytes: &[u8]) -> &[u8] {
 /// Detects UTF-16 without a mark. Text that people write has no zeros, but ASCII in UTF-16 has one in each pair.
 fn is_utf16_without_bom(bytes: &[u8]) -> bool {
     let (pairs, _) = bytes.as_chunks::<2>();
-    let zeros = |at: fn(&[u8; 2]) -> (u8, u8)| pairs.iter().map(at).all(|(zero, other)| zero == 0 && other != 0);
-    !pairs.is_empty() && (zeros(|[a, b]| (*a, *b)) || zeros(|[a, b]| (*b, *a)))
+    let has_zero_in_each_pair = |select_bytes: fn(&[u8; 2]) -> (u8, u8)| {
+        pairs.iter().map(select_bytes).all(|(zero, other)| zero == 0 && other != 0)
+    };
+    !pairs.is_empty() && (has_zero_in_each_pair(|[a, b]| (*a, *b)) || has_zero_in_each_pair(|[a, b]| (*b, *a)))
 }
 
 fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let mut text = String::with_capacity(pairs.len());
-    let broken = |text: &str| NotText::Broken { line: line(text.as_bytes()), encoding: "UTF-16" };
+    let invalid_char_error = |text: &str| NotText::Broken { line: line(text.as_bytes()), encoding: "UTF-16" };
     for character in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        text.push(character.map_err(|_| broken(&text))?);
+        text.push(character.map_err(|_| invalid_char_error(&text))?);
     }
-    if rest.is_empty() { Ok(text) } else { Err(broken(&text)) }
+    if rest.is_empty() { Ok(text) } else { Err(invalid_char_error(&text)) }
 }
 
 fn decode_utf32(
@@ -87,11 +89,11 @@ fn decode_utf32(
     unit: fn([u8; 4]) -> u32,
     character: fn(u32) -> Option<char>,
 ) -> Result<String, NotText> {
-    let (all, rest) = bytes.as_chunks::<4>();
-    let mut text = String::with_capacity(all.len());
-    for one in all {
-        let broken = || NotText::Broken { line: line(text.as_bytes()), encoding };
-        let character = character(unit(*one)).ok_or_else(broken)?;
+    let (code_units, rest) = bytes.as_chunks::<4>();
+    let mut text = String::with_capacity(code_units.len());
+    for code_unit in code_units {
+        let invalid_char_error = || NotText::Broken { line: line(text.as_bytes()), encoding };
+        let character = character(unit(*code_unit)).ok_or_else(invalid_char_error)?;
         text.push(character);
     }
     if rest.is_empty() { Ok(text) } else { Err(NotText::Broken { line: line(text.as_bytes()), encoding }) }

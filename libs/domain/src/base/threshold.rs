@@ -74,9 +74,13 @@ impl SignerSet {
     /// [`BadSignerSet`] when there are more or fewer, a repeated one, or one outside the key.
     pub fn new(threshold: Threshold, members: &[PartyIndex]) -> Result<Self, BadSignerSet> {
         let set: BTreeSet<_> = members.iter().copied().collect();
-        let exact = set.len() == members.len() && set.len() == usize::from(threshold.t());
-        let inside = set.iter().all(|p| p.get() <= threshold.n());
-        if exact && inside { Ok(Self(set)) } else { Err(BadSignerSet { t: threshold.t(), n: threshold.n() }) }
+        let has_t_members = set.len() == members.len() && set.len() == usize::from(threshold.t());
+        let all_in_range = set.iter().all(|p| p.get() <= threshold.n());
+        if has_t_members && all_in_range {
+            Ok(Self(set))
+        } else {
+            Err(BadSignerSet { t: threshold.t(), n: threshold.n() })
+        }
     }
 
     /// Members in ascending order.
@@ -89,9 +93,9 @@ impl SignerSet {
         self.0.contains(&p)
     }
 
-    /// Members other than `me`, ascending.
-    pub fn others(&self, me: PartyIndex) -> impl Iterator<Item = PartyIndex> + '_ {
-        self.iter().filter(move |p| *p != me)
+    /// Members other than `own_index`, ascending.
+    pub fn others(&self, own_index: PartyIndex) -> impl Iterator<Item = PartyIndex> + '_ {
+        self.iter().filter(move |p| *p != own_index)
     }
 
     /// Number of members, which is t.

@@ -42,14 +42,15 @@ impl UnixMillis {
     /// digits.
     pub fn parse_utc(text: &str) -> Option<Self> {
         let number = |digits: &str| digits.parse::<u64>().ok().filter(|_| !digits.starts_with('+'));
-        let three = |text: &str, between| {
-            <[u64; 3]>::try_from(text.split(between).map(number).collect::<Option<Vec<_>>>()?).ok()
+        let parse_three_fields = |text: &str, separator| {
+            <[u64; 3]>::try_from(text.split(separator).map(number).collect::<Option<Vec<_>>>()?).ok()
         };
         let (date, time) = text.split_once('T').unwrap_or((text, "00:00:00Z"));
         let time = time.strip_suffix('Z')?;
-        let (time, places) = time.split_once('.').unwrap_or((time, "0"));
-        let ([year, month, day], [hour, minute, second]) = (three(date, '-')?, three(time, ':')?);
-        let ms = number(&format!("{places:0<9}")).filter(|_| (1..=9).contains(&places.len()))? / 1_000_000;
+        let (time, fraction) = time.split_once('.').unwrap_or((time, "0"));
+        let ([year, month, day], [hour, minute, second]) =
+            (parse_three_fields(date, '-')?, parse_three_fields(time, ':')?);
+        let ms = number(&format!("{fraction:0<9}")).filter(|_| (1..=9).contains(&fraction.len()))? / 1_000_000;
         let midnight = Self::of_day(year, month, day).filter(|_| hour < 24 && minute < 60 && second < 60)?;
         Some(midnight.plus(hour * HOUR_MS + minute * MINUTE_MS + second * SECOND_MS + ms))
     }
@@ -106,8 +107,8 @@ pub fn format_duration(ms: u64) -> String {
         (ms % SECOND_MS, "ms"),
     ];
     let Some(first) = units.iter().position(|(count, _)| *count > 0) else { return "0 s".into() };
-    let two = units.iter().skip(first).take(2).filter(|(count, _)| *count > 0);
-    two.map(|(count, unit)| format!("{count} {unit}")).collect::<Vec<_>>().join(" ")
+    let largest_units = units.iter().skip(first).take(2).filter(|(count, _)| *count > 0);
+    largest_units.map(|(count, unit)| format!("{count} {unit}")).collect::<Vec<_>>().join(" ")
 }
 
 /// Formats a clock offset, for example `7 ms ahead`.
@@ -116,17 +117,17 @@ pub fn format_offset(offset_ms: i64) -> String {
     format!("{} {direction}", format_duration(offset_ms.unsigned_abs()))
 }
 
-/// Describes the offset between two clocks in a sentence. `offset_ms` is the clock of `subject` minus that of
+/// Describes the offset between two clocks in a sentence. `offset_ms` is the clock of `clock_name` minus that of
 /// `reference`.
-pub fn describe_offset(offset_ms: i64, subject: &str, reference: &str) -> String {
+pub fn describe_offset(offset_ms: i64, clock_name: &str, reference: &str) -> String {
     let direction = if offset_ms < 0 { "behind" } else { "ahead of" };
-    format!("{subject}'s clock is {} {direction} {reference}'s", format_duration(offset_ms.unsigned_abs()))
+    format!("{clock_name}'s clock is {} {direction} {reference}'s", format_duration(offset_ms.unsigned_abs()))
 }
 
 /// Returns the offset of the median of all clocks, including this node's, from this node's clock. With an even count,
 /// the middle value nearer to this node's clock is used. The median is correct as long as a majority of clocks is.
-pub fn median_offset(others: impl Iterator<Item = i64>) -> i64 {
-    let mut clocks: Vec<i64> = others.chain([0]).collect();
+pub fn median_offset(peer_offsets: impl Iterator<Item = i64>) -> i64 {
+    let mut clocks: Vec<i64> = peer_offsets.chain([0]).collect();
     clocks.sort_unstable();
     let upper = clocks.len() / 2;
     let middle = [upper, (clocks.len() - 1) / 2].into_iter().filter_map(|i| clocks.get(i).copied());

@@ -7,7 +7,7 @@
 
 mod spec;
 
-pub use spec::VetoSpec;
+pub use spec::VetoParams;
 
 use crate::base::digest::Digest;
 use crate::base::ids::{ClusterId, NodeName};
@@ -45,7 +45,8 @@ pub struct BundleVote {
     pub previous: Digest,
     /// The bundle.
     pub bundle: BundleName,
-    /// Nodes that the voter's operator has declared permanently unavailable. The quorum is computed without them ([`quorum_without`]).
+    /// Nodes that the voter's operator has declared permanently unavailable. The quorum is computed without them
+    /// ([`quorum_without`]).
     pub excluded: BTreeSet<NodeName>,
 }
 
@@ -177,20 +178,23 @@ impl BundleCertificate {
     /// # Errors
     /// [`BadSignedMessage`].
     pub fn verify(&self, roster: &Roster) -> Result<BundleVote, BadSignedMessage> {
-        let mut agreed: Option<BundleVote> = None;
+        let mut common_vote: Option<BundleVote> = None;
         let mut voters = BTreeSet::new();
         for message in &self.votes {
             let (node, vote) = BundleVote::verify(message, roster)?;
-            if agreed.as_ref().is_some_and(|first| *first != vote) || !voters.insert(node) {
+            if common_vote.as_ref().is_some_and(|first| *first != vote) || !voters.insert(node) {
                 return Err(BadSignedMessage::Malformed);
             }
-            agreed = Some(vote);
+            common_vote = Some(vote);
         }
-        agreed.filter(|vote| quorum_without(roster, &vote.excluded).reached(&voters)).ok_or(BadSignedMessage::Malformed)
+        common_vote
+            .filter(|vote| quorum_without(roster, &vote.excluded).is_reached_by(&voters))
+            .ok_or(BadSignedMessage::Malformed)
     }
 }
 
-/// Whether these voters can activate a bundle. Any two quorums share an honest node, which votes for only one successor of a bundle.
+/// Whether these voters can activate a bundle. Any two quorums share an honest node, which votes for only one successor
+/// of a bundle.
 pub fn is_quorum(voters: &BTreeSet<NodeName>, roster: &Roster) -> bool {
-    Quorum::for_roster(roster).reached(voters)
+    Quorum::for_roster(roster).is_reached_by(voters)
 }

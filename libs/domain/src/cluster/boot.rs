@@ -101,8 +101,8 @@ impl BootCertCache {
     fn get(&self, envelope: &Digest, roster: &Roster) -> Option<BootCert> {
         let cache = self.0.lock();
         let (identity, cert) = cache.get(envelope)?;
-        let fits = cert.cluster == roster.cluster && roster.node(&cert.node)?.identity == *identity;
-        fits.then(|| cert.clone())
+        let matches_roster = cert.cluster == roster.cluster && roster.node(&cert.node)?.identity == *identity;
+        matches_roster.then(|| cert.clone())
     }
 
     fn insert(&self, envelope: Digest, identity: VerifyingKey, cert: BootCert) {
@@ -135,7 +135,8 @@ impl SignedMessage {
         Self { signed: Some(boot_key.seal(payload_type, body)), boot_cert: Some(boot_cert.clone()) }
     }
 
-    /// Verifies the signatures of the boot certificate and of the message. Returns the boot certificate and the message's bytes.
+    /// Verifies the signatures of the boot certificate and of the message. Returns the boot certificate and the
+    /// message's bytes.
     ///
     /// # Errors
     /// [`BadSignedMessage`].

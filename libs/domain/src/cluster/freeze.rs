@@ -171,15 +171,15 @@ impl UnfreezeCertificate {
     /// # Errors
     /// [`BadSignedMessage`].
     pub fn verify(&self, roster: &Roster) -> Result<Unfreeze, BadSignedMessage> {
-        let mut agreed: Option<Unfreeze> = None;
+        let mut common_vote: Option<Unfreeze> = None;
         let mut signers = BTreeSet::new();
         for message in &self.votes {
             let (node, unfreeze) = Unfreeze::verify(message, roster)?;
-            if agreed.as_ref().is_some_and(|first| *first != unfreeze) || !signers.insert(node) {
+            if common_vote.as_ref().is_some_and(|first| *first != unfreeze) || !signers.insert(node) {
                 return Err(BadSignedMessage::Malformed);
             }
-            agreed = Some(unfreeze);
+            common_vote = Some(unfreeze);
         }
-        agreed.filter(|_| signers.len() >= roster.majority()).ok_or(BadSignedMessage::Malformed)
+        common_vote.filter(|_| signers.len() >= roster.majority()).ok_or(BadSignedMessage::Malformed)
     }
 }

@@ -9,7 +9,8 @@ mod change;
 mod consent;
 
 pub use change::{
-    BadRosterChange, RosterChange, check_successor, quorum_without, required_consenters, survives_a_loss, sync_sources,
+    BadRosterChange, RosterChange, can_replace_lost_node, check_successor, quorum_without, required_consenters,
+    sync_sources,
 };
 pub use consent::{BadNodeAssignment, Consent, NodeAssignment, consents};
 
@@ -66,7 +67,7 @@ impl Quorum {
     }
 
     /// The number of voters that may be unreachable without losing the quorum. `None` if even all voters are too few.
-    pub fn spare(&self) -> Option<usize> {
+    pub fn spare_voters(&self) -> Option<usize> {
         self.voters.len().checked_sub(self.votes)
     }
 
@@ -76,7 +77,7 @@ impl Quorum {
     }
 
     /// Whether these voters form a quorum.
-    pub fn reached(&self, voted: &BTreeSet<NodeName>) -> bool {
+    pub fn is_reached_by(&self, voted: &BTreeSet<NodeName>) -> bool {
         self.voters.intersection(voted).count() >= self.votes
     }
 }
@@ -108,7 +109,7 @@ mod tests {
             assert_eq!(tolerance, Tolerance { faulty: f, restored: r }, "{signers} + {witnesses}");
             assert_eq!(tolerance.votes_needed(voters), q, "{signers} + {witnesses}");
             let quorum = Quorum::new((0..voters).map(name).collect(), tolerance);
-            assert_eq!(quorum.spare(), Some(spare), "{signers} + {witnesses}");
+            assert_eq!(quorum.spare_voters(), Some(spare), "{signers} + {witnesses}");
         }
     }
 
@@ -116,15 +117,15 @@ mod tests {
     fn impossible_quorum_is_never_reached() {
         let everyone: BTreeSet<_> = (0..3).map(name).collect();
         let quorum = Quorum::new(everyone.clone(), Tolerance { faulty: 3, restored: 0 });
-        assert_eq!(quorum.spare(), None);
-        assert!(!quorum.reached(&everyone));
+        assert_eq!(quorum.spare_voters(), None);
+        assert!(!quorum.is_reached_by(&everyone));
     }
 
     #[test]
     fn vote_from_an_unknown_node_does_not_count() {
         let quorum = Quorum::new((0..3).map(name).collect(), Tolerance::default_for(3, 3));
-        assert!(!quorum.reached(&[name(0), name(1), name(7)].into()));
-        assert!(quorum.reached(&[name(0), name(1), name(2), name(7)].into()));
+        assert!(!quorum.is_reached_by(&[name(0), name(1), name(7)].into()));
+        assert!(quorum.is_reached_by(&[name(0), name(1), name(2), name(7)].into()));
     }
 
     fn name(i: usize) -> NodeName {

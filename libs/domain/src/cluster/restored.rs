@@ -27,7 +27,7 @@ pub struct Start {
     /// How many times the node had started.
     pub incarnation: Incarnation,
     /// Digest of the boot key's encoding.
-    pub key: Digest,
+    pub boot_key_digest: Digest,
 }
 
 impl Start {
@@ -38,7 +38,7 @@ impl Start {
 
     /// The start with this boot key.
     pub fn from_boot_key(incarnation: Incarnation, boot_key: &VerifyingKey) -> Self {
-        Self { incarnation, key: Digest::of(boot_key.to_string().as_bytes()) }
+        Self { incarnation, boot_key_digest: Digest::of(boot_key.to_string().as_bytes()) }
     }
 }
 
@@ -63,12 +63,12 @@ pub struct Acceptance {
     /// latest of these starts that it contains.
     pub starts: Vec<Start>,
     /// Time of the acceptance, by the clock of the operator's node.
-    pub at: UnixMillis,
+    pub accepted_at: UnixMillis,
 }
 
 impl From<Start> for StartBody {
     fn from(start: Start) -> Self {
-        Self { incarnation: start.incarnation.0, key: start.key.0.to_vec() }
+        Self { incarnation: start.incarnation.0, key: start.boot_key_digest.0.to_vec() }
     }
 }
 
@@ -77,7 +77,7 @@ impl TryFrom<&StartBody> for Start {
 
     fn try_from(body: &StartBody) -> Result<Self, BadSignedMessage> {
         let key = Digest::from_slice(&body.key).ok_or(BadSignedMessage::Malformed)?;
-        Ok(Self { incarnation: Incarnation(body.incarnation), key })
+        Ok(Self { incarnation: Incarnation(body.incarnation), boot_key_digest: key })
     }
 }
 
@@ -113,7 +113,7 @@ impl Acceptance {
             node: self.node.as_str().into(),
             entries_seen: self.entries_seen,
             starts: self.starts.iter().map(|start| (*start).into()).collect(),
-            at_ms: self.at.0,
+            at_ms: self.accepted_at.0,
         }
         .encode_to_vec()
     }
@@ -136,7 +136,7 @@ impl Acceptance {
             node: NodeName::parse(&body.node).map_err(|_| BadSignedMessage::Malformed)?,
             entries_seen: body.entries_seen,
             starts: body.starts.iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
-            at: UnixMillis(body.at_ms),
+            accepted_at: UnixMillis(body.at_ms),
         })
     }
 

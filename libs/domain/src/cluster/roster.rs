@@ -157,7 +157,7 @@ impl RosterClient {
 
 impl Roster {
     /// A roster of voters alone, sorted by name.
-    pub fn of_voters(cluster: ClusterId, mut nodes: Vec<RosterNode>, tolerance: Tolerance) -> Self {
+    pub fn from_voters(cluster: ClusterId, mut nodes: Vec<RosterNode>, tolerance: Tolerance) -> Self {
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
         Self {
             cluster,
@@ -172,11 +172,11 @@ impl Roster {
     /// Returns the part needed to verify quorum certificates: names, roles, identity keys and tolerance.
     pub fn voters(&self) -> Self {
         let nodes = self.nodes.iter().map(|n| RosterNode::voter(n.name.clone(), n.role, n.identity.clone()));
-        Self::of_voters(self.cluster.clone(), nodes.collect(), self.tolerance)
+        Self::from_voters(self.cluster.clone(), nodes.collect(), self.tolerance)
     }
 
     /// Returns a successor roster with new voters, and with the current voters added to its history.
-    pub fn followed_by(&self, nodes: Vec<RosterNode>, tolerance: Tolerance) -> Self {
+    pub fn successor(&self, nodes: Vec<RosterNode>, tolerance: Tolerance) -> Self {
         let mut next = Self { nodes, tolerance, ..self.clone() };
         next.earlier.push(EarlierRoster { roster: self.voters(), keys_lost: Vec::new() });
         next
@@ -198,7 +198,7 @@ impl Roster {
 
     /// The maximum number of nodes that a quorum certificate could omit, over all of this cluster's rosters.
     pub fn max_spare(&self) -> usize {
-        self.history().filter_map(|roster| Quorum::for_roster(roster).spare()).max().unwrap_or(0)
+        self.history().filter_map(|roster| Quorum::for_roster(roster).spare_voters()).max().unwrap_or(0)
     }
 
     /// The most nodes that this cluster has ever had, which bounds the number of votes in a quorum certificate.

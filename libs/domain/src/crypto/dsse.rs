@@ -98,11 +98,11 @@ impl VerifyingKey {
     /// # Errors
     /// [`BadSignature`].
     pub fn verify_envelope(&self, e: &Envelope, payload_type: &str) -> Result<(), BadSignature> {
-        let [only] = e.signatures.as_slice() else { return Err(BadSignature) };
+        let [sole_signature] = e.signatures.as_slice() else { return Err(BadSignature) };
         if e.payload_type != payload_type {
             return Err(BadSignature);
         }
-        self.verify(&pae(&e.payload_type, &e.payload), &only.signature)
+        self.verify(&pae(&e.payload_type, &e.payload), &sole_signature.signature)
     }
 }
 

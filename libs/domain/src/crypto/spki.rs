@@ -115,11 +115,11 @@ impl PublicKey {
                 _ => return Err(BadPublicKey),
             },
             HsmScheme::Rsa3072 => {
-                let full = bytes.len() == RSA3072_BYTES && bytes.first().is_some_and(|b| b & 0x80 != 0);
+                let has_3072_bits = bytes.len() == RSA3072_BYTES && bytes.first().is_some_and(|b| b & 0x80 != 0);
                 let odd = bytes.last().is_some_and(|b| b & 1 == 1);
                 let modulus = rsa::BigUint::from_bytes_be(bytes);
                 let key = rsa::RsaPublicKey::new(modulus, rsa::BigUint::from(65_537_u32)).map_err(|_| BadPublicKey)?;
-                if !full || !odd {
+                if !has_3072_bits || !odd {
                     return Err(BadPublicKey);
                 }
                 Self::Rsa3072(Box::new(key))
@@ -204,22 +204,22 @@ impl PublicKey {
         }
         match self {
             Self::P256(key) => {
-                let given = p256::ecdsa::Signature::from_slice(signature).map_err(|_| BadSignature)?;
-                if given.normalize_s() != given {
+                let parsed_signature = p256::ecdsa::Signature::from_slice(signature).map_err(|_| BadSignature)?;
+                if parsed_signature.normalize_s() != parsed_signature {
                     return Err(BadSignature);
                 }
-                key.verify_prehash(to_sign, &given).map_err(|_| BadSignature)
+                key.verify_prehash(to_sign, &parsed_signature).map_err(|_| BadSignature)
             }
             Self::Secp256k1(key) => {
-                let given = k256::ecdsa::Signature::from_slice(signature).map_err(|_| BadSignature)?;
-                if given.normalize_s() != given {
+                let parsed_signature = k256::ecdsa::Signature::from_slice(signature).map_err(|_| BadSignature)?;
+                if parsed_signature.normalize_s() != parsed_signature {
                     return Err(BadSignature);
                 }
-                key.verify_prehash(to_sign, &given).map_err(|_| BadSignature)
+                key.verify_prehash(to_sign, &parsed_signature).map_err(|_| BadSignature)
             }
             Self::Ed25519(key) => {
-                let given = ed25519_dalek::Signature::from_slice(signature).map_err(|_| BadSignature)?;
-                key.verify_strict(to_sign, &given).map_err(|_| BadSignature)
+                let parsed_signature = ed25519_dalek::Signature::from_slice(signature).map_err(|_| BadSignature)?;
+                key.verify_strict(to_sign, &parsed_signature).map_err(|_| BadSignature)
             }
             Self::Rsa3072(key) => {
                 if signature.len() != RSA3072_BYTES {
@@ -247,10 +247,11 @@ const COMPRESSED_BYTES: usize = 33;
 /// An ECDSA signature over secp256k1 in the form that contracts and wallet libraries take: r, s, and v (27 or 28). None
 /// for other schemes. The public key is a threshold key's, or the SubjectPublicKeyInfo of a key in an HSM.
 pub fn ethereum_signature(public_key: &[u8], signature: &[u8], recovery_id: u32) -> Option<[u8; 65]> {
-    let of_hsm = || PublicKey::from_spki(public_key).is_ok_and(|key| key.scheme() == HsmScheme::EcdsaSecp256k1);
+    let is_hsm_secp256k1 =
+        || PublicKey::from_spki(public_key).is_ok_and(|key| key.scheme() == HsmScheme::EcdsaSecp256k1);
     let v = u8::try_from(recovery_id).ok().filter(|id| *id <= 1)? + 27;
-    let fits = public_key.len() == COMPRESSED_BYTES || of_hsm();
-    <[u8; 65]>::try_from([signature, &[v]].concat()).ok().filter(|_| fits)
+    let is_secp256k1 = public_key.len() == COMPRESSED_BYTES || is_hsm_secp256k1();
+    <[u8; 65]>::try_from([signature, &[v]].concat()).ok().filter(|_| is_secp256k1)
 }
 
 /// Normalizes an ECDSA signature (r and s, 64 bytes) to the lower of its two valid values of s.
@@ -260,12 +261,12 @@ pub fn ethereum_signature(public_key: &[u8], signature: &[u8], recovery_id: u32)
 pub fn low_s(scheme: HsmScheme, signature: &[u8]) -> Result<Vec<u8>, BadSignature> {
     match scheme {
         HsmScheme::EcdsaP256 => {
-            let given = p256::ecdsa::Signature::from_slice(signature).map_err(|_| BadSignature)?;
-            Ok(given.normalize_s().to_bytes().to_vec())
+            let parsed_signature = p256::ecdsa::Signature::from_slice(signature).map_err(|_| BadSignature)?;
+            Ok(parsed_signature.normalize_s().to_bytes().to_vec())
         }
         HsmScheme::EcdsaSecp256k1 => {
-            let given = k256::ecdsa::Signature::from_slice(signature).map_err(|_| BadSignature)?;
-            Ok(given.normalize_s().to_bytes().to_vec())
+            let parsed_signature = k256::ecdsa::Signature::from_slice(signature).map_err(|_| BadSignature)?;
+            Ok(parsed_signature.normalize_s().to_bytes().to_vec())
         }
         HsmScheme::Ed25519 | HsmScheme::Rsa3072 => Err(BadSignature),
     }

@@ -25,7 +25,7 @@ const CLEARING_SYSTEM_MAX_CHARS: usize = 5;
 const CLEARING_MEMBER_MAX_CHARS: usize = 35;
 
 /// Prefix in the text of an account without an IBAN. No IBAN begins like this: it has no lower case.
-const OTHER: &str = "other:";
+const NON_IBAN_PREFIX: &str = "other:";
 
 /// A bank account as text: an IBAN in its electronic form (`DE89370400440532013000`), or an account number with its
 /// bank (`other:USABA:021000021/12345678`). The number alone would name accounts at many banks.
@@ -50,13 +50,14 @@ impl Account {
 
     /// Builds an account from a bank and a non-IBAN account number.
     pub fn other(agent: &Agent, id: &str) -> Option<Self> {
-        let plain = id.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.' | b'/'));
-        ((1..=OTHER_ID_MAX_CHARS).contains(&id.len()) && plain).then(|| Self(format!("{OTHER}{agent}/{id}")))
+        let has_valid_chars = id.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.' | b'/'));
+        ((1..=OTHER_ID_MAX_CHARS).contains(&id.len()) && has_valid_chars)
+            .then(|| Self(format!("{NON_IBAN_PREFIX}{agent}/{id}")))
     }
 
     /// Reads either form, as [`Account::as_str`] writes it.
     pub fn parse(text: &str) -> Option<Self> {
-        let Some(rest) = text.strip_prefix(OTHER) else { return Self::iban(text) };
+        let Some(rest) = text.strip_prefix(NON_IBAN_PREFIX) else { return Self::iban(text) };
         let (agent, id) = rest.split_once('/')?;
         Self::other(&Agent::parse(agent)?, id).filter(|a| a.0 == text)
     }
@@ -84,7 +85,7 @@ impl Account {
 
     /// Describes the expected format if the account has an invalid clearing number.
     pub fn clearing_error(&self) -> Option<&'static str> {
-        let (bank, _) = self.0.strip_prefix(OTHER)?.split_once('/')?;
+        let (bank, _) = self.0.strip_prefix(NON_IBAN_PREFIX)?.split_once('/')?;
         let (system, member) = bank.split_once('+').map_or(bank, |(_, clearing)| clearing).split_once(':')?;
         clearing::member(clearing::code(system), member).err()
     }
@@ -101,7 +102,7 @@ impl Account {
 
     /// Whether its name is an IBAN.
     pub fn is_iban(&self) -> bool {
-        !self.0.starts_with(OTHER)
+        !self.0.starts_with(NON_IBAN_PREFIX)
     }
 
     /// The account as text.
@@ -133,11 +134,11 @@ impl Agent {
 
     /// Identifies a bank by clearing system and member number, such as `USABA` and `021000021`.
     pub fn clearing(system: &str, member: &str) -> Option<Self> {
-        let named = (1..=CLEARING_SYSTEM_MAX_CHARS).contains(&system.len())
+        let is_valid_system = (1..=CLEARING_SYSTEM_MAX_CHARS).contains(&system.len())
             && system.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit());
-        let numbered = (1..=CLEARING_MEMBER_MAX_CHARS).contains(&member.len())
+        let is_valid_member = (1..=CLEARING_MEMBER_MAX_CHARS).contains(&member.len())
             && member.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
-        (named && numbered).then(|| Self(format!("{system}:{member}")))
+        (is_valid_system && is_valid_member).then(|| Self(format!("{system}:{member}")))
     }
 
     /// Identifies a bank by a clearing number whose system is not named. The system is inferred from the BIC's country
@@ -145,7 +146,7 @@ impl Agent {
     pub fn unnamed_clearing(bic: Option<&Self>, member: &str) -> Option<Self> {
         let country = bic.and_then(|bic| bic.0.get(4..6)).unwrap_or("?");
         let digits: String = member.chars().filter(char::is_ascii_alphanumeric).collect();
-        match names::system_of(country, &digits) {
+        match names::system_by_length(country, &digits) {
             Some(system) => Self::clearing(system, member),
             None => Self::clearing("X", member).map(|placeholder| Self(placeholder.0.replacen('X', "", 1))),
         }
@@ -158,14 +159,16 @@ impl Agent {
     /// # Errors
     /// A description of the expected format, if the number does not match it.
     pub fn normalized_clearing(system: Option<&str>, bic: Option<&Self>, member: &str) -> Result<Self, &'static str> {
-        const FORM: &str = "1 to 35 letters, digits and `-`";
+        const FORMAT_HINT: &str = "1 to 35 letters, digits and `-`";
         let Some(system) = system.map(clearing::code) else {
             return match clearing::infer_system(bic.and_then(|bic| bic.0.get(4..6)), member) {
                 Some((system, member)) => Ok(Self(format!("{system}:{member}"))),
-                None => Self::clearing("X", member).map(|_| Self(format!(":{}", names::normalize(member)))).ok_or(FORM),
+                None => Self::clearing("X", member)
+                    .map(|_| Self(format!(":{}", names::normalize(member))))
+                    .ok_or(FORMAT_HINT),
             };
         };
-        Self::clearing(system, member).ok_or(FORM)?;
+        Self::clearing(system, member).ok_or(FORMAT_HINT)?;
         clearing::member(system, member).map(|member| Self(format!("{system}:{member}")))
     }
 
@@ -199,11 +202,11 @@ impl fmt::Display for Agent {
 fn is_iban(text: &str) -> bool {
     let Some((head, account)) = text.split_at_checked(4) else { return false };
     let Some((country, check)) = head.split_at_checked(2) else { return false };
-    let shaped = IBAN_CHARS.contains(&text.len())
+    let has_iban_format = IBAN_CHARS.contains(&text.len())
         && country.bytes().all(|b| b.is_ascii_uppercase())
         && check.bytes().all(|b| b.is_ascii_digit())
         && account.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit());
-    shaped && iban::has_valid_check_digits(text)
+    has_iban_format && iban::has_valid_check_digits(text)
 }
 
 #[cfg(test)]

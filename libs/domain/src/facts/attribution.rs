@@ -8,8 +8,8 @@ const MARKER: [u8; 16] =
 
 /// Schema IDs: the codes belong either to the chain's canonical registry, or to a custom registry that is encoded
 /// before them.
-const CANONICAL: u8 = 0;
-const REGISTRY: u8 = 1;
+const CANONICAL_REGISTRY_SCHEMA: u8 = 0;
+const CUSTOM_REGISTRY_SCHEMA: u8 = 1;
 
 /// Splits call data from its attribution: the codes and, for a custom registry, its address and chain. Returns `None`
 /// unless the whole attribution is well-formed, because other trailing bytes may be input that the contract reads.
@@ -22,8 +22,8 @@ pub fn split_attribution(input: &[u8]) -> Option<(&[u8], String)> {
         return None;
     }
     match *schema {
-        CANONICAL => Some((rest, codes.into())),
-        REGISTRY => {
+        CANONICAL_REGISTRY_SCHEMA => Some((rest, codes.into())),
+        CUSTOM_REGISTRY_SCHEMA => {
             let (chain, rest) = split_trailing_field(rest)?;
             let chain = chain.iter().try_fold(0_u64, |id, byte| id.checked_mul(256)?.checked_add((*byte).into()))?;
             let (call, registry) = rest.split_last_chunk::<20>()?;

@@ -34,5 +34,5 @@ pub struct UndecodedCall {
     /// The sender's transaction counter.
     pub nonce: u64,
     /// If there is an attribution (ERC-8021): the length of the call data without it, and its codes.
-    pub attributed: Option<(usize, String)>,
+    pub attribution: Option<(usize, String)>,
 }

@@ -40,7 +40,7 @@ pub struct PaymentBlock {
     /// Currency of that account, if the file has it. If the amounts are in another one, the bank exchanges money.
     pub debtor_currency: Option<Currency>,
     /// Date of the payment, or date and time, as written.
-    pub execution: String,
+    pub execution_date: String,
     /// The transfers; never empty.
     pub transfers: Vec<CreditTransfer>,
 }
@@ -72,7 +72,7 @@ pub struct PaymentTerms {
     /// Local instrument, such as `INST`; `Prtry:` and the text for one of the bank's own.
     pub instrument: String,
     /// The party that bears the charges: `DEBT`, `CRED`, `SHAR` or `SLEV`.
-    pub charges: String,
+    pub charge_bearer: String,
     /// Whether the priority is `HIGH`.
     pub urgent: bool,
 }

@@ -6,7 +6,7 @@ use super::Facts;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SafeTransaction {
     /// The address of Safe's batching contract (`MultiSend`), or empty for a single call.
-    pub batch: String,
+    pub multisend_address: String,
     /// The calls in their order; never empty.
     pub calls: Vec<SafeCall>,
 }
@@ -17,7 +17,7 @@ pub struct SafeCall {
     /// The account that is called; `0x` and 40 lower-case hex digits.
     pub to: String,
     /// Whether the code of that account runs as the Safe itself (`delegatecall`). Such code can do anything with it.
-    pub delegated: bool,
+    pub is_delegatecall: bool,
     /// The call's effect, decoded or opaque, expressed as a fee-less transaction from the Safe.
     pub effect: Facts,
 }

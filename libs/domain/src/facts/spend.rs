@@ -84,7 +84,7 @@ pub enum SpendTerms {
         /// seconds.
         lock_time: u32,
         /// The serialized outpoint of one input. The chain accepts only one transaction that spends it.
-        anchor: [u8; 36],
+        exclusion_outpoint: [u8; 36],
     },
     /// Details of a Solana transaction.
     Solana {
@@ -109,7 +109,7 @@ pub struct DurableNonce {
 
 impl SpendFacts {
     /// The total of one asset that is paid to others.
-    pub fn paid(&self, asset: &AssetRef) -> u128 {
+    pub fn total_paid(&self, asset: &AssetRef) -> u128 {
         self.payouts.iter().filter(|payout| payout.asset == *asset).map(|payout| u128::from(payout.amount)).sum()
     }
 

@@ -41,7 +41,7 @@ impl KeyImage {
     }
 
     /// The copy of one of its keys.
-    pub fn copy_of(&self, key: HomeKey) -> Option<&KeyCopy> {
+    pub fn wrapped_copy(&self, key: HomeKey) -> Option<&KeyCopy> {
         self.copies.iter().find(|copy| copy.object == key.object())
     }
 }

@@ -186,19 +186,20 @@ impl HsmKeyRecord {
 
 fn signing_material(b: &HsmKeyRecordBody) -> Option<Material> {
     let public_key = PublicKey::from_spki(&b.public_key).ok()?;
-    let fits = HsmScheme::from_number(b.scheme)? == public_key.scheme() && b.kek_id.is_empty();
-    (fits && b.check_value.is_empty() && b.spec.is_empty()).then_some(Material::Signing(public_key))
+    let fields_match_kind = HsmScheme::from_number(b.scheme)? == public_key.scheme() && b.kek_id.is_empty();
+    (fields_match_kind && b.check_value.is_empty() && b.spec.is_empty()).then_some(Material::Signing(public_key))
 }
 
 fn kek_material(b: &HsmKeyRecordBody) -> Option<Material> {
     let (id, check_value) = (b.kek_id.as_slice().try_into().ok()?, b.check_value.as_slice().try_into().ok()?);
-    let fits = b.scheme == 0 && b.public_key.is_empty() && b.spec.is_empty();
-    fits.then_some(Material::Kek { id: KekId(id), check_value: KeyCheckValue(check_value) })
+    let fields_match_kind = b.scheme == 0 && b.public_key.is_empty() && b.spec.is_empty();
+    fields_match_kind.then_some(Material::Kek { id: KekId(id), check_value: KeyCheckValue(check_value) })
 }
 
 fn tokens_material(b: &HsmKeyRecordBody) -> Option<Material> {
-    let bare = b.scheme == 0 && b.public_key.is_empty() && b.kek_id.is_empty() && b.check_value.is_empty();
-    Digest::from_slice(&b.spec).filter(|_| bare).map(|spec| Material::Tokens { spec })
+    let other_fields_empty =
+        b.scheme == 0 && b.public_key.is_empty() && b.kek_id.is_empty() && b.check_value.is_empty();
+    Digest::from_slice(&b.spec).filter(|_| other_fields_empty).map(|spec| Material::Tokens { spec })
 }
 
 impl HsmKeyCertificate {

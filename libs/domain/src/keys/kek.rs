@@ -226,16 +226,16 @@ const REPLICATE: u32 = 7;
 impl KekSpec {
     /// The canonical bytes that go into an intent's content.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let none = KekSpecBody::default();
+        let defaults = KekSpecBody::default();
         let body = match self {
-            Self::Create { home } => KekSpecBody { change: CREATE, home: home.as_str().into(), ..none },
+            Self::Create { home } => KekSpecBody { change: CREATE, home: home.as_str().into(), ..defaults },
             Self::Change(change) => match *change {
-                KekChange::Rotate => KekSpecBody { change: ROTATE, ..none },
-                KekChange::Disable(n) => KekSpecBody { change: DISABLE, version: n.0, ..none },
-                KekChange::Enable(n) => KekSpecBody { change: ENABLE, version: n.0, ..none },
-                KekChange::Destroy(n, delay_s) => KekSpecBody { change: DESTROY, version: n.0, delay_s, ..none },
-                KekChange::Cancel(n) => KekSpecBody { change: CANCEL, version: n.0, ..none },
-                KekChange::Replicate(n) => KekSpecBody { change: REPLICATE, version: n.0, ..none },
+                KekChange::Rotate => KekSpecBody { change: ROTATE, ..defaults },
+                KekChange::Disable(n) => KekSpecBody { change: DISABLE, version: n.0, ..defaults },
+                KekChange::Enable(n) => KekSpecBody { change: ENABLE, version: n.0, ..defaults },
+                KekChange::Destroy(n, delay_s) => KekSpecBody { change: DESTROY, version: n.0, delay_s, ..defaults },
+                KekChange::Cancel(n) => KekSpecBody { change: CANCEL, version: n.0, ..defaults },
+                KekChange::Replicate(n) => KekSpecBody { change: REPLICATE, version: n.0, ..defaults },
             },
         };
         body.encode_to_vec()

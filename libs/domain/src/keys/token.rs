@@ -53,9 +53,9 @@ impl CardToken {
     /// # Errors
     /// [`BadCardToken`].
     pub fn parse(text: &str) -> Result<Self, BadCardToken> {
-        let fits = (1..=TOKEN_MAX_BYTES).contains(&text.len());
-        let plain = text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-'));
-        if fits && plain { Ok(Self(text.to_owned())) } else { Err(BadCardToken) }
+        let has_valid_form = (1..=TOKEN_MAX_BYTES).contains(&text.len());
+        let has_valid_chars = text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-'));
+        if has_valid_form && has_valid_chars { Ok(Self(text.to_owned())) } else { Err(BadCardToken) }
     }
 
     /// Its text.
@@ -87,8 +87,8 @@ pub const BIN_MAX_DIGITS: usize = 8;
 impl Bin {
     /// Reads 1 to 8 digits.
     pub fn parse(text: &str) -> Option<Self> {
-        let fits = (1..=BIN_MAX_DIGITS).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit());
-        fits.then(|| Self(text.to_owned()))
+        let has_valid_form = (1..=BIN_MAX_DIGITS).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit());
+        has_valid_form.then(|| Self(text.to_owned()))
     }
 
     /// Its digits.

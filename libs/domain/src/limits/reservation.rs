@@ -98,11 +98,11 @@ impl BucketReservation {
     /// [`BadReservation`] if the ranges are not canonical, lie outside the budget, or do not add up to the charged
     /// amount.
     pub fn new(charge: &Charge, intervals: Vec<Interval>) -> Result<Self, BadReservation> {
-        let reservation = Self::of_bucket(charge.bucket, charge.max, charge.window_ms, intervals)?;
+        let reservation = Self::from_parts(charge.bucket, charge.max, charge.window_ms, intervals)?;
         if reservation.amount() == charge.amount { Ok(reservation) } else { Err(BadReservation::Amount) }
     }
 
-    fn of_bucket(
+    fn from_parts(
         bucket: BucketId,
         max: u128,
         window_ms: u64,
@@ -166,7 +166,7 @@ impl Reservations {
     /// # Errors
     /// [`BadReservation::Buckets`] if there are no reservations, too many, or two in one bucket.
     pub fn new(issued_at: UnixMillis, mut buckets: Vec<BucketReservation>) -> Result<Self, BadReservation> {
-        buckets.sort_by_key(|l| l.bucket);
+        buckets.sort_by_key(|reservation| reservation.bucket);
         Self::from_sorted(issued_at, buckets)
     }
 

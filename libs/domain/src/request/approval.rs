@@ -134,14 +134,15 @@ impl Approval {
     /// # Errors
     /// [`BadApproval`].
     pub fn verify<K: Clone + Into<ApproverKey>>(envelope: &Envelope, keys: &[K]) -> Result<Self, BadApproval> {
-        let ([only], APPROVAL_TYPE) = (envelope.signatures.as_slice(), envelope.payload_type.as_str()) else {
+        let ([sole_signature], APPROVAL_TYPE) = (envelope.signatures.as_slice(), envelope.payload_type.as_str()) else {
             return Err(BadApproval::Signature);
         };
-        let key = keys.iter().cloned().map(K::into).find(|key| key.to_string() == only.key_id);
-        let weight = key.and_then(|key| key.verify(envelope, &only.signature)).ok_or(BadApproval::Signature)?;
+        let key = keys.iter().cloned().map(K::into).find(|key| key.to_string() == sole_signature.key_id);
+        let weight =
+            key.and_then(|key| key.verify(envelope, &sole_signature.signature)).ok_or(BadApproval::Signature)?;
         let approval = Self::read(&envelope.payload)?;
-        let counts = weight == SignatureWeight::Full || approval.verdict == Verdict::Reject;
-        if counts { Ok(approval) } else { Err(BadApproval::Signature) }
+        let is_sufficient = weight == SignatureWeight::Full || approval.verdict == Verdict::Reject;
+        if is_sufficient { Ok(approval) } else { Err(BadApproval::Signature) }
     }
 
     fn read(payload: &[u8]) -> Result<Self, BadApproval> {

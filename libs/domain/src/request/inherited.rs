@@ -77,7 +77,7 @@ impl InheritedRequest {
 
     /// Forbids every intent under the request ID, which subsumes all other constraints.
     #[must_use]
-    pub fn barred(self) -> Self {
+    pub fn bar_all_intents(self) -> Self {
         Self { intent: None, attempts: BTreeSet::new(), objection: None, ..self }
     }
 
@@ -87,11 +87,11 @@ impl InheritedRequest {
         self.completed |= other.completed;
         self.attempts.extend(other.attempts.iter().cloned());
         self.objection = self.objection.or_else(|| other.objection.clone());
-        if self.intent == other.intent && self.attempts.len() <= ATTEMPTS_MAX { self } else { self.barred() }
+        if self.intent == other.intent && self.attempts.len() <= ATTEMPTS_MAX { self } else { self.bar_all_intents() }
     }
 
     /// Whether the machine must neither vote in this attempt nor promise to abandon it.
-    pub fn has_used(&self, attempt: Attempt) -> bool {
+    pub fn has_used_attempt(&self, attempt: Attempt) -> bool {
         self.completed || self.attempts.iter().any(|(used, _)| *used >= attempt)
     }
 

@@ -114,8 +114,8 @@ impl Passkey {
     /// # Errors
     /// [`BadAssertion`].
     pub fn verify(&self, envelope: &Envelope, signature: &[u8]) -> Result<usize, BadAssertion> {
-        let fits = signature.len() <= SIGNATURE_MAX_BYTES;
-        let decoded = fits.then(|| decode_canonical::<PasskeySignature>(signature).ok()).flatten();
+        let within_size_limit = signature.len() <= SIGNATURE_MAX_BYTES;
+        let decoded = within_size_limit.then(|| decode_canonical::<PasskeySignature>(signature).ok()).flatten();
         let decoded = decoded.filter(|decoded| (1..=CONSOLES_NEEDED_MAX).contains(&decoded.assertions.len()));
         let PasskeySignature { assertions, batch } = decoded.ok_or(BadAssertion::Form)?;
         let envelope_digest = content_digest(envelope);
@@ -145,9 +145,10 @@ impl Passkey {
     fn check_client_data(&self, challenge: &[u8], client_data: &[u8]) -> Result<&NodeName, BadAssertion> {
         let text = std::str::from_utf8(client_data).ok().filter(|text| text.len() <= CLIENT_DATA_MAX_BYTES);
         let rest = text.and_then(|text| text.strip_prefix(r#"{"type":"webauthn.get","challenge":""#));
-        let (given, rest) = rest.and_then(|rest| rest.split_once(r#"","origin":""#)).ok_or(BadAssertion::Form)?;
+        let (signed_challenge, rest) =
+            rest.and_then(|rest| rest.split_once(r#"","origin":""#)).ok_or(BadAssertion::Form)?;
         let (origin, rest) = rest.split_once('"').ok_or(BadAssertion::Form)?;
-        if given != URL_SAFE_NO_PAD.encode(challenge) {
+        if signed_challenge != URL_SAFE_NO_PAD.encode(challenge) {
             return Err(BadAssertion::Challenge);
         }
         let is_same_origin =
@@ -164,14 +165,14 @@ impl Passkey {
     }
 
     fn check_authenticator(&self, data: &[u8]) -> Result<(), BadAssertion> {
-        let Some((party, [flags, _, _, _, _, extensions @ ..])) = data.split_first_chunk::<32>() else {
+        let Some((rp_id_hash, [flags, _, _, _, _, extensions @ ..])) = data.split_first_chunk::<32>() else {
             return Err(BadAssertion::Form);
         };
         let has = |flag: u8| flags & flag != 0;
         let extensions_match_flag = has(HAS_EXTENSIONS) != extensions.is_empty();
         if has(NEW_CREDENTIAL) || !extensions_match_flag || extensions.len() > EXTENSIONS_MAX_BYTES {
             Err(BadAssertion::Form)
-        } else if party != Digest::of(self.relying_party.id.as_bytes()).as_bytes() {
+        } else if rp_id_hash != Digest::of(self.relying_party.id.as_bytes()).as_bytes() {
             Err(BadAssertion::Party)
         } else if !has(USER_PRESENT) || !has(USER_VERIFIED) {
             Err(BadAssertion::Unverified)
@@ -185,10 +186,12 @@ impl Passkey {
     /// Whether this passkey made the envelope's only signature, at any console. One console is enough for a freeze, a
     /// veto or a cancellation, which can only block operations.
     pub fn has_signed(&self, envelope: &Envelope, payload_type: &str) -> bool {
-        let [only] = envelope.signatures.as_slice() else { return false };
-        let named = only.key_id.strip_prefix(PREFIX).filter(|_| envelope.payload_type == payload_type);
-        let is_named = named.is_some_and(|named| named == self.key.fingerprint().to_string());
-        is_named && self.verify(envelope, &only.signature).is_ok()
+        let [sole_signature] = envelope.signatures.as_slice() else { return false };
+        let claimed_fingerprint =
+            sole_signature.key_id.strip_prefix(PREFIX).filter(|_| envelope.payload_type == payload_type);
+        let fingerprint_matches = claimed_fingerprint
+            .is_some_and(|claimed_fingerprint| claimed_fingerprint == self.key.fingerprint().to_string());
+        fingerprint_matches && self.verify(envelope, &sole_signature.signature).is_ok()
     }
 }
 

@@ -58,20 +58,20 @@ pub fn overlapping_bucket(a: &VoteBody, b: &VoteBody) -> Option<BucketId> {
         return None;
     }
     let (a, b) = (a.reservations.as_ref()?, b.reservations.as_ref()?);
-    let apart = a.issued_at().0.abs_diff(b.issued_at().0);
+    let gap_ms = a.issued_at().0.abs_diff(b.issued_at().0);
     let conflicts = |x: &BucketReservation, y: &BucketReservation| {
         // The voter applied the window of whichever reservation it voted for last. The votes do not show their order,
         // so use the shorter window.
         let window = x.window_ms().min(y.window_ms());
         let overlap = || x.intervals().iter().any(|i| y.intervals().iter().any(|j| i.overlaps(*j)));
-        x.bucket() == y.bucket() && apart < horizon_ms(window) && overlap()
+        x.bucket() == y.bucket() && gap_ms < horizon_ms(window) && overlap()
     };
     a.buckets().iter().find(|x| b.buckets().iter().any(|y| conflicts(x, y))).map(BucketReservation::bucket)
 }
 
 /// Why two votes do not prove equivocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum NoProof {
+pub enum BadEvidence {
     /// A vote is not valid.
     #[error("a vote is not valid: {0}")]
     Vote(#[from] BadSignedMessage),
@@ -86,14 +86,18 @@ pub enum NoProof {
 /// Verifies the evidence, and returns the voter and the contradiction.
 ///
 /// # Errors
-/// [`NoProof`].
-pub fn prove(a: &SignedMessage, b: &SignedMessage, roster: &Roster) -> Result<(NodeName, Contradiction), NoProof> {
+/// [`BadEvidence`].
+pub fn prove_double_vote(
+    a: &SignedMessage,
+    b: &SignedMessage,
+    roster: &Roster,
+) -> Result<(NodeName, Contradiction), BadEvidence> {
     let (voter, first) = a.open(VOTE_TYPE, roster)?;
     let (other, second) = b.open(VOTE_TYPE, roster)?;
     if voter.node != other.node {
-        return Err(NoProof::TwoVoters);
+        return Err(BadEvidence::TwoVoters);
     }
     let (first, second) = (VoteBody::from_bytes(first)?, VoteBody::from_bytes(second)?);
-    let kind = contradiction(&voter.node, &first, &second).ok_or(NoProof::NoContradiction)?;
+    let kind = contradiction(&voter.node, &first, &second).ok_or(BadEvidence::NoContradiction)?;
     Ok((voter.node, kind))
 }

@@ -158,15 +158,15 @@ impl QuorumCertificate {
     /// # Errors
     /// [`BadCertificate`].
     pub fn open(&self, roster: &Roster) -> Result<VoteBody, BadCertificate> {
-        let (body, voters) = self.read_session(roster)?;
+        let (body, voters) = self.verify_session_votes(roster)?;
         if body.reservations.is_none() {
-            return exactly_signers(body, &voters);
+            return require_exact_signer_set(body, &voters);
         }
         let signers: BTreeSet<_> = body.signers.iter().cloned().collect();
         if signers.len() != body.signers.len() || !signers.is_subset(&voters) {
             return Err(BadCertificate::SignerSetMismatch);
         }
-        if Quorum::for_roster(roster).reached(&voters) { Ok(body) } else { Err(BadCertificate::TooFew) }
+        if Quorum::for_roster(roster).is_reached_by(&voters) { Ok(body) } else { Err(BadCertificate::TooFew) }
     }
 
     /// Returns the voters whose boot certificates are valid. Does not verify the votes.
@@ -182,8 +182,8 @@ impl QuorumCertificate {
     /// # Errors
     /// [`BadCertificate`].
     pub fn open_signers(&self, roster: &Roster) -> Result<VoteBody, BadCertificate> {
-        let (body, voters) = self.read_session(roster)?;
-        exactly_signers(body, &voters)
+        let (body, voters) = self.verify_session_votes(roster)?;
+        require_exact_signer_set(body, &voters)
     }
 
     /// Keeps only the first `signers` votes, which are those that [`QuorumCertificate::open_signers`] expects.
@@ -193,13 +193,13 @@ impl QuorumCertificate {
         self
     }
 
-    fn read_session(&self, roster: &Roster) -> Result<(VoteBody, BTreeSet<NodeName>), BadCertificate> {
-        let (body, voters) = self.read(roster)?;
+    fn verify_session_votes(&self, roster: &Roster) -> Result<(VoteBody, BTreeSet<NodeName>), BadCertificate> {
+        let (body, voters) = self.verify_votes(roster)?;
         if body.home().is_some() { Err(BadCertificate::OtherKind) } else { Ok((body, voters)) }
     }
 
     /// Verifies every vote. Returns their common body and the voters.
-    fn read(&self, roster: &Roster) -> Result<(VoteBody, BTreeSet<NodeName>), BadCertificate> {
+    fn verify_votes(&self, roster: &Roster) -> Result<(VoteBody, BTreeSet<NodeName>), BadCertificate> {
         let mut first: Option<VoteBody> = None;
         let mut voters = BTreeSet::new();
         for vote in &self.votes {
@@ -218,7 +218,7 @@ impl QuorumCertificate {
     }
 }
 
-fn exactly_signers(body: VoteBody, voters: &BTreeSet<NodeName>) -> Result<VoteBody, BadCertificate> {
+fn require_exact_signer_set(body: VoteBody, voters: &BTreeSet<NodeName>) -> Result<VoteBody, BadCertificate> {
     let signers: BTreeSet<_> = body.signers.iter().cloned().collect();
     if signers.len() == body.signers.len() && signers == *voters {
         Ok(body)

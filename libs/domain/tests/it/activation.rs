@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 use tally_domain::activation::{
-    BUNDLE_VETO_TYPE, BUNDLE_VOTE_TYPE, BundleCertificate, BundleName, BundleVeto, BundleVote, VetoSpec,
+    BUNDLE_VETO_TYPE, BUNDLE_VOTE_TYPE, BundleCertificate, BundleName, BundleVeto, BundleVote, VetoParams,
 };
 use tally_domain::boot::{self, BadSignedMessage, BootCert, BootCertCache, SignedMessage};
 use tally_domain::dsse::{Envelope, SigningKey};
@@ -114,11 +114,11 @@ fn s_2_3_certificate_requires_identical_votes_from_a_quorum() {
 
 #[test]
 fn veto_spec_is_parsed_strictly() {
-    let spec = VetoSpec { bundle: bundle(7) };
-    assert_eq!(VetoSpec::from_bytes(&spec.to_bytes()), Ok(spec));
-    assert_eq!(VetoSpec::intent_key().unwrap().as_str(), "policy");
+    let spec = VetoParams { bundle: bundle(7) };
+    assert_eq!(VetoParams::from_bytes(&spec.to_bytes()), Ok(spec));
+    assert_eq!(VetoParams::intent_key().unwrap().as_str(), "policy");
     for bad in [Vec::new(), vec![8, 7], [spec.to_bytes(), vec![0x18, 1]].concat()] {
-        assert!(VetoSpec::from_bytes(&bad).is_err());
+        assert!(VetoParams::from_bytes(&bad).is_err());
     }
 }
 
@@ -133,7 +133,7 @@ fn remaining_nodes_certify_without_a_lost_node_and_a_replaced_machine_cannot_vot
     }
     let mut nodes = roster.nodes.clone();
     nodes[2].identity = SigningKey::ed25519(&[33; 32]).verifying_key();
-    let (next, old) = (roster.followed_by(nodes, roster.tolerance), certificate(&[0, 1, 2], &[]));
+    let (next, old) = (roster.successor(nodes, roster.tolerance), certificate(&[0, 1, 2], &[]));
     assert_eq!(next.verify_with_history(|past| old.verify(past)), Ok(vote(2)));
     assert_eq!(old.verify(&next), Err(BadSignedMessage::Signature));
 }

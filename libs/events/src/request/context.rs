@@ -9,7 +9,7 @@ use crate::reader::{Log, parse_entry};
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
-use tally_audit::event::{EventBody, Origin};
+use tally_audit::event::{EventBody, IntentSender};
 use tally_domain::facts::Facts;
 use tally_domain::{Action, ContentKind, Digest, Intent, Refusal, RequestId, Tenant, UnixMillis};
 use tally_policy::{Bundle, Payout, payouts, summary};
@@ -54,7 +54,7 @@ pub(super) struct RequestContext {
     /// Index of the first log entry that holds the intent.
     intent_entry: Option<u64>,
     /// Whether the request wraps or unwraps with a KEK, or uses card tokens.
-    pub(super) is_bulk: bool,
+    pub(super) is_high_volume: bool,
     data: Arc<Map<String, Value>>,
 }
 
@@ -74,11 +74,11 @@ pub struct RequestDetails {
 pub(crate) struct ContextCache(HashMap<Request, Arc<RequestContext>>);
 
 /// An intent in the log.
-struct Received {
+struct LoggedIntent {
     index: u64,
     time: UnixMillis,
     intent: Intent,
-    from: Origin,
+    from: IntentSender,
     /// The bundle of the decision that follows it, if one does.
     bundle: Option<Digest>,
 }
@@ -87,7 +87,7 @@ impl ContextCache {
     pub(super) fn context(
         &mut self,
         log: &mut impl Log,
-        at: EntryPosition,
+        position: EntryPosition,
         request: &Request,
     ) -> Result<Arc<RequestContext>, Refusal> {
         if let Some(cached) = self.0.get(request) {
@@ -96,27 +96,31 @@ impl ContextCache {
         let origin = log.origin(&request.tenant, request.id)?.filter(|origin| origin.intent_digest == request.intent);
         // A request from before store schema 23 has no recorded first log entry. Its intent can be found only next to a
         // decision.
-        let first_entry = origin.as_ref().and_then(|origin| origin.first_entry).filter(|first| *first <= at.index);
-        let received = find(log, first_entry.unwrap_or(at.index.saturating_sub(INTENT_BEFORE)), request.intent)?;
-        let received = received.filter(|received| received.index <= at.index);
+        let first_entry =
+            origin.as_ref().and_then(|origin| origin.first_entry).filter(|first| *first <= position.index);
+        let received =
+            find_intent(log, first_entry.unwrap_or(position.index.saturating_sub(INTENT_BEFORE)), request.intent)?;
+        let received = received.filter(|received| received.index <= position.index);
         let mut data = members(json!({
             "tenant": request.tenant, "request": request.id.to_string(), "intent": request.intent.to_string(),
         }));
-        let of_intent = received.as_ref().map(|Received { intent, .. }| (&intent.client, intent.action, &intent.key));
-        let requested = of_intent.or(origin.as_ref().map(|origin| (&origin.client, origin.action, &origin.key)));
-        if let Some((client, action, key)) = requested {
+        let intent_fields =
+            received.as_ref().map(|LoggedIntent { intent, .. }| (&intent.client, intent.action, &intent.key));
+        let request_fields =
+            intent_fields.or(origin.as_ref().map(|origin| (&origin.client, origin.action, &origin.key)));
+        if let Some((client, action, key)) = request_fields {
             data.extend(members(json!({ "client": client, "action": action.as_str(), "key": key })));
         }
         if let Some(received) = &received {
-            let origin = if matches!(received.from, Origin::Client(_)) { "client" } else { "peer" };
+            let origin = if matches!(received.from, IntentSender::Client(_)) { "client" } else { "peer" };
             data.insert("origin".into(), origin.into());
-            data.extend(members(content(log, received)?));
+            data.extend(members(content_fields(log, received)?));
         }
-        let params_kind = requested.and_then(|(_, action, _)| action.order_kind());
+        let params_kind = request_fields.and_then(|(_, action, _)| action.order_kind());
         let context = Arc::new(RequestContext {
             request: request.clone(),
             intent_entry: received.map(|received| received.index),
-            is_bulk: matches!(params_kind, Some(ContentKind::WrapSpec | ContentKind::TokenCall)),
+            is_high_volume: matches!(params_kind, Some(ContentKind::WrapSpec | ContentKind::TokenCall)),
             data: Arc::new(data),
         });
         // Without a recorded first entry, the result depends on the entry being read, so it is not cached.
@@ -143,10 +147,10 @@ impl RequestContext {
 
     pub(super) fn details(&self, log: &mut impl Log) -> Result<Option<RequestDetails>, Refusal> {
         let Some(index) = self.intent_entry else { return Ok(None) };
-        let Some(received) = find(log, index, self.request.intent)? else { return Ok(None) };
+        let Some(received) = find_intent(log, index, self.request.intent)? else { return Ok(None) };
         let mut details = RequestDetails { note: received.intent.note.clone(), ..RequestDetails::default() };
-        if let Some((bundle, facts)) = decoded(log, &received)? {
-            details.summary = masked(&summary(&bundle, &facts));
+        if let Some((bundle, facts)) = decode_facts(log, &received)? {
+            details.summary = mask_card_numbers(&summary(&bundle, &facts));
             details.payouts = payouts(&bundle, &facts);
             details.payouts.iter_mut().for_each(|payout| payout.to = account(&payout.to));
         }
@@ -155,17 +159,17 @@ impl RequestContext {
 
     pub(super) fn intent(&self, log: &impl Log) -> Result<Option<Intent>, Refusal> {
         let Some(index) = self.intent_entry else { return Ok(None) };
-        Ok(find(log, index, self.request.intent)?.map(|received| received.intent))
+        Ok(find_intent(log, index, self.request.intent)?.map(|received| received.intent))
     }
 }
 
 /// Finds the intent with this digest in the write batch whose log entries start at `from`.
-fn find(log: &impl Log, from: u64, digest: Digest) -> Result<Option<Received>, Refusal> {
+fn find_intent(log: &impl Log, from: u64, digest: Digest) -> Result<Option<LoggedIntent>, Refusal> {
     let entries = log.entries(from, BATCH_ENTRIES)?;
     let mut entries = (from..).zip(&entries);
     while let Some((index, bytes)) = entries.next() {
         let entry = parse_entry(bytes)?;
-        let EventBody::IntentReceived { envelope, from, digest: logged_digest } = entry.body else { continue };
+        let EventBody::IntentReceived { envelope, sender: from, digest: logged_digest } = entry.body else { continue };
         let Some(intent) = Intent::read_unverified(&envelope).ok().filter(|_| logged_digest == digest) else {
             continue;
         };
@@ -173,13 +177,13 @@ fn find(log: &impl Log, from: u64, digest: Digest) -> Result<Option<Received>, R
             Some(EventBody::Decided { intent_digest, bundle, .. }) if intent_digest == digest => Some(bundle),
             _ => None,
         };
-        return Ok(Some(Received { index, time: entry.time, intent, from, bundle }));
+        return Ok(Some(LoggedIntent { index, time: entry.time, intent, from, bundle }));
     }
     Ok(None)
 }
 
 /// Decodes the effects of a signing request under the bundle that was active at the time.
-fn decoded(log: &mut impl Log, received: &Received) -> Result<Option<(Arc<Bundle>, Facts)>, Refusal> {
+fn decode_facts(log: &mut impl Log, received: &LoggedIntent) -> Result<Option<(Arc<Bundle>, Facts)>, Refusal> {
     if received.intent.action != Action::Sign {
         return Ok(None);
     }
@@ -187,8 +191,8 @@ fn decoded(log: &mut impl Log, received: &Received) -> Result<Option<(Arc<Bundle
     Ok(log.facts(&received.intent, bundle.edition())?.map(|facts| (bundle, facts)))
 }
 
-fn content(log: &mut impl Log, received: &Received) -> Result<Value, Refusal> {
-    let Some((bundle, facts)) = decoded(log, received)? else { return Ok(Value::Null) };
+fn content_fields(log: &mut impl Log, received: &LoggedIntent) -> Result<Value, Refusal> {
+    let Some((bundle, facts)) = decode_facts(log, received)? else { return Ok(Value::Null) };
     let all = payouts(&bundle, &facts);
     let movements: Vec<_> = all.iter().take(MOVEMENTS_MAX).map(movement).collect();
     let chain = Some(facts.chain()).filter(|chain| !chain.is_empty());
@@ -198,10 +202,10 @@ fn content(log: &mut impl Log, received: &Received) -> Result<Value, Refusal> {
 /// Masks card numbers in an account. Payment files are signed unchanged, and an account without an IBAN may be a card
 /// number.
 fn account(to: &str) -> String {
-    if to.starts_with("other:") { masked(to) } else { to.to_owned() }
+    if to.starts_with("other:") { mask_card_numbers(to) } else { to.to_owned() }
 }
 
-fn masked(text: &str) -> String {
+fn mask_card_numbers(text: &str) -> String {
     String::from_utf8_lossy(&scrub(text.as_bytes()).0).into_owned()
 }
 

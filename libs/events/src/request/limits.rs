@@ -17,7 +17,7 @@ const NEAR_PERCENT: u128 = 80;
 /// A limit bucket that warrants an event.
 pub(super) struct LimitAlert<'a> {
     pub(super) kind: Kind,
-    number: u32,
+    bucket_index: u32,
     bucket: &'a BucketSnapshot,
     used: u128,
 }
@@ -25,17 +25,22 @@ pub(super) struct LimitAlert<'a> {
 /// Returns the limit buckets that have too little budget for a request, or that a permitted request raises to a new
 /// percentage at or above `NEAR_PERCENT`.
 pub(super) fn alerts(buckets: &[BucketSnapshot], is_permitted: bool) -> Vec<LimitAlert<'_>> {
-    (0..).zip(buckets).filter_map(|(number, bucket)| alert(number, bucket, is_permitted)).collect()
+    (0..).zip(buckets).filter_map(|(bucket_index, bucket)| alert(bucket_index, bucket, is_permitted)).collect()
 }
 
-fn alert(number: u32, bucket: &BucketSnapshot, is_permitted: bool) -> Option<LimitAlert<'_>> {
-    let BucketSnapshot { used: taken, amount, max, available_at, .. } = *bucket;
-    let used = taken.saturating_add(amount);
+fn alert(bucket_index: u32, bucket: &BucketSnapshot, is_permitted: bool) -> Option<LimitAlert<'_>> {
+    let BucketSnapshot { used: used_before, amount, max, available_at, .. } = *bucket;
+    let used = used_before.saturating_add(amount);
     // The decision to permit a request is logged before budget is reserved. If there is not enough, a denial follows.
-    let is_near = used <= max && percent(used, max) >= NEAR_PERCENT && percent(used, max) > percent(taken, max);
+    let is_nearly_exhausted =
+        used <= max && percent(used, max) >= NEAR_PERCENT && percent(used, max) > percent(used_before, max);
     match available_at {
-        Some(_) if !is_permitted => Some(LimitAlert { kind: Kind::LimitReached, number, bucket, used: taken }),
-        None if is_permitted && is_near => Some(LimitAlert { kind: Kind::LimitNearlyUsed, number, bucket, used }),
+        Some(_) if !is_permitted => {
+            Some(LimitAlert { kind: Kind::LimitReached, bucket_index, bucket, used: used_before })
+        }
+        None if is_permitted && is_nearly_exhausted => {
+            Some(LimitAlert { kind: Kind::LimitNearlyUsed, bucket_index, bucket, used })
+        }
         _ => None,
     }
 }
@@ -51,7 +56,7 @@ impl LimitAlert<'_> {
     pub(super) fn draft(&self, draft: EventDraft, first_slot: u32, bundle: Option<&Bundle>) -> EventDraft {
         let BucketSnapshot { limit, bucket, max, window_ms, available_at, .. } = self.bucket;
         let info = bundle.and_then(|bundle| bundle.limit_summaries().into_iter().find(|info| info.id == *limit));
-        draft.slot(first_slot.saturating_add(self.number)).instance(bucket.0).with(json!({
+        draft.slot(first_slot.saturating_add(self.bucket_index)).instance(bucket.0).with_fields(json!({
             "limit": limit, "line": bucket.0.to_string(), "used": self.used.to_string(), "max": max.to_string(),
             "decimals": info.and_then(|info| info.decimals), "used_percent": percent(self.used, *max),
             "window_seconds": window_ms / 1_000, "room_at": available_at.map(|at| at.to_string()),

@@ -9,7 +9,7 @@ use tally_domain::ids::{ApproverName, NodeName, RequestId, Tenant};
 use tally_domain::time::UnixMillis;
 
 /// Maximum number of ended requests that are retained per tenant for review.
-pub const ENDED_MAX: u32 = 1_000;
+pub const EXPIRED_RETAINED_MAX: u32 = 1_000;
 
 /// One write about approvals.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub enum ApprovalWrite {
     /// the request. Any later approval fails with [`super::Conflict::Rejected`].
     Put(ApprovalRow),
     /// Ends a pending request that has been expired for longer than the tolerated clock skew. It is retained among its
-    /// tenant's ended requests, up to [`ENDED_MAX`].
+    /// tenant's ended requests, up to [`EXPIRED_RETAINED_MAX`].
     End {
         /// The tenant of the request.
         tenant: Tenant,
@@ -55,11 +55,11 @@ pub struct PendingApprovalRow {
     pub intent: Vec<u8>,
     /// The node that the client called, as far as this node knows. It leads the request once there are enough
     /// approvals.
-    pub owner: NodeName,
+    pub leader: NodeName,
     /// The bundle under which this node last evaluated it.
     pub bundle: Digest,
     /// Digest of the approval summary that this node shows under that bundle.
-    pub summary: Digest,
+    pub summary_digest: Digest,
     /// When the intent expires.
     pub expires_at: UnixMillis,
     /// The time at which this node stored the row.
@@ -114,7 +114,7 @@ pub trait Approvals {
     ///
     /// # Errors
     /// [`StoreError`].
-    fn ended_approvals(&self, tenant: &Tenant) -> Result<Vec<PendingApprovalRow>, StoreError>;
+    fn expired_approvals(&self, tenant: &Tenant) -> Result<Vec<PendingApprovalRow>, StoreError>;
 
     /// The verdicts on a request, ordered by approver.
     ///

@@ -33,7 +33,7 @@ pub enum BundleWrite {
         /// When this node first saw it.
         at: UnixMillis,
         /// When this node votes for it, unless it is vetoed.
-        due: UnixMillis,
+        vote_due_at: UnixMillis,
     },
     /// Stores this node's single vote for the successor of the active bundle. Repeating the same vote has no effect.
     ///
@@ -54,7 +54,7 @@ pub enum BundleWrite {
         /// The bundle.
         bundle: BundleName,
         /// The node.
-        by: NodeName,
+        vetoed_by: NodeName,
         /// The encoded signed veto.
         message: Vec<u8>,
         /// The time at which this node stored the row.
@@ -92,7 +92,7 @@ pub struct BundleRow {
     /// When this node first saw it.
     pub first_seen: UnixMillis,
     /// When this node votes for it, unless it is vetoed.
-    pub due: UnixMillis,
+    pub vote_due_at: UnixMillis,
     /// Whether all of its changes to the previous bundle are restrictive.
     pub restrictive: bool,
     /// Encoded vote of this node, if it has voted for it.
@@ -107,7 +107,7 @@ pub struct VetoRow {
     /// The vetoed bundle.
     pub bundle: BundleName,
     /// The node that vetoed it.
-    pub by: NodeName,
+    pub vetoed_by: NodeName,
     /// The encoded signed veto.
     pub message: Vec<u8>,
 }

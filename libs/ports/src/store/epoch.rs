@@ -10,7 +10,7 @@ pub enum EpochWrite {
     /// for.
     Prepare {
         /// The epoch that must be active. Otherwise the write fails with [`super::Conflict::StaleEpoch`].
-        from: Epoch,
+        active_epoch: Epoch,
         /// The ID of the request for this change.
         request: RequestId,
         /// When that request expires.
@@ -22,7 +22,7 @@ pub enum EpochWrite {
     /// different record of this epoch, or for a later epoch.
     Vote {
         /// The epoch that must be active.
-        from: Epoch,
+        active_epoch: Epoch,
         /// Whether this node is a new holder, and so must have prepared this very record.
         is_holder: bool,
     },
@@ -30,7 +30,7 @@ pub enum EpochWrite {
     /// shares.
     Switch {
         /// Encoded [`tally_domain::key::KeyCertificate`].
-        holders: Vec<u8>,
+        key_certificate: Vec<u8>,
         /// Encoded [`tally_domain::key::epoch::EpochCertificate`].
         certificate: Vec<u8>,
         /// The time of the switch.

@@ -20,7 +20,7 @@ pub const PAGE_ROWS: u32 = 1024;
 
 /// The margin that a restore adds to a current data key's encryption count, for encryptions after the lost machine's
 /// last backup. It is under 1% of the key's usage limit, and covers half an hour at 10,000 cards per second.
-pub const SEALS_LOST_MAX: u64 = 1 << 24;
+pub const RESTORE_SEAL_COUNT_MARGIN: u64 = 1 << 24;
 
 /// A write about backups.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -128,7 +128,7 @@ pub trait HsmBackupStore: Send + Sync {
     fn tracked_keys(&self) -> Result<Vec<TrackedKey>, StoreError>;
 
     /// Returns a tracked key's changes that are not backed up yet, up to `pages_max` pages.
-    fn unsaved(&self, name: &KeyName, pages_max: u32) -> Result<UnsavedChanges, StoreError>;
+    fn unsaved_changes(&self, name: &KeyName, pages_max: u32) -> Result<UnsavedChanges, StoreError>;
 
     /// Returns a tracked key's current image, whether or not its pages are backed up.
     fn key_image(&self, name: &KeyName) -> Result<KeyImage, StoreError>;

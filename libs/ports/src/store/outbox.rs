@@ -62,5 +62,5 @@ pub trait Outbox: Send + Sync {
     fn freeze_scope(&self, name: &FreezeName) -> Result<Option<Scope>, StoreError>;
 
     /// The tenants that have a request of this id, by name.
-    fn tenants_with(&self, request: &RequestId) -> Result<Vec<Tenant>, StoreError>;
+    fn tenants_with_request(&self, request: &RequestId) -> Result<Vec<Tenant>, StoreError>;
 }

@@ -188,7 +188,7 @@ pub struct InterruptedCheck {
     /// The peer whose messages were checked.
     pub peer: NodeName,
     /// The number of interruptions since the key last got new shares.
-    pub times: u32,
+    pub count: u32,
     /// When it was last noticed.
     pub last_at: UnixMillis,
 }

@@ -27,7 +27,7 @@ use tally_domain::reservation::{BucketLedger, BucketReservation, Claimant, Voted
 use tally_domain::time::UnixMillis;
 
 /// The number of audit log entries between stored Merkle frontiers. Rereading that many takes a tenth of a second.
-pub const FRONTIER_EVERY: u64 = 1 << 14;
+pub const FRONTIER_INTERVAL: u64 = 1 << 14;
 
 /// A change of rows that the rules have allowed.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ type Edits<'a> = Result<Vec<Edit<'a>>, StoreError>;
 /// # Errors
 /// The [`Conflict`] that refuses the write, or the error of a read.
 pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>, StoreError> {
-    state_sync::gate(tables, write)?;
+    state_sync::check_against_synced_state(tables, write)?;
     match write {
         Write::ReserveId(id) => requests::reserve(tables, id),
         Write::FreeId { tenant, request } => requests::free(tables, (tenant, request)),
@@ -96,7 +96,7 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>,
         Write::StateSync(write) => state_sync::edits(tables, write),
         Write::Approval(write) => approvals::edits(tables, write),
         Write::Bundle(write) => bundles::edits(tables, write),
-        Write::CheckInterrupted { key, peer, at } => counters::interrupted(tables, key, peer, *at),
+        Write::CheckInterrupted { key, peer, at } => counters::count_interruption(tables, key, peer, *at),
         Write::Incarnation(next) => counters::own_incarnation(tables, *next),
         Write::PeerIncarnation { node, incarnation } => counters::peer_incarnation(tables, node, *incarnation),
         Write::PeerHead { node, size, root } => counters::peer_head(tables, node, *size, root),
@@ -140,6 +140,6 @@ fn unchanged<'a>() -> Edits<'a> {
     Ok(Vec::new())
 }
 
-fn require<E>(holds: bool, otherwise: E) -> Result<(), E> {
-    if holds { Ok(()) } else { Err(otherwise) }
+fn require<E>(condition: bool, error: E) -> Result<(), E> {
+    if condition { Ok(()) } else { Err(error) }
 }

@@ -18,7 +18,7 @@ pub enum StateSyncWrite {
     /// vetoes, and for every vote, promise to abandon an attempt, new key name and key use.
     Begin {
         /// The number of sync sources required.
-        needed: u32,
+        sources_needed: u32,
     },
     /// Records a sync source's progress, including the other writes in this batch. Fails with
     /// [`super::Conflict::Backwards`] after [`Self::Finish`], or unless the page count increases by exactly one.
@@ -52,7 +52,7 @@ pub enum StateSyncWrite {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StateSyncRow {
     /// The number of sync sources required.
-    pub needed: u32,
+    pub sources_needed: u32,
     /// Whether state sync is complete, so that the machine votes.
     pub finished: bool,
 }
@@ -63,7 +63,7 @@ pub struct SyncSourceRow {
     /// The node.
     pub sync_source: NodeName,
     /// The cursor of its next page, in its own encoding. `None` once it has sent everything.
-    pub next: Option<Vec<u8>>,
+    pub next_cursor: Option<Vec<u8>>,
     /// Pages so far.
     pub pages: u64,
     /// Request ids so far.
@@ -77,12 +77,12 @@ pub struct SyncSourceRow {
 impl SyncSourceRow {
     /// A sync source that has sent nothing yet.
     pub fn new(sync_source: NodeName) -> Self {
-        Self { sync_source, next: Some(Vec::new()), pages: 0, ids: 0, reservations: 0, names: 0 }
+        Self { sync_source, next_cursor: Some(Vec::new()), pages: 0, ids: 0, reservations: 0, names: 0 }
     }
 
     /// Whether it has sent everything.
     pub fn is_done(&self) -> bool {
-        self.next.is_none()
+        self.next_cursor.is_none()
     }
 }
 
@@ -125,7 +125,7 @@ pub type ReservationKey = (Digest, BucketId, RequestId, u32);
 
 /// Returns the sort key of a reservation.
 pub fn reservation_key(bucket: BucketId, voted: &VotedReservation) -> ReservationKey {
-    (voted.claimant.exclusion_key, bucket, voted.claimant.request, voted.nth)
+    (voted.claimant.exclusion_key, bucket, voted.claimant.request, voted.sequence)
 }
 
 /// A limit bucket without its reservations.

@@ -243,7 +243,7 @@ pub struct ResealedCard {
     /// The card token.
     pub token: CardToken,
     /// The data key that the row was under.
-    pub from: DataKeyNumber,
+    pub old_key: DataKeyNumber,
     /// The IV it had.
     pub old_iv: [u8; 12],
     /// The card number under the current data key.

@@ -23,10 +23,10 @@ impl Report {
 
 fn table(table: &Table) -> String {
     let number = |text: &String| text.parse::<u64>().unwrap_or(0);
-    let most = table.rows.iter().filter_map(|row| row.get(table.bars?)).map(number).max().unwrap_or(0).max(1);
+    let max_value = table.rows.iter().filter_map(|row| row.get(table.bars?)).map(number).max().unwrap_or(0).max(1);
     let cell = |(column, text): (usize, &String)| {
         let bar = (table.bars == Some(column)).then(|| {
-            let shape = format!("viewBox=\"0 0 {most} 1\" preserveAspectRatio=\"none\"");
+            let shape = format!("viewBox=\"0 0 {max_value} 1\" preserveAspectRatio=\"none\"");
             format!("<svg aria-hidden=\"true\" {shape}><rect width=\"{}\" height=\"1\"/></svg>", number(text))
         });
         format!("<td>{}{}", bar.unwrap_or_default(), escaped(text))

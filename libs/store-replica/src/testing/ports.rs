@@ -11,7 +11,7 @@ const PORTS: Range<u16> = 20_000..32_000;
 
 /// A free port of 127.0.0.1, which no other test gets while this process runs, even while its server is stopped.
 pub fn free_port() -> u16 {
-    let is_ours = |port: &u16| {
+    let try_reserve = |port: &u16| {
         // An abstract socket is a machine-wide lock that the kernel releases when the process ends (unix(7)).
         let name = SocketAddr::from_abstract_name(format!("tally-test-port-{port}")).unwrap();
         let Ok(lock) = UnixDatagram::bind_addr(&name) else { return false };
@@ -20,5 +20,5 @@ pub fn free_port() -> u16 {
     };
     // A random start keeps a port from being reused while the processes of a finished test are still exiting.
     let start = rand::random_range(PORTS);
-    (start..PORTS.end).chain(PORTS.start..start).find(is_ours).expect("no port is free")
+    (start..PORTS.end).chain(PORTS.start..start).find(try_reserve).expect("no port is free")
 }

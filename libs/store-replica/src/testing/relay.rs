@@ -16,7 +16,7 @@ pub struct Relay {
 struct State {
     cut_off: AtomicBool,
     /// If not 0, selects the point at which the next large message breaks its connection.
-    armed: AtomicU64,
+    break_seed: AtomicU64,
     broken: AtomicU64,
 }
 
@@ -50,7 +50,7 @@ impl Relay {
     /// Breaks the connection during the next append. `seed` selects the point: within its bytes, right after them, or
     /// when its response arrives.
     pub fn break_next_append(&self, seed: u32) {
-        self.state.armed.store(u64::from(seed) + 1, SeqCst);
+        self.state.break_seed.store(u64::from(seed) + 1, SeqCst);
     }
 
     /// How many appends it has broken.
@@ -66,7 +66,8 @@ fn forward(mut from: TcpStream, mut to: TcpStream, is_upstream: bool, state: &St
         if state.cut_off.load(SeqCst) {
             continue;
         }
-        let seed = if is_upstream && read >= Relay::APPEND_BYTES { state.armed.swap(0, SeqCst) as usize } else { 0 };
+        let seed =
+            if is_upstream && read >= Relay::APPEND_BYTES { state.break_seed.swap(0, SeqCst) as usize } else { 0 };
         state.broken.fetch_add((seed != 0).into(), SeqCst);
         let (sent, closes) = match (seed, seed % 3) {
             (0, _) if !is_upstream && drop_response.load(SeqCst) => (0, true),

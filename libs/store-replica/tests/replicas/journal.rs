@@ -147,11 +147,11 @@ fn a_store_moves_out_and_in_again_and_never_runs_in_two_places() {
     append(&a.become_owner(), 0..4);
     assert!(open_standalone(&a).err().unwrap().to_string().contains("--store-to sqlite"));
     assert!(matches!(expect_error(move_in(&a.open(), size)), ReplicaError::MovedIn));
-    assert_eq!(move_out(&b.open(), true, size).unwrap().unwrap().checked, 4);
+    assert_eq!(move_out(&b.open(), true, size).unwrap().unwrap().check_result, 4);
     assert!(open_standalone(&b).is_err(), "a dry run moves nothing");
 
     let proof = move_out(&b.open(), false, size).unwrap().unwrap();
-    assert_eq!((proof.checked, proof.tables), (4, open_standalone(&b).unwrap().table_digests().unwrap()));
+    assert_eq!((proof.check_result, proof.tables), (4, open_standalone(&b).unwrap().table_digests().unwrap()));
     assert!(matches!(expect_error(follow(&a.open())), ReplicaError::MovedOut { to } if to == "b"));
     assert!(matches!(expect_error(follow(&b.open())), ReplicaError::MovedHere));
     assert!(
@@ -169,7 +169,7 @@ fn a_store_moves_out_and_in_again_and_never_runs_in_two_places() {
         "a move that fails verification is undone"
     );
     assert!(matches!(expect_error(follow(&a.open())), ReplicaError::Moving { .. }));
-    assert_eq!(move_in(&b.open(), size).unwrap().checked, 5);
+    assert_eq!(move_in(&b.open(), size).unwrap().check_result, 5);
     assert_log_entries(a.become_owner().replica(), 5);
 
     let c = Machine::new("c", &[server.port]);

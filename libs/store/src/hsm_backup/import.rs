@@ -10,7 +10,7 @@ use rusqlite::{Connection, params};
 use tally_domain::{HsmKeyRecord, KeyName};
 use tally_ports::hsm::KekId;
 use tally_ports::store::StoreError;
-use tally_ports::store::hsm_backup::{CardImage, DomainImage, KeyImage, PageImage, SEALS_LOST_MAX};
+use tally_ports::store::hsm_backup::{CardImage, DomainImage, KeyImage, PageImage, RESTORE_SEAL_COUNT_MARGIN};
 use tally_ports::store::tokens::VaultConflict;
 
 pub fn key(c: &Connection, image: &KeyImage, transfers: &[(KekId, Vec<u8>)]) -> Result<(), StoreError> {
@@ -49,9 +49,18 @@ fn domain(c: &Connection, record: &HsmKeyRecord, image: &DomainImage) -> Result<
         // Each restored card adds its own encryption to `sealed`, by trigger.
         let sql = "INSERT INTO data_key (domain, number, state, kek, kek_version, wrapped, sealed, made_at, updated_at)
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7 + iif(?3 = 2, ?8, 0), ?9, ?9)";
-        let (kek, lost) = (key.kek_version.map(|_| name), SEALS_LOST_MAX.cast_signed());
-        let row =
-            params![id, key.number, key.state, kek, key.kek_version, key.wrapped, key.spent, lost, key.created_at];
+        let (kek, uncounted_encryptions) = (key.kek_version.map(|_| name), RESTORE_SEAL_COUNT_MARGIN.cast_signed());
+        let row = params![
+            id,
+            key.number,
+            key.state,
+            kek,
+            key.kek_version,
+            key.wrapped,
+            key.spent,
+            uncounted_encryptions,
+            key.created_at
+        ];
         run(c, sql, row)?;
     }
     for r in &image.rotations {

@@ -24,7 +24,7 @@ const IMPORT: u8 = 3;
 /// Notes a write that has just been stored.
 pub fn record_write(c: &Connection, write: &Write) -> Result<(), StoreError> {
     match write {
-        Write::Vault(write) => vault(c, write),
+        Write::Vault(write) => record_vault_write(c, write),
         Write::Kek(KekWrite::Change { kek, number, to: KekState::Destroying | KekState::Destroyed, .. }) => {
             let sql = "DELETE FROM key_copy WHERE object = (SELECT id FROM kek_version WHERE kek = ?1 AND number = ?2)";
             run(c, sql, params![kek.as_str(), number.0])?;
@@ -43,7 +43,7 @@ pub fn record_write(c: &Connection, write: &Write) -> Result<(), StoreError> {
     }
 }
 
-fn vault(c: &Connection, write: &VaultWrite) -> Result<(), StoreError> {
+fn record_vault_write(c: &Connection, write: &VaultWrite) -> Result<(), StoreError> {
     match write {
         // Using a card token changes its row only if its uses are limited. That code then calls `token_changed` itself.
         VaultWrite::PutDomain(_) | VaultWrite::Use { .. } | VaultWrite::Backup(_) => Ok(()),
@@ -55,7 +55,7 @@ fn vault(c: &Connection, write: &VaultWrite) -> Result<(), StoreError> {
                 Vec::from_iter(tokens.iter().filter_map(|new| Some((BUCKET, new.bucket.as_ref()?.0.as_str()))));
             if buckets.is_empty() { Ok(()) } else { rows_changed(c, domain, buckets) }
         }
-        VaultWrite::Suspend { domain, token: one, .. } => rows_changed(c, domain, [token(one)]),
+        VaultWrite::Suspend { domain, token: card_token, .. } => rows_changed(c, domain, [token(card_token)]),
         VaultWrite::Shred { domain, tokens } => rows_changed(c, domain, tokens.iter().map(token)),
         VaultWrite::Key(KeyWrite::Reseal { domain, rows }) => {
             rows_changed(c, domain, rows.iter().map(|row| token(&row.token)))
@@ -155,13 +155,13 @@ fn move_to_last_page<'a>(
                 "INSERT INTO backup_row VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO UPDATE SET page = ?4",
             ),
         };
-        let former: Option<i64> = first(c, read, params![domain, kind, name], |row| column(row, 0))?.flatten();
-        if former == Some(page) {
+        let former_page: Option<i64> = first(c, read, params![domain, kind, name], |row| column(row, 0))?.flatten();
+        if former_page == Some(page) {
             continue;
         }
-        if let Some(former) = former {
+        if let Some(former_page) = former_page {
             let sql = "UPDATE backup_page SET outdated = 1 WHERE domain = ?1 AND page = ?2 AND outdated = 0";
-            run(c, sql, params![domain, former])?;
+            run(c, sql, params![domain, former_page])?;
         }
         run(c, write, params![domain, kind, name, page])?;
         slots = slots.saturating_add(1);
@@ -217,7 +217,8 @@ fn backfill(c: &Connection, domain: i64, from: u8, mut after: String) -> Result<
     run(c, cursor, params![domain, None::<u8>, ""]).map(|_| ())
 }
 
-/// Moves the remaining rows of outdated pages to the last page, and deletes those pages, oldest first. Stops once `PAGE_ROWS` rows have moved. One call may delete many pages, because a key rotation leaves many empty.
+/// Moves the remaining rows of outdated pages to the last page, and deletes those pages, oldest first. Stops once
+/// `PAGE_ROWS` rows have moved. One call may delete many pages, because a key rotation leaves many empty.
 fn compact_outdated(c: &Connection, domain: i64) -> Result<(), StoreError> {
     let sql = "SELECT page FROM backup_page WHERE domain = ?1 AND outdated = 1 ORDER BY page LIMIT ?2";
     let mut moved = 0;

@@ -30,7 +30,7 @@ struct Execution {
     values: Vec<Value>,
     /// The number of rows that it changed on the owner.
     #[prost(uint64, tag = "3")]
-    changed: u64,
+    changed_rows: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -111,7 +111,7 @@ pub fn record_statement(sql: &str, values: &[&dyn ToSql], changed: usize) -> Res
             statements.push(sql.to_owned());
         }
         let values = values.iter().map(|value| Value::from_param(*value)).collect::<Result<_, _>>()?;
-        executions.push(Execution { statement: statement as u64, values, changed: changed as u64 });
+        executions.push(Execution { statement: statement as u64, values, changed_rows: changed as u64 });
         Ok(())
     })
 }
@@ -153,10 +153,11 @@ impl Changes {
             migrate::run_migration(c, *schema, script)?;
         }
         for run in &self.executions {
-            let sql = usize::try_from(run.statement).ok().and_then(|at| self.statements.get(at));
+            let sql = usize::try_from(run.statement).ok().and_then(|index| self.statements.get(index));
             let sql = sql.ok_or_else(|| damaged("an entry of the journal lacks a statement"))?;
-            let changed = c.prepare_cached(sql).and_then(|mut ready| ready.execute(params_from_iter(&run.values)));
-            if changed.map_err(sqlite_error)? as u64 != run.changed {
+            let changed =
+                c.prepare_cached(sql).and_then(|mut statement| statement.execute(params_from_iter(&run.values)));
+            if changed.map_err(sqlite_error)? as u64 != run.changed_rows {
                 return Err(damaged(format!(
                     "this copy differs from the owner's: `{sql}` changed a different number of rows"
                 )));

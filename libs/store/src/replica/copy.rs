@@ -41,7 +41,7 @@ impl SqliteStore {
     pub fn restore_copy(&self, from: &Path) -> Result<(), StoreError> {
         let mut write_handle = self.writer.handle();
         copy(&connect(from)?, &mut write_handle.connection)?;
-        write_handle.background.after_commit();
+        write_handle.wal_thread.after_commit();
         Ok(())
     }
 
@@ -76,13 +76,13 @@ fn digest(c: &Connection, table: String) -> Result<TableDigest, StoreError> {
     let (mut found, mut hash, mut rows) = (statement.query([]).map_err(sqlite_error)?, Sha256::new(), 0);
     while let Some(row) = found.next().map_err(sqlite_error)? {
         rows += 1;
-        for at in 0..columns {
+        for column_index in 0..columns {
             let mut add = |kind: u8, bytes: &[u8]| {
                 hash.update([kind]);
                 hash.update((bytes.len() as u64).to_be_bytes());
                 hash.update(bytes);
             };
-            match row.get_ref(at).map_err(sqlite_error)? {
+            match row.get_ref(column_index).map_err(sqlite_error)? {
                 ValueRef::Null => add(0, &[]),
                 ValueRef::Integer(number) => add(1, &number.to_be_bytes()),
                 ValueRef::Real(number) => add(2, &number.to_be_bytes()),

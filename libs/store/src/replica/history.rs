@@ -14,7 +14,7 @@ use tally_ports::store::{BundleWrite, FreezeWrite, KekWrite, StoreError, Write, 
 pub const TABLES: [&str; 2] = ["replica", "term"];
 
 /// Whether the file is a replica's copy. It may be of a schema that has no such table.
-pub fn is_active(c: &Connection) -> Result<bool, StoreError> {
+pub fn is_replica_copy(c: &Connection) -> Result<bool, StoreError> {
     let exists = |sql| first(c, sql, [], |_| Ok(())).map(|row| row.is_some());
     Ok(exists("SELECT 1 FROM sqlite_schema WHERE name = 'replica'")? && exists("SELECT 1 FROM replica WHERE active")?)
 }
@@ -65,7 +65,7 @@ pub fn revision(c: &Connection) -> Result<u64, StoreError> {
 
 /// Increments the revision if a write batch may have changed state that a node caches in memory.
 pub fn bump_revision(c: &Connection, batch: &WriteBatch) -> Result<(), StoreError> {
-    if batch.writes.iter().all(is_routine) {
+    if batch.writes.iter().all(leaves_caches_valid) {
         return Ok(());
     }
     run(c, "UPDATE replica SET revision = revision + 1", params![]).map(drop)
@@ -73,7 +73,7 @@ pub fn bump_revision(c: &Connection, batch: &WriteBatch) -> Result<(), StoreErro
 
 /// Whether a write changes only rows that followers reread for each call. A new kind of write is assumed to affect
 /// cached state until it is listed here.
-fn is_routine(write: &Write) -> bool {
+fn leaves_caches_valid(write: &Write) -> bool {
     matches!(
         write,
         Write::ReserveId(_)

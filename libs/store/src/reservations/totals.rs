@@ -25,22 +25,22 @@ pub fn recompute(c: &Connection, bucket: &BucketId) -> Result<Units, StoreError>
     Ok(largest_by_claimant.into_values().fold(Units::default(), Units::plus))
 }
 
-/// Returns the units of claimants other than `by` that count at `at`. Starts from `all`, the sum over all claimants and
-/// times.
+/// Returns the units of claimants other than `claimant` that count at `at`. Starts from `total`, the sum over all
+/// claimants and times.
 pub fn reserved_by_others(
     c: &Connection,
     reservation: &BucketReservation,
-    by: &Claimant,
+    claimant: &Claimant,
     at: UnixMillis,
-    all: Units,
+    total: Units,
 ) -> Result<u128, StoreError> {
     let (bucket, horizon) = (reservation.bucket(), horizon_ms(reservation.window_ms()));
     let sql = "SELECT once FROM claim WHERE line = ?1 AND last < ?2
                UNION SELECT once FROM claim WHERE line = ?1 AND last >= ?3 AND first >= ?3";
     let bounds = params![bucket.0.0, counts_from(at, horizon), at.plus(horizon).0.cast_signed()];
     let mut outside_window = exclusion_keys(c, sql, bounds)?;
-    outside_window.remove(&by.exclusion_key);
-    let others = all.minus(largest_reservation(&claimant_reservations(c, &bucket, &by.exclusion_key)?));
+    outside_window.remove(&claimant.exclusion_key);
+    let others = total.minus(largest_reservation(&claimant_reservations(c, &bucket, &claimant.exclusion_key)?));
     let in_window = |voted: &VotedReservation| voted.is_within_horizon(at, horizon);
     Ok(count_only(c, &bucket, outside_window, in_window, others)?.saturated())
 }
@@ -50,11 +50,11 @@ pub fn without_pruned(
     c: &Connection,
     bucket: &BucketId,
     pruned_before: UnixMillis,
-    all: Units,
+    total: Units,
 ) -> Result<Units, StoreError> {
     let sql = "SELECT DISTINCT once FROM claim WHERE line = ?1 AND last < ?2";
-    let old = exclusion_keys(c, sql, params![bucket.0.0, pruned_before.0.cast_signed()])?;
-    count_only(c, bucket, old, |voted| voted.last_issued_at >= pruned_before, all)
+    let pruned_claimants = exclusion_keys(c, sql, params![bucket.0.0, pruned_before.0.cast_signed()])?;
+    count_only(c, bucket, pruned_claimants, |voted| voted.last_issued_at >= pruned_before, total)
 }
 
 /// Adjusts the sum so that, for these claimants, it includes only the reservations that `counts` accepts.

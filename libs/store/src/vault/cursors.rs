@@ -14,10 +14,10 @@ use tally_ports::store::tokens::{CursorWrite, ImportRow, RotationKind, RotationS
 
 pub fn apply(c: &Connection, write: &CursorWrite) -> Result<(), StoreError> {
     match write {
-        CursorWrite::Rotated { domain, kind, after, tokens, at } => {
+        CursorWrite::Rotated { domain, kind, last_token: after, tokens, at } => {
             let id = live_domain(c, domain)?.id;
             let cursor = super::read::rotation(c, domain, *kind)?;
-            rules::check_rotation_advances(cursor.map(|row| (row.state, row.after)), after)?;
+            rules::check_rotation_advances(cursor.map(|row| (row.state, row.last_token)), after)?;
             let sql = "UPDATE rotation SET after = ?3, done = done + ?4, updated_at = ?5
                        WHERE domain = ?1 AND what = ?2";
             run(c, sql, params![id, kind_number(*kind), after.as_str(), tokens, at.0.cast_signed()]).map(|_| ())
@@ -94,7 +94,7 @@ fn put_import(c: &Connection, row: &ImportRow) -> Result<(), StoreError> {
         params![
             domain,
             row.import.0,
-            row.source,
+            row.file_digest,
             row.lines.cast_signed(),
             row.rejected.cast_signed(),
             row.updated_at.0.cast_signed(),

@@ -3,7 +3,7 @@
 //! In the SQL, a token domain's `state` is 1 (active), 2 (suspended) or 3 (deleted). A key's `state` is 2 if it is
 //! current and 4 if it is destroyed.
 
-use super::{find, in_state, live_domain};
+use super::{domain_in_state, find, live_domain};
 use crate::sql::{column, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::token::{DomainState, TokenDomain};
@@ -74,7 +74,7 @@ pub fn delete(c: &Connection, domain: &TokenDomain, at: UnixMillis) -> Result<()
 /// Deletes card tokens first, so that any remaining ones show that there is more to purge. The other rows are deleted
 /// with the last card token.
 pub fn purge(c: &Connection, domain: &TokenDomain, tokens_max: u32) -> Result<(), StoreError> {
-    let id = in_state(c, domain, RequiredDomainState::Deleted)?.id;
+    let id = domain_in_state(c, domain, RequiredDomainState::Deleted)?.id;
     for sql in [
         "DELETE FROM fingerprint WHERE domain = ?1 AND token IN
          (SELECT token FROM token WHERE domain = ?1 ORDER BY token LIMIT ?2)",

@@ -53,20 +53,20 @@ fn put_one(
     c: &Connection,
     context: &IssueContext,
     new: &NewToken,
-    sealed_before: u64,
+    earlier_encryptions: u64,
     backup_page: Option<i64>,
 ) -> Result<Result<(), TokenConflict>, StoreError> {
-    if let Err(conflict) = rules::check_new_token(new, context.data_key, &context.index_keys, sealed_before) {
+    if let Err(conflict) = rules::check_new_token(new, context.data_key, &context.index_keys, earlier_encryptions) {
         return Ok(Err(conflict));
     }
     let subject = subject_id(c, context.domain.id, new.subject.as_ref().map(Subject::as_str))?;
     let scope = if context.domain.reuse == Reuse::PerSubject { subject.unwrap_or(0) } else { 0 };
-    let draw = match (
+    let sequence = match (
         context.domain.reuse,
         new.fingerprints.iter().find(|(key, _)| context.index_keys.first() == Some(key)),
     ) {
         (_, None) => return Ok(Err(TokenConflict::Keys)),
-        (Reuse::Random, Some(fingerprint)) => next_draw(c, context.domain.id, *fingerprint)?,
+        (Reuse::Random, Some(fingerprint)) => next_token_sequence(c, context.domain.id, *fingerprint)?,
         (Reuse::PerDomain | Reuse::PerSubject, Some(fingerprint)) => {
             if let Some(token) = existing_token(c, context, *fingerprint, scope)? {
                 return Ok(Err(TokenConflict::Fingerprint(token)));
@@ -83,7 +83,7 @@ fn put_one(
     for (key, fingerprint) in &new.fingerprints {
         let sql = "INSERT INTO fingerprint (domain, token, index_key, fingerprint, scope, draw)
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
-        run(c, sql, params![context.domain.id, new.token.as_str(), key.0, fingerprint.0, scope, draw])?;
+        run(c, sql, params![context.domain.id, new.token.as_str(), key.0, fingerprint.0, scope, sequence])?;
     }
     Ok(Ok(()))
 }
@@ -115,7 +115,7 @@ fn existing_token(
     }
 }
 
-fn next_draw(
+fn next_token_sequence(
     c: &Connection,
     domain: i64,
     (key, fingerprint): (IndexKeyNumber, Fingerprint),

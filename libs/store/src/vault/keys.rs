@@ -93,7 +93,7 @@ fn reseal(c: &Connection, domain: i64, rows: &[ResealedCard]) -> Result<(), Stor
         let sql = "UPDATE token SET data_key = ?5, iv = ?6, sealed = ?7
                    WHERE domain = ?1 AND token = ?2 AND data_key = ?3 AND iv = ?4";
         let to = &row.sealed;
-        run(c, sql, params![domain, row.token.as_str(), row.from.0, row.old_iv, to.key.0, to.iv, to.ciphertext])?;
+        run(c, sql, params![domain, row.token.as_str(), row.old_key.0, row.old_iv, to.key.0, to.iv, to.ciphertext])?;
     }
     Ok(())
 }

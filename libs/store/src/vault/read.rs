@@ -19,15 +19,16 @@ use tally_ports::store::tokens::{
     WrappedKey,
 };
 
-const DOMAIN: &str = "SELECT tenant, name, record, home, reuse, state, made_at FROM token_domain";
-const TOKEN: &str = "SELECT t.token, t.state, t.data_key, t.iv, t.sealed, t.brand, t.bin, t.last4, t.digits, s.name,
+const SELECT_DOMAIN: &str = "SELECT tenant, name, record, home, reuse, state, made_at FROM token_domain";
+const SELECT_TOKEN: &str =
+    "SELECT t.token, t.state, t.data_key, t.iv, t.sealed, t.brand, t.bin, t.last4, t.digits, s.name,
                             t.expires_at, t.uses_left, t.made_at
                      FROM token t JOIN token_domain d ON d.id = t.domain LEFT JOIN token_subject s ON s.id = t.subject
                      WHERE d.tenant = ?1 AND d.name = ?2 AND d.state <> 3";
 
-/// The query forces the index of the `UNIQUE` constraint on `fingerprint`. SQLite would otherwise use the primary key and scan the whole token domain. A
-/// statement that cannot use the named index does not prepare.
-const TOKENS_OF_CARD: &str =
+/// The query forces the index of the `UNIQUE` constraint on `fingerprint`. SQLite would otherwise use the primary key
+/// and scan the whole token domain. A statement that cannot use the named index does not prepare.
+const SELECT_TOKENS_BY_CARD: &str =
     "SELECT f.token FROM token_domain d JOIN fingerprint f INDEXED BY sqlite_autoindex_fingerprint_2 ON f.domain = d.id
      JOIN token t ON t.domain = f.domain AND t.token = f.token
      LEFT JOIN token_subject s ON s.id = t.subject
@@ -36,12 +37,12 @@ const TOKENS_OF_CARD: &str =
      ORDER BY f.token LIMIT ?6";
 
 pub fn domain(c: &Connection, domain: &TokenDomain) -> Result<Option<DomainRow>, StoreError> {
-    let sql = format!("{DOMAIN} WHERE tenant = ?1 AND name = ?2");
+    let sql = format!("{SELECT_DOMAIN} WHERE tenant = ?1 AND name = ?2");
     first(c, &sql, params![domain.tenant.as_str(), domain.name.as_str()], domain_row)
 }
 
 pub fn domains(c: &Connection) -> Result<Vec<DomainRow>, StoreError> {
-    all(c, &format!("{DOMAIN} ORDER BY tenant, name"), [], domain_row)
+    all(c, &format!("{SELECT_DOMAIN} ORDER BY tenant, name"), [], domain_row)
 }
 
 pub fn data_keys(c: &Connection, domain: &TokenDomain) -> Result<Vec<DataKeyRow>, StoreError> {
@@ -72,7 +73,7 @@ pub fn has_rows(c: &Connection, domain: &TokenDomain) -> Result<bool, StoreError
 
 pub fn token(c: &Connection, domain: &TokenDomain, token: &CardToken) -> Result<Option<TokenRow>, StoreError> {
     let row = params![domain.tenant.as_str(), domain.name.as_str(), token.as_str()];
-    first(c, &format!("{TOKEN} AND t.token = ?3"), row, token_row)
+    first(c, &format!("{SELECT_TOKEN} AND t.token = ?3"), row, token_row)
 }
 
 pub fn tokens(
@@ -83,7 +84,7 @@ pub fn tokens(
 ) -> Result<Vec<TokenRow>, StoreError> {
     let after = after.map_or("", CardToken::as_str);
     let row = params![domain.tenant.as_str(), domain.name.as_str(), after, limit];
-    all(c, &format!("{TOKEN} AND t.token > ?3 ORDER BY t.token LIMIT ?4"), row, token_row)
+    all(c, &format!("{SELECT_TOKEN} AND t.token > ?3 ORDER BY t.token LIMIT ?4"), row, token_row)
 }
 
 pub fn tokens_of_subject(
@@ -111,7 +112,7 @@ pub fn tokens_of_card(
 ) -> Result<Vec<CardToken>, StoreError> {
     let subject = subject.map(Subject::as_str);
     let row = params![domain.tenant.as_str(), domain.name.as_str(), key.0, fingerprint.0, subject, limit];
-    all(c, TOKENS_OF_CARD, row, |row| name(row, 0))
+    all(c, SELECT_TOKENS_BY_CARD, row, |row| name(row, 0))
 }
 
 pub fn rotation(c: &Connection, domain: &TokenDomain, kind: RotationKind) -> Result<Option<RotationRow>, StoreError> {
@@ -123,10 +124,10 @@ pub fn rotation(c: &Connection, domain: &TokenDomain, kind: RotationKind) -> Res
         let after: Option<String> = column(row, 2)?;
         Ok(RotationRow {
             kind,
-            to: column(row, 0)?,
+            target_version: column(row, 0)?,
             state: cursors::state_from_number(column(row, 1)?)?,
-            after: after.map(|text| parsed(&text, CardToken::parse(&text).ok())).transpose()?,
-            done: number(row, 3)?,
+            last_token: after.map(|text| require_valid(&text, CardToken::parse(&text).ok())).transpose()?,
+            tokens_done: number(row, 3)?,
             updated_at: UnixMillis(number(row, 4)?),
             shred: column(row, 5)?,
         })
@@ -141,7 +142,7 @@ pub fn import(c: &Connection, domain: &TokenDomain, import: &RequestId) -> Resul
         Ok(ImportRow {
             domain: domain.clone(),
             import: *import,
-            source: column(row, 0)?,
+            file_digest: column(row, 0)?,
             lines: number(row, 1)?,
             rejected: number(row, 2)?,
             updated_at: UnixMillis(number(row, 3)?),
@@ -182,16 +183,16 @@ fn token_row(row: &Row<'_>) -> Result<TokenRow, StoreError> {
     Ok(TokenRow {
         token: name(row, 0)?,
         state: enum_column(row, 1, StoredState::from_number, "token: state")?,
-        sealed: sealed(row)?,
+        sealed: sealed_card(row)?,
         facts: card_facts(row)?,
-        subject: subject.map(|text| parsed(&text, Subject::parse(&text).ok())).transpose()?,
+        subject: subject.map(|text| require_valid(&text, Subject::parse(&text).ok())).transpose()?,
         expires_at: column::<Option<i64>>(row, 10)?.map(|at| UnixMillis(at.cast_unsigned())),
         uses_left: column(row, 11)?,
         created_at: UnixMillis(number(row, 12)?),
     })
 }
 
-fn sealed(row: &Row<'_>) -> Result<Option<SealedCard>, StoreError> {
+fn sealed_card(row: &Row<'_>) -> Result<Option<SealedCard>, StoreError> {
     match (column::<Option<u32>>(row, 2)?, column::<Option<[u8; 12]>>(row, 3)?, column::<Option<Vec<u8>>>(row, 4)?) {
         (Some(key), Some(iv), Some(ciphertext)) => Ok(Some(SealedCard { key: DataKeyNumber(key), iv, ciphertext })),
         (None, None, None) => Ok(None),
@@ -204,12 +205,12 @@ fn card_facts(row: &Row<'_>) -> Result<Option<CardFacts>, StoreError> {
     let last4: String = column(row, 7)?;
     Ok(Some(CardFacts {
         brand: enum_column(row, 5, Brand::from_number, "token: brand")?,
-        bin: parsed(&bin, Bin::parse(&bin))?,
-        last4: parsed(&last4, Last4::parse(&last4))?,
+        bin: require_valid(&bin, Bin::parse(&bin))?,
+        last4: require_valid(&last4, Last4::parse(&last4))?,
         digits: column(row, 8)?,
     }))
 }
 
-fn parsed<T>(text: &str, read: Option<T>) -> Result<T, StoreError> {
+fn require_valid<T>(text: &str, read: Option<T>) -> Result<T, StoreError> {
     read.ok_or_else(|| damaged(format!("`{text}` is not a valid value for its column")))
 }

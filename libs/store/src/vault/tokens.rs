@@ -13,12 +13,12 @@ use tally_ports::store::StoreError;
 use tally_ports::store::rules::vault::{self as rules, TokenState};
 use tally_ports::store::tokens::{TokenConflict, VaultConflict};
 
-pub fn spend(c: &Connection, domain: &TokenDomain, token: &CardToken, at: UnixMillis) -> Result<(), StoreError> {
+pub fn record_use(c: &Connection, domain: &TokenDomain, token: &CardToken, at: UnixMillis) -> Result<(), StoreError> {
     let id = active_domain(c, domain)?.id;
     let (current, _) = token_state(c, id, token)?;
-    let Some(left) = rules::spend(current, at).map_err(VaultConflict::Token)? else { return Ok(()) };
+    let Some(uses_left) = rules::check_reveal(current, at).map_err(VaultConflict::Token)? else { return Ok(()) };
     let sql = "UPDATE token SET uses_left = ?3 WHERE domain = ?1 AND token = ?2";
-    run(c, sql, params![id, token.as_str(), left])?;
+    run(c, sql, params![id, token.as_str(), uses_left])?;
     track::token_changed(c, id, token)
 }
 

@@ -376,7 +376,7 @@ fn merkle_frontiers_are_stored_at_intervals_along_the_log() {
     for size in sizes {
         assert_commits(&s, Write::Checkpoint { size, note: "note".into(), frontier: size.to_be_bytes().to_vec() });
     }
-    let at = |size: u64| s.old_frontier(size).unwrap().map(|f| u64::from_be_bytes(f.try_into().unwrap()));
+    let at = |size: u64| s.frontier_at_or_before(size).unwrap().map(|f| u64::from_be_bytes(f.try_into().unwrap()));
     for (size, stored) in [(2, None), (3, Some(3)), (16_384, Some(3)), (16_385, Some(16_385)), (69_999, Some(16_385))] {
         assert_eq!(at(size), stored, "{size}");
     }

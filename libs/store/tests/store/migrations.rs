@@ -116,7 +116,7 @@ fn votes_and_signed_messages_survive_migration() {
     // Peer log heads and fences are preserved, and a frontier is available right after the migration.
     let head = s.peer_head(&node("n2")).unwrap().unwrap();
     assert_eq!((head.size, head.fenced, s.peer_incarnation(&node("n2")).unwrap()), (40, true, Some(Incarnation(7))));
-    assert_eq!((s.peer_state(&node("n2")).unwrap(), s.old_frontier(20_000).unwrap()), (None, Some(vec![14])));
+    assert_eq!((s.peer_state(&node("n2")).unwrap(), s.frontier_at_or_before(20_000).unwrap()), (None, Some(vec![14])));
     drop(s);
 
     // The schema itself enforces uniqueness, for any writer.

@@ -171,5 +171,5 @@ fn put_domains(s: &SqliteStore) {
 }
 
 pub fn of_card(s: &SqliteStore, domain: &TokenDomain, index_key: u32, card: u64) -> Vec<CardToken> {
-    s.tokens_of_card(domain, (IndexKeyNumber(index_key), fingerprint(card)), None, 100).unwrap()
+    s.tokens_by_fingerprint(domain, (IndexKeyNumber(index_key), fingerprint(card)), None, 100).unwrap()
 }

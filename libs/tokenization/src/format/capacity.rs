@@ -16,7 +16,7 @@ const HEAVY_PERCENT: u128 = 25;
 const FULL_PERCENT: u128 = 50;
 
 /// Buckets with this many possible tokens or more are not counted: no one has so many cards with one BIN and last four.
-const COUNTED_BELOW: u128 = 1_000_000_000;
+const COUNTING_THRESHOLD: u128 = 1_000_000_000;
 
 /// The number of possible card tokens: `base^places`, minus the `base^places` of `excluded`, which are never issued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,8 +93,9 @@ impl Format {
     /// The bucket for a card number's token. None if the format's buckets are too large to fill.
     pub fn bucket(self, pan: &Pan) -> Option<Bucket> {
         let tokens = self.capacity(pan.digits()).tokens();
-        let name = || format!("{}-{}-{}", pan.first(self.preserved_prefix_len()), pan.last(), pan.digits());
-        let half = u64::try_from(tokens.saturating_mul(FULL_PERCENT) / 100).ok()?;
-        (self.preserved_digits() > 0 && tokens < COUNTED_BELOW).then(|| Bucket { name: name(), tokens_max: half })
+        let name =
+            || format!("{}-{}-{}", pan.first_digits(self.preserved_prefix_len()), pan.last_four_digits(), pan.digits());
+        let tokens_max = u64::try_from(tokens.saturating_mul(FULL_PERCENT) / 100).ok()?;
+        (self.preserved_digits() > 0 && tokens < COUNTING_THRESHOLD).then(|| Bucket { name: name(), tokens_max })
     }
 }

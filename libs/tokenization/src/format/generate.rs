@@ -72,7 +72,7 @@ impl Format {
         match self {
             Self::Opaque => opaque(domain, random(rng)),
             Self::Uuid => uuid(random(rng)),
-            Self::Num19 => format!("9{}", symbols(DIGITS, 18, rng)),
+            Self::Num19 => format!("9{}", random_symbols(DIGITS, 18, rng)),
             Self::Bin6Last4Alnum | Self::Bin8Last4Alnum => self.fill_middle(pan, ALNUM, rng),
             Self::Bin6Last4LuhnInvalid => self.fill_middle(pan, DIGITS, rng),
         }
@@ -81,7 +81,12 @@ impl Format {
     /// Puts random symbols between the kept digits.
     fn fill_middle<R: CryptoRng + ?Sized>(self, pan: &Pan, alphabet: &[u8], rng: &mut R) -> String {
         let free_digits = u32::from(pan.digits()).saturating_sub(self.preserved_digits());
-        format!("{}{}{}", pan.first(self.preserved_prefix_len()), symbols(alphabet, free_digits, rng), pan.last())
+        format!(
+            "{}{}{}",
+            pan.first_digits(self.preserved_prefix_len()),
+            random_symbols(alphabet, free_digits, rng),
+            pan.last_four_digits()
+        )
     }
 
     fn matches_format(self, domain: &TokenDomain, text: &str) -> bool {
@@ -97,8 +102,8 @@ impl Format {
             Self::Num19 => text.len() == 19 && text.starts_with('9') && is_luhn_invalid(text),
             Self::Bin6Last4LuhnInvalid => self.has_preserved_digits(text) && is_luhn_invalid(text),
             Self::Bin6Last4Alnum | Self::Bin8Last4Alnum => {
-                let letter = text.bytes().any(|b| b.is_ascii_uppercase());
-                letter && self.has_preserved_digits(text) && text.bytes().all(|b| ALNUM.contains(&b))
+                let has_letter = text.bytes().any(|b| b.is_ascii_uppercase());
+                has_letter && self.has_preserved_digits(text) && text.bytes().all(|b| ALNUM.contains(&b))
             }
         }
     }
@@ -106,9 +111,10 @@ impl Format {
     /// Whether the text has digits wherever the format keeps the card's, and a possible length.
     fn has_preserved_digits(self, text: &str) -> bool {
         let last = text.len().saturating_sub(4);
-        let is_preserved = |at: usize| at < self.preserved_prefix_len() || at >= last;
+        let is_preserved = |position: usize| position < self.preserved_prefix_len() || position >= last;
         let fits = u8::try_from(text.len()).is_ok_and(|digits| self.fits(digits).is_ok());
-        fits && text.len() <= 19 && text.bytes().enumerate().all(|(at, b)| !is_preserved(at) || b.is_ascii_digit())
+        fits && text.len() <= 19
+            && text.bytes().enumerate().all(|(position, b)| !is_preserved(position) || b.is_ascii_digit())
     }
 }
 
@@ -132,16 +138,16 @@ fn low_bits(hash: TaggedHash) -> u128 {
 
 /// Encodes the lowest bits of a number, five a character, lowest first.
 fn base32(number: u128, chars: u32) -> String {
-    symbols_of(BASE32, (0..chars).map(|place| (number >> (5 * place)) as usize))
+    symbols_at(BASE32, (0..chars).map(|place| (number >> (5 * place)) as usize))
 }
 
 fn uuid(mut bytes: [u8; 16]) -> String {
     // RFC 9562, section 5.4: four bits of version, two of variant.
-    let marked = u128::from_be_bytes(bytes) & !(0xf << 76) & !(0x3 << 62) | (0x4 << 76) | (0x2 << 62);
-    bytes = marked.to_be_bytes();
+    let with_version_bits = u128::from_be_bytes(bytes) & !(0xf << 76) & !(0x3 << 62) | (0x4 << 76) | (0x2 << 62);
+    bytes = with_version_bits.to_be_bytes();
     let mut text = String::with_capacity(36);
-    for (at, byte) in bytes.into_iter().enumerate() {
-        if matches!(at, 4 | 6 | 8 | 10) {
+    for (position, byte) in bytes.into_iter().enumerate() {
+        if matches!(position, 4 | 6 | 8 | 10) {
             text.push('-');
         }
         text.push_str(&format!("{byte:02x}"));
@@ -151,7 +157,7 @@ fn uuid(mut bytes: [u8; 16]) -> String {
 
 fn is_uuid(text: &str) -> bool {
     text.len() == 36
-        && text.bytes().enumerate().all(|(at, b)| match at {
+        && text.bytes().enumerate().all(|(position, b)| match position {
             8 | 13 | 18 | 23 => b == b'-',
             14 => b == b'4',
             19 => matches!(b, b'8' | b'9' | b'a' | b'b'),
@@ -170,12 +176,12 @@ fn random<R: CryptoRng + ?Sized>(rng: &mut R) -> [u8; 16] {
 }
 
 /// Draws symbols uniformly. Reducing 64 bits modulo at most 36 has a bias of at most one part in 2^58.
-fn symbols<R: CryptoRng + ?Sized>(alphabet: &[u8], count: u32, rng: &mut R) -> String {
+fn random_symbols<R: CryptoRng + ?Sized>(alphabet: &[u8], count: u32, rng: &mut R) -> String {
     let size = alphabet.len() as u64;
-    symbols_of(alphabet, (0..count).map(|_| (rng.next_u64() % size) as usize))
+    symbols_at(alphabet, (0..count).map(|_| (rng.next_u64() % size) as usize))
 }
 
 /// Returns the symbols at these indices of an alphabet. Indices wrap around.
-fn symbols_of(alphabet: &[u8], places: impl Iterator<Item = usize>) -> String {
+fn symbols_at(alphabet: &[u8], places: impl Iterator<Item = usize>) -> String {
     places.filter_map(|place| alphabet.get(place % alphabet.len())).map(|b| char::from(*b)).collect()
 }

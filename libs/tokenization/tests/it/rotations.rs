@@ -11,7 +11,15 @@ const AT: UnixMillis = UnixMillis(5);
 
 fn row(state: RotationState, after: Option<&str>) -> RotationRow {
     let after = after.map(|text| CardToken::parse(text).unwrap());
-    RotationRow { kind: RotationKind::DataKey, to: 2, state, after, done: 0, shred: false, updated_at: UnixMillis(0) }
+    RotationRow {
+        kind: RotationKind::DataKey,
+        target_version: 2,
+        state,
+        last_token: after,
+        tokens_done: 0,
+        shred: false,
+        updated_at: UnixMillis(0),
+    }
 }
 
 fn running(after: Option<&str>) -> Running {
@@ -30,7 +38,7 @@ fn page_advances_the_cursor_and_returns_the_write() {
     let (running, write) = running(None).finish_page(token("b"), 2, AT).unwrap();
     assert_eq!(running.after(), Some(&token("b")));
     let expected =
-        CursorWrite::Rotated { domain: acme(), kind: RotationKind::DataKey, after: token("b"), tokens: 2, at: AT };
+        CursorWrite::Rotated { domain: acme(), kind: RotationKind::DataKey, last_token: token("b"), tokens: 2, at: AT };
     assert_eq!(write, expected);
     assert_eq!(running.finish_page(token("b"), 1, AT), Err(PageOutOfOrder));
 }
@@ -74,7 +82,7 @@ proptest! {
             };
             done.extend(page);
         }
-        prop_assert_eq!(stored.done, done.len() as u64);
+        prop_assert_eq!(stored.tokens_done, done.len() as u64);
         if stored.state == RotationState::Finished {
             prop_assert!(done.iter().eq(tokens.iter()));
         }

@@ -128,7 +128,7 @@ impl Bundle {
         let (Some(console), Some(entry)) = (self.console(), self.groups.approver(user)) else {
             return UserAccess::default();
         };
-        let groups = self.groups.groups_of(user);
+        let groups = self.groups.groups_containing(user);
         UserAccess {
             views: console.views.iter().filter(|view| groups.contains(&view.group)).cloned().collect(),
             groups,

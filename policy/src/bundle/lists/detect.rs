@@ -28,9 +28,10 @@ const GROUP_CHARS: usize = 4;
 
 /// How many addresses and accounts are in a text.
 pub(super) fn count_payees(text: &str) -> usize {
-    let named = text.split_whitespace().filter(|word| word.starts_with("other:") && word.contains('/')).count();
+    let non_iban_count =
+        text.split_whitespace().filter(|word| word.starts_with("other:") && word.contains('/')).count();
     let words: Vec<&str> = text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect();
-    let (mut found, mut rest) = (named, words.as_slice());
+    let (mut found, mut rest) = (non_iban_count, words.as_slice());
     while let Some((word, after)) = rest.split_first() {
         let groups = iban_groups(word, after);
         found += usize::from(groups.is_some() || is_address(word));

@@ -33,25 +33,26 @@ pub(super) fn single_field(line: &str) -> Vec<Field<'_>> {
 /// The byte offset of an ambiguous `#`, which could either begin a comment or belong to a name.
 pub(super) fn fields<'a>(line: &'a str, is_entry: &dyn Fn(&str) -> bool) -> Result<Vec<Field<'a>>, usize> {
     let (mut separators, mut start, mut quoted, mut end) = (Vec::new(), 0, false, line.len());
-    for (at, c) in line.char_indices() {
+    for (offset, c) in line.char_indices() {
         match c {
             '"' => quoted = !quoted,
             '#' if !quoted => {
-                let (before, after) = (line.get(start..at).unwrap_or_default(), line.get(at + 1..).unwrap_or_default());
+                let (before, after) =
+                    (line.get(start..offset).unwrap_or_default(), line.get(offset + 1..).unwrap_or_default());
                 let is_spaced = before.ends_with(char::is_whitespace) && !after.starts_with(char::is_alphanumeric);
                 let follows_entry = is_entry(before.trim()) || detect::count_payees(before) > 0;
                 let in_table = !separators.is_empty() || after.contains(SEPARATORS);
                 if !is_spaced && !follows_entry && in_table && !line.trim_start().starts_with('#') {
-                    return Err(at);
+                    return Err(offset);
                 }
-                end = at;
+                end = offset;
                 break;
             }
             c if !quoted && SEPARATORS.contains(&c) => {
                 if !separators.contains(&c) {
                     separators.push(c);
                 }
-                start = at + 1;
+                start = offset + 1;
             }
             _ => {}
         }
@@ -65,12 +66,12 @@ pub(super) fn fields<'a>(line: &'a str, is_entry: &dyn Fn(&str) -> bool) -> Resu
 
 fn split_fields(line: &str, separator: char) -> Vec<Field<'_>> {
     let (mut found, mut start, mut quoted) = (Vec::new(), 0, false);
-    for (at, c) in line.char_indices() {
+    for (offset, c) in line.char_indices() {
         match c {
             '"' => quoted = !quoted,
             c if c == separator && !quoted && (c != '=' || found.is_empty()) => {
-                found.extend(field(line, start, at));
-                start = at + 1;
+                found.extend(field(line, start, offset));
+                start = offset + 1;
             }
             _ => {}
         }
@@ -84,16 +85,16 @@ fn field(line: &str, start: usize, end: usize) -> Option<Field<'_>> {
     let text = line.get(start..end)?;
     let inner = text.trim();
     let bare = inner.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).map_or(inner, str::trim);
-    let at = start + text.find(bare)?;
-    (!bare.is_empty()).then_some((at, bare))
+    let offset = start + text.find(bare)?;
+    (!bare.is_empty()).then_some((offset, bare))
 }
 
 /// Where the entries of a table begin: after its headings, and the lines that a spreadsheet has above them. No line is
 /// skipped that may be an entry.
 pub(super) fn after_headings(text: &str) -> usize {
-    let (mut at, mut data_start) = (0, 0);
+    let (mut offset, mut data_start) = (0, 0);
     for line in text.split_inclusive('\n').take(TOP_LINES) {
-        at += line.len();
+        offset += line.len();
         let bare = line.trim().trim_matches('"');
         let may_be_entry = detect::count_payees(line) > 0
             || line.split(|c: char| !c.is_alphanumeric()).any(|word| {
@@ -105,7 +106,7 @@ pub(super) fn after_headings(text: &str) -> usize {
         // Spreadsheets state the separator of their columns like this.
         let declares_separator = bare.strip_prefix("sep=").is_some_and(|rest| rest.chars().count() <= 1);
         if declares_separator || is_heading(bare) {
-            data_start = at;
+            data_start = offset;
         }
     }
     data_start
@@ -113,6 +114,7 @@ pub(super) fn after_headings(text: &str) -> usize {
 
 /// Whether a line has the headings of the columns.
 fn is_heading(line: &str) -> bool {
-    let named = |field: &str| HEADINGS.iter().any(|heading| field.to_lowercase().contains(heading));
-    !line.contains(|c: char| c.is_ascii_digit() || matches!(c, ':' | '#')) && line.split(SEPARATORS).any(named)
+    let has_heading_word = |field: &str| HEADINGS.iter().any(|heading| field.to_lowercase().contains(heading));
+    !line.contains(|c: char| c.is_ascii_digit() || matches!(c, ':' | '#'))
+        && line.split(SEPARATORS).any(has_heading_word)
 }

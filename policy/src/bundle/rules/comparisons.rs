@@ -7,7 +7,7 @@ use super::canonical;
 use super::ranges::{canonical_operator, range};
 use super::references::{Definitions, Finding, entity_ids};
 use crate::bundle::vocabulary::{
-    ALLOWANCE_METHODS, Form, METHODS, SERVICES, SPEND_METHODS, TRANSFER_METHODS, TYPES, form_of,
+    ALLOWANCE_METHODS, Form, METHODS, SERVICES, SPEND_METHODS, TRANSFER_METHODS, TYPES, field_form,
 };
 use crate::bundle::{ArgType, ListEntry, has_bad_checksum, is_invisible};
 use crate::error::Problem;
@@ -77,7 +77,7 @@ impl Definitions<'_> {
     /// Returns the possible forms of the field at this path.
     fn forms(&self, path: &[&str]) -> Vec<Form> {
         let [record, field, argument_path @ ..] = path else { return Vec::new() };
-        match form_of(record, field) {
+        match field_form(record, field) {
             Some(Form::Args) => self.contracts.arguments(argument_path).into_iter().filter_map(argument_form).collect(),
             form => form.into_iter().collect(),
         }
@@ -129,13 +129,13 @@ impl Definitions<'_> {
                 let (exists, what, known) = key_attribute(form, text);
                 require_known(exists, what, known, Edition::One)
             }
-            Form::Pairs => require_known(
+            Form::ContextPairs => require_known(
                 text.contains('='),
                 "pair",
                 "an encryption context pair is written `key=value`",
                 Edition::One,
             ),
-            Form::Values => {
+            Form::TypedDataValues => {
                 require_known(text.contains('='), "typed data value", "a value is written `path=value`", Edition::One)
                     .or_else(|| check_typed_value(text, alternatives))
             }
@@ -159,7 +159,7 @@ impl Definitions<'_> {
                 "a single identifier: a BIC such as `DEUTDEFF`, or its number in a clearing system such as \
                  `USABA:021000021`",
             ),
-            Form::Type => self.check_known_type(text).or_else(|| why_unlikely(form, text).map(unlikely)),
+            Form::TypedDataType => self.check_known_type(text).or_else(|| why_unlikely(form, text).map(unlikely)),
             Form::Service | Form::Instrument | Form::Text => why_unlikely(form, text).map(unlikely),
             Form::Bool
             | Form::Address

@@ -43,15 +43,15 @@ impl Conditions {
         }
         let expression = Expression::from_str(&NormalizedText::new(&text.expression).text)
             .map_err(|_| Problem::Internal { what: "condition of a rule" })?;
-        let number = self.list.len();
-        self.index_by_text.insert(text.display.clone(), number);
+        let position = self.list.len();
+        self.index_by_text.insert(text.display.clone(), position);
         self.list.push(Condition { display: text.display, expression });
-        Ok(number)
+        Ok(position)
     }
 
     /// Returns the source text of the condition at this index.
-    pub(super) fn display(&self, number: usize) -> &str {
-        self.list.get(number).map_or("", |condition| &condition.display)
+    pub(super) fn display(&self, position: usize) -> &str {
+        self.list.get(position).map_or("", |condition| &condition.display)
     }
 
     pub(super) fn for_request<'a>(&'a self, request: &'a Request, entities: &'a Entities) -> ConditionCache<'a> {
@@ -61,8 +61,8 @@ impl Conditions {
 
 impl ConditionCache<'_> {
     /// Whether the condition at this index is false, or reads a record for which `is_missing` holds.
-    pub(super) fn is_refuted(&self, number: usize, is_missing: impl Fn(&str) -> bool) -> bool {
-        let Some(condition) = self.conditions.list.get(number) else { return false };
+    pub(super) fn is_refuted(&self, position: usize, is_missing: impl Fn(&str) -> bool) -> bool {
+        let Some(condition) = self.conditions.list.get(position) else { return false };
         match eval_expression(self.request, self.entities, &condition.expression) {
             Ok(value) => value == EvalResult::Bool(false),
             Err(error) => absent_attribute(&error).is_some_and(|record| is_missing(&record)),
@@ -70,8 +70,9 @@ impl ConditionCache<'_> {
     }
 
     /// Whether the condition at this index holds. Returns `false` if evaluation fails.
-    pub(super) fn holds(&mut self, number: usize) -> bool {
-        let (Some(condition), Some(cached)) = (self.conditions.list.get(number), self.results.get_mut(number)) else {
+    pub(super) fn holds(&mut self, position: usize) -> bool {
+        let (Some(condition), Some(cached)) = (self.conditions.list.get(position), self.results.get_mut(position))
+        else {
             return false;
         };
         *cached.get_or_insert_with(|| {

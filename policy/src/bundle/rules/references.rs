@@ -47,7 +47,7 @@ pub(super) fn findings(rule: &Value, definitions: &Definitions<'_>) -> Vec<Findi
 fn collect(rule: &Value, definitions: &Definitions<'_>, found: &mut Vec<Finding>) {
     match rule {
         Value::Object(fields) => {
-            found.extend(entity_of(fields).and_then(|(kind, id)| definitions.check_entity(kind, id)));
+            found.extend(as_entity(fields).and_then(|(kind, id)| definitions.check_entity(kind, id)));
             fields
                 .iter()
                 .for_each(|(operator, operands)| found.extend(definitions.check_comparison(operator, operands)));
@@ -62,7 +62,7 @@ fn collect(rule: &Value, definitions: &Definitions<'_>, found: &mut Vec<Finding>
 pub(super) fn entity_ids<'a>(kind: &str, rule: &'a Value) -> Vec<&'a str> {
     match rule {
         Value::Object(fields) => {
-            let direct = entity_of(fields).filter(|(entity_type, _)| *entity_type == kind).map(|(_, id)| id);
+            let direct = as_entity(fields).filter(|(entity_type, _)| *entity_type == kind).map(|(_, id)| id);
             direct.into_iter().chain(fields.values().flat_map(|value| entity_ids(kind, value))).collect()
         }
         Value::Array(items) => items.iter().flat_map(|value| entity_ids(kind, value)).collect(),
@@ -71,7 +71,7 @@ pub(super) fn entity_ids<'a>(kind: &str, rule: &'a Value) -> Vec<&'a str> {
 }
 
 /// An entity's type and id.
-fn entity_of(fields: &serde_json::Map<String, Value>) -> Option<(&str, &str)> {
+fn as_entity(fields: &serde_json::Map<String, Value>) -> Option<(&str, &str)> {
     Some((fields.get("type")?.as_str()?, fields.get("id")?.as_str()?))
 }
 

@@ -36,13 +36,13 @@ fn collect(expression: &Value, providers: &RiskProviders, found: &mut Vec<Findin
         _ => return,
     };
     for (operator, operands) in fields {
-        let is_of_context = operands.get("left").is_some_and(is_context);
+        let reads_context = operands.get("left").is_some_and(is_context);
         let attribute = operands.get("attr").and_then(|path| path.get(0).unwrap_or(path).as_str());
         match operator.as_str() {
-            "has" if is_of_context && providers.keys().any(|name| Some(name.as_str()) == attribute) => {
+            "has" if reads_context && providers.keys().any(|name| Some(name.as_str()) == attribute) => {
                 found.push(Finding::new("", Problem::AttestationPresenceTest, Edition::Two));
             }
-            "has" | "." if is_of_context => {}
+            "has" | "." if reads_context => {}
             _ => {
                 found.extend(unknown_literals(operator, operands, providers));
                 found.extend(out_of_range(operator, operands, providers));

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The maximum number of cached combinations of client, action and key, at about 500 bytes each. The cache is cleared
 /// when it is full.
-const MATCHING_MAX: usize = 4_096;
+const CACHE_ENTRIES_MAX: usize = 4_096;
 
 /// All scopes of a bundle and the rules of each.
 #[derive(Default)]
@@ -60,29 +60,30 @@ impl Scopes {
     /// Adds a rule and returns the index of its scope.
     pub(super) fn add(&mut self, rule: &Policy) -> Result<usize, Problem> {
         let internal = || Problem::Internal { what: "scope of a rule" };
-        let whole = rule.to_pst().map_err(|_| internal())?;
-        let whole = whole.body();
+        let rule_body = rule.to_pst().map_err(|_| internal())?;
+        let rule_body = rule_body.body();
         let permit = Template::new(
             "scope",
             Effect::Permit,
-            whole.principal.clone(),
-            whole.action.clone(),
-            whole.resource.clone(),
+            rule_body.principal.clone(),
+            rule_body.action.clone(),
+            rule_body.resource.clone(),
         );
-        let everything = (PrincipalConstraint::Any, ActionConstraint::Any, ResourceConstraint::Any);
-        let conditions = Template::new(whole.id.clone(), whole.effect, everything.0, everything.1, everything.2)
-            .try_with_clauses(whole.clauses().iter().cloned())
-            .map_err(|_| internal())?;
+        let unconstrained = (PrincipalConstraint::Any, ActionConstraint::Any, ResourceConstraint::Any);
+        let conditions =
+            Template::new(rule_body.id.clone(), rule_body.effect, unconstrained.0, unconstrained.1, unconstrained.2)
+                .try_with_clauses(rule_body.clauses().iter().cloned())
+                .map_err(|_| internal())?;
         let existing = self.list.iter().position(|scope| scope.permit == permit);
-        let number = existing.map_or_else(|| self.new_scope(permit).ok_or_else(internal), Ok)?;
-        let scope = self.list.get_mut(number).ok_or_else(internal)?;
+        let index = existing.map_or_else(|| self.new_scope(permit).ok_or_else(internal), Ok)?;
+        let scope = self.list.get_mut(index).ok_or_else(internal)?;
         scope.rules.add(policy(conditions).ok_or_else(internal)?).map_err(|_| internal())?;
-        Ok(number)
+        Ok(index)
     }
 
     fn new_scope(&mut self, permit: Template) -> Option<usize> {
-        let number = self.list.len();
-        let id = PolicyId::new(number.to_string());
+        let index = self.list.len();
+        let id = PolicyId::new(index.to_string());
         let policy = policy(permit.clone())?.new_id(id.clone());
         let actions = match policy.action_constraint() {
             cedar_policy::ActionConstraint::Any => None,
@@ -91,7 +92,7 @@ impl Scopes {
         };
         self.by_actions.entry(actions).or_default().add(policy).ok()?;
         self.list.push(Scope { permit, id, rules: PolicySet::new() });
-        Some(number)
+        Some(index)
     }
 
     /// Evaluates all rules. `entities` are the bundle's, and so are the same on every call.
@@ -103,7 +104,7 @@ impl Scopes {
         let scopes = cached.unwrap_or_else(|| {
             let scopes = self.find(&mut matched, request, entities);
             let mut matching = matching();
-            if matching.len() >= MATCHING_MAX {
+            if matching.len() >= CACHE_ENTRIES_MAX {
                 matching.clear();
             }
             // Do not cache after an error, which must deny the next request too.
@@ -112,7 +113,7 @@ impl Scopes {
             }
             scopes
         });
-        for scope in scopes.iter().filter_map(|number| self.list.get(*number)) {
+        for scope in scopes.iter().filter_map(|index| self.list.get(*index)) {
             let rules = matched.evaluate(request, &scope.rules, entities);
             matched.rules.extend(rules.iter().map(ToString::to_string));
         }
@@ -128,7 +129,7 @@ impl Scopes {
             self.by_actions.iter().filter(|(named, _)| named.as_ref().is_none_or(|named| named.iter().any(covers)));
         let ids =
             BTreeSet::from_iter(may_match.flat_map(|(_, policies)| matched.evaluate(request, policies, entities)));
-        self.list.iter().enumerate().filter(|(_, scope)| ids.contains(&scope.id)).map(|(number, _)| number).collect()
+        self.list.iter().enumerate().filter(|(_, scope)| ids.contains(&scope.id)).map(|(index, _)| index).collect()
     }
 }
 

@@ -47,7 +47,7 @@ pub(super) fn tokens(text: &str) -> Vec<Token<'_>> {
     let mut found = Vec::new();
     let mut start = 0;
     while let Some(rest) = text.get(start..).filter(|r| !r.is_empty()) {
-        let (length, kind) = next(rest);
+        let (length, kind) = scan_token(rest);
         if let (Some(kind), Some(slice)) = (kind, rest.get(..length)) {
             found.push(Token { kind, text: slice, start });
         }
@@ -57,7 +57,7 @@ pub(super) fn tokens(text: &str) -> Vec<Token<'_>> {
 }
 
 /// The length of what `rest` starts with, which is at least 1, and its kind if it is a token.
-fn next(rest: &str) -> (usize, Option<TokenKind>) {
+fn scan_token(rest: &str) -> (usize, Option<TokenKind>) {
     let word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let until = |stop: &dyn Fn(char) -> bool| rest.find(stop).unwrap_or(rest.len());
     match rest.chars().next() {
@@ -65,13 +65,13 @@ fn next(rest: &str) -> (usize, Option<TokenKind>) {
         // A lone carriage return ends a comment for Cedar too; a rule behind one must not be overlooked here.
         _ if rest.starts_with("//") => (until(&|c| c == '\n' || c == '\r'), None),
         Some(c) if word(c) => (until(&|c| !word(c)), Some(TokenKind::Word)),
-        Some('"') => (quoted(rest), Some(TokenKind::Quoted)),
+        Some('"') => (string_length(rest), Some(TokenKind::Quoted)),
         _ if rest.starts_with("&&") || rest.starts_with("||") => (2, Some(TokenKind::Punctuation)),
         c => (c.map_or(1, char::len_utf8), Some(TokenKind::Punctuation)),
     }
 }
 
-fn quoted(rest: &str) -> usize {
+fn string_length(rest: &str) -> usize {
     let mut escaped = false;
     for (at, c) in rest.char_indices().skip(1) {
         match c {
@@ -172,7 +172,7 @@ pub(super) fn literal(tokens: &[Token<'_>], content: &str) -> Option<usize> {
     let is = |t: &&Token<'_>| match t.kind {
         TokenKind::Quoted => {
             let text = t.text.trim_matches('"');
-            text == content || text.strip_suffix(PLACES) == Some(content)
+            text == content || text.strip_suffix(DECIMAL_SUFFIX) == Some(content)
         }
         TokenKind::Word => t.text == number,
         TokenKind::Punctuation => false,
@@ -259,12 +259,12 @@ fn one_line(tokens: &[Token<'_>]) -> String {
 /// Text for Cedar's parser, with a mapping back to offsets in the author's text.
 pub(super) struct NormalizedText {
     pub(super) text: String,
-    /// The byte offsets in `text` at which [`PLACES`] was inserted, ascending.
+    /// The byte offsets in `text` at which [`DECIMAL_SUFFIX`] was inserted, ascending.
     inserted: Vec<usize>,
 }
 
 /// The suffix that makes `decimal("1000")` valid Cedar.
-const PLACES: &str = ".0";
+const DECIMAL_SUFFIX: &str = ".0";
 
 impl NormalizedText {
     /// Rewrites `decimal("5")` as `decimal("5.0")`, because Cedar requires digits on both sides of the decimal point.
@@ -278,7 +278,7 @@ impl NormalizedText {
                 let point = number.end() - 1;
                 text.push_str(source.get(copied..point).unwrap_or_default());
                 inserted.push(text.len());
-                text.push_str(PLACES);
+                text.push_str(DECIMAL_SUFFIX);
                 copied = point;
             }
         }
@@ -288,7 +288,7 @@ impl NormalizedText {
 
     /// The byte of the author's text that a byte of `text` comes from.
     pub(super) fn original(&self, byte: usize) -> usize {
-        byte - PLACES.len() * self.inserted.iter().filter(|at| **at + PLACES.len() <= byte).count()
+        byte - DECIMAL_SUFFIX.len() * self.inserted.iter().filter(|at| **at + DECIMAL_SUFFIX.len() <= byte).count()
     }
 }
 

@@ -4,7 +4,7 @@
 use tally_domain::Edition;
 
 /// Returns the form of `RECORD.FIELD` in a request's context.
-pub(crate) fn form_of(record: &str, field: &str) -> Option<Form> {
+pub(crate) fn field_form(record: &str, field: &str) -> Option<Form> {
     FIELDS.iter().find(|(name, _)| name.split_once('.') == Some((record, field))).map(|(_, form)| *form)
 }
 
@@ -44,11 +44,11 @@ pub(crate) enum Form {
     /// Bytes in hex.
     Hex,
     /// A type of typed data.
-    Type,
+    TypedDataType,
     /// Values of typed data, `path=value`.
-    Values,
+    TypedDataValues,
     /// Pairs of an encryption context, `key=value`.
-    Pairs,
+    ContextPairs,
     /// Names of nodes, which may join the roster later.
     Nodes,
     /// A bank, or an empty string.
@@ -133,8 +133,8 @@ pub(crate) const FIELDS: &[(&str, Form)] = &[
     ("typed.version", Form::Text),
     ("typed.contract", Form::Address),
     ("typed.salt", Form::Salt),
-    ("typed.primary", Form::Type),
-    ("typed.fields", Form::Values),
+    ("typed.primary", Form::TypedDataType),
+    ("typed.fields", Form::TypedDataValues),
     ("payment.debtor", Form::Account),
     ("payment.debtor_currency", Form::AccountCurrency),
     ("payment.creditor", Form::Account),
@@ -167,7 +167,7 @@ pub(crate) const FIELDS: &[(&str, Form)] = &[
     ("shares.n", COUNT),
     ("shares.nodes", Form::Nodes),
     ("shares.repaired", Form::Nodes),
-    ("wrap.context", Form::Pairs),
+    ("wrap.context", Form::ContextPairs),
     ("wrap.bytes", LENGTH),
     ("wrap.plaintext", Form::Bool),
     ("wrap.version", COUNT),
@@ -318,7 +318,7 @@ mod tests {
                 Form::Amount => "decimal",
                 Form::Address => "Address",
                 Form::Account => "Account",
-                Form::Values | Form::Pairs | Form::Banks | Form::Nodes => "Set",
+                Form::TypedDataValues | Form::ContextPairs | Form::Banks | Form::Nodes => "Set",
                 _ => "String",
             };
             assert!(kind.ends_with(expected_type), "{field}: {kind}");

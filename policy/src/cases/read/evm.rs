@@ -103,7 +103,7 @@ impl Reader<'_> {
         let chain = Spanned::new(row.contract.span(), chain.to_owned());
         let fee_max = self.fee(&chain, &row.fee)?;
         let value = row.value.as_ref().map_or(Ok(Amount::from(0)), |value| self.fee(&chain, value))?;
-        let call = Some(UndecodedCall { value, input, fee_max, nonce: 0, attributed: None });
+        let call = Some(UndecodedCall { value, input, fee_max, nonce: 0, attribution: None });
         let why = "a call that the case makes up".into();
         Ok(OpaqueFacts { chain: chain.into_inner(), to: to.to_owned(), description: why, call })
     }

@@ -50,9 +50,11 @@ impl Reader<'_> {
         let change_output =
             change.map(|amount| SelfPayment { asset: AssetRef::Native, amount, path: DerivationPath::default() });
         let terms = match network.family() {
-            ChainFamily::Bitcoin => {
-                SpendTerms::Bitcoin { inputs: row.inputs.unwrap_or(1), lock_time: row.lock_time, anchor: [0; 36] }
-            }
+            ChainFamily::Bitcoin => SpendTerms::Bitcoin {
+                inputs: row.inputs.unwrap_or(1),
+                lock_time: row.lock_time,
+                exclusion_outpoint: [0; 36],
+            },
             ChainFamily::Solana => {
                 let nonce = row.durable.then(|| DurableNonce { account: String::new(), authority: None });
                 SpendTerms::Solana { fee_payer: None, rent: 0, nonce }

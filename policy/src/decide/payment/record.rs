@@ -2,8 +2,8 @@
 //! no rule can distinguish.
 //!
 //! A payroll file has thousands of transfers that differ in payee and amount. Cedar is evaluated only once for each
-//! [`Class`] of them. The results equal those of evaluating every transfer, because rules can do little with these two
-//! fields:
+//! [`EquivalenceClass`] of them. The results equal those of evaluating every transfer, because rules can do little with
+//! these two fields:
 //!
 //! - An `Account` has no attributes. A rule can test its list membership, and compare it with a literal or the debtor.
 //! - A `decimal` has no arithmetic, and strict validation lets a rule make one only from a literal. A rule can compare
@@ -20,7 +20,7 @@ use tally_domain::facts::{Amount, PaymentFacts};
 use tally_domain::{Account, Agent};
 
 /// A transfer, with one identifier chosen for each account and one service level.
-pub(super) struct Record<'a> {
+pub(super) struct TransferRecord<'a> {
     pub(super) terms: Terms<'a>,
     pub(super) creditor: &'a Account,
     /// The creditor as written in the file, from which its bank is derived.
@@ -42,7 +42,7 @@ pub(super) struct Terms<'a> {
 
 /// Everything that a bundle's rules can observe about a record, apart from the fields common to the whole file.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Class<'a> {
+pub(super) struct EquivalenceClass<'a> {
     terms: Terms<'a>,
     /// The creditor, if a rule names it or it is the debtor.
     creditor: Option<&'a Account>,
@@ -54,14 +54,14 @@ pub(super) struct Class<'a> {
     amount: Option<(Band, Ordering)>,
 }
 
-impl<'a> Record<'a> {
-    pub(super) fn class(&self, bundle: &'a Bundle, payment: &PaymentFacts) -> Class<'a> {
+impl<'a> TransferRecord<'a> {
+    pub(super) fn class(&self, bundle: &'a Bundle, payment: &PaymentFacts) -> EquivalenceClass<'a> {
         let Self { terms, creditor, creditor_in_file, bank, amount } = *self;
         let literals = &bundle.rules.literals;
         let reads_bank = literals.has_field("bank") || literals.has_field("banks");
         let scaled = |amount| ten_thousandths(amount, payment.currency.decimals());
         let entity = bundle.vocabulary.account(creditor.as_str());
-        Class {
+        EquivalenceClass {
             terms,
             creditor: (literals.has(creditor.as_str()) || creditor == terms.debtor).then_some(creditor),
             lists: bundle.entities.ancestors(&entity).into_iter().flatten().collect(),

@@ -6,7 +6,7 @@ use tally_domain::dsse::SigningKey;
 use tally_domain::facts::Facts;
 use tally_domain::{ApproverName, ClientId, ClusterId, Digest, KeyName, RequestId, Tenant, UnixMillis};
 use tally_policy::{
-    ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, EXAMPLE, PolicyAction, SignedBundle, Validity,
+    ApprovalTarget, Approvals, Bundle, Decision, DecisionRequest, EXAMPLE, PolicyAction, SignedBundle, Validity,
     approval_text, decide_approved,
 };
 
@@ -96,8 +96,8 @@ impl ApprovalFixture {
         }
     }
 
-    pub fn subject(&self) -> ApprovalSubject<'_> {
-        ApprovalSubject {
+    pub fn subject(&self) -> ApprovalTarget<'_> {
+        ApprovalTarget {
             tenant: &self.tenant,
             request_id: RequestId([7; 16]),
             client: &self.client,

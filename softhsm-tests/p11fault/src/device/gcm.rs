@@ -4,7 +4,7 @@
 //! The host is the program that has loaded this library. The real module is the PKCS#11 library that calls are
 //! forwarded to.
 
-use super::{Device, in_session, items, to_real_handle};
+use super::{Device, in_session, slice_from_raw, to_real_handle};
 use cryptoki_sys::*;
 
 /// CloudHSM's "16 KB", read as the smaller number.
@@ -27,7 +27,9 @@ pub unsafe extern "C" fn encrypt_init(
                 appended = vec![0; LUNA_IV_BYTES as usize];
                 (params.pIv, params.ulIvLen, params.ulIvBits) =
                     (appended.as_mut_ptr(), LUNA_IV_BYTES, LUNA_IV_BYTES * 8);
-            } else if Device::LunaFips.is_emulated() || *items(params.pIv, params.ulIvLen) != [0; CLOUDHSM_IV_BYTES] {
+            } else if Device::LunaFips.is_emulated()
+                || *slice_from_raw(params.pIv, params.ulIvLen) != [0; CLOUDHSM_IV_BYTES]
+            {
                 return CKR_MECHANISM_PARAM_INVALID;
             }
             real!(C_GenerateRandom(session, params.pIv, params.ulIvLen));
@@ -37,7 +39,7 @@ pub unsafe extern "C" fn encrypt_init(
             real!(C_EncryptInit(session, mechanism, key));
         }
     }
-    in_session(session, |s| s.appended = appended);
+    in_session(session, |s| s.iv_to_append = appended);
     CKR_OK
 }
 
@@ -48,7 +50,7 @@ pub unsafe extern "C" fn encrypt(
     out: *mut CK_BYTE,
     out_length: *mut CK_ULONG,
 ) -> CK_RV {
-    let iv = in_session(session, |s| s.appended.clone());
+    let iv = in_session(session, |s| s.iv_to_append.clone());
     // SAFETY: the host's arguments. The buffer length passed to the real module is reduced by the length of the IV.
     unsafe {
         *out_length = (*out_length).saturating_sub(iv.len() as CK_ULONG);

@@ -4,7 +4,7 @@
 //! The host is the program that has loaded this library. The real module is the PKCS#11 library that calls are
 //! forwarded to.
 
-use super::{Device, is_unsupported, items, to_emulated_handle, to_real_handle};
+use super::{Device, is_unsupported, slice_from_raw, to_emulated_handle, to_real_handle};
 use cryptoki_sys::*;
 
 fn is_unknown(attribute: &CK_ATTRIBUTE) -> bool {
@@ -16,7 +16,7 @@ fn is_unknown(attribute: &CK_ATTRIBUTE) -> bool {
 unsafe fn is_template_rejected(template: *mut CK_ATTRIBUTE, count: CK_ULONG) -> bool {
     // SAFETY: by this function's contract; `CKA_PRIVATE` is one byte.
     unsafe {
-        items(template, count).iter().any(|attribute| match attribute.type_ {
+        slice_from_raw(template, count).iter().any(|attribute| match attribute.type_ {
             CKA_PRIVATE => Device::CloudHsm.is_emulated() && *attribute.pValue.cast::<CK_BBOOL>() == CK_FALSE,
             CKA_VALUE => Device::LunaFips.is_emulated(),
             _ => is_unknown(attribute),
@@ -70,7 +70,7 @@ pub unsafe extern "C" fn get_attribute_value(
     // SAFETY: the host's arguments.
     unsafe {
         let mut outcome = real!(C_GetAttributeValue(session, to_real_handle(session, object), template, count));
-        for unknown in items(template, count).iter_mut().filter(|attribute| is_unknown(attribute)) {
+        for unknown in slice_from_raw(template, count).iter_mut().filter(|attribute| is_unknown(attribute)) {
             (unknown.ulValueLen, outcome) = (CK_UNAVAILABLE_INFORMATION, CKR_ATTRIBUTE_TYPE_INVALID);
         }
         outcome
@@ -96,7 +96,7 @@ pub unsafe extern "C" fn find_objects(
     // SAFETY: the host's arguments; the real module has written `count` handles.
     unsafe {
         real!(C_FindObjects(session, found, most, count));
-        items(found, *count).iter_mut().for_each(|handle| to_emulated_handle(session, handle));
+        slice_from_raw(found, *count).iter_mut().for_each(|handle| to_emulated_handle(session, handle));
     }
     CKR_OK
 }
@@ -196,7 +196,8 @@ pub unsafe extern "C" fn unwrap_key(
             return CKR_TEMPLATE_INCONSISTENT;
         }
         // SoftHSM refuses the length that a Luna demands.
-        let mut rest: Vec<_> = items(template, count).iter().filter(|a| a.type_ != CKA_VALUE_LEN).copied().collect();
+        let mut rest: Vec<_> =
+            slice_from_raw(template, count).iter().filter(|a| a.type_ != CKA_VALUE_LEN).copied().collect();
         let left = rest.len() as CK_ULONG;
         if (*mechanism).mechanism == CKM_AES_KEY_WRAP && left == count {
             return CKR_TEMPLATE_INCOMPLETE;

@@ -1,6 +1,6 @@
 //! The simulator's side of `LeaderHost`: calls to peers as packets.
 
-use super::request_key_of;
+use super::intent_request_key;
 use crate::drive::{InboxHandle, drive};
 use crate::packet::{Body, ProposeRequest};
 use crate::tasks::SimHost;
@@ -8,7 +8,7 @@ use rand::RngExt as _;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal};
 use tally_mpc::Presigned;
 use tally_signer::admit::{Permit, SignRequest, VerifiedIntent};
@@ -29,15 +29,15 @@ impl SimHost {
         read: impl Fn(Body) -> Result<T, Refusal>,
     ) -> Vec<Result<T, Refusal>> {
         let rpc = self.with(|cluster, _| cluster.fresh_id());
-        self.with(|cluster, at| peers.iter().for_each(|peer| cluster.send(at, peer, request(rpc))));
-        self.until_or_timeout(|cluster, at| {
-            peers.iter().all(|peer| cluster.live(at).replies.contains_key(&(rpc, peer.clone()))).then_some(())
+        self.with(|cluster, node| peers.iter().for_each(|peer| cluster.send(node, peer, request(rpc))));
+        self.until_or_timeout(|cluster, node| {
+            peers.iter().all(|peer| cluster.running_node(node).replies.contains_key(&(rpc, peer.clone()))).then_some(())
         })
         .await;
         let response = |peer: &NodeName| {
-            let reply = self.with(|cluster, at| cluster.live(at).replies.remove(&(rpc, peer.clone())));
+            let reply = self.with(|cluster, node| cluster.running_node(node).replies.remove(&(rpc, peer.clone())));
             if reply.is_none() {
-                self.with(|cluster, at| cluster.live(at).unreachable.insert(peer.clone()));
+                self.with(|cluster, node| cluster.running_node(node).unreachable.insert(peer.clone()));
             }
             reply.map_or(Err(Reason::Signers.into()), &read).map_err(|refusal| refusal.with("node", peer.as_str()))
         };
@@ -49,7 +49,7 @@ impl LeaderHost for SimHost {
     type Stage = ();
 
     async fn lock(&self, intent: &Intent) -> Rc<()> {
-        self.until(|cluster, at| cluster.live(at).try_lock(request_key_of(intent))).await
+        self.until(|cluster, node| cluster.running_node(node).try_lock(intent_request_key(intent))).await
     }
 
     async fn pause(&self, _: Duration) {
@@ -59,27 +59,27 @@ impl LeaderHost for SimHost {
     async fn decide_with_approvals(
         &self,
         verified: &VerifiedIntent,
-        origin: &Origin,
+        origin: &IntentSender,
         admit: impl Fn(VerifiedIntent) -> Result<Permit, Refusal>,
     ) -> Result<Permit, Refusal> {
-        match self.with(|cluster, at| cluster.with_stored_approvals(at, verified)).and_then(admit) {
+        match self.with(|cluster, node| cluster.with_stored_approvals(node, verified)).and_then(admit) {
             Ok(permit) => Ok(permit),
             Err(missing) if missing.reason == Reason::ApprovalsRequired => {
-                self.write(|cluster, at| cluster.store_pending(at, verified, origin, &missing)).await?;
+                self.write(|cluster, node| cluster.store_pending(node, verified, origin, &missing)).await?;
                 Err(missing)
             }
             Err(refusal) => Err(self.log_refusal(verified, origin, refusal).await),
         }
     }
 
-    async fn log_received(&self, verified: &VerifiedIntent, origin: &Origin) -> Result<(), Refusal> {
-        self.commit(self.with(|cluster, at| cluster.received_batch(at, verified, origin))).await
+    async fn log_received(&self, verified: &VerifiedIntent, origin: &IntentSender) -> Result<(), Refusal> {
+        self.commit(self.with(|cluster, node| cluster.received_batch(node, verified, origin))).await
     }
 
     async fn log_budget_exhausted(
         &self,
         permit: &Permit,
-        origin: &Origin,
+        origin: &IntentSender,
         _: &BudgetSearch,
         refusal: Refusal,
     ) -> Refusal {
@@ -87,30 +87,30 @@ impl LeaderHost for SimHost {
     }
 
     /// Does nothing, because the simulator logs the policy decision again on every call.
-    async fn log_budget_found(&self, _: &Permit, _: &Origin) -> Result<(), Refusal> {
+    async fn log_budget_found(&self, _: &Permit, _: &IntentSender) -> Result<(), Refusal> {
         Ok(())
     }
 
     fn peers(&self) -> Vec<NodeName> {
-        self.with(|cluster, at| {
-            let mut peers: Vec<_> = cluster.bundle_at(at).roster().nodes.iter().map(|n| n.name.clone()).collect();
-            peers.retain(|name| name != at);
+        self.with(|cluster, node| {
+            let mut peers: Vec<_> = cluster.bundle_at(node).roster().nodes.iter().map(|n| n.name.clone()).collect();
+            peers.retain(|name| name != node);
             peers.sort_by_cached_key(|peer| {
                 // Ask the malicious node first, because it is the subject of the run.
-                let honest = cluster.malicious.as_ref().is_none_or(|malicious| malicious.node != *peer);
-                (honest, cluster.live(at).unreachable.contains(peer), cluster.rng.random::<u32>())
+                let honest = cluster.malicious_member.as_ref().is_none_or(|malicious| malicious.node != *peer);
+                (honest, cluster.running_node(node).unreachable.contains(peer), cluster.rng.random::<u32>())
             });
             peers
         })
     }
 
     fn is_reachable(&self, peer: &NodeName) -> bool {
-        self.with(|cluster, at| !cluster.live(at).unreachable.contains(peer))
+        self.with(|cluster, node| !cluster.running_node(node).unreachable.contains(peer))
     }
 
     /// A malicious node asks a new machine even during its state sync.
     fn is_syncing(&self, peer: &NodeName) -> bool {
-        self.with(|cluster, at| !cluster.is_malicious(at) && cluster.journal(peer).is_syncing())
+        self.with(|cluster, node| !cluster.is_malicious(node) && cluster.journal(peer).is_syncing())
     }
 
     async fn probe(&self, peers: &[NodeName]) {
@@ -146,7 +146,7 @@ impl LeaderHost for SimHost {
     }
 
     fn send(&self, to: &NodeName, key: &KeyName, session: SessionKey, _: PartyIndex, bytes: Vec<u8>) {
-        self.with(|cluster, at| cluster.send_in_session(at, to, key, session, bytes));
+        self.with(|cluster, node| cluster.send_in_session(node, to, key, session, bytes));
     }
 
     async fn run_session(
@@ -159,19 +159,19 @@ impl LeaderHost for SimHost {
     }
 
     /// The member gets only the ordinary announcement. The invariants must hold even if it never arrives.
-    async fn deliver_result(&self, _: &NodeName, subject: &SignRequest, result: &[u8]) {
-        self.announce(Audience::Signers, subject, result);
+    async fn deliver_result(&self, _: &NodeName, sign_request: &SignRequest, result: &[u8]) {
+        self.announce(Audience::Signers, sign_request, result);
     }
 
-    fn announce(&self, to: Audience, subject: &SignRequest, result: &[u8]) {
+    fn announce(&self, to: Audience, sign_request: &SignRequest, result: &[u8]) {
         let body =
-            Body::Complete { envelope: Arc::new(subject.verified().envelope().clone()), result: result.to_vec() };
+            Body::Complete { envelope: Arc::new(sign_request.verified().envelope().clone()), result: result.to_vec() };
         let bundle = self.bundle();
-        self.with(|cluster, at| match to {
-            Audience::All => cluster.gossip(at, &body),
+        self.with(|cluster, node| match to {
+            Audience::All => cluster.gossip(node, &body),
             Audience::Signers => {
-                let signers = bundle.roster().signers().filter(|signer| signer.name != *at);
-                signers.for_each(|signer| cluster.send(at, &signer.name, body.clone()));
+                let signers = bundle.roster().signers().filter(|signer| signer.name != *node);
+                signers.for_each(|signer| cluster.send(node, &signer.name, body.clone()));
             }
         });
     }

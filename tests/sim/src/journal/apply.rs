@@ -8,12 +8,12 @@ use tally_domain::key::KeyState;
 use tally_domain::key::end::RetirementState;
 use tally_domain::reservation::{Claimant, Reservations};
 use tally_domain::{Digest, KeyName, NodeName, Tenant, UnixMillis};
-use tally_ports::store::rules::{self, ActiveBundle, Edit, FRONTIER_EVERY, StoredAttempt};
+use tally_ports::store::rules::{self, ActiveBundle, Edit, FRONTIER_INTERVAL, StoredAttempt};
 use tally_ports::store::{
     ApprovalWrite, AttemptId, AttemptRow, AttemptState, BanRow, BundleRow, BundleWrite, CheckpointRow, Committed,
-    Conflict, ENDED_MAX, FreezeState, FreezeWrite, HsmKeyRow, KekVersionRow, KekWrite, KeyRow, PeerHead, PendingCheck,
-    RequestRow, RequestState, ReserveId, RetirementRow, RetirementWrite, StoreError, UnfreezeRow, VetoRow, Write,
-    WriteBatch,
+    Conflict, EXPIRED_RETAINED_MAX, FreezeState, FreezeWrite, HsmKeyRow, KekVersionRow, KekWrite, KeyRow, PeerHead,
+    PendingCheck, RequestRow, RequestState, ReserveId, RetirementRow, RetirementWrite, StoreError, UnfreezeRow,
+    VetoRow, Write, WriteBatch,
 };
 
 const ROW_EXISTS: &str = "the rules have found the row";
@@ -116,13 +116,13 @@ impl Rows {
             Write::Incarnation(next) => _ = self.incarnations.insert(None, next),
             Write::PeerIncarnation { node, incarnation } => _ = self.incarnations.insert(Some(node), incarnation),
             Write::PeerHead { node, size, root } => {
-                let head = self.head_of(node);
+                let head = self.peer_head_mut(node);
                 (head.size, head.root) = (size, root);
             }
             Write::PeerState { node, state: peer_record } => _ = self.peer_records.insert(node, peer_record),
             // Simulated nodes have no sinks.
             Write::Sink(_) => {}
-            Write::FencePeer { node } => self.head_of(node).fenced = true,
+            Write::FencePeer { node } => self.peer_head_mut(node).fenced = true,
             Write::AcceptPeer { node } => self.forget_peer(node),
             Write::Checkpoint { size, note, frontier } => self.store_checkpoint(CheckpointRow { size, note, frontier }),
         }
@@ -168,7 +168,7 @@ impl Rows {
         Ok(())
     }
 
-    fn head_of(&mut self, peer: NodeName) -> &mut PeerHead {
+    fn peer_head_mut(&mut self, peer: NodeName) -> &mut PeerHead {
         self.peer_heads.entry(peer).or_insert(PeerHead { size: 0, root: Digest([0; 32]), fenced: false })
     }
 
@@ -179,7 +179,7 @@ impl Rows {
     }
 
     fn store_checkpoint(&mut self, row: CheckpointRow) {
-        self.old_checkpoints.entry(row.size / FRONTIER_EVERY).or_insert_with(|| row.clone());
+        self.old_checkpoints.entry(row.size / FRONTIER_INTERVAL).or_insert_with(|| row.clone());
         self.checkpoint = Some(row);
     }
 
@@ -229,7 +229,7 @@ impl Rows {
         match write {
             ApprovalWrite::MarkPending(new) => {
                 let row = self.pending.entry((new.tenant.clone(), new.request)).or_insert_with(|| new.clone());
-                (row.bundle, row.summary, row.at) = (new.bundle, new.summary, new.at);
+                (row.bundle, row.summary_digest, row.at) = (new.bundle, new.summary_digest, new.at);
             }
             ApprovalWrite::Put(row) => {
                 let verdicts = self.verdicts.entry((row.tenant.clone(), row.request)).or_default();
@@ -238,7 +238,7 @@ impl Rows {
             ApprovalWrite::Cancel(row) => _ = self.cancellations.insert((row.tenant.clone(), row.request), row),
             ApprovalWrite::End { tenant, request, at } => {
                 self.pending.entry((tenant.clone(), request)).and_modify(|row| row.at = at);
-                if let Some(too_old) = self.ended(&tenant).get(ENDED_MAX as usize).map(|row| row.at) {
+                if let Some(too_old) = self.ended(&tenant).get(EXPIRED_RETAINED_MAX as usize).map(|row| row.at) {
                     self.pending.retain(|_, row| row.tenant != tenant || !has_ended(row) || row.at > too_old);
                 }
             }
@@ -254,15 +254,15 @@ impl Rows {
                     self.bundle_row(bundle, None, envelope, at);
                 }
             }
-            BundleWrite::Propose { bundle, previous, envelope, restrictive, at, due } => {
+            BundleWrite::Propose { bundle, previous, envelope, restrictive, at, vote_due_at: due } => {
                 let row = self.bundle_row(bundle, Some(previous), envelope, at);
-                (row.restrictive, row.due) = (restrictive, due);
+                (row.restrictive, row.vote_due_at) = (restrictive, due);
             }
             BundleWrite::Vote { previous, bundle, message, .. } => {
                 self.bundle_votes.insert(previous, (bundle.digest, message));
             }
-            BundleWrite::Veto { bundle, by, message, .. } => {
-                self.vetoes.entry((bundle.digest, by.clone())).or_insert(VetoRow { bundle, by, message });
+            BundleWrite::Veto { bundle, vetoed_by: by, message, .. } => {
+                self.vetoes.entry((bundle.digest, by.clone())).or_insert(VetoRow { bundle, vetoed_by: by, message });
             }
             BundleWrite::Activate { bundle, previous, envelope, certificate, at } => {
                 self.bundles.retain(|version, (row, _)| *version != bundle.version || row.bundle == bundle);
@@ -281,8 +281,15 @@ impl Rows {
         envelope: Vec<u8>,
         at: UnixMillis,
     ) -> &mut BundleRow {
-        let new =
-            BundleRow { bundle, previous, first_seen: at, due: at, restrictive: false, vote: None, activated: None };
+        let new = BundleRow {
+            bundle,
+            previous,
+            first_seen: at,
+            vote_due_at: at,
+            restrictive: false,
+            vote: None,
+            activated: None,
+        };
         &mut self.bundles.entry(bundle.version).or_insert((new, envelope)).0
     }
 }

@@ -130,7 +130,7 @@ impl Store for JournalStore {
         Ok(self.rows().entries.iter().skip(from).take(limit as usize).cloned().collect())
     }
 
-    fn old_frontier(&self, size: u64) -> Result<Option<Vec<u8>>, StoreError> {
+    fn frontier_at_or_before(&self, size: u64) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.rows().old_checkpoints.values().rfind(|old| old.size <= size).map(|old| old.frontier.clone()))
     }
 
@@ -150,7 +150,7 @@ impl Approvals for JournalStore {
         Ok(found)
     }
 
-    fn ended_approvals(&self, tenant: &Tenant) -> Result<Vec<PendingApprovalRow>, StoreError> {
+    fn expired_approvals(&self, tenant: &Tenant) -> Result<Vec<PendingApprovalRow>, StoreError> {
         Ok(self.rows().ended(tenant).into_iter().cloned().collect())
     }
 

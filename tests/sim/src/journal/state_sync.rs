@@ -14,7 +14,9 @@ use tally_ports::store::{
 impl Rows {
     pub fn store_state_sync(&mut self, write: StateSyncWrite) {
         match write {
-            StateSyncWrite::Begin { needed } => self.state_sync = Some(StateSyncRow { needed, finished: false }),
+            StateSyncWrite::Begin { sources_needed: needed } => {
+                self.state_sync = Some(StateSyncRow { sources_needed: needed, finished: false })
+            }
             StateSyncWrite::Progress(row) => _ = self.sync_source_rows.insert(row.sync_source.clone(), row),
             // The rules turn it into another edit.
             StateSyncWrite::Request(_) => {}

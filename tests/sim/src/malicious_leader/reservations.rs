@@ -1,6 +1,6 @@
 //! A malicious leader's false reservations, and the matching false charges that make its own state machine accept them.
 
-use super::{Attack, Recorded};
+use super::{Attack, ReplayMaterial};
 use prost::Message as _;
 use tally_domain::reservation::{INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS};
 use tally_domain::{BucketId, BucketReservation, Charge, Interval, LimitId, Reservations, UnixMillis};
@@ -45,48 +45,52 @@ fn reserve_ranges(charge: &Charge, ranges: Vec<Interval>, issued_at: UnixMillis)
     Reservations::new(issued_at, vec![bucket]).expect("one bucket")
 }
 
-/// Builds an attack's reservations for this charge, where the free budget starts at `free`. `nth` numbers the session
-/// if one request has several.
+/// Builds an attack's reservations for this charge, where the free budget starts at `first_free_unit`. `nth` numbers
+/// the session if one request has several.
 pub(super) fn forge(
     attack: Attack,
     charge: &Charge,
-    free: u128,
-    recorded: &Recorded,
+    first_free_unit: u128,
+    recorded: &ReplayMaterial,
     now: UnixMillis,
     nth: usize,
 ) -> ForgedReservations {
     let charge = charge.clone();
     let earlier = || recorded.reservations.as_ref().expect("an earlier request").buckets()[0].intervals()[0];
-    let elsewhere = || BucketId::of(&LimitId::parse("elsewhere").expect("a name"), &[]);
-    let after = |from, charge: Charge| (vec![charge.clone()], Some(reserve_at(&charge, from, now)));
+    let other_bucket = || BucketId::of(&LimitId::parse("elsewhere").expect("a name"), &[]);
+    let reserve_from = |from, charge: Charge| (vec![charge.clone()], Some(reserve_at(&charge, from, now)));
     let (charges, reservations) = match attack {
         Attack::ReservationsOmitted => (Vec::new(), None),
-        Attack::ReservationsInWrongBucket => after(free, Charge { bucket: elsewhere(), ..charge }),
-        Attack::ReservationsTooSmall => after(free, Charge { amount: charge.amount - 1, ..charge }),
-        Attack::ReservationsTooLarge => after(free, Charge { amount: charge.amount + 1, ..charge }),
-        Attack::ReservationsOverstateBudget => after(charge.max, Charge { max: charge.max * 2, ..charge }),
-        Attack::ReservationsWithShorterWindow => after(free, Charge { window_ms: 1_000, ..charge }),
+        Attack::ReservationsInWrongBucket => reserve_from(first_free_unit, Charge { bucket: other_bucket(), ..charge }),
+        Attack::ReservationsTooSmall => reserve_from(first_free_unit, Charge { amount: charge.amount - 1, ..charge }),
+        Attack::ReservationsTooLarge => reserve_from(first_free_unit, Charge { amount: charge.amount + 1, ..charge }),
+        Attack::ReservationsOverstateBudget => reserve_from(charge.max, Charge { max: charge.max * 2, ..charge }),
+        Attack::ReservationsWithShorterWindow => reserve_from(first_free_unit, Charge { window_ms: 1_000, ..charge }),
         Attack::ReservationsInExtraBucket => {
-            let more = Charge { bucket: elsewhere(), ..charge.clone() };
-            let bucket = |c: &Charge| reserve_at(c, free, now).buckets()[0].clone();
+            let more = Charge { bucket: other_bucket(), ..charge.clone() };
+            let bucket = |c: &Charge| reserve_at(c, first_free_unit, now).buckets()[0].clone();
             let reservations = Reservations::new(now, vec![bucket(&charge), bucket(&more)]).expect("two buckets");
             (vec![charge, more], Some(reservations))
         }
-        Attack::ReservationsBackdated => (vec![charge.clone()], Some(reserve_at(&charge, free, now.minus(6_000)))),
-        Attack::ReservationsPostdated => (vec![charge.clone()], Some(reserve_at(&charge, free, now.plus(6_000)))),
+        Attack::ReservationsBackdated => {
+            (vec![charge.clone()], Some(reserve_at(&charge, first_free_unit, now.minus(6_000))))
+        }
+        Attack::ReservationsPostdated => {
+            (vec![charge.clone()], Some(reserve_at(&charge, first_free_unit, now.plus(6_000))))
+        }
         Attack::ReservationsAtClockTolerance => {
             // Stay one second inside the tolerance for the past, because time passes while the members decide.
-            let issued_at = if free.is_multiple_of(2) {
+            let issued_at = if first_free_unit.is_multiple_of(2) {
                 now.plus(ISSUED_AT_TOLERANCE_MS)
             } else {
                 now.minus(ISSUED_AT_TOLERANCE_MS - 1_000)
             };
-            (vec![charge.clone()], Some(reserve_at(&charge, free, issued_at)))
+            (vec![charge.clone()], Some(reserve_at(&charge, first_free_unit, issued_at)))
         }
-        Attack::ReservationsOfAnEarlierRequest => after(earlier().from(), charge),
-        Attack::ReservationsWithOneUnitTaken => after(earlier().to() - 1, charge),
-        Attack::TwoSets => after(free + charge.amount * nth as u128, charge),
-        _ => after(free, charge),
+        Attack::ReservationsOfAnEarlierRequest => reserve_from(earlier().from(), charge),
+        Attack::ReservationsWithOneUnitTaken => reserve_from(earlier().to() - 1, charge),
+        Attack::TwoSets => reserve_from(first_free_unit + charge.amount * nth as u128, charge),
+        _ => reserve_from(first_free_unit, charge),
     };
     let original = reservations.as_ref().map(Reservations::to_bytes).unwrap_or_default();
     ForgedReservations { wire: corrupt_encoding(attack, &original), charges, reservations }

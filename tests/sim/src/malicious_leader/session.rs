@@ -21,7 +21,7 @@ impl Cluster {
     /// Starts the leader's state machine, once all members have accepted the proposal.
     pub(super) fn open_session(&mut self, key: SessionKey) {
         let session = self.attacker().sessions.get_mut(&key).expect("the session exists");
-        let start = session.start.take().expect("a session that has not begun");
+        let start = session.inputs.take().expect("a session that has not begun");
         let early = std::mem::take(&mut session.early);
         let (machine, actions) = SignSession::start(start, &mut self.rng);
         self.attacker().sessions.get_mut(&key).expect("the session exists").machine = Some(machine);
@@ -52,17 +52,17 @@ impl Cluster {
     }
 
     fn run_actions(&mut self, key: SessionKey, actions: Vec<Action<SignResult>>) {
-        let at = self.attacker().node.clone();
+        let leader_name = self.attacker().node.clone();
         let mut actions = VecDeque::from(actions);
         while let Some(action) = actions.pop_front() {
             match action {
                 Action::Send { to, bytes } => {
                     for bytes in self.tamper_message(key, &to, bytes) {
-                        self.send_unchecked(&at, &to, Body::Session { key, bytes });
+                        self.send_unchecked(&leader_name, &to, Body::Session { key, bytes });
                     }
                 }
                 Action::Persist { id, batch } => {
-                    self.store_nonbinding(&at, batch);
+                    self.store_nonbinding(&leader_name, batch);
                     let now = self.now;
                     let attacker = self.attacker.as_mut().expect("the run has a malicious leader");
                     let machine = attacker.sessions.get_mut(&key).and_then(|t| t.machine.as_mut());
@@ -83,19 +83,19 @@ impl Cluster {
 
     /// Stores the parts of a write batch that do not constrain the leader and that a correct store accepts. It needs
     /// them when it behaves correctly again.
-    fn store_nonbinding(&mut self, at: &NodeName, mut batch: WriteBatch) {
+    fn store_nonbinding(&mut self, leader_name: &NodeName, mut batch: WriteBatch) {
         let binds = |w: &Write| matches!(w, Write::ReserveBudget { .. } | Write::Freeze(FreezeWrite::NotFrozen { .. }));
         batch.writes.retain(|write| !binds(write));
-        let _ = self.nodes.get_mut(at).expect("a node").journal.commit(batch);
+        let _ = self.nodes.get_mut(leader_name).expect("a node").journal.commit(batch);
     }
 
     fn fail_session(&mut self, key: SessionKey, error: &SessionError) {
-        let at = self.attacker().node.clone();
+        let leader_name = self.attacker().node.clone();
         let Some(mut session) = self.attacker().sessions.remove(&key) else { return };
         let machine = session.machine.take().expect("the session has started");
         let mut failure = machine.fail(error, self.now);
         let batch = std::mem::take(&mut failure.batch);
-        self.store_nonbinding(&at, batch);
+        self.store_nonbinding(&leader_name, batch);
         // It does not tell the others that it has left: they find out by themselves.
         self.record_response(session.arrival.call, Err(failure.refusal));
     }
@@ -107,7 +107,7 @@ impl Cluster {
         (envelope, verdicts): (Envelope, Vec<Envelope>),
         body: Vec<u8>,
     ) {
-        let at = self.attacker().node.clone();
+        let leader_name = self.attacker().node.clone();
         let verdicts = if self.current_attack() == Attack::WrongApprovalsToVoters {
             self.attacker().false_approvals.clone()
         } else {
@@ -116,7 +116,7 @@ impl Cluster {
         let (envelope, verdicts, body) = (Arc::new(envelope), Arc::new(verdicts), Arc::new(body));
         for voter in voters {
             let (envelope, verdicts, body) = (envelope.clone(), verdicts.clone(), body.clone());
-            self.send_unchecked(&at, voter, Body::Vote { key, envelope, verdicts, body });
+            self.send_unchecked(&leader_name, voter, Body::Vote { key, envelope, verdicts, body });
         }
     }
 
@@ -131,16 +131,16 @@ impl Cluster {
             VoteOutcome::Vote(vote) => Ok(vote),
             VoteOutcome::Conflict(_) => Err(Reason::Contention.into()),
         });
-        let at = self.attacker().node.clone();
+        let leader_name = self.attacker().node.clone();
         self.record_honest_response(from, response.as_ref().err().cloned());
         let Some(session) = self.attacker().sessions.get_mut(&key) else { return };
         if session.machine.is_none() {
             session.early_votes.extend(response.map(|vote| vote.encode_to_vec()));
             session.pending_requests -= 1;
             let now_due =
-                if session.pending_requests == 0 { std::mem::take(&mut session.held_back) } else { Vec::new() };
+                if session.pending_requests == 0 { std::mem::take(&mut session.delayed_proposals) } else { Vec::new() };
             for (to, body) in now_due {
-                self.send_unchecked(&at, &to, body);
+                self.send_unchecked(&leader_name, &to, body);
             }
             return;
         }
@@ -165,14 +165,14 @@ impl Cluster {
     }
 
     fn on_result(&mut self, key: SessionKey, result: &SignResult) {
-        let at = self.attacker().node.clone();
+        let leader_name = self.attacker().node.clone();
         let session = self.attacker().sessions.remove(&key).expect("the session exists");
         let bytes = result.encode_to_vec();
         let envelope = Arc::new(session.arrival.envelope.clone());
         let attack = self.current_attack();
-        for to in self.world.names.clone().iter().filter(|n| **n != at) {
+        for to in self.world.names.clone().iter().filter(|n| **n != leader_name) {
             if let Some(result) = self.tampered_result(attack, to, &session.members.names(), result) {
-                self.send_unchecked(&at, to, Body::Complete { envelope: envelope.clone(), result });
+                self.send_unchecked(&leader_name, to, Body::Complete { envelope: envelope.clone(), result });
             }
         }
         if attack == Attack::None {

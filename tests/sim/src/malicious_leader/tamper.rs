@@ -33,9 +33,9 @@ impl Cluster {
     }
 
     fn is_last(&mut self, key: SessionKey, to: &NodeName) -> bool {
-        let at = self.attacker().node.clone();
+        let leader_name = self.attacker().node.clone();
         let members = self.attacker().sessions[&key].members.names();
-        members.iter().rfind(|n| **n != at) == Some(to)
+        members.iter().rfind(|n| **n != leader_name) == Some(to)
     }
 
     /// Returns the votes that the leader forwards, as altered by the attack.
@@ -64,8 +64,8 @@ impl Cluster {
     fn forged_vote(&mut self, vote: &[u8]) -> Vec<u8> {
         let vote = SignedMessage::decode(vote).expect("a vote");
         let body = VoteBody::from_bytes(&vote.signed.as_ref().expect("a whole statement").payload).expect("a vote");
-        let at = self.attacker().node.clone();
-        let boot = self.live(&at).boot.clone();
+        let leader_name = self.attacker().node.clone();
+        let boot = self.running_node(&leader_name).boot.clone();
         SignedMessage { boot_cert: vote.boot_cert, ..body.sign(boot.key(), boot.cert()) }.encode_to_vec()
     }
 
@@ -95,19 +95,19 @@ impl Cluster {
 
     /// Asks a node for a vote before there is a session.
     pub(super) fn request_early_vote(&mut self, key: SessionKey, voter: &NodeName, nth: u128) {
-        let at = self.attacker().node.clone();
+        let leader_name = self.attacker().node.clone();
         let led = &self.attacker().sessions[&key];
-        let start = led.start.as_ref().expect("a session that has not begun");
+        let start = led.inputs.as_ref().expect("a session that has not begun");
         let (permit, mut envelope) = (start.reserved.permit(), led.arrival.envelope.clone());
-        let subject = permit.subject();
-        let intent = subject.intent();
+        let sign_request = permit.subject();
+        let intent = sign_request.intent();
         let vote = VoteBody {
             tenant: intent.tenant.clone(),
             request_id: intent.request_id,
-            intent_digest: subject.verified().digest(),
+            intent_digest: sign_request.verified().digest(),
             attempt: Attempt(1),
             signers: led.members.names(),
-            digest: subject.digest_to_sign(),
+            digest: sign_request.digest_to_sign(),
             nonce_binding: Digest::of(b"any material"),
             session: Digest::of(b"any session"),
             bundle: permit.bundle(),
@@ -129,7 +129,7 @@ impl Cluster {
         };
         let (envelope, body) = (Arc::new(envelope), Arc::new(vote.to_bytes()));
         let verdicts = Arc::new(self.attacker().approvals.clone());
-        self.send_unchecked(&at, voter, Body::Vote { key, envelope, verdicts, body });
+        self.send_unchecked(&leader_name, voter, Body::Vote { key, envelope, verdicts, body });
     }
 
     /// Returns the result that is sent to a node, if any.

@@ -64,7 +64,8 @@ fn run_schedule(genesis: &Genesis, seed: u64, counts: &mut BTreeMap<&'static str
     let mut cluster = crate::cluster_of(genesis, seed, Faults::random(&mut rng));
     let names = genesis.world.names.clone();
     let any = |rng: &mut StdRng, of: usize| names[rng.random_range(0..of)].clone();
-    let requests: Vec<_> = (1..=3).map(|id| genesis.world.note_needing_approval(id, &format!("asked {id}"))).collect();
+    let requests: Vec<_> =
+        (1..=3).map(|id| genesis.world.message_request_needing_approval(id, &format!("asked {id}"))).collect();
     let verdicts = verdicts(genesis, &requests);
     for request in &requests {
         for _ in 0..rng.random_range(1..3) {
@@ -163,8 +164,10 @@ struct MaliciousRun<'a> {
 impl<'a> MaliciousRun<'a> {
     /// Sets up a run in which the first request has succeeded.
     fn new(genesis: &'a Genesis, seed: u64) -> Self {
-        let (first, second) =
-            (genesis.world.note_needing_approval(1, "the first"), genesis.world.note_needing_approval(2, "the second"));
+        let (first, second) = (
+            genesis.world.message_request_needing_approval(1, "the first"),
+            genesis.world.message_request_needing_approval(2, "the second"),
+        );
         let leader = genesis.world.names[seed as usize % 3].clone();
         let mut cluster = Cluster::new(genesis, seed, Faults::NONE);
         cluster.corrupt_leader(&leader, vec![first.clone()]);

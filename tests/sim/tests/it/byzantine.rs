@@ -63,7 +63,7 @@ impl<'a> Run<'a> {
         let malicious = genesis.world.names[1 + usize::try_from(seed).unwrap() % 2].clone();
         let requests: Vec<_> = (1..=2)
             .map(|id| match genesis.created.record.scheme {
-                Scheme::Ed25519 | Scheme::Taproot => genesis.world.note(id, "text"),
+                Scheme::Ed25519 | Scheme::Taproot => genesis.world.message_request(id, "text"),
                 Scheme::EcdsaSecp256k1 => genesis.world.payout(id, 0),
             })
             .collect();
@@ -213,7 +213,7 @@ fn leader_that_retries_without_an_abandonment_gets_no_second_partial() {
     let mut hung = 0;
     for seed in 0..200 {
         let mut cluster = Cluster::new(genesis, seed, Faults { drop: 0.3, drop_partial: 1.0, ..Faults::NONE });
-        let requests = [genesis.world.note(1, "once")];
+        let requests = [genesis.world.message_request(1, "once")];
         cluster.heal(Some(malicious));
         cluster.call(second, &requests[0]);
         cluster.run();

@@ -17,12 +17,12 @@ fn genesis(max: u128) -> Genesis {
 /// Runs the schedule. Returns the cluster and the response to the second intent.
 fn run_schedule(genesis: &Genesis, votes_are_forgotten: bool) -> (Cluster, Result<Vec<u8>, Refusal>) {
     let [m, a, b, w] = [0, 1, 2, 3].map(|i: usize| genesis.world.names[i].clone());
-    let (first, second) = (genesis.world.note(2, FIRST), genesis.world.note(2, SECOND));
+    let (first, second) = (genesis.world.message_request(2, FIRST), genesis.world.message_request(2, SECOND));
     let mut cluster = Cluster::new(genesis, 1, Faults::NONE);
     if votes_are_forgotten {
         cluster.forget_votes();
     }
-    let disk = cluster.copy_of(&m);
+    let disk = cluster.copy_disk(&m);
 
     // M leads the first intent with A, and B casts the third vote. M withholds its partial signature, so only M has the
     // signature.
@@ -61,7 +61,7 @@ fn submit(cluster: &mut Cluster, at: &NodeName, envelope: &Envelope) -> Result<V
 /// Returns the violations found in the disks and audit logs of all nodes except M.
 fn violations(mut cluster: Cluster, genesis: &Genesis) -> String {
     let honest = |name: &NodeName| *name != genesis.world.names[0];
-    let requests = [genesis.world.note(2, FIRST), genesis.world.note(2, SECOND)];
+    let requests = [genesis.world.message_request(2, FIRST), genesis.world.message_request(2, SECOND)];
     cluster.verify(genesis, &requests, honest);
     cluster.verify_logs(honest);
     cluster.history.violations.join("\n")

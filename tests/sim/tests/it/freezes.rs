@@ -36,7 +36,7 @@ fn run_schedule(genesis: &Genesis, seed: u64, counts: &mut BTreeMap<&'static str
     let mut cluster = crate::cluster_of(genesis, seed, Faults::random(&mut rng));
     let names = genesis.world.names.clone();
     let any = |rng: &mut StdRng| names[rng.random_range(0..names.len())].clone();
-    let requests: Vec<_> = (1..=3).map(|id| genesis.world.note(id, &format!("note {id}"))).collect();
+    let requests: Vec<_> = (1..=3).map(|id| genesis.world.message_request(id, &format!("note {id}"))).collect();
     for envelope in &requests {
         for _ in 0..rng.random_range(1..4) {
             let at = any(&mut rng);
@@ -103,7 +103,7 @@ fn s_2_16_three_of_five_release_nothing_after_receiving_a_freeze() {
 fn freeze_during_signing_stops_any_further_release() {
     let genesis = &*TWO_OF_THREE;
     let [one, two, three] = genesis.world.names.as_slice() else { panic!("three nodes") };
-    let (note, mut between) = (genesis.world.note(1, "late"), 0);
+    let (note, mut between) = (genesis.world.message_request(1, "late"), 0);
     for seed in 0..400 {
         let mut cluster = Cluster::new(genesis, seed, Faults::NONE);
         cluster.heal(Some(three));

@@ -34,7 +34,7 @@ fn assert_guard_needed(
 
 /// All nodes lead requests concurrently. Then the faults stop, and the clients retry.
 fn race(cluster: &mut Cluster, genesis: &Genesis, requests: u8) {
-    let requests: Vec<Envelope> = (1..=requests).map(|id| genesis.world.note(id, "nine byte")).collect();
+    let requests: Vec<Envelope> = (1..=requests).map(|id| genesis.world.message_request(id, "nine byte")).collect();
     for (request, leader) in requests.iter().zip(genesis.world.names.iter().cycle()) {
         cluster.call(leader, request);
     }
@@ -65,7 +65,7 @@ fn without_the_ban_a_peer_whose_check_has_failed_gets_further_messages() {
     assert_guard_needed(Guard::Ban, &["S-3.15:"], &TWO_OF_THREE, Faults::NONE, |cluster| {
         cluster.corrupt(malicious);
         cluster.misbehave(Behaviour::FlipPartial);
-        let requests = [1, 2].map(|id| TWO_OF_THREE.world.note(id, "text"));
+        let requests = [1, 2].map(|id| TWO_OF_THREE.world.message_request(id, "text"));
         for request in &requests {
             cluster.call(leader, request);
             cluster.run();
@@ -91,7 +91,7 @@ fn without_the_single_use_guard_one_nonce_gives_two_partials() {
 /// Signs six notes at one leader, whose pool is filled in between.
 fn sign_sequentially(cluster: &mut Cluster) {
     cluster.presign();
-    let requests = [1, 2, 3, 4, 5, 6].map(|id| TWO_OF_THREE.world.note(id, &format!("note {id}")));
+    let requests = [1, 2, 3, 4, 5, 6].map(|id| TWO_OF_THREE.world.message_request(id, &format!("note {id}")));
     for request in &requests {
         cluster.call(&TWO_OF_THREE.world.names[0], request);
         cluster.run();

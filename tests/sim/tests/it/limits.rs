@@ -86,12 +86,13 @@ fn run_schedule(genesis: &Genesis, faulty: Faulty, seed: u64, counts: &mut BTree
     let mut rng = StdRng::seed_from_u64(seed ^ 0x11a1);
     let mut run = Run { genesis, cluster: crate::cluster_of(genesis, seed, Faults::random(&mut rng)), faulty, seed };
     let last = genesis.world.names.last().unwrap();
-    let copy = run.cluster.copy_of(last);
+    let copy = run.cluster.copy_disk(last);
     if faulty == Faulty::SignerAndWitness {
         run.cluster.corrupt(&genesis.world.names[1]);
         run.cluster.misbehave(Behaviour::VoteForAll);
     }
-    let requests: Vec<_> = (1..=9).map(|id| genesis.world.note(id, &"x".repeat(rng.random_range(6..20)))).collect();
+    let requests: Vec<_> =
+        (1..=9).map(|id| genesis.world.message_request(id, &"x".repeat(rng.random_range(6..20)))).collect();
     for some in requests.chunks(3) {
         run.send_requests(some, &mut rng);
         run.check(&requests);
@@ -160,7 +161,7 @@ fn quorum_tolerates_one_unreachable_witness_but_not_two() {
     let genesis = &WITNESSED;
     let mut cluster = Cluster::new(genesis, 1, Faults::NONE);
     let names = &genesis.world.names;
-    let requests = [1, 2].map(|id| genesis.world.note(id, "nine byte"));
+    let requests = [1, 2].map(|id| genesis.world.message_request(id, "nine byte"));
     let submit = |cluster: &mut Cluster, request: usize| {
         let call = cluster.call(&names[0], &requests[request]);
         cluster.run();

@@ -3,7 +3,7 @@
 //! `SIM_RUNS=n` runs n schedules.
 
 use std::sync::LazyLock;
-use tally_audit::event::{Event, EventBody, Origin, Verdict};
+use tally_audit::event::{Event, EventBody, IntentSender, Verdict};
 use tally_domain::dsse::Envelope;
 use tally_domain::{KeyName, NodeName, Reason, RequestId, Scheme, Scope, Tenant};
 use tally_sim::world::{Limit, NOTES};
@@ -173,8 +173,8 @@ impl<'a> Run<'a> {
         let (leader, colluding) = (names[seed as usize % 3].clone(), genesis.created.record.threshold.t() > 2);
         let accomplice = colluding.then(|| names[4].clone());
         let restored = (names.len() > genesis.world.signers).then(|| names.last().unwrap().clone());
-        let requests: Vec<_> = (1..=3).map(|id| genesis.world.note(id, "nine byte")).collect();
-        let twin = genesis.world.note(2, TWIN);
+        let requests: Vec<_> = (1..=3).map(|id| genesis.world.message_request(id, "nine byte")).collect();
+        let twin = genesis.world.message_request(2, TWIN);
         let mut cluster = Cluster::new(genesis, seed, Faults::NONE);
         if let Some(accomplice) = &accomplice {
             cluster.corrupt(accomplice);
@@ -189,7 +189,7 @@ impl<'a> Run<'a> {
     }
 
     fn run_attack(&mut self, attack: Attack) {
-        let copy = self.restored.as_ref().map(|name| (name.clone(), self.cluster.copy_of(name)));
+        let copy = self.restored.as_ref().map(|name| (name.clone(), self.cluster.copy_disk(name)));
         assert!(self.lead(Attack::None, 0), "{}: the leader can lead", self.what);
         if attack == Attack::PromiseOfAnotherRequest {
             self.lead(Attack::OwnVoteWithheld, 2);
@@ -234,7 +234,7 @@ impl<'a> Run<'a> {
 
     /// Whether some honest node has logged its refusal of a request from the leader.
     fn logged(&self, reason: Reason) -> bool {
-        let by_leader = |what: &EventBody| matches!(what, EventBody::IntentReceived { from: Origin::Peer(p), .. } if *p == self.leader);
+        let by_leader = |what: &EventBody| matches!(what, EventBody::IntentReceived { sender: IntentSender::Peer(p), .. } if *p == self.leader);
         let refused = |what: &EventBody| matches!(what, EventBody::Decided { verdict: Verdict::Refused { reason: r, .. }, .. } if r == reason.as_str());
         self.honest_nodes().iter().any(|n| self.log(n).windows(2).any(|pair| by_leader(&pair[0]) && refused(&pair[1])))
     }
@@ -310,7 +310,7 @@ impl<'a> Run<'a> {
         self.cluster.set_attack(None);
         self.cluster.misbehave(Behaviour::Watch);
         // More than is left of the limit, where there is one.
-        self.requests.extend((4..=6).map(|id| self.genesis.world.note(id, "of twenty characters")));
+        self.requests.extend((4..=6).map(|id| self.genesis.world.message_request(id, "of twenty characters")));
         let mut due = self.requests.clone();
         if self.attack == Attack::IntentsWithSameId {
             // A client that signs two intents under one id deserves no answer.
@@ -339,7 +339,7 @@ impl<'a> Run<'a> {
 
     fn check(&mut self) {
         let (honest, mut requests) = (self.honest(), self.requests.clone());
-        requests.push(self.genesis.world.note(2, TWIN));
+        requests.push(self.genesis.world.message_request(2, TWIN));
         self.cluster.verify(self.genesis, &requests, &honest);
         // A leader that votes twice, or breaks its promise, can have a second signature over the same digest (ADR 2).
         let is_unexpected = |v: &&String| match self.attack {

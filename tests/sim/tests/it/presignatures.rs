@@ -19,7 +19,7 @@ fn count(cluster: &Cluster, what: &str) -> u64 {
 /// Calls the leader. Returns the request and whether it was signed.
 fn submit(cluster: &mut Cluster, genesis: &Genesis, leader: &NodeName, id: u8) -> (Envelope, bool) {
     let request = match genesis.created.record.scheme {
-        Scheme::Ed25519 | Scheme::Taproot => genesis.world.note(id, "nine byte"),
+        Scheme::Ed25519 | Scheme::Taproot => genesis.world.message_request(id, "nine byte"),
         Scheme::EcdsaSecp256k1 => genesis.world.payout(id, id.into()),
     };
     let call = cluster.call(leader, &request);
@@ -68,7 +68,7 @@ fn a_restart_empties_the_pool_and_the_leader_finds_out_within_the_call() {
 fn a_leader_that_missed_a_result_and_voted_for_other_content_still_gives_the_result() {
     let (genesis, names) = (&*TWO_OF_THREE, &TWO_OF_THREE.world.names);
     let mut cluster = Cluster::new(genesis, 2, Faults::NONE);
-    let [first, other] = ["this", "that"].map(|text| genesis.world.note(1, text));
+    let [first, other] = ["this", "that"].map(|text| genesis.world.message_request(1, text));
     let response = |cluster: &mut Cluster, at: &NodeName, request: &Envelope| {
         let call = cluster.call(at, request);
         cluster.run();

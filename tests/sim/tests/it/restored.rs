@@ -13,7 +13,7 @@ fn names() -> [&'static NodeName; 3] {
 }
 
 fn signs(cluster: &mut Cluster, at: &NodeName, id: u8, text: &str) -> bool {
-    let call = cluster.call(at, &TWO_OF_THREE.world.note(id, text));
+    let call = cluster.call(at, &TWO_OF_THREE.world.message_request(id, text));
     cluster.run();
     matches!(cluster.response(call), Some(Ok(_)))
 }
@@ -32,7 +32,7 @@ fn outgrown(seed: u64, checks: bool) -> Cluster {
     let [unreachable, restored, third] = names();
     let mut cluster = Cluster::new(&TWO_OF_THREE, seed, Faults::NONE);
     cluster.heal(Some(third));
-    let copy = cluster.copy_of(restored);
+    let copy = cluster.copy_disk(restored);
     assert!(signs(&mut cluster, unreachable, 99, "this"));
     if checks {
         cluster.enable_heartbeats();
@@ -60,7 +60,7 @@ fn lost_second(seed: u64, checks: bool) -> Cluster {
     if checks {
         cluster.enable_heartbeats();
     }
-    let copy = cluster.copy_of(restored);
+    let copy = cluster.copy_disk(restored);
     assert!(signs(&mut cluster, first, 99, "this"));
     cluster.restore(restored, copy);
     cluster.heal(None);

@@ -74,7 +74,7 @@ fn send_requests(cluster: &mut Cluster, requests: &mut Vec<Envelope>, rng: &mut 
     cluster.set_faults(Faults::random(rng));
     for _ in 0..3 {
         let id = u8::try_from(requests.len() + 1).unwrap();
-        requests.push(cluster.world.note(id, &"x".repeat(rng.random_range(6..20))));
+        requests.push(cluster.world.message_request(id, &"x".repeat(rng.random_range(6..20))));
         for request in [requests.last().unwrap(), &requests[rng.random_range(0..requests.len())]] {
             cluster.call(&n(rng.random_range(1..=3)), request);
         }
@@ -109,7 +109,7 @@ fn run_schedule(genesis: &Genesis, changes: &[Change], restored: Option<u8>) {
         // Once all reservations have expired, the bucket is free and the new roster can sign.
         cluster.set_faults(Faults::NONE);
         cluster.skip_to(cluster.now().plus(horizon_ms(WINDOW_MS)));
-        requests.push(genesis.world.note(200, "at last"));
+        requests.push(genesis.world.message_request(200, "at last"));
         submit(&mut cluster, &[3, 1, 2, 4, 5, 6], requests.last().unwrap()).unwrap();
         cluster.verify(genesis, &requests, |name| *name != n(1) && restored.is_none_or(|i| *name != n(i)));
         assert_no_violations(&cluster, seed);

@@ -23,13 +23,13 @@ fn rerandomisation_entropy_is_fixed_only_after_the_digest() {
     let first = &genesis.world.names[0];
     let signed = |text: &str| {
         let mut cluster = Cluster::new(genesis, 7, Faults::NONE);
-        let request = genesis.world.note(1, text);
+        let request = genesis.world.message_request(1, text);
         cluster.call(first, &request);
         cluster.run();
         let (_, row) = cluster.journal(first).all_attempts().next().unwrap();
         let vote = VoteBody::from_bytes(row.vote_body.as_deref().unwrap()).unwrap();
         let verified = admit::verify_intent(&genesis.world.bundle, request).unwrap();
-        let subject = admit::subject(verified, Some((&genesis.created.record, KeyState::Active))).unwrap();
+        let subject = admit::decode_sign_request(verified, Some((&genesis.created.record, KeyState::Active))).unwrap();
         (vote.digest, sign_inputs(&subject, &vote.session, &vote.nonce_binding)[0].entropy)
     };
     let (one, other) = (signed("pay one"), signed("pay two"));
@@ -39,7 +39,7 @@ fn rerandomisation_entropy_is_fixed_only_after_the_digest() {
 
 fn request(genesis: &Genesis, id: u8) -> Envelope {
     match genesis.created.record.scheme {
-        Scheme::Ed25519 | Scheme::Taproot => genesis.world.note(id, &format!("note {id}")),
+        Scheme::Ed25519 | Scheme::Taproot => genesis.world.message_request(id, &format!("note {id}")),
         Scheme::EcdsaSecp256k1 => genesis.world.payout(id, u32::from(id)),
     }
 }
@@ -72,7 +72,9 @@ fn run_schedule(genesis: &Genesis, seed: u64, requests: u8, counts: &mut BTreeMa
     }
     // A client that signs two intents under one request ID may get no result, but both must never be signed.
     let twins = match genesis.created.record.scheme {
-        Scheme::Ed25519 | Scheme::Taproot => [genesis.world.note(99, "this"), genesis.world.note(99, "that")],
+        Scheme::Ed25519 | Scheme::Taproot => {
+            [genesis.world.message_request(99, "this"), genesis.world.message_request(99, "that")]
+        }
         Scheme::EcdsaSecp256k1 => [genesis.world.payout(99, 1), genesis.world.payout(99, 2)],
     };
     for twin in twins.iter().filter(|_| seed.is_multiple_of(4)) {

@@ -49,7 +49,7 @@ fn node_that_stalls_in_key_generation_is_reported_and_the_key_is_created_on_its_
 /// Builds a signing request. Odd IDs use a child of the key.
 fn request(genesis: &Genesis, id: u8) -> Envelope {
     match genesis.created.record.scheme {
-        Scheme::Ed25519 | Scheme::Taproot => genesis.world.note(id, "text"),
+        Scheme::Ed25519 | Scheme::Taproot => genesis.world.message_request(id, "text"),
         Scheme::EcdsaSecp256k1 => genesis.world.payout(id, u32::from(id % 2)),
     }
 }

@@ -19,9 +19,9 @@ pub fn render(programs: &Path, name: &str) -> anyhow::Result<String> {
     })
 }
 
-/// Renders a command, such as `tally key`, and its subcommands. `help_of` returns the help text of a command.
-pub fn render_with(command: &str, help_of: &dyn Fn(&str) -> anyhow::Result<String>) -> anyhow::Result<String> {
-    let help = help_of(command)?;
+/// Renders a command, such as `tally key`, and its subcommands. `fetch_help` returns the help text of a command.
+pub fn render_with(command: &str, fetch_help: &dyn Fn(&str) -> anyhow::Result<String>) -> anyhow::Result<String> {
+    let help = fetch_help(command)?;
     let lines: Vec<_> = help.trim().lines().map(str::trim_end).collect();
     let mut text = format!("```text\n{}\n```\n\n", lines.join("\n"));
     let listed = lines.iter().skip_while(|line| **line != "Commands:").take_while(|line| !line.is_empty());
@@ -33,7 +33,7 @@ pub fn render_with(command: &str, help_of: &dyn Fn(&str) -> anyhow::Result<Strin
         text += &format!("Commands: {}.\n\n", children.iter().map(|child| link(child)).collect::<Vec<_>>().join(", "));
     }
     for child in children {
-        text += &format!("{} {child}\n\n{}", "#".repeat(child.split(' ').count()), render_with(&child, help_of)?);
+        text += &format!("{} {child}\n\n{}", "#".repeat(child.split(' ').count()), render_with(&child, fetch_help)?);
     }
     Ok(text)
 }

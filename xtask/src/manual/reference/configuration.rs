@@ -2,7 +2,7 @@
 
 use anyhow::Context as _;
 
-use super::{block, table};
+use super::{block_lines, table};
 
 /// Renders one table for the struct `Config`, and one for each section below it.
 pub fn render(source: &str) -> anyhow::Result<String> {
@@ -13,7 +13,7 @@ fn section(source: &str, name: &str, prefix: &str, heading: &str) -> anyhow::Res
     let all_have_defaults = struct_attributes(source, name).contains("default");
     let (mut rows, mut subsections) = (Vec::new(), String::new());
     let (mut comment, mut attributes) = (String::new(), String::new());
-    for line in block(source, &format!("pub struct {name} {{"))? {
+    for line in block_lines(source, &format!("pub struct {name} {{"))? {
         if let Some(text) = line.strip_prefix("///") {
             comment += &text.replace("[`", "`").replace("`]", "`");
         } else if line.starts_with("#[") {

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, bail};
 
-use super::{block, table};
+use super::{block_lines, table};
 
 /// Renders the `reasons!` table in `source`. `classes` is `clients/reasons.json`, which a test compares with the SDK.
 pub fn render(source: &str, classes: &str) -> anyhow::Result<String> {
     let classes: BTreeMap<String, (String, bool)> = serde_json::from_str(classes)?;
     let mut rows = Vec::new();
-    for line in block(source, "reasons! {")?.filter(|line| !line.starts_with("//")) {
+    for line in block_lines(source, "reasons! {")?.filter(|line| !line.starts_with("//")) {
         let (reason, status, message) = parse(line).with_context(|| format!("expected a reason: {line}"))?;
         let (class, _) = classes.get(reason).with_context(|| format!("clients/reasons.json lacks {reason}"))?;
         let exit_code = match class.as_str() {

@@ -13,7 +13,7 @@ pub fn render(schema: &str) -> anyhow::Result<String> {
     for (name, definition) in members(&schema, "$defs") {
         // An event type is named FAMILY.NAME.
         let text = if name.contains('.') { &mut types } else { &mut shared };
-        let base = referenced(definition).map(|base| format!("Includes the fields of {base}.\n\n"));
+        let base = reference_link(definition).map(|base| format!("Includes the fields of {base}.\n\n"));
         *text += &format!("### {name}\n\n{}{}", base.unwrap_or_default(), fields(definition));
     }
     Ok(format!("## Envelope\n\n{}## Event types\n\n{types}## Shared definitions\n\n{shared}", fields(&schema)))
@@ -27,7 +27,11 @@ fn rows(object: &Value, prefix: &str) -> Vec<[String; 4]> {
     let required = object.get("required").and_then(Value::as_array);
     let mut all = Vec::new();
     for (name, field) in members(object, "properties") {
-        let present = if required.is_some_and(|names| names.iter().any(|one| one == name)) { "yes" } else { "no" };
+        let present = if required.is_some_and(|names| names.iter().any(|required_name| required_name == name)) {
+            "yes"
+        } else {
+            "no"
+        };
         let description = field.get("description").and_then(Value::as_str).unwrap_or_default();
         all.push([format!("`{prefix}{name}`"), type_name(field), present.to_owned(), description.to_owned()]);
         all.extend(rows(field, &format!("{prefix}{name}.")));
@@ -44,11 +48,11 @@ fn type_name(field: &Value) -> String {
         format!("`{value}`")
     } else {
         let name = field.get("format").or(field.get("type")).and_then(Value::as_str);
-        referenced(field).unwrap_or_else(|| name.unwrap_or("any").to_owned())
+        reference_link(field).unwrap_or_else(|| name.unwrap_or("any").to_owned())
     }
 }
 
-fn referenced(schema: &Value) -> Option<String> {
+fn reference_link(schema: &Value) -> Option<String> {
     schema.get("$ref")?.as_str()?.strip_prefix("#/$defs/").map(link)
 }
 

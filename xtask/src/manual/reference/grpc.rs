@@ -13,11 +13,12 @@ pub fn render(pool: &DescriptorPool) -> String {
             let response = argument(&method.output(), method.is_server_streaming());
             [format!("`{}`", method.name()), format!("{request} → {response}"), comment(&file, method.path())]
         });
-        item(service.full_name(), &file, service.path()) + &table(["method", "request → response", "description"], rows)
+        item_heading(service.full_name(), &file, service.path())
+            + &table(["method", "request → response", "description"], rows)
     });
     let messages = pool.all_messages().map(|message| {
         let rows = message.fields().map(|field| field_row(&field));
-        item(message.full_name(), &message.parent_file(), message.path())
+        item_heading(message.full_name(), &message.parent_file(), message.path())
             + &table(["field", "number", "type", "description"], rows)
     });
     let enums = pool.all_enums().map(|enumeration| {
@@ -25,7 +26,8 @@ pub fn render(pool: &DescriptorPool) -> String {
         let values = enumeration.values();
         let rows = values
             .map(|value| [format!("`{}`", value.name()), value.number().to_string(), comment(&file, value.path())]);
-        item(enumeration.full_name(), &file, enumeration.path()) + &table(["value", "number", "description"], rows)
+        item_heading(enumeration.full_name(), &file, enumeration.path())
+            + &table(["value", "number", "description"], rows)
     });
     [chapter("Services", services), chapter("Messages", messages), chapter("Enums", enums)].concat()
 }
@@ -36,19 +38,19 @@ fn chapter(title: &str, items: impl Iterator<Item = String>) -> String {
     format!("## {title}\n\n{}", items.concat())
 }
 
-fn item(full_name: &str, file: &FileDescriptor, path: &[i32]) -> String {
+fn item_heading(full_name: &str, file: &FileDescriptor, path: &[i32]) -> String {
     let description = prose(&format!("{} Defined in `{}`.", comment(file, path), file.name()));
-    format!("### {}\n\n{description}\n\n", short(full_name))
+    format!("### {}\n\n{description}\n\n", short_name(full_name))
 }
 
 fn argument(message: &MessageDescriptor, is_stream: bool) -> String {
-    format!("{}{}", if is_stream { "stream " } else { "" }, link(short(message.full_name())))
+    format!("{}{}", if is_stream { "stream " } else { "" }, link(short_name(message.full_name())))
 }
 
 fn field_row(field: &FieldDescriptor) -> [String; 4] {
     let name = match field.kind() {
-        Kind::Message(message) => link(short(message.full_name())),
-        Kind::Enum(enumeration) => link(short(enumeration.full_name())),
+        Kind::Message(message) => link(short_name(message.full_name())),
+        Kind::Enum(enumeration) => link(short_name(enumeration.full_name())),
         scalar => format!("{scalar:?}"),
     };
     let kind = if field.is_list() || field.is_map() {
@@ -63,7 +65,7 @@ fn field_row(field: &FieldDescriptor) -> [String; 4] {
     [format!("`{}`", field.name()), field.number().to_string(), kind, comment(&field.parent_file(), field.path())]
 }
 
-fn short(full_name: &str) -> &str {
+fn short_name(full_name: &str) -> &str {
     full_name.trim_start_matches("tally.v1.")
 }
 

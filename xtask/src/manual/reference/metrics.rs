@@ -2,12 +2,12 @@
 
 use anyhow::Context as _;
 
-use super::{block, table};
+use super::{block_lines, table};
 
 /// Renders the `table!` in `source`. A description that `page` already has is kept, because the manual explains more
 /// than a help text and can link to other pages. A new metric starts with its help text.
 pub fn render(source: &str, page: &str) -> anyhow::Result<String> {
-    let lines = block(source, "table! {")?.filter(|line| !line.starts_with("//"));
+    let lines = block_lines(source, "table! {")?.filter(|line| !line.starts_with("//"));
     let rows = lines.map(|line| row(line, page).with_context(|| format!("expected a metric: {line}")));
     Ok(table(["metric", "type", "labels", "description"], rows.collect::<anyhow::Result<Vec<_>>>()?))
 }

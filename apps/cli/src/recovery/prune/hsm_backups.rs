@@ -20,23 +20,23 @@ const SCANS_MAX: usize = 8;
 #[derive(Default)]
 pub struct HsmBackups {
     /// The names of the files that were read.
-    seen: BTreeSet<String>,
+    scanned_files: BTreeSet<String>,
     /// The labels of the files that the node reports as old. Under the current recovery key, these come from former
     /// machines.
-    former: Vec<Label>,
+    former_machine_labels: Vec<Label>,
     manifests: Vec<(Machine, Manifest)>,
     keys: BTreeMap<Digest, Backup>,
     pages: BTreeSet<Digest>,
     /// The keys whose backup is complete, each with the time of the manifest.
-    complete: BTreeMap<KeyName, UnixMillis>,
+    complete_keys: BTreeMap<KeyName, UnixMillis>,
 }
 
 impl HsmBackups {
     /// Reads the directory. Unreadable files count as missing.
-    pub fn read(backup_dir: &BackupDir, reported: &BackupsInfo) -> anyhow::Result<Self> {
+    pub fn read(backup_dir: &BackupDir, node_report: &BackupsInfo) -> anyhow::Result<Self> {
         let mut backups = Self::default();
         for _ in 0..SCANS_MAX {
-            backups.scan(backup_dir, reported)?;
+            backups.scan(backup_dir, node_report)?;
             if backups.record_complete() {
                 break;
             }
@@ -44,20 +44,20 @@ impl HsmBackups {
         Ok(backups)
     }
 
-    fn scan(&mut self, backup_dir: &BackupDir, reported: &BackupsInfo) -> anyhow::Result<()> {
+    fn scan(&mut self, backup_dir: &BackupDir, node_report: &BackupsInfo) -> anyhow::Result<()> {
         let is_under_current_key = |b: &Backup| {
             hsm_backup::is_hsm_backup(b.label.kind)
-                && b.label.node == reported.node
-                && Some(b.recovery_key) == reported.recovery_key
+                && b.label.node == node_report.node
+                && Some(b.recovery_key) == node_report.recovery_key
         };
         for file in backup_dir.list()?.into_keys() {
             // Only a manifest keeps its name when it changes.
-            if !self.seen.insert(file.clone()) && !file.starts_with(BackupKind::Manifest.as_str()) {
+            if !self.scanned_files.insert(file.clone()) && !file.starts_with(BackupKind::Manifest.as_str()) {
                 continue;
             }
             let Some(backup) = backup_dir.read(&file).ok().filter(is_under_current_key) else { continue };
-            if reported.old.iter().any(|old| old.file == file) {
-                self.former.push(backup.label.clone());
+            if node_report.old.iter().any(|old| old.file == file) {
+                self.former_machine_labels.push(backup.label.clone());
             }
             match backup.label.kind {
                 BackupKind::Manifest => self.manifests.extend(Manifest::verify(&backup)),
@@ -71,17 +71,19 @@ impl HsmBackups {
     /// Records which keys in the current machine's manifest have a complete backup. Returns true if another scan cannot
     /// add anything.
     fn record_complete(&mut self) -> bool {
-        let current_manifests =
-            self.manifests.iter().filter(|(machine, _)| !self.former.iter().any(|old| machine.matches_label(old)));
+        let current_manifests = self
+            .manifests
+            .iter()
+            .filter(|(machine, _)| !self.former_machine_labels.iter().any(|old| machine.matches_label(old)));
         let Some((_, manifest)) = current_manifests.max_by_key(|(_, manifest)| manifest.created_at) else {
             return true;
         };
         for (name, file) in &manifest.keys {
             if self.keys.get(file).is_some_and(|key| hsm_backup::is_complete(key, &self.pages)) {
-                self.complete.insert(name.clone(), manifest.created_at);
+                self.complete_keys.insert(name.clone(), manifest.created_at);
             }
         }
-        manifest.keys.keys().all(|name| self.complete.contains_key(name))
+        manifest.keys.keys().all(|name| self.complete_keys.contains_key(name))
     }
 
     /// Returns whether every key that depends on `old` has a later complete backup here, or is retired or destroyed.
@@ -91,7 +93,10 @@ impl HsmBackups {
             _ => KeyName::parse(&old.label.name).ok().map(|name| vec![name]),
         };
         let Some(names) = names else { return false };
-        for name in names.iter().filter(|name| self.complete.get(*name).is_none_or(|made| *made < old.created_at)) {
+        for name in names
+            .iter()
+            .filter(|name| self.complete_keys.get(*name).is_none_or(|created_at| *created_at < old.created_at))
+        {
             let key = client.key(name).await;
             if !key.is_ok_and(|key| matches!(key.state.as_str(), "retired" | "destroying" | "destroyed")) {
                 return false;

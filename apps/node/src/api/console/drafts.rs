@@ -27,7 +27,7 @@ use tokio::sync::Mutex;
 
 /// The subdirectory of the data directory for signed drafts, and their maximum number. Drafts become obsolete when
 /// their predecessor is replaced.
-const FOLDER: &str = "drafts";
+const DRAFTS_DIR: &str = "drafts";
 const DRAFTS_MAX: usize = 32;
 
 /// A draft's validity is backdated by this much, for nodes whose clocks are behind.
@@ -68,13 +68,13 @@ pub struct SignParams {
 }
 
 fn path(node: &Node, digest: Digest) -> PathBuf {
-    node.config.data_dir.join(FOLDER).join(format!("{digest}.bundle"))
+    node.config.data_dir.join(DRAFTS_DIR).join(format!("{digest}.bundle"))
 }
 
 /// The drafts that can still follow the active bundle. The others are removed.
 fn stored_drafts(node: &Node, active: &Bundle) -> Vec<SignedBundle> {
-    let files = std::fs::read_dir(node.config.data_dir.join(FOLDER)).into_iter().flatten().flatten();
-    let live = |file: std::fs::DirEntry| {
+    let files = std::fs::read_dir(node.config.data_dir.join(DRAFTS_DIR)).into_iter().flatten().flatten();
+    let load_if_current = |file: std::fs::DirEntry| {
         let signed = SignedBundle::from_bytes(&std::fs::read(file.path()).ok()?).ok()?;
         let is_valid = signed.header().validity.is_some_and(|valid| now() < valid.not_after);
         let is_live = is_valid && signed.header().version > active.version();
@@ -84,14 +84,14 @@ fn stored_drafts(node: &Node, active: &Bundle) -> Vec<SignedBundle> {
         (is_live && signed.header().previous == Some(active.digest()) && file.path() == path(node, signed.digest()))
             .then_some(signed)
     };
-    files.filter_map(live).collect()
+    files.filter_map(load_if_current).collect()
 }
 
 /// The drafts that still need admin signatures.
 pub fn list(node: &Node, active: &Bundle) -> Vec<Value> {
     let to_json = |signed: &SignedBundle| {
-        let by = signed.signers(active.admins()).unwrap_or_default();
-        json!({ "digest": signed.digest().to_string(), "version": signed.header().version, "signed_by": by })
+        let signed_by = signed.signers(active.admins()).unwrap_or_default();
+        json!({ "digest": signed.digest().to_string(), "version": signed.header().version, "signed_by": signed_by })
     };
     // The final signature may have been added at another node, so skip drafts that are already proposed.
     let proposed = bundle::all(&node.bundles).unwrap_or_default();
@@ -111,7 +111,7 @@ fn load_successor(signed: &SignedBundle, active: &Bundle) -> Result<Bundle, ApiE
             .with("detail", "another bundle has become active; start a new draft")
             .into());
     }
-    Ok(signed.verify(Trust::Reopened(signed.digest()), now()).map_err(|error| propose::refusal(&error))?)
+    Ok(signed.verify(Trust::PreviouslyVerified(signed.digest()), now()).map_err(|error| propose::refusal(&error))?)
 }
 
 /// Validates a draft and describes its changes. Files that fail to load are returned with the error, so that no edits
@@ -170,9 +170,9 @@ fn describe(node: &Node, active: &Bundle, signed: &SignedBundle) -> ApiResult {
     let changed = cases
         .iter()
         .map(|case| (case.run(&before), case.run(&after)))
-        .filter(|(was, is)| was.actual != is.actual || is.mismatch.is_some());
+        .filter(|(old_result, new_result)| old_result.actual != new_result.actual || new_result.mismatch.is_some());
     let changed = changed
-        .map(|(was, is)| json!({ "name": is.name, "was": was.actual, "is": is.actual, "expected": is.mismatch }));
+        .map(|(old_result, new_result)| json!({ "name": new_result.name, "was": old_result.actual, "is": new_result.actual, "expected": new_result.mismatch }));
     let edition_error = editions::check(
         &node.bundles,
         active,
@@ -213,7 +213,11 @@ pub async fn replay(node: &Arc<Node>, user: ConsoleUser, Draft { file }: Draft) 
 }
 
 /// Adds an admin's signature and stores the draft. Proposes it once enough admins have signed.
-pub async fn sign(node: &Arc<Node>, user: ConsoleUser, SignParams { file, touch }: SignParams) -> ApiResult {
+pub async fn sign(
+    node: &Arc<Node>,
+    user: ConsoleUser,
+    SignParams { file, touch: passkey_response }: SignParams,
+) -> ApiResult {
     node.check_not_fenced()?;
     let (_signing_guard, task_node) = (SIGNING.lock().await, node.clone());
     let (signed, mut response, has_enough_signatures) = run_blocking(move || {
@@ -234,7 +238,7 @@ pub async fn sign(node: &Arc<Node>, user: ConsoleUser, SignParams { file, touch 
                 signed.attach(signature.clone());
             }
         }
-        add_signature(&mut signed, &user, &touch)?;
+        add_signature(&mut signed, &user, &passkey_response)?;
         let response = describe(&task_node, active, &signed)?;
         if saved_drafts.len() >= DRAFTS_MAX && !path(&task_node, signed.digest()).exists() {
             return Err(Reason::Overloaded.into());
@@ -272,7 +276,7 @@ fn add_signature(signed: &mut SignedBundle, user: &ConsoleUser, credential: &Pas
 }
 
 fn store_draft(node: &Node, signed: &SignedBundle) -> std::io::Result<()> {
-    let (folder, path) = (node.config.data_dir.join(FOLDER), path(node, signed.digest()));
+    let (folder, path) = (node.config.data_dir.join(DRAFTS_DIR), path(node, signed.digest()));
     std::fs::create_dir_all(&folder)?;
     std::fs::write(folder.join("new"), signed.to_bytes())?;
     std::fs::File::open(folder.join("new"))?.sync_all()?;

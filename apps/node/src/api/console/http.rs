@@ -162,7 +162,7 @@ async fn enrol(ApiCall { site, body, .. }: ApiCall) -> Response {
 }
 
 async fn trial(ApiCall { console, site, body, .. }: ApiCall) -> Response {
-    json(parse_body(&body).and_then(|params| webauthn::trial(&console.node, &site, &params)))
+    json(parse_body(&body).and_then(|params| webauthn::sign_with_trial_key(&console.node, &site, &params)))
 }
 
 async fn log_in(ApiCall { console, site, body, .. }: ApiCall) -> Response {
@@ -193,7 +193,7 @@ async fn authenticated_call(uri: Uri, ApiCall { console, user, body, .. }: ApiCa
 /// because a site could point its own name at this machine (DNS rebinding).
 fn site(node: &Node, host: &str) -> Result<Site, String> {
     let bundle = node.bundle();
-    if let Some(party) = bundle.console().map(|console| &console.party)
+    if let Some(party) = bundle.console().map(|console| &console.relying_party)
         && let Some(origin) = party.consoles.get(node.name())
     {
         let host_matches = origin.split_once("://").is_some_and(|(_, configured_host)| configured_host == host);

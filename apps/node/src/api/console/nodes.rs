@@ -8,7 +8,7 @@ use crate::api::grpc;
 use crate::features::{backup, bundle, freeze};
 use crate::node::Node;
 use crate::pipeline::Call;
-use crate::pipeline::request::tenants::owner;
+use crate::pipeline::request::tenants::key_tenant;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tally_domain::intent::PAYLOAD_TYPE;
@@ -37,7 +37,7 @@ pub async fn status(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     // Returns a key's tenant, if the user may see the key's name.
     let visible_tenant = |name: &str| {
         let key = KeyName::parse(name).ok()?;
-        owner(node, &key).filter(|tenant| operates_client_of(tenant) || user.access.views(tenant, &key))
+        key_tenant(node, &key).filter(|tenant| operates_client_of(tenant) || user.access.views(tenant, &key))
     };
     let keys = status
         .key_uses
@@ -53,14 +53,14 @@ pub async fn status(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
         .peers
         .iter()
         .map(|peer| json!({ "name": peer.node, "role": peer.role, "state": peer_state(peer, &status) }));
-    let is_visible = |end: &&v1::CertificateEnd| {
-        end.whose != "client" || user.access.clients.iter().any(|id| id.as_str() == end.name)
+    let is_visible = |expiry: &&v1::CertificateEnd| {
+        expiry.whose != "client" || user.access.clients.iter().any(|id| id.as_str() == expiry.name)
     };
     let certificates = status
         .certificates
         .iter()
         .filter(is_visible)
-        .map(|end| (end.not_after_ms, end.whose.as_str(), end.name.as_str()));
+        .map(|expiry| (expiry.not_after_ms, expiry.whose.as_str(), expiry.name.as_str()));
     let drill = (backups.drill_passed_ms > 0).then_some((backups.drill_passed_ms + DRILL_MS, "drill", ""));
     let mut expiries: Vec<_> = certificates.chain([(status.bundle_not_after_ms, "bundle", "")]).chain(drill).collect();
     expiries.retain(|(at, ..)| (1..status.time_ms + MONTH_MS).contains(at));
@@ -76,7 +76,7 @@ pub async fn status(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     Ok(json!({
         "nodes": std::iter::once(this_node).chain(peers).collect::<Vec<_>>(), "keys": keys.collect::<Vec<_>>(),
         "freezes": freezes.collect::<Vec<_>>(),
-        "troubles": problems.iter().filter(|(_, holds)| *holds).map(|(kind, _)| kind).collect::<Vec<_>>(),
+        "troubles": problems.iter().filter(|(_, is_present)| *is_present).map(|(kind, _)| kind).collect::<Vec<_>>(),
         "ends": expiries.iter().map(|(at, kind, name)| json!({ "at": at, "what": kind, "name": name })).collect::<Vec<_>>(),
         // A user who may veto must be able to see the proposals.
         "proposals": if user.access.clients.is_empty() { Vec::<Value>::new() } else { proposals(node)? },
@@ -103,7 +103,7 @@ fn peer_state(peer: &v1::Peer, local_status: &v1::GetStatusResponse) -> &'static
 }
 
 /// Freezes or vetoes on behalf of a client that the user operates, subject to that client's rules.
-pub async fn stop(node: &Arc<Node>, user: &ConsoleUser, signed: SignedPayloads) -> ApiResult {
+pub async fn freeze_or_veto(node: &Arc<Node>, user: &ConsoleUser, signed: SignedPayloads) -> ApiResult {
     let envelope = signed.envelope(user, PAYLOAD_TYPE)?;
     let Intent { client, action, .. } = Intent::read_unverified(&envelope).map_err(Refusal::from)?;
     let call = Call { ctx: node.pipeline.clone(), client, envelope };

@@ -25,7 +25,7 @@ pub fn file_texts(signed: &SignedBundle) -> Result<FileTexts, ApiError> {
     signed.files().map_err(ApiError::invalid_parameter)?.into_iter().map(text).collect()
 }
 
-pub fn active(node: &Node, user: &ConsoleUser) -> ApiResult {
+pub fn active_bundle(node: &Node, user: &ConsoleUser) -> ApiResult {
     user.check_access(Screen::Rules)?;
     let bundle = &user.bundle;
     let validity = bundle.header().validity;
@@ -57,7 +57,7 @@ fn readable_summary(bundle: &Bundle) -> Value {
         let approvals: Vec<_> = rule.approvals.iter().map(|q| json!({ "group": q.group, "persons": q.needed })).collect();
         json!({
             "id": rule.id, "forbids": rule.effect == Effect::Forbid, "description": rule.description, "who": rule.names_in("principal"),
-            "actions": rule.names_in("action"), "keys": rule.names_in("resource"), "conditions": bundle.conditions_of(rule),
+            "actions": rule.names_in("action"), "keys": rule.names_in("resource"), "conditions": bundle.condition_texts(rule),
             "approvals": approvals,
         })
     });

@@ -46,7 +46,7 @@ pub struct Sessions {
 #[derive(Default)]
 struct State {
     /// Open sessions, keyed by the hash of the session token.
-    open: HashMap<Digest, Session>,
+    by_token_hash: HashMap<Digest, Session>,
     /// Used challenges, each with its user and issue time.
     used_challenges: HashMap<String, (ApproverName, UnixMillis)>,
 }
@@ -138,29 +138,33 @@ impl Sessions {
         }
         let (user_name, mut state) = (enrolled.user.clone(), self.state());
         state.used_challenges.retain(|_, (_, issued_at)| at < issued_at.plus(CHALLENGE_MS));
-        if state.used_challenges.values().filter(|(by, _)| *by == user_name).count() >= LOGINS_MAX {
+        if state.used_challenges.values().filter(|(used_by, _)| *used_by == user_name).count() >= LOGINS_MAX {
             return Err(Reason::Overloaded.into());
         }
         if state.used_challenges.insert(login.challenge, (user_name.clone(), issued_at)).is_some() {
             return Err(Reason::Expired.into());
         }
-        state.open.retain(|_, session| session.is_live(at));
-        let mut user_sessions: Vec<_> =
-            state.open.iter().filter(|(_, s)| s.user_name == user_name).map(|(id, s)| (s.started_at, *id)).collect();
+        state.by_token_hash.retain(|_, session| session.is_live(at));
+        let mut user_sessions: Vec<_> = state
+            .by_token_hash
+            .iter()
+            .filter(|(_, s)| s.user_name == user_name)
+            .map(|(id, s)| (s.started_at, *id))
+            .collect();
         user_sessions.sort_unstable();
-        user_sessions.iter().rev().skip(SESSIONS_MAX - 1).for_each(|(_, id)| drop(state.open.remove(id)));
+        user_sessions.iter().rev().skip(SESSIONS_MAX - 1).for_each(|(_, id)| drop(state.by_token_hash.remove(id)));
         let token = Zeroizing::new(to_base64(random().as_slice()));
         tracing::info!(person = %user_name, "a user logged in to the console");
         let session =
             Session { user_name, passkey: enrolled.passkey.key.fingerprint(), started_at: at, last_active: at };
-        state.open.insert(Digest::of(token.as_bytes()), session);
+        state.by_token_hash.insert(Digest::of(token.as_bytes()), session);
         Ok(token)
     }
 
     /// Returns the user of a session token, if the session is live and its passkey is still in the bundle.
     pub fn user(&self, token: &str, bundle: Arc<Bundle>, at: UnixMillis, is_active: bool) -> Option<ConsoleUser> {
         let (id, mut state) = (Digest::of(token.as_bytes()), self.state());
-        let session = state.open.get_mut(&id).filter(|session| session.is_live(at))?;
+        let session = state.by_token_hash.get_mut(&id).filter(|session| session.is_live(at))?;
         let mut user_passkeys = bundle.console()?.passkeys.iter().filter(|enrolled| enrolled.user == session.user_name);
         user_passkeys.find(|enrolled| enrolled.passkey.key.fingerprint() == session.passkey)?;
         session.last_active = if is_active { at } else { session.last_active };
@@ -170,7 +174,7 @@ impl Sessions {
 
     /// Logs out.
     pub fn log_out(&self, user: &ConsoleUser) {
-        self.state().open.remove(&user.session);
+        self.state().by_token_hash.remove(&user.session);
     }
 }
 
@@ -183,7 +187,7 @@ pub fn hello(console: &Console, site: &Site, user: Option<&ConsoleUser>) -> Valu
     let me = user.map(|ConsoleUser { user_name, access, passkey, .. }| {
         let user_passkeys = passkeys().filter(|enrolled| enrolled.user == *user_name);
         let clients = access.clients.iter().filter_map(|id| bundle.roster().client(id));
-        let party = bundle.console().map(|console| &console.party);
+        let party = bundle.console().map(|console| &console.relying_party);
         json!({
             "person": user_name,
             "passkeys": user_passkeys.map(|one| json!({ "id": to_base64(&one.passkey.id), "admin": one.admin })).collect::<Vec<_>>(),

@@ -100,16 +100,17 @@ pub struct NewPasskey {
 
 /// Returns the bundle entry and the verification words that a user gives to the admins. Nothing is stored, because only
 /// a bundle can enrol a passkey.
-pub fn enrol(site: &Site, new: NewPasskey) -> ApiResult {
-    let person = ApproverName::parse(new.person.trim()).map_err(ApiError::invalid_parameter)?;
-    let key = CredentialKey::from_spki(&new.key.0).ok_or_else(|| {
+pub fn enrol(site: &Site, new_passkey: NewPasskey) -> ApiResult {
+    let person = ApproverName::parse(new_passkey.person.trim()).map_err(ApiError::invalid_parameter)?;
+    let key = CredentialKey::from_spki(&new_passkey.key.0).ok_or_else(|| {
         ApiError::invalid_parameter(
             "the device's key is none of ES256, EdDSA and RS256; use an authenticator that supports one of them",
         )
     })?;
     let party = Arc::new(RelyingParty { id: site.rp_id.clone(), consoles: Default::default(), consoles_needed: 1 });
-    let passkey = Passkey { id: new.id.0, key, synced: new.synced, relying_party: party };
-    let enrolled = EnrolledPasskey { user: person, admin: new.admin, label: new.label.trim().into(), passkey };
+    let passkey = Passkey { id: new_passkey.id.0, key, synced: new_passkey.synced, relying_party: party };
+    let enrolled =
+        EnrolledPasskey { user: person, admin: new_passkey.admin, label: new_passkey.label.trim().into(), passkey };
     Ok(json!({ "entry": enrolled.entry(), "words": enrolled.fingerprint_words() }))
 }
 
@@ -130,7 +131,7 @@ pub fn trial_key(node: &Node, enrolled: &EnrolledPasskey) -> Option<SigningKey> 
 }
 
 /// Signs a challenge as an authenticator would.
-pub fn trial(node: &Node, site: &Site, params: &TrialParams) -> ApiResult {
+pub fn sign_with_trial_key(node: &Node, site: &Site, params: &TrialParams) -> ApiResult {
     let bundle = node.bundle();
     let mut user_passkeys =
         bundle.console().into_iter().flat_map(|console| &console.passkeys).filter(|one| one.user == params.person);

@@ -4,7 +4,7 @@ use super::serve::{RunMode, serve, span};
 use super::service::service;
 use super::{check_same_tenant, client, refused, requests};
 use crate::clock::now;
-use crate::features::activity::{self, Indexed};
+use crate::features::activity::{self, QueryResult};
 use crate::net::wire::reply::status;
 use crate::node::Node;
 use crate::pipeline::request::auditors::is_auditor;
@@ -60,7 +60,7 @@ impl ActivityApi {
         let part = activity::query(&self.0.activity, move |index, behind| {
             (behind == 0).then(|| index.csv(&scope, &filter, &params.page_token, language)).transpose()
         });
-        let Indexed { found, behind } = part.await.map_err(|r| status(&r))?;
+        let QueryResult { found, unindexed_entries: behind } = part.await.map_err(|r| status(&r))?;
         let (csv, next_page_token) = found.unwrap_or_default();
         Ok(Response::new(v1::ExportRequestsResponse { csv: csv.into(), next_page_token, behind_leaves: behind }))
     }
@@ -74,7 +74,7 @@ impl ActivityApi {
         let period = Period { since: UnixMillis(params.since_ms), until };
         let report =
             activity::report(&self.0.activity, scope(&client, &params.tenant)?, period, language(&params.language)?);
-        let Indexed { found, behind } = report.await.map_err(|r| status(&r))?;
+        let QueryResult { found, unindexed_entries: behind } = report.await.map_err(|r| status(&r))?;
         let table = |table: tally_activity::Table| v1::ReportTable {
             id: table.id.into(),
             title: table.title,
@@ -112,7 +112,8 @@ async fn list_page(
         ids.into_iter().map(find).collect::<Result<Vec<_>, _>>()
     });
     let entries = entries.await.inspect_err(|refusal| tracing::warn!(%refusal, "requests are listed without details"));
-    let Indexed { found, behind } = entries.unwrap_or(Indexed { found: Vec::new(), behind: 0 });
+    let QueryResult { found, unindexed_entries: behind } =
+        entries.unwrap_or(QueryResult { found: Vec::new(), unindexed_entries: 0 });
     let mut details = found.into_iter().map(|entry| entry.map(details));
     let requests = requests
         .into_iter()
@@ -130,25 +131,25 @@ async fn found(
     let search = activity::query(&node.activity, move |index, _| {
         index.search(&scope, &filter, &page.page_token, size, PAYMENTS_LISTED)
     });
-    let Indexed { found, behind } = search.await?;
-    let mut answer = v1::SearchRequestsResponse { behind_leaves: behind, ..Default::default() };
+    let QueryResult { found, unindexed_entries: behind } = search.await?;
+    let mut response = v1::SearchRequestsResponse { behind_leaves: behind, ..Default::default() };
     let (mut bytes, is_full) = (0, u32::try_from(found.len()) == Ok(size));
     for entry in found {
         let row =
             RequestId::from_hex(&entry.id).map(|id| node.store.request(&client.tenant, &id)).transpose()?.flatten();
-        answer.next_page_token = entry.page_token();
+        response.next_page_token = entry.page_token();
         if let Some(request) = row.map(|row| requests::list_item(node, &client.id, row)).transpose()?.flatten() {
             bytes += prost::Message::encoded_len(&request);
-            answer.requests.push(v1::FoundRequest { request: Some(request), details: Some(details(entry)) });
+            response.requests.push(v1::FoundRequest { request: Some(request), details: Some(details(entry)) });
         }
         if bytes > requests::PAGE_MAX_BYTES {
-            return Ok(answer);
+            return Ok(response);
         }
     }
     if !is_full {
-        answer.next_page_token.clear();
+        response.next_page_token.clear();
     }
-    Ok(answer)
+    Ok(response)
 }
 
 fn details(entry: Entry) -> v1::RequestDetails {

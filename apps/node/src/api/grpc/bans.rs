@@ -23,10 +23,10 @@ pub fn bans(node: &Node, visibility: &Visibility) -> Vec<v1::Ban> {
 /// The bans that peers report.
 pub fn peer_bans(node: &Node, visibility: &Visibility) -> Vec<v1::HeardBan> {
     let mut reported = Vec::new();
-    for by in node.peers.by_reachability() {
-        let bans = node.peers.status(&by).bans.into_iter().filter(|(key, _)| visibility.sees_key(node, key));
+    for reporter in node.peers.by_reachability() {
+        let bans = node.peers.status(&reporter).bans.into_iter().filter(|(key, _)| visibility.sees_key(node, key));
         reported.extend(bans.map(|(key, peer)| v1::HeardBan {
-            by: by.to_string(),
+            by: reporter.to_string(),
             key: key.to_string(),
             node: peer.to_string(),
         }));
@@ -37,12 +37,13 @@ pub fn peer_bans(node: &Node, visibility: &Visibility) -> Vec<v1::HeardBan> {
 
 /// The checks of peers' messages that were interrupted since each key last got new shares.
 pub fn interrupted_checks(node: &Node, visibility: &Visibility) -> Vec<v1::InterruptedCheck> {
-    let checks =
-        sign::pending_checks::interrupted(&node.sign).into_iter().filter(|check| visibility.sees_key(node, &check.key));
+    let checks = sign::pending_checks::interrupted_checks(&node.sign)
+        .into_iter()
+        .filter(|check| visibility.sees_key(node, &check.key));
     let out = checks.map(|check| v1::InterruptedCheck {
         key: check.key.to_string(),
         node: check.peer.to_string(),
-        times: check.times,
+        times: check.count,
         last_at_ms: check.last_at.0,
     });
     out.collect()

@@ -1,6 +1,6 @@
 //! Client RPCs for signing, keys and node status.
 
-use super::serve::{RunMode, retrying, serve, span};
+use super::serve::{RunMode, run_with_bundle_retry, serve, span};
 use super::service::service;
 use super::visibility::{Visibility, visibility};
 use super::{
@@ -68,7 +68,7 @@ impl ClientApi {
         &self,
         request: Request<tonic::Streaming<v1::BatchSignRequest>>,
     ) -> Result<Response<signatures::ResponseStream>, Status> {
-        let caller = caller_of(&self.0, &request)?;
+        let caller = stream_caller(&self.0, &request)?;
         Ok(Response::new(signatures::sign_stream(self.0.clone(), caller, request.into_inner())))
     }
 
@@ -76,7 +76,7 @@ impl ClientApi {
         &self,
         request: Request<v1::WatchRequestsRequest>,
     ) -> Result<Response<watch::RequestStream>, Status> {
-        let caller = caller_of(&self.0, &request)?;
+        let caller = stream_caller(&self.0, &request)?;
         let params = request.get_ref();
         let tenant = Tenant::parse(&params.tenant);
         let tenant = tenant.map_err(|_| status(&Refusal::new(Reason::Malformed).with("field", "tenant")))?;
@@ -139,7 +139,7 @@ impl ClientApi {
         &self,
         request: Request<v1::CreateKeyRequest>,
     ) -> Result<Response<v1::CreateKeyResponse>, Status> {
-        let work = |call, _| retrying(self.0.clone(), self.0.key.clone(), call, key::create);
+        let work = |call, _| run_with_bundle_retry(self.0.clone(), self.0.key.clone(), call, key::create);
         let mut created = serve(&self.0, request, span!("create_key"), RunMode::UntilDeadline, work).await?;
         created.get_mut().key.iter_mut().for_each(|key| add_network(&self.0, key));
         Ok(created)
@@ -150,7 +150,7 @@ impl ClientApi {
         request: Request<v1::ChangeSharesRequest>,
     ) -> Result<Response<v1::ChangeSharesResponse>, Status> {
         let work = |call, rest: v1::ChangeSharesRequest| {
-            retrying(self.0.clone(), self.0.reshare.clone(), call, move |ctx, call| {
+            run_with_bundle_retry(self.0.clone(), self.0.reshare.clone(), call, move |ctx, call| {
                 reshare::change(ctx, call, rest.prepare_only)
             })
         };
@@ -162,7 +162,7 @@ impl ClientApi {
         request: Request<v1::RetireKeyRequest>,
     ) -> Result<Response<v1::RetireKeyResponse>, Status> {
         let work = |call, _| {
-            retrying(self.0.clone(), self.0.retirement.clone(), call, |ctx, call| {
+            run_with_bundle_retry(self.0.clone(), self.0.retirement.clone(), call, |ctx, call| {
                 retirement::retire_or_destroy(ctx, call, KeyRetirement::Retire)
             })
         };
@@ -175,7 +175,7 @@ impl ClientApi {
         request: Request<v1::DestroyKeyRequest>,
     ) -> Result<Response<v1::DestroyKeyResponse>, Status> {
         let work = |call, _| {
-            retrying(self.0.clone(), self.0.retirement.clone(), call, |ctx, call| {
+            run_with_bundle_retry(self.0.clone(), self.0.retirement.clone(), call, |ctx, call| {
                 retirement::retire_or_destroy(ctx, call, KeyRetirement::Destroy)
             })
         };
@@ -370,7 +370,7 @@ fn with_current_state(node: &Node, mut key: v1::Key) -> v1::Key {
 
 fn add_network(node: &Node, key: &mut v1::Key) {
     let Ok(name) = KeyName::parse(&key.name) else { return };
-    key.network = node.bundle().network_of(&name).unwrap_or_default().into();
+    key.network = node.bundle().key_chain(&name).unwrap_or_default().into();
 }
 
 /// Finds a threshold key for a caller; another tenant's key counts as unknown.
@@ -380,7 +380,7 @@ fn find_threshold_key(
     name: &str,
 ) -> Result<crate::state::keys::KeyEntry, Status> {
     let name = KeyName::parse(name).map_err(|_| refused(Reason::KeyNotFound))?;
-    let unknown = || {
+    let not_found_error = || {
         status(
             &node
                 .state_sync
@@ -390,12 +390,15 @@ fn find_threshold_key(
                 .unwrap_or_else(|| Reason::KeyNotFound.into()),
         )
     };
-    node.keys.get(&name).filter(|key_entry| visibility.sees_tenant(Some(&key_entry.record.tenant))).ok_or_else(unknown)
+    node.keys
+        .get(&name)
+        .filter(|key_entry| visibility.sees_tenant(Some(&key_entry.record.tenant)))
+        .ok_or_else(not_found_error)
 }
 
 /// Returns the caller, for a stream that rechecks it against every later roster. It must be a client in the current
 /// roster.
-fn caller_of<T>(node: &Node, request: &Request<T>) -> Result<Caller, Status> {
+fn stream_caller<T>(node: &Node, request: &Request<T>) -> Result<Caller, Status> {
     client(node, request)?;
     request.extensions().get::<Caller>().cloned().ok_or_else(|| refused(Reason::UnknownClient))
 }

@@ -100,16 +100,17 @@ async fn stream_events(
 /// The status of the node's event sinks.
 pub fn sinks(node: &Node) -> Vec<v1::SinkStatus> {
     let size = node.store.log_size().unwrap_or_default();
-    let to_status = |SinkProgress { name, kind, next, oldest, failure: sink_failure }| v1::SinkStatus {
-        name: name.to_string(),
-        kind: kind.as_str().into(),
-        cursor: next.cursor(node.name()),
-        behind_leaves: size.saturating_sub(next.entry),
-        oldest_ms: oldest.map_or(0, |at| at.0),
-        failing_since_ms: sink_failure.as_ref().map_or(0, |sink_failure| sink_failure.since.0),
-        next_try_ms: sink_failure.as_ref().and_then(|sink_failure| sink_failure.next_try).map_or(0, |at| at.0),
-        paused: sink_failure.as_ref().is_some_and(|sink_failure| sink_failure.next_try.is_none()),
-        fault: sink_failure.map(|sink_failure| sink_failure.fault).unwrap_or_default(),
-    };
+    let to_status =
+        |SinkProgress { name, kind, next, oldest_event_at: oldest, failure: sink_failure }| v1::SinkStatus {
+            name: name.to_string(),
+            kind: kind.as_str().into(),
+            cursor: next.cursor(node.name()),
+            behind_leaves: size.saturating_sub(next.entry),
+            oldest_ms: oldest.map_or(0, |at| at.0),
+            failing_since_ms: sink_failure.as_ref().map_or(0, |sink_failure| sink_failure.since.0),
+            next_try_ms: sink_failure.as_ref().and_then(|sink_failure| sink_failure.next_try).map_or(0, |at| at.0),
+            paused: sink_failure.as_ref().is_some_and(|sink_failure| sink_failure.next_try.is_none()),
+            fault: sink_failure.map(|sink_failure| sink_failure.fault).unwrap_or_default(),
+        };
     node.events.sinks().progress().into_iter().map(to_status).collect()
 }

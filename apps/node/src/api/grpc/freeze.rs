@@ -1,6 +1,6 @@
 //! Client RPCs to freeze, unfreeze and list active freezes.
 
-use super::serve::{RunMode, retrying, serve, span};
+use super::serve::{RunMode, run_with_bundle_retry, serve, span};
 use super::service::service;
 use super::visibility::visibility;
 use crate::features::freeze;
@@ -26,12 +26,12 @@ service!(FreezeService for FreezeApi {
 
 impl FreezeApi {
     async fn freeze(&self, request: Request<v1::FreezeRequest>) -> Result<Response<v1::FreezeResponse>, Status> {
-        let work = |call, _| retrying(self.0.clone(), self.0.freeze.clone(), call, freeze::freeze);
+        let work = |call, _| run_with_bundle_retry(self.0.clone(), self.0.freeze.clone(), call, freeze::freeze);
         serve(&self.0, request, span!("freeze"), RunMode::EvenIfFenced, work).await
     }
 
     async fn unfreeze(&self, request: Request<v1::UnfreezeRequest>) -> Result<Response<v1::UnfreezeResponse>, Status> {
-        let work = |call, _| retrying(self.0.clone(), self.0.freeze.clone(), call, freeze::unfreeze);
+        let work = |call, _| run_with_bundle_retry(self.0.clone(), self.0.freeze.clone(), call, freeze::unfreeze);
         serve(&self.0, request, span!("unfreeze"), RunMode::ToCompletion, work).await
     }
 

@@ -5,7 +5,7 @@
 //! range. In the API, a bucket is a `LimitLine` and a reserved range is a `Taken`.
 
 use super::service::service;
-use super::visibility::{owner_of, visibility};
+use super::visibility::{tenant_for_field, visibility};
 use crate::clock::now;
 use crate::net::wire::reply::status;
 use crate::node::Node;
@@ -46,12 +46,12 @@ impl LimitApi {
         let (node, now) = (&self.0, now());
         let named = node.store.named_buckets(BUCKETS_MAX).map_err(|e| status(&e.into()))?;
         let mut limits = Vec::new();
-        let owner = |field: &str, value: &str| owner_of(node, field, value);
+        let tenant_for = |field: &str, value: &str| tenant_for_field(node, field, value);
         let all = node.bundle().limit_summaries();
-        for info in all.into_iter().filter(|info| visibility.sees_limit(info, owner)) {
+        for info in all.into_iter().filter(|info| visibility.sees_limit(info, tenant_for)) {
             let mut buckets = Vec::new();
-            let of_limit = named.iter().filter(|named| named.limit == info.id);
-            for named in of_limit.filter(|named| visibility.sees_bucket(&info, &named.by, owner)) {
+            let limit_buckets = named.iter().filter(|named| named.limit == info.id);
+            for named in limit_buckets.filter(|named| visibility.sees_bucket(&info, &named.by, tenant_for)) {
                 let state = node.store.bucket(&named.bucket).map_err(|e| status(&e.into()))?;
                 buckets.push(bucket_to_proto(named, &state, &info, now));
             }
@@ -83,7 +83,7 @@ fn limit(info: LimitSummary, buckets: Vec<v1::LimitLine>) -> v1::Limit {
 
 fn bucket_to_proto(named: &NamedBucket, state: &BucketLedger, info: &LimitSummary, now: UnixMillis) -> v1::LimitLine {
     let mut reserved_ranges = reserved_ranges(state, info.window_ms, now);
-    let more = reserved_ranges.len() > RANGES_MAX;
+    let is_truncated = reserved_ranges.len() > RANGES_MAX;
     reserved_ranges.truncate(RANGES_MAX);
     let range = |(range, free_at): (Interval, UnixMillis)| v1::Taken {
         from: range.from().to_be_bytes().to_vec(),
@@ -95,7 +95,7 @@ fn bucket_to_proto(named: &NamedBucket, state: &BucketLedger, info: &LimitSummar
         line: named.bucket.0.0.to_vec(),
         by: named.by.iter().map(field).collect(),
         taken: reserved_ranges.into_iter().map(range).collect(),
-        more,
+        more: is_truncated,
     }
 }
 
@@ -107,7 +107,7 @@ fn reserved_ranges(state: &BucketLedger, window_ms: u64, now: UnixMillis) -> Vec
     // A range that the same claimant has reserved again stays unavailable until its last reservation expires.
     let last = |v: &VotedReservation, range: Interval| {
         let overlapping =
-            state.reservations_of(&v.claimant).filter(|own| own.intervals.iter().any(|i| i.overlaps(range)));
+            state.claimant_reservations(&v.claimant).filter(|own| own.intervals.iter().any(|i| i.overlaps(range)));
         overlapping.map(|own| own.last_issued_at).max().unwrap_or(v.last_issued_at)
     };
     let mut ranges: Vec<_> = live.flat_map(|v| v.intervals.iter().map(move |i| (*i, free_at(last(v, *i))))).collect();

@@ -1,7 +1,7 @@
 //! Client RPCs for the policy bundle.
 
 use super::requests::is_reported_here;
-use super::serve::{RunMode, await_response, retrying, serve, span};
+use super::serve::{RunMode, await_response, run_with_bundle_retry, serve, span};
 use super::service::service;
 use super::visibility::Visibility;
 use super::{check_same_tenant, client, refused};
@@ -109,7 +109,8 @@ impl PolicyApi {
     }
 
     async fn veto(&self, request: Request<v1::VetoRequest>) -> Result<Response<v1::VetoResponse>, Status> {
-        let work = |call, _| retrying(self.node.clone(), self.node.bundles.clone(), call, bundle::veto::veto);
+        let work =
+            |call, _| run_with_bundle_retry(self.node.clone(), self.node.bundles.clone(), call, bundle::veto::veto);
         serve(&self.node, request, span!("veto_policy"), RunMode::EvenIfFenced, work).await
     }
 
@@ -132,7 +133,7 @@ impl PolicyApi {
             if intent.tenant != client.tenant || (intent.client != client.id && !auditor) {
                 return Err(Reason::Acl.into());
             }
-            let intent = content::attached(&node, &intent, &client.id)?.unwrap_or(intent);
+            let intent = content::intent_with_content(&node, &intent, &client.id)?.unwrap_or(intent);
             let bundle = match params.draft.as_slice() {
                 [] => node.bundle(),
                 draft => bundle::simulate::load_draft(&node.bundles, draft)?,

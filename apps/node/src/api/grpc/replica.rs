@@ -45,8 +45,12 @@ impl ReplicaApi {
     ) -> Result<Response<v1::CommitStepsResponse>, Status> {
         let node = self.0.clone();
         let sender = caller::node(&request, node.bundle().roster()).map_err(|r| status(&r))?;
-        let key =
-            self.0.replication.key().filter(|_| sender == *node.name()).ok_or_else(|| refused(Reason::UnknownNode))?;
+        let key = self
+            .0
+            .replication
+            .journal_key()
+            .filter(|_| sender == *node.name())
+            .ok_or_else(|| refused(Reason::UnknownNode))?;
         let sealed = request.into_inner().sealed;
         let context = response_context(&sealed);
         let bytes = key.open(BATCHES_CONTEXT, sealed).ok_or_else(|| refused(Reason::UnknownNode))?;
@@ -97,7 +101,7 @@ async fn commit(node: &Node, prepared: PreparedBatch) -> Option<()> {
 
 /// The node's replicas, or `None` unless this process is the owner of a replicated node.
 pub fn replicas(node: &Node) -> Option<v1::Replicas> {
-    let Replication::Owner { ownership, follower_batches: steps_of_followers } = &node.replication else { return None };
+    let Replication::Owner { ownership, follower_batches } = &node.replication else { return None };
     let (status, owner) = (ownership.status(), ownership.replica().settings.address.clone());
     let followers =
         status.replicas.into_iter().filter(|replica| replica.address != owner).map(|replica| v1::Follower {
@@ -112,10 +116,10 @@ pub fn replicas(node: &Node) -> Option<v1::Replicas> {
         owner,
         head: status.head,
         appends: ownership.appends(),
-        steps_of_followers: steps_of_followers.load(Ordering::Relaxed),
+        steps_of_followers: follower_batches.load(Ordering::Relaxed),
         server_version: status.server_version,
         synchronous_commit: status.synchronous_commit.into(),
         synchronous_standby_names: status.standbys,
-        refused_setting: status.durability_risk.map(|weakness| weakness.to_string()).unwrap_or_default(),
+        refused_setting: status.durability_risk.map(|risk| risk.to_string()).unwrap_or_default(),
     })
 }

@@ -95,11 +95,11 @@ pub fn page(
         *total += if let RequestState::Completed(result) = &row.state { result.len() } else { 0 };
         Some(*total)
     });
-    let fitting = totals.take_while(|total| *total <= PAGE_MAX_BYTES).count();
-    let full = fitting < rows.len() || rows.len() == usize::try_from(size).unwrap_or(usize::MAX);
-    rows.truncate(fitting);
+    let fitting_count = totals.take_while(|total| *total <= PAGE_MAX_BYTES).count();
+    let is_page_full = fitting_count < rows.len() || rows.len() == usize::try_from(size).unwrap_or(usize::MAX);
+    rows.truncate(fitting_count);
     let next_page_token =
-        rows.last().filter(|_| full).map(|row| row.reserved_id.request.to_string()).unwrap_or_default();
+        rows.last().filter(|_| is_page_full).map(|row| row.reserved_id.request.to_string()).unwrap_or_default();
     let requests = rows.into_iter().filter_map(|row| list_item(node, client, row).transpose());
     Ok(v1::ListRequestsResponse { requests: requests.collect::<Result<_, _>>()?, next_page_token })
 }

@@ -85,7 +85,7 @@ pub async fn serve<M: SignedRequest, T: Send + 'static, W: Future<Output = Resul
 }
 
 /// Runs a feature's `work`, and retries if another bundle became active meanwhile.
-pub async fn retrying<C, T, W: Future<Output = Result<T, Refusal>>>(
+pub async fn run_with_bundle_retry<C, T, W: Future<Output = Result<T, Refusal>>>(
     node: Arc<Node>,
     feature: Arc<C>,
     call: Call,

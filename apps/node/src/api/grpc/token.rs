@@ -9,7 +9,7 @@ use crate::features::key;
 use crate::features::vault::call::AttachedCard;
 use crate::features::vault::state::LoadedDomain;
 use crate::features::vault::stream::CardStream;
-use crate::features::vault::{self, domain_of, rotations};
+use crate::features::vault::{self, domain_for_record, rotations};
 use crate::net::wire::reply::status;
 use crate::net::{deadline, wire};
 use crate::node::Node;
@@ -93,7 +93,7 @@ impl TokenApi {
             ..v1::TokenDomain::default()
         };
         if key_entry.record.home == *node.name() {
-            let domain = domain_of(&key_entry.record).map_err(|r| status(&r))?;
+            let domain = domain_for_record(&key_entry.record).map_err(|r| status(&r))?;
             node.vault.vaults().invalidate_record(&domain);
             let loaded = node.vault.vaults().load(&domain).map_err(|r| status(&r))?;
             add_domain_details(&mut out, &loaded);
@@ -119,7 +119,7 @@ impl TokenApi {
 }
 
 fn add_domain_details(out: &mut v1::TokenDomain, loaded: &LoadedDomain) {
-    let spec = loaded.checked.spec();
+    let spec = loaded.checked_spec.spec();
     if loaded.state != DomainState::Active {
         out.state = loaded.state.as_str().into();
     }
@@ -164,7 +164,13 @@ fn rotation_to_proto(row: &tally_ports::store::tokens::RotationRow) -> v1::Domai
         RotationKind::DataKey => "data",
         RotationKind::IndexKey => "index",
     };
-    v1::DomainRotation { key: key.into(), to_version: row.to, state: state.into(), done: row.done, shred: row.shred }
+    v1::DomainRotation {
+        key: key.into(),
+        to_version: row.target_version,
+        state: state.into(),
+        done: row.tokens_done,
+        shred: row.shred,
+    }
 }
 
 fn nothing_attached<M>(_: M) -> AttachedCard {
@@ -330,7 +336,7 @@ async fn tokenize_all(
             message = inbound.message(), if !ended && preparing.len() < PREPARING_MAX => {
                 match message? {
                     Some(message) => {
-                        let first = batch.count(message.cards.len()).map_err(|r| status(&r))?;
+                        let first = batch.count_rows(message.cards.len()).map_err(|r| status(&r))?;
                         // This starts immediately, while the previous message is being stored.
                         preparing.push_back(tokio::spawn(batch.prepare(&node.vault, first, message.cards)));
                     }
@@ -359,7 +365,7 @@ async fn reveal_all(
         return Ok(());
     }
     while let Some(message) = inbound.message().await? {
-        let first = batch.count(message.tokens.len()).map_err(|r| status(&r))?;
+        let first = batch.count_rows(message.tokens.len()).map_err(|r| status(&r))?;
         let rows = batch.reveal(&node.vault, first, message.tokens).await.map_err(|r| status(&r))?;
         let response = v1::BatchRevealResponse { rows, ..v1::BatchRevealResponse::default() };
         if responses.send(Ok(response)).await.is_err() {

@@ -4,7 +4,7 @@ use super::client;
 use crate::net::wire;
 use crate::node::Node;
 use crate::pipeline::request::auditors::is_auditor;
-use crate::pipeline::request::tenants::owner;
+use crate::pipeline::request::tenants::key_tenant;
 use tally_domain::freeze::Scope;
 use tally_domain::roster::{Roster, RosterClient};
 use tally_domain::{ClientId, KeyName, Tenant};
@@ -19,7 +19,7 @@ const TENANT_FIELDS: [&str; 3] = ["key", "domain", "client"];
 /// The read access of one caller.
 pub struct Visibility {
     tenant: Option<Tenant>,
-    auditor: bool,
+    has_auditor_role: bool,
     /// Whether all clients of the cluster belong to this tenant. If so, data without a known tenant counts as this
     /// tenant's.
     is_sole_tenant: bool,
@@ -27,23 +27,24 @@ pub struct Visibility {
 
 impl Visibility {
     /// Unrestricted visibility.
-    pub const UNRESTRICTED: Self = Self { tenant: None, auditor: true, is_sole_tenant: false };
+    pub const UNRESTRICTED: Self = Self { tenant: None, has_auditor_role: true, is_sole_tenant: false };
 
     /// The visibility of a client in the roster.
     pub fn for_client(client: &RosterClient, roster: &Roster) -> Self {
         let is_sole_tenant = roster.clients.iter().all(|other| other.tenant == client.tenant);
-        Self { tenant: Some(client.tenant.clone()), auditor: is_auditor(client), is_sole_tenant }
+        Self { tenant: Some(client.tenant.clone()), has_auditor_role: is_auditor(client), is_sole_tenant }
     }
 
-    /// Whether the caller may see data that belongs to the tenant `owner`. `None` means that this node does not know
-    /// the tenant.
-    pub fn sees_tenant(&self, owner: Option<&Tenant>) -> bool {
-        self.auditor || owner.map_or(self.is_sole_tenant, |owner| Some(owner) == self.tenant.as_ref())
+    /// Whether the caller may see data that belongs to the tenant `owning_tenant`. `None` means that this node does not
+    /// know the tenant.
+    pub fn sees_tenant(&self, owning_tenant: Option<&Tenant>) -> bool {
+        self.has_auditor_role
+            || owning_tenant.map_or(self.is_sole_tenant, |owning_tenant| Some(owning_tenant) == self.tenant.as_ref())
     }
 
     /// Whether the caller may see what belongs to a key.
     pub fn sees_key(&self, node: &Node, key: &KeyName) -> bool {
-        self.sees_tenant(owner(node, key).as_ref())
+        self.sees_tenant(key_tenant(node, key).as_ref())
     }
 
     /// The active freezes that the caller may see: cluster-wide ones, and those of its keys.
@@ -57,9 +58,9 @@ impl Visibility {
     }
 
     /// Whether the caller may see a limit. A limit shared between tenants would reveal their activity to each other.
-    pub fn sees_limit(&self, info: &LimitSummary, owner: impl Fn(&str, &str) -> Option<Tenant>) -> bool {
+    pub fn sees_limit(&self, info: &LimitSummary, owning_tenant: impl Fn(&str, &str) -> Option<Tenant>) -> bool {
         let scope = info.scope.iter().map(|(field, value)| (*field, value.as_str()));
-        match self.sees_owners(scope, owner) {
+        match self.sees_named_tenants(scope, owning_tenant) {
             Some(is_visible) => is_visible,
             None => self.sees_all() || info.by.iter().any(|field| TENANT_FIELDS.contains(field)),
         }
@@ -70,11 +71,11 @@ impl Visibility {
         &self,
         info: &LimitSummary,
         by: &[(String, String)],
-        owner: impl Fn(&str, &str) -> Option<Tenant>,
+        owning_tenant: impl Fn(&str, &str) -> Option<Tenant>,
     ) -> bool {
         let scope = info.scope.iter().map(|(field, value)| (*field, value.as_str()));
         let by = by.iter().map(|(field, value)| (field.as_str(), value.as_str()));
-        self.sees_owners(scope.chain(by), owner).unwrap_or_else(|| self.sees_all())
+        self.sees_named_tenants(scope.chain(by), owning_tenant).unwrap_or_else(|| self.sees_all())
     }
 
     /// Whether the caller may see the usage of a limit bucket charged by any bundle, including the caller's own draft.
@@ -83,9 +84,9 @@ impl Visibility {
         let is_same_limit = |info: &LimitSummary| {
             info.id == named.limit && info.by.iter().copied().eq(named.by.iter().map(|(field, _)| field.as_str()))
         };
-        let owner = |field: &str, value: &str| owner_of(node, field, value);
+        let owning_tenant = |field: &str, value: &str| tenant_for_field(node, field, value);
         match node.bundle().limit_summaries().iter().find(|info| is_same_limit(info)) {
-            Some(info) => self.sees_limit(info, owner) && self.sees_bucket(info, &named.by, owner),
+            Some(info) => self.sees_limit(info, owning_tenant) && self.sees_bucket(info, &named.by, owning_tenant),
             None => self.sees_all(),
         }
     }
@@ -95,14 +96,15 @@ impl Visibility {
         self.sees_tenant(None)
     }
 
-    /// Whether the caller may see everything that the fields name; `None` if they name nothing that belongs to a tenant.
-    fn sees_owners<'a>(
+    /// Whether the caller may see everything that the fields name; `None` if they name nothing that belongs to a
+    /// tenant.
+    fn sees_named_tenants<'a>(
         &self,
         fields: impl Iterator<Item = (&'a str, &'a str)>,
-        owner: impl Fn(&str, &str) -> Option<Tenant>,
+        owning_tenant: impl Fn(&str, &str) -> Option<Tenant>,
     ) -> Option<bool> {
         let tenant_fields = fields.filter(|(field, value)| TENANT_FIELDS.contains(field) && !value.is_empty());
-        tenant_fields.map(|(field, value)| self.sees_tenant(owner(field, value).as_ref())).reduce(|a, b| a && b)
+        tenant_fields.map(|(field, value)| self.sees_tenant(owning_tenant(field, value).as_ref())).reduce(|a, b| a && b)
     }
 }
 
@@ -112,13 +114,13 @@ pub fn visibility<T>(node: &Node, request: &Request<T>) -> Result<Visibility, St
 }
 
 /// The tenant that owns the client, key or domain named by a limit's field.
-pub fn owner_of(node: &Node, field: &str, value: &str) -> Option<Tenant> {
+pub fn tenant_for_field(node: &Node, field: &str, value: &str) -> Option<Tenant> {
     match field {
         "client" => {
             let id = ClientId::parse(value).ok()?;
             node.bundle().roster().client(&id).map(|client| client.tenant.clone())
         }
-        _ => owner(node, &KeyName::parse(value).ok()?),
+        _ => key_tenant(node, &KeyName::parse(value).ok()?),
     }
 }
 
@@ -127,8 +129,8 @@ mod tests {
     use super::*;
     use tally_domain::LimitId;
 
-    fn visibility(tenant: &str, auditor: bool, is_sole_tenant: bool) -> Visibility {
-        Visibility { tenant: Tenant::parse(tenant).ok(), auditor, is_sole_tenant }
+    fn visibility(tenant: &str, has_auditor_role: bool, is_sole_tenant: bool) -> Visibility {
+        Visibility { tenant: Tenant::parse(tenant).ok(), has_auditor_role, is_sole_tenant }
     }
 
     fn limit(scope: &[(&'static str, &str)], by: &[&'static str]) -> LimitSummary {
@@ -143,7 +145,7 @@ mod tests {
     }
 
     /// acme owns `hot` and `payouts-1`, and evilco owns `cold` and `mallory-1`. Other names are unknown.
-    fn owner(_: &str, value: &str) -> Option<Tenant> {
+    fn owning_tenant(_: &str, value: &str) -> Option<Tenant> {
         match value {
             "hot" | "payouts-1" => Tenant::parse("acme").ok(),
             "cold" | "mallory-1" => Tenant::parse("evilco").ok(),
@@ -175,11 +177,11 @@ mod tests {
         for (field, value) in [("key", "hot"), ("domain", "hot"), ("client", "payouts-1")] {
             let info = limit(&[(field, value)], &["to"]);
             let bucket = by(&[("to", "0x42")]);
-            assert!(visibility("acme", false, false).sees_limit(&info, owner));
-            assert!(visibility("acme", false, false).sees_bucket(&info, &bucket, owner));
-            assert!(!visibility("evilco", false, false).sees_limit(&info, owner));
-            assert!(!visibility("evilco", false, false).sees_bucket(&info, &bucket, owner));
-            assert!(visibility("evilco", true, false).sees_bucket(&info, &bucket, owner));
+            assert!(visibility("acme", false, false).sees_limit(&info, owning_tenant));
+            assert!(visibility("acme", false, false).sees_bucket(&info, &bucket, owning_tenant));
+            assert!(!visibility("evilco", false, false).sees_limit(&info, owning_tenant));
+            assert!(!visibility("evilco", false, false).sees_bucket(&info, &bucket, owning_tenant));
+            assert!(visibility("evilco", true, false).sees_bucket(&info, &bucket, owning_tenant));
         }
     }
 
@@ -188,18 +190,18 @@ mod tests {
         let info = limit(&[("asset", "USDC")], &["key", "to"]);
         let (theirs, own) = (by(&[("key", "hot"), ("to", "0x42")]), by(&[("key", "cold"), ("to", "0x42")]));
         let other_tenant = visibility("evilco", false, false);
-        assert!(other_tenant.sees_limit(&info, owner) && other_tenant.sees_bucket(&info, &own, owner));
-        assert!(!other_tenant.sees_bucket(&info, &theirs, owner));
-        assert!(!other_tenant.sees_bucket(&info, &by(&[("key", ""), ("to", "0x42")]), owner));
-        assert!(!other_tenant.sees_bucket(&info, &by(&[("key", "gone"), ("to", "0x42")]), owner));
-        assert!(!other_tenant.sees_bucket(&info, &by(&[("key", "cold"), ("client", "payouts-1")]), owner));
+        assert!(other_tenant.sees_limit(&info, owning_tenant) && other_tenant.sees_bucket(&info, &own, owning_tenant));
+        assert!(!other_tenant.sees_bucket(&info, &theirs, owning_tenant));
+        assert!(!other_tenant.sees_bucket(&info, &by(&[("key", ""), ("to", "0x42")]), owning_tenant));
+        assert!(!other_tenant.sees_bucket(&info, &by(&[("key", "gone"), ("to", "0x42")]), owning_tenant));
+        assert!(!other_tenant.sees_bucket(&info, &by(&[("key", "cold"), ("client", "payouts-1")]), owning_tenant));
     }
 
     #[test]
     fn shared_limit_is_visible_to_auditors_and_to_a_sole_tenant() {
         let (info, bucket) = (limit(&[("list", "vendors")], &["to"]), by(&[("to", "0x42")]));
         let shows = |visibility: Visibility| {
-            (visibility.sees_limit(&info, owner), visibility.sees_bucket(&info, &bucket, owner))
+            (visibility.sees_limit(&info, owning_tenant), visibility.sees_bucket(&info, &bucket, owning_tenant))
         };
         assert_eq!(shows(visibility("evilco", false, false)), (false, false));
         assert_eq!(shows(visibility("acme", false, false)), (false, false));

@@ -6,7 +6,7 @@ use crate::net::caller::Caller;
 use crate::net::stop_signal;
 use crate::net::wire::reply::status;
 use crate::node::Node;
-use crate::pipeline::request::tenants::{self, may_take};
+use crate::pipeline::request::tenants::{self, may_take_slot};
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ struct WatcherSlot(Tenant);
 impl WatcherSlot {
     fn take(tenant: &Tenant, tenants: &BTreeSet<Tenant>) -> Option<Self> {
         let mut watchers = WATCHERS.lock();
-        may_take(WATCHERS_MAX, &*watchers, tenant, tenants).then(|| {
+        may_take_slot(WATCHERS_MAX, &*watchers, tenant, tenants).then(|| {
             watchers.push(tenant.clone());
             Self(tenant.clone())
         })
@@ -40,8 +40,8 @@ impl WatcherSlot {
 impl Drop for WatcherSlot {
     fn drop(&mut self) {
         let mut watchers = WATCHERS.lock();
-        if let Some(at) = watchers.iter().position(|tenant| *tenant == self.0) {
-            watchers.swap_remove(at);
+        if let Some(index) = watchers.iter().position(|tenant| *tenant == self.0) {
+            watchers.swap_remove(index);
         }
     }
 }
@@ -88,15 +88,15 @@ pub fn parse_cursor(node: &str, cursor: &str, size: u64) -> Option<u64> {
     if cursor.is_empty() {
         return Some(size);
     }
-    let (_, at) = cursor.rsplit_once('/').filter(|(name, _)| *name == node)?;
-    at.parse().ok().filter(|at| *at <= size)
+    let (_, index) = cursor.rsplit_once('/').filter(|(name, _)| *name == node)?;
+    index.parse().ok().filter(|index| *index <= size)
 }
 
 /// Keeps only the last audit log entry of each request, in log order. A client that resumes after one of them has seen
 /// all earlier ones and receives all later ones.
-fn last_of_each(mentions: Vec<(u64, RequestId)>) -> Vec<(u64, RequestId)> {
-    let last: HashMap<RequestId, u64> = mentions.iter().map(|(at, id)| (*id, *at)).collect();
-    mentions.into_iter().filter(|(at, id)| last.get(id) == Some(at)).collect()
+fn last_entry_per_request(request_entries: Vec<(u64, RequestId)>) -> Vec<(u64, RequestId)> {
+    let last: HashMap<RequestId, u64> = request_entries.iter().map(|(index, id)| (*id, *index)).collect();
+    request_entries.into_iter().filter(|(index, id)| last.get(id) == Some(index)).collect()
 }
 
 struct Watcher {
@@ -148,15 +148,16 @@ impl Watcher {
         let client = client.ok_or_else(|| self.caller.unknown_caller_error(Reason::UnknownClient))?.id.clone();
         let entries = self.node.store.log_entries(self.next, ENTRIES_MAX)?;
         let end = self.next.saturating_add(entries.len() as u64);
-        let mut mentions = Vec::new();
-        for (at, entry) in (self.next..).zip(&entries) {
+        let mut request_entries = Vec::new();
+        for (index, entry) in (self.next..).zip(&entries) {
             let event = Event::from_entry(entry).map_err(|_| Reason::Tampered)?;
-            let ours = event.request().filter(|(tenant, _)| tenant.as_ref().is_none_or(|t| *t == self.tenant));
-            mentions.extend(ours.map(|(_, id)| (at, id)));
+            let tenant_request =
+                event.request().filter(|(tenant, _)| tenant.as_ref().is_none_or(|t| *t == self.tenant));
+            request_entries.extend(tenant_request.map(|(_, id)| (index, id)));
         }
-        for (at, id) in last_of_each(mentions) {
+        for (index, id) in last_entry_per_request(request_entries) {
             if let Some(request) = requests::get(&self.node, &client, &self.tenant, id).await? {
-                self.next = at.saturating_add(1);
+                self.next = index.saturating_add(1);
                 self.send(request).await;
             }
         }
@@ -182,13 +183,14 @@ mod tests {
     #[test]
     fn each_cursor_in_a_page_separates_sent_from_unsent_events() {
         let id = |n: u8| RequestId([n; 16]);
-        let mentions: Vec<_> = [1, 2, 1, 3, 2, 1].into_iter().map(id).zip(10..).map(|(id, at)| (at, id)).collect();
-        let sent = last_of_each(mentions.clone());
+        let request_entries: Vec<_> =
+            [1, 2, 1, 3, 2, 1].into_iter().map(id).zip(10..).map(|(id, index)| (index, id)).collect();
+        let sent = last_entry_per_request(request_entries.clone());
         assert_eq!(sent, [(13, id(3)), (14, id(2)), (15, id(1))]);
-        for (nth, (at, _)) in sent.iter().enumerate() {
-            let rest = mentions.iter().filter(|(entry, _)| entry > at).copied().collect();
+        for (nth, (index, _)) in sent.iter().enumerate() {
+            let rest = request_entries.iter().filter(|(entry, _)| entry > index).copied().collect();
             assert_eq!(
-                last_of_each(rest),
+                last_entry_per_request(rest),
                 sent[nth + 1..],
                 "resuming from a cursor sends exactly the remaining events"
             );

@@ -3,7 +3,7 @@
 use super::error::RpcError;
 use crate::net::call_metrics::UNKNOWN;
 use serde_json::Value;
-use tally_chains::{TransactionRequest, chain_of, parse_evm_address_on};
+use tally_chains::{TransactionRequest, declared_chain, parse_evm_address_on};
 use tally_domain::{ContentKind, PayloadKind, Purpose};
 
 /// All methods.
@@ -96,12 +96,12 @@ fn transaction(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
     let Ok([tx]) = <[Value; 1]>::try_from(params) else {
         return Err(RpcError::invalid_params("This method takes one parameter: the transaction."));
     };
-    let only = match chains {
-        [only] => Some(*only),
+    let sole_chain = match chains {
+        [sole_chain] => Some(*sole_chain),
         _ => None,
     };
-    let request =
-        TransactionRequest::from_value(tx, only).map_err(|e| RpcError::invalid_params(format!("Transaction: {e}.")))?;
+    let request = TransactionRequest::from_value(tx, sole_chain)
+        .map_err(|e| RpcError::invalid_params(format!("Transaction: {e}.")))?;
     let chain = request.fields.chain_id;
     let from =
         request.from.ok_or_else(|| RpcError::invalid_params("Transaction: `from` is missing: name the account."))?;
@@ -129,8 +129,8 @@ fn typed(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
         }
         _ => return Err(RpcError::invalid_params("Typed data must be a JSON object, or a string that contains one.")),
     };
-    let chain =
-        chain_of(PayloadKind::TypedData, &json).map_err(|e| RpcError::invalid_params(format!("Typed data: {e}.")))?;
+    let chain = declared_chain(PayloadKind::TypedData, &json)
+        .map_err(|e| RpcError::invalid_params(format!("Typed data: {e}.")))?;
     if !chain.is_empty() {
         check_chain(&chain, chains)?;
     }
@@ -138,13 +138,13 @@ fn typed(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
 }
 
 fn parse_personal_sign(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
-    let bad = "This method takes the message in hex and the account. A password has no meaning here: leave it out.";
+    let usage = "This method takes the message in hex and the account. A password has no meaning here: leave it out.";
     let mut params = params.into_iter();
     let (Some(Value::String(message)), Some(signer)) = (params.next(), params.next()) else {
-        return Err(RpcError::invalid_params(bad));
+        return Err(RpcError::invalid_params(usage));
     };
     if params.any(|more| !matches!(more, Value::Null) && more != "") {
-        return Err(RpcError::invalid_params(bad));
+        return Err(RpcError::invalid_params(usage));
     }
     if account(&signer, chains).is_err() && parse_evm_address_on(chains, &message).is_ok() {
         return Err(RpcError::invalid_params(

@@ -55,7 +55,7 @@ pub struct CallContext<'a> {
 pub async fn execute(
     endpoint: &Arc<Endpoint>,
     context: CallContext<'_>,
-    form: TransactionFormat,
+    tx_format: TransactionFormat,
     call: &mut RpcCall,
 ) -> Result<Value, RpcError> {
     let params = std::mem::take(&mut call.params);
@@ -70,10 +70,10 @@ pub async fn execute(
             let chain = format!("eip155:{}", request.fields.chain_id);
             let content = (ContentKind::EvmTransaction, Purpose::Transaction, chain, evm_unsigned(&request.fields));
             let signed = signed(endpoint, context, &account, &call.method, content).await?;
-            Ok(transaction(&request, &account, &signed, form))
+            Ok(transaction(&request, &account, &signed, tx_format))
         }
-        Call::Message { signer: by, message } => {
-            let account = find_account(endpoint, by)?;
+        Call::Message { signer, message } => {
+            let account = find_account(endpoint, signer)?;
             let signed = signed(endpoint, context, &account, &call.method, OffChainMessage::content(message)).await?;
             let signature = signed.signature.unwrap_or_default();
             // r, s and a pre-EIP-155 v, as `ecrecover` expects.
@@ -86,10 +86,10 @@ fn transaction(
     request: &TransactionRequest,
     account: &Account,
     signed: &v1::SignResponse,
-    form: TransactionFormat,
+    tx_format: TransactionFormat,
 ) -> Value {
     let raw = format!("0x{}", hex::encode(&signed.signed_payload));
-    match (form, &signed.signature) {
+    match (tx_format, &signed.signature) {
         (TransactionFormat::Geth, Some(signature)) => {
             let sent = SignedEvmTransaction {
                 from: &account.address,

@@ -36,9 +36,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The routes for one caller's connection.
 pub fn router(endpoint: Arc<Endpoint>, caller: Caller) -> Router {
-    let route = |form: TransactionFormat| {
+    let route = |tx_format: TransactionFormat| {
         let handler = move |State((endpoint, caller)): State<(Arc<Endpoint>, Caller)>, request: Request| async move {
-            handle(&endpoint, &caller, form, request).await
+            handle(&endpoint, &caller, tx_format, request).await
         };
         // axum adds `Allow: POST` to the fallback's response.
         post(handler)
@@ -53,7 +53,7 @@ pub fn router(endpoint: Arc<Endpoint>, caller: Caller) -> Router {
         .with_state((endpoint, caller))
 }
 
-async fn handle(endpoint: &Arc<Endpoint>, caller: &Caller, form: TransactionFormat, request: Request) -> Response {
+async fn handle(endpoint: &Arc<Endpoint>, caller: &Caller, tx_format: TransactionFormat, request: Request) -> Response {
     // A cross-origin JSON request needs a CORS preflight, which fails here. Requiring JSON therefore stops other
     // websites from using a browser's TLS client certificate.
     let kind = request.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
@@ -65,7 +65,7 @@ async fn handle(endpoint: &Arc<Endpoint>, caller: &Caller, form: TransactionForm
         Ok(client) => client,
         Err(refusal) => {
             discard(request.into_body()).await;
-            return json(&refused(endpoint, &refusal));
+            return json(&refusal_response(endpoint, &refusal));
         }
     };
     let Ok(_slot) = endpoint.bodies.try_acquire() else {
@@ -81,7 +81,7 @@ async fn handle(endpoint: &Arc<Endpoint>, caller: &Caller, form: TransactionForm
         Err(_) => return text_response(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time"),
     };
     let context = CallContext { caller, client: &client, until: Instant::now() + RESPONSE_TIMEOUT };
-    match responses(endpoint, context, form, &body).await {
+    match responses(endpoint, context, tx_format, &body).await {
         Some(responses) => json(&responses),
         // The body had only notifications.
         None => StatusCode::NO_CONTENT.into_response(),
@@ -104,15 +104,15 @@ fn client(endpoint: &Endpoint, caller: &Caller) -> Result<RosterClient, Refusal>
 async fn responses(
     endpoint: &Arc<Endpoint>,
     context: CallContext<'_>,
-    form: TransactionFormat,
+    tx_format: TransactionFormat,
     body: &[u8],
 ) -> Option<Value> {
     match Body::read(body) {
-        Body::One(item) => handle_item(endpoint, context, form, item).await,
+        Body::One(item) => handle_item(endpoint, context, tx_format, item).await,
         Body::Batch(items) => {
             let mut responses = Vec::with_capacity(items.len());
             for item in items {
-                responses.extend(handle_item(endpoint, context, form, item).await);
+                responses.extend(handle_item(endpoint, context, tx_format, item).await);
             }
             (!responses.is_empty()).then(|| responses.into())
         }
@@ -122,7 +122,7 @@ async fn responses(
 async fn handle_item(
     endpoint: &Arc<Endpoint>,
     context: CallContext<'_>,
-    form: TransactionFormat,
+    tx_format: TransactionFormat,
     item: Item,
 ) -> Option<Value> {
     let begin = Instant::now();
@@ -130,7 +130,7 @@ async fn handle_item(
         Item::Notification => return None,
         Item::Invalid(invalid) => (label(""), Reason::Malformed.as_str(), invalid.response()),
         Item::Call(mut call) => {
-            let outcome = execute(endpoint, context, form, &mut call).await;
+            let outcome = execute(endpoint, context, tx_format, &mut call).await;
             let reason = outcome.as_ref().err().map_or("ok", RpcError::reason);
             (label(&call.method), reason, answer_to(&call.id, outcome))
         }
@@ -142,7 +142,7 @@ async fn handle_item(
 }
 
 /// The answer to a body that is refused before any call is read.
-fn refused(endpoint: &Endpoint, refusal: &Refusal) -> Value {
+fn refusal_response(endpoint: &Endpoint, refusal: &Refusal) -> Value {
     endpoint.node.metrics.count(&names::CALLS, &[label(""), refusal.reason.as_str()]);
     answer_to(&Value::Null, Err(RpcError::refusal(refusal, None)))
 }
@@ -152,7 +152,7 @@ fn refused(endpoint: &Endpoint, refusal: &Refusal) -> Value {
 /// retries immediately. Without the header, libraries back off.
 fn overloaded_response(endpoint: &Endpoint) -> Response {
     endpoint.node.metrics.count(&names::SHED, &["client"]);
-    (StatusCode::TOO_MANY_REQUESTS, json(&refused(endpoint, &Reason::Overloaded.into()))).into_response()
+    (StatusCode::TOO_MANY_REQUESTS, json(&refusal_response(endpoint, &Reason::Overloaded.into()))).into_response()
 }
 
 fn json(value: &Value) -> Response {

@@ -59,8 +59,8 @@ impl Body {
             Err(cause) => return invalid_body(RpcError::not_json(cause)),
         };
         // The nesting depth of call IDs, which must stay numbers. A batch adds one level.
-        let calls_at = if text.trim_start().starts_with('[') { 2 } else { 1 };
-        match read_json(&text, calls_at) {
+        let id_depth = if text.trim_start().starts_with('[') { 2 } else { 1 };
+        match read_json(&text, id_depth) {
             Err(cause) => invalid_body(RpcError::not_json(cause)),
             Ok(Value::Array(calls)) if calls.is_empty() || calls.len() > BATCH_MAX => {
                 invalid_body(RpcError::invalid_request(&format!(

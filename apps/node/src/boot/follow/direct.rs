@@ -73,7 +73,7 @@ pub struct FollowerParts {
 
 /// A snapshot of the node's in-memory state. It is valid for one owner's term and one store revision, a counter that
 /// changes with the keys, freezes and bundle.
-struct View {
+struct NodeSnapshot {
     version: (Term, u64),
     owner: Arc<OwnerLink>,
     /// `None` while the store's schema version differs from this program's.
@@ -116,8 +116,10 @@ pub async fn serve(listener: TcpListener, parts: FollowerParts, poller: JournalP
         let (current_owner, previous, parts) =
             (owner.borrow_and_update().clone(), views.borrow().clone(), parts.clone());
         let refreshed = match current_owner {
-            Some((term, at)) => {
-                tokio::task::spawn_blocking(move || refresh_view(&parts, term, &at.grpc, previous)).await.ok()
+            Some((term, listeners)) => {
+                tokio::task::spawn_blocking(move || refresh_snapshot(&parts, term, &listeners.grpc, previous))
+                    .await
+                    .ok()
             }
             None => None,
         };
@@ -132,12 +134,12 @@ pub async fn serve(listener: TcpListener, parts: FollowerParts, poller: JournalP
 }
 
 /// Returns the previous view, or a new one if the owner or revision has changed.
-fn refresh_view(
+fn refresh_snapshot(
     parts: &FollowerParts,
     term: Term,
     address: &str,
-    previous: Option<Arc<View>>,
-) -> anyhow::Result<Arc<View>> {
+    previous: Option<Arc<NodeSnapshot>>,
+) -> anyhow::Result<Arc<NodeSnapshot>> {
     let FollowerParts { config, replica, hsm, tls } = parts;
     // Read the revision first. If the store changes meanwhile, the view carries an outdated revision and is not used.
     let revision = replica.store.revision()?;
@@ -169,11 +171,11 @@ fn refresh_view(
             .add_service(grpc::audit(node.clone(), limit));
         local = Some((node, routes.prepare()));
     }
-    Ok(Arc::new(View { version: (term, revision), owner, local }))
+    Ok(Arc::new(NodeSnapshot { version: (term, revision), owner, local }))
 }
 
 async fn handle_call(
-    view: Option<Arc<View>>,
+    view: Option<Arc<NodeSnapshot>>,
     replica: &Replica,
     poller: &JournalPoller,
     call: Request<Body>,

@@ -1,5 +1,5 @@
-//! Restores threshold keys. The backup directory is untrusted. The roster's node keys authenticate the quorum certificate, the
-//! certificate authenticates the key record, and the record authenticates the share.
+//! Restores threshold keys. The backup directory is untrusted. The roster's node keys authenticate the quorum
+//! certificate, the certificate authenticates the key record, and the record authenticates the share.
 
 use super::{RestoreContext, RestoreReport, create_sealing_key};
 use crate::clock::now;
@@ -45,11 +45,11 @@ async fn restore_key(context: &RestoreContext, name: &KeyName, files: &Files<'_>
     verify_retirements(context, files)?;
     let Some((record, certificate)) = latest(context, name, files)? else {
         ensure!(files.iter().any(|(stored, _)| stored.label.kind == BackupKind::Retirement), NO_CERTIFICATE);
-        return Ok(RETIRED.into());
+        return Ok(RETIRED_MESSAGE.into());
     };
     let epoch = record.epoch.0;
     if node.retirements.get(name).is_some() || is_retired(files, &record) {
-        return Ok(RETIRED.into());
+        return Ok(RETIRED_MESSAGE.into());
     }
     if node.keys.unseal_bare(&record, node.name(), &*node.store, &*node.hsm).await.is_ok() {
         return Ok(format!("this node has its share of epoch {epoch} already"));
@@ -83,7 +83,7 @@ async fn restore_key(context: &RestoreContext, name: &KeyName, files: &Files<'_>
     Ok(format!("epoch {epoch} of public key {} is {message}", hex::encode(derived.public_key)))
 }
 
-const RETIRED: &str = "it was retired or destroyed, and is not restored";
+const RETIRED_MESSAGE: &str = "it was retired or destroyed, and is not restored";
 
 const NO_CERTIFICATE: &str = "the backup directory has its share but no quorum certificate. Copy `certificate.*` \
      from another node's backup directory. If no node has one, the key never became active: remove the share's file";
@@ -125,7 +125,7 @@ async fn abandon_older_epoch(
         older.record.epoch.0
     );
     let certificate = EpochCertificate { holders: holders.clone(), votes: Vec::new() }.encode_to_vec();
-    let switch = EpochWrite::Switch { holders: holders.encode_to_vec(), certificate, at: now() };
+    let switch = EpochWrite::Switch { key_certificate: holders.encode_to_vec(), certificate, at: now() };
     Ok(Some(Write::Epoch(Box::new(record.clone()), switch)))
 }
 

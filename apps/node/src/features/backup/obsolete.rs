@@ -5,7 +5,7 @@
 //! A drill is a test in which the custodians decrypt the backups. It leaves a receipt with its result in the backup
 //! directory.
 
-use super::peers::holders_without;
+use super::peers::holders_lacking_backup;
 use crate::features::backup::BackupContext;
 use crate::features::backup::state::{BackupCoverage, ObsoleteBackup, StoredBackup};
 use std::collections::HashSet;
@@ -18,14 +18,14 @@ use tally_recovery::{BackupKind, share};
 /// The obsolete share backups in this node's backup directory.
 pub(super) fn shares(ctx: &BackupContext) -> Vec<ObsoleteBackup> {
     let files = ctx.backups.files();
-    let of_kind = |kind| files.iter().filter(move |stored| stored.label.kind == kind);
-    let certified: HashSet<Digest> = of_kind(BackupKind::Certificate).map(|stored| stored.label.id).collect();
+    let files_with_kind = |kind| files.iter().filter(move |stored| stored.label.kind == kind);
+    let certified: HashSet<Digest> = files_with_kind(BackupKind::Certificate).map(|stored| stored.label.id).collect();
     let old = |stored: &StoredBackup| {
         let (reason, keep_reason) =
             classify(ctx, stored, stored.record.as_ref()?, certified.contains(&stored.label.id))?;
         Some(ObsoleteBackup { file: stored.file.clone(), reason: reason.into(), retain_reason: keep_reason })
     };
-    of_kind(BackupKind::Share).filter_map(old).collect()
+    files_with_kind(BackupKind::Share).filter_map(old).collect()
 }
 
 /// Returns why a file is obsolete, and any reason to keep it. Returns `None` if it is not obsolete.
@@ -62,7 +62,7 @@ fn classify(
         () if has_former_recovery_key => "under a former recovery key",
         () => return None,
     };
-    let holders_without_backup = holders_without(ctx, current, BackupCoverage::ShareAndCertificate);
+    let holders_without_backup = holders_lacking_backup(ctx, current, BackupCoverage::ShareAndCertificate);
     let is_drill_unconfirmed = ctx.backups.inventory().drill.1.as_ref().is_some_and(|drill| !drill.confirms_shares());
     let keep_reason = if is_drill_unconfirmed {
         Some("the last drill did not pass".into())

@@ -48,7 +48,7 @@ pub fn add_page(report: &mut PeerBackups, page: &v1::FetchSharesResponse) {
 }
 
 /// The holders of a key whose backup coverage is not known to be at least `wanted`.
-pub(super) fn holders_without(ctx: &BackupContext, record: &KeyRecord, wanted: BackupCoverage) -> Vec<String> {
+pub(super) fn holders_lacking_backup(ctx: &BackupContext, record: &KeyRecord, wanted: BackupCoverage) -> Vec<String> {
     let (own_coverage, key) = (local_coverage(ctx, record), (record.name.to_string(), record.epoch.0));
     let backup_inventory = ctx.backups.inventory();
     let coverage_of = |holder: &NodeName| match backup_inventory.peers.get(holder) {
@@ -62,7 +62,7 @@ pub(super) fn holders_without(ctx: &BackupContext, record: &KeyRecord, wanted: B
 }
 
 /// The peers that use the same recovery key as this node.
-pub(super) fn with_same_key(ctx: &BackupContext) -> Vec<String> {
+pub(super) fn with_same_recovery_key(ctx: &BackupContext) -> Vec<String> {
     let (own_key_id, bundle, backup_inventory) = (ctx.backups.key_id(), ctx.bundle(), ctx.backups.inventory());
     let same =
         backup_inventory.peers.iter().filter(|(_, peer)| own_key_id.is_some() && peer.recovery_key == own_key_id);

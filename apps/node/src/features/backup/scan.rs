@@ -47,7 +47,7 @@ impl Scanner {
             state.files.clear();
             ctx.count_coverage_change();
         }
-        state.listed = true;
+        state.is_scanned = true;
         state.fault = fault;
         state.fault.is_none()
     }
@@ -66,14 +66,14 @@ pub(super) fn prepare(ctx: &BackupContext, BackupTarget { backup_dir, key }: &Ba
 }
 
 fn scan(ctx: &BackupContext, target: &BackupTarget, full_scan: bool) -> anyhow::Result<()> {
-    let busy = ctx.backups.io_lock.blocking_lock();
+    let io_guard = ctx.backups.io_lock.blocking_lock();
     prepare(ctx, target)?;
     // Partial files appear in no list, so pruning would miss them. Also clear them after a fault, because the directory
     // may have missed the first scan.
     if full_scan || ctx.backups.inventory().fault.is_some() {
-        target.backup_dir.clear_leftovers()?;
+        target.backup_dir.destroy_partial_files()?;
     }
-    drop(busy);
+    drop(io_guard);
     // Read the drill receipt first, so that no file looks safe to destroy while a failed drill is still unknown.
     load_drill_receipt(ctx, &target.backup_dir, full_scan);
     let listed = target.backup_dir.list()?;

@@ -110,7 +110,7 @@ pub struct BackupInventory {
     /// Each file in the backup directory, with its backup or the reason why it is not a valid backup of this node.
     pub files: BTreeMap<String, (FileStamp, Result<StoredBackup, String>)>,
     /// Whether the backup directory has been listed since startup.
-    pub listed: bool,
+    pub is_scanned: bool,
     /// The reason why the backup directory is unusable.
     pub fault: Option<String>,
     /// The receipt of the last drill (a test decryption of the backups), with its file's length and modification time.
@@ -118,7 +118,7 @@ pub struct BackupInventory {
     /// The reason why the drill's receipt is unreadable. The drill then counts as failed.
     pub drill_fault: Option<String>,
     /// The error of the last failed attempt to back up each share.
-    pub failed: HashMap<KeyName, String>,
+    pub share_errors: HashMap<KeyName, String>,
     /// The status reported by the tasks that back up items other than shares.
     pub reported: BTreeMap<BackupKind, (Vec<BackupItem>, Vec<ObsoleteBackup>)>,
     /// The peers' reports.

@@ -17,7 +17,7 @@ pub fn set_backup_status(ctx: &BackupContext, key: &mut v1::Key) {
     let Some(name) = KeyName::parse(&key.name).ok().filter(|name| ctx.retirements.get(name).is_none()) else { return };
     key.not_backed_up_at = match ctx.keys.get(&name) {
         Some(entry) if entry.state == KeyState::Active => {
-            peers::holders_without(ctx, &entry.record, BackupCoverage::Share)
+            peers::holders_lacking_backup(ctx, &entry.record, BackupCoverage::Share)
         }
         None if key.home == ctx.name().as_str() => {
             let inventory = ctx.backups.inventory();
@@ -41,7 +41,7 @@ pub fn report(ctx: &BackupContext, is_visible: impl Fn(&str) -> bool) -> v1::Get
     items.sort_by(|(_, a), (_, b)| a.state.cmp(&b.state));
     let mut old: Vec<_> = old.into_iter().filter_map(|old| obsolete_to_proto(ctx, old, &is_visible)).collect();
     old.sort_by_key(|old| (!old.keep.is_empty(), old.made_ms));
-    let (key, same_key_peers) = (ctx.backups.key_id(), peers::with_same_key(ctx));
+    let (key, same_key_peers) = (ctx.backups.key_id(), peers::with_same_recovery_key(ctx));
     let inventory = ctx.backups.inventory();
     let unreadable = inventory.files.values().filter_map(|(_, stored)| stored.as_ref().err());
     let drill = inventory.drill.1.as_ref();
@@ -89,7 +89,7 @@ fn state(ctx: &BackupContext, record: &KeyRecord) -> BackupItemState {
     let find = |kind| ctx.backups.find(&share::label(kind, record, ctx.name()));
     let (share, certificate) = (find(BackupKind::Share), find(BackupKind::Certificate));
     let inventory = ctx.backups.inventory();
-    let reason = match (share, certificate, inventory.failed.get(&record.name)) {
+    let reason = match (share, certificate, inventory.share_errors.get(&record.name)) {
         (Some(share), Some(_), _) => return BackupItemState::BackedUp { created_at: share.created_at },
         _ if ctx.config.recovery.is_none() => "the node has no [recovery] in its configuration",
         _ if inventory.fault.is_some() => "the backup directory is unusable",
@@ -102,7 +102,7 @@ fn state(ctx: &BackupContext, record: &KeyRecord) -> BackupItemState {
 
 fn item_to_proto((kind, BackupItem { name, version, state }): (BackupKind, BackupItem)) -> v1::BackupItem {
     let (state, reason, made_ms) = match state {
-        BackupItemState::BackedUp { created_at: made } => ("backed-up", String::new(), made.0),
+        BackupItemState::BackedUp { created_at } => ("backed-up", String::new(), created_at.0),
         BackupItemState::Missing { reason } => ("missing", reason, 0),
         BackupItemState::NotExportable { reason } => ("cannot-leave", reason, 0),
     };
@@ -111,10 +111,10 @@ fn item_to_proto((kind, BackupItem { name, version, state }): (BackupKind, Backu
 
 fn obsolete_to_proto(
     ctx: &BackupContext,
-    ObsoleteBackup { file, reason, retain_reason: keep }: ObsoleteBackup,
+    ObsoleteBackup { file, reason, retain_reason }: ObsoleteBackup,
     is_visible: impl Fn(&str) -> bool,
 ) -> Option<v1::OldBackup> {
     let stored = ctx.backups.file(&file).filter(|stored| is_visible(&stored.label.name))?;
     let (digest, made_ms) = (stored.digest.0.to_vec(), stored.created_at.0);
-    Some(v1::OldBackup { file, digest, made_ms, why: reason, keep: keep.unwrap_or_default() })
+    Some(v1::OldBackup { file, digest, made_ms, why: reason, keep: retain_reason.unwrap_or_default() })
 }

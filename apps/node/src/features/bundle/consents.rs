@@ -15,23 +15,23 @@ use tally_domain::{NodeName, Reason, Refusal};
 /// Suffix of a consent that applies even if the old machine is still reachable.
 const EVEN_IF_ALIVE: &str = " --even-if-alive";
 
-fn node_subject(node: &NodeName) -> String {
+fn node_topic(node: &NodeName) -> String {
     format!("node {node}")
 }
 
 /// The name under which a topic's previous consent is stored once a newer one displaces it; see [`check`].
-fn displaced_subject(subject: &str) -> String {
-    format!("displaced {subject}")
+fn displaced_topic(topic: &str) -> String {
+    format!("displaced {topic}")
 }
 
 /// The text of the operator's consent on a topic.
-fn consent_text(config: &Config, subject: &str) -> Option<String> {
-    consent::read(config, subject).map(|text| text.trim_end_matches(EVEN_IF_ALIVE).to_owned())
+fn consent_text(config: &Config, topic: &str) -> Option<String> {
+    consent::read(config, topic).map(|text| text.trim_end_matches(EVEN_IF_ALIVE).to_owned())
 }
 
-fn subject_and_text(change: &Consent) -> (String, String) {
+fn topic_and_text(change: &Consent) -> (String, String) {
     match change {
-        Consent::NodeAssignment(assignment) => (node_subject(&assignment.node), assignment.to_string()),
+        Consent::NodeAssignment(assignment) => (node_topic(&assignment.node), assignment.to_string()),
         Consent::Voting(tolerance) => ("voting".into(), format!("{} {}", tolerance.faulty, tolerance.restored)),
     }
 }
@@ -41,11 +41,11 @@ fn subject_and_text(change: &Consent) -> (String, String) {
 /// # Errors
 /// An error message for the operator.
 pub fn accept_change(config: &Config, change: &Consent, even_if_alive: bool) -> anyhow::Result<String> {
-    let (subject, text) = subject_and_text(change);
-    if let Some(earlier) = consent_text(config, &subject).filter(|earlier| *earlier != text) {
-        consent::record(config, &displaced_subject(&subject), &earlier)?;
+    let (topic, text) = topic_and_text(change);
+    if let Some(earlier) = consent_text(config, &topic).filter(|earlier| *earlier != text) {
+        consent::record(config, &displaced_topic(&topic), &earlier)?;
     }
-    consent::record(config, &subject, &format!("{text}{}", if even_if_alive { EVEN_IF_ALIVE } else { "" }))?;
+    consent::record(config, &topic, &format!("{text}{}", if even_if_alive { EVEN_IF_ALIVE } else { "" }))?;
     Ok(format!(
         "accepted for {} days: {text}\n{} will vote for a signed bundle that makes this change; no restart is needed. To undo this, run the same command with --withdraw",
         consent::VALID_DAYS,
@@ -58,19 +58,19 @@ pub fn accept_change(config: &Config, change: &Consent, even_if_alive: bool) -> 
 /// # Errors
 /// An error message for the operator.
 pub fn withdraw_change(config: &Config, change: &Consent) -> anyhow::Result<String> {
-    let (subject, _) = subject_and_text(change);
-    consent::withdraw(config, &displaced_subject(&subject))?;
+    let (topic, _) = topic_and_text(change);
+    consent::withdraw(config, &displaced_topic(&topic))?;
     anyhow::ensure!(
-        consent::withdraw(config, &subject)?,
-        "there is no consent to withdraw for {subject}: either none was given, or a bundle has used it"
+        consent::withdraw(config, &topic)?,
+        "there is no consent to withdraw for {topic}: either none was given, or a bundle has used it"
     );
-    Ok(format!("withdrawn for {subject}; a vote that the node has already cast remains valid"))
+    Ok(format!("withdrawn for {topic}; a vote that the node has already cast remains valid"))
 }
 
 /// Checks that the operator has consented to every part of a change.
 ///
-/// `lost_since` names the nodes that were declared gone after voting began. For them, the previous consent counts too.
-/// For example, the operator consents to a new address for node-3, and voting begins. Then node-3 fails, and the
+/// `lost_during_vote` names the nodes that were declared gone after voting began. For them, the previous consent counts
+/// too. For example, the operator consents to a new address for node-3, and voting begins. Then node-3 fails, and the
 /// operator consents to its removal, which overwrites the first consent. The vote on the address must still finish,
 /// because votes cannot be withdrawn.
 ///
@@ -80,18 +80,19 @@ pub fn check(
     ctx: &BundleContext,
     before: &Roster,
     after: &Roster,
-    lost_since: &BTreeSet<NodeName>,
+    lost_during_vote: &BTreeSet<NodeName>,
 ) -> Result<(), Refusal> {
     for change in consents(before, after) {
-        let (subject, wanted) = subject_and_text(&change);
-        let is_lost = matches!(&change, Consent::NodeAssignment(assignment) if lost_since.contains(&assignment.node));
-        let detail = match consent_text(&ctx.config, &subject) {
+        let (topic, wanted) = topic_and_text(&change);
+        let is_lost =
+            matches!(&change, Consent::NodeAssignment(assignment) if lost_during_vote.contains(&assignment.node));
+        let detail = match consent_text(&ctx.config, &topic) {
             Some(text) if text == wanted => continue,
-            Some(_) if is_lost && consent_text(&ctx.config, &displaced_subject(&subject)).as_ref() == Some(&wanted) => {
+            Some(_) if is_lost && consent_text(&ctx.config, &displaced_topic(&topic)).as_ref() == Some(&wanted) => {
                 continue;
             }
-            Some(_) => format!("its operator has accepted a change for {subject} that differs from the bundle"),
-            None => format!("its operator has accepted nothing for {subject}"),
+            Some(_) => format!("its operator has accepted a change for {topic} that differs from the bundle"),
+            None => format!("its operator has accepted nothing for {topic}"),
         };
         return Err(Refusal::new(Reason::NodeNotAccepted).with("detail", detail));
     }
@@ -104,7 +105,7 @@ pub fn check(
 /// # Errors
 /// `NODE_NOT_ACCEPTED`, `NODE_ALIVE`.
 pub fn check_gone(ctx: &BundleContext, roster: &Roster, peer: &NodeName) -> Result<(), Refusal> {
-    let text = consent::read(&ctx.config, &node_subject(peer)).unwrap_or_default();
+    let text = consent::read(&ctx.config, &node_topic(peer)).unwrap_or_default();
     let assignment = text.trim_end_matches(EVEN_IF_ALIVE).parse::<NodeAssignment>();
     if peer == ctx.name() || !assignment.is_ok_and(|assignment| assignment.removes_machine(roster)) {
         let detail = format!("its operator has not accepted that {peer} is gone");
@@ -125,13 +126,13 @@ pub fn declared_gone(ctx: &BundleContext, roster: &Roster) -> BTreeSet<NodeName>
 /// Removes the consents to a change that a quorum has certified, so that they cannot be reused.
 pub fn consume(ctx: &BundleContext, before: &Roster, after: &Roster) {
     for change in consents(before, after) {
-        let (subject, wanted) = subject_and_text(&change);
-        let earlier = displaced_subject(&subject);
+        let (topic, wanted) = topic_and_text(&change);
+        let earlier = displaced_topic(&topic);
         // If the operator declared a machine gone while this change, which keeps the machine, was being voted on, that
         // declaration is unused. Keep it for the bundle that removes the machine.
         let applies_to_next_change = consent_text(&ctx.config, &earlier) == Some(wanted)
             && matches!(&change, Consent::NodeAssignment(assignment) if !assignment.removes_machine(before) && check_gone(ctx, before, &assignment.node).is_ok());
-        for used in std::iter::once(earlier).chain((!applies_to_next_change).then_some(subject)) {
+        for used in std::iter::once(earlier).chain((!applies_to_next_change).then_some(topic)) {
             if let Err(error) = consent::withdraw(&ctx.config, &used) {
                 tracing::warn!(
                     error = format!("{error:#}"),

@@ -41,7 +41,7 @@ pub fn check_remaining_nodes(ctx: &BundleContext, active: &Bundle, gone: &BTreeS
 /// removal of a right as a restrictive change, and votes only after the time lock. A node votes for only one successor
 /// of the active bundle, so an early vote that cannot reach a quorum would block all other proposals until the time
 /// lock ends.
-pub fn quorum_is_newer(ctx: &BundleContext, active: &Bundle) -> bool {
+pub fn quorum_is_newer_than_0_1(ctx: &BundleContext, active: &Bundle) -> bool {
     let names = active.roster().nodes.iter().map(|n| &n.name);
     is_quorum(&newer(names.map(|name| (name, ctx.peers.status(name).edition))), active.roster())
 }
@@ -83,8 +83,11 @@ mod tests {
         assert_eq!(reported([Some(2), Some(2), Some(3), Some(2)]), None);
         let refused = reported([Some(2), Some(1), None, Some(1)]).unwrap();
         assert_eq!(refused.reason, Reason::BundleEdition);
-        let of = |name: &str| refused.metadata.get(name).map(String::as_str);
-        assert_eq!((of("edition"), of("update_first"), of("not_heard_of")), (Some("2"), Some("b, d"), Some("c")));
+        let field = |name: &str| refused.metadata.get(name).map(String::as_str);
+        assert_eq!(
+            (field("edition"), field("update_first"), field("not_heard_of")),
+            (Some("2"), Some("b, d"), Some("c"))
+        );
         let newer = newer(names.iter().zip([Some(2), Some(1), None, Some(3)]));
         assert_eq!(newer.iter().map(NodeName::as_str).collect::<Vec<_>>(), ["a", "c", "d"]);
     }

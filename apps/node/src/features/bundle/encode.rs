@@ -16,10 +16,10 @@ pub fn proposal_to_proto(ctx: &BundleContext, known: &KnownBundle) -> v1::Propos
         previous: row.previous.map(|p| p.0.to_vec()).unwrap_or_default(),
         state: known.state.as_str().into(),
         first_seen_ms: row.first_seen.0,
-        due_ms: row.previous.map_or(0, |_| row.due.0),
+        due_ms: row.previous.map_or(0, |_| row.vote_due_at.0),
         activated_ms: row.activated.as_ref().map_or(0, |(_, at)| at.0),
         tightens: row.restrictive,
-        vetoed_by: known.vetoes.iter().map(|v| v.by.to_string()).collect(),
+        vetoed_by: known.vetoes.iter().map(|v| v.vetoed_by.to_string()).collect(),
         voted_by: voters(ctx, known),
         changes: changes.iter().map(change_to_proto).collect(),
     }

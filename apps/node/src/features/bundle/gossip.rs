@@ -69,9 +69,9 @@ async fn announce_to(
     peer: &NodeName,
     query: &VoteQuery,
 ) -> Result<VoteReply, Refusal> {
-    let statement =
+    let decode_veto =
         |bytes: &Vec<u8>| SignedMessage::decode(bytes.as_slice()).map_err(|_| Refusal::from(Reason::Tampered));
-    let vetoes = known.vetoes.iter().map(|veto| statement(&veto.message)).collect::<Result<Vec<_>, _>>()?;
+    let vetoes = known.vetoes.iter().map(|veto| decode_veto(&veto.message)).collect::<Result<Vec<_>, _>>()?;
     let request = v1::TellBundleRequest {
         version: known.row.bundle.version,
         digest: known.row.bundle.digest.0.to_vec(),
@@ -79,7 +79,7 @@ async fn announce_to(
         certificate: certificate(known)?
             .map(|c| c.votes.iter().map(wire::signed_message_to_proto).collect())
             .unwrap_or_default(),
-        without: query.without.iter().map(ToString::to_string).collect(),
+        without: query.excluded.iter().map(ToString::to_string).collect(),
         enough_willing: query.stage == Stage::Voting,
         confirming: query.stage == Stage::Confirming,
     };
@@ -150,13 +150,13 @@ pub async fn on_announcement(
         // Forward it, because the peer may crash before it has reached every node.
         gossip_bundles(ctx);
     }
-    let without = request.without.iter().map(|name| NodeName::parse(name).map_err(|_| protocol_violation()));
+    let excluded = request.without.iter().map(|name| NodeName::parse(name).map_err(|_| protocol_violation()));
     let stage = match (request.enough_willing, request.confirming) {
         (true, _) => Stage::Voting,
         (_, true) => Stage::Confirming,
         _ => Stage::Polling,
     };
-    let query = VoteQuery { stage, without: without.collect::<Result<_, _>>()? };
+    let query = VoteQuery { stage, excluded: excluded.collect::<Result<_, _>>()? };
     Ok(match vote::reply_to_peer(ctx, name, &query).await {
         Ok(vote) => v1::TellBundleResponse {
             vote: vote.as_ref().map(wire::signed_message_to_proto),
@@ -238,7 +238,7 @@ pub async fn catch_up(ctx: &Arc<BundleContext>, peer: &NodeName) {
 async fn fetch_and_activate(ctx: &Arc<BundleContext>, peer: &NodeName) -> Result<bool, Refusal> {
     let request = v1::FetchActivationsRequest { after: ctx.bundle().digest().0.to_vec() };
     let response = ctx.peers.call(peer, |mut p| async move { p.fetch_activations(request).await }).await?;
-    let last = response.activations.is_empty();
+    let is_last_page = response.activations.is_empty();
     for activation in response.activations {
         let digest = Digest::from_slice(&activation.digest).ok_or(Reason::ProtocolViolation)?;
         let bytes = match bundle::bytes(ctx, &digest) {
@@ -248,7 +248,7 @@ async fn fetch_and_activate(ctx: &Arc<BundleContext>, peer: &NodeName) -> Result
         let certificate = wire::bundle_certificate_from_proto(activation.certificate);
         propose::activate_certified(ctx, &bytes, &certificate).await?;
     }
-    Ok(last)
+    Ok(is_last_page)
 }
 
 /// Catches up with all reachable peers.

@@ -15,7 +15,7 @@ use tally_policy::{Bundle, node_change};
 use tally_ports::store::{Write, WriteBatch};
 
 /// Maximum keys named in an error, because gRPC allows 8 KiB of metadata.
-const KEYS_NAMED: usize = 20;
+const LISTED_KEYS_MAX: usize = 20;
 
 /// Returns the membership change that a bundle makes.
 ///
@@ -26,7 +26,7 @@ pub fn change(active: &Bundle, next: &Bundle) -> Result<RosterChange, Refusal> {
 }
 
 /// `BUNDLE_ROSTER` with a human-readable detail.
-pub fn refused(detail: impl Into<String>) -> Refusal {
+pub fn roster_error(detail: impl Into<String>) -> Refusal {
     Refusal::new(Reason::BundleRoster).with("detail", detail)
 }
 
@@ -47,11 +47,11 @@ pub fn check(
     }
     editions::check_remaining_nodes(ctx, active, excluded)?;
     Peers::dial(ctx.name(), next.roster(), &ctx.tls)
-        .map_err(|error| refused(format!("a node address is invalid: {error}")))?;
+        .map_err(|error| roster_error(format!("a node address is invalid: {error}")))?;
     let own_entry = next.roster().node(ctx.name()).filter(|own_entry| change.altered.contains(&own_entry.name));
     if let Some(Err(fault)) = own_entry.map(|own_entry| ctx.tls.check(next.roster(), own_entry)) {
         tracing::warn!(fault = format!("{fault:#}"), "the TLS certificate in use does not match the proposed bundle");
-        return Err(refused(format!(
+        return Err(roster_error(format!(
             "{} still uses a TLS certificate for another key or address; install the new one and send SIGHUP",
             ctx.name()
         )));
@@ -60,7 +60,7 @@ pub fn check(
     if lost.is_empty() {
         return Ok(());
     }
-    let named: Vec<_> = lost.iter().take(KEYS_NAMED).map(KeyName::as_str).collect();
+    let named: Vec<_> = lost.iter().take(LISTED_KEYS_MAX).map(KeyName::as_str).collect();
     let detail = format!("{} key(s) would be lost: {}", lost.len(), named.join(", "));
     Err(Refusal::new(Reason::NodeHoldsKeys).with("detail", detail))
 }
@@ -78,7 +78,7 @@ fn lost_keys(ctx: &BundleContext, before: &Roster, after: &Roster) -> Vec<KeyNam
             let state = if holder == ctx.name() {
                 ctx.shares.health().own(key)
             } else {
-                ctx.shares.health().of_peer(holder, key)
+                ctx.shares.health().peer_share_state(holder, key)
             };
             before.node(holder).is_some_and(|old| after.has_machine(old)) && state.is_none_or(|state| !state.is_lost())
         };
@@ -107,10 +107,10 @@ pub async fn activate(
 ) -> Result<(), Refusal> {
     if change.removed.contains(ctx.name()) {
         tracing::error!("this machine has been removed from the cluster; stop it");
-        return Err(refused("this machine has been removed from the cluster"));
+        return Err(roster_error("this machine has been removed from the cluster"));
     }
     let active = ctx.bundle();
-    let channels = Peers::dial(ctx.name(), next.roster(), &ctx.tls).map_err(|error| refused(error.to_string()))?;
+    let channels = Peers::dial(ctx.name(), next.roster(), &ctx.tls).map_err(|error| roster_error(error.to_string()))?;
     // Consume the consents before the commit, or a crash would leave them available for a second change. Activation by
     // quorum certificate needs no consent.
     consents::consume(ctx, active.roster(), next.roster());
@@ -129,7 +129,7 @@ pub async fn activate(
     commit(ctx, batch).await?;
     ctx.set_bundle(next.clone());
     ctx.peers.replace_channels(channels, &change.removed);
-    ctx.fences.set_nodes(next.roster().nodes.len());
+    ctx.fences.set_node_count(next.roster().nodes.len());
     for peer in &change.removed {
         // The reports and acknowledgements came from the old machine.
         ctx.vouchers.forget(peer);

@@ -94,15 +94,16 @@ async fn store_proposal(ctx: &Arc<BundleContext>, bytes: &[u8], is_from_client: 
         membership::check(ctx, &active, &next_bundle, &change, &change.removed)?;
     }
     let changes = changes(&active, &next_bundle);
-    let is_restrictive =
-        is_restrictive(&changes) && (was_restrictive_in_0_1(&changes) || editions::quorum_is_newer(ctx, &active));
+    let is_restrictive = is_restrictive(&changes)
+        && (was_restrictive_in_0_1(&changes) || editions::quorum_is_newer_than_0_1(ctx, &active));
     let at = now();
     // A membership change needs the operators' consent instead of a time lock.
     let due = if is_restrictive || !change.is_empty() { at } else { at.plus(delay_ms(ctx, &active)) };
     let (envelope, previous) = (bytes.to_vec(), active.digest());
     let entry =
         ctx.log_entry(EventBody::Bundle(BundleEvent::Seen { envelope: envelope.clone(), restrictive: is_restrictive }));
-    let write = BundleWrite::Propose { bundle: name, previous, envelope, restrictive: is_restrictive, at, due };
+    let write =
+        BundleWrite::Propose { bundle: name, previous, envelope, restrictive: is_restrictive, at, vote_due_at: due };
     match commit(ctx, WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] }).await {
         Err(forked) if forked.reason == Reason::BundleForked => Err(log_fork(ctx, bytes, name, forked).await),
         outcome => {
@@ -132,7 +133,7 @@ pub(super) async fn verify_successor(
         return Ok(cached);
     }
     let predecessor = active.clone();
-    let work = tokio::task::spawn_blocking(move || signed.verify(Trust::Voted(&predecessor), now()));
+    let work = tokio::task::spawn_blocking(move || signed.verify(Trust::CertifiedSuccessorOf(&predecessor), now()));
     let next_bundle = work.await.map_err(|_| Refusal::from(Reason::Bug))?.map_err(|e| refusal(&e))?;
     let next_bundle = Arc::new(next_bundle);
     ctx.proposals.cache_successor(active.digest(), envelope, next_bundle.clone());
@@ -150,7 +151,7 @@ async fn log_fork(ctx: &Arc<BundleContext>, bytes: &[u8], name: BundleName, refu
     }
     let refusal = refusal.with("version", name.version.to_string()).with("theirs", name.digest.to_string());
     match bundle::by_version(ctx, name.version) {
-        Ok(ours) => refusal.with("ours", ours.row.bundle.digest.to_string()),
+        Ok(local_bundle) => refusal.with("ours", local_bundle.row.bundle.digest.to_string()),
         Err(_) => refusal,
     }
 }
@@ -190,8 +191,8 @@ pub async fn activate_certified(
     if !change.removed.is_subset(&vote.excluded) {
         return Err(protocol_violation());
     }
-    let seen = bundle::find(ctx, name)?.is_some();
-    let envelope = if seen { Vec::new() } else { bytes.to_vec() };
+    let is_stored = bundle::find(ctx, name)?.is_some();
+    let envelope = if is_stored { Vec::new() } else { bytes.to_vec() };
     let entry = ctx.log_entry(EventBody::Bundle(BundleEvent::Activated { certificate: certificate.clone(), envelope }));
     let write = BundleWrite::Activate {
         bundle: name,
@@ -218,20 +219,20 @@ pub async fn activate_certified(
 ///
 /// # Errors
 /// `PROTOCOL_VIOLATION`, `STORAGE`.
-pub async fn store_veto(ctx: &Arc<BundleContext>, name: BundleName, statement: SignedMessage) -> Result<bool, Refusal> {
+pub async fn store_veto(ctx: &Arc<BundleContext>, name: BundleName, message: SignedMessage) -> Result<bool, Refusal> {
     let protocol_violation = || Refusal::new(Reason::ProtocolViolation).with("round", "veto");
-    let (by, veto) = tally_domain::activation::BundleVeto::verify(&statement, ctx.bundle().roster())
+    let (by, veto) = tally_domain::activation::BundleVeto::verify(&message, ctx.bundle().roster())
         .map_err(|_| protocol_violation())?;
     if veto.bundle != name {
         return Err(protocol_violation());
     }
     let _lock = ctx.proposals.write_lock().await;
-    if bundle::find(ctx, name)?.is_some_and(|known| known.vetoes.iter().any(|v| v.by == by)) {
+    if bundle::find(ctx, name)?.is_some_and(|known| known.vetoes.iter().any(|v| v.vetoed_by == by)) {
         return Ok(false);
     }
-    let vetoed = SignedVeto { by, veto, message: statement };
-    commit(ctx, vetoed.batch(&ctx.boot, now())).await?;
-    tracing::warn!(bundle = %name, by = %vetoed.by, "the bundle is vetoed");
+    let signed_veto = SignedVeto { issued_by: by, veto, message };
+    commit(ctx, signed_veto.batch(&ctx.boot, now())).await?;
+    tracing::warn!(bundle = %name, by = %signed_veto.issued_by, "the bundle is vetoed");
     Ok(true)
 }
 

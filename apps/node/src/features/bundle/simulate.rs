@@ -35,7 +35,7 @@ pub fn load_draft(ctx: &BundleContext, bytes: &[u8]) -> Result<Arc<Bundle>, Refu
         return Err(Refusal::new(Reason::Oversized).with("limit", bundle::BUNDLE_MAX_BYTES.to_string()));
     }
     let signed = SignedBundle::from_bytes(bytes).map_err(|e| refusal(&e))?;
-    let bundle = signed.verify(Trust::Reopened(signed.digest()), now()).map_err(|e| refusal(&e))?;
+    let bundle = signed.verify(Trust::PreviouslyVerified(signed.digest()), now()).map_err(|e| refusal(&e))?;
     check_cluster(&bundle.header().cluster, &ctx.boot.cluster)?;
     Ok(Arc::new(bundle.without_validity()))
 }
@@ -129,7 +129,7 @@ pub fn evaluation(
     bundle: &Bundle,
     now: UnixMillis,
 ) -> Result<Option<Evaluation>, Refusal> {
-    let with_content = content::attached(ctx, intent, &intent.client)?;
+    let with_content = content::intent_with_content(ctx, intent, &intent.client)?;
     let intent = with_content.as_ref().unwrap_or(intent);
     ctx.with_key(&intent.key, |key| evaluate(intent, key, approvals, bundle, now))
 }
@@ -142,9 +142,9 @@ pub fn evaluation_to_proto(
     usage: Option<&[BucketSnapshot]>,
     detail_level: DetailLevel,
 ) -> v1::Judgement {
-    let (mut verdict, mut reason) = codes(&evaluation.decision);
-    let full = usage.is_some_and(|buckets| buckets.iter().any(|bucket| bucket.available_at.is_some()));
-    if full && verdict == "permit" {
+    let (mut verdict, mut reason) = verdict_and_reason(&evaluation.decision);
+    let is_exhausted = usage.is_some_and(|buckets| buckets.iter().any(|bucket| bucket.available_at.is_some()));
+    if is_exhausted && verdict == "permit" {
         (verdict, reason) = ("deny", Some(Reason::VelocityLimit));
     }
     let mut out = v1::Judgement {
@@ -210,7 +210,7 @@ pub fn charge_to_proto(bundle: Option<&Bundle>, named: &[NamedBucket], charge: &
 }
 
 /// A decision as verdict and reason.
-pub fn codes(decision: &Decision) -> (&'static str, Option<Reason>) {
+pub fn verdict_and_reason(decision: &Decision) -> (&'static str, Option<Reason>) {
     match decision {
         Decision::Permit { .. } => ("permit", None),
         Decision::NeedsApproval(_) => ("needs-approval", Some(Reason::ApprovalsRequired)),
@@ -219,7 +219,7 @@ pub fn codes(decision: &Decision) -> (&'static str, Option<Reason>) {
 }
 
 /// The rules that decided, or whose approvals are missing.
-pub fn rules(decision: &Decision) -> Vec<String> {
+pub fn deciding_rules(decision: &Decision) -> Vec<String> {
     match decision {
         Decision::Permit { rule } => rule.split(',').map(str::to_owned).collect(),
         Decision::NeedsApproval(needs) => needs.iter().flat_map(|n| n.paths.iter().map(|p| p.rule.clone())).collect(),
@@ -228,11 +228,11 @@ pub fn rules(decision: &Decision) -> Vec<String> {
 }
 
 fn add_rules(out: &mut v1::Judgement, evaluation: &Evaluation) {
-    out.rules = rules(&evaluation.decision);
+    out.rules = deciding_rules(&evaluation.decision);
     match &evaluation.decision {
         Decision::Permit { .. } => {}
         Decision::NeedsApproval(_) => {
-            out.missing = missing(&evaluation.decision);
+            out.missing = missing_approvals(&evaluation.decision);
             out.approvers = evaluation.approvers.iter().map(ToString::to_string).collect();
         }
         Decision::Deny(denied) => {
@@ -261,7 +261,7 @@ fn public_details(denied: &Denial) -> Vec<String> {
 }
 
 /// Missing approvals: one text for each rule by which the request could be permitted.
-pub fn missing(decision: &Decision) -> Vec<String> {
+pub fn missing_approvals(decision: &Decision) -> Vec<String> {
     match decision {
         Decision::NeedsApproval(needs) => needs.iter().flat_map(approval_paths).collect(),
         Decision::Permit { .. } | Decision::Deny(_) => Vec::new(),
@@ -281,9 +281,9 @@ mod tests {
 
     #[test]
     fn draft_for_another_cluster_is_rejected_with_advice_to_name_this_cluster() {
-        let of = |name| ClusterId::parse(name).unwrap();
-        assert!(check_cluster(&of("prod"), &of("prod")).is_ok());
-        let refused = check_cluster(&of("test"), &of("prod")).unwrap_err();
+        let cluster_id = |name| ClusterId::parse(name).unwrap();
+        assert!(check_cluster(&cluster_id("prod"), &cluster_id("prod")).is_ok());
+        let refused = check_cluster(&cluster_id("test"), &cluster_id("prod")).unwrap_err();
         assert_eq!(refused.reason, Reason::ParameterRange, "nothing is to be signed again");
         let detail = &refused.metadata["detail"];
         assert!(detail.contains("`test`") && detail.contains("`prod`"), "{detail}");

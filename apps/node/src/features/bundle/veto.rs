@@ -7,7 +7,7 @@ use crate::pipeline::{self, Admitted, Call, RunningRequest, Work};
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::activation::{BundleName, VetoSpec};
+use tally_domain::activation::{BundleName, VetoParams};
 use tally_domain::{Action, ClientId, Intent, Reason, Refusal};
 use tally_policy::{changes, revokes_only_from};
 use tally_proto::v1;
@@ -35,13 +35,13 @@ struct Veto;
 
 impl Work for Veto {
     type Context = BundleContext;
-    type Operation = VetoSpec;
+    type Operation = VetoParams;
     type Response = (BundleName, String);
 
-    const TIME_MAX: Duration = pipeline::UNLIMITED;
+    const TIME_MAX: Duration = pipeline::NO_TIMEOUT;
 
-    fn repeat(_: &BundleContext, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
-        Ok(Some((VetoSpec::from_bytes(&intent.content)?.bundle, String::new())))
+    fn response_for_retry(_: &BundleContext, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+        Ok(Some((VetoParams::from_bytes(&intent.content)?.bundle, String::new())))
     }
 
     async fn work(

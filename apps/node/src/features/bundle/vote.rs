@@ -52,7 +52,7 @@ pub struct VoteQuery {
     /// The voting stage.
     pub stage: Stage,
     /// Nodes to exclude from the quorum, in addition to those that the bundle replaces or removes.
-    pub without: BTreeSet<NodeName>,
+    pub excluded: BTreeSet<NodeName>,
 }
 
 /// A node's vote, `None` if it is willing but has not been asked to vote yet, or the reason it is unwilling.
@@ -77,23 +77,22 @@ pub async fn reply(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery
     }
     let next = successor(ctx, name, &active).await?;
     let change = membership::change(&active, &next)?;
-    let without = &change.removed | &query.without;
-    if without != change.removed {
+    let excluded = &change.removed | &query.excluded;
+    if excluded != change.removed {
         ctx.check_not_fenced()?;
-        editions::check_remaining_nodes(ctx, &active, &without)?;
-        (&without - &change.removed).iter().try_for_each(|peer| consents::check_gone(ctx, active.roster(), peer))?;
+        editions::check_remaining_nodes(ctx, &active, &excluded)?;
+        (&excluded - &change.removed).iter().try_for_each(|peer| consents::check_gone(ctx, active.roster(), peer))?;
     }
-    let vote =
-        BundleVote { cluster: ctx.boot.cluster.clone(), previous: active.digest(), bundle: name, excluded: without };
-    let statement = vote.sign(ctx.boot.key(), ctx.boot.cert());
+    let vote = BundleVote { cluster: ctx.boot.cluster.clone(), previous: active.digest(), bundle: name, excluded };
+    let signed_vote = vote.sign(ctx.boot.key(), ctx.boot.cert());
     // The choice of bundle is already durable, and does not depend on which nodes are excluded.
     if known.row.vote.is_some() {
-        return Ok(Some(statement));
+        return Ok(Some(signed_vote));
     }
     // Check again, because the active bundle or the time may have changed since the bundle was stored.
     next.check_time(now()).map_err(|e| propose::refusal(&e))?;
     editions::check(ctx, &active, &next, &vote.excluded)?;
-    if known.vetoes.iter().any(|veto| !change.removed.contains(&veto.by)) {
+    if known.vetoes.iter().any(|veto| !change.removed.contains(&veto.vetoed_by)) {
         return Err(Reason::BundleVetoed.into());
     }
     if !change.is_empty() {
@@ -107,12 +106,12 @@ pub async fn reply(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery
     let write = BundleWrite::Vote {
         previous: vote.previous,
         bundle: name,
-        message: statement.encode_to_vec(),
+        message: signed_vote.encode_to_vec(),
         removed_nodes: removed_names,
     };
-    let entry = ctx.log_entry(EventBody::Bundle(BundleEvent::Voted { message: statement.clone() }));
+    let entry = ctx.log_entry(EventBody::Bundle(BundleEvent::Voted { message: signed_vote.clone() }));
     commit(ctx, WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] }).await?;
-    Ok(Some(statement))
+    Ok(Some(signed_vote))
 }
 
 async fn successor(ctx: &Arc<BundleContext>, name: BundleName, active: &Arc<Bundle>) -> Result<Arc<Bundle>, Refusal> {
@@ -123,10 +122,12 @@ async fn successor(ctx: &Arc<BundleContext>, name: BundleName, active: &Arc<Bund
 fn check_may_vote(known: &KnownBundle) -> Result<(), Refusal> {
     match known.state {
         BundleState::Ready => Ok(()),
-        BundleState::TimeLocked => Err(Refusal::new(Reason::BundleWaits).with("due_ms", known.row.due.0.to_string())),
+        BundleState::TimeLocked => {
+            Err(Refusal::new(Reason::BundleWaits).with("due_ms", known.row.vote_due_at.0.to_string()))
+        }
         BundleState::Vetoed => {
-            let by: Vec<_> = known.vetoes.iter().map(|v| v.by.as_str()).collect();
-            Err(Refusal::new(Reason::BundleVetoed).with("vetoed_by", by.join(",")))
+            let signer: Vec<_> = known.vetoes.iter().map(|v| v.vetoed_by.as_str()).collect();
+            Err(Refusal::new(Reason::BundleVetoed).with("vetoed_by", signer.join(",")))
         }
         state @ (BundleState::Active | BundleState::Replaced | BundleState::Overtaken) => {
             Err(Refusal::new(Reason::BundleSettled).with("state", state.as_str()))
@@ -139,22 +140,22 @@ fn check_willing(
     active: &Bundle,
     next: &Bundle,
     change: &RosterChange,
-    without: &BTreeSet<NodeName>,
+    excluded: &BTreeSet<NodeName>,
     stage: Stage,
 ) -> Result<(), Refusal> {
     if change.removed.contains(ctx.name()) {
-        return Err(membership::refused("this machine cannot vote on its own removal"));
+        return Err(membership::roster_error("this machine cannot vote on its own removal"));
     }
     ctx.check_not_fenced()?;
     // A machine still in state sync does not count as a remaining node with full state. The change could also remove
     // its sync sources.
     ctx.state_sync.check_finished()?;
-    membership::check(ctx, active, next, change, without)?;
-    let lost_since = match stage {
+    membership::check(ctx, active, next, change, excluded)?;
+    let lost_during_vote = match stage {
         Stage::Polling | Stage::FirstVote => BTreeSet::new(),
-        Stage::Confirming | Stage::Voting => without - &change.removed,
+        Stage::Confirming | Stage::Voting => excluded - &change.removed,
     };
-    consents::check(ctx, active.roster(), next.roster(), &lost_since)?;
+    consents::check(ctx, active.roster(), next.roster(), &lost_during_vote)?;
     change.removed.iter().try_for_each(|peer| consents::check_gone(ctx, active.roster(), peer))
 }
 
@@ -169,7 +170,7 @@ async fn check_competing(
     for rival in bundle::all(ctx)?.iter().filter(|known| known.row.previous == Some(active.digest())) {
         let version = rival.row.bundle.version;
         if rival.row.vote.is_some() {
-            return Err(membership::refused(format!(
+            return Err(membership::roster_error(format!(
                 "it has voted for version {version}; sign this change after that one"
             )));
         }
@@ -179,7 +180,7 @@ async fn check_competing(
         {
             let other = successor(ctx, rival.row.bundle, active).await?;
             if other.check_time(now()).is_ok() && !RosterChange::between(active.roster(), other.roster()).is_empty() {
-                return Err(membership::refused(format!(
+                return Err(membership::roster_error(format!(
                     "version {version} changes nodes too, and the higher number wins"
                 )));
             }
@@ -211,7 +212,7 @@ async fn try_collect(ctx: &Arc<BundleContext>, name: BundleName) -> Result<(), R
     if !change.is_empty() && known.row.vote.is_none() {
         // Exclude no further nodes for the first vote. Until then the bundle blocks nothing, and admins can sign a
         // better one.
-        poll(ctx, name, &VoteQuery::default()).await?;
+        check_quorum_willing(ctx, name, &VoteQuery::default()).await?;
     }
     let declared_gone = &change.removed | &consents::declared_gone(ctx, active.roster());
     let certificate = match gather_certificate(ctx, name, &active, &change.removed).await {
@@ -239,21 +240,25 @@ pub async fn reply_to_peer(ctx: &Arc<BundleContext>, name: BundleName, query: &V
         if let Some(vote) = reply(ctx, name, &confirming).await? {
             return Ok(Some(vote));
         }
-        poll(ctx, name, &confirming).await?;
+        check_quorum_willing(ctx, name, &confirming).await?;
     }
     reply(ctx, name, query).await
 }
 
 /// Checks that a quorum, and every node that a membership change depends on, is willing to vote for it.
-async fn poll(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery) -> Result<(), Refusal> {
+async fn check_quorum_willing(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery) -> Result<(), Refusal> {
     let active = ctx.bundle();
     let next = successor(ctx, name, &active).await?;
     let (before, after) = (active.roster(), next.roster());
     let mut replies = gossip::query_all(ctx, name, query).await?;
     replies.insert(ctx.name().clone(), reply(ctx, name, query).await);
-    check_quorum(&quorum_without(before, &(&RosterChange::between(before, after).removed | &query.without)), &replies)?;
-    // Count lost nodes as willing, because the collecting node has already cast its only vote. A new machine may then wait for a lost sync source, but otherwise no bundle could ever be activated again.
-    replies.extend(query.without.iter().map(|lost| (lost.clone(), Ok(None))));
+    check_quorum(
+        &quorum_without(before, &(&RosterChange::between(before, after).removed | &query.excluded)),
+        &replies,
+    )?;
+    // Count lost nodes as willing, because the collecting node has already cast its only vote. A new machine may then
+    // wait for a lost sync source, but otherwise no bundle could ever be activated again.
+    replies.extend(query.excluded.iter().map(|lost| (lost.clone(), Ok(None))));
     check_quorum(&required_consenters(before, after), &replies)
 }
 
@@ -261,22 +266,22 @@ async fn gather_certificate(
     ctx: &Arc<BundleContext>,
     name: BundleName,
     active: &Bundle,
-    without: &BTreeSet<NodeName>,
+    excluded: &BTreeSet<NodeName>,
 ) -> Result<BundleCertificate, Refusal> {
-    let query = |stage| VoteQuery { stage, without: without.clone() };
+    let query = |stage| VoteQuery { stage, excluded: excluded.clone() };
     let own_vote = reply(ctx, name, &query(Stage::FirstVote)).await?;
     let mut replies = gossip::query_all(ctx, name, &query(Stage::Voting)).await?;
     replies.insert(ctx.name().clone(), Ok(own_vote));
     let cluster = ctx.boot.cluster.clone();
-    let expected = BundleVote { cluster, previous: active.digest(), bundle: name, excluded: without.clone() };
+    let expected = BundleVote { cluster, previous: active.digest(), bundle: name, excluded: excluded.clone() };
     let is_expected_vote = |peer: &NodeName, vote: &SignedMessage| {
-        BundleVote::verify(vote, active.roster()).is_ok_and(|(by, vote)| by == *peer && vote == expected)
+        BundleVote::verify(vote, active.roster()).is_ok_and(|(signer, vote)| signer == *peer && vote == expected)
     };
     replies.retain(|peer, reply| match reply {
         Ok(vote) => vote.as_ref().is_some_and(|vote| is_expected_vote(peer, vote)),
         Err(_) => true,
     });
-    check_quorum(&quorum_without(active.roster(), without), &replies)?;
+    check_quorum(&quorum_without(active.roster(), excluded), &replies)?;
     Ok(BundleCertificate { votes: replies.into_values().flatten().flatten().collect() })
 }
 

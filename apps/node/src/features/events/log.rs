@@ -3,7 +3,7 @@
 use crate::features::bundle;
 use crate::features::bundle::simulate::evaluation;
 use crate::features::events::EventsContext;
-use crate::features::log::history::first_since;
+use crate::features::log::history::first_index_since;
 use crate::pipeline::request::{content, tenants};
 use prost::Message as _;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub fn reader(ctx: &Arc<EventsContext>, filter: Filter) -> Reader<NodeLog> {
 pub fn position(ctx: &EventsContext, since: &Since) -> Result<Position, Refusal> {
     let (name, size) = (ctx.name(), ctx.sinks.outbox.log_end()?);
     let detail = match since {
-        Since::Time(time) => return first_since(ctx, *time).map(Position::at),
+        Since::Time(time) => return first_index_since(ctx, *time).map(Position::at),
         Since::Cursor(issuer, _) if issuer != name => {
             format!("the cursor belongs to {issuer}, but this node is {name}")
         }
@@ -106,7 +106,7 @@ impl Log for NodeLog {
     }
 
     fn tenants_with(&self, request: RequestId) -> Result<Vec<Tenant>, Refusal> {
-        Ok(self.ctx.sinks.outbox.tenants_with(&request)?)
+        Ok(self.ctx.sinks.outbox.tenants_with_request(&request)?)
     }
 
     fn bundle(&mut self, digest: Option<Digest>, at: UnixMillis) -> Result<Option<Arc<Bundle>>, Refusal> {
@@ -125,14 +125,19 @@ impl Log for NodeLog {
     }
 
     fn facts(&self, intent: &Intent, edition: Edition) -> Result<Option<Facts>, Refusal> {
-        let facts = content::attached(&self.ctx, intent, &intent.client).and_then(|with_content| {
+        let facts = content::intent_with_content(&self.ctx, intent, &intent.client).and_then(|with_content| {
             let intent = with_content.as_ref().unwrap_or(intent);
             self.ctx.with_key(&intent.key, |key| evaluate::decode_payload(edition, intent, key))
         });
         Ok(only_store_errors(facts)?.map(|decoded| decoded.facts))
     }
 
-    fn needs(&self, intent: &Intent, bundle: &Bundle, at: UnixMillis) -> Result<Vec<ApprovalRequirement>, Refusal> {
+    fn required_approvals(
+        &self,
+        intent: &Intent,
+        bundle: &Bundle,
+        at: UnixMillis,
+    ) -> Result<Vec<ApprovalRequirement>, Refusal> {
         let evaluated =
             only_store_errors(evaluation(&self.ctx.bundles, intent, ApprovalInput::None, bundle, at))?.flatten();
         Ok(match evaluated.map(|evaluated| evaluated.decision) {
@@ -154,7 +159,7 @@ impl Log for NodeLog {
         Ok(self.ctx.sinks.outbox.freeze_scope(name)?)
     }
 
-    fn owner(&self, key: &KeyName) -> Option<Tenant> {
+    fn key_tenant(&self, key: &KeyName) -> Option<Tenant> {
         self.ctx.with_key(key, |key| key.tenant().cloned())
     }
 }

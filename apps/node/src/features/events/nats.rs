@@ -108,7 +108,7 @@ impl NatsSink {
     }
 
     /// The NATS subject of an event, such as `tally.events.acme.request.signed.v1`.
-    fn subject_of(&self, event: &CloudEvent) -> String {
+    fn nats_subject(&self, event: &CloudEvent) -> String {
         format!(
             "{}.{}.{}",
             self.subject,
@@ -143,8 +143,10 @@ impl NatsConnection<'_> {
         let mut sent = Vec::with_capacity(events.len());
         for event in events {
             let message = PublishMessage::build().message_id(&event.id).header("Content-Type", CONTENT_TYPE);
-            let ack =
-                self.stream.send_publish(self.sink.subject_of(event), message.payload(event.body.clone().into())).await;
+            let ack = self
+                .stream
+                .send_publish(self.sink.nats_subject(event), message.payload(event.body.clone().into()))
+                .await;
             sent.push(ack.map_err(|error| self.fault(event, &error))?);
         }
         for (event, ack) in events.iter().zip(sent) {
@@ -155,7 +157,7 @@ impl NatsConnection<'_> {
     }
 
     fn fault(&self, event: &CloudEvent, error: &PublishError) -> anyhow::Error {
-        let (subject, prefix) = (self.sink.subject_of(event), &self.sink.subject);
+        let (subject, prefix) = (self.sink.nats_subject(event), &self.sink.subject);
         match error.kind() {
             PublishErrorKind::StreamNotFound => {
                 anyhow!("no stream matches {subject}: create one with the subjects `{prefix}.>`")
@@ -178,8 +180,8 @@ mod tests {
 
     #[test]
     fn each_tenant_has_a_distinct_subject_token() {
-        let of = |name| subject_segment(&Audience::Tenant(Tenant::parse(name).unwrap()));
-        assert_eq!(["a.b", "a_b", "_", "."].map(of), ["a%2Eb", "a_b", "%5F", "%2E"]);
+        let segment_for = |name| subject_segment(&Audience::Tenant(Tenant::parse(name).unwrap()));
+        assert_eq!(["a.b", "a_b", "_", "."].map(segment_for), ["a%2Eb", "a_b", "%5F", "%2E"]);
         assert_eq!(subject_segment(&Audience::Everyone), "_");
     }
 }

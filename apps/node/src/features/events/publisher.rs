@@ -111,7 +111,8 @@ impl Publisher {
         }
         tracing::info!(sink = %name, kind = kind.as_str(), from = next.cursor(ctx.name()), "the sink has started");
         [&SINK_EVENTS, &SINK_FAILURES].into_iter().for_each(|metric| ctx.metrics.add(metric, &[name.as_str()], 0));
-        let (progress, progress_rx) = watch::channel(SinkProgress { name, kind, next, oldest: None, failure: None });
+        let (progress, progress_rx) =
+            watch::channel(SinkProgress { name, kind, next, oldest_event_at: None, failure: None });
         let (stop, stopped) = watch::channel(false);
         let this = Self { reader: reader(&ctx, filter), ctx, saved: (row.clone(), Instant::now()), row, progress };
         let thread =
@@ -158,7 +159,7 @@ impl Publisher {
             let from = self.position();
             let page = self.reader.page(from, u64::MAX)?;
             if let Some(first) = page.events.first() {
-                self.progress.send_modify(|progress| progress.oldest = Some(first.time));
+                self.progress.send_modify(|progress| progress.oldest_event_at = Some(first.time));
                 let open = match (connection.take(), target) {
                     (Some(Connection::Nats(open)), _) if open.is_disconnected() => return Ok(()),
                     (Some(open), _) => open,
@@ -196,16 +197,16 @@ impl Publisher {
 
     async fn send(&mut self, connection: &mut Connection<'_>, events: &[CloudEvent]) -> Result<(), Failure> {
         match connection {
-            Connection::Nats(connection) => connection.send(events, |event| self.delivered(event)).await,
+            Connection::Nats(connection) => connection.send(events, |event| self.record_delivery(event)).await,
             Connection::Http(connection) => {
                 for event in events {
-                    self.progress.send_modify(|progress| progress.oldest = Some(event.time));
+                    self.progress.send_modify(|progress| progress.oldest_event_at = Some(event.time));
                     if self.progress.borrow().kind.is_chat() && !self.is_relevant(event) {
                         self.move_to(event.position.after());
                         continue;
                     }
                     connection.send(event).await?;
-                    self.delivered(event);
+                    self.record_delivery(event);
                     self.save_if_due().await;
                 }
                 Ok(())
@@ -225,7 +226,7 @@ impl Publisher {
             .is_none_or(|refusal| refusal.reason == Reason::Storage)
     }
 
-    fn delivered(&mut self, event: &CloudEvent) {
+    fn record_delivery(&mut self, event: &CloudEvent) {
         self.ctx.metrics.count(&SINK_EVENTS, &[self.row.name.as_str()]);
         self.move_to(event.position.after());
         self.mark_healthy(Some(event.time));
@@ -235,7 +236,7 @@ impl Publisher {
         if self.row.failing_since.take().is_some() {
             tracing::info!(sink = %self.row.name, "the sink has recovered");
         }
-        self.progress.send_modify(|progress| (progress.failure, progress.oldest) = (None, oldest));
+        self.progress.send_modify(|progress| (progress.failure, progress.oldest_event_at) = (None, oldest));
     }
 
     /// Waits until the next attempt, or indefinitely if the sink has failed permanently.
@@ -245,18 +246,20 @@ impl Publisher {
         let retry_after_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
         let next_try = retry::next_try(since, at, retry_after_ms, fresh_rng().next_u64()).filter(|_| !is_permanent);
         match next_try {
-            Some(again) => tracing::warn!(%sink, fault, %again, "delivery to the sink failed and will be retried"),
+            Some(retry_at) => {
+                tracing::warn!(%sink, fault, again = %retry_at, "delivery to the sink failed and will be retried")
+            }
             None => tracing::error!(%sink, fault, "the sink is paused; no events are lost; send SIGHUP to resume it"),
         }
         self.ctx.metrics.count(&SINK_FAILURES, &[sink.as_str()]);
         self.save().await;
         self.progress.send_modify(|progress| {
             // If the log cannot be read, no event shows the sink's lag, so use the time of the first failure.
-            progress.oldest.get_or_insert(since);
+            progress.oldest_event_at.get_or_insert(since);
             progress.failure = Some(SinkFailure { since, fault, next_try });
         });
         match next_try {
-            Some(again) => sleep(Duration::from_millis(again.0.saturating_sub(at.0))).await,
+            Some(retry_at) => sleep(Duration::from_millis(retry_at.0.saturating_sub(at.0))).await,
             None => std::future::pending().await,
         }
     }

@@ -36,7 +36,7 @@ pub struct SinkProgress {
     /// The first event that it has not acknowledged.
     pub next: Position,
     /// The time of that event, if there is one.
-    pub oldest: Option<UnixMillis>,
+    pub oldest_event_at: Option<UnixMillis>,
     /// The sink's current failure, if any.
     pub failure: Option<SinkFailure>,
 }
@@ -62,7 +62,7 @@ impl Sinks {
     pub fn progress(&self) -> Vec<SinkProgress> {
         let progress_of = |sink: &RunningSink| {
             let progress = sink.progress.borrow().clone();
-            let since = progress.oldest.unwrap_or_else(crate::clock::now);
+            let since = progress.oldest_event_at.unwrap_or_else(crate::clock::now);
             let crashed =
                 || SinkFailure { since, fault: "its thread has crashed; see the node's log".into(), next_try: None };
             SinkProgress { failure: sink.thread.is_finished().then(crashed).or(progress.failure), ..progress }

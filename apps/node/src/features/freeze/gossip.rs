@@ -38,7 +38,7 @@ pub async fn announce_to_all(ctx: &Arc<FreezeContext>, item: &FreezeItem) -> v1:
     let bundle = ctx.bundle();
     let others = bundle.roster().nodes.iter().map(|n| &n.name).filter(|name| *name != ctx.name());
     let (acknowledged, waiting) =
-        others.partition::<Vec<_>, _>(|peer| ctx.announcements.response_of(item, peer) == Some(PeerResponse::Stored));
+        others.partition::<Vec<_>, _>(|peer| ctx.announcements.peer_response(item, peer) == Some(PeerResponse::Stored));
     let names = |names: Vec<&NodeName>| names.into_iter().map(ToString::to_string).collect();
     v1::Told { acknowledged: names(acknowledged), waiting: names(waiting) }
 }
@@ -75,8 +75,8 @@ fn announcement(ctx: &FreezeContext, item: &FreezeItem) -> Option<v1::AnnounceFr
     match item {
         FreezeItem::Freeze(name) => {
             // If the freeze was lifted meanwhile, the peer gets the unfreeze instead.
-            let frozen = freezes.in_force().find(|frozen| frozen.name() == *name)?;
-            let freeze = Some(wire::signed_message_to_proto(&frozen.message));
+            let signed_freeze = freezes.in_force().find(|signed_freeze| signed_freeze.name() == *name)?;
+            let freeze = Some(wire::signed_message_to_proto(&signed_freeze.message));
             Some(v1::AnnounceFreezeRequest { freeze, unfreeze: Vec::new() })
         }
         FreezeItem::Unfreeze(intent) => {
@@ -116,35 +116,31 @@ fn verification_failed() -> Refusal {
 }
 
 /// Stores a freeze signed by any node in the roster, whichever peer sent it. Returns whether it is new.
-pub async fn store_freeze(
-    ctx: &Arc<FreezeContext>,
-    from: &NodeName,
-    statement: SignedMessage,
-) -> Result<bool, Refusal> {
+pub async fn store_freeze(ctx: &Arc<FreezeContext>, from: &NodeName, message: SignedMessage) -> Result<bool, Refusal> {
     // Accept earlier rosters, because a freeze outlives the machine that signed it. A peer gains nothing by forging
     // one, since it can freeze in its own name.
     let (by, freeze) = ctx
         .bundle()
         .roster()
-        .verify_with_history(|past_roster| Freeze::verify(&statement, past_roster))
+        .verify_with_history(|past_roster| Freeze::verify(&message, past_roster))
         .map_err(|_| verification_failed())?;
-    let frozen = SignedFreeze { by, freeze, message: statement };
-    ctx.announcements.record_response(FreezeItem::Freeze(frozen.name()), from, PeerResponse::Stored);
+    let signed_freeze = SignedFreeze { imposed_by: by, freeze, message };
+    ctx.announcements.record_response(FreezeItem::Freeze(signed_freeze.name()), from, PeerResponse::Stored);
     let _lock = ctx.announcements.write_lock().await;
     let freezes = ctx.freezes.ledger();
-    if freezes.contains(&frozen.name()) {
+    if freezes.contains(&signed_freeze.name()) {
         return Ok(false);
     }
     let bundle = ctx.bundle();
     freezes.check_quota(
-        &frozen.by,
-        &frozen.freeze.scope,
+        &signed_freeze.imposed_by,
+        &signed_freeze.freeze.scope,
         bundle.roster(),
-        frozen.is_from_former_machine(bundle.roster()),
+        signed_freeze.is_from_former_machine(bundle.roster()),
     )?;
-    commit(ctx, frozen.batch(&ctx.boot, now())).await?;
-    tracing::warn!(scope = %frozen.freeze.scope, freeze = %frozen.name(), told_by = %from, "frozen");
-    ctx.freezes.record_freeze(frozen);
+    commit(ctx, signed_freeze.batch(&ctx.boot, now())).await?;
+    tracing::warn!(scope = %signed_freeze.freeze.scope, freeze = %signed_freeze.name(), told_by = %from, "frozen");
+    ctx.freezes.record_freeze(signed_freeze);
     Ok(true)
 }
 
@@ -154,8 +150,8 @@ pub async fn store_unfreeze(
     from: &NodeName,
     certificate: UnfreezeCertificate,
 ) -> Result<bool, Refusal> {
-    let opened = ctx.vouchers.verify(ctx.bundle().roster(), from, &certificate.votes, |r| certificate.verify(r));
-    let Some(unfreeze) = opened.map_err(|_| verification_failed())? else { return Ok(false) };
+    let verified = ctx.vouchers.verify(ctx.bundle().roster(), from, &certificate.votes, |r| certificate.verify(r));
+    let Some(unfreeze) = verified.map_err(|_| verification_failed())? else { return Ok(false) };
     ctx.announcements.record_response(FreezeItem::Unfreeze(unfreeze.intent), from, PeerResponse::Stored);
     let _lock = ctx.announcements.write_lock().await;
     let freezes = ctx.freezes.ledger();
@@ -176,13 +172,13 @@ pub async fn fetch(ctx: &Arc<FreezeContext>, peer: &NodeName) {
         let Ok(response) = ctx.peers.call(peer, |mut p| async move { p.fetch_freezes(request).await }).await else {
             return;
         };
-        let more = pages.advance(&response.freezes);
-        for statement in response.freezes {
-            if let Err(refusal) = store_freeze(ctx, peer, wire::signed_message_from_proto(statement)).await {
+        let has_more = pages.advance(&response.freezes);
+        for message in response.freezes {
+            if let Err(refusal) = store_freeze(ctx, peer, wire::signed_message_from_proto(message)).await {
                 tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), "a freeze from the peer was not accepted");
             }
         }
-        if !more {
+        if !has_more {
             return;
         }
     }
@@ -213,8 +209,11 @@ impl PageCursor {
 pub fn page(ctx: &FreezeContext, skip: u32) -> v1::FetchFreezesResponse {
     let freezes = ctx.freezes.ledger();
     let skip = usize::try_from(skip).unwrap_or(usize::MAX);
-    let freezes =
-        freezes.in_force().skip(skip).take(PAGE_SIZE).map(|frozen| wire::signed_message_to_proto(&frozen.message));
+    let freezes = freezes
+        .in_force()
+        .skip(skip)
+        .take(PAGE_SIZE)
+        .map(|signed_freeze| wire::signed_message_to_proto(&signed_freeze.message));
     v1::FetchFreezesResponse { freezes: freezes.collect() }
 }
 
@@ -222,14 +221,14 @@ pub fn page(ctx: &FreezeContext, skip: u32) -> v1::FetchFreezesResponse {
 mod tests {
     use super::*;
 
-    fn frozen(n: u8) -> v1::Statement {
+    fn signed_freeze(n: u8) -> v1::Statement {
         v1::Statement { signed: Some(v1::Envelope { payload: vec![n], ..Default::default() }), boot_cert: None }
     }
 
     #[test]
     fn lifting_freezes_between_pages_does_not_skip_other_freezes() {
         for lifted in [0..0, 0..1, 63..64, 64..65, 150..200, 10..140, 0..200] {
-            let mut list: Vec<_> = (0..200).map(frozen).collect();
+            let mut list: Vec<_> = (0..200).map(signed_freeze).collect();
             let (mut pages, mut received) = (PageCursor::default(), Vec::new());
             for round in 0.. {
                 let page: Vec<_> = list.iter().skip(pages.skip.try_into().unwrap()).take(PAGE_SIZE).cloned().collect();

@@ -75,14 +75,14 @@ impl Announcements {
     }
 
     /// How a peer has answered to an item, if it has.
-    pub fn response_of(&self, item: &FreezeItem, peer: &NodeName) -> Option<PeerResponse> {
+    pub fn peer_response(&self, item: &FreezeItem, peer: &NodeName) -> Option<PeerResponse> {
         let responses = self.responses.lock();
         responses.get(&(item.clone(), peer.clone())).copied()
     }
 
     /// Forgets a peer's responses, so that every item is sent to it again.
     pub fn forget(&self, peer: &NodeName) {
-        self.responses.lock().retain(|(_, by), _| by != peer);
+        self.responses.lock().retain(|(_, responder), _| responder != peer);
     }
 
     /// Notes how a peer has answered to an item.

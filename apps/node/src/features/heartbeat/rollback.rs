@@ -55,9 +55,9 @@ pub async fn check_own_signatures(
         lost_state = find_lost_state(&verified, &current_state);
     }
     match lost_state {
-        Some(lack) => {
+        Some(loss) => {
             if ctx.fences.with_peer(peer, |state| state.lost_state.is_none()) {
-                tracing::error!(peer = %peer, %lack, "a peer holds this node's signature over state that this node has lost");
+                tracing::error!(peer = %peer, lack = %loss, "a peer holds this node's signature over state that this node has lost");
             }
             ctx.fences.record_rollback(peer, &signed);
         }
@@ -110,9 +110,10 @@ pub async fn log_acceptance(
     peer: &NodeName,
     message: Option<v1::Statement>,
 ) -> Result<(), Refusal> {
-    let Some(statement) = message.map(wire::signed_message_from_proto) else { return Ok(()) };
-    let verified = Acceptance::verify(&statement, ctx.bundle().roster());
-    let Some((_, acceptance)) = verified.ok().filter(|(by, accepted)| by == peer && accepted.node == *ctx.name())
+    let Some(signed_acceptance) = message.map(wire::signed_message_from_proto) else { return Ok(()) };
+    let verified = Acceptance::verify(&signed_acceptance, ctx.bundle().roster());
+    let Some((_, acceptance)) =
+        verified.ok().filter(|(signer, accepted)| signer == peer && accepted.node == *ctx.name())
     else {
         tracing::warn!(peer = %peer, "the peer's signed acceptance of this node fails verification");
         return Ok(());
@@ -130,7 +131,7 @@ pub async fn log_acceptance(
         return Ok(());
     }
     tracing::info!(peer = %peer, "the peer's operator has accepted this node as it is");
-    let entries = vec![ctx.log_entry(EventBody::RestoreAccepted { message: statement })];
+    let entries = vec![ctx.log_entry(EventBody::RestoreAccepted { message: signed_acceptance })];
     let commit_result = commit(ctx, WriteBatch { writes: Vec::new(), log_entries: entries }).await;
     // If logging failed, the peer sends the acceptance again with the next heartbeat.
     commit_result

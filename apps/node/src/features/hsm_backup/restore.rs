@@ -75,7 +75,7 @@ pub async fn restore_all(
     ctx: &HsmBackupContext,
     backup_dir: &BackupDir,
     files: &[StoredBackup],
-    opener: &dyn Decryptor,
+    decryptor: &dyn Decryptor,
     allow_older: bool,
 ) -> anyhow::Result<Vec<(KeyName, anyhow::Result<String>)>> {
     let this_machine = Machine::new(ctx.boot.cluster.clone(), ctx.name().clone(), ctx.hsm.identity());
@@ -99,7 +99,7 @@ pub async fn restore_all(
     }
     let by_digest: HashMap<_, _> = files.iter().map(|stored| (stored.digest, &stored.file)).collect();
     let find = |digest| backup_dir.read(by_digest.get(&digest)?).ok();
-    let (reader, mut outcomes) = (Reader { find: &find, decryptor: opener }, Vec::new());
+    let (reader, mut outcomes) = (Reader { find: &find, decryptor }, Vec::new());
     let started: HashMap<_, _> = ctx.vault_store.restores()?.into_iter().map(|row| (row.name.clone(), row)).collect();
     for (name, source) in sources(ctx, backup_dir, files, newest_at)? {
         let outcome = match (source, started.get(&name)) {
@@ -107,15 +107,17 @@ pub async fn restore_all(
                 "the key was already restored from an older backup, and two backups cannot be merged: restore this \
                  backup on another new machine, from a copy that excludes this machine's files"
             )),
-            (_, Some(row)) if row.done => rekey(ctx, opener, &name, "restored before").await,
-            (Source::ThisMachine, _) => rekey(ctx, opener, &name, "its newest backup is this machine's own").await,
+            (_, Some(row)) if row.done => reencrypt_copies(ctx, decryptor, &name, "restored before").await,
+            (Source::ThisMachine, _) => {
+                reencrypt_copies(ctx, decryptor, &name, "its newest backup is this machine's own").await
+            }
             (Source::WithoutManifest, _) => Err(RecoveryError::NoManifest { key: name.clone() }.into()),
             (Source::PossiblyOutdated(_), None) if !allow_older => Err(anyhow!(
                 "this backup may be outdated, because a later machine of this node left no backup: \
                  {OLDER_BACKUP_ADVICE}"
             )),
-            (Source::FormerMachine(from) | Source::PossiblyOutdated(from), row) => {
-                restore_key(ctx, &reader, &name, from, row.map(|row| row.file)).await
+            (Source::FormerMachine(manifest_entry) | Source::PossiblyOutdated(manifest_entry), row) => {
+                restore_key(ctx, &reader, &name, manifest_entry, row.map(|row| row.file)).await
             }
         };
         outcomes.push((name, outcome));
@@ -133,11 +135,16 @@ pub(super) fn newest_manifest(this_machine: &Machine, files: &[StoredBackup]) ->
 
 /// Handles a key that is already in the store. Installs the copies that the grant decrypts in the HSMs, and re-encrypts
 /// them to the current recovery key. Only the store decides which keys are live, so no destroyed key returns.
-async fn rekey(ctx: &HsmBackupContext, opener: &dyn Decryptor, name: &KeyName, prefix: &str) -> anyhow::Result<String> {
+async fn reencrypt_copies(
+    ctx: &HsmBackupContext,
+    decryptor: &dyn Decryptor,
+    name: &KeyName,
+    prefix: &str,
+) -> anyhow::Result<String> {
     let image = ctx.vault_store.key_image(name)?;
     let live = image.live_keys().into_iter().flatten().map(|(key, _)| key).collect();
-    let key = KeyFile { record: HsmKeyRecord::from_bytes(&image.record)?, image, live };
-    let (image, _) = install(ctx, opener, &key, |copy| opener.decrypt(&copy.carrier).is_ok()).await?;
+    let key = KeyFile { record: HsmKeyRecord::from_bytes(&image.record)?, image, live_keys: live };
+    let (image, _) = install(ctx, decryptor, &key, |copy| decryptor.decrypt(&copy.carrier).is_ok()).await?;
     let mut writes: Vec<Write> = image.copies.iter().map(|copy| BackupWrite::PutCopy(copy.clone()).into()).collect();
     writes.push(BackupWrite::Lost { name: name.clone(), pages: Vec::new() }.into());
     commit(ctx, WriteBatch { writes, log_entries: Vec::new() }).await?;
@@ -176,11 +183,11 @@ fn sources(
             continue;
         };
         for (name, file) in &manifest.keys {
-            let from = ManifestEntry { file: *file, signed_at: manifest.created_at, newest_at };
+            let manifest_entry = ManifestEntry { file: *file, signed_at: manifest.created_at, newest_at };
             sources.entry(name.clone()).or_insert(match (is_own, skipped) {
                 (true, _) => Source::ThisMachine,
-                (false, true) => Source::PossiblyOutdated(from),
-                (false, false) => Source::FormerMachine(from),
+                (false, true) => Source::PossiblyOutdated(manifest_entry),
+                (false, false) => Source::FormerMachine(manifest_entry),
             });
         }
     }
@@ -192,10 +199,10 @@ async fn restore_key(
     ctx: &HsmBackupContext,
     reader: &Reader<'_>,
     name: &KeyName,
-    from: ManifestEntry,
+    manifest_entry: ManifestEntry,
     started: Option<Digest>,
 ) -> anyhow::Result<String> {
-    let ManifestEntry { file, signed_at, .. } = from;
+    let ManifestEntry { file, signed_at, .. } = manifest_entry;
     ensure!(
         started.is_none_or(|started| started == file),
         "the restore of this key was started from another backup: use that backup to finish it"
@@ -205,12 +212,12 @@ async fn restore_key(
         if key.image.retired || ctx.retirements.get(name).is_some() {
             return Ok("not restored: it is retired".into());
         }
-        let batch = name_batch(ctx, &key)?.context(
+        let batch = name_registration_batch(ctx, &key)?.context(
             "the creation of this key had not finished. If `tally key list` shows it as active, start this node \
              once and restore again; otherwise, nothing depends on the key",
         )?;
         reader.pages(&key).try_for_each(|page| page.map(drop))?;
-        begin(ctx, reader.decryptor, &key, from, batch).await?;
+        begin(ctx, reader.decryptor, &key, manifest_entry, batch).await?;
     }
     for (done, page) in (1..).zip(reader.pages(&key)) {
         record(ctx, BackupWrite::RestorePage(name.clone(), page?)).await?;
@@ -222,12 +229,15 @@ async fn restore_key(
     hsm_backup::check_recovery_key(&key.image, reader.decryptor.id())?;
     let lost = hsm_backup::keys_without_backup(&key.image);
     let lost = if lost.is_empty() { String::new() } else { format!("; LOST, without a copy: {}", lost.join(", ")) };
-    Ok(format!("{} as of {signed_at}{lost}", if key.live.is_empty() { "stays destroyed" } else { "restored" }))
+    Ok(format!("{} as of {signed_at}{lost}", if key.live_keys.is_empty() { "stays destroyed" } else { "restored" }))
 }
 
 /// Returns the write batch that registers the key's name here, which is empty if it is already registered. Returns
 /// `None` if no quorum certificate assigns the name to this key.
-fn name_batch(ctx: &HsmBackupContext, KeyFile { record, image, .. }: &KeyFile) -> anyhow::Result<Option<WriteBatch>> {
+fn name_registration_batch(
+    ctx: &HsmBackupContext,
+    KeyFile { record, image, .. }: &KeyFile,
+) -> anyhow::Result<Option<WriteBatch>> {
     ensure!(record.home == *ctx.name(), "the key's home node is {}, not this node", record.home);
     let existing = ctx.hsm_keys.get(&record.name);
     if existing.as_ref().is_some_and(|entry| *entry.record == *record && entry.certificate.is_some()) {
@@ -256,7 +266,7 @@ fn name_batch(ctx: &HsmBackupContext, KeyFile { record, image, .. }: &KeyFile) -
 /// copies under this node's recovery key, and the KEKs wrapped under its transfer key.
 async fn install(
     ctx: &HsmBackupContext,
-    opener: &dyn Decryptor,
+    decryptor: &dyn Decryptor,
     key: &KeyFile,
     wanted: impl Fn(&KeyCopy) -> bool,
 ) -> anyhow::Result<(Box<KeyImage>, Vec<(KekId, Vec<u8>)>)> {
@@ -266,41 +276,41 @@ async fn install(
         .target()
         .context("the node needs a [recovery] section in its configuration to restore this key")?
         .key;
-    let (mut image, mut transfers) = (Box::new(key.image.clone()), Vec::new());
-    for copy in image.copies.iter_mut().filter(|copy| copy.recovery_key == opener.id().0 && wanted(copy)) {
+    let (mut image, mut standby_copies) = (Box::new(key.image.clone()), Vec::new());
+    for copy in image.copies.iter_mut().filter(|copy| copy.recovery_key == decryptor.id().0 && wanted(copy)) {
         let live = key
-            .live
+            .live_keys
             .iter()
             .find(|live| copy.object == live.object())
             .context("the backup file contains a copy that matches none of its live keys")?;
-        let carrier_key = opener.decrypt(&copy.carrier)?;
-        if recovery_key.id() != opener.id() {
+        let carrier_key = decryptor.decrypt(&copy.carrier)?;
+        if recovery_key.id() != decryptor.id() {
             (copy.recovery_key, copy.carrier) =
                 (recovery_key.id().0.to_vec(), recovery_key.encrypt(carrier_key.expose())?);
         }
-        transfers.extend(install_in_hsms(ctx, key, *live, carrier_key, copy).await?);
+        standby_copies.extend(install_in_hsms(ctx, key, *live, carrier_key, copy).await?);
     }
-    Ok((image, transfers))
+    Ok((image, standby_copies))
 }
 
 /// Installs the keys in the HSMs, then stores everything except the cards.
 async fn begin(
     ctx: &HsmBackupContext,
-    opener: &dyn Decryptor,
+    decryptor: &dyn Decryptor,
     key: &KeyFile,
-    from: ManifestEntry,
+    manifest_entry: ManifestEntry,
     mut batch: WriteBatch,
 ) -> anyhow::Result<()> {
-    let ManifestEntry { file, newest_at, .. } = from;
-    let (image, transfers) = install(ctx, opener, key, |_| true).await?;
+    let ManifestEntry { file, newest_at, .. } = manifest_entry;
+    let (image, standby_copies) = install(ctx, decryptor, key, |_| true).await?;
     let (name, versions) = (key.record.name.clone(), image.versions.iter().filter_map(VersionImage::read).collect());
     batch.log_entries.push(ctx.log_entry(EventBody::HsmKeyRestored(HsmKeyRestored {
         key: name.clone(),
-        file,
+        file_digest: file,
         versions,
     })));
     batch.writes.push(
-        BackupWrite::Restore { name, file, newest_manifest_at: newest_at, image, wrapped_for_standby: transfers }
+        BackupWrite::Restore { name, file, newest_manifest_at: newest_at, image, wrapped_for_standby: standby_copies }
             .into(),
     );
     Ok(commit(ctx, batch).await?)
@@ -327,13 +337,13 @@ async fn install_in_hsms(
         "the key restored to the HSM has another check value than the one recorded in the backup"
     );
     match (key, installed.wrapped_for_standby) {
-        (HomeKey::Kek(id), Some(transfer)) => {
-            let standby_value = ctx.hsm.replicate_kek(id, transfer.clone()).await.context(STANDBY_REJECTED)?;
+        (HomeKey::Kek(id), Some(standby_copy)) => {
+            let standby_value = ctx.hsm.replicate_kek(id, standby_copy.clone()).await.context(STANDBY_REJECTED)?;
             ensure!(Some(standby_value) == installed.check_value, STANDBY_REJECTED);
-            return Ok(Some((id, transfer)));
+            return Ok(Some((id, standby_copy)));
         }
-        (HomeKey::Vault(key), Some(transfer)) => {
-            ctx.hsm.replicate_vault_key(key, transfer).await.context(STANDBY_REJECTED)?
+        (HomeKey::Vault(key), Some(standby_copy)) => {
+            ctx.hsm.replicate_vault_key(key, standby_copy).await.context(STANDBY_REJECTED)?
         }
         (HomeKey::Signing(id, scheme), _) => {
             let probe = Digest::of(PROBE).0;

@@ -12,7 +12,7 @@ use tally_domain::KekNumber;
 use tally_domain::token::{DomainState, TokenDomain};
 use tally_domain::{DomainName, HsmKeyRecord, KeyName};
 use tally_recovery::drill::Outcome;
-use tally_recovery::hsm_backup::{is_hsm_backup, kind_of};
+use tally_recovery::hsm_backup::{backup_kind, is_hsm_backup};
 use tally_recovery::{BackupKind, RecoveryError};
 
 /// The lag from which a key counts as not backed up: it spans many runs of the backup task, so that a burst of writes
@@ -42,7 +42,7 @@ pub struct DomainFacts {
 pub(super) fn report(writer: &BackupWriter) {
     let ctx = &writer.ctx;
     let mut former_files = ctx.backup.backups().files();
-    former_files.retain(|stored| is_hsm_backup(stored.label.kind) && !writer.owns(stored));
+    former_files.retain(|stored| is_hsm_backup(stored.label.kind) && !writer.is_own_file(stored));
     let mut home_keys = ctx.hsm_keys.all();
     home_keys.retain(|entry| entry.record.home == *ctx.name() && ctx.retirements.get(&entry.record.name).is_none());
     home_keys.retain(|entry| domain(writer, &entry.record).is_none_or(|domain| domain.state != DomainState::Deleted));
@@ -52,7 +52,7 @@ pub(super) fn report(writer: &BackupWriter) {
             version: writer.facts.last_kek_version(&record.name).map_or(1, |number| number.0.into()),
             state: state(writer, record, &former_files),
         };
-        let items = home_keys.iter().map(|entry| &*entry.record).filter(|record| kind_of(record) == kind).map(item);
+        let items = home_keys.iter().map(|entry| &*entry.record).filter(|record| backup_kind(record) == kind).map(item);
         ctx.backup.backups().report(kind, items.collect(), Vec::new());
     }
     ctx.backup.backups().report(BackupKind::Manifest, Vec::new(), obsolete(writer, &former_files));
@@ -60,12 +60,12 @@ pub(super) fn report(writer: &BackupWriter) {
 
 /// The state of a token domain on this machine, and whether its keys can be rotated.
 fn domain(writer: &BackupWriter, record: &HsmKeyRecord) -> Option<DomainFacts> {
-    let name = DomainName::parse(record.name.as_str()).ok().filter(|_| kind_of(record) == BackupKind::Domain)?;
+    let name = DomainName::parse(record.name.as_str()).ok().filter(|_| backup_kind(record) == BackupKind::Domain)?;
     writer.facts.domain(&TokenDomain { tenant: record.tenant.clone(), name })
 }
 
 fn state(writer: &BackupWriter, record: &HsmKeyRecord, former_files: &[StoredBackup]) -> BackupItemState {
-    let (name, kind) = (&record.name, kind_of(record));
+    let (name, kind) = (&record.name, backup_kind(record));
     let missing = |reason: &str| BackupItemState::Missing { reason: reason.into() };
     if writer.ctx.backup.backups().target().is_none() {
         return missing("the node has no [recovery] in its configuration");
@@ -73,9 +73,9 @@ fn state(writer: &BackupWriter, record: &HsmKeyRecord, former_files: &[StoredBac
     if let Some(fault) = &writer.fault {
         return missing(fault);
     }
-    let Some(complete) = writer.complete.get(name) else {
-        let is_due =
-            !writer.ctx.backup.backups().inventory().listed || writer.tracked.iter().any(|key| key.name == *name);
+    let Some(complete) = writer.complete_backups.get(name) else {
+        let is_due = !writer.ctx.backup.backups().inventory().is_scanned
+            || writer.tracked_keys.iter().any(|key| key.name == *name);
         return match kind {
             _ if is_due => missing("the node is writing it"),
             _ if former_files.iter().any(|stored| stored.label.name == name.as_str()) => {
@@ -107,7 +107,9 @@ fn state(writer: &BackupWriter, record: &HsmKeyRecord, former_files: &[StoredBac
         };
     }
     match complete.complete_at {
-        Some(made) if now().0.saturating_sub(made.0) <= LAG_MAX_MS => BackupItemState::BackedUp { created_at: made },
+        Some(created_at) if now().0.saturating_sub(created_at.0) <= LAG_MAX_MS => {
+            BackupItemState::BackedUp { created_at }
+        }
         _ => missing("the backup lags behind the changes"),
     }
 }
@@ -116,7 +118,7 @@ fn state(writer: &BackupWriter, record: &HsmKeyRecord, former_files: &[StoredBac
 /// again.
 fn rotation_advice(writer: &BackupWriter, record: &HsmKeyRecord) -> (bool, String) {
     let name = &record.name;
-    match (kind_of(record), domain(writer, record)) {
+    match (backup_kind(record), domain(writer, record)) {
         (BackupKind::Kek, _) => (true, format!("`tally wrap rotate {name}`, rewrap, and destroy the old versions")),
         (_, Some(DomainFacts { can_rotate: true, .. })) => (true, format!("`tally domain rotate {name} --shred`")),
         (_, Some(DomainFacts { can_rotate: false, .. })) => (
@@ -156,7 +158,7 @@ fn obsolete(writer: &BackupWriter, former_files: &[StoredBackup]) -> Vec<Obsolet
         // grant for re-encrypting it is built from those files.
         let same_key = Some(stored.recovery_key) == writer.ctx.backup.backups().key_id();
         let complete = writer
-            .complete
+            .complete_backups
             .get(&name)
             .filter(|complete| same_key || (complete.recovery_key_check.is_ok() && has_drill_passed));
         let complete = complete.filter(|_| writer.machine.matches_label(&stored.label) || from_newest.contains(&name));
@@ -171,10 +173,10 @@ fn obsolete(writer: &BackupWriter, former_files: &[StoredBackup]) -> Vec<Obsolet
         } else {
             "of a former machine"
         };
-        let keep = (!may_destroy).then(|| {
+        let retain_reason = (!may_destroy).then(|| {
             "this machine has no complete backup that replaces it, or no drill has verified its new recovery key".into()
         });
-        ObsoleteBackup { file: stored.file.clone(), reason: reason.into(), retain_reason: keep }
+        ObsoleteBackup { file: stored.file.clone(), reason: reason.into(), retain_reason }
     };
     former_files.iter().map(obsolete).collect()
 }

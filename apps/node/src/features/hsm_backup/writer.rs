@@ -51,8 +51,8 @@ pub(super) struct BackupWriter {
     pub ctx: Arc<HsmBackupContext>,
     pub facts: Arc<dyn KeyFacts>,
     pub machine: Machine,
-    pub tracked: Vec<TrackedKey>,
-    pub complete: HashMap<KeyName, CompleteBackup>,
+    pub tracked_keys: Vec<TrackedKey>,
+    pub complete_backups: HashMap<KeyName, CompleteBackup>,
     /// Why the last round has failed.
     pub fault: Option<String>,
     /// Keys whose backup has been started, but whose new key file has not been written yet.
@@ -61,7 +61,7 @@ pub(super) struct BackupWriter {
     /// The generation number of the next manifest, once it is stored.
     next_generation: Option<u64>,
     /// The last manifest written since this node started: its file's digest, and its keys.
-    published: Option<(Digest, BTreeMap<KeyName, Digest>)>,
+    last_manifest: Option<(Digest, BTreeMap<KeyName, Digest>)>,
 }
 
 /// Backs up until the runtime ends.
@@ -70,13 +70,13 @@ pub async fn maintain(ctx: Arc<HsmBackupContext>, facts: Arc<dyn KeyFacts>) {
         machine: Machine::new(ctx.boot.cluster.clone(), ctx.name().clone(), ctx.hsm.identity()),
         ctx: ctx.clone(),
         facts,
-        tracked: Vec::new(),
-        complete: HashMap::new(),
+        tracked_keys: Vec::new(),
+        complete_backups: HashMap::new(),
         fault: None,
         incomplete_keys: HashSet::new(),
         verified_copies: HashSet::new(),
         next_generation: None,
-        published: None,
+        last_manifest: None,
     };
     ctx.metrics.set(&names::HSM_BACKUP_OUTDATED, &[], 0.0);
     let mut waiting = Vec::new();
@@ -105,23 +105,26 @@ impl BackupWriter {
             return Ok(timings().hsm_backup);
         }
         ensure!(ctx.backup.backups().inventory().fault.is_none(), "the backup directory is unusable");
-        if !ctx.backup.backups().inventory().listed {
+        if !ctx.backup.backups().inventory().is_scanned {
             return Ok(CLEANUP_PAUSE);
         }
         self.check_not_newer_than_store().await?;
-        let present: HashSet<Digest> = self.own_files().map(|stored| stored.digest).collect();
-        self.tracked = ctx.vault_store.tracked_keys()?;
-        for key in self.tracked.clone() {
+        let existing_files: HashSet<Digest> = self.own_files().map(|stored| stored.digest).collect();
+        self.tracked_keys = ctx.vault_store.tracked_keys()?;
+        for key in self.tracked_keys.clone() {
             if key.needs_maintenance {
                 record(&ctx, BackupWrite::Maintain(key.name.clone())).await?;
             }
-            let is_present = self.complete.get(&key.name).is_some_and(|complete| complete.files.is_subset(&present));
+            let is_present =
+                self.complete_backups.get(&key.name).is_some_and(|complete| complete.files.is_subset(&existing_files));
             if key.changed || key.needs_maintenance || !is_present || self.incomplete_keys.contains(&key.name) {
-                self.save(&key.name, &present).await.with_context(|| format!("cannot back up `{}`", key.name))?;
+                self.save(&key.name, &existing_files)
+                    .await
+                    .with_context(|| format!("cannot back up `{}`", key.name))?;
             }
         }
-        self.tracked = ctx.vault_store.tracked_keys()?;
-        self.publish(&present).await?;
+        self.tracked_keys = ctx.vault_store.tracked_keys()?;
+        self.publish(&existing_files).await?;
         self.record_complete(started_at).await?;
         if !waiting.is_empty() {
             status::report(self);
@@ -129,10 +132,10 @@ impl BackupWriter {
         for (_, reply) in waiting.extract_if(.., |(name, _)| !self.incomplete_keys.contains(name)) {
             let _send_result = reply.send(());
         }
-        let more = self.discard_replaced().await?;
-        let outdated = more || self.tracked.iter().any(|key| key.needs_maintenance);
+        let has_more = self.discard_replaced().await?;
+        let outdated = has_more || self.tracked_keys.iter().any(|key| key.needs_maintenance);
         ctx.metrics.set(&names::HSM_BACKUP_OUTDATED, &[], f64::from(u8::from(outdated)));
-        Ok(match (more || !self.incomplete_keys.is_empty(), outdated) {
+        Ok(match (has_more || !self.incomplete_keys.is_empty(), outdated) {
             (true, _) => Duration::ZERO,
             (false, true) => CLEANUP_PAUSE,
             (false, false) => timings().hsm_backup,
@@ -140,19 +143,20 @@ impl BackupWriter {
     }
 
     /// Whether this machine has written a file, under its present recovery key.
-    pub fn owns(&self, stored: &StoredBackup) -> bool {
+    pub fn is_own_file(&self, stored: &StoredBackup) -> bool {
         self.machine.matches_label(&stored.label) && Some(stored.recovery_key) == self.ctx.backup.backups().key_id()
     }
 
     fn own_files(&self) -> impl Iterator<Item = StoredBackup> {
-        self.ctx.backup.backups().files().into_iter().filter(|stored| self.owns(stored))
+        self.ctx.backup.backups().files().into_iter().filter(|stored| self.is_own_file(stored))
     }
 
     /// Fails if the backup directory is newer than the store, because it then holds the only copy of data that the
     /// store has lost. Key files carry the generation too, so a missing or unreadable manifest does not hide this.
     async fn check_not_newer_than_store(&self) -> anyhow::Result<()> {
         let manifest = self.ctx.backup.backups().find(&self.machine.manifest_label());
-        if manifest.as_ref().zip(self.published.as_ref()).is_some_and(|(stored, (last, _))| stored.digest == *last) {
+        if manifest.as_ref().zip(self.last_manifest.as_ref()).is_some_and(|(stored, (last, _))| stored.digest == *last)
+        {
             return Ok(());
         }
         let key_files =
@@ -173,10 +177,11 @@ impl BackupWriter {
     }
 
     /// Writes a key's changed pages, and then the key file if no changed pages remain.
-    async fn save(&mut self, name: &KeyName, present: &HashSet<Digest>) -> anyhow::Result<()> {
+    async fn save(&mut self, name: &KeyName, existing_files: &HashSet<Digest>) -> anyhow::Result<()> {
         self.incomplete_keys.insert(name.clone());
         let (ctx, key_name) = (self.ctx.clone(), name.clone());
-        let unsaved = tokio::task::spawn_blocking(move || ctx.vault_store.unsaved(&key_name, PAGES_MAX)).await??;
+        let unsaved =
+            tokio::task::spawn_blocking(move || ctx.vault_store.unsaved_changes(&key_name, PAGES_MAX)).await??;
         let mut pages = Vec::new();
         for (number, changes, page) in unsaved.pages {
             let draft = self.machine.page_draft(name, number, &page, &mut fresh_rng());
@@ -185,7 +190,7 @@ impl BackupWriter {
         let mut complete = None;
         if let Some((changes, mut image)) = unsaved.key {
             let is_lost =
-                |page: &&PageRef| !Digest::from_slice(&page.digest).is_some_and(|file| present.contains(&file));
+                |page: &&PageRef| !Digest::from_slice(&page.digest).is_some_and(|file| existing_files.contains(&file));
             let lost: Vec<u32> = image.pages.iter().filter(is_lost).map(|page| page.number).collect();
             if lost.is_empty() {
                 let written =
@@ -201,7 +206,7 @@ impl BackupWriter {
         let (key, complete) = complete.unzip();
         record(&self.ctx, BackupWrite::Saved { name: name.clone(), pages, key }).await?;
         if let Some(complete) = complete {
-            self.complete.insert(name.clone(), complete);
+            self.complete_backups.insert(name.clone(), complete);
             self.incomplete_keys.remove(name);
         }
         Ok(())
@@ -219,7 +224,7 @@ impl BackupWriter {
             (hsm_backup::keys_without_backup(&image), hsm_backup::check_recovery_key(&image, recovery_key));
         let digest = backup::store(&self.ctx.backup, draft).await?.digest;
         let files = image.pages.iter().filter_map(|page| Digest::from_slice(&page.digest)).chain([digest]).collect();
-        let complete_at = self.complete.get(&record.name).and_then(|before| before.complete_at);
+        let complete_at = self.complete_backups.get(&record.name).and_then(|before| before.complete_at);
         Ok((
             SavedFile { digest, changes },
             CompleteBackup { files, copies, without_copy, recovery_key_check, complete_at },
@@ -238,30 +243,32 @@ impl BackupWriter {
     }
 
     /// Writes the manifest, unless the backup directory already has the current one.
-    async fn publish(&mut self, present: &HashSet<Digest>) -> anyhow::Result<()> {
-        let keys: BTreeMap<_, _> = self.tracked.iter().filter_map(|key| Some((key.name.clone(), key.file?))).collect();
+    async fn publish(&mut self, existing_files: &HashSet<Digest>) -> anyhow::Result<()> {
+        let keys: BTreeMap<_, _> =
+            self.tracked_keys.iter().filter_map(|key| Some((key.name.clone(), key.file?))).collect();
         let is_present =
-            self.published.as_ref().is_some_and(|(file, listed)| present.contains(file) && *listed == keys);
-        if is_present || self.tracked.is_empty() {
+            self.last_manifest.as_ref().is_some_and(|(file, listed)| existing_files.contains(file) && *listed == keys);
+        if is_present || self.tracked_keys.is_empty() {
             return Ok(());
         }
         let generation = self.generation().await?;
         self.next_generation = None;
         let manifest = Manifest { generation, created_at: now(), keys };
         let draft = self.machine.manifest_draft(&manifest, self.ctx.boot.key(), self.ctx.boot.cert());
-        self.published = Some((backup::store(&self.ctx.backup, draft).await?.digest, manifest.keys));
+        self.last_manifest = Some((backup::store(&self.ctx.backup, draft).await?.digest, manifest.keys));
         Ok(())
     }
 
     /// Records what the manifest covers: new keys in the HSM, and all changes before `started_at`.
     async fn record_complete(&mut self, started_at: UnixMillis) -> anyhow::Result<()> {
-        let copies = self.complete.values().flat_map(|complete| &complete.copies);
+        let copies = self.complete_backups.values().flat_map(|complete| &complete.copies);
         let new: Vec<_> = copies.filter(|object| !self.verified_copies.contains(*object)).copied().collect();
         if !new.is_empty() {
             record(&self.ctx, BackupWrite::Verified(new.clone())).await?;
             self.verified_copies.extend(new);
         }
-        for (_, complete) in self.complete.iter_mut().filter(|(name, _)| !self.incomplete_keys.contains(*name)) {
+        for (_, complete) in self.complete_backups.iter_mut().filter(|(name, _)| !self.incomplete_keys.contains(*name))
+        {
             complete.complete_at = Some(started_at);
         }
         if self.incomplete_keys.is_empty() {
@@ -274,15 +281,15 @@ impl BackupWriter {
     async fn discard_replaced(&self) -> anyhow::Result<bool> {
         let is_replaced = |stored: &StoredBackup| {
             let name = KeyName::parse(&stored.label.name).ok().filter(|name| !self.incomplete_keys.contains(name));
-            let complete = name.and_then(|name| self.complete.get(&name));
+            let complete = name.and_then(|name| self.complete_backups.get(&name));
             stored.label.kind != BackupKind::Manifest
                 && complete.is_some_and(|complete| !complete.files.contains(&stored.digest))
         };
         let replaced: Vec<StoredBackup> = self.own_files().filter(is_replaced).take(DISCARDED_MAX).collect();
-        let more = replaced.len() == DISCARDED_MAX;
+        let has_more = replaced.len() == DISCARDED_MAX;
         for stored in replaced {
             backup::discard(&self.ctx.backup, stored.file).await?;
         }
-        Ok(more)
+        Ok(has_more)
     }
 }

@@ -58,9 +58,9 @@ impl KekMaintenance {
     async fn replicate_pending(&mut self, ctx: &Arc<KekContext>) {
         for _ in 0..TRANSFERS_MAX {
             let unfrozen = |kek: &KeyName| ctx.freezes.ledger().check(kek).is_ok();
-            let Some(transfer) = ctx.keks.untransferred(unfrozen) else { break };
-            let (kek, version) = (transfer.kek.clone(), transfer.version.number);
-            match copy_to_standby(ctx, transfer).await {
+            let Some(standby_copy) = ctx.keks.untransferred(unfrozen) else { break };
+            let (kek, version) = (standby_copy.kek.clone(), standby_copy.version.number);
+            match copy_to_standby(ctx, standby_copy).await {
                 Ok(()) if self.replication_backoff.record_success() => {
                     tracing::info!("the standby HSM accepts KEK versions again")
                 }
@@ -83,16 +83,16 @@ async fn destroy_version(ctx: &Arc<KekContext>, kek: &KeyName, version: KekVersi
     // The destruction may have been cancelled while this task waited for the lock.
     let current = ctx.keks.versions(kek).iter().find(|v| v.number == version.number).copied();
     let Some(version) = current.filter(|v| v.state == version.state) else { return Ok(()) };
-    let reason_of = |refusal: Refusal| refusal.reason.as_str().to_owned();
-    let version = apply_event(ctx, kek, version, KekEvent::Destroying).await.map_err(reason_of)?;
+    let reason_code = |refusal: Refusal| refusal.reason.as_str().to_owned();
+    let version = apply_event(ctx, kek, version, KekEvent::Destroying).await.map_err(reason_code)?;
     if version.state != KekState::Destroying {
         return Ok(());
     }
     // The freeze may have come after the write above; it still stops the destruction.
-    ctx.freezes.ledger().check(kek).map_err(reason_of)?;
+    ctx.freezes.ledger().check(kek).map_err(reason_code)?;
     ctx.hsm.destroy_kek(version.id).await.map_err(|e| e.to_string())?;
     ctx.keks.mark_transferred(version.id);
-    apply_event(ctx, kek, version, KekEvent::Destroyed).await.map_err(reason_of)?;
+    apply_event(ctx, kek, version, KekEvent::Destroyed).await.map_err(reason_code)?;
     tracing::info!(kek = %kek, version = %version.number, "the KEK version was destroyed");
     Ok(())
 }
@@ -112,8 +112,8 @@ async fn apply_event(
 }
 
 /// Copies a key to the standby HSM and compares the check values.
-async fn copy_to_standby(ctx: &Arc<KekContext>, transfer: StandbyCopy) -> Result<(), HsmError> {
-    let StandbyCopy { kek, version, wrapped } = transfer;
+async fn copy_to_standby(ctx: &Arc<KekContext>, standby_copy: StandbyCopy) -> Result<(), HsmError> {
+    let StandbyCopy { kek, version, wrapped } = standby_copy;
     match ctx.hsm.replicate_kek(version.id, wrapped).await {
         Ok(check_value) if check_value == version.check_value => {
             tracing::info!(kek = %kek, version = %version.number, "the KEK version was copied to the standby HSM");

@@ -55,11 +55,12 @@ impl Keks {
     }
 
     /// Notes a version or its new state, after it is durable.
-    pub fn put(&self, kek: &KeyName, version: KekVersion, transfer: Option<Vec<u8>>) {
-        if let Some(wrapped) = transfer.filter(|_| !matches!(version.state, KekState::Destroying | KekState::Destroyed))
+    pub fn put(&self, kek: &KeyName, version: KekVersion, standby_copy: Option<Vec<u8>>) {
+        if let Some(wrapped) =
+            standby_copy.filter(|_| !matches!(version.state, KekState::Destroying | KekState::Destroyed))
         {
-            let transfer = StandbyCopy { kek: kek.clone(), version, wrapped };
-            self.untransferred.lock().insert(version.id, transfer);
+            let standby_copy = StandbyCopy { kek: kek.clone(), version, wrapped };
+            self.untransferred.lock().insert(version.id, standby_copy);
         }
         let mut all = self.versions.write();
         let versions = Arc::make_mut(all.entry(kek.clone()).or_default());
@@ -77,7 +78,7 @@ impl Keks {
     /// Returns a key that the standby HSM is not known to hold, from a KEK for which `is_eligible` returns `true`.
     pub fn untransferred(&self, is_eligible: impl Fn(&KeyName) -> bool) -> Option<StandbyCopy> {
         let untransferred = self.untransferred.lock();
-        untransferred.values().find(|transfer| is_eligible(&transfer.kek)).cloned()
+        untransferred.values().find(|standby_copy| is_eligible(&standby_copy.kek)).cloned()
     }
 
     /// Removes a key from the transfer queue, because the standby HSM holds it or never will.

@@ -59,7 +59,7 @@ impl Work for Wrap {
     const TIME_MAX: Duration = Duration::from_secs(20);
     const LOG_PERMIT: LogPermit = LogPermit::WithOutcome;
 
-    fn repeat(_: &KekContext, intent: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn response_for_retry(_: &KekContext, intent: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok((!returns_plaintext(intent)).then(|| Reply { message: result.to_vec(), secret: None }))
     }
 

@@ -68,7 +68,7 @@ pub fn hsm_key_to_proto(entry: &HsmKeyEntry) -> v1::Key {
         public_key,
         xpub: String::new(),
         evm_address: evm_address(record),
-        certificate: certificate_statements(entry),
+        certificate: signed_records_to_proto(entry),
         backing: Backing::Hsm.as_str().into(),
         home: record.home.to_string(),
         pem,
@@ -87,7 +87,7 @@ pub fn kek_to_proto(entry: &HsmKeyEntry, versions: &[KekVersionRow]) -> v1::Kek 
         home: entry.record.home.to_string(),
         state: entry.state().as_str().into(),
         versions: versions.iter().map(kek_version_to_proto).collect(),
-        certificate: certificate_statements(entry),
+        certificate: signed_records_to_proto(entry),
     }
 }
 
@@ -108,7 +108,7 @@ fn kek_version_to_proto(row: &KekVersionRow) -> v1::KekVersion {
     }
 }
 
-fn certificate_statements(entry: &HsmKeyEntry) -> Vec<v1::Statement> {
+fn signed_records_to_proto(entry: &HsmKeyEntry) -> Vec<v1::Statement> {
     entry.certificate.iter().flat_map(|c| &c.signed_records).map(signed_message_to_proto).collect()
 }
 
@@ -123,7 +123,7 @@ pub fn evm_address(record: &HsmKeyRecord) -> String {
 /// The addresses of a wallet's account on the key's network, if it is a key for transactions of Bitcoin or Solana.
 pub fn addresses(bundle: &Bundle, key: &KeyName, purpose: Purpose, wallet: Option<Wallet>) -> Vec<v1::ChainAddress> {
     let wallet = wallet.filter(|_| purpose == Purpose::Transaction);
-    let all = wallet.and_then(|wallet| wallet.addresses(bundle.network_of(key))).unwrap_or_default();
+    let all = wallet.and_then(|wallet| wallet.addresses(bundle.key_chain(key))).unwrap_or_default();
     let encode = |one: WalletAddress| v1::ChainAddress {
         chain: one.network.chain().into(),
         r#type: one.kind.into(),

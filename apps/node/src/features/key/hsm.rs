@@ -60,7 +60,7 @@ impl Work for CreateHsmKey {
 
     const TIME_MAX: Duration = super::CREATE_DEADLINE;
 
-    fn repeat(ctx: &KeyContext, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn response_for_retry(ctx: &KeyContext, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         let entry = ctx.hsm_keys.get(&intent.key).ok_or(Reason::Tampered)?;
         Ok(Some((entry, history::permitting_rule(ctx, &intent.tenant, intent.request_id)?)))
     }
@@ -122,7 +122,7 @@ async fn generate_and_register(
         RequestedKey::TokenDomain(checked) => {
             let record =
                 cleared.record(Material::Tokens { spec: Digest::of(&checked.spec().to_bytes()) }, &ctx.boot)?;
-            let new = vault::first_keys(&ctx.vault, checked, &record.name, now()).await?;
+            let new = vault::create_initial_keys(&ctx.vault, checked, &record.name, now()).await?;
             let mut batch = register_name_batch(cleared.verified(), &record, &ctx.boot, now());
             batch.writes.push(Write::Vault(VaultWrite::PutDomain(new)));
             commit(ctx, unless_frozen(batch, &record.name)).await?;
@@ -158,13 +158,13 @@ async fn certify(
             .await?
             .statement)
     };
-    let statements = majority::collect(ctx, own_vote, request_vote, |statement, roster| {
-        HsmKeyRecord::verify(statement, roster)
+    let signed_records = majority::collect(ctx, own_vote, request_vote, |signed_record, roster| {
+        HsmKeyRecord::verify(signed_record, roster)
             .ok()
             .and_then(|(by, peer_record)| (peer_record == *record).then_some(by))
     });
-    statements.await.map(|statements| HsmKeyCertificate { signed_records: statements }).map_err(|minority| {
-        let mut refusals = minority.refusals.into_iter().map(|(_, refusal)| refusal);
-        refusals.rfind(|refusal| refusal.reason == Reason::KeyExists).unwrap_or(minority.too_few)
+    signed_records.await.map(|signed_records| HsmKeyCertificate { signed_records }).map_err(|no_majority| {
+        let mut refusals = no_majority.refusals.into_iter().map(|(_, refusal)| refusal);
+        refusals.rfind(|refusal| refusal.reason == Reason::KeyExists).unwrap_or(no_majority.too_few)
     })
 }

@@ -22,8 +22,8 @@ pub async fn propose_key(
 ) -> Result<v1::ProposeKeyResponse, Refusal> {
     bundle::leader_bundle::check(&ctx.bundles, &leader, &proposal.bundle_digest).await?;
     let (request, guard) = Request::from_leader(ctx, leader, proposal.intent).await?;
-    if let Some(held) = ctx.keys.get(&request.verified.intent().key).filter(|h| h.state == KeyState::Active) {
-        return key::certificate_for(ctx, &request.verified, &held);
+    if let Some(entry) = ctx.keys.get(&request.verified.intent().key).filter(|h| h.state == KeyState::Active) {
+        return key::certificate_for(ctx, &request.verified, &entry);
     }
     let permit = pipeline::join(ctx, &request, key::admit).await?;
     let members = key::members(ctx)?;
@@ -32,10 +32,10 @@ pub async fn propose_key(
         return Err(Refusal::new(Reason::ParameterRange).with("field", "participants"));
     }
     deadline::check()?;
-    let slot = ctx.sign.sessions().open(wire::session(&proposal.session)?, &members)?;
+    let session_handle = ctx.sign.sessions().open(wire::session(&proposal.session)?, &members)?;
     let ctx = ctx.clone();
     let work = async move {
-        let outcome = key::participate(&ctx, slot, members, permit).await;
+        let outcome = key::participate(&ctx, session_handle, members, permit).await;
         if let Err(failed) = outcome {
             tracing::warn!(reason = failed.refusal.reason.as_str(), "key generation failed");
         }
@@ -58,7 +58,7 @@ pub fn fetch_key(ctx: &KeyContext, request: &v1::FetchKeyRequest) -> Result<v1::
         });
     }
     let row = ctx.store.key(&name)?.ok_or(Reason::KeyNotFound)?;
-    let active = ctx.keys.get(&name).is_some_and(|held| held.state == KeyState::Active);
+    let active = ctx.keys.get(&name).is_some_and(|entry| entry.state == KeyState::Active);
     let bytes = row.certificate.filter(|_| active).ok_or(Reason::KeyNotActive)?;
     let certificate =
         tally_domain::key::KeyCertificate::decode(bytes.as_slice()).map_err(|_| Refusal::from(Reason::Tampered))?;

@@ -1,5 +1,6 @@
 //! Registers the names of HSM keys across the cluster. The home node announces the name. Every other node assigns a
-//! name to only one key, permanently. Once a majority has signed the key record, the home node distributes the quorum certificate.
+//! name to only one key, permanently. Once a majority has signed the key record, the home node distributes the quorum
+//! certificate.
 
 use crate::clock::now;
 use crate::features::key::KeyContext;
@@ -9,7 +10,7 @@ use crate::state::disk::commit;
 use crate::state::hsm_keys::HsmKeyEntry;
 use prost::Message as _;
 use std::sync::Arc;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
 use tally_domain::hsm_key::HsmKeyCertificate;
@@ -23,10 +24,10 @@ use tally_signer::hsm_key::{activate_batch, register_name_batch};
 const ANNOUNCEMENTS_MAX: usize = 64;
 
 /// Builds an announcement.
-pub fn request(intent: &Envelope, statements: &[SignedMessage]) -> v1::AnnounceKeyRequest {
+pub fn request(intent: &Envelope, signed_records: &[SignedMessage]) -> v1::AnnounceKeyRequest {
     v1::AnnounceKeyRequest {
         intent: Some(wire::envelope_to_proto(intent)),
-        statements: statements.iter().map(wire::signed_message_to_proto).collect(),
+        statements: signed_records.iter().map(wire::signed_message_to_proto).collect(),
     }
 }
 
@@ -42,18 +43,19 @@ pub async fn on_announcement(
     let bundle = ctx.bundle();
     let roster = bundle.roster();
     let protocol_violation = || Refusal::new(Reason::ProtocolViolation).with("round", "announce");
-    let origin = Origin::Peer(from.clone());
+    let origin = IntentSender::Peer(from.clone());
     if request.statements.len() > roster.max_nodes() {
         return Err(protocol_violation());
     }
     let verified = request::verify_forwarded(ctx, request.intent, &origin).await?;
     tracing::Span::current().record("request", verified.intent().request_id.to_string());
-    let statements: Vec<SignedMessage> = request.statements.into_iter().map(wire::signed_message_from_proto).collect();
-    let first = statements.first().ok_or_else(protocol_violation)?;
+    let signed_records: Vec<SignedMessage> =
+        request.statements.into_iter().map(wire::signed_message_from_proto).collect();
+    let first = signed_records.first().ok_or_else(protocol_violation)?;
     let record = tally_signer::hsm_key::check_announcement(&verified, first, &from, roster)?;
-    let certificate = match statements.len() {
+    let certificate = match signed_records.len() {
         1 => None,
-        _ => Some(HsmKeyCertificate { signed_records: statements }),
+        _ => Some(HsmKeyCertificate { signed_records }),
     };
     if certificate
         .as_ref()
@@ -66,8 +68,8 @@ pub async fn on_announcement(
         commit(ctx, activate_batch(&record, &certificate, &ctx.boot, now())).await?;
         ctx.hsm_keys.put(record.clone(), Some(certificate));
     }
-    let statement = record.sign(ctx.boot.key(), ctx.boot.cert());
-    Ok(v1::AnnounceKeyResponse { statement: Some(wire::signed_message_to_proto(&statement)) })
+    let signed_record = record.sign(ctx.boot.key(), ctx.boot.cert());
+    Ok(v1::AnnounceKeyResponse { statement: Some(wire::signed_message_to_proto(&signed_record)) })
 }
 
 /// Durably assigns the name to the key, unless the key already has it.
@@ -75,7 +77,7 @@ async fn assign_name(
     ctx: &Arc<KeyContext>,
     verified: &VerifiedIntent,
     record: &HsmKeyRecord,
-    origin: Origin,
+    origin: IntentSender,
 ) -> Result<HsmKeyEntry, Refusal> {
     request::look_up_key(ctx, &record.name).await;
     let other_retired = ctx.retirements.is_other_key(&record.name, Digest::of(&record.to_bytes()));
@@ -88,7 +90,7 @@ async fn assign_name(
         }
     }
     let mut batch = register_name_batch(verified, record, &ctx.boot, now());
-    batch.log_entries.insert(0, decisions::received(ctx, verified, origin));
+    batch.log_entries.insert(0, decisions::received_entry(ctx, verified, origin));
     commit(ctx, batch).await?;
     Ok(ctx.hsm_keys.put(record.clone(), None))
 }
@@ -98,7 +100,7 @@ pub async fn gossip_names(ctx: &Arc<KeyContext>) {
     let home_keys = ctx.hsm_keys.all().into_iter().filter(|entry| entry.record.home == *ctx.name());
     let unacknowledged = |entry: &HsmKeyEntry| {
         entry.certificate.is_some()
-            && reachable(ctx).any(|peer| !ctx.hsm_keys.has_acknowledged(&entry.record.name, &peer))
+            && reachable_peers(ctx).any(|peer| !ctx.hsm_keys.has_acknowledged(&entry.record.name, &peer))
     };
     for entry in home_keys.filter(unacknowledged).take(ANNOUNCEMENTS_MAX) {
         announce(ctx, &entry).await;
@@ -109,11 +111,11 @@ pub async fn gossip_names(ctx: &Arc<KeyContext>) {
 pub async fn announce(ctx: &Arc<KeyContext>, entry: &HsmKeyEntry) {
     let (Some(certificate), name) = (&entry.certificate, &entry.record.name) else { return };
     let request = match stored_intent(ctx, entry) {
-        Ok(intent) => request(&intent, &home_first(ctx, entry, certificate)),
+        Ok(intent) => request(&intent, &records_with_home_first(ctx, entry, certificate)),
         Err(refusal) => return tracing::error!(key = %name, %refusal, "the key cannot be announced"),
     };
     let unacknowledged: Vec<NodeName> =
-        reachable(ctx).filter(|peer| !ctx.hsm_keys.has_acknowledged(name, peer)).collect();
+        reachable_peers(ctx).filter(|peer| !ctx.hsm_keys.has_acknowledged(name, peer)).collect();
     for peer in unacknowledged {
         let request = request.clone();
         match ctx.peers.call(&peer, |mut p| async move { p.announce_key(request).await }).await {
@@ -130,21 +132,25 @@ pub async fn announce(ctx: &Arc<KeyContext>, entry: &HsmKeyEntry) {
     }
 }
 
-fn reachable(ctx: &KeyContext) -> impl Iterator<Item = NodeName> {
+fn reachable_peers(ctx: &KeyContext) -> impl Iterator<Item = NodeName> {
     ctx.peers.by_reachability().into_iter().filter(|peer| ctx.peers.status(peer).reachable)
 }
 
 /// Returns the quorum certificate's signed messages with the home node's first, as an announcement requires.
-fn home_first(ctx: &KeyContext, entry: &HsmKeyEntry, certificate: &HsmKeyCertificate) -> Vec<SignedMessage> {
-    let by_home = |statement: &SignedMessage| {
+fn records_with_home_first(
+    ctx: &KeyContext,
+    entry: &HsmKeyEntry,
+    certificate: &HsmKeyCertificate,
+) -> Vec<SignedMessage> {
+    let by_home = |signed_record: &SignedMessage| {
         ctx.bundle()
             .roster()
-            .verify_with_history(|past_roster| HsmKeyRecord::verify(statement, past_roster))
+            .verify_with_history(|past_roster| HsmKeyRecord::verify(signed_record, past_roster))
             .is_ok_and(|(by, _)| by == entry.record.home)
     };
-    let (mut statements, others): (Vec<_>, Vec<_>) = certificate.signed_records.iter().cloned().partition(by_home);
-    statements.extend(others);
-    statements
+    let (mut signed_records, others): (Vec<_>, Vec<_>) = certificate.signed_records.iter().cloned().partition(by_home);
+    signed_records.extend(others);
+    signed_records
 }
 
 fn stored_intent(ctx: &KeyContext, entry: &HsmKeyEntry) -> Result<Envelope, Refusal> {

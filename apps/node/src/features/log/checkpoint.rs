@@ -20,14 +20,14 @@ const READ_BATCH: u32 = 512;
 /// # Errors
 /// `HSM`, `STORAGE`, or `TAMPERED` when the stored frontier cannot be parsed.
 pub async fn note(ctx: &LogContext) -> Result<(u64, String), Refusal> {
-    note_with_sequence(ctx).await.map(|(size, note, _)| (size, note))
+    signed_note_with_sequence(ctx).await.map(|(size, note, _)| (size, note))
 }
 
 /// As [`note`], with a sequence number that increases with every checkpoint handed out since startup.
 ///
 /// # Errors
 /// As [`note`].
-pub async fn note_with_sequence(ctx: &LogContext) -> Result<(u64, String, u64), Refusal> {
+pub async fn signed_note_with_sequence(ctx: &LogContext) -> Result<(u64, String, u64), Refusal> {
     let mut guard = ctx.checkpoints.last.lock().await;
     let loaded = match guard.take() {
         Some(last) => last,

@@ -6,7 +6,7 @@ use crate::features::bundle::simulate::{DetailLevel, buckets_to_proto, evaluatio
 use crate::features::log::LogContext;
 use crate::features::log::history::{self, LoggedDecision, RequestEntry, RequestEvent, scan_requests};
 use std::sync::Arc;
-use tally_audit::event::{Origin, Verdict};
+use tally_audit::event::{IntentSender, Verdict};
 use tally_domain::approval;
 use tally_domain::dsse::Envelope;
 use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant, UnixMillis};
@@ -49,7 +49,7 @@ pub fn explain(
     let (tenant, request) = (&row.reserved_id.tenant, row.reserved_id.request);
     let RequestHistory { decisions, approvals, last } = request_history(ctx, tenant, request, row, detail_level)?;
     let evaluation = last.and_then(|(intent, digest, bundle, time)| {
-        let (bundle, time) = if is_pending { (ctx.bundle(), now()) } else { (bundle_of(ctx, bundle)?, time) };
+        let (bundle, time) = if is_pending { (ctx.bundle(), now()) } else { (load_bundle(ctx, bundle)?, time) };
         let envelopes: Vec<_> = approvals.iter().map(|logged_approval| logged_approval.envelope.clone()).collect();
         evaluation(&ctx.bundles, &intent, ApprovalInput::Signed(digest, &envelopes), &bundle, time).ok()?
     });
@@ -74,11 +74,11 @@ fn request_history(
     let (first, last) = (row.reserved_id.at.minus(SLACK_MS), row.updated_at.plus(SLACK_MS));
     let mut request_history = RequestHistory { decisions: Vec::new(), approvals: Vec::new(), last: None };
     scan_requests(ctx, first, history::size(ctx)?, |entry| {
-        let more = entry.time <= last;
-        if more && entry.tenant == *tenant && entry.request == request {
+        let is_in_range = entry.time <= last;
+        if is_in_range && entry.tenant == *tenant && entry.request == request {
             request_history.add(ctx, entry, detail_level);
         }
-        Ok(more)
+        Ok(is_in_range)
     })?;
     Ok(request_history)
 }
@@ -117,8 +117,8 @@ impl RequestHistory {
             leaf: index,
             time_ms: time.0,
             from: match &logged.from {
-                Some(Origin::Client(client)) => format!("client {client}"),
-                Some(Origin::Peer(peer)) => format!("node {peer}"),
+                Some(IntentSender::Client(client)) => format!("client {client}"),
+                Some(IntentSender::Peer(peer)) => format!("node {peer}"),
                 None => String::new(),
             },
             bundle: logged.bundle.0.to_vec(),
@@ -129,7 +129,7 @@ impl RequestHistory {
         };
         if detail_level == DetailLevel::Rules {
             (out.rule, out.condition) = (rule, condition);
-            let bundle = bundle_of(ctx, logged.bundle);
+            let bundle = load_bundle(ctx, logged.bundle);
             let envelopes: Vec<_> = self.approvals.iter().map(|approval| approval.envelope.clone()).collect();
             let approvals = ApprovalInput::Signed(logged.digest, &envelopes);
             let reevaluated = logged.intent.as_ref().zip(bundle.as_deref());
@@ -150,7 +150,7 @@ impl RequestHistory {
     }
 }
 
-fn bundle_of(ctx: &LogContext, digest: Digest) -> Option<Arc<Bundle>> {
+fn load_bundle(ctx: &LogContext, digest: Digest) -> Option<Arc<Bundle>> {
     let active = ctx.bundle();
     if active.digest() == digest { Some(active) } else { bundle::load_stored(&ctx.bundles, &digest).ok() }
 }
@@ -196,7 +196,8 @@ pub fn outcome(request: &v1::Request) -> v1::Outcome {
                 out.reason.clone_from(&pending.reason);
                 out.limit.clone_from(&pending.limit);
                 out.room_at_ms = pending.room_at_ms;
-                out.missing = pending.needs.iter().flat_map(|need| need.paths.iter().map(missing)).collect();
+                out.missing =
+                    pending.needs.iter().flat_map(|need| need.paths.iter().map(describe_missing_approvals)).collect();
                 match pending.state.as_str() {
                     "waiting" => "awaiting-approval",
                     other => other,
@@ -213,7 +214,7 @@ pub fn outcome(request: &v1::Request) -> v1::Outcome {
     out
 }
 
-fn missing(path: &v1::ApprovalPath) -> String {
+fn describe_missing_approvals(path: &v1::ApprovalPath) -> String {
     let quorums: Vec<_> = path.missing.iter().map(|q| format!("{} of {}", q.persons, q.group)).collect();
     format!("{}: {}", path.rule, quorums.join(", "))
 }

@@ -2,12 +2,12 @@
 
 use crate::net::deadline;
 use crate::state::Core;
-use tally_audit::event::{BucketSnapshot, Event, EventBody, Origin, Verdict};
+use tally_audit::event::{BucketSnapshot, Event, EventBody, IntentSender, Verdict};
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant, UnixMillis};
 
 /// Audit log entries read from the store in one batch.
-const BATCH: u32 = 256;
+const READ_BATCH: u32 = 256;
 
 /// A log entry about a request.
 pub struct RequestEntry {
@@ -36,7 +36,7 @@ pub enum RequestEvent {
 /// One decision.
 pub struct LoggedDecision {
     /// The client or node that sent the intent.
-    pub from: Option<Origin>,
+    pub from: Option<IntentSender>,
     /// Digest of the intent.
     pub digest: Digest,
     /// The intent, or `None` if it is not the last one that the scan read before this decision.
@@ -55,7 +55,7 @@ pub struct LoggedDecision {
 struct ReceivedIntent {
     digest: Digest,
     envelope: Envelope,
-    from: Origin,
+    from: IntentSender,
 }
 
 /// Passes each log entry about a request, from time `since` and before index `end`, to `visit` until it returns
@@ -69,11 +69,11 @@ pub fn scan_requests(
     end: u64,
     mut visit: impl FnMut(RequestEntry) -> Result<bool, Refusal>,
 ) -> Result<(), Refusal> {
-    let mut next = first_since(ctx, since)?;
+    let mut next = first_index_since(ctx, since)?;
     // The log has an intent just before the decision on it.
     let mut last: Option<ReceivedIntent> = None;
     while next < end {
-        let count = u32::try_from(end - next).unwrap_or(BATCH).min(BATCH);
+        let count = u32::try_from(end - next).unwrap_or(READ_BATCH).min(READ_BATCH);
         let entries = ctx.store.log_entries(next, count)?;
         if entries.is_empty() {
             return Ok(());
@@ -102,7 +102,7 @@ pub fn size(ctx: &Core) -> Result<u64, Refusal> {
 fn to_entry(index: u64, event: Event, last: &mut Option<ReceivedIntent>) -> Option<RequestEntry> {
     let time = event.time;
     let (tenant, request, request_event) = match event.body {
-        EventBody::IntentReceived { envelope, from, .. } => {
+        EventBody::IntentReceived { envelope, sender: from, .. } => {
             *last = Some(ReceivedIntent { digest: content_digest(&envelope), envelope, from });
             return None;
         }
@@ -142,8 +142,8 @@ pub fn permitting_rule(ctx: &Core, tenant: &Tenant, request: RequestId) -> Resul
     let longest_ms = u64::try_from(deadline::CALL_MAX.as_millis()).unwrap_or(u64::MAX);
     let since = row.reserved_id.at.max(row.updated_at.minus(longest_ms));
     scan_requests(ctx, since, size(ctx)?, |entry| {
-        let more = entry.time <= row.updated_at;
-        if more
+        let is_in_range = entry.time <= row.updated_at;
+        if is_in_range
             && entry.tenant == *tenant
             && entry.request == request
             && let RequestEvent::Decided(logged) = entry.event
@@ -151,7 +151,7 @@ pub fn permitting_rule(ctx: &Core, tenant: &Tenant, request: RequestId) -> Resul
         {
             last = rule;
         }
-        Ok(more)
+        Ok(is_in_range)
     })?;
     Ok(last)
 }
@@ -161,7 +161,7 @@ pub fn permitting_rule(ctx: &Core, tenant: &Tenant, request: RequestId) -> Resul
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn first_since(ctx: &Core, since: UnixMillis) -> Result<u64, Refusal> {
+pub fn first_index_since(ctx: &Core, since: UnixMillis) -> Result<u64, Refusal> {
     let (mut low, mut high) = (0, size(ctx)?);
     while low < high {
         let middle = low + (high - low) / 2;

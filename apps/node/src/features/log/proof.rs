@@ -73,10 +73,10 @@ fn nearest_frontier(ctx: &LogContext, size: u64) -> Result<Frontier, Refusal> {
         return Ok(exact);
     }
     let read = |bytes: &[u8]| Frontier::from_bytes(bytes).map_err(|_| Refusal::from(Reason::Tampered));
-    let old = ctx.store.old_frontier(size)?;
+    let old = ctx.store.frontier_at_or_before(size)?;
     let old = old.map_or(Ok(Frontier::new()), |bytes| read(&bytes))?;
     let last = ctx.store.checkpoint()?;
-    let last = last.map_or(Ok(Frontier::new()), |row| read(&row.frontier))?.before(size);
+    let last = last.map_or(Ok(Frontier::new()), |row| read(&row.frontier))?.prefix_up_to(size);
     Ok(if last.size() > old.size() { last } else { old })
 }
 

@@ -8,7 +8,9 @@
 mod timeline;
 mod windows;
 
-use crate::features::bundle::simulate::{buckets_to_proto, codes, evaluation, missing, rules};
+use crate::features::bundle::simulate::{
+    buckets_to_proto, deciding_rules, evaluation, missing_approvals, verdict_and_reason,
+};
 use crate::features::log::LogContext;
 use crate::features::log::history::{self, LoggedDecision, RequestEntry, RequestEvent, scan_requests};
 use crate::net::caller::Caller;
@@ -165,7 +167,7 @@ impl Replay<'_> {
             }
             Err(_) => return None,
         };
-        let (verdict, reason) = codes(&evaluation.decision);
+        let (verdict, reason) = verdict_and_reason(&evaluation.decision);
         if verdict == "permit" {
             let exhausted = self.charge_limits(
                 entry.time,
@@ -178,8 +180,8 @@ impl Replay<'_> {
             }
         }
         let reason = reason.map(|r| r.as_str().into()).unwrap_or_default();
-        let outcome = Outcome { verdict, reason, rule: rules(&evaluation.decision).join(",") };
-        Some(DraftDecision { outcome, exhausted: Vec::new(), missing: missing(&evaluation.decision) })
+        let outcome = Outcome { verdict, reason, rule: deciding_rules(&evaluation.decision).join(",") };
+        Some(DraftDecision { outcome, exhausted: Vec::new(), missing: missing_approvals(&evaluation.decision) })
     }
 
     /// Charges the draft's limits if all have enough budget. Returns the buckets that do not.

@@ -40,13 +40,13 @@ const LIVENESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Maximum time for which a vote blocks competing changes. A leader needs one call for the votes and two writes. A
 /// malicious or failed leader must not lock the key for longer.
-const HOLD_MAX: Duration = CALL_TIMEOUT.saturating_mul(3);
+const VOTE_BLOCK_MAX: Duration = CALL_TIMEOUT.saturating_mul(3);
 
 /// A session that this node has agreed to.
 pub(super) struct JoinedSession {
     lock: OwnedMutexGuard<()>,
-    slot: SessionHandle,
-    start: SharesInputs,
+    handle: SessionHandle,
+    inputs: SharesInputs,
 }
 
 impl JoinedSession {
@@ -74,20 +74,21 @@ impl JoinedSession {
         if Report::from_store(&*ctx.store, key, None)?.highest_epoch >= proposal.epoch.0 {
             return Err(Reason::KeyChanging.into());
         }
-        let slot = ctx.sign.sessions().open(session, &members)?;
-        Ok(Self { lock, slot, start: SharesInputs { permit, boot: ctx.boot.clone(), proposal, members, share } })
+        let handle = ctx.sign.sessions().open(session, &members)?;
+        Ok(Self { lock, handle, inputs: SharesInputs { permit, boot: ctx.boot.clone(), proposal, members, share } })
     }
 
     /// Runs the session. The key is locked meanwhile, so the session aborts as soon as a member that it waits for is
     /// unreachable.
     pub(super) async fn run(self, ctx: &Arc<ReshareContext>) -> Result<PreparedRecord, FailedSession> {
-        let Self { lock: _lock, slot, start } = self;
-        let (key, members, inbox) = (start.permit.intent().key.clone(), start.members.clone(), slot.outbox.clone());
-        let (session, first) = SharesSession::start(start, &mut fresh_rng());
-        let driving = drive(&ctx.sign, slot.into(), key.clone(), members.me().get(), members.names(), session, first);
-        let mut driving = std::pin::pin!(driving);
+        let Self { lock: _lock, handle, inputs } = self;
+        let (key, members, inbox) =
+            (inputs.permit.intent().key.clone(), inputs.members.clone(), handle.inbox_sender.clone());
+        let (session, first) = SharesSession::start(inputs, &mut fresh_rng());
+        let driver = drive(&ctx.sign, handle.into(), key.clone(), members.me().get(), members.names(), session, first);
+        let mut driver = std::pin::pin!(driver);
         loop {
-            if let Ok(outcome) = tokio::time::timeout(LIVENESS_INTERVAL, &mut driving).await {
+            if let Ok(outcome) = tokio::time::timeout(LIVENESS_INTERVAL, &mut driver).await {
                 ctx.shares.epochs().schedule(&key, Duration::ZERO, None);
                 return outcome;
             }
@@ -111,12 +112,12 @@ pub(super) async fn lock(ctx: &ReshareContext, key: &KeyName) -> Result<OwnedMut
 /// check.
 async fn check_no_competing_change(ctx: &Arc<ReshareContext>, permit: &Permit) -> Result<(), Refusal> {
     let (from, own_request) = (permit.operation().from(), permit.intent().request_id);
-    let rival = ctx
+    let competing_change = ctx
         .shares
         .epochs()
-        .last_vote(&from.name, HOLD_MAX)
-        .filter(|rival| rival.request != own_request && rival.from == from.epoch);
-    let Some(VotedChange { request, leader, .. }) = rival else { return Ok(()) };
+        .last_vote(&from.name, VOTE_BLOCK_MAX)
+        .filter(|competing_change| competing_change.request != own_request && competing_change.from == from.epoch);
+    let Some(VotedChange { request, leader, .. }) = competing_change else { return Ok(()) };
     let is_in_progress = if leader == *ctx.name() {
         ctx.shares.epochs().is_leading(&from.name, request)
     } else {
@@ -172,7 +173,7 @@ pub async fn on_vote_request(
 ) -> Result<v1::ProposeEpochResponse, Refusal> {
     let permit = admit_forwarded(&ctx, &leader, request.order).await?;
     let record = KeyRecord::from_bytes(&request.record).map_err(|_| Refusal::malformed("record"))?;
-    let SignedEpochVote { vote, holder } = vote_for_epoch(&ctx, &leader, &permit, &record).await?;
+    let SignedEpochVote { vote, record_signature: holder } = vote_for_epoch(&ctx, &leader, &permit, &record).await?;
     Ok(v1::ProposeEpochResponse {
         vote: Some(wire::signed_message_to_proto(&vote)),
         holder: holder.as_ref().map(wire::signed_message_to_proto),
@@ -190,7 +191,7 @@ pub(super) async fn vote_for_epoch(
     let (signed_vote, batch) = permit.sign_vote(record, &ctx.boot, now())?;
     let _lock = lock(ctx, &record.name).await?;
     check_no_competing_change(ctx, permit).await?;
-    if signed_vote.holder.is_some() {
+    if signed_vote.record_signature.is_some() {
         ctx.keys.unseal(record, ctx.name(), &*ctx.store, &*ctx.hsm).await?;
     }
     commit(ctx, batch).await?;

@@ -23,10 +23,10 @@ const TICK: Duration = Duration::from_millis(250);
 /// Runs until the runtime ends.
 pub async fn maintain(ctx: Arc<SharesContext>) {
     ctx.keys.all().iter().for_each(|entry| ctx.epochs.schedule(&entry.record.name, Duration::ZERO, None));
-    let mut copying = None;
+    let mut copy_task = None;
     loop {
         for (key, reported_epoch) in ctx.epochs.take_due() {
-            let outcome = process_key(&ctx, &key, reported_epoch, &mut copying).await;
+            let outcome = process_key(&ctx, &key, reported_epoch, &mut copy_task).await;
             if !outcome
                 .inspect_err(|refusal| tracing::warn!(%key, %refusal, "an old share is not erased yet"))
                 .unwrap_or(false)
@@ -45,7 +45,7 @@ async fn process_key(
     ctx: &Arc<SharesContext>,
     key: &KeyName,
     reported_epoch: Option<Epoch>,
-    copying: &mut Option<JoinHandle<()>>,
+    copy_task: &mut Option<JoinHandle<()>>,
 ) -> Result<bool, Refusal> {
     let is_behind = || ctx.keys.get(key).map(|entry| entry.record.epoch) < reported_epoch;
     if is_behind() {
@@ -67,8 +67,8 @@ async fn process_key(
             }
             EpochState::Replaced { query_until: Some(UNTIL_COPIED), .. } => {
                 is_done = false;
-                if copying.as_ref().is_none_or(JoinHandle::is_finished) {
-                    *copying = Some(tokio::spawn(request_ids::copy(ctx.clone(), record)));
+                if copy_task.as_ref().is_none_or(JoinHandle::is_finished) {
+                    *copy_task = Some(tokio::spawn(request_ids::copy(ctx.clone(), record)));
                 }
             }
             _ => {}

@@ -60,7 +60,8 @@ pub fn page(ctx: &SharesContext, request: &v1::FetchKeyIdsRequest) -> Result<v1:
     Ok(page)
 }
 
-/// Returns a page of the IDs that this node knows only from peers. Their rows do not record a key, so the list covers all of the tenant's keys.
+/// Returns a page of the IDs that this node knows only from peers. Their rows do not record a key, so the list covers
+/// all of the tenant's keys.
 fn synced_page(ctx: &SharesContext, tenant: &Tenant, after: &[u8]) -> Result<v1::FetchKeyIdsResponse, Refusal> {
     let lowest = RequestId([0; 16]);
     let (mut rows, after) = if after.is_empty() {
@@ -78,35 +79,43 @@ fn synced_page(ctx: &SharesContext, tenant: &Tenant, after: &[u8]) -> Result<v1:
 }
 
 /// Copies request IDs from enough holders of a replaced epoch that each of its signer sets contains one of them.
-pub(super) async fn copy(ctx: Arc<SharesContext>, former: KeyRecord) {
+pub(super) async fn copy(ctx: Arc<SharesContext>, former_record: KeyRecord) {
     let bundle = ctx.bundle();
-    let holders = former.participants.iter().filter(|holder| bundle.roster().node(holder).is_some());
-    let copies: FuturesUnordered<_> = holders.map(|holder| copy_from(&ctx, holder, &former)).collect();
+    let holders = former_record.participants.iter().filter(|holder| bundle.roster().node(holder).is_some());
+    let copies: FuturesUnordered<_> = holders.map(|holder| copy_from(&ctx, holder, &former_record)).collect();
     // A replacement machine knows earlier requests only from its peers, so each one adds to the holders needed.
-    let replacement_count =
-        former.participants.iter().filter(|holder| quorum::sync_sources(bundle.roster(), holder).is_some()).count();
-    let needed = (former.blocking_set_size() + replacement_count).min(copies.len());
+    let replacement_count = former_record
+        .participants
+        .iter()
+        .filter(|holder| quorum::sync_sources(bundle.roster(), holder).is_some())
+        .count();
+    let needed = (former_record.blocking_set_size() + replacement_count).min(copies.len());
     let done = copies.filter(|copied| std::future::ready(copied.is_ok())).take(needed).count().await;
     if done == needed
-        && commit(&ctx, epoch_batch(former.clone(), EpochWrite::IdsCopied { at: now() }, Vec::new())).await.is_ok()
+        && commit(&ctx, epoch_batch(former_record.clone(), EpochWrite::IdsCopied { at: now() }, Vec::new()))
+            .await
+            .is_ok()
     {
-        ctx.past_epochs.invalidate(&former.name);
-        tracing::info!(key = %former.name, epoch = former.epoch.0, "copied the request IDs from the key's former holders");
+        ctx.past_epochs.invalidate(&former_record.name);
+        tracing::info!(key = %former_record.name, epoch = former_record.epoch.0, "copied the request IDs from the key's former holders");
     }
 }
 
-async fn copy_from(ctx: &SharesContext, holder: &NodeName, former: &KeyRecord) -> Result<(), Refusal> {
+async fn copy_from(ctx: &SharesContext, holder: &NodeName, former_record: &KeyRecord) -> Result<(), Refusal> {
     if holder == ctx.name() {
         return Ok(());
     }
     ctx.peers.check_fence(holder)?;
-    let mut request =
-        v1::FetchKeyIdsRequest { key: former.name.to_string(), epoch: former.epoch.0, ..Default::default() };
+    let mut request = v1::FetchKeyIdsRequest {
+        key: former_record.name.to_string(),
+        epoch: former_record.epoch.0,
+        ..Default::default()
+    };
     for _ in 0..PAGES_MAX {
         let query = request.clone();
         let mut page = ctx.peers.call(holder, |mut p| async move { p.fetch_key_ids(query).await }).await?;
         page.ids.truncate(PAGE_SIZE as usize);
-        let to_write = |id| write_for(ctx, id, former, request.told).transpose();
+        let to_write = |id| write_for(ctx, id, former_record, request.told).transpose();
         let writes = page.ids.iter().filter_map(to_write).collect::<Result<Vec<_>, _>>()?;
         if !writes.is_empty() {
             commit(ctx, WriteBatch { writes, log_entries: Vec::new() }).await?;
@@ -125,16 +134,19 @@ async fn copy_from(ctx: &SharesContext, holder: &NodeName, former: &KeyRecord) -
 fn write_for(
     ctx: &SharesContext,
     id: &v1::TakenId,
-    former: &KeyRecord,
+    former_record: &KeyRecord,
     is_synced: bool,
 ) -> Result<Option<Write>, Refusal> {
-    let (tenant, request) = (&former.tenant, RequestId::from_slice(&id.request_id).ok_or(Reason::ProtocolViolation)?);
+    let (tenant, request) =
+        (&former_record.tenant, RequestId::from_slice(&id.request_id).ok_or(Reason::ProtocolViolation)?);
     if ctx.store.inherited_request((tenant, &request))?.is_some() {
         return Ok(None);
     }
     match ctx.store.request(tenant, &request)?.map(|row| row.state) {
         None if !is_synced => {
-            return Ok(Some(Write::ReserveId(reserve_id_from_proto(id, former).ok_or(Reason::ProtocolViolation)?)));
+            return Ok(Some(Write::ReserveId(
+                reserve_id_from_proto(id, former_record).ok_or(Reason::ProtocolViolation)?,
+            )));
         }
         None => {}
         // Another intent may replace this row, now or after its next denial, and the ID would then look unused. A row

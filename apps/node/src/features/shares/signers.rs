@@ -57,11 +57,11 @@ impl KeyHealth {
 fn signers(ctx: &SharesContext, entry: &KeyEntry) -> Vec<v1::KeySigner> {
     let signer = |name: &NodeName| {
         let key = &entry.record.name;
-        let share = if name == ctx.name() { ctx.health.own(key) } else { ctx.health.of_peer(name, key) };
+        let share = if name == ctx.name() { ctx.health.own(key) } else { ctx.health.peer_share_state(name, key) };
         v1::KeySigner {
             node: name.to_string(),
             share: share.map_or("", ShareState::as_str).into(),
-            barred: barred(ctx, entry, name).into(),
+            barred: exclusion_reason(ctx, entry, name).into(),
         }
     };
     entry.record.participants.iter().map(signer).collect()
@@ -69,7 +69,7 @@ fn signers(ctx: &SharesContext, entry: &KeyEntry) -> Vec<v1::KeySigner> {
 
 /// Returns the reason why this node does not sign with node `name`, or an empty string. For its own name, returns the
 /// reason why it does not sign at all.
-fn barred(ctx: &SharesContext, entry: &KeyEntry, name: &NodeName) -> &'static str {
+fn exclusion_reason(ctx: &SharesContext, entry: &KeyEntry, name: &NodeName) -> &'static str {
     if name == ctx.name() {
         return if ctx.check_not_fenced().is_err() { "fenced" } else { "" };
     }
@@ -85,7 +85,7 @@ fn barred(ctx: &SharesContext, entry: &KeyEntry, name: &NodeName) -> &'static st
 }
 
 /// Returns the active keys. Retired keys are excluded, because losing their shares does not matter.
-pub(super) fn active(ctx: &SharesContext) -> impl Iterator<Item = KeyEntry> {
+pub(super) fn active_keys(ctx: &SharesContext) -> impl Iterator<Item = KeyEntry> {
     ctx.keys
         .all()
         .into_iter()
@@ -95,7 +95,7 @@ pub(super) fn active(ctx: &SharesContext) -> impl Iterator<Item = KeyEntry> {
 /// Groups keys whose share-holders are in the same state. Those that are nearest to being lost come first.
 pub fn key_signers(ctx: &SharesContext, is_visible: impl Fn(&Tenant) -> bool) -> Vec<v1::KeySigners> {
     let mut groups: BTreeMap<GroupKey, Vec<KeyName>> = BTreeMap::new();
-    for entry in active(ctx).filter(|entry| is_visible(&entry.record.tenant)) {
+    for entry in active_keys(ctx).filter(|entry| is_visible(&entry.record.tenant)) {
         let (t, signers) = (entry.record.threshold.t(), signers(ctx, &entry));
         let health = KeyHealth::from_signers(t, &signers);
         let signers = signers.into_iter().map(|signer| [signer.node, signer.share, signer.barred]).collect();
@@ -105,7 +105,11 @@ pub fn key_signers(ctx: &SharesContext, is_visible: impl Fn(&Tenant) -> bool) ->
     let group = |((_, t, signers), keys): (GroupKey, Vec<KeyName>)| {
         let named: Vec<_> = keys.iter().take(names_left).map(ToString::to_string).collect();
         names_left -= named.len();
-        let signers = signers.into_iter().map(|[node, share, barred]| v1::KeySigner { node, share, barred });
+        let signers = signers.into_iter().map(|[node, share, exclusion_reason]| v1::KeySigner {
+            node,
+            share,
+            barred: exclusion_reason,
+        });
         let count = u32::try_from(keys.len()).unwrap_or(u32::MAX);
         v1::KeySigners { keys: named, count, t: t.into(), signers: signers.collect() }
     };
@@ -115,7 +119,7 @@ pub fn key_signers(ctx: &SharesContext, is_visible: impl Fn(&Tenant) -> bool) ->
 /// Returns, for metrics, the number of keys at each health level and the number of shares that each node has lost.
 pub fn count_by_health(ctx: &SharesContext) -> (BTreeMap<KeyHealth, usize>, BTreeMap<String, usize>) {
     let (mut keys, mut lost) = (BTreeMap::new(), BTreeMap::new());
-    for entry in active(ctx) {
+    for entry in active_keys(ctx) {
         let signers = signers(ctx, &entry);
         *keys.entry(KeyHealth::from_signers(entry.record.threshold.t(), &signers)).or_default() += 1;
         for signer in signers {
@@ -131,10 +135,10 @@ mod tests {
     use super::*;
 
     fn health(t: u8, signers: &[(&str, &str)]) -> KeyHealth {
-        let signer = |(share, barred): &(&str, &str)| v1::KeySigner {
+        let signer = |(share, exclusion_reason): &(&str, &str)| v1::KeySigner {
             node: String::new(),
             share: (*share).into(),
-            barred: (*barred).into(),
+            barred: (*exclusion_reason).into(),
         };
         KeyHealth::from_signers(t, &signers.iter().map(signer).collect::<Vec<_>>())
     }

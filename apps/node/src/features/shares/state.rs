@@ -28,7 +28,7 @@ pub struct PeerShares {
 }
 
 /// The states of this node's and its peers' shares.
-pub struct Shares {
+pub struct ShareHealth {
     own: RwLock<HashMap<KeyName, ShareTest>>,
     /// The version of the list in `own`. Peers fetch the list when it changes. It starts at a random value, so that a
     /// restarted node does not reuse a version for a different list.
@@ -36,21 +36,21 @@ pub struct Shares {
     peers: Mutex<HashMap<NodeName, PeerShares>>,
 }
 
-impl Default for Shares {
+impl Default for ShareHealth {
     fn default() -> Self {
         let list_version = AtomicU64::new(u64::from(rand::random::<u32>()) << 16 | 1);
         Self { own: RwLock::default(), list_version, peers: Mutex::default() }
     }
 }
 
-impl Shares {
+impl ShareHealth {
     /// The state of this node's own share; none until it is known.
     pub fn own(&self, key: &KeyName) -> Option<ShareState> {
         self.own.read().get(key)?.state
     }
 
     /// The state of a peer's share, as the peer has reported it.
-    pub fn of_peer(&self, peer: &NodeName, key: &KeyName) -> Option<ShareState> {
+    pub fn peer_share_state(&self, peer: &NodeName, key: &KeyName) -> Option<ShareState> {
         let peers = self.peers.lock();
         peers.get(peer)?.shares.get(key).copied().flatten()
     }

@@ -11,7 +11,7 @@ use crate::state::disk::commit;
 use crate::timings::timings;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{NodeName, Refusal};
 use tally_ports::store::PendingApprovalRow;
@@ -59,7 +59,7 @@ async fn restart_approval(ctx: &Arc<SignContext>, row: &PendingApprovalRow) -> R
     }
     let decoded = decode_row(ctx, row).await?;
     let _lock = ctx.approvals().write_lock().await;
-    commit(ctx, decoded.policy_query().pending_batch(&ctx.bundle(), &row.owner, &ctx.boot, now())).await?;
+    commit(ctx, decoded.policy_query().pending_batch(&ctx.bundle(), &row.leader, &ctx.boot, now())).await?;
     ctx.approvals().mark_changed(&name(row));
     Ok(())
 }
@@ -86,7 +86,7 @@ pub async fn lead_if_approved(ctx: &Arc<SignContext>, row: &PendingApprovalRow) 
         }
     };
     let Some(since) = ctx.approvals().set_ready(&name, approved) else { return };
-    let Some(lead_delay) = lead_delay(ctx, &decoded, &row.owner) else {
+    let Some(lead_delay) = lead_delay(ctx, &decoded, &row.leader) else {
         // Another node may have completed the request while this one was unreachable. A peer responds with the result
         // when the request is announced again. The home node of a token domain waits for its client instead.
         if !is_home(ctx, &decoded) {
@@ -95,7 +95,7 @@ pub async fn lead_if_approved(ctx: &Arc<SignContext>, row: &PendingApprovalRow) 
         return;
     };
     if ctx.approvals().begin_leading(&name, since + lead_delay) {
-        tokio::spawn(lead(ctx.clone(), decoded, name, row.owner.clone()));
+        tokio::spawn(lead(ctx.clone(), decoded, name, row.leader.clone()));
     }
 }
 
@@ -104,32 +104,35 @@ fn is_home(ctx: &SignContext, decoded: &DecodedRequest) -> bool {
 }
 
 /// How long after the last approval this node leads the request; `None` if it cannot.
-fn lead_delay(ctx: &SignContext, decoded: &DecodedRequest, owner: &NodeName) -> Option<Duration> {
+fn lead_delay(ctx: &SignContext, decoded: &DecodedRequest, origin_node: &NodeName) -> Option<Duration> {
     let me = ctx.name();
     match decoded {
-        DecodedRequest::Hsm(subject) => (subject.record().home == *me).then_some(Duration::ZERO),
+        DecodedRequest::Hsm(sign_request) => (sign_request.record().home == *me).then_some(Duration::ZERO),
         // A card number or token goes only to the client, which calls again once the request is approved.
         DecodedRequest::Tokens(_) => None,
         // The client must confirm an irreversible operation by calling again, and needs each node's response.
         DecodedRequest::KeyRetirement(..) | DecodedRequest::Shares(..) => None,
-        DecodedRequest::Threshold(subject) => {
-            let holders = &subject.record().participants;
+        DecodedRequest::Threshold(sign_request) => {
+            let holders = &sign_request.record().participants;
             if !holders.contains(me) {
                 return None;
             }
-            let owner_is_holder = holders.contains(owner);
+            let origin_is_holder = holders.contains(origin_node);
             let position_among_others =
-                holders.iter().filter(|holder| *holder != owner).position(|holder| holder == me);
-            let rank = position_among_others.map_or(0, |at| at + usize::from(owner_is_holder));
+                holders.iter().filter(|holder| *holder != origin_node).position(|holder| holder == me);
+            let rank = position_among_others.map_or(0, |position| position + usize::from(origin_is_holder));
             Some(timings().takeover.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX)))
         }
     }
 }
 
-async fn lead(ctx: Arc<SignContext>, decoded: DecodedRequest, name: RequestName, owner: NodeName) {
+async fn lead(ctx: Arc<SignContext>, decoded: DecodedRequest, name: RequestName, origin_node: NodeName) {
     let verified = decoded.verified().clone();
-    let origin =
-        if owner == *ctx.name() { Origin::Client(verified.intent().client.clone()) } else { Origin::Peer(owner) };
+    let origin = if origin_node == *ctx.name() {
+        IntentSender::Client(verified.intent().client.clone())
+    } else {
+        IntentSender::Peer(origin_node)
+    };
     let span = tracing::info_span!("approved", request = %name.1);
     let outcome = super::sign_verified(&ctx, verified, origin).instrument(span).await;
     match outcome {

@@ -18,7 +18,7 @@ type Lock = Arc<tokio::sync::Mutex<()>>;
 
 /// The state of this node's OT checks.
 #[derive(Default)]
-pub struct Checks {
+pub struct OtChecks {
     /// A count stays with its epoch, so a session that still holds the old share after a refresh stays blocked.
     counts: Mutex<BTreeMap<(KeyName, NodeName, Epoch), InterruptedCheck>>,
     locks: Mutex<BTreeMap<(KeyName, NodeName), Lock>>,
@@ -27,7 +27,7 @@ pub struct Checks {
     stopping: watch::Sender<bool>,
 }
 
-impl Checks {
+impl OtChecks {
     /// Reads the counts from the store, which holds those of each key's active epoch.
     ///
     /// # Errors
@@ -57,12 +57,12 @@ impl Checks {
             return Err(shutting_down());
         }
         let counts = self.counts.lock();
-        check_interruptions(counts.get(&(key.clone(), peer.clone(), epoch)).map_or(0, |row| row.times), key, me, peer)
+        check_interruptions(counts.get(&(key.clone(), peer.clone(), epoch)).map_or(0, |row| row.count), key, me, peer)
     }
 
     /// Blocks a peer in memory, until this node restarts or the key has new shares.
     pub fn block(&self, key: &KeyName, epoch: Epoch, peer: &NodeName, now: UnixMillis) {
-        let row = InterruptedCheck { key: key.clone(), peer: peer.clone(), times: INTERRUPTIONS_MAX, last_at: now };
+        let row = InterruptedCheck { key: key.clone(), peer: peer.clone(), count: INTERRUPTIONS_MAX, last_at: now };
         self.counts.lock().insert((key.clone(), peer.clone(), epoch), row);
     }
 
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn one_check_runs_at_a_time_for_each_key_and_peer() {
-        let checks = Checks::default();
+        let checks = OtChecks::default();
         let lock = |key_name, peers: &[&str]| {
             checks.lock(&key(key_name), &peers.iter().copied().map(node).collect::<Vec<_>>()).now_or_never()
         };
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_block_covers_one_key_peer_and_epoch() {
-        let checks = Checks::default();
+        let checks = OtChecks::default();
         checks.block(&key("hot"), Epoch(1), &node("b"), UnixMillis(0));
         let allows =
             |key_name, epoch, peer| checks.check_allowed(&key(key_name), Epoch(epoch), &node("a"), &node(peer)).is_ok();
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_shutdown_refuses_new_checks_and_waits_for_open_ones() {
-        let checks = Checks::default();
+        let checks = OtChecks::default();
         checks.open().unwrap();
         assert!(checks.wait_for_shutdown().now_or_never().is_none());
         assert_eq!(checks.stop(), 1);

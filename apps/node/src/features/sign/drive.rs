@@ -1,13 +1,13 @@
 //! Drives a session state machine of `tally-signer`. Feeds it events, carries out its actions in order, and aborts it
 //! when its peers are silent for too long.
 //!
-//! A turn is one call of the state machine with one event. A check marker is the stored record that the session's oblivious
-//! transfer checks are in progress; see `pending_checks`.
+//! A turn is one call of the state machine with one event. A check marker is the stored record that the session's
+//! oblivious transfer checks are in progress; see `pending_checks`.
 
 mod exit;
 mod machine;
 
-use super::pending_checks::{self, CheckMarker, MarkedSlot};
+use super::pending_checks::{self, CheckMarker, SessionWithMarker};
 use crate::clock::now;
 use crate::features::backup;
 use crate::features::sign::SignContext;
@@ -48,8 +48,8 @@ use tracing::Instrument as _;
 /// A running session, with what it needs of the node.
 struct Driver<M: SessionMachine> {
     ctx: Arc<SignContext>,
-    slot: SessionHandle,
-    mark: Option<CheckMarker>,
+    session_handle: SessionHandle,
+    check_marker: Option<CheckMarker>,
     key: KeyName,
     members: Vec<NodeName>,
     my_index: u8,
@@ -60,7 +60,7 @@ struct Driver<M: SessionMachine> {
     /// Deadline of the present stage, if it has one.
     stage_deadline: Option<Instant>,
     /// Whether a test failpoint has stopped this session from sending messages.
-    silent: bool,
+    is_silenced: bool,
 }
 
 /// Runs a session about `key` to its end. Whatever must be durable is written before it is sent. The caller may drop
@@ -70,19 +70,19 @@ struct Driver<M: SessionMachine> {
 /// [`FailedSession`].
 pub async fn drive<M: SessionMachine>(
     ctx: &Arc<SignContext>,
-    marked: MarkedSlot,
+    marked: SessionWithMarker,
     key: KeyName,
     my_index: u8,
     members: Vec<NodeName>,
     machine: M,
-    first: Vec<Action<M::Output>>,
+    first_actions: Vec<Action<M::Output>>,
 ) -> Result<M::Output, FailedSession> {
     let (conflicts, stages) = (Vec::new(), StageTimer::begin(&ctx.metrics, M::NAME, machine.waiting_for().0));
-    let (ctx, MarkedSlot { slot, mark }) = (ctx.clone(), marked);
+    let (ctx, SessionWithMarker { session_handle, check_marker }) = (ctx.clone(), marked);
     let mut drive = Driver {
         ctx,
-        slot,
-        mark,
+        session_handle,
+        check_marker,
         key,
         members,
         my_index,
@@ -91,9 +91,9 @@ pub async fn drive<M: SessionMachine>(
         stages,
         started_at: Instant::now(),
         stage_deadline: None,
-        silent: false,
+        is_silenced: false,
     };
-    let mut actions = VecDeque::from(first);
+    let mut actions = VecDeque::from(first_actions);
     loop {
         let cleanup = match drive.next(&mut actions).await {
             Ok(Next::Done(output)) => return Ok(output),
@@ -107,39 +107,39 @@ pub async fn drive<M: SessionMachine>(
             },
             Err(error) => drive.end(&error),
         };
-        return Err(cleanup.await.unwrap_or_else(|_| shut_down()));
+        return Err(cleanup.await.unwrap_or_else(|_| shutdown_failure()));
     }
 }
 
 /// Starts a signing session, and runs it as [`drive`] does.
 pub(super) async fn drive_signature(
     ctx: &Arc<SignContext>,
-    slot: MarkedSlot,
-    start: SignInputs,
+    session_handle: SessionWithMarker,
+    inputs: SignInputs,
     presigned: Option<Presigned>,
 ) -> Result<SignResult, FailedSession> {
-    let (me, names) = (start.members.me().get(), start.members.names());
-    let key = start.reserved.permit().subject().intent().key.clone();
+    let (me, names) = (inputs.members.me().get(), inputs.members.names());
+    let key = inputs.reserved.permit().subject().intent().key.clone();
     let (session, actions) = match presigned {
-        Some(presigned) => SignSession::start_presigned(start, presigned),
-        None => SignSession::start(start, &mut randomness::fresh_rng()),
+        Some(presigned) => SignSession::start_presigned(inputs, presigned),
+        None => SignSession::start(inputs, &mut randomness::fresh_rng()),
     };
-    drive(ctx, slot, key, me, names, session, actions).await
+    drive(ctx, session_handle, key, me, names, session, actions).await
 }
 
 /// Starts a session that makes presignatures, and runs it as [`drive`] does.
 pub(super) async fn drive_presigning(
     ctx: &Arc<SignContext>,
-    slot: MarkedSlot,
-    start: presign::PresignInputs,
+    session_handle: SessionWithMarker,
+    inputs: presign::PresignInputs,
 ) -> Result<(), FailedSession> {
-    let (key, me, names) = (start.record.name.clone(), start.members.me().get(), start.members.names());
-    let (session, actions) = PresignSession::start(start, &mut randomness::fresh_rng());
-    drive(ctx, slot, key, me, names, session, actions).await
+    let (key, me, names) = (inputs.record.name.clone(), inputs.members.me().get(), inputs.members.names());
+    let (session, actions) = PresignSession::start(inputs, &mut randomness::fresh_rng());
+    drive(ctx, session_handle, key, me, names, session, actions).await
 }
 
 /// Logs and counts a failure of this kind of session.
-pub(super) fn report(ctx: &SignContext, kind: &str, failure: &Failure) {
+pub(super) fn report_failure(ctx: &SignContext, kind: &str, failure: &Failure) {
     let Failure { refusal, culprits, missing, .. } = failure;
     tracing::warn!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), ?culprits, ?missing, "session failed");
     ctx.metrics.count(&names::SESSION_FAILURES, &[kind, refusal.reason.as_str()]);
@@ -148,7 +148,7 @@ pub(super) fn report(ctx: &SignContext, kind: &str, failure: &Failure) {
 }
 
 /// The failure when the runtime shuts down: nothing else cancels the tasks that the driver waits for.
-fn shut_down() -> FailedSession {
+fn shutdown_failure() -> FailedSession {
     Refusal::new(Reason::SessionAborted).into()
 }
 
@@ -180,7 +180,7 @@ impl<M: SessionMachine> Driver<M> {
                 Action::Persist { id, batch } => {
                     // A session votes only after all of its checks have passed.
                     let committed = if batch.writes.iter().any(|w| matches!(w, Write::Vote { .. })) {
-                        pending_checks::commit_and_remove(&self.ctx, batch, &mut self.mark).await
+                        pending_checks::commit_and_remove(&self.ctx, batch, &mut self.check_marker).await
                     } else {
                         commit(&self.ctx, batch).await
                     };
@@ -189,7 +189,7 @@ impl<M: SessionMachine> Driver<M> {
                 }
                 Action::RequestVotes { voters, envelope, approvals, body } => {
                     let request = limits::vote_request(&self.ctx, &envelope, &approvals, body);
-                    limits::request_votes(&self.ctx, &self.slot.outbox, voters, &request);
+                    limits::request_votes(&self.ctx, &self.session_handle.inbox_sender, voters, &request);
                 }
                 Action::Seal(request) => {
                     let sealed = back_up_and_seal(&self.ctx, *request).await.map_err(SessionError::Own)?;
@@ -228,8 +228,8 @@ impl<M: SessionMachine> Driver<M> {
             let inbound = tokio::select! {
                 biased;
                 peer = self.ctx.bans.wait_for_ban(&self.key, &self.members) => return Err(SessionError::Banned { peer }),
-                refusal = self.ctx.checks.wait_for_shutdown(), if self.mark.is_some() => return Err(SessionError::Own(refusal)),
-                inbound = tokio::time::timeout_at(receive_deadline, self.slot.inbox.recv()) => inbound,
+                refusal = self.ctx.checks.wait_for_shutdown(), if self.check_marker.is_some() => return Err(SessionError::Own(refusal)),
+                inbound = tokio::time::timeout_at(receive_deadline, self.session_handle.inbox.recv()) => inbound,
             };
             match inbound {
                 Ok(Some(Inbound::Message(from, bytes))) => return Ok(OwnedEvent::Message(from, bytes)),
@@ -254,8 +254,8 @@ impl<M: SessionMachine> Driver<M> {
         self,
         event: OwnedEvent,
     ) -> Result<Result<(Self, Vec<Action<M::Output>>), CleanupTask>, FailedSession> {
-        let locks = match &self.mark {
-            Some(mark) => mark.begin_check().await,
+        let locks = match &self.check_marker {
+            Some(check_marker) => check_marker.begin_check().await,
             None => Ok(Vec::new()),
         };
         let locks = match locks {
@@ -297,18 +297,18 @@ impl<M: SessionMachine> Driver<M> {
             tokio::task::yield_now().await;
             return Ok(turn());
         }
-        tokio::task::spawn_blocking(turn).await.map_err(|_| shut_down())
+        tokio::task::spawn_blocking(turn).await.map_err(|_| shutdown_failure())
     }
 
     fn send(&mut self, to: NodeName, mut bytes: Vec<u8>) {
         let stage = self.machine.waiting_for().0;
-        self.silent |= failpoint::is_silenced(stage);
-        if self.silent {
+        self.is_silenced |= failpoint::is_silenced(stage);
+        if self.is_silenced {
             return;
         }
         failpoint::corrupt_if_set(stage, &mut bytes);
-        let (ctx, session, from) = (self.ctx.clone(), self.slot.key, self.my_index);
-        let (own_inbox, key) = (self.slot.outbox.clone(), self.key.clone());
+        let (ctx, session, from) = (self.ctx.clone(), self.session_handle.session_id, self.my_index);
+        let (own_inbox, key) = (self.session_handle.inbox_sender.clone(), self.key.clone());
         let work = async move {
             if deliver(&ctx, &key, &to, session, from, bytes).await.is_err() {
                 // The session may have ended meanwhile, and then needs no report.
@@ -321,13 +321,15 @@ impl<M: SessionMachine> Driver<M> {
     /// Ends the session. Any ban is in force when this returns. A separate task then makes the final writes and
     /// notifies the other members.
     fn end(self, error: &SessionError) -> CleanupTask {
-        let Self { ctx, slot, mut mark, key, members, my_index, machine, conflicts, silent, .. } = self;
-        mark.iter_mut().for_each(|mark| mark.record_failure(error));
+        let Self {
+            ctx, session_handle, mut check_marker, key, members, my_index, machine, conflicts, is_silenced, ..
+        } = self;
+        check_marker.iter_mut().for_each(|check_marker| check_marker.record_failure(error));
         let failure = machine.fail(error, now());
-        report(&ctx, M::NAME, &failure);
-        let abort = (!silent).then(|| M::abort_message(&failure));
+        report_failure(&ctx, M::NAME, &failure);
+        let abort = (!is_silenced).then(|| M::abort_message(&failure));
         let others = members.into_iter().filter(|member| member != ctx.name()).collect();
-        let exit = AbortedSession { ctx, slot, mark, key, my_index, abort };
+        let exit = AbortedSession { ctx, session_handle, check_marker, key, my_index, abort_message: abort };
         tokio::spawn(session::end(exit, failure, others, conflicts).in_current_span())
     }
 }

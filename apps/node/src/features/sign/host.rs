@@ -3,8 +3,8 @@
 
 mod lead;
 
-use super::drive::{SessionMachine as _, report};
-use super::pending_checks::{CheckMarker, MarkedSlot};
+use super::drive::{SessionMachine as _, report_failure};
+use super::pending_checks::{CheckMarker, SessionWithMarker};
 use crate::clock::now;
 use crate::features::bans;
 use crate::features::sign::SignContext;
@@ -13,13 +13,13 @@ use crate::net::deadline;
 use crate::pipeline::approval::{self, cancel};
 use crate::pipeline::limits;
 use crate::pipeline::request::{self, decisions};
-use crate::pipeline::state::inflight::Guard;
+use crate::pipeline::state::inflight::InflightGuard;
 use crate::randomness::fresh_rng;
 use crate::state::disk::commit;
 use rand::Rng;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::KeyRecord;
 use tally_domain::{Charge, Digest, Intent, KeyName, NodeName, Reason, Refusal, UnixMillis};
@@ -52,8 +52,8 @@ impl NodeHost {
 }
 
 impl Host for NodeHost {
-    type Guard = Guard;
-    type Inbox = MarkedSlot;
+    type Guard = InflightGuard;
+    type Inbox = SessionWithMarker;
 
     fn boot(&self) -> &Arc<BootIdentity> {
         &self.ctx.boot
@@ -103,7 +103,7 @@ impl Host for NodeHost {
 
     fn note_failure(&self, failure: &Failure) {
         failure.ban().into_iter().for_each(|ban| self.ctx.bans.put(ban));
-        report(&self.ctx, SignSession::NAME, failure);
+        report_failure(&self.ctx, SignSession::NAME, failure);
     }
 
     fn retry_ban_write(&self, ban: BanRow) {
@@ -118,8 +118,8 @@ impl Host for NodeHost {
         self.ctx.peers.status(peer).fenced
     }
 
-    fn charges(&self, bundle: &Bundle, subject: &SignRequest) -> Result<Vec<Charge>, Refusal> {
-        limits::charges(bundle, subject)
+    fn charges(&self, bundle: &Bundle, sign_request: &SignRequest) -> Result<Vec<Charge>, Refusal> {
+        limits::charges(bundle, sign_request)
     }
 
     fn buckets(&self) -> &impl LimitBuckets {
@@ -127,15 +127,15 @@ impl Host for NodeHost {
     }
 
     fn holds(&self) -> Arc<Holds> {
-        self.ctx.holds.clone()
+        self.ctx.budget_holds.clone()
     }
 
-    fn try_lock(&self, intent: &Intent) -> Option<Guard> {
+    fn try_lock(&self, intent: &Intent) -> Option<InflightGuard> {
         self.ctx.inflight().try_take(&intent.tenant, intent.request_id)
     }
 
-    fn open_inbox(&self, session: SessionKey, members: &Members) -> Result<MarkedSlot, Refusal> {
-        self.ctx.sessions.open(session, members).map(MarkedSlot::from)
+    fn open_inbox(&self, session: SessionKey, members: &Members) -> Result<SessionWithMarker, Refusal> {
+        self.ctx.sessions.open(session, members).map(SessionWithMarker::from)
     }
 
     fn check_not_blocked(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal> {
@@ -144,11 +144,11 @@ impl Host for NodeHost {
 
     fn mark_check_pending(
         &self,
-        marked: &mut MarkedSlot,
+        session: &mut SessionWithMarker,
         record: &KeyRecord,
         peers: &[NodeName],
     ) -> Result<Digest, Refusal> {
-        Ok(marked.mark.insert(CheckMarker::new(&self.ctx, record, peers)?).id())
+        Ok(session.check_marker.insert(CheckMarker::new(&self.ctx, record, peers)?).id())
     }
 
     fn stored_result(&self, verified: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
@@ -159,7 +159,7 @@ impl Host for NodeHost {
         Ok(self.ctx.store.attempts(&intent.tenant, &intent.request_id)?)
     }
 
-    fn inherited(&self, intent: &Intent) -> Result<Option<InheritedRequest>, Refusal> {
+    fn inherited_request(&self, intent: &Intent) -> Result<Option<InheritedRequest>, Refusal> {
         Ok(self.ctx.store.inherited_request((&intent.tenant, &intent.request_id))?)
     }
 
@@ -171,7 +171,7 @@ impl Host for NodeHost {
         commit(&self.ctx, batch).await
     }
 
-    fn permit_batch(&self, permit: &Permit, origin: &Origin, mut extra_writes: Vec<Write>) -> WriteBatch {
+    fn permit_batch(&self, permit: &Permit, origin: &IntentSender, mut extra_writes: Vec<Write>) -> WriteBatch {
         let (ctx, verified) = (&self.ctx, permit.subject().verified());
         extra_writes.extend(limits::bucket_name_writes(ctx, permit));
         let usage = || limits::usage::current(ctx, &permit.claimant(), permit.charges());
@@ -186,11 +186,11 @@ impl Host for NodeHost {
         )
     }
 
-    async fn commit_permit(&self, permit: &Permit, origin: &Origin, batch: WriteBatch) -> Result<(), Refusal> {
+    async fn commit_permit(&self, permit: &Permit, origin: &IntentSender, batch: WriteBatch) -> Result<(), Refusal> {
         decisions::commit_permit(&self.ctx, permit.subject().verified(), origin.clone(), permit.rule(), batch).await
     }
 
-    async fn log_refusal(&self, verified: &VerifiedIntent, origin: &Origin, refusal: Refusal) -> Refusal {
+    async fn log_refusal(&self, verified: &VerifiedIntent, origin: &IntentSender, refusal: Refusal) -> Refusal {
         decisions::log_refusal(&self.ctx, verified, origin.clone(), refusal).await
     }
 

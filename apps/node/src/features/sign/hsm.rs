@@ -8,7 +8,7 @@ use crate::pipeline::{self, Request, RunningRequest, Work};
 use crate::state::hsm_keys::HsmKeyEntry;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::{Intent, Reason, Refusal};
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::hsm_sign::{HsmSignRequest, admit_hsm_sign};
@@ -22,7 +22,7 @@ use tally_signer::request::ClearedPermit;
 pub async fn sign(
     ctx: &Arc<SignContext>,
     verified: VerifiedIntent,
-    origin: Origin,
+    origin: IntentSender,
     entry: HsmKeyEntry,
 ) -> Result<Vec<u8>, Refusal> {
     let admit = |ctx: &SignContext, verified, _: Option<&[u8]>| {
@@ -40,9 +40,9 @@ impl Work for SignInHsm {
     type Response = Vec<u8>;
 
     /// The caller applies one timeout to both threshold and HSM signatures.
-    const TIME_MAX: Duration = pipeline::UNLIMITED;
+    const TIME_MAX: Duration = pipeline::NO_TIMEOUT;
 
-    fn repeat(_: &SignContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn response_for_retry(_: &SignContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(Some(result.to_vec()))
     }
 
@@ -58,10 +58,11 @@ impl Work for SignInHsm {
             return Err(Refusal::new(Reason::AlreadySigned).with("detail", detail));
         }
         let key = key.clone();
-        let subject = cleared.operation();
+        let sign_request = cleared.operation();
         let mut signatures = Vec::new();
-        for job in subject.jobs().iter() {
-            let signature = ctx.hsm.sign(subject.record().object(), subject.scheme(), job.to_sign.to_bytes()).await;
+        for job in sign_request.jobs().iter() {
+            let signature =
+                ctx.hsm.sign(sign_request.record().object(), sign_request.scheme(), job.to_sign.to_bytes()).await;
             signatures.push(signature.map_err(|e| reply::from_hsm_error(&e))?);
         }
         let completed = cleared.complete(signatures).inspect_err(|_| {

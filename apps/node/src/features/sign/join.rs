@@ -15,7 +15,7 @@ use crate::pipeline::limits;
 use crate::pipeline::request::{self, offload};
 use crate::pipeline::state::last_signed::SigningRole;
 use std::sync::Arc;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::{Attempt, Epoch, NodeName, Refusal};
 use tally_proto::v1;
 use tally_signer::member::{self, JoinedSession, Proposal, ProposalResponse, VoteOutcome};
@@ -35,8 +35,9 @@ pub async fn propose_sign(
     let attempt = Attempt(request.attempt);
     member::check_attempt_number(attempt)?;
     let approvals = wire::envelopes_from_proto(request.approvals);
-    let verified =
-        request::verify_forwarded(ctx, request.intent, &Origin::Peer(leader.clone())).await?.with_approvals(approvals);
+    let verified = request::verify_forwarded(ctx, request.intent, &IntentSender::Peer(leader.clone()))
+        .await?
+        .with_approvals(approvals);
     tracing::Span::current().record("request", verified.intent().request_id.to_string());
     epochs::check_same_epoch(&ctx.shares, &leader, &verified.intent().key, Epoch(request.epoch.max(1))).await?;
     let proposal = Proposal {
@@ -45,7 +46,7 @@ pub async fn propose_sign(
         signers: request.signers,
         reservations: request.claims,
         abandonments: request.abandonments.into_iter().map(wire::signed_message_from_proto).collect(),
-        pooled: messages::presigned_from_proto(ctx, &leader, &request.presignature, request.offer)?,
+        pooled_presignature: messages::presigned_from_proto(ctx, &leader, &request.presignature, request.offer)?,
     };
     let mut response = v1::ProposeSignResponse::default();
     match offload(ctx, verified.intent(), member::join(&NodeHost::new(ctx), leader, &verified, &proposal)).await? {
@@ -63,12 +64,12 @@ pub async fn propose_sign(
 /// Runs this node's side of a session.
 async fn participate(
     ctx: Arc<SignContext>,
-    JoinedSession { guards: session_guards, inbox: slot, inputs: start, presigned }: JoinedSession<NodeHost>,
+    JoinedSession { guards: session_guards, inbox, inputs, presigned }: JoinedSession<NodeHost>,
 ) {
-    tracing::info!(attempt = start.attempt.0, "this node joins the signing session");
-    let key = start.reserved.permit().subject().intent().key.clone();
+    tracing::info!(attempt = inputs.attempt.0, "this node joins the signing session");
+    let key = inputs.reserved.permit().subject().intent().key.clone();
     // The driver has logged the failure and told the other members.
-    if drive_signature(&ctx, slot, start, presigned).await.is_ok() {
+    if drive_signature(&ctx, inbox, inputs, presigned).await.is_ok() {
         ctx.record_signature(&key, SigningRole::Participant);
     }
     drop(session_guards);
@@ -85,8 +86,9 @@ pub async fn vote(
 ) -> Result<v1::VoteResponse, Refusal> {
     ctx.check_same_bundle(&leader, &request.bundle_digest)?;
     let approvals = wire::envelopes_from_proto(request.approvals);
-    let verified =
-        request::verify_forwarded(ctx, request.intent, &Origin::Peer(leader.clone())).await?.with_approvals(approvals);
+    let verified = request::verify_forwarded(ctx, request.intent, &IntentSender::Peer(leader.clone()))
+        .await?
+        .with_approvals(approvals);
     tracing::Span::current().record("request", verified.intent().request_id.to_string());
     let host = NodeHost::new(ctx);
     let vote_request = member::begin_vote(&host, &verified, &request.vote)?;
@@ -117,7 +119,7 @@ pub async fn recover(
     peer: NodeName,
     request: v1::RecoverRequest,
 ) -> Result<v1::RecoverResponse, Refusal> {
-    let verified = request::verify_forwarded(ctx, request.intent, &Origin::Peer(peer.clone())).await?;
+    let verified = request::verify_forwarded(ctx, request.intent, &IntentSender::Peer(peer.clone())).await?;
     // A report does not reserve the request ID. With its old share, this node could still sign a request that it has
     // just reported as unknown.
     epochs::check_not_behind(&ctx.shares, &peer, &verified.intent().key, Epoch(request.epoch)).await?;

@@ -1,8 +1,8 @@
 //! Wire conversions of proposals and reports. `tally-signer` validates their content.
 //!
-//! In signing with a presignature in one call, an offer is a signer's vote, sent with its seed of the presignature (`opening`). On the wire,
-//! `claims` are limit reservations, `in_the_way` lists conflicting ones, and `leaf` is the sender's signed audit log
-//! position.
+//! In signing with a presignature in one call, an offer is a signer's vote, sent with its seed of the presignature
+//! (`opening`). On the wire, `claims` are limit reservations, `in_the_way` lists conflicting ones, and `leaf` is the
+//! sender's signed audit log position.
 
 use crate::features::sign::SignContext;
 use crate::net::wire;
@@ -16,7 +16,7 @@ use tally_signer::member::{Proposal, ProposalResponse, ProposedPresignature, Rep
 use tally_signer::recovery::{AttemptOutcome, AttemptReport};
 
 pub(super) fn proposal_to_proto(ctx: &SignContext, permit: &Permit, proposal: &Proposal) -> v1::ProposeSignRequest {
-    let presigned = proposal.pooled.as_ref();
+    let presigned = proposal.pooled_presignature.as_ref();
     v1::ProposeSignRequest {
         session: proposal.session.to_vec(),
         intent: Some(wire::envelope_to_proto(permit.subject().verified().envelope())),
@@ -28,7 +28,9 @@ pub(super) fn proposal_to_proto(ctx: &SignContext, permit: &Permit, proposal: &P
         claims: proposal.reservations.clone(),
         abandonments: proposal.abandonments.iter().map(wire::signed_message_to_proto).collect(),
         presignature: presigned.map(|presigned| presigned.presignature.0.to_vec()).unwrap_or_default(),
-        offer: presigned.and_then(|presigned| presigned.offer.as_ref()).map(|offer| offer_to_proto(ctx, offer)),
+        offer: presigned
+            .and_then(|presigned| presigned.direct_signing_offer.as_ref())
+            .map(|offer| offer_to_proto(ctx, offer)),
     }
 }
 
@@ -44,7 +46,7 @@ pub(super) fn presigned_from_proto(
     let presignature = Digest::from_slice(presignature).ok_or_else(|| Refusal::malformed("presignature"))?;
     Ok(Some(ProposedPresignature {
         presignature,
-        offer: offer.map(|offer| offer_from_proto(ctx, leader, offer)).transpose()?,
+        direct_signing_offer: offer.map(|offer| offer_from_proto(ctx, leader, offer)).transpose()?,
     }))
 }
 
@@ -93,7 +95,7 @@ pub(super) fn report_to_proto(report: AttemptReport) -> v1::RecoveredAttempt {
             out.partial = partial;
             out.certificate = Some(wire::certificate_to_proto(&certificate));
         }
-        AttemptOutcome::Abandoned(statement) => out.abandonment = Some(wire::signed_message_to_proto(&statement)),
+        AttemptOutcome::Abandoned(abandonment) => out.abandonment = Some(wire::signed_message_to_proto(&abandonment)),
     }
     out
 }
@@ -102,14 +104,14 @@ pub(super) fn report_to_proto(report: AttemptReport) -> v1::RecoveredAttempt {
 pub(super) fn reports_from_proto(peer: &NodeName, response: v1::RecoverResponse) -> Reports {
     let read = |a: v1::RecoveredAttempt| {
         let vote = VoteBody::from_bytes(&a.vote).ok().filter(|vote| vote.attempt.0 == a.attempt)?;
-        let end = match a.abandonment {
-            Some(statement) => AttemptOutcome::Abandoned(wire::signed_message_from_proto(statement)),
+        let outcome = match a.abandonment {
+            Some(abandonment) => AttemptOutcome::Abandoned(wire::signed_message_from_proto(abandonment)),
             None => AttemptOutcome::Released {
                 partial: a.partial,
                 certificate: wire::certificate_from_proto(a.certificate?),
             },
         };
-        Some(AttemptReport { node: peer.clone(), vote, outcome: end })
+        Some(AttemptReport { node: peer.clone(), vote, outcome })
     };
     let result = Some(response.result).filter(|result| !result.is_empty());
     Reports { result, attempts: response.attempts.into_iter().filter_map(read).collect() }

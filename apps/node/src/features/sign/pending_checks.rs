@@ -1,12 +1,13 @@
-//! Manages the markers that sessions keep on disk while they run oblivious transfer (OT) checks (`tally_signer::checks`,
-//! S-3.16). A session removes its own marker, startup counts the leftover markers, and a clean shutdown leaves none.
+//! Manages the markers that sessions keep on disk while they run oblivious transfer (OT) checks
+//! (`tally_signer::checks`, S-3.16). A session removes its own marker, startup counts the leftover markers, and a clean
+//! shutdown leaves none.
 //!
 //! INVARIANT: at most one check fails per key and peer between two starts, and its marker is removed only in the write
 //! batch that records the failure. Counting one interruption per start therefore covers every unrecorded failure,
 //! however many sessions were open.
 //!
-//! A marker is a row in the store that says a check is in progress. Each check lets a malicious peer test one guess about
-//! this node's OT secret, so a crash must not hide a failed check.
+//! A marker is a row in the store that says a check is in progress. Each check lets a malicious peer test one guess
+//! about this node's OT secret, so a crash must not hide a failed check.
 
 use crate::clock::now;
 use crate::features::sign::SignContext;
@@ -50,16 +51,16 @@ enum State {
 }
 
 /// A session's registration and inbox (`SessionHandle`), with its marker if the session runs OT checks.
-pub struct MarkedSlot {
+pub struct SessionWithMarker {
     /// The session's registration and inbox.
-    pub slot: SessionHandle,
+    pub session_handle: SessionHandle,
     /// The marker, until the checks are over.
-    pub mark: Option<CheckMarker>,
+    pub check_marker: Option<CheckMarker>,
 }
 
-impl From<SessionHandle> for MarkedSlot {
-    fn from(slot: SessionHandle) -> Self {
-        Self { slot, mark: None }
+impl From<SessionHandle> for SessionWithMarker {
+    fn from(session_handle: SessionHandle) -> Self {
+        Self { session_handle, check_marker: None }
     }
 }
 
@@ -69,7 +70,8 @@ impl CheckMarker {
     /// # Errors
     /// `SIGNERS` during a shutdown.
     pub fn new(ctx: &Arc<SignContext>, record: &KeyRecord, peers: &[NodeName]) -> Result<Self, Refusal> {
-        // Use a random ID. The leader chooses the session ID, and could reuse it to remove the marker of a failed check.
+        // Use a random ID. The leader chooses the session ID, and could reuse it to remove the marker of a failed
+        // check.
         let mut id = Digest([0; 32]);
         fresh_rng().fill_bytes(&mut id.0);
         ctx.checks.open()?;
@@ -146,11 +148,11 @@ impl Drop for CheckMarker {
 pub async fn commit_and_remove(
     ctx: &SignContext,
     mut batch: WriteBatch,
-    mark: &mut Option<CheckMarker>,
+    check_marker: &mut Option<CheckMarker>,
 ) -> Result<(), Refusal> {
-    batch.writes.extend(mark.as_ref().map(|mark| Write::CheckDone { session: mark.id }));
+    batch.writes.extend(check_marker.as_ref().map(|check_marker| Write::CheckDone { session: check_marker.id }));
     commit(ctx, batch).await?;
-    mark.take().into_iter().for_each(CheckMarker::set_removed);
+    check_marker.take().into_iter().for_each(CheckMarker::set_removed);
     Ok(())
 }
 
@@ -165,7 +167,7 @@ pub async fn drain_after(stop: impl Future<Output = ()>, ctx: Arc<SignContext>) 
         ctx.checks.all_closed().await;
         // No check has an unwritten failure now, so any marker that is left is one whose removal has failed.
         let left = ctx.store.pending_checks()?.into_iter();
-        let writes: Vec<_> = left.map(|mark| Write::CheckDone { session: mark.session }).collect();
+        let writes: Vec<_> = left.map(|check_marker| Write::CheckDone { session: check_marker.session }).collect();
         if writes.is_empty() { Ok(()) } else { commit(&ctx, WriteBatch { writes, log_entries: Vec::new() }).await }
     };
     if !matches!(tokio::time::timeout(DRAIN_TIMEOUT, drained).await, Ok(Ok(()))) {
@@ -173,20 +175,22 @@ pub async fn drain_after(stop: impl Future<Output = ()>, ctx: Arc<SignContext>) 
     }
 }
 
-/// Counts one interruption for each key and peer that has a marker, and logs it. A replica that takes over does the same.
+/// Counts one interruption for each key and peer that has a marker, and logs it. A replica that takes over does the
+/// same.
 ///
 /// # Errors
 /// [`StoreError`]. The node must not serve then.
 pub async fn count_interrupted(store: &dyn Store, boot: &BootIdentity) -> Result<(), StoreError> {
-    let marks = store.pending_checks()?;
-    let groups: BTreeSet<_> = marks.iter().map(|mark| (&mark.key, &mark.peers)).collect();
+    let markers = store.pending_checks()?;
+    let groups: BTreeSet<_> = markers.iter().map(|check_marker| (&check_marker.key, &check_marker.peers)).collect();
     let pairs: BTreeSet<_> =
         groups.iter().flat_map(|(key, peers)| peers.iter().map(move |peer| (*key, peer))).collect();
-    if marks.is_empty() {
+    if markers.is_empty() {
         return Ok(());
     }
     let at = now();
-    let mut writes: Vec<_> = marks.iter().map(|mark| Write::CheckDone { session: mark.session }).collect();
+    let mut writes: Vec<_> =
+        markers.iter().map(|check_marker| Write::CheckDone { session: check_marker.session }).collect();
     writes.extend(pairs.iter().map(|(key, peer)| Write::CheckInterrupted {
         key: (*key).clone(),
         peer: (*peer).clone(),
@@ -198,7 +202,7 @@ pub async fn count_interrupted(store: &dyn Store, boot: &BootIdentity) -> Result
     };
     let entries = groups.iter().map(|(_, peers)| entry(peers)).collect();
     disk::commit_direct(store, WriteBatch { writes, log_entries: entries }).await?;
-    for InterruptedCheck { key, peer, times, .. } in store.interrupted_checks()? {
+    for InterruptedCheck { key, peer, count: times, .. } in store.interrupted_checks()? {
         if times >= INTERRUPTIONS_MAX {
             tracing::error!(%key, %peer, times, "too many checks were interrupted; this node does not sign with this peer until `tally key refresh`");
         } else if pairs.contains(&(&key, &peer)) {
@@ -209,7 +213,7 @@ pub async fn count_interrupted(store: &dyn Store, boot: &BootIdentity) -> Result
 }
 
 /// The interrupted checks of the shares that are in use.
-pub fn interrupted(ctx: &SignContext) -> Vec<InterruptedCheck> {
+pub fn interrupted_checks(ctx: &SignContext) -> Vec<InterruptedCheck> {
     let in_use = |(epoch, check): &(Epoch, InterruptedCheck)| {
         ctx.keys.get(&check.key).is_some_and(|key_entry| key_entry.record.epoch == *epoch)
             && ctx.retirements.get(&check.key).is_none()

@@ -30,7 +30,7 @@ pub async fn maintain(ctx: Arc<SignContext>) {
     let host = NodeHost::new(&ctx);
     let sweeping = async {
         loop {
-            presign::sweep(&host);
+            presign::drop_unusable(&host);
             ctx.metrics.count_round(Task::Presign);
             tokio::time::sleep(SWEEP_EVERY).await;
         }
@@ -40,14 +40,14 @@ pub async fn maintain(ctx: Arc<SignContext>) {
 
 /// Refills the pool, one session at a time and round-robin over the keys.
 async fn fill(ctx: &SignContext, host: &NodeHost) {
-    let mut failing = HashMap::new();
+    let mut backoffs = HashMap::new();
     loop {
         let shortfalls =
             if ctx.check_can_participate().is_ok() { ctx.presignatures.shortfalls(now()) } else { Vec::new() };
-        failing.retain(|(key, _), _| shortfalls.iter().any(|(short_key, _)| short_key == key));
+        backoffs.retain(|(key, _), _| shortfalls.iter().any(|(short_key, _)| short_key == key));
         let mut is_behind = false;
         for (key, count) in shortfalls {
-            let generated = refill(ctx, host, &key, count, &mut failing).await;
+            let generated = refill(ctx, host, &key, count, &mut backoffs).await;
             is_behind |= generated.is_some_and(|generated| generated < count);
         }
         if !is_behind {
@@ -63,14 +63,14 @@ async fn refill(
     host: &NodeHost,
     key: &KeyName,
     count: usize,
-    failing: &mut HashMap<(KeyName, NodeName), Backoff>,
+    backoffs: &mut HashMap<(KeyName, NodeName), Backoff>,
 ) -> Option<usize> {
     let record = presign::signing_key(host, key).ok()?;
     let mut peers = ctx.peers.by_reachability();
     peers.retain(|peer| {
         // Nodes of version 0.1 lack the call.
         let is_supported = ctx.peers.status(peer).edition.is_some_and(|edition| edition >= Edition::Two.number());
-        let is_due = failing.get(&(key.clone(), peer.clone())).is_none_or(|backoff| backoff.is_due(Instant::now()));
+        let is_due = backoffs.get(&(key.clone(), peer.clone())).is_none_or(|backoff| backoff.is_due(Instant::now()));
         is_supported && is_due && presign::can_request(host, &record, peer)
     });
     let peers = peers.get(..usize::from(record.threshold.t()) - 1)?;
@@ -78,7 +78,7 @@ async fn refill(
     let generated = tokio::time::timeout(SESSION_TIMEOUT, presign::generate(host, record, peers, count)).await;
     let generated = generated.unwrap_or(Err(Reason::Deadline.into()));
     for peer in peers {
-        let backoff = failing.entry((key.clone(), peer.clone())).or_default();
+        let backoff = backoffs.entry((key.clone(), peer.clone())).or_default();
         match &generated {
             Ok(()) => _ = backoff.record_success(),
             Err(refusal) if backoff.record_failure(refusal.reason.as_str(), Instant::now()) => {
@@ -106,8 +106,8 @@ pub async fn on_request(
         signers: request.signers,
         count: usize::try_from(request.count).unwrap_or(usize::MAX),
     };
-    let (slot, start) = presign::join(&NodeHost::new(&ctx), leader, &params).await?;
+    let (inbox, inputs) = presign::join(&NodeHost::new(&ctx), leader, &params).await?;
     // The driver logs a failure and tells the other members.
-    tokio::spawn(async move { drive_presigning(&ctx, slot, start).await });
+    tokio::spawn(async move { drive_presigning(&ctx, inbox, inputs).await });
     Ok(v1::PresignResponse {})
 }

@@ -97,7 +97,7 @@ fn admit(
         (CardOperation::Search { card: commitment }, _) => {
             let card = attached.card(commitment)?;
             loaded.check_subject(card.subject.as_ref())?;
-            ctx.check_owner()?;
+            ctx.check_not_follower()?;
             ctx.vaults.check_enumeration(&permit.intent().client, &card.pan)?;
             Task::Search(card)
         }
@@ -142,7 +142,7 @@ impl Work for CardCall {
     const TIME_MAX: Duration = Duration::from_secs(10);
     const LOG_PERMIT: LogPermit = LogPermit::WithOutcome;
 
-    fn repeat(_: &VaultContext, _: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn response_for_retry(_: &VaultContext, _: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(None)
     }
 
@@ -191,7 +191,7 @@ pub fn usable_row(
     if loaded.mode().is_none() {
         return Err(Reason::DomainOneWay.into());
     }
-    match lifecycle_of(&row).usable() {
+    match current_lifecycle(&row).usable() {
         Ok(_active) => Ok(row),
         Err(NotUsable::UsedUp) if is_repeat => Ok(row),
         Err(cause) => Err(unusable_reason(cause).into()),
@@ -214,7 +214,7 @@ fn unusable_reason(cause: NotUsable) -> Reason {
     }
 }
 
-fn lifecycle_of(row: &TokenRow) -> TokenLifecycle {
+fn current_lifecycle(row: &TokenRow) -> TokenLifecycle {
     TokenLifecycle::at(
         StoredLifecycle { state: row.state, expires_at: row.expires_at, uses_left: row.uses_left },
         now(),

@@ -28,7 +28,7 @@ const HSM_ATTEMPTS_MAX: u32 = 3;
 ///
 /// # Errors
 /// `HSM`.
-pub async fn first_keys(
+pub async fn create_initial_keys(
     ctx: &VaultContext,
     checked_spec: &Checked,
     name: &KeyName,
@@ -138,8 +138,8 @@ async fn create_sealing_kek(ctx: &VaultContext, id: KekId) -> Result<(), CreateE
         .await
         .map_err(CreateError::Backup)?
         .map_err(CreateError::Primary)?;
-    let Some(transfer) = created.wrapped_for_standby else { return Ok(()) };
-    let cause = match ctx.hsm.replicate_kek(id, transfer).await {
+    let Some(standby_copy) = created.wrapped_for_standby else { return Ok(()) };
+    let cause = match ctx.hsm.replicate_kek(id, standby_copy).await {
         Ok(check_value) if check_value == created.check_value => return Ok(()),
         Ok(_) => HsmError::Integrity,
         Err(error) => error,
@@ -154,8 +154,8 @@ async fn create_domain_key(ctx: &VaultContext, key: VaultKey) -> Result<(), Crea
         .await
         .map_err(CreateError::Backup)?
         .map_err(CreateError::Primary)?;
-    let Some(transfer) = created else { return Ok(()) };
-    let Err(cause) = ctx.hsm.replicate_vault_key(key, transfer).await else { return Ok(()) };
+    let Some(standby_copy) = created else { return Ok(()) };
+    let Err(cause) = ctx.hsm.replicate_vault_key(key, standby_copy).await else { return Ok(()) };
     warn_if_not_destroyed(ctx.hsm.destroy_vault_key(key).await);
     Err(CreateError::Standby(cause))
 }

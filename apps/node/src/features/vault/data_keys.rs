@@ -42,7 +42,7 @@ struct CachedKey {
     /// The wrapped form that the key came from. Another wrapped form may hold another key, so it is not served from the
     /// cache.
     wrapped: WrappedKey,
-    since: Instant,
+    cached_at: Instant,
     uses: u64,
 }
 
@@ -74,7 +74,7 @@ impl DataKeys {
             Refusal::from(Reason::Hsm)
         })?;
         let key = Arc::new(key);
-        let entry = CachedKey { key: key.clone(), wrapped: wrapped.clone(), since: Instant::now(), uses };
+        let entry = CachedKey { key: key.clone(), wrapped: wrapped.clone(), cached_at: Instant::now(), uses };
         let mut all = self.all();
         if all.len() >= KEYS_MAX {
             all.clear();
@@ -125,7 +125,7 @@ impl DataKeys {
 
 impl CachedKey {
     fn is_expired(&self) -> bool {
-        self.since.elapsed() >= CACHE_TTL
+        self.cached_at.elapsed() >= CACHE_TTL
     }
 }
 
@@ -142,7 +142,7 @@ mod tests {
         let domain = TokenDomain { tenant: Tenant::parse("acme").unwrap(), name: DomainName::parse("cards").unwrap() };
         let wrapped = WrappedKey { kek: KeyName::parse("cards").unwrap(), kek_version: KekNumber(1), wrapped: vec![1] };
         let key = Arc::new(LockedKey::new(&[7; 32]).unwrap());
-        let entry = CachedKey { key, wrapped: wrapped.clone(), since: Instant::now(), uses: 1 };
+        let entry = CachedKey { key, wrapped: wrapped.clone(), cached_at: Instant::now(), uses: 1 };
         keys.all().insert((domain.clone(), DataKeyNumber(1)), entry);
         assert!(keys.with_eviction(|| Ok(())).is_ok());
         assert!(keys.cached(&domain, DataKeyNumber(1), &wrapped, 1).is_some(), "there was room");

@@ -30,7 +30,7 @@ pub async fn change(ctx: Arc<VaultContext>, call: Call) -> Result<Vec<u8>, Refus
 
 fn admit(ctx: &VaultContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<ChangeDomain> {
     let (permit, loaded) = vault::with_domain(ctx, verified, |verified, domain, loaded| {
-        let spec = loaded.map(|loaded| loaded.checked.spec());
+        let spec = loaded.map(|loaded| loaded.checked_spec.spec());
         admit_change_domain(verified, domain, spec, ctx.name(), &ctx.bundle(), now())
     })?;
     Ok((permit, ChangeDomain(loaded)))
@@ -50,7 +50,7 @@ impl Work for ChangeDomain {
         Some(ctx.vaults.change_lock().await)
     }
 
-    fn repeat(_: &VaultContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn response_for_retry(_: &VaultContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(Some(result.to_vec()))
     }
 

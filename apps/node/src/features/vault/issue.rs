@@ -19,8 +19,8 @@ use tally_tokenization::format::GenerateError;
 use tally_tokenization::plaintext::contains_pan;
 
 /// Maximum attempts to store cards before conflicts count as permanent. A card token that is already in use is
-/// generated again. At most half of the possible card tokens may be in use. Even then, only one card in 64 needs more than six
-/// attempts.
+/// generated again. At most half of the possible card tokens may be in use. Even then, only one card in 64 needs more
+/// than six attempts.
 const ROUNDS_MAX: u32 = 16;
 
 /// A card number that is to be stored.
@@ -72,12 +72,12 @@ impl Issuance {
             new_tokens: vec![],
         };
         let mut indices = Vec::with_capacity(cards.len());
-        for (at, card) in cards.into_iter().enumerate() {
+        for (index, card) in cards.into_iter().enumerate() {
             match card.and_then(|card| this.check_acceptable(ctx, client, &card).map(|()| card)) {
                 Ok(card) => {
                     this.cards.push(Some(card));
                     this.results.push(None);
-                    indices.push(at);
+                    indices.push(index);
                 }
                 Err(refusal) => {
                     this.cards.push(None);
@@ -93,14 +93,14 @@ impl Issuance {
     /// known, so the enumeration guard counts it.
     fn check_acceptable(&self, ctx: &VaultContext, client: &ClientId, card: &Card) -> Result<(), Refusal> {
         let brand = card.pan.brand();
-        if !self.loaded.checked.accepts(brand) {
+        if !self.loaded.checked_spec.accepts(brand) {
             return Err(Refusal::new(Reason::CardBrand).with("brand", brand.as_str()));
         }
         self.loaded.check_subject(card.subject.as_ref())?;
-        match self.loaded.checked.spec().reuse {
+        match self.loaded.checked_spec.spec().reuse {
             Reuse::Random => Ok(()),
             Reuse::PerDomain | Reuse::PerSubject => {
-                ctx.check_owner()?;
+                ctx.check_not_follower()?;
                 ctx.vaults.check_enumeration(client, &card.pan)
             }
         }
@@ -115,7 +115,7 @@ impl Issuance {
     }
 
     async fn generate(&mut self, ctx: &Arc<VaultContext>, indices: Vec<usize>) -> Result<(), Refusal> {
-        let (checked, domain) = (&self.loaded.checked, &self.loaded.domain);
+        let (checked, domain) = (&self.loaded.checked_spec, &self.loaded.domain);
         let format = checked.spec().format;
         let mut generated: Vec<(usize, CardToken)> = Vec::with_capacity(indices.len());
         {
@@ -211,8 +211,8 @@ impl Issuance {
     ) -> Result<(), Refusal> {
         let mut to_retry = Vec::new();
         let mut keys_changed = false;
-        for (at, conflict) in conflicts {
-            let Some((position, _)) = self.new_tokens.get(at) else { continue };
+        for (index, conflict) in conflicts {
+            let Some((position, _)) = self.new_tokens.get(index) else { continue };
             let position = *position;
             let result = match conflict {
                 TokenConflict::Fingerprint(token) => Some(IssueOutcome::Token { token, created: false }),
@@ -230,12 +230,12 @@ impl Issuance {
                 *existing = result.or(existing.take());
             }
         }
-        let settled = |position: &usize| self.results.get(*position).is_some_and(Option::is_some);
+        let has_outcome = |position: &usize| self.results.get(*position).is_some_and(Option::is_some);
         let removed: Vec<usize> = self
             .new_tokens
             .iter()
             .map(|(position, _)| *position)
-            .filter(|p| settled(p) || to_retry.contains(p))
+            .filter(|p| has_outcome(p) || to_retry.contains(p))
             .collect();
         self.new_tokens.retain(|(position, _)| !removed.contains(position));
         if keys_changed {

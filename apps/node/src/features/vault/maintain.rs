@@ -4,7 +4,7 @@
 //! A page is one batch of card rows. An index key computes fingerprints, the keyed hashes by which cards are looked up.
 //! A rotation with `shred` also destroys the old key versions when it finishes.
 
-use super::{DecryptedRow, decrypt, domain_of, encrypt, fingerprints, scrub_wal};
+use super::{DecryptedRow, decrypt, domain_for_record, encrypt, fingerprints, scrub_wal};
 use crate::clock::now;
 use crate::features::vault::VaultContext;
 use crate::features::vault::state::LoadedDomain;
@@ -32,7 +32,7 @@ use tally_tokenization::rotation::{PAGE_TOKENS, Rotation, Running};
 const PAGES_MAX: u32 = 16;
 
 /// Maximum rows of a deleted domain, or fingerprints of an old index key, that one write batch removes.
-const PURGED_MAX: u32 = 1_000;
+const PURGE_BATCH_MAX: u32 = 1_000;
 
 /// Does the vault's background work for as long as the node runs.
 pub async fn run_maintenance(ctx: Arc<VaultContext>) {
@@ -84,7 +84,7 @@ async fn round(ctx: &Arc<VaultContext>) -> Result<(), Refusal> {
 fn home_key_name(ctx: &VaultContext, domain: &TokenDomain) -> Option<KeyName> {
     let name = KeyName::parse(domain.name.as_str()).ok()?;
     let key_entry = ctx.hsm_keys.get(&name)?;
-    let is_home = domain_of(&key_entry.record).is_ok_and(|key_domain| key_domain == *domain)
+    let is_home = domain_for_record(&key_entry.record).is_ok_and(|key_domain| key_domain == *domain)
         && key_entry.record.home == *ctx.name();
     is_home.then_some(name)
 }
@@ -114,7 +114,8 @@ pub async fn destroy_marked_keys(ctx: &Arc<VaultContext>) -> Result<(), Refusal>
 
 async fn purge(ctx: &Arc<VaultContext>, domain: &TokenDomain) -> Result<(), Refusal> {
     while ctx.vaults.store.has_rows(domain)? {
-        commit(ctx, vault_batch(VaultWrite::PurgeDomain { domain: domain.clone(), tokens_max: PURGED_MAX })).await?;
+        commit(ctx, vault_batch(VaultWrite::PurgeDomain { domain: domain.clone(), tokens_max: PURGE_BATCH_MAX }))
+            .await?;
         if !ctx.vaults.store.has_rows(domain)? {
             scrub_wal(ctx).await;
         }
@@ -220,23 +221,26 @@ async fn reseal(ctx: &Arc<VaultContext>, loaded: &LoadedDomain, rows: Vec<TokenR
     let rows: Vec<TokenRow> = rows.into_iter().filter(old).collect();
     let decrypted = decrypt(ctx, loaded, &rows).await?;
     // Rows that cannot be decrypted stay under their old key, which therefore cannot be retired.
-    let readable = readable(&rows, &decrypted)?;
-    let to_seal: Vec<_> = readable.iter().map(|(row, pan)| (&row.token, *pan)).collect();
+    let readable_rows = readable_rows(&rows, &decrypted)?;
+    let to_seal: Vec<_> = readable_rows.iter().map(|(row, pan)| (&row.token, *pan)).collect();
     let ciphertexts = encrypt(ctx, loaded, &to_seal).await?;
-    let resealed = readable.iter().zip(ciphertexts).filter_map(|((row, _), sealed)| {
+    let resealed = readable_rows.iter().zip(ciphertexts).filter_map(|((row, _), sealed)| {
         let before = row.sealed.as_ref()?;
-        Some(ResealedCard { token: row.token.clone(), from: before.key, old_iv: before.iv, sealed: sealed? })
+        Some(ResealedCard { token: row.token.clone(), old_key: before.key, old_iv: before.iv, sealed: sealed? })
     });
     Ok(KeyWrite::Reseal { domain: loaded.domain.clone(), rows: resealed.collect() })
 }
 
 /// Returns the rows that decrypted to a card number, each with its number. Logs an error for each row that failed to
 /// decrypt.
-fn readable<'a>(rows: &'a [TokenRow], decrypted: &'a [DecryptedRow]) -> Result<Vec<(&'a TokenRow, &'a Pan)>, Refusal> {
-    let mut readable = Vec::with_capacity(rows.len());
+fn readable_rows<'a>(
+    rows: &'a [TokenRow],
+    decrypted: &'a [DecryptedRow],
+) -> Result<Vec<(&'a TokenRow, &'a Pan)>, Refusal> {
+    let mut readable_rows = Vec::with_capacity(rows.len());
     for (row, decrypted) in rows.iter().zip(decrypted) {
         match decrypted {
-            DecryptedRow::Pan(pan) => readable.push((row, pan)),
+            DecryptedRow::Pan(pan) => readable_rows.push((row, pan)),
             DecryptedRow::Tampered => {
                 tracing::error!(token = %row.token, "the card row cannot be decrypted, so it keeps its old key and fingerprint")
             }
@@ -244,7 +248,7 @@ fn readable<'a>(rows: &'a [TokenRow], decrypted: &'a [DecryptedRow]) -> Result<V
             DecryptedRow::NoCard => {}
         }
     }
-    Ok(readable)
+    Ok(readable_rows)
 }
 
 async fn refingerprint(
@@ -255,11 +259,14 @@ async fn refingerprint(
     let new_index_key = loaded.index_keys.iter().find(|key| key.state == VersionState::Backfilling);
     let new_index_key = new_index_key.ok_or(Reason::Contention)?;
     let decrypted = decrypt(ctx, loaded, &rows).await?;
-    let readable = readable(&rows, &decrypted)?;
-    let pans: Vec<_> = readable.iter().map(|(_, pan)| *pan).collect();
+    let readable_rows = readable_rows(&rows, &decrypted)?;
+    let pans: Vec<_> = readable_rows.iter().map(|(_, pan)| *pan).collect();
     let new_fingerprints = fingerprints(ctx, loaded, new_index_key, &pans).await?;
-    let rows =
-        readable.iter().zip(new_fingerprints).map(|((row, _), fingerprint)| (row.token.clone(), fingerprint)).collect();
+    let rows = readable_rows
+        .iter()
+        .zip(new_fingerprints)
+        .map(|((row, _), fingerprint)| (row.token.clone(), fingerprint))
+        .collect();
     Ok(KeyWrite::PutFingerprints { domain: loaded.domain.clone(), rows })
 }
 
@@ -316,7 +323,7 @@ pub async fn retire_index(
 ) -> Result<bool, Refusal> {
     loop {
         let (domain, at) = (loaded.domain.clone(), now());
-        let write = KeyWrite::RetireIndexKey { domain, number, fingerprints_max: PURGED_MAX, at };
+        let write = KeyWrite::RetireIndexKey { domain, number, fingerprints_max: PURGE_BATCH_MAX, at };
         if !retire(ctx, loaded, write).await? {
             return Ok(false);
         }

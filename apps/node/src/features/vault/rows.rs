@@ -105,16 +105,16 @@ pub async fn decrypt(
 ) -> Result<Vec<DecryptedRow>, Refusal> {
     let mut all: Vec<DecryptedRow> = rows.iter().map(|_| DecryptedRow::NoCard).collect();
     let mut by_key: BTreeMap<DataKeyNumber, Vec<(usize, &TokenRow, &SealedCard)>> = BTreeMap::new();
-    for (at, row) in rows.iter().enumerate() {
+    for (index, row) in rows.iter().enumerate() {
         if let Some(sealed) = &row.sealed {
-            by_key.entry(sealed.key).or_default().push((at, row, sealed));
+            by_key.entry(sealed.key).or_default().push((index, row, sealed));
         }
     }
     for (number, group) in by_key {
         for chunk in group.chunks(ROWS_MAX) {
             let decrypted = decrypt_group(ctx, loaded, number, chunk).await?;
-            for ((at, ..), decrypted) in chunk.iter().zip(decrypted) {
-                if let Some(slot) = all.get_mut(*at) {
+            for ((index, ..), decrypted) in chunk.iter().zip(decrypted) {
+                if let Some(slot) = all.get_mut(*index) {
                     *slot = decrypted;
                 }
             }

@@ -24,7 +24,7 @@ pub struct Vaults {
     loaded: RwLock<HashMap<TokenDomain, Arc<LoadedDomain>>>,
     /// Data keys in memory.
     pub keys: DataKeys,
-    guard: Mutex<EnumerationGuard>,
+    enumeration_guard: Mutex<EnumerationGuard>,
     change_lock: tokio::sync::Mutex<()>,
     /// Wakes the vault's background maintenance.
     pub wake: Notify,
@@ -35,7 +35,7 @@ pub struct LoadedDomain {
     /// Its name.
     pub domain: TokenDomain,
     /// The domain's checked specification.
-    pub checked: Checked,
+    pub checked_spec: Checked,
     /// The domain's state.
     pub state: DomainState,
     /// Versions of its KEK.
@@ -55,7 +55,7 @@ impl LoadedDomain {
     /// Whether card numbers are encrypted in the HSM (strict) or in this process (hybrid). `None` for a one-way domain,
     /// which does not store them.
     pub fn mode(&self) -> Option<Mode> {
-        match self.checked.spec().keeping {
+        match self.checked_spec.spec().keeping {
             Reversibility::Reversible { mode, .. } => Some(mode),
             Reversibility::OneWay => None,
         }
@@ -67,7 +67,7 @@ impl LoadedDomain {
     /// # Errors
     /// `SUBJECT_NOT_KEPT`.
     pub fn check_subject(&self, subject: Option<&Subject>) -> Result<(), Refusal> {
-        match (self.checked.spec().reuse, subject) {
+        match (self.checked_spec.spec().reuse, subject) {
             (Reuse::PerDomain, Some(_)) => Err(Reason::SubjectNotKept.into()),
             _ => Ok(()),
         }
@@ -108,7 +108,7 @@ impl Vaults {
             store,
             loaded: RwLock::default(),
             keys: DataKeys::default(),
-            guard: Mutex::new(EnumerationGuard::new(GuardLimits::default(), SecretBytes::new(secret))),
+            enumeration_guard: Mutex::new(EnumerationGuard::new(GuardLimits::default(), SecretBytes::new(secret))),
             change_lock: tokio::sync::Mutex::default(),
             wake: Notify::new(),
         }
@@ -134,7 +134,7 @@ impl Vaults {
         let spec = DomainSpec::from_bytes(&row.record).map_err(|_| Reason::Tampered)?;
         Ok(LoadedDomain {
             domain: domain.clone(),
-            checked: spec.check().map_err(|_| Reason::Tampered)?,
+            checked_spec: spec.check().map_err(|_| Reason::Tampered)?,
             state: row.state,
             keks: self.store.domain_keks(domain)?,
             data_keys: self.store.data_keys(domain)?,
@@ -168,8 +168,8 @@ impl Vaults {
     /// # Errors
     /// `ENUMERATION_GUARD`.
     pub fn check_enumeration(&self, client: &ClientId, pan: &Pan) -> Result<(), Refusal> {
-        let mut guard = self.guard.lock();
-        guard.check_query(client, pan, now()).map_err(|guarded| {
+        let mut enumeration_guard = self.enumeration_guard.lock();
+        enumeration_guard.check_query(client, pan, now()).map_err(|guarded| {
             tracing::warn!(client = %client, "the enumeration guard rejected a card number query");
             Refusal::new(Reason::EnumerationGuard).with("retry_at_ms", guarded.retry_at.0.to_string())
         })

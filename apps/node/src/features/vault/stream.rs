@@ -8,7 +8,7 @@ use crate::features::hsm_backup;
 use crate::features::vault::call::{CardCall, decide, usable_row};
 use crate::features::vault::issue::{Issuance, IssueOutcome, card};
 use crate::features::vault::{self, DecryptedRow, VaultContext};
-use crate::pipeline::state::inflight::Guard;
+use crate::pipeline::state::inflight::InflightGuard;
 use crate::pipeline::{self, Admitted, LogPermit, RunningRequest, Work};
 use crate::state::disk::{CommitError, write};
 use std::sync::Arc;
@@ -31,7 +31,7 @@ use tally_tokenization::{Call, TokenCall};
 pub struct CardStream {
     cleared: ClearedPermit<TokenCall>,
     domain: TokenDomain,
-    _guard: Arc<Guard>,
+    _guard: Arc<InflightGuard>,
     /// The number of rows received so far.
     rows: u64,
     rejected: u64,
@@ -41,8 +41,8 @@ pub struct CardStream {
 
 /// The cards of one message, encrypted but not stored yet.
 pub struct PreparedCards {
-    first: u64,
-    issue: Issuance,
+    first_row: u64,
+    issuance: Issuance,
     /// The highest line number of the imported file in this message.
     line: u64,
 }
@@ -60,10 +60,10 @@ impl Work for OpenStream {
     type Response = CardStream;
 
     /// The opening runs in the caller's own task, and ends with the call.
-    const TIME_MAX: Duration = pipeline::UNLIMITED;
+    const TIME_MAX: Duration = pipeline::NO_TIMEOUT;
     const LOG_PERMIT: LogPermit = LogPermit::WithOutcome;
 
-    fn repeat(_: &VaultContext, _: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn response_for_retry(_: &VaultContext, _: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(None)
     }
 
@@ -122,15 +122,15 @@ impl CardStream {
     ///
     /// # Errors
     /// `BATCH_ROWS`.
-    pub fn count(&mut self, rows: usize) -> Result<u64, Refusal> {
-        let first = self.rows;
-        self.rows = first.saturating_add(rows as u64);
+    pub fn count_rows(&mut self, rows: usize) -> Result<u64, Refusal> {
+        let first_row = self.rows;
+        self.rows = first_row.saturating_add(rows as u64);
         let rows_max = self.cleared.operation().call.rows();
         if rows > ROWS_MAX || self.rows > u64::from(rows_max) {
             let refusal = Refusal::new(Reason::BatchRows).with("rows_max", rows_max.to_string());
             return Err(refusal.with("message_rows_max", ROWS_MAX.to_string()));
         }
-        Ok(first)
+        Ok(first_row)
     }
 
     /// Generates card tokens for a message's cards, and encrypts and fingerprints their numbers.
@@ -140,7 +140,7 @@ impl CardStream {
     pub fn prepare(
         &self,
         ctx: &Arc<VaultContext>,
-        first: u64,
+        first_row: u64,
         cards: Vec<v1::CardRow>,
     ) -> impl Future<Output = Result<PreparedCards, Refusal>> + Send + use<> {
         let (ctx, client) = (ctx.clone(), self.cleared.intent().client.clone());
@@ -151,8 +151,8 @@ impl CardStream {
                 let number = SecretBytes::new(row.card);
                 card(number.expose(), &row.subject)
             });
-            let issue = Issuance::prepare(&ctx, &client, loaded?, read.collect()).await?;
-            Ok(PreparedCards { first, issue, line })
+            let issuance = Issuance::prepare(&ctx, &client, loaded?, read.collect()).await?;
+            Ok(PreparedCards { first_row, issuance, line })
         }
     }
 
@@ -165,9 +165,9 @@ impl CardStream {
         ctx: &Arc<VaultContext>,
         prepared: PreparedCards,
     ) -> Result<Vec<v1::TokenizedRow>, Refusal> {
-        let PreparedCards { first, issue, line } = prepared;
+        let PreparedCards { first_row, issuance, line } = prepared;
         let (import, rejected, lines_done) = (self.import(), self.rejected, self.lines_done);
-        let issued = issue
+        let issued = issuance
             .commit(ctx, |mut writes, issued| {
                 let tokens = issued.iter().filter_map(|issued| match issued {
                     IssueOutcome::Token { token, .. } => Some(token),
@@ -181,7 +181,7 @@ impl CardStream {
                     writes.push(Write::Vault(VaultWrite::Cursor(CursorWrite::Imported(ImportRow {
                         domain: self.domain.clone(),
                         import: id,
-                        source: source.0,
+                        file_digest: source.0,
                         lines: line,
                         rejected: rejected + u64::from(refused),
                         updated_at: now(),
@@ -191,7 +191,7 @@ impl CardStream {
                 self.cleared.batch(writes, outcome, None, &ctx.boot, now())
             })
             .await?;
-        let rows: Vec<_> = (first..).zip(issued).map(|(index, issued)| tokenized(index, issued)).collect();
+        let rows: Vec<_> = (first_row..).zip(issued).map(|(index, issued)| tokenized_row(index, issued)).collect();
         self.rejected += rows.iter().filter(|row| row.token.is_empty()).count() as u64;
         Ok(rows)
     }
@@ -203,7 +203,7 @@ impl CardStream {
     pub async fn reveal(
         &mut self,
         ctx: &Arc<VaultContext>,
-        first: u64,
+        first_row: u64,
         tokens: Vec<String>,
     ) -> Result<Vec<v1::RevealedRow>, Refusal> {
         let form = self.cleared.operation().call.form().ok_or(Reason::Bug)?;
@@ -236,8 +236,8 @@ impl CardStream {
             // A restore must not undo the counted uses.
             hsm_backup::wait_until_saved(&ctx.hsm_backup, &self.cleared.intent().key).await?;
         }
-        let rows = (first..).zip(results.into_iter().zip(logged));
-        Ok(rows.map(|(index, (row, logged))| revealed(index, logged.and(row), form)).collect())
+        let rows = (first_row..).zip(results.into_iter().zip(logged));
+        Ok(rows.map(|(index, (row, logged))| revealed_row(index, logged.and(row), form)).collect())
     }
 
     /// Logs the card tokens that are about to be revealed and counts their uses, in one write batch. If one has just
@@ -291,7 +291,7 @@ impl CardStream {
     }
 }
 
-fn tokenized(index: u64, issued: IssueOutcome) -> v1::TokenizedRow {
+fn tokenized_row(index: u64, issued: IssueOutcome) -> v1::TokenizedRow {
     let empty =
         v1::TokenizedRow { index, token: String::new(), created: false, reason: String::new(), detail: String::new() };
     match issued {
@@ -302,7 +302,7 @@ fn tokenized(index: u64, issued: IssueOutcome) -> v1::TokenizedRow {
     }
 }
 
-fn revealed(index: u64, row: Result<(CardToken, DecryptedRow), Refusal>, form: Form) -> v1::RevealedRow {
+fn revealed_row(index: u64, row: Result<(CardToken, DecryptedRow), Refusal>, form: Form) -> v1::RevealedRow {
     let empty = v1::RevealedRow { index, value: Vec::new(), reason: String::new(), detail: String::new() };
     match row {
         // A copy for the wire, which the transport frees without erasing it.

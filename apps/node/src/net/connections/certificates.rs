@@ -11,7 +11,7 @@ const NAMES_MAX: usize = 4_096;
 /// A certificate, and how many connections there are with it.
 struct CertificateUse {
     caller: Caller,
-    open: usize,
+    open_connections: usize,
 }
 
 /// Certificates by subject name. Each list holds those of open connections, and ends with the one presented last.
@@ -28,25 +28,28 @@ impl Certificates {
         let Some(name) = caller.certificate_name() else { return };
         let mut all = self.all();
         if all.len() >= NAMES_MAX && !all.contains_key(name) {
-            all.retain(|_, used| used.iter().any(|used| used.open > 0));
+            all.retain(|_, used| used.iter().any(|used| used.open_connections > 0));
         }
         let used = all.entry(name.clone()).or_default();
-        let before = used.iter().position(|used| used.caller == *caller).map(|at| used.remove(at));
+        let before = used.iter().position(|used| used.caller == *caller).map(|index| used.remove(index));
         // A caller with a new certificate no longer needs the old one, unless a connection still uses that.
-        used.retain(|used| used.open > 0);
-        used.push(CertificateUse { caller: caller.clone(), open: before.map_or(0, |before| before.open) + 1 });
+        used.retain(|used| used.open_connections > 0);
+        used.push(CertificateUse {
+            caller: caller.clone(),
+            open_connections: before.map_or(0, |before| before.open_connections) + 1,
+        });
     }
 
     /// Notes that a connection has ended.
     pub fn on_disconnect(&self, caller: &Caller) {
         let mut all = self.all();
         let Some(used) = caller.certificate_name().and_then(|name| all.get_mut(name)) else { return };
-        let Some(at) = used.iter().position(|used| used.caller == *caller) else { return };
-        let newest = at + 1 == used.len();
-        if let Some(one) = used.get_mut(at) {
-            one.open = one.open.saturating_sub(1);
-            if one.open == 0 && !newest {
-                used.remove(at);
+        let Some(index) = used.iter().position(|used| used.caller == *caller) else { return };
+        let newest = index + 1 == used.len();
+        if let Some(one) = used.get_mut(index) {
+            one.open_connections = one.open_connections.saturating_sub(1);
+            if one.open_connections == 0 && !newest {
+                used.remove(index);
             }
         }
     }

@@ -27,7 +27,7 @@ const PERIOD_MAX: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub struct AdaptiveLimit {
     /// The wait time of bursts, as a percentage of their run time, above which the processors are overloaded.
-    wait_max: u32,
+    wait_percent_max: u32,
     limit: usize,
     bursts: u32,
     timing: BurstTiming,
@@ -35,9 +35,10 @@ pub struct AdaptiveLimit {
 }
 
 impl AdaptiveLimit {
-    /// Starts with the highest limit. `wait_max` is the allowed wait time of bursts, as a percentage of their run time.
-    pub fn new(wait_max: u32) -> Self {
-        Self { wait_max, limit: WORK_MAX, bursts: 0, timing: BurstTiming::default(), period_start: None }
+    /// Starts with the highest limit. `wait_percent_max` is the allowed wait time of bursts, as a percentage of their
+    /// run time.
+    pub fn new(wait_percent_max: u32) -> Self {
+        Self { wait_percent_max, limit: WORK_MAX, bursts: 0, timing: BurstTiming::default(), period_start: None }
     }
 
     /// Returns the concurrency limit.
@@ -45,21 +46,22 @@ impl AdaptiveLimit {
         self.limit
     }
 
-    /// Adds a burst's times, and after enough bursts adjusts the limit; `working` is the number of calls in progress.
-    pub fn record_burst(&mut self, timing: BurstTiming, working: usize, now: Instant) {
+    /// Adds a burst's times, and after enough bursts adjusts the limit; `running_calls` is the number of calls in
+    /// progress.
+    pub fn record_burst(&mut self, timing: BurstTiming, running_calls: usize, now: Instant) {
         self.bursts += 1;
-        self.timing.ran += timing.ran;
-        self.timing.waited += timing.waited;
+        self.timing.cpu_time += timing.cpu_time;
+        self.timing.wait_time += timing.wait_time;
         if self.bursts < BURSTS_PER_PERIOD {
             return;
         }
-        let (waited, allowed) = (self.timing.waited * 100, self.timing.ran * self.wait_max);
+        let (waited, allowed) = (self.timing.wait_time * 100, self.timing.cpu_time * self.wait_percent_max);
         self.start_period(now);
         if waited > allowed * 2 {
             self.limit = (self.limit / 2).max(WORK_MIN);
         } else if waited > allowed {
             self.limit = (self.limit * 7 / 8).max(WORK_MIN);
-        } else if working >= self.limit {
+        } else if running_calls >= self.limit {
             self.limit = (self.limit + 1).min(WORK_MAX);
         }
     }
@@ -88,9 +90,9 @@ mod tests {
     const WAIT_MAX: u32 = 50;
 
     /// Runs `count` adjustment periods in which every burst waits for `waited`.
-    fn run_periods(limiter: &mut AdaptiveLimit, waited: Duration, working: usize, count: usize) {
+    fn run_periods(limiter: &mut AdaptiveLimit, waited: Duration, running_calls: usize, count: usize) {
         for _ in 0..count * BURSTS_PER_PERIOD as usize {
-            limiter.record_burst(BurstTiming { ran: RAN, waited }, working, Instant::now());
+            limiter.record_burst(BurstTiming { cpu_time: RAN, wait_time: waited }, running_calls, Instant::now());
         }
     }
 

@@ -15,7 +15,9 @@ use tokio::sync::oneshot;
 /// Clients that call within this time of each other count as sharing the node.
 const SHARED_FOR: Duration = Duration::from_secs(1);
 
-/// Allowed wait time of bursts, as a percentage of their run time, while clients share the node. For comparison, the wait is 10% with one signature at a time, and 50% with three concurrent signatures per processor, which keeps the processors 90% busy.
+/// Allowed wait time of bursts, as a percentage of their run time, while clients share the node. For comparison, the
+/// wait is 10% with one signature at a time, and 50% with three concurrent signatures per processor, which keeps the
+/// processors 90% busy.
 const SHARED_WAIT_MAX: u32 = 50;
 
 /// All slots of a node.
@@ -28,9 +30,9 @@ struct State {
     last: Option<LastRequest>,
     /// The node counts as shared until this time, because more than one client has called recently.
     shared_until: Option<Instant>,
-    working: usize,
+    running_calls: usize,
     /// Counts the slots that were given.
-    granted: u64,
+    grant_count: u64,
     clients: HashMap<String, Client>,
 }
 
@@ -43,7 +45,7 @@ struct LastRequest {
 /// A client that has slots or waits for some.
 #[derive(Default)]
 struct Client {
-    working: usize,
+    running_calls: usize,
     last_granted: u64,
     waiting: VecDeque<oneshot::Sender<WorkSlot>>,
 }
@@ -57,9 +59,9 @@ pub struct WorkSlot {
 impl Drop for WorkSlot {
     fn drop(&mut self) {
         let mut state = self.slots.state();
-        state.working -= 1;
+        state.running_calls -= 1;
         if let Some(client) = state.clients.get_mut(&self.client) {
-            client.working -= 1;
+            client.running_calls -= 1;
         }
         drop(state);
         self.slots.grant_waiting();
@@ -86,7 +88,7 @@ impl Slots {
 
     /// Notes how long a session's CPU burst took.
     pub fn record_cpu_burst(self: &Arc<Self>, timing: BurstTiming) {
-        self.change(|state| state.limiter.record_burst(timing, state.working, Instant::now()));
+        self.change(|state| state.limiter.record_burst(timing, state.running_calls, Instant::now()));
     }
 
     /// Returns the current concurrency limit, which depends on the node's load.
@@ -127,8 +129,8 @@ impl Default for State {
             limiter: AdaptiveLimit::new(SHARED_WAIT_MAX),
             last: None,
             shared_until: None,
-            working: 0,
-            granted: 0,
+            running_calls: 0,
+            grant_count: 0,
             clients: HashMap::new(),
         }
     }
@@ -164,17 +166,17 @@ impl State {
     /// Whether a client may have a slot now. A client's first slot is subject only to `WORK_MAX` and not to the
     /// adaptive limit, so that busy clients do not delay it.
     fn has_capacity(&self, client: &str) -> bool {
-        let of_client = self.clients.get(client).map_or(0, |client| client.working);
-        let limit = if of_client == 0 { WORK_MAX } else { self.limit() };
-        self.working < limit && of_client < self.limit_per_client()
+        let client_calls = self.clients.get(client).map_or(0, |client| client.running_calls);
+        let limit = if client_calls == 0 { WORK_MAX } else { self.limit() };
+        self.running_calls < limit && client_calls < self.limit_per_client()
     }
 
     fn begin(&mut self, client: &str) {
-        self.working += 1;
-        self.granted += 1;
-        let of_client = self.clients.entry(client.to_owned()).or_default();
-        of_client.working += 1;
-        of_client.last_granted = self.granted;
+        self.running_calls += 1;
+        self.grant_count += 1;
+        let client_state = self.clients.entry(client.to_owned()).or_default();
+        client_state.running_calls += 1;
+        client_state.last_granted = self.grant_count;
     }
 
     /// Gives a slot, if there is one for any waiting client, to the client whose turn it is.
@@ -182,8 +184,9 @@ impl State {
         self.clients.retain(|_, client| client.prune());
         let waiting =
             self.clients.iter().filter(|(name, client)| !client.waiting.is_empty() && self.has_capacity(name));
-        let name =
-            waiting.min_by_key(|(_, client)| (client.working, client.last_granted)).map(|(name, _)| name.clone())?;
+        let name = waiting
+            .min_by_key(|(_, client)| (client.running_calls, client.last_granted))
+            .map(|(name, _)| name.clone())?;
         let sender = self.clients.get_mut(&name)?.waiting.pop_front()?;
         self.begin(&name);
         Some((sender, name))
@@ -194,7 +197,7 @@ impl Client {
     /// Drops calls that do not wait any more. Returns whether the client still has slots or calls, and must be kept.
     fn prune(&mut self) -> bool {
         self.waiting.retain(|sender| !sender.is_closed());
-        self.working > 0 || !self.waiting.is_empty()
+        self.running_calls > 0 || !self.waiting.is_empty()
     }
 }
 
@@ -205,7 +208,8 @@ mod tests {
 
     /// Reports many CPU bursts that each waited for `waited` percent of their run time.
     fn record_bursts(slots: &Arc<Slots>, waited: u32) {
-        let timing = BurstTiming { ran: Duration::from_millis(100), waited: Duration::from_millis(u64::from(waited)) };
+        let timing =
+            BurstTiming { cpu_time: Duration::from_millis(100), wait_time: Duration::from_millis(u64::from(waited)) };
         (0..10_000).for_each(|_| slots.record_cpu_burst(timing));
     }
 
@@ -263,6 +267,6 @@ mod tests {
         drop(one);
         drop(stays.as_mut().now_or_never().expect("the slot is free").expect("the queue stays open"));
         assert!(slots.state().clients.is_empty());
-        assert_eq!(slots.state().working, 0);
+        assert_eq!(slots.state().running_calls, 0);
     }
 }

@@ -36,13 +36,14 @@ pub fn proof_from_proto(proof: &v1::LogProof) -> ConsistencyProof {
 
 /// Earlier starts that a node reports, at most [`STARTS_MAX`]; malformed ones are left out.
 pub fn starts_from_proto(starts: &[v1::NodeStart]) -> Vec<Start> {
-    let start =
-        |s: &v1::NodeStart| Some(Start { incarnation: Incarnation(s.incarnation), key: Digest::from_slice(&s.key)? });
+    let start = |s: &v1::NodeStart| {
+        Some(Start { incarnation: Incarnation(s.incarnation), boot_key_digest: Digest::from_slice(&s.key)? })
+    };
     starts.iter().take(STARTS_MAX).filter_map(start).collect()
 }
 
 /// A node's starts on the wire.
 pub fn starts_to_proto(starts: &[Start]) -> Vec<v1::NodeStart> {
-    let start = |s: &Start| v1::NodeStart { incarnation: s.incarnation.0, key: s.key.0.to_vec() };
+    let start = |s: &Start| v1::NodeStart { incarnation: s.incarnation.0, key: s.boot_key_digest.0.to_vec() };
     starts.iter().map(start).collect()
 }

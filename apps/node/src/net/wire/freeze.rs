@@ -7,13 +7,13 @@ use tally_proto::v1;
 use tally_signer::freeze::SignedFreeze;
 
 /// A freeze in force as clients see it.
-pub fn freeze_to_proto(frozen: &SignedFreeze) -> v1::Freeze {
+pub fn freeze_to_proto(signed_freeze: &SignedFreeze) -> v1::Freeze {
     v1::Freeze {
-        name: Some(freeze_name_to_proto(&frozen.name())),
-        scope: frozen.freeze.scope.as_str().into(),
-        key: frozen.freeze.scope.to_text(),
-        time_ms: frozen.freeze.time.0,
-        intent_digest: frozen.freeze.intent.0.to_vec(),
+        name: Some(freeze_name_to_proto(&signed_freeze.name())),
+        scope: signed_freeze.freeze.scope.as_str().into(),
+        key: signed_freeze.freeze.scope.to_text(),
+        time_ms: signed_freeze.freeze.time.0,
+        intent_digest: signed_freeze.freeze.intent.0.to_vec(),
     }
 }
 
@@ -23,8 +23,8 @@ pub fn freeze_name_to_proto(name: &FreezeName) -> v1::FreezeName {
 }
 
 /// Converts unfreeze votes from the wire. The caller verifies them.
-pub fn unfreeze_from_proto(statements: Vec<v1::Statement>) -> UnfreezeCertificate {
-    UnfreezeCertificate { votes: statements.into_iter().map(signed_message_from_proto).collect() }
+pub fn unfreeze_from_proto(votes: Vec<v1::Statement>) -> UnfreezeCertificate {
+    UnfreezeCertificate { votes: votes.into_iter().map(signed_message_from_proto).collect() }
 }
 
 /// Converts unfreeze votes to their wire form.

@@ -34,7 +34,7 @@ pub fn retry_after_ms(status: &Status) -> Option<u64> {
 }
 
 /// Extracts the error from a peer's status. A transport failure means that the peer is unreachable.
-pub fn refusal_of(status: &Status) -> Refusal {
+pub fn refusal_from_status(status: &Status) -> Refusal {
     let info = status.get_details_error_info();
     let parsed = info.as_ref().and_then(|i| Reason::parse(&i.reason));
     match (parsed, info) {
@@ -78,8 +78,8 @@ mod tests {
 
     #[test]
     fn an_unknown_exact_reason_of_a_peer_reaches_the_client_beside_its_category() {
-        let of_peer = status(&Refusal::new(Reason::PolicyDenied).with(ExactReason::METADATA_KEY, "LATER"));
-        let to_client = status(&refusal_of(&of_peer));
+        let peer_status = status(&Refusal::new(Reason::PolicyDenied).with(ExactReason::METADATA_KEY, "LATER"));
+        let to_client = status(&refusal_from_status(&peer_status));
         let info = to_client.get_details_error_info().unwrap();
         assert_eq!((to_client.code(), info.reason.as_str()), (Code::PermissionDenied, "POLICY_DENIED"));
         assert_eq!(info.metadata["exact_reason"], "LATER");

@@ -212,7 +212,7 @@ fn write_from_proto(
             Write::Vault(VaultWrite::Use { domain: domain(tenant)?, token: CardToken::parse(token).ok()?, at })
         }
         Kind::PutToken(token) => {
-            Write::Vault(VaultWrite::PutTokens { domain: domain(tenant)?, tokens: vec![token_in(token)?], at })
+            Write::Vault(VaultWrite::PutTokens { domain: domain(tenant)?, tokens: vec![token_from_proto(token)?], at })
         }
     })
 }
@@ -243,7 +243,7 @@ fn token_to_proto(new: &NewToken) -> PutToken {
     }
 }
 
-fn token_in(put: &PutToken) -> Option<NewToken> {
+fn token_from_proto(put: &PutToken) -> Option<NewToken> {
     let sealed = match &put.sealed {
         None => None,
         Some(VersionedBytes { number, bytes }) => {

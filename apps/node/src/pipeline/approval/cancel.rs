@@ -47,7 +47,7 @@ pub async fn cancel(ctx: &Arc<Pipeline>, caller: &ClientId, envelope: Envelope) 
     }
     tracing::Span::current().record("request", cancellation.request_id.to_string());
     // This rejects another tenant's key, so it must run before anything is stored.
-    let (deciders, needed) = deciders(ctx, &cancellation).await?;
+    let (executing_nodes, needed) = executing_nodes(ctx, &cancellation).await?;
     let own_response = store_cancellation(ctx, &envelope, &cancellation).await?;
     let name = (cancellation.tenant.clone(), cancellation.request_id);
     let (mut promised, mut released) = (0, 0);
@@ -58,19 +58,19 @@ pub async fn cancel(ctx: &Arc<Pipeline>, caller: &ClientId, envelope: Envelope) 
                 has_result = true;
                 store_peer_result(ctx, &name, peer, result).await;
             }
-            CancelResponse::Promised if deciders.contains(&peer) => promised += 1,
-            CancelResponse::Released if deciders.contains(&peer) => released += 1,
+            CancelResponse::Promised if executing_nodes.contains(&peer) => promised += 1,
+            CancelResponse::Released if executing_nodes.contains(&peer) => released += 1,
             CancelResponse::Promised | CancelResponse::Released => {}
         }
     }
-    outcome(has_result, ResponseCounts { deciders: deciders.len(), needed, promised, released })?;
+    outcome(has_result, ResponseCounts { executing_nodes: executing_nodes.len(), needed, promised, released })?;
     tracing::info!(client = %caller, nodes = promised, "a request is cancelled");
     Ok(name)
 }
 
 /// The answers of the executing nodes, which are those that could release a part of the result.
 struct ResponseCounts {
-    deciders: usize,
+    executing_nodes: usize,
     needed: usize,
     promised: usize,
     released: usize,
@@ -79,7 +79,7 @@ struct ResponseCounts {
 /// Decides whether the cancellation succeeded. Once the result exists, the counts of releases and promises are
 /// irrelevant, so the error omits them.
 fn outcome(has_result: bool, counts: ResponseCounts) -> Result<(), Refusal> {
-    let ResponseCounts { deciders, needed, promised, released } = counts;
+    let ResponseCounts { executing_nodes, needed, promised, released } = counts;
     let with_counts = |reason| {
         let refusal = Refusal::new(reason).with("cancelled_at", promised.to_string());
         refusal.with("needed", needed.to_string()).with("released_at", released.to_string())
@@ -87,7 +87,7 @@ fn outcome(has_result: bool, counts: ResponseCounts) -> Result<(), Refusal> {
     if has_result {
         return Err(Refusal::new(Reason::AlreadySigned).with("detail", "the signature already exists"));
     }
-    if deciders.saturating_sub(released) < needed {
+    if executing_nodes.saturating_sub(released) < needed {
         return Err(with_counts(Reason::AlreadySigned));
     }
     if promised < needed { Err(with_counts(Reason::InDoubt)) } else { Ok(()) }
@@ -118,7 +118,7 @@ pub fn announcement(ctx: &Pipeline, name: &RequestName) -> Result<Option<v1::Ann
     let stored = ctx.store.cancellation(&name.0, &name.1)?;
     let Some(row) = stored else { return Ok(None) };
     let envelope = Envelope::decode(row.envelope.as_slice()).map_err(|_| Reason::Tampered)?;
-    Ok(Some(announcement_of(&envelope)))
+    Ok(Some(build_announcement(&envelope)))
 }
 
 /// Checks that a request is not cancelled.
@@ -132,7 +132,7 @@ pub fn check_not_cancelled(ctx: &Pipeline, tenant: &Tenant, request: RequestId) 
     }
 }
 
-fn announcement_of(envelope: &Envelope) -> v1::AnnounceApprovalRequest {
+fn build_announcement(envelope: &Envelope) -> v1::AnnounceApprovalRequest {
     v1::AnnounceApprovalRequest { cancelled: Some(wire::envelope_to_proto(envelope)), ..Default::default() }
 }
 
@@ -211,7 +211,7 @@ fn write_batch(ctx: &Pipeline, envelope: &Envelope, cancellation: &Cancellation)
 
 /// The nodes that could release a part of the result, and how many of them must promise not to, so that there can be no
 /// result.
-async fn deciders(ctx: &Arc<Pipeline>, cancellation: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
+async fn executing_nodes(ctx: &Arc<Pipeline>, cancellation: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
     let holders = key_holders(ctx, cancellation).await?;
     let bundle = ctx.bundle();
     let votes = match KeyRetirement::from_action(cancellation.action) {
@@ -220,13 +220,13 @@ async fn deciders(ctx: &Arc<Pipeline>, cancellation: &Cancellation) -> Result<(V
         None => return Ok(holders),
     };
     let all: Vec<_> = bundle.roster().nodes.iter().map(|n| n.name.clone()).collect();
-    let honest = all.len().saturating_sub(votes) + 1;
+    let blocking_count = all.len().saturating_sub(votes) + 1;
     // A faulty node may promise and still vote.
-    let needed = honest + usize::from(bundle.roster().tolerance.faulty);
+    let needed = blocking_count + usize::from(bundle.roster().tolerance.faulty);
     Ok((all, needed))
 }
 
-/// As [`deciders`], for a request that uses a key.
+/// As [`executing_nodes`], for a request that uses a key.
 async fn key_holders(ctx: &Arc<Pipeline>, cancellation: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
     if let Some(entry) = ctx.hsm_keys.get(&cancellation.key) {
         let is_same_tenant = entry.record.tenant == cancellation.tenant;
@@ -257,7 +257,7 @@ async fn collect_responses(
     own_response: CancelResponse,
 ) -> Vec<(NodeName, CancelResponse)> {
     let calls = ctx.peers.by_reachability().into_iter().map(|peer| {
-        let (ctx, request) = (ctx.clone(), announcement_of(envelope));
+        let (ctx, request) = (ctx.clone(), build_announcement(envelope));
         async move {
             let call = ctx.peers.call_with_probe(&peer, |mut p| async move { p.announce_approval(request).await });
             let response = tokio::time::timeout(timings().approval_gossip, call).await.ok()?;
@@ -282,8 +282,8 @@ async fn collect_responses(
 async fn store_peer_result(ctx: &Arc<Pipeline>, name: &RequestName, peer: NodeName, result: Vec<u8>) {
     let Ok(Some(row)) = ctx.store.pending_approval(&name.0, &name.1) else { return };
     let Ok(intent) = Envelope::decode(row.intent.as_slice()) else { return };
-    let done = v1::CompleteRequest { intent: Some(wire::envelope_to_proto(&intent)), result, leaf: None };
-    if let Err(refusal) = request::store_result(ctx, peer, done).await {
+    let completion = v1::CompleteRequest { intent: Some(wire::envelope_to_proto(&intent)), result, leaf: None };
+    if let Err(refusal) = request::store_result(ctx, peer, completion).await {
         tracing::warn!(request = %name.1, reason = refusal.reason.as_str(), "a peer's result was not accepted");
     }
 }
@@ -293,7 +293,7 @@ mod tests {
     use super::*;
 
     fn counts(promised: usize, released: usize) -> ResponseCounts {
-        ResponseCounts { deciders: 3, needed: 2, promised, released }
+        ResponseCounts { executing_nodes: 3, needed: 2, promised, released }
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::timings::timings;
 use futures_util::future::join_all;
 use prost::Message as _;
 use std::sync::Arc;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::change::ShareChange;
 use tally_domain::key::end::KeyRetirement;
@@ -93,12 +93,12 @@ pub fn gossip_pending(ctx: &Arc<Pipeline>) {
 async fn announce_to(ctx: &Arc<Pipeline>, peer: &NodeName) {
     for (name, version) in ctx.approvals.unannounced_to(peer) {
         let Ok(Some(request)) = announcement(ctx, &name) else { continue };
-        let intent = request.intent.clone().or_else(|| intent_of(ctx, &name));
+        let intent = request.intent.clone().or_else(|| pending_intent(ctx, &name));
         match ctx.peers.call_with_probe(peer, |mut p| async move { p.announce_approval(request).await }).await {
             Ok(response) if response.result.is_empty() => ctx.approvals.record_ack(&name, peer, version),
             Ok(v1::AnnounceApprovalResponse { result, .. }) => {
-                let done = v1::CompleteRequest { intent, result, leaf: None };
-                if let Err(refusal) = request::store_result(ctx, peer.clone(), done).await
+                let completion = v1::CompleteRequest { intent, result, leaf: None };
+                if let Err(refusal) = request::store_result(ctx, peer.clone(), completion).await
                     && ctx.approvals.record_refusal(&name, peer, refusal.reason.as_str())
                 {
                     tracing::warn!(peer = %peer, request = %name.1, reason = refusal.reason.as_str(), "the peer's result was not accepted");
@@ -114,7 +114,7 @@ async fn announce_to(ctx: &Arc<Pipeline>, peer: &NodeName) {
 }
 
 /// The client's signed intent for a request that is pending here.
-fn intent_of(ctx: &Pipeline, name: &RequestName) -> Option<v1::Envelope> {
+fn pending_intent(ctx: &Pipeline, name: &RequestName) -> Option<v1::Envelope> {
     let row = pending_row(ctx, &name.0, name.1).ok()??;
     Envelope::decode(row.intent.as_slice()).ok().map(|intent| wire::envelope_to_proto(&intent))
 }
@@ -131,7 +131,7 @@ fn announcement(ctx: &Pipeline, name: &RequestName) -> Result<Option<v1::Announc
     let envelopes = rows.iter().filter_map(|row| Envelope::decode(row.envelope.as_slice()).ok());
     Ok(Some(v1::AnnounceApprovalRequest {
         intent: Some(wire::envelope_to_proto(&intent)),
-        owner: row.owner.to_string(),
+        owner: row.leader.to_string(),
         said: envelopes.take(DECISIONS_MAX).map(|e| wire::envelope_to_proto(&e)).collect(),
         cancelled: None,
     }))
@@ -154,7 +154,7 @@ pub async fn on_announcement(
         return Ok((cancel::on_cancellation(ctx, &wire::envelope_from_proto(request.cancelled)?).await?, None));
     }
     let envelope = wire::envelope_from_proto(request.intent)?;
-    let verified = request::content::verify_with_content(ctx, envelope, &Origin::Peer(from.clone())).await?;
+    let verified = request::content::verify_with_content(ctx, envelope, &IntentSender::Peer(from.clone())).await?;
     let intent = verified.intent();
     tracing::Span::current().record("request", intent.request_id.to_string());
     admit::check_sign_times(intent, now())?;
@@ -169,10 +169,11 @@ pub async fn on_announcement(
         return Ok((v1::AnnounceApprovalResponse { result, never: false }, None));
     }
     let name = (intent.tenant.clone(), intent.request_id);
-    let owner = NodeName::parse(&request.owner).ok().filter(|owner| ctx.bundle().roster().node(owner).is_some());
+    let origin_node =
+        NodeName::parse(&request.owner).ok().filter(|origin_node| ctx.bundle().roster().node(origin_node).is_some());
     let accept = async {
         let decoded = decode(ctx, verified.clone(), &from).await?;
-        accept_pending(ctx, &decoded, &from, owner.as_ref().unwrap_or(&from)).await
+        accept_pending(ctx, &decoded, &from, origin_node.as_ref().unwrap_or(&from)).await
     };
     // A restarted witness fetches the key here from the announcing peer, because the node that the client called may be
     // unreachable.
@@ -207,7 +208,7 @@ async fn accept_pending(
     ctx: &Arc<Pipeline>,
     decoded: &DecodedRequest,
     from: &NodeName,
-    owner: &NodeName,
+    origin_node: &NodeName,
 ) -> Result<bool, Refusal> {
     let intent = decoded.verified().intent();
     let _lock = ctx.approvals.write_lock().await;
@@ -222,7 +223,7 @@ async fn accept_pending(
     }
     match decoded.policy_query().decide(&ctx.bundle(), now()) {
         Err(missing) if missing.reason == Reason::ApprovalsRequired => {
-            store_pending(ctx, decoded, Origin::Peer(from.clone()), owner, &missing).await
+            store_pending(ctx, decoded, IntentSender::Peer(from.clone()), origin_node, &missing).await
         }
         Err(refusal) => Err(refusal),
         Ok(_) => Err(Reason::NotWaiting.into()),

@@ -67,7 +67,7 @@ pub async fn list_pending(ctx: &Arc<Pipeline>, tenant: &Tenant) -> Result<Vec<v1
 pub fn list_ended(ctx: &Pipeline, tenant: &Tenant) -> Result<Vec<v1::PendingRequest>, Refusal> {
     // In this order, a request that ends between the two reads is in both lists, not in neither.
     let (mut newly_expired, at) = (ctx.store.pending_approvals()?, now());
-    let mut rows = ctx.store.ended_approvals(tenant)?;
+    let mut rows = ctx.store.expired_approvals(tenant)?;
     newly_expired.retain(|row| row.tenant == *tenant && super::is_expired(row, at));
     newly_expired.retain(|row| !rows.iter().any(|ended| ended.request == row.request));
     rows.extend(newly_expired);
@@ -91,9 +91,9 @@ pub fn list_ended(ctx: &Pipeline, tenant: &Tenant) -> Result<Vec<v1::PendingRequ
             key: request.reserved_id.key.to_string(),
             intent_digest: request.reserved_id.intent_digest.0.to_vec(),
             bundle_digest: row.bundle.0.to_vec(),
-            summary_digest: row.summary.0.to_vec(),
+            summary_digest: row.summary_digest.0.to_vec(),
             expires_at_ms: row.expires_at.0,
-            owner: row.owner.to_string(),
+            owner: row.leader.to_string(),
             state: state.into(),
             said: approvals.iter().map(decision_to_proto).collect(),
             ..v1::PendingRequest::default()
@@ -118,7 +118,7 @@ pub async fn with_approvals(
         && super::check_open(ctx, tenant, id, &rows).is_ok()
     {
         // Decoding may need peers, so only the owner replica can continue.
-        ctx.check_owner()?;
+        ctx.check_not_follower()?;
         let pending = view(ctx, &row).await.ok();
         // An approved request may be being signed at this moment.
         let approved = pending.as_ref().is_some_and(|pending| pending.state == APPROVED);
@@ -168,7 +168,7 @@ fn pending_to_proto(
     let summary = query.summary(&bundle);
     let valid = query.valid_approvals(&bundle, approvals, now);
     let is_counted = |row: &&ApprovalRow| {
-        let envelope = tally_signer::approval::envelope_of(row);
+        let envelope = tally_signer::approval::decode_verdict(row);
         row.verdict == Verdict::Reject || envelope.is_some_and(|e| valid.contains(&e))
     };
     let mut blocker = SigningFailure::default();
@@ -181,7 +181,7 @@ fn pending_to_proto(
         ApprovalState::Rejected(_) => ("rejected", String::new(), Vec::new()),
         ApprovalState::Denied(refusal) => ("denied", refusal.reason.as_str().into(), Vec::new()),
     };
-    let approvers = bundle.approvers(&query.needs(&bundle, now), &intent.client);
+    let approvers = bundle.approvers(&query.requirements(&bundle, now), &intent.client);
     v1::PendingRequest {
         node: ctx.name().to_string(),
         tenant: intent.tenant.to_string(),
@@ -193,8 +193,8 @@ fn pending_to_proto(
         summary: summary.text,
         summary_digest: summary.digest.0.to_vec(),
         expires_at_ms: intent.expires_at.0,
-        owner: row.owner.to_string(),
-        signers: decoded.signers(),
+        owner: row.leader.to_string(),
+        signers: decoded.nodes_needed(),
         state: state.into(),
         reason,
         needs: needs.iter().map(need).collect(),
@@ -224,7 +224,7 @@ fn decision_to_proto(row: &ApprovalRow) -> v1::PersonSaid {
         Verdict::Approve => "approved",
         Verdict::Reject => "rejected",
     };
-    let envelope = tally_signer::approval::envelope_of(row).unwrap_or_default();
+    let envelope = tally_signer::approval::decode_verdict(row).unwrap_or_default();
     let key_id = envelope.signatures.first().map(|s| s.key_id.clone()).unwrap_or_default();
     // Clients of version 0.1 refuse a `key` that they cannot read.
     let (key, passkey) =

@@ -17,7 +17,7 @@ use crate::state::inbox::Inbound;
 use rand::RngExt as _;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
 use tally_domain::reason::Cause;
@@ -98,7 +98,7 @@ fn budget_search(ctx: &Pipeline, work: &HomeWork) -> BudgetSearch {
 pub async fn log_refusal(
     ctx: &Arc<Pipeline>,
     verified: &VerifiedIntent,
-    origin: Origin,
+    origin: IntentSender,
     refusal: Refusal,
     work: &HomeWork,
 ) -> Refusal {
@@ -119,7 +119,7 @@ pub async fn log_refusal(
 pub async fn log_permit(
     ctx: &Arc<Pipeline>,
     verified: &VerifiedIntent,
-    origin: Origin,
+    origin: IntentSender,
     work: &HomeWork,
     summary: &str,
 ) -> Result<(), Refusal> {
@@ -134,7 +134,7 @@ pub async fn log_permit(
 pub async fn log_budget_available(
     ctx: &Arc<Pipeline>,
     verified: &VerifiedIntent,
-    origin: &Origin,
+    origin: &IntentSender,
     work: &HomeWork,
     summary: &str,
 ) -> Result<(), Refusal> {
@@ -164,9 +164,9 @@ async fn reserve(
     let claimant = work.claimant();
     let ranges = match limits::find_budget(ctx, &claimant, budget_search)? {
         Ok(ranges) => ranges.ok_or(Reason::Bug)?,
-        Err(full) => return Err(limits::refuse_exhausted(ctx, &claimant, work.charges(), full)?),
+        Err(exhausted) => return Err(limits::refuse_exhausted(ctx, &claimant, work.charges(), exhausted)?),
     };
-    limits::conflicts_of(ctx, &claimant, &ranges)?;
+    limits::find_conflicts(ctx, &claimant, &ranges)?;
     let attempts = ctx.store.attempts(&work.task().tenant, &claimant.request)?;
     let attempt = Attempt(attempts.iter().map(|row| row.attempt.0).max().unwrap_or(0).saturating_add(1));
     let reservation = work.reserve(attempt, ranges, now())?;
@@ -292,7 +292,7 @@ pub async fn vote(
     proposed: &VoteBody,
     home_facts: Option<v1::ToldByHome>,
 ) -> Result<v1::VoteResponse, Refusal> {
-    let origin = Origin::Peer(home.clone());
+    let origin = IntentSender::Peer(home.clone());
     let admitted = admitted(ctx, verified, home_facts)
         .and_then(|(work, summary)| Ok((work.check_vote_request(proposed, home, now())?, work, summary)));
     let (reservation, work, summary) = match admitted {
@@ -300,7 +300,7 @@ pub async fn vote(
         Err(refusal) => return Err(decisions::log_refusal(ctx, verified, origin, refusal).await),
     };
     let ranges = reservation.body().reservations.as_ref().ok_or(Reason::Bug)?;
-    let conflicts = limits::conflicts_of(ctx, &work.claimant(), ranges)?;
+    let conflicts = limits::find_conflicts(ctx, &work.claimant(), ranges)?;
     if !conflicts.is_empty() {
         return Ok(v1::VoteResponse { vote: None, in_the_way: limits::conflicts_to_proto(&conflicts), leaf: None });
     }

@@ -2,7 +2,7 @@
 
 use crate::clock::now;
 use crate::pipeline::state::Pipeline;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::reservation::ISSUED_AT_TOLERANCE_MS;
 use tally_domain::time::{describe_offset, format_offset, median_offset};
 use tally_domain::{NodeName, Reason, Refusal};
@@ -10,10 +10,10 @@ use tally_domain::{NodeName, Reason, Refusal};
 /// Adds a clock diagnosis to an error about a request's validity period. If most nodes' clocks differ from this node's,
 /// this node's is wrong, and the reason becomes `CLOCK_SKEW`. Otherwise the error includes this node's time, so that
 /// the client can compare its own clock. The request is refused in either case.
-pub fn with_diagnosis(ctx: &Pipeline, refusal: Refusal, from: &Origin) -> Refusal {
+pub fn with_diagnosis(ctx: &Pipeline, refusal: Refusal, from: &IntentSender) -> Refusal {
     match (refusal.reason, from) {
         (Reason::Expired | Reason::TooEarly, _) => {}
-        (Reason::ClockSkew, Origin::Peer(leader)) => return with_leader_skew(ctx, refusal, leader),
+        (Reason::ClockSkew, IntentSender::Peer(leader)) => return with_leader_skew(ctx, refusal, leader),
         _ => return refusal,
     }
     let bundle = ctx.bundle();

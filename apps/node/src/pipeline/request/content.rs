@@ -10,7 +10,7 @@ use crate::pipeline::state::Pipeline;
 use crate::state::disk::commit;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use std::sync::Arc;
-use tally_audit::event::{CONTENT_CHUNK_BYTES, Event, EventBody, Origin};
+use tally_audit::event::{CONTENT_CHUNK_BYTES, Event, EventBody, IntentSender};
 use tally_domain::detached::{ContentId, ContentRef};
 use tally_domain::dsse::Envelope;
 use tally_domain::{ClientId, Digest, Edition, Intent, NodeName, Reason, Refusal};
@@ -33,11 +33,11 @@ const CONCURRENT_FETCHES: usize = 8;
 pub async fn verify_with_content(
     ctx: &Arc<Pipeline>,
     envelope: Envelope,
-    from: &Origin,
+    from: &IntentSender,
 ) -> Result<VerifiedIntent, Refusal> {
     let verified = admit::verify_intent(&ctx.bundle(), envelope)?;
     let intent = verified.intent();
-    if matches!(from, Origin::Client(caller) if *caller != intent.client) {
+    if matches!(from, IntentSender::Client(caller) if *caller != intent.client) {
         return Err(Reason::UnknownClient.into());
     }
     let Some((content_ref, id)) = intent.detached.zip(intent.content_id()) else { return Ok(verified) };
@@ -49,18 +49,18 @@ async fn attach(
     verified: VerifiedIntent,
     content_ref: ContentRef,
     id: ContentId,
-    from: &Origin,
+    from: &IntentSender,
 ) -> Result<VerifiedIntent, Refusal> {
     if ctx.store.content_entry(&id)?.is_none() {
         check_edition(verified.edition())?;
         match from {
             // The client is redirected to the key's home node, and this node stores nothing of the request.
-            Origin::Client(_) if has_other_home(ctx, verified.intent()) => {
+            IntentSender::Client(_) if has_other_home(ctx, verified.intent()) => {
                 ctx.contents.remove(id);
                 return Ok(verified);
             }
-            Origin::Client(_) => log(ctx, id, || ctx.contents.uploaded(id)).await?,
-            Origin::Peer(peer) => fetch(ctx, peer.clone(), content_ref, id).await?,
+            IntentSender::Client(_) => append_to_log(ctx, id, || ctx.contents.uploaded(id)).await?,
+            IntentSender::Peer(peer) => fetch(ctx, peer.clone(), content_ref, id).await?,
         }
     }
     verified.with_content(read(ctx, content_ref, id)?).map_err(|_| Reason::Tampered.into())
@@ -88,7 +88,7 @@ fn has_other_home(ctx: &Pipeline, intent: &Intent) -> bool {
 ///
 /// # Errors
 /// `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
-pub fn attached(ctx: &Pipeline, intent: &Intent, sender: &ClientId) -> Result<Option<Intent>, Refusal> {
+pub fn intent_with_content(ctx: &Pipeline, intent: &Intent, sender: &ClientId) -> Result<Option<Intent>, Refusal> {
     let Some(content_ref) = intent.detached.filter(|_| intent.content.is_empty()) else { return Ok(None) };
     let id = content_ref.id(&intent.tenant, sender);
     let content = ctx.contents.uploaded(id).map_or_else(|| read(ctx, content_ref, id), Ok)?;
@@ -131,7 +131,11 @@ fn read_chunks(ctx: &Pipeline, id: ContentId, first: u32, count: usize) -> Resul
 }
 
 /// Writes a content into the log, unless it is there.
-async fn log(ctx: &Arc<Pipeline>, id: ContentId, content: impl FnOnce() -> Option<Vec<u8>>) -> Result<(), Refusal> {
+async fn append_to_log(
+    ctx: &Arc<Pipeline>,
+    id: ContentId,
+    content: impl FnOnce() -> Option<Vec<u8>>,
+) -> Result<(), Refusal> {
     let _logging = ctx.contents.log_lock.lock().await;
     if ctx.store.content_entry(&id)?.is_none() {
         let entry = |chunk: &[u8]| ctx.log_entry(EventBody::Content { id, chunk: chunk.to_vec() });
@@ -166,7 +170,7 @@ async fn fetch(ctx: &Arc<Pipeline>, peer: NodeName, content_ref: ContentRef, id:
         let content = fetched.map_err(|refusal| unavailable(refusal.reason))?;
         let checked = async {
             if content_ref.matches(&content) {
-                log(&ctx, id, || Some(content)).await
+                append_to_log(&ctx, id, || Some(content)).await
             } else {
                 Err(unavailable(Reason::ProtocolViolation))
             }

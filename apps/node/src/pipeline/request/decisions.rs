@@ -10,7 +10,7 @@ use crate::pipeline::state::logged_decisions::Decision;
 use crate::state::disk::commit;
 use crate::telemetry::metrics::names::REFUSALS;
 use std::sync::Arc;
-use tally_audit::event::{BucketSnapshot, EventBody, Origin};
+use tally_audit::event::{BucketSnapshot, EventBody, IntentSender};
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::{ClientId, Intent, LimitId, Reason, Refusal};
 use tally_ports::store::{ApprovalWrite, PendingApprovalRow, ReserveId, Write, WriteBatch};
@@ -35,8 +35,8 @@ pub async fn verify_intent(
     ctx: &Arc<Pipeline>,
     caller: ClientId,
     envelope: Envelope,
-) -> Result<(VerifiedIntent, Origin), Refusal> {
-    let origin = Origin::Client(caller);
+) -> Result<(VerifiedIntent, IntentSender), Refusal> {
+    let origin = IntentSender::Client(caller);
     match verify_with_content(ctx, envelope.clone(), &origin).await {
         Ok(verified) => {
             tracing::Span::current().record("request", verified.intent().request_id.to_string());
@@ -48,8 +48,14 @@ pub async fn verify_intent(
 
 /// Logs an intent that failed verification, and returns the error. If the intent contains a card number, only the error
 /// is logged.
-pub async fn refuse_unverified(ctx: &Arc<Pipeline>, envelope: &Envelope, from: Origin, refusal: Refusal) -> Refusal {
-    let received = EventBody::IntentReceived { envelope: envelope.clone(), from, digest: content_digest(envelope) };
+pub async fn refuse_unverified(
+    ctx: &Arc<Pipeline>,
+    envelope: &Envelope,
+    from: IntentSender,
+    refusal: Refusal,
+) -> Refusal {
+    let received_entry =
+        EventBody::IntentReceived { envelope: envelope.clone(), sender: from, digest: content_digest(envelope) };
     let has_card = match Intent::read_unverified(envelope) {
         Ok(intent) => field_with_pan(&intent).is_some(),
         Err(_) => contains_pan(&envelope.payload),
@@ -60,8 +66,8 @@ pub async fn refuse_unverified(ctx: &Arc<Pipeline>, envelope: &Envelope, from: O
         culprit: None,
         missing: Vec::new(),
     };
-    let received = Some(received).filter(|_| !has_card);
-    let log_entries = received.into_iter().chain([failed]).map(|body| ctx.log_entry(body)).collect();
+    let received_entry = Some(received_entry).filter(|_| !has_card);
+    let log_entries = received_entry.into_iter().chain([failed]).map(|body| ctx.log_entry(body)).collect();
     match commit(ctx, WriteBatch { writes: Vec::new(), log_entries }).await {
         Ok(_) => refusal,
         Err(storage) => storage,
@@ -77,7 +83,7 @@ pub async fn refuse_unverified(ctx: &Arc<Pipeline>, envelope: &Envelope, from: O
 pub async fn log_permit_with_usage(
     ctx: &Arc<Pipeline>,
     verified: &VerifiedIntent,
-    from: Origin,
+    from: IntentSender,
     rule: &str,
     summary: &str,
     extra_writes: Vec<Write>,
@@ -94,7 +100,7 @@ pub async fn log_permit_with_usage(
 pub async fn commit_permit(
     ctx: &Arc<Pipeline>,
     verified: &VerifiedIntent,
-    from: Origin,
+    from: IntentSender,
     rule: &str,
     batch: WriteBatch,
 ) -> Result<(), Refusal> {
@@ -114,14 +120,14 @@ pub async fn commit_permit(
 pub fn permit_batch(
     ctx: &Pipeline,
     verified: &VerifiedIntent,
-    from: Origin,
+    from: IntentSender,
     rule: &str,
     summary: &str,
     extra_writes: Vec<Write>,
     limits: impl FnOnce() -> Vec<BucketSnapshot>,
 ) -> WriteBatch {
     let writes = std::iter::once(reserve_id(verified)).chain(extra_writes).collect();
-    let log_entries = match ctx.logged_decisions.is_new(verified, &Decision::of(verified, Ok(rule))) {
+    let log_entries = match ctx.logged_decisions.is_new(verified, &Decision::new(verified, Ok(rule))) {
         true => log_entries(ctx, verified, from, Ok(rule), summary, limits()),
         false => Vec::new(),
     };
@@ -130,7 +136,7 @@ pub fn permit_batch(
 
 /// Remembers that a permit is in the log.
 fn note_permit(ctx: &Pipeline, verified: &VerifiedIntent, rule: &str) {
-    let permit = Decision::of(verified, Ok(rule));
+    let permit = Decision::new(verified, Ok(rule));
     if ctx.logged_decisions.is_new(verified, &permit) {
         ctx.logged_decisions.record(verified, permit);
     }
@@ -144,7 +150,7 @@ fn note_permit(ctx: &Pipeline, verified: &VerifiedIntent, rule: &str) {
 pub async fn log_budget_available(
     ctx: &Arc<Pipeline>,
     verified: &VerifiedIntent,
-    from: &Origin,
+    from: &IntentSender,
     rule: &str,
     summary: impl FnOnce() -> String,
     limits: impl FnOnce() -> Vec<BucketSnapshot>,
@@ -154,13 +160,18 @@ pub async fn log_budget_available(
     }
     let log_entries = log_entries(ctx, verified, from.clone(), Ok(rule), &summary(), limits());
     commit(ctx, while_bundle_active(WriteBatch { writes: Vec::new(), log_entries }, verified.bundle())).await?;
-    ctx.logged_decisions.record(verified, Decision::of(verified, Ok(rule)));
+    ctx.logged_decisions.record(verified, Decision::new(verified, Ok(rule)));
     Ok(())
 }
 
 /// Logs a denial and still reserves the request ID, so that it does not become free for another intent. Returns the
 /// denial, or the error that prevented logging it.
-pub async fn log_refusal(ctx: &Arc<Pipeline>, verified: &VerifiedIntent, from: Origin, refusal: Refusal) -> Refusal {
+pub async fn log_refusal(
+    ctx: &Arc<Pipeline>,
+    verified: &VerifiedIntent,
+    from: IntentSender,
+    refusal: Refusal,
+) -> Refusal {
     log_refusal_with_usage(ctx, verified, from, refusal, Vec::new()).await
 }
 
@@ -168,7 +179,7 @@ pub async fn log_refusal(ctx: &Arc<Pipeline>, verified: &VerifiedIntent, from: O
 pub async fn log_refusal_with_usage(
     ctx: &Arc<Pipeline>,
     verified: &VerifiedIntent,
-    from: Origin,
+    from: IntentSender,
     refusal: Refusal,
     limits: Vec<BucketSnapshot>,
 ) -> Refusal {
@@ -182,7 +193,7 @@ pub async fn log_refusal_with_usage(
         reason: refusal.reason.as_str().into(),
         at: now(),
     };
-    let decision = Decision::of(verified, Err(&refusal));
+    let decision = Decision::new(verified, Err(&refusal));
     let log_entries = match ctx.logged_decisions.is_new(verified, &decision) {
         true => log_entries(ctx, verified, from.clone(), Err(&refusal), &summary(ctx, verified), limits),
         false => Vec::new(),
@@ -200,31 +211,31 @@ pub async fn log_refusal_with_usage(
 
 /// Counts a refusal in the metrics. The labels are ids of the active bundle's rules and limits only: a peer's refusal
 /// may name anything.
-fn count_refusal(ctx: &Pipeline, refusal: &Refusal, from: &Origin) {
+fn count_refusal(ctx: &Pipeline, refusal: &Refusal, from: &IntentSender) {
     let bundle = ctx.bundle();
     let rule = || bundle.rules().map(|(id, _)| id).find(|id| refusal.metadata.get("rule").is_some_and(|r| r == id));
     let limit = bundle.limit_ids().find(|id| refusal.limit() == Some(id)).map(LimitId::as_str);
     let rule_label = limit.or_else(rule).unwrap_or_default();
-    let from = if matches!(from, Origin::Client(_)) { "client" } else { "peer" };
+    let from = if matches!(from, IntentSender::Client(_)) { "client" } else { "peer" };
     ctx.metrics.count(&REFUSALS, &[refusal.reason.as_str(), rule_label, from]);
 }
 
 /// Logs that a request is pending approval, and commits `batch`, which stores it as pending. The caller returns
-/// `missing` to the client.
+/// `approvals_required` to the client.
 ///
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent; `STORAGE`.
 pub async fn log_pending(
     ctx: &Arc<Pipeline>,
     verified: &VerifiedIntent,
-    from: Origin,
-    missing: &Refusal,
+    from: IntentSender,
+    approvals_required: &Refusal,
     batch: WriteBatch,
 ) -> Result<(), Refusal> {
     let writes = std::iter::once(reserve_id(verified)).chain(batch.writes).collect();
-    let decision = Decision::of(verified, Err(missing));
+    let decision = Decision::new(verified, Err(approvals_required));
     let mut log_entries = match ctx.logged_decisions.is_new(verified, &decision) {
-        true => log_entries(ctx, verified, from.clone(), Err(missing), &summary(ctx, verified), Vec::new()),
+        true => log_entries(ctx, verified, from.clone(), Err(approvals_required), &summary(ctx, verified), Vec::new()),
         false => Vec::new(),
     };
     log_entries.extend(batch.log_entries);
@@ -262,16 +273,23 @@ fn summary(ctx: &Pipeline, verified: &VerifiedIntent) -> String {
         return operation.summary(verified.intent(), &ctx.bundle());
     }
     if let Some(entry) = ctx.hsm_keys.get(&verified.intent().key) {
-        let subject = hsm_sign::subject(verified.clone(), &entry.record, entry.state());
-        return subject.map(|s| tally_policy::summary(&ctx.bundle(), s.facts())).unwrap_or_default();
+        let sign_request = hsm_sign::decode_hsm_sign_request(verified.clone(), &entry.record, entry.state());
+        return sign_request.map(|s| tally_policy::summary(&ctx.bundle(), s.facts())).unwrap_or_default();
     }
     let entry = ctx.keys.get(&verified.intent().key);
     let key = entry.as_ref().map(|h| (&*h.record, h.state));
-    admit::subject(verified.clone(), key).map(|s| tally_policy::summary(&ctx.bundle(), s.facts())).unwrap_or_default()
+    admit::decode_sign_request(verified.clone(), key)
+        .map(|s| tally_policy::summary(&ctx.bundle(), s.facts()))
+        .unwrap_or_default()
 }
 
 /// Logs that a request ID could not be reserved, and returns the error.
-pub async fn log_conflict(ctx: &Arc<Pipeline>, verified: &VerifiedIntent, from: Origin, conflict: Refusal) -> Refusal {
+pub async fn log_conflict(
+    ctx: &Arc<Pipeline>,
+    verified: &VerifiedIntent,
+    from: IntentSender,
+    conflict: Refusal,
+) -> Refusal {
     let log_entries = log_entries(ctx, verified, from, Err(&conflict), "", Vec::new());
     match commit(ctx, while_bundle_active(WriteBatch { writes: Vec::new(), log_entries }, verified.bundle())).await {
         Ok(_) => conflict,
@@ -294,15 +312,19 @@ pub fn reserve_id(verified: &VerifiedIntent) -> Write {
 }
 
 /// Returns the audit log entry for a received intent.
-pub fn received(ctx: &Pipeline, verified: &VerifiedIntent, from: Origin) -> Vec<u8> {
-    ctx.log_entry(EventBody::IntentReceived { envelope: verified.envelope().clone(), from, digest: verified.digest() })
+pub fn received_entry(ctx: &Pipeline, verified: &VerifiedIntent, from: IntentSender) -> Vec<u8> {
+    ctx.log_entry(EventBody::IntentReceived {
+        envelope: verified.envelope().clone(),
+        sender: from,
+        digest: verified.digest(),
+    })
 }
 
 /// Returns the audit log entries for an intent that was received and permitted.
 pub fn permit_entries(
     ctx: &Pipeline,
     verified: &VerifiedIntent,
-    from: Origin,
+    from: IntentSender,
     rule: &str,
     summary: &str,
 ) -> Vec<Vec<u8>> {
@@ -312,7 +334,7 @@ pub fn permit_entries(
 fn log_entries(
     ctx: &Pipeline,
     verified: &VerifiedIntent,
-    from: Origin,
+    from: IntentSender,
     outcome: Result<&str, &Refusal>,
     summary: &str,
     limits: Vec<BucketSnapshot>,
@@ -327,5 +349,5 @@ fn log_entries(
         summary: summary.chars().take(SUMMARY_MAX_CHARS).collect(),
         limits,
     };
-    vec![received(ctx, verified, from), ctx.log_entry(decided)]
+    vec![received_entry(ctx, verified, from), ctx.log_entry(decided)]
 }

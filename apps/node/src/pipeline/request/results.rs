@@ -7,7 +7,7 @@ use crate::pipeline::state::last_signed::SigningRole;
 use crate::state::disk::commit;
 use crate::state::hsm_keys::HsmKeyEntry;
 use std::sync::Arc;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::{NodeName, Reason, Refusal};
 use tally_ports::store::{AttemptState, WriteBatch};
 use tally_proto::v1;
@@ -21,12 +21,12 @@ use tally_signer::request::complete;
 /// # Errors
 /// A [`Refusal`].
 pub async fn store_result(ctx: &Arc<Pipeline>, peer: NodeName, request: v1::CompleteRequest) -> Result<(), Refusal> {
-    let verified = verify_forwarded(ctx, request.intent, &Origin::Peer(peer.clone())).await?;
+    let verified = verify_forwarded(ctx, request.intent, &IntentSender::Peer(peer.clone())).await?;
     offload(ctx, verified.intent(), store(ctx, &verified, peer, request.result)).await
 }
 
 async fn store(ctx: &Arc<Pipeline>, verified: &VerifiedIntent, peer: NodeName, result: Vec<u8>) -> Result<(), Refusal> {
-    let origin = Origin::Peer(peer.clone());
+    let origin = IntentSender::Peer(peer.clone());
     let intent = verified.intent();
     let _guard = ctx.inflight.take(&intent.tenant, intent.request_id).await;
     if stored_result(ctx, verified)?.is_some() {
@@ -41,7 +41,7 @@ async fn store(ctx: &Arc<Pipeline>, verified: &VerifiedIntent, peer: NodeName, r
     let key = ctx.keys.get(&intent.key).map(|entry| (entry.record, entry.state));
     let received = WriteBatch {
         writes: vec![decisions::reserve_id(verified)],
-        log_entries: vec![decisions::received(ctx, verified, origin)],
+        log_entries: vec![decisions::received_entry(ctx, verified, origin)],
     };
     let batch = member::result_batch(received, verified, key, &result, ctx.bundle().roster(), &ctx.boot, now())?;
     commit(ctx, batch).await?;
@@ -59,13 +59,13 @@ async fn store(ctx: &Arc<Pipeline>, verified: &VerifiedIntent, peer: NodeName, r
 async fn store_hsm_result(
     ctx: &Arc<Pipeline>,
     verified: &VerifiedIntent,
-    origin: Origin,
+    origin: IntentSender,
     entry: &HsmKeyEntry,
     result: &[u8],
 ) -> Result<(), Refusal> {
-    let subject = hsm_sign::subject(verified.clone(), &entry.record, entry.state())?;
-    let completed = hsm_sign::verify_peer_result(subject, result)?;
-    let entries = vec![decisions::received(ctx, verified, origin)];
+    let sign_request = hsm_sign::decode_hsm_sign_request(verified.clone(), &entry.record, entry.state())?;
+    let completed = hsm_sign::verify_peer_result(sign_request, result)?;
+    let entries = vec![decisions::received_entry(ctx, verified, origin)];
     commit(
         ctx,
         WriteBatch { writes: vec![decisions::reserve_id(verified), completed.write(now())], log_entries: entries },
@@ -91,7 +91,7 @@ async fn store_card_result(
         return Err(Refusal::new(Reason::ProtocolViolation).with("round", "complete"));
     }
     let done = complete(intent, result, now());
-    let entries = vec![decisions::received(ctx, verified, Origin::Peer(peer.clone()))];
+    let entries = vec![decisions::received_entry(ctx, verified, IntentSender::Peer(peer.clone()))];
     commit(ctx, WriteBatch { writes: vec![decisions::reserve_id(verified), done], log_entries: entries })
         .await
         .map(|_| ())

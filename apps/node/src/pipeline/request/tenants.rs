@@ -10,7 +10,7 @@ use tally_domain::{KeyName, Tenant};
 const RESERVED_ONE_IN: usize = 2;
 
 /// The tenant that owns a key, KEK or token domain, if this node knows it.
-pub fn owner(ctx: &Pipeline, key: &KeyName) -> Option<Tenant> {
+pub fn key_tenant(ctx: &Pipeline, key: &KeyName) -> Option<Tenant> {
     let threshold = ctx.keys.get(key).map(|entry| entry.record.tenant.clone());
     threshold.or_else(|| ctx.hsm_keys.get(key).map(|entry| entry.record.tenant.clone()))
 }
@@ -22,7 +22,7 @@ pub fn in_roster(roster: &Roster) -> BTreeSet<Tenant> {
 
 /// Whether a tenant may take one more of `max` slots. `taken` lists the holder of each used slot. A roster's only
 /// tenant may take them all.
-pub fn may_take<'a>(
+pub fn may_take_slot<'a>(
     max: usize,
     taken: impl IntoIterator<Item = &'a Tenant>,
     tenant: &Tenant,
@@ -53,7 +53,7 @@ mod tests {
         loop {
             let before = taken.len();
             for requester in &requesters {
-                if may_take(max, taken.iter().copied(), requester, all) {
+                if may_take_slot(max, taken.iter().copied(), requester, all) {
                     taken.push(requester);
                 }
             }
@@ -74,7 +74,7 @@ mod tests {
         // A tenant that comes later still gets its reserved part.
         let (acme, evilco) = (Tenant::parse("acme").unwrap(), Tenant::parse("evilco").unwrap());
         let mut taken = vec![&evilco; 48];
-        while may_take(64, taken.iter().copied(), &acme, &all) {
+        while may_take_slot(64, taken.iter().copied(), &acme, &all) {
             taken.push(&acme);
         }
         assert_eq!(taken.len(), 64);

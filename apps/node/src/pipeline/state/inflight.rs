@@ -14,7 +14,7 @@ type Key = (Tenant, RequestId);
 pub struct Inflight(Mutex<HashMap<Key, watch::Receiver<()>>>);
 
 /// The right to work on a request; released on drop.
-pub struct Guard {
+pub struct InflightGuard {
     inflight: Arc<Inflight>,
     key: Key,
     _done: watch::Sender<()>,
@@ -22,7 +22,7 @@ pub struct Guard {
 
 impl Inflight {
     /// Takes a request, unless another task has it.
-    pub fn try_take(self: &Arc<Self>, tenant: &Tenant, request: RequestId) -> Option<Guard> {
+    pub fn try_take(self: &Arc<Self>, tenant: &Tenant, request: RequestId) -> Option<InflightGuard> {
         let key = (tenant.clone(), request);
         let mut map = self.0.lock();
         if map.contains_key(&key) {
@@ -30,7 +30,7 @@ impl Inflight {
         }
         let (done, wait) = watch::channel(());
         map.insert(key.clone(), wait);
-        Some(Guard { inflight: self.clone(), key, _done: done })
+        Some(InflightGuard { inflight: self.clone(), key, _done: done })
     }
 
     /// How many requests are being worked on.
@@ -51,7 +51,7 @@ impl Inflight {
     }
 
     /// Takes a request, after waiting for the task that has it.
-    pub async fn take(self: &Arc<Self>, tenant: &Tenant, request: RequestId) -> Guard {
+    pub async fn take(self: &Arc<Self>, tenant: &Tenant, request: RequestId) -> InflightGuard {
         loop {
             if let Some(guard) = self.try_take(tenant, request) {
                 return guard;
@@ -61,7 +61,7 @@ impl Inflight {
     }
 }
 
-impl Drop for Guard {
+impl Drop for InflightGuard {
     fn drop(&mut self) {
         self.inflight.0.lock().remove(&self.key);
     }

@@ -32,7 +32,7 @@ struct LastDecisions {
 
 impl Decision {
     /// A decision about an intent.
-    pub fn of(verified: &VerifiedIntent, outcome: Result<&str, &Refusal>) -> Self {
+    pub fn new(verified: &VerifiedIntent, outcome: Result<&str, &Refusal>) -> Self {
         let missing = match outcome {
             // The metadata lists the approvals still needed, so each new approval makes this a new decision.
             Err(refusal) if refusal.reason == Reason::ApprovalsRequired => refusal.metadata.clone(),

@@ -56,13 +56,16 @@ table! {
     CALLS_LIMIT = gauge("tally_calls_limit", &[], "Current limit on concurrent calls that need protocol rounds or the HSM. It adapts to processor load.");
     SHED = counter("tally_calls_shed_total", &["caller"], "Calls from clients and from peers that were rejected because of overload.");
     CONNECTIONS = gauge("tally_connections", &[], "Connections whose caller has been identified.");
-    CONNECTIONS_SHED = counter("tally_connections_shed_total", &["why"], "Connections closed because a limit was reached: on unfinished `handshakes`, on one `caller`, or on all `clients`.");
-    STAGE_SECONDS = seconds("tally_stage_seconds", &["session", "stage"], "Duration of each protocol stage, such as `vote`. The session is `sign`, `presign`, `key` (key generation) or `shares` (refresh, repair or reshare).");
+    CONNECTIONS_SHED = counter("tally_connections_shed_total", &["why"], "Connections closed because a limit was reached: on unfinished `handshakes`, on one `caller`, or on all \
+         `clients`.");
+    STAGE_SECONDS = seconds("tally_stage_seconds", &["session", "stage"], "Duration of each protocol stage, such as `vote`. The session is `sign`, `presign`, `key` (key generation) \
+         or `shares` (refresh, repair or reshare).");
     COMMIT_SECONDS = seconds("tally_commit_seconds", &[], "Time to make a write batch durable, including the wait for the writer.");
     SIGNATURES = counter("tally_signatures_total", &["part"], "Signatures that this node led (`led`), took part in (`took`) or was notified of (`heard`).");
     LAST_SIGNATURE = gauge("tally_last_signature_timestamp_seconds", &[], "Time at which this node last learned of a new signature. 0 if there was none since its start or in the \
          8,192 audit log entries before it.");
-    REFUSALS = counter("tally_refusals_total", &["reason", "rule", "from"], "Requests denied after their intent was verified, by reason, by the deciding rule or limit if any, and by sender (`client` or `peer`).");
+    REFUSALS = counter("tally_refusals_total", &["reason", "rule", "from"], "Requests denied after their intent was verified, by reason, by the deciding rule or limit if any, and by \
+         sender (`client` or `peer`).");
     SESSION_FAILURES = counter("tally_session_failures_total", &["session", "reason"], "Sessions that ended without a result.");
     BLAME = counter("tally_blame_total", &["peer"], "Failed sessions that this node attributes to the peer.");
     MISSING = counter("tally_missing_total", &["peer"], "Sessions that ended because the peer was silent or unreachable.");
@@ -83,10 +86,12 @@ table! {
     FREEZES = gauge("tally_freezes", &[], "Freezes in force at this node.");
     KEYS = gauge("tally_keys", &[], "Keys known to this node.");
     KEYS_BY_SIGNERS = gauge("tally_keys_by_signers", &["signers"], "Threshold keys by available signers: `all` share \
-         holders, or else `spare` (more than the threshold), `last` (exactly the threshold) or `none` (too few to sign).");
+         holders, or else `spare` (more than the threshold), `last` (exactly the threshold) or `none` (too few to \
+         sign).");
     SHARES_LOST = gauge("tally_shares_lost", &["node"], "Key shares that a node reports as lost.");
     BACKUPS_MISSING = gauge("tally_backups_missing", &[], "Shares and keys of this node that need a backup and have none.");
-    HSM_BACKUP_LAG = gauge("tally_home_backup_lag_seconds", &[], "Time since the backup of HSM keys, KEKs and cards was last up to date, or since the node started if that is shorter.");
+    HSM_BACKUP_LAG = gauge("tally_home_backup_lag_seconds", &[], "Time since the backup of HSM keys, KEKs and cards \
+         was last up to date, or since the node started if that is shorter.");
     HSM_BACKUP_OUTDATED = gauge("tally_home_backup_outdated", &[], "1 while card backup files are being rewritten and may still contain deleted cards.");
     BACKUPS_OLD = gauge("tally_backups_old", &[], "Backups that the node no longer needs and that have not been destroyed.");
     BACKUP_FAULTS = gauge("tally_backup_faults", &[], "Faults of the backup directory, and unreadable files in it.");

@@ -1,20 +1,20 @@
 //! The protobuf form of a request that is pending approval.
 
-use super::{digest, node, request_id, tenant};
+use super::{parse_digest, parse_node, parse_request_id, parse_tenant};
 use crate::event::{ApprovalPending, BadLogEntry};
 use crate::schema::ApprovalPendingBody;
 use tally_domain::UnixMillis;
 
 impl From<&ApprovalPending> for ApprovalPendingBody {
-    fn from(w: &ApprovalPending) -> Self {
+    fn from(pending: &ApprovalPending) -> Self {
         Self {
-            tenant: w.tenant.as_str().into(),
-            request_id: w.request_id.0.to_vec(),
-            intent_digest: w.intent_digest.0.to_vec(),
-            bundle: w.bundle.0.to_vec(),
-            summary_digest: w.summary_digest.0.to_vec(),
-            owner: w.owner.as_str().into(),
-            expires_at_ms: w.expires_at.0,
+            tenant: pending.tenant.as_str().into(),
+            request_id: pending.request_id.0.to_vec(),
+            intent_digest: pending.intent_digest.0.to_vec(),
+            bundle: pending.bundle.0.to_vec(),
+            summary_digest: pending.summary_digest.0.to_vec(),
+            owner: pending.leader.as_str().into(),
+            expires_at_ms: pending.expires_at.0,
         }
     }
 }
@@ -22,15 +22,15 @@ impl From<&ApprovalPending> for ApprovalPendingBody {
 impl TryFrom<ApprovalPendingBody> for ApprovalPending {
     type Error = BadLogEntry;
 
-    fn try_from(w: ApprovalPendingBody) -> Result<Self, BadLogEntry> {
+    fn try_from(pending: ApprovalPendingBody) -> Result<Self, BadLogEntry> {
         Ok(Self {
-            tenant: tenant(&w.tenant)?,
-            request_id: request_id(&w.request_id)?,
-            intent_digest: digest("intent_digest", &w.intent_digest)?,
-            bundle: digest("bundle", &w.bundle)?,
-            summary_digest: digest("summary_digest", &w.summary_digest)?,
-            owner: node("owner", &w.owner)?,
-            expires_at: UnixMillis(w.expires_at_ms),
+            tenant: parse_tenant(&pending.tenant)?,
+            request_id: parse_request_id(&pending.request_id)?,
+            intent_digest: parse_digest("intent_digest", &pending.intent_digest)?,
+            bundle: parse_digest("bundle", &pending.bundle)?,
+            summary_digest: parse_digest("summary_digest", &pending.summary_digest)?,
+            leader: parse_node("owner", &pending.owner)?,
+            expires_at: UnixMillis(pending.expires_at_ms),
         })
     }
 }

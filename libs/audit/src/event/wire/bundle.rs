@@ -1,6 +1,6 @@
 //! [`BundleEvent`] as protobuf.
 
-use super::fields::{digest, node};
+use super::fields::{parse_digest, parse_node};
 use crate::event::{BadLogEntry, BundleEvent};
 use crate::schema::bundle_body::Kind;
 use crate::schema::{Activated, BundleBody, MachineLeft, Seen};
@@ -37,9 +37,9 @@ impl TryFrom<BundleBody> for BundleEvent {
                 Self::Activated { certificate: certificate.ok_or(BadLogEntry::Field("certificate"))?, envelope }
             }
             Kind::MachineLeft(left) => Self::MachineLeft {
-                node: node("node", &left.node)?,
+                node: parse_node("node", &left.node)?,
                 size: left.size,
-                root: digest("root", &left.root)?,
+                root: parse_digest("root", &left.root)?,
             },
             Kind::Forked(envelope) => Self::Forked { envelope },
         })

@@ -1,7 +1,7 @@
 //! The audit log entry of a completed request. The first signature has its own fields, so a request with one signature
 //! is encoded identically in every software version.
 
-use super::fields::{digest, key, request_id, tenant};
+use super::fields::{parse_digest, parse_key, parse_request_id, parse_tenant};
 use crate::event::{BadLogEntry, EventBody, LoggedSignature};
 use crate::schema::{CompletedBody, SignatureBody};
 use tally_domain::signatures::SIGNATURES_MAX;
@@ -48,10 +48,10 @@ impl TryFrom<CompletedBody> for EventBody {
         };
         let all = std::iter::once(SignatureBody { path, signature, public_key, to_sign }).chain(additional);
         Ok(Self::Completed {
-            tenant: tenant(&body.tenant)?,
-            request_id: request_id(&body.request_id)?,
-            intent_digest: digest("intent_digest", &body.intent_digest)?,
-            key: key(&body.key)?,
+            tenant: parse_tenant(&body.tenant)?,
+            request_id: parse_request_id(&body.request_id)?,
+            intent_digest: parse_digest("intent_digest", &body.intent_digest)?,
+            key: parse_key(&body.key)?,
             signatures: all.map(read).collect::<Result<_, _>>()?,
         })
     }

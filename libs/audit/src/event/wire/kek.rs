@@ -1,14 +1,14 @@
 //! The protobuf form of audit log entries about KEKs.
 
-use super::{BadLogEntry, digest, key, request_id, tenant};
-use crate::event::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, Wrapped};
+use super::{BadLogEntry, parse_digest, parse_key, parse_request_id, parse_tenant};
+use crate::event::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, KekUsed};
 use crate::schema::{CausingRequestBody, HsmKeyRestoredBody, KekChangedBody, KekCreatedBody, WrappedBody};
 use tally_domain::backup_image::VersionImage;
 use tally_domain::hsm_object::{KekId, KeyCheckValue};
 use tally_domain::{Action, KekEvent, KekNumber, KekVersion, UnixMillis, WrapKind};
 
 impl From<&HsmKeyRestored> for HsmKeyRestoredBody {
-    fn from(r: &HsmKeyRestored) -> Self {
+    fn from(restored: &HsmKeyRestored) -> Self {
         let image = |v: &KekVersion| VersionImage {
             number: v.number.0,
             object: v.id.0.to_vec(),
@@ -18,70 +18,74 @@ impl From<&HsmKeyRestored> for HsmKeyRestoredBody {
             created_at: v.created_at.0.cast_signed(),
             wraps: 0,
         };
-        Self { key: r.key.as_str().into(), file: r.file.0.to_vec(), versions: r.versions.iter().map(image).collect() }
+        Self {
+            key: restored.key.as_str().into(),
+            file: restored.file_digest.0.to_vec(),
+            versions: restored.versions.iter().map(image).collect(),
+        }
     }
 }
 
 impl TryFrom<HsmKeyRestoredBody> for HsmKeyRestored {
     type Error = BadLogEntry;
 
-    fn try_from(b: HsmKeyRestoredBody) -> Result<Self, BadLogEntry> {
-        let versions: Option<_> = b.versions.iter().map(|v| v.read().filter(|_| v.wraps == 0)).collect();
+    fn try_from(body: HsmKeyRestoredBody) -> Result<Self, BadLogEntry> {
+        let versions: Option<_> = body.versions.iter().map(|v| v.read().filter(|_| v.wraps == 0)).collect();
         Ok(Self {
-            key: key(&b.key)?,
-            file: digest("file", &b.file)?,
+            key: parse_key(&body.key)?,
+            file_digest: parse_digest("file", &body.file)?,
             versions: versions.ok_or(BadLogEntry::Field("versions"))?,
         })
     }
 }
 
 impl From<&CausingRequest> for CausingRequestBody {
-    fn from(a: &CausingRequest) -> Self {
+    fn from(cause: &CausingRequest) -> Self {
         Self {
-            tenant: a.tenant.as_str().into(),
-            request_id: a.request_id.0.to_vec(),
-            intent_digest: a.intent_digest.0.to_vec(),
+            tenant: cause.tenant.as_str().into(),
+            request_id: cause.request_id.0.to_vec(),
+            intent_digest: cause.intent_digest.0.to_vec(),
         }
     }
 }
 
 impl From<&KekCreated> for KekCreatedBody {
-    fn from(m: &KekCreated) -> Self {
+    fn from(created: &KekCreated) -> Self {
         Self {
-            cause: Some((&m.cause).into()),
-            kek: m.kek.as_str().into(),
-            number: m.number.0,
-            id: m.id.0.to_vec(),
-            check_value: m.check_value.0.to_vec(),
+            cause: Some((&created.cause).into()),
+            kek: created.kek.as_str().into(),
+            number: created.number.0,
+            id: created.id.0.to_vec(),
+            check_value: created.check_value.0.to_vec(),
         }
     }
 }
 
 impl From<&KekChanged> for KekChangedBody {
-    fn from(c: &KekChanged) -> Self {
-        let destroy_at_ms = match c.event {
+    fn from(change: &KekChanged) -> Self {
+        let destroy_at_ms = match change.event {
             KekEvent::DestructionScheduled { at } => Some(at.0),
             _ => None,
         };
         Self {
-            cause: c.cause.as_ref().map(Into::into),
-            kek: c.kek.as_str().into(),
-            number: c.number.0,
-            event: c.event.as_str().into(),
+            cause: change.cause.as_ref().map(Into::into),
+            kek: change.kek.as_str().into(),
+            number: change.number.0,
+            event: change.event.as_str().into(),
             destroy_at_ms,
         }
     }
 }
 
-impl From<&Wrapped> for WrappedBody {
-    fn from(w: &Wrapped) -> Self {
+impl From<&KekUsed> for WrappedBody {
+    fn from(w: &KekUsed) -> Self {
         Self {
             cause: Some((&w.cause).into()),
             call: w.kind.action().number(),
             kek: w.kek.as_str().into(),
             number: w.number.0,
-            from: w.from.map(|n| n.0),
-            blob: w.blob.0.to_vec(),
+            from: w.source_version.map(|n| n.0),
+            blob: w.blob_digest.0.to_vec(),
         }
     }
 }
@@ -89,11 +93,11 @@ impl From<&Wrapped> for WrappedBody {
 impl TryFrom<CausingRequestBody> for CausingRequest {
     type Error = BadLogEntry;
 
-    fn try_from(b: CausingRequestBody) -> Result<Self, BadLogEntry> {
+    fn try_from(body: CausingRequestBody) -> Result<Self, BadLogEntry> {
         Ok(Self {
-            tenant: tenant(&b.tenant)?,
-            request_id: request_id(&b.request_id)?,
-            intent_digest: digest("intent_digest", &b.intent_digest)?,
+            tenant: parse_tenant(&body.tenant)?,
+            request_id: parse_request_id(&body.request_id)?,
+            intent_digest: parse_digest("intent_digest", &body.intent_digest)?,
         })
     }
 }
@@ -101,14 +105,14 @@ impl TryFrom<CausingRequestBody> for CausingRequest {
 impl TryFrom<KekCreatedBody> for KekCreated {
     type Error = BadLogEntry;
 
-    fn try_from(b: KekCreatedBody) -> Result<Self, BadLogEntry> {
-        let bad = |field| move |_| BadLogEntry::Field(field);
+    fn try_from(body: KekCreatedBody) -> Result<Self, BadLogEntry> {
+        let invalid_field = |field| move |_| BadLogEntry::Field(field);
         Ok(Self {
-            cause: b.cause.ok_or(BadLogEntry::Field("by"))?.try_into()?,
-            kek: key(&b.kek)?,
-            number: number(b.number)?,
-            id: KekId(b.id.as_slice().try_into().map_err(bad("id"))?),
-            check_value: KeyCheckValue(b.check_value.as_slice().try_into().map_err(bad("check_value"))?),
+            cause: body.cause.ok_or(BadLogEntry::Field("by"))?.try_into()?,
+            kek: parse_key(&body.kek)?,
+            number: number(body.number)?,
+            id: KekId(body.id.as_slice().try_into().map_err(invalid_field("id"))?),
+            check_value: KeyCheckValue(body.check_value.as_slice().try_into().map_err(invalid_field("check_value"))?),
         })
     }
 }
@@ -116,8 +120,8 @@ impl TryFrom<KekCreatedBody> for KekCreated {
 impl TryFrom<KekChangedBody> for KekChanged {
     type Error = BadLogEntry;
 
-    fn try_from(b: KekChangedBody) -> Result<Self, BadLogEntry> {
-        let event = match (b.event.as_str(), b.destroy_at_ms) {
+    fn try_from(body: KekChangedBody) -> Result<Self, BadLogEntry> {
+        let event = match (body.event.as_str(), body.destroy_at_ms) {
             ("disabled", None) => KekEvent::Disabled,
             ("enabled", None) => KekEvent::Enabled,
             ("destruction-scheduled", Some(at)) => KekEvent::DestructionScheduled { at: UnixMillis(at) },
@@ -127,23 +131,23 @@ impl TryFrom<KekChangedBody> for KekChanged {
             ("replicated", None) => KekEvent::Replicated,
             _ => return Err(BadLogEntry::Field("event")),
         };
-        let cause = b.cause.map(TryInto::try_into).transpose()?;
-        Ok(Self { cause, kek: key(&b.kek)?, number: number(b.number)?, event })
+        let cause = body.cause.map(TryInto::try_into).transpose()?;
+        Ok(Self { cause, kek: parse_key(&body.kek)?, number: number(body.number)?, event })
     }
 }
 
-impl TryFrom<WrappedBody> for Wrapped {
+impl TryFrom<WrappedBody> for KekUsed {
     type Error = BadLogEntry;
 
-    fn try_from(b: WrappedBody) -> Result<Self, BadLogEntry> {
-        let kind = Action::from_number(b.call).and_then(WrapKind::of);
+    fn try_from(body: WrappedBody) -> Result<Self, BadLogEntry> {
+        let kind = Action::from_number(body.call).and_then(WrapKind::of);
         Ok(Self {
-            cause: b.cause.ok_or(BadLogEntry::Field("by"))?.try_into()?,
+            cause: body.cause.ok_or(BadLogEntry::Field("by"))?.try_into()?,
             kind: kind.ok_or(BadLogEntry::Field("call"))?,
-            kek: key(&b.kek)?,
-            number: number(b.number)?,
-            from: b.from.map(number).transpose()?,
-            blob: digest("blob", &b.blob)?,
+            kek: parse_key(&body.kek)?,
+            number: number(body.number)?,
+            source_version: body.from.map(number).transpose()?,
+            blob_digest: parse_digest("blob", &body.blob)?,
         })
     }
 }

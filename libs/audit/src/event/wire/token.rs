@@ -1,33 +1,33 @@
 //! The protobuf form of audit log entries about token domains.
 
-use super::{BadLogEntry, digest, key};
+use super::{BadLogEntry, parse_digest, parse_key};
 use crate::event::{DomainChanged, TokensUsed};
 use crate::schema::{DomainChangedBody, TokensUsedBody};
 use tally_domain::intent::Action;
 use tally_domain::token::CardToken;
 
 impl From<&DomainChanged> for DomainChangedBody {
-    fn from(c: &DomainChanged) -> Self {
+    fn from(change: &DomainChanged) -> Self {
         Self {
-            cause: c.cause.as_ref().map(Into::into),
-            domain: c.domain.as_str().into(),
-            description: c.description.clone(),
+            cause: change.cause.as_ref().map(Into::into),
+            domain: change.domain.as_str().into(),
+            description: change.description.clone(),
         }
     }
 }
 
 impl From<&TokensUsed> for TokensUsedBody {
-    fn from(u: &TokensUsed) -> Self {
+    fn from(usage: &TokensUsed) -> Self {
         Self {
-            cause: Some((&u.cause).into()),
-            action: u.action.number(),
-            domain: u.domain.as_str().into(),
-            purpose: u.purpose.clone(),
-            form: u.form.clone(),
-            tokens: u.tokens.iter().map(ToString::to_string).collect(),
-            rows: u.rows,
-            refused: u.refused,
-            created_digest: u.created_digest.map(|digest| digest.0.to_vec()),
+            cause: Some((&usage.cause).into()),
+            action: usage.action.number(),
+            domain: usage.domain.as_str().into(),
+            purpose: usage.purpose.clone(),
+            form: usage.form.clone(),
+            tokens: usage.tokens.iter().map(ToString::to_string).collect(),
+            rows: usage.rows,
+            refused: usage.refused_rows,
+            created_digest: usage.created_digest.map(|digest| digest.0.to_vec()),
         }
     }
 }
@@ -35,11 +35,11 @@ impl From<&TokensUsed> for TokensUsedBody {
 impl TryFrom<DomainChangedBody> for DomainChanged {
     type Error = BadLogEntry;
 
-    fn try_from(b: DomainChangedBody) -> Result<Self, BadLogEntry> {
+    fn try_from(body: DomainChangedBody) -> Result<Self, BadLogEntry> {
         Ok(Self {
-            cause: b.cause.map(TryInto::try_into).transpose()?,
-            domain: key(&b.domain)?,
-            description: b.description,
+            cause: body.cause.map(TryInto::try_into).transpose()?,
+            domain: parse_key(&body.domain)?,
+            description: body.description,
         })
     }
 }
@@ -47,18 +47,18 @@ impl TryFrom<DomainChangedBody> for DomainChanged {
 impl TryFrom<TokensUsedBody> for TokensUsed {
     type Error = BadLogEntry;
 
-    fn try_from(b: TokensUsedBody) -> Result<Self, BadLogEntry> {
-        let tokens = b.tokens.iter().map(|token| CardToken::parse(token).map_err(|_| BadLogEntry::Field("tokens")));
+    fn try_from(body: TokensUsedBody) -> Result<Self, BadLogEntry> {
+        let tokens = body.tokens.iter().map(|token| CardToken::parse(token).map_err(|_| BadLogEntry::Field("tokens")));
         Ok(Self {
-            cause: b.cause.ok_or(BadLogEntry::Field("by"))?.try_into()?,
-            action: Action::from_number(b.action).ok_or(BadLogEntry::Field("action"))?,
-            domain: key(&b.domain)?,
-            purpose: b.purpose,
-            form: b.form,
+            cause: body.cause.ok_or(BadLogEntry::Field("by"))?.try_into()?,
+            action: Action::from_number(body.action).ok_or(BadLogEntry::Field("action"))?,
+            domain: parse_key(&body.domain)?,
+            purpose: body.purpose,
+            form: body.form,
             tokens: tokens.collect::<Result<_, _>>()?,
-            rows: b.rows,
-            refused: b.refused,
-            created_digest: b.created_digest.map(|bytes| digest("made", &bytes)).transpose()?,
+            rows: body.rows,
+            refused_rows: body.refused,
+            created_digest: body.created_digest.map(|bytes| parse_digest("made", &bytes)).transpose()?,
         })
     }
 }

@@ -44,13 +44,14 @@ pub enum BundleProblem {
     },
     /// The version went back.
     #[error(
-        "policy bundle {bundle} became active after version {before}; a node never goes back to an earlier version"
+        "policy bundle {bundle} became active after version {previous_version}; a node never goes back to an earlier \
+         version"
     )]
     Rollback {
         /// The activated bundle.
         bundle: BundleName,
         /// The version before.
-        before: u64,
+        previous_version: u64,
     },
     /// The bundle is in no log, or its admins have not signed it.
     #[error(
@@ -61,12 +62,12 @@ pub enum BundleProblem {
         digest: Digest,
     },
     /// The node started under another bundle than it had stopped under.
-    #[error("the node started under policy bundle {now}, but {before} was active when it stopped")]
+    #[error("the node started under policy bundle {at_start}, but {at_stop} was active when it stopped")]
     ChangedAtStart {
         /// The bundle that was active when the node stopped.
-        before: Digest,
+        at_stop: Digest,
         /// The bundle that it started with.
-        now: Digest,
+        at_start: Digest,
     },
     /// The log begins with another bundle than the one that is pinned.
     #[error(
@@ -99,10 +100,10 @@ pub enum BundleProblem {
         bundle: BundleName,
     },
     /// The node logged another node's vote as its own.
-    #[error("the vote for a policy bundle was signed by {by}, not by this node")]
+    #[error("the vote for a policy bundle was signed by {voter}, not by this node")]
     ForeignVote {
         /// The node that signed the vote.
-        by: NodeName,
+        voter: NodeName,
     },
     /// The node voted for a bundle that it knew was vetoed.
     #[error("the node voted for policy bundle {bundle} after it had logged a veto of that bundle")]

@@ -38,31 +38,31 @@ pub enum FreezeProblem {
     #[error("this node signed a freeze or an unfreeze vote without first permitting a matching intent")]
     NotPermitted,
     /// The node logged another node's unfreeze vote as its own.
-    #[error("the unfreeze vote was signed by {by}, not by this node")]
+    #[error("the unfreeze vote was signed by {signer}, not by this node")]
     ForeignVote {
         /// The node that signed the vote.
-        by: NodeName,
+        signer: NodeName,
     },
     /// The node signed a message about a freeze or a key's retirement or destruction. Its own log continues past that
     /// time but lacks the message.
     #[error(
-        "{by} signed a message about a freeze or a key's retirement or destruction, as {evidence_at} shows, but the \
-         message is missing from its own log; entries were removed"
+        "{signer} signed a message about a freeze or a key's retirement or destruction, as {evidence_at} shows, but \
+         the message is missing from its own log; entries were removed"
     )]
     MessageRemoved {
         /// The node that signed it.
-        by: NodeName,
+        signer: NodeName,
         /// The log entry that contains the message.
         evidence_at: EntryRef,
     },
     /// The log ends before a message that its node signed, while other logs continue long after it.
     #[error(
-        "the log ends before {by} signed the message about a freeze or a key's retirement or destruction that \
+        "the log ends before {signer} signed the message about a freeze or a key's retirement or destruction that \
          {evidence_at} shows; the log was truncated, or is an older export"
     )]
     EndsEarly {
         /// The node that signed it.
-        by: NodeName,
+        signer: NodeName,
         /// The log entry that contains the message.
         evidence_at: EntryRef,
     },

@@ -5,11 +5,11 @@
 use super::Walk;
 use crate::event::BundleEvent;
 use crate::verify::finding::{BundleProblem, Problem};
-use crate::verify::machines::{LastSeen, Machine};
+use crate::verify::machines::{FormerLogHead, Machine};
 use crate::verify::warning::WarningKind;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::activation::{BundleCertificate, BundleName, BundleVeto, BundleVote, VetoSpec};
+use tally_domain::activation::{BundleCertificate, BundleName, BundleVeto, BundleVote, VetoParams};
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::quorum::{RosterChange, check_successor};
@@ -20,7 +20,7 @@ use tally_domain::{Action, Digest, Intent, NodeName, RequestId, UnixMillis};
 pub(in crate::verify) struct BundleHistory {
     active: Option<Digest>,
     version: u64,
-    seen: BTreeMap<Digest, (UnixMillis, bool)>,
+    proposals: BTreeMap<Digest, (UnixMillis, bool)>,
     vetoed: BTreeMap<Digest, BTreeSet<NodeName>>,
     /// Entry index, voter, previous bundle, and the bundle voted for.
     pub(in crate::verify) votes: Vec<(u64, NodeName, Digest, Digest)>,
@@ -29,13 +29,13 @@ pub(in crate::verify) struct BundleHistory {
     /// The initial bundle of a machine that joined after the cluster's first bundle.
     pub(in crate::verify) joined_under: Option<Digest>,
     /// Machines that have left the roster.
-    pub(in crate::verify) former_machines: Vec<LastSeen>,
+    pub(in crate::verify) former_machines: Vec<FormerLogHead>,
 }
 
 impl Walk<'_> {
     /// Checks that a node restarts with the bundle that it stopped under. Only an unsigned policy directory may change
     /// between starts.
-    pub(super) fn booted_under(&mut self, bundle: Digest) -> Result<(), Problem> {
+    pub(super) fn check_boot_bundle(&mut self, bundle: Digest) -> Result<(), Problem> {
         let before = self.bundles.active.replace(bundle);
         if before.is_none() && self.joined_later {
             self.bundles.joined_under = Some(bundle);
@@ -43,7 +43,7 @@ impl Walk<'_> {
         self.adopt_roster(bundle);
         match before {
             Some(before) if before != bundle && self.signed_bundles.get(&before).is_some() => {
-                Err(BundleProblem::ChangedAtStart { before, now: bundle }.into())
+                Err(BundleProblem::ChangedAtStart { at_stop: before, at_start: bundle }.into())
             }
             _ => Ok(()),
         }
@@ -66,16 +66,16 @@ impl Walk<'_> {
         }
     }
 
-    pub(super) fn bundle(&mut self, event: &BundleEvent) -> Result<(), Problem> {
+    pub(super) fn check_bundle_event(&mut self, event: &BundleEvent) -> Result<(), Problem> {
         match event {
-            BundleEvent::Pinned { envelope } => self.bundle_pinned(envelope),
-            BundleEvent::Seen { envelope, restrictive } => self.bundle_seen(envelope, *restrictive),
-            BundleEvent::Voted { message } => self.bundle_voted(message),
-            BundleEvent::Vetoed { message } => self.bundle_vetoed(message),
-            BundleEvent::Activated { certificate, .. } => self.bundle_activated(certificate),
+            BundleEvent::Pinned { envelope } => self.check_pinned_bundle(envelope),
+            BundleEvent::Seen { envelope, restrictive } => self.check_proposed_bundle(envelope, *restrictive),
+            BundleEvent::Voted { message } => self.check_bundle_vote(message),
+            BundleEvent::Vetoed { message } => self.check_bundle_veto(message),
+            BundleEvent::Activated { certificate, .. } => self.check_bundle_activation(certificate),
             BundleEvent::MachineLeft { node, size, root } => {
                 let machine = Machine::in_roster(self.roster, node);
-                self.bundles.former_machines.push(LastSeen {
+                self.bundles.former_machines.push(FormerLogHead {
                     entry_index: self.entry_index,
                     machine,
                     size: *size,
@@ -88,7 +88,7 @@ impl Walk<'_> {
         }
     }
 
-    fn bundle_pinned(&mut self, envelope: &[u8]) -> Result<(), Problem> {
+    fn check_pinned_bundle(&mut self, envelope: &[u8]) -> Result<(), Problem> {
         let found = digest(envelope)?;
         match self.signed_bundles.first() {
             Some(pinned) if pinned != found && !self.joined_later => {
@@ -96,15 +96,15 @@ impl Walk<'_> {
             }
             _ if self.bundles.active != Some(found) => {
                 let now = self.bundles.active.unwrap_or(found);
-                Err(BundleProblem::ChangedAtStart { before: found, now }.into())
+                Err(BundleProblem::ChangedAtStart { at_stop: found, at_start: now }.into())
             }
             _ => Ok(()),
         }
     }
 
-    fn bundle_seen(&mut self, envelope: &[u8], restrictive: bool) -> Result<(), Problem> {
+    fn check_proposed_bundle(&mut self, envelope: &[u8], restrictive: bool) -> Result<(), Problem> {
         let digest = digest(envelope)?;
-        self.bundles.seen.insert(digest, (self.time, restrictive));
+        self.bundles.proposals.insert(digest, (self.time, restrictive));
         if !self.signed_bundles.are_supplied() {
             return Ok(());
         }
@@ -115,10 +115,10 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn bundle_voted(&mut self, message: &SignedMessage) -> Result<(), Problem> {
+    fn check_bundle_vote(&mut self, message: &SignedMessage) -> Result<(), Problem> {
         let (by, vote) = BundleVote::verify(message, self.roster).map_err(BundleProblem::InvalidMessage)?;
         if by != self.report.node {
-            return Err(BundleProblem::ForeignVote { by }.into());
+            return Err(BundleProblem::ForeignVote { voter: by }.into());
         }
         self.bundles.votes.push((self.entry_index, by, vote.previous, vote.bundle.digest));
         let next = self.signed_bundles.get(&vote.bundle.digest);
@@ -127,17 +127,19 @@ impl Walk<'_> {
             return Err(BundleProblem::VotedVetoed { bundle: vote.bundle }.into());
         }
         let time_lock = self.signed_bundles.get(&vote.previous).map_or(0, |before| before.time_lock_ms);
-        let seen = self.bundles.seen.get(&vote.bundle.digest);
+        let seen = self.bundles.proposals.get(&vote.bundle.digest);
         // A change of the roster's nodes has no time lock. It needs the operators' consent instead.
         let is_time_locked = change.is_empty();
         // A development setup may shorten the time lock, so this is only a warning.
-        if is_time_locked && seen.is_some_and(|(at, restrictive)| !restrictive && self.time < at.plus(time_lock)) {
+        if is_time_locked
+            && seen.is_some_and(|(seen_at, restrictive)| !restrictive && self.time < seen_at.plus(time_lock))
+        {
             self.warn(WarningKind::VotedEarly { version: vote.bundle.version });
         }
         Ok(())
     }
 
-    fn bundle_vetoed(&mut self, message: &SignedMessage) -> Result<(), Problem> {
+    fn check_bundle_veto(&mut self, message: &SignedMessage) -> Result<(), Problem> {
         let (by, veto) = BundleVeto::verify(message, self.roster).map_err(BundleProblem::InvalidMessage)?;
         self.bundles.vetoed.entry(veto.bundle.digest).or_default().insert(by.clone());
         if by != self.report.node || self.veto_was_permitted(&veto) {
@@ -148,14 +150,14 @@ impl Walk<'_> {
 
     fn veto_was_permitted(&self, veto: &BundleVeto) -> bool {
         let matches_intent = |intent: &Intent| {
-            let spec = VetoSpec::from_bytes(&intent.content);
+            let spec = VetoParams::from_bytes(&intent.content);
             intent.action == Action::VetoPolicy && spec.is_ok_and(|spec| spec.bundle == veto.bundle)
         };
         let intent = self.intents.get(&veto.intent).and_then(|intent| intent.as_ref().ok());
         intent.is_some_and(|i| matches_intent(i) && self.has_permitted(&(i.tenant.clone(), i.request_id), veto.intent))
     }
 
-    fn bundle_activated(&mut self, certificate: &BundleCertificate) -> Result<(), Problem> {
+    fn check_bundle_activation(&mut self, certificate: &BundleCertificate) -> Result<(), Problem> {
         let vote = certificate.verify(self.roster).map_err(BundleProblem::NoQuorum)?;
         for message in &certificate.votes {
             let (by, vote) = BundleVote::verify(message, self.roster).map_err(BundleProblem::InvalidMessage)?;
@@ -165,19 +167,19 @@ impl Walk<'_> {
         self.bundles.activations.push((self.entry_index, vote.previous, digest));
         let (before, active) = (self.bundles.version, self.bundles.active.replace(digest));
         self.bundles.version = version;
-        let voters = self.roster;
+        let previous_roster = self.roster;
         self.adopt_roster(digest);
         if let Some(active) = active.filter(|active| *active != vote.previous) {
             return Err(BundleProblem::BrokenChain { bundle: vote.bundle, active }.into());
         }
         if version <= before {
-            return Err(BundleProblem::Rollback { bundle: vote.bundle, before }.into());
+            return Err(BundleProblem::Rollback { bundle: vote.bundle, previous_version: before }.into());
         }
         if self.signed_bundles.are_supplied() && self.signed_bundles.get(&digest).is_none() {
             return Err(BundleProblem::NotSigned { digest }.into());
         }
-        let change =
-            check_successor(voters, self.roster).map_err(|cause| BundleProblem::UnsafeNodeChange { version, cause })?;
+        let change = check_successor(previous_roster, self.roster)
+            .map_err(|cause| BundleProblem::UnsafeNodeChange { version, cause })?;
         if !change.removed.is_subset(&vote.excluded) {
             return Err(BundleProblem::NoQuorum(tally_domain::boot::BadSignedMessage::UnknownNode).into());
         }

@@ -6,30 +6,31 @@
 use super::Walk;
 use crate::event::LoggedSignature;
 use crate::verify::finding::Problem;
-use crate::verify::ledger::{Completion, Fact, Request, SigningMethod};
+use crate::verify::ledger::{Completion, Fact, RequestKey, SigningMethod};
 use crate::verify::signature::{self, KeyKind};
 use std::rc::Rc;
 use tally_domain::signatures::RawDigest;
 use tally_domain::{Attempt, ContentKind, Digest, Intent};
 
 impl Walk<'_> {
-    pub(super) fn completed(
+    pub(super) fn check_completion(
         &mut self,
-        request: Request,
+        request: RequestKey,
         intent_digest: Digest,
         completion: Completion,
     ) -> Result<(), Problem> {
         let request_id = request.1;
-        let logged = signature::all_verify(&completion.signatures).ok_or(Problem::Signature { request: request_id })?;
+        let key_kind =
+            signature::verify_all(&completion.signatures).ok_or(Problem::Signature { request: request_id })?;
         self.signatures.insert(request.clone(), completion.signatures.len() as u64);
-        let method = match logged {
+        let method = match key_kind {
             KeyKind::Hsm => {
                 if !self.has_permitted(&request, intent_digest) {
                     return Err(Problem::SignatureNotPermitted { request: request_id });
                 }
                 self.check_not_frozen(&completion.key, request_id)?;
                 self.check_logged_approvals(&request, intent_digest)?;
-                self.check_cleared(&request, signature::digest_in_votes(logged, &completion.signatures))?;
+                self.check_limit_clearance(&request, signature::digest_in_votes(key_kind, &completion.signatures))?;
                 SigningMethod::Hsm
             }
             KeyKind::Threshold(scheme) => {
@@ -45,7 +46,7 @@ impl Walk<'_> {
 }
 
 /// The field of the intent that asks for other signatures than these, if there is one.
-fn differing_field(intent: &Intent, request: &Request, completion: &Completion) -> Option<&'static str> {
+fn differing_field(intent: &Intent, request: &RequestKey, completion: &Completion) -> Option<&'static str> {
     if (&intent.tenant, intent.request_id) != (&request.0, request.1) {
         return Some("request_id");
     }
@@ -53,8 +54,11 @@ fn differing_field(intent: &Intent, request: &Request, completion: &Completion) 
         return Some("key");
     }
     match completion.signatures.as_slice() {
-        signatures if intent.kind == ContentKind::RawDigests => (!are_listed(intent, signatures)).then_some("content"),
-        // The transaction determines which child keys sign, and the audit does not decode it. Only the path prefix is checked here. The signed digests are compared with the votes separately.
+        signatures if intent.kind == ContentKind::RawDigests => {
+            (!match_digest_list(intent, signatures)).then_some("content")
+        }
+        // The transaction determines which child keys sign, and the audit does not decode it. Only the path prefix is
+        // checked here. The signed digests are compared with the votes separately.
         signatures if intent.wallet_format().is_some_and(|format| !format.is_message()) => {
             signatures.iter().any(|logged| !logged.path.steps().starts_with(intent.path.steps())).then_some("path")
         }
@@ -64,7 +68,7 @@ fn differing_field(intent: &Intent, request: &Request, completion: &Completion) 
 }
 
 /// Whether the signatures are exactly those of the intent's list of raw digests, in its order.
-fn are_listed(intent: &Intent, signatures: &[LoggedSignature]) -> bool {
+fn match_digest_list(intent: &Intent, signatures: &[LoggedSignature]) -> bool {
     let Ok(list) = RawDigest::decode_list(&intent.content) else { return false };
     let requested = list.iter().map(|raw| (raw.path.within(&intent.path), raw.to_bytes()));
     requested.eq(signatures.iter().map(|logged| (Some(&logged.path), logged.to_sign.clone())))

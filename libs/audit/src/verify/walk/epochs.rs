@@ -14,11 +14,11 @@ use tally_domain::key::change::{Holders, ShareChangeParams};
 use tally_domain::key::epoch::{EpochCertificate, EpochVote};
 
 impl Walk<'_> {
-    pub(super) fn epoch_voted(&mut self, message: &SignedMessage) -> Result<(), Problem> {
-        let (by, EpochVote { record, request_id: request, intent }) =
+    pub(super) fn check_epoch_vote(&mut self, message: &SignedMessage) -> Result<(), Problem> {
+        let (voter, EpochVote { record, request_id: request, intent }) =
             EpochVote::verify(message, self.roster).map_err(Problem::Vote)?;
-        if by != self.report.node {
-            return Err(Problem::OtherVoter { voter: by });
+        if voter != self.report.node {
+            return Err(Problem::OtherVoter { voter });
         }
         self.record_message(self.machine.clone(), message);
         let before = Holders::from_record(self.active_record(&record).unwrap_or(&record));
@@ -32,16 +32,16 @@ impl Walk<'_> {
         self.check_logged_approvals(&(record.tenant, request), intent)
     }
 
-    pub(super) fn epoch_active(&mut self, certificate: &EpochCertificate) -> Result<(), Problem> {
+    pub(super) fn check_epoch_activation(&mut self, certificate: &EpochCertificate) -> Result<(), Problem> {
         let (_, roster) = self.verify_with_history(|roster| certificate.verify(roster)).map_err(Problem::Key)?;
         for message in &certificate.votes {
-            let (by, _) = EpochVote::verify(message, roster).map_err(Problem::Vote)?;
-            self.record_evidence(Machine::in_roster(roster, &by), message);
+            let (voter, _) = EpochVote::verify(message, roster).map_err(Problem::Vote)?;
+            self.record_evidence(Machine::in_roster(roster, &voter), message);
         }
-        self.key_active(&certificate.holders)
+        self.check_key_certificate(&certificate.holders)
     }
 
-    pub(super) fn epoch_erased(&mut self, record: &[u8]) -> Result<(), Problem> {
+    pub(super) fn check_epoch_erasure(&mut self, record: &[u8]) -> Result<(), Problem> {
         let record = KeyRecord::from_bytes(record).map_err(Problem::Key)?;
         if self.active_record(&record).is_some_and(|active| active.epoch == record.epoch) {
             return Err(RetirementProblem::ErasedUncertified { key: record.name }.into());

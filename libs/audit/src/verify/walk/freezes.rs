@@ -26,35 +26,35 @@ pub(in crate::verify) struct FreezeHistory {
 
 /// Another node's signed message, and its position in the log.
 pub(in crate::verify) struct PeerMessage {
-    pub(in crate::verify) by: Machine,
+    pub(in crate::verify) signer: Machine,
     pub(in crate::verify) digest: Digest,
     pub(in crate::verify) time: UnixMillis,
     pub(in crate::verify) entry_index: u64,
 }
 
 impl Walk<'_> {
-    pub(super) fn frozen(&mut self, message: &SignedMessage) -> Result<(), Problem> {
-        let ((by, freeze), roster) = self
+    pub(super) fn check_freeze(&mut self, message: &SignedMessage) -> Result<(), Problem> {
+        let ((signer, freeze), roster) = self
             .verify_with_history(|roster| Freeze::verify(message, roster))
             .map_err(FreezeProblem::InvalidMessage)?;
-        let name = FreezeName { by: by.clone(), id: freeze.id };
+        let name = FreezeName { by: signer.clone(), id: freeze.id };
         let matches_intent = |intent: &Intent| {
             let spec = FreezeSpec::from_bytes(&intent.content);
             intent.action == Action::Freeze && spec.is_ok_and(|spec| spec.scope == freeze.scope)
         };
-        let by = Machine::in_roster(roster, &by);
-        let is_own_freeze = by == self.machine;
-        self.record_message(by, message);
+        let signer = Machine::in_roster(roster, &signer);
+        let is_own_freeze = signer == self.machine;
+        self.record_message(signer, message);
         if !self.freezes.lifted.contains(&name) {
             self.freezes.in_force.insert(name, freeze.scope.clone());
         }
         if is_own_freeze { self.check_permitted(freeze.intent, matches_intent) } else { Ok(()) }
     }
 
-    pub(super) fn unfreeze_voted(&mut self, message: &SignedMessage) -> Result<(), Problem> {
-        let (by, unfreeze) = Unfreeze::verify(message, self.roster).map_err(FreezeProblem::InvalidMessage)?;
-        if by != self.report.node {
-            return Err(FreezeProblem::ForeignVote { by }.into());
+    pub(super) fn check_unfreeze_vote(&mut self, message: &SignedMessage) -> Result<(), Problem> {
+        let (signer, unfreeze) = Unfreeze::verify(message, self.roster).map_err(FreezeProblem::InvalidMessage)?;
+        if signer != self.report.node {
+            return Err(FreezeProblem::ForeignVote { signer }.into());
         }
         self.record_message(self.machine.clone(), message);
         let matches_intent = |intent: &Intent| {
@@ -64,31 +64,31 @@ impl Walk<'_> {
         self.check_permitted(unfreeze.intent, matches_intent)
     }
 
-    pub(super) fn unfrozen(&mut self, certificate: &UnfreezeCertificate) -> Result<(), Problem> {
+    pub(super) fn check_unfreeze(&mut self, certificate: &UnfreezeCertificate) -> Result<(), Problem> {
         let (unfreeze, roster) =
             self.verify_with_history(|roster| certificate.verify(roster)).map_err(FreezeProblem::NoMajority)?;
         for name in unfreeze.lifts {
             self.freezes.in_force.remove(&name);
             self.freezes.lifted.insert(name);
         }
-        let mut missing = Ok(());
+        let mut result = Ok(());
         for message in &certificate.votes {
-            let (by, _) = Unfreeze::verify(message, roster).map_err(FreezeProblem::InvalidMessage)?;
-            let machine = Machine::in_roster(roster, &by);
+            let (signer, _) = Unfreeze::verify(message, roster).map_err(FreezeProblem::InvalidMessage)?;
+            let machine = Machine::in_roster(roster, &signer);
             if machine != self.machine {
                 self.record_message(machine, message);
             } else if !self.freezes.own_messages.contains(&digest(message)) {
-                let evidence_at = EntryRef { node: by.clone(), entry_index: self.entry_index };
-                missing = Err(FreezeProblem::MessageRemoved { by, evidence_at }.into());
+                let evidence_at = EntryRef { node: signer.clone(), entry_index: self.entry_index };
+                result = Err(FreezeProblem::MessageRemoved { signer, evidence_at }.into());
             }
         }
-        missing
+        result
     }
 
     /// Fails if this node has logged the request's key as frozen or retired.
     pub(super) fn check_not_frozen(&self, key: &KeyName, request: RequestId) -> Result<(), Problem> {
         self.check_not_retired(key, request)?;
-        match self.freeze_of(key).cloned() {
+        match self.covering_freeze(key).cloned() {
             Some(freeze) => Err(FreezeProblem::UsedWhileFrozen { request, key: key.clone(), freeze }.into()),
             None => Ok(()),
         }
@@ -96,13 +96,13 @@ impl Walk<'_> {
 
     /// Fails if the KEK is frozen, because its versions must not be destroyed then.
     pub(super) fn check_destruction_not_frozen(&self, kek: &KeyName, number: KekNumber) -> Result<(), Problem> {
-        match self.freeze_of(kek).cloned() {
+        match self.covering_freeze(kek).cloned() {
             Some(freeze) => Err(FreezeProblem::DestroyedWhileFrozen { kek: kek.clone(), number, freeze }.into()),
             None => Ok(()),
         }
     }
 
-    pub(super) fn freeze_of(&self, key: &KeyName) -> Option<&FreezeName> {
+    pub(super) fn covering_freeze(&self, key: &KeyName) -> Option<&FreezeName> {
         self.freezes.in_force.iter().find(|(_, scope)| scope.covers(key)).map(|(freeze, _)| freeze)
     }
 
@@ -114,18 +114,18 @@ impl Walk<'_> {
         }
     }
 
-    pub(super) fn record_message(&mut self, by: Machine, message: &SignedMessage) {
-        if by == self.machine {
+    pub(super) fn record_message(&mut self, signer: Machine, message: &SignedMessage) {
+        if signer == self.machine {
             self.freezes.own_messages.insert(digest(message));
         } else {
-            self.record_evidence(by, message);
+            self.record_evidence(signer, message);
         }
     }
 
     /// Records a signed message that must also appear in its signer's own log.
-    pub(super) fn record_evidence(&mut self, by: Machine, message: &SignedMessage) {
+    pub(super) fn record_evidence(&mut self, signer: Machine, message: &SignedMessage) {
         self.freezes.peer_messages.push(PeerMessage {
-            by,
+            signer,
             digest: digest(message),
             time: self.time,
             entry_index: self.entry_index,

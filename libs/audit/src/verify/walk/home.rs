@@ -6,15 +6,15 @@
 
 use super::Walk;
 use crate::verify::finding::{HomeProblem, Problem};
-use crate::verify::ledger::{Fact, Request};
+use crate::verify::ledger::{Fact, RequestKey};
 use crate::verify::machines::Machine;
 use std::rc::Rc;
 use tally_domain::vote::QuorumCertificate;
 use tally_domain::{Attempt, Digest};
 
 impl Walk<'_> {
-    pub(super) fn certified(&mut self, certificate: &QuorumCertificate) -> Result<(), Problem> {
-        let roster = self.roster_of_votes(certificate);
+    pub(super) fn check_home_certificate(&mut self, certificate: &QuorumCertificate) -> Result<(), Problem> {
+        let roster = self.roster_for_certificate(certificate);
         let (body, home) = certificate.open_home(roster)?;
         let (request_id, body) = (body.request_id, Rc::new(body));
         for voter in certificate.voters(roster) {
@@ -33,10 +33,14 @@ impl Walk<'_> {
     }
 
     /// Checks that a node that has asked for votes has their certificate before it does the work.
-    pub(super) fn check_cleared(&self, request: &Request, performed: Option<Digest>) -> Result<(), Problem> {
+    pub(super) fn check_limit_clearance(
+        &self,
+        request: &RequestKey,
+        operation_digest: Option<Digest>,
+    ) -> Result<(), Problem> {
         let mut own_votes = self.votes.range((request.clone(), Attempt(0))..=(request.clone(), Attempt(u32::MAX)));
         match self.certified_home_tasks.get(request) {
-            Some(certified) if performed == Some(*certified) => Ok(()),
+            Some(certified) if operation_digest == Some(*certified) => Ok(()),
             Some(_) => Err(HomeProblem::OperationMismatch { request: request.1 }.into()),
             None if own_votes.any(|(_, body)| body.home().is_some()) => {
                 Err(HomeProblem::Uncertified { request: request.1 }.into())

@@ -4,9 +4,9 @@
 //! `Fact` is a verified result that is later compared across all logs.
 
 use super::Walk;
-use crate::event::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, Wrapped};
+use crate::event::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, KekUsed};
 use crate::verify::finding::{KekProblem, Problem};
-use crate::verify::ledger::{Fact, Request};
+use crate::verify::ledger::{Fact, RequestKey};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::hsm_object::{KekId, KeyCheckValue};
 use tally_domain::{
@@ -16,9 +16,9 @@ use tally_domain::{
 
 /// The KEK versions that the log has recorded so far.
 #[derive(Default)]
-pub(super) struct Keks {
+pub(super) struct KekHistory {
     versions: BTreeMap<(KeyName, KekNumber), Version>,
-    outcomes: BTreeSet<Request>,
+    completed_requests: BTreeSet<RequestKey>,
     /// KEKs already used, so that each is checked against its record only once.
     used: BTreeSet<KeyName>,
 }
@@ -30,7 +30,7 @@ struct Version {
 }
 
 impl Walk<'_> {
-    pub(super) fn kek_created(&mut self, created: KekCreated) -> Result<(), Problem> {
+    pub(super) fn check_kek_creation(&mut self, created: KekCreated) -> Result<(), Problem> {
         let KekCreated { cause, kek, number, id, check_value } = created;
         let matches_intent = |intent: &Intent| match (number, KekSpec::from_bytes(&intent.content)) {
             (KekNumber::FIRST, Ok(KekSpec::Create { .. })) => intent.action == Action::CreateKek,
@@ -53,7 +53,7 @@ impl Walk<'_> {
 
     /// A restore introduces the first versions of a KEK to a log. It must not change a version that the log already
     /// has.
-    pub(super) fn hsm_key_restored(&mut self, restored: HsmKeyRestored) -> Result<(), Problem> {
+    pub(super) fn check_hsm_key_restore(&mut self, restored: HsmKeyRestored) -> Result<(), Problem> {
         let HsmKeyRestored { key: kek, versions, .. } = restored;
         for (expected, version) in (1..).zip(versions) {
             let KekVersion { number, id, check_value, state, .. } = version;
@@ -65,14 +65,16 @@ impl Walk<'_> {
         Ok(())
     }
 
-    pub(super) fn kek_changed(&mut self, changed: KekChanged) -> Result<(), Problem> {
+    pub(super) fn check_kek_change(&mut self, changed: KekChanged) -> Result<(), Problem> {
         let KekChanged { cause, kek, number, event } = changed;
         match (&cause, event) {
             (None, KekEvent::Destroying | KekEvent::Destroyed) => {}
             (Some(cause), _) => {
                 let matches_intent = |intent: &Intent| match KekSpec::from_bytes(&intent.content) {
                     Ok(KekSpec::Change(change)) => {
-                        intent.action == Action::ChangeKek && causes(change, event) && change.version() == Some(number)
+                        intent.action == Action::ChangeKek
+                            && change_causes_event(change, event)
+                            && change.version() == Some(number)
                     }
                     _ => false,
                 };
@@ -89,11 +91,11 @@ impl Walk<'_> {
             state: version.state.as_str(),
             event: event.as_str(),
         })?;
-        let early =
+        let destroyed_early =
             matches!((version.state, next), (KekState::PendingDestruction { at }, KekState::Destroying) if time < at);
         version.state = next;
         self.record_kek_use(kek.clone());
-        if early {
+        if destroyed_early {
             return Err(KekProblem::TooEarly { kek, number }.into());
         }
         match cause {
@@ -102,9 +104,9 @@ impl Walk<'_> {
         }
     }
 
-    pub(super) fn wrapped(&mut self, wrapped: Wrapped) -> Result<(), Problem> {
+    pub(super) fn check_wrap_operation(&mut self, wrapped: KekUsed) -> Result<(), Problem> {
         self.report.wraps += 1;
-        let Wrapped { cause, kind, kek, number, from, blob } = wrapped;
+        let KekUsed { cause, kind, kek, number, source_version: from, blob_digest: blob } = wrapped;
         let matches_intent = |intent: &Intent| match WrapSpec::from_bytes(&intent.content) {
             Ok(WrapSpec { call: WrapCall::Unwrap { blob: unwrapped }, .. }) => {
                 kind == WrapKind::Unwrap && unwrapped == blob
@@ -113,10 +115,10 @@ impl Walk<'_> {
             Err(_) => false,
         };
         self.check_kek_permitted(&cause, &kek, matches_intent)?;
-        if !self.keks.outcomes.insert((cause.tenant.clone(), cause.request_id)) {
+        if !self.keks.completed_requests.insert((cause.tenant.clone(), cause.request_id)) {
             return Err(KekProblem::TwoOutcomes { request: cause.request_id }.into());
         }
-        self.check_cleared(&(cause.tenant.clone(), cause.request_id), Some(cause.intent_digest))?;
+        self.check_limit_clearance(&(cause.tenant.clone(), cause.request_id), Some(cause.intent_digest))?;
         for number in [Some(number), from].into_iter().flatten() {
             let version = self.keks.versions.get(&(kek.clone(), number));
             let version = version.ok_or_else(|| KekProblem::NoVersion { kek: kek.clone(), number })?;
@@ -156,7 +158,7 @@ impl Walk<'_> {
     }
 }
 
-fn causes(change: KekChange, event: KekEvent) -> bool {
+fn change_causes_event(change: KekChange, event: KekEvent) -> bool {
     matches!(
         (change, event),
         (KekChange::Disable(_), KekEvent::Disabled)

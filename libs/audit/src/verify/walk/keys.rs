@@ -13,7 +13,7 @@ use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::{KeyCertificate, KeyRecord};
 
 impl Walk<'_> {
-    pub(super) fn key_pending(&mut self, record: &[u8]) -> Result<(), Problem> {
+    pub(super) fn check_pending_key(&mut self, record: &[u8]) -> Result<(), Problem> {
         let record = KeyRecord::from_bytes(record).map_err(Problem::Key)?;
         if record.cluster != self.roster.cluster {
             return Err(Problem::OtherCluster { key: record.name });
@@ -24,7 +24,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    pub(super) fn key_active(&mut self, certificate: &KeyCertificate) -> Result<(), Problem> {
+    pub(super) fn check_key_certificate(&mut self, certificate: &KeyCertificate) -> Result<(), Problem> {
         let (record, _) = self.verify_with_history(|roster| certificate.verify(roster)).map_err(Problem::Key)?;
         if record.cluster != self.roster.cluster {
             return Err(Problem::OtherCluster { key: record.name });
@@ -36,7 +36,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    pub(super) fn hsm_key_pending(&mut self, record: &[u8]) -> Result<(), Problem> {
+    pub(super) fn check_pending_hsm_key(&mut self, record: &[u8]) -> Result<(), Problem> {
         let record = HsmKeyRecord::from_bytes(record).map_err(Problem::Key)?;
         if record.cluster != self.roster.cluster {
             return Err(Problem::OtherCluster { key: record.name });
@@ -46,7 +46,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    pub(super) fn hsm_key_active(&mut self, certificate: &HsmKeyCertificate) -> Result<(), Problem> {
+    pub(super) fn check_hsm_key_certificate(&mut self, certificate: &HsmKeyCertificate) -> Result<(), Problem> {
         let (record, roster) = self.verify_with_history(|roster| certificate.verify(roster)).map_err(Problem::Key)?;
         let record = Rc::new(record);
         for message in &certificate.signed_records {

@@ -17,7 +17,7 @@ struct Boot {
     entry_index: u64,
     start: Start,
     /// The times of the previous entry and of the start entry.
-    between: (UnixMillis, UnixMillis),
+    gap: (UnixMillis, UnixMillis),
 }
 
 /// The restores of a log.
@@ -31,46 +31,48 @@ pub(in crate::verify) struct RestoreHistory {
 impl RestoreHistory {
     /// Whether `time` falls in a period that the node lost in an accepted restore. The accepting peers and the node
     /// itself must form a majority, which is the same rule that lets the node rejoin.
-    pub(in crate::verify) fn was_lost(&self, time: UnixMillis) -> bool {
+    pub(in crate::verify) fn is_in_lost_period(&self, time: UnixMillis) -> bool {
         let covering = self
             .lost_periods
             .iter()
             .filter(|(_, (from, to), _)| from.0 <= time.plus(CLOCK_SLACK_MS).0 && time.0 <= to.plus(CLOCK_SLACK_MS).0);
         let nodes = covering.clone().map(|(.., nodes)| *nodes).min().unwrap_or(0);
-        let mut by: Vec<_> = covering.map(|(by, ..)| by).collect();
-        by.sort();
-        by.dedup();
-        !by.is_empty() && 2 * (by.len() + 1) > nodes
+        let mut accepted_by: Vec<_> = covering.map(|(accepted_by, ..)| accepted_by).collect();
+        accepted_by.sort();
+        accepted_by.dedup();
+        !accepted_by.is_empty() && 2 * (accepted_by.len() + 1) > nodes
     }
 
-    /// Returns the first start after the restore, which follows the last start that the accepting peer had seen. If the acceptance lists no starts, returns the last start within the entries that the peer had seen.
-    fn restart(&self, accepted: &Acceptance) -> Option<&Boot> {
-        if accepted.starts.is_empty() {
-            return self.boots.iter().rfind(|boot| boot.entry_index < accepted.entries_seen);
+    /// Returns the first start after the restore, which follows the last start that the accepting peer had seen. If the
+    /// acceptance lists no starts, returns the last start within the entries that the peer had seen.
+    fn first_start_after_restore(&self, acceptance: &Acceptance) -> Option<&Boot> {
+        if acceptance.starts.is_empty() {
+            return self.boots.iter().rfind(|boot| boot.entry_index < acceptance.entries_seen);
         }
-        let last_known_boot = self.boots.iter().rposition(|boot| accepted.starts.contains(&boot.start));
+        let last_known_boot = self.boots.iter().rposition(|boot| acceptance.starts.contains(&boot.start));
         self.boots.get(last_known_boot.map_or(0, |last_known_boot| last_known_boot + 1))
     }
 }
 
 impl Walk<'_> {
     /// Records a start. `self.time` is still the time of the previous entry.
-    pub(super) fn started(&mut self, cert: &BootCert, event: &Event) {
-        let between = (self.time, event.time);
-        self.restores.boots.push(Boot { entry_index: self.entry_index, start: Start::from_boot_cert(cert), between });
+    pub(super) fn record_start(&mut self, cert: &BootCert, event: &Event) {
+        let gap = (self.time, event.time);
+        self.restores.boots.push(Boot { entry_index: self.entry_index, start: Start::from_boot_cert(cert), gap });
     }
 
-    pub(super) fn restore_accepted(&mut self, message: &SignedMessage) -> Result<(), Problem> {
-        let (by, accepted) = Acceptance::verify(message, self.roster).map_err(RestoreProblem::InvalidMessage)?;
-        if accepted.node != self.report.node {
-            return Err(RestoreProblem::OtherNode { claimed: accepted.node }.into());
+    pub(super) fn check_restore_acceptance(&mut self, message: &SignedMessage) -> Result<(), Problem> {
+        let (accepted_by, acceptance) =
+            Acceptance::verify(message, self.roster).map_err(RestoreProblem::InvalidMessage)?;
+        if acceptance.node != self.report.node {
+            return Err(RestoreProblem::OtherNode { claimed: acceptance.node }.into());
         }
-        let restart = self.restores.restart(&accepted);
+        let restart = self.restores.first_start_after_restore(&acceptance);
         let to = restart.map_or(self.entry_index, |boot| boot.entry_index);
-        if let Some(between) = restart.map(|boot| boot.between) {
-            self.restores.lost_periods.push((by.clone(), between, self.roster.nodes.len()));
+        if let Some(gap) = restart.map(|boot| boot.gap) {
+            self.restores.lost_periods.push((accepted_by.clone(), gap, self.roster.nodes.len()));
         }
-        self.warn(WarningKind::Restored { to, by, seen: accepted.entries_seen });
+        self.warn(WarningKind::Restored { resumes_at: to, accepted_by, entries_seen: acceptance.entries_seen });
         Ok(())
     }
 }

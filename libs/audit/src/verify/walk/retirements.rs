@@ -16,10 +16,10 @@ use tally_domain::key::end::{KeyRetirement, RetirementCertificate, RetirementSta
 use tally_domain::{Intent, KeyName, RequestId};
 
 impl Walk<'_> {
-    pub(super) fn retirement_voted(&mut self, message: &SignedMessage) -> Result<(), Problem> {
-        let (by, vote) = RetirementVote::verify(message, self.roster).map_err(Problem::Vote)?;
-        if by != self.report.node {
-            return Err(Problem::OtherVoter { voter: by });
+    pub(super) fn check_retirement_vote(&mut self, message: &SignedMessage) -> Result<(), Problem> {
+        let (voter, vote) = RetirementVote::verify(message, self.roster).map_err(Problem::Vote)?;
+        if voter != self.report.node {
+            return Err(Problem::OtherVoter { voter });
         }
         self.record_message(self.machine.clone(), message);
         let RetirementVote { key, stage, tenant, request_id: request, intent, .. } = vote;
@@ -27,24 +27,26 @@ impl Walk<'_> {
             |i: &Intent| (i.action, &i.key, &i.tenant, i.request_id) == (stage.action(), &key, &tenant, request);
         self.check_permitted(intent, matches_intent).map_err(|_| Problem::VoteNotPermitted { request })?;
         self.check_logged_approvals(&(tenant, request), intent)?;
-        if stage == KeyRetirement::Destroy && (!self.retirements.contains_key(&key) || self.freeze_of(&key).is_some()) {
+        if stage == KeyRetirement::Destroy
+            && (!self.retirements.contains_key(&key) || self.covering_freeze(&key).is_some())
+        {
             return Err(RetirementProblem::NotDestroyable { key }.into());
         }
         Ok(())
     }
 
-    pub(super) fn retirement_certified(&mut self, certificate: &RetirementCertificate) -> Result<(), Problem> {
+    pub(super) fn check_retirement_certificate(&mut self, certificate: &RetirementCertificate) -> Result<(), Problem> {
         let (vote, roster) =
             self.verify_with_history(|roster| certificate.verify(roster)).map_err(RetirementProblem::NoMajority)?;
         for message in &certificate.votes {
-            let (by, _) = RetirementVote::verify(message, roster).map_err(Problem::Vote)?;
-            self.record_evidence(Machine::in_roster(roster, &by), message);
+            let (voter, _) = RetirementVote::verify(message, roster).map_err(Problem::Vote)?;
+            self.record_evidence(Machine::in_roster(roster, &voter), message);
         }
         self.record_retirement(vote.key, vote.stage.state_once_certified(), vote.request_id);
         Ok(())
     }
 
-    pub(super) fn key_erased(&mut self, key: KeyName) -> Result<(), Problem> {
+    pub(super) fn check_key_erasure(&mut self, key: KeyName) -> Result<(), Problem> {
         let Some(&(RetirementState::Destroying, request)) = self.retirements.get(&key) else {
             return Err(RetirementProblem::ErasedUncertified { key }.into());
         };
@@ -88,17 +90,17 @@ impl Walk<'_> {
 /// Warns about signatures that a node made after another node had logged the key's retirement. An honest node can do
 /// this during a network partition.
 pub(in crate::verify) fn signed_after_retirement(walks: &[Walk<'_>]) -> Vec<Warning> {
-    let mut retired = BTreeMap::new();
+    let mut retired_at = BTreeMap::new();
     for line in walks.iter().flat_map(|walk| &walk.report.retirements) {
-        retired.entry(&line.key).and_modify(|first| *first = line.time.min(*first)).or_insert(line.time);
+        retired_at.entry(&line.key).and_modify(|first| *first = line.time.min(*first)).or_insert(line.time);
     }
-    let all = walks.iter().flat_map(|walk| walk.facts.iter().map(move |seen| (walk, seen)));
-    let late = all.filter_map(|(walk, seen)| {
-        let (key, request) = walk.own_signature(&seen.fact)?;
-        (seen.time > retired.get(key)?.plus(CLOCK_SLACK_MS)).then(|| {
+    let all = walks.iter().flat_map(|walk| walk.facts.iter().map(move |logged_fact| (walk, logged_fact)));
+    let warnings = all.filter_map(|(walk, logged_fact)| {
+        let (key, request) = walk.own_signature(&logged_fact.fact)?;
+        (logged_fact.time > retired_at.get(key)?.plus(CLOCK_SLACK_MS)).then(|| {
             let kind = WarningKind::SignedAfterRetirement { key: key.clone(), request };
-            Warning { node: walk.report.node.clone(), entry_index: seen.entry_index, kind }
+            Warning { node: walk.report.node.clone(), entry_index: logged_fact.entry_index, kind }
         })
     });
-    late.collect()
+    warnings.collect()
 }

@@ -10,7 +10,7 @@ use tally_domain::KeyName;
 use tally_domain::intent::Action;
 
 impl Walk<'_> {
-    pub(super) fn domain_changed(&mut self, changed: DomainChanged) -> Result<(), Problem> {
+    pub(super) fn check_domain_change(&mut self, changed: DomainChanged) -> Result<(), Problem> {
         let DomainChanged { cause, domain, .. } = changed;
         match cause {
             Some(cause) => self.check_domain_permitted(&cause, &domain, |action| {
@@ -21,9 +21,9 @@ impl Walk<'_> {
         }
     }
 
-    pub(super) fn tokens_used(&mut self, used: TokensUsed) -> Result<(), Problem> {
-        self.report.tokens += u64::from(used.rows.saturating_sub(used.refused));
-        self.check_domain_permitted(&used.cause, &used.domain, |action| action == used.action)
+    pub(super) fn check_token_operation(&mut self, operation: TokensUsed) -> Result<(), Problem> {
+        self.report.tokens += u64::from(operation.rows.saturating_sub(operation.refused_rows));
+        self.check_domain_permitted(&operation.cause, &operation.domain, |action| action == operation.action)
     }
 
     fn check_domain_permitted(

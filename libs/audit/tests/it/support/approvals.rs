@@ -52,7 +52,7 @@ pub fn approval_pending(intent: &Intent) -> EventBody {
         intent_digest: intent.digest(),
         bundle: bundle(),
         summary_digest: Digest([8; 32]),
-        owner: node_name(0),
+        leader: node_name(0),
         expires_at: intent.expires_at,
     })
 }

@@ -1,7 +1,7 @@
 //! KEKs of the cluster of [`World`].
 
 use super::world::*;
-use tally_audit::event::{CausingRequest, EventBody, KekChanged, KekCreated, Wrapped};
+use tally_audit::event::{CausingRequest, EventBody, KekChanged, KekCreated, KekUsed};
 use tally_domain::hsm_object::{KekId, KeyCheckValue};
 use tally_domain::*;
 
@@ -115,13 +115,13 @@ pub fn kek_created(intent: &Intent, number: u32, key: u8) -> EventBody {
 pub fn wrapped(intent: &Intent, number: u32, from: Option<u32>) -> EventBody {
     let kind = WrapKind::of(intent.action).unwrap();
     let (number, from) = (KekNumber(number), from.map(KekNumber));
-    EventBody::Wrapped(Wrapped {
+    EventBody::Wrapped(KekUsed {
         cause: causing_request(intent),
         kind,
         kek: key_name(VAULT),
         number,
-        from,
-        blob: blob(),
+        source_version: from,
+        blob_digest: blob(),
     })
 }
 

@@ -2,7 +2,7 @@
 
 use bip32::{ChildNumber, XPrv};
 use k256::ecdsa::signature::hazmat::PrehashSigner as _;
-use tally_audit::event::{Event, EventBody, LoggedSignature, Origin, Verdict};
+use tally_audit::event::{Event, EventBody, IntentSender, LoggedSignature, Verdict};
 use tally_audit::merkle::{Frontier, leaf_hash};
 use tally_audit::verify::ExportedLog;
 use tally_audit::{Checkpoint, checkpoint};
@@ -147,7 +147,7 @@ impl World {
     pub fn received(&self, intent: &Intent) -> EventBody {
         let envelope = self.client.seal(intent::PAYLOAD_TYPE, intent.to_bytes());
         let digest = content_digest(&envelope);
-        EventBody::IntentReceived { envelope, digest, from: Origin::Client(intent.client.clone()) }
+        EventBody::IntentReceived { envelope, digest, sender: IntentSender::Client(intent.client.clone()) }
     }
 
     pub fn permitted(&self, intent: &Intent) -> EventBody {

@@ -26,7 +26,7 @@ pub(super) fn number(field: &str, value: &Value) -> Result<U256, Bad> {
     let bad = || Bad::Number { field: field.into(), given: given() };
     let rounded = || Bad::Rounded { field: field.into(), given: given() };
     // The digits are already validated, so parsing can fail only by overflow.
-    let sized =
+    let parse_u256 =
         |digits: &str, radix| U256::from_str_radix(digits, radix).map_err(|_| Bad::TooLarge { field: field.into() });
     let text = match value {
         Value::Number(n) => Cow::Owned(n.to_string()),
@@ -39,11 +39,11 @@ pub(super) fn number(field: &str, value: &Value) -> Result<U256, Bad> {
         None => (BIGINT_SUFFIXES.iter().find_map(|end| text.strip_suffix(end)).unwrap_or(&text), 10),
     };
     if !digits.is_empty() && digits.bytes().all(|b| char::from(b).is_digit(radix)) {
-        return sized(digits, radix.into());
+        return parse_u256(digits, radix.into());
     }
     match integer_digits(digits).filter(|_| radix == 10) {
         // A point or exponent is allowed only in a JSON number, not in a string.
-        Some(integer_digits) if !value.is_string() && is_exact(&integer_digits) => sized(&integer_digits, 10),
+        Some(integer_digits) if !value.is_string() && is_exact(&integer_digits) => parse_u256(&integer_digits, 10),
         Some(_) => Err(rounded()),
         None => Err(bad()),
     }
@@ -77,8 +77,8 @@ pub(super) fn uint<T: TryFrom<U256>>(field: &str, value: &Value) -> Result<T, Ba
 
 /// The type: its number (EIP-2718), or the name that viem and alloy have for it.
 pub(super) fn kind(field: &str, value: &Value) -> Result<u64, Bad> {
-    let named = value.as_str().map(|name| name.to_ascii_lowercase().replace('-', ""));
-    match named.as_deref() {
+    let type_name = value.as_str().map(|name| name.to_ascii_lowercase().replace('-', ""));
+    match type_name.as_deref() {
         Some("legacy") => Ok(0),
         Some("eip2930") => Ok(1),
         Some("eip1559") => Ok(2),
@@ -96,13 +96,14 @@ const CHAIN_NAMES: [(&str, u64); 6] =
 
 /// Parses a chain ID from a number, a CAIP-2 ID, an object with an `id` member (viem) or a chain name (web3.js).
 pub(super) fn chain_id(field: &str, value: &Value) -> Result<u64, Bad> {
-    let named = |text: &str| CHAIN_NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, id)| *id);
+    let id_for_name =
+        |text: &str| CHAIN_NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, id)| *id);
     match value {
         Value::Object(chain) if chain.contains_key("id") => uint(field, chain.get("id").unwrap_or(&Value::Null)),
         // CAIP-2, as it is written everywhere else here.
         Value::String(text) if text.starts_with("eip155:") => uint(field, &text.replacen("eip155:", "", 1).into()),
         Value::String(text) if text.starts_with(char::is_alphabetic) => {
-            named(text).ok_or_else(|| Bad::ChainName { field: field.into(), given: excerpt(&value.to_string()) })
+            id_for_name(text).ok_or_else(|| Bad::ChainName { field: field.into(), given: excerpt(&value.to_string()) })
         }
         _ => uint(field, value),
     }

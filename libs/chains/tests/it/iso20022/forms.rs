@@ -95,8 +95,8 @@ fn all_xml_schema_forms_of_numbers_and_dates_are_accepted() {
     assert_eq!(facts(&cents).blocks[0].transfers[1].amount, 10_u128.into());
     assert_eq!(facts(&with(V3, ">1000.00<", ">1000.<")), before);
     for date in ["2026-11-23Z", "2026-11-23+01:00", "2026-11-23-05:00"] {
-        assert_eq!(facts(&V3.replace("2026-11-23", date)).blocks[0].execution, date);
-        assert_eq!(facts(&V11.replace("2026-11-23", date)).blocks[0].execution, date);
+        assert_eq!(facts(&V3.replace("2026-11-23", date)).blocks[0].execution_date, date);
+        assert_eq!(facts(&V11.replace("2026-11-23", date)).blocks[0].execution_date, date);
     }
 }
 

@@ -8,16 +8,16 @@ use tally_formats::VetoSpecBody;
 
 /// Placeholder key name for a veto, because every intent must name a key. The content determines the intent's meaning,
 /// so a real key may have this name too.
-const POLICY: &str = "policy";
+const PLACEHOLDER_KEY_NAME: &str = "policy";
 
 /// A request to veto a bundle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct VetoSpec {
+pub struct VetoParams {
     /// The bundle.
     pub bundle: BundleName,
 }
 
-impl VetoSpec {
+impl VetoParams {
     /// The canonical bytes that go into an intent's content.
     pub fn to_bytes(&self) -> Vec<u8> {
         VetoSpecBody { version: self.bundle.version, digest: self.bundle.digest.0.to_vec() }.encode_to_vec()
@@ -35,6 +35,6 @@ impl VetoSpec {
 
     /// Returns the placeholder key name that a veto's intent carries.
     pub fn intent_key() -> Option<KeyName> {
-        KeyName::parse(POLICY).ok()
+        KeyName::parse(PLACEHOLDER_KEY_NAME).ok()
     }
 }

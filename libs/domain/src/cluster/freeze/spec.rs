@@ -9,7 +9,7 @@ use tally_formats::{FreezeNameBody, FreezeSpecBody};
 
 /// Placeholder key name for freezing or unfreezing the cluster, because every intent must name a key. The content
 /// determines the intent's meaning, so a real key may have this name too.
-const EVERYTHING: &str = "all";
+const PLACEHOLDER_KEY_NAME: &str = "all";
 
 /// A request to freeze.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,8 +37,8 @@ fn to_body(scope: &Scope, lifts: Vec<FreezeNameBody>) -> FreezeSpecBody {
 
 fn read_scope(body: &FreezeSpecBody) -> Result<Scope, BadIntent> {
     let scope = Scope::from_text(&body.key).ok_or(BadIntent::Field { field: "scope" })?;
-    let fits = matches!((body.scope, &scope), (1, Scope::All) | (2, Scope::Key(_)));
-    if fits { Ok(scope) } else { Err(BadIntent::Field { field: "scope" }) }
+    let is_consistent = matches!((body.scope, &scope), (1, Scope::All) | (2, Scope::Key(_)));
+    if is_consistent { Ok(scope) } else { Err(BadIntent::Field { field: "scope" }) }
 }
 
 impl FreezeSpec {
@@ -78,6 +78,6 @@ impl UnfreezeSpec {
 impl Scope {
     /// The key name for an intent about this scope.
     pub fn intent_key(&self) -> Option<KeyName> {
-        self.key().cloned().or_else(|| KeyName::parse(EVERYTHING).ok())
+        self.key().cloned().or_else(|| KeyName::parse(PLACEHOLDER_KEY_NAME).ok())
     }
 }

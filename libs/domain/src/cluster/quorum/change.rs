@@ -78,8 +78,8 @@ pub enum BadRosterChange {
 impl RosterChange {
     /// The differences, whether or not they are allowed.
     pub fn between(before: &Roster, after: &Roster) -> Self {
-        let only_in = |one: &Roster, other: &Roster| {
-            one.nodes.iter().filter(|node| !other.has_machine(node)).map(|node| node.name.clone()).collect()
+        let only_in = |roster: &Roster, other: &Roster| {
+            roster.nodes.iter().filter(|node| !other.has_machine(node)).map(|node| node.name.clone()).collect()
         };
         let altered = after.nodes.iter().filter(|node| before.has_machine(node) && !before.nodes.contains(node));
         let is_default = |r: &Roster| r.tolerance == Tolerance::default_for(r.signers().count(), r.nodes.len());
@@ -111,8 +111,8 @@ pub fn check_successor(before: &Roster, after: &Roster) -> Result<RosterChange, 
         Some([last]) if !same_voters && last.roster == before.voters() => check_counts(before, after)?,
         _ => return Err(BadRosterChange::History),
     }
-    let order = |one: &Roster, other: &Roster| -> Vec<NodeName> {
-        one.nodes.iter().filter(|node| other.has_machine(node)).map(|node| node.name.clone()).collect()
+    let order = |roster: &Roster, other: &Roster| -> Vec<NodeName> {
+        roster.nodes.iter().filter(|node| other.has_machine(node)).map(|node| node.name.clone()).collect()
     };
     if order(before, after) != order(after, before) {
         return Err(BadRosterChange::Order);
@@ -184,27 +184,27 @@ pub fn required_consenters(before: &Roster, after: &Roster) -> Quorum {
     Quorum { votes: voters.len(), voters }
 }
 
-/// The sync sources that the machine of `me` must copy state from before it votes. These are the nodes that remained
-/// when it joined and are still in the roster. No later change lowers the number required.
+/// The sync sources that the machine of `own_name` must copy state from before it votes. These are the nodes that
+/// remained when it joined and are still in the roster. No later change lowers the number required.
 ///
 /// Returns `None` for a founding node. That includes the founders of a rebuilt cluster: a roster change that no node
 /// would have voted for can appear only in a first bundle.
-pub fn sync_sources(roster: &Roster, me: &NodeName) -> Option<Quorum> {
-    let own_entry = roster.node(me)?;
+pub fn sync_sources(roster: &Roster, own_name: &NodeName) -> Option<Quorum> {
+    let own_entry = roster.node(own_name)?;
     let history: Vec<&Roster> = roster.history().collect();
     let max_spare =
-        |from: usize| history.iter().skip(from).filter_map(|r| Quorum::for_roster(r).spare()).max().unwrap_or(0);
-    let at = history.iter().position(|past| !past.has_machine(own_entry))?;
-    let (before, after) = (history.get(at)?, history.get(at.checked_sub(1)?)?);
-    let stayed: Vec<_> = before.nodes.iter().filter(|node| after.has_machine(node)).collect();
-    if stayed.len() < min_honest_overlap(max_spare(at), before) {
+        |from: usize| history.iter().skip(from).filter_map(|r| Quorum::for_roster(r).spare_voters()).max().unwrap_or(0);
+    let before_join_index = history.iter().position(|past| !past.has_machine(own_entry))?;
+    let (before, after) = (history.get(before_join_index)?, history.get(before_join_index.checked_sub(1)?)?);
+    let remaining_nodes: Vec<_> = before.nodes.iter().filter(|node| after.has_machine(node)).collect();
+    if remaining_nodes.len() < min_honest_overlap(max_spare(before_join_index), before) {
         return None;
     }
-    let voters = stayed.iter().filter(|node| roster.has_machine(node)).map(|node| node.name.clone()).collect();
-    Some(Quorum { voters, votes: Quorum::for_roster(before).votes.min(stayed.len()) })
+    let voters = remaining_nodes.iter().filter(|node| roster.has_machine(node)).map(|node| node.name.clone()).collect();
+    Some(Quorum { voters, votes: Quorum::for_roster(before).votes.min(remaining_nodes.len()) })
 }
 
 /// Whether a roster can lose one node and still replace it.
-pub fn survives_a_loss(roster: &Roster) -> bool {
+pub fn can_replace_lost_node(roster: &Roster) -> bool {
     roster.nodes.len() > min_honest_overlap(roster.max_spare(), roster)
 }

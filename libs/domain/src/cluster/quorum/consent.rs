@@ -103,18 +103,18 @@ impl fmt::Display for Consent {
 /// Returns the operator confirmations that an [allowed](super::check_successor) change needs. Dropping a TLS key needs
 /// none.
 pub fn consents(before: &Roster, after: &Roster) -> Vec<Consent> {
-    let left = before.nodes.iter().filter(|old| after.node(&old.name).is_none());
-    let left = left.map(|old| NodeAssignment { node: old.name.clone(), machine: None });
-    let changed = |new: &RosterNode| {
+    let removals = before.nodes.iter().filter(|old| after.node(&old.name).is_none());
+    let removals = removals.map(|old| NodeAssignment { node: old.name.clone(), machine: None });
+    let assignment_if_changed = |new: &RosterNode| {
         let old = before.node(&new.name);
-        let moved =
+        let entry_changed =
             old.is_none_or(|old| (&old.identity, old.role, &old.address) != (&new.identity, new.role, &new.address));
         let new_key = new.tls_keys().find(|key| old.is_none_or(|old| !old.has_tls_key(key)));
-        let key = new_key.or(moved.then_some(new.tls_spki_sha256.as_str()))?;
+        let key = new_key.or(entry_changed.then_some(new.tls_spki_sha256.as_str()))?;
         Some(NodeAssignment { node: new.name.clone(), machine: Some((new.identity.clone(), key.into(), new.role)) })
     };
-    let assignments = left
-        .chain(after.nodes.iter().filter_map(changed))
+    let assignments = removals
+        .chain(after.nodes.iter().filter_map(assignment_if_changed))
         .map(|assignment| Consent::NodeAssignment(Box::new(assignment)));
     assignments.chain(RosterChange::between(before, after).tolerance.map(Consent::Voting)).collect()
 }

@@ -5,7 +5,7 @@
 use super::names::normalize;
 
 /// A clearing system whose numbers all have the same form.
-pub(super) struct System {
+pub(super) struct ClearingSystem {
     /// ISO 20022's code (`ExternalClearingSystemIdentification1Code`).
     pub(super) code: &'static str,
     /// Prefix of the number in SWIFT's MT messages (MT 103, field 57A), which many programs write too.
@@ -21,24 +21,24 @@ pub(super) struct System {
 }
 
 #[rustfmt::skip]
-pub(super) const SYSTEMS: [System; 15] = [
-    System { code: "ATBLZ", prefix: "AT", length: 5, zero_padded: false, account_max_len: 11, format_hint: "an Austrian bank code has 5 digits, such as `19043`" },
-    System { code: "AUBSB", prefix: "AU", length: 6, zero_padded: true, account_max_len: 9, format_hint: "an Australian BSB has 6 digits, such as `062000`" },
-    System { code: "CACPA", prefix: "CC", length: 9, zero_padded: false, account_max_len: 12, format_hint: "a Canadian routing number has 9 digits: 0, 3 of the institution and 5 of the branch, such as `000300123`; \
+pub(super) const SYSTEMS: [ClearingSystem; 15] = [
+    ClearingSystem { code: "ATBLZ", prefix: "AT", length: 5, zero_padded: false, account_max_len: 11, format_hint: "an Austrian bank code has 5 digits, such as `19043`" },
+    ClearingSystem { code: "AUBSB", prefix: "AU", length: 6, zero_padded: true, account_max_len: 9, format_hint: "an Australian BSB has 6 digits, such as `062000`" },
+    ClearingSystem { code: "CACPA", prefix: "CC", length: 9, zero_padded: false, account_max_len: 12, format_hint: "a Canadian routing number has 9 digits: 0, 3 of the institution and 5 of the branch, such as `000300123`; \
          or it is written as on cheques, `00123-003`" },
-    System { code: "CHBCC", prefix: "SW", length: 5, zero_padded: false, account_max_len: 12, format_hint: "a Swiss bank's number has 3 to 5 digits, such as `00762`" },
-    System { code: "CHSIC", prefix: "SW", length: 6, zero_padded: true, account_max_len: 12, format_hint: "a SIC number has 6 digits, such as `001008`" },
-    System { code: "DEBLZ", prefix: "BL", length: 8, zero_padded: false, account_max_len: 10, format_hint: "a German bank code has 8 digits, such as `37040044`" },
-    System { code: "GBDSC", prefix: "SC", length: 6, zero_padded: true, account_max_len: 8, format_hint: "a British sort code has 6 digits, such as `601613`" },
-    System { code: "IENCC", prefix: "IE", length: 6, zero_padded: false, account_max_len: 8, format_hint: "an Irish sort code has 6 digits, such as `931152`" },
-    System { code: "INFSC", prefix: "IN", length: 11, zero_padded: false, account_max_len: 18, format_hint: "an Indian IFSC has 4 letters, 0, and 6 letters or digits, such as `HDFC0000123`" },
-    System { code: "NZNCC", prefix: "NZ", length: 6, zero_padded: true, account_max_len: 10, format_hint: "a New Zealand bank and branch have 6 digits, such as `010102`" },
-    System { code: "PLKNR", prefix: "PL", length: 8, zero_padded: false, account_max_len: 16, format_hint: "a Polish bank code has 8 digits, such as `10901014`" },
-    System { code: "SESBA", prefix: "SE", length: 4, zero_padded: false, account_max_len: 10, format_hint: "a Swedish clearing number has 4 digits, such as `5839`; one that begins with 8 may have its check digit, \
+    ClearingSystem { code: "CHBCC", prefix: "SW", length: 5, zero_padded: false, account_max_len: 12, format_hint: "a Swiss bank's number has 3 to 5 digits, such as `00762`" },
+    ClearingSystem { code: "CHSIC", prefix: "SW", length: 6, zero_padded: true, account_max_len: 12, format_hint: "a SIC number has 6 digits, such as `001008`" },
+    ClearingSystem { code: "DEBLZ", prefix: "BL", length: 8, zero_padded: false, account_max_len: 10, format_hint: "a German bank code has 8 digits, such as `37040044`" },
+    ClearingSystem { code: "GBDSC", prefix: "SC", length: 6, zero_padded: true, account_max_len: 8, format_hint: "a British sort code has 6 digits, such as `601613`" },
+    ClearingSystem { code: "IENCC", prefix: "IE", length: 6, zero_padded: false, account_max_len: 8, format_hint: "an Irish sort code has 6 digits, such as `931152`" },
+    ClearingSystem { code: "INFSC", prefix: "IN", length: 11, zero_padded: false, account_max_len: 18, format_hint: "an Indian IFSC has 4 letters, 0, and 6 letters or digits, such as `HDFC0000123`" },
+    ClearingSystem { code: "NZNCC", prefix: "NZ", length: 6, zero_padded: true, account_max_len: 10, format_hint: "a New Zealand bank and branch have 6 digits, such as `010102`" },
+    ClearingSystem { code: "PLKNR", prefix: "PL", length: 8, zero_padded: false, account_max_len: 16, format_hint: "a Polish bank code has 8 digits, such as `10901014`" },
+    ClearingSystem { code: "SESBA", prefix: "SE", length: 4, zero_padded: false, account_max_len: 10, format_hint: "a Swedish clearing number has 4 digits, such as `5839`; one that begins with 8 may have its check digit, \
          such as `8327-9`" },
-    System { code: "USABA", prefix: "FW", length: 9, zero_padded: true, account_max_len: 17, format_hint: "an American routing number (ABA) has 9 digits, such as `021000021`" },
-    System { code: "USPID", prefix: "CP", length: 4, zero_padded: true, account_max_len: 17, format_hint: "a CHIPS participant number has 4 digits, such as `0002`" },
-    System { code: "ZANCC", prefix: "ZA", length: 6, zero_padded: true, account_max_len: 13, format_hint: "a South African branch code has 6 digits, such as `051001`" },
+    ClearingSystem { code: "USABA", prefix: "FW", length: 9, zero_padded: true, account_max_len: 17, format_hint: "an American routing number (ABA) has 9 digits, such as `021000021`" },
+    ClearingSystem { code: "USPID", prefix: "CP", length: 4, zero_padded: true, account_max_len: 17, format_hint: "a CHIPS participant number has 4 digits, such as `0002`" },
+    ClearingSystem { code: "ZANCC", prefix: "ZA", length: 6, zero_padded: true, account_max_len: 13, format_hint: "a South African branch code has 6 digits, such as `051001`" },
 ];
 
 /// Prefixes in MT messages for systems whose numbers are not checked.
@@ -58,55 +58,65 @@ pub(super) const BANKGIRO: &str = "9900";
 /// The clearing number used for all those of Plusgirot (9500 to 9549, 9960 to 9969).
 pub(super) const PLUSGIRO: &str = "9960";
 
-pub(super) fn system(code: &str) -> Option<&'static System> {
+pub(super) fn system(code: &str) -> Option<&'static ClearingSystem> {
     SYSTEMS.iter().find(|system| system.code == code)
 }
 
 /// The system's code for a given code, which may also be its prefix in MT messages.
-pub(super) fn code(given: &str) -> &str {
+pub(super) fn code(input: &str) -> &str {
     let system_prefixes = SYSTEMS.iter().map(|system| (system.code, system.prefix)).chain(OTHER_PREFIXES);
-    system_prefixes.into_iter().find(|(_, prefix)| *prefix == given).map_or(given, |(code, _)| code)
+    system_prefixes.into_iter().find(|(_, prefix)| *prefix == input).map_or(input, |(code, _)| code)
 }
 
 /// Normalizes a clearing number: removes the prefix and separators, and restores missing leading zeros.
-pub(super) fn member(code: &str, given: &str) -> Result<String, &'static str> {
-    let number = normalize(given);
+pub(super) fn member(code: &str, input: &str) -> Result<String, &'static str> {
+    let number = normalize(input);
     let Some(system) = system(code) else {
         let prefix = OTHER_PREFIXES.into_iter().find(|(other, _)| *other == code).map_or(code, |(_, prefix)| prefix);
-        let own = [code, prefix].into_iter().filter(|own| !own.is_empty()).find_map(|own| number.strip_prefix(own));
-        return Ok(own.filter(|rest| is_digits(rest)).map_or_else(|| number.clone(), str::to_owned));
+        let candidate_prefix = [code, prefix]
+            .into_iter()
+            .filter(|candidate_prefix| !candidate_prefix.is_empty())
+            .find_map(|candidate_prefix| number.strip_prefix(candidate_prefix));
+        return Ok(candidate_prefix.filter(|rest| is_digits(rest)).map_or_else(|| number.clone(), str::to_owned));
     };
-    let mut forms =
-        [system.code, system.prefix].into_iter().filter_map(|own| number.strip_prefix(own)).collect::<Vec<_>>();
+    let mut forms = [system.code, system.prefix]
+        .into_iter()
+        .filter_map(|candidate_prefix| number.strip_prefix(candidate_prefix))
+        .collect::<Vec<_>>();
     forms.insert(0, &number);
-    let exact = forms.iter().find_map(|number| system.exact(given, number));
-    exact.or_else(|| forms.iter().find_map(|number| system.padded(number))).ok_or(system.format_hint)
+    let exact = forms.iter().find_map(|number| system.parse_full_length(input, number));
+    exact.or_else(|| forms.iter().find_map(|number| system.restore_leading_zeros(number))).ok_or(system.format_hint)
 }
 
 /// Infers the clearing system when the file does not name it, and returns it with the normalized number. Uses the
 /// number's prefix, or else the country if exactly one of its systems fits.
-pub(super) fn infer_system(country: Option<&str>, given: &str) -> Option<(&'static str, String)> {
-    let number = normalize(given);
+pub(super) fn infer_system(country: Option<&str>, input: &str) -> Option<(&'static str, String)> {
+    let number = normalize(input);
     let prefixed = |code: &'static str, prefix: &str| {
-        let rest = [code, prefix].into_iter().find_map(|own| number.strip_prefix(own))?;
+        let rest = [code, prefix].into_iter().find_map(|candidate_prefix| number.strip_prefix(candidate_prefix))?;
         match system(code) {
-            Some(system) => system.exact(given, rest).map(|member| (code, member)),
+            Some(system) => system.parse_full_length(input, rest).map(|member| (code, member)),
             None => is_digits(rest).then(|| (code, rest.to_owned())),
         }
     };
     let system_prefixes = SYSTEMS.iter().map(|system| (system.code, system.prefix)).chain(OTHER_PREFIXES);
     // Only Canadian numbers on cheques are split like this.
-    let cheque = given.split_once('-').is_some_and(|(branch, institution)| (branch.len(), institution.len()) == (5, 3));
+    let cheque = input.split_once('-').is_some_and(|(branch, institution)| (branch.len(), institution.len()) == (5, 3));
     let country = country.or(cheque.then_some("CA"));
     system_prefixes.into_iter().find_map(|(code, prefix)| prefixed(code, prefix)).or_else(|| {
-        let of_country = || SYSTEMS.iter().filter(|system| country.is_some_and(|own| system.code.starts_with(own)));
-        let exact = of_country().filter_map(|system| Some((system.code, system.exact(given, &number)?)));
-        let padded = of_country().filter_map(|system| Some((system.code, system.padded(&number)?)));
-        only(exact).or_else(|| only(padded))
+        let country_systems = || {
+            SYSTEMS
+                .iter()
+                .filter(|system| country.is_some_and(|candidate_prefix| system.code.starts_with(candidate_prefix)))
+        };
+        let exact =
+            country_systems().filter_map(|system| Some((system.code, system.parse_full_length(input, &number)?)));
+        let padded = country_systems().filter_map(|system| Some((system.code, system.restore_leading_zeros(&number)?)));
+        exactly_one(exact).or_else(|| exactly_one(padded))
     })
 }
 
-fn only<T>(mut found: impl Iterator<Item = T>) -> Option<T> {
+fn exactly_one<T>(mut found: impl Iterator<Item = T>) -> Option<T> {
     found.next().filter(|_| found.next().is_none())
 }
 
@@ -133,13 +143,13 @@ pub(super) fn swedbank_digit(member: &str) -> Option<char> {
         return None;
     }
     let digits = member.chars().rev().filter_map(|c| c.to_digit(10)).enumerate();
-    let sum: u32 = digits.map(|(at, d)| if at % 2 == 0 { d * 2 / 10 + d * 2 % 10 } else { d }).sum();
+    let sum: u32 = digits.map(|(position, d)| if position % 2 == 0 { d * 2 / 10 + d * 2 % 10 } else { d }).sum();
     char::from_digit((10 - sum % 10) % 10, 10)
 }
 
-impl System {
-    /// The number, if it has the system's form. `given` still has its separators.
-    fn exact(&self, given: &str, number: &str) -> Option<String> {
+impl ClearingSystem {
+    /// The number, if it has the system's form. `input` still has its separators.
+    fn parse_full_length(&self, input: &str, number: &str) -> Option<String> {
         let well_formed = match self.code {
             "INFSC" => {
                 let (bank, branch) = number.split_at_checked(4)?;
@@ -151,11 +161,13 @@ impl System {
             _ if !well_formed => None,
             ("SESBA", 5) => {
                 let (member, digit) = number.split_at_checked(4)?;
-                swedbank_digit(member).filter(|right| digit.starts_with(*right)).map(|_| canonical_giro_number(member))
+                swedbank_digit(member)
+                    .filter(|check_digit| digit.starts_with(*check_digit))
+                    .map(|_| canonical_giro_number(member))
             }
             // On cheques the branch comes first. Only the dash tells the two orders apart.
             ("CACPA", 8) => {
-                let (first, second) = given.rsplit_once('-')?;
+                let (first, second) = input.rsplit_once('-')?;
                 match second.len() {
                     3 => Some(format!("0{second}{}", number.get(..5)?)),
                     5 => Some(format!("0{number}")).filter(|_| first.len() >= 3),
@@ -169,9 +181,10 @@ impl System {
     }
 
     /// Restores the leading zeros of a number that lost them. If it still begins with a zero, another digit is missing.
-    fn padded(&self, number: &str) -> Option<String> {
-        let lost = self.zero_padded && is_digits(number) && (1..self.length).contains(&number.len());
-        let padded = (lost && !number.starts_with('0')).then(|| format!("{number:0>length$}", length = self.length))?;
+    fn restore_leading_zeros(&self, number: &str) -> Option<String> {
+        let may_lack_zeros = self.zero_padded && is_digits(number) && (1..self.length).contains(&number.len());
+        let padded = (may_lack_zeros && !number.starts_with('0'))
+            .then(|| format!("{number:0>length$}", length = self.length))?;
         (self.code != "USABA" || has_valid_aba_digit(&padded)).then_some(padded)
     }
 }

@@ -122,13 +122,13 @@ pub(super) fn check(text: &str) -> Result<(), BadIban> {
         return Err(BadIban::Start);
     }
     let country = country.to_owned();
-    let Some(form) = form(&country) else { return Err(BadIban::Country { country }) };
-    let (expected, actual) = (4 + form.len(), text.chars().count());
+    let Some(bban_structure) = bban_structure(&country) else { return Err(BadIban::Country { country }) };
+    let (expected, actual) = (4 + bban_structure.len(), text.chars().count());
     if expected != actual {
         return Err(BadIban::Length { country, expected, actual });
     }
     if let Some((at, (expected, given))) =
-        form.into_iter().zip(bban.chars()).enumerate().find(|(_, (k, c))| !k.accepts(*c))
+        bban_structure.into_iter().zip(bban.chars()).enumerate().find(|(_, (k, c))| !k.accepts(*c))
     {
         return Err(BadIban::Character { country, at: at + 5, expected: expected.name(), given });
     }
@@ -137,15 +137,16 @@ pub(super) fn check(text: &str) -> Result<(), BadIban> {
 
 /// Computes the IBAN for a country and a BBAN, if the BBAN has the country's structure.
 pub(super) fn from_bban(country: &str, bban: &str) -> Option<String> {
-    let form = form(country)?;
-    let fits = form.len() == bban.len() && form.into_iter().zip(bban.chars()).all(|(kind, c)| kind.accepts(c));
-    let rest = remainder(bban.chars().chain(country.chars()).chain("00".chars()));
-    fits.then(|| format!("{country}{:02}{bban}", 98 - rest))
+    let bban_structure = bban_structure(country)?;
+    let matches_structure = bban_structure.len() == bban.len()
+        && bban_structure.into_iter().zip(bban.chars()).all(|(kind, c)| kind.accepts(c));
+    let rest = mod_97(bban.chars().chain(country.chars()).chain("00".chars()));
+    matches_structure.then(|| format!("{country}{:02}{bban}", 98 - rest))
 }
 
 /// Whether the country has IBANs.
 pub(super) fn is_iban_country(country: &str) -> bool {
-    form(country).is_some()
+    bban_structure(country).is_some()
 }
 
 /// Checks the digits by ISO 13616: with country and check digits moved to the end, and letters written as 10 to 35, the
@@ -154,10 +155,10 @@ pub(super) fn is_iban_country(country: &str) -> bool {
 pub(super) fn has_valid_check_digits(text: &str) -> bool {
     let Some((head, account)) = text.split_at_checked(4) else { return false };
     let in_range = head.get(2..).is_some_and(|check| !matches!(check, "00" | "01" | "99"));
-    in_range && remainder(account.chars().chain(head.chars())) == 1
+    in_range && mod_97(account.chars().chain(head.chars())) == 1
 }
 
-fn remainder(characters: impl Iterator<Item = char>) -> u32 {
+fn mod_97(characters: impl Iterator<Item = char>) -> u32 {
     characters.filter_map(|c| c.to_digit(36)).fold(0, |rest, value| {
         let places = if value < 10 { 10 } else { 100 };
         (rest * places + value) % 97
@@ -190,10 +191,10 @@ impl BbanCharClass {
 }
 
 /// The kind of each character in a country's BBAN.
-fn form(country: &str) -> Option<Vec<BbanCharClass>> {
-    let (_, form) = BBANS.into_iter().find(|(listed_country, _)| *listed_country == country)?;
-    let (mut all, mut count) = (Vec::new(), 0);
-    for c in form.chars() {
+fn bban_structure(country: &str) -> Option<Vec<BbanCharClass>> {
+    let (_, bban_structure) = BBANS.into_iter().find(|(listed_country, _)| *listed_country == country)?;
+    let (mut classes, mut count) = (Vec::new(), 0);
+    for c in bban_structure.chars() {
         let kind = match c {
             'n' => BbanCharClass::Digit,
             'a' => BbanCharClass::Capital,
@@ -203,7 +204,7 @@ fn form(country: &str) -> Option<Vec<BbanCharClass>> {
                 continue;
             }
         };
-        all.extend(std::iter::repeat_n(kind, std::mem::take(&mut count)));
+        classes.extend(std::iter::repeat_n(kind, std::mem::take(&mut count)));
     }
-    Some(all)
+    Some(classes)
 }

@@ -5,10 +5,10 @@
 //! giro systems.
 
 use super::clearing::{self, BANKGIRO, PLUSGIRO, SYSTEMS};
-use super::{OTHER, iban};
+use super::{NON_IBAN_PREFIX, iban};
 
 /// Countries whose BBAN is the clearing number followed by the account number, with the length of each.
-const AFTER_CLEARING: [(&str, usize, usize); 4] = [("AT", 5, 11), ("DE", 8, 10), ("DK", 4, 10), ("PL", 8, 16)];
+const BBAN_LAYOUTS: [(&str, usize, usize); 4] = [("AT", 5, 11), ("DE", 8, 10), ("DK", 4, 10), ("PL", 8, 16)];
 
 /// How many characters at the end of an account number are compared first.
 const SUFFIX_LEN: usize = 4;
@@ -17,7 +17,7 @@ const SUFFIX_LEN: usize = 4;
 const PLUSGIRO_IN_IBANS: &str = "95";
 
 /// Digits of British and Irish sort codes.
-const SORT_CODE: usize = 6;
+const SORT_CODE_DIGITS: usize = 6;
 
 /// The parts of an account without an IBAN.
 struct DomesticAccount<'a> {
@@ -39,7 +39,7 @@ pub(super) fn canonical(text: &str) -> String {
         (None, Some(bic)) => bic.to_owned(),
         (None, None) => return text.to_owned(),
     };
-    format!("{OTHER}{bank}/{}", account.digits())
+    format!("{NON_IBAN_PREFIX}{bank}/{}", account.digits())
 }
 
 /// Whether two canonical names may belong to one account.
@@ -50,7 +50,7 @@ pub(super) fn may_be_same(a: &str, b: &str) -> bool {
         (Some(domestic), None) => domestic.may_have_iban(b),
         (None, Some(domestic)) => domestic.may_have_iban(a),
         // Ignore the four-letter bank code of a British or Irish IBAN, which can change for the same account.
-        (None, None) => is_by_sort_code(a.get(..2)) && a.get(..2) == b.get(..2) && a.get(8..) == b.get(8..),
+        (None, None) => uses_sort_codes(a.get(..2)) && a.get(..2) == b.get(..2) && a.get(8..) == b.get(8..),
     }
 }
 
@@ -59,7 +59,7 @@ pub(super) fn may_be_same(a: &str, b: &str) -> bool {
 pub(super) fn is_same(a: &str, b: &str) -> bool {
     let by_sort_code = |text: &str| match DomesticAccount::read(text) {
         Some(account) => account.by_sort_code(),
-        None => Some(format!("{}{}", text.get(..2)?, text.get(8..)?)).filter(|_| is_by_sort_code(text.get(..2))),
+        None => Some(format!("{}{}", text.get(..2)?, text.get(8..)?)).filter(|_| uses_sort_codes(text.get(..2))),
     };
     a == b || by_sort_code(a).is_some_and(|account| by_sort_code(b) == Some(account))
 }
@@ -83,14 +83,15 @@ pub(super) fn naming_hint(text: &str) -> Option<&'static str> {
 }
 
 /// The one clearing system of the country whose numbers have this length.
-pub(super) fn system_of(country: &str, member: &str) -> Option<&'static str> {
-    let mut fitting = SYSTEMS.iter().filter(|system| system.code.starts_with(country) && system.length == member.len());
-    fitting.next().map(|system| system.code).filter(|_| fitting.next().is_none())
+pub(super) fn system_by_length(country: &str, member: &str) -> Option<&'static str> {
+    let mut candidates =
+        SYSTEMS.iter().filter(|system| system.code.starts_with(country) && system.length == member.len());
+    candidates.next().map(|system| system.code).filter(|_| candidates.next().is_none())
 }
 
 impl<'a> DomesticAccount<'a> {
     fn read(text: &'a str) -> Option<Self> {
-        let (bank, number) = text.strip_prefix(OTHER)?.split_once('/')?;
+        let (bank, number) = text.strip_prefix(NON_IBAN_PREFIX)?.split_once('/')?;
         let (bic, clearing) = match bank.split_once('+') {
             Some((bic, clearing)) => (Some(bic), Some(clearing)),
             None if bank.contains(':') => (None, Some(bank)),
@@ -115,9 +116,9 @@ impl<'a> DomesticAccount<'a> {
         let number = normalize(self.number);
         let Some((code, member)) = &self.clearing else { return number };
         let Some(longest) = clearing::system(code).map(|system| system.account_max_len) else { return number };
-        let fits = |rest: &&str| (1..=longest).contains(&rest.len());
+        let has_account_length = |rest: &&str| (1..=longest).contains(&rest.len());
         let forms = clearing::account_prefixes(code, member);
-        let rest = forms.iter().find_map(|bank| number.strip_prefix(bank.as_str()).filter(fits));
+        let rest = forms.iter().find_map(|bank| number.strip_prefix(bank.as_str()).filter(has_account_length));
         rest.filter(|_| number.len() > longest).map_or_else(|| number.clone(), str::to_owned)
     }
 
@@ -128,7 +129,7 @@ impl<'a> DomesticAccount<'a> {
 
     /// Returns all candidate account numbers. A leading clearing number cannot be detected reliably if both numbers are
     /// short, or if the file does not state the clearing number.
-    fn numbers(&self) -> Vec<String> {
+    fn candidate_numbers(&self) -> Vec<String> {
         let digits = self.digits();
         let mut without_bank_prefix = Vec::new();
         match &self.clearing {
@@ -148,7 +149,8 @@ impl<'a> DomesticAccount<'a> {
                 // longer.
                 let long = systems.filter(|system| digits.len() > system.account_max_len);
                 without_bank_prefix.extend(
-                    long.flat_map(|s| [s.length - 1, s.length, s.length + 1]).filter_map(|at| digits.get(at..)),
+                    long.flat_map(|s| [s.length - 1, s.length, s.length + 1])
+                        .filter_map(|prefix_len| digits.get(prefix_len..)),
                 );
             }
         }
@@ -182,13 +184,14 @@ impl<'a> DomesticAccount<'a> {
         }
         // The number may already be an IBAN, possibly without its country code, as in Polish domestic use.
         let country = self.country().unwrap_or_default();
-        let whole = [number.clone(), format!("{country}{number}")].into_iter().find(|text| iban::check(text).is_ok());
-        if whole.is_some() {
-            return whole;
+        let given_iban =
+            [number.clone(), format!("{country}{number}")].into_iter().find(|text| iban::check(text).is_ok());
+        if given_iban.is_some() {
+            return given_iban;
         }
-        let full = iban::from_bban(country, &number);
-        if full.is_some() {
-            return full;
+        let iban_from_bban = iban::from_bban(country, &number);
+        if iban_from_bban.is_some() {
+            return iban_from_bban;
         }
         let number = self.bare_number();
         let member = self.clearing.as_ref().map(|(_, member)| member.as_str());
@@ -203,7 +206,7 @@ impl<'a> DomesticAccount<'a> {
             ("CZ" | "SK", member, _) => iban::from_bban(country, &czech_bban(self.number, member)?),
             (_, Some(member), _) => {
                 let (_, bank_digits, digits) =
-                    AFTER_CLEARING.into_iter().find(|(listed_country, ..)| *listed_country == country)?;
+                    BBAN_LAYOUTS.into_iter().find(|(listed_country, ..)| *listed_country == country)?;
                 let bban = format!("{member}{}", zero_pad(&number, digits)?);
                 iban::from_bban(country, &bban).filter(|_| member.len() == bank_digits)
             }
@@ -214,7 +217,7 @@ impl<'a> DomesticAccount<'a> {
     /// A British or Irish account by its sort code and 8 digits, without the bank's letters.
     fn by_sort_code(&self) -> Option<String> {
         let (code, member) = self.clearing.as_ref()?;
-        let has_sort_code = matches!(*code, "GBDSC" | "IENCC") && member.len() == SORT_CODE;
+        let has_sort_code = matches!(*code, "GBDSC" | "IENCC") && member.len() == SORT_CODE_DIGITS;
         Some(format!("{}{member}{}", code.get(..2)?, zero_pad(&self.bare_number(), 8)?)).filter(|_| has_sort_code)
     }
 
@@ -226,29 +229,30 @@ impl<'a> DomesticAccount<'a> {
         let same_bank = match (&self.clearing, &other.clearing) {
             (Some((system, member)), Some((others, other))) if system == others => member == other,
             (Some((system, member)), Some((others, other))) if system.is_empty() || others.is_empty() => {
-                let is = |system, given, member: &String| clearing::member(system, given).as_ref() == Ok(member);
-                is(others, member, other) || is(system, other, member)
+                let normalizes_to =
+                    |system, given, member: &String| clearing::member(system, given).as_ref() == Ok(member);
+                normalizes_to(others, member, other) || normalizes_to(system, other, member)
             }
             (None, None) => self.bic.and_then(|bic| bic.get(..4)) == other.bic.and_then(|bic| bic.get(..4)),
             _ => true,
         };
-        let others = other.numbers();
-        same_country && same_bank && self.numbers().iter().any(|number| others.contains(number))
+        let others = other.candidate_numbers();
+        same_country && same_bank && self.candidate_numbers().iter().any(|number| others.contains(number))
     }
 
     fn may_have_iban(&self, iban: &str) -> bool {
         let (country, bban) = (iban.get(..2), iban.get(4..).unwrap_or_default());
         // Of the giros, only Plusgirot's accounts have IBANs of their own.
         let is_plusgiro = || bban.starts_with(PLUSGIRO_IN_IBANS) && !self.is_bankgiro();
-        let of_bank = |member: &str| !is_by_sort_code(country) || bban.contains(member);
+        let matches_bank = |member: &str| !uses_sort_codes(country) || bban.contains(member);
         (!self.is_giro() || is_plusgiro())
             && self.country().is_none_or(|own_country| Some(own_country) == country)
-            && self.clearing.as_ref().is_none_or(|(_, member)| of_bank(member))
-            && self.numbers().iter().any(|number| bban.ends_with(&padded(number)))
+            && self.clearing.as_ref().is_none_or(|(_, member)| matches_bank(member))
+            && self.candidate_numbers().iter().any(|number| bban.ends_with(&padded(number)))
     }
 }
 
-fn is_by_sort_code(country: Option<&str>) -> bool {
+fn uses_sort_codes(country: Option<&str>) -> bool {
     matches!(country, Some("GB" | "IE"))
 }
 
@@ -258,8 +262,8 @@ pub(super) fn normalize(text: &str) -> String {
 
 /// Pads a number with leading zeros.
 fn zero_pad(number: &str, digits: usize) -> Option<String> {
-    let fits = (1..=digits).contains(&number.len()) && number.bytes().all(|b| b.is_ascii_digit());
-    fits.then(|| format!("{number:0>digits$}"))
+    let has_account_length = (1..=digits).contains(&number.len()) && number.bytes().all(|b| b.is_ascii_digit());
+    has_account_length.then(|| format!("{number:0>digits$}"))
 }
 
 fn strip_zeros(number: &str) -> String {

@@ -66,8 +66,8 @@ impl ShareChange {
     /// `PARAMETER_RANGE` for an impossible threshold.
     pub fn after(&self, before: &Holders) -> Result<Holders, Refusal> {
         let Self::Reshare { t, nodes } = self else { return Ok(before.clone()) };
-        let threshold = Threshold::new(*t, u32::try_from(nodes.len()).unwrap_or(u32::MAX)).map_err(|bad| {
-            Refusal::new(Reason::ParameterRange).with("field", "threshold").with("detail", bad.to_string())
+        let threshold = Threshold::new(*t, u32::try_from(nodes.len()).unwrap_or(u32::MAX)).map_err(|error| {
+            Refusal::new(Reason::ParameterRange).with("field", "threshold").with("detail", error.to_string())
         })?;
         Ok(Holders { threshold, nodes: nodes.iter().cloned().collect() })
     }

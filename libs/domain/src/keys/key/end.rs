@@ -1,5 +1,6 @@
-//! Retirement and destruction of signing keys. A key is first retired and then destroyed. It is in the state `destroying` until the node has erased its secret. Neither step can be reversed. Each can lose the key's funds, so each needs a quorum certificate: votes from a majority of nodes,
-//! each applying the policy independently.
+//! Retirement and destruction of signing keys. A key is first retired and then destroyed. It is in the state
+//! `destroying` until the node has erased its secret. Neither step can be reversed. Each can lose the key's funds, so
+//! each needs a quorum certificate: votes from a majority of nodes, each applying the policy independently.
 
 use crate::base::digest::Digest;
 use crate::base::ids::{ClusterId, KeyName, NodeName, RequestId, Tenant};

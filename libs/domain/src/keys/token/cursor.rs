@@ -33,13 +33,13 @@ pub struct RotationRow {
     /// The kind of key that it replaces.
     pub kind: RotationKind,
     /// The target key version.
-    pub to: u32,
+    pub target_version: u32,
     /// Its state.
     pub state: RotationState,
     /// The last token that is done; none before the first.
-    pub after: Option<CardToken>,
+    pub last_token: Option<CardToken>,
     /// How many tokens are done.
-    pub done: u64,
+    pub tokens_done: u64,
     /// Whether the old key is destroyed when the rotation ends.
     pub shred: bool,
     /// The time of the last change.
@@ -54,7 +54,7 @@ pub struct ImportRow {
     /// The ID of the request that started the import, which identifies it.
     pub import: RequestId,
     /// SHA-256 of the imported file, so that the import cannot be resumed with a different file.
-    pub source: [u8; 32],
+    pub file_digest: [u8; 32],
     /// The number of input lines processed so far.
     pub lines: u64,
     /// How many of them were rejected.
@@ -74,7 +74,7 @@ pub enum CursorWrite {
         /// The kind of key being rotated.
         kind: RotationKind,
         /// The last token of the page.
-        after: CardToken,
+        last_token: CardToken,
         /// How many tokens the page had.
         tokens: u32,
         /// Time of the write.

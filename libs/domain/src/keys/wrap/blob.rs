@@ -73,13 +73,13 @@ impl WrappedKey {
         let (name, rest) = rest.split_at_checked(usize::from(*length)).ok_or(BadBlob)?;
         let (number, rest) = rest.split_first_chunk::<4>().ok_or(BadBlob)?;
         let (id, rest) = rest.split_first_chunk::<16>().ok_or(BadBlob)?;
-        let (plain, sealed) = rest.split_first_chunk::<2>().ok_or(BadBlob)?;
+        let (plaintext_len, sealed) = rest.split_first_chunk::<2>().ok_or(BadBlob)?;
         let name = std::str::from_utf8(name).map_err(|_| BadBlob)?;
         let label = WrapLabel {
             kek: KeyName::parse(name).map_err(|_| BadBlob)?,
             number: KekNumber(u32::from_be_bytes(*number)),
             id: KekId(*id),
-            bytes: u16::from_be_bytes(*plain),
+            bytes: u16::from_be_bytes(*plaintext_len),
         };
         Ok(Self { label, sealed: sealed.to_vec() })
     }

@@ -45,11 +45,12 @@ impl EncryptionContext {
     pub fn from_pairs(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Self, BadContext> {
         let mut all = BTreeMap::new();
         for (key, value) in pairs {
-            let key_fits = (1..=CONTEXT_KEY_MAX_BYTES).contains(&key.len()) && !key.contains('=') && is_plain(&key);
-            if !key_fits {
+            let is_valid_key =
+                (1..=CONTEXT_KEY_MAX_BYTES).contains(&key.len()) && !key.contains('=') && has_no_control_chars(&key);
+            if !is_valid_key {
                 return Err(BadContext::Key(key.chars().filter(|c| !c.is_control()).collect()));
             }
-            if value.len() > CONTEXT_VALUE_MAX_BYTES || !is_plain(&value) {
+            if value.len() > CONTEXT_VALUE_MAX_BYTES || !has_no_control_chars(&value) {
                 return Err(BadContext::Value(key));
             }
             if all.insert(key.clone(), value).is_some() {
@@ -88,6 +89,6 @@ impl std::fmt::Display for EncryptionContext {
     }
 }
 
-fn is_plain(text: &str) -> bool {
+fn has_no_control_chars(text: &str) -> bool {
     !text.chars().any(char::is_control)
 }

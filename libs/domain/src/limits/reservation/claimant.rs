@@ -62,14 +62,14 @@ mod tests {
     #[test]
     fn single_use_identifier_depends_on_every_field() {
         let (acme, globex) = (Tenant::parse("acme").unwrap(), Tenant::parse("globex").unwrap());
-        let of = |tenant, request, intent| {
+        let intent_key = |tenant, request, intent| {
             Claimant::of_intent(tenant, RequestId([request; 16]), &Digest([intent; 32])).exclusion_key
         };
         let names = [
-            of(&acme, 1, 1),
-            of(&acme, 1, 2),
-            of(&acme, 2, 1),
-            of(&globex, 1, 1),
+            intent_key(&acme, 1, 1),
+            intent_key(&acme, 1, 2),
+            intent_key(&acme, 2, 1),
+            intent_key(&globex, 1, 1),
             account_nonce("eip155:1", "0xaa", 1),
             account_nonce("eip155:1", "0xaa", 2),
             account_nonce("eip155:1", "0xab", 1),

@@ -21,7 +21,7 @@ pub struct VotedReservation {
     /// Its claimant.
     pub claimant: Claimant,
     /// Its number among the request's reservations in this bucket, from 1.
-    pub nth: u32,
+    pub sequence: u32,
     /// The reserved ranges, in ascending order.
     pub intervals: Vec<Interval>,
     /// When it was first issued.
@@ -135,7 +135,8 @@ impl BucketLedger {
         if let Some(conflict) = reservation.intervals.iter().find_map(first_conflict) {
             return Err(ReservationConflict::Overlap(conflict));
         }
-        if self.is_overdrawn(claimant, issued_at, reservation.window_ms, reservation.max, reservation.amount()) {
+        if self.exceeds_lowered_limit(claimant, issued_at, reservation.window_ms, reservation.max, reservation.amount())
+        {
             return Err(ReservationConflict::LimitLowered);
         }
         let own_reservations = || self.index.by_claimant(claimant).filter(|v| v.claimant == *claimant);
@@ -146,10 +147,10 @@ impl BucketLedger {
         if own_reservations().count() >= RESERVATIONS_MAX {
             return Err(ReservationConflict::TooMany);
         }
-        let nth = own_reservations().map(|v| v.nth).max().unwrap_or(0).saturating_add(1);
+        let sequence = own_reservations().map(|v| v.sequence).max().unwrap_or(0).saturating_add(1);
         Ok(VotedReservation {
             claimant: claimant.clone(),
-            nth,
+            sequence,
             intervals: reservation.intervals.clone(),
             first_issued_at: issued_at,
             last_issued_at: issued_at,
@@ -174,14 +175,21 @@ impl BucketLedger {
 
     /// Whether the limit was lowered so far that `amount` plus the others' reservations exceeds it, counting the ranges
     /// above the new maximum.
-    pub fn is_overdrawn(&self, claimant: &Claimant, at: UnixMillis, window_ms: u64, max: u128, amount: u128) -> bool {
+    pub fn exceeds_lowered_limit(
+        &self,
+        claimant: &Claimant,
+        at: UnixMillis,
+        window_ms: u64,
+        max: u128,
+        amount: u128,
+    ) -> bool {
         let horizon = horizon_ms(window_ms);
         // Disjoint ranges can add up to more than the limit only if some extend above it.
-        let is_beyond = self
+        let has_range_above_max = self
             .index
             .ending_after(max)
             .any(|(_, v)| !v.claimant.is_same(claimant) && v.is_within_horizon(at, horizon));
-        is_beyond && self.reserved_by_others(claimant, at, window_ms).saturating_add(amount) > max
+        has_range_above_max && self.reserved_by_others(claimant, at, window_ms).saturating_add(amount) > max
     }
 
     /// Returns the units reserved by other requests at `at`. Only the largest reservation of each counts, because a
@@ -212,7 +220,7 @@ impl BucketLedger {
     }
 
     /// This claimant's reservations, ordered by request and number.
-    pub fn reservations_of(&self, claimant: &Claimant) -> impl Iterator<Item = &VotedReservation> {
+    pub fn claimant_reservations(&self, claimant: &Claimant) -> impl Iterator<Item = &VotedReservation> {
         self.index.by_claimant(claimant)
     }
 

@@ -11,11 +11,11 @@ use tally_formats::{BucketReservationBody, ReservationsBody};
 impl Reservations {
     /// Canonical bytes; never empty.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let bucket = |l: &BucketReservation| BucketReservationBody {
-            bucket: l.bucket.0.0.to_vec(),
-            max: l.max.to_be_bytes().to_vec(),
-            window_ms: l.window_ms,
-            intervals: l.intervals.iter().map(|range| range.to_bytes()).collect(),
+        let bucket = |reservation: &BucketReservation| BucketReservationBody {
+            bucket: reservation.bucket.0.0.to_vec(),
+            max: reservation.max.to_be_bytes().to_vec(),
+            window_ms: reservation.window_ms,
+            intervals: reservation.intervals.iter().map(|range| range.to_bytes()).collect(),
         };
         ReservationsBody { issued_at_ms: self.issued_at.0, buckets: self.buckets.iter().map(bucket).collect() }
             .encode_to_vec()
@@ -40,7 +40,7 @@ fn read_bucket(body: &BucketReservationBody) -> Result<BucketReservation, BadRes
         .iter()
         .map(|b| Interval::from_bytes(b).ok_or(BadReservation::Malformed))
         .collect::<Result<_, _>>()?;
-    BucketReservation::of_bucket(bucket, max, body.window_ms, intervals)
+    BucketReservation::from_parts(bucket, max, body.window_ms, intervals)
 }
 
 impl Interval {

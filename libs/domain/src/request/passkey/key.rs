@@ -30,8 +30,8 @@ impl CredentialKey {
             Ok(PublicKey::Ed25519(key)) => Algorithm::Curve(Box::new(VerifyingKey::Ed25519(key))),
             _ => {
                 let key = rsa::RsaPublicKey::from_public_key_der(der).ok()?;
-                let is_good = key.n().bits() >= RSA_MIN_BITS && key.to_public_key_der().ok()?.as_bytes() == der;
-                Algorithm::Rs256(Box::new(is_good.then_some(key)?))
+                let is_acceptable = key.n().bits() >= RSA_MIN_BITS && key.to_public_key_der().ok()?.as_bytes() == der;
+                Algorithm::Rs256(Box::new(is_acceptable.then_some(key)?))
             }
         };
         Some(Self { spki: der.to_vec(), algorithm })
@@ -59,8 +59,8 @@ impl CredentialKey {
     /// DER, with either high or low s.
     pub fn canonical(&self, signature: Vec<u8>) -> Vec<u8> {
         let is_ecdsa = matches!(self.as_file_key(), Some(VerifyingKey::P256(_)));
-        let read = p256::ecdsa::Signature::from_der(&signature).ok().filter(|_| is_ecdsa);
-        read.map_or(signature, |read| read.normalize_s().to_bytes().to_vec())
+        let der_signature = p256::ecdsa::Signature::from_der(&signature).ok().filter(|_| is_ecdsa);
+        der_signature.map_or(signature, |der_signature| der_signature.normalize_s().to_bytes().to_vec())
     }
 
     /// Verifies a signature in canonical form.

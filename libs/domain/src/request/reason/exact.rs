@@ -53,8 +53,8 @@ impl ExactReason {
     /// The exact code in an error's metadata, whether or not this version knows it. Malformed text is ignored.
     pub fn code_in(metadata: &BTreeMap<String, String>) -> Option<&str> {
         let code = metadata.get(Self::METADATA_KEY)?.as_str();
-        let is_plain = code.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit() || b == b'_');
-        (is_plain && (1..=CODE_MAX_BYTES).contains(&code.len())).then_some(code)
+        let has_valid_chars = code.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit() || b == b'_');
+        (has_valid_chars && (1..=CODE_MAX_BYTES).contains(&code.len())).then_some(code)
     }
 }
 

@@ -91,13 +91,13 @@ impl QuorumCertificate {
     /// # Errors
     /// [`BadCertificate`].
     pub fn open_home(&self, roster: &Roster) -> Result<(VoteBody, NodeName), BadCertificate> {
-        let (body, voters) = self.read(roster)?;
+        let (body, voters) = self.verify_votes(roster)?;
         let home = body.home().cloned().ok_or(BadCertificate::OtherKind)?;
         if !voters.contains(&home) {
             return Err(BadCertificate::SignerSetMismatch);
         }
         // Other nodes vote on a task only where a limit applies.
-        if body.reservations.is_none() || !Quorum::for_roster(roster).reached(&voters) {
+        if body.reservations.is_none() || !Quorum::for_roster(roster).is_reached_by(&voters) {
             return Err(BadCertificate::TooFew);
         }
         Ok((body, home))

@@ -52,12 +52,12 @@ fn record_verdict<'a>(tables: &dyn Tables, row: &'a ApprovalRow) -> Edits<'a> {
 fn cancel<'a>(tables: &dyn Tables, row: &'a CancellationRow) -> Edits<'a> {
     let request = (&row.tenant, &row.request);
     require(!is_completed(tables, request)?, Conflict::Completed)?;
-    let before = tables.request_blockers(request)?;
+    let blockers = tables.request_blockers(request)?;
     let mut edits = Vec::new();
-    if !before.cancelled {
+    if !blockers.cancelled {
         edits.push(Edit::Store);
     }
-    if before.rejected_by.is_none() {
+    if blockers.rejected_by.is_none() {
         edits.push(Edit::SetRefusal { request, reason: Some(Reason::Cancelled.as_str()), at: row.at });
     }
     Ok(edits)

@@ -13,28 +13,36 @@ use tally_domain::{Digest, Incarnation, KeyName, NodeName, UnixMillis};
 
 pub fn own_incarnation(tables: &dyn Tables, next: Incarnation) -> Edits<'static> {
     let last = tables.incarnation(None)?.unwrap_or(Incarnation(0));
-    advance(last.0.checked_add(1) == Some(next.0))
+    store_if_monotonic(last.0.checked_add(1) == Some(next.0))
 }
 
 pub fn peer_incarnation(tables: &dyn Tables, peer: &NodeName, seen: Incarnation) -> Edits<'static> {
-    advance(tables.incarnation(Some(peer))?.is_none_or(|highest| highest <= seen))
+    store_if_monotonic(tables.incarnation(Some(peer))?.is_none_or(|highest| highest <= seen))
 }
 
 pub fn peer_head(tables: &dyn Tables, peer: &NodeName, size: u64, root: &Digest) -> Edits<'static> {
-    advance(tables.peer_head(peer)?.is_none_or(|last| last.size < size || (last.size == size && last.root == *root)))
+    store_if_monotonic(
+        tables.peer_head(peer)?.is_none_or(|last| last.size < size || (last.size == size && last.root == *root)),
+    )
 }
 
 pub fn checkpoint(tables: &dyn Tables, size: u64) -> Edits<'static> {
-    advance(tables.checkpoint_size()?.is_none_or(|last| last <= size))
+    store_if_monotonic(tables.checkpoint_size()?.is_none_or(|last| last <= size))
 }
 
-/// The count never expires, because a peer retains any secret bits that were leaked to it. Only the switch to new shares resets it.
-pub fn interrupted(tables: &dyn Tables, key: &KeyName, peer: &NodeName, at: UnixMillis) -> Edits<'static> {
-    let times = tables.interrupted_check(key, peer)?.map_or(1, |last| last.times.saturating_add(1));
-    Ok(vec![Edit::CountInterrupted(InterruptedCheck { key: key.clone(), peer: peer.clone(), times, last_at: at })])
+/// The count never expires, because a peer retains any secret bits that were leaked to it. Only the switch to new
+/// shares resets it.
+pub fn count_interruption(tables: &dyn Tables, key: &KeyName, peer: &NodeName, at: UnixMillis) -> Edits<'static> {
+    let times = tables.interrupted_check(key, peer)?.map_or(1, |last| last.count.saturating_add(1));
+    Ok(vec![Edit::CountInterrupted(InterruptedCheck {
+        key: key.clone(),
+        peer: peer.clone(),
+        count: times,
+        last_at: at,
+    })])
 }
 
-fn advance(forward: bool) -> Edits<'static> {
-    require(forward, Conflict::Backwards)?;
+fn store_if_monotonic(is_monotonic: bool) -> Edits<'static> {
+    require(is_monotonic, Conflict::Backwards)?;
     store_as_given()
 }

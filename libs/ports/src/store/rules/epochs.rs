@@ -16,16 +16,16 @@ pub fn edits<'a>(tables: &dyn Tables, record: &'a KeyRecord, write: &EpochWrite)
     let share = epoch_row.and_then(EpochRow::pending_share).unwrap_or_default();
     let state = match (write.clone(), epoch_row.map(|row| &row.state)) {
         (EpochWrite::Prepare { .. }, Some(EpochState::Voted { .. })) => return Err(Conflict::EpochTaken.into()),
-        (EpochWrite::Prepare { from, request, expires_at, sealed_share }, _) => {
+        (EpochWrite::Prepare { active_epoch: from, request, expires_at, sealed_share }, _) => {
             require_next(tables, &rows, from, record)?;
             EpochState::Prepared { request, expires_at, sealed_share }
         }
-        (EpochWrite::Vote { from, is_holder }, _) => {
+        (EpochWrite::Vote { active_epoch: from, is_holder }, _) => {
             require_next(tables, &rows, from, record)?;
             require(!is_holder || !share.is_empty(), Conflict::EpochTaken)?;
             EpochState::Voted { sealed_share: share.to_vec() }
         }
-        (EpochWrite::Switch { holders, certificate, at }, _) => {
+        (EpochWrite::Switch { key_certificate: holders, certificate, at }, _) => {
             let mut edits = replace(tables, &rows, record)?;
             let key = KeyRow::active(record.to_bytes(), record.request_id, &holders, share, at);
             edits.extend([Edit::PutKey(&record.name, key), put(record, EpochState::Active { certificate })]);

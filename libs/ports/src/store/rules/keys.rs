@@ -12,8 +12,11 @@ use tally_domain::key::end::{RetirementState, key_digest};
 use tally_domain::{KekNumber, KekState, KeyName, RequestId};
 
 pub fn put_pending(tables: &dyn Tables, name: &KeyName, request: &RequestId) -> Edits<'static> {
-    let free = tables.key(name)?.is_none_or(|key| key.state == KeyState::Pending && key.request == *request);
-    require(free && tables.hsm_key(name)?.is_none() && tables.retirement_state(name)?.is_none(), Conflict::KeyExists)?;
+    let name_is_free = tables.key(name)?.is_none_or(|key| key.state == KeyState::Pending && key.request == *request);
+    require(
+        name_is_free && tables.hsm_key(name)?.is_none() && tables.retirement_state(name)?.is_none(),
+        Conflict::KeyExists,
+    )?;
     store_as_given()
 }
 
@@ -54,7 +57,7 @@ pub fn activate_hsm_key(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> E
 
 pub fn retirement(tables: &dyn Tables, name: &KeyName, write: &RetirementWrite) -> Edits<'static> {
     let state = tables.retirement_state(name)?;
-    let reached = |needed| require(state >= Some(needed), Conflict::NotRetired);
+    let require_state = |needed| require(state >= Some(needed), Conflict::NotRetired);
     match write {
         RetirementWrite::Certified { stage: retirement, .. } if state >= Some(retirement.state_once_certified()) => {
             unchanged()
@@ -63,18 +66,18 @@ pub fn retirement(tables: &dyn Tables, name: &KeyName, write: &RetirementWrite) 
         // destruction had seen the retirement.
         RetirementWrite::Certified { .. } => store_as_given(),
         RetirementWrite::Destroyable => {
-            reached(RetirementState::Retired)?;
+            require_state(RetirementState::Retired)?;
             require_unfrozen(tables.key_blockers(name)?, name)?;
             unchanged()
         }
         RetirementWrite::EraseShare => {
-            reached(RetirementState::Destroying)?;
+            require_state(RetirementState::Destroying)?;
             require_unfrozen(tables.key_blockers(name)?, name)?;
             let pending_epochs = tables.key_epochs(name)?.into_iter().filter(|row| row.pending_share().is_some());
             Ok(pending_epochs.map(|row| super::epochs::discard(&row.record)).chain([Edit::Store]).collect())
         }
         RetirementWrite::Erased => {
-            reached(RetirementState::Destroying)?;
+            require_state(RetirementState::Destroying)?;
             store_as_given()
         }
     }
@@ -90,8 +93,8 @@ pub fn kek(tables: &dyn Tables, write: &KekWrite) -> Edits<'static> {
         }
         KekWrite::Change { kek, number, from, to, .. } => {
             let destruction_begun = matches!(from, KekState::Destroying | KekState::Destroyed);
-            let revives = destruction_begun && to != from && *to != KekState::Destroyed;
-            require(tables.kek_state(kek, *number)? == Some(*from) && !revives, Conflict::KekState)?;
+            let undoes_destruction = destruction_begun && to != from && *to != KekState::Destroyed;
+            require(tables.kek_state(kek, *number)? == Some(*from) && !undoes_destruction, Conflict::KekState)?;
             store_as_given()
         }
         KekWrite::Use { kek, number, wrapped } => {

@@ -15,9 +15,12 @@ pub fn reserve<'a>(tables: &dyn Tables, id: &'a ReserveId) -> Edits<'a> {
     }
     require(stored.is_reusable_by(&id.client), Conflict::RequestDigest)?;
     // The previous intent may have progressed further under an earlier bundle.
-    let former = tables.activity(request)?;
+    let previous_activity = tables.activity(request)?;
     require(
-        !(former.voted || former.attempted || former.awaited_approval || former.has_verdict),
+        !(previous_activity.voted
+            || previous_activity.attempted
+            || previous_activity.awaited_approval
+            || previous_activity.has_verdict),
         Conflict::RequestDigest,
     )?;
     Ok(vec![Edit::ReplaceIntent(id)])

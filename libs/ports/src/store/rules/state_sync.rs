@@ -1,5 +1,5 @@
-//! State sync rules. A new machine makes no commitment until enough peers have sent their state. After that, it makes no
-//! commitment that contradicts the synced state.
+//! State sync rules. A new machine makes no commitment until enough peers have sent their state. After that, it makes
+//! no commitment that contradicts the synced state.
 //!
 //! A "commitment" here is a write that binds the node, such as a vote, a reservation or the assignment of a key name.
 //! An "inherited" request is one whose state came from the sync sources.
@@ -15,8 +15,8 @@ use tally_domain::reservation::VotedReservation;
 use tally_domain::{Action, KeyName};
 
 /// Rejects a write that must wait for state sync to finish, or that contradicts the synced state.
-pub fn gate(tables: &dyn Tables, write: &Write) -> Read<()> {
-    if !is_gated(write) {
+pub fn check_against_synced_state(tables: &dyn Tables, write: &Write) -> Read<()> {
+    if !needs_synced_state(write) {
         return Ok(());
     }
     let Some(sync) = tables.state_sync()? else { return Ok(()) };
@@ -31,15 +31,21 @@ pub fn gate(tables: &dyn Tables, write: &Write) -> Read<()> {
         }
         Write::Vote { attempt, .. } => {
             let inherited = require_not_rejected_or_cancelled(tables, (&attempt.tenant, &attempt.request))?;
-            Ok(require(!inherited.is_some_and(|inherited| inherited.has_used(attempt.attempt)), Conflict::Voted)?)
+            Ok(require(
+                !inherited.is_some_and(|inherited| inherited.has_used_attempt(attempt.attempt)),
+                Conflict::Voted,
+            )?)
         }
         // This node's previous machine may have released its partial signature.
         Write::Abandon { attempt, .. } => {
             let inherited = tables.inherited_request((&attempt.tenant, &attempt.request))?;
-            Ok(require(!inherited.is_some_and(|inherited| inherited.has_used(attempt.attempt)), Conflict::Released)?)
+            Ok(require(
+                !inherited.is_some_and(|inherited| inherited.has_used_attempt(attempt.attempt)),
+                Conflict::Released,
+            )?)
         }
-        Write::ReserveBudget { tenant, claimant: by, .. } => {
-            require_not_rejected_or_cancelled(tables, (tenant, &by.request)).map(drop)
+        Write::ReserveBudget { tenant, claimant, .. } => {
+            require_not_rejected_or_cancelled(tables, (tenant, &claimant.request)).map(drop)
         }
         Write::Approval(ApprovalWrite::NotRejected { tenant, request }) => {
             require_not_rejected_or_cancelled(tables, (tenant, request)).map(drop)
@@ -57,7 +63,7 @@ pub fn gate(tables: &dyn Tables, write: &Write) -> Read<()> {
     }
 }
 
-fn is_gated(write: &Write) -> bool {
+fn needs_synced_state(write: &Write) -> bool {
     match write {
         // Freezes and vetoes only block operations, so they need not wait for state sync.
         Write::ReserveId(id) => !matches!(id.action, Action::Freeze | Action::VetoPolicy),
@@ -93,8 +99,9 @@ pub fn edits(tables: &dyn Tables, write: &StateSyncWrite) -> Edits<'static> {
         StateSyncWrite::Progress(row) => {
             let is_syncing = tables.state_sync()?.is_some_and(|sync| !sync.finished);
             let before = tables.sync_sources()?.into_iter().find(|stored| stored.sync_source == row.sync_source);
-            let follows = before.map_or(row.pages == 1, |before| !before.is_done() && row.pages == before.pages + 1);
-            require(is_syncing && follows, Conflict::Backwards)?;
+            let is_next_page =
+                before.map_or(row.pages == 1, |before| !before.is_done() && row.pages == before.pages + 1);
+            require(is_syncing && is_next_page, Conflict::Backwards)?;
             store_as_given()
         }
         StateSyncWrite::Request(synced) => {
@@ -109,8 +116,11 @@ pub fn edits(tables: &dyn Tables, write: &StateSyncWrite) -> Edits<'static> {
             Some(_) | None => Err(Conflict::KeyExists.into()),
         },
         StateSyncWrite::Finish => {
-            let done = tables.sync_sources()?.iter().filter(|row| row.is_done()).count();
-            require(tables.state_sync()?.is_some_and(|row| done >= row.needed as usize), Conflict::Syncing)?;
+            let finished_sources = tables.sync_sources()?.iter().filter(|row| row.is_done()).count();
+            require(
+                tables.state_sync()?.is_some_and(|row| finished_sources >= row.sources_needed as usize),
+                Conflict::Syncing,
+            )?;
             store_as_given()
         }
         StateSyncWrite::Begin { .. }
@@ -131,7 +141,7 @@ pub fn merge_synced_reservation(stored: &[VotedReservation], synced: &VotedReser
             ..same.clone()
         },
         None => VotedReservation {
-            nth: claimant_reservations().map(|stored| stored.nth).max().unwrap_or(0).saturating_add(1),
+            sequence: claimant_reservations().map(|stored| stored.sequence).max().unwrap_or(0).saturating_add(1),
             ..synced.clone()
         },
     }

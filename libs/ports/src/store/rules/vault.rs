@@ -65,9 +65,9 @@ pub fn check_new_token(
     earlier: u64,
 ) -> Result<(), TokenConflict> {
     let sealed = new.sealed.as_ref().map(|sealed| sealed.key) == data_key.map(|key| key.number);
-    let indexed = new.fingerprints.len() == index_keys.len()
+    let has_all_fingerprints = new.fingerprints.len() == index_keys.len()
         && index_keys.iter().all(|key| new.fingerprints.iter().any(|(index_key, _)| index_key == key));
-    require(sealed && indexed, TokenConflict::Keys)?;
+    require(sealed && has_all_fingerprints, TokenConflict::Keys)?;
     require(
         data_key.is_none_or(|key| key.seal_count.saturating_add(earlier) < DATA_KEY_SEALS_MAX),
         TokenConflict::Spent,
@@ -77,8 +77,8 @@ pub fn check_new_token(
 /// Rows must be re-encrypted under the current data key, within its encryption limit.
 pub fn check_reseal(data_key: Option<CurrentDataKey>, rows: &[ResealedCard]) -> Result<(), VaultConflict> {
     let key = data_key.filter(|key| rows.iter().all(|row| row.sealed.key == key.number)).ok_or(VaultConflict::Key)?;
-    let fits = key.seal_count.saturating_add(rows.len() as u64) <= DATA_KEY_SEALS_MAX;
-    require(fits, VaultConflict::Token(TokenConflict::Spent))
+    let within_seal_limit = key.seal_count.saturating_add(rows.len() as u64) <= DATA_KEY_SEALS_MAX;
+    require(within_seal_limit, VaultConflict::Token(TokenConflict::Spent))
 }
 
 /// The columns that decide whether a token may be used.
@@ -104,12 +104,13 @@ pub fn check_not_shredded(token: TokenState) -> Result<(), TokenConflict> {
 
 /// Checks that a card token may be revealed, and returns its remaining uses if they are counted. A permanent failure is
 /// reported in preference to a suspension.
-pub fn spend(token: TokenState, at: UnixMillis) -> Result<Option<u32>, TokenConflict> {
+pub fn check_reveal(token: TokenState, at: UnixMillis) -> Result<Option<u32>, TokenConflict> {
     check_not_shredded(token)?;
     require(!is_expired(token.expires_at, at), TokenConflict::Expired)?;
-    let left = token.uses_left.map(|left| left.checked_sub(1).ok_or(TokenConflict::UsedUp)).transpose()?;
+    let remaining_uses =
+        token.uses_left.map(|remaining_uses| remaining_uses.checked_sub(1).ok_or(TokenConflict::UsedUp)).transpose()?;
     require(token.state == StoredState::Active, TokenConflict::Suspended)?;
-    Ok(left)
+    Ok(remaining_uses)
 }
 
 /// The number of a new KEK, which must be of the last one's kind: a strict domain stays strict.
@@ -141,8 +142,8 @@ pub fn check_rotation_advances(
     cursor: Option<(RotationState, Option<CardToken>)>,
     to: &CardToken,
 ) -> Result<(), VaultConflict> {
-    let Some((RotationState::Running, done)) = cursor else { return Err(VaultConflict::Cursor) };
-    require(done.is_none_or(|done| done.as_str() < to.as_str()), VaultConflict::Cursor)
+    let Some((RotationState::Running, last_token)) = cursor else { return Err(VaultConflict::Cursor) };
+    require(last_token.is_none_or(|last_token| last_token.as_str() < to.as_str()), VaultConflict::Cursor)
 }
 
 /// A new index key becomes the current one only after its rotation has finished.

@@ -141,7 +141,7 @@ pub trait Vault: HsmBackupStore {
     ///
     /// # Errors
     /// [`StoreError`].
-    fn tokens_of_subject(
+    fn tokens_by_subject(
         &self,
         domain: &TokenDomain,
         subject: &Subject,
@@ -154,7 +154,7 @@ pub trait Vault: HsmBackupStore {
     ///
     /// # Errors
     /// [`StoreError`].
-    fn tokens_of_card(
+    fn tokens_by_fingerprint(
         &self,
         domain: &TokenDomain,
         fingerprint: (IndexKeyNumber, Fingerprint),

@@ -11,9 +11,9 @@ fn waiting(n: u64, bundle: u8) -> PendingApprovalRow {
         tenant: tenant(),
         request: request(n),
         intent: b"envelope".to_vec(),
-        owner: node("node-2"),
+        leader: node("node-2"),
         bundle: Digest([bundle; 32]),
-        summary: Digest([7; 32]),
+        summary_digest: Digest([7; 32]),
         expires_at: UnixMillis(1_000 - n),
         at: UnixMillis(5),
     }
@@ -76,8 +76,8 @@ fn pending_request_keeps_its_latest_approval_text_until_it_completes_or_ends() {
         assert_eq!(s.pending_approvals().unwrap(), [waiting(3, 1)]);
         assert_eq!(s.pending_approval(&tenant(), &request(2)).unwrap(), None);
         let ended = PendingApprovalRow { at: UnixMillis(2_001), ..waiting(2, 1) };
-        assert_eq!(s.ended_approvals(&tenant()).unwrap(), [ended]);
-        assert_eq!(s.ended_approvals(&Tenant::parse("globex").unwrap()).unwrap(), []);
+        assert_eq!(s.expired_approvals(&tenant()).unwrap(), [ended]);
+        assert_eq!(s.expired_approvals(&Tenant::parse("globex").unwrap()).unwrap(), []);
     }
 }
 
@@ -90,7 +90,7 @@ fn end(n: u64, at: u64) -> Write {
 fn last_thousand_expired_requests_are_retained() {
     for engine in engines() {
         let s = engine.store();
-        let last = u64::from(ENDED_MAX) + 1;
+        let last = u64::from(EXPIRED_RETAINED_MAX) + 1;
         let all = |write: fn(u64) -> Write| commit(s, (0..=last).map(write).collect()).unwrap();
         let waits = |n| {
             let row = PendingApprovalRow { expires_at: UnixMillis(n), ..waiting(1, 1) };
@@ -99,11 +99,11 @@ fn last_thousand_expired_requests_are_retained() {
         all(reserve_id);
         all(waits);
         all(|n| end(n, n + 1_001));
-        let ended: Vec<_> = s.ended_approvals(&tenant()).unwrap().into_iter().map(|row| row.request).collect();
+        let ended: Vec<_> = s.expired_approvals(&tenant()).unwrap().into_iter().map(|row| row.request).collect();
         assert_eq!((ended.len(), ended.first(), ended.last()), (1_000, Some(&request(last)), Some(&request(2))));
         // A request that completes after all is no longer listed as expired.
         assert_commits(s, complete(last, b"result"));
-        assert_eq!(s.ended_approvals(&tenant()).unwrap().first().map(|row| row.request), Some(request(last - 1)));
+        assert_eq!(s.expired_approvals(&tenant()).unwrap().first().map(|row| row.request), Some(request(last - 1)));
     }
 }
 

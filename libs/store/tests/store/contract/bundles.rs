@@ -20,7 +20,14 @@ fn begin(bundle: BundleName, envelope: Option<&str>) -> Write {
 
 fn propose(after: BundleName, bundle: BundleName) -> Write {
     let (previous, envelope) = (after.digest, b"envelope".to_vec());
-    Write::Bundle(BundleWrite::Propose { bundle, previous, envelope, restrictive: true, at: AT, due: UnixMillis(9) })
+    Write::Bundle(BundleWrite::Propose {
+        bundle,
+        previous,
+        envelope,
+        restrictive: true,
+        at: AT,
+        vote_due_at: UnixMillis(9),
+    })
 }
 
 fn vote(after: BundleName, bundle: BundleName) -> Write {
@@ -33,7 +40,7 @@ fn vote(after: BundleName, bundle: BundleName) -> Write {
 }
 
 fn veto(bundle: BundleName) -> Write {
-    Write::Bundle(BundleWrite::Veto { bundle, by: node("node-2"), message: b"no".to_vec(), at: AT })
+    Write::Bundle(BundleWrite::Veto { bundle, vetoed_by: node("node-2"), message: b"no".to_vec(), at: AT })
 }
 
 fn activate(after: BundleName, bundle: BundleName) -> Write {
@@ -80,7 +87,7 @@ fn s_2_3_next_bundle_must_follow_the_active_one_and_have_a_higher_number() {
         assert_conflicts(s, activate(second, name(2, "fork")), Conflict::Backwards);
         let rows = s.bundles().unwrap();
         assert_eq!((rows[1].bundle, rows[1].previous, rows[1].restrictive), (second, Some(first.digest), true));
-        assert_eq!((rows[1].first_seen, rows[1].due), (AT, UnixMillis(9)));
+        assert_eq!((rows[1].first_seen, rows[1].vote_due_at), (AT, UnixMillis(9)));
         assert_eq!(rows[1].activated, Some((b"votes".to_vec(), AT)));
     }
 }

@@ -50,7 +50,7 @@ fn interrupted_checks_are_counted_by_key_and_peer_and_never_expire() {
         let row = |peer: &str, times, at| InterruptedCheck {
             key: key("hot"),
             peer: node(peer),
-            times,
+            count: times,
             last_at: UnixMillis(at),
         };
         assert_eq!(s.interrupted_checks().unwrap(), [row("n2", 2, later), row("n3", 1, 5)]);

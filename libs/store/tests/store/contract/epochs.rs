@@ -45,16 +45,16 @@ fn epoch_write(record: &KeyRecord, write: EpochWrite) -> Write {
 fn prepare(record: &KeyRecord, share: &[u8]) -> Write {
     epoch_write(
         record,
-        EpochWrite::Prepare { from: Epoch(1), request: request(2), expires_at: AT, sealed_share: share.into() },
+        EpochWrite::Prepare { active_epoch: Epoch(1), request: request(2), expires_at: AT, sealed_share: share.into() },
     )
 }
 
 fn epoch_vote(record: &KeyRecord, holds: bool) -> Write {
-    epoch_write(record, EpochWrite::Vote { from: Epoch(1), is_holder: holds })
+    epoch_write(record, EpochWrite::Vote { active_epoch: Epoch(1), is_holder: holds })
 }
 
 fn switch(record: &KeyRecord) -> Write {
-    epoch_write(record, EpochWrite::Switch { holders: vec![1], certificate: vec![2], at: AT })
+    epoch_write(record, EpochWrite::Switch { key_certificate: vec![1], certificate: vec![2], at: AT })
 }
 
 fn share(s: &dyn Store) -> Vec<u8> {

@@ -54,7 +54,7 @@ fn assert_same_rows(a: &dyn Store, b: &dyn Store, when: &str) {
         };
     }
     for tenant in &TENANTS.map(|name| Tenant::parse(name).unwrap()) {
-        same!(requests(tenant, None, 99), requests(tenant, Some(5), 2), ended_approvals(tenant));
+        same!(requests(tenant, None, 99), requests(tenant, Some(5), 2), expired_approvals(tenant));
         for id in &(0..REQUESTS).map(request).collect::<Vec<_>>() {
             same!(request(tenant, id), attempts(tenant, id), pending_approval(tenant, id));
             same!(approvals(tenant, id), cancellation(tenant, id));
@@ -74,7 +74,7 @@ fn assert_same_rows(a: &dyn Store, b: &dyn Store, when: &str) {
     same!(keys(), hsm_keys(), kek_versions(None), freezes(), unfreezes(), active_bundle(), bundles(), vetoes());
     same!(key_retirements(), bans(), pending_checks(), interrupted_checks(), incarnation());
     same!(content_entry(&ContentId(Digest::of(&[1]))), content_entry(&ContentId(Digest::of(&[2]))));
-    same!(log_size(), log_entries(size.saturating_sub(5), 9), checkpoint(), old_frontier(25_000));
+    same!(log_size(), log_entries(size.saturating_sub(5), 9), checkpoint(), frontier_at_or_before(25_000));
 }
 
 fn bucket(n: u8) -> BucketId {
@@ -150,9 +150,9 @@ impl WriteGenerator {
                     tenant,
                     request,
                     intent,
-                    owner,
+                    leader: owner,
                     bundle,
-                    summary,
+                    summary_digest: summary,
                     expires_at,
                     at,
                 })
@@ -241,9 +241,11 @@ impl WriteGenerator {
         let (envelope, at) = (self.bytes(), self.now);
         match self.below(9) {
             0 => BundleWrite::Begin { bundle, envelope: self.pick([true, false, false]).then_some(envelope), at },
-            1 | 2 => BundleWrite::Propose { bundle, previous, envelope, restrictive: fork == 0, at, due: at.plus(5) },
+            1 | 2 => {
+                BundleWrite::Propose { bundle, previous, envelope, restrictive: fork == 0, at, vote_due_at: at.plus(5) }
+            }
             3..6 => BundleWrite::Vote { previous, bundle, message: self.bytes(), removed_nodes: vec![] },
-            6 => BundleWrite::Veto { bundle, by: node(self.pick(NODES)), message: self.bytes(), at },
+            6 => BundleWrite::Veto { bundle, vetoed_by: node(self.pick(NODES)), message: self.bytes(), at },
             7 => BundleWrite::Activate { bundle, previous, envelope, certificate: self.bytes(), at },
             _ => BundleWrite::StillActive { digest: bundle.digest },
         }

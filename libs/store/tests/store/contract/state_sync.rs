@@ -14,12 +14,12 @@ const NOW: UnixMillis = UnixMillis(1_795_298_460_000);
 const BUCKET: BucketId = BucketId(Digest([1; 32]));
 
 fn page(source: &str, pages: u64, next: Option<&[u8]>) -> Write {
-    StateSync(Progress(SyncSourceRow { pages, next: next.map(Vec::from), ..SyncSourceRow::new(node(source)) }))
+    StateSync(Progress(SyncSourceRow { pages, next_cursor: next.map(Vec::from), ..SyncSourceRow::new(node(source)) }))
 }
 
 /// Runs a complete state sync with this data.
 fn sync(s: &dyn Store, synced: impl IntoIterator<Item = StateSyncWrite>) {
-    let synced = [Begin { needed: 1 }].into_iter().chain(synced).map(StateSync);
+    let synced = [Begin { sources_needed: 1 }].into_iter().chain(synced).map(StateSync);
     commit(s, synced.chain([page("n1", 1, None), StateSync(Finish)]).collect()).unwrap();
 }
 
@@ -31,7 +31,7 @@ fn voted(n: u64, ranges: &[(u128, u128)]) -> VotedReservation {
     let intervals = ranges.iter().map(|(from, to)| Interval::new(*from, *to).unwrap()).collect();
     VotedReservation {
         claimant: Claimant::of_intent(&tenant(), request(n), &Digest([0; 32])),
-        nth: 1,
+        sequence: 1,
         intervals,
         first_issued_at: NOW,
         last_issued_at: NOW,
@@ -75,10 +75,13 @@ fn new_machine_makes_binding_writes_only_after_enough_sync_sources_finish() {
     let binding =
         [reserve_id(1), vote(1, b"yes"), abandon(1, b"never"), unit, in_hsm("jwt", b"a"), share("hot"), usable];
     for mut engine in engines() {
-        commit(engine.store(), vec![StateSync(Begin { needed: 2 }), page("n1", 1, None), page("n2", 1, Some(b"on"))])
-            .unwrap();
+        commit(
+            engine.store(),
+            vec![StateSync(Begin { sources_needed: 2 }), page("n1", 1, None), page("n2", 1, Some(b"on"))],
+        )
+        .unwrap();
         let s = engine.restart();
-        assert_commits(s, StateSync(Begin { needed: 1 }));
+        assert_commits(s, StateSync(Begin { sources_needed: 1 }));
         binding
             .iter()
             .chain([&StateSync(Finish)])
@@ -86,13 +89,13 @@ fn new_machine_makes_binding_writes_only_after_enough_sync_sources_finish() {
         assert_commits(s, Write::ReserveId(ReserveId { action: Action::Freeze, ..id_reservation(2, b"stop") }));
         assert_commits(s, adopt("restored", b"a"));
 
-        assert_eq!(s.sync_sources().unwrap()[1].next.as_deref(), Some(&b"on"[..]));
+        assert_eq!(s.sync_sources().unwrap()[1].next_cursor.as_deref(), Some(&b"on"[..]));
         for wrong in [page("n1", 2, None), page("n2", 1, None), page("n2", 3, None), page("n3", 2, None)] {
             assert_conflicts(s, wrong, Conflict::Backwards);
         }
         commit(s, vec![page("n2", 2, None), StateSync(Finish)]).unwrap();
         let s = engine.restart();
-        assert_commits(s, StateSync(Begin { needed: 2 }));
+        assert_commits(s, StateSync(Begin { sources_needed: 2 }));
         commit(s, binding.to_vec()).unwrap();
         assert_conflicts(s, page("n3", 1, None), Conflict::Backwards);
     }
@@ -141,8 +144,8 @@ fn synced_reservations_conflict_like_local_ones_and_count_once() {
         sync(s, reservations.chain([PrunedBefore(closed, NOW), PrunedBefore(closed, UnixMillis(0))]));
         let memory = s.bucket(&BUCKET).unwrap();
         assert_eq!(
-            Vec::from_iter(memory.reservations_of(&later.claimant)),
-            [&later, &VotedReservation { nth: 2, ..synced[2].clone() }]
+            Vec::from_iter(memory.claimant_reservations(&later.claimant)),
+            [&later, &VotedReservation { sequence: 2, ..synced[2].clone() }]
         );
         let refuses = |bucket, max, range, why| {
             assert_conflicts(s, reserve(bucket, max, voted(3, &[range])), Conflict::Reservation { bucket, cause: why })

@@ -7,7 +7,7 @@ use tally_domain::token::{DataKeyNumber, Reuse};
 use tally_domain::{ClusterId, Digest, HsmKeyRecord, KeyName, Material, Purpose};
 use tally_ports::store::Write;
 use tally_ports::store::hsm_backup::{
-    BackupWrite, HsmBackupStore as _, KeyImage, PAGE_ROWS, PageImage, PageRef, SEALS_LOST_MAX, SavedFile,
+    BackupWrite, HsmBackupStore as _, KeyImage, PAGE_ROWS, PageImage, PageRef, RESTORE_SEAL_COUNT_MARGIN, SavedFile,
 };
 use tally_ports::store::tokens::{
     CursorWrite, ImportRow, KeyWrite, NewToken, ResealedCard, TokenConflict, Vault as _, VaultConflict, VaultWrite,
@@ -35,7 +35,14 @@ fn in_bucket(n: u64) -> VaultWrite {
 
 fn imported(n: u64) -> VaultWrite {
     let (import, source) = (helpers::request(n), hash("file", 0));
-    cursor(CursorWrite::Imported(ImportRow { domain: random(), import, source, lines: 7, rejected: 1, updated_at: AT }))
+    cursor(CursorWrite::Imported(ImportRow {
+        domain: random(),
+        import,
+        file_digest: source,
+        lines: 7,
+        rejected: 1,
+        updated_at: AT,
+    }))
 }
 
 /// Fills a domain before anything tracks it.
@@ -65,7 +72,7 @@ impl BackupDir {
     /// Saves up to three pages and returns whether the backup is complete. `meanwhile` is committed between the export
     /// and its acknowledgement.
     fn save(&mut self, s: &SqliteStore, meanwhile: Vec<VaultWrite>) -> bool {
-        let unsaved = s.unsaved(&name(), 3).unwrap();
+        let unsaved = s.unsaved_changes(&name(), 3).unwrap();
         commit(s, meanwhile).unwrap();
         let mut pages = Vec::new();
         for (number, changes, page) in unsaved.pages {
@@ -117,7 +124,10 @@ impl BackupDir {
             assert_eq!(new.import(&d, &import).unwrap().unwrap(), s.import(&d, &import).unwrap().unwrap());
         }
         let [restored, original] = [&new, s].map(|s| s.data_keys(&d).unwrap().pop().unwrap());
-        assert_eq!((restored.tokens, restored.seal_count), (original.tokens, original.seal_count + SEALS_LOST_MAX));
+        assert_eq!(
+            (restored.tokens, restored.seal_count),
+            (original.tokens, original.seal_count + RESTORE_SEAL_COUNT_MARGIN)
+        );
         if restored.number == DataKeyNumber(1) {
             assert_conflicts(&new, in_bucket(9_002), VaultConflict::Tokens(vec![(0, TokenConflict::BucketFull)]));
         }
@@ -145,7 +155,7 @@ fn backup_restores_the_vault_exactly_with_no_stale_rows() {
     assert_commits(&s, key(KeyWrite::AddDataKey { domain: d.clone(), key: wrapped(2), shred: false, at: AT }));
     let reseal = |n| ResealedCard {
         token: token(n),
-        from: DataKeyNumber(1),
+        old_key: DataKeyNumber(1),
         old_iv: sealed(n, 1).iv,
         sealed: sealed(n + 20_000, 2),
     };

@@ -53,7 +53,7 @@ fn old_ciphertexts_and_destroyed_keys_are_in_no_file() {
     );
     let reseal = |n: u64| ResealedCard {
         token: token(n),
-        from: DataKeyNumber(1),
+        old_key: DataKeyNumber(1),
         old_iv: sealed(n, 1).iv,
         sealed: sealed(n + 10_000, 2),
     };

@@ -46,7 +46,7 @@ fn reseal_page(s: &SqliteStore, to: u32, limit: u32) -> bool {
     let rows = page.iter().filter_map(|row| {
         let old = row.sealed.as_ref().filter(|sealed| sealed.key.0 != to)?;
         let fresh = sealed(u64::from(old.iv[0]) + 1_000 * u64::from(old.iv[1]) + 1_000_000, to);
-        Some(ResealedCard { token: row.token.clone(), from: old.key, old_iv: old.iv, sealed: fresh })
+        Some(ResealedCard { token: row.token.clone(), old_key: old.key, old_iv: old.iv, sealed: fresh })
     });
     let reseal = key(KeyWrite::Reseal { domain: random(), rows: rows.collect() });
     commit(s, vec![reseal, cursor(write)]).unwrap();
@@ -82,7 +82,7 @@ fn a_data_key_is_rotated_page_by_page_and_the_tokens_stay() {
     // The node restarts here and resumes from the stored cursor.
     drop(s);
     let s = dir.open();
-    assert_eq!(s.rotation(&random(), RotationKind::DataKey).unwrap().unwrap().done, 20);
+    assert_eq!(s.rotation(&random(), RotationKind::DataKey).unwrap().unwrap().tokens_done, 20);
     while reseal_page(&s, 2, 20) {}
     assert_eq!(keys(&s), [(1, VersionState::Previous, 0, 50), (2, VersionState::Current, 51, 51)]);
     assert_commits(&s, retire(1));
@@ -106,7 +106,7 @@ fn concurrently_modified_row_is_not_overwritten() {
     assert_commits(&s, put(&random(), vec![under(1, 1), under(2, 1)]));
     assert_commits(&s, add_data_key(2));
     let reseal = |n: u64, old_iv, from, to| {
-        let row = ResealedCard { token: token(n), from: DataKeyNumber(from), old_iv, sealed: sealed(n + 100, to) };
+        let row = ResealedCard { token: token(n), old_key: DataKeyNumber(from), old_iv, sealed: sealed(n + 100, to) };
         key(KeyWrite::Reseal { domain: random(), rows: vec![row] })
     };
     assert_commits(&s, shred(&random(), &[1]));
@@ -131,7 +131,7 @@ fn rotation_pauses_resumes_and_blocks_a_second_rotation() {
     assert_conflicts(&s, add_data_key(3), VaultConflict::Rotating);
     let rotated = |n: u64| {
         let (domain, after) = (random(), token(n));
-        cursor(CursorWrite::Rotated { domain, kind: RotationKind::DataKey, after, tokens: 1, at: AT })
+        cursor(CursorWrite::Rotated { domain, kind: RotationKind::DataKey, last_token: after, tokens: 1, at: AT })
     };
     assert_conflicts(&s, rotated(0), VaultConflict::Cursor);
     assert_conflicts(&s, set(RotationState::Finished), VaultConflict::Cursor);
@@ -144,7 +144,7 @@ fn rotation_pauses_resumes_and_blocks_a_second_rotation() {
     assert_commits(&s, set(RotationState::Finished));
     assert_conflicts(&s, set(RotationState::Running), VaultConflict::Cursor);
     assert_commits(&s, add_data_key(3));
-    assert_eq!(s.rotation(&random(), RotationKind::DataKey).unwrap().unwrap().after, None);
+    assert_eq!(s.rotation(&random(), RotationKind::DataKey).unwrap().unwrap().last_token, None);
 }
 
 #[test]
@@ -193,7 +193,8 @@ fn exhausted_data_key_cannot_encrypt() {
     assert_conflicts(&s, put(&random(), vec![under(3, 1)]), spent(0));
     assert_commits(&s, add_data_key(2));
     raw.execute("UPDATE data_key SET sealed = 2147483648 WHERE number = 2", []).unwrap();
-    let row = ResealedCard { token: token(1), from: DataKeyNumber(1), old_iv: sealed(1, 1).iv, sealed: sealed(7, 2) };
+    let row =
+        ResealedCard { token: token(1), old_key: DataKeyNumber(1), old_iv: sealed(1, 1).iv, sealed: sealed(7, 2) };
     let reseal = key(KeyWrite::Reseal { domain: random(), rows: vec![row] });
     assert_conflicts(&s, reseal, token_conflict(TokenConflict::Spent));
 }
@@ -291,7 +292,7 @@ fn import_cursor_only_advances_and_is_bound_to_its_source_file() {
     let at = |lines, rejected| ImportRow {
         domain: random(),
         import: RequestId([7; 16]),
-        source: [1; 32],
+        file_digest: [1; 32],
         lines,
         rejected,
         updated_at: UnixMillis(lines),
@@ -301,7 +302,7 @@ fn import_cursor_only_advances_and_is_bound_to_its_source_file() {
     assert_commits(&s, imported(at(200, 2)));
     assert_conflicts(&s, imported(at(199, 2)), VaultConflict::Import);
     assert_conflicts(&s, imported(at(300, 1)), VaultConflict::Import);
-    assert_conflicts(&s, imported(ImportRow { source: [2; 32], ..at(300, 2) }), VaultConflict::Import);
+    assert_conflicts(&s, imported(ImportRow { file_digest: [2; 32], ..at(300, 2) }), VaultConflict::Import);
 
     // A refused page leaves the cursor unchanged.
     assert_commits(&s, put(&random(), vec![new_token(1, 1)]));

@@ -140,7 +140,8 @@ fn per_subject_reuse_gives_each_subject_its_own_card_token() {
         );
     }
     assert_eq!(of_card(&s, &reusing(), 1, 1).len(), 3);
-    let of_a = s.tokens_of_card(&reusing(), (IndexKeyNumber(1), fingerprint(1)), Some(&subject("a")), 9).unwrap();
+    let of_a =
+        s.tokens_by_fingerprint(&reusing(), (IndexKeyNumber(1), fingerprint(1)), Some(&subject("a")), 9).unwrap();
     assert_eq!(of_a, [token(1)]);
 }
 
@@ -152,7 +153,10 @@ fn card_has_many_tokens_when_reuse_is_off() {
     let mut expected: Vec<_> = (0..60).map(token).collect();
     expected.sort();
     assert_eq!(of_card(&s, &random(), 1, 1), expected);
-    assert_eq!(s.tokens_of_card(&random(), (IndexKeyNumber(1), fingerprint(1)), None, 7).unwrap(), expected[..7]);
+    assert_eq!(
+        s.tokens_by_fingerprint(&random(), (IndexKeyNumber(1), fingerprint(1)), None, 7).unwrap(),
+        expected[..7]
+    );
 }
 
 #[test]
@@ -229,7 +233,7 @@ fn shredding_erases_the_card_data_and_leaves_only_the_token() {
     let (_dir, s) = with_domains();
     let of = |n, owner: &str| NewToken { subject: Some(subject(owner)), ..new_token(n, n) };
     assert_commits(&s, put(&reusing(), vec![of(1, "ann"), of(2, "ann"), of(3, "bob")]));
-    let tokens_of = |owner: &str, after| s.tokens_of_subject(&reusing(), &subject(owner), after, 10).unwrap();
+    let tokens_of = |owner: &str, after| s.tokens_by_subject(&reusing(), &subject(owner), after, 10).unwrap();
     let mut of_ann = vec![token(1), token(2)];
     of_ann.sort();
     assert_eq!(tokens_of("ann", None), of_ann);

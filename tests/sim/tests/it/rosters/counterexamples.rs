@@ -19,7 +19,7 @@ fn violations(
 ) -> String {
     let genesis = limited(witnesses, 9);
     let (mut cluster, requests) =
-        (with_malicious_node(&genesis, 1), [1, 2].map(|id| genesis.world.note(id, "nine byte")));
+        (with_malicious_node(&genesis, 1), [1, 2].map(|id| genesis.world.message_request(id, "nine byte")));
     disabled.into_iter().for_each(|guard| cluster.switch_off(guard));
     schedule(&mut cluster, &genesis, &requests);
     cluster.verify(&genesis, &requests, |name| *name != n(1));
@@ -87,7 +87,7 @@ fn serving_state_sync_under_the_old_bundle_spends_a_unit_twice() {
 #[test]
 fn rollback_with_a_lost_node_and_a_malicious_node_breaks_three_nodes_but_not_five() {
     let schedule = |cluster: &mut Cluster, genesis: &Genesis, [a, b]: &[Envelope; 2]| {
-        let copy = cluster.copy_of(&n(2));
+        let copy = cluster.copy_disk(&n(2));
         submit(cluster, &[2, 1, 3, 4], a).unwrap();
         cluster.restore(&n(2), copy);
         replace(cluster, 3);
@@ -159,7 +159,7 @@ fn signed_by_lost_machine(request: &Envelope, has_result: bool, disabled: Option
 
 #[test]
 fn abandoning_on_behalf_of_the_lost_machine_allows_a_second_signature() {
-    let request = TWO_OF_THREE.world.note(1, "once");
+    let request = TWO_OF_THREE.world.message_request(1, "once");
     let (mut with, _) = signed_by_lost_machine(&request, false, None);
     for up in [&[1, 2, 3][..], &[3, 1, 2], &[2, 3], &[3, 2]] {
         assert!(submit(&mut with, up, &request).is_err(), "{up:?}");
@@ -172,9 +172,12 @@ fn abandoning_on_behalf_of_the_lost_machine_allows_a_second_signature() {
 
 #[test]
 fn new_machine_that_ignores_a_result_signs_again_with_the_node_that_missed_it() {
-    let request = TWO_OF_THREE.world.note(1, "once");
+    let request = TWO_OF_THREE.world.message_request(1, "once");
     let (mut with, first) = signed_by_lost_machine(&request, true, None);
-    assert_eq!(submit(&mut with, &[3, 2], &TWO_OF_THREE.world.note(1, "other")), Err(Reason::RequestIdConflict));
+    assert_eq!(
+        submit(&mut with, &[3, 2], &TWO_OF_THREE.world.message_request(1, "other")),
+        Err(Reason::RequestIdConflict)
+    );
     assert!(submit(&mut with, &[2, 3], &request).is_err());
     assert_eq!(submit(&mut with, &[3, 2], &request), Err(Reason::InDoubt));
     // The result is the same for ever, also when the intent has expired.

@@ -74,22 +74,22 @@ fn key_record_of_an_older_epoch_is_rejected() {
 fn malicious_sync_source_blocks_a_limit_for_at_most_one_window() {
     let genesis = limited(0, 18);
     let mut cluster = Cluster::new(&genesis, 1, Faults::NONE);
-    submit(&mut cluster, &[2, 1, 3], &genesis.world.note(1, "nine byte")).unwrap();
+    submit(&mut cluster, &[2, 1, 3], &genesis.world.message_request(1, "nine byte")).unwrap();
     cluster.falsify_pages(&n(1), |page| {
         page.reservations.iter_mut().for_each(|reservation| reservation.last_ms = u64::MAX);
         page.buckets.iter_mut().for_each(|bucket| bucket.pruned_before_ms = u64::MAX);
     });
     replace(&mut cluster, 3);
     cluster.install_share(&n(3), &genesis);
-    assert!(submit(&mut cluster, &[2, 1, 3], &genesis.world.note(2, "nine byte")).is_err());
+    assert!(submit(&mut cluster, &[2, 1, 3], &genesis.world.message_request(2, "nine byte")).is_err());
     cluster.skip_to(cluster.now().plus(horizon_ms(WINDOW_MS) + 10_000));
-    submit(&mut cluster, &[2, 1, 3], &genesis.world.note(3, "all eighteen bytes")).unwrap();
+    submit(&mut cluster, &[2, 1, 3], &genesis.world.message_request(3, "all eighteen bytes")).unwrap();
 }
 
 #[test]
 fn rejections_and_freezes_survive_replacements_and_a_forged_rejection_names_no_approver() {
     let (world, mut cluster) = (&TWO_OF_THREE.world, Cluster::new(&TWO_OF_THREE, 1, Faults::NONE));
-    let (request, tenant) = (world.note_needing_approval(1, "pay"), Tenant::parse("acme").unwrap());
+    let (request, tenant) = (world.message_request_needing_approval(1, "pay"), Tenant::parse("acme").unwrap());
     assert_eq!(submit(&mut cluster, &[2], &request), Err(Reason::ApprovalsRequired));
     let rejection = world.sign_verdict(&TWO_OF_THREE.created.record, &request, ("bob", Verdict::Reject), "bob");
     cluster.submit_verdict(&n(2), &request, &rejection);
@@ -107,8 +107,8 @@ fn rejections_and_freezes_survive_replacements_and_a_forged_rejection_names_no_a
     replace(&mut cluster, 2);
     let new = cluster.journal(&n(2));
     assert_eq!(new.inherited(&(tenant.clone(), RequestId([1; 16]))).unwrap().objection, objection);
-    assert_eq!(new.inherited(&(tenant, other.request)), Some(&other.barred()));
-    assert_eq!(submit(&mut cluster, &[2, 1], &world.note(4, "text")), Err(Reason::Frozen));
+    assert_eq!(new.inherited(&(tenant, other.request)), Some(&other.bar_all_intents()));
+    assert_eq!(submit(&mut cluster, &[2, 1], &world.message_request(4, "text")), Err(Reason::Frozen));
 }
 
 #[test]
@@ -136,11 +136,11 @@ fn syncing_node_is_not_a_sync_source_and_clock_skew_delays_state_sync() {
 fn corrupted_sync_pages_cannot_undo_data_from_an_honest_source() {
     let genesis = limited(0, 18);
     let mut cluster = Cluster::new(&genesis, 1, Faults::NONE);
-    let requests = [1, 2].map(|id| genesis.world.note(id, "nine byte"));
+    let requests = [1, 2].map(|id| genesis.world.message_request(id, "nine byte"));
     submit(&mut cluster, &[2, 1, 3], &requests[0]).unwrap();
     cluster.assign_machine(&n(3)).unwrap();
     activate(&mut cluster);
-    let (empty, rng) = (cluster.copy_of(&n(3)), RefCell::new(StdRng::seed_from_u64(1)));
+    let (empty, rng) = (cluster.copy_disk(&n(3)), RefCell::new(StdRng::seed_from_u64(1)));
     cluster.falsify_pages(&n(1), move |page| {
         let (mut bytes, mut rng) = (page.encode_to_vec(), rng.borrow_mut());
         let at = rng.random_range(0..bytes.len() + 200);

@@ -60,7 +60,7 @@ impl Outcome {
 pub struct Timeline {
     /// The log index of the effective decision: the last one made by a rule, or else the first.
     pub decision_index: u64,
-    by_rule: bool,
+    is_decided_by_rule: bool,
     /// Whether it was signed, as far as this node knows.
     pub signed: bool,
     approvals: Vec<Approval>,
@@ -70,14 +70,14 @@ impl Timeline {
     /// Returns the approvers who had approved and those who had rejected an intent at `at`. Expired approvals are
     /// excluded.
     pub fn approvers(&self, intent: Digest, at: UnixMillis) -> (BTreeSet<ApproverName>, BTreeSet<ApproverName>) {
-        let by = |verdict| {
+        let approvers_with = |verdict| {
             let is_counted = move |approval: &&Approval| {
                 let is_valid = approval.expires_at > at || verdict == approval::Verdict::Reject;
                 approval.verdict == verdict && approval.intent_digest == intent && is_valid
             };
             self.approvals.iter().filter(is_counted).map(|approval| approval.approver.clone()).collect()
         };
-        (by(approval::Verdict::Approve), by(approval::Verdict::Reject))
+        (approvers_with(approval::Verdict::Approve), approvers_with(approval::Verdict::Reject))
     }
 
     /// The request's outcome. A rejection is final, whether or not anyone asked again.
@@ -93,10 +93,10 @@ impl Timeline {
     }
 
     fn record_decision(&mut self, index: u64, logged: &LoggedDecision) {
-        let by_rule = Outcome::from_verdict(&logged.verdict).is_some();
-        if by_rule || !self.by_rule {
-            self.decision_index = if by_rule { index } else { self.decision_index.min(index) };
-            self.by_rule |= by_rule;
+        let is_decided_by_rule = Outcome::from_verdict(&logged.verdict).is_some();
+        if is_decided_by_rule || !self.is_decided_by_rule {
+            self.decision_index = if is_decided_by_rule { index } else { self.decision_index.min(index) };
+            self.is_decided_by_rule |= is_decided_by_rule;
         }
     }
 }
@@ -114,7 +114,7 @@ pub fn collect_timelines(
     scan_requests(ctx, since, end, |RequestEntry { index, tenant, request, event, .. }| {
         let timeline = all.entry((tenant, request)).or_insert_with(|| Timeline {
             decision_index: u64::MAX,
-            by_rule: false,
+            is_decided_by_rule: false,
             signed: false,
             approvals: Vec::new(),
         });

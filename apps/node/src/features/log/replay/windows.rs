@@ -22,25 +22,25 @@ struct Window {
 impl Windows {
     /// Returns the usage of the charged buckets at `at`, and the time at which each exhausted one has budget again.
     /// Calls must come in log order.
-    pub fn usage(&mut self, charges: &[Charge], by: &Claimant, at: UnixMillis) -> Vec<BucketSnapshot> {
+    pub fn usage(&mut self, charges: &[Charge], claimant: &Claimant, at: UnixMillis) -> Vec<BucketSnapshot> {
         charges
             .iter()
-            .map(|charge| self.0.entry(charge.bucket).or_default().usage(charge, by.exclusion_key, at))
+            .map(|charge| self.0.entry(charge.bucket).or_default().usage(charge, claimant.exclusion_key, at))
             .collect()
     }
 
     /// Charges the limit buckets.
-    pub fn charge(&mut self, charges: &[Charge], by: &Claimant, at: UnixMillis) {
+    pub fn charge(&mut self, charges: &[Charge], claimant: &Claimant, at: UnixMillis) {
         for charge in charges {
             let window = self.0.entry(charge.bucket).or_default();
-            let before = window.by_claimant.remove(&by.exclusion_key).unwrap_or(0);
+            let before = window.by_claimant.remove(&claimant.exclusion_key).unwrap_or(0);
             if before > 0 {
-                window.charges.retain(|(_, charged_key, _)| *charged_key != by.exclusion_key);
+                window.charges.retain(|(_, charged_key, _)| *charged_key != claimant.exclusion_key);
             }
             let amount = charge.amount.max(before);
             window.sum = window.sum.saturating_sub(before).saturating_add(amount);
-            window.charges.push_back((at, by.exclusion_key, amount));
-            window.by_claimant.insert(by.exclusion_key, amount);
+            window.charges.push_back((at, claimant.exclusion_key, amount));
+            window.by_claimant.insert(claimant.exclusion_key, amount);
         }
     }
 }
@@ -89,7 +89,7 @@ mod tests {
         Charge { limit, bucket: BucketId(Digest([bucket; 32])), max: 100, window_ms: HOUR_MS, amount }
     }
 
-    fn by(n: u8) -> Claimant {
+    fn claimant(n: u8) -> Claimant {
         Claimant { exclusion_key: Digest([n; 32]), request: RequestId([n; 16]) }
     }
 
@@ -97,10 +97,10 @@ mod tests {
     fn mutually_exclusive_requests_are_charged_once_at_the_largest_amount() {
         let (mut windows, at) = (Windows::default(), UnixMillis(1_795_298_460_000));
         for amount in [60, 90, 10] {
-            assert_eq!(windows.usage(&[charge(1, amount)], &by(1), at)[0].available_at, None);
-            windows.charge(&[charge(1, amount)], &by(1), at);
+            assert_eq!(windows.usage(&[charge(1, amount)], &claimant(1), at)[0].available_at, None);
+            windows.charge(&[charge(1, amount)], &claimant(1), at);
         }
-        assert_eq!(windows.usage(&[charge(1, 1)], &by(2), at)[0].used, 90);
+        assert_eq!(windows.usage(&[charge(1, 1)], &claimant(2), at)[0].used, 90);
     }
 
     #[test]
@@ -108,26 +108,26 @@ mod tests {
         let mut windows = Windows::default();
         let start = UnixMillis(1_795_298_460_000);
         for (n, amount) in [(0, 60), (1, 39)] {
-            let (at, by) = (start.plus(n * 1_000), by(u8::try_from(n).unwrap()));
-            assert_eq!(windows.usage(&[charge(1, amount)], &by, at)[0].available_at, None);
-            windows.charge(&[charge(1, amount)], &by, at);
+            let (at, claimant) = (start.plus(n * 1_000), claimant(u8::try_from(n).unwrap()));
+            assert_eq!(windows.usage(&[charge(1, amount)], &claimant, at)[0].available_at, None);
+            windows.charge(&[charge(1, amount)], &claimant, at);
         }
         let at = start.plus(2_000);
-        let [one, two] = [1, 2].map(|amount| windows.usage(&[charge(1, amount)], &by(9), at)[0].clone());
+        let [one, two] = [1, 2].map(|amount| windows.usage(&[charge(1, amount)], &claimant(9), at)[0].clone());
         assert_eq!((one.used, one.available_at), (99, None));
         assert_eq!(two.available_at, Some(start.plus(horizon_ms(HOUR_MS))), "when the first charge is released");
-        let most = windows.usage(&[charge(1, 90)], &by(9), at)[0].available_at;
+        let most = windows.usage(&[charge(1, 90)], &claimant(9), at)[0].available_at;
         assert_eq!(most, Some(start.plus(1_000).plus(horizon_ms(HOUR_MS))), "when both are");
-        assert_eq!(windows.usage(&[charge(2, 100)], &by(9), at)[0].used, 0, "another bucket");
-        let later = windows.usage(&[charge(1, 61)], &by(9), start.plus(horizon_ms(HOUR_MS)))[0].clone();
+        assert_eq!(windows.usage(&[charge(2, 100)], &claimant(9), at)[0].used, 0, "another bucket");
+        let later = windows.usage(&[charge(1, 61)], &claimant(9), start.plus(horizon_ms(HOUR_MS)))[0].clone();
         assert_eq!((later.used, later.available_at), (39, None));
     }
 
     #[test]
     fn charge_on_two_limit_buckets_needs_budget_in_both() {
         let (mut windows, at) = (Windows::default(), UnixMillis(1_795_298_460_000));
-        windows.charge(&[charge(1, 100)], &by(1), at);
-        let usage = windows.usage(&[charge(1, 1), charge(2, 1)], &by(2), at);
+        windows.charge(&[charge(1, 100)], &claimant(1), at);
+        let usage = windows.usage(&[charge(1, 1), charge(2, 1)], &claimant(2), at);
         assert_eq!((usage[0].available_at.is_some(), usage[1].available_at), (true, None));
     }
 }

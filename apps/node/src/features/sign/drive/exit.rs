@@ -13,12 +13,12 @@ use tally_signer::session::SessionExit;
 /// A session that has failed.
 pub(super) struct AbortedSession {
     pub(super) ctx: Arc<SignContext>,
-    pub(super) slot: SessionHandle,
-    pub(super) mark: Option<CheckMarker>,
+    pub(super) session_handle: SessionHandle,
+    pub(super) check_marker: Option<CheckMarker>,
     pub(super) key: KeyName,
     pub(super) my_index: u8,
     /// The message for the other members; `None` if a test failpoint has stopped the session from sending.
-    pub(super) abort: Option<Vec<u8>>,
+    pub(super) abort_message: Option<Vec<u8>>,
 }
 
 impl SessionExit for AbortedSession {
@@ -27,21 +27,21 @@ impl SessionExit for AbortedSession {
     }
 
     async fn commit_last(&mut self, batch: WriteBatch) -> Result<(), Refusal> {
-        pending_checks::commit_and_remove(&self.ctx, batch, &mut self.mark).await
+        pending_checks::commit_and_remove(&self.ctx, batch, &mut self.check_marker).await
     }
 
     fn retry_ban_write(&mut self, ban: BanRow) {
-        let (ctx, mark) = (self.ctx.clone(), self.mark.take());
+        let (ctx, check_marker) = (self.ctx.clone(), self.check_marker.take());
         tokio::spawn(async move {
-            bans::write_until_stored(Arc::clone(&ctx), ban, mark.as_ref().map(CheckMarker::id)).await;
-            mark.into_iter().for_each(CheckMarker::set_removed);
+            bans::write_until_stored(Arc::clone(&ctx), ban, check_marker.as_ref().map(CheckMarker::id)).await;
+            check_marker.into_iter().for_each(CheckMarker::set_removed);
         });
     }
 
     fn send_abort(&self, to: &NodeName) {
-        let Some(bytes) = self.abort.clone() else { return };
+        let Some(bytes) = self.abort_message.clone() else { return };
         let (ctx, key, to) = (self.ctx.clone(), self.key.clone(), to.clone());
-        let (session, from) = (self.slot.key, self.my_index);
+        let (session, from) = (self.session_handle.session_id, self.my_index);
         tokio::spawn(async move { deliver(&ctx, &key, &to, session, from, bytes).await });
     }
 }

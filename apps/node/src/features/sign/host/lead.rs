@@ -5,10 +5,10 @@ use crate::features::heartbeat::send_heartbeat;
 use crate::features::shares::epochs;
 use crate::features::sign::drive::{SessionMachine as _, deliver, drive_presigning, drive_signature};
 use crate::features::sign::messages;
-use crate::features::sign::pending_checks::MarkedSlot;
+use crate::features::sign::pending_checks::SessionWithMarker;
 use crate::net::wire;
 use crate::pipeline::request::decisions;
-use crate::pipeline::state::inflight::Guard;
+use crate::pipeline::state::inflight::InflightGuard;
 use crate::pipeline::state::last_signed::SigningRole;
 use crate::pipeline::{approval, limits};
 use crate::state::disk::commit;
@@ -16,7 +16,7 @@ use crate::telemetry::stages::StageTimer;
 use crate::timings::timings;
 use futures_util::future::join_all;
 use std::time::Duration;
-use tally_audit::event::Origin;
+use tally_audit::event::IntentSender;
 use tally_domain::key::KeyRecord;
 use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal};
 use tally_mpc::Presigned;
@@ -35,7 +35,7 @@ use tally_signer::sign_session::{SignInputs, SignSession};
 impl LeaderHost for NodeHost {
     type Stage = StageTimer;
 
-    async fn lock(&self, intent: &Intent) -> Guard {
+    async fn lock(&self, intent: &Intent) -> InflightGuard {
         self.ctx.inflight().take(&intent.tenant, intent.request_id).await
     }
 
@@ -46,7 +46,7 @@ impl LeaderHost for NodeHost {
     async fn decide_with_approvals(
         &self,
         verified: &VerifiedIntent,
-        origin: &Origin,
+        origin: &IntentSender,
         admit: impl Fn(VerifiedIntent) -> Result<Permit, Refusal>,
     ) -> Result<Permit, Refusal> {
         match approval::decide_with_approvals(&self.ctx, verified, admit).await {
@@ -55,15 +55,15 @@ impl LeaderHost for NodeHost {
         }
     }
 
-    async fn log_received(&self, verified: &VerifiedIntent, origin: &Origin) -> Result<(), Refusal> {
-        let entries = vec![decisions::received(&self.ctx, verified, origin.clone())];
+    async fn log_received(&self, verified: &VerifiedIntent, origin: &IntentSender) -> Result<(), Refusal> {
+        let entries = vec![decisions::received_entry(&self.ctx, verified, origin.clone())];
         commit(&self.ctx, WriteBatch { writes: vec![decisions::reserve_id(verified)], log_entries: entries }).await
     }
 
     async fn log_budget_exhausted(
         &self,
         permit: &Permit,
-        origin: &Origin,
+        origin: &IntentSender,
         search: &BudgetSearch,
         refusal: Refusal,
     ) -> Refusal {
@@ -71,7 +71,7 @@ impl LeaderHost for NodeHost {
         decisions::log_refusal_with_usage(&self.ctx, permit.subject().verified(), origin.clone(), refusal, usage).await
     }
 
-    async fn log_budget_found(&self, permit: &Permit, origin: &Origin) -> Result<(), Refusal> {
+    async fn log_budget_found(&self, permit: &Permit, origin: &IntentSender) -> Result<(), Refusal> {
         let (ctx, verified) = (&self.ctx, permit.subject().verified());
         let usage = || limits::usage::current(ctx, &permit.claimant(), permit.charges());
         decisions::log_budget_available(ctx, verified, origin, permit.rule(), || self.summary(permit), usage).await
@@ -147,21 +147,21 @@ impl LeaderHost for NodeHost {
 
     async fn run_session(
         &self,
-        slot: MarkedSlot,
-        start: SignInputs,
+        inbox: SessionWithMarker,
+        inputs: SignInputs,
         presigned: Option<Presigned>,
     ) -> Result<SignResult, FailedSession> {
-        drive_signature(&self.ctx, slot, start, presigned).await
+        drive_signature(&self.ctx, inbox, inputs, presigned).await
     }
 
-    async fn deliver_result(&self, member: &NodeName, subject: &SignRequest, result: &[u8]) {
-        self.ctx.record_signature(&subject.intent().key, SigningRole::Leader);
-        approval::deliver_result(&self.ctx, member, subject.verified(), result).await;
+    async fn deliver_result(&self, member: &NodeName, sign_request: &SignRequest, result: &[u8]) {
+        self.ctx.record_signature(&sign_request.intent().key, SigningRole::Leader);
+        approval::deliver_result(&self.ctx, member, sign_request.verified(), result).await;
     }
 
-    fn announce(&self, to: Audience, subject: &SignRequest, result: &[u8]) {
-        self.ctx.record_signature(&subject.intent().key, SigningRole::Leader);
-        approval::broadcast_result(&self.ctx, to, subject.verified(), result);
+    fn announce(&self, to: Audience, sign_request: &SignRequest, result: &[u8]) {
+        self.ctx.record_signature(&sign_request.intent().key, SigningRole::Leader);
+        approval::broadcast_result(&self.ctx, to, sign_request.verified(), result);
     }
 
     fn begin_stage(&self, stage: &'static str) -> StageTimer {
@@ -196,7 +196,11 @@ impl PresignHost for NodeHost {
         .await
     }
 
-    async fn run_presigning(&self, slot: MarkedSlot, start: presign::PresignInputs) -> Result<(), FailedSession> {
-        drive_presigning(&self.ctx, slot, start).await
+    async fn run_presigning(
+        &self,
+        inbox: SessionWithMarker,
+        inputs: presign::PresignInputs,
+    ) -> Result<(), FailedSession> {
+        drive_presigning(&self.ctx, inbox, inputs).await
     }
 }

@@ -3,7 +3,7 @@
 //! To shred a card token is to erase its card number permanently. A fingerprint is a keyed hash of a card number, by
 //! which the vault finds a card without decrypting it.
 
-use super::{find, lifecycle_of};
+use super::{current_lifecycle, find};
 use crate::clock::now;
 use crate::features::hsm_backup;
 use crate::features::vault::issue::{Card, Issuance, IssueOutcome};
@@ -23,10 +23,10 @@ use tally_tokenization::pan::Form;
 use tally_tokenization::{Pan, TokenCall};
 
 /// Maximum card tokens in a search response.
-const FOUND_MAX: u32 = 100;
+const SEARCH_RESULTS_MAX: u32 = 100;
 
 /// Maximum card tokens of a subject that are shredded in one write batch.
-const SHREDDED_MAX: u32 = 1_000;
+const SHRED_BATCH_MAX: u32 = 1_000;
 
 /// A started call with its domain.
 pub struct Worker<'a> {
@@ -44,8 +44,8 @@ impl Worker<'_> {
             let (rule, home) = self.rule_and_home();
             v1::TokenizeResponse { token: token.to_string(), created, rule, home }.encode_to_vec()
         };
-        let issue = Issuance::prepare(ctx, &cleared.intent().client, loaded.clone(), vec![Ok(card)]).await?;
-        issue.refusal().map_or(Ok(()), Err)?;
+        let issuance = Issuance::prepare(ctx, &cleared.intent().client, loaded.clone(), vec![Ok(card)]).await?;
+        issuance.refusal().map_or(Ok(()), Err)?;
         let batch = |writes, outcomes: &[IssueOutcome]| {
             let (outcome, result) = match outcomes.first() {
                 Some(IssueOutcome::Token { token, created }) => {
@@ -55,7 +55,7 @@ impl Worker<'_> {
             };
             running.with_permit(cleared.batch(writes, outcome, result, &ctx.boot, now()))
         };
-        match issue.commit(ctx, batch).await?.pop().ok_or(Reason::Bug)? {
+        match issuance.commit(ctx, batch).await?.pop().ok_or(Reason::Bug)? {
             IssueOutcome::Token { token, created } => Ok(response(&token, created)),
             IssueOutcome::Refused(refusal) => Err(refusal),
         }
@@ -109,7 +109,12 @@ impl Worker<'_> {
         // Whether or not card tokens are found, there is one HSM call, one store query and one write batch.
         let fingerprints = vault::fingerprints(ctx, loaded, key, &[&card.pan]).await?;
         let fingerprint = (key.number, fingerprints.first().copied().ok_or(Reason::Hsm)?);
-        let found = ctx.vaults.store.tokens_of_card(&loaded.domain, fingerprint, card.subject.as_ref(), FOUND_MAX)?;
+        let found = ctx.vaults.store.tokens_by_fingerprint(
+            &loaded.domain,
+            fingerprint,
+            card.subject.as_ref(),
+            SEARCH_RESULTS_MAX,
+        )?;
         let tokens = found.iter().map(ToString::to_string).collect();
         let (rule, home) = self.rule_and_home();
         // The stored response omits the card tokens. They may be shredded later, and a repeated intent searches again.
@@ -135,7 +140,7 @@ impl Worker<'_> {
             return Err(Reason::TokenShredded.into());
         }
         let state = if suspended { StoredState::Suspended } else { StoredState::Active };
-        let state = lifecycle_of(&TokenRow { state, ..row }).as_str().into();
+        let state = current_lifecycle(&TokenRow { state, ..row }).as_str().into();
         let (rule, home) = self.rule_and_home();
         // `ResumeTokenResponse` has the same fields.
         let response = v1::SuspendTokenResponse { rule, home, state }.encode_to_vec();
@@ -155,8 +160,9 @@ impl Worker<'_> {
     pub async fn delete_subject(&self, subject: &Subject) -> Result<Vec<u8>, Refusal> {
         let mut deleted = 0;
         loop {
-            let tokens = self.ctx.vaults.store.tokens_of_subject(&self.loaded.domain, subject, None, SHREDDED_MAX)?;
-            if tokens.len() < SHREDDED_MAX as usize {
+            let tokens =
+                self.ctx.vaults.store.tokens_by_subject(&self.loaded.domain, subject, None, SHRED_BATCH_MAX)?;
+            if tokens.len() < SHRED_BATCH_MAX as usize {
                 return self.shred_last(tokens, deleted).await;
             }
             deleted += tokens.len() as u64;
@@ -199,7 +205,7 @@ fn info(row: &TokenRow) -> v1::TokenInfo {
     let facts = row.facts.as_ref();
     v1::TokenInfo {
         token: row.token.to_string(),
-        state: lifecycle_of(row).as_str().into(),
+        state: current_lifecycle(row).as_str().into(),
         brand: facts.map(|a| a.brand.as_str().into()).unwrap_or_default(),
         bin: facts.map(|a| a.bin.as_str().into()).unwrap_or_default(),
         last4: facts.map(|a| a.last4.as_str().into()).unwrap_or_default(),

@@ -2,7 +2,7 @@
 
 use rustix::mm::{Advice, madvise, mlock, munlock};
 use std::ffi::c_void;
-use tally_hsm_adapter::memory::is_locked;
+use tally_hsm_adapter::memory::all_process_memory_is_locked;
 use zeroize::Zeroize as _;
 
 /// Bytes of a data key: AES-256.
@@ -14,7 +14,8 @@ const PAGE_BYTES: usize = 4_096;
 #[repr(align(4096))]
 struct Page([u8; PAGE_BYTES]);
 
-/// A data key in locked memory; wiped when it is dropped. The page is then unlocked, unless the whole process's memory is locked and must stay so.
+/// A data key in locked memory; wiped when it is dropped. The page is then unlocked, unless the whole process's memory
+/// is locked and must stay so.
 pub struct LockedKey(Box<Page>);
 
 impl LockedKey {
@@ -35,17 +36,17 @@ impl LockedKey {
         self.0.0.first_chunk::<KEY_BYTES>().map_or(&[], |key| key.as_slice())
     }
 
-    fn start(&mut self) -> *mut c_void {
+    fn page_ptr(&mut self) -> *mut c_void {
         self.0.0.as_mut_ptr().cast()
     }
 
     #[expect(unsafe_code, reason = "the page is this box's own, for as long as it is locked")]
     fn lock(&mut self) -> Result<(), std::io::Error> {
-        let start = self.start();
+        let page_ptr = self.page_ptr();
         // SAFETY: the range is one allocation that this value owns; neither call changes what is in it.
         unsafe {
-            mlock(start, PAGE_BYTES)?;
-            madvise(start, PAGE_BYTES, Advice::LinuxDontDump)?;
+            mlock(page_ptr, PAGE_BYTES)?;
+            madvise(page_ptr, PAGE_BYTES, Advice::LinuxDontDump)?;
         }
         Ok(())
     }
@@ -55,12 +56,12 @@ impl Drop for LockedKey {
     #[expect(unsafe_code, reason = "the page is this box's own, until it is freed after this")]
     fn drop(&mut self) {
         self.0.0.zeroize();
-        if is_locked() {
+        if all_process_memory_is_locked() {
             return;
         }
-        let start = self.start();
+        let page_ptr = self.page_ptr();
         // SAFETY: the range is one allocation that this value still owns. A page that stays locked does no harm.
-        let _unlocked = unsafe { munlock(start, PAGE_BYTES) };
+        let _unlocked = unsafe { munlock(page_ptr, PAGE_BYTES) };
     }
 }
 

@@ -25,7 +25,7 @@ const BITS_PER_SIZE: u32 = 4;
 /// The recorded reservations, at most one for each request and number.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Index {
-    next: Slot,
+    next_slot: Slot,
     reservations: BTreeMap<Slot, VotedReservation>,
     claimants: BTreeMap<Digest, Vec<Slot>>,
     starts_by_size: BTreeMap<SizeClass, BTreeMap<(u128, Slot), u128>>,
@@ -55,7 +55,7 @@ impl Index {
 
     /// Ranges that overlap this one.
     pub(super) fn overlapping(&self, range: Interval) -> impl Iterator<Item = (Interval, &VotedReservation)> {
-        self.starting_in(move |longest| range.from().saturating_sub(longest), range.to())
+        self.starting_in(move |length_bound| range.from().saturating_sub(length_bound), range.to())
             .filter(move |(other, _)| other.overlaps(range))
     }
 
@@ -66,7 +66,7 @@ impl Index {
 
     /// Ranges that end after this unit.
     pub(super) fn ending_after(&self, unit: u128) -> impl Iterator<Item = (Interval, &VotedReservation)> {
-        self.starting_in(move |longest| unit.saturating_sub(longest), u128::MAX)
+        self.starting_in(move |length_bound| unit.saturating_sub(length_bound), u128::MAX)
             .filter(move |(range, _)| range.to() > unit)
     }
 
@@ -76,8 +76,8 @@ impl Index {
         from: impl Fn(u128) -> u128,
         to: u128,
     ) -> impl Iterator<Item = (Interval, &VotedReservation)> {
-        let starts = self.starts_by_size.iter().flat_map(move |(size, starts_by_size)| {
-            let from = from(longest(*size)).min(to);
+        let starts = self.starts_by_size.iter().flat_map(move |(size_class, starts_by_size)| {
+            let from = from(length_bound(*size_class)).min(to);
             starts_by_size.range((from, 0)..(to, 0))
         });
         starts.filter_map(|((from, slot), to)| Some((Interval::new(*from, *to)?, self.reservations.get(slot)?)))
@@ -102,40 +102,41 @@ impl Index {
             .collect();
         let mut reserved_by_others = self.total.minus(largest_reservation(self.by_claimant(claimant)));
         for other in outside_horizon {
-            let near =
+            let within_horizon =
                 largest_reservation(self.by_exclusion_key(other).filter(|v| v.is_within_horizon(at, horizon_ms)));
-            reserved_by_others = reserved_by_others.minus(largest_reservation(self.by_exclusion_key(other))).plus(near);
+            reserved_by_others =
+                reserved_by_others.minus(largest_reservation(self.by_exclusion_key(other))).plus(within_horizon);
         }
         reserved_by_others.saturated()
     }
 
     /// Inserts a reservation, replacing any with the same request and number.
     pub(super) fn put(&mut self, voted: VotedReservation) {
-        let before = largest_reservation(self.by_claimant(&voted.claimant));
-        let sort_key = |voted: &VotedReservation| (voted.claimant.request, voted.nth);
+        let previous_largest = largest_reservation(self.by_claimant(&voted.claimant));
+        let sort_key = |voted: &VotedReservation| (voted.claimant.request, voted.sequence);
         let existing = self.claimants.get(&voted.claimant.exclusion_key).into_iter().flatten();
-        let same = existing
+        let replaced_slot = existing
             .copied()
             .find(|slot| self.reservations.get(slot).is_some_and(|existing| sort_key(existing) == sort_key(&voted)));
-        if let Some(same) = same {
-            self.remove(same);
+        if let Some(replaced_slot) = replaced_slot {
+            self.remove(replaced_slot);
         }
-        let slot = self.next;
-        self.next += 1;
+        let slot = self.next_slot;
+        self.next_slot += 1;
         for range in &voted.intervals {
-            self.starts_by_size.entry(size(*range)).or_default().insert((range.from(), slot), range.to());
+            self.starts_by_size.entry(size_class(*range)).or_default().insert((range.from(), slot), range.to());
         }
         self.by_last_issued.insert((voted.last_issued_at, slot));
         let (claimant, new_sort_key) = (voted.claimant.clone(), sort_key(&voted));
         self.reservations.insert(slot, voted);
         let mut slots = self.claimants.remove(&claimant.exclusion_key).unwrap_or_default();
-        let at = slots
+        let position = slots
             .iter()
             .filter(|slot| self.reservations.get(slot).is_some_and(|existing| sort_key(existing) < new_sort_key))
             .count();
-        slots.insert(at, slot);
+        slots.insert(position, slot);
         self.claimants.insert(claimant.exclusion_key, slots);
-        self.total = self.total.minus(before).plus(largest_reservation(self.by_claimant(&claimant)));
+        self.total = self.total.minus(previous_largest).plus(largest_reservation(self.by_claimant(&claimant)));
     }
 
     /// Drops reservations that were last issued before `time`.
@@ -144,9 +145,9 @@ impl Index {
             && last < time
         {
             let Some(claimant) = self.reservations.get(&slot).map(|voted| voted.claimant.clone()) else { break };
-            let before = largest_reservation(self.by_claimant(&claimant));
+            let previous_largest = largest_reservation(self.by_claimant(&claimant));
             self.remove(slot);
-            self.total = self.total.minus(before).plus(largest_reservation(self.by_claimant(&claimant)));
+            self.total = self.total.minus(previous_largest).plus(largest_reservation(self.by_claimant(&claimant)));
         }
     }
 
@@ -155,10 +156,10 @@ impl Index {
         let Some(voted) = self.reservations.remove(&slot) else { return };
         self.by_last_issued.remove(&(voted.last_issued_at, slot));
         for range in &voted.intervals {
-            if let Some(starts_by_size) = self.starts_by_size.get_mut(&size(*range)) {
+            if let Some(starts_by_size) = self.starts_by_size.get_mut(&size_class(*range)) {
                 starts_by_size.remove(&(range.from(), slot));
                 if starts_by_size.is_empty() {
-                    self.starts_by_size.remove(&size(*range));
+                    self.starts_by_size.remove(&size_class(*range));
                 }
             }
         }
@@ -171,11 +172,11 @@ impl Index {
     }
 }
 
-fn size(range: Interval) -> SizeClass {
+fn size_class(range: Interval) -> SizeClass {
     range.units().checked_ilog2().unwrap_or(0) / BITS_PER_SIZE
 }
 
 /// The exclusive upper bound on the length of a range in a size class.
-fn longest(size: SizeClass) -> u128 {
-    1_u128.checked_shl((size + 1) * BITS_PER_SIZE).unwrap_or(u128::MAX)
+fn length_bound(size_class: SizeClass) -> u128 {
+    1_u128.checked_shl((size_class + 1) * BITS_PER_SIZE).unwrap_or(u128::MAX)
 }
