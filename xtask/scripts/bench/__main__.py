@@ -27,7 +27,6 @@ COMPONENTS: dict[str, list[str]] = {
     "search": ["--bench"],
     "isolation": ["--bench"],
     "deadline": ["--bench"],
-    "overload": ["--bench"],
 }
 
 
