@@ -68,7 +68,7 @@ async fn s_3_16_a_peer_whose_bans_are_never_stored_is_blocked_at_the_bound_until
     std::fs::remove_file(&pair.cheat).unwrap();
     pair.start_node(2).await;
     sign(&pair.cluster.at(0), pay(200, 1)).await.unwrap();
-    wait_for_log(&pair.cluster, 2, "joins attempt=1", 1).await;
+    wait_for_log(&pair.cluster, 2, "joins the signing session attempt=1", 1).await;
     pair.cluster.stop(0);
     pair.start_node(0).await;
     let output_text = pair.cluster.run_text(5, "tally node status");
