@@ -1,4 +1,4 @@
-"""Measures every figure of docs/reference/benchmarks.md. Run it from the repository's root with `make bench`."""
+"""Measures the main workloads, and prints Markdown tables. Run it from the repository's root with `make bench`."""
 
 import argparse
 import json
