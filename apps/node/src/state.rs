@@ -92,7 +92,7 @@ pub struct Core {
     /// Tracks which peers have sent each quorum certificate that was signed under an earlier roster. Such a certificate
     /// is accepted once enough current nodes vouch for it.
     pub vouchers: Vouchers,
-    /// What peers have signed about their own state. Also whether a peer has proof that this node was restored from an
+    /// Each peer's signed reports of its starts and audit log, and any peer's proof that this node was restored from an
     /// older copy.
     pub fences: Fences,
     /// This node was restored from an older copy, and its peers' operators have not accepted it.

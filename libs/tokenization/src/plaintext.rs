@@ -80,7 +80,7 @@ fn scan_raw_content(content: &[u8]) -> Option<&'static str> {
     contains_pan(content).then_some("content")
 }
 
-/// Removes from a text everything that may have been meant as a card number, even if mistyped, to show it to the person
+/// Removes everything that may be a card number, even a mistyped one, so that the text can be shown to the user
 /// who typed it.
 pub fn redact_possible_pans(text: &str) -> String {
     let (mut out, mut copied_up_to, mut run) = (String::with_capacity(text.len()), 0, DigitRun::default());
