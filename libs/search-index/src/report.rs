@@ -45,7 +45,7 @@ pub struct Table {
     pub id: &'static str,
     /// Its heading.
     pub title: String,
-    /// The headings of its columns.
+    /// The headings of its columns. They are the only names that programs have for columns, so they must not change.
     pub columns: Vec<String>,
     /// Its rows.
     pub rows: Vec<Vec<String>>,
@@ -233,7 +233,7 @@ fn tables(counts: Counts, payment_rows: Vec<Vec<String>>, root: &LogRoot, langua
         .into_iter()
         .map(|(id, stats)| vec![id, stats.highest_percent.to_string(), stats.times_reached.to_string()]);
     let mut all = vec![
-        table("summary", "Summary", &["Item", "Count"], totals.map(total).into(), Some(1)),
+        table("summary", "Summary", &["What", "Count"], totals.map(total).into(), Some(1)),
         table("signatures", "Signatures by day (UTC)", &["Day", "Signatures"], days.collect(), Some(1)),
         table(
             "payments",
@@ -243,11 +243,11 @@ fn tables(counts: Counts, payment_rows: Vec<Vec<String>>, root: &LogRoot, langua
             None,
         ),
         table("refusals", "Refusals", &["Reason", "Rule", "Meaning", "Count"], refusals.collect(), Some(3)),
-        table("approvals", "Approvals", &["Approver", "Approvals", "Rejections"], approvers.collect(), Some(1)),
+        table("approvals", "Approvals", &["Person", "Approvals", "Rejections"], approvers.collect(), Some(1)),
         table(
             "limits",
             "Limits nearly exhausted",
-            &["Limit", "Highest use, %", "Times exhausted"],
+            &["Limit", "Highest use, %", "Times without room"],
             limits.collect(),
             Some(1),
         ),
@@ -258,7 +258,7 @@ fn tables(counts: Counts, payment_rows: Vec<Vec<String>>, root: &LogRoot, langua
         ("backups", "Backups", backups),
     ];
     for (id, title, Changes { rows, is_truncated }) in lists {
-        let listed = table(id, title, &["Time (UTC)", "Item", "Key", "Detail", "Log entry"], rows.into(), None);
+        let listed = table(id, title, &["Time (UTC)", "What", "Key", "Detail", "Leaf"], rows.into(), None);
         all.push(if is_truncated {
             Table { remark: language.translate("Only the newest are listed."), ..listed }
         } else {
@@ -269,14 +269,14 @@ fn tables(counts: Counts, payment_rows: Vec<Vec<String>>, root: &LogRoot, langua
     let command = format!(
         "tally audit export --out logs && tally audit verify logs --bundle FIRST.bundle --root {node}:{size}:{root}"
     );
-    let rows = [("Node", node.to_string()), ("Audit log entries", size.to_string()), ("Root", root.to_string())];
+    let rows = [("Node", node.to_string()), ("Leaves of its log", size.to_string()), ("Root", root.to_string())];
     let rows = rows.into_iter().chain([("Signed checkpoint", checkpoint.clone()), ("Command", command)]);
     let first = language.translate("The cluster's first policy bundle, whose digest the nodes have pinned.");
     let rows = rows.chain([("FIRST.bundle", first)]);
     all.push(table(
         "roots",
         "How to check this report",
-        &["Item", "Detail"],
+        &["What", "Detail"],
         rows.map(|(label, text)| vec![language.translate(label), text]).collect(),
         None,
     ));
