@@ -57,8 +57,8 @@ pub(crate) fn address_problem(edition: Edition, what: &'static str, text: &str) 
     let is_evm = text.starts_with("0x");
     match edition {
         Edition::One if any_address(text).is_some() => Problem::NeedsEditionTwo { what: "a Bitcoin or Solana address" },
-        Edition::Two if !is_evm => Problem::Value { what, given: text.into(), want: ANY_ADDRESS_FORM },
-        Edition::One | Edition::Two => Problem::Value { what, given: text.into(), want: ADDRESS_FORM },
+        Edition::Two | Edition::Three if !is_evm => Problem::Value { what, given: text.into(), want: ANY_ADDRESS_FORM },
+        Edition::One | Edition::Two | Edition::Three => Problem::Value { what, given: text.into(), want: ADDRESS_FORM },
     }
 }
 

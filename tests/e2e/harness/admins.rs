@@ -70,7 +70,10 @@ impl TestBundle {
         valid_ms: u64,
     ) -> Self {
         let mut files = self.files.clone();
-        let edition = if self.bundle.edition() == tally_domain::Edition::One { "" } else { "edition = 2\n" };
+        let edition = match self.bundle.edition() {
+            tally_domain::Edition::One => String::new(),
+            later => format!("edition = {later}\n"),
+        };
         files.insert("bundle.toml".into(), format!("version = {version}\n{edition}").into_bytes());
         let text = String::from_utf8(files[file].clone()).unwrap();
         assert!(text.contains(from), "{file} has no {from}");

@@ -112,9 +112,14 @@ impl Cluster {
 
     /// Nodes that serve under the second edition, with `rules` beside the usual ones.
     pub async fn start_edition_two(spec: ClusterSpec<'_>, rules: &str) -> Self {
+        Self::start_with_edition(2, spec, rules).await
+    }
+
+    /// Nodes that serve under the given bundle edition, with `rules` beside the usual ones.
+    pub async fn start_with_edition(edition: u32, spec: ClusterSpec<'_>, rules: &str) -> Self {
         let mut cluster = Self::prepare_with(spec);
         let policy = cluster.dir.path().join("policy");
-        std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 2\n").unwrap();
+        std::fs::write(policy.join("bundle.toml"), format!("version = 1\nedition = {edition}\n")).unwrap();
         std::fs::write(policy.join("policy.cedar"), [include_str!("policy.cedar"), rules].concat()).unwrap();
         (0..cluster.nodes.len()).for_each(|i| cluster.launch(i, &[]));
         cluster.wait_all_serving().await;

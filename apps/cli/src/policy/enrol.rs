@@ -15,7 +15,7 @@ use toml::{Spanned, Value};
 
 const ROSTER: &str = "roster.toml";
 
-const FIRST_HEADER: &str = "version = 1\nedition = 2\nloosening_delay = \"24h\"\n";
+const FIRST_HEADER: &str = "version = 1\nedition = 3\nloosening_delay = \"24h\"\n";
 
 const FIRST_RULES: &str = r#"// No rule here lets anybody sign. `tally policy init DIR` writes examples of such rules.
 

@@ -15,17 +15,20 @@ pub enum Edition {
     /// Among other changes, requests of which only one can take effect share their limit reservations. An example is
     /// two EVM transactions with the same account and nonce.
     Two,
+    /// Adds renewals and longer validity of bundles, approvals that survive a new bundle, and large address lists.
+    Three,
 }
 
 impl Edition {
     /// The newest edition that this program reads. It reads all earlier ones too.
-    pub const NEWEST: Self = Self::Two;
+    pub const NEWEST: Self = Self::Three;
 
     /// Its number.
     pub const fn number(self) -> u32 {
         match self {
             Self::One => 1,
             Self::Two => 2,
+            Self::Three => 3,
         }
     }
 
@@ -34,6 +37,7 @@ impl Edition {
         match number {
             1 => Some(Self::One),
             2 => Some(Self::Two),
+            3 => Some(Self::Three),
             _ => None,
         }
     }
