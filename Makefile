@@ -45,7 +45,7 @@ coverage: setup ## Measure the line coverage of `make test` (needs llvm-cov; doc
 long: setup ## Run the long test suites, or only one with RUN=storm (docs/internals/testing.md)
 	cargo xtask long $(RUN)
 
-bench: setup ## Measure the main workloads (needs a quiet machine)
+bench: setup ## Run the benchmarks (needs a quiet machine)
 	python3 xtask/scripts/bench
 
 advisories: ## Check the dependencies against the RustSec advisory database (needs github.com)
