@@ -1,8 +1,8 @@
 //! Text formatting for times, amounts, and paths in commands that users copy.
 
-use std::path::Path;
 use tally_domain::UnixMillis;
 use tally_domain::facts::Amount;
+pub use tally_domain::next_step::shell_quote;
 use tally_domain::time::format_duration;
 
 /// RFC 3339 in UTC, to the millisecond: `2026-11-21T22:01:00.000Z`.
@@ -21,19 +21,10 @@ pub fn units(decimals: Option<u8>, units: u128) -> String {
     Amount::from(units).format(decimals.unwrap_or(0))
 }
 
-/// Quotes a path for the shell, unless it has only letters, digits and safe punctuation.
-pub fn shell_quote(path: &Path) -> String {
-    let text = path.display().to_string();
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=:@%,".contains(c);
-    if !text.is_empty() && text.chars().all(plain) {
-        return text;
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::path::Path;
 
     #[test]
     fn base_units_are_formatted_as_exact_decimals() {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tally_client::{ClientError, Exit, Refused};
+use tally_domain::next_step::NextStep;
 use tally_domain::time::format_duration;
 use tally_domain::{RequestId, UnixMillis};
 use tally_tokenization::plaintext::redact_possible_pans;
@@ -24,6 +25,8 @@ pub struct CommandOutput {
     /// Whether the text goes to standard error: the command has no result, and standard output may be the next
     /// program's input.
     is_error: bool,
+    /// The next steps as text, which follows `text`.
+    steps: String,
 }
 
 /// A usage error: the command or its input is invalid.
@@ -57,6 +60,34 @@ impl CommandOutput {
         if self.exit == Exit::Done { Self { text: format!("{}\n{line}", self.text), ..self } } else { self }
     }
 
+    /// Appends the next steps of a procedure to the text, and to the JSON member `next_steps`. Do not use it for a
+    /// command whose text is the input of another program.
+    #[must_use]
+    pub fn next_steps(mut self, steps: impl IntoIterator<Item = NextStep>) -> Self {
+        for step in steps {
+            self.steps.push_str(&format!("\n{step}"));
+            if let Value::Object(members) = &mut self.json
+                && let Value::Array(all) = members.entry("next_steps").or_insert_with(|| json!([]))
+            {
+                all.push(json!(step));
+            }
+        }
+        self
+    }
+
+    /// Adds the result of a later part of the same command: its text, and its JSON as the member `name`.
+    #[must_use]
+    pub fn with_part(self, name: &str, part: Self) -> Self {
+        let (text, json) = (format!("{}\n{}", self.text, part.text), merge(self.json, json!({ name: part.json })));
+        Self {
+            text,
+            json,
+            steps: self.steps + &part.steps,
+            exit: if self.exit == Exit::Done { part.exit } else { self.exit },
+            ..self
+        }
+    }
+
     /// A successful result.
     pub fn success(text: impl Into<String>, json: Value) -> Self {
         Self::with_exit(Exit::Done, text, json)
@@ -64,7 +95,12 @@ impl CommandOutput {
 
     /// A result with the given exit code.
     pub fn with_exit(exit: Exit, text: impl Into<String>, json: Value) -> Self {
-        Self { text: text.into(), json, exit, is_error: false }
+        Self { text: text.into(), json, exit, is_error: false, steps: String::new() }
+    }
+
+    /// The exit code.
+    pub fn exit(&self) -> Exit {
+        self.exit
     }
 
     /// Replaces the exit code.
@@ -87,7 +123,10 @@ impl CommandOutput {
                 let default_exit = if error.is::<UsageError>() { Exit::Usage } else { Exit::Other };
                 let exit = client.map_or(default_exit, ClientError::exit);
                 let message = error_chain(error);
-                Self { text: format!("error: {message}"), json: error_document(exit, &message), exit, is_error: true }
+                Self {
+                    is_error: true,
+                    ..Self::with_exit(exit, format!("error: {message}"), error_document(exit, &message))
+                }
             }
         };
         if let Some(request_failure) = request_failure {
@@ -224,7 +263,7 @@ pub fn report_parse_error(error: &clap::Error) -> ExitCode {
     let text = if redacted { format!("{}\n\n{REDACTION_NOTE}", text.trim_end()) } else { text };
     let message = text.split("\n\nUsage:").next().unwrap_or_default().trim_start_matches("error: ").trim();
     let document = error_document(Exit::Usage, message);
-    Printer::new(json).finish(CommandOutput { text, json: document, exit: Exit::Usage, is_error: true })
+    Printer::new(json).finish(CommandOutput { is_error: true, ..CommandOutput::with_exit(Exit::Usage, text, document) })
 }
 
 /// Formats an indented line with a name and a value, so that the values of consecutive lines are aligned.
@@ -278,7 +317,8 @@ impl Printer {
     }
 
     /// Prints a command's final output, and returns its exit code.
-    pub fn finish(self, output: CommandOutput) -> ExitCode {
+    pub fn finish(self, mut output: CommandOutput) -> ExitCode {
+        output.text.push_str(&output.steps);
         let output = if output.is_error { output.redact_pans() } else { output };
         let printed = match (self.json, output.is_error) {
             (true, _) if output.json.is_null() => Ok(()),

@@ -8,6 +8,7 @@ pub mod edition;
 pub mod freeze_name;
 pub mod ids;
 pub mod network;
+pub mod next_step;
 pub mod path;
 pub mod scheme;
 pub mod secret;

@@ -16,10 +16,10 @@ mod request;
 mod signing;
 
 pub use base::{
-    backoff, chain, decimal, digest, edition, freeze_name, ids, network, path, scheme, secret, share, text, threshold,
-    time,
+    backoff, chain, decimal, digest, edition, freeze_name, ids, network, next_step, path, scheme, secret, share, text,
+    threshold, time,
 };
-pub use cluster::{activation, boot, freeze, quorum, restored, roster};
+pub use cluster::{activation, boot, freeze, health, quorum, restored, roster};
 pub use crypto::{dsse, spki};
 pub use facts::{account, currency};
 pub use keys::{backup_image, hsm_key, hsm_object, kek, key, token, wrap};
