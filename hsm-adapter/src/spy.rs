@@ -20,7 +20,12 @@ pub fn has_spy_name(path: &Path) -> bool {
 
 /// Whether the file contains `VARIABLE`. A file that cannot be read cannot be loaded either.
 pub fn has_spy_marker(path: &Path) -> bool {
-    std::fs::read(path).is_ok_and(|bytes| bytes.windows(VARIABLE.len()).any(|part| part == VARIABLE))
+    use std::io::Read as _;
+    /// A spy only forwards calls, so it is far smaller than this. A wrong path may name a file of any size.
+    const SEARCHED_MAX_BYTES: u64 = 64 * 1024 * 1024;
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(SEARCHED_MAX_BYTES).read_to_end(&mut bytes));
+    read.is_ok() && bytes.windows(VARIABLE.len()).any(|part| part == VARIABLE)
 }
 
 /// Whether a module describes itself as a spy.

@@ -143,7 +143,10 @@ impl Profile {
 pub(crate) fn parse(text: &[u8], path: &Path) -> Result<ProfileToml, ProfileError> {
     let toml_error = |message: String| ProfileError::Toml { path: path.into(), message };
     let text = std::str::from_utf8(text).map_err(|_| toml_error("it is not UTF-8 text".into()))?;
-    let file: ProfileToml = toml::from_str(text).map_err(|e| toml_error(e.to_string().trim_end().to_owned()))?;
+    let file: ProfileToml = toml::from_str(text).map_err(|e| {
+        let lookalike = e.span().and_then(|span| tally_domain::text::describe_lookalike(text, span.start));
+        toml_error(lookalike.unwrap_or_else(|| e.to_string().trim_end().to_owned()))
+    })?;
     let fits = (1..=ENDPOINTS_MAX).contains(&file.endpoints.len());
     if !fits || file.endpoints.iter().any(|e| !e.starts_with("https://")) {
         return Err(ProfileError::Endpoints { path: path.into() });

@@ -16,6 +16,10 @@ use zeroize::Zeroizing;
 /// The maximum line length: enough for a card number, a subject and the text around them.
 pub const LINE_MAX_BYTES: usize = 4_096;
 
+/// A line longer than [`LINE_MAX_BYTES`] is rejected and skipped. One longer than this shows that the file is no list
+/// of cards, so the rest of it is not read.
+const SKIPPED_LINE_MAX_BYTES: usize = 4 * 1024 * 1024;
+
 /// The read buffer size. The whole buffer is zeroized at the end, so a larger one would slow down small files.
 const BLOCK_BYTES: usize = 8 * 1024;
 
@@ -199,7 +203,7 @@ impl<R: Read> Lines<R> {
 
     fn read_line(&mut self) -> anyhow::Result<Option<Line>> {
         let mut line = Zeroizing::new(Vec::with_capacity(LINE_USUAL_BYTES));
-        let (mut has_content, mut too_long) = (false, false);
+        let (mut has_content, mut too_long, mut length) = (false, false, 0);
         loop {
             if self.text_offset >= self.text.len() && !self.fill()? {
                 return Ok(has_content.then(|| self.line(&line, too_long)));
@@ -212,7 +216,13 @@ impl<R: Read> Lines<R> {
             has_content = true;
             let end = rest.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
             let chunk = rest.get(..end.unwrap_or(rest.len())).unwrap_or_default();
-            too_long |= line.len() + chunk.len() > LINE_MAX_BYTES;
+            length += chunk.len();
+            if length > SKIPPED_LINE_MAX_BYTES {
+                let (number, advice) = (self.number + 1, "the file must be CSV or NDJSON, with one card on each line");
+                let message = format!("line {number} is longer than {SKIPPED_LINE_MAX_BYTES} bytes: {advice}");
+                return Err(UsageError(message).into());
+            }
+            too_long = length > LINE_MAX_BYTES;
             if !too_long {
                 if line.len() + chunk.len() > line.capacity() {
                     let mut larger = Zeroizing::new(Vec::with_capacity(LINE_MAX_BYTES));

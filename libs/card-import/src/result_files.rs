@@ -33,7 +33,10 @@ pub fn open_for_resume(path: &Path, heading: &str, last: Option<u64>) -> anyhow:
     let unrelated_file = || {
         UsageError(format!("{path_text} does not belong to an import of this file into this domain; choose a new file"))
     };
-    file.read_to_string(&mut text).map_err(|_| unrelated_file())?;
+    // Check the heading first, so that a large unrelated file is not read.
+    (&file).take(heading.len() as u64).read_to_string(&mut text).map_err(|_| unrelated_file())?;
+    let rest_bytes = if *text == heading { u64::MAX } else { 1 };
+    (&file).take(rest_bytes).read_to_string(&mut text).map_err(|_| unrelated_file())?;
     let Some(lines) = text.strip_prefix(heading) else {
         // An import that failed immediately leaves only a heading. The next import may reuse the file with other
         // options.

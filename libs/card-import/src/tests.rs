@@ -409,6 +409,12 @@ fn file_with_no_readable_cards_is_rejected_with_the_cause() {
 }
 
 #[test]
+fn endless_line_is_refused() {
+    let error = crate::lines::Lines::new(std::io::repeat(0)).next().err().unwrap();
+    assert!(error.to_string().starts_with("line 1 is longer than"), "{error}");
+}
+
+#[test]
 fn malformed_first_card_is_not_mistaken_for_a_title() {
     for (text, rejected_count) in [("4111 1111\n", 1), ("41x1y11z11w111\n", 1), ("{\"pan\":\n", 1), ("Cards\n", 0)] {
         let (cards, rejected) = read_as(format!("{text}{VISA}\n").as_bytes(), &ColumnOptions::default()).unwrap();

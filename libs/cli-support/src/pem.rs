@@ -9,8 +9,9 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateSigningRequestDer, PrivateKeyDer};
 use serde_json::{Value, json};
 use std::net::IpAddr;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use tally_domain::secret::is_systemd_or_kubernetes_secret;
 use tally_domain::{Digest, UnixMillis};
 use x509_cert::der::pem::{LineEnding, encode_string};
 use x509_parser::prelude::{ASN1Time, FromDer as _, GeneralName, X509Certificate, X509CertificationRequest};
@@ -69,7 +70,8 @@ pub fn read_key(path: &Path) -> anyhow::Result<KeyPair> {
     let key = PrivateKeyDer::from_pem_slice(&bytes).ok().and_then(|der| KeyPair::try_from(&*Zeroizing::new(der)).ok());
     let key = key
         .ok_or_else(|| UsageError(format!("{path_text} does not contain an unencrypted private key in PEM format")))?;
-    if path.metadata()?.permissions().mode() & 0o077 != 0 {
+    let (mode, owner) = path.metadata().map(|file| (file.mode() & 0o777, file.uid()))?;
+    if mode & 0o077 != 0 && !is_systemd_or_kubernetes_secret(mode, owner) {
         return Err(UsageError(format!(
             "{path_text} holds a private key but others can read it; run: chmod 0400 {path_text}"
         ))

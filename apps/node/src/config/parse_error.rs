@@ -5,6 +5,9 @@ use toml::de::Error;
 
 /// The error's line, column and message.
 pub fn describe(text: &str, error: &Error) -> anyhow::Error {
+    if let Some(message) = error.span().and_then(|span| tally_domain::text::describe_lookalike(text, span.start)) {
+        return anyhow!(message);
+    }
     let message = without_value(error.message());
     let Some(before) = error.span().and_then(|span| text.get(..span.start)) else { return anyhow!(message) };
     let line = before.matches('\n').count() + 1;

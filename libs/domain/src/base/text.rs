@@ -64,6 +64,25 @@ pub fn strip_bom(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes)
 }
 
+/// Explains a TOML error at `byte` if its line has a character that is invisible or only looks like a space or quote.
+/// Web pages and word processors insert these. The message has the line and column, and does not quote the file.
+pub fn describe_lookalike(text: &str, byte: usize) -> Option<String> {
+    let number = line(text.as_bytes().get(..byte)?);
+    let setting = text.trim_start_matches('\u{feff}').lines().nth(number - 1)?.split('#').next()?;
+    setting.chars().zip(1..).find_map(|(character, column): (char, usize)| {
+        let (name, advice) = match character {
+            '\u{a0}' | '\u{202f}' => ("a no-break space", "write a plain space"),
+            '\u{2018}'..='\u{201f}' => ("a typographic quote", "write a plain quote"),
+            '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}' => {
+                ("an invisible character", "delete it")
+            }
+            other if other.is_whitespace() && !other.is_ascii() => ("a non-ASCII space", "write a plain space"),
+            _ => return None,
+        };
+        Some(format!("line {number}, column {column}: there is {name} (U+{:04X}) here; {advice}", u32::from(character)))
+    })
+}
+
 /// Detects UTF-16 without a mark. Text that people write has no zeros, but ASCII in UTF-16 has one in each pair.
 fn is_utf16_without_bom(bytes: &[u8]) -> bool {
     let (pairs, _) = bytes.as_chunks::<2>();
