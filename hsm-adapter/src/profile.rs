@@ -147,7 +147,9 @@ pub struct Capabilities {
 
 impl Capabilities {
     /// Combines the profile with the observed capabilities, and logs a warning if they differ.
-    pub fn new(profile: Profile, probed: ProbedCapabilities) -> Self {
+    pub fn new(mut profile: Profile, probed: ProbedCapabilities) -> Self {
+        // Capability files of earlier versions say `run = false` even for a model that the test suite covers.
+        profile.run |= Profile::for_model(&profile.manufacturer, &profile.model).is_ok_and(|built_in| built_in.run);
         let declared = (profile.gcm_iv, profile.ec_point, profile.unwrap_value_len);
         let observed = (probed.gcm_iv, probed.ec_point, probed.unwrap_value_len);
         if declared != observed {

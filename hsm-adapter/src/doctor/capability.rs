@@ -21,7 +21,7 @@ pub fn render_file(observed: &BTreeMap<String, String>) -> Option<String> {
         let _written = writeln!(text, "{key} = {value}{note}");
     };
     write_setting("name", &quote(&format!("{manufacturer} {model}")), "");
-    write_setting("run", "false", "only the doctor's checks were run, not the full test suite");
+    write_setting("run", &built_in.run.to_string(), "whether the project's test suite covers this model");
     write_setting("manufacturer", &quote(manufacturer), "");
     write_setting("model", &quote(model), "");
     let defaults = toml::Value::try_from(&built_in).ok()?;

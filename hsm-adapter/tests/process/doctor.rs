@@ -105,10 +105,12 @@ fn healthy_hsm_passes_with_its_keys_untouched_and_a_usable_capability_file() {
     }
     let capability = report.capability.unwrap();
     let profile = Profile::parse(&capability).unwrap();
-    assert_eq!((profile.kwp_mechanism, profile.run), (Some(0x210a), false), "{capability}");
+    assert_eq!((profile.kwp_mechanism, profile.run), (Some(0x210a), true), "{capability}");
+    // Version 0.2.0 wrote `run = false` for every model.
+    let profile = Profile::parse(&capability.replace("run = true", "run = false")).unwrap();
     let hsm = RemoteHsm::connect(RemoteConfig { profile: Some(profile), ..fixture.config.clone() }).unwrap();
     assert_eq!(wait(hsm.unseal(key, vec![], sealed)).unwrap().expose(), b"share");
-    assert!(wait(hsm.status()).capabilities.contains("SoftHSM project SoftHSM v2 (not tested)"));
+    assert!(wait(hsm.status()).capabilities.contains("SoftHSM project SoftHSM v2 (tested)"));
 }
 
 #[test]
