@@ -6,8 +6,10 @@ use clap_complete::Shell;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use tally_domain::next_step::{Actor, NextStep, shell_quote, start_command};
 use tally_domain::quorum::{Consent, NodeAssignment, Tolerance};
 use tally_domain::{KeyName, NodeName};
+use tally_hsm_adapter::log_queue;
 use tally_node::Destination;
 use tally_node::config::{Config, Isolation, LogFormat};
 use tally_node::traces::Exporter;
@@ -23,6 +25,12 @@ struct Args {
     /// Create the identity key in the HSM if it does not exist, print its public key as JSON, and exit.
     #[arg(long)]
     init: bool,
+    /// Allow the next start to create an empty store, and exit.
+    ///
+    /// A node refuses to start if its data directory contains no store, except for the first start after its enrolment.
+    /// If the node has run before, its peers fence it until their operators run --accept-restore.
+    #[arg(long)]
+    new_store: bool,
     /// Check the configuration and the files that it refers to, report all problems, and exit.
     #[arg(long)]
     check_config: bool,
@@ -109,8 +117,31 @@ struct Args {
 }
 
 impl Args {
-    fn runs_node(&self) -> bool {
-        self.store_to.is_none() && self.restore_request.is_none() && self.restore.is_none()
+    /// Whether no maintenance task is selected. Those keep the default signal handling.
+    fn serves(&self) -> bool {
+        self.tasks().is_empty()
+    }
+
+    /// The given options that each select a task instead of running the node.
+    fn tasks(&self) -> Vec<&'static str> {
+        let all = [
+            ("--init", self.init),
+            ("--new-store", self.new_store),
+            ("--check-config", self.check_config),
+            ("--accept-restore", self.accept_restore.is_some()),
+            ("--accept-node", !self.accept_node.is_empty()),
+            // Both consents can belong to one change of nodes.
+            ("--accept-voting", !self.accept_voting.is_empty() && self.accept_node.is_empty()),
+            ("--accept-repair", !self.accept_repair.is_empty()),
+            ("--lift-ban", self.lift_ban.is_some()),
+            ("a second --lift-ban", self.lift_ban.as_ref().is_some_and(|values| values.len() > 2)),
+            ("--restore-request", self.restore_request.is_some()),
+            ("--restore", self.restore.is_some()),
+            ("--store-to", self.store_to.is_some()),
+            ("--completion", self.completion.is_some()),
+            ("--man", self.man),
+        ];
+        all.into_iter().filter_map(|(option, is_given)| is_given.then_some(option)).collect()
     }
 }
 
@@ -125,12 +156,20 @@ const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10)
 const EXIT_PIN_REFUSED: u8 = 77;
 
 fn main() -> ExitCode {
-    match start(&Args::parse()) {
+    let args = Args::parse();
+    if let [one, other, ..] = args.tasks()[..] {
+        let message = format!("{one} cannot be used with {other}; nothing was done. Run one command for each");
+        Args::command().error(clap::error::ErrorKind::ArgumentConflict, message).exit();
+    }
+    let result = start(&args);
+    log_queue::flush();
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // Print the error and all its causes on one line, so that the log stays machine-readable.
             let line = format!("tallyd: {error:#}\n");
-            let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
+            let _ = std::io::Write::write_all(&mut log_queue::QueuedStderr, line.as_bytes());
+            log_queue::flush();
             let is_pin_refused = error.chain().any(|cause| matches!(cause.downcast_ref(), Some(HsmError::PinRefused)));
             if is_pin_refused { ExitCode::from(EXIT_PIN_REFUSED) } else { ExitCode::FAILURE }
         }
@@ -138,18 +177,29 @@ fn main() -> ExitCode {
 }
 
 fn start(args: &Args) -> anyhow::Result<()> {
-    let Some(file) = &args.config else { return print_completion_or_man(args) };
+    let (Some(file), None, false) = (&args.config, args.completion, args.man) else {
+        return print_completion_or_man(args);
+    };
     if args.check_config {
         return check_config(file);
     }
+    if args.serves() {
+        tally_node::lifecycle::install_signal_handlers()?;
+    }
     let config = Config::load(file)?;
+    if args.new_store {
+        tally_node::allow_new_store(&config)?;
+        print_line(&format!("the next start creates an empty store in {}", config.data_dir.display()))?;
+        let accept = NextStep::new(Actor::OtherOperators, "if it has run before, accept it (docs/runbooks/restore.md)")
+            .command(format!("tallyd --config node.toml --accept-restore {}", config.name));
+        return print_steps(&[start_step(&config), accept]);
+    }
     if !args.accept_node.is_empty() || !args.accept_voting.is_empty() {
         return consent_to_nodes(args, &config);
     }
     if let [key, node] = &args.accept_repair[..] {
         let key = (key != "*").then(|| key_name(key)).transpose()?;
-        let consent = if args.withdraw { tally_node::withdraw_repair } else { tally_node::accept_repair };
-        return print_line(&consent(&config, key.as_ref(), &node_name(node)?)?);
+        return consent_to_repair(args, &config, key.as_ref(), &node_name(node)?);
     }
     reexec_with_module_env(&config)?;
     // A core dump would hold shares, and a debugger of the same user could read them (S-3.1).
@@ -161,19 +211,17 @@ fn start(args: &Args) -> anyhow::Result<()> {
     rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)
         .context("cannot prevent debuggers from attaching")?;
     raise_fd_limit();
-    // Log only the location of a panic. Its message may contain the data that was being processed.
-    std::panic::set_hook(Box::new(|info| {
-        let place = info.location().map(ToString::to_string).unwrap_or_default();
-        tracing::error!(place, "panic");
-    }));
+    tally_node::lifecycle::install_panic_hook();
     let Args { init: false, accept_restore: None, lift_ban: None, .. } = args else {
         return run_offline_command(args, &config);
     };
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .thread_stack_size(THREAD_STACK_BYTES)
-        .build()
-        .context("cannot start the runtime")?;
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    // A read from a disk that hangs blocks one worker, so there must be a second one.
+    if std::thread::available_parallelism().map_or(1, usize::from) == 1 {
+        runtime.worker_threads(2);
+    }
+    let runtime =
+        runtime.enable_all().thread_stack_size(THREAD_STACK_BYTES).build().context("cannot start the runtime")?;
     let traces = {
         let _runtime = runtime.enter();
         config.traces.as_ref().map(|traces| Exporter::new(traces, &config.name)).transpose()?
@@ -183,13 +231,14 @@ fn start(args: &Args) -> anyhow::Result<()> {
     // Read the program's path now, because the running binary has none after an upgrade. A PIN passed by file
     // descriptor cannot be read twice, which rules out re-executing.
     let pin_fds = [config.hsm.pin_fd, config.hsm.standby.as_ref().and_then(|standby| standby.pin_fd)];
-    let program = std::env::current_exe().ok().filter(|_| pin_fds == [None; 2] && args.runs_node());
+    let program = std::env::current_exe().ok().filter(|_| pin_fds == [None; 2] && args.serves());
     let result = runtime.block_on(run_with_secrets(args, config));
     if let (Err(error), Some(program)) = (&result, program)
         && tally_node::needs_restart(error)
     {
         // The sessions, caches and boot key date from an earlier term as owner. Re-executing discards them all.
         tracing::warn!(%error, "restarting as a follower");
+        log_queue::flush();
         let error = std::process::Command::new(program).args(std::env::args_os().skip(1)).exec();
         return Err(error).context("cannot restart");
     }
@@ -210,7 +259,38 @@ fn consent_to_nodes(args: &Args, config: &Config) -> anyhow::Result<()> {
     all.iter().try_for_each(|consent| match args.withdraw {
         true => print_line(&tally_node::withdraw_change(config, consent)?),
         false => print_line(&tally_node::accept_change(config, consent, args.even_if_alive)?),
-    })
+    })?;
+    if args.withdraw {
+        return Ok(());
+    }
+    // `NODE=none` may only declare a node gone, so it does not lead to a command that removes the node permanently.
+    let changes = args.accept_node.iter().map(|assignment| assignment.machine.as_ref().map(|_| " ENROLMENT_FILE"));
+    let admin = match changes.collect::<Option<String>>().filter(|files| !files.is_empty()) {
+        Some(files) => NextStep::new(Actor::Admin, "write the bundle for this change, unless it is already proposed")
+            .command(format!("tally policy nodes NEW_DIR{files} --fetch")),
+        None => NextStep::new(Actor::Admin, "propose the bundle that needs this consent, or check that it is active")
+            .command("tally policy propose BUNDLE"),
+    };
+    print_steps(&[NextStep::new(Actor::OtherOperators, "give the same consent on your own node"), admin])
+}
+
+/// Records or withdraws the operator's consent to the repair of a peer's share of one key, or of all keys.
+fn consent_to_repair(args: &Args, config: &Config, key: Option<&KeyName>, node: &NodeName) -> anyhow::Result<()> {
+    if args.withdraw {
+        return print_line(&tally_node::withdraw_repair(config, key, node)?);
+    }
+    print_line(&tally_node::accept_repair(config, key, node)?)?;
+    let repair =
+        NextStep::new(Actor::AnyOperator, "when the other holders' operators have consented, repair the share");
+    print_steps(&[repair.command(format!("tally key repair {} --node {node}", key.map_or("KEY", KeyName::as_str)))])
+}
+
+fn start_step(config: &Config) -> NextStep {
+    NextStep::new(Actor::Operator(config.name.clone()), "start the node").command(start_command(&config.file))
+}
+
+fn print_steps(steps: &[NextStep]) -> anyhow::Result<()> {
+    steps.iter().try_for_each(|step| print_line(&step.to_string()))
 }
 
 /// Runs the modes that hold secrets in memory: moving the store, restoring, or the node itself.
@@ -220,13 +300,14 @@ async fn run_with_secrets(args: &Args, config: Config) -> anyhow::Result<()> {
         return print_line(&if args.json { report.to_json().to_string() } else { report.text() });
     }
     if let Some(out) = &args.restore_request {
-        let (id, out) = (tally_node::request_restore(&config, out).await?, out.display());
-        return print_line(&format!(
-            "request {id}\nGive the custodians {out}, and this id in person. Offline they run:\n    \
-             tally-recover grant BACKUP_DIR --request {out} --request-id ID --out GRANT"
-        ));
+        print_line(&format!("request {}", tally_node::request_restore(&config, out).await?))?;
+        let (name, out) = (&config.name, shell_quote(out));
+        let action = "get this request ID from the operator in person, and write a grant on the offline machine";
+        let grant = format!("tally-recover grant BACKUP_DIR --request {out} --request-id ID --out {name}.grant");
+        return print_steps(&[NextStep::new(Actor::Custodians(name.clone()), action).command(grant)]);
     }
     let Some(grant) = &args.restore else { return tally_node::run(config).await };
+    let start = start_step(&config);
     let report = tally_node::restore(config, grant, args.restore_from.as_deref(), args.restore_older).await?;
     report.succeeded.iter().try_for_each(|line| print_line(line))?;
     let failed = report.failed.join("\n- ");
@@ -235,7 +316,8 @@ async fn run_with_secrets(args: &Args, config: Config) -> anyhow::Result<()> {
         "the restore is incomplete; the restored items are kept, and the restore request is still open. \
          Failures:\n- {failed}"
     );
-    Ok(())
+    let refresh = NextStep::new(Actor::AnyOperator, "wait until no node is SYNCING, and refresh each threshold key");
+    print_steps(&[start, refresh.command("tally node status").command("tally key refresh KEY")])
 }
 
 /// Prints a completion script or the man page, generated from the argument definitions.
@@ -273,7 +355,9 @@ fn run_offline_command(args: &Args, config: &Config) -> anyhow::Result<()> {
     }
     if let Some(peer) = &args.accept_restore {
         tally_node::accept_restore(config, peer)?;
-        return print_line(&format!("{peer} is accepted as it is now; start this node again"));
+        print_line(&format!("{peer} is accepted as it is now"))?;
+        let others = NextStep::new(Actor::OtherOperators, format!("accept {peer} in the same way, one at a time"));
+        return print_steps(&[start_step(config), others]);
     }
     if let Some([key, peer]) = args.lift_ban.as_deref() {
         let (key, peer) = (key_name(key)?, node_name(peer)?);

@@ -96,6 +96,7 @@ pub async fn signing_continues_during_a_replacement(
 fn lose_disk(cluster: &mut Cluster, i: usize) {
     cluster.kill(i);
     std::fs::remove_dir_all(cluster.nodes[i].dir.join("data")).unwrap();
+    cluster.run_text(0, &format!("tallyd --config {}/node.toml --new-store", cluster.nodes[i].name));
 }
 
 /// One of the witness's two sync sources has been replaced, and the first node has renewed its TLS key.

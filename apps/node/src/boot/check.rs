@@ -4,7 +4,7 @@
 //! The check does not log in to the HSM, which counts wrong PINs. `tally hsm doctor` tests the PIN.
 
 use crate::api::json_rpc;
-use crate::boot::{hsm, startup_bundle};
+use crate::boot::{first_start, hsm, startup_bundle};
 use crate::config::{self, Config, Isolation};
 use crate::net::tls::{self, Tls};
 use anyhow::{Context as _, anyhow, ensure};
@@ -24,7 +24,8 @@ pub fn check_config(file: &Path) -> Vec<String> {
     };
     let loaded_bundle = startup_bundle::load_configured(&config);
     let bundle = loaded_bundle.as_ref().ok();
-    let mut outcomes = vec![config.log.filter().map(drop), check_data_dir(&config.data_dir)];
+    let check_store = |()| if config.store.is_some() { Ok(()) } else { first_start::check(&config) };
+    let mut outcomes = vec![config.log.filter().map(drop), check_data_dir(&config.data_dir).and_then(check_store)];
     outcomes.extend(check_listeners(&config));
     outcomes.push(loaded_bundle.as_ref().map(drop).map_err(|error| anyhow!("{error:#}")));
     outcomes.extend(bundle.into_iter().flat_map(|bundle| {
@@ -140,6 +141,10 @@ fn check_hsms(config: &Config) -> Vec<anyhow::Result<()>> {
 fn check_module(setting: &str, path: &Path) -> anyhow::Result<()> {
     check_file_exists(setting, path, "install the PKCS#11 module, or correct the path")?;
     let path_name = path.display();
+    ensure!(
+        path.metadata().is_ok_and(|file| file.len() <= MODULE_MAX_BYTES),
+        "{setting}: {path_name} is too large for a PKCS#11 module: correct the path"
+    );
     let library = std::fs::read(path).with_context(|| format!("{setting}: cannot read {path_name}"))?;
     // A library contains the names of its functions as plain text.
     let has_entry_point = library.windows(ENTRY_POINT.len()).any(|window| window == ENTRY_POINT);
@@ -149,6 +154,9 @@ fn check_module(setting: &str, path: &Path) -> anyhow::Result<()> {
     );
     Ok(())
 }
+
+/// The check reads a module whole. This leaves room for a statically linked one with debug symbols.
+const MODULE_MAX_BYTES: u64 = 512 * 1024 * 1024;
 
 /// Entry function of a PKCS#11 module (PKCS#11, 5.2).
 const ENTRY_POINT: &[u8] = b"C_GetFunctionList";

@@ -11,10 +11,20 @@ use tally_hsm_adapter::{HsmPair, PinSource, Pkcs11Hsm, Profile, RemoteConfig, Re
 use tally_ports::hsm::{Hsm, HsmError, SealingKeyId};
 
 /// Creates the identity key in the HSM if there is none, and returns its public key. If there are two HSMs, pairs them.
+/// Prepares the data directory of a new node for its first start.
 ///
 /// # Errors
 /// When a module, HSM or PIN does not match the configuration.
 pub fn init_identity(config: &Config) -> anyhow::Result<VerifyingKey> {
+    let identity = provision(config)?;
+    // A node can be enrolled on a machine that does not have its data volume.
+    if let Err(error) = super::first_start::allow_after_enrolment(config, &identity) {
+        tracing::warn!(error = format!("{error:#}"), "run `tallyd --new-store` before this node's first start");
+    }
+    Ok(identity)
+}
+
+fn provision(config: &Config) -> anyhow::Result<VerifyingKey> {
     let (primary, standby) = hsm_settings(config)?;
     Ok(match (config.hsm.isolation, standby) {
         (Isolation::Thread, None) => tally_hsm_adapter::provision(primary.in_process()?)?,
@@ -127,7 +137,7 @@ fn mode(config: &Config) -> tally_hsm_adapter::Mode {
 pub fn profile(path: Option<&Path>) -> anyhow::Result<Option<Profile>> {
     let Some(path) = path else { return Ok(None) };
     let path_name = path.display();
-    let text = std::fs::read_to_string(path)
+    let text = crate::config::file::read_text(path)
         .with_context(|| format!("cannot read the capability file {path_name}; `tally hsm doctor --out` writes one"))?;
     Profile::parse(&text).with_context(|| format!("the capability file {path_name} is not valid")).map(Some)
 }

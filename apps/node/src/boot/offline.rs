@@ -1,7 +1,7 @@
 //! Commands by which an operator changes the store of a stopped node.
 
-use super::peer_record;
 use super::store::WritableStore;
+use super::{peer_record, startup_bundle};
 use crate::clock::now;
 use crate::config::Config;
 use crate::state::disk;
@@ -16,9 +16,18 @@ use tally_store::SqliteStore;
 /// Makes this node, which must be stopped, accept the present state of a peer that was restored from an older copy.
 ///
 /// # Errors
-/// When the store is in use or cannot be written.
+/// When the roster has no such peer, or the store is in use or cannot be written.
 pub fn accept_restore(config: &Config, peer: &NodeName) -> anyhow::Result<()> {
+    ensure!(*peer != config.name, "{peer} cannot accept its own restore: the other operators must run this command");
     commit(config, |store| {
+        let bundle = startup_bundle::find(config, store)?.bundle;
+        let peers = bundle.roster().nodes.iter().filter(|node| node.name != config.name);
+        let peers: Vec<_> = peers.map(|node| node.name.as_str()).collect();
+        ensure!(
+            peers.contains(&peer.as_str()),
+            "nothing was accepted: the roster has no node `{peer}`; this node's peers are {}",
+            peers.join(", ")
+        );
         let record = peer_record(store, peer)?;
         let accepted = record.acceptance(peer, store.peer_head(peer)?.as_ref(), now()).to_bytes();
         // Forget what the peer has signed about itself, but keep what it knows about this node.

@@ -3,11 +3,11 @@
 //! The store is always a local SQLite file. With replicas, the owner also appends every change to a journal in
 //! PostgreSQL, encrypted with the journal key, and followers apply it to their own files.
 
-use super::hsm;
+use super::{first_start, hsm};
 use crate::config::{self, Config};
-use crate::features::events::settings::{read_secret, tls_with_ca};
+use crate::features::events::settings::read_secret;
+use crate::net::outbound_tls::OutboundTls;
 use anyhow::Context as _;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::sync::Arc;
 use tally_ports::hsm::{Hsm, SealingKeyId};
 use tally_replica::{
@@ -60,29 +60,51 @@ impl WritableStore {
 
 /// Opens the database file in the data directory, in replica mode if the node has `[store]`.
 pub fn open_file(config: &Config) -> anyhow::Result<Arc<SqliteStore>> {
-    std::fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(&config.data_dir)
-        .with_context(|| format!("cannot create the data directory {}", config.data_dir.display()))?;
+    // A replica fills an empty directory from PostgreSQL.
+    if config.store.is_none() {
+        first_start::check(config)?;
+    }
+    first_start::create_data_dir(config)?;
     let (path, options) =
         (config.data_dir.join("tally.db"), Options { replica: config.store.is_some(), ..Options::default() });
     let store =
         SqliteStore::open_with(&path, &options).with_context(|| format!("cannot open the store {}", path.display()))?;
+    first_start::finish(config)?;
     Ok(Arc::new(store))
+}
+
+/// Reads the TLS files named in `[store]`, if there are any.
+fn database_tls(section: &config::Store) -> anyhow::Result<Option<rustls::ClientConfig>> {
+    let tls = OutboundTls {
+        ca: section.ca.as_deref(),
+        cert: section.cert.as_deref(),
+        key: section.key.as_deref(),
+        server_name: section.server_name.as_deref(),
+        verify: section.verify,
+    };
+    tls.is_set().then(|| tls.client_config()).transpose().context("[store]")
 }
 
 /// Reads the files named in `[store]`. Opens no connection.
 pub fn settings(config: &Config, section: &config::Store) -> anyhow::Result<Settings> {
-    let tls = section.ca.as_deref().map(|ca| tls_with_ca(Some(ca))).transpose().context("[store]")?;
-    let durability = Durability { commit: section.synchronous_commit, standby: section.synchronous_standby };
+    let (tls, files) = (database_tls(section)?, section.clone());
+    let reload_tls = move || database_tls(&files).ok().flatten();
+    let durability = Durability {
+        commit: section.synchronous_commit,
+        standby: section.synchronous_standby,
+        full_page_writes: section.full_page_writes,
+    };
     let database = Database::new(&read_secret(&section.url_file, "url_file").context("[store]")?, tls, durability);
     Ok(Settings {
-        database: database.with_context(|| format!("[store]: {}", section.url_file.display()))?,
+        database: database
+            .with_context(|| format!("[store]: {}", section.url_file.display()))?
+            .with_tls_reload(reload_tls),
         node: format!("{}/{}", config.cluster, config.name),
         address: section.advertise.clone(),
         dir: config.data_dir.clone(),
         snapshot_after: SNAPSHOT_AFTER_BYTES,
+        lease: section.lease,
+        replicas: section.replicas,
     })
 }
 
