@@ -10,6 +10,28 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not responding"
           description: "If another node fails, keys may have too few signers. Check the node's log, and run `tally node status` to see what its peers report."
+      - alert: TallyStorageFails
+        expr: tally_health_findings{severity="critical",kind=~"data_deleted|disk_full|disk_hung|store_failing"} > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its store: {{ $labels.kind }}"
+          description: "The node refuses requests with STORAGE, and its cards and HSM keys are unavailable. `tally node status` shows the remedy."
+      # These two rules cover every kind of health finding that has no rule of its own.
+      - alert: TallyUnhealthy
+        expr: tally_health_findings{severity="critical",kind!~"data_deleted|disk_full|disk_hung|store_failing|bundle_expiry|fenced|state_sync|hsm|hsm_redundancy|peer_banned|peer_blocked|key_signers|reload_failed|sink|backup|unreachable"} > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has a problem: {{ $labels.kind }}"
+          description: "`tally node status` shows the details and the remedy."
+      - alert: TallyHealthWarning
+        expr: tally_health_findings{severity="warning",kind!~"bundle_expiry|fenced|state_sync|hsm|hsm_redundancy|peer_banned|peer_blocked|key_signers|reload_failed|sink|backup|unreachable"} > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} has a warning: {{ $labels.kind }}"
+          description: "`tally node status` shows the details, the date and the remedy."
       - alert: TallyNoSignature
         expr: time() - max(tally_last_signature_timestamp_seconds) > 1800 and sum(rate(tally_calls_total{method=~"Sign|BatchSign|eth_sign.*|personal_sign"}[10m])) > 0
         for: 5m
@@ -117,11 +139,11 @@ groups:
           summary: "{{ $labels.instance }}: a {{ $labels.whose }} TLS certificate expires in {{ $value | humanizeDuration }}"
           description: "An expired TLS certificate is rejected immediately, even on open connections. `tally node status` identifies it. If your certificates are valid for less than 30 days, lower this threshold."
       - alert: TallyBundleEnds
-        expr: (tally_bundle_end_timestamp_seconds > 0) - time() < 7 * 86400
+        expr: (tally_bundle_end_timestamp_seconds > 0) - time() < 8 * 86400
         labels: { severity: page }
         annotations:
           summary: "The policy bundle of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Signing stops when the bundle expires. Have the admins sign the next bundle, and allow for its time lock."
+          description: "Signing stops when the bundle expires. Have the admins run `tally policy renew`, unless `tally policy status` shows a scheduled renewal."
       - alert: TallyRenewalAtRisk
         expr: max_over_time(tally_peer_reachable[1d]) == 0 and tally_peer_reachable == 0 and tally_peer_reachable offset 1d and on (instance) ((tally_bundle_end_timestamp_seconds > 0) - time() < 14 * 86400)
         labels: { severity: page }

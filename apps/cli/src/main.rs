@@ -8,6 +8,7 @@
 //! signs with.
 
 mod batch;
+mod bundle_notice;
 mod cert;
 mod domain;
 mod enrolment;
@@ -145,8 +146,13 @@ async fn main() -> ExitCode {
         Err(error) => return output::report_parse_error(&error),
     };
     let out = Printer::new(args.json);
-    let output = run(args.command, &args.profile, out).await.unwrap_or_else(|error| CommandOutput::failure(&error));
-    out.finish(output)
+    let wants_notice = !args.json && bundle_notice::applies_to(&args.command);
+    let notice = async { if wants_notice { bundle_notice::fetch(&args.profile).await } else { None } };
+    let (result, notice) = tokio::join!(Box::pin(run(args.command, &args.profile, out)), notice);
+    if let Some(notice) = notice.filter(|_| result.is_ok()) {
+        out.print_line(&notice.line());
+    }
+    out.finish(result.unwrap_or_else(|error| CommandOutput::failure(&error)))
 }
 
 async fn run(command: Command, profile: &profile::ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {

@@ -5,38 +5,40 @@
 //! learning node is in state sync.
 
 mod brief;
-mod certificates;
 mod health;
+mod older;
 mod replicas;
 pub mod signers;
 mod sinks;
 mod state_sync;
+mod survey;
 mod suspicion;
 mod work;
 
 use crate::freeze;
-use futures_util::future::join_all;
-use health::{BundleValidity, NodeResponse, VoterAvailability, is_skewed, problems, skewed_clocks};
+use health::{VoterAvailability, findings, is_skewed, skewed_clocks};
 use serde_json::{Value, json};
 use signers::{SignerHealth, signer_health};
-use tally_cli_support::clock::now;
+use survey::Survey;
 use tally_cli_support::output::{CommandOutput, field, merge};
 use tally_cli_support::profile::ProfileArg;
-use tally_client::{Client, ClientError, Exit, HsmInfo, LatencyInfo, NodeInfo};
-use tally_domain::time::{format_duration, format_offset, median_offset};
-use tally_domain::{KeyName, UnixMillis};
+use tally_client::{CertificateInfo, Client, ClientError, DiskInfo, Exit, HsmInfo, LatencyInfo, NodeInfo};
+use tally_domain::KeyName;
+use tally_domain::health::Finding;
+use tally_domain::time::{format_duration, format_offset};
 
 /// `tally node ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Node {
     /// Show the status of every node in the profile.
     ///
-    /// Exits with code 0 if the cluster is healthy. Otherwise, the command lists the problems and exits with code 5.
+    /// Problems and warnings come first, each with its remedy. The command exits with code 5 if there is a problem, and
+    /// otherwise with code 0.
     ///
-    /// In a healthy cluster, all nodes respond, have a working HSM and hold the same, currently valid policy bundle.
-    /// Their clocks agree, and enough nodes can vote on velocity limits.
+    /// In a healthy cluster, all nodes respond, have a working disk and HSM, and hold the same, currently valid policy
+    /// bundle. Their clocks agree, and enough nodes can vote on velocity limits.
     Status {
-        /// Also show each node's HSM, peers, keys, queue and event sinks.
+        /// Also show each node's disk, HSM, peers, keys, queue and event sinks.
         #[arg(long)]
         verbose: bool,
     },
@@ -48,44 +50,31 @@ impl Node {
     /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let (client, verbose) = match self {
-            Self::Setup(setup) => return setup.run(),
+            Self::Setup(setup) => return setup.run().await,
             Self::Status { verbose } => (profile.client()?, verbose),
         };
-        let queries = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.pinned(i)?)));
-        let queries = queries.map(async |(endpoint, node_client)| {
-            let response = node_client.node().await;
-            let offset = response.as_ref().ok().map(|node| clock_offset(node.time, now()));
-            ((endpoint, response), offset)
-        });
-        let (responses, offset): (Vec<_>, Vec<_>) = join_all(queries).await.into_iter().unzip();
-        Ok(render(&responses, median_offset(offset.into_iter().flatten()).saturating_neg(), verbose))
+        Ok(render(&Survey::settled(&client).await, verbose))
     }
 }
 
 /// Returns which nodes can sign with a key, combining all endpoints that respond. `None` if no node reports the key.
 pub async fn fetch_signer_health(client: &Client, key: &KeyName) -> Option<SignerHealth> {
-    let queries = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
-    let responses =
-        join_all(queries.map(async |(endpoint, node_client)| (endpoint, node_client.once().node().await))).await;
-    signer_health(&responses).into_iter().find(|health| health.contains(key))
+    let survey = Survey::take(client, |client, i| Some(client.only(i)?.once())).await;
+    signer_health(&survey.responses, &survey.reports).into_iter().find(|health| health.contains(key))
 }
 
-/// A node's clock minus this machine's.
-fn clock_offset(node_time: UnixMillis, local_time: UnixMillis) -> i64 {
-    i64::try_from(i128::from(node_time.0) - i128::from(local_time.0)).unwrap_or(i64::MAX)
-}
-
-/// Builds the status report. `local_offset_ms` is the offset of this machine's clock from most nodes' clocks, and does
-/// not make the cluster unhealthy.
-fn render(responses: &[NodeResponse<'_>], local_offset_ms: i64, verbose: bool) -> CommandOutput {
-    let (problems, voter_availability) = (problems(responses), VoterAvailability::from_responses(responses));
+/// Builds the status report. A wrong clock on this machine does not make the cluster unhealthy.
+fn render(survey: &Survey<'_>, verbose: bool) -> CommandOutput {
+    let (responses, reports, local_offset_ms) = (&survey.responses, &survey.reports, survey.local_offset_ms);
+    let (findings, keys) = (findings(responses, reports), signer_health(responses, reports));
+    let voter_availability = VoterAvailability::from_responses(responses, reports);
+    let problems: Vec<_> = findings.iter().filter(|one| one.is_critical()).map(ToString::to_string).collect();
     let exit = if problems.is_empty() { Exit::Done } else { Exit::Unavailable };
-    let keys = signer_health(responses);
     let responding_count = responses.iter().filter(|(_, response)| response.is_ok()).count();
-    let mut text = vec![brief::verdict(responding_count, responses.len(), problems.len())];
-    text.extend(problems.iter().map(|message| format!("UNHEALTHY: {message}")));
+    let mut text: Vec<_> = findings.iter().map(Finding::line).collect();
+    text.push(brief::verdict(responding_count, responses.len(), &findings));
     // Show which nodes can sign with each key, and the effect of losing one more.
-    text.extend(keys.iter().map(SignerHealth::line).filter(|line| !problems.contains(line)));
+    text.extend(keys.iter().filter(|keys| keys.is_healthy()).map(SignerHealth::line));
     text.extend(
         voter_availability
             .as_ref()
@@ -93,22 +82,39 @@ fn render(responses: &[NodeResponse<'_>], local_offset_ms: i64, verbose: bool) -
             .map(VoterAvailability::describe),
     );
     let status_text = if verbose { status_text } else { brief::status_text };
-    text.extend(responses.iter().map(|(endpoint, response)| status_text(endpoint, response)));
+    let mut nodes = Vec::new();
+    for (endpoint, response) in responses {
+        let health = response.as_ref().ok().and_then(|node| reports.get(&node.node));
+        text.push(status_text(endpoint, response));
+        text.extend(health.and_then(|health| health.disk).filter(|_| verbose).map(disk_line));
+        nodes.push(merge(to_json(endpoint, response), json!({ "health": health })));
+    }
     if is_skewed(local_offset_ms) {
         text.push(format!(
             "This machine's clock is {}, compared with most nodes: correct it.",
             format_offset(local_offset_ms)
         ));
     }
-    let nodes: Vec<_> = responses.iter().map(|(endpoint, response)| to_json(endpoint, response)).collect();
     let skewed = skewed_clocks(responses);
     let clocks: Vec<_> = skewed.iter().map(|(node, ms)| json!({ "node": node.as_str(), "off_ms": ms })).collect();
     let document = json!({
         "well": problems.is_empty(), "not_well": problems, "clocks_off": clocks, "own_clock_off_ms": local_offset_ms,
         "limits_served": voter_availability.as_ref().is_some_and(VoterAvailability::has_quorum), "nodes": nodes,
-        "keys": keys.iter().map(SignerHealth::to_json).collect::<Vec<_>>(),
+        "keys": keys.iter().map(SignerHealth::to_json).collect::<Vec<_>>(), "findings": findings,
     });
     CommandOutput::with_exit(exit, text.join("\n"), document)
+}
+
+fn disk_line(disk: DiskInfo) -> String {
+    let mut parts = vec![format!("{} of {} MiB free", disk.free_bytes >> 20, disk.total_bytes >> 20)];
+    parts.extend(disk.full_in_ms.map(|ms| format!("full in about {}", format_duration(ms))));
+    parts.extend(disk.write_latency_us.map(|us| format!("median write {us} us")));
+    field("disk", parts.join(", "))
+}
+
+fn certificate_line(certificate: &CertificateInfo) -> String {
+    let name = certificate.name.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
+    field("certificate", format!("{}{name}: valid until {}", certificate.whose, certificate.not_after))
 }
 
 fn status_text(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> String {
@@ -121,11 +127,11 @@ fn status_text(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> Stri
         field("role", node.role.as_str()),
         field("version", format!("{}, start {}", node.version, node.incarnation.0)),
         field("bundle", format!("{} (version {})", node.bundle_digest, node.bundle_version)),
-        field("", BundleValidity::from_node(node).describe()),
+        field("", node.bundle_not_after.map_or("does not expire".into(), |end| format!("valid until {end}"))),
         field("log", format!("{} entries", node.log_size)),
         field("work", format!("{} keys, {} sessions", node.keys, node.sessions)),
     ];
-    lines.extend(certificates::lines(node));
+    lines.extend(node.certificates.iter().map(certificate_line));
     lines.extend(replicas::lines(node));
     lines.extend(work::lines(node));
     lines.extend(hsm("hsm", &node.hsm));
@@ -259,6 +265,10 @@ pub mod tests {
         }
     }
 
+    fn survey(node: NodeInfo, local_offset_ms: i64) -> Survey<'static> {
+        Survey { responses: vec![("a", Ok(node))], local_offset_ms, ..Survey::default() }
+    }
+
     /// A fully populated node status.
     fn full_status() -> NodeInfo {
         let plain = node("node-1");
@@ -367,7 +377,7 @@ pub mod tests {
 
     #[test]
     fn status_starts_with_the_verdict_and_prints_one_line_per_healthy_node() {
-        let text = |node, verbose| format!("{:?}", render(&[("a", Ok(node))], 0, verbose));
+        let text = |node, verbose| format!("{:?}", render(&survey(node, 0), verbose));
         assert!(text(node("node-1"), false).contains("\"HEALTHY: 1 of 1 nodes respond\\n"));
         assert_eq!(
             brief::status_text("a", &Ok(node("node-1"))),
@@ -381,15 +391,15 @@ pub mod tests {
 
     #[test]
     fn unhealthy_status_is_reported_and_exits_nonzero() {
-        let healthy = format!("{:?}", render(&[("a", Ok(node("node-1")))], 250, false));
+        let healthy = format!("{:?}", render(&survey(node("node-1"), 250), false));
         assert!(!healthy.contains("UNHEALTHY") && !healthy.contains("This machine"));
-        let behind = format!("{:?}", render(&[("a", Ok(node("node-1")))], -420_000, false));
+        let behind = format!("{:?}", render(&survey(node("node-1"), -420_000), false));
         assert!(
             behind.contains("This machine's clock is 7 min behind, compared with most nodes")
                 && behind.contains("Done")
         );
         let expired_node = NodeInfo { time: UnixMillis(2), bundle_not_after: Some(UnixMillis(1)), ..node("node-1") };
-        let text = format!("{:?}", render(&[("a", Ok(expired_node))], 0, false));
-        assert!(text.contains("UNHEALTHY: the bundle of node-1 EXPIRED") && text.contains("Unavailable"), "{text}");
+        let text = format!("{:?}", render(&survey(expired_node, 0), false));
+        assert!(text.contains("UNHEALTHY: the policy bundle EXPIRED") && text.contains("Unavailable"), "{text}");
     }
 }

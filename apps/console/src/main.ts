@@ -3,7 +3,7 @@
 import { activity } from "./activity.js";
 import { call, fetchNodeInfo, type NodeInfo, type Session } from "./api.js";
 import { type Child, fill, h, redraw, StatusArea } from "./dom.js";
-import { formatError, language, locale, t } from "./i18n.js";
+import { formatError, formatTime, language, locale, t } from "./i18n.js";
 import { enrol, login } from "./login.js";
 import { nodes } from "./nodes.js";
 import { reports } from "./reports.js";
@@ -61,6 +61,15 @@ function header(nodeInfo: NodeInfo, screen: Screen): Child {
   ];
 }
 
+/** The banner that every screen shows in the policy bundle's last days, and after it has expired. */
+function expiryBanner({ expiry, renews_at, time }: NodeInfo): Child {
+  if (!expiry) return null;
+  const end = formatTime(expiry.date_ms);
+  if (expiry.severity === "critical") return h("p", "bad", t("bundleExpired", end));
+  const isScheduled = renews_at !== null && time < renews_at && renews_at <= expiry.date_ms;
+  return h("p", "warn", isScheduled ? t("bundleRenews", end, formatTime(renews_at)) : t("bundleExpires", end));
+}
+
 function content(
   screen: Screen,
   nodeInfo: NodeInfo,
@@ -93,11 +102,12 @@ async function render(idle: boolean, notice?: string): Promise<void> {
   clearTimeout(timer);
   const [name, ...rest] = location.hash.slice(1).split("/");
   const requested = SCREENS.find((item) => item === name) ?? "waiting";
-  let [screen, body, top]: [Screen, Child, Child] = [requested, null, null];
+  let [screen, body, top, expiry]: [Screen, Child, Child, Child] = [requested, null, null, null];
   try {
     const nodeInfo = await fetchNodeInfo(idle);
     screen = nodeInfo.me || requested === "enrol" ? requested : "login";
     top = header(nodeInfo, screen);
+    expiry = expiryBanner(nodeInfo);
     body = await content(screen, nodeInfo, rest, idle);
   } catch (error) {
     body = h("p", { class: "bad", role: "alert" }, formatError(error));
@@ -109,7 +119,8 @@ async function render(idle: boolean, notice?: string): Promise<void> {
   };
   if (AUTO_REFRESHED.includes(screen)) scheduleRefresh();
   const banner = notice && screen !== "login" && h("p", { class: "good done", role: "status" }, notice);
-  const view = h("div", screen === "login" || screen === "enrol" ? "narrow" : "", h("h1", "", t(screen)), banner, body);
+  const width = screen === "login" || screen === "enrol" ? "narrow" : "";
+  const view = h("div", width, expiry, h("h1", "", t(screen)), banner, body);
   // A non-empty list of pending requests changes only when the user refreshes it.
   const wouldMove = screen === "waiting" && main.querySelector("article") !== null;
   if (idle && (view.textContent === renderedText || isInUse())) return;

@@ -7,9 +7,22 @@ import { formatList, formatTime, t, tryTranslate } from "./i18n.js";
 import { send, sign } from "./passkey.js";
 import { freeze, INTENT, veto } from "./payloads.js";
 
+/** A condition that needs attention. `text` is absent if it would name something that the user may not see. */
+interface Finding {
+  kind: string;
+  severity: string;
+  date_ms: number | null;
+  text: string | null;
+}
+
+const renderFinding = ({ kind, date_ms, text }: Finding): Child => [
+  h("strong", "", tryTranslate(`finding ${kind}`) ?? kind, date_ms ? ` (${formatTime(date_ms)})` : ""),
+  text ? h("div", { lang: "en" }, text) : h("div", "", t("seeStatus")),
+];
+
 interface Status {
   nodes: { name: string; role: string; state: string }[];
-  troubles: string[];
+  findings: Finding[];
   freezes: { key: string; at: number; by: string }[];
   ends: { at: number; what: string; name: string }[];
   keys: { name: string; tenant: string }[];
@@ -63,8 +76,9 @@ export async function nodes(session: Session, idle: boolean): Promise<Child> {
   const problems = [
     ...status.freezes.map(({ key, at, by }) => t("isFrozen", key || t("everything"), by, formatTime(at))),
     ...status.nodes.filter((node) => node.state !== "well").map((node) => `${node.name}: ${state(node.state)}`),
-    ...status.troubles.map((trouble) => tryTranslate(`trouble ${trouble}`) ?? trouble),
+    ...status.findings.filter(({ severity }) => severity !== "warning").map(renderFinding),
   ];
+  const warnings = status.findings.filter(({ severity }) => severity === "warning").map(renderFinding);
   const key = dropdown([
     ...status.keys.map(({ name, tenant }): [string, string] => [name, `${name} (${tenant})`]),
     ["", t("everything")],
@@ -81,6 +95,7 @@ export async function nodes(session: Session, idle: boolean): Promise<Child> {
       h("p", "verdict", t(problems.length > 0 ? "attention" : "healthy")),
       bulletList(problems),
     ),
+    warnings.length > 0 && h("div", "warn", bulletList(warnings)),
     h("h2", "", t("expiring")),
     bulletList(
       status.ends.map(({ at, what, name }) => `${formatTime(at)}: ${tryTranslate(`end ${what}`, name) ?? what}`),

@@ -1,5 +1,6 @@
 //! Assembles a node from its features. Only `boot` and `api` see the whole node.
 
+pub mod health;
 pub mod reload;
 
 use crate::clock::now;
@@ -64,6 +65,8 @@ pub struct Node {
     pub load: Arc<Load>,
     /// How the last reload ended.
     pub reload: LastReload,
+    /// The measurements behind the health model.
+    pub health: health::Health,
     /// When this process started.
     pub started_at: UnixMillis,
 }
@@ -97,7 +100,7 @@ impl Node {
         let sign = SignContext::load(&pipeline, &bans, &backup, &shares, &bundles, &heartbeat, load.clone())?;
         let key = KeyContext::new(&pipeline, &backup, &hsm_backup, &bundles, &kek, &vault, &sign);
         let reshare = ReshareContext::new(&pipeline, &bans, &shares, &bundles, &sign, &key);
-        let events = EventsContext::new(&pipeline, &bundles, Sinks::new(store));
+        let events = EventsContext::new(&pipeline, &bundles, Sinks::new(store.clone()));
         let activity = ActivityContext::new(&pipeline, &log, &events);
         Ok(Self {
             pipeline,
@@ -122,6 +125,7 @@ impl Node {
             connections: Connections::new(core.metrics.clone()),
             load,
             reload: LastReload::default(),
+            health: health::Health::new(store),
             started_at: now(),
         })
     }

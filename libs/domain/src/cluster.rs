@@ -3,6 +3,7 @@
 pub mod activation;
 pub mod boot;
 pub mod freeze;
+pub mod health;
 pub mod quorum;
 pub mod restored;
 pub mod roster;

@@ -3,10 +3,54 @@
 //! A name consists of the limit's ID and the values of the fields in the limit's `by` list. In the SQL, `line` is a
 //! limit bucket and `claim` is a reservation.
 
+use crate::SqliteStore;
+use crate::read::number;
 use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, params};
-use tally_domain::{BucketId, Digest, LimitId};
+use std::collections::{BTreeMap, BTreeSet};
+use tally_domain::{BucketId, Digest, LimitId, UnixMillis};
 use tally_ports::store::{NamedBucket, StoreError};
+
+/// Buckets per read of a scan. Requests use the same connection, and wait for at most one such read.
+const SCAN_PAGE: u32 = 500;
+
+/// Maximum buckets of one limit that a scan returns. A limit that counts by destination can have any number.
+const SCAN_RESULTS_MAX: usize = 256;
+
+impl SqliteStore {
+    /// Returns the named buckets whose limit ID and pruning cutoff satisfy `select`, with their cutoffs. If a limit has
+    /// very many, those with the latest cutoffs are returned.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub fn buckets_by_cutoff(
+        &self,
+        select: &dyn Fn(&str, UnixMillis) -> bool,
+    ) -> Result<Vec<(NamedBucket, UnixMillis)>, StoreError> {
+        let sql = "SELECT line, forgotten, limit_id FROM line JOIN line_name USING (line)
+                   WHERE line > ?1 ORDER BY line LIMIT ?2";
+        let (mut after, mut selected) = (Vec::<u8>::new(), BTreeMap::<String, BTreeSet<_>>::new());
+        loop {
+            let page = all(&self.reader(), sql, params![after, SCAN_PAGE], |row| {
+                Ok((BucketId(Digest(column(row, 0)?)), UnixMillis(number(row, 1)?), column::<String>(row, 2)?))
+            })?;
+            let Some((last, ..)) = page.last() else { break };
+            after = last.0.0.to_vec();
+            for (bucket, cutoff, limit) in page.into_iter().filter(|(_, cutoff, limit)| select(limit, *cutoff)) {
+                let latest = selected.entry(limit).or_default();
+                latest.insert((cutoff, bucket));
+                if latest.len() > SCAN_RESULTS_MAX {
+                    latest.pop_first();
+                }
+            }
+        }
+        let mut found = Vec::new();
+        for (cutoff, bucket) in selected.into_values().flatten() {
+            found.extend(bucket_name(&self.reader(), bucket)?.map(|named| (named, cutoff)));
+        }
+        Ok(found)
+    }
+}
 
 /// Stores a bucket's name, which never changes.
 pub fn put_name(c: &Connection, named: &NamedBucket) -> Result<(), StoreError> {

@@ -8,7 +8,7 @@ use crate::sign_permit::Permit;
 use std::collections::BTreeSet;
 use tally_domain::boot::SignedMessage;
 use tally_domain::reason::Cause;
-use tally_domain::{NodeName, Quorum, Reason, Refusal};
+use tally_domain::{ExactReason, NodeName, Quorum, Reason, Refusal};
 
 /// Checks that a quorum is reachable, if a limit needs one, before an attempt reserves any budget. Voters that did not
 /// answer last time are probed again.
@@ -60,7 +60,7 @@ pub fn read_vote(voter: &NodeName, response: Result<VoteOutcome, Refusal>) -> Re
     let why = match response {
         Ok(VoteOutcome::Vote(vote)) => return Ok(vote),
         Ok(VoteOutcome::Conflict(conflicts)) => return Err(NoVote { why: Reason::Contention.into(), conflicts }),
-        Err(refusal) if refusal.reason.is_of_the_node() => {
+        Err(refusal) if refusal.reason.is_of_the_node() && !is_limit_blocked(&refusal) => {
             Refusal::new(Reason::Voters).with("node", voter.as_str()).with_cause(Cause::Voter(refusal.reason))
         }
         Err(refusal) => refusal,
@@ -68,11 +68,17 @@ pub fn read_vote(voter: &NodeName, response: Result<VoteOutcome, Refusal>) -> Re
     Err(NoVote { why, conflicts: Vec::new() })
 }
 
+/// Such a refusal reaches the client unchanged, because it names the limit and the end of the block.
+fn is_limit_blocked(refusal: &Refusal) -> bool {
+    refusal.exact() == Some(ExactReason::LIMIT_BLOCKED)
+}
+
 /// Whether the votes for a limit failed because voters do not answer: another attempt would wait for the same voters,
 /// so the call ends, and the client can ask again with the same request id. A voter that answers but cannot vote yet
-/// (`not_ready_reasons`) does not count: it may be able to a moment later.
+/// (`not_ready_reasons`) does not count: it may be able to a moment later. A voter whose limit is blocked counts.
 pub(super) fn are_unreachable(refusal: &Refusal) -> bool {
     let not_ready_reasons = [Reason::KeyNotFound, Reason::KeyNotActive, Reason::BundleMismatch, Reason::Overloaded];
-    refusal.reason == Reason::Voters
-        && !refusal.voter_reason().is_some_and(|reason| not_ready_reasons.contains(&reason))
+    is_limit_blocked(refusal)
+        || refusal.reason == Reason::Voters
+            && !refusal.voter_reason().is_some_and(|reason| not_ready_reasons.contains(&reason))
 }

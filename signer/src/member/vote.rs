@@ -61,8 +61,12 @@ pub async fn vote<H: Host>(
         Err(refusal) => return Err(host.log_refusal(verified, &origin, refusal).await),
     };
     let permit = checked_vote.permit();
-    let conflicts =
-        buckets::find_conflicts(host.buckets(), &permit.claimant(), checked_vote.body().reservations.as_ref())?;
+    let conflicts = buckets::find_conflicts(
+        host.buckets(),
+        &permit.claimant(),
+        permit.charges(),
+        checked_vote.body().reservations.as_ref(),
+    )?;
     if !conflicts.is_empty() {
         return Ok(VoteOutcome::Conflict(conflicts));
     }

@@ -5,8 +5,8 @@ use super::holds::{Hold, Holds};
 use super::{BucketConflict, BucketSearch, BudgetExhausted, BudgetSearch, FreeBudget, find_conflict};
 use rand_core::Rng;
 use std::sync::Arc;
-use tally_domain::reservation::{BucketLedger, Claimant};
-use tally_domain::{BucketId, Charge, Interval, Refusal, Reservations, UnixMillis};
+use tally_domain::reservation::{BucketLedger, Claimant, blocked_until};
+use tally_domain::{BucketId, Charge, ExactReason, Interval, Refusal, Reservations, UnixMillis};
 
 /// The reservations that a node has voted for, by limit bucket. Reads can fail with `STORAGE` or `TAMPERED`.
 pub trait LimitBuckets {
@@ -85,9 +85,21 @@ fn search<R: Rng>(
 ) -> Result<Result<Option<Reservations>, BudgetExhausted>, Refusal> {
     let view = |search: &BucketSearch<'_>, rng: &mut R| {
         let held = held(search.charge.bucket).into_iter();
-        buckets.with_budget(search.charge, now, |ledger, budget| budget.view(ledger, claimant, search, held, rng))
+        buckets.with_budget(search.charge, now, |ledger, budget| {
+            check_not_blocked(ledger, search.charge, now).map(|()| budget.view(ledger, claimant, search, held, rng))
+        })?
     };
     budget_search.find_budget(view, now, rng)
+}
+
+/// Explains in advance why the store would refuse any reservation for this charge.
+fn check_not_blocked(ledger: &BucketLedger, charge: &Charge, at: UnixMillis) -> Result<(), Refusal> {
+    let until = blocked_until(ledger.pruned_before(), charge.window_ms);
+    if until <= at {
+        return Ok(());
+    }
+    let refusal = Refusal::from(ExactReason::LIMIT_BLOCKED);
+    Err(refusal.with("limit", charge.limit.as_str()).with("blocked_until", until.to_string()))
 }
 
 /// Builds the denial for an exhausted limit bucket. It names the limit and the seconds until the request fits
@@ -120,12 +132,16 @@ pub fn exhausted_refusal(
 pub fn find_conflicts(
     buckets: &impl LimitBuckets,
     claimant: &Claimant,
+    charges: &[Charge],
     reservations: Option<&Reservations>,
 ) -> Result<Vec<BucketConflict>, Refusal> {
     let Some(reservations) = reservations else { return Ok(Vec::new()) };
     let mut conflicts = Vec::new();
     for reservation in reservations.buckets() {
         conflicts.extend(buckets.with_ledger(reservation.bucket(), |ledger| {
+            if let Some(charge) = charges.iter().find(|charge| charge.bucket == reservation.bucket()) {
+                check_not_blocked(ledger, charge, reservations.issued_at())?;
+            }
             find_conflict(claimant, reservation, reservations.issued_at(), ledger)
         })??);
     }

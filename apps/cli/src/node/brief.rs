@@ -1,17 +1,22 @@
 //! The short form of `tally node status`: one line per node, followed only by items that need attention.
 
-use super::{certificates, replicas, sinks, state_sync, suspicion};
+use super::{replicas, sinks, state_sync, suspicion};
 use crate::freeze;
 use tally_cli_support::output::field;
 use tally_client::{ClientError, NodeInfo};
+use tally_domain::health::Finding;
 
-/// Formats the overall verdict, which is the first line.
-pub fn verdict(responding_count: usize, node_count: usize, problem_count: usize) -> String {
-    match problem_count {
-        0 => format!("HEALTHY: {responding_count} of {node_count} nodes respond"),
-        1 => format!("UNHEALTHY: {responding_count} of {node_count} nodes respond; 1 problem"),
-        _ => format!("UNHEALTHY: {responding_count} of {node_count} nodes respond; {problem_count} problems"),
-    }
+/// Formats the overall verdict, which follows the findings.
+pub fn verdict(responding_count: usize, node_count: usize, findings: &[Finding]) -> String {
+    let problem_count = findings.iter().filter(|finding| finding.is_critical()).count();
+    let counted = |count: usize, noun: &str| match count {
+        0 => String::new(),
+        1 => format!("; 1 {noun}"),
+        _ => format!("; {count} {noun}s"),
+    };
+    let (problems, warnings) = (counted(problem_count, "problem"), counted(findings.len() - problem_count, "warning"));
+    let verdict = if problem_count == 0 { "HEALTHY" } else { "UNHEALTHY" };
+    format!("{verdict}: {responding_count} of {node_count} nodes respond{problems}{warnings}")
 }
 
 pub fn status_text(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> String {
@@ -25,8 +30,6 @@ pub fn status_text(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> 
         "{} up at {endpoint}: {role}, {}, bundle {}, HSM {hsm}, {reachable_count} of {peers} peers",
         node.node, node.version, node.bundle_version
     )];
-    lines.extend(super::BundleValidity::from_node(node).warning().map(|warning| field("bundle", warning)));
-    lines.extend(certificates::lines(node));
     lines.extend(replicas::lines(node));
     lines.extend(state_sync::lines(node));
     lines.extend(node.peers.iter().filter(|peer| peer.fenced).map(|peer| field("FENCED", &peer.node)));

@@ -1,109 +1,55 @@
-//! Describes each health problem in a sentence, so that `tally node status` can explain a nonzero exit code.
+//! Combines the nodes' own health findings with those that only a comparison of all nodes reveals.
 
-use super::certificates::expired;
 use super::signers::{SignerHealth, signer_health};
 use std::collections::{BTreeMap, BTreeSet};
-use tally_client::{ClientError, NodeInfo, QuorumInfo};
+use tally_client::{ClientError, NodeHealth, NodeInfo, QuorumInfo};
+use tally_domain::NodeName;
+use tally_domain::health::{Finding, FindingKind, Outage, clock_skew};
 use tally_domain::reservation::ISSUED_AT_TOLERANCE_MS;
 use tally_domain::roster::NodeRole;
-use tally_domain::time::{format_duration, format_offset, median_offset};
-use tally_domain::{NodeName, UnixMillis};
+use tally_domain::time::median_offset;
 
 /// An endpoint and its response.
 pub type NodeResponse<'a> = (&'a str, Result<NodeInfo, ClientError>);
 
-/// How long before the active bundle expires to warn. A week is enough to prepare the next bundle, collect signatures,
-/// and wait out the longest usual time lock.
-const EXPIRY_NEAR_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
+/// The health that each node reports. Nodes of version 0.2.0 and older are absent.
+pub type HealthReports = BTreeMap<NodeName, NodeHealth>;
 
-/// The remaining validity of a bundle.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BundleValidity {
-    /// An unsigned policy directory, which does not expire.
-    Unlimited,
-    /// Valid for longer than [`EXPIRY_NEAR_MS`].
-    Valid(UnixMillis),
-    /// Expires soon. Holds the expiry time and the remaining milliseconds.
-    Expiring(UnixMillis, u64),
-    /// Expired, so nothing is signed.
-    Expired(UnixMillis),
-}
+/// A node sees only its own side of these, so they are judged from all responses instead.
+const COMBINED_KINDS: [FindingKind; 2] = [FindingKind::KeySigners, FindingKind::ClockSkew];
 
-impl BundleValidity {
-    /// Returns the validity of a node's bundle, by the node's own clock.
-    pub fn from_node(node: &NodeInfo) -> Self {
-        let Some(until) = node.bundle_not_after else { return Self::Unlimited };
-        match until.0.checked_sub(node.time.0).filter(|remaining_ms| *remaining_ms > 0) {
-            None => Self::Expired(until),
-            Some(remaining_ms) if remaining_ms <= EXPIRY_NEAR_MS => Self::Expiring(until, remaining_ms),
-            Some(_) => Self::Valid(until),
-        }
-    }
-
-    /// Returns a warning if the bundle has expired or expires soon.
-    pub fn warning(self) -> Option<String> {
-        matches!(self, Self::Expiring(..) | Self::Expired(_)).then(|| self.describe())
-    }
-
-    /// Describes the validity as text.
-    pub fn describe(self) -> String {
-        match self {
-            Self::Unlimited => "does not expire".into(),
-            Self::Valid(until) => format!("valid until {until}"),
-            Self::Expiring(until, remaining_ms) => {
-                format!("valid until {until}: RENEW IT, only {} are left", format_duration(remaining_ms))
-            }
-            Self::Expired(until) => format!("EXPIRED at {until}: nothing is signed until admins sign a new one"),
-        }
-    }
-}
-
-/// Lists the problems that keep nodes from working, one sentence each. Empty if the cluster is healthy.
-pub fn problems(responses: &[NodeResponse<'_>]) -> Vec<String> {
-    let mut found = Vec::new();
-    let mut bundles = BTreeSet::new();
+/// Lists the findings of the whole cluster, the most urgent first. One that several nodes report appears once.
+pub fn findings(responses: &[NodeResponse<'_>], reports: &HealthReports) -> Vec<Finding> {
+    let (mut found, mut bundles) = (BTreeSet::new(), BTreeSet::new());
     for (endpoint, response) in responses {
-        let node = match response {
-            Ok(node) => node,
-            Err(_) => {
-                found.push(format!("{endpoint} does not respond"));
-                continue;
-            }
+        let Ok(node) = response else {
+            let message = format!("{endpoint} does not respond");
+            found.insert(Finding::critical(FindingKind::Unreachable, *endpoint, message, "check the node and its log"));
+            continue;
         };
         bundles.insert(node.bundle_digest);
-        found.extend(super::state_sync::problem(node));
-        found.extend(super::sinks::problems(node));
-        found.extend(super::replicas::problems(node));
-        found.extend(super::suspicion::problems(node));
-        if node.recovering {
-            found.push(format!(
-                "{} was restored from an older copy, and is inactive until its peers accept it",
-                node.node
-            ));
-        }
-        if let Some((_, Some(_))) = node.work.reload {
-            found.push(format!("the last reload of {} was refused", node.node));
-        }
-        let standby = node.hsm.standby.as_ref();
-        if node.hsm.error.is_some() || standby.is_some_and(|standby| standby.error.is_some()) {
-            found.push(format!("an HSM of {} does not work", node.node));
-        }
-        if let expired_validity @ BundleValidity::Expired(_) = BundleValidity::from_node(node) {
-            found.push(format!("the bundle of {} {}", node.node, expired_validity.describe()));
-        }
+        let own = reports.get(&node.node).map_or_else(|| super::older::findings(node), |own| own.findings.clone());
+        found.extend(own.into_iter().filter(|finding| !COMBINED_KINDS.contains(&finding.kind)));
     }
-    found.extend(expired(responses));
-    found.extend(signer_health(responses).iter().filter(|keys| !keys.is_healthy()).map(SignerHealth::line));
+    found.extend(signer_health(responses, reports).iter().filter_map(SignerHealth::finding));
     if bundles.len() > 1 {
-        found.push("the nodes have different policy bundles".into());
+        let (message, remedy) = ("the nodes have different policy bundles", "check the log of the node that is behind");
+        found.insert(Finding::critical(FindingKind::BundlesDiffer, "bundle", message, remedy));
     }
-    found.extend(skewed_clocks(responses).iter().map(|(node, off)| {
-        format!("the clock of {node} is {}, compared with most nodes: correct it", format_offset(*off))
-    }));
-    found.extend(
-        VoterAvailability::from_responses(responses).filter(|votes| !votes.has_quorum()).map(|votes| votes.describe()),
-    );
-    found
+    found.extend(skewed_clocks(responses).iter().map(|(node, offset_ms)| clock_skew(node, *offset_ms)));
+    if let Some(votes) = VoterAvailability::from_responses(responses, reports).filter(|votes| !votes.has_quorum()) {
+        found.insert(Finding::critical(FindingKind::Voters, "limits", votes.describe(), "bring those nodes back"));
+    }
+    found.into_iter().collect()
+}
+
+/// Says why a node that responds can nevertheless neither sign nor vote.
+pub fn incapacity(reports: &HealthReports, node: &NodeName) -> Option<&'static str> {
+    reports.get(node)?.findings.iter().find_map(|finding| match (finding.outage()?, finding.kind) {
+        (Outage::Store, _) => Some("cannot use its store"),
+        (_, FindingKind::BundleExpiry) => Some("has an expired bundle"),
+        _ => None,
+    })
 }
 
 /// Returns the nodes whose clock offset from the majority is too large for votes on limits, with their offsets.
@@ -139,17 +85,23 @@ pub struct VoterAvailability {
 
 impl VoterAvailability {
     /// Uses the views of the responding signers, because signers lead requests. `None` if no usable signer responds.
-    pub fn from_responses(responses: &[NodeResponse<'_>]) -> Option<Self> {
+    pub fn from_responses(responses: &[NodeResponse<'_>], reports: &HealthReports) -> Option<Self> {
         let responding_nodes = responses.iter().filter_map(|(_, response)| response.as_ref().ok());
         let leaders = responding_nodes
             .filter(|node| node.role == NodeRole::Signer && !node.recovering && node.learning.is_none());
-        leaders.map(Self::seen_by).min_by_key(|votes| votes.missing.len())
+        let leaders = leaders.filter(|node| incapacity(reports, &node.node).is_none());
+        leaders.map(|node| Self::seen_by(node, reports)).min_by_key(|votes| votes.missing.len())
     }
 
-    fn seen_by(node: &NodeInfo) -> Self {
+    fn seen_by(node: &NodeInfo, reports: &HealthReports) -> Self {
         let unavailable_peers = node.peers.iter().filter(|p| {
             let other_bundle = p.bundle_digest.is_some_and(|digest| digest != node.bundle_digest);
-            !p.reachable || p.fenced || p.learning || other_bundle || p.clock_offset_ms.is_some_and(is_skewed)
+            !p.reachable
+                || p.fenced
+                || p.learning
+                || other_bundle
+                || p.clock_offset_ms.is_some_and(is_skewed)
+                || incapacity(reports, &p.node).is_some()
         });
         Self { quorum: node.quorum, missing: unavailable_peers.map(|p| p.node.clone()).collect() }
     }
@@ -191,7 +143,7 @@ mod tests {
     use super::super::tests::node;
     use super::*;
     use tally_client::PeerInfo;
-    use tally_domain::{Digest, Incarnation};
+    use tally_domain::{Digest, Incarnation, UnixMillis};
 
     const DAY_MS: i64 = 86_400_000;
     const THREE_VOTERS: QuorumInfo = QuorumInfo { voters: 3, votes: 3, faulty: 1, restored: 1, limits: true };
@@ -225,6 +177,11 @@ mod tests {
         NodeInfo { peers: peers.collect(), quorum: FIVE_VOTERS, ..node("node-1") }
     }
 
+    fn problems(responses: &[NodeResponse<'_>]) -> Vec<String> {
+        let found = findings(responses, &HealthReports::new());
+        found.iter().filter(|one| one.is_critical()).map(ToString::to_string).collect()
+    }
+
     fn node_problems(node: NodeInfo) -> Vec<String> {
         problems(&[("a", Ok(node))])
     }
@@ -243,7 +200,8 @@ mod tests {
     #[test]
     fn voter_shortage_is_reported_with_names_only_if_limits_apply() {
         assert!(node_problems(node_with_peers_down(1)).is_empty());
-        let waits = "limits: 4 of 5 voters needed, 3 can vote: limited requests wait for node-4, node-5";
+        let waits = "limits: 4 of 5 voters needed, 3 can vote: limited requests wait for node-4, node-5: bring those \
+                     nodes back";
         assert_eq!(node_problems(node_with_peers_down(2)), [waits]);
         let mut no_limits = node_with_peers_down(2);
         no_limits.quorum.limits = false;
@@ -290,18 +248,23 @@ mod tests {
             let time = UnixMillis(1_000);
             NodeInfo { time, bundle_not_after: until.map(UnixMillis), ..node("node-1") }
         };
-        assert_eq!(BundleValidity::from_node(&node_with_expiry(None)), BundleValidity::Unlimited);
-        let long = node_with_expiry(Some(1_001 + EXPIRY_NEAR_MS));
-        assert_eq!(BundleValidity::from_node(&long).describe(), "valid until 1970-01-08T00:00:01.001Z");
-        let ending = node_with_expiry(Some(1_000 + 2 * DAY_MS as u64));
-        assert!(BundleValidity::from_node(&ending).describe().ends_with("RENEW IT, only 2 days are left"));
-        assert!(node_problems(long).is_empty() && node_problems(ending).is_empty());
-        let expired_validity = node_with_expiry(Some(1_000));
-        assert_eq!(node_problems(expired_validity).len(), 1);
-        assert!(
-            node_problems(node_with_expiry(Some(1)))[0]
-                .contains("the bundle of node-1 EXPIRED at 1970-01-01T00:00:00.001Z")
-        );
+        let lines = |until| {
+            let responses = [("a", Ok(node_with_expiry(until))), ("b", Ok(node_with_expiry(until)))];
+            findings(&responses, &HealthReports::new()).iter().map(Finding::line).collect::<Vec<_>>()
+        };
+        assert!(lines(None).is_empty() && lines(Some(9 * DAY_MS as u64)).is_empty());
+        let ending = lines(Some(2 * DAY_MS as u64));
+        assert!(ending.len() == 1 && ending[0].starts_with("WARNING: the policy bundle expires at 1970-01-03"));
+        assert!(lines(Some(1_000))[0].starts_with("UNHEALTHY: the policy bundle EXPIRED at 1970-01-01T00:00:01"));
+    }
+
+    #[test]
+    fn voter_with_a_full_disk_does_not_count() {
+        let mut full = NodeHealth::default();
+        full.findings.push(Finding::critical(FindingKind::DiskFull, "node-2", "", ""));
+        let reports = HealthReports::from([(NodeName::parse("node-2").unwrap(), full)]);
+        let found = findings(&[("a", Ok(node_with_peers_down(1)))], &reports);
+        assert!(found[0].message.ends_with("wait for node-2, node-5"), "{found:?}");
     }
 
     #[test]

@@ -5,10 +5,11 @@
 //! `barred` if it does not sign with it, for example because the holder is unreachable (`away`), fenced or banned. A
 //! `Hollow` share was restored from a backup: it can be used to create new shares, but not to sign.
 
-use super::health::NodeResponse;
+use super::health::{HealthReports, NodeResponse, incapacity};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tally_client::{KeySigner, KeySigners};
+use tally_domain::health::{Finding, FindingKind};
 use tally_domain::share::ShareState;
 use tally_domain::{KeyName, NodeName};
 
@@ -61,7 +62,7 @@ type Views<'a> = Vec<(&'a NodeName, &'a KeySigners)>;
 type ReportIndices = Vec<(usize, usize)>;
 
 /// Returns the health of all keys that the nodes report, worst first.
-pub fn signer_health(responses: &[NodeResponse<'_>]) -> Vec<SignerHealth> {
+pub fn signer_health(responses: &[NodeResponse<'_>], node_health: &HealthReports) -> Vec<SignerHealth> {
     let nodes: Vec<_> = responses.iter().filter_map(|(_, response)| response.as_ref().ok()).collect();
     let mut reports: BTreeMap<&KeyName, ReportIndices> = BTreeMap::new();
     for (by, node) in nodes.iter().enumerate() {
@@ -80,8 +81,9 @@ pub fn signer_health(responses: &[NodeResponse<'_>]) -> Vec<SignerHealth> {
     };
     let views = |by: &[(usize, usize)]| by.iter().filter_map(view).collect::<Views<'_>>();
     let mut all: Vec<SignerHealth> = Vec::new();
-    for health in
-        groups.into_iter().filter_map(|((frozen, by), keys)| SignerHealth::from_views(keys, frozen, &views(&by)))
+    for health in groups
+        .into_iter()
+        .filter_map(|((frozen, by), keys)| SignerHealth::from_views(keys, frozen, &views(&by), node_health))
     {
         match all.iter_mut().find(|other| {
             (other.frozen, other.t, &other.holders, &other.signer_sets)
@@ -97,9 +99,9 @@ pub fn signer_health(responses: &[NodeResponse<'_>]) -> Vec<SignerHealth> {
 }
 
 impl SignerHealth {
-    fn from_views(keys: Vec<KeyName>, frozen: bool, views: &Views<'_>) -> Option<Self> {
+    fn from_views(keys: Vec<KeyName>, frozen: bool, views: &Views<'_>, node_health: &HealthReports) -> Option<Self> {
         let (_, first) = views.first()?;
-        let holders: Vec<_> = first.signers.iter().map(|signer| holder(&signer.node, views)).collect();
+        let holders: Vec<_> = first.signers.iter().map(|signer| holder(&signer.node, views, node_health)).collect();
         let available_mask = bitmask_where(&holders, |holder| !holder.has_lost_share() && holder.unavailable.is_none());
         let accept_each_other = |a: &Holder, b: &Holder| accepts(views, a, b) && accepts(views, b, a);
         // For each holder, the holders that it can sign with, including itself.
@@ -131,6 +133,17 @@ impl SignerHealth {
         !self.signer_sets.is_empty()
             && !self.has_single_point_of_failure()
             && !self.holders.iter().any(Holder::has_lost_share)
+    }
+
+    /// The finding about these keys, unless they are healthy. Its subject is the first key.
+    pub fn finding(&self) -> Option<Finding> {
+        let key = self.keys.first().filter(|_| !self.is_healthy())?;
+        let remedy = match self.holders.iter().any(Holder::has_lost_share) {
+            true if self.remaining_shares() < self.t as usize => "see docs/runbooks/recovery.md",
+            true => "run `tally key repair`",
+            false => "fix the problems of its signers",
+        };
+        Some(Finding::critical(FindingKind::KeySigners, key.as_str(), self.line(), remedy))
     }
 
     fn remaining_shares(&self) -> usize {
@@ -226,7 +239,7 @@ fn find_signer<'a>(view: &'a KeySigners, node: &NodeName) -> Option<&'a KeySigne
 }
 
 /// Builds a holder's state from its own report, or from its peers' reports if it did not respond.
-fn holder(node: &NodeName, views: &Views<'_>) -> Holder {
+fn holder(node: &NodeName, views: &Views<'_>, node_health: &HealthReports) -> Holder {
     let self_report =
         views.iter().find(|(reporter, _)| *reporter == node).and_then(|(_, view)| find_signer(view, node));
     let others: Vec<_> = views
@@ -243,7 +256,7 @@ fn holder(node: &NodeName, views: &Views<'_>) -> Holder {
     let unavailable = match () {
         () if fenced => Some("was restored from an older copy, and is fenced"),
         () if is_unreachable => Some("is away"),
-        () => None,
+        () => incapacity(node_health, node),
     };
     // If peers disagree about the share, use the worst state.
     Holder {
@@ -286,7 +299,7 @@ mod tests {
 
     fn verdict(nodes: Vec<NodeInfo>) -> (bool, String) {
         let responses: Vec<NodeResponse<'_>> = nodes.into_iter().map(|node| ("a", Ok(node))).collect();
-        let all = signer_health(&responses);
+        let all = signer_health(&responses, &HealthReports::new());
         assert_eq!(all.len(), 1, "{all:?}");
         (all[0].is_healthy(), all[0].line())
     }
@@ -347,6 +360,6 @@ mod tests {
 
     #[test]
     fn no_verdict_is_given_when_nodes_report_nothing() {
-        assert!(signer_health(&[("a", Ok(node("node-1")))]).is_empty());
+        assert!(signer_health(&[("a", Ok(node("node-1")))], &HealthReports::new()).is_empty());
     }
 }

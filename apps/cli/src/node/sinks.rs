@@ -24,9 +24,3 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
     };
     node.sinks.iter().map(line).collect()
 }
-
-/// Lists paused sinks, which need an operator. Other failing sinks are retried automatically.
-pub fn problems(node: &NodeInfo) -> impl Iterator<Item = String> {
-    let paused = node.sinks.iter().filter(|sink| sink.paused);
-    paused.map(|sink| format!("sink {} of {} is paused: fix it, and send the node SIGHUP", sink.name, node.node))
-}

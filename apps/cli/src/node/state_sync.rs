@@ -38,19 +38,3 @@ fn state(source: &SyncSourceInfo) -> &str {
         },
     }
 }
-
-/// Explains why the node does not vote yet, if it is in state sync.
-pub fn problem(node: &NodeInfo) -> Option<String> {
-    let sync = node.learning.as_ref()?;
-    let unfinished: Vec<_> = sync.tellers.iter().filter(|t| !t.done).map(|t| t.node.as_str()).collect();
-    let why = if sync.tellers.len() < sync.needed as usize {
-        "too few sync sources remain, so it cannot finish state sync and must be replaced; see \
-         docs/operate/state-sync.md"
-            .into()
-    } else if unfinished.is_empty() {
-        "it is storing the keys that it received".into()
-    } else {
-        format!("it is waiting for state sync from {}", unfinished.join(", "))
-    };
-    Some(format!("{} is a new machine and does not vote yet: {why}", node.node))
-}

@@ -5,7 +5,7 @@
 //! counts the interruptions for each key and peer (`docs/runbooks/bans.md`).
 
 use tally_cli_support::output::field;
-use tally_client::{InterruptedCheckInfo, NodeInfo};
+use tally_client::NodeInfo;
 use tally_ports::store::INTERRUPTIONS_MAX;
 
 /// Formats the bans and interrupted checks as text.
@@ -29,26 +29,12 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
     bans.chain(reported).chain(interrupted).collect()
 }
 
-/// The peers that the node has blocked for a key.
-pub fn problems(node: &NodeInfo) -> Vec<String> {
-    let blocked = node.suspicions.interrupted_checks.iter().filter(|c| c.times >= INTERRUPTIONS_MAX);
-    let line = |c: &InterruptedCheckInfo| {
-        let InterruptedCheckInfo { key, node: peer, times, .. } = c;
-        let name = &node.node;
-        format!(
-            "{name} no longer signs with {peer} for key {key} after {times} interrupted checks: run `tally key \
-             refresh {key}`"
-        )
-    };
-    blocked.map(line).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::node::tests::node;
     use serde_json::json;
-    use tally_client::{ReportedBan, Suspicions};
+    use tally_client::{InterruptedCheckInfo, ReportedBan, Suspicions};
     use tally_domain::{KeyName, NodeName, UnixMillis};
 
     #[test]

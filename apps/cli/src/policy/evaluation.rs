@@ -20,6 +20,11 @@ pub enum UsageTime {
 
 /// Formats a decision: the verdict, the bundle and the reasons.
 pub fn lines(evaluation: &EvaluationInfo, when: UsageTime) -> Vec<String> {
+    // The rules permit such a request, but a limit is blocked.
+    if evaluation.reason.as_deref() == Some(Reason::ClockSkew.as_str()) {
+        let headline = format!("WOULD FAIL {}: {}", Reason::ClockSkew.as_str(), evaluation.errors.join("; "));
+        return std::iter::once(headline).chain(fact_lines(evaluation)).collect();
+    }
     let reason = evaluation.reason.as_deref().map(|r| format!(" {r}")).unwrap_or_default();
     let rules =
         if evaluation.rules.is_empty() { String::new() } else { format!(" by rule {}", evaluation.rules.join(", ")) };

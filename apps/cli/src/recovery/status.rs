@@ -37,6 +37,7 @@ pub async fn run(client: &Client) -> CommandOutput {
             ),
         })
         .unzip();
+    text.insert(0, verdict(reports(), exit));
     text.extend(
         unreachable_nodes
             .iter()
@@ -54,6 +55,26 @@ pub async fn run(client: &Client) -> CommandOutput {
         text.join("\n"),
         json!({ "well": exit == Exit::Done, "nodes": nodes, "unheard": unreachable_nodes }),
     )
+}
+
+/// The first lines of the output. A failed drill leads, because the backups may be useless although all are present.
+fn verdict<'a>(reports: impl Iterator<Item = &'a BackupsInfo>, exit: Exit) -> String {
+    let (failed_drills, others): (Vec<_>, Vec<_>) = reports
+        .filter(|backups| !backups.is_healthy())
+        .partition(|backups| backups.drill.as_ref().is_some_and(|(outcome, _)| outcome == "failed"));
+    let drills = failed_drills.iter().map(|backups| {
+        format!(
+            "UNHEALTHY: the last recovery drill of {} FAILED, so its backups may be unusable: fix the faults in the \
+             drill's report, and run `tally recovery drill` again",
+            backups.node
+        )
+    });
+    let others = others.iter().map(|backups| format!("UNHEALTHY: the backups of {} need attention", backups.node));
+    match exit {
+        Exit::Done => "HEALTHY: no backup is missing or faulty".into(),
+        Exit::Unavailable => "UNHEALTHY: some nodes did not report their backups".into(),
+        _ => drills.chain(others).collect::<Vec<_>>().join("\n"),
+    }
 }
 
 fn status_text(b: &BackupsInfo) -> String {
@@ -79,16 +100,18 @@ fn status_text(b: &BackupsInfo) -> String {
     lines.extend(b.faults.iter().map(|fault| field("FAULT", fault)));
     lines.push(field(
         "drill",
-        b.drill_passed.map_or("none has passed with this key".into(), |time| format!("passed {}", ago(time))),
+        b.drill_passed.map_or("none has passed with this key".into(), |time| format!("last passed {}", ago(time))),
     ));
     lines.extend(b.drill.iter().filter(|(outcome, _)| outcome != "passed").map(|(outcome, time)| {
-        let outcome_text = if outcome == "failed" { "has failed" } else { "was interrupted or is still running" };
+        let outcome_text = if outcome == "failed" { "has FAILED" } else { "was interrupted or is still running" };
         field("LAST DRILL", format!("began {} and {outcome_text}", ago(*time)))
     }));
     for item in &b.items {
         let unit = if item.kind == "share" { "epoch" } else { "version" };
         let missing = || format!("NOT BACKED UP: {}", item.why.as_ref().unwrap_or(&item.state));
-        let state = item.made.map_or_else(missing, |time| format!("backed up {}", ago(time)));
+        // Only a share's time is that of its file. Other items change, and have the time of the last comparison.
+        let present = if item.kind == "share" { "backed up" } else { "backup is up to date, checked" };
+        let state = item.made.map_or_else(missing, |time| format!("{present} {}", ago(time)));
         lines.push(field(&item.kind, format!("{}, {unit} {}: {state}", item.name, item.version)));
     }
     for old in &b.old {

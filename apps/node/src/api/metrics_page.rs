@@ -3,7 +3,10 @@
 
 mod host;
 
-use crate::api::grpc::{self, earliest_expiries};
+use crate::api::grpc;
+use crate::api::health::certificates::earliest_expiries;
+use crate::api::health::{self, refresh};
+use crate::api::visibility::Visibility;
 use crate::features::shares::{KeyHealth, count_by_health};
 use crate::features::{backup, sign};
 use crate::net::http::{ListenerLimits, WhenFull, accept, serve_connection};
@@ -17,6 +20,7 @@ use axum::routing::any;
 use http::{Method, StatusCode, header};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tally_domain::health::{FindingKind, Severity};
 use tally_ports::hsm::HsmStatus;
 use tally_signer::presign::PoolLevel;
 use tokio::net::{TcpListener, TcpStream};
@@ -40,7 +44,7 @@ struct MetricsPage {
     node: Arc<Node>,
     /// The host names that requests may use.
     hosts: Vec<String>,
-    hsm_status: Mutex<Option<(Instant, HsmStatus)>>,
+    hsm_status: Mutex<Option<(Instant, Option<HsmStatus>)>>,
 }
 
 /// Answers collectors until the runtime ends.
@@ -112,6 +116,7 @@ impl MetricsPage {
     /// Sets the gauges to their present values.
     async fn update(&self) {
         let node = &self.node;
+        tokio::join!(self.update_hsm(), refresh::store(node, refresh::StoreValues::All));
         let set = |metric, value: f64| node.metrics.set(metric, &[], value);
         let (calls, queued) = node.load.counts();
         set(&names::CALLS_PENDING, usize_value(calls));
@@ -134,13 +139,8 @@ impl MetricsPage {
         self.update_shares();
         self.update_backups();
         self.update_sinks();
-        if let Ok(log_size) = node.store.log_size() {
-            set(&names::LOG_ENTRIES, u64_value(log_size));
-            node.metrics.raise_to(&names::LOG_GROWTH, &[], log_size);
-        }
-        if let Ok(waiting) = node.store.pending_approvals() {
-            set(&names::PENDING_APPROVAL, usize_value(waiting.len()));
-        }
+        self.update_store();
+        self.update_findings();
         // Report the maximum over all keys, because one power cut interrupts the checks for all of them.
         let interrupted = sign::pending_checks::interrupted_checks(&node.sign);
         for peer in node.peers.by_reachability() {
@@ -156,7 +156,32 @@ impl MetricsPage {
                 offset.copysign(if peer_status.clock_offset_ms < 0 { -1.0 } else { 1.0 }),
             );
         }
-        self.update_hsm().await;
+    }
+
+    fn update_store(&self) {
+        let (metrics, disk) = (&self.node.metrics, self.node.disk.status());
+        let set = |metric, value: f64| metrics.set(metric, &[], value);
+        set(&names::DISK_LAG, disk.oldest_operation.max(disk.journal_wait).unwrap_or_default().as_secs_f64());
+        let measured = self.node.health.measurements();
+        set(&names::LOG_ENTRIES, u64_value(measured.log_size));
+        metrics.raise_to(&names::LOG_GROWTH, &[], measured.log_size);
+        set(&names::PENDING_APPROVAL, usize_value(measured.pending_approvals));
+        if let Some(space) = measured.space {
+            set(&names::DISK_FREE, u64_value(space.free_bytes));
+            set(&names::DISK_SIZE, u64_value(space.total_bytes));
+            set(&names::DISK_FULL_AT, space.full_in_ms().map_or(0.0, |ms| seconds(crate::clock::now().plus(ms).0)));
+        }
+    }
+
+    /// Sets every series, so that an alert stops firing when its finding is gone.
+    fn update_findings(&self) {
+        let findings = health::evaluate(&self.node, &Visibility::UNRESTRICTED);
+        for &kind in FindingKind::ALL {
+            for &severity in Severity::ALL {
+                let count = findings.iter().filter(|one| (one.kind, one.severity) == (kind, severity)).count();
+                self.node.metrics.set(&names::FINDINGS, &[kind.as_str(), severity.as_str()], usize_value(count));
+            }
+        }
     }
 
     fn update_presignatures(&self) {
@@ -201,9 +226,9 @@ impl MetricsPage {
     async fn update_hsm(&self) {
         let mut cached = self.hsm_status.lock().await;
         if cached.as_ref().is_none_or(|(at, _)| at.elapsed() > HSM_STATUS_AGE_MAX) {
-            *cached = Some((Instant::now(), self.node.hsm.status().await));
+            *cached = Some((Instant::now(), refresh::hsm(&self.node).await));
         }
-        let Some((_, status)) = &*cached else { return };
+        let Some((_, Some(status))) = &*cached else { return self.node.metrics.set(&names::HSM_UP, &["primary"], 0.0) };
         let standby = status.standby.as_deref().map(|s| ("standby", s));
         for (hsm, status) in std::iter::once(("primary", status)).chain(standby) {
             let set = |metric, value: f64| self.node.metrics.set(metric, &[hsm], value);

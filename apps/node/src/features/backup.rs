@@ -1,5 +1,6 @@
 //! Writes backups, encrypted to the node's recovery key, into its backup directory, and reports their status.
 
+pub mod health;
 mod obsolete;
 pub mod peers;
 mod scan;
@@ -24,6 +25,7 @@ use tally_domain::{Reason, Refusal};
 use tally_mpc::BareShare;
 use tally_ports::store::WriteBatch;
 use tally_recovery::{Backup, BackupKind, Draft, share};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// Timeout for the backup directory. A file normally takes milliseconds, but a network file system can hang
@@ -35,13 +37,15 @@ pub struct BackupContext {
     core: Arc<Core>,
     backups: Backups,
     coverage_changes: AtomicU64,
+    /// Wakes [`maintain`].
+    wake: Notify,
 }
 
 extends!(BackupContext, core: Core);
 
 impl BackupContext {
     pub fn new(core: &Arc<Core>, backups: Backups) -> Arc<Self> {
-        Arc::new(Self { core: core.clone(), backups, coverage_changes: AtomicU64::default() })
+        Arc::new(Self { core: core.clone(), backups, coverage_changes: AtomicU64::default(), wake: Notify::new() })
     }
 
     /// The backup directory, the recovery key and the backup status.
@@ -155,7 +159,7 @@ pub async fn maintain(ctx: Arc<BackupContext>) {
             }
         }
         ctx.metrics.count_round(Task::Backup);
-        tokio::time::sleep(timings().backup).await;
+        let _timed_out = tokio::time::timeout(timings().backup, ctx.wake.notified()).await;
     }
 }
 

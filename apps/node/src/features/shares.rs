@@ -42,6 +42,8 @@ pub struct SharesContext {
     backup: Arc<BackupContext>,
     health: ShareHealth,
     epochs: Epochs,
+    /// Wakes [`maintain`].
+    wake: tokio::sync::Notify,
 }
 
 extends!(SharesContext, core: Core);
@@ -54,6 +56,7 @@ impl SharesContext {
             backup: backup.clone(),
             health: ShareHealth::default(),
             epochs: Epochs::default(),
+            wake: tokio::sync::Notify::new(),
         })
     }
 
@@ -88,8 +91,19 @@ pub async fn maintain(ctx: Arc<SharesContext>) {
             }
         }
         ctx.metrics.count_round(Task::Shares);
-        tokio::time::sleep(timings().share_test).await;
+        let _timed_out = tokio::time::timeout(timings().share_test, ctx.wake.notified()).await;
     }
+}
+
+/// Wakes [`maintain`] if a share is waiting for its first test, and returns whether one is.
+pub fn test_new_shares(ctx: &SharesContext) -> bool {
+    let is_new = |key: &KeyName| ctx.health.own(key).is_none() && ctx.health.is_due(key);
+    let has_new =
+        signers::active_keys(ctx).any(|entry| entry.record.party(ctx.name()).is_some() && is_new(&entry.record.name));
+    if has_new {
+        ctx.wake.notify_one();
+    }
+    has_new
 }
 
 /// Maps a test result to the share's state. Returns `None` if the HSM or the disk failed, rather than the share.

@@ -84,16 +84,16 @@ pub fn refuse_exhausted(
     buckets::exhausted_refusal(ctx, claimant, charges, exhausted, now())
 }
 
-/// Returns the existing reservations that conflict with those that a claimant proposes.
+/// Returns the existing reservations that conflict with those proposed for a home node's work.
 ///
 /// # Errors
 /// As [`buckets::find_conflicts`].
 pub fn find_conflicts(
     ctx: &Pipeline,
-    claimant: &Claimant,
+    work: &HomeWork,
     reservations: &Reservations,
 ) -> Result<Vec<BucketConflict>, Refusal> {
-    buckets::find_conflicts(ctx, claimant, Some(reservations))
+    buckets::find_conflicts(ctx, &work.claimant(), work.charges(), Some(reservations))
 }
 
 /// Builds the vote request for a node outside the signer set S.

@@ -2,6 +2,7 @@
 
 pub mod hsm;
 pub mod names;
+pub mod recent;
 
 use crate::timings::Task;
 use names::{Kind, Metric, TABLE};
@@ -35,6 +36,7 @@ pub struct Metrics {
     gauges: HashMap<&'static str, Series<Gauge<f64, AtomicU64>>>,
     seconds: HashMap<&'static str, Series<Histogram>>,
     stages: Mutex<BTreeMap<(String, String), StageTotal>>,
+    recent: recent::Recent,
 }
 
 /// Number and total time of a stage's runs so far, which cannot be read back from a histogram.
@@ -97,7 +99,7 @@ impl Default for Metrics {
                 }
             }
         }
-        Self { registry, counters, gauges, seconds, stages: Mutex::default() }
+        Self { registry, counters, gauges, seconds, stages: Mutex::default(), recent: recent::Recent::default() }
     }
 }
 
@@ -110,6 +112,12 @@ impl Metrics {
     /// Counts a completed round of a background task.
     pub fn count_round(&self, task: Task) {
         self.count(&names::BACKGROUND_ROUNDS, &[task.label()]);
+        self.recent.record_round(task);
+    }
+
+    /// The latest commits and rounds of background tasks.
+    pub fn recent(&self) -> &recent::Recent {
+        &self.recent
     }
 
     /// Adds `n` to a counter. Adding 0 makes the series appear, so that a rate over it is right from the first event.
@@ -144,6 +152,9 @@ impl Metrics {
     pub fn observe(&self, metric: &Metric, labels: &[&str], time: Duration) {
         if let Some(series) = self.seconds.get(metric.name) {
             series.with_labels(metric, labels).observe(time.as_secs_f64());
+        }
+        if metric.name == names::COMMIT_SECONDS.name {
+            self.recent.record_commit(time);
         }
         if let [session, stage] = labels
             && metric.name == names::STAGE_SECONDS.name

@@ -12,7 +12,9 @@ mod ledger;
 mod wire;
 
 pub use claimant::{Claimant, account_nonce, authorized_payment, permit_nonce, spent_coin};
-pub use ledger::{BucketLedger, ReservationConflict, Units, VotedReservation, largest_reservation, prune_cutoff};
+pub use ledger::{
+    BucketLedger, ReservationConflict, Units, VotedReservation, blocked_until, largest_reservation, prune_cutoff,
+};
 
 use crate::base::time::{CLOCK_TOLERANCE_MS, UnixMillis};
 use crate::limits::limit::{BucketId, Charge};

@@ -5,12 +5,16 @@ use super::rules::proposals;
 use super::sessions::ConsoleUser;
 use super::webauthn::SignedPayloads;
 use crate::api::grpc;
+use crate::api::health;
+use crate::api::visibility::Visibility;
+use crate::features::backup::health::DRILL_INTERVAL_MS;
 use crate::features::{backup, bundle, freeze};
 use crate::node::Node;
 use crate::pipeline::Call;
 use crate::pipeline::request::tenants::key_tenant;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use tally_domain::health::{Finding, Outage};
 use tally_domain::intent::PAYLOAD_TYPE;
 use tally_domain::{Action, Intent, KeyName, Refusal, Tenant};
 use tally_policy::Screen;
@@ -21,12 +25,9 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 /// How far ahead expiry and due dates are shown.
 const MONTH_MS: u64 = 31 * DAY_MS;
 
-/// A recovery drill, which tests that the backups can be decrypted, is due a year after the last one that passed.
-const DRILL_MS: u64 = 365 * DAY_MS;
-
 pub async fn status(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     user.check_access(Screen::Nodes)?;
-    let (status, backups) = (grpc::full_status(node).await?, backup::status::report(&node.backup, |_| true));
+    let (status, backups) = (grpc::full_status(node).await, backup::status::report(&node.backup, |_| true));
     let operates_client_of = |tenant: &Tenant| {
         user.access
             .clients
@@ -48,7 +49,7 @@ pub async fn status(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     let freezes = freezes.map(
         |freeze| json!({ "key": freeze.key, "at": freeze.time_ms, "by": freeze.name.as_ref().map(|name| &name.node) }),
     );
-    let this_node = json!({ "name": status.node, "role": status.role, "state": own_state(&status) });
+    let this_node = json!({ "name": status.node, "role": status.role, "state": own_state(node, &status) });
     let peers = status
         .peers
         .iter()
@@ -61,30 +62,38 @@ pub async fn status(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
         .iter()
         .filter(is_visible)
         .map(|expiry| (expiry.not_after_ms, expiry.whose.as_str(), expiry.name.as_str()));
-    let drill = (backups.drill_passed_ms > 0).then_some((backups.drill_passed_ms + DRILL_MS, "drill", ""));
+    let drill = (backups.drill_passed_ms > 0).then_some((backups.drill_passed_ms + DRILL_INTERVAL_MS, "drill", ""));
     let mut expiries: Vec<_> = certificates.chain([(status.bundle_not_after_ms, "bundle", "")]).chain(drill).collect();
     expiries.retain(|(at, ..)| (1..status.time_ms + MONTH_MS).contains(at));
     expiries.sort_unstable();
-    let lacks_share = |signer: &v1::KeySigner| !["", "opens"].contains(&signer.share.as_str());
-    let problems = [
-        ("banned", !status.bans.is_empty()),
-        ("share", status.key_signers.iter().flat_map(|keys| &keys.signers).any(lacks_share)),
-        ("backup", backups.missing_count > 0 || !backups.faults.is_empty() || backups.drill == "failed"),
-        ("sink", status.sinks.iter().any(|sink| sink.failing_since_ms > 0)),
-        ("expired", expiries.iter().any(|(at, kind, _)| *at < status.time_ms && *kind != "drill")),
-    ];
     Ok(json!({
         "nodes": std::iter::once(this_node).chain(peers).collect::<Vec<_>>(), "keys": keys.collect::<Vec<_>>(),
         "freezes": freezes.collect::<Vec<_>>(),
-        "troubles": problems.iter().filter(|(_, is_present)| *is_present).map(|(kind, _)| kind).collect::<Vec<_>>(),
+        "findings": findings(node),
         "ends": expiries.iter().map(|(at, kind, name)| json!({ "at": at, "what": kind, "name": name })).collect::<Vec<_>>(),
         // A user who may veto must be able to see the proposals.
         "proposals": if user.access.clients.is_empty() { Vec::<Value>::new() } else { proposals(node)? },
     }))
 }
 
-fn own_state(status: &v1::GetStatusResponse) -> &'static str {
+/// Every finding, with its text only if that names nothing that belongs to a tenant or to the node's machine.
+fn findings(node: &Node) -> Vec<Value> {
+    let public = health::evaluate(node, &Visibility::NO_TENANT);
+    let to_json = |finding: &Finding| {
+        let text = public.iter().find(|one| (one.kind, &one.subject) == (finding.kind, &finding.subject));
+        json!({
+            "kind": finding.kind.as_str(), "severity": finding.severity.as_str(),
+            "date_ms": finding.date.map(|date| date.0), "text": text.map(ToString::to_string),
+        })
+    };
+    let mut all: Vec<_> = health::evaluate(node, &Visibility::UNRESTRICTED).iter().map(to_json).collect();
+    all.dedup();
+    all
+}
+
+fn own_state(node: &Node, status: &v1::GetStatusResponse) -> &'static str {
     match status {
+        _ if health::outage(node) == Some(Outage::Store) => "store",
         _ if status.recovering => "fenced",
         _ if status.learning.is_some() => "learning",
         _ if !status.hsm.as_ref().is_some_and(|hsm| hsm.ok) => "token",

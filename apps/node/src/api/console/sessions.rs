@@ -200,7 +200,8 @@ pub fn hello(console: &Console, site: &Site, user: Option<&ConsoleUser>) -> Valu
     json!({
         "cluster": node.boot.cluster, "node": node.name(), "rp_id": site.rp_id, "time": now().0,
         "challenge": console.sessions.challenge(now()), "trial": simulated_passkeys().map(|enrolled| &enrolled.user).collect::<Vec<_>>(),
-        "me": me,
+        "me": me, "expiry": user.and_then(|_| crate::api::health::bundle_expiry(node)),
+        "renews_at": user.and(crate::features::bundle::renewal::scheduled_renewal(&node.bundles)).map(|(at, _)| at.0),
     })
 }
 

@@ -3,9 +3,8 @@
 use super::serve::{RunMode, run_with_bundle_retry, serve, span};
 use super::service::service;
 use super::visibility::{Visibility, visibility};
-use super::{
-    FROZEN, bans, certificates, check_same_tenant, client, is_frozen, load, refused, requests, signatures, watch,
-};
+use super::{FROZEN, bans, check_same_tenant, client, is_frozen, load, refused, requests, signatures, watch};
+use crate::api::health::{self, certificates, refresh};
 use crate::clock::now;
 use crate::features::shares::key_signers;
 use crate::features::{backup, key, reshare, retirement};
@@ -268,7 +267,7 @@ impl ClientApi {
         request: Request<v1::GetStatusRequest>,
     ) -> Result<Response<v1::GetStatusResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
-        node_status(&self.0, &visibility).await.map(Response::new).map_err(|r| status(&r))
+        Ok(Response::new(node_status(&self.0, &visibility).await))
     }
 
     async fn get_backups(
@@ -276,6 +275,7 @@ impl ClientApi {
         request: Request<v1::GetBackupsRequest>,
     ) -> Result<Response<v1::GetBackupsResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
+        refresh::backups(&self.0).await;
         let is_visible =
             |name: &str| KeyName::parse(name).map_or(visibility.sees_all(), |key| visibility.sees_key(&self.0, &key));
         let mut backups = backup::status::report(&self.0.backup, is_visible);
@@ -296,16 +296,18 @@ impl ClientApi {
 }
 
 /// The node's status as an auditor sees it.
-///
-/// # Errors
-/// `STORAGE`, `TAMPERED`.
-pub async fn full_status(node: &Arc<Node>) -> Result<v1::GetStatusResponse, Refusal> {
+pub async fn full_status(node: &Arc<Node>) -> v1::GetStatusResponse {
     node_status(node, &Visibility::UNRESTRICTED).await
 }
 
-async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> Result<v1::GetStatusResponse, Refusal> {
-    let hsm = load::hsm_status(wire::hsm_to_proto(node.hsm.status().await), visibility);
-    Ok(v1::GetStatusResponse {
+async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> v1::GetStatusResponse {
+    let silent_hsm = || v1::HsmStatus { error: "the HSM does not respond".into(), ..v1::HsmStatus::default() };
+    let hsm = load::hsm_status(refresh::for_status(node).await.map_or_else(silent_hsm, wire::hsm_to_proto), visibility);
+    let (log_size, sync) = {
+        let measured = node.health.measurements();
+        (measured.log_size, measured.state_sync.clone().unwrap_or_default())
+    };
+    v1::GetStatusResponse {
         cluster: node.boot.cluster.to_string(),
         node: node.name().to_string(),
         version: env!("CARGO_PKG_VERSION").into(),
@@ -314,14 +316,14 @@ async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> Result<v1::Ge
         bundle_version: node.bundle().version(),
         time_ms: now().0,
         started_at_ms: node.started_at.0,
-        log_size: node.store.log_size()?,
+        log_size,
         sessions: u32::try_from(node.sign.sessions().count()).unwrap_or(u32::MAX),
         keys: u32::try_from(node.keys.all().len() + node.hsm_keys.all().len()).unwrap_or(u32::MAX),
         hsm: Some(hsm),
         peers: peers(node),
         bans: bans::bans(node, visibility),
         recovering: node.check_not_fenced().is_err(),
-        learning: crate::features::state_sync::status(&node.sync)?,
+        learning: node.state_sync.in_progress().then_some(sync),
         freezes: visibility.freezes(node),
         role: role(node, node.name()),
         quorum: Some(quorum(node)),
@@ -336,7 +338,8 @@ async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> Result<v1::Ge
         certificates: certificates::expiries(node, visibility),
         sinks: if visibility.sees_all() { super::events::sinks(node) } else { Vec::new() },
         replicas: super::replica::replicas(node).filter(|_| visibility.sees_all()),
-    })
+        health: Some(health::to_proto(node, visibility)),
+    }
 }
 
 fn role(node: &Node, name: &NodeName) -> String {

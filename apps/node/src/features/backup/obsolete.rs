@@ -77,6 +77,9 @@ fn classify(
 
 /// Whether the node still stores the share of `record` for a share change. Also true if the store cannot be read.
 fn is_change_pending(ctx: &BackupContext, record: &KeyRecord) -> bool {
+    if ctx.disk.status().is_unresponsive {
+        return true;
+    }
     let rows = ctx.store.key_epochs(&record.name).ok();
     rows.is_none_or(|rows| rows.iter().any(|row| row.record == *record && row.state != EpochState::Discarded))
 }

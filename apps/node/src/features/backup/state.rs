@@ -66,6 +66,8 @@ pub struct BackupItem {
 pub enum BackupItemState {
     /// The item needs a backup and has none.
     Missing { reason: String },
+    /// The item has no backup yet, but nothing has failed and the node is about to write it.
+    Due { reason: &'static str },
     /// The HSM does not allow the key to be exported.
     NotExportable { reason: String },
     /// The backup file has been written and read back.

@@ -32,11 +32,8 @@ pub fn set_backup_status(ctx: &BackupContext, key: &mut v1::Key) {
 
 /// This node's backups, limited to the key names that `is_visible` accepts.
 pub fn report(ctx: &BackupContext, is_visible: impl Fn(&str) -> bool) -> v1::GetBackupsResponse {
-    let (mut items, mut old) = (shares(ctx), obsolete::shares(ctx));
-    for (kind, (reported_items, reported_obsolete)) in &ctx.backups.inventory().reported {
-        items.extend(reported_items.iter().map(|item| (*kind, item.clone())));
-        old.extend(reported_obsolete.iter().cloned());
-    }
+    let (mut items, mut old) = (items(ctx), obsolete::shares(ctx));
+    old.extend(ctx.backups.inventory().reported.values().flat_map(|(_, obsolete)| obsolete).cloned());
     items.retain(|(_, item)| is_visible(&item.name));
     items.sort_by(|(_, a), (_, b)| a.state.cmp(&b.state));
     let mut old: Vec<_> = old.into_iter().filter_map(|old| obsolete_to_proto(ctx, old, &is_visible)).collect();
@@ -60,8 +57,10 @@ pub fn report(ctx: &BackupContext, is_visible: impl Fn(&str) -> bool) -> v1::Get
             .cloned()
             .collect(),
         item_count: items.len() as u64,
-        missing_count: items.iter().filter(|(_, item)| matches!(item.state, BackupItemState::Missing { .. })).count()
-            as u64,
+        missing_count: items
+            .iter()
+            .filter(|(_, item)| matches!(item.state, BackupItemState::Missing { .. } | BackupItemState::Due { .. }))
+            .count() as u64,
         items: items.into_iter().take(LISTED_MAX).map(item_to_proto).collect(),
         old_count: old.len() as u64,
         old: old.into_iter().take(LISTED_MAX).collect(),
@@ -69,6 +68,15 @@ pub fn report(ctx: &BackupContext, is_visible: impl Fn(&str) -> bool) -> v1::Get
         drill_started_ms: drill.map_or(0, |drill| drill.started_ms),
         drill_passed_ms: current_key_drill.map_or(0, |drill| drill.passed_ms),
     }
+}
+
+/// Everything that this node must back up. Reads only memory.
+pub(super) fn items(ctx: &BackupContext) -> Vec<(BackupKind, BackupItem)> {
+    let mut items = shares(ctx);
+    for (kind, (reported, _)) in &ctx.backups.inventory().reported {
+        items.extend(reported.iter().map(|item| (*kind, item.clone())));
+    }
+    items
 }
 
 fn shares(ctx: &BackupContext) -> Vec<(BackupKind, BackupItem)> {
@@ -94,8 +102,12 @@ fn state(ctx: &BackupContext, record: &KeyRecord) -> BackupItemState {
         _ if ctx.config.recovery.is_none() => "the node has no [recovery] in its configuration",
         _ if inventory.fault.is_some() => "the backup directory is unusable",
         (_, _, Some(reason)) => reason,
-        (Some(_), None, None) => "the backup still lacks the key's quorum certificate, which is due in seconds",
-        (None, _, None) => "the node is about to write it",
+        (Some(_), None, None) => {
+            return BackupItemState::Due {
+                reason: "the backup still lacks the key's quorum certificate, which is due in seconds",
+            };
+        }
+        (None, _, None) => return BackupItemState::Due { reason: "the node is about to write it" },
     };
     BackupItemState::Missing { reason: reason.into() }
 }
@@ -104,6 +116,7 @@ fn item_to_proto((kind, BackupItem { name, version, state }): (BackupKind, Backu
     let (state, reason, made_ms) = match state {
         BackupItemState::BackedUp { created_at } => ("backed-up", String::new(), created_at.0),
         BackupItemState::Missing { reason } => ("missing", reason, 0),
+        BackupItemState::Due { reason } => ("missing", reason.into(), 0),
         BackupItemState::NotExportable { reason } => ("cannot-leave", reason, 0),
     };
     v1::BackupItem { kind: kind.as_str().into(), name, version, state: state.into(), why: reason, made_ms }

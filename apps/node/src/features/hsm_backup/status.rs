@@ -77,7 +77,7 @@ fn state(writer: &BackupWriter, record: &HsmKeyRecord, former_files: &[StoredBac
         let is_due = !writer.ctx.backup.backups().inventory().is_scanned
             || writer.tracked_keys.iter().any(|key| key.name == *name);
         return match kind {
-            _ if is_due => missing("the node is writing it"),
+            _ if is_due => BackupItemState::Due { reason: "the node is writing it" },
             _ if former_files.iter().any(|stored| stored.label.name == name.as_str()) => {
                 missing("it is in the backup of a former machine: stop the node, and run `tallyd --restore`")
             }

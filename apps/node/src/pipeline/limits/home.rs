@@ -166,7 +166,7 @@ async fn reserve(
         Ok(ranges) => ranges.ok_or(Reason::Bug)?,
         Err(exhausted) => return Err(limits::refuse_exhausted(ctx, &claimant, work.charges(), exhausted)?),
     };
-    limits::find_conflicts(ctx, &claimant, &ranges)?;
+    limits::find_conflicts(ctx, work, &ranges)?;
     let attempts = ctx.store.attempts(&work.task().tenant, &claimant.request)?;
     let attempt = Attempt(attempts.iter().map(|row| row.attempt.0).max().unwrap_or(0).saturating_add(1));
     let reservation = work.reserve(attempt, ranges, now())?;
@@ -300,7 +300,7 @@ pub async fn vote(
         Err(refusal) => return Err(decisions::log_refusal(ctx, verified, origin, refusal).await),
     };
     let ranges = reservation.body().reservations.as_ref().ok_or(Reason::Bug)?;
-    let conflicts = limits::find_conflicts(ctx, &work.claimant(), ranges)?;
+    let conflicts = limits::find_conflicts(ctx, &work, ranges)?;
     if !conflicts.is_empty() {
         return Ok(v1::VoteResponse { vote: None, in_the_way: limits::conflicts_to_proto(&conflicts), leaf: None });
     }

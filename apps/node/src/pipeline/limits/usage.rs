@@ -4,7 +4,8 @@
 use crate::clock::now;
 use crate::pipeline::state::Pipeline;
 use tally_audit::event::BucketSnapshot;
-use tally_domain::reservation::{BucketLedger, Claimant};
+use tally_domain::health::{Finding, limit_blocked};
+use tally_domain::reservation::{BucketLedger, Claimant, blocked_until};
 use tally_domain::{Charge, Interval, Refusal, UnixMillis};
 use tally_signer::reservations::buckets::LimitBuckets as _;
 use tally_signer::reservations::{self, BudgetSearch, FreeBudget};
@@ -40,6 +41,15 @@ pub fn after_refusal(
     let at = now();
     let one = |charge: &Charge| bucket_usage(ctx, claimant, charge, search.reported(charge.bucket), at);
     mark_exhausted(charges.iter().filter_map(one).collect(), refusal, at)
+}
+
+/// Reports the limit that blocks a request for the longest time, if any does.
+pub fn blocked(ctx: &Pipeline, charges: &[Charge], at: UnixMillis) -> Option<Finding> {
+    let one = |charge: &Charge| {
+        let until = blocked_until(ctx.with_ledger(charge.bucket, BucketLedger::pruned_before).ok()?, charge.window_ms);
+        (at < until).then(|| limit_blocked(&charge.limit, until))
+    };
+    charges.iter().filter_map(one).max_by_key(|finding| finding.date)
 }
 
 fn bucket_usage(

@@ -49,6 +49,11 @@ macro_rules! table {
 table! {
     BUILD = gauge("tally_build_info", &["version"], "Always 1. The label gives the program's version.");
     STARTED = gauge("tally_started_timestamp_seconds", &[], "Time at which the node last started.");
+    FINDINGS = gauge("tally_health_findings", &["kind", "severity"], "Current health findings of this node, by kind and severity (`critical` or `warning`).");
+    DISK_FREE = gauge("tally_disk_free_bytes", &[], "Space that the node can still use on its data disk.");
+    DISK_SIZE = gauge("tally_disk_size_bytes", &[], "Size of the data disk.");
+    DISK_FULL_AT = gauge("tally_disk_full_timestamp_seconds", &[], "Estimated time at which the data disk will be full. 0 unless free space is shrinking steadily.");
+    DISK_LAG = gauge("tally_disk_lag_seconds", &[], "Age of the oldest unfinished read or write of the store. It keeps growing while the disk hangs.");
     CALLS = counter("tally_calls_total", &["method", "outcome"], "Completed gRPC and JSON-RPC calls, by method and outcome. The outcome is `ok` or the error reason.");
     CALL_SECONDS = seconds("tally_call_seconds", &["method"], "Time from receiving a call's headers to sending its response.");
     CALLS_PENDING = gauge("tally_calls_pending", &[], "Calls in progress, including queued calls.");

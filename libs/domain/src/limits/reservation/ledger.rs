@@ -124,10 +124,9 @@ impl BucketLedger {
         reservation: &BucketReservation,
         issued_at: UnixMillis,
     ) -> Result<VotedReservation, ReservationConflict> {
-        let horizon = horizon_ms(reservation.window_ms);
         // INVARIANT: a pruned reservation is at least a horizon older than any that gets a vote, so they cannot
         // conflict. If a clock ran ahead and the voter pruned too much, it refuses to vote until time has caught up.
-        if issued_at < self.pruned_before.plus(horizon) {
+        if issued_at < blocked_until(self.pruned_before, reservation.window_ms) {
             return Err(ReservationConflict::Pruned);
         }
         let first_conflict =
@@ -256,6 +255,12 @@ impl Ord for BucketLedger {
     fn cmp(&self, other: &Self) -> Ordering {
         self.pruned_before.cmp(&other.pruned_before).then_with(|| self.voted().cmp(other.voted()))
     }
+}
+
+/// Returns the time before which a bucket with this pruning cutoff accepts no reservation. It is in the past, unless
+/// the bucket was used while the clock ran ahead, or under a shorter window.
+pub fn blocked_until(pruned_before: UnixMillis, window_ms: u64) -> UnixMillis {
+    pruned_before.plus(horizon_ms(window_ms))
 }
 
 /// Returns the pruning cutoff after a vote for a reservation issued at `issued_at`. The next reservation may be issued

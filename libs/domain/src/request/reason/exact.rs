@@ -23,8 +23,18 @@ impl ExactReason {
     /// The name of the metadata entry that holds the error code.
     pub const METADATA_KEY: &'static str = "exact_reason";
 
+    /// A limit bucket accepts no reservation for a while. The metadata has `limit` and `blocked_until`.
+    pub const LIMIT_BLOCKED: Self = Self {
+        code: "LIMIT_BLOCKED",
+        category: Reason::ClockSkew,
+        sentence: "A velocity limit is blocked, because it was used while the clocks ran ahead, or its window was \
+                   extended. Wait until the time shown, or have the admins give the limit a new ID; see \
+                   docs/runbooks/clock-errors.md.",
+    };
+
     /// Every exact reason that this version knows.
     pub const ALL: &'static [Self] = &[
+        Self::LIMIT_BLOCKED,
         #[cfg(test)]
         tests::EXAMPLE,
     ];

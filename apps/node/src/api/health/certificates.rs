@@ -1,14 +1,12 @@
 //! Reports when TLS certificates expire, for `GetStatus` and the metrics.
 
-use super::visibility::Visibility;
+use crate::api::visibility::Visibility;
 use crate::clock::now;
 use crate::node::Node;
 use tally_domain::UnixMillis;
+use tally_domain::health::CERTIFICATE_WARNING_MS;
 use tally_domain::roster::RosterClient;
 use tally_proto::v1;
-
-/// How long before expiry a client certificate is reported. This leaves time for manual renewal.
-const EXPIRY_WARNING_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 
 /// The certificate expiry times visible to a caller: those of all nodes, and upcoming ones of its own tenant's clients.
 pub fn expiries(node: &Node, visibility: &Visibility) -> Vec<v1::CertificateEnd> {
@@ -17,7 +15,7 @@ pub fn expiries(node: &Node, visibility: &Visibility) -> Vec<v1::CertificateEnd>
         name,
         not_after_ms: at.0,
     };
-    let (own, warning_horizon) = (node.tls.expiry(), now().plus(EXPIRY_WARNING_MS));
+    let (own, warning_horizon) = (node.tls.expiry(), now().plus(CERTIFICATE_WARNING_MS));
     let visible = client_expiries(node)
         .into_iter()
         .filter(|(client, at)| *at <= warning_horizon && visibility.sees_tenant(Some(&client.tenant)));

@@ -1,0 +1,74 @@
+//! Takes the health measurements in the background. Each has its own loop, so that one that hangs delays no other.
+
+use super::refresh;
+use crate::clock::now;
+use crate::node::Node;
+use crate::timings::timings;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+/// Bounds how long the free space is out of date.
+const TICK: Duration = Duration::from_millis(500);
+
+/// As often as the console reloads its certificate.
+const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Only a fallback: the events that can block a limit trigger a scan.
+const LIMIT_SCAN_INTERVAL: Duration = Duration::from_secs(10 * 60);
+
+/// Keeps the measurements current, until the node stops.
+pub async fn monitor(node: Arc<Node>) {
+    tokio::join!(
+        probe_hsm(&node),
+        scan_limits(&node),
+        repeat(&node, TICK, |node| node.health.measure_space(&node.config)),
+        repeat(&node, CERTIFICATE_INTERVAL, |node| node.health.read_certificates(&node.config)),
+        repeat(&node, TICK, retry_failed_read),
+    );
+}
+
+async fn probe_hsm(node: &Node) {
+    loop {
+        sleep(timings().hsm_probe).await;
+        refresh::hsm(node).await;
+    }
+}
+
+/// Ends an outage without waiting for the next report, which a load balancer might keep away from this node.
+fn retry_failed_read(node: &Node) {
+    let has_failed = node.health.measurements().read_error.is_some();
+    if has_failed {
+        refresh::read_store(node, refresh::StoreValues::Status);
+    }
+}
+
+/// A limit becomes blocked when the clock is set back, a bundle extends its window, or state sync copies its buckets.
+async fn scan_limits(node: &Arc<Node>) {
+    let (mut scanned, mut scanned_at, mut last_time) = (None, Instant::now(), now());
+    loop {
+        let (state, time) = ((node.bundle().digest(), node.state_sync.in_progress()), now());
+        if scanned != Some(state) || time < last_time || scanned_at.elapsed() >= LIMIT_SCAN_INTERVAL {
+            let is_done = off_runtime(node, |node| node.health.scan_limits(&node.bundle()).is_ok()).await;
+            (scanned, scanned_at) = (is_done.then_some(state), Instant::now());
+        }
+        last_time = time;
+        sleep(TICK).await;
+    }
+}
+
+async fn repeat(node: &Arc<Node>, pause: Duration, measure: fn(&Node)) {
+    loop {
+        off_runtime(node, measure).await;
+        sleep(pause).await;
+    }
+}
+
+/// Runs blocking work on another thread. A panic is passed on to this task's supervisor.
+async fn off_runtime<T: Default + Send + 'static>(node: &Arc<Node>, work: fn(&Node) -> T) -> T {
+    let node = node.clone();
+    match tokio::task::spawn_blocking(move || work(&node)).await {
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        outcome => outcome.unwrap_or_default(),
+    }
+}

@@ -1,0 +1,76 @@
+//! A node's status together with its own evaluation of its health.
+
+use crate::client::Client;
+use crate::error::ClientError;
+use crate::response::{self, BadField, NodeInfo};
+use crate::timeouts::READ;
+use tally_domain::UnixMillis;
+use tally_domain::health::{Finding, FindingKind, Severity};
+use tally_proto::v1;
+use tally_proto::v1::node_service_client::NodeServiceClient;
+
+/// A node's state and health.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeStatus {
+    /// Its state, as [`Client::node`] returns it.
+    pub info: NodeInfo,
+    /// Its health. `None` if the node runs version 0.2.0 or older.
+    pub health: Option<NodeHealth>,
+}
+
+/// A node's evaluation of its health.
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct NodeHealth {
+    /// The conditions that need attention, the most urgent first.
+    pub findings: Vec<Finding>,
+    /// Its data disk, once measured. Reported only to a client that can see all tenants.
+    pub disk: Option<DiskInfo>,
+}
+
+/// The file system that holds a node's data directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct DiskInfo {
+    /// The space that the node can still use.
+    pub free_bytes: u64,
+    /// The size of the file system.
+    pub total_bytes: u64,
+    /// The estimated time until it is full. `None` unless free space is shrinking steadily.
+    pub full_in_ms: Option<u64>,
+    /// The median latency of recent writes to the store. `None` if there were too few.
+    pub write_latency_us: Option<u64>,
+}
+
+impl Client {
+    /// Returns the state and health of the first node that responds. Use [`Client::only`] to select a node.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn node_status(&self) -> Result<NodeStatus, ClientError> {
+        let send = |c, r: v1::GetStatusRequest| async move { NodeServiceClient::new(c).get_status(r).await };
+        self.call(READ, v1::GetStatusRequest {}, send, node_status).await
+    }
+}
+
+fn node_status(mut status: v1::GetStatusResponse) -> Result<NodeStatus, BadField> {
+    let health =
+        status.health.take().map(|health| NodeHealth {
+            findings: health.findings.iter().map(finding).collect(),
+            disk: health.disk.map(|v1::DiskStatus { free_bytes, total_bytes, full_in_ms, write_latency_us }| {
+                DiskInfo { free_bytes, total_bytes, full_in_ms, write_latency_us }
+            }),
+        });
+    Ok(NodeStatus { info: response::node(status)?, health })
+}
+
+fn finding(reported: &v1::HealthFinding) -> Finding {
+    // A node must not be able to forge or erase other lines of a report.
+    let line = |text: &str| text.replace(char::is_control, " ");
+    let kind = FindingKind::from_name(&reported.kind);
+    let mut finding = Finding::warning(kind, line(&reported.subject), line(&reported.message), line(&reported.remedy));
+    finding.severity = Severity::from_name(&reported.severity);
+    finding.date = reported.date_ms.map(UnixMillis);
+    finding
+}
