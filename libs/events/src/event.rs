@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use std::fmt::Arguments;
 use std::sync::Arc;
 use tally_audit::event::Event;
-use tally_domain::{ClusterId, Digest, RequestId, Tenant, UnixMillis};
+use tally_domain::{ClusterId, Digest, NodeName, RequestId, Tenant, UnixMillis};
 
 /// The media type of an event in structured mode.
 pub const CONTENT_TYPE: &str = "application/cloudevents+json";
@@ -118,7 +118,8 @@ struct Data<'a> {
     #[serde(flatten)]
     own: &'a Map<String, Value>,
     node: &'a str,
-    leaf: EntryRef<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leaf: Option<EntryRef<'a>>,
 }
 
 #[derive(Serialize)]
@@ -127,11 +128,43 @@ struct EntryRef<'a> {
     hash: &'a str,
 }
 
+/// The parts of an event that its draft lacks.
+struct Origin<'a> {
+    cluster: &'a ClusterId,
+    node: &'a NodeName,
+    time: UnixMillis,
+    id: String,
+    position: Position,
+    /// The position from which a reader resumes after the event.
+    resume_at: Position,
+    leaf: Option<EntryRef<'a>>,
+}
+
 impl CloudEvent {
     pub(crate) fn new(draft: EventDraft, cluster: &ClusterId, (index, hash): (u64, Digest), entry: &Event) -> Self {
-        let EventDraft { kind, slot, audience, subject, instance, request, data } = draft;
+        let slot = draft.slot;
         let (position, node, hash) = (Position { entry: index, slot }, &entry.node, hex::encode(hash.0));
         let id = format!("{index}-{slot}-{}", hash.get(..2 * ID_HASH_BYTES).unwrap_or_default());
+        let leaf = Some(EntryRef { index, hash: &hash });
+        Self::encode(draft, Origin { cluster, node, time: entry.time, id, position, resume_at: position.after(), leaf })
+    }
+
+    /// An event without a log entry, for a reader who has reached `position`. Its ID does not depend on the position or
+    /// the time, so a receiver recognises it when it is sent again.
+    pub(crate) fn without_entry(
+        draft: EventDraft,
+        (cluster, node): (&ClusterId, &NodeName),
+        time: UnixMillis,
+        position: Position,
+    ) -> Self {
+        let hash = Digest::of(format!("{node}/{}/{}", draft.kind.word(), draft.instance).as_bytes());
+        let id = format!("0-0-{}", hex::encode(hash.0.get(..ID_HASH_BYTES).unwrap_or_default()));
+        Self::encode(draft, Origin { cluster, node, time, id, position, resume_at: position, leaf: None })
+    }
+
+    fn encode(draft: EventDraft, origin: Origin<'_>) -> Self {
+        let EventDraft { kind, audience, subject, instance, request, data, .. } = draft;
+        let Origin { cluster, node, time, id, position, resume_at, leaf } = origin;
         let parts = [kind.word(), &subject, &instance];
         let request = request.as_deref();
         let mut body = Vec::with_capacity(INITIAL_CAPACITY);
@@ -140,19 +173,19 @@ impl CloudEvent {
             r#type: kind.type_name(),
             source: format_args!("/tally/{cluster}/{node}"),
             id: &id,
-            time: format_args!("{}", entry.time),
+            time: format_args!("{time}"),
             subject: &subject,
             datacontenttype: "application/json",
             dataschema: format_args!("urn:tally:event:{}:1", kind.word()),
             partitionkey: &subject,
             occurrence: &parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/"),
-            cursor: &position.after().cursor(node),
-            data: Data { request, own: &data, node: node.as_str(), leaf: EntryRef { index, hash: &hash } },
+            cursor: &resume_at.cursor(node),
+            data: Data { request, own: &data, node: node.as_str(), leaf },
         };
         // Serializing strings and JSON values to memory cannot fail.
         let body = serde_json::to_writer(&mut body, &wire).ok().and_then(|()| String::from_utf8(body).ok());
         let is_from_peer = request.and_then(|request| request.get("origin")).is_some_and(|origin| origin == "peer");
-        Self { kind, position, id, time: entry.time, audience, body: body.unwrap_or_default(), is_from_peer }
+        Self { kind, position, id, time, audience, body: body.unwrap_or_default(), is_from_peer }
     }
 
     /// Parses the body as JSON.

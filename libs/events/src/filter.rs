@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use tally_domain::Tenant;
 use tally_domain::ids::NAME_MAX_BYTES;
 
-/// The wildcard for all tenants, and for all event types except the high-volume ones.
+/// The wildcard for all tenants, and for all event types except the high-volume ones and reminders.
 const WILDCARD: &str = "*";
 
 /// An event filter.
@@ -48,7 +48,8 @@ impl Filter {
         self.tenants.iter().flatten()
     }
 
-    pub(crate) fn selects(&self, kind: Kind) -> bool {
+    /// Whether it selects this type.
+    pub fn selects(&self, kind: Kind) -> bool {
         self.kinds.contains(&kind)
     }
 
@@ -68,7 +69,7 @@ fn matching_kinds(pattern: &str) -> Result<BTreeSet<Kind>, EventsError> {
     let name = name.strip_suffix(".v1").or_else(|| name.strip_suffix(".*")).unwrap_or(name);
     let matches = |kind: &Kind| {
         let is_in_family = name == WILDCARD || kind.word().split('.').next() == Some(name);
-        kind.word() == name || (is_in_family && !kind.is_high_volume())
+        kind.word() == name || (is_in_family && !kind.is_high_volume() && !kind.is_reminder())
     };
     let kinds: BTreeSet<_> = Kind::ALL.iter().copied().filter(matches).collect();
     let unknown = || EventsError::UnknownType { given: pattern.chars().take(NAME_MAX_BYTES).collect() };

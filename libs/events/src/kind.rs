@@ -63,6 +63,12 @@ kinds! {
     BundleVetoed = "bundle.vetoed";
     /// Admins have signed two bundles with the same version.
     BundleForked = "bundle.forked";
+    /// The active bundle expires soon.
+    BundleExpiring = "bundle.expiring";
+    /// The active bundle has expired.
+    BundleExpired = "bundle.expired";
+    /// A scheduled renewal can no longer become active.
+    RenewalVoid = "bundle.renewal_void";
     /// A key, KEK or token domain has been created.
     KeyCreated = "key.created";
     /// A threshold key has new shares.
@@ -103,6 +109,12 @@ impl Kind {
     /// The kind of a CloudEvents `type`.
     pub fn from_type_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.type_name() == name)
+    }
+
+    /// Whether this type reports the node's present state instead of an audit log entry; see [`crate::reminder`]. A
+    /// filter selects such a type only by its full name.
+    pub fn is_reminder(self) -> bool {
+        matches!(self, Self::BundleExpiring | Self::BundleExpired | Self::RenewalVoid)
     }
 
     /// Whether this type can occur thousands of times a second. Such events are sent only if a filter names the type

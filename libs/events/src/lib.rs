@@ -19,7 +19,9 @@ mod kind;
 pub mod notice;
 mod position;
 mod reader;
+pub mod reminder;
 mod request;
+pub mod response;
 pub mod retry;
 pub mod webhook;
 

@@ -5,8 +5,12 @@
 //!
 //! A movement is one payment of a request: an amount of an asset to one payee.
 
+mod chat;
+
+pub use chat::{ChatMessage, ChatService};
+
 use crate::kind::Kind;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 /// Limits on the number of movements in a notice, the length of a payee's name, and the length of a line. They keep a
 /// notice below Slack's 3,000 characters per section, even if every character of the names is escaped.
@@ -50,27 +54,6 @@ pub fn line(event: &Value) -> String {
     format!("{} {}", text(event, "/time"), parts.collect::<Vec<_>>().join("; "))
 }
 
-/// The body for an incoming webhook of Slack. The top-level `text` field appears in push notifications. Slack
-/// interprets markup only in that field, so it holds only the fixed title.
-pub fn slack(event: &Value, include_details: bool) -> Value {
-    let escaped = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    let all = escaped(&lines(event, include_details).join("\n"));
-    let section = json!({ "type": "section", "text": { "type": "plain_text", "text": all, "emoji": false } });
-    json!({ "text": title(event), "blocks": [section] })
-}
-
-/// The body for a workflow of Teams that posts a card. A `TextRun` has no Markdown, unlike a `TextBlock`.
-pub fn teams(event: &Value, include_details: bool) -> Value {
-    let block = |(number, line): (usize, String)| {
-        let weight = if number == 0 { "Bolder" } else { "Default" };
-        json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": line, "weight": weight }] })
-    };
-    let body: Vec<_> = lines(event, include_details).into_iter().enumerate().map(block).collect();
-    let card = json!({ "type": "AdaptiveCard", "version": "1.2", "body": body });
-    let attachment = json!({ "contentType": "application/vnd.microsoft.card.adaptive", "content": card });
-    json!({ "type": "message", "attachments": [attachment] })
-}
-
 fn lines(event: &Value, include_details: bool) -> Vec<String> {
     let field = |name| text(event, name);
     let mut lines = vec![title(event)];
@@ -83,17 +66,46 @@ fn lines(event: &Value, include_details: bool) -> Vec<String> {
             required_approvals(event).unwrap_or_else(|| "is pending approval".into()),
             field("/data/until")
         ));
+        let approved_by = event.pointer("/data/approved_by").and_then(Value::as_array);
+        lines.extend(approved_by.map(|names| {
+            let names: Vec<_> = names.iter().filter_map(Value::as_str).collect();
+            format!("A new policy bundle is active. These approvals still count: {}.", names.join(", "))
+        }));
         let attestation_expiry = Some(field("/data/statement_until")).filter(|end| !end.is_empty());
         lines.extend(
             attestation_expiry.map(|end| format!("A risk provider's attestation for it expires sooner, at {end}.")),
         );
         lines.push(format!("Review it with: tally approve {} --key YOUR_KEY_FILE", field("/data/request")));
         lines.push(PHISHING_WARNING.into());
+    } else if kind(event).is_some_and(Kind::is_reminder) {
+        lines.extend(reminder_lines(event));
     } else {
         lines.push(format!("{}, at {}", headline(event), field("/data/node")));
         lines.extend(Some(fields(event, include_details).join("; ")).filter(|line| !line.is_empty()));
     }
     lines.iter().map(|line| line.chars().take(LINE_MAX_CHARS).collect()).collect()
+}
+
+fn reminder_lines(event: &Value) -> [String; 3] {
+    let version = event.pointer("/data/version").and_then(Value::as_u64).unwrap_or_default();
+    let until = text(event, "/data/valid_until");
+    let state = match kind(event) {
+        Some(Kind::BundleExpired) => {
+            format!("Version {version} expired at {until}. The nodes do not sign, unwrap data or reveal cards.")
+        }
+        Some(Kind::RenewalVoid) => {
+            format!(
+                "Renewal version {version} will not start, because another bundle is active. \
+                 That one expires at {until}."
+            )
+        }
+        _ => format!("Version {version} expires at {until}. The nodes then stop signing, unwrapping and revealing."),
+    };
+    let next_step = match text(event, "/data/renewal_start") {
+        "" => "The admins renew it on the console's Rules page, or with: tally policy renew --key YOUR_KEY_FILE".into(),
+        start => format!("A renewal is scheduled for {start}. It needs a quorum of nodes at that time."),
+    };
+    [state, next_step, format!("Reported by {}.", text(event, "/source").trim_start_matches("/tally/"))]
 }
 
 /// Returns the title, which consists only of fixed text.
@@ -102,6 +114,9 @@ fn title(event: &Value) -> String {
     match kind(event) {
         Some(Kind::PendingApproval) if has_payments => "A payment needs your approval".into(),
         Some(Kind::PendingApproval) => "A request needs your approval".into(),
+        Some(Kind::BundleExpiring) => "Tigertally: the policy bundle expires soon".into(),
+        Some(Kind::BundleExpired) => "Tigertally: the policy bundle has expired".into(),
+        Some(Kind::RenewalVoid) => "Tigertally: a scheduled renewal is void".into(),
         other => format!("Tigertally: {}", other.map_or("event", Kind::word).replace(['.', '_'], " ")),
     }
 }

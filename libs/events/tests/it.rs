@@ -84,10 +84,50 @@ fn the_longest_notice_fits_a_section_of_slack() {
     let data =
         json!({ "movements": vec![movement; 100], "movement_count": 10_000, "until": "2026-12-01T08:00:00.000Z" });
     let event = json!({ "type": Kind::PendingApproval.type_name(), "data": data });
-    let message = notice::slack(&event, true);
+    let message = notice::ChatService::Slack.message(&[event], true).body;
     let text = message["blocks"][0]["text"]["text"].as_str().unwrap();
     assert!(
         text.chars().count() <= 3_000 && text.contains("and 9995 more") && text.contains("approves nothing"),
         "{text}"
     );
+}
+
+#[test]
+fn expiry_reminders_start_more_than_a_week_early_and_repeat_daily_after_expiry() {
+    const HOUR_MS: u64 = 3_600_000;
+    let bundle = tally_domain::activation::BundleName { version: 7, digest: tally_domain::Digest([7; 32]) };
+    let (cluster, node, expiry) = ("prod".parse().unwrap(), "node-1".parse().unwrap(), UnixMillis(720 * HOUR_MS));
+    let event_at = |hour: u64| {
+        let now = UnixMillis(hour * HOUR_MS);
+        let reminder = tally_events::reminder::Reminder::of_expiry(bundle, expiry, now)?;
+        Some((720 - hour.cast_signed(), reminder.event((&cluster, &node), None, now, Position::at(hour))))
+    };
+    let mut sent: Vec<_> = (0..770).filter_map(event_at).collect();
+    sent.dedup_by_key(|(_, event)| event.id.clone());
+    assert_eq!(sent.iter().map(|(left, _)| *left).collect::<Vec<_>>(), [192, 120, 72, 48, 24, 1, 0, -24, -48]);
+    assert!(sent.iter().all(|(left, event)| (event.kind == Kind::BundleExpired) == (*left <= 0)));
+    assert_eq!(sent[0].1.json()["cursor"], "node-1/528.0", "a reader who resumes here must skip no event");
+    let selects = |name: &str| Filter::new(&[name.into()], &[]).unwrap().selects(Kind::BundleExpiring);
+    assert_eq!(["*", "bundle", "bundle.expiring"].map(selects), [false, false, true]);
+}
+
+#[test]
+fn fifty_pending_payments_fit_the_rate_and_size_limits_of_teams() {
+    let teams = notice::ChatService::Teams;
+    assert!(teams.interval().as_secs() * 25 >= 300);
+    for (payee, movement_count, cards_max) in [("Paper vendor".to_owned(), 1, 4), ("\u{10348}".repeat(300), 100, 10)] {
+        let movement = json!({ "asset": "USDC", "amount": "2500", "to": "0".repeat(42), "payee": payee });
+        let event = |n: usize| {
+            let data = json!({ "request": format!("{n:032}"), "movements": vec![&movement; movement_count] });
+            json!({ "type": Kind::PendingApproval.type_name(), "data": data })
+        };
+        let (mut events, mut cards) = ((0..50).map(event).collect::<Vec<_>>(), Vec::new());
+        while !events.is_empty() {
+            let message = teams.message(&events, true);
+            events.drain(..message.event_count);
+            cards.push(message.body.to_string());
+        }
+        assert!(cards.len() <= cards_max && cards.iter().all(|card| card.len() < 14_000), "{}", cards.len());
+        assert!((0..50).all(|n| cards.concat().matches(&format!("approve {n:032}")).count() == 1));
+    }
 }

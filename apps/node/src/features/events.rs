@@ -7,7 +7,9 @@ mod address_filter;
 mod http;
 mod log;
 mod nats;
+mod proxy;
 mod publisher;
+pub mod reminders;
 pub mod settings;
 pub mod state;
 
@@ -52,6 +54,8 @@ impl EventsContext {
 /// # Errors
 /// An error message for the operator, when a file or setting is invalid.
 pub async fn start(ctx: &Arc<EventsContext>) -> anyhow::Result<()> {
+    // The first reminder must already know of a scheduled renewal. If the store cannot be read, the sinks report that.
+    drop(crate::features::bundle::all(&ctx.bundles));
     launch(ctx, prepare(ctx, ctx.config.sinks.clone()).await?).await
 }
 

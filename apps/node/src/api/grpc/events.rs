@@ -1,9 +1,10 @@
 //! Streams events to auditors from a position in the audit log, and reports the status of the event sinks.
 
+use crate::features::events::reminders::Reminders;
 use crate::features::events::state::SinkProgress;
 use crate::features::events::{check_tenants, position, reader};
+use crate::lifecycle::stop_requested;
 use crate::net::caller::Caller;
-use crate::net::stop_signal;
 use crate::net::wire::reply::status;
 use crate::node::Node;
 use crate::pipeline::request::auditors::check_still_auditor;
@@ -41,10 +42,10 @@ pub fn read(node: Arc<Node>, caller: Caller, params: &v1::ReadEventsRequest) -> 
     let invalid = |error: EventsError| Refusal::new(Reason::ParameterRange).with("detail", error.to_string());
     let filter = Filter::new(&params.types, &params.tenants).map_err(invalid)?;
     check_tenants(&node.events, &filter)?;
-    let size = node.events.sinks().outbox.log_end()?;
+    let size = crate::blocking::run(|| node.events.sinks().outbox.log_end())?;
     let from = match params.since.as_str() {
         "" => Position::at(size),
-        since => position(&node.events, &since.parse().map_err(invalid)?)?,
+        since => crate::blocking::run(|| position(&node.events, &since.parse().map_err(invalid)?))?,
     };
     let slot = READERS.try_acquire().map_err(|_| Reason::Overloaded)?;
     let end = if params.follow { u64::MAX } else { size };
@@ -52,7 +53,7 @@ pub fn read(node: Arc<Node>, caller: Caller, params: &v1::ReadEventsRequest) -> 
     tokio::spawn(async move {
         let outcome = tokio::select! {
             // End with an error. A clean end would imply that the log has no more events.
-            () = stop_signal() => Err(Status::unavailable("the node is shutting down")),
+            () = stop_requested() => Err(Status::unavailable("the node is shutting down")),
             () = out.closed() => Ok(()),
             outcome = stream_events(&node, &caller, filter, from, end, &out) => outcome.map_err(|refusal| status(&refusal)),
         };
@@ -80,9 +81,16 @@ async fn stream_events(
         }
     };
     send(&[], from).await;
+    let mut reminders = Reminders::new(|kind| filter.selects(kind));
     let mut log = reader(&node.events, filter);
-    while from.entry < end {
+    loop {
         check_still_auditor(node, caller)?;
+        for reminder in reminders.due(&node.events, from) {
+            send(std::slice::from_ref(&reminder), reminders.delivered(&reminder)).await;
+        }
+        if from.entry >= end {
+            break;
+        }
         let read = tokio::task::spawn_blocking(move || (log.page(from, end), log)).await.map_err(|_| Reason::Bug)?;
         let page;
         (page, log) = (read.0?, read.1);
@@ -99,7 +107,7 @@ async fn stream_events(
 
 /// The status of the node's event sinks.
 pub fn sinks(node: &Node) -> Vec<v1::SinkStatus> {
-    let size = node.store.log_size().unwrap_or_default();
+    let size = node.health.measurements().log_size;
     let to_status =
         |SinkProgress { name, kind, next, oldest_event_at: oldest, failure: sink_failure }| v1::SinkStatus {
             name: name.to_string(),
