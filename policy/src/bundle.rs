@@ -5,16 +5,19 @@ mod accounts;
 pub(crate) mod actions;
 mod address;
 mod admins;
+pub(crate) mod aliases;
 mod assets;
 mod console;
 mod content;
 mod contracts;
 mod durations;
+mod entities;
 mod groups;
 mod header;
 mod keys;
 mod limits;
 mod lists;
+pub(crate) mod name_use;
 mod networks;
 mod parse;
 mod quorums;
@@ -22,6 +25,7 @@ mod risk_providers;
 mod roster;
 pub(crate) mod rules;
 mod signed;
+mod size;
 pub(crate) mod vocabulary;
 mod warnings;
 
@@ -33,7 +37,7 @@ pub(crate) use durations::DAY_MS;
 pub(crate) use groups::{Approver, Groups};
 pub(crate) use keys::KeyNames;
 pub(crate) use limits::{Cap, GroupBy, Limit, Scope, exact_units, numbers as limit_numbers};
-pub(crate) use lists::{ACCOUNT_FORM, ListEntry, Lists, iban, line_has_payee};
+pub(crate) use lists::{ACCOUNT_FORM, ListEntry, Lists, iban, line_entry};
 pub(crate) use networks::{KeyNetwork, Networks};
 pub(crate) use parse::{
     NAME_FORM, Source, confusable_character, confusable_in_line, is_invisible, text as file_text, toml as read_toml,
@@ -52,13 +56,15 @@ pub use header::{
 pub use limits::LIMITS_MAX;
 pub use quorums::{APPROVALS_MAX, Quorum};
 pub use roster::{earlier_entry, read_roster, with_nodes, with_nodes_and_voting};
-pub use signed::{SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Trust};
+pub use signed::{SignedBundle, Trust};
+pub use size::{BUNDLE_MAX_BYTES, check_bundle_size, signed_bundle_max_bytes};
 
 use crate::error::BundleError;
 use accounts::AccountIndex;
 use cedar_policy::Entities;
 use rules::{Effect, Rule, Rules};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 use tally_domain::facts::{Allowance, Amount, AssetRef};
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, Edition, KeyName, LimitId};
@@ -69,10 +75,6 @@ const ZERO_ADDRESS: &str = "0x0000000000000000000000000000000000000000";
 
 /// Files by their paths in the bundle, with `/`.
 pub type Files = BTreeMap<String, Vec<u8>>;
-
-/// The maximum total size of a bundle's files. A human has to read the rules, and a list of 90,000 addresses still
-/// fits.
-pub const BUNDLE_MAX_BYTES: usize = 4 * 1024 * 1024;
 
 /// The maximum number of files in a bundle: the ten standard files, plus more lists and test case files than anyone can
 /// review.
@@ -94,6 +96,8 @@ pub struct Bundle {
     header: Header,
     edition: Edition,
     digest: Digest,
+    files_digest: Digest,
+    max_validity_ms: u64,
     pub(crate) accounts: AccountIndex,
     roster: Roster,
     admins: Admins,
@@ -109,7 +113,12 @@ pub struct Bundle {
     pub(crate) limits: Vec<Limit>,
     pub(crate) rules: Rules,
     pub(crate) vocabulary: Vocabulary,
+    /// The clients, groups, actions and bank accounts. Only [`Bundle::decision_entities`] has the listed addresses.
     pub(crate) entities: Entities,
+    decision_entities: OnceLock<Option<Entities>>,
+    client_groups: BTreeSet<String>,
+    /// The entries of all lists, by the first and last characters of their addresses.
+    pub(crate) lookalikes: OnceLock<BTreeMap<String, Vec<ListEntry>>>,
     warnings: Vec<BundleError>,
 }
 
@@ -165,6 +174,16 @@ impl Bundle {
     /// The digest that names the bundle. It covers the header, every path and every byte of the files.
     pub fn digest(&self) -> Digest {
         self.digest
+    }
+
+    /// A digest of the files, without the version number. A successor with the same one is a *renewal*.
+    pub fn files_digest(&self) -> Digest {
+        self.files_digest
+    }
+
+    /// The longest validity period that this bundle and its renewals may have.
+    pub fn max_validity_ms(&self) -> u64 {
+        self.max_validity_ms
     }
 
     /// The version number. Nodes never go back to a lower one.

@@ -39,7 +39,9 @@ mod error;
 mod example;
 mod limit_summary;
 mod payouts;
+pub mod renewal;
 mod request;
+mod split;
 mod summary;
 mod unsatisfiable;
 
@@ -52,15 +54,17 @@ pub use bundle::rules::{DEPTH_MAX, Effect, RULE_MAX_BYTES, RULES_MAX, Rule};
 pub use bundle::vocabulary::SCHEMA;
 pub use bundle::{
     APPROVALS_MAX, Admins, BUNDLE_MAX_BYTES, BUNDLE_TYPE, Bundle, FILES_MAX, Files, Header, LIMITS_MAX, Quorum,
-    SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Summary, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, Trust, VALIDITY_MAX_MS,
-    VERSION_STEP_MAX, Validity, earlier_entry, format_duration, read_roster, with_nodes, with_nodes_and_voting,
+    SignedBundle, Summary, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, Trust, VALIDITY_MAX_MS, VERSION_STEP_MAX, Validity,
+    check_bundle_size, earlier_entry, format_duration, read_roster, signed_bundle_max_bytes, with_nodes,
+    with_nodes_and_voting,
 };
 pub use bundle::{Console, EnrolledPasskey, Screen, UserAccess, View};
 pub use cases::{Case, CaseReport, UntestedThreshold, untested_thresholds};
 pub use charges::{OverLimit, buckets, charges, single_use_id};
 pub use decide::{Decision, Denial, NEAR_MISSES_MAX, NearMiss, decide, decide_approved};
 pub use diff::{
-    Change, Direction, RevokedRight, changes, is_restrictive, node_change, revokes_only_from, was_restrictive_in_0_1,
+    AddressChange, Change, Direction, RevokedRight, changes, is_restrictive, node_change, revokes_only_from,
+    was_restrictive_in_0_1,
 };
 pub use display::{ApproverSummary, Payee, lookalike_key};
 pub use edit::Edit;
@@ -69,6 +73,7 @@ pub use example::EXAMPLE;
 pub use limit_summary::LimitSummary;
 pub use payouts::{Payout, payouts};
 pub use request::{DecisionRequest, PolicyAction};
+pub use split::{BundlePair, BundleSource, DeferredChange, Split, deferred_changes, interruptions, split};
 pub use summary::{
     ApprovalText, ClientText, MESSAGE_DISPLAY_MAX_BYTES, approval_text, approval_text_with, summary, summary_digest,
 };

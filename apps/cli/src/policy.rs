@@ -7,14 +7,18 @@ mod enrol;
 mod evaluation;
 mod explain;
 mod fetch;
+mod history;
 mod init;
 mod limits;
 mod live;
 mod nodes;
+mod pair;
 mod prove;
+mod renew;
 mod show;
 mod sign;
 mod simulate;
+mod steps;
 mod test;
 
 pub use simulate::simulate_intent;
@@ -89,13 +93,20 @@ pub enum Policy {
     Propose {
         /// The signed bundle, as written by `tally policy sign`.
         file: PathBuf,
+        /// The second bundle of a split draft. It is proposed as soon as the first is active.
+        second: Option<PathBuf>,
     },
+    /// Extend the validity of the active bundle without changing its rules, now or from a later date.
+    ///
+    /// The command fetches the active bundle, signs its renewal and proposes it. If more admins must sign, it writes
+    /// the renewal to a file and exits with code 4. The next admin runs the command with that file.
+    Renew(renew::Renew),
     /// Ask the nodes to vote now on activating a bundle whose time lock has elapsed.
     Activate {
         /// The version number of the bundle.
         version: u64,
     },
-    /// Veto a time-locked bundle, so that it does not become active.
+    /// Veto a time-locked bundle or a scheduled renewal, so that it does not become active.
     ///
     /// The veto can be sent to any one node. The bundle's version number cannot be reused.
     Veto {
@@ -105,8 +116,12 @@ pub enum Policy {
         #[arg(long, default_value = "")]
         note: String,
     },
-    /// List the bundles that a node knows, with the status of each.
-    History,
+    /// List the bundles that a node knows, with the status, the signers and the changes of each.
+    History {
+        /// Show the signers and changes of all bundles, not only of the last ten.
+        #[arg(long)]
+        verbose: bool,
+    },
     /// Simulate a signing request under the active bundle, or under a draft of the next one.
     ///
     /// The command shows the deciding rules, the required approvers and the remaining budget of velocity limits. It
@@ -117,9 +132,12 @@ pub enum Policy {
     /// The command also shows the approvals and rejections, the state of the velocity limits at the time, and the
     /// request's current state.
     Explain {
-        /// The request ID, as 32 hex digits.
+        /// The request ID, as 32 hex digits or a UUID.
         #[arg(value_parser = input::request_id)]
         id: RequestId,
+        /// Show every decision of every node, not only the last one.
+        #[arg(long)]
+        verbose: bool,
     },
     /// Replay the requests in a node's audit log under a draft bundle, and list those with a different outcome.
     ///
@@ -163,14 +181,16 @@ impl Policy {
             }
             Self::Diff { old, new } if old == Path::new(diff::ACTIVE) => diff::with_active(profile, &new).await,
             Self::Diff { old, new } => diff::run(&old, &new),
-            Self::Propose { file } => live::propose(profile, &file).await,
+            Self::Propose { file, second: Some(second) } => pair::propose(profile, &file, &second).await,
+            Self::Propose { file, second: None } => live::propose(profile, &file).await,
+            Self::Renew(renew) => renew.run(&profile.client()?).await,
             Self::Activate { version } => live::activate(profile, version).await,
             Self::Veto { version, note } => live::veto(profile, version, &note).await,
-            Self::History => live::history(profile).await,
+            Self::History { verbose } => history::run(&profile.client()?, verbose).await,
             Self::Simulate(simulate) => simulate.run(profile).await,
-            Self::Explain { id } => explain::run(profile, id).await,
+            Self::Explain { id, verbose } => explain::run(profile, id, verbose).await,
             Self::Replay { draft, since } => simulate::replay(profile, &draft, &since).await,
-            Self::Nodes(nodes) => nodes.run(),
+            Self::Nodes(nodes) => nodes.run(profile).await,
             Self::Sign(sign) => sign.run(profile).await,
             Self::Limits => limits::run(&profile.client()?).await,
             Self::Test { dir } => test::run(&dir),

@@ -3,7 +3,7 @@
 use super::accounts::AccountIndex;
 use super::case_file_name;
 use super::console::{Console, PasskeyHolders};
-use super::header::{BundleSettings, Header};
+use super::header::{BundleSettings, Header, files_digest};
 use super::keys::KeyNames;
 use super::limits::{self, Limit};
 use super::rules::{Definitions, Rules};
@@ -13,14 +13,16 @@ use super::{ASSETS, BUNDLE, BUNDLE_MAX_BYTES, Bundle, CONTRACTS, FILES_MAX, File
 use super::{CONSOLE, NETWORKS, Networks, RiskProviders, SOURCES, risk_providers};
 use super::{abi, assets::Assets, contracts::Contracts, groups::Groups, lists, parse, roster};
 use crate::error::{BundleError, Problem};
+use std::sync::OnceLock;
 
 /// Loads and validates the files. `signed` is the header that the admins signed, or `None` for an unsigned bundle.
 pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, BundleError> {
     check_files(files)?;
     let settings = BundleSettings::load(parse::text(files, BUNDLE)?)?;
-    let edition = settings.edition;
+    let BundleSettings { edition, max_validity_ms, .. } = settings;
     let warnings = Warnings::new(edition);
-    let (lists, names) = lists::load_all(files, &warnings)?;
+    super::aliases::check(files, edition)?;
+    let lists = lists::load_all(files, &warnings)?;
     let assets = Assets::load(ASSETS, parse::text(files, ASSETS)?, &warnings)?;
     let abis = abi::load_all(files)?;
     let contracts = match files.contains_key(CONTRACTS) {
@@ -78,18 +80,23 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
         false => Networks::default(),
     };
     let entities = vocabulary
-        .entities(edition, &roster, &client_groups, &lists)
+        .entities(edition, &roster, &client_groups, &lists, |entry| matches!(entry, lists::ListEntry::Account(_)))
         .map_err(|problem| BundleError::in_file(ROSTER, problem))?;
     let digest = header.digest(files);
     Ok(Bundle {
         header,
         edition,
         digest,
+        files_digest: files_digest(files),
+        max_validity_ms,
         accounts: AccountIndex::build(edition, files, &rules, &lists, &limits)?,
         roster,
         admins,
         lists,
-        payee_names: names,
+        payee_names: lists::load_names(files, &warnings, rules.list(), &limits)?,
+        decision_entities: OnceLock::new(),
+        client_groups,
+        lookalikes: OnceLock::new(),
         assets,
         contracts,
         networks,

@@ -5,6 +5,7 @@ use super::parse::{self, Source};
 use super::{BUNDLE, Files};
 use crate::error::{BundleError, Problem};
 use prost::Message as _;
+use tally_domain::digest::TaggedHash;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::{ClusterId, Digest, Edition, UnixMillis};
 use tally_formats::{BundleBody, BundleFileBody};
@@ -12,9 +13,16 @@ use tally_formats::{BundleBody, BundleFileBody};
 /// DSSE payload type of a bundle.
 pub const BUNDLE_TYPE: &str = "application/vnd.tally.bundle.v1+protobuf";
 
-/// The maximum validity period (S-2.4). Admins who have lost control of a bundle wait at most this long for it to
-/// expire.
+/// The maximum validity period of a bundle that does not set `max_validity` (S-2.4). A node that never hears of a
+/// revocation obeys the old bundle for at most this long.
 pub const VALIDITY_MAX_MS: u64 = 30 * DAY_MS;
+
+/// The range of `max_validity`. Admins cannot be expected to renew more than daily. The upper end allows a yearly
+/// renewal with five weeks to spare.
+const MAX_VALIDITY_RANGE_MS: std::ops::RangeInclusive<u64> = DAY_MS..=400 * DAY_MS;
+
+/// The maximum time lock. Shortening a time lock is itself time-locked, so a mistake must not last for a year.
+const TIME_LOCK_MAX_MS: u64 = 30 * DAY_MS;
 
 /// The default time lock on a permissive change (S-2.3).
 pub const TIME_LOCK_DEFAULT_MS: u64 = 24 * HOUR_MS;
@@ -53,11 +61,34 @@ pub struct Validity {
     pub not_after: UnixMillis,
 }
 
+impl Validity {
+    /// The longest validity period from `not_before` that these files allow. If `bundle.toml` is invalid, the default
+    /// applies, and packing the files reports the error.
+    pub fn longest(files: &Files, not_before: UnixMillis) -> Self {
+        let max_ms = BundleSettings::of(files).map_or(VALIDITY_MAX_MS, |settings| settings.max_validity_ms);
+        Self { not_before, not_after: not_before.plus(max_ms) }
+    }
+}
+
+/// A digest of every path and byte except the version number. A bundle and its renewal have the same one.
+pub(super) fn files_digest(files: &Files) -> Digest {
+    let version = BundleSettings::of(files).map(|settings| settings.version_span).unwrap_or_default();
+    let hash = files.iter().fold(TaggedHash::new("tally/bundle-files/v1"), |hash, (path, content)| {
+        let skipped = if path == BUNDLE { version.clone() } else { 0..0 };
+        let [before, after] = [content.get(..skipped.start), content.get(skipped.end..)];
+        hash.field(path.as_bytes()).field(before.unwrap_or(content)).field(after.unwrap_or_default())
+    });
+    hash.finish()
+}
+
 /// The contents of `bundle.toml`.
 pub(super) struct BundleSettings {
     pub(super) version: u64,
     pub(super) edition: Edition,
     pub(super) time_lock_ms: u64,
+    pub(super) max_validity_ms: u64,
+    /// The position of the version number in the file.
+    version_span: std::ops::Range<usize>,
 }
 
 #[derive(serde::Deserialize)]
@@ -65,10 +96,17 @@ pub(super) struct BundleSettings {
 struct BundleToml {
     version: toml::Spanned<u64>,
     edition: Option<toml::Spanned<u32>>,
+    time_lock: Option<toml::Spanned<String>>,
+    /// The name of `time_lock` that all editions accept.
     loosening_delay: Option<toml::Spanned<String>>,
+    max_validity: Option<toml::Spanned<String>>,
 }
 
 impl BundleSettings {
+    fn of(files: &Files) -> Result<Self, BundleError> {
+        Self::load(parse::text(files, BUNDLE)?)
+    }
+
     pub(super) fn load(text: &str) -> Result<Self, BundleError> {
         let file: BundleToml = parse::toml(BUNDLE, text)?;
         let source = Source { file: BUNDLE, text };
@@ -78,12 +116,31 @@ impl BundleSettings {
             return Err(source.error(&file.version, problem));
         }
         let edition = file.edition.map_or(Ok(Edition::One), |number| edition(&source, &number))?;
-        let range = TIME_LOCK_MIN_MS..=VALIDITY_MAX_MS;
-        let time_lock_ms = match &file.loosening_delay {
+        let invalid = |value: &toml::Spanned<String>, what, want| {
+            Err(source.error(value, Problem::Value { what, given: value.get_ref().clone(), want }))
+        };
+        for (field, value) in [("time_lock", &file.time_lock), ("max_validity", &file.max_validity)] {
+            if let Some(value) = value.as_ref().filter(|_| edition < Edition::Three) {
+                return Err(source.error(value, Problem::SettingNeedsEditionThree { field }));
+            }
+        }
+        if let (Some(_), Some(second)) = (&file.time_lock, &file.loosening_delay) {
+            return invalid(second, "time lock", "only one of `time_lock` and its other name, `loosening_delay`");
+        }
+        let range = TIME_LOCK_MIN_MS..=TIME_LOCK_MAX_MS;
+        let time_lock_ms = match file.time_lock.as_ref().or(file.loosening_delay.as_ref()) {
             Some(delay) => durations::read(&source, delay, "time lock", range, "1h to 30d")?,
             None => TIME_LOCK_DEFAULT_MS,
         };
-        Ok(Self { version, edition, time_lock_ms })
+        let mut max_validity_ms = VALIDITY_MAX_MS;
+        if let Some(given) = &file.max_validity {
+            max_validity_ms = durations::read(&source, given, "maximum validity", MAX_VALIDITY_RANGE_MS, "1d to 400d")?;
+            // Otherwise every permissive change would expire during its time lock.
+            if max_validity_ms <= time_lock_ms {
+                return invalid(given, "maximum validity", "a period that is longer than the time lock");
+            }
+        }
+        Ok(Self { version, edition, time_lock_ms, max_validity_ms, version_span: file.version.span() })
     }
 }
 

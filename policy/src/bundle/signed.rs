@@ -1,6 +1,6 @@
 //! Signed bundles: one DSSE envelope, signed by m of n policy admins, each chained to the one before it (S-2.3, S-2.4).
 
-use super::header::{BUNDLE_TYPE, FORMAT, Header, VALIDITY_MAX_MS, VERSION_STEP_MAX, Validity};
+use super::header::{BUNDLE_TYPE, FORMAT, Header, VERSION_STEP_MAX, Validity, files_digest};
 use super::{Admins, BUNDLE_MAX_BYTES, Bundle, FILES_MAX, Files, content};
 use crate::error::{BundleError, BundleVerifyError};
 use prost::Message as _;
@@ -10,12 +10,6 @@ use tally_domain::passkey::SignatureWeight;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{ClusterId, Digest, UnixMillis};
 use tally_formats::BundleBody;
-
-/// The maximum overhead of an envelope: file names, lengths and signatures.
-const FRAME_MAX_BYTES: usize = 64 * 1024;
-
-/// Largest signed bundle.
-pub const SIGNED_BUNDLE_MAX_BYTES: usize = BUNDLE_MAX_BYTES + FRAME_MAX_BYTES;
 
 /// The basis on which a bundle is trusted.
 #[derive(Clone, Copy)]
@@ -48,9 +42,10 @@ impl SignedBundle {
     /// [`SignedBundle::verify`] would report, so that no admin signs a bundle that the nodes would reject.
     pub fn pack(files: &Files, previous: Option<&Bundle>, validity: Validity) -> Result<Self, BundleVerifyError> {
         let loaded = Bundle::load(files)?;
+        loaded.check_size(files, previous)?;
         let header =
             Header { previous: previous.map(Bundle::digest), validity: Some(validity), ..loaded.header().clone() };
-        check_validity(&header)?;
+        check_validity(&header, loaded.max_validity_ms())?;
         let packed = Self { envelope: header.pack(files), header };
         if let Some(previous) = previous {
             check_successor(&packed.header, packed.digest(), previous)?;
@@ -63,8 +58,8 @@ impl SignedBundle {
     /// # Errors
     /// [`BundleVerifyError`]; no signature is checked.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BundleVerifyError> {
-        if bytes.len() > SIGNED_BUNDLE_MAX_BYTES {
-            return Err(BundleVerifyError::Oversized { limit: SIGNED_BUNDLE_MAX_BYTES });
+        if bytes.len() > BUNDLE_MAX_BYTES {
+            return Err(BundleVerifyError::Oversized { limit: BUNDLE_MAX_BYTES });
         }
         let envelope = Envelope::decode(bytes).map_err(|_| BundleVerifyError::NotCanonical)?;
         if envelope.encode_to_vec() != bytes || envelope.payload_type != BUNDLE_TYPE {
@@ -95,6 +90,14 @@ impl SignedBundle {
     /// [`BundleVerifyError::NotCanonical`] when two files have the same path.
     pub fn files(&self) -> Result<Files, BundleVerifyError> {
         files(body(&self.envelope.payload)?)
+    }
+
+    /// Returns [`Bundle::files_digest`] without loading the bundle.
+    ///
+    /// # Errors
+    /// As [`SignedBundle::files`].
+    pub fn files_digest(&self) -> Result<Digest, BundleVerifyError> {
+        Ok(files_digest(&self.files()?))
     }
 
     /// Returns the names of the `admins` who have signed. A passkey counts once it has signed at the required number of
@@ -174,9 +177,10 @@ impl SignedBundle {
     }
 
     fn load(&self) -> Result<Bundle, BundleVerifyError> {
-        check_validity(&self.header)?;
-        let files = self.files()?;
-        content::load(&files, Some(self.header.clone())).map_err(BundleVerifyError::Content)
+        let bundle = content::load(&self.files()?, Some(self.header.clone()))?;
+        // A bundle may use the limit that it raises itself, because raising it is time-locked.
+        check_validity(&self.header, bundle.max_validity_ms())?;
+        Ok(bundle)
     }
 }
 
@@ -186,7 +190,13 @@ impl Bundle {
     /// # Errors
     /// [`BundleVerifyError::NotYetValid`], [`BundleVerifyError::Expired`].
     pub fn check_time(&self, now: UnixMillis) -> Result<(), BundleVerifyError> {
-        let Some(Validity { not_before, not_after }) = self.header().validity else { return Ok(()) };
+        self.header().check_time(now)
+    }
+}
+
+impl Header {
+    pub(crate) fn check_time(&self, now: UnixMillis) -> Result<(), BundleVerifyError> {
+        let Some(Validity { not_before, not_after }) = self.validity else { return Ok(()) };
         if now.plus(CLOCK_TOLERANCE_MS) < not_before {
             return Err(BundleVerifyError::NotYetValid { not_before });
         }
@@ -238,11 +248,11 @@ fn files(body: BundleBody) -> Result<Files, BundleVerifyError> {
     if files.len() == count { Ok(files) } else { Err(BundleVerifyError::NotCanonical) }
 }
 
-fn check_validity(header: &Header) -> Result<(), BundleVerifyError> {
+fn check_validity(header: &Header, most_ms: u64) -> Result<(), BundleVerifyError> {
     let Some(Validity { not_before, not_after }) = header.validity else { return Ok(()) };
     match not_after.0.checked_sub(not_before.0) {
-        Some(1..=VALIDITY_MAX_MS) => Ok(()),
-        span => Err(BundleVerifyError::Validity { ms: span.unwrap_or_default(), most_ms: VALIDITY_MAX_MS }),
+        Some(ms) if (1..=most_ms).contains(&ms) => Ok(()),
+        span => Err(BundleVerifyError::Validity { ms: span.unwrap_or_default(), most_ms }),
     }
 }
 

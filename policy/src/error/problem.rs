@@ -58,11 +58,18 @@ pub enum Problem {
     NoId,
     /// An annotation that nothing reads. Ignoring it could lose a condition.
     #[error(
-        "unknown annotation `@{name}`; the supported annotations are @id, @description and, on a permit, @approvals"
+        "unknown annotation `@{name}`; the supported annotations are @id, @description and, on a permit, @approvals \
+         and @approval_window"
     )]
     UnknownAnnotation {
         /// Its name.
         name: String,
+    },
+    /// A rule has an approval window that would have no effect.
+    #[error("@approval_window requires {needs}")]
+    ApprovalWindow {
+        /// What is missing.
+        needs: &'static str,
     },
     /// A permit that matches any action, opaque transactions included.
     #[error("a permit must name its actions, such as `action == Action::\"sign\"`, or it would permit all of them")]
@@ -89,6 +96,12 @@ pub enum Problem {
     #[error("`{field}` requires bundle edition 2; write `edition = 2` in bundle.toml once every node supports it")]
     FieldNeedsEditionTwo {
         /// The field.
+        field: &'static str,
+    },
+    /// A setting of `bundle.toml` that editions 1 and 2 do not have.
+    #[error("`{field}` requires bundle edition 3; write `edition = 3` in bundle.toml once every node supports it")]
+    SettingNeedsEditionThree {
+        /// The setting.
         field: &'static str,
     },
     /// An IBAN that is not valid in any country.

@@ -2,7 +2,7 @@
 
 use super::BundleError;
 use tally_domain::time::format_duration;
-use tally_domain::{ClusterId, Digest, UnixMillis};
+use tally_domain::{ClusterId, Digest, Edition, UnixMillis};
 
 /// Why a signed bundle fails verification.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -13,6 +13,19 @@ pub enum BundleVerifyError {
     Oversized {
         /// The limit.
         limit: usize,
+    },
+    /// The signed bundle exceeds the size limit of its own edition, or of its predecessor's.
+    #[error(
+        "with its signatures, the bundle has {bytes} bytes, but bundle edition {edition} allows {limit}; shorten its lists{}",
+        if *.edition < Edition::Three { ", or first activate a bundle with `edition = 3`, which allows 16 MiB" } else { "" }
+    )]
+    TooLarge {
+        /// The size of the signed bundle.
+        bytes: usize,
+        /// The limit.
+        limit: usize,
+        /// The edition whose limit applies.
+        edition: Edition,
     },
     /// The encoding is not canonical.
     #[error("this is not a signed bundle: the envelope has the wrong type or a non-canonical encoding")]
@@ -69,8 +82,28 @@ pub enum BundleVerifyError {
         /// The start of the validity period.
         not_before: UnixMillis,
     },
+    /// The bundle starts in the future, but is not a renewal under edition 3.
+    #[error(
+        "the bundle is not valid before {not_before}, and only a renewal of a bundle with `edition = 3` can be \
+         proposed before its start; wait, or check the clock"
+    )]
+    NotSchedulable {
+        /// The start of the validity period.
+        not_before: UnixMillis,
+    },
+    /// A scheduled renewal would leave the cluster without a valid bundle.
+    #[error(
+        "the renewal would start at {not_before}, but the active bundle is valid only until {expiry}; choose an \
+         earlier start, or renew now"
+    )]
+    StartsAfterExpiry {
+        /// The start of the renewal.
+        not_before: UnixMillis,
+        /// The end of the active bundle.
+        expiry: UnixMillis,
+    },
     /// The validity period is empty or too long.
-    #[error("the bundle is valid for {}; the validity period must be greater than zero and at most {}", format_duration(*.ms), format_duration(*.most_ms))]
+    #[error("the bundle is valid for {}; the validity period must be greater than zero and at most {} (`max_validity` in bundle.toml)", format_duration(*.ms), format_duration(*.most_ms))]
     Validity {
         /// The length of the validity period.
         ms: u64,

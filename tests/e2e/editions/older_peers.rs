@@ -19,7 +19,7 @@ async fn start_with_two_older(cluster: &mut Cluster) {
     cluster.launch(0, &[]);
     (1..3).for_each(|i| cluster.launch(i, &[("TALLY_TEST_EDITION", "1")]));
     cluster.wait_all_serving().await;
-    for (i, editions) in [[1, 1], [2, 1], [2, 1]].into_iter().enumerate() {
+    for (i, editions) in [[1, 1], [3, 1], [3, 1]].into_iter().enumerate() {
         wait_for_peer_editions(cluster, i, editions).await;
     }
 }
@@ -66,7 +66,7 @@ fn passkeys_are_not_signed_into_a_bundle(cluster: &Cluster, first: &TestBundle) 
         std::fs::write(file, content).unwrap();
     }
     let output_text = cluster.run_text(1, "tally policy sign next --previous first.bundle --dry-run");
-    assert!(output_text.contains("nothing was signed: node-2, node-3 cannot read console.toml"), "{output_text}");
+    assert!(output_text.contains("nothing was signed: node-2, node-3 cannot read bundle edition 2"), "{output_text}");
 }
 
 /// Version 0.1.0 time-locks the removal of a right. A node that voted earlier than those peers would block every other
@@ -100,7 +100,7 @@ async fn key_retirement_names_older_peers_and_reaches_them_after_their_upgrade()
     assert_eq!((refused.reason, &*refused.metadata["refused"]), (Reason::Participants, "BUNDLE_EDITION"));
 
     update(&mut cluster, 1).await;
-    wait_for_peer_editions(&cluster, 0, [2, 1]).await;
+    wait_for_peer_editions(&cluster, 0, [3, 1]).await;
     retire(&cluster.at(0), "fast").await.unwrap();
     let third = destroy(&cluster.at(0), "fast").await.unwrap().nodes.remove(2);
     assert_eq!((third.state, third.reason), (None, Some(Reason::BundleEdition)));

@@ -177,6 +177,8 @@ pub fn bundles(chain: &[&TestBundle]) -> Bundles {
         name: BundleName { version: signed.bundle.version(), digest: signed.digest() },
         roster: signed.bundle.roster().clone(),
         time_lock_ms: signed.bundle.header().time_lock_ms,
+        validity: signed.bundle.header().validity.map(|validity| validity.not_before..validity.not_after),
+        files_digest: tally_policy::renewal::is_supported(&signed.bundle).then(|| signed.bundle.files_digest()),
         restrictive: i == 0 || is_restrictive(&changes(&chain[i - 1].bundle, &signed.bundle)),
     });
     Bundles::from_pinned(chain[0].digest(), facts)

@@ -15,6 +15,10 @@ const VERSIONS: &str = include_str!("../../../../tests/compat/versions");
 const REQUIRED: &str = "is needed";
 const CONFLICTS_WITH: &str = "not with ";
 
+/// A released default that clap no longer declares, because `max_validity` in bundle.toml now sets it. It is unchanged
+/// for every bundle that a release accepts, which `tests/e2e/renewals.rs` checks.
+const DEFAULT_FROM_BUNDLE: &str = "tally policy sign\t--days\tis usually 30";
+
 fn describe(mut command: Command, released: &Lines) -> Lines {
     command.build();
     let mut all = Lines::new();
@@ -98,7 +102,7 @@ fn breaks(line: &str, released: &Lines) -> bool {
 
 /// Lists the parts of a release's command line that have been removed or further constrained.
 fn breaking_changes(released: &Lines, current: &Lines) -> Vec<String> {
-    let gone = released.difference(current).filter(|line| !is_constraint(line));
+    let gone = released.difference(current).filter(|line| !is_constraint(line) && *line != DEFAULT_FROM_BUNDLE);
     let new = current.difference(released).filter(|line| is_constraint(line) && breaks(line, released));
     gone.chain(new).map(|line| line.replace('\t', " ")).collect()
 }

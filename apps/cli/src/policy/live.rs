@@ -1,7 +1,8 @@
-//! `tally policy propose|activate|veto|history|show --active`: the bundles that nodes know.
+//! `tally policy propose|activate|veto|show --active`: the bundles that nodes know.
 //!
 //! A proposed bundle is `waiting` during its time lock, and then `ready` until a quorum of nodes has voted to make it
 //! `active`. It never becomes active if it is `vetoed`, or `overtaken` by another successor of the same bundle.
+//! A renewal can also be `scheduled`, `held` while another bundle is pending, or `void`.
 
 use crate::freeze::delivery_lines;
 use crate::intents::IntentStore;
@@ -14,7 +15,10 @@ use tally_cli_support::profile::ProfileArg;
 use tally_client::{
     Client, ClientError, Code, Exit, NodeInfo, NotActive, ProposalInfo, Proposed, Refused, RequestParams,
 };
+use tally_domain::health::bundle_expiry;
+use tally_domain::next_step::{Actor, NextStep};
 use tally_domain::{NodeName, Reason, UnixMillis};
+use tally_policy::SignedBundle;
 
 /// The state of a bundle that is no longer time-locked but not yet active.
 const READY: &str = "ready";
@@ -22,14 +26,69 @@ const READY: &str = "ready";
 /// `tally policy propose FILE`
 pub async fn propose(profile: &ProfileArg, file: &Path) -> anyhow::Result<CommandOutput> {
     let signed = read::signed(file)?;
-    let client = profile.client()?;
+    let add_steps = |output: CommandOutput, proposal: &ProposalInfo| {
+        output.next_steps(super::steps::after_proposal(proposal, &signed, file))
+    };
+    propose_signed(&profile.client()?, &signed, add_steps).await
+}
+
+/// Proposes a bundle. `extend` adds to the output, before the next steps.
+pub async fn propose_signed(
+    client: &Client,
+    signed: &SignedBundle,
+    extend: impl FnOnce(CommandOutput, &ProposalInfo) -> CommandOutput,
+) -> anyhow::Result<CommandOutput> {
     // A client that cannot read the history may still propose.
     let known_proposals = client.policy_history().await.unwrap_or_default();
     let progress = Progress::start("proposing", None);
     let proposed = client.propose(signed.to_bytes()).await;
     drop(progress);
     let proposed = proposed?;
-    Ok(outcome(&proposed, &known_proposals, signed.header().validity.map(|validity| validity.not_after)))
+    let output = outcome(&proposed, &known_proposals, signed.header().validity.map(|validity| validity.not_after));
+    Ok(extend(output, &proposed.proposal).next_steps(next_steps(&proposed)))
+}
+
+fn next_steps(proposed: &Proposed) -> Vec<NextStep> {
+    let admin = |action: &str| NextStep::new(Actor::Admin, action);
+    match proposed.proposal.state.as_str() {
+        READY => {
+            let waits_for = proposed.not_active.iter().flat_map(|blocker| &blocker.waits_for);
+            missing_vote_steps(proposed.proposal.name.version, waits_for.map(String::as_str))
+        }
+        "overtaken" | "void" => vec![admin("another bundle became active first; sign this one again as its successor")],
+        "held" => vec![
+            admin("wait for the pending bundle or veto it; or discard it and renew now")
+                .command("tally policy renew --supersede --key ADMIN_KEY"),
+        ],
+        _ => Vec::new(),
+    }
+}
+
+/// The steps that get a bundle its missing votes. Each item of `waits_for` has the form `NODE: REASON`.
+fn missing_vote_steps<'a>(version: u64, waits_for: impl Iterator<Item = &'a str>) -> Vec<NextStep> {
+    let missing: Vec<_> = waits_for.filter_map(|line| line.split_once(": ")).collect();
+    let nodes_with = |reason: &str| -> Vec<NodeName> {
+        missing
+            .iter()
+            .filter(|(_, text)| text.starts_with(reason))
+            .filter_map(|(node, _)| NodeName::parse(node).ok())
+            .collect()
+    };
+    let mut steps = Vec::new();
+    let without_consent = nodes_with(Reason::NodeNotAccepted.as_str());
+    if !without_consent.is_empty() {
+        let action =
+            "confirm the change with the operator whose node it concerns, and accept it with `tallyd --accept-node`";
+        steps.push(NextStep::new(Actor::Operators(without_consent), action));
+    }
+    for node in nodes_with("does not answer") {
+        steps.push(NextStep::new(Actor::Operator(node.clone()), "start the node, or restore its network connection"));
+        let declare = NextStep::new(Actor::OtherOperators, format!("only if {node} is lost, declare it gone"));
+        steps.push(declare.command(format!("tallyd --config node.toml --accept-node {node}=none")));
+    }
+    let check = NextStep::new(Actor::Admin, "the nodes keep voting automatically; to check the result, run");
+    steps.push(check.command(format!("tally policy activate {version}")));
+    steps
 }
 
 /// Reports the outcome of a proposal. `known_proposals` lists the bundles known beforehand. `until` is the proposed
@@ -38,7 +97,7 @@ fn outcome(proposed: &Proposed, known_proposals: &[ProposalInfo], until: Option<
     let p = &proposed.proposal;
     let competing = competing(known_proposals, p);
     let mut lines = vec![headline(p)];
-    lines.extend(competing.iter().filter_map(|competitor| competition_line(p, competitor.name.version)));
+    lines.extend(competing.iter().filter_map(|competitor| competition_line(p, competitor)));
     lines.extend(proposed.not_active.iter().map(|blocker| field("not active", blocker_text(blocker))));
     let waits_for = || proposed.not_active.iter().flat_map(|blocker| &blocker.waits_for);
     lines.extend(waits_for().map(|node| field("waits for", node)));
@@ -46,22 +105,11 @@ fn outcome(proposed: &Proposed, known_proposals: &[ProposalInfo], until: Option<
     lines.extend(until.map(|end| field("until", format!("{}, when this bundle expires", utc(end)))));
     lines.extend(detail_lines(p));
     lines.extend(delivery_lines(&proposed.told));
-    if p.state == READY {
-        let activate = format!("tally policy activate {}", p.name.version);
-        let needs_consent = waits_for().any(|line| line.contains(Reason::NodeNotAccepted.as_str()));
-        let first = if needs_consent { "have those operators accept the change" } else { "bring nodes back" };
-        let next = format!("{first}, and the nodes continue automatically; `{activate}` makes them vote now");
-        lines.push(field("next step", next));
-        lines.push(field("check the nodes", "tally policy show --active"));
-    }
-    if p.state == "overtaken" {
-        lines.push(field("next step", "another bundle became active first; sign these changes again after that one"));
-    }
     // A vetoed or overtaken bundle never becomes active, even if proposed again. A time lock is expected for a
     // permissive change, and counts as success.
     let exit = match p.state.as_str() {
-        "active" | "waiting" => Exit::Done,
-        READY => Exit::Unavailable,
+        "active" | "waiting" | "scheduled" => Exit::Done,
+        READY | "held" => Exit::Unavailable,
         "vetoed" => Exit::Denied,
         _ => Exit::Other,
     };
@@ -75,12 +123,24 @@ fn outcome(proposed: &Proposed, known_proposals: &[ProposalInfo], until: Option<
 
 /// Returns the pending bundles that have the same predecessor as `p`. At most one successor ever becomes active.
 fn competing<'a>(proposals: &'a [ProposalInfo], p: &ProposalInfo) -> Vec<&'a ProposalInfo> {
-    let is_pending = |other: &ProposalInfo| matches!(other.state.as_str(), "waiting" | READY);
+    let is_pending = |other: &ProposalInfo| matches!(other.state.as_str(), "waiting" | READY | "scheduled" | "held");
     proposals.iter().filter(|other| is_pending(other) && other.name != p.name && other.previous == p.previous).collect()
 }
 
-fn competition_line(p: &ProposalInfo, competitor: u64) -> Option<String> {
+fn competition_line(p: &ProposalInfo, other: &ProposalInfo) -> Option<String> {
+    let competitor = other.name.version;
+    let is_renewal = matches!(other.state.as_str(), "scheduled" | "held");
+    let warning = |text: String| {
+        Some(field("warning", format!("{text}; if it is still needed, sign a new one with `tally policy renew`")))
+    };
     match p.state.as_str() {
+        "active" if is_renewal => warning(format!("renewal version {competitor} is now void")),
+        "waiting" | READY if is_renewal => {
+            warning(format!("renewal version {competitor} is void once this bundle is active"))
+        }
+        "scheduled" | "held" => {
+            Some(field("warning", format!("this renewal is void if version {competitor} becomes active first")))
+        }
         "active" => Some(field(
             "supersedes",
             format!(
@@ -111,9 +171,21 @@ fn blocker_text(blocker: &NotActive) -> String {
 
 /// `tally policy activate VERSION`
 pub async fn activate(profile: &ProfileArg, version: u64) -> anyhow::Result<CommandOutput> {
-    let activated = profile.client()?.activate(version).await?;
+    Ok(activation_output(version, profile.client()?.activate(version).await))
+}
+
+/// Reports an activation, or the steps that get the bundle its missing votes.
+pub fn activation_output(version: u64, outcome: Result<ProposalInfo, ClientError>) -> CommandOutput {
+    let activated = match outcome {
+        Ok(activated) => activated,
+        Err(error) => {
+            let waits_for = error.refused().and_then(|refused| refused.metadata.get("waits_for"));
+            let steps = waits_for.map(|all| missing_vote_steps(version, all.split(" | "))).unwrap_or_default();
+            return CommandOutput::failure(&error.into()).next_steps(steps);
+        }
+    };
     let lines: Vec<_> = std::iter::once(headline(&activated)).chain(detail_lines(&activated)).collect();
-    Ok(CommandOutput::success(lines.join("\n"), json!(activated)))
+    CommandOutput::success(lines.join("\n"), json!(activated))
 }
 
 /// `tally policy veto VERSION`
@@ -142,31 +214,17 @@ fn bundle_not_found(client: &Client, version: u64) -> ClientError {
     ClientError::Refused(Box::new(Refused { endpoint, reason, code, metadata, retry_after: None }))
 }
 
-/// `tally policy history`
-pub async fn history(profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
-    let all = profile.client()?.policy_history().await?;
-    if all.is_empty() {
-        let text = "no signed bundle: the policy is an unsigned directory, which is allowed only in development mode";
-        return Ok(CommandOutput::success(text, json!({ "bundles": [] })));
-    }
-    let line = |p: &ProposalInfo| {
-        let when = match (p.state.as_str(), p.activated, p.due) {
-            ("waiting", _, Some(due)) => format!("until {}", utc(due)),
-            (_, Some(at), _) => format!("since {}", utc(at)),
-            _ => format!("seen {}", utc(p.first_seen)),
-        };
-        format!("{:>5}  {:<9}  {when}  {}", p.name.version, p.state, p.name.digest)
-    };
-    let lines: Vec<_> = all.iter().map(line).collect();
-    Ok(CommandOutput::success(lines.join("\n"), json!({ "bundles": all })))
-}
-
 /// `tally policy show --active`
 pub async fn active(profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
     let client = profile.client()?;
     let active = client.policy().await?;
-    let mut lines = vec![format!("bundle {}", active.digest), field("version", active.version)];
+    let history = client.policy_history().await.unwrap_or_default();
+    let renewal_start = history.iter().filter(|p| p.state == "scheduled").filter_map(|p| p.due).min();
+    let expiry = active.not_after.and_then(|end| bundle_expiry(end, tally_cli_support::clock::now(), renewal_start));
+    let mut lines: Vec<_> = expiry.iter().map(|finding| format!("WARNING: {finding}")).collect();
+    lines.extend([format!("bundle {}", active.digest), field("version", active.version)]);
     lines.extend(active.not_after.map(|until| field("valid until", utc(until))));
+    lines.extend(renewal_start.map(|start| field("renewal", format!("scheduled for {}", utc(start)))));
     lines.extend(active.rules.iter().map(|rule| field(&rule.effect, &rule.id)));
     let mut nodes = Vec::new();
     for node in node_statuses(&client).await {
@@ -195,6 +253,8 @@ fn headline(p: &ProposalInfo) -> String {
         ("waiting", Some(due)) => {
             format!("TIME-LOCKED version {version} until {}: the change is permissive, and can be vetoed", utc(due))
         }
+        ("scheduled", Some(due)) => format!("SCHEDULED version {version} for {}: the nodes activate it then", utc(due)),
+        ("held", _) => format!("HELD version {version}: a renewal gets no vote while another bundle is pending"),
         (READY, _) => format!("READY version {version}, and NOT ACTIVE at any node: too few nodes have voted"),
         (state, _) => format!("{} version {version}", state.to_uppercase()),
     }
@@ -246,14 +306,21 @@ mod tests {
 
     #[test]
     fn ready_but_inactive_bundle_is_reported_with_what_is_missing_and_the_next_step() {
-        let blocker = NotActive { reason: "PARTICIPANTS".into(), votes_needed: 3, votes: 2, waits_for: vec![] };
-        let output = format!("{:?}", outcome(&proposed("ready", Some(blocker)), &[], None));
+        let blocker = NotActive {
+            reason: "PARTICIPANTS".into(),
+            votes_needed: 3,
+            votes: 2,
+            waits_for: vec!["node-3: does not answer".into()],
+        };
+        let blocked = proposed("ready", Some(blocker));
+        let output = format!("{:?}", outcome(&blocked, &[], None).next_steps(next_steps(&blocked)));
         for part in [
             "NOT ACTIVE at any node",
             "PARTICIPANTS: 2 of the 3 votes that it needs",
             "acknowledged by  node-2",
             "not received by  node-3",
             "tally policy activate 3",
+            "--accept-node node-3=none",
             "exit: Unavailable",
         ] {
             assert!(output.contains(part), "{part}: {output}");

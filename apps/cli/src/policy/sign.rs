@@ -3,6 +3,9 @@
 //! The first admin packs the bundle, which combines its files with a validity period and the digest of the previous
 //! bundle. Later admins add their signatures to that file.
 
+mod pair;
+mod preflight;
+
 use super::{diff, show};
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
@@ -14,17 +17,15 @@ use tally_cli_support::bundle::read;
 use tally_cli_support::clock;
 use tally_cli_support::output::{CommandOutput, UsageError, field};
 use tally_cli_support::profile::ProfileArg;
+use tally_domain::UnixMillis;
 use tally_domain::dsse::SigningKey;
-use tally_domain::{Edition, NodeName};
-use tally_policy::{Admins, Bundle, Files, SignedBundle, VALIDITY_MAX_MS, Validity};
+use tally_policy::renewal::BACKDATE_MS;
+use tally_policy::{Admins, Bundle, Files, SignedBundle, Validity};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
-/// How far an admin's clock may be ahead of the nodes'. Nodes reject a bundle before its validity begins.
-const CLOCK_SKEW_MS: u64 = 5 * 60_000;
-
 /// `tally policy sign`
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub struct Sign {
     /// The directory of the bundle.
     dir: PathBuf,
@@ -39,9 +40,17 @@ pub struct Sign {
     /// If the file already holds a bundle with the contents of DIR, the signature is added to it.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Split the draft into two bundles, sign both, and write the first to FILE.
+    ///
+    /// The first bundle has the restrictive changes, and takes effect immediately. The second, in --out, is the whole
+    /// draft with the next version number.
+    #[arg(long, value_name = "FILE", requires = "previous")]
+    split: Option<PathBuf>,
     /// The validity period of the bundle, in days from now. Applies only when this command packs the bundle.
-    #[arg(long, default_value_t = VALIDITY_MAX_MS / DAY_MS)]
-    days: u64,
+    ///
+    /// Defaults to `max_validity` in bundle.toml, or to 30 days if that is not set.
+    #[arg(long)]
+    days: Option<u64>,
     /// Show the bundle that would be signed, without writing anything.
     #[arg(long)]
     dry_run: bool,
@@ -54,14 +63,21 @@ impl Sign {
         }
         let files = bundle::files(&self.dir)?;
         let bundle = bundle::load(&self.dir, &files)?;
-        let previous = self.previous.as_deref().map(read::load).transpose()?.map(|read| read.bundle);
+        let previous = self.previous.as_deref().map(read::load).transpose()?;
+        let warning = match &previous {
+            Some(previous) => preflight::check(profile, &previous.bundle, &bundle).await?,
+            None => None,
+        };
+        if let (Some(previous), Some(first)) = (&self.previous, &self.split) {
+            return self.run_split(previous, first);
+        }
+        let draft = tally_policy::BundleSource { bundle: &bundle, files: &files };
+        let mut changes = previous.as_ref().map(|previous| diff::describe_draft(previous.source(), draft));
+        let previous = previous.map(|read| read.bundle);
         let mut signed = self.load_or_pack(&files, previous.as_ref())?;
         if let Some(previous) = &previous {
             tally_policy::node_change(previous, &bundle).context("no node would accept this bundle")?;
         }
-        let raises_edition = previous.as_ref().is_some_and(|previous| previous.edition() < bundle.edition());
-        let warning =
-            if raises_edition && bundle.console().is_some() { check_nodes(profile, &bundle).await? } else { None };
         let admins = previous.as_ref().unwrap_or(&bundle).admins();
         if !self.dry_run {
             for path in &self.keys {
@@ -72,9 +88,10 @@ impl Sign {
                 write(out, &signed.to_bytes())?;
             }
         }
-        let mut changes = previous.as_ref().map(|previous| diff::describe(previous, &bundle));
         changes.iter_mut().for_each(|(lines, _)| lines.extend(warning.clone()));
-        render(&signed, admins, changes)
+        let is_complete = has_enough_signatures(&signed, admins)?;
+        let step = |out| super::steps::after_signing(&self.dir, self.previous.as_deref(), out, is_complete);
+        Ok(render(&signed, admins, changes)?.next_steps(self.out.as_deref().filter(|_| !self.dry_run).map(step)))
     }
 
     /// Returns the bundle that other admins have signed, which must match these files. Packs a new one if there is
@@ -82,9 +99,7 @@ impl Sign {
     fn load_or_pack(&self, files: &Files, previous: Option<&Bundle>) -> anyhow::Result<SignedBundle> {
         let existing = self.out.as_deref().filter(|out| out.exists());
         let Some(out) = existing else {
-            let not_before = clock::now().minus(CLOCK_SKEW_MS);
-            let validity = Validity { not_before, not_after: not_before.plus(self.days.saturating_mul(DAY_MS)) };
-            return Ok(SignedBundle::pack(files, previous, validity)?);
+            return Ok(SignedBundle::pack(files, previous, validity(files, None, self.days))?);
         };
         let signed = read::signed(out)?;
         if signed.files()? != *files || signed.header().previous != previous.map(Bundle::digest) {
@@ -98,52 +113,27 @@ impl Sign {
     }
 }
 
-/// Refuses to sign a bundle with passkeys if some nodes cannot read it. Returns a warning if a node's edition is
-/// unknown.
-async fn check_nodes(profile: &ProfileArg, bundle: &Bundle) -> anyhow::Result<Option<String>> {
-    let mut statuses = Vec::new();
-    if let Ok(client) = profile.client() {
-        for node_client in (0..).map_while(|index| client.only(index)) {
-            statuses.extend(node_client.once().node().await.ok());
-        }
+/// The validity period of a new bundle. By default it starts now, and lasts as long as the files allow.
+pub(super) fn validity(files: &Files, start: Option<UnixMillis>, days: Option<u64>) -> Validity {
+    let not_before = start.unwrap_or_else(|| clock::now().minus(BACKDATE_MS));
+    match days {
+        Some(days) => Validity { not_before, not_after: not_before.plus(days.saturating_mul(DAY_MS)) },
+        None => Validity::longest(files, not_before),
     }
-    let needed = bundle.edition().number();
-    let supported_edition = |name: &NodeName| {
-        let reported = statuses
-            .iter()
-            .flat_map(|status| &status.peers)
-            .filter(|peer| peer.node == *name)
-            .find_map(|peer| peer.edition);
-        // Version 0.1 supports only edition 1. Such a node is recognized by not reporting its peers' editions.
-        let reachable_peer =
-            || statuses.iter().find(|status| status.node == *name)?.peers.iter().find(|peer| peer.reachable);
-        reported
-            .or_else(|| reachable_peer().map(|peer| peer.edition.map_or(Edition::One, |_| Edition::NEWEST).number()))
-    };
-    let node_names_where = |predicate: &dyn Fn(Option<u32>) -> bool| {
-        let nodes = bundle.roster().nodes.iter().filter(|node| predicate(supported_edition(&node.name)));
-        nodes.map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
-    };
-    let (outdated_nodes, unknown_nodes) = (
-        node_names_where(&|supported_edition| {
-            supported_edition.is_some_and(|supported_edition| supported_edition < needed)
-        }),
-        node_names_where(&|supported_edition| supported_edition.is_none()),
-    );
-    anyhow::ensure!(
-        outdated_nodes.is_empty(),
-        "nothing was signed: {outdated_nodes} cannot read console.toml and bundle edition {needed}; update them first"
-    );
-    Ok((!unknown_nodes.is_empty()).then(|| {
-        field(
-            "warning",
-            format!("it is not known whether {unknown_nodes} can read console.toml; pass --profile to query them"),
-        )
-    }))
+}
+
+pub(super) fn has_enough_signatures(signed: &SignedBundle, admins: &Admins) -> anyhow::Result<bool> {
+    let count = signed.signers(admins)?.len();
+    Ok(admins.needed().is_some_and(|needed| count >= needed))
 }
 
 /// Adds a signature. The key must belong to an admin, and the existing signatures must be valid.
-fn add_signature(signed: &mut SignedBundle, key: &SigningKey, admins: &Admins, path: &Path) -> anyhow::Result<()> {
+pub(super) fn add_signature(
+    signed: &mut SignedBundle,
+    key: &SigningKey,
+    admins: &Admins,
+    path: &Path,
+) -> anyhow::Result<()> {
     signed.signers(admins)?;
     signed.sign(key);
     if signed.signers(admins).is_err() {
@@ -170,7 +160,7 @@ fn write(out: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn render(
+pub(super) fn render(
     signed: &SignedBundle,
     admins: &Admins,
     changes: Option<(Vec<String>, Value)>,

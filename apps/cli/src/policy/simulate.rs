@@ -16,7 +16,7 @@ use tally_cli_support::profile::ProfileArg;
 use tally_client::{Client, Exit, ReplayedChange, SignedIntent};
 use tally_domain::time::parse_duration;
 use tally_domain::{DerivationPath, KeyName, Reason};
-use tally_policy::{SignedBundle, VALIDITY_MAX_MS, Validity};
+use tally_policy::{SignedBundle, Validity};
 
 /// A note that the limit figures reflect only one node's view.
 const LIMITS_NOTE: &str = "Limit usage comes from one node's records. Other nodes may know of more usage, and their \
@@ -79,9 +79,8 @@ fn encode_draft(path: &Path) -> anyhow::Result<Vec<u8>> {
     if !path.is_dir() {
         return Ok(read::signed(path)?.to_bytes());
     }
-    let not_before = clock::now();
-    let validity = Validity { not_before, not_after: not_before.plus(VALIDITY_MAX_MS) };
-    let packed = SignedBundle::pack(&bundle::files(path)?, None, validity);
+    let files = bundle::files(path)?;
+    let packed = SignedBundle::pack(&files, None, Validity::longest(&files, clock::now()));
     Ok(packed.map_err(|e| anyhow::anyhow!("{}/{e}", path.display()))?.to_bytes())
 }
 

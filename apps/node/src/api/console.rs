@@ -9,6 +9,7 @@ mod http;
 mod listen;
 mod nodes;
 mod pending;
+mod renewal;
 mod response;
 mod rules;
 mod search;
@@ -42,6 +43,7 @@ async fn call(console: &Console, user: ConsoleUser, name: &str, body: &[u8]) -> 
         "report" => search::report(node, user, parse_body(body)?).await,
         "rules" => rules::active_bundle(node, &user),
         "draft" => drafts::check(node, user, parse_body(body)?).await,
+        "renewal" => renewal::prepare(node, user, parse_body(body)?).await,
         "replay" => drafts::replay(node, user, parse_body(body)?).await,
         "sign" => drafts::sign(node, user, parse_body(body)?).await,
         "nodes" => nodes::status(node, &user).await,

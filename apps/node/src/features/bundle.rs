@@ -1,15 +1,20 @@
 //! Policy bundles that this node knows: the active one, former ones, and proposed ones with their state. Proposals are
-//! in `propose`, votes in `vote`, changes of nodes in `membership`, the exchange with peers in `gossip`.
+//! in `propose`, votes in `vote`, changes of nodes in `membership`, renewals in `renewal`, the exchange with peers in
+//! `gossip`.
 
+mod cache;
 pub mod consents;
+pub mod details;
 pub mod editions;
 pub mod encode;
 pub mod gossip;
 pub mod leader_bundle;
 mod membership;
 pub mod propose;
+pub mod renewal;
 pub mod simulate;
 mod state;
+pub mod transfer;
 pub mod veto;
 mod vote;
 
@@ -23,11 +28,10 @@ use state::{AnnouncedState, Proposals};
 use std::sync::Arc;
 use tally_domain::activation::BundleName;
 use tally_domain::{Digest, Reason, Refusal};
-use tally_policy::{Bundle, SignedBundle, Trust};
+use tally_policy::Bundle;
 use tally_ports::store::{BundleRow, VetoRow};
 
-/// Maximum size of a signed bundle. It fits into one audit log entry, and allows several lists of 10,000 entries.
-pub const BUNDLE_MAX_BYTES: usize = 960 * 1024;
+pub use cache::load_stored;
 
 /// The state and handles for policy bundles.
 pub struct BundleContext {
@@ -36,6 +40,9 @@ pub struct BundleContext {
     freeze: Arc<FreezeContext>,
     tls: Tls,
     proposals: Proposals,
+    loaded: cache::LoadedBundles,
+    transfers: transfer::Transfers,
+    renewals: renewal::Renewals,
 }
 
 extends!(BundleContext, pipeline: Pipeline);
@@ -53,6 +60,9 @@ impl BundleContext {
             freeze: freeze.clone(),
             tls,
             proposals: Proposals::default(),
+            loaded: cache::LoadedBundles::default(),
+            transfers: transfer::Transfers::default(),
+            renewals: renewal::Renewals::default(),
         })
     }
 
@@ -77,6 +87,15 @@ pub enum BundleState {
     Vetoed,
     /// Another bundle has replaced this bundle's predecessor.
     Overtaken,
+    /// A renewal whose validity period has not started.
+    Scheduled,
+    /// A renewal that gets no vote while another bundle is pending.
+    Held {
+        /// The version of the pending bundle.
+        by: u64,
+    },
+    /// A scheduled renewal that has been overtaken.
+    Void,
 }
 
 /// A bundle that this node knows.
@@ -99,12 +118,15 @@ impl BundleState {
             Self::Ready => "ready",
             Self::Vetoed => "vetoed",
             Self::Overtaken => "overtaken",
+            Self::Scheduled => "scheduled",
+            Self::Held { .. } => "held",
+            Self::Void => "void",
         }
     }
 
     /// Whether it can still become the active one, or be vetoed.
     pub fn is_open(self) -> bool {
-        matches!(self, Self::TimeLocked | Self::Ready)
+        matches!(self, Self::TimeLocked | Self::Ready | Self::Scheduled | Self::Held { .. })
     }
 }
 
@@ -129,7 +151,7 @@ pub fn all(ctx: &BundleContext) -> Result<Vec<KnownBundle>, Refusal> {
         let state = derive_state(ctx, &row, &bundle_vetoes, &active);
         KnownBundle { row, vetoes: bundle_vetoes, state }
     });
-    Ok(known.collect())
+    renewal::review(ctx, &active, known.collect())
 }
 
 fn derive_state(ctx: &BundleContext, row: &BundleRow, vetoes: &[VetoRow], active: &Bundle) -> BundleState {
@@ -147,12 +169,20 @@ fn derive_state(ctx: &BundleContext, row: &BundleRow, vetoes: &[VetoRow], active
     } else if vetoes.iter().any(is_effective) {
         BundleState::Vetoed
     } else if row.previous != Some(active.digest()) {
-        BundleState::Overtaken
+        if renewal::was_scheduled(row) { BundleState::Void } else { BundleState::Overtaken }
     } else if now() < row.vote_due_at {
-        BundleState::TimeLocked
+        if renewal::was_scheduled(row) { BundleState::Scheduled } else { BundleState::TimeLocked }
     } else {
         BundleState::Ready
     }
+}
+
+/// The lowest version number above those of all known bundles.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub fn next_version(ctx: &BundleContext) -> Result<u64, Refusal> {
+    Ok(ctx.store.bundles()?.iter().map(|row| row.bundle.version).fold(ctx.bundle().version(), u64::max) + 1)
 }
 
 /// The bundle with a version number.
@@ -179,23 +209,4 @@ pub fn find(ctx: &BundleContext, name: BundleName) -> Result<Option<KnownBundle>
 pub fn bytes(ctx: &BundleContext, digest: &Digest) -> Result<Vec<u8>, Refusal> {
     let bytes = ctx.store.bundle(digest)?;
     bytes.ok_or_else(|| Refusal::new(Reason::BundleNotFound).with("digest", digest.to_string()))
-}
-
-/// Loads a stored bundle. Skips the signature check, which was done when the bundle was received.
-///
-/// # Errors
-/// `BUNDLE_NOT_FOUND`, `STORAGE`, `TAMPERED`.
-pub fn load_stored(ctx: &BundleContext, digest: &Digest) -> Result<Arc<Bundle>, Refusal> {
-    let active = ctx.bundle();
-    let bytes = bytes(ctx, digest)?;
-    if let Some(known) = ctx.proposals.successor(ctx.bundle().digest(), Digest::of(&bytes)) {
-        return Ok(known);
-    }
-    let signed = SignedBundle::from_bytes(&bytes).map_err(|_| Reason::Tampered)?;
-    let verified = signed.verify(Trust::PreviouslyVerified(*digest), now()).map_err(|_| Reason::Tampered)?;
-    if verified.header().cluster == active.header().cluster {
-        Ok(Arc::new(verified))
-    } else {
-        Err(Reason::Tampered.into())
-    }
 }

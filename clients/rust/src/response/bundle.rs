@@ -14,7 +14,7 @@ pub struct ProposalInfo {
     /// The digest of the previous bundle. `None` for the first bundle.
     pub previous: Option<Digest>,
     /// `active`, `replaced`, `waiting` (time-locked), `ready`, `vetoed` or `overtaken` (another bundle has replaced its
-    /// predecessor). Later versions may add states.
+    /// predecessor). A renewal can also be `scheduled`, `held` or `void`. Later versions may add states.
     pub state: String,
     /// When the node first saw it.
     pub first_seen: UnixMillis,

@@ -9,7 +9,7 @@ use crate::event::{BundleEvent, Event, EventBody};
 use std::collections::BTreeMap;
 use tally_domain::activation::BundleName;
 use tally_domain::roster::Roster;
-use tally_domain::{Digest, NodeName};
+use tally_domain::{Digest, NodeName, UnixMillis};
 
 /// The parts of a bundle that the check needs. The caller has verified the admins' signatures.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,6 +22,10 @@ pub struct BundleFacts {
     pub time_lock_ms: u64,
     /// Whether it is a restrictive change to its predecessor.
     pub restrictive: bool,
+    /// Its validity period, if it is signed.
+    pub validity: Option<std::ops::Range<UnixMillis>>,
+    /// A digest that it shares with its renewals. `None` before edition 3, in which renewals have no special rules.
+    pub files_digest: Option<Digest>,
 }
 
 /// The signed bundles of a cluster: the first one and its successors, each signed by the admins of its predecessor.

@@ -165,6 +165,17 @@ pub enum WarningKind {
         /// The bundle's version.
         version: u64,
     },
+    /// A node voted for a renewal while it knew of a pending change.
+    #[error(
+        "the node voted for renewal version {version} while version {pending} was pending; this is expected only if \
+         other nodes had voted for the renewal before they saw version {pending}"
+    )]
+    RenewalDisplacedChange {
+        /// The renewal's version.
+        version: u64,
+        /// The version of the change.
+        pending: u64,
+    },
     /// The key of a signature is certified in none of the logs that were given.
     #[error("key {key} is not certified in this log; verify the key with its participants' logs")]
     KeyElsewhere {

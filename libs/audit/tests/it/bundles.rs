@@ -25,7 +25,14 @@ fn name(n: u8) -> BundleName {
 }
 
 fn facts(w: &World, n: u8, restrictive: bool) -> BundleFacts {
-    BundleFacts { name: name(n), roster: w.roster.clone(), time_lock_ms: DAY_MS, restrictive }
+    BundleFacts {
+        name: name(n),
+        roster: w.roster.clone(),
+        time_lock_ms: DAY_MS,
+        restrictive,
+        validity: None,
+        files_digest: None,
+    }
 }
 
 fn signed_bundles(w: &World) -> Bundles {
@@ -200,4 +207,30 @@ fn permissive_change_logged_as_restrictive_and_early_vote_are_reported() {
         body: other[1].clone(),
     };
     assert_eq!(Event::from_entry(&entry.to_entry()).unwrap(), entry);
+}
+
+#[test]
+fn a_renewal_gets_no_vote_before_its_start_or_while_a_change_is_pending() {
+    let w = World::new();
+    // Version 2 renews version 1, and version 3 changes it.
+    let verify = |start: u64, before_vote: Vec<EventBody>| {
+        let all = [(1, 0, b"same"), (2, start, b"same"), (3, 0, b"edit")].map(|(n, start, files)| BundleFacts {
+            validity: Some(UnixMillis(start)..UnixMillis(30 * DAY_MS)),
+            files_digest: Some(Digest::of(files)),
+            ..facts(&w, n, n < 3)
+        });
+        let events = [initial_events(&w, 0), vec![seen(2, true)], before_vote, vec![voted(&w, 0, 1, 2)]].concat();
+        let bundles = Bundles::from_pinned(name(1).digest, all);
+        let reports = verify_partial(TrustedInputs::from(&w.roster).with_bundles(&bundles), &[log(&w, 0, events)]);
+        reports.map(|reports| reports[0].warnings.iter().map(|warning| warning.kind.clone()).collect::<Vec<_>>())
+    };
+    assert_eq!(verify(0, vec![]).unwrap(), []);
+    let early = Problem::Bundle(BundleProblem::VotedBeforeStart { bundle: name(2) });
+    assert_eq!(verify(DAY_MS, vec![]).unwrap_err()[0].problem, early);
+    assert_eq!(
+        verify(0, vec![seen(3, false)]).unwrap(),
+        [WarningKind::RenewalDisplacedChange { version: 2, pending: 3 }]
+    );
+    let vetoed = EventBody::Bundle(BundleEvent::Vetoed { message: veto(&w, 1, 3) });
+    assert_eq!(verify(0, vec![seen(3, false), vetoed]).unwrap(), []);
 }

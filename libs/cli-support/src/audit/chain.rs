@@ -1,11 +1,39 @@
 //! Verifies the chain of signed bundles in exported logs, each against its predecessor.
 
-use crate::bundle::read::LoadedBundle;
+use crate::bundle::read::{self, LoadedBundle};
 use std::collections::BTreeMap;
+use tally_audit::event::{BundleEvent, Event, EventBody};
 use tally_audit::verify::{BundleFacts, Bundles, ExportedLog, envelopes};
 use tally_domain::activation::BundleName;
 use tally_domain::{Digest, UnixMillis};
 use tally_policy::{Bundle, SignedBundle, Trust, changes, is_restrictive, was_restrictive_in_0_1};
+
+/// Finds the earliest predecessor of a trusted bundle in the logs, or `None` if they have no predecessor. Each bundle
+/// contains the digest of the one before it, so trusting a later bundle means trusting all earlier ones.
+///
+/// # Errors
+/// A finding if the trusted bundle was never active in these logs. They may be older, or belong to a forged branch.
+pub fn earliest_predecessor(trusted: &LoadedBundle, logs: &[ExportedLog]) -> Result<Option<LoadedBundle>, String> {
+    let Some(previous) = trusted.bundle.header().previous else { return Ok(None) };
+    let activated = |entry: &Vec<u8>| match Event::from_entry(entry).ok()?.body {
+        EventBody::Bundle(BundleEvent::Pinned { envelope } | BundleEvent::Activated { envelope, .. }) => {
+            SignedBundle::from_bytes(&envelope).ok().map(|signed| (signed.digest(), signed))
+        }
+        _ => None,
+    };
+    let mut active = BTreeMap::new();
+    active.extend(logs.iter().flat_map(|log| &log.entries).filter_map(activated));
+    if !active.contains_key(&trusted.bundle.digest()) {
+        return Err(format!(
+            "the given bundle, version {}, is never active in these logs; pass an earlier bundle, or export the logs \
+             again",
+            trusted.bundle.version()
+        ));
+    }
+    let chain = std::iter::successors(active.get(&previous), |signed| active.get(&signed.header().previous?));
+    let earliest = chain.last().map(|signed| read::from_bytes(&signed.to_bytes(), "the first bundle in the logs"));
+    earliest.transpose().map_err(|error| error.to_string())
+}
 
 /// Returns two things: each bundle's roster, time lock and kind of change, which log verification needs; and the
 /// verified successors of the first bundle. Both are empty if the first bundle is an unsigned directory.
@@ -47,7 +75,7 @@ pub fn verify_chain(first_bundle: &LoadedBundle, logs: &[ExportedLog]) -> (Bundl
 /// log.
 fn is_restrictive_change(predecessor: &Bundle, successor: &Bundle) -> bool {
     let changes = changes(predecessor, successor);
-    is_restrictive(&changes) || was_restrictive_in_0_1(&changes)
+    is_restrictive(&changes) || predecessor.edition() < tally_domain::Edition::Three && was_restrictive_in_0_1(&changes)
 }
 
 fn facts(bundle: &Bundle, is_restrictive: bool) -> BundleFacts {
@@ -56,5 +84,7 @@ fn facts(bundle: &Bundle, is_restrictive: bool) -> BundleFacts {
         roster: bundle.roster().clone(),
         time_lock_ms: bundle.header().time_lock_ms,
         restrictive: is_restrictive,
+        validity: bundle.header().validity.map(|validity| validity.not_before..validity.not_after),
+        files_digest: tally_policy::renewal::is_supported(bundle).then(|| bundle.files_digest()),
     }
 }

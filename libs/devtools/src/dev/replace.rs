@@ -21,7 +21,7 @@ use tally_domain::NodeName;
 use tally_domain::dsse::SigningKey;
 use tally_domain::quorum::{NodeAssignment, can_replace_lost_node};
 use tally_domain::roster::RosterNode;
-use tally_policy::{SignedBundle, VALIDITY_MAX_MS};
+use tally_policy::SignedBundle;
 
 /// Timeout for the votes, and for the new machine's state sync. Each takes a few seconds.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -194,7 +194,8 @@ impl Replacement {
         let remaining = self.active_bundle.bundle.roster().nodes.iter().filter(|node| node.name != new.name);
         let all: Vec<_> = remaining.chain([new]).cloned().collect();
         let files = membership::edit_files(self.active_bundle.files.clone(), self.version, &all, None, &[])?;
-        builder::sign_bundle(&files, Some(&self.active_bundle.bundle), VALIDITY_MAX_MS, &self.admins)
+        let active = &self.active_bundle.bundle;
+        builder::sign_bundle(&files, Some(active), active.max_validity_ms(), &self.admins)
     }
 }
 

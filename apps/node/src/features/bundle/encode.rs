@@ -49,7 +49,7 @@ fn voters(ctx: &BundleContext, known: &KnownBundle) -> Vec<String> {
         .collect()
 }
 
-fn change_to_proto(change: &Change) -> v1::Change {
+pub(super) fn change_to_proto(change: &Change) -> v1::Change {
     let direction = match change.direction {
         Direction::Restrictive => "tighter",
         Direction::Permissive => "looser",

@@ -2,7 +2,7 @@
 //! node that was unreachable fetches the activations it missed before it takes part in anything.
 
 use crate::features::bundle::vote::{self, Stage, VoteQuery, VoteReply};
-use crate::features::bundle::{self, BUNDLE_MAX_BYTES, BundleContext, BundleState, KnownBundle, propose};
+use crate::features::bundle::{self, BundleContext, BundleState, KnownBundle, propose, transfer};
 use crate::net::wire;
 use crate::timings::timings;
 use futures_util::future::join_all;
@@ -14,9 +14,6 @@ use tally_domain::activation::{BundleCertificate, BundleName};
 use tally_domain::boot::SignedMessage;
 use tally_domain::{Digest, NodeName, Reason, Refusal};
 use tally_proto::v1;
-
-/// The chunk size for sending a bundle between nodes: half the message limit.
-const CHUNK_BYTES: usize = 128 * 1024;
 
 /// Maximum activations per response. Each quorum certificate takes a few KiB.
 const ACTIVATIONS_MAX: usize = 8;
@@ -123,18 +120,7 @@ pub async fn on_announcement(
     }
     let mut is_new = false;
     if bundle::find(ctx, name)?.is_none() {
-        let bytes = fetch(ctx, &from, digest).await?;
-        match propose::store_from_peer(ctx, &bytes).await {
-            // The bundle may follow one that this node does not know yet. Or it is one of two bundles with the same
-            // version (a fork), and a quorum has already activated one of them.
-            Err(refusal) if matches!(refusal.reason, Reason::BundleChain | Reason::BundleForked) => {
-                catch_up(ctx, &from).await;
-                if bundle::find(ctx, name)?.is_none() {
-                    propose::store_from_peer(ctx, &bytes).await?;
-                }
-            }
-            outcome => drop(outcome?),
-        }
+        transfer::receive(ctx, &from, name).await?;
         is_new = true;
     }
     if !request.certificate.is_empty() {
@@ -168,31 +154,6 @@ pub async fn on_announcement(
             v1::TellBundleResponse { reason, detail: detail.unwrap_or_default(), ..Default::default() }
         }
     })
-}
-
-async fn fetch(ctx: &Arc<BundleContext>, peer: &NodeName, digest: Digest) -> Result<Vec<u8>, Refusal> {
-    let mut bytes = Vec::new();
-    while bytes.len() <= BUNDLE_MAX_BYTES {
-        let offset = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-        let request = v1::FetchBundleRequest { digest: digest.0.to_vec(), offset };
-        let chunk = ctx.peers.call(peer, |mut p| async move { p.fetch_bundle(request).await }).await?.piece;
-        if chunk.is_empty() {
-            return Ok(bytes);
-        }
-        bytes.extend(chunk);
-    }
-    Err(Refusal::new(Reason::ProtocolViolation).with("round", "bundle"))
-}
-
-/// Returns a chunk of a stored bundle.
-///
-/// # Errors
-/// `BUNDLE_NOT_FOUND`, `STORAGE`.
-pub fn chunk(ctx: &BundleContext, request: &v1::FetchBundleRequest) -> Result<v1::FetchBundleResponse, Refusal> {
-    let digest = Digest::from_slice(&request.digest).ok_or(Reason::BundleNotFound)?;
-    let offset = usize::try_from(request.offset).unwrap_or(usize::MAX);
-    let chunk = bundle::bytes(ctx, &digest)?.into_iter().skip(offset).take(CHUNK_BYTES).collect();
-    Ok(v1::FetchBundleResponse { piece: chunk })
 }
 
 /// The bundles that became active here after the one that the request names, in order.
@@ -243,7 +204,7 @@ async fn fetch_and_activate(ctx: &Arc<BundleContext>, peer: &NodeName) -> Result
         let digest = Digest::from_slice(&activation.digest).ok_or(Reason::ProtocolViolation)?;
         let bytes = match bundle::bytes(ctx, &digest) {
             Ok(bytes) => bytes,
-            Err(_) => fetch(ctx, peer, digest).await?,
+            Err(_) => transfer::fetch(ctx, peer, digest).await?,
         };
         let certificate = wire::bundle_certificate_from_proto(activation.certificate);
         propose::activate_certified(ctx, &bytes, &certificate).await?;

@@ -3,7 +3,7 @@
 
 use crate::clock::now;
 use crate::features::bundle::vote::{NODE_SEPARATOR, collect};
-use crate::features::bundle::{self, BUNDLE_MAX_BYTES, BundleContext, BundleState, editions, gossip, membership};
+use crate::features::bundle::{self, BundleContext, BundleState, editions, membership};
 use crate::state::disk::commit;
 use prost::Message as _;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const DETAIL_MAX_CHARS: usize = 1_000;
 /// A [`Refusal`].
 pub async fn propose(ctx: &Arc<BundleContext>, bytes: &[u8]) -> Result<v1::ProposeResponse, Refusal> {
     let name = store_proposal(ctx, bytes, true).await?;
-    let acks = gossip::announce_to_all(ctx, name).await?;
+    let acks = bundle::transfer::announce(ctx, name, bytes.len()).await?;
     let mut response = v1::ProposeResponse { told: Some(acks), ..Default::default() };
     if bundle::find(ctx, name)?.is_some_and(|known| known.state == BundleState::Ready) {
         // Without a quorum now, the nodes collect votes again in the background.
@@ -68,9 +68,7 @@ pub async fn store_from_peer(ctx: &Arc<BundleContext>, bytes: &[u8]) -> Result<B
 /// Like [`store_from_peer`]. While any node does not support the bundle's edition, a bundle proposed by a client is
 /// rejected. One from a peer is stored, but gets no vote until all nodes support it.
 async fn store_proposal(ctx: &Arc<BundleContext>, bytes: &[u8], is_from_client: bool) -> Result<BundleName, Refusal> {
-    if bytes.len() > BUNDLE_MAX_BYTES {
-        return Err(Refusal::new(Reason::Oversized).with("limit", BUNDLE_MAX_BYTES.to_string()));
-    }
+    check_size(bytes, &ctx.bundle())?;
     let signed = SignedBundle::from_bytes(bytes).map_err(|e| refusal(&e))?;
     let name = BundleName { version: signed.header().version, digest: signed.digest() };
     let _lock = ctx.proposals.write_lock().await;
@@ -83,11 +81,12 @@ async fn store_proposal(ctx: &Arc<BundleContext>, bytes: &[u8], is_from_client: 
              with a signed bundle";
         return Err(Refusal::new(Reason::BundleChain).with("detail", detail));
     }
-    let next_bundle = match verify_successor(ctx, signed, &active).await {
+    let next_bundle = match verify_successor(ctx, signed.clone(), &active).await {
         Err(forked) if forked.reason == Reason::BundleForked => return Err(log_fork(ctx, bytes, name, forked).await),
         next_bundle => next_bundle?,
     };
-    next_bundle.check_time(now()).map_err(|e| refusal(&e))?;
+    let scheduled_start = tally_policy::renewal::check_start(&active, &signed, now()).map_err(|e| refusal(&e))?;
+    check_size(bytes, &next_bundle)?;
     let change = membership::change(&active, &next_bundle)?;
     if is_from_client {
         editions::check(ctx, &active, &next_bundle, &bundle::consents::declared_gone(ctx, active.roster()))?;
@@ -99,6 +98,7 @@ async fn store_proposal(ctx: &Arc<BundleContext>, bytes: &[u8], is_from_client: 
     let at = now();
     // A membership change needs the operators' consent instead of a time lock.
     let due = if is_restrictive || !change.is_empty() { at } else { at.plus(delay_ms(ctx, &active)) };
+    let due = scheduled_start.map_or(due, |start| start.max(due));
     let (envelope, previous) = (bytes.to_vec(), active.digest());
     let entry =
         ctx.log_entry(EventBody::Bundle(BundleEvent::Seen { envelope: envelope.clone(), restrictive: is_restrictive }));
@@ -111,6 +111,16 @@ async fn store_proposal(ctx: &Arc<BundleContext>, bytes: &[u8], is_from_client: 
             outcome.map(|()| name)
         }
     }
+}
+
+/// Checks an encoded bundle against the size limit of a bundle's edition.
+///
+/// # Errors
+/// `OVERSIZED`.
+pub fn check_size(bytes: &[u8], under: &Bundle) -> Result<(), Refusal> {
+    let limit = tally_policy::signed_bundle_max_bytes(under.edition());
+    tally_policy::check_bundle_size(bytes.len(), under.edition())
+        .map_err(|e| refusal(&e).with("limit", limit.to_string()))
 }
 
 /// The time lock for a permissive change on this node. Only a development configuration can shorten the active bundle's
@@ -133,9 +143,12 @@ pub(super) async fn verify_successor(
         return Ok(cached);
     }
     let predecessor = active.clone();
-    let work = tokio::task::spawn_blocking(move || signed.verify(Trust::CertifiedSuccessorOf(&predecessor), now()));
+    let work = tokio::task::spawn_blocking(move || {
+        signed.verify(Trust::CertifiedSuccessorOf(&predecessor), now()).inspect(Bundle::prepare_for_decisions)
+    });
     let next_bundle = work.await.map_err(|_| Refusal::from(Reason::Bug))?.map_err(|e| refusal(&e))?;
     let next_bundle = Arc::new(next_bundle);
+    ctx.loaded.share(&next_bundle);
     ctx.proposals.cache_successor(active.digest(), envelope, next_bundle.clone());
     Ok(next_bundle)
 }
@@ -150,6 +163,10 @@ async fn log_fork(ctx: &Arc<BundleContext>, bytes: &[u8], name: BundleName, refu
         }
     }
     let refusal = refusal.with("version", name.version.to_string()).with("theirs", name.digest.to_string());
+    let refusal = match bundle::next_version(ctx) {
+        Ok(next) => refusal.with("next_version", next.to_string()),
+        Err(_) => refusal,
+    };
     match bundle::by_version(ctx, name.version) {
         Ok(local_bundle) => refusal.with("ours", local_bundle.row.bundle.digest.to_string()),
         Err(_) => refusal,
@@ -248,11 +265,14 @@ pub fn proposal(ctx: &BundleContext, name: BundleName) -> Result<v1::Proposal, R
 /// The error for a bundle that fails to load or verify.
 pub fn refusal(e: &BundleVerifyError) -> Refusal {
     let reason = match e {
-        BundleVerifyError::Oversized { .. } => Reason::Oversized,
+        BundleVerifyError::Oversized { .. } | BundleVerifyError::TooLarge { .. } => Reason::Oversized,
         BundleVerifyError::Signature { .. }
         | BundleVerifyError::TooFewSignatures { .. }
         | BundleVerifyError::NoAdmins => Reason::BundleSignatures,
-        BundleVerifyError::Expired { .. } | BundleVerifyError::NotYetValid { .. } => Reason::BundleExpired,
+        BundleVerifyError::Expired { .. }
+        | BundleVerifyError::NotYetValid { .. }
+        | BundleVerifyError::NotSchedulable { .. }
+        | BundleVerifyError::StartsAfterExpiry { .. } => Reason::BundleExpired,
         BundleVerifyError::Forked { .. } => Reason::BundleForked,
         BundleVerifyError::Downgraded { .. } => Reason::BundleDowngrade,
         BundleVerifyError::Nodes(_) | BundleVerifyError::MixedNodeChange { .. } => Reason::BundleRoster,

@@ -65,6 +65,8 @@ impl Work for Veto {
 fn check_may_veto(ctx: &BundleContext, name: BundleName, client: &ClientId) -> Result<(), Refusal> {
     match bundle::by_version(ctx, name.version)? {
         known if known.row.bundle != name => Err(Reason::BundleNotFound.into()),
+        // This only dismisses the warning about the void renewal.
+        known if known.state == BundleState::Void => Ok(()),
         known if known.state.is_open() || known.state == BundleState::Vetoed => {
             let next = bundle::load_stored(ctx, &name.digest)?;
             if !revokes_only_from(&changes(&ctx.bundle(), &next), client) {

@@ -5,11 +5,14 @@
 //! membership changes from this. First, no node votes for one until enough nodes are willing. Second, a bundle that is
 //! waiting for a lost node can be certified without it, once the operators have declared it gone.
 //!
+//! From edition 3, the first rule also applies to every successor once a renewal has started. Nobody chooses the moment
+//! at which nodes vote for a scheduled renewal, so it can coincide with any other proposal.
+//!
 //! A node is willing if all its checks pass, including its operator's consent. Saying so does not commit it to vote.
 
 use crate::clock::now;
 use crate::features::bundle::{
-    self, BundleContext, BundleState, KnownBundle, consents, editions, gossip, membership, propose,
+    self, BundleContext, BundleState, KnownBundle, consents, editions, gossip, membership, propose, renewal,
 };
 use crate::state::disk::commit;
 use prost::Message as _;
@@ -30,7 +33,7 @@ pub const NODE_SEPARATOR: &str = " | ";
 /// Maximum length of the text for one missing vote, so that two dozen nodes fit into 8 KiB of metadata.
 const DETAIL_MAX_CHARS: usize = 160;
 
-/// The voting stage of a membership change. Other bundles get a vote at any stage.
+/// The voting stage of a membership change, a renewal or its competitor. Other bundles get a vote at any stage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Stage {
     /// Nodes only say whether they would vote.
@@ -98,9 +101,11 @@ pub async fn reply(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery
     if !change.is_empty() {
         check_competing(ctx, name, &active, query.stage).await?;
         check_willing(ctx, &active, &next, &change, &vote.excluded, query.stage)?;
-        if matches!(query.stage, Stage::Polling | Stage::Confirming) {
-            return Ok(None);
-        }
+    }
+    if matches!(query.stage, Stage::Polling | Stage::Confirming)
+        && (!change.is_empty() || renewal::requires_poll(ctx, &active)?)
+    {
+        return Ok(None);
     }
     let removed_names = change.removed.into_iter().collect();
     let write = BundleWrite::Vote {
@@ -122,6 +127,11 @@ async fn successor(ctx: &Arc<BundleContext>, name: BundleName, active: &Arc<Bund
 fn check_may_vote(known: &KnownBundle) -> Result<(), Refusal> {
     match known.state {
         BundleState::Ready => Ok(()),
+        BundleState::Held { by } => Err(Refusal::new(Reason::BundleWaits)
+            .with("detail", format!("the renewal is held while version {by} is pending"))),
+        BundleState::Scheduled => Err(Refusal::new(Reason::BundleWaits)
+            .with("due_ms", known.row.vote_due_at.0.to_string())
+            .with("detail", "a scheduled renewal gets no vote before its start")),
         BundleState::TimeLocked => {
             Err(Refusal::new(Reason::BundleWaits).with("due_ms", known.row.vote_due_at.0.to_string()))
         }
@@ -129,7 +139,7 @@ fn check_may_vote(known: &KnownBundle) -> Result<(), Refusal> {
             let signer: Vec<_> = known.vetoes.iter().map(|v| v.vetoed_by.as_str()).collect();
             Err(Refusal::new(Reason::BundleVetoed).with("vetoed_by", signer.join(",")))
         }
-        state @ (BundleState::Active | BundleState::Replaced | BundleState::Overtaken) => {
+        state @ (BundleState::Active | BundleState::Replaced | BundleState::Overtaken | BundleState::Void) => {
             Err(Refusal::new(Reason::BundleSettled).with("state", state.as_str()))
         }
     }
@@ -215,12 +225,12 @@ async fn try_collect(ctx: &Arc<BundleContext>, name: BundleName) -> Result<(), R
         check_quorum_willing(ctx, name, &VoteQuery::default()).await?;
     }
     let declared_gone = &change.removed | &consents::declared_gone(ctx, active.roster());
-    let certificate = match gather_certificate(ctx, name, &active, &change.removed).await {
+    let certificate = match gather_certificate(ctx, name, &active, &change, &change.removed).await {
         Err(refusal)
             if matches!(refusal.reason, Reason::Participants | Reason::BundleEdition)
                 && declared_gone != change.removed =>
         {
-            gather_certificate(ctx, name, &active, &declared_gone).await?
+            gather_certificate(ctx, name, &active, &change, &declared_gone).await?
         }
         outcome => outcome?,
     };
@@ -235,6 +245,7 @@ async fn try_collect(ctx: &Arc<BundleContext>, name: BundleName) -> Result<(), R
 /// As [`reply`]; `PARTICIPANTS`.
 pub async fn reply_to_peer(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery) -> VoteReply {
     if query.stage == Stage::Voting {
+        release_if_irrevocable(ctx, name).await?;
         let confirming = VoteQuery { stage: Stage::Confirming, ..query.clone() };
         // This also checks that the operator has declared gone every node that the peer excludes.
         if let Some(vote) = reply(ctx, name, &confirming).await? {
@@ -243,6 +254,28 @@ pub async fn reply_to_peer(ctx: &Arc<BundleContext>, name: BundleName, query: &V
         check_quorum_willing(ctx, name, &confirming).await?;
     }
     reply(ctx, name, query).await
+}
+
+/// Releases a held renewal if signed votes prove that the bundle it yields to can no longer reach a quorum. This
+/// happens when that bundle is proposed in the middle of the renewal's vote.
+async fn release_if_irrevocable(ctx: &Arc<BundleContext>, name: BundleName) -> Result<(), Refusal> {
+    if !bundle::find(ctx, name)?.is_some_and(|known| matches!(known.state, BundleState::Held { .. })) {
+        return Ok(());
+    }
+    let active = ctx.bundle();
+    let replies = gossip::query_all(ctx, name, &VoteQuery::default()).await?;
+    let voters: BTreeSet<_> = replies
+        .into_values()
+        .filter_map(|reply| BundleVote::verify(&reply.ok()??, active.roster()).ok())
+        .filter_map(|(voter, vote)| (vote.bundle == name && vote.previous == active.digest()).then_some(voter))
+        .collect();
+    // A stolen machine must not be able to displace its own removal.
+    let quorum = quorum_without(active.roster(), &consents::declared_gone(ctx, active.roster()));
+    let free_voters = quorum.voters().difference(&voters).count();
+    if free_voters < quorum.votes().min(quorum.voters().len()) {
+        renewal::mark_irrevocable(ctx, name.digest);
+    }
+    Ok(())
 }
 
 /// Checks that a quorum, and every node that a membership change depends on, is willing to vote for it.
@@ -266,9 +299,14 @@ async fn gather_certificate(
     ctx: &Arc<BundleContext>,
     name: BundleName,
     active: &Bundle,
+    change: &RosterChange,
     excluded: &BTreeSet<NodeName>,
 ) -> Result<BundleCertificate, Refusal> {
     let query = |stage| VoteQuery { stage, excluded: excluded.clone() };
+    // The caller has polled for a membership change. Any other bundle gets its vote here, unless it needs a poll.
+    if change.is_empty() && reply(ctx, name, &query(Stage::Polling)).await?.is_none() {
+        check_quorum_willing(ctx, name, &query(Stage::Polling)).await?;
+    }
     let own_vote = reply(ctx, name, &query(Stage::FirstVote)).await?;
     let mut replies = gossip::query_all(ctx, name, &query(Stage::Voting)).await?;
     replies.insert(ctx.name().clone(), Ok(own_vote));

@@ -111,6 +111,12 @@ pub enum BundleProblem {
         /// The bundle.
         bundle: BundleName,
     },
+    /// The node voted for a bundle, such as a scheduled renewal, before the start of its validity period.
+    #[error("the node voted for policy bundle {bundle} before the start of its validity period")]
+    VotedBeforeStart {
+        /// The bundle.
+        bundle: BundleName,
+    },
     /// The node issued a veto without first permitting a matching intent.
     #[error("the node vetoed a policy bundle without first permitting a matching intent")]
     VetoNotPermitted,

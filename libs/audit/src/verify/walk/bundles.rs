@@ -13,6 +13,7 @@ use tally_domain::activation::{BundleCertificate, BundleName, BundleVeto, Bundle
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::quorum::{RosterChange, check_successor};
+use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{Action, Digest, Intent, NodeName, RequestId, UnixMillis};
 
 /// The bundles of a log.
@@ -20,6 +21,7 @@ use tally_domain::{Action, Digest, Intent, NodeName, RequestId, UnixMillis};
 pub(in crate::verify) struct BundleHistory {
     active: Option<Digest>,
     version: u64,
+    /// The proposed successors of the active bundle: when each was seen, and whether it is restrictive.
     proposals: BTreeMap<Digest, (UnixMillis, bool)>,
     vetoed: BTreeMap<Digest, BTreeSet<NodeName>>,
     /// Entry index, voter, previous bundle, and the bundle voted for.
@@ -136,7 +138,30 @@ impl Walk<'_> {
         {
             self.warn(WarningKind::VotedEarly { version: vote.bundle.version });
         }
+        let validity = next.and_then(|next| next.validity.as_ref());
+        if validity.is_some_and(|validity| self.time.plus(CLOCK_TOLERANCE_MS) < validity.start) {
+            return Err(BundleProblem::VotedBeforeStart { bundle: vote.bundle }.into());
+        }
+        // Only a warning, because a node rightly completes a vote that other nodes began before the change arrived.
+        if let Some(pending) = self.change_displaced_by_renewal(&vote) {
+            self.warn(WarningKind::RenewalDisplacedChange { version: vote.bundle.version, pending });
+        }
         Ok(())
+    }
+
+    /// If the vote is for a renewal, returns the version of a pending change that it should have yielded to.
+    fn change_displaced_by_renewal(&self, vote: &BundleVote) -> Option<u64> {
+        let active = self.signed_bundles.get(&vote.previous)?;
+        if self.signed_bundles.get(&vote.bundle.digest)?.files_digest? != active.files_digest? {
+            return None;
+        }
+        self.bundles.proposals.iter().find_map(|(digest, (seen_at, restrictive))| {
+            let other = self.signed_bundles.get(digest)?;
+            let due = seen_at.plus(if *restrictive { 0 } else { active.time_lock_ms });
+            let is_pending =
+                !self.bundles.vetoed.contains_key(digest) && due.max(self.time) < other.validity.as_ref()?.end;
+            (is_pending && other.files_digest != active.files_digest).then_some(other.name.version)
+        })
     }
 
     fn check_bundle_veto(&mut self, message: &SignedMessage) -> Result<(), Problem> {
@@ -167,6 +192,7 @@ impl Walk<'_> {
         self.bundles.activations.push((self.entry_index, vote.previous, digest));
         let (before, active) = (self.bundles.version, self.bundles.active.replace(digest));
         self.bundles.version = version;
+        self.bundles.proposals.clear();
         let previous_roster = self.roster;
         self.adopt_roster(digest);
         if let Some(active) = active.filter(|active| *active != vote.previous) {

@@ -1,0 +1,181 @@
+//! `tally policy renew`: fetches the active bundle, signs its renewal, and proposes it once enough admins have signed.
+
+use super::fetch::Fetch;
+use super::{live, show, sign};
+use anyhow::{bail, ensure};
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+use tally_cli_support::bundle::read::{self, LoadedBundle};
+use tally_cli_support::formatting::utc;
+use tally_cli_support::output::{CommandOutput, UsageError, field};
+use tally_cli_support::{clock, disk};
+use tally_client::{Client, Exit};
+use tally_domain::next_step::{Actor, NextStep, shell_quote};
+use tally_domain::time::parse_duration_ms;
+use tally_domain::{Reason, UnixMillis};
+use tally_policy::{Bundle, Files, SignedBundle, renewal};
+
+/// `tally policy renew`
+#[derive(Debug, clap::Args)]
+pub struct Renew {
+    /// The file that carries the renewal from one admin to the next. Defaults to renewal-VERSION.bundle.
+    ///
+    /// If the file exists, the command checks that it changes no rule, and adds your signature.
+    file: Option<PathBuf>,
+    /// An admin's private key file, which must be readable only by its owner. May be repeated.
+    #[arg(long = "key", value_name = "FILE", required_unless_present = "dry_run")]
+    keys: Vec<PathBuf>,
+    /// Schedule the renewal: a date or time in UTC (2027-01-20, 2027-01-20T09:00:00Z), or a duration from now (20d).
+    ///
+    /// The start must be before the active bundle expires. Requires bundle edition 3.
+    #[arg(long, value_name = "WHEN", value_parser = start)]
+    start: Option<UnixMillis>,
+    /// The validity period, in days from the start. Defaults to the bundle's `max_validity`.
+    #[arg(long)]
+    days: Option<u64>,
+    /// Renew even if a policy change is pending. That change must then be signed again.
+    #[arg(long, conflicts_with = "start")]
+    supersede: bool,
+    /// Show the renewal, without signing, writing or proposing it.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+fn start(text: &str) -> Result<UnixMillis, &'static str> {
+    match UnixMillis::parse_utc(text).or_else(|| Some(clock::now().plus(parse_duration_ms(text)?))) {
+        Some(start) if start > clock::now() => Ok(start),
+        Some(_) => Err("this time has passed; omit --start to renew now"),
+        None => Err("expected a date (2027-01-20), a time in UTC (2027-01-20T09:00:00Z) or a duration (20d)"),
+    }
+}
+
+impl Renew {
+    pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
+        let fetched = match Fetch::in_memory(client).await? {
+            Ok(fetched) => fetched,
+            Err(no_majority) => return Ok(no_majority),
+        };
+        let (active, version) = (read::from_bytes(&fetched.signed, "the active bundle")?, fetched.next_version);
+        let file = self.file.clone().unwrap_or_else(|| format!("renewal-{version}.bundle").into());
+        let mut signed = if file.exists() { self.open(&file, &active)? } else { self.pack(&active, version)? };
+
+        let is_scheduled = renewal::check_start(&active.bundle, &signed, clock::now())?.is_some();
+        if let Some(unfinished_vote) = self.check_pending(client, &signed, is_scheduled).await? {
+            return Ok(unfinished_vote);
+        }
+        let (admins, notes) = (active.bundle.admins(), notes(&active.bundle, &signed));
+        if self.dry_run {
+            return sign::render(&signed, admins, Some((notes, Value::Null)));
+        }
+        for path in &self.keys {
+            let key = tally_client::signing_key(path).map_err(|e| UsageError(e.to_string()))?;
+            sign::add_signature(&mut signed, &key, admins, path)?;
+        }
+        let is_complete = sign::has_enough_signatures(&signed, admins)?;
+        if !is_complete || self.file.is_some() || file.exists() {
+            disk::replace(&file, signed.to_bytes())?;
+        }
+        if is_complete {
+            let header = show::header_json(signed.header(), &signed.digest().to_string());
+            let details = CommandOutput::success(notes.join("\n"), header);
+            return live::propose_signed(client, &signed, |output, _| output.with_part("renewal", details)).await;
+        }
+        let (quoted, flag) = (shell_quote(&file), if self.supersede { " --supersede" } else { "" });
+        let step = NextStep::new(Actor::AnotherAdmin, "get this file and sign it; the last signature proposes it")
+            .command(format!("tally policy renew {quoted} --key ADMIN_KEY{flag}"));
+        let written = CommandOutput::success(format!("NOT RENEWED YET: wrote {quoted}"), json!(file.to_string_lossy()));
+        let output = sign::render(&signed, admins, Some((notes, Value::Null)))?.with_part("file", written);
+        Ok(output.exit_with(Exit::NeedsApproval).next_steps([step]))
+    }
+
+    fn files(&self, active: &LoadedBundle, version: u64) -> anyhow::Result<Files> {
+        let edit = if self.supersede { renewal::superseding_files } else { renewal::files };
+        Ok(edit(active.files.clone(), version)?)
+    }
+
+    fn pack(&self, active: &LoadedBundle, version: u64) -> anyhow::Result<SignedBundle> {
+        ensure!(
+            self.start.is_none() || renewal::is_supported(&active.bundle),
+            "--start requires bundle edition 3; renew now without it, or first activate a bundle with `edition = 3`"
+        );
+        let files = self.files(active, version)?;
+        Ok(SignedBundle::pack(&files, Some(&active.bundle), sign::validity(&files, self.start, self.days))?)
+    }
+
+    /// Reads another admin's file. An admin who means to renew must never sign a policy change by mistake.
+    fn open(&self, file: &Path, active: &LoadedBundle) -> anyhow::Result<SignedBundle> {
+        let (signed, name) = (read::signed(file)?, file.display());
+        let header = signed.header();
+        // Reporting success would hide from a monthly script that it has renewed nothing.
+        ensure!(signed.digest() != active.bundle.digest(), "{name} is already active; to renew again, name a new file");
+        ensure!(
+            header.previous == Some(active.bundle.digest()),
+            "{name} is void, because it does not follow the active bundle (version {}); start a new renewal with \
+             another file",
+            active.bundle.version()
+        );
+        ensure!(
+            signed.files()? == self.files(active, header.version)?,
+            "nothing was signed: {name} is not a renewal of the active bundle, or only one of you gave --supersede; \
+             `tally policy diff ACTIVE {}` shows its changes",
+            shell_quote(file)
+        );
+        let has_requested_period = header.validity.is_some_and(|validity| {
+            let requested = sign::validity(&active.files, self.start.or(Some(validity.not_before)), self.days);
+            requested.not_before == validity.not_before && (self.days.is_none() || requested == validity)
+        });
+        ensure!(
+            has_requested_period,
+            "{name} already has another validity period; omit --start and --days to sign it, or name a new file"
+        );
+        Ok(signed)
+    }
+
+    /// Fails if the renewal conflicts with another bundle. If a restrictive bundle, such as an earlier renewal, lacks
+    /// only votes, resumes its vote and returns the outcome. A second bundle would lack the same votes, and before
+    /// edition 3 it could split them.
+    async fn check_pending(
+        &self,
+        client: &Client,
+        signed: &SignedBundle,
+        is_scheduled: bool,
+    ) -> anyhow::Result<Option<CommandOutput>> {
+        for other in client.policy_history().await?.iter().filter(|other| other.name.digest != signed.digest()) {
+            let version = other.name.version;
+            ensure!(
+                version != signed.header().version,
+                "nothing was signed: another bundle has taken version {version}; start a new renewal with another file"
+            );
+            match other.state.as_str() {
+                _ if is_scheduled => {}
+                "ready" if other.tightens && !self.dry_run => match client.activate(version).await {
+                    Err(error) if error.refused().is_some_and(|refused| refused.reason == Reason::BundleExpired) => {}
+                    outcome => {
+                        let text =
+                            format!("No new renewal was signed, because version {version} was waiting for votes.");
+                        let resumed = CommandOutput::success(text, json!(version));
+                        return Ok(Some(live::activation_output(version, outcome).with_part("resumed", resumed)));
+                    }
+                },
+                "waiting" | "ready" if !other.tightens && !self.supersede => bail!(
+                    "nothing was signed: version {version} is pending{}, and brings its own validity period; wait for \
+                     it, veto it, or add --supersede to discard it",
+                    other.due.map(|due| format!(" (due {})", utc(due))).unwrap_or_default()
+                ),
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Describes what the renewal achieves.
+fn notes(active: &Bundle, signed: &SignedBundle) -> Vec<String> {
+    let mut lines = vec![field("renews", format!("version {}, with no change to its rules", active.version()))];
+    if let Some((old, new)) = active.header().validity.zip(signed.header().validity) {
+        lines.push(field("valid until", format!("{} instead of {}", utc(new.not_after), utc(old.not_after))));
+        let loses_time = new.not_after.plus(renewal::BACKDATE_MS) < old.not_after;
+        lines.extend(loses_time.then(|| field("warning", "the renewal expires before the bundle that it replaces")));
+    }
+    lines
+}
