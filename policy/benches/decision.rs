@@ -1,6 +1,6 @@
 //! Benchmarks a policy decision with 100 rules and lists of 10,000 entries. Measures rule evaluation alone, and a
 //! node's full path with signature verification, decoding and limit charges. The target is a median of 300
-//! microseconds.
+//! microseconds. Also compares a deny-list of 100,000 addresses with one of 10.
 #![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, reason = "a bench fails loudly")]
 
 use criterion::{Criterion, criterion_group, criterion_main};
@@ -56,15 +56,16 @@ fn policy() -> String {
     policy
 }
 
-fn bundle() -> Bundle {
+fn files(blocked: usize) -> Files {
     let mut files: Files =
         EXAMPLE.into_iter().map(|(path, text)| (path.to_owned(), text.as_bytes().to_vec())).collect();
-    let list = |first: usize| (first..first + ENTRIES).map(|i| address(i) + "\n").collect::<String>().into_bytes();
+    let list = |entries: std::ops::Range<usize>| entries.map(|i| address(i) + "\n").collect::<String>().into_bytes();
     files.insert("policy.cedar".into(), policy().into_bytes());
-    files.insert("lists/vendors.txt".into(), list(0));
-    files.insert("lists/blocked.txt".into(), list(ENTRIES));
+    files.insert("lists/vendors.txt".into(), list(0..ENTRIES));
+    files.insert("bundle.toml".into(), "version = 1\nedition = 3\n".into());
+    files.insert("lists/blocked.txt".into(), list(ENTRIES..ENTRIES + blocked));
     files.retain(|path, _| !path.starts_with("tests/"));
-    Bundle::load(&files).unwrap()
+    files
 }
 
 /// A client's request as received, with its approvals.
@@ -145,7 +146,14 @@ impl DecodedRequest {
     fn subject(&self, bundle: &Bundle) -> ApprovalTarget<'_> {
         let Intent { tenant, request_id, client, .. } = &self.intent;
         let summary_digest = approval_text(bundle, &self.request()).digest;
-        ApprovalTarget { tenant, request_id: *request_id, client, intent_digest: self.digest, summary_digest }
+        ApprovalTarget {
+            tenant,
+            request_id: *request_id,
+            client,
+            intent_digest: self.digest,
+            summary_digest,
+            window: None,
+        }
     }
 
     fn approved(&self, bundle: &Bundle, approver: &str, seed: u8) -> Envelope {
@@ -180,7 +188,7 @@ fn full_decision(bundle: &Bundle, incoming: &Incoming) -> Decision {
 }
 
 fn decision(c: &mut Criterion) {
-    let bundle = bundle();
+    let bundle = Bundle::load(&files(ENTRIES)).unwrap();
     let (permitted, pending, denied) = (incoming(900), incoming(2_000), incoming(10_000));
     let mut approved = incoming(2_000);
     let verified = DecodedRequest::new(&approved);
@@ -203,5 +211,21 @@ fn decision(c: &mut Criterion) {
     c.bench_function("charges of two limits", |b| b.iter(|| charges(&bundle, black_box(&verified.request()))));
 }
 
-criterion_group!(benches, decision);
+/// A decision must take as long with a large deny-list as with a short one. Only loading may take longer.
+fn deny_list(c: &mut Criterion) {
+    let verified = DecodedRequest::new(&incoming(900));
+    let mut group = c.benchmark_group("deny-list");
+    for addresses in [10, 100_000] {
+        let files = files(addresses);
+        let load = || Bundle::load(&files).inspect(Bundle::prepare_for_decisions).unwrap();
+        let bundle = load();
+        let decide = || decide_approved(&bundle, black_box(&verified.request()), &Approvals::none(), NOON);
+        assert_eq!(decide(), Decision::Permit { rule: "rule-99".into() });
+        group.sample_size(100).bench_function(format!("permit, {addresses} addresses"), |b| b.iter(decide));
+        group.sample_size(10).bench_function(format!("load, {addresses} addresses"), |b| b.iter(load));
+    }
+    group.finish();
+}
+
+criterion_group!(benches, decision, deny_list);
 criterion_main!(benches);

@@ -11,8 +11,8 @@ use tokio::time::timeout;
 /// Timeout for the next chunk of a log.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The maximum accepted chunk size. The transport's own message limit is 4 MiB, and one audit log entry can be 1 MiB.
-const CHUNK_MAX_BYTES: usize = 8 * 1024 * 1024;
+/// The maximum accepted chunk size. The transport's own message limit is 4 MiB, and one audit log entry can be 17 MiB.
+const CHUNK_MAX_BYTES: usize = 18 * 1024 * 1024;
 
 /// A node's signature over the size and root hash of its audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]

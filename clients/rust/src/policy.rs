@@ -6,12 +6,13 @@ use crate::channel::TimedChannel;
 use crate::client::Client;
 use crate::content::{SUMMARY_MAX_BYTES, upload};
 use crate::error::ClientError;
+use crate::liveness::ProbeTimeouts;
 use crate::params::SignedIntent;
 use crate::response::{
-    self, BadField, EvaluationInfo, ExplanationInfo, PolicyInfo, ProposalInfo, Proposed, ReplayCounts, ReplayedChange,
-    VetoedBundle,
+    self, BadField, ChangeInfo, EvaluationInfo, ExplanationInfo, PolicyInfo, ProposalInfo, Proposed, ReplayCounts,
+    ReplayedChange, VetoedBundle,
 };
-use crate::timeouts::{QUORUM_CALL, READ, SIGN};
+use crate::timeouts::{QUORUM_CALL, READ, SIGN, Timeouts};
 use std::time::Duration;
 use tally_domain::{RequestId, UnixMillis};
 use tally_proto::v1;
@@ -21,7 +22,20 @@ use tokio::time::timeout;
 
 /// Maximum response size, enough for a whole bundle. It is set explicitly so as not to depend on the transport's
 /// default.
-const MESSAGE_MAX_BYTES: usize = 4 * 1024 * 1024;
+const MESSAGE_MAX_BYTES: usize = 17 * 1024 * 1024;
+
+/// A call that transfers or loads a whole bundle. The largest takes half a minute over a link of 5 Mbit/s.
+const WHOLE_BUNDLE: Timeouts = Timeouts::new(45, 45, ProbeTimeouts::DEFAULT);
+
+/// Who signed a bundle, and how it differs from its predecessor.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct BundleDetails {
+    /// The names of the admins who signed.
+    pub signed_by: Vec<String>,
+    /// The changes. Empty for a renewal, and for a cluster's first bundle.
+    pub changes: Vec<ChangeInfo>,
+}
 
 /// Timeout for the next message of a replay. The node scans its audit log between messages.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -47,7 +61,7 @@ impl Client {
     pub async fn signed_policy(&self) -> Result<Option<Vec<u8>>, ClientError> {
         let send = |c, r: v1::GetActiveRequest| async move { service(c).get_active(r).await };
         let read = |r: v1::GetActiveResponse| Ok((!r.bundle.is_empty()).then_some(r.bundle));
-        self.call(READ, v1::GetActiveRequest { whole: true }, send, read).await
+        self.call(WHOLE_BUNDLE, v1::GetActiveRequest { whole: true }, send, read).await
     }
 
     /// Proposes a signed bundle as the successor of the active one.
@@ -56,7 +70,7 @@ impl Client {
     /// [`ClientError`].
     pub async fn propose(&self, bundle: Vec<u8>) -> Result<Proposed, ClientError> {
         let send = |c, r: v1::ProposeRequest| async move { service(c).propose(r).await };
-        self.call(QUORUM_CALL, v1::ProposeRequest { bundle }, send, response::proposed).await
+        self.call(WHOLE_BUNDLE, v1::ProposeRequest { bundle }, send, response::proposed).await
     }
 
     /// Asks the nodes to vote for a bundle whose time lock has expired.
@@ -85,7 +99,23 @@ impl Client {
     /// [`ClientError`].
     pub async fn policy_history(&self) -> Result<Vec<ProposalInfo>, ClientError> {
         let send = |c, r: v1::HistoryRequest| async move { service(c).history(r).await };
-        self.call(READ, v1::HistoryRequest {}, send, response::history).await
+        self.call(READ, v1::HistoryRequest::default(), send, response::history).await
+    }
+
+    /// Returns the signers and the changes of one bundle. `None` if the node does not have its predecessor, or runs
+    /// version 0.2 or earlier.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn policy_details(&self, version: u64) -> Result<Option<BundleDetails>, ClientError> {
+        let send = |c, r: v1::HistoryRequest| async move { service(c).history(r).await };
+        let change = |c: v1::Change| ChangeInfo { direction: c.direction, file: c.file, item: c.item, words: c.words };
+        let read = |r: v1::HistoryResponse| {
+            let details =
+                r.details.map(|details| (details.signed_by, details.changes.into_iter().map(change).collect()));
+            Ok(details.map(|(signed_by, changes)| BundleDetails { signed_by, changes }))
+        };
+        self.call(WHOLE_BUNDLE, v1::HistoryRequest { details_of_version: version }, send, read).await
     }
 
     /// Simulates the decision of a draft, or of the active bundle, on an intent. The intent's signature is not sent.
@@ -98,7 +128,7 @@ impl Client {
             upload(&c, intent.intent()).await?;
             service(c).max_decoding_message_size(SUMMARY_MAX_BYTES).simulate(r).await
         };
-        let timeouts = if intent.intent().detached.is_some() { SIGN } else { READ };
+        let timeouts = if intent.intent().detached.is_some() || !request.draft.is_empty() { SIGN } else { READ };
         self.call(timeouts, request, send, |r: v1::SimulateResponse| response::evaluation(r.judgement)).await
     }
 

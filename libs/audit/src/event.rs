@@ -37,9 +37,9 @@ use tally_domain::{
 /// Version of the audit log entry format. It is the first field of every entry.
 pub const ENTRY_VERSION: u32 = 1;
 
-/// Maximum size of an audit log entry. The largest real entries carry a client's envelope (64 KiB) or a key certificate
-/// of 16 nodes (about the same). The rest is headroom for future event kinds.
-pub const ENTRY_MAX_BYTES: usize = 1024 * 1024;
+/// Maximum size of an audit log entry. The largest entries carry a policy bundle of 16 MiB and its quorum certificate.
+/// No other entry, and no entry before bundle edition 3, exceeds 1 MiB.
+pub const ENTRY_MAX_BYTES: usize = 17 * 1024 * 1024;
 
 /// Bytes of detached content per entry. This is no more than an intent's size, so it does not enlarge the batches in
 /// which the log is read.

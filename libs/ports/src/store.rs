@@ -172,7 +172,7 @@ pub trait Store: Approvals + Freezes + StateSyncStore + Bundles + Send + Sync {
     /// [`StoreError`].
     fn log_size(&self) -> Result<u64, StoreError>;
 
-    /// Returns up to `limit` audit log entries, starting at index `from`.
+    /// Returns up to `limit` audit log entries, starting at index `from`. It may return fewer once they exceed 64 MiB.
     ///
     /// # Errors
     /// [`StoreError`].

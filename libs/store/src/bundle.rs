@@ -6,7 +6,9 @@
 
 use crate::read::name;
 use crate::sql::{all, column, first, run};
+use parking_lot::Mutex;
 use rusqlite::{Connection, Row, params};
+use std::collections::HashMap;
 use tally_domain::activation::BundleName;
 use tally_domain::{Digest, NodeName, UnixMillis};
 use tally_ports::store::rules::ActiveBundle;
@@ -82,12 +84,40 @@ pub fn names(c: &Connection) -> Result<Vec<BundleName>, StoreError> {
     all(c, "SELECT version, digest FROM bundle", [], |row| bundle_name(row, 0))
 }
 
-/// All signed bundles, by number.
-pub fn bundles(c: &Connection) -> Result<Vec<BundleRow>, StoreError> {
+/// Caches the rows of the bundles up to the active one, which no longer change.
+///
+/// Most columns are stored after the envelope, and SQLite follows all of its pages to reach them. Without the cache,
+/// each listing would read every large bundle that the node has ever had.
+#[derive(Default)]
+pub struct SettledBundles(Mutex<HashMap<Digest, BundleRow>>);
+
+impl SettledBundles {
+    /// All signed bundles, by number.
+    pub fn all(&self, c: &Connection) -> Result<Vec<BundleRow>, StoreError> {
+        let mut settled = self.0.lock();
+        let active = active(c)?.filter(|active| active.signed).map(|active| active.name.version);
+        let sql = "SELECT b.version, b.digest, v.statement
+                   FROM bundle b LEFT JOIN bundle_vote v ON v.digest = b.digest ORDER BY b.version";
+        let mut rows = Vec::new();
+        for (name, vote) in all(c, sql, [], |row| Ok((bundle_name(row, 0)?, column(row, 2)?)))? {
+            if let Some(cached) = settled.get(&name.digest) {
+                rows.push(BundleRow { vote, ..cached.clone() });
+            } else if let Some(row) = bundle_row(c, name.version)? {
+                if Some(name.version) <= active {
+                    settled.insert(row.bundle.digest, row.clone());
+                }
+                rows.push(row);
+            }
+        }
+        Ok(rows)
+    }
+}
+
+fn bundle_row(c: &Connection, version: u64) -> Result<Option<BundleRow>, StoreError> {
     let sql = "SELECT b.version, b.digest, b.previous, b.first_seen, b.due, b.tightens, v.statement,
                       b.certificate, b.activated_at
-               FROM bundle b LEFT JOIN bundle_vote v ON v.digest = b.digest ORDER BY b.version";
-    all(c, sql, [], |row| {
+               FROM bundle b LEFT JOIN bundle_vote v ON v.digest = b.digest WHERE b.version = ?1";
+    first(c, sql, [version.cast_signed()], |row| {
         let certificate: Option<Vec<u8>> = column(row, 7)?;
         let at: Option<i64> = column(row, 8)?;
         Ok(BundleRow {

@@ -2,7 +2,7 @@
 //!
 //! A frontier is the list of subtree hashes from which the audit log's Merkle tree can be extended.
 
-use crate::sql::{all, column, damaged, first};
+use crate::sql::{all, column, damaged, first, scan};
 use rusqlite::{Connection, Row, params};
 use std::str::FromStr;
 use tally_domain::detached::ContentId;
@@ -12,6 +12,10 @@ use tally_ports::store::{
     AttemptRow, AttemptState, CheckpointRow, HsmKeyRow, KeyRow, PeerHead, RequestRow, RequestState, ReserveId,
     StoreError,
 };
+
+/// A read of the audit log stops at this size, because a run of large policy bundles could otherwise fill the memory.
+/// It is more than one write batch holds, and more than a large file's chunks.
+const LOG_READ_MAX_BYTES: usize = 64 * 1024 * 1024;
 
 const REQUEST_COLUMNS: &str =
     "SELECT tenant, request, intent_digest, client, key, action, claimed_at, refused, result, updated_at,
@@ -105,14 +109,19 @@ pub fn log_size(c: &Connection) -> Result<u64, StoreError> {
 /// Reads audit log entries starting at an index. A gap means that rows were deleted from the file manually.
 pub fn log_entries(c: &Connection, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, StoreError> {
     let Ok(start) = i64::try_from(from) else { return Ok(Vec::new()) };
-    let rows =
-        all(c, "SELECT idx, leaf FROM log WHERE idx >= ?1 ORDER BY idx LIMIT ?2", params![start, limit], |row| {
-            Ok((number(row, 0)?, column::<Vec<u8>>(row, 1)?))
-        })?;
-    let entries = (from..).zip(rows).map(|(expected, (index, entry))| {
-        if index == expected { Ok(entry) } else { Err(damaged(format!("table log lacks entry {expected}"))) }
-    });
-    entries.collect()
+    let sql = "SELECT idx, leaf FROM log WHERE idx >= ?1 ORDER BY idx LIMIT ?2";
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    scan(c, sql, params![start, limit], |row| {
+        let expected = from + entries.len() as u64;
+        if number(row, 0)? != expected {
+            return Err(damaged(format!("table log lacks entry {expected}")));
+        }
+        let entry: Vec<u8> = column(row, 1)?;
+        bytes += entry.len();
+        entries.push(entry);
+        Ok(bytes < LOG_READ_MAX_BYTES)
+    })?;
+    Ok(entries)
 }
 
 /// The latest signed checkpoint of the audit log.

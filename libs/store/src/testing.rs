@@ -217,7 +217,13 @@ fn read_all(c: &Connection, names: &RowIds) -> Result<String, StoreError> {
     );
     add!(read::peer_record(c, &names.peer), read::old_frontier(c, u64::MAX));
     add!(read::peer_head(c, &names.peer), read::log_size(c), read::log_entries(c, 0, 100), read::checkpoint(c));
-    add!(freeze::freezes(c), freeze::unfreezes(c), bundle::active(c), bundle::bundles(c), bundle::vetoes(c));
+    add!(
+        freeze::freezes(c),
+        freeze::unfreezes(c),
+        bundle::active(c),
+        bundle::SettledBundles::default().all(c),
+        bundle::vetoes(c)
+    );
     add!(bundle::envelope(c, &names.bundle), retirement::rows(c));
     add!(vault::domain(c, domain), vault::domains(c), vault::data_keys(c, domain), vault::index_keys(c, domain));
     add!(keks::domain_keks(c, domain), keks::pending_destruction(c), vault::has_rows(c, domain));

@@ -7,7 +7,7 @@ pub(crate) use fields::{ALLOWANCE_METHODS, Form, SERVICES, TRANSFER_METHODS, TYP
 use crate::bundle::{Contracts, ListEntry, Lists, RiskProviders};
 use crate::error::Problem;
 use cedar_policy::{Entities, Entity, EntityId, EntityTypeName, EntityUid, Schema};
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::str::FromStr;
 use std::sync::{Arc, LazyLock};
 use tally_domain::Edition;
@@ -145,23 +145,24 @@ impl Vocabulary {
         entities.is_ancestor_of(&uid(&self.list, list), &self.account(account))
     }
 
-    /// Builds the entities: clients in their groups, and addresses and accounts in their lists. Any other entity
-    /// belongs to no group or list.
+    /// Builds the entities: clients in their groups, and the included addresses and accounts in their lists. Any other
+    /// entity belongs to no group or list.
     pub(crate) fn entities(
         &self,
         edition: Edition,
         roster: &Roster,
         groups: &BTreeSet<String>,
         lists: &Lists,
+        is_included: fn(&ListEntry) -> bool,
     ) -> Result<Entities, Problem> {
-        let mut lists_by_entry: BTreeMap<EntityUid, HashSet<EntityUid>> = BTreeMap::new();
+        let mut lists_by_entry: HashMap<EntityUid, HashSet<EntityUid>> = HashMap::new();
         let entry_uid = |entry: &ListEntry| match entry {
             ListEntry::Address(address) => self.address(address),
             ListEntry::Account(account) if edition >= Edition::Two => self.account(account.canonical().as_str()),
             ListEntry::Account(account) => self.account(account.as_str()),
         };
         for (name, entries) in lists {
-            for entry in entries {
+            for entry in entries.iter().filter(|entry| is_included(entry)) {
                 lists_by_entry.entry(entry_uid(entry)).or_default().insert(uid(&self.list, name));
             }
         }

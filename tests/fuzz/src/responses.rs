@@ -203,7 +203,7 @@ pub fn responses() -> Vec<Vec<u8>> {
             v1::VetoResponse { proposal: Some(proposal()), told: acknowledgements(), ..Default::default() }
                 .encode_to_vec(),
         ),
-        ("history", v1::HistoryResponse { proposals: vec![proposal()] }.encode_to_vec()),
+        ("history", v1::HistoryResponse { proposals: vec![proposal()], details: None }.encode_to_vec()),
         ("frozen", frozen().encode_to_vec()),
         ("unfrozen", v1::UnfreezeResponse { told: acknowledgements(), ..Default::default() }.encode_to_vec()),
         ("judgement", evaluation().encode_to_vec()),

@@ -7,7 +7,7 @@ use tally_policy::Bundle;
 
 /// Maximum number of files in a bundle, and maximum size of each. Exceeding them indicates the wrong directory.
 const BUNDLE_FILES_MAX: usize = 1_000;
-const BUNDLE_FILE_MAX_BYTES: u64 = 4 * 1024 * 1024;
+const BUNDLE_FILE_MAX_BYTES: u64 = tally_policy::BUNDLE_MAX_BYTES as u64;
 
 /// Reads a bundle's directory.
 ///

@@ -4,13 +4,12 @@
 use crate::boot::load_bundle;
 use crate::clock::now;
 use crate::config::{Config, Mode, Policy};
-use crate::features::bundle::BUNDLE_MAX_BYTES;
 use anyhow::{Context as _, bail};
 use std::io::Read as _;
 use tally_domain::Digest;
 use tally_domain::activation::BundleName;
 use tally_domain::roster::RosterNode;
-use tally_policy::{Bundle, SignedBundle, Trust};
+use tally_policy::{BUNDLE_MAX_BYTES, Bundle, SignedBundle, Trust, check_bundle_size};
 use tally_ports::store::{BundleRow, BundleWrite, Store, Write};
 
 /// The bundle, and the write that records it at the node's first start.
@@ -26,6 +25,10 @@ pub struct StartupBundle {
 /// # Errors
 /// An error message for the operator.
 pub fn find(config: &Config, store: &dyn Store) -> anyhow::Result<StartupBundle> {
+    select(config, store).inspect(|found| found.bundle.prepare_for_decisions())
+}
+
+fn select(config: &Config, store: &dyn Store) -> anyhow::Result<StartupBundle> {
     let stored = store.bundles()?;
     check_development_settings(config)?;
     match (&config.policy, &config.bundle_dir) {
@@ -192,5 +195,6 @@ fn read_pinned(policy: &Policy, trust: Trust<'_>) -> anyhow::Result<(Bundle, Vec
                  that `tally policy show {path}` prints with the other operators', then correct `pinned` or the file"
         )
     })?;
+    check_bundle_size(envelope.len(), bundle.edition()).with_context(|| format!("{path} is too large"))?;
     Ok((bundle, envelope))
 }

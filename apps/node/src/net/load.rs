@@ -65,6 +65,12 @@ const WORK_METHODS: [&str; 19] = [
     "/tally.v1.TokenService/ChangeDomain",
 ];
 
+/// The calls that can carry a whole policy bundle, and how many of them one caller may have open. Their messages then
+/// take at most about 256 MiB.
+const BUNDLE_METHODS: [&str; 3] =
+    ["/tally.v1.PolicyService/Propose", "/tally.v1.PolicyService/Simulate", "/tally.v1.PolicyService/Replay"];
+const BUNDLE_CALLS_PER_CLIENT_MAX: usize = 16;
+
 /// The path prefix of calls between nodes.
 const PEER_PATH_PREFIX: &str = "/tally.v1.PeerService/";
 
@@ -150,7 +156,11 @@ impl Load {
     /// `OVERLOADED`, immediately, when the queue is also full.
     async fn take_slot(&self, caller: &str, path: &str) -> Result<CallSlot, Refusal> {
         let max = if path.starts_with(PEER_PATH_PREFIX) { CALLS_PER_PEER_MAX } else { CALLS_PER_CLIENT_MAX };
-        let call = CounterGuard::try_acquire(&self.call_counter(caller), max).ok_or_else(|| self.shed(path))?;
+        let (counter, max) = match BUNDLE_METHODS.contains(&path) {
+            true => (self.call_counter(&format!("{caller} bundles")), BUNDLE_CALLS_PER_CLIENT_MAX),
+            false => (self.call_counter(caller), max),
+        };
+        let call = CounterGuard::try_acquire(&counter, max).ok_or_else(|| self.shed(path))?;
         if !WORK_METHODS.contains(&path) {
             return Ok(CallSlot { _call: call, _work: None });
         }

@@ -4,7 +4,7 @@ use crate::bundle;
 use crate::input;
 use std::path::Path;
 use tally_domain::UnixMillis;
-use tally_policy::{Bundle, Files, SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Trust};
+use tally_policy::{BUNDLE_MAX_BYTES, Bundle, BundleSource, Files, SignedBundle, Trust};
 
 /// A bundle with its source files and, if it was read from a signed file, its signatures.
 pub struct LoadedBundle {
@@ -16,6 +16,13 @@ pub struct LoadedBundle {
     pub signed: Option<SignedBundle>,
 }
 
+impl LoadedBundle {
+    /// The bundle and its files.
+    pub fn source(&self) -> BundleSource<'_> {
+        BundleSource { bundle: &self.bundle, files: &self.files }
+    }
+}
+
 /// Reads a directory or a file. The caller must check a signed bundle's signatures and validity if it relies on them.
 pub fn load(path: &Path) -> anyhow::Result<LoadedBundle> {
     if path.is_dir() {
@@ -23,7 +30,7 @@ pub fn load(path: &Path) -> anyhow::Result<LoadedBundle> {
         let bundle = bundle::load(path, &files)?;
         return Ok(LoadedBundle { bundle, files, signed: None });
     }
-    let bytes = input::file(path, SIGNED_BUNDLE_MAX_BYTES as u64)?;
+    let bytes = input::file(path, BUNDLE_MAX_BYTES as u64)?;
     from_bytes(&bytes, &path.display().to_string())
 }
 
@@ -37,6 +44,6 @@ pub fn from_bytes(bytes: &[u8], name: &str) -> anyhow::Result<LoadedBundle> {
 
 /// Reads the file of a signed bundle.
 pub fn signed(path: &Path) -> anyhow::Result<SignedBundle> {
-    let bytes = input::file(path, SIGNED_BUNDLE_MAX_BYTES as u64)?;
+    let bytes = input::file(path, BUNDLE_MAX_BYTES as u64)?;
     SignedBundle::from_bytes(&bytes).map_err(|e| anyhow::anyhow!("{}: {e}", path.display()))
 }

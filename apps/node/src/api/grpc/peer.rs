@@ -334,7 +334,7 @@ impl PeerApi {
         request: Request<v1::FetchBundleRequest>,
     ) -> Result<Response<v1::FetchBundleResponse>, Status> {
         peer(&self.0, &request)?;
-        bundle::gossip::chunk(&self.0.bundles, request.get_ref()).map(Response::new).map_err(|r| status(&r))
+        bundle::transfer::chunk(&self.0.bundles, request.get_ref()).map(Response::new).map_err(|r| status(&r))
     }
 
     async fn fetch_content(

@@ -5,8 +5,8 @@ use super::serve::{RunMode, await_response, run_with_bundle_retry, serve, span};
 use super::service::service;
 use super::visibility::Visibility;
 use super::{check_same_tenant, client, refused};
+use crate::features::bundle;
 use crate::features::bundle::simulate::DetailLevel;
-use crate::features::bundle::{self, BUNDLE_MAX_BYTES};
 use crate::features::log::explain::{self, explain, find_request};
 use crate::features::log::replay::replay;
 use crate::net::caller::Caller;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use tally_domain::dsse::Envelope;
 use tally_domain::roster::RosterClient;
 use tally_domain::{Intent, Reason, UnixMillis};
-use tally_policy::Effect;
+use tally_policy::{BUNDLE_MAX_BYTES, Effect};
 use tally_ports::store::NamedBucket;
 use tally_proto::v1;
 use tally_proto::v1::policy_service_server::{PolicyService, PolicyServiceServer};
@@ -37,7 +37,8 @@ const MESSAGE_MAX_BYTES: usize = BUNDLE_MAX_BYTES + 256 * 1024;
 /// The number of changed decisions buffered for a slow reader of a replay, which evaluates past requests under a draft.
 const REPLAY_BUFFER: usize = 16;
 
-/// Maximum concurrent explanations. Others wait, because each may decode a large file from the log.
+/// Maximum concurrent explanations, simulations of drafts and descriptions of bundles. Others wait, because each may
+/// decode a large file or load a large bundle.
 const EXPLANATIONS_MAX: usize = 4;
 
 /// One node's service for its policy.
@@ -116,10 +117,19 @@ impl PolicyApi {
 
     async fn history(&self, request: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryResponse>, Status> {
         client(&self.node, &request)?;
+        if let version @ 1.. = request.get_ref().details_of_version {
+            let (node, permit) = (self.node.clone(), self.explanations.clone().acquire_owned().await);
+            let work = tokio::task::spawn_blocking(move || {
+                let _permit = permit;
+                let details = bundle::details::details(&node.bundles, version)?;
+                Ok(v1::HistoryResponse { proposals: Vec::new(), details })
+            });
+            return await_response(work).await;
+        }
         let known = bundle::all(&self.node.bundles).map_err(|r| status(&r))?;
         let proposals =
             known.iter().map(|known| bundle::encode::proposal_to_proto(&self.node.bundles, known)).collect();
-        Ok(Response::new(v1::HistoryResponse { proposals }))
+        Ok(Response::new(v1::HistoryResponse { proposals, details: None }))
     }
 
     async fn simulate(&self, request: Request<v1::SimulateRequest>) -> Result<Response<v1::SimulateResponse>, Status> {
@@ -128,7 +138,9 @@ impl PolicyApi {
         let envelope = Envelope { payload: params.intent, ..Envelope::default() };
         let intent = Intent::read_unverified(&envelope).map_err(|bad| status(&bad.into()))?;
         let is_large = intent.detached.is_some();
+        let permit = if params.draft.is_empty() { None } else { self.explanations.clone().acquire_owned().await.ok() };
         let work = move || {
+            let _permit = permit;
             let auditor = is_auditor(&client);
             if intent.tenant != client.tenant || (intent.client != client.id && !auditor) {
                 return Err(Reason::Acl.into());

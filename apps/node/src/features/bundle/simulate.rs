@@ -31,9 +31,7 @@ pub enum DetailLevel {
 /// # Errors
 /// `OVERSIZED`, `BUNDLE_INVALID`, `PARAMETER_RANGE` when it is for another cluster.
 pub fn load_draft(ctx: &BundleContext, bytes: &[u8]) -> Result<Arc<Bundle>, Refusal> {
-    if bytes.len() > bundle::BUNDLE_MAX_BYTES {
-        return Err(Refusal::new(Reason::Oversized).with("limit", bundle::BUNDLE_MAX_BYTES.to_string()));
-    }
+    bundle::propose::check_size(bytes, &ctx.bundle())?;
     let signed = SignedBundle::from_bytes(bytes).map_err(|e| refusal(&e))?;
     let bundle = signed.verify(Trust::PreviouslyVerified(signed.digest()), now()).map_err(|e| refusal(&e))?;
     check_cluster(&bundle.header().cluster, &ctx.boot.cluster)?;
@@ -78,7 +76,14 @@ pub fn simulate(
             });
             let buckets = limits::usage::with_available_times(ctx, &evaluation.claimant, &counted, at);
             let uncounted = uncounted.iter().map(|charge| charge.limit.to_string()).collect();
-            Ok(v1::Judgement { uncounted, ..evaluation_to_proto(bundle, &evaluation, Some(&buckets), detail_level) })
+            let mut out = evaluation_to_proto(bundle, &evaluation, Some(&buckets), detail_level);
+            if let Some(blocked) = limits::usage::blocked(ctx, &counted, at) {
+                out.errors.push(blocked.to_string());
+                if matches!(evaluation.decision, Decision::Permit { .. }) {
+                    (out.verdict, out.reason) = ("deny".into(), Reason::ClockSkew.as_str().into());
+                }
+            }
+            Ok(v1::Judgement { uncounted, ..out })
         }
         Err(refused) => Ok(v1::Judgement {
             bundle: bundle.digest().0.to_vec(),
