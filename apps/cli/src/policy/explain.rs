@@ -14,7 +14,7 @@ use tally_client::{DecisionInfo, ExplanationInfo, LoggedApproval, OutcomeInfo};
 use tally_domain::{Reason, RequestId, UnixMillis};
 
 /// `tally policy explain ID`
-pub async fn run(profile: &ProfileArg, id: RequestId) -> anyhow::Result<CommandOutput> {
+pub async fn run(profile: &ProfileArg, id: RequestId, verbose: bool) -> anyhow::Result<CommandOutput> {
     let client = profile.client()?;
     let mut explanations: Vec<(String, ExplanationInfo)> = Vec::new();
     let mut last_error = None;
@@ -28,18 +28,20 @@ pub async fn run(profile: &ProfileArg, id: RequestId) -> anyhow::Result<CommandO
     }
     match last_error {
         Some(error) if explanations.is_empty() => Err(error.into()),
-        _ => Ok(render(id, &explanations, clock::now())),
+        _ => Ok(render(id, &explanations, clock::now(), verbose)),
     }
 }
 
-fn render(id: RequestId, explanations: &[(String, ExplanationInfo)], now: UnixMillis) -> CommandOutput {
+fn render(id: RequestId, explanations: &[(String, ExplanationInfo)], now: UnixMillis, verbose: bool) -> CommandOutput {
     let outcome =
         explanations.iter().filter_map(|(_, explanation)| explanation.outcome.as_ref()).min_by_key(|o| rank(o));
     let mut lines = vec![format!("{id}: {}", outcome.map_or("decided".into(), |o| describe_outcome(o, now)))];
     lines
         .extend(outcome.iter().flat_map(|o| o.missing.iter().map(|approval_option| field("missing", approval_option))));
-    for (node, explanation) in explanations {
-        lines.extend(node_lines(node, explanation, now));
+    if verbose {
+        lines.extend(explanations.iter().flat_map(|(node, explanation)| node_lines(node, explanation, now)));
+    } else {
+        lines.extend(short_lines(explanations, now));
     }
     let decisions = explanations
         .iter()
@@ -79,12 +81,32 @@ fn describe_outcome(o: &OutcomeInfo, now: UnixMillis) -> String {
     }
 }
 
-fn node_lines(node: &str, explanation: &ExplanationInfo, now: UnixMillis) -> Vec<String> {
+/// The last decision and the approvals of the node that knows most, and one line for the state at each node.
+fn short_lines(explanations: &[(String, ExplanationInfo)], now: UnixMillis) -> Vec<String> {
+    let decided = explanations.iter().filter_map(|(_, explanation)| Some((explanation, explanation.decisions.last()?)));
+    let best = decided.min_by_key(|(explanation, last)| {
+        (explanation.outcome.as_ref().map_or(usize::MAX, rank), std::cmp::Reverse(last.time))
+    });
     let mut lines = Vec::new();
-    match &explanation.outcome {
-        Some(outcome) => lines.push(format!("{node}: {}", describe_outcome(outcome, now))),
-        None => lines.push(format!("{node}: voted on the request; only the home node knows the outcome")),
+    if let Some((explanation, last)) = best {
+        lines.extend((!last.summary.is_empty()).then(|| field("request", &last.summary)));
+        lines.extend(decision_lines(last, false));
+        lines.extend(explanation.said.iter().map(approval_line));
     }
+    lines.extend(explanations.iter().map(|(node, explanation)| state_line(node, explanation, now)));
+    lines.push("--verbose shows every decision of every node, with the decoded request".into());
+    lines
+}
+
+fn state_line(node: &str, explanation: &ExplanationInfo, now: UnixMillis) -> String {
+    match &explanation.outcome {
+        Some(outcome) => format!("{node}: {}", describe_outcome(outcome, now)),
+        None => format!("{node}: voted on the request; only the home node knows the outcome"),
+    }
+}
+
+fn node_lines(node: &str, explanation: &ExplanationInfo, now: UnixMillis) -> Vec<String> {
+    let mut lines = vec![state_line(node, explanation, now)];
     // In the order of the log. The decoded request does not change, so it is shown once.
     let mut log_entries: Vec<(u64, Vec<String>)> = Vec::new();
     for (nth, decision) in explanation.decisions.iter().enumerate() {
@@ -179,7 +201,7 @@ mod tests {
                 explanations("node-3", "approved", Reason::VelocityLimit),
                 explanations("node-4", "expired", Reason::ApprovalsRequired),
             ];
-            let render = format!("{:?}", render(RequestId([7; 16]), &explanations, UnixMillis(0)));
+            let render = format!("{:?}", render(RequestId([7; 16]), &explanations, UnixMillis(0), false));
             let head = format!("{}: {}", RequestId([7; 16]), word.to_uppercase());
             assert!(render.contains(&head), "{head}: {render}");
             assert!(render.contains("node-1: AWAITING APPROVAL") && render.contains("node-4: EXPIRED"), "{render}");
