@@ -230,10 +230,13 @@ impl Bundle {
         verified: &VerifiedAttestations<'_>,
     ) -> Option<UnjustifiedPermit> {
         let is_missing = |record: &str| verified.is_missing(record);
-        if let Some(condition) = self.rules.refuted_condition(permit, request, &self.entities, is_missing) {
+        // The context has no addresses, so the costly entities of the lists matter only if a rule names an address.
+        let names_address = self.rules.list().iter().any(|rule| rule.text.contains("Address"));
+        let entities = names_address.then(|| self.decision_entities()).flatten().unwrap_or(&self.entities);
+        if let Some(condition) = self.rules.refuted_condition(permit, request, entities, is_missing) {
             return Some(UnjustifiedPermit::Condition { rule: permit.id.clone(), condition: condition.into() });
         }
-        let evaluation = self.rules.evaluate(request, &self.entities, is_missing);
+        let evaluation = self.rules.evaluate(request, entities, is_missing);
         let mut denying =
             evaluation.decided_by.iter().copied().chain(evaluation.missing_attestation.iter().map(|(rule, _)| *rule));
         let forbid = denying.find(|rule| rule.effect == Effect::Forbid && !rule.tests_presence())?;

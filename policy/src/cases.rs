@@ -10,7 +10,7 @@ use crate::approvals::Approvals;
 use crate::attestations::Attestations;
 use crate::bundle::{Bundle, Files};
 use crate::charges::charges;
-use crate::decide::{Decision, decide_approved};
+use crate::decide::{Decision, decide_ignoring_validity};
 use crate::error::BundleError;
 use crate::request::{DecisionRequest, PolicyAction};
 use std::collections::BTreeMap;
@@ -66,6 +66,13 @@ pub struct CaseReport {
     pub mismatch: Option<String>,
 }
 
+impl CaseReport {
+    /// Orders decisions: a permit, then pending approval, then a denial.
+    pub(crate) fn strictness(&self) -> Option<usize> {
+        [PERMIT, NEEDS_APPROVAL, DENY].iter().position(|verdict| self.actual.starts_with(verdict))
+    }
+}
+
 impl Case {
     /// Reads the cases of a bundle's files.
     ///
@@ -90,7 +97,7 @@ impl Case {
             action,
             attestations: Attestations::Assumed(&self.attestations),
         };
-        let decision = decide_approved(bundle, &request, &self.approvals, self.at);
+        let decision = decide_ignoring_validity(bundle, &request, &self.approvals, self.at);
         let charged = charges(bundle, &request).ok().map(|all| {
             let mut sums = BTreeMap::<String, u128>::new();
             for charge in all {

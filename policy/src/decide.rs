@@ -108,6 +108,16 @@ pub fn decide_approved(
     if let Err(e) = bundle.check_time(now).or_else(|e| if is_protective { Ok(()) } else { Err(e) }) {
         return Decision::Deny(Denial { errors: vec![e.to_string()], ..Denial::with_reason(Reason::BundleExpired) });
     }
+    decide_ignoring_validity(bundle, request, approvals, now)
+}
+
+/// As [`decide_approved`], for test cases. They set their own time, which need not be in the validity period.
+pub(crate) fn decide_ignoring_validity(
+    bundle: &Bundle,
+    request: &DecisionRequest<'_>,
+    approvals: &Approvals,
+    now: UnixMillis,
+) -> Decision {
     let by_rules = by_rules(bundle, request, approvals, now);
     match (by_rules, charges(bundle, request)) {
         (denied @ Decision::Deny(_), _) => denied,
@@ -269,7 +279,9 @@ impl Evaluator<'_> {
         let Some(request) = self.request(action, fields) else {
             return deny_with_error(format!("the facts do not fit the schema of action `{action}`"));
         };
-        let Bundle { rules, entities, .. } = self.bundle;
+        let (rules, Some(entities)) = (&self.bundle.rules, self.bundle.decision_entities()) else {
+            return deny_with_error("the bundle's lists cannot be indexed".into());
+        };
         let result = rules.evaluate(&request, entities, |record| self.attestations.is_missing(record));
         let unattested = |effect| result.missing_attestation.iter().filter(move |(rule, _)| rule.effect == effect);
         let matched = result.decided_by.iter().filter(|_| !result.permitted);

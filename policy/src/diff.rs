@@ -8,23 +8,31 @@
 //! Any change that this module does not explicitly classify as restrictive is permissive. So is a change that may
 //! remove a client's right to freeze or veto ([`RevokedRight`]).
 //!
+//! The old bundle's edition selects the classification, because all nodes are known to support that edition.
+//!
 //! A *view* grants a group of console users read access to requests or screens.
 
 mod clients;
 mod console;
 mod limits;
 mod lists;
-mod name_use;
 mod nodes;
+mod payees;
 mod people;
 mod protective_rights;
 mod rules;
 mod static_match;
+mod step;
+
+pub(crate) use lists::{difference, dropped_payees};
+pub(crate) use step::Step;
 
 pub use nodes::node_change;
+pub use payees::AddressChange;
 pub use protective_rights::RevokedRight;
 
 use crate::bundle::{ASSETS, BUNDLE, Bundle, CONTRACTS, GROUPS, NETWORKS, ROSTER, SOURCES, format_duration};
+use crate::edit::tables::PROVIDER;
 use protective_rights::ProtectiveRights;
 use std::collections::BTreeSet;
 use tally_domain::{ClientId, RiskProviderName};
@@ -64,6 +72,14 @@ pub struct Change {
     pub removed_with: Option<ClientId>,
     /// The direction that the change would have if it removed no right to freeze or veto.
     base_direction: Direction,
+    /// Set if the change gives a named payee another address.
+    pub payee: Option<AddressChange>,
+    /// Whether one console user holds all the rights in `revokes`.
+    revokes_from_user: bool,
+    /// Whether the change may take something away, even if it is classified as permissive.
+    pub(crate) may_restrict: bool,
+    /// The edit that makes this change alone, if one is known.
+    pub(crate) step: Option<Step>,
 }
 
 /// Returns all changes from `old` to `new`, file by file. Differences that affect no decision are ignored: comments,
@@ -73,7 +89,7 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let mut all = rules::changes(old, new, &rights);
     all.extend(limits::changes(old, new));
     all.extend(lists::changes(old, new, &rights));
-    all.extend(people::approvers(old, new));
+    all.extend(people::approvers(old, new, &rights));
     let file_changes = [
         (old.assets != new.assets, ASSETS, "assets or their decimals have changed"),
         (old.contracts != new.contracts, CONTRACTS, "contracts or their ABIs have changed"),
@@ -82,7 +98,7 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     all.extend(changed.map(|(_, file, description)| Change::new(Direction::Permissive, file, "", description)));
     all.extend(networks(old, new));
     all.extend(risk_providers(old, new));
-    all.extend(console::changes(old.console(), new.console()));
+    all.extend(console::changes(old, new, &rights));
     all.extend(nodes::roster_changes(old.roster(), new.roster()));
     all.extend(clients::changes(old, new, &rights));
     all.extend(people::admins(old.admins(), new.admins()));
@@ -91,6 +107,13 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
         let description =
             format!("the time lock changes from {} to {}", format_duration(before), format_duration(after));
         all.push(Change::new(Direction::Permissive, BUNDLE, "", description));
+    }
+    let (before, after) = (old.max_validity_ms(), new.max_validity_ms());
+    if before != after {
+        let direction = if after < before { Direction::Restrictive } else { Direction::Permissive };
+        let description =
+            format!("the maximum validity changes from {} to {}", format_duration(before), format_duration(after));
+        all.push(Change::new(direction, BUNDLE, "", description).made_by(Step::Setting("max_validity")));
     }
     if old.edition() != new.edition() {
         let (from, to) = (old.edition(), new.edition());
@@ -139,7 +162,9 @@ fn risk_providers(old: &Bundle, new: &Bundle) -> Vec<Change> {
             SOURCES,
             RiskProviderName::as_str(name),
             format!("risk provider {name} {description}"),
-        );
+        )
+        .made_by(Step::Row(PROVIDER))
+        .may_restrict(true);
         Some(change.with_before_after(before.map(ToString::to_string), after.map(ToString::to_string)))
     };
     names.into_iter().filter_map(change).collect()
@@ -162,10 +187,19 @@ pub fn was_restrictive_in_0_1(changes: &[Change]) -> bool {
 /// veto them. Otherwise a thief of its keys could keep those rights forever.
 pub fn revokes_only_from(changes: &[Change], client: &ClientId) -> bool {
     let is_own_right = |change: &Change| {
-        change.only_revokes_protection() && change.revokes.iter().all(|right| right.client == *client)
+        let own = change.revokes.iter().filter(|right| right.client == *client).count();
+        // One stolen passkey can veto as every client that its user operates.
+        change.only_revokes_protection() && (own == change.revokes.len() || change.revokes_from_user && own > 0)
     };
     !is_restrictive(changes)
         && changes.iter().all(|change| change.direction == Direction::Restrictive || is_own_right(change))
+}
+
+impl std::fmt::Display for Change {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let space = if self.item.is_empty() { "" } else { " " };
+        write!(f, "{}{space}{}: {}", self.file, self.item, self.description)
+    }
 }
 
 impl Change {
@@ -185,7 +219,23 @@ impl Change {
             revokes: BTreeSet::new(),
             removed_with: None,
             base_direction: direction,
+            payee: None,
+            revokes_from_user: false,
+            may_restrict: direction == Direction::Restrictive,
+            step: None,
         }
+    }
+
+    fn made_by(self, step: Step) -> Self {
+        Self { step: Some(step), ..self }
+    }
+
+    fn may_restrict(self, may_restrict: bool) -> Self {
+        Self { may_restrict: self.may_restrict || may_restrict, ..self }
+    }
+
+    fn revoking_from_user(self, revokes: BTreeSet<RevokedRight>) -> Self {
+        Self { revokes_from_user: true, ..self.revoking(revokes) }
     }
 
     fn removed_with(self, client: Option<ClientId>) -> Self {
@@ -208,7 +258,7 @@ impl Change {
 }
 
 /// Joins the first few items, with an ellipsis for the rest.
-fn join_first(all: impl ExactSizeIterator<Item = String>) -> String {
+pub(crate) fn join_first(all: impl ExactSizeIterator<Item = String>) -> String {
     let more = all.len() > LISTED_ENTRIES_MAX;
     let mut names: Vec<_> = all.take(LISTED_ENTRIES_MAX).collect();
     if more {

@@ -2,7 +2,7 @@
 
 use crate::bundle::{Bundle, ListEntry};
 use crate::summary::sanitize;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::{ApproverName, ClientId};
 
 /// Characters at each end of an address that wallets show and people compare.
@@ -48,10 +48,23 @@ impl Bundle {
 
     /// Returns the entries of all lists whose [`lookalike_key`] is in `lookalike_keys`.
     pub fn listed_lookalikes(&self, lookalike_keys: &BTreeSet<String>) -> Vec<Payee> {
-        let is_lookalike = |entry: &&ListEntry| {
-            lookalike_key(entry.as_str()).is_some_and(|entry_key| lookalike_keys.contains(&entry_key))
-        };
-        self.lists.values().flatten().filter(is_lookalike).map(|entry| self.payee(entry)).collect()
+        // The console asks for each pending request, so a long list must not be scanned every time.
+        let index = self.lookalikes.get_or_init(|| {
+            let mut index = BTreeMap::<_, Vec<_>>::new();
+            for entry in self.lists.values().flatten() {
+                if let Some(key) = lookalike_key(entry.as_str()) {
+                    index.entry(key).or_default().push(entry.clone());
+                }
+            }
+            index
+        });
+        lookalike_keys.iter().filter_map(|key| index.get(key)).flatten().map(|entry| self.payee(entry)).collect()
+    }
+
+    /// An entry's address or account, followed by its payee name if it has one.
+    pub(crate) fn describe_entry(&self, entry: &ListEntry) -> String {
+        let name = self.payee_names.get(&entry.canonical()).map(|name| format!(" ({name})"));
+        format!("{}{}", entry.as_str(), name.unwrap_or_default())
     }
 
     fn payee(&self, entry: &ListEntry) -> Payee {

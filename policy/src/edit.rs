@@ -1,10 +1,13 @@
 //! Routine edits to a bundle's files. Only the changed bytes are replaced, so comments and order are preserved.
 //! Validation is left to loading the result.
 
-use crate::bundle::{BUNDLE, CONSOLE, Files, GROUPS, LIMITS, file_text, line_has_payee, valid_name};
+pub(crate) mod tables;
+
+use crate::bundle::{BUNDLE, CONSOLE, Files, GROUPS, LIMITS, file_text, line_entry, valid_name};
 use crate::error::{BundleError, Problem};
-use std::collections::{BTreeMap, BTreeSet};
-use toml::{Spanned, Value};
+use std::collections::BTreeSet;
+use tables::{Fields, append_text, has_field, map_tables, parse_single_table, replace_value, without_tables};
+use toml::Value;
 
 /// One change.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Deserialize)]
@@ -64,8 +67,6 @@ impl Edit {
     }
 }
 
-type Fields = BTreeMap<String, Spanned<Value>>;
-
 fn edit_file(
     files: &mut Files,
     path: &str,
@@ -91,12 +92,10 @@ fn one_line<'a>(text: &'a str, what: &'static str) -> Result<&'a str, Problem> {
     Some(text.trim()).filter(|text| !text.chars().any(|c| c.is_control() || c == '#')).ok_or_else(invalid)
 }
 
-fn append_text(text: &str, more: &str) -> String {
-    [text, if text.is_empty() || text.ends_with('\n') { "" } else { "\n" }, more].concat()
-}
-
 fn without_line(text: &str, address: &str) -> Result<String, Problem> {
-    let remaining: String = text.split_inclusive('\n').filter(|line| !line_has_payee(line, address)).collect();
+    let payee = line_entry(address).ok_or_else(|| not_found("payee", address))?;
+    let remaining: String =
+        text.split_inclusive('\n').filter(|line| line_entry(line).as_ref() != Some(&payee)).collect();
     Some(remaining).filter(|remaining| remaining != text).ok_or_else(|| not_found("payee", address))
 }
 
@@ -121,7 +120,8 @@ fn enrol(files: &mut Files, entry: &str, groups: &BTreeSet<String>) -> Result<()
     edit_file(files, GROUPS, |text| {
         let is_new = without_tables(text, "person", ("name", &approver)) == text;
         let text = if is_new {
-            append_text(text, &format!("\n[[person]]\nname = \"{approver}\"\nkeys = []\n"))
+            let kind = if text.contains("[[approver]]") { "approver" } else { "person" };
+            append_text(text, &format!("\n[[{kind}]]\nname = \"{approver}\"\nkeys = []\n"))
         } else {
             text.into()
         };
@@ -155,46 +155,4 @@ fn edit_members(text: &str, edit: impl Fn(&Fields, &mut Vec<Value>)) -> String {
         edit(fields, &mut approvers);
         Some(Value::from(approvers)).filter(|new| new != old.get_ref()).map(|new| replace_value(block, old, &new))
     })
-}
-
-/// Removes each `[[kind]]` table that has this field name and value. Comment lines after a removed table are kept,
-/// because they describe the next table.
-fn without_tables(text: &str, kind: &str, field: (&str, &str)) -> String {
-    map_tables(text, kind, |block, fields| {
-        let end = fields.values().map(|value| value.span().end).max().filter(|_| has_field(fields, field))?;
-        Some(
-            block.get(end..)?.split_once('\n').map_or("", |(_, rest)| rest.trim_start_matches(['\r', '\n'])).to_owned(),
-        )
-    })
-}
-
-/// Replaces each `[[kind]]` table for which `edit` returns a new text.
-fn map_tables(text: &str, kind: &str, mut edit: impl FnMut(&str, &Fields) -> Option<String>) -> String {
-    let mut blocks = vec![String::new()];
-    for line in text.split_inclusive('\n') {
-        match blocks.last_mut().filter(|_| !line.trim_start().starts_with('[')) {
-            Some(block) => block.push_str(line),
-            None => blocks.push(line.to_owned()),
-        }
-    }
-    let edited =
-        |block: String| parse_single_table(&block, kind).and_then(|fields| edit(&block, &fields)).unwrap_or(block);
-    blocks.into_iter().map(edited).collect()
-}
-
-/// The fields of a text that is one table `[[kind]]` and nothing else.
-fn parse_single_table(block: &str, kind: &str) -> Option<Fields> {
-    let mut tables: BTreeMap<String, Vec<Fields>> = toml::from_str(block).ok()?;
-    let [only] = <[Fields; 1]>::try_from(tables.remove(kind)?).ok()?;
-    tables.is_empty().then_some(only)
-}
-
-fn has_field(fields: &Fields, (name, value): (&str, &str)) -> bool {
-    fields.get(name).is_some_and(|given| given.get_ref().as_str() == Some(value))
-}
-
-fn replace_value(text: &str, old: &Spanned<Value>, new: &impl ToString) -> String {
-    let mut text = text.to_owned();
-    text.replace_range(old.span(), &new.to_string());
-    text
 }

@@ -40,3 +40,19 @@ fn console_users_enrol_approve_search_and_change_rules_in_chromium() {
     node.arg(stock::console().join("test/tour.mjs")).arg(programs::path("tally")).arg(folder.path());
     run_ok(node.env(TEST_TIMINGS, "1"));
 }
+
+#[test]
+fn admins_split_drafts_and_add_a_large_deny_list_in_chromium_and_with_the_cli() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Command::new("node");
+    node.arg(stock::console().join("test/split.mjs")).arg(programs::path("tally")).arg(folder.path());
+    run_ok(node.env(TEST_TIMINGS, "1"));
+}
+
+#[test]
+fn admins_renew_the_policy_in_chromium() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Command::new("node");
+    node.arg(stock::console().join("test/renewal.mjs")).arg(programs::path("tally")).arg(folder.path());
+    run_ok(node.env(TEST_TIMINGS, "1"));
+}

@@ -1,6 +1,6 @@
 // A draft of the next bundle, with its diff, test cases, replay and admin signatures.
 
-import { type Change, call, type ErrorBody, type Session } from "./api.js";
+import { call, type ErrorBody, type Session } from "./api.js";
 import { fromBase64 } from "./bytes.js";
 import {
   bulletList,
@@ -22,6 +22,7 @@ import { formatApiError, formatDuration, formatList, formatTime, t } from "./i18
 import { renderChanges } from "./nodes.js";
 import { sign } from "./passkey.js";
 import { BUNDLE, bundle, type Files, type Header } from "./payloads.js";
+import { addressWarnings, betweenBundles, type DraftChange, delayedChanges, remainingChanges } from "./split.js";
 
 export interface ActiveBundle {
   digest: string;
@@ -31,7 +32,7 @@ export interface ActiveBundle {
 interface CheckedDraft extends Header {
   file: string;
   wait: number | null;
-  changes: Change[];
+  changes: DraftChange[];
   doubts: string[];
   too_old: ErrorBody | null;
   signed_by: string[];
@@ -39,11 +40,21 @@ interface CheckedDraft extends Header {
   changed_cases: { name: string; was: string; is: string; expected: string | null }[];
 }
 
+interface CheckedBundle {
+  files: Files;
+  checked: CheckedDraft;
+}
+
 interface DraftResponse {
   files: Files;
   problem?: string;
   checked?: CheckedDraft;
   proposed?: string;
+  /** Whether some changes could take effect immediately in a separate bundle. */
+  separable?: boolean;
+  delayed?: string[];
+  /** The first bundle of a split draft. The rest of the response then describes the second. */
+  first?: CheckedBundle & { interruptions: string[] };
 }
 
 interface ReplayResult {
@@ -86,7 +97,8 @@ export class Draft {
   ) {
     this.storageKey = `draft ${session.me.person} ${active.digest}`;
     const saved = sessionStorage.getItem(this.storageKey);
-    this.files = saved ? JSON.parse(saved) : active.files;
+    const texts: Record<string, string | null> = saved ? JSON.parse(saved) : active.files;
+    this.files = Object.fromEntries(Object.keys(texts).map((path) => [path, texts[path] ?? active.files[path] ?? ""]));
     this.renderEditor("policy.cedar");
     if (saved) void this.statusArea.run(() => this.edit(null));
   }
@@ -99,16 +111,28 @@ export class Draft {
     this.applyResponse(await call<DraftResponse>("draft", source));
   }
 
-  private applyResponse({ files, problem, checked }: DraftResponse): void {
+  /** Browsers store only about 5 MB, so unchanged files are saved as null. A larger draft does not survive a reload. */
+  private save(): void {
+    const omitUnchanged = (path: string, text: unknown) => (text === this.active.files[path] ? null : text);
+    try {
+      sessionStorage.setItem(this.storageKey, JSON.stringify(this.files, omitUnchanged));
+    } catch {
+      sessionStorage.removeItem(this.storageKey);
+    }
+  }
+
+  private applyResponse(response: DraftResponse): void {
+    const { files, problem, checked } = response;
     this.files = files;
-    sessionStorage.setItem(this.storageKey, JSON.stringify(files));
+    this.save();
     this.renderEditor(this.editor.querySelector("select")?.value ?? "policy.cedar");
     const discard = this.statusArea.button(t("discard"), "", async () => {
       sessionStorage.removeItem(this.storageKey);
       redraw();
     });
     const recheck = !checked && this.statusArea.button(t("check"), "", () => this.edit(null));
-    fill(this.element, checked ? this.renderSummary(checked, discard) : h("div", "row", recheck, discard));
+    const summary = checked && this.renderSummary({ ...response, checked }, discard);
+    fill(this.element, summary ?? h("div", "row", recheck, discard));
     if (problem) this.statusArea.show("bad", problem);
     else this.statusArea.show("good", t("draftValid"));
   }
@@ -125,7 +149,7 @@ export class Draft {
     };
     text.oninput = () => {
       this.files = { ...this.files, [file.value]: text.value };
-      sessionStorage.setItem(this.storageKey, JSON.stringify(this.files));
+      this.save();
       // The edit invalidates the last check.
       fill(this.element);
     };
@@ -137,38 +161,59 @@ export class Draft {
     );
   }
 
-  private renderSummary(checked: CheckedDraft, discard: Child): Child {
-    const { me } = this.session;
-    const [statusArea, replayed] = [new StatusArea(), h("div", "")];
+  /** Shows one bundle: its changes, when it takes effect, its test cases and its signatures. */
+  private renderBundle(title: string, { files, checked }: CheckedBundle, changes = checked.changes): Child {
+    const untimed = checked.not_before > Date.now() ? t("startsOn", formatTime(checked.not_before)) : t("immediate");
     const cases = checked.changed_cases.map(({ name, was, is, expected }) => [userText(name), was, is, expected]);
-    const save = async () =>
-      download(`${checked.version}.bundle`, "application/octet-stream", [fromBase64(checked.file)]);
-    const maySign = me.admin && !checked.too_old;
     return [
-      h("h3", "", t("draft", checked.version)),
-      renderChanges(checked.changes) || h("p", "", t("noChange")),
+      h("h3", "", title),
+      addressWarnings(changes),
+      renderChanges(changes.filter(({ payee }) => !payee)) || h("p", "", t("noChange")),
       h(
         "p",
         checked.wait === null ? "good" : "warn",
-        checked.wait === null ? t("immediate") : t("timeLocked", formatDuration(checked.wait)),
+        checked.wait === null ? untimed : t("timeLocked", formatDuration(checked.wait)),
       ),
       checked.too_old && h("p", "bad", formatApiError(checked.too_old)),
       checked.doubts.length > 0 && h("div", "warn", bulletList(checked.doubts)),
-      collapsible(t("difference"), pre(difference(this.active.files, this.files))),
+      collapsible(t("difference"), pre(difference(this.active.files, files))),
       definitionList([
         [t("until"), formatTime(checked.not_after)],
         [t("cases"), t("casesChanged", cases.length, checked.cases)],
         [t("signedBy"), formatList(checked.signed_by)],
       ]),
       cases.length > 0 && table([t("name"), t("before"), t("after"), t("expected")], cases),
+    ];
+  }
+
+  private renderSummary(draft: DraftResponse & CheckedBundle, discard: Child): Child {
+    const { me } = this.session;
+    const { checked, first, separable, delayed = [] } = draft;
+    const [statusArea, replayed] = [new StatusArea(), h("div", "")];
+    const bundles = first ? [first, draft] : [draft];
+    const saveButton = ({ checked: { version, file } }: CheckedBundle) =>
+      statusArea.button(first ? t("saveVersion", version) : t("saveFile"), "", async () =>
+        download(`${version}.bundle`, "application/octet-stream", [fromBase64(file)]),
+      );
+    const maySign = me.admin && !checked.too_old;
+    const remaining = remainingChanges(checked.changes, first?.checked.changes ?? []);
+    return [
+      first && [this.renderBundle(t("firstBundle", first.checked.version), first), betweenBundles(first.interruptions)],
+      this.renderBundle(t(first ? "secondBundle" : "draft", checked.version), draft, remaining),
+      separable && h("p", "bad", t("splitOffer")),
+      delayedChanges(delayed),
+      first && maySign && h("p", "soft", t("signTwice")),
       replayed,
       !me.admin && h("p", "soft", t("adminsOnly")),
       h(
         "div",
         "row",
         statusArea.button(t("replay"), "", () => this.replay(checked, replayed)),
-        maySign && statusArea.button(t("signDraft"), "primary", () => this.sign(checked)),
-        statusArea.button(t("saveFile"), "", save),
+        separable && statusArea.button(t("splitDraft"), "primary", () => this.open({ split: checked.file })),
+        maySign &&
+          statusArea.button(t(first ? "signBoth" : "signDraft"), separable ? "" : "primary", () => this.sign(bundles)),
+        first && statusArea.button(t("joinDraft"), "", () => this.edit(null)),
+        bundles.map(saveButton),
         discard,
       ),
       statusArea.element,
@@ -185,20 +230,30 @@ export class Draft {
     );
   }
 
-  /** Signs a bundle that the console encodes itself from the displayed files. */
-  private async sign(checked: CheckedDraft): Promise<void> {
+  /** Signs bundles that the console encodes itself from the displayed files. */
+  private async sign(bundles: CheckedBundle[]): Promise<void> {
     const { me } = this.session;
     const ids = me.passkeys.filter(({ admin }) => admin).map(({ id }) => id);
-    const proof = await sign(this.session, BUNDLE, [bundle(this.session, checked, this.files)], ids);
-    const response = await call<DraftResponse>("sign", { file: checked.file, touch: proof });
-    if (response.proposed) {
-      sessionStorage.removeItem(this.storageKey);
-      return redraw(t(response.proposed === "active" ? "nowActive" : "nowProposed", checked.version));
+    // Collect all signatures first, so that a cancelled prompt cannot activate one bundle without the other.
+    const signed = [];
+    for (const { files, checked } of bundles) {
+      signed.push({ checked, touch: await sign(this.session, BUNDLE, [bundle(this.session, checked, files)], ids) });
     }
-    this.applyResponse(response);
+    const notices: string[] = [];
+    let last: DraftResponse | undefined;
+    for (const { checked, touch } of signed) {
+      last = await call<DraftResponse>("sign", { file: checked.file, touch }).catch((error) => {
+        if (notices.length > 0) this.statusArea.show("warn", notices.join(" "));
+        throw error;
+      });
+      if (last.proposed) notices.push(t(last.proposed === "active" ? "nowActive" : "nowProposed", checked.version));
+      else if (notices.length > 0) notices.push(t("secondNotProposed", checked.version));
+    }
+    if (last && notices.length === 0) this.applyResponse(last);
     // The node now stores the draft, with the validity period that was signed.
     sessionStorage.removeItem(this.storageKey);
-    const signatureCounts = response.checked?.signed_by.includes(me.person);
+    if (notices.length > 0) return redraw(notices.join(" "));
+    const signatureCounts = (last?.first ?? last)?.checked?.signed_by.includes(me.person);
     this.statusArea.show(signatureCounts ? "good" : "warn", t(signatureCounts ? "youSigned" : "signElsewhere"));
   }
 }

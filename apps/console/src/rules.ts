@@ -29,6 +29,7 @@ import {
 } from "./i18n.js";
 import { renderProposals } from "./nodes.js";
 import { payee, quorums } from "./payment.js";
+import { renewalCard } from "./renewal.js";
 
 interface Rule {
   id: string;
@@ -39,6 +40,7 @@ interface Rule {
   keys: string[];
   conditions: string[];
   approvals: Quorum[];
+  approval_window: number;
 }
 
 interface PolicySummary {
@@ -69,7 +71,7 @@ interface RulesResponse extends Omit<ActiveBundle, "files"> {
   until: number | null;
   words: PolicySummary;
   proposals: Proposal[];
-  drafts: { digest: string; version: number; signed_by: string[] }[];
+  drafts: { digest: string; version: number; first: number | null; signed_by: string[] }[];
 }
 
 /** Conditions that have a plain-language form. Any other condition is shown as Cedar source. */
@@ -86,7 +88,7 @@ function condition(text: string): Child {
   return pattern && messageKey ? t(messageKey, groupDigits(pattern.exec(text)?.[1] ?? "")) : code(text);
 }
 
-function rule({ id, forbids, description, who, actions, keys, conditions, approvals }: Rule): Child[] {
+function rule({ id, forbids, description, who, actions, keys, conditions, approvals, approval_window }: Rule): Child[] {
   const names = (all: string[], none: MessageKey) => formatList(all) || t(none);
   const actionNames = names(
     actions.map((action) => tryTranslate(`action ${action}`) ?? action.replaceAll("_", " ")),
@@ -107,7 +109,7 @@ function rule({ id, forbids, description, who, actions, keys, conditions, approv
       description && h("div", "soft", userText(description)),
     ],
     bulletList(conditions.map(condition)),
-    quorums(approvals),
+    approvals.length > 0 && [quorums(approvals), h("div", "soft", t("approveWithin", formatDuration(approval_window)))],
   ];
 }
 
@@ -126,9 +128,12 @@ function forms(summary: PolicySummary, draft: Draft): Child {
     h("textarea", { required: "", rows: "5" }),
     summary.groups.map((group) => [group, checkbox()] as const),
   ];
-  const file = h("input", { type: "file" });
+  const file = h("input", { type: "file", multiple: "" });
   file.onchange = () =>
-    statusArea.run(async () => file.files?.[0] && draft.open({ file: toBase64(await file.files[0].arrayBuffer()) }));
+    statusArea.run(async () => {
+      const chosen = await Promise.all(Array.from(file.files ?? [], async (one) => toBase64(await one.arrayBuffer())));
+      if (chosen.length > 0) await draft.open(chosen.length === 1 ? { file: chosen[0] } : { pair: chosen });
+    });
   const form = (title: MessageKey, inputs: Child[], edit: () => object) =>
     collapsible(
       t(title),
@@ -209,11 +214,11 @@ export async function rules(session: Session): Promise<Child> {
   const active = await call<RulesResponse>("rules");
   const { files, words } = active;
   const draft = files && new Draft(session, { digest: active.digest, files });
-  const storedDrafts = active.drafts.map(({ digest, version, signed_by }) =>
+  const storedDrafts = active.drafts.map(({ digest, version, first, signed_by }) =>
     h(
       "div",
       "row",
-      t("storedDraft", version, formatList(signed_by) || "–"),
+      t(first ? "storedPair" : "storedDraft", version, formatList(signed_by) || "–", first ?? ""),
       draft?.statusArea.button(t("open"), "", () => draft.open({ kept: digest })),
     ),
   );
@@ -226,6 +231,7 @@ export async function rules(session: Session): Promise<Child> {
         active.words.admins_needed ? t("quorum", active.words.admins_needed, formatList(words.admins)) : null,
       ],
     ]),
+    files && renewalCard(session, { digest: active.digest, files }),
     renderProposals(session, active.proposals),
     draft &&
       h(

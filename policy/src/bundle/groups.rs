@@ -40,6 +40,9 @@ pub(crate) struct Approver {
 struct GroupsToml {
     #[serde(default)]
     person: Vec<ApproverToml>,
+    /// The alias of `person`. It is a separate field, so that one file can have both.
+    #[serde(default)]
+    approver: Vec<ApproverToml>,
     #[serde(default)]
     group: Vec<GroupToml>,
 }
@@ -57,6 +60,7 @@ struct ApproverToml {
 #[serde(deny_unknown_fields)]
 struct GroupToml {
     name: Spanned<String>,
+    #[serde(alias = "members")]
     persons: Spanned<Vec<Spanned<String>>>,
     passkeys: Option<Spanned<String>>,
 }
@@ -80,12 +84,12 @@ impl Groups {
     ) -> Result<Self, BundleError> {
         let source = Source { file, text };
         let rows: GroupsToml = parse::toml(file, text)?;
-        if rows.person.len() + rows.group.len() > ROWS_MAX {
+        if rows.person.len() + rows.approver.len() + rows.group.len() > ROWS_MAX {
             let problem = Problem::TooLarge { what: "the number of approvers and groups", limit: ROWS_MAX };
             return Err(BundleError::in_file(file, problem));
         }
         let mut loaded = Self::default();
-        for row in &rows.person {
+        for row in rows.person.iter().chain(&rows.approver) {
             let name = source.value(&row.name, "approver", NAME_FORM, |s| ApproverName::parse(s).ok())?;
             let approver = person(&source, row, roster, &mut used_keys)?;
             if approver.keys.is_empty() {
@@ -137,6 +141,11 @@ impl Groups {
     pub(super) fn device_bound_group(&self, approver: &ApproverName) -> Option<&str> {
         let contains_approver = |group: &&String| self.group(group).is_some_and(|members| members.contains(approver));
         self.device_bound.iter().find(contains_approver).map(String::as_str)
+    }
+
+    /// Whether the group forbids synced passkeys.
+    pub(crate) fn is_device_bound(&self, group: &str) -> bool {
+        self.device_bound.contains(group)
     }
 
     /// Looks up an approver by name.

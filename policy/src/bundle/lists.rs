@@ -6,8 +6,11 @@ mod lines;
 
 pub(super) use detect::is_base58_or_bech32 as looks_like_address;
 
+use super::Limit;
 use super::address::{address_in, address_problem, any_address, has_bad_checksum};
+use super::name_use::{NameUse, list_use};
 use super::parse::{self, confusable_character, is_invisible, valid_name};
+use super::rules::Rule;
 use super::warnings::Warnings;
 use crate::error::{BundleError, Problem};
 use lines::{Field, after_headings, fields, single_field};
@@ -48,17 +51,36 @@ pub(crate) fn name_from_path(path: &str) -> Option<String> {
     valid_name(path.strip_prefix("lists/")?.strip_suffix(".txt")?)
 }
 
-/// Loads all lists of a bundle, and the payee names that they contain.
-pub(crate) fn load_all(
-    files: &BTreeMap<String, Vec<u8>>,
-    warnings: &Warnings,
-) -> Result<(Lists, PayeeNames), BundleError> {
-    let (mut lists, mut names) = (Lists::new(), PayeeNames::new());
+/// Loads all lists of a bundle.
+pub(crate) fn load_all(files: &BTreeMap<String, Vec<u8>>, warnings: &Warnings) -> Result<Lists, BundleError> {
+    let mut lists = Lists::new();
     for (path, name) in files.keys().filter_map(|path| Some((path, name_from_path(path)?))) {
         let file = ListFile { path, text: parse::text(files, path)?, warnings };
-        lists.insert(name, file.load(&mut names)?);
+        lists.insert(name, file.load(None)?);
     }
-    Ok((lists, names))
+    Ok(lists)
+}
+
+/// Loads the payee names in a bundle's lists.
+///
+/// From edition 3 on, the names in a deny-list are only comments. Approvers never see them, so they cannot mislead, and
+/// adding a named entry needs no time lock.
+pub(crate) fn load_names(
+    files: &BTreeMap<String, Vec<u8>>,
+    warnings: &Warnings,
+    rules: &[Rule],
+    limits: &[Limit],
+) -> Result<PayeeNames, BundleError> {
+    let gives_names = |list: String| match warnings.edition() {
+        Edition::One => false,
+        Edition::Two => true,
+        edition @ Edition::Three => list_use(&list, rules, limits, edition) != NameUse::Deny,
+    };
+    let mut names = PayeeNames::new();
+    for path in files.keys().filter(|path| name_from_path(path).is_some_and(gives_names)) {
+        ListFile { path, text: parse::text(files, path)?, warnings }.load(Some(&mut names))?;
+    }
+    Ok(names)
 }
 
 /// Reads an IBAN as people write it, in groups and in any case.
@@ -67,16 +89,11 @@ pub(crate) fn iban(text: &str) -> Option<Account> {
     Account::iban(&joined.to_ascii_uppercase())
 }
 
-/// Whether the entry on this line of a list is the given address or account. Both are compared as parsed, so case and
-/// spacing matter only where they distinguish payees.
-pub(crate) fn line_has_payee(line: &str, payee: &str) -> bool {
+/// The address or account on one line of a list.
+pub(crate) fn line_entry(line: &str) -> Option<ListEntry> {
     let read = |text: &str| ListEntry::parse(text).or_else(|| iban(text).map(ListEntry::Account));
-    let Some(payee) = read(payee) else { return false };
-    let columns = fields(line, &|text| read(text).is_some()).unwrap_or_default();
-    [single_field(line), columns]
-        .iter()
-        .filter_map(|fields| fields.iter().find_map(|(_, text)| read(text)))
-        .any(|entry| entry == payee)
+    let find = |fields: Vec<Field<'_>>| fields.iter().find_map(|(_, text)| read(text));
+    find(single_field(line)).or_else(|| find(fields(line, &|text| read(text).is_some()).ok()?))
 }
 
 struct ListFile<'a> {
@@ -90,7 +107,7 @@ impl ListFile<'_> {
         BundleError::at(self.path, self.text, byte, problem)
     }
 
-    fn load(&self, names: &mut PayeeNames) -> Result<BTreeSet<ListEntry>, BundleError> {
+    fn load(&self, mut names: Option<&mut PayeeNames>) -> Result<BTreeSet<ListEntry>, BundleError> {
         if let Some(byte) = self.text.find('\r').filter(|_| !self.text.contains('\n')) {
             self.warnings.error_or_warn(self.error(byte, Problem::CarriageReturns))?;
         }
@@ -115,7 +132,7 @@ impl ListFile<'_> {
             }
             let (entry, name) = self.entry_and_name(&fields)?;
             if let Some((byte, name)) = name {
-                self.record_payee_name(names, &entry, byte, &name.replace("\"\"", "\""))?;
+                self.record_payee_name(names.as_deref_mut(), &entry, byte, &name.replace("\"\"", "\""))?;
             }
             entries.insert(entry);
         }
@@ -180,27 +197,23 @@ impl ListFile<'_> {
 
     fn record_payee_name(
         &self,
-        names: &mut PayeeNames,
+        names: Option<&mut PayeeNames>,
         entry: &ListEntry,
         byte: usize,
         name: &str,
     ) -> Result<(), BundleError> {
+        if !name.contains(char::is_alphabetic) && name.bytes().filter(u8::is_ascii_digit).count() >= NUMBER_DIGITS {
+            let want = "a number alone may be another account; leave it out, or write the name";
+            return Err(self.error(byte, Problem::Value { what: "payee name", given: name.into(), want }));
+        }
+        let Some(names) = names else { return Ok(()) };
         // `;` ends a line in the text that approvers see.
         let is_visible = |c: char| !c.is_control() && !is_invisible(c) && c != ';';
         if name.chars().count() > NAME_MAX_CHARS || !name.chars().all(is_visible) {
             let want = "up to 140 visible characters, without `;`";
             return Err(self.error(byte, Problem::Value { what: "payee name", given: name.into(), want }));
         }
-        if !name.contains(char::is_alphabetic) && name.bytes().filter(u8::is_ascii_digit).count() >= NUMBER_DIGITS {
-            let want = "a number alone may be another account; leave it out, or write the name";
-            return Err(self.error(byte, Problem::Value { what: "payee name", given: name.into(), want }));
-        }
-        // Use the same form as facts. Every edition that supports payee names also canonicalizes accounts.
-        let payee = match entry {
-            ListEntry::Account(account) => ListEntry::Account(account.canonical()),
-            ListEntry::Address(_) => entry.clone(),
-        };
-        match names.insert(payee, name.into()) {
+        match names.insert(entry.canonical(), name.into()) {
             Some(other) if other != name => {
                 Err(self.error(byte, Problem::ConflictingPayeeNames { name: name.into(), other }))
             }
@@ -210,6 +223,14 @@ impl ListFile<'_> {
 }
 
 impl ListEntry {
+    /// The form under which a payee's name is stored. Facts use it in every edition that supports payee names.
+    pub(crate) fn canonical(&self) -> Self {
+        match self {
+            Self::Account(account) => Self::Account(account.canonical()),
+            Self::Address(_) => self.clone(),
+        }
+    }
+
     /// Reads an address or an account in the normalized form used in decoded requests.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         any_address(text).map(Self::Address).or_else(|| Account::parse(text).map(Self::Account))

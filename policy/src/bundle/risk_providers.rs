@@ -65,7 +65,7 @@ pub(crate) struct RiskProvider {
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ProvidersToml {
-    #[serde(default)]
+    #[serde(default, alias = "provider")]
     source: Vec<ProviderToml>,
 }
 

@@ -1,9 +1,10 @@
 //! Compares the clients in two bundles' rosters, and classifies each change as restrictive or permissive.
 
-use super::name_use::{NameUse, SetName};
 use super::protective_rights::ProtectiveRights;
-use super::{Change, Direction};
+use super::{Change, Direction, Step};
+use crate::bundle::name_use::{NameUse, SetName};
 use crate::bundle::{Bundle, ROSTER};
+use crate::edit::tables::CLIENT;
 use std::collections::BTreeSet;
 use tally_domain::roster::{AUDITORS, RosterClient};
 
@@ -18,7 +19,7 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>)
             old_client.id.as_str(),
             format!("the client is removed ({})", describe(old_client)),
         );
-        change.revoking(rights.held_by(&old_client.id))
+        change.made_by(Step::Row(CLIENT)).revoking(rights.held_by(&old_client.id))
     };
     let mut all: Vec<_> = removed.map(deleted).collect();
     for new_client in &new.roster().clients {
@@ -55,18 +56,25 @@ fn client_changes(
     }
     if old_client.intent_key != *intent_key {
         let keys = (Some(old_client.intent_key.to_string()), Some(intent_key.to_string()));
-        all.push(change(Permissive, "the client's intent key has changed".into()).with_before_after(keys.0, keys.1));
+        all.push(
+            change(Permissive, "the client's intent key has changed".into())
+                .with_before_after(keys.0, keys.1)
+                .may_restrict(true),
+        );
     }
     let (before, after) = (set(&old_client.tls_spki_sha256), set(tls_spki_sha256));
     // Removing a TLS key may remove the client's ability to freeze or veto, because its other keys may be offline.
-    let tls_key_removal =
-        |key: &&String| change(Restrictive, format!("TLS key {key} is removed")).revoking(rights.held_by(id));
+    let tls_key_removal = |key: &&String| {
+        change(Restrictive, format!("TLS key {key} is removed"))
+            .made_by(Step::Remove(CLIENT, "tls_spki_sha256", vec![(*key).clone()]))
+            .revoking(rights.held_by(id))
+    };
     all.extend((&before - &after).iter().map(tls_key_removal));
     all.extend((&after - &before).iter().map(|key| change(Permissive, format!("TLS key {key} is added"))));
     let (before, after) = (set(&old_client.groups), set(groups));
     let group_use = |group| {
         let group = SetName::Group(group);
-        group.used_by(old.rules.list()).combine(group.used_by(new.rules.list()))
+        group.used_by(old.rules.list(), old.edition()).combine(group.used_by(new.rules.list(), old.edition()))
     };
     let revoked = |group| {
         let mut revoked = rights.affected_through(SetName::Group(group), old, new);
@@ -77,11 +85,14 @@ fn client_changes(
         // Leaving a group that a forbid names lets the client do more.
         let is_restrictive = matches!(group_use(group), NameUse::Unused | NameUse::Allow);
         let direction = if is_restrictive { Restrictive } else { Permissive };
-        all.push(change(direction, format!("the client leaves group {group}")).revoking(revoked(group)));
+        let step = Step::Remove(CLIENT, "groups", vec![group.clone()]);
+        let leaves = change(direction, format!("the client leaves group {group}")).made_by(step);
+        all.push(leaves.may_restrict(group_use(group) == NameUse::Mixed).revoking(revoked(group)));
     }
     for group in &after - &before {
         let direction = if group_use(group) == NameUse::Deny && group != AUDITORS { Restrictive } else { Permissive };
-        all.push(change(direction, format!("the client joins group {group}")).revoking(revoked(group)));
+        let step = Step::Add(CLIENT, "groups", vec![group.clone()]);
+        all.push(change(direction, format!("the client joins group {group}")).made_by(step).revoking(revoked(group)));
     }
     all
 }

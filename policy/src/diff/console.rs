@@ -1,12 +1,15 @@
 //! Compares `console.toml` in two bundles: console URLs, passkeys and views (grants of read access to user groups).
-//! Removals are restrictive, and additions are permissive.
+//! Removals are restrictive, and additions are permissive. From edition 3 on, a removal is permissive too if a
+//! user may need that URL or passkey to freeze or veto.
 
-use super::{Change, Direction};
-use crate::bundle::{CONSOLE, Console, EnrolledPasskey, View};
+use super::protective_rights::ProtectiveRights;
+use super::{Change, Direction, Step};
+use crate::bundle::{Bundle, CONSOLE, EnrolledPasskey, View};
 
 use Direction::{Permissive, Restrictive};
 
-pub(super) fn changes(old: Option<&Console>, new: Option<&Console>) -> Vec<Change> {
+pub(super) fn changes(active: &Bundle, next: &Bundle, rights: &ProtectiveRights<'_>) -> Vec<Change> {
+    let (old, new) = (active.console(), next.console());
     let change = |direction, item: &str, description: String| Change::new(direction, CONSOLE, item, description);
     let mut all = Vec::new();
     if let Some((old, new)) = old.zip(new) {
@@ -20,11 +23,14 @@ pub(super) fn changes(old: Option<&Console>, new: Option<&Console>) -> Vec<Chang
         let (before, after) = (old.relying_party.consoles_needed, new.relying_party.consoles_needed);
         if before != after {
             let direction = if after > before { Restrictive } else { Permissive };
-            all.push(change(
-                direction,
-                "",
-                format!("the number of consoles needed for a passkey approval changes from {before} to {after}"),
-            ));
+            all.push(
+                change(
+                    direction,
+                    "",
+                    format!("the number of consoles needed for a passkey approval changes from {before} to {after}"),
+                )
+                .made_by(Step::Setting("pages_needed")),
+            );
         }
     }
     for (direction, verb, this, counterpart) in [(Restrictive, "removed", old, new), (Permissive, "added", new, old)] {
@@ -32,7 +38,9 @@ pub(super) fn changes(old: Option<&Console>, new: Option<&Console>) -> Vec<Chang
         let has_url =
             |node, url| counterpart.is_some_and(|counterpart| counterpart.declared_urls.get(node) == Some(url));
         for (node, url) in this.declared_urls.iter().filter(|(node, url)| !has_url(node, url)) {
-            all.push(change(direction, node.as_str(), format!("the console URL {url} is {verb}")));
+            let is_lost = direction == Restrictive && this.relying_party.consoles.contains_key(node);
+            let change = change(direction, node.as_str(), format!("the console URL {url} is {verb}"));
+            all.push(change.made_by(Step::RemoveUrl).revoking(rights.held_through_passkeys(active, |_| is_lost)));
         }
         let has_passkey = |one: &EnrolledPasskey| {
             counterpart.is_some_and(|counterpart| counterpart.passkeys.iter().any(|other| covers(other, one)))
@@ -45,11 +53,17 @@ pub(super) fn changes(old: Option<&Console>, new: Option<&Console>) -> Vec<Chang
                 one.label,
                 one.fingerprint_words()
             );
-            all.push(change(direction, one.user.as_str(), description));
+            // A passkey that only stops signing bundles can still freeze and veto.
+            let is_lost = direction == Restrictive && !has_passkey(&EnrolledPasskey { admin: false, ..one.clone() });
+            let revoked = rights.held_through_passkeys(active, |user| is_lost && *user == one.user);
+            let change = change(direction, one.user.as_str(), description);
+            all.push(change.made_by(Step::Passkey(one.passkey.id.clone())).revoking_from_user(revoked));
         }
         let has_view = |view: &View| counterpart.is_some_and(|counterpart| counterpart.views.contains(view));
-        for view in this.views.iter().filter(|view| !has_view(view)) {
-            all.push(change(direction, &view.group, format!("a view is {verb}: {view}")));
+        for (index, view) in this.views.iter().enumerate().filter(|(_, view)| !has_view(view)) {
+            all.push(
+                change(direction, &view.group, format!("a view is {verb}: {view}")).made_by(Step::RemoveView(index)),
+            );
         }
     }
     all

@@ -1,7 +1,8 @@
 //! Compares the velocity limits of two bundles, and classifies each change as restrictive or permissive.
 
-use super::{Change, Direction};
+use super::{Change, Direction, Step};
 use crate::bundle::{Bundle, Cap, GroupBy, LIMITS, Limit, format_duration};
+use crate::edit::tables::LIMIT;
 use tally_domain::ClientId;
 use tally_domain::facts::Amount;
 
@@ -19,6 +20,7 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
         };
         let removed_client = removed_client.and_then(|client| ClientId::parse(client).ok());
         Change::new(direction, LIMITS, limit.id.as_str(), description)
+            .made_by(Step::Row(LIMIT))
             .with_before_after(Some(describe(limit)), None)
             .removed_with(removed_client)
     };
@@ -30,9 +32,15 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
             Some(previous) if previous == limit => continue,
             Some(previous) if is_lower(previous, limit) => (Restrictive, "the limit is lower"),
             Some(previous) if is_lower(limit, previous) => (Permissive, "the limit is higher"),
+            Some(previous) if previous.window_ms < limit.window_ms => (
+                Permissive,
+                "the limit's window is longer; budgets in use are blocked for up to the difference, unless the limit \
+                 gets a new ID",
+            ),
             Some(_) => (Permissive, "the limit's scope or window has changed"),
         };
-        let change = Change::new(direction, LIMITS, limit.id.as_str(), description);
+        let change = Change::new(direction, LIMITS, limit.id.as_str(), description).made_by(Step::Row(LIMIT));
+        let change = change.may_restrict(previous.is_some_and(|previous| !is_lower(limit, previous)));
         all.push(change.with_before_after(previous.map(describe), Some(describe(limit))));
     }
     all

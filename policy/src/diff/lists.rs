@@ -1,59 +1,54 @@
 //! Compares the payee lists of two bundles. A change can be restrictive only if it adds to a list that is used solely
 //! as a deny-list, or removes from one that is used solely as an allow-list.
 
-use super::name_use::{NameUse, SetName};
 use super::protective_rights::ProtectiveRights;
-use super::{Change, Direction, join_first};
-use crate::bundle::{Bundle, ListEntry, Lists};
+use super::{Change, Direction, Step, join_first, payees};
+use crate::bundle::name_use::{NameUse, SetName, list_use};
+use crate::bundle::{Bundle, ListEntry};
 use std::collections::BTreeSet;
-
-/// The path under which changes to payee names are reported. A payee's name applies to all lists, not to one file.
-const LISTS: &str = "lists";
 
 pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>) -> Vec<Change> {
     let names: BTreeSet<&String> = old.lists.keys().chain(new.lists.keys()).collect();
     let mut all = Vec::new();
     for name in names {
-        let entries = |lists: &'_ Lists| lists.get(name).cloned().unwrap_or_default();
-        let (before, after) = (entries(&old.lists), entries(&new.lists));
         let list = SetName::List(name);
-        let use_in_bundle = |bundle: &Bundle| {
-            let limited = bundle.limits.iter().any(|l| l.scope.list.as_ref() == Some(name));
-            list.used_by(bundle.rules.list()).combine(if limited { NameUse::Mixed } else { NameUse::Unused })
-        };
+        let use_in = |bundle: &Bundle| list_use(name, bundle.rules.list(), &bundle.limits, old.edition());
         // Consider the rules of both bundles, because either set of rules may use the list while its bundle is active.
-        let list_use = use_in_bundle(old).combine(use_in_bundle(new));
-        let (added, removed) = (&after - &before, &before - &after);
-        let file = format!("lists/{name}.txt");
-        let mut changed = |restrictive_use: NameUse, entries: &BTreeSet<ListEntry>, verb: &str| {
-            if entries.is_empty() {
-                return;
-            }
-            let direction = if list_use == restrictive_use { Direction::Restrictive } else { Direction::Permissive };
-            let description = format!(
-                "{} {verb}: {}",
-                entries.len(),
-                join_first(entries.iter().map(|entry| entry.as_str().to_owned()))
-            );
-            all.push(
-                Change::new(direction, &file, name, description).revoking(rights.affected_through(list, old, new)),
-            );
+        let used = use_in(old).combine(use_in(new));
+        let change = |restrictive_use: NameUse, bundle: &Bundle, entries: &[&ListEntry], verb: &str| {
+            let direction = if used == restrictive_use { Direction::Restrictive } else { Direction::Permissive };
+            let shown = join_first(entries.iter().map(|entry| bundle.describe_entry(entry)));
+            Change::new(direction, &format!("lists/{name}.txt"), name, format!("{} {verb}: {shown}", entries.len()))
+                .revoking(rights.affected_through(list, old, new))
         };
-        changed(NameUse::Deny, &added, "added");
-        changed(NameUse::Allow, &removed, "removed");
+        let (added, removed) = (difference(name, new, old), difference(name, old, new));
+        if !added.is_empty() {
+            let may_deny = matches!(list.used_by(new.rules.list(), old.edition()), NameUse::Deny | NameUse::Mixed);
+            all.push(change(NameUse::Deny, new, &added, "added").made_by(Step::AddEntries).may_restrict(may_deny));
+        }
+        if !removed.is_empty() {
+            let may_allow = used == NameUse::Mixed
+                && matches!(list.used_by(old.rules.list(), old.edition()), NameUse::Allow | NameUse::Mixed);
+            let step = if may_allow { Step::BlockEntries } else { Step::RemoveEntries };
+            all.push(change(NameUse::Allow, old, &removed, "removed").made_by(step).may_restrict(may_allow));
+        }
     }
-    all.extend(payee_name_change(old, new));
+    all.extend(payees::changes(old, new));
     all
 }
 
-/// Approvers rely on payee names, so every change of a name is time-locked. A payee who is no longer in any list is
-/// ignored, because it has no name that could mislead.
-fn payee_name_change(old: &Bundle, new: &Bundle) -> Option<Change> {
-    let changed = new.payee_names.iter().filter(|(payee, name)| old.payee_names.get(*payee) != Some(*name));
-    let listed = |payee: &ListEntry| new.lists.values().any(|entries| entries.contains(payee));
-    let unnamed = old.payee_names.iter().filter(|(payee, _)| !new.payee_names.contains_key(*payee) && listed(payee));
-    let renamed = changed.map(|(payee, name)| format!("{} is called {name}", payee.as_str()));
-    let all: Vec<String> = renamed.chain(unnamed.map(|(payee, _)| format!("{} has no name", payee.as_str()))).collect();
-    let description = format!("payee names change: {}", join_first(all.iter().cloned()));
-    (!all.is_empty()).then(|| Change::new(Direction::Permissive, LISTS, "", description))
+/// The entries that a list has in `bundle` but not in `other`, in ascending order.
+pub(crate) fn difference<'a>(list: &str, bundle: &'a Bundle, other: &'a Bundle) -> Vec<&'a ListEntry> {
+    match (bundle.lists.get(list), other.lists.get(list)) {
+        (Some(entries), Some(others)) => entries.difference(others).collect(),
+        (entries, _) => entries.into_iter().flatten().collect(),
+    }
+}
+
+/// The entries that `new` removes from a list, except those that it has on another list that may permit paying them.
+pub(crate) fn dropped_payees<'a>(list: &str, old: &'a Bundle, new: &'a Bundle) -> Vec<&'a ListEntry> {
+    let others: Vec<_> = new.lists.iter().filter(|(name, _)| !new.is_deny_list(name)).collect();
+    let mut removed = difference(list, old, new);
+    removed.retain(|entry| !others.iter().any(|(_, entries)| entries.contains(*entry)));
+    removed
 }

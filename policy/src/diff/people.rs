@@ -1,32 +1,37 @@
 //! Compares the approvers and admins of two bundles, and classifies each change as restrictive or permissive. An
 //! approver who is listed as *operating* a client may not approve that client's requests.
 
-use super::{Change, Direction};
+use super::protective_rights::ProtectiveRights;
+use super::{Change, Direction, Step};
 use crate::bundle::{Admins, Approver, Bundle, GROUPS, ROSTER};
+use crate::edit::tables::{ADMIN, APPROVER, GROUP, Table};
 use std::collections::BTreeSet;
-use tally_domain::{ApproverName, ClientId};
+use tally_domain::{ApproverName, ClientId, Edition};
 
 use Direction::{Permissive, Restrictive};
 
 /// Changes to approvers and their groups. Fewer approvers can approve less, so removing an approver, a key or a group
 /// membership is restrictive.
-pub(super) fn approvers(old: &Bundle, new: &Bundle) -> Vec<Change> {
+pub(super) fn approvers(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>) -> Vec<Change> {
     let change = |direction, item: &str, description: String| Change::new(direction, GROUPS, item, description);
     let mut all = Vec::new();
     for (name, _) in old.groups.approvers().filter(|(name, _)| new.groups.approver(name).is_none()) {
-        all.push(change(Restrictive, name.as_str(), "the approver is removed".into()));
+        let removal = change(Restrictive, name.as_str(), "the approver is removed".into()).made_by(Step::Row(APPROVER));
+        all.push(removal.revoking_from_user(rights.held_through_passkeys(old, |user| user == name)));
     }
     for (name, current) in new.groups.approvers() {
         match old.groups.approver(name) {
             None => all.push(change(Permissive, name.as_str(), "the approver is added".into())),
-            Some(previous) => all.extend(approver(name, previous, current, new)),
+            Some(previous) => all.extend(approver(name, previous, current, old.edition(), new)),
         }
     }
     let names: BTreeSet<_> = old.groups.sizes().into_keys().chain(new.groups.sizes().into_keys()).collect();
     for name in &names {
         let (before, after) = (old.groups.group(name), new.groups.group(name));
         match (before, after) {
-            (Some(_), None) => all.push(change(Restrictive, name, "the approver group is removed".into())),
+            (Some(_), None) => {
+                all.push(change(Restrictive, name, "the approver group is removed".into()).made_by(Step::Row(GROUP)))
+            }
             (None, Some(members)) => {
                 let description = format!("the approver group is added: {}", join_names(members.iter()));
                 all.push(change(Permissive, name, description));
@@ -34,13 +39,18 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle) -> Vec<Change> {
             _ => {}
         }
         let (Some(before), Some(after)) = (before, after) else { continue };
+        let is_bound = new.groups.is_device_bound(name);
+        if old.edition() >= Edition::Three && old.groups.is_device_bound(name) != is_bound {
+            let (direction, verb) = if is_bound { (Restrictive, "now") } else { (Permissive, "no longer") };
+            let description = format!("the approver group {verb} requires device-bound passkeys");
+            all.push(change(direction, name, description).made_by(Step::Field(GROUP, "passkeys")));
+        }
         let (joined, left) = (after - before, before - after);
         if !left.is_empty() {
-            all.push(change(
-                Restrictive,
-                name,
-                format!("removed from the approver group: {}", join_names(left.iter())),
-            ));
+            all.push(
+                change(Restrictive, name, format!("removed from the approver group: {}", join_names(left.iter())))
+                    .made_by(Step::Remove(GROUP, "persons", left.iter().map(ToString::to_string).collect())),
+            );
         }
         if !joined.is_empty() {
             all.push(change(Permissive, name, format!("added to the approver group: {}", join_names(joined.iter()))));
@@ -49,14 +59,25 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle) -> Vec<Change> {
     all
 }
 
-fn approver(name: &ApproverName, previous: &Approver, current: &Approver, new: &Bundle) -> Vec<Change> {
+fn approver(
+    name: &ApproverName,
+    previous: &Approver,
+    current: &Approver,
+    edition: Edition,
+    new: &Bundle,
+) -> Vec<Change> {
     let change = |direction, description: String| Change::new(direction, GROUPS, name.as_str(), description);
     let keys = |approver: &Approver| approver.keys.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
-    let mut all = keys_changed(&keys(previous), &keys(current), &change);
+    let mut all = keys_changed(APPROVER, &keys(previous), &keys(current), &change);
     let added = &current.clients - &previous.clients;
     if !added.is_empty() {
         let description = format!("now operates {}, and cannot approve their requests", join_names(added.iter()));
-        all.push(change(Restrictive, description));
+        all.push(if edition >= Edition::Three {
+            change(Permissive, format!("{description}, but can freeze, veto and cancel as them")).may_restrict(true)
+        } else {
+            let clients = added.iter().map(ToString::to_string).collect();
+            change(Restrictive, description).made_by(Step::Add(APPROVER, "clients", clients))
+        });
     }
     // A removed client makes no requests that its former operator could approve.
     let remains = |client: &&ClientId| new.roster().client(client).is_some();
@@ -78,14 +99,14 @@ pub(super) fn admins(old: &Admins, new: &Admins) -> Vec<Change> {
     let mut all = Vec::new();
     for name in before.keys().filter(|name| !after.contains_key(*name)) {
         let direction = if enough_admins_remain { Restrictive } else { Permissive };
-        all.push(change(direction, name, "the admin is removed".into()));
+        all.push(change(direction, name, "the admin is removed".into()).made_by(Step::Row(ADMIN)).may_restrict(true));
     }
     for (name, keys) in &after {
         let owned = |keys: &BTreeSet<&str>| keys.iter().map(|key| (*key).to_owned()).collect();
         let change = |direction, description| change(direction, name, description);
         match before.get(name) {
             None => all.push(change(Permissive, "the admin is added".into())),
-            Some(previous) => all.extend(keys_changed(&owned(previous), &owned(keys), &change)),
+            Some(previous) => all.extend(keys_changed(ADMIN, &owned(previous), &owned(keys), &change)),
         }
     }
     if old.needed() != new.needed() {
@@ -101,11 +122,14 @@ pub(super) fn admins(old: &Admins, new: &Admins) -> Vec<Change> {
 }
 
 fn keys_changed(
+    table: Table,
     before: &BTreeSet<String>,
     after: &BTreeSet<String>,
     change: &dyn Fn(Direction, String) -> Change,
 ) -> Vec<Change> {
-    let removed = before.difference(after).map(|key| change(Restrictive, format!("key {key} is removed")));
+    let removed = before.difference(after).map(|key| {
+        change(Restrictive, format!("key {key} is removed")).made_by(Step::Remove(table, "keys", vec![key.clone()]))
+    });
     removed.chain(after.difference(before).map(|key| change(Permissive, format!("key {key} is added")))).collect()
 }
 

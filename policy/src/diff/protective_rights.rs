@@ -4,14 +4,14 @@
 //! veto it. So a change that may remove either right from a client is time-locked, and its description names the
 //! client.
 
-use super::name_use::SetName;
 use super::static_match::{Holds, rule_matches};
 use crate::bundle::Bundle;
 use crate::bundle::actions::{self, RuleAction};
+use crate::bundle::name_use::SetName;
 use crate::bundle::rules::{Effect, Rule};
 use std::collections::BTreeSet;
-use tally_domain::ClientId;
 use tally_domain::roster::RosterClient;
+use tally_domain::{ApproverName, ClientId, Edition};
 
 /// A client that may lose the right to freeze or veto.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,6 +62,18 @@ impl<'a> ProtectiveRights<'a> {
     pub(super) fn affected_through(&self, name: SetName<'_>, old: &Bundle, new: &Bundle) -> BTreeSet<RevokedRight> {
         let rules = old.rules.list().iter().chain(new.rules.list());
         rules.filter(|rule| name.is_mentioned_in(rule)).flat_map(|rule| self.affected_by(rule)).collect()
+    }
+
+    /// The freeze and veto rights that the passkeys of these users exercise, as operators of clients. Editions before 3
+    /// ignore them.
+    pub(super) fn held_through_passkeys(
+        &self,
+        old: &Bundle,
+        is_affected: impl Fn(&ApproverName) -> bool,
+    ) -> BTreeSet<RevokedRight> {
+        let users = old.groups.approvers().filter(|(name, user)| is_affected(name) && !user.passkeys.is_empty());
+        let clients = users.filter(|_| old.edition() >= Edition::Three).flat_map(|(_, user)| &user.clients);
+        clients.flat_map(|client| self.held_by(client)).collect()
     }
 
     /// One client's freeze and veto rights.

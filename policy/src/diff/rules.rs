@@ -1,10 +1,10 @@
 //! Compares the Cedar rules of two bundles by ID, and classifies each change as restrictive or permissive.
 
 use super::protective_rights::ProtectiveRights;
-use super::static_match::can_fail;
-use super::{Change, Direction};
+use super::{Change, Direction, Step};
+use crate::bundle::name_use::can_fail;
 use crate::bundle::rules::{Effect, Rule};
-use crate::bundle::{Bundle, POLICY, Quorum};
+use crate::bundle::{Bundle, POLICY, Quorum, format_duration};
 use std::collections::BTreeSet;
 use tally_domain::ClientId;
 
@@ -17,6 +17,7 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>)
     let mut all: Vec<_> = removed.map(|rule| removal_change(rule, new, rights)).collect();
     for rule in after {
         let previous = find(before, &rule.id).and_then(|index| before.get(index));
+        all.extend(previous.and_then(|previous| approval_window(previous, rule)));
         let text = |rule: &Rule| Some(rule.text.clone());
         let (direction, description, revoked) = match (previous, rule.effect) {
             (Some(previous), _) if previous.ast != rule.ast => {
@@ -31,10 +32,23 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>)
             (None, Effect::Permit) => (Permissive, "a permit is added".into(), BTreeSet::new()),
             (None, Effect::Forbid) => (Restrictive, "a forbid is added".into(), rights.affected_by(rule)),
         };
-        let change = Change::new(direction, POLICY, &rule.id, description);
+        let is_rewritten = previous.is_some_and(|previous| previous.ast != rule.ast);
+        let change =
+            Change::new(direction, POLICY, &rule.id, description).made_by(Step::Rule).may_restrict(is_rewritten);
         all.push(change.with_before_after(previous.and_then(text), text(rule)).revoking(revoked));
     }
     all
+}
+
+fn approval_window(old: &Rule, new: &Rule) -> Option<Change> {
+    let (before, after) = (old.approval_window_ms, new.approval_window_ms);
+    (before != after && !old.approvals.is_empty() && !new.approvals.is_empty()).then(|| {
+        let direction = if after < before { Restrictive } else { Permissive };
+        let description =
+            format!("the approval window changes from {} to {}", format_duration(before), format_duration(after));
+        let change = Change::new(direction, POLICY, &new.id, description).made_by(Step::Rule);
+        change.with_before_after(Some(old.text.clone()), Some(new.text.clone()))
+    })
 }
 
 fn removal_change(rule: &Rule, new: &Bundle, rights: &ProtectiveRights<'_>) -> Change {
@@ -57,6 +71,7 @@ fn removal_change(rule: &Rule, new: &Bundle, rights: &ProtectiveRights<'_>) -> C
     let revoked = if rule.effect == Effect::Permit { rights.affected_by(rule) } else { BTreeSet::new() };
     Change::new(direction, POLICY, &rule.id, description)
         .with_before_after(Some(rule.text.clone()), None)
+        .made_by(Step::Rule)
         .removed_with(removed_client)
         .revoking(revoked)
 }

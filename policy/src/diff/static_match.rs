@@ -1,6 +1,7 @@
 //! Determines statically, from a rule's Cedar JSON, whether it matches a client's requests for an action. The client,
 //! its groups and the action are known. The request's facts are unknown and may have any value.
 
+use crate::bundle::name_use::can_fail;
 use crate::bundle::rules::Rule;
 use serde_json::Value;
 use tally_domain::roster::RosterClient;
@@ -24,19 +25,6 @@ pub(super) fn rule_matches(rule: &Rule, client: &RosterClient, action: &str) -> 
     let conditions = rule.ast.get("conditions").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
     let parts = scope.into_iter().chain(conditions.iter().map(|condition| request.condition(condition)));
     parts.fold((Always, false), and).0
-}
-
-/// Whether evaluation can fail, other than on a missing attestation. In strict mode only arithmetic can, by overflow.
-/// An error denies the request, so removing such a permit could allow more.
-pub(super) fn can_fail(ast: &Value) -> bool {
-    match ast {
-        Value::Object(fields) => {
-            let arithmetic = fields.keys().any(|key| matches!(key.as_str(), "+" | "-" | "*" | "neg"));
-            arithmetic || fields.values().any(can_fail)
-        }
-        Value::Array(items) => items.iter().any(can_fail),
-        _ => false,
-    }
 }
 
 /// Computes `before && part`. Each pair holds a result and whether its evaluation can fail. Cedar short-circuits, so a

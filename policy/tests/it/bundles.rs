@@ -196,7 +196,7 @@ fn bundle_encoding_is_canonical() {
     let mut longer = first().to_bytes();
     longer.extend_from_slice(&[0x98, 0x06, 0x01]); // field 99, varint 1
     assert_eq!(SignedBundle::from_bytes(&longer), Err(BundleVerifyError::NotCanonical));
-    assert!(matches!(SignedBundle::from_bytes(&vec![0; 5 << 20]), Err(BundleVerifyError::Oversized { .. })));
+    assert!(matches!(SignedBundle::from_bytes(&vec![0; 17 << 20]), Err(BundleVerifyError::Oversized { .. })));
 }
 
 /// A directory and its signed form go through one digest function.

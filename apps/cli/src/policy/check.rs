@@ -6,23 +6,29 @@ use std::path::Path;
 use tally_cli_support::bundle;
 use tally_cli_support::output::{CommandOutput, field};
 use tally_domain::Edition;
-use tally_policy::{Bundle, Case};
+use tally_policy::{Bundle, Case, signed_bundle_max_bytes};
 
 pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
     let files = bundle::files(dir)?;
     let bundle = bundle::load(dir, &files)?;
+    let size = bundle.check_size(&files, None).map_err(|e| anyhow::anyhow!("{}: {e}", dir.display()))?;
+    let size_max = signed_bundle_max_bytes(bundle.edition());
     let cases = Case::load_all(&bundle, &files).map_err(|e| anyhow::anyhow!("{}/{e}", dir.display()))?;
     let warnings = advice::warnings(&bundle, &files);
     let summary = bundle.summary();
     let mut lines = vec![format!("bundle {} is valid", summary.digest)];
     lines.extend(summary_lines(&bundle));
     lines.push(field("cases", cases.len()));
+    if size > size_max / 4 {
+        lines.push(field("size", format!("{} of {} KiB", size.div_ceil(1024), size_max / 1024)));
+    }
     lines.extend(warnings.iter().map(|warning| field("warning", warning)));
     let json = json!({
         "digest": summary.digest.to_string(), "version": summary.version, "edition": bundle.edition().number(), "nodes": summary.nodes,
         "clients": summary.clients, "assets": summary.assets, "contracts": summary.contracts, "permits": summary.permits, "forbids": summary.forbids,
         "sources": summary.risk_providers, "lists": summary.lists, "limits": summary.limits, "groups": summary.groups, "admins": summary.admins,
         "admins_needed": bundle.admins().needed(), "cases": cases.len(), "warnings": warnings,
+        "bytes": size, "bytes_max": size_max,
     });
     Ok(CommandOutput::success(lines.join("\n"), json))
 }
@@ -30,10 +36,10 @@ pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
 /// Describes an edition and its requirements.
 fn edition(edition: Edition) -> String {
     let newest = Edition::NEWEST;
-    match edition {
-        Edition::One => format!("1; to upgrade, set `edition = {newest}` in bundle.toml once every node supports it"),
-        later => format!("{later}; accepted only if every node supports it; see `tally node status --verbose`"),
+    if edition < newest {
+        return format!("{edition}; to upgrade, set `edition = {newest}` in bundle.toml once every node supports it");
     }
+    format!("{edition}; accepted only if every node supports it; see `tally node status --verbose`")
 }
 
 /// Summarizes the contents of a bundle as text lines.

@@ -3,14 +3,17 @@
 //! Removing a client's right to freeze or veto counts as permissive, because those rights protect the cluster.
 
 use super::nodes;
+use super::pair::Plan;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
 use tally_cli_support::bundle::read;
-use tally_cli_support::output::{CommandOutput, UsageError, field};
+use tally_cli_support::output::{CommandOutput, UsageError, field, merge};
 use tally_cli_support::profile::ProfileArg;
 use tally_domain::ClientId;
-use tally_policy::{Bundle, Change, Direction, changes, format_duration, is_restrictive, node_change};
+use tally_policy::{
+    AddressChange, Bundle, BundleSource, Change, Direction, changes, format_duration, is_restrictive, node_change,
+};
 
 /// The argument that selects a node's active bundle instead of a file.
 pub const ACTIVE: &str = "ACTIVE";
@@ -21,14 +24,21 @@ pub async fn with_active(profile: &ProfileArg, new: &Path) -> anyhow::Result<Com
         UsageError("the node's policy is an unsigned directory; pass its path instead of ACTIVE".into())
     })?;
     let old = read::from_bytes(&bytes, "the node's bundle")?;
-    let (lines, json) = describe(&old.bundle, &read::load(new)?.bundle);
+    let (lines, json) = describe_draft(old.source(), read::load(new)?.source());
     Ok(CommandOutput::success(lines.join("\n"), json))
 }
 
 pub fn run(old: &Path, new: &Path) -> anyhow::Result<CommandOutput> {
     let (old, new) = (read::load(old)?, read::load(new)?);
-    let (lines, json) = describe(&old.bundle, &new.bundle);
+    let (lines, json) = describe_draft(old.source(), new.source());
     Ok(CommandOutput::success(lines.join("\n"), json))
+}
+
+/// As [`describe`], and offers two bundles if some changes need not wait for the time lock.
+pub fn describe_draft(old: BundleSource<'_>, new: BundleSource<'_>) -> (Vec<String>, Value) {
+    let ((mut lines, json), plan) = (describe(old.bundle, new.bundle), Plan::new(old, new));
+    lines.extend(plan.offer());
+    (lines, merge(json, plan.json()))
 }
 
 /// Describes the changes and when they take effect, as text lines and as JSON.
@@ -66,11 +76,15 @@ pub fn describe(old: &Bundle, new: &Bundle) -> (Vec<String>, Value) {
     (lines, json)
 }
 
-fn change_lines(change: &Change) -> Vec<String> {
-    let mut lines = vec![field(
-        direction_label(direction_name(change.direction)),
-        format!("{}: {}", location(change), change.description),
-    )];
+fn address_warning(payee: &AddressChange) -> String {
+    let advice = "through a contact that you already know; a forged notice of a new address is a common fraud";
+    field("WARNING", format!("confirm the new address with {} {advice}", payee.name))
+}
+
+/// Describes one change, with the old and the new text.
+pub(super) fn change_lines(change: &Change) -> Vec<String> {
+    let mut lines = vec![field(direction_label(direction_name(change.direction)), change)];
+    lines.extend(change.payee.iter().map(address_warning));
     let text = |sign: char, text: &Option<String>| {
         let lines = text.iter().flat_map(|text| text.lines());
         lines.map(|line| format!("      {sign} {}", printable(line))).collect::<Vec<_>>()
@@ -81,7 +95,7 @@ fn change_lines(change: &Change) -> Vec<String> {
 }
 
 /// Makes another admin's text safe to review, by replacing characters that move the cursor or hide text.
-fn printable(line: &str) -> String {
+pub(super) fn printable(line: &str) -> String {
     let is_hiding_char = |c: char| {
         c.is_control()
             || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
@@ -89,12 +103,12 @@ fn printable(line: &str) -> String {
     line.chars().map(|c| if is_hiding_char(c) { '\u{fffd}' } else { c }).collect()
 }
 
-fn change_json(change: &Change) -> Value {
+pub(super) fn change_json(change: &Change) -> Value {
     let revoked_rights: Vec<_> =
         change.revokes.iter().map(|t| json!({ "client": t.client.as_str(), "action": t.action })).collect();
     json!({
         "direction": direction_name(change.direction), "file": change.file, "item": change.item, "words": change.description,
-        "before": change.before, "after": change.after, "takes": revoked_rights,
+        "before": change.before, "after": change.after, "takes": revoked_rights, "payee": change.payee,
     })
 }
 
@@ -139,17 +153,6 @@ impl<'a> SplitAdvice<'a> {
 
     fn lines(&self, delay: &str) -> Vec<String> {
         let mut lines = Vec::new();
-        if !self.to_propose_first.is_empty() {
-            lines.push(
-                "To apply the restrictive changes immediately, propose them in a separate bundle first. That bundle supersedes\nany time-locked bundle, whose changes must then be proposed again with a new time lock."
-                    .into(),
-            );
-            lines.extend(
-                self.to_propose_first
-                    .iter()
-                    .map(|change| field("immediate", format!("{}: {}", location(change), change.description))),
-            );
-        }
         for client in &self.can_freeze_or_veto {
             lines.push(format!(
                 "{client} can freeze or veto, and those rights cannot be revoked immediately. If its keys are stolen, block all\nits other actions now with a bundle that only adds the rule below. Revoking the remaining rights is time-locked\nfor {delay}, and {client} cannot veto that alone:"
@@ -191,8 +194,4 @@ fn direction_name(direction: Direction) -> &'static str {
         Direction::Restrictive => "tighter",
         Direction::Permissive => "looser",
     }
-}
-
-fn location(change: &Change) -> String {
-    if change.item.is_empty() { change.file.clone() } else { format!("{} {}", change.file, change.item) }
 }

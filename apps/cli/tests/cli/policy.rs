@@ -203,7 +203,7 @@ fn next_signer_is_shown_who_gains_and_loses_which_rights() {
         "operator: the client leaves group operators; may revoke freeze from operator, veto_policy from operator",
         "- count 20 per 1h, list vendors, by to\n      + count 30 per 1h, list vendors, by to",
         "&& context.tx.item == \"8\"",
-        "propose them in a separate bundle",
+        "--split first.bundle --out second.bundle",
         "+ forbid (principal == Client::\"operator\", action, resource)",
     ] {
         assert!(diff.stdout.contains(part), "{part}\n{}", diff.stdout);

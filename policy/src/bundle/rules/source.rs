@@ -149,6 +149,12 @@ pub(crate) fn numbers(text: &str) -> Vec<Range<usize>> {
     found
 }
 
+/// The position of each rule in a file.
+pub(crate) fn rule_spans(text: &str) -> Vec<Range<usize>> {
+    let position = |rule: &[Token<'_>]| rule.first().map(|first| first.start..first.start + span(text, rule).len());
+    rules(&tokens(text)).into_iter().filter_map(position).collect()
+}
+
 /// The text from the first to the last of `tokens`.
 pub(super) fn span<'a>(text: &'a str, tokens: &[Token<'_>]) -> &'a str {
     match (tokens.first(), tokens.last()) {

@@ -1,34 +1,33 @@
 //! Editing, testing and admin signing of draft bundles. A signed draft is stored in the format that `tally policy sign`
 //! writes, so admins can mix the console and the CLI.
 //!
+//! A split draft is two such files, of which the second follows the first. The browser signs them one after the other.
+//!
 //! A replay evaluates past requests from the audit log under a draft, to show which decisions would change.
 
-use super::response::{ApiError, ApiResult, Bytes, run_blocking, to_base64};
-use super::rules::{FileTexts, file_texts};
+mod files;
+mod review;
+
+use super::response::{ApiError, ApiResult, Bytes, run_blocking};
+use super::rules::FileTexts;
 use super::sessions::ConsoleUser;
 use super::webauthn::PasskeyResponse;
+use crate::blocking;
 use crate::clock::now;
-use crate::features::bundle::{self, BUNDLE_MAX_BYTES, editions, propose};
+use crate::features::bundle::{self, propose};
 use crate::features::log::replay::replay_with;
 use crate::node::Node;
+use files::StoredDraft;
 use prost::Message as _;
+use review::LoadedDraft;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::path::PathBuf;
 use std::sync::Arc;
 use tally_domain::dsse::Signature;
 use tally_domain::passkey::PasskeySignature;
-use tally_domain::{Digest, Reason, Refusal, RequestId, Tenant};
-use tally_policy::{
-    Bundle, Case, Direction, Edit, Files, Screen, SignedBundle, Trust, VALIDITY_MAX_MS, Validity, changes,
-    is_restrictive,
-};
+use tally_domain::{Reason, RequestId, Tenant};
+use tally_policy::{Bundle, BundleVerifyError, Edit, Files, Screen, SignedBundle, Validity};
 use tokio::sync::Mutex;
-
-/// The subdirectory of the data directory for signed drafts, and their maximum number. Drafts become obsolete when
-/// their predecessor is replaced.
-const DRAFTS_DIR: &str = "drafts";
-const DRAFTS_MAX: usize = 32;
 
 /// A draft's validity is backdated by this much, for nodes whose clocks are behind.
 const BACKDATE_MS: u64 = 5 * 60 * 1_000;
@@ -42,6 +41,9 @@ const CHANGES_SHOWN: usize = 200;
 static SIGNING: Mutex<()> = Mutex::const_new(());
 static REPLAYING: Mutex<()> = Mutex::const_new(());
 
+/// Only one draft is checked at a time, because one with long lists takes hundreds of megabytes.
+static CHECKING: Mutex<()> = Mutex::const_new(());
+
 /// Where a draft comes from.
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -52,6 +54,10 @@ pub enum Source {
     Kept(String),
     /// The contents of an uploaded bundle file.
     File(Bytes),
+    /// Both files of a split draft, in either order.
+    Pair(Bytes, Bytes),
+    /// A draft to split into two bundles.
+    Split(Bytes),
 }
 
 /// A draft as a file.
@@ -67,129 +73,96 @@ pub struct SignParams {
     touch: PasskeyResponse,
 }
 
-fn path(node: &Node, digest: Digest) -> PathBuf {
-    node.config.data_dir.join(DRAFTS_DIR).join(format!("{digest}.bundle"))
+/// The stored drafts that follow the active bundle.
+pub(super) fn stored_drafts(node: &Node, active: &Bundle) -> Vec<SignedBundle> {
+    let all = files::all(node, active).into_iter().map(|draft| draft.signed);
+    all.filter(|signed| signed.header().previous == Some(active.digest())).collect()
 }
 
-/// The drafts that can still follow the active bundle. The others are removed.
-fn stored_drafts(node: &Node, active: &Bundle) -> Vec<SignedBundle> {
-    let files = std::fs::read_dir(node.config.data_dir.join(DRAFTS_DIR)).into_iter().flatten().flatten();
-    let load_if_current = |file: std::fs::DirEntry| {
-        let signed = SignedBundle::from_bytes(&std::fs::read(file.path()).ok()?).ok()?;
-        let is_valid = signed.header().validity.is_some_and(|valid| now() < valid.not_after);
-        let is_live = is_valid && signed.header().version > active.version();
-        if !is_live && let Err(error) = std::fs::remove_file(file.path()) {
-            tracing::warn!(%error, "cannot remove an obsolete draft");
-        }
-        (is_live && signed.header().previous == Some(active.digest()) && file.path() == path(node, signed.digest()))
-            .then_some(signed)
-    };
-    files.filter_map(load_if_current).collect()
-}
-
-/// The drafts that still need admin signatures.
+/// The drafts that still need admin signatures. A split draft is listed once, as its second bundle.
 pub fn list(node: &Node, active: &Bundle) -> Vec<Value> {
-    let to_json = |signed: &SignedBundle| {
-        let signed_by = signed.signers(active.admins()).unwrap_or_default();
-        json!({ "digest": signed.digest().to_string(), "version": signed.header().version, "signed_by": signed_by })
-    };
-    // The final signature may have been added at another node, so skip drafts that are already proposed.
-    let proposed = bundle::all(&node.bundles).unwrap_or_default();
-    let is_draft = |signed: &&SignedBundle| proposed.iter().all(|known| known.row.bundle.digest != signed.digest());
-    stored_drafts(node, active).iter().filter(is_draft).map(to_json).collect()
+    blocking::run(|| {
+        let stored = files::all(node, active);
+        // The final signature may have been added at another node, so skip drafts that are already proposed.
+        let proposed = bundle::all(&node.bundles).unwrap_or_default();
+        let is_listed = |draft: &&StoredDraft| {
+            proposed.iter().all(|known| known.row.bundle.digest != draft.digest)
+                && stored.iter().all(|other| other.signed.header().previous != Some(draft.digest))
+        };
+        let to_json = |StoredDraft { digest, signed }: &StoredDraft| {
+            json!({
+                "digest": digest.to_string(), "version": signed.header().version,
+                "first": first_of(signed, &stored).map(|first| first.header().version),
+                "signed_by": signed.signers(active.admins()).unwrap_or_default(),
+            })
+        };
+        stored.iter().filter(is_listed).map(to_json).collect()
+    })
+}
+
+/// The stored first bundle that this one follows, if it is the second bundle of a split draft.
+fn first_of<'a>(second: &SignedBundle, stored: &'a [StoredDraft]) -> Option<&'a SignedBundle> {
+    stored.iter().find(|first| Some(first.digest) == second.header().previous).map(|first| &first.signed)
 }
 
 fn parse_draft(bytes: &[u8]) -> Result<SignedBundle, ApiError> {
-    let signed = SignedBundle::from_bytes(bytes).map_err(|error| propose::refusal(&error))?;
-    if bytes.len() > BUNDLE_MAX_BYTES { Err(Reason::Oversized.into()) } else { Ok(signed) }
+    Ok(SignedBundle::from_bytes(bytes).map_err(|error| propose::refusal(&error))?)
 }
 
-/// Loads a draft, and checks that it follows the active bundle.
-fn load_successor(signed: &SignedBundle, active: &Bundle) -> Result<Bundle, ApiError> {
-    if signed.header().previous != Some(active.digest()) {
-        return Err(Refusal::new(Reason::BundleChain)
-            .with("detail", "another bundle has become active; start a new draft")
-            .into());
-    }
-    Ok(signed.verify(Trust::PreviouslyVerified(signed.digest()), now()).map_err(|error| propose::refusal(&error))?)
+fn pack(files: &Files, previous: &Bundle) -> Result<SignedBundle, BundleVerifyError> {
+    SignedBundle::pack(files, Some(previous), Validity::longest(files, now().minus(BACKDATE_MS)))
 }
 
 /// Validates a draft and describes its changes. Files that fail to load are returned with the error, so that no edits
 /// are lost.
 pub async fn check(node: &Arc<Node>, user: ConsoleUser, source: Source) -> ApiResult {
     user.check_access(Screen::Rules)?;
-    let node = node.clone();
+    let (guard, node) = (CHECKING.lock().await, node.clone());
     run_blocking(move || {
-        let active = &user.bundle;
-        let signed = match source {
-            Source::File(Bytes(bytes)) => parse_draft(&bytes)?,
-            Source::Kept(digest) => stored_drafts(&node, active)
-                .into_iter()
-                .find(|one| one.digest().to_string() == digest)
-                .ok_or(Reason::BundleNotFound)?,
-            Source::Files(before, edit) => {
-                let version = bundle::all(&node.bundles)?
-                    .iter()
-                    .map(|known| known.row.bundle.version)
-                    .fold(active.version(), u64::max)
-                    + 1;
-                let files: Files =
-                    before.iter().map(|(path, text)| (path.clone(), text.clone().into_bytes())).collect();
-                let files =
-                    edit.iter().chain([&Edit::Version { version }]).try_fold(files, |files, edit| edit.apply(files));
-                let not_before = now().minus(BACKDATE_MS);
-                let validity = Validity { not_before, not_after: not_before.plus(VALIDITY_MAX_MS) };
-                match files.map_err(Into::into).and_then(|files| SignedBundle::pack(&files, Some(active), validity)) {
-                    Ok(signed) => parse_draft(&signed.to_bytes())?,
-                    Err(problem) => return Ok(json!({ "files": before, "problem": problem.to_string() })),
+        let (_checking_guard, active) = (guard, &user.bundle);
+        match source {
+            Source::File(Bytes(bytes)) => describe(&node, active, parse_draft(&bytes)?, &files::all(&node, active)),
+            Source::Kept(digest) => {
+                let stored = files::all(&node, active);
+                let draft = stored.iter().find(|draft| draft.digest.to_string() == digest);
+                describe(&node, active, draft.ok_or(Reason::BundleNotFound)?.signed.clone(), &stored)
+            }
+            Source::Pair(Bytes(one), Bytes(other)) => {
+                let mut both = [parse_draft(&one)?, parse_draft(&other)?];
+                both.sort_by_key(|signed| signed.header().version);
+                match both {
+                    [first, second] if first.digest() == active.digest() => review::single(&node, active, second),
+                    [first, second] => review::pair(&node, active, &LoadedDraft::new(first, active)?, second),
                 }
             }
-        };
-        describe(&node, active, &signed)
+            Source::Split(Bytes(bytes)) => {
+                let pair = LoadedDraft::new(parse_draft(&bytes)?, active)?.split(&node, active)?.pair;
+                let pair = pair.ok_or_else(|| ApiError::invalid_parameter("the draft cannot be split"))?;
+                let refusal = |error| propose::refusal(&error);
+                let first = LoadedDraft::new(pack(&pair.first_files, active).map_err(refusal)?, active)?;
+                review::pair(&node, active, &first, pack(&pair.second_files, &first.bundle).map_err(refusal)?)
+            }
+            Source::Files(before, edit) => {
+                let version = Edit::Version { version: bundle::next_version(&node.bundles)? };
+                let files: Files =
+                    before.iter().map(|(path, text)| (path.clone(), text.clone().into_bytes())).collect();
+                let files = edit.iter().chain([&version]).try_fold(files, |files, edit| edit.apply(files));
+                match files.map_err(Into::into).and_then(|files| pack(&files, active)) {
+                    Ok(signed) => review::single(&node, active, signed),
+                    Err(problem) => Ok(json!({ "files": before, "problem": problem.to_string() })),
+                }
+            }
+        }
     })
     .await
 }
 
-fn describe(node: &Node, active: &Bundle, signed: &SignedBundle) -> ApiResult {
-    let (draft, header, files) =
-        (load_successor(signed, active)?, signed.header(), signed.files().map_err(ApiError::invalid_parameter)?);
-    let all_changes = changes(active, &draft);
-    let changes = all_changes.iter().map(
-        |c| json!({ "looser": c.direction == Direction::Permissive, "file": c.file, "item": c.item, "words": c.description }),
-    );
-    // A test case sets its own time. So it runs on the unsigned policy files, which have no validity period, as in
-    // `tally policy test`.
-    let before =
-        SignedBundle::from_bytes(&bundle::bytes(&node.bundles, &active.digest())?).map_err(|_| Reason::Tampered)?;
-    let before = before.files().map_err(ApiError::invalid_parameter)?;
-    let (before, after) = (
-        Bundle::load(&before).map_err(ApiError::invalid_parameter)?,
-        Bundle::load(&files).map_err(ApiError::invalid_parameter)?,
-    );
-    let cases = Case::load_all(&after, &files).map_err(ApiError::invalid_parameter)?;
-    let changed = cases
-        .iter()
-        .map(|case| (case.run(&before), case.run(&after)))
-        .filter(|(old_result, new_result)| old_result.actual != new_result.actual || new_result.mismatch.is_some());
-    let changed = changed
-        .map(|(old_result, new_result)| json!({ "name": new_result.name, "was": old_result.actual, "is": new_result.actual, "expected": new_result.mismatch }));
-    let edition_error = editions::check(
-        &node.bundles,
-        active,
-        &draft,
-        &bundle::consents::declared_gone(&node.bundles, active.roster()),
-    )
-    .err();
-    let checked = json!({
-        "file": to_base64(&signed.to_bytes()), "version": header.version, "previous": active.digest().to_string(),
-        "not_before": header.validity.map(|valid| valid.not_before.0), "not_after": header.validity.map(|valid| valid.not_after.0),
-        "delay": header.time_lock_ms, "wait": (!is_restrictive(&all_changes)).then_some(active.header().time_lock_ms),
-        "changes": changes.collect::<Vec<_>>(), "cases": cases.len(), "changed_cases": changed.collect::<Vec<_>>(),
-        "doubts": draft.warnings().iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "too_old": edition_error.map(|refusal| ApiError::from(refusal).to_http().1),
-        "signed_by": signed.signers(active.admins()).map_err(|error| propose::refusal(&error))?,
-    });
-    Ok(json!({ "files": file_texts(signed)?, "checked": checked }))
+/// Describes a draft, together with its stored first bundle if it has one.
+fn describe(node: &Node, active: &Bundle, signed: SignedBundle, stored: &[StoredDraft]) -> ApiResult {
+    match first_of(&signed, stored) {
+        Some(first) => review::pair(node, active, &LoadedDraft::new(first.clone(), active)?, signed),
+        None => review::single(node, active, signed),
+    }
 }
 
 /// Replays the last 30 days of requests under a draft. Lists the changed decisions that the user may see.
@@ -212,7 +185,8 @@ pub async fn replay(node: &Arc<Node>, user: ConsoleUser, Draft { file }: Draft) 
     .await
 }
 
-/// Adds an admin's signature and stores the draft. Proposes it once enough admins have signed.
+/// Adds an admin's signature and stores the draft. Proposes it once enough admins have signed, unless it waits for
+/// its first bundle.
 pub async fn sign(
     node: &Arc<Node>,
     user: ConsoleUser,
@@ -220,14 +194,11 @@ pub async fn sign(
 ) -> ApiResult {
     node.check_not_fenced()?;
     let (_signing_guard, task_node) = (SIGNING.lock().await, node.clone());
-    let (signed, mut response, has_enough_signatures) = run_blocking(move || {
+    let (signed, response, is_complete) = run_blocking(move || {
         let (active, mut signed) = (&user.bundle, parse_draft(&file.0)?);
-        let saved_drafts = stored_drafts(&task_node, active);
-        for signature in saved_drafts
-            .iter()
-            .filter(|other| other.digest() == signed.digest())
-            .flat_map(SignedBundle::signatures)
-            .collect::<Vec<_>>()
+        let (saved_drafts, digest) = (files::all(&task_node, active), signed.digest());
+        for signature in
+            saved_drafts.iter().filter(|other| other.digest == digest).flat_map(|other| other.signed.signatures())
         {
             // Of two signatures by one passkey, the longer has assertions from more consoles.
             if !signed
@@ -239,24 +210,22 @@ pub async fn sign(
             }
         }
         add_signature(&mut signed, &user, &passkey_response)?;
-        let response = describe(&task_node, active, &signed)?;
-        if saved_drafts.len() >= DRAFTS_MAX && !path(&task_node, signed.digest()).exists() {
-            return Err(Reason::Overloaded.into());
-        }
-        store_draft(&task_node, &signed)
-            .map_err(|error| Refusal::new(Reason::Storage).with("detail", error.to_string()))?;
+        let response = describe(&task_node, active, signed.clone(), &saved_drafts)?;
+        files::store(&task_node, &signed, &saved_drafts)?;
         let signers = signed.signers(active.admins()).map_or(0, |names| names.len());
-        Ok((signed, response, active.admins().needed().is_some_and(|needed| signers >= needed)))
+        let follows_active = signed.header().previous == Some(active.digest());
+        Ok((signed, response, follows_active && active.admins().needed().is_some_and(|needed| signers >= needed)))
     })
     .await?;
-    if has_enough_signatures && let Value::Object(members) = &mut response {
-        let proposed = propose::propose(&node.bundles, &signed.to_bytes()).await?;
-        members.insert("proposed".into(), json!(proposed.proposal.map(|proposal| proposal.state)));
-        if let Err(error) = std::fs::remove_file(path(node, signed.digest())) {
-            tracing::warn!(%error, "cannot remove a draft that has been proposed");
-        }
+    if !is_complete {
+        return Ok(response);
     }
-    Ok(response)
+    let state = propose::propose(&node.bundles, &signed.to_bytes()).await?.proposal.map(|proposal| proposal.state);
+    // A bundle that still lacks votes stays, because it may be the first one of a split draft.
+    if state.as_deref() != Some(bundle::BundleState::Ready.as_str()) {
+        blocking::run(|| files::remove(node, signed.digest()));
+    }
+    Ok(review::with(response, "proposed", json!(state)))
 }
 
 /// Merges new assertions with those that the same passkey made at other nodes' consoles.
@@ -273,12 +242,4 @@ fn add_signature(signed: &mut SignedBundle, user: &ConsoleUser, credential: &Pas
     let assertions = by_console.into_values().take(enrolled.passkey.relying_party.consoles_needed).collect();
     signed.attach(Signature { key_id, signature: PasskeySignature { assertions, batch: Vec::new() }.encode_to_vec() });
     Ok(())
-}
-
-fn store_draft(node: &Node, signed: &SignedBundle) -> std::io::Result<()> {
-    let (folder, path) = (node.config.data_dir.join(DRAFTS_DIR), path(node, signed.digest()));
-    std::fs::create_dir_all(&folder)?;
-    std::fs::write(folder.join("new"), signed.to_bytes())?;
-    std::fs::File::open(folder.join("new"))?.sync_all()?;
-    std::fs::rename(folder.join("new"), path)
 }

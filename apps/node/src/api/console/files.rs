@@ -23,9 +23,11 @@ const FILES: &[(&str, &str)] = &page![
     "passkey.js",
     "payloads.js",
     "payment.js",
+    "renewal.js",
     "reports.js",
     "request.js",
     "rules.js",
+    "split.js",
     "waiting.js",
     "zh.js"
 ];

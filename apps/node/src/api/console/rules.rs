@@ -27,7 +27,10 @@ pub fn file_texts(signed: &SignedBundle) -> Result<FileTexts, ApiError> {
 
 pub fn active_bundle(node: &Node, user: &ConsoleUser) -> ApiResult {
     user.check_access(Screen::Rules)?;
-    let bundle = &user.bundle;
+    crate::blocking::run(|| describe(node, &user.bundle))
+}
+
+fn describe(node: &Node, bundle: &Bundle) -> ApiResult {
     let validity = bundle.header().validity;
     // A development bundle loaded from a directory cannot have a successor.
     let bytes = validity.map(|_| bundle::bytes(&node.bundles, &bundle.digest())).transpose()?;
@@ -58,7 +61,7 @@ fn readable_summary(bundle: &Bundle) -> Value {
         json!({
             "id": rule.id, "forbids": rule.effect == Effect::Forbid, "description": rule.description, "who": rule.names_in("principal"),
             "actions": rule.names_in("action"), "keys": rule.names_in("resource"), "conditions": bundle.condition_texts(rule),
-            "approvals": approvals,
+            "approvals": approvals, "approval_window": rule.approval_window_ms,
         })
     });
     let limits = bundle.limit_summaries().into_iter().map(|limit| {

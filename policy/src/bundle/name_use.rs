@@ -1,20 +1,21 @@
 //! Analyses how rules use a list or a client group, from their Cedar JSON. This shows whether adding or removing an
 //! entry can only deny more.
 
-use super::static_match::can_fail;
-use crate::bundle::rules::{Effect, Rule};
+use super::rules::{Effect, Rule};
+use super::{Bundle, Limit};
 use serde_json::Value;
+use tally_domain::Edition;
 
 /// A list of `lists/`, or a group of clients.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum SetName<'a> {
+pub(crate) enum SetName<'a> {
     List(&'a str),
     Group(&'a str),
 }
 
 /// How all rules together use a list or group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum NameUse {
+pub(crate) enum NameUse {
     /// No rule uses the list or group.
     Unused,
     /// It is used only by permits that require membership. Removing an entry permits less.
@@ -26,7 +27,7 @@ pub(super) enum NameUse {
 }
 
 impl NameUse {
-    pub(super) fn combine(self, other: Self) -> Self {
+    pub(crate) fn combine(self, other: Self) -> Self {
         match (self, other) {
             (Self::Unused, used) | (used, Self::Unused) => used,
             (a, b) if a == b => a,
@@ -36,13 +37,13 @@ impl NameUse {
 }
 
 impl SetName<'_> {
-    /// How these rules use it.
-    pub(super) fn used_by(self, rules: &[Rule]) -> NameUse {
-        rules.iter().map(|rule| use_by_rule(rule, self)).fold(NameUse::Unused, NameUse::combine)
+    /// How these rules use it, by the analysis of this edition.
+    pub(crate) fn used_by(self, rules: &[Rule], edition: Edition) -> NameUse {
+        rules.iter().map(|rule| use_by_rule(rule, self, edition)).fold(NameUse::Unused, NameUse::combine)
     }
 
     /// Whether the rule names it at all.
-    pub(super) fn is_mentioned_in(self, rule: &Rule) -> bool {
+    pub(crate) fn is_mentioned_in(self, rule: &Rule) -> bool {
         !mentions(&rule.ast, self).is_empty()
     }
 
@@ -55,13 +56,14 @@ impl SetName<'_> {
     }
 }
 
-fn use_by_rule(rule: &Rule, name: SetName<'_>) -> NameUse {
+fn use_by_rule(rule: &Rule, name: SetName<'_>, edition: Edition) -> NameUse {
     let conditions = rule.ast.get("conditions").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
     let polarity = |condition: &Value| match condition.get("kind").and_then(Value::as_str) {
         Some("when") => Polarity::Positive,
         _ => Polarity::Other,
     };
-    let used = |condition: &Value| uses(condition.get("body").unwrap_or(&Value::Null), name, polarity(condition));
+    let used =
+        |condition: &Value| uses(condition.get("body").unwrap_or(&Value::Null), name, polarity(condition), edition);
     // A group in the rule's `principal` scope is a positive use, because the scope matches only its members.
     let scope =
         mentions(rule.ast.get("principal").unwrap_or(&Value::Null), name).into_iter().map(|_| Polarity::Positive);
@@ -86,16 +88,17 @@ enum Polarity {
 }
 
 /// Each use of the list or group in an expression.
-fn uses(expression: &Value, name: SetName<'_>, polarity: Polarity) -> Vec<Polarity> {
+fn uses(expression: &Value, name: SetName<'_>, polarity: Polarity, edition: Edition) -> Vec<Polarity> {
     let Value::Object(fields) = expression else { return mentions(expression, name) };
     let part = |operands: &Value, side: &str| operands.get(side).cloned().unwrap_or(Value::Null);
     let found = fields.iter().flat_map(|(operator, operands)| match operator.as_str() {
         "&&" | "||" => {
-            let mut both = uses(&part(operands, "left"), name, polarity);
-            both.extend(uses(&part(operands, "right"), name, polarity));
+            let mut both = uses(&part(operands, "left"), name, polarity, edition);
+            both.extend(uses(&part(operands, "right"), name, polarity, edition));
             both
         }
-        "in" => {
+        // In `x in (if y in List::"a" then … else …)`, the list selects a branch, with an unknown effect.
+        "in" if edition < Edition::Three || is_literal(&part(operands, "right")) => {
             let right = mentions(&part(operands, "right"), name).into_iter().map(|_| polarity);
             right.chain(mentions(&part(operands, "left"), name)).collect()
         }
@@ -114,5 +117,37 @@ fn mentions(value: &Value, name: SetName<'_>) -> Vec<Polarity> {
         }
         Value::Array(items) => items.iter().flat_map(|v| mentions(v, name)).collect(),
         _ => Vec::new(),
+    }
+}
+
+/// Whether the expression is one literal, or a set of literals.
+fn is_literal(expression: &Value) -> bool {
+    let members = expression.get("Set").and_then(Value::as_array);
+    expression.get("Value").is_some() || members.is_some_and(|members| members.iter().all(is_literal))
+}
+
+/// How rules and limits together use a list. Leaving a limit's list escapes the limit, so that use is mixed.
+pub(crate) fn list_use(name: &str, rules: &[Rule], limits: &[Limit], edition: Edition) -> NameUse {
+    let is_limited = limits.iter().any(|limit| limit.scope.list.as_deref() == Some(name));
+    if is_limited { NameUse::Mixed } else { SetName::List(name).used_by(rules, edition) }
+}
+
+impl Bundle {
+    /// Whether the list is used only to forbid requests.
+    pub(crate) fn is_deny_list(&self, name: &str) -> bool {
+        list_use(name, self.rules.list(), &self.limits, self.edition()) == NameUse::Deny
+    }
+}
+
+/// Whether evaluation can fail, other than on a missing attestation. In strict mode only arithmetic can, by overflow.
+/// An error denies the request, so removing such a permit could allow more.
+pub(crate) fn can_fail(ast: &Value) -> bool {
+    match ast {
+        Value::Object(fields) => {
+            let arithmetic = fields.keys().any(|key| matches!(key.as_str(), "+" | "-" | "*" | "neg"));
+            arithmetic || fields.values().any(can_fail)
+        }
+        Value::Array(items) => items.iter().any(can_fail),
+        _ => false,
     }
 }

@@ -1,0 +1,83 @@
+//! Compares the payee names of two bundles. Approvers rely on these names, so every change of a name is time-locked.
+
+use super::{Change, Direction, join_first};
+use crate::bundle::{Bundle, ListEntry};
+use std::collections::BTreeMap;
+use tally_domain::Edition;
+
+/// The path under which changes to payee names are reported. A payee's name applies to all lists, not to one file.
+const LISTS: &str = "lists";
+
+/// The maximum number of address changes that are reported one by one, so that a diff stays readable. The others are
+/// counted.
+const ADDRESS_CHANGES_MAX: usize = 100;
+
+/// A known payee's name is given to another address or account. Invoice fraud works this way.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+pub struct AddressChange {
+    /// The payee's name.
+    pub name: String,
+    /// The addresses that lose the name, as text. Empty if the payee gets an additional address.
+    pub from: String,
+    /// The addresses that get the name, as text.
+    pub to: String,
+}
+
+pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
+    let named: Vec<_> =
+        new.payee_names.iter().filter(|(payee, name)| old.payee_names.get(*payee) != Some(*name)).collect();
+    // An entry that is on no list has no name that could mislead. From edition 3 on, deny-lists name nobody.
+    let gives_names = |list: &str| old.edition() < Edition::Three || !new.is_deny_list(list);
+    let lists: Vec<_> = new.lists.iter().filter(|(name, _)| gives_names(name)).collect();
+    let is_listed = |payee: &ListEntry| lists.iter().any(|(_, entries)| entries.contains(payee));
+    let unnamed = old.payee_names.keys().filter(|payee| !new.payee_names.contains_key(*payee) && is_listed(payee));
+    let renamed = named.iter().map(|(payee, name)| format!("{} is called {name}", payee.as_str()));
+    let texts: Vec<_> = renamed.chain(unnamed.map(|payee| format!("{} has no name", payee.as_str()))).collect();
+    if texts.is_empty() {
+        return Vec::new();
+    }
+    let change = |description: String| Change::new(Direction::Permissive, LISTS, "", description);
+    let mut all = vec![change(format!("payee names change: {}", join_first(texts.into_iter())))];
+    let moved = address_changes(old, new, &named);
+    let unreported = moved.len().saturating_sub(ADDRESS_CHANGES_MAX);
+    for payee in moved.into_iter().take(ADDRESS_CHANGES_MAX) {
+        let AddressChange { name, from, to } = &payee;
+        let description = if from.is_empty() {
+            format!("payee {name} gets the additional address {to}")
+        } else {
+            format!("the address of payee {name} changes from {from} to {to}")
+        };
+        all.push(Change { payee: Some(payee), ..change(description) });
+    }
+    all.extend((unreported > 0).then(|| change(format!("{unreported} more payees get another address"))));
+    all
+}
+
+/// Finds the newly `named` entries whose name the old bundle gave to other entries.
+fn address_changes(old: &Bundle, new: &Bundle, named: &[(&ListEntry, &String)]) -> Vec<AddressChange> {
+    let has_name = |bundle: &Bundle, entry: &ListEntry, key: &str| {
+        bundle.payee_names.get(entry).is_some_and(|name| name_key(name) == key)
+    };
+    let text = |entries: &[&ListEntry]| join_first(entries.iter().map(|entry| entry.as_str().to_owned()));
+    let mut known = by_name(old.payee_names.iter());
+    let change = |(key, mut to): (String, Vec<&ListEntry>)| {
+        let mut from = known.remove(&key)?;
+        from.retain(|entry| !has_name(new, entry, &key));
+        to.retain(|entry| !has_name(old, entry, &key));
+        Some(AddressChange { name: new.payee_names.get(*to.first()?)?.clone(), from: text(&from), to: text(&to) })
+    };
+    by_name(named.iter().copied()).into_iter().filter_map(change).collect()
+}
+
+fn by_name<'a>(names: impl Iterator<Item = (&'a ListEntry, &'a String)>) -> BTreeMap<String, Vec<&'a ListEntry>> {
+    let mut entries = BTreeMap::<_, Vec<_>>::new();
+    for (entry, name) in names {
+        entries.entry(name_key(name)).or_default().push(entry);
+    }
+    entries
+}
+
+/// Reduces a name to its letters and digits, because an approver reads "ACME Ltd." and "Acme Ltd" as one payee.
+fn name_key(name: &str) -> String {
+    name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+}
