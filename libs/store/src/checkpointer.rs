@@ -11,6 +11,7 @@
 //! In this file, "log" means SQLite's write-ahead log and "checkpoint" means copying it into the database file. Neither
 //! refers to the audit log.
 
+use crate::open::BUSY_TIMEOUT;
 use crate::sql::{checkpoint_wal, is_failed_fsync, sqlite_error, truncate_wal};
 use parking_lot::{Mutex, MutexGuard};
 use rusqlite::Connection;
@@ -19,9 +20,10 @@ use rusqlite::hooks::Wal;
 use std::ffi::c_int;
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 use tally_ports::store::StoreError;
 
 /// Log length, in pages, that triggers a checkpoint (16 MiB). A page that changes often is copied once for all its
@@ -35,6 +37,12 @@ const WAL_PAGES_MAX: c_int = 4 * WAL_PAGES_TRIGGER;
 /// Number of background passes before the writer's final one. Each pass leaves only the pages written while it ran.
 const PASSES: usize = 2;
 
+/// The pause before a failed truncation is retried. Erased data stays in the log until a truncation succeeds.
+const TRUNCATE_RETRY: Duration = Duration::from_secs(2);
+
+/// How long a retried truncation waits for readers. Commits wait for as long as it does.
+const TRUNCATE_RETRY_WAIT: Duration = Duration::from_millis(20);
+
 /// The connection that makes all checkpoints. It must be the last of the store's to close.
 pub struct WalCheckpointer {
     /// Closes before `file`: closing any descriptor of a file drops the process's locks on it (fcntl(2)).
@@ -47,6 +55,8 @@ pub struct WalCheckpointer {
     /// The last checkpoint failed, and the failure has been logged.
     is_failing: AtomicBool,
     fatal_error: OnceLock<StoreError>,
+    /// When to retry a failed truncation. This need not survive a crash, because opening the store truncates the log.
+    truncate_at: Mutex<Option<Instant>>,
 }
 
 impl WalCheckpointer {
@@ -59,8 +69,16 @@ impl WalCheckpointer {
             Ok(())
         };
         writer.wal_hook(Some(hook)).map_err(sqlite_error)?;
-        let (is_bulk_copied, is_failing, fatal_error) = Default::default();
-        Ok(Self { connection: Mutex::new(connection), file, wal_pages, is_bulk_copied, is_failing, fatal_error })
+        let (is_bulk_copied, is_failing, fatal_error, truncate_at) = Default::default();
+        Ok(Self {
+            connection: Mutex::new(connection),
+            file,
+            wal_pages,
+            is_bulk_copied,
+            is_failing,
+            fatal_error,
+            truncate_at,
+        })
     }
 
     /// The error that stopped all writes, if any.
@@ -73,11 +91,32 @@ impl WalCheckpointer {
         self.stop_with(&self.lock(), cause);
     }
 
-    /// Checkpoints the whole log and truncates it.
+    /// Checkpoints the whole log and truncates it. After a failure, it is retried in the background until it succeeds.
     pub fn truncate_wal(&self) -> Result<(), StoreError> {
-        let connection = self.lock();
+        self.truncate(&self.lock(), BUSY_TIMEOUT)
+    }
+
+    /// Schedules a truncation, unless one is scheduled already.
+    pub fn truncate_wal_later(&self) {
+        self.truncate_at.lock().get_or_insert_with(|| Instant::now() + TRUNCATE_RETRY);
+    }
+
+    fn truncate(&self, connection: &Connection, wait: Duration) -> Result<(), StoreError> {
         self.fatal_error().cloned().map_or(Ok(()), Err)?;
-        truncate_wal(&connection).map_err(|e| self.failure(&connection, e))?
+        // Clear this first, so that a request that arrives during the truncation is kept.
+        *self.truncate_at.lock() = None;
+        let outcome = connection.busy_timeout(wait).and_then(|()| truncate_wal(connection));
+        outcome.unwrap_or_else(|e| Err(self.failure(connection, e))).inspect_err(|_| self.truncate_wal_later())
+    }
+
+    fn retry_truncation(&self) {
+        let is_due = self.truncate_at.lock().is_some_and(|at| at <= Instant::now());
+        if is_due
+            && let Some(connection) = self.connection.try_lock()
+            && self.truncate(&connection, TRUNCATE_RETRY_WAIT).is_ok()
+        {
+            tracing::info!("deleted data has now been removed from the write-ahead log");
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Connection> {
@@ -155,7 +194,13 @@ impl WalCheckpointThread {
     pub fn start(checkpointer: Arc<WalCheckpointer>) -> std::io::Result<Self> {
         let (wake, woken) = sync_channel(1);
         let shared = checkpointer.clone();
-        let work = move || woken.iter().for_each(|()| shared.copy_bulk());
+        let work = move || loop {
+            match woken.recv_timeout(TRUNCATE_RETRY) {
+                Ok(()) => shared.copy_bulk(),
+                Err(RecvTimeoutError::Timeout) => shared.retry_truncation(),
+                Err(RecvTimeoutError::Disconnected) => break,
+            }
+        };
         let thread = std::thread::Builder::new().name("tally-wal".into()).spawn(work)?;
         Ok(Self { checkpointer, wake: Some(wake), thread: Some(thread) })
     }
@@ -168,6 +213,9 @@ impl WalCheckpointThread {
         } else if let Some(wake) = self.wake.as_ref().filter(|_| wal_pages >= WAL_PAGES_TRIGGER) {
             // If the channel is full, the thread has been woken already.
             let _ = wake.try_send(());
+        } else {
+            // A busy writer leaves the background thread no gap in which to take the write lock.
+            self.checkpointer.retry_truncation();
         }
     }
 }

@@ -17,6 +17,23 @@ pub fn run(c: &Connection, sql: &str, values: &[&dyn ToSql]) -> Result<usize, St
     Ok(changed)
 }
 
+/// Visits the rows of a query for as long as `visit` returns `true`.
+pub fn scan(
+    c: &Connection,
+    sql: &str,
+    params: impl Params,
+    mut visit: impl FnMut(&Row<'_>) -> Result<bool, StoreError>,
+) -> Result<(), StoreError> {
+    let mut statement = c.prepare_cached(sql).map_err(sqlite_error)?;
+    let mut rows = statement.query(params).map_err(sqlite_error)?;
+    while let Some(row) = rows.next().map_err(sqlite_error)? {
+        if !visit(row)? {
+            break;
+        }
+    }
+    Ok(())
+}
+
 /// All rows of a query.
 pub fn all<T>(
     c: &Connection,
@@ -62,7 +79,6 @@ pub fn truncate_wal(c: &Connection) -> Result<Result<(), StoreError>, Error> {
     if busy == 0 {
         return Ok(Ok(()));
     }
-    tracing::warn!("the write-ahead log is in use and cannot be truncated");
     Ok(Err(StoreError::Unavailable { detail: "the write-ahead log is in use; try again".into() }))
 }
 

@@ -156,6 +156,7 @@ impl Vault for SqliteStore {
         // While a snapshot of the file is being taken, a checkpoint of the write-ahead log would block all writes and
         // then fail.
         if self.copy_lock.is_locked() {
+            self.checkpointer.truncate_wal_later();
             return Err(StoreError::Unavailable { detail: "the file is being copied; try again".into() });
         }
         self.checkpointer.truncate_wal()

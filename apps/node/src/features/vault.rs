@@ -84,14 +84,14 @@ pub fn revealed_bytes(pan: Pan, form: Form) -> SecretBytes {
     }
 }
 
-/// Removes overwritten data from the store's write-ahead log. If a reader blocks this, the data can remain until a
-/// later call succeeds.
+/// Removes overwritten data from the store's write-ahead log. If a reader blocks this, the store retries in the
+/// background.
 pub async fn scrub_wal(ctx: &Arc<VaultContext>) {
     let store = ctx.vaults.store.clone();
     match tokio::task::spawn_blocking(move || store.purge_wal()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
-            tracing::warn!(%error, "deleted data remains in the write-ahead log");
+            tracing::warn!(%error, "deleted data remains in the write-ahead log; the store retries its removal");
             ctx.vaults.wake.notify_one();
         }
         Err(_) => tracing::error!("the write-ahead log was not emptied"),
