@@ -2,6 +2,7 @@
 //! loses commits.
 
 mod faults;
+mod releases;
 
 use crate::freezes::{freeze, key_scope};
 use crate::harness::cards::{self, nth_card};

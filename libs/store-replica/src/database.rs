@@ -6,6 +6,7 @@
 
 use crate::ReplicaError;
 use crate::durability::{self, Durability, ServerSettings};
+use crate::lease::timeline;
 use futures_util::future::poll_fn;
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -20,7 +21,7 @@ use tokio_postgres::types::ToSql;
 use tokio_postgres::{AsyncMessage, Client, Config, NoTls, Row, Socket, Statement};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-/// The timeout for a connection or a small statement. Two such timeouts are shorter than the owner's lease, so the
+/// The timeout for a connection or a small statement. Two such timeouts are shorter than the default lease, so the
 /// owner can try another server before its lease expires.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -33,8 +34,24 @@ const BYTES_PER_SECOND_MIN: usize = 1 << 20;
 /// `lock_timeout` is below [`RESPONSE_TIMEOUT`]: a commit that waits for a standby keeps its locks, and every retry
 /// would otherwise leave another blocked connection on the server. The keepalives end the session of a machine that is
 /// gone.
+///
+/// The planner would scan a table of one row sequentially, and keep that plan while old row versions accumulate. Where
+/// no index helps, a disabled scan gets a cost that would trigger JIT compilation.
 const SESSION_SETUP: &str = "SET lock_timeout = '2s'; SET default_transaction_isolation = 'read committed';
+    SET enable_seqscan = off; SET enable_bitmapscan = off; SET jit = off;
     SET client_min_messages = warning; SET tcp_keepalives_idle = 5; SET tcp_keepalives_interval = 1; SET tcp_keepalives_count = 3";
+
+/// How often each of two connections asks for its server process. A pooler that other clients also use could give a
+/// connection the same process several times by chance.
+const POOLER_PROBES: usize = 4;
+
+/// The errors with which a server withholds its WAL functions. Amazon Aurora does so, and an administrator can.
+const FUNCTION_WITHHELD: [SqlState; 4] = [
+    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+    SqlState::FEATURE_NOT_SUPPORTED,
+    SqlState::INSUFFICIENT_PRIVILEGE,
+    SqlState::UNDEFINED_FUNCTION,
+];
 
 /// The parameters of a statement.
 pub(crate) type Values<'a> = &'a [&'a (dyn ToSql + Sync)];
@@ -43,6 +60,7 @@ pub(crate) type Values<'a> = &'a [&'a (dyn ToSql + Sync)];
 pub struct Database {
     config: Config,
     tls: Option<MakeRustlsConnect>,
+    reload_tls: Option<Arc<dyn Fn() -> Option<rustls::ClientConfig> + Send + Sync>>,
     pub(crate) durability: Durability,
 }
 
@@ -68,20 +86,55 @@ impl Database {
             // With a fixed order, a first host that accepts and then hangs would use up the timeout of every attempt.
             .load_balance_hosts(LoadBalanceHosts::Random)
             .connect_timeout(CONNECT_TIMEOUT);
-        Ok(Self { config, tls: tls.map(MakeRustlsConnect::new), durability })
+        Ok(Self { config, tls: tls.map(MakeRustlsConnect::new), reload_tls: None, durability })
     }
 
-    /// Connects once.
+    /// Makes each new TLS connection use the result of `reload`, so that a renewed certificate needs no restart. If it
+    /// returns nothing, the connection uses the settings given to [`Self::new`].
+    pub fn with_tls_reload(self, reload: impl Fn() -> Option<rustls::ClientConfig> + Send + Sync + 'static) -> Self {
+        Self { reload_tls: Some(Arc::new(reload)), ..self }
+    }
+
+    /// Tests the connection.
     ///
     /// # Errors
-    /// When the server does not answer, refuses the login, or is less durable than required.
+    /// When the server does not answer, refuses the login, is behind a pooler, or is less durable than required.
     pub fn check(&self) -> Result<(), ReplicaError> {
+        self.check_no_pooler()?;
         self.session().rows("SELECT 1", &[]).map(drop)
+    }
+
+    /// Checks that each connection has a server process of its own, and keeps it. Otherwise a session would lose its
+    /// prepared statements and its settings, including `synchronous_commit`. This leaves nothing in a pooled session.
+    pub(crate) fn check_no_pooler(&self) -> Result<(), ReplicaError> {
+        let (one, other) = (self.open()?, self.open()?);
+        if one.server_process()? == other.server_process()? { Err(ReplicaError::Pooler) } else { Ok(()) }
+    }
+
+    /// Logs in, and runs no statement.
+    fn open(&self) -> Result<Link, ReplicaError> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = Driver(Some(runtime.map_err(|e| ReplicaError::System { what: format!("descriptors: {e}") })?));
+        let has_warning = Arc::new(AtomicBool::new(false));
+        let client = match &self.tls {
+            Some(tls) => {
+                let reloaded = self.reload_tls.as_ref().and_then(|reload| reload());
+                let tls = reloaded.map_or_else(|| tls.clone(), MakeRustlsConnect::new);
+                runtime.wait(RESPONSE_TIMEOUT, connect(&self.config, tls, has_warning.clone()))?
+            }
+            None => runtime.wait(RESPONSE_TIMEOUT, connect(&self.config, NoTls, has_warning.clone()))?,
+        };
+        Ok(Link { client, prepared: HashMap::new(), has_warning, runtime })
     }
 
     /// A session, not connected yet.
     pub(crate) fn session(&self) -> Session {
-        let database = Self { config: self.config.clone(), tls: self.tls.clone(), durability: self.durability };
+        let database = Self {
+            config: self.config.clone(),
+            tls: self.tls.clone(),
+            reload_tls: self.reload_tls.clone(),
+            durability: self.durability,
+        };
         Session { database, pins_commit_mode: true, link: None }
     }
 }
@@ -163,6 +216,7 @@ impl From<tokio_postgres::Error> for ReplicaError {
         // Classes of "PostgreSQL Error Codes": connection, resources, a lock, a shutdown or start.
         match db_error.code() {
             &SqlState::UNDEFINED_TABLE => Self::NoJournal,
+            &SqlState::DUPLICATE_PSTATEMENT | &SqlState::UNDEFINED_PSTATEMENT => Self::Pooler,
             code if ["08", "53", "55", "57"].iter().any(|class| code.code().starts_with(class)) => {
                 Self::Unreachable { cause }
             }
@@ -200,7 +254,7 @@ impl Session {
             runtime.wait(timeout, async {
                 let statement = match prepared.get(sql) {
                     Some(statement) => statement.clone(),
-                    None => client.prepare(sql).await?,
+                    None => prepare(client, sql).await?,
                 };
                 prepared.insert(sql, statement.clone());
                 client.query(&statement, values).await
@@ -240,17 +294,9 @@ impl Session {
     }
 
     fn connect(&self) -> Result<Link, ReplicaError> {
-        let Database { config, tls, durability } = &self.database;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = Driver(Some(runtime.map_err(|e| ReplicaError::System { what: format!("descriptors: {e}") })?));
-        let has_warning = Arc::new(AtomicBool::new(false));
-        let client = match tls {
-            Some(tls) => runtime.wait(RESPONSE_TIMEOUT, connect(config, tls.clone(), has_warning.clone()))?,
-            None => runtime.wait(RESPONSE_TIMEOUT, connect(config, NoTls, has_warning.clone()))?,
-        };
-        let link = Link { client, prepared: HashMap::new(), has_warning, runtime };
+        let link = self.database.open()?;
         let server_settings = link.server_settings()?;
-        if let Some(risk) = server_settings.durability_risk(*durability) {
+        if let Some(risk) = server_settings.durability_risk(self.database.durability) {
             return Err(ReplicaError::NotDurable(risk));
         }
         let pinned =
@@ -265,7 +311,36 @@ impl Session {
     }
 }
 
+/// Prepares a statement. On a server that withholds its timeline, the statement gets an empty one.
+async fn prepare(client: &Client, sql: &str) -> Result<Statement, tokio_postgres::Error> {
+    if sql.contains(timeline!())
+        && let Err(error) = client.batch_execute(concat!("SELECT ", timeline!())).await
+    {
+        if !error.code().is_some_and(|code| FUNCTION_WITHHELD.contains(code)) {
+            return Err(error);
+        }
+        return client.prepare(&sql.replace(timeline!(), "''")).await;
+    }
+    client.prepare(sql).await
+}
+
 impl Link {
+    /// The ID of the server process that runs this connection's statements, if it is always the same.
+    fn server_process(&self) -> Result<i32, ReplicaError> {
+        let ask = || {
+            self.runtime.wait(RESPONSE_TIMEOUT, async {
+                self.client.query_typed_one("SELECT pg_backend_pid()", &[]).await?.try_get::<_, i32>(0)
+            })
+        };
+        let first = ask()?;
+        for _ in 1..POOLER_PROBES {
+            if ask()? != first {
+                return Err(ReplicaError::Pooler);
+            }
+        }
+        Ok(first)
+    }
+
     fn server_settings(&self) -> Result<ServerSettings, QueryError> {
         self.runtime.wait(RESPONSE_TIMEOUT, async {
             ServerSettings::from_row(&self.client.query_typed_one(durability::SETTINGS_QUERY, &[]).await?)

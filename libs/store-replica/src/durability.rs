@@ -38,13 +38,15 @@ impl SynchronousCommit {
     }
 }
 
-/// The configured durability requirements, in addition to `fsync` and `full_page_writes`.
+/// The configured durability requirements, in addition to `fsync`.
 #[derive(Debug, Clone, Copy)]
 pub struct Durability {
     /// The weakest acceptable `synchronous_commit`.
     pub commit: SynchronousCommit,
     /// Whether `synchronous_standby_names` must name a standby.
     pub standby: bool,
+    /// Whether `full_page_writes` must be on. Storage that never writes a part of a page does not need it.
+    pub full_page_writes: bool,
 }
 
 /// A setting by which the server may lose a commit.
@@ -66,6 +68,10 @@ pub enum DurabilityRisk {
 impl fmt::Display for DurabilityRisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Off("full_page_writes") => f.write_str(
+                "`full_page_writes` is off; set it to on. If the database's storage prevents partial page writes, \
+                 as ZFS does, set `full_page_writes = false` under [store]",
+            ),
             Self::Off(setting) => write!(f, "`{setting}` is off; set it to on"),
             Self::Commit { actual, required } => {
                 write!(
@@ -110,7 +116,7 @@ impl ServerSettings {
     pub fn durability_risk(&self, required: Durability) -> Option<DurabilityRisk> {
         if !self.fsync {
             Some(DurabilityRisk::Off("fsync"))
-        } else if !self.full_page_writes {
+        } else if required.full_page_writes && !self.full_page_writes {
             Some(DurabilityRisk::Off("full_page_writes"))
         } else if self.commit < required.commit.max(SynchronousCommit::Local) {
             Some(DurabilityRisk::Commit { actual: self.commit, required: required.commit })

@@ -27,6 +27,11 @@ pub enum ReplicaError {
     Unreachable { cause: String },
     #[error("PostgreSQL cannot be used: {cause}; check the database, and `url_file` and `ca` under [store]")]
     Refused { cause: String },
+    #[error(
+        "the database URL leads to a connection pooler, such as PgBouncer, that shares server sessions between \
+         connections; put PostgreSQL's own host and port into `url_file` under [store]"
+    )]
+    Pooler,
     #[error("PostgreSQL could lose data that this node has signed: {0}")]
     NotDurable(DurabilityRisk),
     #[error("the database has no store; at one replica run: tallyd --config node.toml --store-to postgres")]
@@ -65,6 +70,11 @@ pub enum ReplicaError {
          gone ahead without it. Keep this data directory, and read \"Two histories\" in docs/operate/replicas.md"
     )]
     Diverged { seq: u64 },
+    #[error(
+        "this replica's copy of the store differs from the owner's, so it does not take over. Keep this data \
+         directory, and read \"Copies that differ\" in docs/operate/replicas.md"
+    )]
+    CopyDiffers,
     #[error("replica {holder} is currently the node's owner; stop all replicas first")]
     LeaseHeld { holder: String },
     #[error("the database has lost journal entries that {replica} still has; start that replica to restore them")]
@@ -90,6 +100,11 @@ pub enum ReplicaError {
 }
 
 impl ReplicaError {
+    /// Whether an outage or a failover of the database can cause this error, so that a starting replica should wait.
+    pub fn may_be_outage(&self) -> bool {
+        matches!(self, Self::Unreachable { .. } | Self::Refused { .. } | Self::NotDurable(DurabilityRisk::NoStandby))
+    }
+
     /// Whether the cause is in the database, where it may be fixed while this replica waits.
     pub fn is_database_error(&self) -> bool {
         matches!(

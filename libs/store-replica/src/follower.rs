@@ -6,8 +6,9 @@
 //! head is the journal's last entry.
 
 use crate::cipher::fresh_id;
+use crate::comparison::{CopyCheck, CopyState};
 use crate::database::Session;
-use crate::lease::{self, LEASE, Lease};
+use crate::lease::{self, Lease, NEW_SERVER_WAIT};
 use crate::snapshot::{self, ScratchDir};
 use crate::status::{self, REPORT_INTERVAL};
 use crate::{Ownership, Replica, ReplicaError, journal, owner};
@@ -30,6 +31,10 @@ pub struct Follower {
     listeners: Vec<u8>,
     reported_at: Option<Instant>,
     truncated_at: Instant,
+    copy_check: CopyCheck,
+    copy: CopyState,
+    /// The rest of the lease at the last poll, unless that poll may have extended it for a new server.
+    lease_left: Option<Duration>,
 }
 
 /// The outcome of one call of [`Follower::poll`].
@@ -54,6 +59,8 @@ pub enum FollowerState {
     OtherReplicaAhead(String),
     /// Nobody is the owner, and this program is older than the store's schema.
     TooOld,
+    /// Nobody is the owner, and this replica's copy differs from that of the last owner.
+    CopyDiffers,
 }
 
 impl FollowerState {
@@ -62,7 +69,7 @@ impl FollowerState {
         match self {
             Self::Behind(holder) => holder.as_ref(),
             Self::CaughtUp(holder) => Some(holder),
-            Self::Vacant | Self::OtherReplicaAhead(_) | Self::TooOld => None,
+            Self::Vacant | Self::OtherReplicaAhead(_) | Self::TooOld | Self::CopyDiffers => None,
         }
     }
 }
@@ -87,7 +94,15 @@ impl Follower {
             listeners,
             reported_at: None,
             truncated_at: Instant::now(),
+            copy_check: CopyCheck::default(),
+            copy: CopyState::Unchecked,
+            lease_left: None,
         }
+    }
+
+    /// How this replica's copy compared with the owner's at the last poll.
+    pub fn copy_state(&self) -> CopyState {
+        self.copy
     }
 
     /// Applies some entries, and takes the lease if it is free.
@@ -98,16 +113,17 @@ impl Follower {
         let (session, replica) = (&mut self.session, &*self.replica);
         let lease = lease::read(session)?;
         lease.check(replica)?;
-        let is_caught_up = catch_up(session, replica, &replica.store, lease.head)?;
+        let is_caught_up = catch_up(session, replica, &replica.store, lease.head, Some(&mut self.copy_check))?;
+        self.copy = self.copy_check.state(replica)?;
+        self.lease_left = (!lease.is_new_server).then_some(lease.left);
         let local_position = snapshot::position(&replica.store)?;
         if lease.is_new_server || lease.is_expired || self.reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL)
         {
-            status::report(session, replica, local_position)?;
+            status::report(session, replica, local_position, Some(self.copy))?;
             self.reported_at = Some(Instant::now());
         }
         if self.truncated_at.elapsed() >= WAL_TRUNCATE_INTERVAL {
-            // The error can be ignored. A blocking reader will be gone next time, and a failing disk will fail the next
-            // poll.
+            // The error can be ignored. The store retries, and a failing disk will fail the next poll.
             let _in_use = replica.store.purge_wal();
             self.truncated_at = Instant::now();
         }
@@ -119,6 +135,7 @@ impl Follower {
             Some(holder) => FollowerState::CaughtUp(holder),
             None if !lease.is_expired || lease.is_new_server => FollowerState::Vacant,
             None if replica.store.schema()? > SCHEMA => FollowerState::TooOld,
+            None if self.copy == CopyState::Differs => FollowerState::CopyDiffers,
             None => return self.take_lease(lease.head, local_position),
         }))
     }
@@ -127,7 +144,7 @@ impl Follower {
         let (session, replica, term) = (&mut self.session, &self.replica, Term(fresh_id()?));
         let (listeners, sent_at) =
             (replica.key.seal(&lease::listeners_context(term), self.listeners.clone())?, owner::boot_time_ms());
-        if !lease::take(session, (term, &replica.settings.address, &listeners), head, local_position)? {
+        if !lease::take(session, &replica.settings, (term, &listeners), head, local_position)? {
             return Ok(PollOutcome::Follows(
                 status::replica_ahead(session, local_position)?
                     .map_or(FollowerState::Vacant, FollowerState::OtherReplicaAhead),
@@ -151,16 +168,21 @@ impl Follower {
     /// # Errors
     /// [`ReplicaError::LeaseHeld`] while a replica is the owner; as [`Self::poll`].
     pub fn take_over(mut self) -> Result<Ownership, ReplicaError> {
-        let mut until = Instant::now() + LEASE + REPORT_INTERVAL;
+        let patience = NEW_SERVER_WAIT + REPORT_INTERVAL;
+        let mut until = Instant::now() + patience;
         loop {
-            match self.poll()? {
+            let (left_before, outcome) = (self.lease_left, self.poll()?);
+            // The owner's lease may be longer than this replica's own, so wait for as long as nobody renews it.
+            let is_running_out = left_before.zip(self.lease_left).is_none_or(|(before, now)| now < before);
+            match outcome {
                 PollOutcome::Owns(ownership) => return Ok(ownership),
-                PollOutcome::Follows(FollowerState::Behind(None)) => until = Instant::now() + LEASE + REPORT_INTERVAL,
+                PollOutcome::Follows(FollowerState::Behind(None)) => until = Instant::now() + patience,
                 PollOutcome::Follows(FollowerState::OtherReplicaAhead(replica)) => {
                     return Err(ReplicaError::ReplicaAhead { replica });
                 }
                 PollOutcome::Follows(FollowerState::TooOld) => return Err(ReplicaError::TooOld),
-                PollOutcome::Follows(state) if Instant::now() > until => {
+                PollOutcome::Follows(FollowerState::CopyDiffers) => return Err(ReplicaError::CopyDiffers),
+                PollOutcome::Follows(state) if Instant::now() > until && !is_running_out => {
                     let holder = state.holder().map_or("another replica", |holder| &holder.address);
                     return Err(ReplicaError::LeaseHeld { holder: holder.into() });
                 }
@@ -176,12 +198,14 @@ fn holder(replica: &Replica, lease: &Lease) -> Option<LeaseHolder> {
     Some(LeaseHolder { term, address: lease.holder.clone(), listeners })
 }
 
-/// Advances `store` towards `head`. Returns whether it has reached or passed it.
+/// Advances `store` towards `head`. Returns whether it has reached or passed it. `copy_check` is given if `store` is
+/// the replica's own copy.
 pub fn catch_up(
     session: &mut Session,
     replica: &Replica,
     store: &SqliteStore,
     head: Position,
+    copy_check: Option<&mut CopyCheck>,
 ) -> Result<bool, ReplicaError> {
     let local_position = match store.replication_status()? {
         ReplicationStatus::Standalone => return Err(ReplicaError::StandaloneStore),
@@ -194,9 +218,16 @@ pub fn catch_up(
     };
     let entries = journal::read(session, &replica.key, local_position.seq, head.seq)?;
     match entries.first() {
-        None => restore_snapshot(session, replica, store, Some(local_position))?,
+        None => {
+            // The skipped entries may belong to a comparison.
+            copy_check.into_iter().for_each(|check| *check = CopyCheck::default());
+            restore_snapshot(session, replica, store, Some(local_position))?;
+        }
         Some(next) if next.after != local_position => return Err(ReplicaError::Diverged { seq: local_position.seq }),
-        Some(_) => store.apply_entries(&entries)?,
+        Some(_) => match copy_check {
+            Some(check) => store.apply_and_compare(&entries, &mut |range| check.record(replica, &range))?,
+            None => store.apply_entries(&entries)?,
+        },
     }
     Ok(store.has_reached(head)?)
 }

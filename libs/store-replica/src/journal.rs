@@ -4,8 +4,10 @@
 //! node share. The journal is the ordered log of the store's changes in that database.
 
 use crate::database::Session;
-use crate::lease::{self, lease_end};
+use crate::lease::{self, current_row};
+use crate::snapshot::ContinueCheck;
 use crate::{JournalKey, ReplicaError};
+use std::time::Duration;
 use tally_store::replica::{Entry, Position, Term};
 
 /// The maximum number of entries, and the approximate maximum size, that a follower applies in one transaction.
@@ -25,20 +27,29 @@ pub fn seal(key: &JournalKey, entry: &Entry) -> Result<Vec<u8>, ReplicaError> {
     key.seal(&encryption_context(entry.position()), [&entry.changes[..], &entry.after.term.0].concat())
 }
 
-/// Appends an entry. A single statement provides fencing, ordering, durability and lease renewal.
+/// Appends an entry. A single statement provides fencing, ordering, durability and, with `renewal`, a new lease.
 ///
 /// It adds nothing if the term is over or the journal's head has moved, so it is safe to retry. Writers serialize on
 /// the owner row, and READ COMMITTED then rechecks its new version ("Transaction Isolation" in PostgreSQL's manual).
-pub fn append(session: &mut Session, position: Position, sealed: &[u8]) -> Result<bool, ReplicaError> {
+pub fn append(
+    session: &mut Session,
+    position: Position,
+    sealed: &[u8],
+    renewal: Option<Duration>,
+) -> Result<bool, ReplicaError> {
     let sql = concat!(
         "WITH owner AS (UPDATE tally_owner SET head = $2, head_term = $1, written = written + \
-         octet_length($3::bytea), until = ",
-        lease_end!(),
-        " WHERE term = $1 AND head = $2::bigint - 1 RETURNING head)
+         octet_length($3::bytea), until = coalesce(clock_timestamp() + make_interval(secs => $4), until) WHERE ",
+        current_row!(),
+        " AND term = $1 AND head = $2::bigint - 1 RETURNING head)
          INSERT INTO tally_journal (seq, term, sealed) SELECT head, $1, $3 FROM owner RETURNING seq"
     );
-    let added =
-        session.rows_sized(sealed.len(), sql, &[&&position.term.0[..], &position.seq.cast_signed(), &sealed])?;
+    let seconds = renewal.map(|lease| lease.as_secs_f64());
+    let added = session.rows_sized(
+        sealed.len(),
+        sql,
+        &[&&position.term.0[..], &position.seq.cast_signed(), &sealed, &seconds],
+    )?;
     Ok(!added.is_empty())
 }
 
@@ -68,9 +79,30 @@ pub fn read(session: &mut Session, key: &JournalKey, after: u64, head: u64) -> R
     Ok(entries)
 }
 
-/// Deletes a batch of the entries up to `last`, unless the term is over. Returns whether any were deleted.
-pub fn delete(session: &mut Session, term: Term, last: u64) -> Result<bool, ReplicaError> {
-    let sql = "DELETE FROM tally_journal WHERE seq <= least($2, (SELECT min(seq) FROM tally_journal) + $3)
-               AND EXISTS (SELECT FROM tally_owner WHERE term = $1) RETURNING seq";
-    session.changes_rows(sql, &[&&term.0[..], &last.cast_signed(), &DELETE_ENTRIES_MAX])
+/// Deletes the entries up to `last` in batches, unless the term is over.
+pub fn prune(
+    session: &mut Session,
+    term: Term,
+    last: u64,
+    may_continue: ContinueCheck<'_>,
+) -> Result<(), ReplicaError> {
+    let sql = concat!(
+        "DELETE FROM tally_journal WHERE seq > $4
+         AND seq <= least($2, (SELECT seq FROM tally_journal WHERE seq > $4 ORDER BY seq LIMIT 1) + $3)
+         AND EXISTS (SELECT FROM tally_owner WHERE term = $1 AND ",
+        current_row!(),
+        ") RETURNING seq"
+    );
+    // Each batch starts after the previous one, because an old database snapshot keeps the deleted rows in the index.
+    let mut after = -1_i64;
+    loop {
+        let deleted = session.rows(sql, &[&&term.0[..], &last.cast_signed(), &DELETE_ENTRIES_MAX, &after])?;
+        if deleted.is_empty() {
+            return Ok(());
+        }
+        for row in deleted {
+            after = after.max(row.try_get(0)?);
+        }
+        may_continue()?;
+    }
 }

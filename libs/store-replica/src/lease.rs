@@ -6,30 +6,49 @@
 //! head is the journal's last entry.
 
 use crate::database::Session;
-use crate::{Replica, ReplicaError};
+use crate::{Replica, ReplicaError, Settings};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 use tally_store::replica::{Position, ReplicationStatus, Term};
 use tokio_postgres::Row;
 
 /// How long the lease lasts after the owner's last write. Including node startup, a takeover fits within 15 s.
-pub const LEASE: Duration = Duration::from_secs(10);
+pub const DEFAULT_LEASE: Duration = Duration::from_secs(10);
+
+/// The leases that an operator may choose. The shortest survives one late renewal of an idle node. The longest is five
+/// times a slow database failover.
+pub const LEASE_RANGE: RangeInclusive<Duration> = Duration::from_secs(5)..=Duration::from_secs(600);
+
+/// How long nobody takes over on a new server instance. Every running replica reconnects and reports within this time,
+/// whatever its lease is.
+pub const NEW_SERVER_WAIT: Duration = Duration::from_secs(10);
 
 /// The version of `tables.sql`.
 pub const LAYOUT: i32 = 1;
 
-/// The end of a lease that begins now, by the database's clock: no other clock is compared with it.
-macro_rules! lease_end {
+/// A condition that the only row of `tally_owner` always meets. It leads through the index to the row's newest
+/// versions (see `tables.sql`). With `>=`, it still holds if a concurrent update has raised the key.
+macro_rules! current_row {
     () => {
-        "clock_timestamp() + interval '10 s'"
+        "one >= (SELECT one FROM tally_owner ORDER BY one DESC LIMIT 1)"
     };
 }
-pub(crate) use lease_end;
+pub(crate) use current_row;
 
-/// Identifies a server instance. The value changes after a restart, a failover or a restore. The first eight digits of
-/// a WAL file's name are the timeline.
+/// The server's timeline: the first eight digits of a WAL file's name. Sessions replace it with an empty text on a
+/// server that withholds these functions.
+macro_rules! timeline {
+    () => {
+        "left(pg_walfile_name(pg_current_wal_lsn()), 8)"
+    };
+}
+pub(crate) use timeline;
+
+/// Identifies a server instance. The value changes after a restart, a failover or a restore. It is compared as a
+/// prefix, so that sessions with and without the timeline agree.
 macro_rules! server {
     () => {
-        "(extract(epoch FROM pg_postmaster_start_time()) || ' ' || left(pg_walfile_name(pg_current_wal_lsn()), 8))"
+        concat!("(extract(epoch FROM pg_postmaster_start_time()) || ' ' || ", timeline!(), ")")
     };
 }
 pub(crate) use server;
@@ -53,6 +72,8 @@ pub struct Lease {
     pub holder: String,
     pub listeners: Vec<u8>,
     pub is_expired: bool,
+    /// The time until it expires. The owner sets the end by the database's clock.
+    pub left: Duration,
     /// The server has changed or restarted since [`record_server`].
     pub is_new_server: bool,
     pub head: Position,
@@ -83,9 +104,12 @@ impl Lease {
 
 pub fn read(session: &mut Session) -> Result<Lease, ReplicaError> {
     let sql = concat!(
-        "SELECT layout, node, sealed_key, state, term, holder, listeners, until <= clock_timestamp(), server <> ",
+        "SELECT layout, node, sealed_key, state, term, holder, listeners, until <= clock_timestamp(),
+         NOT starts_with(server, ",
         server!(),
-        ", head, head_term FROM tally_owner"
+        "), head, head_term, greatest(extract(epoch FROM until - clock_timestamp()) * 1000, 0)::bigint
+         FROM tally_owner WHERE ",
+        current_row!()
     );
     let row = session.rows(sql, &[])?.pop().ok_or(ReplicaError::NoJournal)?;
     let layout = row.try_get(0)?;
@@ -104,6 +128,7 @@ pub fn read(session: &mut Session) -> Result<Lease, ReplicaError> {
         holder: row.try_get(5)?,
         listeners: row.try_get(6)?,
         is_expired: row.try_get(7)?,
+        left: Duration::from_millis(number(&row, 11)?),
         is_new_server: row.try_get(8)?,
         head: Position { seq: number(&row, 9)?, term: term(row.try_get(10)?)? },
     })
@@ -118,65 +143,62 @@ pub fn number(row: &Row, column: usize) -> Result<u64, ReplicaError> {
     u64::try_from(row.try_get::<_, i64>(column)?).map_err(|_| ReplicaError::Damaged { what: "a number".into() })
 }
 
-/// Records a new server instance, which may have lost commits. Blocks takeover for one lease period, so that every live
-/// replica can report the position of its copy.
+/// Records a new server instance, which may have lost commits. Blocks takeover for [`NEW_SERVER_WAIT`], so that every
+/// live replica can report the position of its copy.
 pub fn record_server(session: &mut Session) -> Result<(), ReplicaError> {
     let sql = concat!(
         "UPDATE tally_owner SET server = ",
         server!(),
-        ", until = greatest(until, ",
-        lease_end!(),
-        ") WHERE server <> ",
-        server!()
+        ", until = greatest(until, clock_timestamp() + make_interval(secs => $1)) WHERE NOT starts_with(server, ",
+        server!(),
+        ") AND ",
+        current_row!()
     );
-    session.rows(sql, &[]).map(drop)
+    session.rows(sql, &[&NEW_SERVER_WAIT.as_secs_f64()]).map(drop)
 }
 
 /// Takes an expired lease, provided that the journal still ends at `head` and no replica is ahead of `local_position`.
 pub fn take(
     session: &mut Session,
-    (term, holder, listeners): (Term, &str, &[u8]),
+    settings: &Settings,
+    (term, listeners): (Term, &[u8]),
     head: Position,
     local_position: Position,
 ) -> Result<bool, ReplicaError> {
     let sql = concat!(
-        "UPDATE tally_owner SET term = $1, holder = $2, listeners = $3, until = ",
-        lease_end!(),
-        " WHERE state = 'ready' AND until <= clock_timestamp() AND server = ",
+        "UPDATE tally_owner SET term = $1, holder = $2, listeners = $3,
+         until = clock_timestamp() + make_interval(secs => $7)
+         WHERE state = 'ready' AND until <= clock_timestamp() AND starts_with(server, ",
         server!(),
+        ") AND ",
+        current_row!(),
         " AND head = $4 AND head_term = $5 AND NOT EXISTS (SELECT FROM tally_replica WHERE seq > $6) RETURNING one"
     );
+    let (holder, lease) = (settings.address.as_str(), settings.lease.as_secs_f64());
     let (head_seq, local_position) = (head.seq.cast_signed(), local_position.seq.cast_signed());
-    session.changes_rows(sql, &[&&term.0[..], &holder, &listeners, &head_seq, &&head.term.0[..], &local_position])
+    session
+        .changes_rows(sql, &[&&term.0[..], &holder, &listeners, &head_seq, &&head.term.0[..], &local_position, &lease])
 }
 
 /// Renews the lease. If `head` is given, the journal must end there. A commit is confirmed only after all earlier ones,
 /// so this also proves that the standby has `head`.
-pub fn renew(session: &mut Session, term: Term, head: Option<u64>) -> Result<bool, ReplicaError> {
+pub fn renew(session: &mut Session, term: Term, head: Option<u64>, lease: Duration) -> Result<bool, ReplicaError> {
     let sql = concat!(
-        "UPDATE tally_owner SET until = ",
-        lease_end!(),
-        " WHERE term = $1 AND head = coalesce($2, head) RETURNING one"
+        "UPDATE tally_owner SET until = clock_timestamp() + make_interval(secs => $3) WHERE ",
+        current_row!(),
+        " AND term = $1 AND head = coalesce($2, head) RETURNING one"
     );
-    session.changes_rows(sql, &[&&term.0[..], &head.map(u64::cast_signed)])
+    session.changes_rows(sql, &[&&term.0[..], &head.map(u64::cast_signed), &lease.as_secs_f64()])
 }
 
 /// Releases the lease, so that another replica can take over immediately.
 pub fn release(session: &mut Session, term: Term) -> Result<(), ReplicaError> {
-    session
-        .rows("UPDATE tally_owner SET term = NULL, until = clock_timestamp() WHERE term = $1", &[&&term.0[..]])
-        .map(drop)
+    let sql =
+        concat!("UPDATE tally_owner SET term = NULL, until = clock_timestamp() WHERE term = $1 AND ", current_row!());
+    session.rows(sql, &[&&term.0[..]]).map(drop)
 }
 
 /// The encryption context that binds the listeners to a term.
 pub fn listeners_context(term: Term) -> Vec<u8> {
     [b"tally/v1/listeners", &term.0[..]].concat()
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn lease_duration_in_sql_matches_the_lease_constant() {
-        assert!(lease_end!().ends_with(&format!("'{} s'", super::LEASE.as_secs())));
-    }
 }

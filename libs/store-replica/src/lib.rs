@@ -2,16 +2,18 @@
 //! owner's changes, a snapshot, and the lease (`docs/adr/0027-replicas-share-a-journal.md`).
 //!
 //! Does: grants [`Ownership`] to one replica at a time, and rejects appends from any other. Keeps a [`Follower`]'s copy
-//! up to date. Detects a database that has lost commits, and restores them. Moves a store [in](move_in) and
-//! [out](move_out).
+//! up to date, and compares it with the owner's. Detects a database that has lost commits, and restores them. Moves a
+//! store [in](move_in) and [out](move_out).
 //!
 //! Does not: trust the database with anything but order and durability (it sees only ciphertext), interpret write
 //! batches, or run on an asynchronous runtime. Every function here blocks.
 
 mod cipher;
+mod comparison;
 mod database;
 mod durability;
 mod error;
+mod findings;
 mod follower;
 mod journal;
 mod lease;
@@ -19,22 +21,26 @@ mod owner;
 mod snapshot;
 mod status;
 mod store_move;
+mod tables;
 #[cfg(feature = "testing")]
 pub mod testing;
 
 pub use cipher::JournalKey;
+pub use comparison::CopyState;
 pub use database::Database;
 pub use durability::{Durability, DurabilityRisk, SynchronousCommit};
 pub use error::ReplicaError;
 pub use follower::{Follower, FollowerState, LeaseHolder, PollOutcome};
-pub use lease::LEASE;
+pub use lease::{DEFAULT_LEASE, LEASE_RANGE};
 pub use owner::{LeaseLoss, Ownership};
 pub use snapshot::SNAPSHOT_AFTER_BYTES;
 pub use status::{ReplicaStatus, Status};
 pub use store_move::{MoveProof, check_move_in, move_in, move_out};
 
+use std::num::NonZeroU8;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 use tally_store::SqliteStore;
 
 /// One replica's configuration.
@@ -49,6 +55,10 @@ pub struct Settings {
     pub dir: PathBuf,
     /// The minimum journal size in bytes between two snapshots; usually [`SNAPSHOT_AFTER_BYTES`].
     pub snapshot_after: u64,
+    /// How long this replica's lease lasts after its last write. Other replicas may have another value.
+    pub lease: Duration,
+    /// How many replicas the operator runs, if known. Further ones that have stopped reporting are forgotten.
+    pub replicas: Option<NonZeroU8>,
 }
 
 impl Settings {
@@ -57,6 +67,7 @@ impl Settings {
     /// # Errors
     /// When the database cannot be used, or does not hold this node's journal.
     pub fn sealed_key(&self) -> Result<Vec<u8>, ReplicaError> {
+        self.database.check_no_pooler()?;
         let row = lease::read(&mut self.database.session())?;
         row.check_node(&self.node).map(|()| row.sealed_key)
     }

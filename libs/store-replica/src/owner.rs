@@ -4,10 +4,11 @@
 //! node share. The journal is the ordered log of the store's changes in that database. The lease is the time-limited
 //! right to be the owner.
 
+mod maintenance;
+
 use crate::database::Session;
-use crate::lease::{self, LEASE};
-use crate::status::{self, REPORT_INTERVAL};
-use crate::{JournalKey, Replica, ReplicaError, Status, journal, snapshot};
+use crate::status::{self, REPORT_INTERVAL, SnapshotWatch};
+use crate::{JournalKey, Replica, ReplicaError, Status, journal, lease, snapshot};
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,9 +23,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// An append that takes longer is logged, because the disk is slow or the standby is unreachable.
 const SLOW_APPEND: Duration = Duration::from_secs(1);
-
-/// Pause after a snapshot that has failed: each try copies the whole store.
-const SNAPSHOT_RETRY: Duration = Duration::from_secs(60);
 
 /// Why a replica is no longer the owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -52,6 +50,7 @@ pub(crate) fn boot_time_ms() -> u64 {
 /// The state shared by the writer, the keeper thread and the node.
 struct LeaseState {
     term: Term,
+    lease: Duration,
     /// When the last statement that renewed the lease was sent.
     renewed_at: AtomicU64,
     loss: OnceLock<LeaseLoss>,
@@ -60,11 +59,13 @@ struct LeaseState {
     starting: AtomicBool,
     appends: AtomicU64,
     status: Mutex<Status>,
+    maintenance_error: Mutex<Option<String>>,
 }
 
 impl LeaseState {
     fn check(&self) -> Result<(), ReplicaError> {
-        if u128::from(boot_time_ms().saturating_sub(self.renewed_at.load(Ordering::Relaxed))) >= LEASE.as_millis() {
+        if u128::from(boot_time_ms().saturating_sub(self.renewed_at.load(Ordering::Relaxed))) >= self.lease.as_millis()
+        {
             self.record_loss(LeaseLoss::Expired);
         }
         self.loss.get().map_or(Ok(()), |loss| Err(ReplicaError::LeaseLost(*loss)))
@@ -88,6 +89,8 @@ impl Ownership {
         let (lost, appends, status) = Default::default();
         let state = Arc::new(LeaseState {
             term,
+            lease: replica.settings.lease,
+            maintenance_error: Mutex::default(),
             renewed_at: sent_at.into(),
             loss: lost,
             starting: true.into(),
@@ -119,7 +122,7 @@ impl Ownership {
     }
 
     /// Ends startup. From now on only write batches renew the lease, so the node commits one, even if empty, several
-    /// times per [`LEASE`].
+    /// times per lease.
     pub fn end_startup(&self) {
         self.state.starting.store(false, Ordering::Relaxed);
     }
@@ -133,14 +136,15 @@ impl Ownership {
         self.state.check()
     }
 
-    /// Entries that this replica has appended in this term.
+    /// Entries with write batches that this replica has appended in this term.
     pub fn appends(&self) -> u64 {
         self.state.appends.load(Ordering::Relaxed)
     }
 
     /// The status of the replicas and the database, refreshed every second.
     pub fn status(&self) -> Status {
-        self.state.status.lock().clone()
+        let maintenance_error = self.state.maintenance_error.lock().clone();
+        Status { maintenance_error, ..self.state.status.lock().clone() }
     }
 
     /// Ends the ownership for everything that shares it. Blocks until the database confirms or times out.
@@ -167,55 +171,50 @@ impl Drop for Ownership {
     }
 }
 
-/// Reports, reads the status, and starts snapshots, until the ownership ends.
+/// Reports, reads the status, and starts the maintenance thread, until the ownership ends.
 fn run_keeper(state: &LeaseState, replica: &Replica) {
     let (mut session, mut failing) = (replica.settings.database.session().without_pinned_commit_mode(), false);
     std::thread::scope(|scope| {
-        let mut snapshots = None;
+        let (mut watch, mut maintainer) = (SnapshotWatch::default(), None);
         while state.check().is_ok() {
-            let outcome = renew_and_report(&mut session, state, replica);
+            let outcome = renew_and_report(&mut session, state, replica, &mut watch);
             if let (Err(error), false, None) = (&outcome, failing, state.loss.get()) {
                 tracing::warn!(%error, "cannot read the status of the replicas");
             }
+            match &outcome {
+                Err(ReplicaError::NotDurable(risk)) => state.status.lock().durability_risk = Some(risk.clone()),
+                // One failure is usually a closed connection, which the next round replaces.
+                Err(error) if failing => state.status.lock().read_error = Some(error.to_string()),
+                _ => {}
+            }
             failing = outcome.is_err();
             if !state.starting.load(Ordering::Relaxed) {
-                snapshots.get_or_insert_with(|| scope.spawn(|| make_snapshots(state, replica)));
+                maintainer.get_or_insert_with(|| scope.spawn(|| maintenance::run(state, replica)));
             }
             std::thread::park_timeout(REPORT_INTERVAL);
         }
-        snapshots.iter().for_each(|thread| thread.thread().unpark());
+        maintainer.iter().for_each(|thread| thread.thread().unpark());
     });
 }
 
-fn renew_and_report(session: &mut Session, state: &LeaseState, replica: &Replica) -> Result<(), ReplicaError> {
+fn renew_and_report(
+    session: &mut Session,
+    state: &LeaseState,
+    replica: &Replica,
+    watch: &mut SnapshotWatch,
+) -> Result<(), ReplicaError> {
     if state.starting.load(Ordering::Relaxed) {
         let sent_at = boot_time_ms();
-        if !lease::renew(session, state.term, None)? {
+        if !lease::renew(session, state.term, None, state.lease)? {
             return Err(state.record_loss(LeaseLoss::Replaced));
         }
         state.renewed_at.fetch_max(sent_at, Ordering::Relaxed);
     }
-    status::report(session, replica, snapshot::position(&replica.store)?)?;
+    status::report(session, replica, snapshot::position(&replica.store)?, None)?;
     lease::record_server(session)?;
-    let status = status::read(session, replica)?;
+    let status = status::read(session, replica, watch)?;
     *state.status.lock() = status;
     Ok(())
-}
-
-fn make_snapshots(state: &LeaseState, replica: &Replica) {
-    let mut session = replica.settings.database.session();
-    while state.check().is_ok() {
-        let mut pause = REPORT_INTERVAL;
-        // The keeper thread reports an unreachable database, so that error is ignored here.
-        if snapshot::is_due(&mut session, replica).unwrap_or(false)
-            && let Err(error) = snapshot::create(&mut session, replica, state.term, &|| state.check())
-            && state.check().is_ok()
-        {
-            tracing::warn!(%error, "cannot create a snapshot; the journal grows until a snapshot succeeds");
-            pause = SNAPSHOT_RETRY;
-        }
-        std::thread::park_timeout(pause);
-    }
 }
 
 /// The journal handle of the store's writer thread.
@@ -228,13 +227,19 @@ struct Appender {
 impl Appender {
     /// Retries until the journal is known to end at `head`, or the ownership is lost. The caller's deadline is ignored,
     /// because giving up would leave it unknown whether the entry was written. `sealed` is the encrypted entry, if it
-    /// is new.
-    fn append_with_retry(&mut self, head: Position, sealed: Option<&[u8]>) -> Result<(), ReplicaError> {
+    /// is new. Without `renewal`, the lease ends when it would have ended anyway.
+    fn append_with_retry(
+        &mut self,
+        head: Position,
+        sealed: Option<&[u8]>,
+        renewal: Option<Duration>,
+    ) -> Result<(), ReplicaError> {
         let (started_at, mut tries) = (Instant::now(), 0_u32);
         loop {
             self.state.check()?;
             let sent_at = boot_time_ms();
-            match self.try_once(head, sealed) {
+            match self.try_once(head, sealed, renewal) {
+                Ok(true) if renewal.is_none() => break,
                 Ok(true) => {
                     self.state.renewed_at.fetch_max(sent_at, Ordering::Relaxed);
                     break;
@@ -255,12 +260,17 @@ impl Appender {
         Ok(())
     }
 
-    fn try_once(&mut self, head: Position, sealed: Option<&[u8]>) -> Result<bool, ReplicaError> {
+    fn try_once(
+        &mut self,
+        head: Position,
+        sealed: Option<&[u8]>,
+        renewal: Option<Duration>,
+    ) -> Result<bool, ReplicaError> {
         let (session, term) = (&mut self.session, self.state.term);
         // If the append adds nothing, an earlier attempt may already have written the entry. The renewal succeeds only
         // if the journal ends at `head`.
-        if sealed.map_or(Ok(false), |sealed| journal::append(session, head, sealed))?
-            || lease::renew(session, term, Some(head.seq))?
+        if sealed.map_or(Ok(false), |sealed| journal::append(session, head, sealed, renewal))?
+            || lease::renew(session, term, Some(head.seq), self.state.lease)?
         {
             return Ok(true);
         }
@@ -282,12 +292,18 @@ fn unavailable(error: ReplicaError) -> StoreError {
 impl Journal for Appender {
     fn append(&mut self, entry: &Entry) -> Result<(), StoreError> {
         let sealed = journal::seal(&self.key, entry).map_err(unavailable)?;
-        self.append_with_retry(entry.position(), Some(&sealed)).map_err(unavailable)?;
+        self.append_with_retry(entry.position(), Some(&sealed), Some(self.state.lease)).map_err(unavailable)?;
         self.state.appends.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
+    /// A comparison can take hours, and must not keep the lease for a node that hangs.
+    fn append_digest(&mut self, entry: &Entry) -> Result<(), StoreError> {
+        let sealed = journal::seal(&self.key, entry).map_err(unavailable)?;
+        self.append_with_retry(entry.position(), Some(&sealed), None).map_err(unavailable)
+    }
+
     fn confirm(&mut self, head: Position) -> Result<(), StoreError> {
-        self.append_with_retry(head, None).map_err(unavailable)
+        self.append_with_retry(head, None, Some(self.state.lease)).map_err(unavailable)
     }
 }

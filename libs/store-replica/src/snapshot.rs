@@ -6,12 +6,13 @@
 
 use crate::cipher::fresh_id;
 use crate::database::Session;
-use crate::{Replica, ReplicaError, journal, lease};
+use crate::lease::{self, current_row};
+use crate::{Replica, ReplicaError, journal};
 use std::fs::{DirBuilder, File};
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use tally_store::replica::{Position, ReplicationStatus, Term};
+use tally_store::replica::{Entry, Position, ReplicationStatus, Term};
 use tally_store::{Options, SqliteStore};
 
 /// The minimum journal size in bytes between two snapshots. A larger store waits until the journal reaches the store's
@@ -71,7 +72,7 @@ impl Drop for ScratchDir {
     }
 }
 
-fn file_error(path: &Path) -> impl Fn(std::io::Error) -> ReplicaError {
+pub fn file_error(path: &Path) -> impl Fn(std::io::Error) -> ReplicaError {
     |source| ReplicaError::File { path: path.to_owned(), source }
 }
 
@@ -90,12 +91,58 @@ pub fn newest(session: &mut Session) -> Result<Option<Snapshot>, ReplicaError> {
         .transpose()
 }
 
-/// Whether the journal has grown enough, or a day has passed. The daily snapshot matters because shredded data leaves
-/// the database only with the second snapshot after the shredding.
-pub fn is_due(session: &mut Session, replica: &Replica) -> Result<bool, ReplicaError> {
-    let sql = "SELECT FROM tally_snapshot s, tally_owner o
-               WHERE o.written - s.written < greatest(s.bytes, $1) AND s.made > clock_timestamp() - interval '1 day'";
-    Ok(session.rows(sql, &[&replica.settings.snapshot_after.cast_signed()])?.is_empty())
+/// Decides when to store a snapshot and to delete old entries.
+///
+/// A snapshot is due when the journal has grown enough. Erased secrets must also leave the database within two days. A
+/// snapshot that is a day old is therefore replaced if a later entry has erased any, and the entries before it go.
+#[derive(Default)]
+pub struct Schedule {
+    /// The entries up to this one are deleted.
+    pruned: u64,
+    /// No entry between the snapshot and this one erases a secret.
+    examined: u64,
+}
+
+impl Schedule {
+    /// Deletes the entries that have expired, and returns whether a snapshot is due.
+    pub fn advance(
+        &mut self,
+        session: &mut Session,
+        replica: &Replica,
+        term: Term,
+        may_continue: ContinueCheck<'_>,
+    ) -> Result<bool, ReplicaError> {
+        let sql = concat!(
+            "SELECT s.made > clock_timestamp() - interval '1 day', s.seq, o.head FROM tally_snapshot s, tally_owner o
+             WHERE o.written - s.written < greatest(s.bytes, $1) AND ",
+            current_row!()
+        );
+        let Some(row) = session.rows(sql, &[&replica.settings.snapshot_after.cast_signed()])?.pop() else {
+            return Ok(true);
+        };
+        let (is_recent, seq, head) = (row.try_get::<_, bool>(0)?, lease::number(&row, 1)?, lease::number(&row, 2)?);
+        if is_recent {
+            return Ok(false);
+        }
+        self.examined = self.examined.max(seq);
+        if self.pruned < seq {
+            journal::prune(session, term, seq, may_continue)?;
+            self.pruned = seq;
+        }
+        while self.examined < head {
+            may_continue()?;
+            let entries = match journal::read(session, &replica.key, self.examined, head) {
+                Err(ReplicaError::Damaged { .. }) => Vec::new(),
+                entries => entries?,
+            };
+            // A snapshot also repairs a journal in which an entry is missing or damaged.
+            if entries.is_empty() || entries.iter().any(Entry::may_erase_secrets) {
+                return Ok(true);
+            }
+            self.examined += entries.len() as u64;
+        }
+        Ok(false)
+    }
 }
 
 /// Stores the replica's copy as the newest snapshot, and deletes the data that this makes obsolete. If the copy is
@@ -128,18 +175,21 @@ pub fn create(
     publish(session, &new, position, term)?;
     tracing::info!(entry = new.seq, bytes, "a snapshot of the store is in the database");
     // Keep the entries since the previous snapshot, for followers that are slightly behind.
-    while journal::delete(session, term, previous.as_ref().map_or(0, |previous| previous.seq))? {
-        may_continue()?;
-    }
+    journal::prune(session, term, previous.map_or(0, |previous| previous.seq), may_continue)?;
     delete_orphaned_chunks(session, term)
 }
 
 fn publish(session: &mut Session, new: &Snapshot, position: Position, term: Term) -> Result<(), ReplicaError> {
-    let sql = "WITH owner AS (
-                   UPDATE tally_owner SET head = greatest(head, $3), head_term = CASE WHEN head < $3 THEN $4 ELSE head_term END
-                   WHERE term = $1 AND (SELECT count(*) FROM tally_piece WHERE snapshot = $2) = $6 RETURNING written
-               ), older AS (DELETE FROM tally_snapshot WHERE EXISTS (SELECT FROM owner))
-               INSERT INTO tally_snapshot SELECT $2, $3, $5, written, clock_timestamp() FROM owner RETURNING seq";
+    let sql = concat!(
+        "WITH owner AS (
+             UPDATE tally_owner SET head = greatest(head, $3),
+                 head_term = CASE WHEN head < $3 THEN $4 ELSE head_term END
+             WHERE term = $1 AND (SELECT count(*) FROM tally_piece WHERE snapshot = $2) = $6 AND ",
+        current_row!(),
+        " RETURNING written
+         ), older AS (DELETE FROM tally_snapshot WHERE EXISTS (SELECT FROM owner))
+         INSERT INTO tally_snapshot SELECT $2, $3, $5, written, clock_timestamp() FROM owner RETURNING seq"
+    );
     let (seq, bytes, chunks) = (new.seq.cast_signed(), new.bytes.cast_signed(), new.chunks().cast_signed());
     match session.changes_rows(sql, &[&&term.0[..], &new.id, &seq, &&position.term.0[..], &bytes, &chunks])? {
         true => Ok(()),
@@ -151,9 +201,13 @@ fn publish(session: &mut Session, new: &Snapshot, position: Position, term: Term
 
 /// Deletes the chunks of replaced or unfinished snapshots in batches, unless the term is over.
 fn delete_orphaned_chunks(session: &mut Session, term: Term) -> Result<(), ReplicaError> {
-    let sql = "DELETE FROM tally_piece WHERE (snapshot, number) IN (
-                   SELECT snapshot, number FROM tally_piece WHERE snapshot NOT IN (SELECT id FROM tally_snapshot) LIMIT 16
-               ) AND EXISTS (SELECT FROM tally_owner WHERE term = $1) RETURNING number";
+    let sql = concat!(
+        "DELETE FROM tally_piece WHERE (snapshot, number) IN (
+             SELECT snapshot, number FROM tally_piece WHERE snapshot NOT IN (SELECT id FROM tally_snapshot) LIMIT 16
+         ) AND EXISTS (SELECT FROM tally_owner WHERE term = $1 AND ",
+        current_row!(),
+        ") RETURNING number"
+    );
     while session.changes_rows(sql, &[&&term.0[..]])? {}
     Ok(())
 }

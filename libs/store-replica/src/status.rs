@@ -4,20 +4,31 @@
 //! node share. The journal is the ordered log of the store's changes in that database.
 
 use crate::database::Session;
-use crate::lease::number;
-use crate::{DurabilityRisk, Replica, ReplicaError};
-use std::time::Duration;
+use crate::lease::{current_row, number};
+use crate::{CopyState, DurabilityRisk, Replica, ReplicaError, tables};
+use std::time::{Duration, Instant};
 use tally_store::replica::{Position, SCHEMA};
 
 /// How often a replica reports its position.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A replica that has not reported for this long is down. A restart is quicker.
+const SILENT_MAX: Duration = Duration::from_secs(10);
+
+/// How many replicas are remembered unless the operator gives their number. Replicas whose address changes at each
+/// start would otherwise fill the table.
+const REMEMBERED_MAX: i64 = 16;
+
+/// Separates the [`CopyState`] from the program's version in the column `version`. Followers are updated first, so they
+/// must be able to report into the table of an older owner.
+const COPY_SEPARATOR: &str = ", copy ";
 
 /// The replicas and their database, as the owner last saw them.
 #[derive(Debug, Clone, Default)]
 pub struct Status {
     /// The journal's last entry.
     pub head: u64,
-    /// Every replica that has reported within the last hour, including the owner.
+    /// Every known replica, including the owner.
     pub replicas: Vec<ReplicaStatus>,
     /// The server's version.
     pub server_version: String,
@@ -27,6 +38,14 @@ pub struct Status {
     pub standbys: String,
     /// A setting that has changed since the start, and that the next start would refuse.
     pub durability_risk: Option<DurabilityRisk>,
+    /// For how long this owner has seen the database's oldest snapshot stay open.
+    pub oldest_snapshot: Duration,
+    /// The size of the tables `tally_owner` and `tally_replica`, which grow while an old database snapshot is open.
+    pub table_bytes: u64,
+    /// Why the other fields are out of date, if they are.
+    pub read_error: Option<String>,
+    /// Why the last comparison or snapshot of the store failed, if it did.
+    pub maintenance_error: Option<String>,
 }
 
 /// One replica.
@@ -42,48 +61,97 @@ pub struct ReplicaStatus {
     pub version: String,
     /// The newest schema that its program knows.
     pub schema: u64,
+    /// The last entry that its copy has.
+    pub seq: u64,
+    /// How its copy compares with the owner's. `None` for the owner, and for a release that checks no digests.
+    pub copy: Option<CopyState>,
 }
 
-pub fn report(session: &mut Session, replica: &Replica, local_position: Position) -> Result<(), ReplicaError> {
-    let sql =
-        "INSERT INTO tally_replica SELECT $1, $2, greatest(head - $2, 0), $3, $4, clock_timestamp() FROM tally_owner
-               ON CONFLICT (address) DO UPDATE SET (seq, behind, version, schema, seen)
-                   = (excluded.seq, excluded.behind, excluded.version, excluded.schema, excluded.seen)";
-    let (version, schema) = (env!("CARGO_PKG_VERSION"), i64::from(SCHEMA));
+impl ReplicaStatus {
+    /// Whether it has stopped reporting.
+    pub fn is_down(&self) -> bool {
+        self.since_report >= SILENT_MAX
+    }
+}
+
+/// Times the database's oldest snapshot. PostgreSQL shows the start of another role's transaction only to privileged
+/// roles, and that of a standby's to nobody.
+#[derive(Default)]
+pub struct SnapshotWatch(Option<(String, Instant)>);
+
+impl SnapshotWatch {
+    fn open_for(&mut self, horizon: String) -> Duration {
+        self.0.take_if(|(seen, _)| *seen != horizon || horizon.is_empty());
+        self.0.get_or_insert_with(|| (horizon, Instant::now())).1.elapsed()
+    }
+}
+
+pub fn report(
+    session: &mut Session,
+    replica: &Replica,
+    local_position: Position,
+    copy: Option<CopyState>,
+) -> Result<(), ReplicaError> {
+    let sql = concat!(
+        "INSERT INTO tally_replica SELECT $1, $2, greatest(head - $2, 0), $3, $4, clock_timestamp()
+         FROM tally_owner WHERE ",
+        current_row!(),
+        " ON CONFLICT (address) DO UPDATE SET (seq, behind, version, schema, seen)
+             = (excluded.seq, excluded.behind, excluded.version, excluded.schema, excluded.seen)"
+    );
+    let copy = copy.map(|copy| [COPY_SEPARATOR, copy.as_str()].concat()).unwrap_or_default();
+    let (version, schema) = (format!("{}{copy}", env!("CARGO_PKG_VERSION")), i64::from(SCHEMA));
     session.rows(sql, &[&replica.settings.address, &local_position.seq.cast_signed(), &version, &schema]).map(drop)
 }
 
 /// Returns a replica that has reported a position ahead of `local_position`.
 pub fn replica_ahead(session: &mut Session, local_position: Position) -> Result<Option<String>, ReplicaError> {
-    let sql = "SELECT address FROM tally_replica WHERE seq > greatest($1, (SELECT head FROM tally_owner)) ORDER BY \
-         seq DESC LIMIT 1";
+    let sql = concat!(
+        "SELECT address FROM tally_replica WHERE seq > greatest($1, (SELECT head FROM tally_owner WHERE ",
+        current_row!(),
+        ")) ORDER BY seq DESC LIMIT 1"
+    );
     Ok(session.rows(sql, &[&local_position.seq.cast_signed()])?.pop().map(|row| row.try_get(0)).transpose()?)
 }
 
-/// Reads the status. Also removes replicas that have not reported for an hour, unless they hold entries that the
-/// database has lost.
-pub fn read(session: &mut Session, replica: &Replica) -> Result<Status, ReplicaError> {
-    let sql = "WITH gone AS (
-                   DELETE FROM tally_replica WHERE seen < now() - interval '1 hour' AND seq <= (SELECT head FROM tally_owner)
-               )
-               SELECT address, CASE WHEN seen > now() - interval '3 s' THEN behind ELSE greatest(head - seq, 0) END,
-                      greatest(extract(epoch FROM now() - seen) * 1000, 0)::bigint, version, schema, head
-               FROM tally_replica, tally_owner ORDER BY address";
+/// Reads the status. Also forgets stopped replicas beyond the expected number, unless they hold entries that the
+/// database has lost. Time alone forgets none, because that would end the warning about a dead replica.
+pub fn read(session: &mut Session, replica: &Replica, watch: &mut SnapshotWatch) -> Result<Status, ReplicaError> {
+    let sql = concat!(
+        "WITH owner AS (SELECT head FROM tally_owner WHERE ",
+        current_row!(),
+        "), known AS (SELECT * FROM tally_replica), gone AS (
+             DELETE FROM tally_replica
+             WHERE address = ANY (ARRAY(SELECT address FROM known ORDER BY seen DESC OFFSET $1))
+             AND seen <= now() - make_interval(secs => $2) AND seq <= (SELECT head FROM owner) RETURNING address
+         )
+         SELECT address, CASE WHEN seen > now() - interval '3 s' THEN behind ELSE greatest(head - seq, 0) END,
+                greatest(extract(epoch FROM now() - seen) * 1000, 0)::bigint, version, schema, head, seq
+         FROM known, owner WHERE address NOT IN (SELECT address FROM gone) ORDER BY address"
+    );
+    let remembered = replica.settings.replicas.map_or(REMEMBERED_MAX, |count| count.get().into());
+    let bloat = tables::bloat(session)?;
     let server = session.server_settings()?;
     let mut status = Status {
         durability_risk: server.durability_risk(replica.settings.database.durability),
         synchronous_commit: server.commit.as_str(),
         server_version: server.version,
         standbys: server.standbys,
+        oldest_snapshot: watch.open_for(bloat.horizon),
+        table_bytes: bloat.bytes,
         ..Status::default()
     };
-    for row in session.rows(sql, &[])? {
+    for row in session.rows(sql, &[&remembered, &SILENT_MAX.as_secs_f64()])? {
+        let reported: &str = row.try_get(3)?;
+        let (version, copy) = reported.split_once(COPY_SEPARATOR).unwrap_or((reported, ""));
         status.head = number(&row, 5)?;
         status.replicas.push(ReplicaStatus {
             address: row.try_get(0)?,
             behind: number(&row, 1)?,
             since_report: Duration::from_millis(number(&row, 2)?),
-            version: row.try_get(3)?,
+            version: version.into(),
+            seq: number(&row, 6)?,
+            copy: CopyState::parse(copy),
             schema: number(&row, 4)?,
         });
     }

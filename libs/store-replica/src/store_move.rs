@@ -7,9 +7,9 @@
 use crate::cipher::fresh_id;
 use crate::database::Session;
 use crate::follower::catch_up;
-use crate::lease::{self, LAYOUT, State, server};
+use crate::lease::{self, LAYOUT, State, server, timeline};
 use crate::snapshot::{self, ScratchDir};
-use crate::{Follower, Replica, ReplicaError, Settings};
+use crate::{Follower, Replica, ReplicaError, Settings, tables};
 use std::sync::Arc;
 use tally_store::SqliteStore;
 use tally_store::replica::{Position, ReplicationStatus, TableDigest, Term};
@@ -28,6 +28,7 @@ pub struct MoveProof<T> {
 /// # Errors
 /// [`ReplicaError::MovedIn`], `OtherNode`, and any error that makes the database unusable.
 pub fn check_move_in(settings: &Settings) -> Result<(), ReplicaError> {
+    settings.database.check_no_pooler()?;
     match lease::read(&mut settings.database.session()) {
         Err(ReplicaError::NoJournal) => Ok(()),
         Err(error) => Err(error),
@@ -50,8 +51,11 @@ pub fn move_in<T, E: From<ReplicaError>>(
     let Replica { settings, store, .. } = replica;
     check_move_in(settings)?;
     check_not_outdated(replica)?;
+    if replica.copy_differs()? {
+        return Err(ReplicaError::CopyDiffers.into());
+    }
     let (mut session, term) = (settings.database.session(), Term(fresh_id()?));
-    session.script(include_str!("tables.sql"))?;
+    session.script(tables::DEFINITION)?;
     let was_standalone =
         !matches!(store.replication_status().map_err(ReplicaError::from)?, ReplicationStatus::Replica(_));
     // Do this first, so that the file can never run standalone while a replica may start from the database.
@@ -155,7 +159,7 @@ fn verify_rebuilt<T, E: From<ReplicaError>>(
 ) -> Result<MoveProof<T>, E> {
     let scratch = ScratchDir::new(replica, "proof")?;
     let rebuilt = scratch.open()?;
-    while !catch_up(session, replica, &rebuilt, head)? {}
+    while !catch_up(session, replica, &rebuilt, head, None)? {}
     let tables = same_tables(&replica.store, &rebuilt)?;
     Ok(MoveProof { tables, check_result: check(&rebuilt)? })
 }

@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, geteuid, kill_process};
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output};
+use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -30,10 +30,23 @@ pub struct Postgres {
     process: Option<Child>,
 }
 
+/// A client of a server, killed when it is dropped.
+pub struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ended = (self.0.kill(), self.0.wait());
+    }
+}
+
 fn program(name: &str) -> Command {
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let newest = versions.map(|version| version.path().join("bin")).filter(|bin| bin.join("initdb").exists()).max();
-    let mut command = Command::new(newest.map_or_else(|| PathBuf::from(name), |bin| bin.join(name)));
+    unprivileged(newest.map_or_else(|| PathBuf::from(name), |bin| bin.join(name)))
+}
+
+fn unprivileged(program: PathBuf) -> Command {
+    let mut command = Command::new(program);
     if geteuid().is_root() {
         command.uid(NOBODY).gid(NOBODY);
     }
@@ -177,6 +190,38 @@ impl Postgres {
             assert!(Instant::now() < end, "timed out waiting for: {sql}");
             std::thread::sleep(Duration::from_millis(50));
         }
+    }
+
+    /// Opens a snapshot and locks a table for reading, as `pg_dump` does, until the result is dropped.
+    pub fn hold_snapshot(&self, database: &str, table: &str) -> Process {
+        let mut psql = self.client("psql");
+        psql.args(["-Xq", "-d", database]).stdin(Stdio::piped()).stdout(Stdio::null());
+        let mut psql = Process(psql.spawn().unwrap());
+        let input = psql.0.stdin.as_mut().unwrap();
+        writeln!(input, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM {table};").unwrap();
+        let holders = "FROM pg_stat_activity WHERE state = 'idle in transaction' AND backend_xmin IS NOT NULL";
+        self.wait_until(database, &format!("SELECT count(*) > 0 {holders}"));
+        psql
+    }
+
+    /// Starts PgBouncer in front of this server, with additional lines of configuration.
+    pub fn pooler(&self, port: u16, lines: &str) -> Process {
+        let name = format!("pgbouncer-{port}.ini");
+        let config = format!(
+            "[databases]\n* = host=127.0.0.1 port={} user=tally\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\
+             listen_port = {port}\nunix_socket_dir =\nauth_type = any\n{lines}\n",
+            self.port
+        );
+        self.put(&name, &config);
+        let mut command = unprivileged("pgbouncer".into());
+        command.env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").unwrap())).arg(self.data().join(name));
+        let pooler = Process(command.spawn().expect("PgBouncer is missing: run `make setup`"));
+        let end = Instant::now() + WAIT_MAX;
+        while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() {
+            assert!(Instant::now() < end, "PgBouncer does not start");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        pooler
     }
 
     /// Changes a setting while it runs.

@@ -5,7 +5,7 @@
 //! append-only and without gaps. It refuses a file that another node has open, that a newer version created, or that
 //! belongs to another program.
 //!
-//! It does not encrypt or verify its input: callers encrypt shares and verify signatures. It reads no clock and needs
+//! It does not encrypt or verify its input: callers encrypt shares and verify signatures. It stores no time of its own and needs
 //! no async runtime. One dedicated thread writes, another checkpoints SQLite's write-ahead log, and reads run on the
 //! caller's thread.
 //!
@@ -21,6 +21,7 @@ mod checks;
 mod epoch;
 mod freeze;
 mod hsm_backup;
+pub mod io_state;
 mod kek;
 mod migrate;
 mod open;
@@ -39,7 +40,7 @@ mod writer;
 
 use checkpointer::WalCheckpointer;
 use open::StoreParts;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rusqlite::Connection;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -78,6 +79,7 @@ pub struct SqliteStore {
     outbox: Mutex<Connection>,
     /// Held while the whole file is copied.
     copy_lock: Mutex<()>,
+    settled_bundles: bundle::SettledBundles,
     path: PathBuf,
     checkpointer: Arc<WalCheckpointer>,
     _lock: File,
@@ -101,7 +103,9 @@ impl SqliteStore {
         let StoreParts { path, writer, reader, backup_reader, outbox, checkpointer, lock } = open::open(path, options)?;
         let checkpointer = Arc::new(checkpointer);
         Ok(Self {
+            settled_bundles: bundle::SettledBundles::default(),
             writer: Writer::start(
+                &path,
                 writer,
                 if options.replica { Role::Follower } else { Role::Standalone },
                 checkpointer.clone(),
@@ -117,8 +121,13 @@ impl SqliteStore {
     }
 
     /// The connection for reads.
-    fn reader(&self) -> MutexGuard<'_, Connection> {
-        self.reader.lock()
+    fn reader(&self) -> io_state::ReadGuard<'_> {
+        self.writer.io.begin_read(&self.reader)
+    }
+
+    /// The store's unfinished I/O and write failures.
+    pub fn io_state(&self) -> &Arc<io_state::IoState> {
+        &self.writer.io
     }
 }
 
@@ -262,7 +271,7 @@ impl Bundles for SqliteStore {
     }
 
     fn bundles(&self) -> Result<Vec<BundleRow>, StoreError> {
-        bundle::bundles(&self.reader())
+        self.settled_bundles.all(&self.reader())
     }
 
     fn bundle(&self, digest: &Digest) -> Result<Option<Vec<u8>>, StoreError> {

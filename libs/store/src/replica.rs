@@ -6,9 +6,12 @@
 //! an Understandable Consensus Algorithm", 2014, the log matching property).
 
 pub(crate) mod changes;
+mod compare;
 mod copy;
+mod erasure;
 pub(crate) mod history;
 
+pub use compare::{Comparison, RangeCheck};
 pub use copy::TableDigest;
 
 use crate::SqliteStore;
@@ -54,13 +57,21 @@ impl Entry {
     }
 }
 
-/// The durable log of an owner's changes. After an error from either method, the store stops writing.
+/// The durable log of an owner's changes. After an error from any method, the store stops writing.
 pub trait Journal: Send {
     /// Appends `entry` to the journal, and returns once it is durable.
     ///
     /// # Errors
     /// If durability is not confirmed. The entry may still have been written.
     fn append(&mut self, entry: &Entry) -> Result<(), StoreError>;
+
+    /// Appends an entry of a [`Comparison`]. Unlike a write batch, it does not show that the node still works.
+    ///
+    /// # Errors
+    /// As [`Self::append`].
+    fn append_digest(&mut self, entry: &Entry) -> Result<(), StoreError> {
+        self.append(entry)
+    }
 
     /// Returns when it is certain that nobody has written after `head`.
     ///
@@ -138,6 +149,19 @@ impl SqliteStore {
     /// [`StoreError::Damaged`] if an entry is out of sequence, or changes a different number of rows here than at the
     /// owner.
     pub fn apply_entries(&self, entries: &[Entry]) -> Result<(), StoreError> {
+        self.apply_and_compare(entries, &mut |_| Ok(()))
+    }
+
+    /// As [`Self::apply_entries`]. `record` receives the outcome of each digest among the entries before they are
+    /// committed, so that a crash cannot hide a difference.
+    ///
+    /// # Errors
+    /// As [`Self::apply_entries`], and those of `record`.
+    pub fn apply_and_compare(
+        &self,
+        entries: &[Entry],
+        record: &mut dyn FnMut(RangeCheck) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
         self.checkpointer.fatal_error().cloned().map_or(Ok(()), Err)?;
         let mut handle = self.writer.handle();
         handle.transact(|c| {
@@ -148,7 +172,11 @@ impl SqliteStore {
                         entry.position().seq
                     )));
                 }
-                Changes::read(&entry.changes)?.run(c)?;
+                let changes = Changes::read(&entry.changes)?;
+                changes.run(c)?;
+                if let Some(range) = changes.digest()? {
+                    record(range.check(c)?)?;
+                }
                 history::advance(c, entry.position())
             })
         })?;

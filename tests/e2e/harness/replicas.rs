@@ -104,10 +104,14 @@ pub async fn owner(
 
 impl Replica {
     pub fn launch(&mut self) {
+        self.launch_with(tallyd(&self.config));
+    }
+
+    /// Starts the replica with this command, which may be that of another release.
+    pub fn launch_with(&mut self, mut command: std::process::Command) {
         let log = std::fs::File::options().create(true).append(true).open(self.config.with_extension("log")).unwrap();
         let hold = self.config.with_file_name(HOLD_FILE);
-        self.child =
-            Some(tallyd(&self.config).env("TALLY_HOLD", hold).stdout(Stdio::null()).stderr(log).spawn().unwrap());
+        self.child = Some(command.env("TALLY_HOLD", hold).stdout(Stdio::null()).stderr(log).spawn().unwrap());
     }
 
     pub fn signal(&self, signal: Signal) {

@@ -8,7 +8,9 @@ mod poller;
 
 use super::hsm;
 use super::store::{self, WritableStore};
+use crate::blocking;
 use crate::config::{self, Config};
+use crate::lifecycle::{reload_requested, supervised};
 use crate::net::relay::relay;
 use crate::net::tls::Tls;
 use anyhow::Context as _;
@@ -21,7 +23,6 @@ use std::time::Duration;
 use tally_ports::hsm::Hsm;
 use tally_replica::{Follower, Replica, ReplicaError};
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
 /// The retry interval for a database that is unreachable at startup.
@@ -65,7 +66,6 @@ pub async fn until_owner(
     section: &config::Store,
     stop: &mut BoxFuture<'static, ()>,
 ) -> anyhow::Result<Option<WritableStore>> {
-    let mut hangups = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
     // Reap exited HSM processes left from before this program re-executed itself.
     while let Ok(Some(_)) = rustix::process::wait(rustix::process::WaitOptions::NOHANG) {}
     let (tls, hsm) = (Tls::load(&config.tls)?, hsm::connect(config).context("cannot use the HSM")?);
@@ -85,17 +85,23 @@ pub async fn until_owner(
     let metrics = bind_if(config.metrics.as_ref().map(|metrics| metrics.listen)).await?;
     let (poller, mut owned) = JournalPoller::start(follower, own_listeners.grpc)?;
     let mut serving = JoinSet::new();
-    serving.spawn(relay(grpc, poller.owner(), |owner| Some(owner.as_ref()?.1.grpc.clone())));
-    rpc.map(|rpc| serving.spawn(relay(rpc, poller.owner(), |owner| owner.as_ref()?.1.rpc.clone())));
-    console.map(|console| serving.spawn(relay(console, poller.owner(), |owner| owner.as_ref()?.1.console.clone())));
-    metrics.map(|metrics| serving.spawn(relay(metrics, poller.owner(), |owner| owner.as_ref()?.1.metrics.clone())));
+    serving.spawn(supervised("relay", relay(grpc, poller.owner(), |owner| Some(owner.as_ref()?.1.grpc.clone()))));
+    rpc.map(|rpc| {
+        serving.spawn(supervised("relay", relay(rpc, poller.owner(), |owner| owner.as_ref()?.1.rpc.clone())))
+    });
+    console.map(|console| {
+        serving.spawn(supervised("relay", relay(console, poller.owner(), |owner| owner.as_ref()?.1.console.clone())))
+    });
+    metrics.map(|metrics| {
+        serving.spawn(supervised("relay", relay(metrics, poller.owner(), |owner| owner.as_ref()?.1.metrics.clone())))
+    });
     let parts =
         direct::FollowerParts { config: config.clone(), replica: replica.clone(), hsm: hsm.clone(), tls: tls.clone() };
-    direct.map(|direct| serving.spawn(direct::serve(direct, parts, poller.clone())));
+    direct.map(|direct| serving.spawn(supervised("direct address", direct::serve(direct, parts, poller.clone()))));
     let ownership = loop {
         tokio::select! {
             () = &mut *stop => return Ok(None),
-            _ = hangups.recv() => match reload(config, &replica, &tls) {
+            () = reload_requested() => match blocking::run(|| reload(config, &replica, &tls)) {
                 Ok(()) => tracing::info!("reloaded: new connections use the new certificates"),
                 Err(fault) => tracing::error!(fault = format!("{fault:#}"), "reload refused: the previous settings stay in use"),
             },
@@ -108,12 +114,13 @@ pub async fn until_owner(
     Ok(Some(WritableStore::for_owner(ownership, hsm)))
 }
 
-/// Opens the replica, retrying while the database is unreachable. Any other error aborts startup.
+/// Opens the replica, retrying while the database is unreachable, rejects the login or lacks its standby. A failover
+/// can cause each of these. Any other error aborts startup.
 async fn open_replica(config: &Config, section: &config::Store, hsm: &dyn Hsm) -> anyhow::Result<Arc<Replica>> {
     let (file, mut last_error) = (store::open_file(config)?, String::new());
     loop {
         match store::replica(store::settings(config, section)?, file.clone(), hsm).await {
-            Err(error) if matches!(error.downcast_ref(), Some(ReplicaError::Unreachable { .. })) => {
+            Err(error) if error.downcast_ref::<ReplicaError>().is_some_and(ReplicaError::may_be_outage) => {
                 if std::mem::replace(&mut last_error, error.to_string()) != last_error {
                     tracing::warn!(%error, "waiting for the database");
                 }

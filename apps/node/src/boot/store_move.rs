@@ -43,6 +43,7 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
     let proof = match to {
         Destination::Postgres => {
             let settings = run_blocking(move || tally_replica::check_move_in(&settings).map(|()| settings)).await??;
+            super::first_start::check(config)?;
             if dry_run {
                 return Ok(MoveReport { to, dry_run, proof: None });
             }

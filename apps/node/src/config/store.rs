@@ -1,11 +1,15 @@
 //! `[store]`: replicas of this node on PostgreSQL (docs/operate/replicas.md).
 
+use super::TlsVerify;
 use anyhow::ensure;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use std::net::SocketAddr;
+use std::num::NonZeroU8;
 use std::path::PathBuf;
-use tally_replica::SynchronousCommit;
+use std::time::Duration;
+use tally_domain::time::parse_duration;
+use tally_replica::{DEFAULT_LEASE, LEASE_RANGE, SynchronousCommit};
 
 /// The database that a node's replicas share.
 #[derive(Debug, Clone, Deserialize)]
@@ -17,6 +21,16 @@ pub struct Store {
     pub url_file: PathBuf,
     /// The certificate authority for the database's certificate. It is required unless the database is on this machine.
     pub ca: Option<PathBuf>,
+    /// A client certificate, for a database that requires one.
+    pub cert: Option<PathBuf>,
+    /// The private key of `cert`.
+    pub key: Option<PathBuf>,
+    /// The name that the database's certificate must contain, if it is not the host in the URL.
+    pub server_name: Option<String>,
+    /// `full` (the default) checks the authority and the name of the database's certificate. `ca` checks only the
+    /// authority; use it only if that authority signs for no other server.
+    #[serde(default)]
+    pub verify: TlsVerify,
     /// The host and port at which the other replicas reach this replica's `listen` address.
     pub advertise: String,
     /// A second address for clients. At this address, a follower handles calls itself where it can, instead of
@@ -30,6 +44,17 @@ pub struct Store {
     /// Whether the server must have a synchronous standby. The default is `true`.
     #[serde(default = "yes")]
     pub synchronous_standby: bool,
+    /// Whether the server must have `full_page_writes` on. The default is `true`. Set it to `false` only for storage
+    /// that prevents partial page writes, such as ZFS.
+    #[serde(default = "yes")]
+    pub full_page_writes: bool,
+    /// How long this replica stays the owner without writing to the database, from `5s` to `10m`. The default is `10s`.
+    /// A longer lease outlasts a database failover, but delays the takeover after a crash.
+    #[serde(default = "default_lease", deserialize_with = "lease")]
+    pub lease: Duration,
+    /// The number of replicas that you run, including the owner. Further replicas that have stopped are forgotten. By
+    /// default, a stopped replica is reported until it returns.
+    pub replicas: Option<NonZeroU8>,
 }
 
 /// The database engine. A node that uses only SQLite needs no `[store]`.
@@ -42,6 +67,17 @@ pub enum Engine {
 
 fn on() -> SynchronousCommit {
     SynchronousCommit::On
+}
+
+fn default_lease() -> Duration {
+    DEFAULT_LEASE
+}
+
+fn lease<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
+    let lease = parse_duration(&String::deserialize(from)?).map(|seconds| Duration::from_secs(seconds.into()));
+    lease
+        .filter(|lease| LEASE_RANGE.contains(lease))
+        .ok_or_else(|| D::Error::custom("`lease` under [store] must be from \"5s\" to \"10m\", such as \"45s\""))
 }
 
 fn yes() -> bool {
@@ -86,6 +122,23 @@ impl Store {
     }
 
     pub(super) fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
-        std::iter::once(&mut self.url_file).chain(&mut self.ca)
+        std::iter::once(&mut self.url_file).chain(&mut self.ca).chain(&mut self.cert).chain(&mut self.key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Store;
+
+    #[test]
+    fn lease_is_ten_seconds_by_default_and_bounded() {
+        let seconds = |line: &str| {
+            let text = format!("engine = 'postgres'\nurl_file = 'u'\nadvertise = 'a:1'\n{line}");
+            toml::from_str::<Store>(&text).map(|store| store.lease.as_secs())
+        };
+        assert_eq!(["", "lease = '5s'", "lease = '10m'"].map(|line| seconds(line).unwrap()), [10, 5, 600]);
+        for wrong in ["0s", "4s", "601s", "-5s", "soon", ""] {
+            assert!(seconds(&format!("lease = '{wrong}'")).unwrap_err().to_string().contains("from \"5s\""), "{wrong}");
+        }
     }
 }

@@ -1,8 +1,10 @@
 //! This process's role among the replicas of its node (docs/operate/replicas.md).
 
+use super::Core;
 use crate::net::owner::OwnerLink;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use tally_domain::health::Finding;
 use tally_domain::{Reason, Refusal};
 use tally_replica::{JournalKey, Ownership};
 
@@ -55,4 +57,10 @@ impl Replication {
     pub fn journal_key(&self) -> Option<&JournalKey> {
         self.ownership().map(|ownership| &*ownership.replica().key)
     }
+}
+
+/// The health of the node's replicas and their database, as the owner last saw it. Reads only memory.
+pub fn findings(core: &Core) -> Vec<Finding> {
+    let Some(ownership) = core.replication.ownership() else { return Vec::new() };
+    ownership.status().findings(core.name().as_str(), &ownership.replica().settings.address)
 }

@@ -20,7 +20,7 @@ pub struct ReplicasInfo {
     pub appends: u64,
     /// The number of write batches that followers have prepared for this owner.
     pub steps_of_followers: u64,
-    /// The other replicas that have reported within the last hour.
+    /// The other replicas, including stopped ones that the node has not forgotten.
     pub followers: Vec<FollowerInfo>,
     /// PostgreSQL's version.
     pub server_version: String,
@@ -53,7 +53,8 @@ impl FollowerInfo {
         self.silent >= SILENT_MAX
     }
 
-    /// Whether the follower could become the owner.
+    /// Whether the follower is running, and new enough to become the owner. A copy that differs from the owner's also
+    /// prevents a takeover; the node reports that as a health finding.
     pub fn can_take_over(&self) -> bool {
         !self.is_silent() && !self.too_old
     }

@@ -53,10 +53,12 @@ fn snapshots_allow_pruning_and_bring_any_copy_up_to_date() {
     let server = Postgres::start(free_port());
     let a = Machine { snapshot_after: 1, ..Machine::first(&[server.port]) };
     let (owner, late) = (a.become_owner(), Machine::new("b", &[server.port]));
-    owner.end_startup();
     append(&owner, 0..2);
     let behind = late.open();
     follower_state(&behind);
+    // Before a snapshot, the owner waits for the verdict of every running follower.
+    server.sql(DB, "DELETE FROM tally_replica WHERE address = 'b'");
+    owner.end_startup();
     let mut count = 2;
     eventually("old entries go", || {
         append(&owner, count..count + 20);

@@ -1,13 +1,17 @@
 //! Replicas of a store on real PostgreSQL servers.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, missing_docs, reason = "tests fail loudly")]
 
+mod copies;
 mod failover;
 mod journal;
+mod lease;
 mod server;
+mod tables;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::SecretBytes;
+use tally_domain::health::FindingKind;
 use tally_ports::store::{Store as _, StoreError, WriteBatch};
 use tally_replica::testing::free_port;
 use tally_replica::testing::{Postgres, url};
@@ -17,7 +21,10 @@ use tally_store::{Options, SqliteStore};
 use tempfile::TempDir;
 
 const DB: &str = "postgres";
-const NO_STANDBY: Durability = Durability { commit: SynchronousCommit::On, standby: false };
+const NO_STANDBY: Durability = Durability { commit: SynchronousCommit::On, standby: false, full_page_writes: true };
+
+/// A lease that outlasts any test, so that its owner need not renew it.
+const LONG_LEASE: Duration = Duration::from_secs(600);
 
 /// A replica's machine.
 struct Machine {
@@ -25,11 +32,20 @@ struct Machine {
     dir: TempDir,
     url: String,
     snapshot_after: u64,
+    lease: Duration,
+    replicas: Option<std::num::NonZeroU8>,
 }
 
 impl Machine {
     fn new(name: &'static str, ports: &[u16]) -> Self {
-        Self { name, dir: TempDir::new().unwrap(), url: url(ports, DB), snapshot_after: SNAPSHOT_AFTER_BYTES }
+        Self {
+            name,
+            dir: TempDir::new().unwrap(),
+            url: url(ports, DB),
+            snapshot_after: SNAPSHOT_AFTER_BYTES,
+            lease: LONG_LEASE,
+            replicas: None,
+        }
     }
 
     /// Creates the first machine, which moves a new store into PostgreSQL.
@@ -48,6 +64,8 @@ impl Machine {
             address: self.name.into(),
             dir: self.dir.path().into(),
             snapshot_after: self.snapshot_after,
+            lease: self.lease,
+            replicas: self.replicas,
         };
         let key = JournalKey::new(&SecretBytes::new(vec![7; 32]), b"sealed".to_vec());
         Arc::new(Replica { settings, store: Arc::new(store.unwrap()), key: Arc::new(key) })
@@ -84,6 +102,11 @@ fn take_over(server: &Postgres, replica: &Arc<Replica>) -> Ownership {
         expire(server);
         if let PollOutcome::Owns(ownership) = follow(replica).unwrap() { Some(ownership) } else { None }
     })
+}
+
+/// The kinds of the owner's health findings.
+fn findings(owner: &Ownership) -> Vec<FindingKind> {
+    owner.status().findings("node-1", &owner.replica().settings.address).iter().map(|finding| finding.kind).collect()
 }
 
 fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {

@@ -28,8 +28,49 @@ fn non_durable_server_is_rejected_and_later_loss_of_durability_is_reported() {
         if setting == "synchronous_commit" {
             check(Durability { commit: SynchronousCommit::Local, ..NO_STANDBY }).unwrap();
         }
+        assert_eq!(findings(&owner), [FindingKind::Database]);
+        let on_zfs = check(Durability { full_page_writes: false, ..NO_STANDBY });
+        assert_eq!(on_zfs.is_ok(), setting == "full_page_writes");
         server.set(setting, "on");
     }
+}
+
+#[test]
+fn pooler_that_shares_sessions_is_rejected_before_anything_moves() {
+    let server = Postgres::start(free_port());
+    for mode in ["transaction", "statement", "transaction\nserver_round_robin = 1\nmin_pool_size = 2"] {
+        let port = free_port();
+        let (_pooler, machine) = (server.pooler(port, &format!("pool_mode = {mode}")), Machine::new("a", &[port]));
+        let replica = machine.open();
+        assert!(matches!(expect_error(replica.settings.database.check()), ReplicaError::Pooler), "{mode}");
+        assert!(matches!(expect_error(replica.settings.sealed_key()), ReplicaError::Pooler), "{mode}");
+        assert!(matches!(expect_error(move_in(&replica, |_| Ok(()))), ReplicaError::Pooler), "{mode}");
+        assert_eq!(replica.store.replication_status(), Ok(tally_store::replica::ReplicationStatus::Empty));
+    }
+    assert_eq!(server.sql(DB, "SELECT count(*) FROM pg_class WHERE relname LIKE 'tally%'"), "0");
+    let port = free_port();
+    let (_pooler, machine) = (server.pooler(port, "pool_mode = session"), Machine::first(&[port]));
+    append(&machine.become_owner(), 0..2);
+}
+
+#[test]
+fn ordinary_role_without_wal_functions_works_and_notices_a_restart() {
+    let mut server = Postgres::start(free_port());
+    // Amazon Aurora reports this error.
+    let aurora = "CREATE OR REPLACE FUNCTION pg_catalog.pg_current_wal_lsn() RETURNS pg_lsn LANGUAGE plpgsql AS $$
+                  BEGIN RAISE object_not_in_prerequisite_state USING MESSAGE = 'wal_level must be logical'; END $$";
+    server.sql(DB, &format!("ALTER FUNCTION pg_current_wal_lsn RENAME TO withheld; {aurora}"));
+    server.sql(DB, "CREATE ROLE node LOGIN; ALTER DATABASE postgres OWNER TO node");
+    let a = Machine { url: url(&[server.port], DB).replace("tally@", "node@"), ..Machine::new("a", &[]) };
+    move_in(&a.open(), |_| Ok::<_, ReplicaError>(())).unwrap();
+    let (owner, report) = (a.become_owner(), server.hold_snapshot(DB, "pg_class"));
+    append(&owner, 0..2);
+    eventually("another role's snapshot is timed", || (owner.status().oldest_snapshot.as_secs() >= 1).then_some(()));
+    drop((owner, report));
+    server.kill();
+    server.run();
+    assert_eq!(follower_state(&a.open()), FollowerState::Vacant);
+    append(&take_over(&server, &a.open()), 2..3);
 }
 
 #[test]
@@ -56,6 +97,25 @@ fn remote_server_requires_tls_with_the_configured_ca() {
     let untrusted = expect_error(connect("s%40cret", &other.cert, server.port));
     assert!(matches!(untrusted, ReplicaError::Refused { cause } if cause.contains("certificate")));
     assert!(matches!(expect_error(connect("wrong", &own.cert, server.port)), ReplicaError::Refused { .. }));
+
+    // A login by client certificate, which is read again for each connection.
+    let (key, mut params) = (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
+    params.distinguished_name.push(rcgen::DnType::CommonName, "tally");
+    let client = params.self_signed(&key).unwrap();
+    server.kill();
+    server.put("clients.crt", &client.pem());
+    server.put("pg_hba.conf", "hostssl all all 127.0.0.1/32 cert\n");
+    server.configure("ssl_ca_file = 'clients.crt'");
+    server.run();
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(own.cert.der().clone()).unwrap();
+    let tls = rustls::ClientConfig::builder().with_root_certificates(roots);
+    let database =
+        Database::new(&url(&[server.port], DB), Some(tls.clone().with_no_client_auth()), NO_STANDBY).unwrap();
+    assert!(matches!(expect_error(database.check()), ReplicaError::Refused { cause } if cause.contains("certificate")));
+    let renewed =
+        tls.with_client_auth_cert(vec![client.der().clone()], key.serialize_der().try_into().unwrap()).unwrap();
+    database.with_tls_reload(move || Some(renewed.clone())).check().unwrap();
 
     // None of these connects.
     for url in ["postgresql://u:p@db.example/d", "host=localhost hostaddr=192.0.2.1", "host=localhost sslmode=require"]

@@ -3,13 +3,18 @@
 //!
 //! The journal is the ordered log of the store's changes, which a node's replicas share in PostgreSQL.
 
+use super::compare::RangeDigest;
 use crate::migrate;
 use crate::sql::{damaged, sqlite_error};
 use prost::Message;
 use rusqlite::types::{ToSqlOutput, ValueRef};
-use rusqlite::{Connection, ToSql, params_from_iter};
+use rusqlite::{Connection, Row, ToSql, params_from_iter};
 use std::cell::RefCell;
 use tally_ports::store::StoreError;
+
+/// The statement whose value is a [`RangeDigest`]. It changes nothing. A follower of 0.2.0 runs it like any other,
+/// whereas it would reject a new field.
+const DIGEST_STATEMENT: &str = "UPDATE replica SET revision = revision WHERE ?1 IS NULL -- range digest v1";
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Changes {
@@ -43,7 +48,7 @@ struct Migration {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Value {
+pub struct Value {
     /// None is NULL.
     #[prost(oneof = "Kind", tags = "1, 2, 3, 4")]
     kind: Option<Kind>,
@@ -73,6 +78,15 @@ impl Value {
                 });
             }
         };
+        Ok(Self::from_ref(value))
+    }
+
+    /// The first `count` columns of a row.
+    pub fn leading_columns(row: &Row<'_>, count: usize) -> Result<Vec<Self>, StoreError> {
+        (0..count).map(|index| row.get_ref(index).map(Self::from_ref).map_err(sqlite_error)).collect()
+    }
+
+    fn from_ref(value: ValueRef<'_>) -> Self {
         let kind = match value {
             ValueRef::Null => None,
             ValueRef::Integer(number) => Some(Kind::Integer(number)),
@@ -80,7 +94,7 @@ impl Value {
             ValueRef::Text(bytes) => Some(Kind::Text(bytes.to_vec())),
             ValueRef::Blob(bytes) => Some(Kind::Blob(bytes.to_vec())),
         };
-        Ok(Self { kind })
+        Self { kind }
     }
 }
 
@@ -131,6 +145,29 @@ impl Changes {
 
     pub fn migration(schema: u32, script: &str) -> Self {
         Self { migration: Some(Migration { schema, script: script.into() }), ..Self::default() }
+    }
+
+    pub fn from_digest(range: &RangeDigest) -> Self {
+        let values = vec![Value { kind: Some(Kind::Blob(range.encode_to_vec())) }];
+        let executions = vec![Execution { statement: 0, values, changed_rows: 0 }];
+        Self { statements: vec![DIGEST_STATEMENT.into()], executions, migration: None }
+    }
+
+    /// The digest that this entry carries, if it was made by [`Self::from_digest`].
+    pub fn digest(&self) -> Result<Option<RangeDigest>, StoreError> {
+        if self.statements != [DIGEST_STATEMENT] {
+            return Ok(None);
+        }
+        let range = match self.executions.first().and_then(|run| run.values.first()?.kind.as_ref()) {
+            Some(Kind::Blob(bytes)) => RangeDigest::decode(bytes.as_slice()).ok(),
+            _ => None,
+        };
+        range.map(Some).ok_or_else(|| damaged("cannot decode a digest in the journal"))
+    }
+
+    /// Whether this is not a migration, and every statement passes `test`.
+    pub fn has_only(&self, test: impl Fn(&str) -> bool) -> bool {
+        self.migration.is_none() && self.statements.iter().all(|sql| test(sql))
     }
 
     pub fn is_empty(&self) -> bool {

@@ -1,12 +1,13 @@
 //! Full copies of a store, and the digests that verify that two copies are equal.
 
+use super::changes::Value;
 use super::history;
 use crate::SqliteStore;
 use crate::open::{connect, create};
 use crate::sql::{all, column, sqlite_error};
-use rusqlite::Connection;
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::types::ValueRef;
+use rusqlite::{Connection, params_from_iter};
 use sha2::{Digest as _, Sha256};
 use std::path::Path;
 use tally_domain::Digest;
@@ -52,9 +53,11 @@ impl SqliteStore {
     pub fn table_digests(&self) -> Result<Vec<TableDigest>, StoreError> {
         let mut connection = connect(&self.path)?;
         let c = connection.transaction().map_err(sqlite_error)?;
-        let sql = "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name";
-        let tables = all(&c, sql, [], |row| column::<String>(row, 0))?;
-        tables.into_iter().filter(|table| !history::TABLES.contains(&table.as_str())).map(|t| digest(&c, t)).collect()
+        let digest = |table: String| {
+            let HashedRows { rows, digest, .. } = hash_rows(&c, &table, &[], u64::MAX)?;
+            Ok(TableDigest { table, rows, digest })
+        };
+        table_names(&c)?.into_iter().map(digest).collect()
     }
 }
 
@@ -67,20 +70,47 @@ fn copy(from: &Connection, to: &mut Connection) -> Result<(), StoreError> {
     }
 }
 
-fn digest(c: &Connection, table: String) -> Result<TableDigest, StoreError> {
+/// The tables that hold the node's state.
+pub fn table_names(c: &Connection) -> Result<Vec<String>, StoreError> {
+    let sql = "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name";
+    let tables = all(c, sql, [], |row| column::<String>(row, 0))?;
+    Ok(tables.into_iter().filter(|table| !history::TABLES.contains(&table.as_str())).collect())
+}
+
+/// The quoted columns of a table's primary key.
+pub fn key_columns(c: &Connection, table: &str) -> Result<Vec<String>, StoreError> {
     let sql = "SELECT format('\"%w\"', name) FROM pragma_table_info(?1) WHERE pk > 0 ORDER BY pk";
-    let key = all(c, sql, [&table], |row| column::<String>(row, 0))?;
-    let order = if key.is_empty() { "rowid".into() } else { key.join(", ") };
-    let mut statement = c.prepare(&format!("SELECT * FROM \"{table}\" ORDER BY {order}")).map_err(sqlite_error)?;
+    let key = all(c, sql, [table], |row| column::<String>(row, 0))?;
+    Ok(if key.is_empty() { vec!["rowid".into()] } else { key })
+}
+
+/// The result of [`hash_rows`].
+pub struct HashedRows {
+    pub rows: u64,
+    pub digest: Digest,
+    /// The key of the row that reached the size limit, or `None` if the table ended first.
+    pub stopped_at: Option<Vec<Value>>,
+}
+
+/// Hashes rows in key order, after the key `after` if it is not empty, until they reach `bytes_max`. Replicas of
+/// different releases compare the result, so neither the encoding nor the counting of bytes may change.
+pub fn hash_rows(c: &Connection, table: &str, after: &[Value], bytes_max: u64) -> Result<HashedRows, StoreError> {
+    let key = key_columns(c, table)?;
+    let (order, marks) = (key.join(", "), vec!["?"; after.len()].join(", "));
+    let filter = if after.is_empty() { String::new() } else { format!("WHERE ({order}) > ({marks})") };
+    let sql = format!("SELECT {order}, * FROM \"{table}\" {filter} ORDER BY {order}");
+    let mut statement = c.prepare(&sql).map_err(sqlite_error)?;
     let columns = statement.column_count();
-    let (mut found, mut hash, mut rows) = (statement.query([]).map_err(sqlite_error)?, Sha256::new(), 0);
+    let mut found = statement.query(params_from_iter(after)).map_err(sqlite_error)?;
+    let (mut hash, mut rows, mut hashed_bytes, mut stopped_at) = (Sha256::new(), 0, 0, None);
     while let Some(row) = found.next().map_err(sqlite_error)? {
         rows += 1;
-        for column_index in 0..columns {
+        for column_index in key.len()..columns {
             let mut add = |kind: u8, bytes: &[u8]| {
                 hash.update([kind]);
                 hash.update((bytes.len() as u64).to_be_bytes());
                 hash.update(bytes);
+                hashed_bytes += (size_of::<u8>() + size_of::<u64>() + bytes.len()) as u64;
             };
             match row.get_ref(column_index).map_err(sqlite_error)? {
                 ValueRef::Null => add(0, &[]),
@@ -90,6 +120,10 @@ fn digest(c: &Connection, table: String) -> Result<TableDigest, StoreError> {
                 ValueRef::Blob(bytes) => add(4, bytes),
             }
         }
+        if hashed_bytes >= bytes_max {
+            stopped_at = Some(Value::leading_columns(row, key.len())?);
+            break;
+        }
     }
-    Ok(TableDigest { table, rows, digest: Digest(hash.finalize().into()) })
+    Ok(HashedRows { rows, digest: Digest(hash.finalize().into()), stopped_at })
 }

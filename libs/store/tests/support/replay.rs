@@ -5,7 +5,7 @@ use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use std::path::Path;
 use std::sync::Arc;
 use tally_ports::store::StoreError;
-use tally_store::replica::{Entry, Journal, Position, ReplicationStatus, Term};
+use tally_store::replica::{Entry, Journal, Position, RangeCheck, ReplicationStatus, Term};
 use tally_store::{Options, SqliteStore};
 use tempfile::TempDir;
 
@@ -39,6 +39,13 @@ impl ReplayedDir {
         self.dir.path()
     }
 
+    /// Whether any journal entry that `work` writes may erase a secret.
+    pub fn erases_secrets(&self, work: impl FnOnce()) -> bool {
+        let before = self.entries.0.lock().len();
+        work();
+        self.entries.0.lock().iter().skip(before).any(Entry::may_erase_secrets)
+    }
+
     /// Opens the store, for a new term.
     pub fn open(&self) -> SqliteStore {
         let store = self.replica("node.db");
@@ -62,7 +69,11 @@ impl ReplayedDir {
             // This makes a LIMIT without an ORDER BY select different rows.
             c.pragma_update(None, "reverse_unordered_selects", true).unwrap();
         });
-        follower.apply_entries(&self.entries.0.lock()).unwrap();
+        let mut expect_match = |range: RangeCheck| {
+            assert!(range.matches, "{range:?}");
+            Ok(())
+        };
+        follower.apply_and_compare(&self.entries.0.lock(), &mut expect_match).unwrap();
         // The test may still have the store open.
         let written = rusqlite::Connection::open(self.path().join("node.db")).unwrap();
         written.backup("main", self.path().join("copy.db"), None::<fn(_)>).unwrap();

@@ -106,11 +106,12 @@ pub async fn serve(listener: TcpListener, parts: FollowerParts, poller: JournalP
             next = connections.next() => Some((next?, (connections, ended))),
         }
     });
-    tokio::spawn(bounded_server().layer(CertExpiryLayer).serve_with_incoming_shutdown(
+    let server = bounded_server().layer(CertExpiryLayer).serve_with_incoming_shutdown(
         service,
         connections,
         std::future::pending(),
-    ));
+    );
+    crate::lifecycle::spawn("direct server", futures_util::FutureExt::map(server, drop));
     let (mut owner, mut last_fault) = (poller.owner(), None);
     loop {
         let (current_owner, previous, parts) =
@@ -193,7 +194,8 @@ async fn handle_call(
     let (head, body) = call.into_parts();
     let body = Limited::new(body, CALL_MAX_BYTES).collect().await.map_err(|_| Reason::Oversized)?.to_bytes();
     let call = || Request::from_parts(head.clone(), Body::new(Full::new(body.clone())));
-    if (is_write || poller.catch_up().await) && replica.store.revision() == Ok(view.version.1) {
+    if (is_write || poller.catch_up().await) && !poller.copy_differs() && replica.store.revision() == Ok(view.version.1)
+    {
         let Ok(response) = LoadShedLayer(node.load.clone()).layer(routes.clone()).oneshot(call()).await;
         // An error response has no body, so its status is in the headers.
         if Status::from_header_map(response.headers()).is_none_or(|status| status.code() == Code::Ok) {

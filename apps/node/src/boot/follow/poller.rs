@@ -5,9 +5,11 @@
 
 use super::Listeners;
 use anyhow::Context as _;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
-use tally_replica::{Follower, FollowerState, Ownership, PollOutcome, ReplicaError};
+use tally_replica::{CopyState, Follower, FollowerState, Ownership, PollOutcome, ReplicaError};
 use tally_store::replica::Term;
 use tokio::sync::{oneshot, watch};
 
@@ -28,6 +30,7 @@ type TakeoverReceiver = oneshot::Receiver<Result<Ownership, ReplicaError>>;
 pub struct JournalPoller {
     owner: watch::Receiver<Owner>,
     reads: SyncSender<oneshot::Sender<()>>,
+    copy_differs: Arc<AtomicBool>,
 }
 
 impl JournalPoller {
@@ -36,10 +39,18 @@ impl JournalPoller {
     pub fn start(follower: Follower, own_address: String) -> anyhow::Result<(Self, TakeoverReceiver)> {
         let ((owner_sender, owner), (reads, waiting), (end, ended)) =
             (watch::channel(None), sync_channel(READS_MAX), oneshot::channel());
-        let work =
-            move || follow(follower, &own_address, &owner_sender, &waiting).map(|outcome| drop(end.send(outcome)));
+        let copy_differs = Arc::new(AtomicBool::new(false));
+        let differs = copy_differs.clone();
+        let work = move || {
+            follow(follower, &own_address, &owner_sender, &waiting, &differs).map(|outcome| drop(end.send(outcome)))
+        };
         std::thread::Builder::new().name("tally-follow".into()).spawn(work).context("cannot start a thread")?;
-        Ok((Self { owner, reads }, ended))
+        Ok((Self { owner, reads, copy_differs }, ended))
+    }
+
+    /// Whether the local copy is known to differ from the owner's. It must then answer no call.
+    pub fn copy_differs(&self) -> bool {
+        self.copy_differs.load(Ordering::Relaxed)
     }
 
     /// Subscribes to changes of the owner.
@@ -60,6 +71,7 @@ fn follow(
     own_address: &str,
     owner: &watch::Sender<Owner>,
     waiting: &Receiver<oneshot::Sender<()>>,
+    copy_differs: &AtomicBool,
 ) -> Option<Result<Ownership, ReplicaError>> {
     let (mut pause, mut last_message) = (Duration::ZERO, String::new());
     loop {
@@ -68,7 +80,9 @@ fn follow(
             first => first.into_iter().chain(waiting.try_iter()).collect(),
         };
         pause = POLL_INTERVAL;
-        let following = match follower.poll() {
+        let outcome = follower.poll();
+        copy_differs.store(follower.copy_state() == CopyState::Differs, Ordering::Relaxed);
+        let following = match outcome {
             Ok(PollOutcome::Owns(ownership)) => return Some(Ok(ownership)),
             Ok(PollOutcome::Follows(following)) => following,
             // Keep relaying to the last known owner, because only this replica may have lost the database.
@@ -101,6 +115,7 @@ fn follow(
             FollowerState::OtherReplicaAhead(replica) => {
                 ReplicaError::ReplicaAhead { replica: replica.clone() }.to_string()
             }
+            FollowerState::CopyDiffers => ReplicaError::CopyDiffers.to_string(),
             FollowerState::TooOld => ReplicaError::TooOld.to_string(),
         };
         if matches!(following, FollowerState::CaughtUp(_)) {

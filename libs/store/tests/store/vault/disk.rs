@@ -44,6 +44,54 @@ fn shredded_data_remains_in_no_file() {
 }
 
 #[test]
+fn purge_that_a_reader_blocked_is_retried_without_another_call() {
+    let (dir, s) = file_with_domains();
+    assert_commits(&s, put(&random(), vec![new_token(1, 1)]));
+    let reader = rusqlite::Connection::open(dir.path().join("node.db")).unwrap();
+    reader.execute_batch("BEGIN").unwrap();
+    reader.query_row("SELECT count(*) FROM token", [], |_| Ok(())).unwrap();
+    assert_commits(&s, shred(&random(), &[1]));
+    s.purge_wal().unwrap_err();
+    assert!(!find_in_files(dir.path(), &secrets(1..2)).is_empty());
+    drop(reader);
+    let is_gone = |_| {
+        std::thread::sleep(std::time::Duration::from_millis(250));
+        find_in_files(dir.path(), &secrets(1..2)).is_empty()
+    };
+    assert!((0..400).any(is_gone), "the card stays in the write-ahead log");
+}
+
+#[test]
+fn journal_shows_which_entries_erase_secrets() {
+    let (dir, s) = with_domains();
+    let erases = |write| {
+        dir.erases_secrets(|| {
+            assert_commits(&s, write);
+        })
+    };
+    assert!(!erases(put(&random(), vec![NewToken { subject: Some(subject("customer")), ..new_token(1, 1) }])));
+    assert!(!erases(put(&reusing(), vec![new_token(2, 2)])));
+    assert!(!erases(VaultWrite::Use { domain: random(), token: token(1), at: AT }));
+    assert!(erases(shred(&random(), &[1])));
+    assert!(erases(VaultWrite::DeleteDomain { domain: reusing(), at: AT }));
+}
+
+/// The follower of `with_domains` checks the digests when the test ends.
+#[test]
+fn digests_of_ranges_match_at_a_follower_while_cards_change() {
+    let (_dir, s) = with_domains();
+    for batch in (0..3_000).collect::<Vec<_>>().chunks(500) {
+        assert_commits(&s, put(&random(), batch.iter().map(|n| new_token(*n, *n)).collect()));
+    }
+    let (mut comparison, mut ranges) = (s.comparison().unwrap(), 0);
+    while comparison.publish_next().unwrap().is_some() {
+        assert_commits(&s, shred(&random(), &[ranges]));
+        ranges += 1;
+    }
+    assert!(ranges > s.table_digests().unwrap().len() as u64, "the cards take several ranges");
+}
+
+#[test]
 fn old_ciphertexts_and_destroyed_keys_are_in_no_file() {
     let (dir, s) = file_with_domains();
     assert_commits(&s, put(&random(), (0..500).map(|n| new_token(n, n)).collect()));

@@ -1,0 +1,66 @@
+//! Judges the status of the replicas and their database for the node's health model.
+
+use crate::{CopyState, ReplicaStatus, Status};
+use std::time::Duration;
+use tally_domain::health::{Finding, FindingKind};
+use tally_store::replica::SCHEMA;
+
+/// A database snapshot that stays open this long is reported. An ordinary `pg_dump` ends sooner.
+const OLD_SNAPSHOT: Duration = Duration::from_secs(3_600);
+
+/// The size from which the constantly changing tables are reported: eight times that at which the owner rewrites them.
+const LARGE_TABLE_BYTES: u64 = 64 << 20;
+
+impl Status {
+    /// What the operator of `node` needs to know. `owner` is the owner's address.
+    pub fn findings(&self, node: &str, owner: &str) -> Vec<Finding> {
+        let followers: Vec<_> = self.replicas.iter().filter(|replica| replica.address != owner).collect();
+        let mut findings: Vec<_> = followers.iter().filter_map(|follower| follower.finding(node)).collect();
+        if !followers.is_empty() && !followers.iter().any(|follower| follower.can_take_over()) {
+            let message = format!("no follower of {node} could take over");
+            findings.push(Finding::critical(FindingKind::NoFailover, node, message, "start or update one"));
+        }
+        if let Some(risk) = &self.durability_risk {
+            let message = format!("{node} would refuse to start on its database");
+            findings.push(Finding::critical(FindingKind::Database, "durability", message, risk.to_string()));
+        }
+        let mut warn = |subject: &str, message: String, remedy: &str| {
+            findings.push(Finding::warning(FindingKind::Database, subject, message, remedy));
+        };
+        if let Some(error) = &self.read_error {
+            warn("status", format!("{node} cannot read the status of its replicas ({error})"), "check the database");
+        }
+        if let Some(error) = &self.maintenance_error {
+            let message = format!("{node} cannot compare its replicas or store a snapshot ({error})");
+            warn("maintenance", message, "check the database, and the free space in the owner's `data_dir`");
+        }
+        let remedy = "end the oldest transaction; see \"Old database snapshots\" in docs/operate/replicas.md";
+        if self.oldest_snapshot >= OLD_SNAPSHOT {
+            let message = format!("a snapshot has been open in the database of {node} for more than an hour");
+            warn("old snapshot", message, remedy);
+        }
+        if self.table_bytes >= LARGE_TABLE_BYTES {
+            let message = format!("old row versions take {} MiB in the database of {node}", self.table_bytes >> 20);
+            warn("table size", message, remedy);
+        }
+        findings
+    }
+}
+
+impl ReplicaStatus {
+    fn can_take_over(&self) -> bool {
+        !self.is_down() && self.schema >= SCHEMA.into() && self.copy != Some(CopyState::Differs)
+    }
+
+    fn finding(&self, node: &str) -> Option<Finding> {
+        let address = self.address.as_str();
+        if self.copy == Some(CopyState::Differs) {
+            let message = format!("the store of {node} differs between the owner and replica {address}");
+            let remedy = "keep both data directories, and follow \"Copies that differ\" in docs/operate/replicas.md";
+            return Some(Finding::critical(FindingKind::ReplicaDiverged, address, message, remedy));
+        }
+        let message = format!("replica {address} of {node} has stopped reporting");
+        let remedy = "start it; if you have removed it, set `replicas` under [store] to the number that remain";
+        self.is_down().then(|| Finding::warning(FindingKind::ReplicaDown, address, message, remedy))
+    }
+}
