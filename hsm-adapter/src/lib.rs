@@ -57,6 +57,7 @@ mod health;
 mod hsm;
 mod iv;
 mod keys;
+pub mod log_queue;
 pub mod memory;
 mod module;
 mod offline;
@@ -90,3 +91,6 @@ pub use pin::{PinSource, read_pin_file};
 pub use profile::Profile;
 pub use remote::{RemoteConfig, RemoteHsm, hsmd_path, provision_pair_remote, provision_remote};
 pub use serve::serve;
+
+/// The threads that call the PKCS#11 module. If one panics, its operation fails and a new thread takes the next one.
+pub const REPLACED_THREADS: [&str; 2] = ["tally-hsm", "tally-hsm-connect"];

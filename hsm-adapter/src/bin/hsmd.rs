@@ -9,6 +9,7 @@ use std::io::IsTerminal as _;
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
+use tally_hsm_adapter::log_queue::{self, QueuedStderr};
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -16,6 +17,10 @@ fn main() -> ExitCode {
     let result = match args.as_slice() {
         ["serve"] => harden().and_then(|()| serve()),
         ["doctor"] => doctor(),
+        ["--version" | "-V"] => {
+            let line = concat!("hsmd ", env!("CARGO_PKG_VERSION"), "\n");
+            std::io::Write::write_all(&mut std::io::stdout(), line.as_bytes())
+        }
         ["checks"] => harden().and_then(|()| run_doctor_checks()),
         _ => Err(usage_error()),
     };
@@ -43,6 +48,11 @@ fn harden() -> std::io::Result<()> {
     std::panic::set_hook(Box::new(|info| {
         let place = info.location().map(ToString::to_string).unwrap_or_default();
         tracing::error!(place, "panic");
+        log_queue::flush();
+        // The node replaces a process that has ended.
+        if !std::thread::current().name().is_some_and(|name| tally_hsm_adapter::REPLACED_THREADS.contains(&name)) {
+            let _ = kill_process(getpid(), Signal::KILL);
+        }
     }));
     Ok(())
 }
@@ -57,6 +67,7 @@ fn serve() -> std::io::Result<()> {
     if let Err(e) = &result {
         print_error(e);
     }
+    log_queue::flush();
     // Do not return from `main`: SoftHSM crashes in its cleanup if the process exits while a call is hung inside it.
     kill_process(getpid(), Signal::KILL)?;
     result
@@ -85,7 +96,7 @@ fn start_log(level: &str, json: bool) -> Result<(), String> {
     use tracing_subscriber::EnvFilter;
     // cryptoki logs an error for each mechanism that it has no name for.
     let filter = EnvFilter::try_new(format!("{level},cryptoki=off")).map_err(|e| format!("invalid log filter: {e}"))?;
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| QueuedStderr);
     if json {
         builder.json().init()
     } else {
@@ -96,5 +107,6 @@ fn start_log(level: &str, json: bool) -> Result<(), String> {
 
 fn print_error(e: &std::io::Error) {
     let line = format!("hsmd: {e}\n");
-    let _unread = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
+    let _unread = std::io::Write::write_all(&mut QueuedStderr, line.as_bytes());
+    log_queue::flush();
 }

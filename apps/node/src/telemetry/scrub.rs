@@ -1,9 +1,10 @@
 //! Last defence against card numbers in the log: each line passes a scrubber that masks them. None should get this far,
 //! so each one is counted and reported as a bug.
 
-use std::io::{Stderr, Write};
+use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tally_hsm_adapter::log_queue::QueuedStderr;
 use tally_tokenization::scrub::scrub;
 
 /// A log's output, from which card numbers are masked.
@@ -14,9 +15,9 @@ pub struct ScrubbingWriter<W> {
 }
 
 /// Standard error with card numbers masked. All writers that one returned function makes share a count.
-pub fn scrubbed_stderr() -> impl Fn() -> ScrubbingWriter<Stderr> {
+pub fn scrubbed_stderr() -> impl Fn() -> ScrubbingWriter<QueuedStderr> {
     let masked = Arc::new(AtomicU64::new(0));
-    move || ScrubbingWriter { inner: std::io::stderr(), masked: masked.clone() }
+    move || ScrubbingWriter { inner: QueuedStderr, masked: masked.clone() }
 }
 
 impl<W: Write> Write for ScrubbingWriter<W> {
