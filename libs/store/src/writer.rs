@@ -3,17 +3,23 @@
 //!
 //! The journal is the ordered log of the store's changes, which a node's replicas share in PostgreSQL.
 
+mod files;
+
 use crate::apply::apply;
 use crate::checkpointer::{WalCheckpointThread, WalCheckpointer, failed_fsync};
+use crate::io_state::{IoState, Target};
 use crate::replica::changes::Changes;
 use crate::replica::{Entry, Journal, Position, Term, history};
 use crate::sql::{is_failed_fsync, restart_transaction, sqlite_error};
+use files::StoreFiles;
 use futures_channel::oneshot;
 use parking_lot::{Mutex, MutexGuard};
 use rusqlite::{Connection, Transaction, TransactionBehavior};
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::thread::JoinHandle;
+use std::time::Duration;
 use tally_ports::Pending;
 use tally_ports::store::{Committed, StoreError, WriteBatch};
 
@@ -24,6 +30,9 @@ const QUEUE_MAX: usize = 1024;
 /// Maximum number of write batches per transaction. This amortizes the fsync while bounding how many batches one
 /// failure affects.
 const GROUP_MAX: usize = 256;
+
+/// How often an idle writer probes its disk, so that a fault or a recovery shows before the next request.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 struct Job {
     batch: WriteBatch,
@@ -83,21 +92,28 @@ pub struct Writer {
     queue: Option<SyncSender<Job>>,
     thread: Option<JoinHandle<()>>,
     handle: Arc<Mutex<WriteHandle>>,
+    pub io: Arc<IoState>,
 }
 
 impl Writer {
     /// Starts the thread with its connection.
-    pub fn start(connection: Connection, role: Role, checkpointer: Arc<WalCheckpointer>) -> Result<Self, StoreError> {
+    pub fn start(
+        path: &Path,
+        connection: Connection,
+        role: Role,
+        checkpointer: Arc<WalCheckpointer>,
+    ) -> Result<Self, StoreError> {
         let spawn_error = |e| StoreError::Unavailable { detail: format!("cannot start a thread: {e}") };
         let (queue, jobs) = sync_channel(QUEUE_MAX);
         let wal_thread = WalCheckpointThread::start(checkpointer.clone()).map_err(spawn_error)?;
         let handle = Arc::new(Mutex::new(WriteHandle { wal_thread, connection, role }));
-        let shared = handle.clone();
+        let io = Arc::<IoState>::default();
+        let worker = Worker { handle: handle.clone(), checkpointer, io: io.clone(), files: StoreFiles::new(path)? };
         let thread = std::thread::Builder::new()
             .name("tally-store".into())
-            .spawn(move || run_writer(&shared, &jobs, &checkpointer))
+            .spawn(move || worker.run(&jobs))
             .map_err(spawn_error)?;
-        Ok(Self { queue: Some(queue), thread: Some(thread), handle })
+        Ok(Self { queue: Some(queue), thread: Some(thread), handle, io })
     }
 
     /// Locks the connection between two group commits. A panic rolls back its transaction.
@@ -135,27 +151,81 @@ impl Drop for Writer {
 
 const WRITER_DIED: &str = "the writing thread has died; restart the node";
 
-fn run_writer(handle: &Mutex<WriteHandle>, jobs: &Receiver<Job>, checkpointer: &WalCheckpointer) {
-    while let Ok(first) = jobs.recv() {
-        let mut handle = handle.lock();
+/// The state of the writer thread.
+struct Worker {
+    handle: Arc<Mutex<WriteHandle>>,
+    checkpointer: Arc<WalCheckpointer>,
+    io: Arc<IoState>,
+    files: StoreFiles,
+}
+
+impl Worker {
+    fn run(&self, jobs: &Receiver<Job>) {
+        loop {
+            match jobs.recv_timeout(PROBE_INTERVAL) {
+                Ok(first) => self.write(first, jobs),
+                Err(RecvTimeoutError::Timeout) => self.probe(),
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+            self.io.end_write();
+        }
+    }
+
+    fn write(&self, first: Job, jobs: &Receiver<Job>) {
+        // Only a comparison of replicas competes for the connection, and it holds it while it appends to the journal.
+        self.io.begin_write(Target::Journal);
+        let mut handle = self.handle.lock();
+        self.io.begin_write(Target::Disk);
         let (batches, replies): (Vec<_>, Vec<_>) =
             std::iter::once(first).chain(jobs.try_iter().take(GROUP_MAX - 1)).map(|job| (job.batch, job.reply)).unzip();
-        let outcome = match checkpointer.fatal_error() {
+        let outcome = match self.checkpointer.fatal_error() {
             Some(e) => Err(e.clone().into()),
-            None => write_group(&mut handle, &batches),
+            // The files are checked after the commit, so that no write that follows their deletion is acknowledged.
+            None => {
+                write_group(&mut handle, &batches, &self.io).and_then(|results| self.check_files().map(|()| results))
+            }
         };
         let results = outcome.unwrap_or_else(|failure| {
             tracing::error!(error = %failure.error, steps = batches.len(), "a group of write batches was not written");
-            if failure.fatal {
-                checkpointer.stop(failure.error.clone());
-            }
+            self.record_failure(&failure);
             batches.iter().map(|_| Err(failure.error.clone())).collect()
         });
+        // A batch without log entries may change nothing, and then succeeds even on a full disk.
+        if batches.iter().zip(&results).any(|(batch, result)| result.is_ok() && !batch.log_entries.is_empty()) {
+            self.io.set_write_error(None);
+        }
         for (reply, result) in replies.into_iter().zip(results) {
             // A caller that has stopped waiting can read the outcome from the store.
             let _gone = reply.send(result);
         }
         handle.wal_thread.after_commit();
+    }
+
+    fn probe(&self) {
+        self.io.begin_write(Target::Disk);
+        if let Some(error) = self.checkpointer.fatal_error() {
+            self.io.set_write_error(Some(error.to_string()));
+        } else if let Err(failure) = self.check_files() {
+            self.record_failure(&failure);
+        } else if self.io.status().write_error.is_none() {
+            self.files.probe();
+        } else if self.files.accepts_data() {
+            self.io.set_write_error(None);
+        }
+    }
+
+    fn check_files(&self) -> Result<(), Failure> {
+        self.files.check_in_place().map_err(|error| {
+            self.io.set_files_lost();
+            Failure { error, fatal: true }
+        })
+    }
+
+    fn record_failure(&self, failure: &Failure) {
+        self.io.set_write_error(Some(failure.error.to_string()));
+        if failure.fatal {
+            self.checkpointer.stop(failure.error.clone());
+        }
     }
 }
 
@@ -174,7 +244,7 @@ impl From<StoreError> for Failure {
     }
 }
 
-fn write_group(handle: &mut WriteHandle, batches: &[WriteBatch]) -> Result<Outcomes, Failure> {
+fn write_group(handle: &mut WriteHandle, batches: &[WriteBatch], io: &IoState) -> Result<Outcomes, Failure> {
     let mut tx = handle.connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(sqlite_error)?;
     match &mut handle.role {
         Role::Standalone => {
@@ -188,7 +258,10 @@ fn write_group(handle: &mut WriteHandle, batches: &[WriteBatch]) -> Result<Outco
             })?;
             // From here on, the journal may have an entry that this file lacks, and no other entry may reuse its
             // number.
-            let committed = owner.publish(&tx, &changes).and_then(|()| tx.commit().map_err(sqlite_error));
+            io.begin_write(Target::Journal);
+            let published = owner.publish(&tx, &changes);
+            io.begin_write(Target::Disk);
+            let committed = published.and_then(|()| tx.commit().map_err(sqlite_error));
             committed.map(|()| results).map_err(|error| Failure { error, fatal: true })
         }
     }

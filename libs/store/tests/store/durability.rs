@@ -382,3 +382,26 @@ fn merkle_frontiers_are_stored_at_intervals_along_the_log() {
     }
     assert_eq!(at(u64::MAX), Some(70_000));
 }
+
+#[test]
+fn no_write_is_acknowledged_after_the_files_were_deleted_or_replaced() {
+    let faults: [fn(&Path); 3] = [
+        |path| std::fs::remove_dir_all(path.parent().unwrap()).unwrap(),
+        |path| std::fs::remove_file(format!("{}-wal", path.display())).unwrap(),
+        |path| {
+            std::fs::copy(path, path.with_extension("copy")).unwrap();
+            std::fs::rename(path.with_extension("copy"), path).unwrap();
+        },
+    ];
+    for fault in faults {
+        let (_dir, path) = database();
+        let s = SqliteStore::open(&path).unwrap();
+        wait(s.commit(batch(1))).unwrap();
+        fault(&path);
+        for n in 2..4 {
+            let error = wait(s.commit(batch(n))).unwrap_err().to_string();
+            assert!(error.contains("was deleted, moved or replaced"), "{error}");
+        }
+        assert!(s.io_state().status().are_files_lost);
+    }
+}
