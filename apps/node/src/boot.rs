@@ -2,6 +2,7 @@
 
 mod bundle_dir;
 mod check;
+mod first_start;
 mod follow;
 mod hsm;
 mod log_check;
@@ -13,10 +14,10 @@ mod serve;
 mod startup_bundle;
 mod store;
 pub mod store_move;
-mod supervisor;
 
 pub use bundle_dir::load_bundle;
 pub use check::check_config;
+pub use first_start::allow_new_store;
 pub use hsm::init_identity;
 pub use offline::{accept_restore, lift_ban};
 pub use serve::run;

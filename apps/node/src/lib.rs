@@ -7,10 +7,12 @@
 //! The modules are layered. `cargo xtask tidy` defines their order, and checks that each uses only those below it.
 
 mod api;
+mod blocking;
 mod boot;
 mod clock;
 pub mod config;
 mod features;
+pub mod lifecycle;
 mod net;
 mod node;
 mod pipeline;
@@ -24,7 +26,9 @@ pub mod timings;
 pub use boot::memory::{prevent_swapping, swap_risk};
 pub use boot::restore::{RestoreReport, request_restore, restore};
 pub use boot::store_move::{Destination, MoveReport, move_store};
-pub use boot::{accept_restore, check_config, init_identity, lift_ban, load_bundle, needs_restart, run};
+pub use boot::{
+    accept_restore, allow_new_store, check_config, init_identity, lift_ban, load_bundle, needs_restart, run,
+};
 pub use features::bundle::consents::{accept_change, withdraw_change};
 pub use features::shares::repair::{accept_repair, withdraw_repair};
 pub use telemetry::scrub::scrubbed_stderr;

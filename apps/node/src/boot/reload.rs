@@ -10,26 +10,16 @@ use crate::net::tls::Tls;
 use crate::node::Node;
 use crate::node::reload::ReloadOutcome;
 use crate::telemetry::metrics::names::RELOAD_FAILED;
+use crate::{blocking, lifecycle};
 use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tokio::signal::unix::{SignalKind, signal};
 
-/// Reloads at each `SIGHUP`.
+/// Reloads at each `SIGHUP`, including one that arrived during startup.
 pub async fn on_hangup(node: Arc<Node>, tls: Tls) {
-    let mut hangups = match signal(SignalKind::hangup()) {
-        Ok(hangups) => hangups,
-        Err(error) => {
-            return tracing::warn!(%error, "cannot install a SIGHUP handler, so SIGHUP will terminate this process");
-        }
-    };
-    while hangups.recv().await.is_some() {
-        let sinks = reload_sinks(&node).await;
-        let (task_node, tls) = (node.clone(), tls.clone());
-        // The lock prevents a roster change during the reload.
-        let _lock = node.bundles.proposals().write_lock().await;
-        // File reads block, so use a blocking thread. The panic hook logs any panic.
-        let _ = tokio::task::spawn_blocking(move || reload(&task_node, &tls, sinks)).await;
+    loop {
+        lifecycle::reload_requested().await;
+        reload(&node, &tls, reload_sinks(&node).await).await;
     }
 }
 
@@ -41,9 +31,10 @@ async fn reload_sinks(node: &Arc<Node>) -> anyhow::Result<()> {
     events::reload(&node.events, config?.sinks).await
 }
 
-fn reload(node: &Node, tls: &Tls, sinks: anyhow::Result<()>) {
+async fn reload(node: &Node, tls: &Tls, sinks: anyhow::Result<()>) {
     let sinks = sinks.context("the certificates were reloaded, but the event sinks were not");
-    let outcome = reload_tls(node, tls).and_then(|()| check_bundle_dir_unchanged(node)).and(sinks);
+    let outcome =
+        reload_tls(node, tls).await.and_then(|()| blocking::run(|| check_bundle_dir_unchanged(node))).and(sinks);
     let fault = outcome.err().map(|error| format!("{error:#}"));
     match &fault {
         None => tracing::info!("reloaded: new connections use the new certificates"),
@@ -55,9 +46,12 @@ fn reload(node: &Node, tls: &Tls, sinks: anyhow::Result<()>) {
 
 /// Reloads TLS, and reconnects to peers if the key changed. Peers reject the old connections once a bundle drops the
 /// old key.
-fn reload_tls(node: &Node, tls: &Tls) -> anyhow::Result<()> {
+async fn reload_tls(node: &Node, tls: &Tls) -> anyhow::Result<()> {
+    let new = blocking::run(|| tls.read_files())?;
+    // The lock prevents a roster change meanwhile. The files are read first, so that they cannot block a policy change.
+    let _lock = node.bundles.proposals().write_lock().await;
     let (bundle, before) = (node.bundle(), tls.spki_sha256()?);
-    tls.reload(bundle.roster(), node.name())?;
+    tls.replace_with(&new, bundle.roster(), node.name())?;
     if tls.spki_sha256()? != before {
         node.peers.replace_channels(Peers::dial(node.name(), bundle.roster(), tls)?, &BTreeSet::new());
     }

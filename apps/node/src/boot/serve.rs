@@ -5,7 +5,6 @@ use crate::api::json_rpc::Endpoint;
 use crate::api::{console, grpc, metrics_page};
 use crate::boot::log_check::UnverifiedLog;
 use crate::boot::store::{WritableStore, needs_restart};
-use crate::boot::supervisor::{Supervisor, TaskCrashed};
 use crate::boot::{boot, follow, reload};
 use crate::config::Config;
 use crate::features::kek::maintain::KekMaintenance;
@@ -14,14 +13,16 @@ use crate::features::sign::{approved, pending_checks, presign};
 use crate::features::{
     activity, backup, bundle, events, freeze, heartbeat, hsm_backup, key, retirement, shares, state_sync, vault,
 };
+use crate::lifecycle::{self, TaskCrashed, stop_requested, supervised};
 use crate::net::call_metrics::CallMetricsLayer;
 use crate::net::connections::accept;
 use crate::net::expiry::CertExpiryLayer;
+use crate::net::forwarded_caller;
 use crate::net::gate::StartupGateLayer;
 use crate::net::links::PEER_MESSAGE_MAX_BYTES;
 use crate::net::load::LoadShedLayer;
+use crate::net::stall::StallLayer;
 use crate::net::typed_errors::TypedErrorsLayer;
-use crate::net::{forwarded_caller, stop_signal};
 use crate::node::Node;
 use crate::pipeline::approval;
 use crate::state::disk;
@@ -29,15 +30,14 @@ use crate::telemetry::traces::TraceLayer;
 use crate::timings::{Task, timings};
 use anyhow::Context as _;
 use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
 use futures_util::stream::select_all;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_ports::store::WriteBatch;
 use tally_replica::{Ownership, ReplicaError};
 use tokio::net::TcpListener;
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinSet;
 use tonic::body::Body;
 use tonic::transport::Server;
 use tower::util::MapRequestLayer;
@@ -63,15 +63,19 @@ const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 ///
 /// # Errors
 /// An error message for the operator.
-pub async fn run(mut config: Config) -> anyhow::Result<()> {
-    // The follower and the node share one signal listener, so that no signal is lost during a takeover.
-    let mut stop = stop_signal().boxed();
-    let Some(section) = config.store.clone() else { return serve(config, None, stop).await };
+pub async fn run(config: Config) -> anyhow::Result<()> {
+    let result = follow_and_serve(config).await;
+    lifecycle::crashed_task().map_or(result, |name| Err(TaskCrashed(name).into()))
+}
+
+async fn follow_and_serve(mut config: Config) -> anyhow::Result<()> {
+    let Some(section) = config.store.clone() else { return serve(config, None).await };
+    let mut stop = stop_requested().boxed();
     let Some(owned) = follow::until_owner(&mut config, &section, &mut stop).await? else { return Ok(()) };
     let ownership = owned.ownership.clone().context("the replica has no lease")?;
-    let stop = stop.shared();
     let result = tokio::select! {
-        result = serve(config, Some(owned), stop.clone().boxed()) => result.map_err(|error| ownership.check().err().map_or(error, Into::into)),
+        result = serve(config, Some(owned)) => result.map_err(|error| ownership.check().err().map_or(error, Into::into)),
+        () = lifecycle::startup_abandoned() => Ok(()),
         error = lease_lost(&ownership) => Err(error.into()),
     };
     ownership.release();
@@ -101,15 +105,16 @@ async fn renew_lease(node: Arc<Node>) {
     }
 }
 
-async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'static, ()>) -> anyhow::Result<()> {
+async fn serve(config: Config, owned: Option<WritableStore>) -> anyhow::Result<()> {
     let (node, tls, unverified) = boot(config, owned).await?;
     hsm_backup::restore::check_finished(&node.hsm_backup)?;
     let listener = follow::bind(node.config.listen).await?;
     let direct = follow::bind_if(node.config.store.as_ref().and_then(|store| store.direct_listen)).await?;
-    tokio::spawn(renew_lease(node.clone()));
+    node.disk.start().context("cannot start the thread that watches the disk")?;
+    lifecycle::spawn("lease renewal", renew_lease(node.clone()));
     let rpc = Endpoint::open(&node).await?;
     events::start(&node.events).await?;
-    tokio::spawn(reload::on_hangup(node.clone(), tls.clone()));
+    lifecycle::spawn("reload", reload::on_hangup(node.clone(), tls.clone()));
     let slots = node.connections.clone();
     let connections = select_all([listener].into_iter().chain(direct).map(|listener| {
         let own = tls.clone();
@@ -136,6 +141,7 @@ async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'st
         .layer(CallMetricsLayer(node.metrics.clone()))
         .layer(TraceLayer)
         .layer(CertExpiryLayer)
+        .layer(StallLayer(node.disk.subscribe()))
         .layer(LoadShedLayer(node.load.clone()))
         .layer(StartupGateLayer(gate))
         .layer(TypedErrorsLayer)
@@ -156,19 +162,22 @@ async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'st
         .add_service(grpc::node(node.clone(), limit))
         .add_service(grpc::peer(node.clone(), limit))
         .add_service(grpc::replica(node.clone()))
-        .serve_with_incoming_shutdown(connections, pending_checks::drain_after(stop, node.sign.clone()));
+        .serve_with_incoming_shutdown(connections, ready_to_close(node.clone()));
     let server = tokio::spawn(server);
     catch_up_with_peers(&node).await;
     console::serve(&node).await?;
     // Health checks wait at the startup gate like other calls, so their status must be set before it opens.
     grpc::health::report(&node, &health).await;
+    lifecycle::note_serving();
     gate_sender.send_replace(true);
     tracing::info!(node = %node.name(), address = %node.config.listen, incarnation = node.boot.incarnation.0,
         bundle = %node.bundle().digest(), "serving");
     let background = start_background_tasks(&node, health);
-    let rpc = rpc.map(|(rpc, listener)| (rpc.clone(), tokio::spawn(rpc.serve(listener, tls, slots))));
-    let log = tokio::spawn(verify_log(node.clone(), unverified));
-    let crashed = supervise(server, background).await?;
+    let rpc = rpc.map(|(rpc, listener)| (rpc.clone(), lifecycle::spawn("JSON-RPC", rpc.serve(listener, tls, slots))));
+    let (log_failure, mut log_outcome) = oneshot::channel();
+    lifecycle::spawn("audit log verification", verify_log(node.clone(), unverified, log_failure));
+    server.await.context("the server crashed")?.context("the server failed")?;
+    drop(background);
     if let Some((rpc, serving)) = rpc {
         rpc.stop(&serving).await;
     }
@@ -177,48 +186,35 @@ async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'st
         tracing::warn!(%refusal, "cannot sign the final audit log checkpoint");
     }
     tracing::info!("stopped");
-    if let Some(crashed) = crashed {
-        return Err(crashed.into());
-    }
-    if log.is_finished() { log.await.context("the audit log verification task crashed")? } else { Ok(()) }
+    log_outcome.try_recv().map_or(Ok(()), Err)
 }
 
-fn start_background_tasks(node: &Arc<Node>, health: tonic_health::server::HealthReporter) -> Supervisor {
-    let mut tasks = Supervisor::default();
-    tasks.spawn("state sync", run_state_sync(node.clone(), health));
-    tasks.spawn("housekeeping", run_housekeeping(node.clone()));
-    tasks.spawn("vault maintenance", vault::run_maintenance(node.vault.clone()));
-    tasks.spawn("epoch cleanup", shares::cleanup::maintain(node.shares.clone()));
-    tasks.spawn("share monitoring", shares::maintain(node.shares.clone()));
-    tasks.spawn("backup", backup::maintain(node.backup.clone()));
-    tasks.spawn("HSM key backup", hsm_backup::maintain(node.hsm_backup.clone(), node.clone()));
-    tasks.spawn("key erasure", retirement::erase::maintain(node.retirement.clone()));
-    tasks.spawn("presigning", presign::maintain(node.sign.clone()));
-    tasks.spawn("search index", activity::maintain(node.activity.clone()));
-    tasks
+/// Starts the tasks that end with the server. Dropping the returned set aborts them.
+fn start_background_tasks(node: &Arc<Node>, health: tonic_health::server::HealthReporter) -> JoinSet<()> {
+    JoinSet::from_iter([
+        supervised("health monitor", grpc::health::monitor(node.clone(), health.clone())),
+        supervised("state sync", run_state_sync(node.clone(), health)),
+        supervised("housekeeping", run_housekeeping(node.clone())),
+        supervised("vault maintenance", vault::run_maintenance(node.vault.clone())),
+        supervised("epoch cleanup", shares::cleanup::maintain(node.shares.clone())),
+        supervised("share monitoring", shares::maintain(node.shares.clone())),
+        supervised("backup", backup::maintain(node.backup.clone())),
+        supervised("HSM key backup", hsm_backup::maintain(node.hsm_backup.clone(), node.clone())),
+        supervised("key erasure", retirement::erase::maintain(node.retirement.clone())),
+        supervised("presigning", presign::maintain(node.sign.clone())),
+        supervised("search index", activity::maintain(node.activity.clone())),
+    ])
 }
 
-/// Waits until the server has stopped, and then aborts the background tasks. A task's crash stops the server.
-async fn supervise(
-    mut server: JoinHandle<Result<(), tonic::transport::Error>>,
-    mut background: Supervisor,
-) -> anyhow::Result<Option<TaskCrashed>> {
-    let (served, crashed) = tokio::select! {
-        served = &mut server => (served, None),
-        error = background.crashed() => {
-            tracing::error!(%error, "stopping the node");
-            begin_shutdown()?;
-            (server.await, Some(error))
-        }
-    };
-    served.context("the server crashed")?.context("the server failed")?;
-    Ok(crashed)
-}
-
-/// Sends this process the signal that an operator would use, because open streams listen for it too.
-fn begin_shutdown() -> anyhow::Result<()> {
-    use rustix::process::{Signal, getpid, kill_process};
-    kill_process(getpid(), Signal::TERM).context("cannot send SIGTERM to this process to stop the node")
+/// Completes when the server may close: a shutdown has begun, and the verdicts of open checks are on the disk. The rest
+/// of the shutdown stores nothing essential, so it does not wait for a hung disk.
+async fn ready_to_close(node: Arc<Node>) {
+    pending_checks::drain_after(stop_requested(), node.sign.clone()).await;
+    let disk = node.disk.clone();
+    tokio::spawn(async move {
+        drop(disk.wait_until_hung().await);
+        lifecycle::abandon_shutdown("the data disk does not respond");
+    });
 }
 
 /// Runs a new machine's state sync, then marks the services that depend on it as serving.
@@ -228,13 +224,12 @@ async fn run_state_sync(node: Arc<Node>, health: tonic_health::server::HealthRep
 }
 
 /// Checks the older part of the log. If it was changed, stops the node.
-async fn verify_log(node: Arc<Node>, unverified: UnverifiedLog) -> anyhow::Result<()> {
-    let result = unverified.verify(node).await;
-    if let Err(error) = &result {
+async fn verify_log(node: Arc<Node>, unverified: UnverifiedLog, failure: oneshot::Sender<anyhow::Error>) {
+    if let Err(error) = unverified.verify(node).await {
         tracing::error!(%error, "stopping the node");
-        begin_shutdown()?;
+        drop(failure.send(error));
+        lifecycle::request_stop();
     }
-    result
 }
 
 /// Asks peers for what this node may have missed, before it serves.
@@ -270,16 +265,22 @@ async fn serve_metrics(node: &Arc<Node>) -> anyhow::Result<()> {
         .with_context(|| format!("cannot listen on {} for `[metrics]`", config.listen))?;
     let address = listener.local_addr().context("the listener for `[metrics]` has no address")?;
     tracing::info!(%address, "shows metrics");
-    tokio::spawn(metrics_page::serve(node.clone(), listener));
+    lifecycle::spawn("metrics", metrics_page::serve(node.clone(), listener));
     Ok(())
 }
 
 async fn run_housekeeping(node: Arc<Node>) {
     let mut tick = tokio::time::interval(timings().housekeeping);
+    // After the disk has blocked a round, do not run all the missed rounds in a burst.
+    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut kek_maintenance = KekMaintenance::default();
     loop {
         tick.tick().await;
         node.contents().expire(std::time::Instant::now());
+        // Heartbeats would pile up behind the disk, or make this node look available.
+        if node.disk.status().is_hung {
+            continue;
+        }
         for peer in node.peers.by_reachability() {
             let node = node.clone();
             tokio::spawn(async move { heartbeat::send_heartbeat(&node.heartbeat, &peer).await });
