@@ -4,6 +4,7 @@ pub mod backoff;
 pub mod buckets;
 pub mod consent;
 pub mod disk;
+pub mod disk_monitor;
 pub mod fences;
 pub mod freezes;
 pub mod hsm_keys;
@@ -68,6 +69,8 @@ pub struct Core {
     pub boot: Arc<BootIdentity>,
     /// Durable state.
     pub store: Arc<dyn Store>,
+    /// The state of the disk that holds the store.
+    pub disk: Arc<disk_monitor::DiskMonitor>,
     /// This process's role among the node's replicas.
     pub replication: Replication,
     /// The HSM.
@@ -115,11 +118,12 @@ pub struct CoreParts {
 
 impl Core {
     /// Loads the shared state from the store.
-    pub fn load(store: Arc<dyn Store>, parts: CoreParts) -> anyhow::Result<Arc<Self>> {
+    pub fn load(store: Arc<tally_store::SqliteStore>, parts: CoreParts) -> anyhow::Result<Arc<Self>> {
         let CoreParts { config, boot, replication, hsm, peers, metrics, bundle } = parts;
         let fences = Fences::load(&*store, &config.name, bundle.roster())
             .context("cannot read the stored audit log positions that peers have signed")?;
         Ok(Arc::new(Self {
+            disk: disk_monitor::DiskMonitor::new(store.io_state().clone()),
             keys: Keys::load(&*store)?,
             hsm_keys: HsmKeys::load(&*store)?,
             freezes: Freezes::load(&*store)?,

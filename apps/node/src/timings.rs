@@ -71,6 +71,8 @@ pub(crate) struct Timings {
     pub share_retry: Duration,
     /// How long each share holder in turn has to lead an approved request before the next one does.
     pub takeover: Duration,
+    /// How often the health monitor probes the HSM.
+    pub hsm_probe: Duration,
 
     /// The shortest wait for a peer's answer to a liveness probe.
     pub liveness_min: Duration,
@@ -92,6 +94,13 @@ pub(crate) struct Timings {
     pub voter_probe: Duration,
     /// How long a search waits for the index to reach the end of the log.
     pub index_catch_up: Duration,
+
+    /// The age of an unfinished read or write from which callers with an alternative use another node.
+    pub disk_stalled: Duration,
+    /// The age of an unfinished read or write from which the node reports its disk as faulty.
+    pub disk_unresponsive: Duration,
+    /// The age of an unfinished read or write from which the node refuses all calls that would wait for it.
+    pub disk_hung: Duration,
 }
 
 impl Timings {
@@ -119,6 +128,8 @@ impl Timings {
         share_retry: Duration::from_secs(30),
         // Several times as long as a signature takes. Two concurrent leaders do no harm.
         takeover: Duration::from_secs(10),
+        // Each probe makes the HSM sign once.
+        hsm_probe: Duration::from_secs(15),
 
         // Many times what a healthy peer needs, and hardly noticed by a waiting client.
         liveness_min: Duration::from_millis(800),
@@ -140,6 +151,13 @@ impl Timings {
         voter_probe: Duration::from_secs(2),
         // After this the answer says how far the index is behind.
         index_catch_up: Duration::from_secs(2),
+
+        // Many times a normal fsync, and leaves a freeze enough time at a second node.
+        disk_stalled: Duration::from_millis(250),
+        // A busy disk finishes a write sooner, so this raises no false alarm.
+        disk_unresponsive: Duration::from_secs(2),
+        // Calls from peers have timed out by then.
+        disk_hung: Duration::from_secs(5),
     };
 
     /// Shorter periods than these would cost more processor time than they save in waiting.
@@ -162,6 +180,8 @@ impl Timings {
             share_test: period,
             share_retry: Duration::from_secs(2),
             takeover: Duration::from_secs(4),
+            // A probe could consume a fault that a test has injected for a request. Status calls still probe the HSM.
+            hsm_probe: Duration::from_secs(60 * 60),
             liveness_min: peer_timeout,
             liveness_max: peer_timeout,
             freeze_gossip: peer_timeout,
@@ -173,6 +193,10 @@ impl Timings {
             voter_probe: peer_timeout,
             // Less than the five seconds that a client waits for a read.
             index_catch_up: Duration::from_secs(4),
+            disk_stalled: peer_timeout,
+            // As long as a client waits for a signature.
+            disk_unresponsive: Duration::from_secs(20),
+            disk_hung: Duration::from_secs(20),
         }
     };
 }

@@ -55,9 +55,19 @@ impl Client {
     /// Each outcome is passed to `on_outcome` as soon as it arrives, with the index of its intent.
     pub async fn batch_sign_each(&self, intents: &[SignedIntent], mut on_outcome: impl FnMut(usize, IntentResult)) {
         let mut unanswered: BTreeSet<usize> = (0..intents.len()).collect();
+        let mut may_skip = self.endpoints().count() > 1;
         for link in self.links_in_call_order() {
-            if unanswered.is_empty() || self.stream(link, intents, &mut unanswered, &mut on_outcome).await.is_ok() {
+            if unanswered.is_empty() {
                 break;
+            }
+            tokio::select! {
+                outcome = self.stream(link, intents, &mut unanswered, &mut on_outcome) => if outcome.is_ok() {
+                    break;
+                },
+                () = crate::liveness::detect_disk_stall(link), if may_skip => {
+                    may_skip = false;
+                    self.mark_hung(link);
+                }
             }
         }
         let mut is_cluster_down = false;

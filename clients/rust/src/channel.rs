@@ -32,6 +32,14 @@ pub(crate) struct Link {
 pub(crate) struct TimedChannel {
     channel: Channel,
     max: Duration,
+    can_fail_over: bool,
+}
+
+impl TimedChannel {
+    /// Tells the node whether this client would rather try another node than wait for a stalled disk.
+    pub(crate) fn with_failover(self, can_fail_over: bool) -> Self {
+        Self { can_fail_over, ..self }
+    }
 }
 
 impl Service<http::Request<Body>> for TimedChannel {
@@ -48,6 +56,9 @@ impl Service<http::Request<Body>> for TimedChannel {
         if let Ok(value) = http::HeaderValue::from_str(&format!("{}m", self.max.as_millis().min(99_999_999))) {
             request.headers_mut().insert("grpc-timeout", value);
         }
+        if self.can_fail_over {
+            request.headers_mut().insert("tally-failover", http::HeaderValue::from_static("1"));
+        }
         self.channel.call(request)
     }
 }
@@ -55,7 +66,7 @@ impl Service<http::Request<Body>> for TimedChannel {
 impl Link {
     /// The connection for a call with this time limit.
     pub(crate) fn timed(&self, max: Duration) -> TimedChannel {
-        TimedChannel { channel: self.channel.clone(), max }
+        TimedChannel { channel: self.channel.clone(), max, can_fail_over: false }
     }
 
     pub(crate) fn deadline_error(&self) -> ClientError {

@@ -9,7 +9,7 @@ use crate::content::{SUMMARY_MAX_BYTES, upload};
 use crate::error::ClientError;
 use crate::expiry;
 use crate::homes::HomeCache;
-use crate::liveness::{HungNodes, ProbeTimeouts, detect_hang};
+use crate::liveness::{HungNodes, ProbeTimeouts, detect_hang, is_disk_stall};
 use crate::params::{RequestParams, SignedIntent};
 use crate::profile::Profile;
 use crate::response::{self, BadField, Child, CreatedKey, KeyInfo, NodeInfo, RequestInfo, RequestPage, Signed};
@@ -392,6 +392,8 @@ impl Client {
         let order = self.hung.call_order(&self.links);
         let mut failure: Option<ClientError> = None;
         let (mut quorum_failures, mut home_hangs) = (0, 0);
+        // A call skips at most one stalled disk and then waits, because all disks may be slow together.
+        let mut may_skip = self.links.len() > 1 && self.attempts_max > 1 && timeouts.probe != ProbeTimeouts::LONG;
         while let Some(next) = plan.next(getrandom::u32().map_err(|_| ClientError::Randomness)?) {
             let link_index = home.or_else(|| order.get(next.endpoint).copied());
             let Some(link) = link_index.and_then(|link_index| self.links.get(link_index)) else { break };
@@ -403,7 +405,8 @@ impl Client {
                 tokio::time::sleep(next.pause).await;
             }
             let deadline = until.min(Instant::now() + timeouts.attempt);
-            let response = send(link.timed(deadline.saturating_duration_since(Instant::now())), request.clone());
+            let channel = link.timed(deadline.saturating_duration_since(Instant::now()));
+            let response = send(channel.with_failover(may_skip && home.is_none()), request.clone());
             let result = tokio::select! {
                 biased;
                 result = tokio::time::timeout_at(deadline, response) => result.map_err(|_| link.deadline_error()),
@@ -423,6 +426,12 @@ impl Client {
                     return Ok((response, link.endpoint.clone()));
                 }
                 Ok(Err(status)) => match ClientError::from_status(&link.endpoint, &status) {
+                    e if may_skip && is_disk_stall(&e) => {
+                        may_skip = false;
+                        self.hung.mark(link);
+                        plan.add_attempt();
+                        failure = Some(more_informative(failure, e));
+                    }
                     e if has_reason(&e, Reason::HomeNode) => {
                         home = self.redirect_target(&e);
                         failure = failure.or(Some(e));

@@ -2,6 +2,7 @@
 //! but never responds on them.
 
 use crate::channel::Link;
+use crate::error::ClientError;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 /// Timeouts for failing over to another node. Failing over from a node that is only busy is harmless, because a retry
 /// sends the same envelope.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ProbeTimeouts {
     /// Time to wait for the response before sending a liveness probe.
     probe_after: Duration,
@@ -58,6 +59,23 @@ pub(crate) async fn detect_hang(link: &Link, others: &[Link], timeouts: ProbeTim
             }
         }
         sleep(PROBE_INTERVAL).await;
+    }
+}
+
+/// Whether the node ended the call because its disk does not respond.
+pub(crate) fn is_disk_stall(error: &ClientError) -> bool {
+    error.refused().is_some_and(|refused| refused.metadata.contains_key("disk"))
+}
+
+/// Completes once the node reports that its disk does not respond. An open stream gets no such error by itself.
+pub(crate) async fn detect_disk_stall(link: &Link) {
+    let mut health = HealthClient::new(link.timed(PROBE_INTERVAL).with_failover(true));
+    loop {
+        sleep(PROBE_INTERVAL / 2).await;
+        let response = health.check(HealthCheckRequest { service: String::new() }).await;
+        if response.is_err_and(|status| is_disk_stall(&ClientError::from_status(&link.endpoint, &status))) {
+            return;
+        }
     }
 }
 

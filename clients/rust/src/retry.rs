@@ -49,6 +49,11 @@ impl RetryPlan {
         retries
     }
 
+    /// Allows one more attempt, because the last one did not wait for its node.
+    pub(crate) fn add_attempt(&mut self) {
+        self.attempts_max = self.attempts_max.saturating_add(1);
+    }
+
     /// Returns the next attempt, if any. `jitter` is uniform over `u32`, and stops clients that failed together from
     /// retrying together.
     pub(crate) fn next(&mut self, jitter: u32) -> Option<Attempt> {

@@ -97,6 +97,10 @@ export class Nodes {
     const [deadline, count, first] = [performance.now() + ms, this.links.length, this.#preferredNode.get(key) ?? 0];
     let bestError = unreachable("timed out", "the cluster");
     let [attemptsMax, quorumErrors, retryAfter, home] = [ATTEMPTS_MAX, 0, 0, -1];
+    // A call skips at most one stalled disk and then waits, because all disks may be slow together.
+    let maySkip = count > 1;
+    const sendOne: Send<T> = (service, options) =>
+      send(service, maySkip && home < 0 ? { ...options, headers: { "tally-failover": "1" } } : options);
     for (let attempts = 0; attempts < attemptsMax; attempts++) {
       const [rounds, jitter] = [Math.floor(attempts / count), Math.random() / 2];
       const backoff = rounds > 0 ? Math.min(BACKOFF_MS * 2 ** (rounds - 1), BACKOFF_MAX_MS) * (0.5 + jitter) : 0;
@@ -107,7 +111,8 @@ export class Nodes {
       if (pause > 0) await sleep(pause);
       retryAfter = 0;
       try {
-        const response = await this.once(link, send, Math.max(1, Math.min(deadline - performance.now(), ATTEMPT_MS)));
+        const timeout = Math.max(1, Math.min(deadline - performance.now(), ATTEMPT_MS));
+        const response = await this.once(link, sendOne, timeout);
         this.#preferredNode.set(key, index);
         return response;
       } catch (error) {
@@ -115,6 +120,8 @@ export class Nodes {
         quorumErrors += Number(error.reason === "VOTERS");
         if (error.reason === "HOME_NODE") {
           home = this.links.findIndex(({ endpoint }) => endpoint === `https://${error.metadata.address}`);
+        } else if (maySkip && error.metadata.disk !== undefined) {
+          [attemptsMax, maySkip] = [attemptsMax + 1, false];
         } else if (error.retryAfterMs !== undefined) {
           // The node was overloaded and did not start the request, so this attempt does not count.
           [attemptsMax, retryAfter] = [attemptsMax + 1, Math.min(error.retryAfterMs, RETRY_AFTER_MAX_MS)];

@@ -11,6 +11,7 @@ mod messages;
 pub mod pending_checks;
 pub mod presign;
 pub mod sessions;
+mod stalls;
 
 use crate::features::backup::BackupContext;
 use crate::features::bans::state::Bans;
@@ -119,7 +120,13 @@ pub async fn sign_verified(
             Some(entry) => hsm::sign(ctx, verified, origin, entry).await,
             None => {
                 ctx.check_not_follower()?;
-                lead::sign(&NodeHost::new(ctx), &verified, &origin).await
+                let host = NodeHost::new(ctx);
+                loop {
+                    match lead::sign(&host, &verified, &origin).await {
+                        Err(refusal) if host.skipped.disable_after(&refusal) => {}
+                        outcome => break outcome,
+                    }
+                }
             }
         }
     };

@@ -92,7 +92,7 @@ pub async fn run(ctx: Arc<StateSyncContext>) {
         "this machine is new: it votes after it has copied the used request IDs, limit reservations and key names \
          from its peers"
     );
-    tokio::spawn(report_too_few_sources(ctx.clone()));
+    crate::lifecycle::spawn("state sync report", report_too_few_sources(ctx.clone()));
     let host = SyncingNode(&ctx);
     loop {
         join_all(ctx.peers.by_reachability().iter().map(|peer| sync_from(&host, peer))).await;

@@ -160,7 +160,7 @@ pub fn accept(
 ) -> ReceiverStream<std::io::Result<CallerStream>> {
     let (out, accepted) = mpsc::channel(ACCEPTED_MAX);
     let handshakes = Arc::new(Handshakes::default());
-    tokio::spawn(async move {
+    crate::lifecycle::spawn("TLS listener", async move {
         loop {
             let next = tokio::select! {
                 () = out.closed() => return,

@@ -1,10 +1,12 @@
 //! Links to the other nodes: one HTTP/2 connection each, made when it is needed, pinned to the roster's key.
 
 mod liveness;
+mod stalls;
 
 use crate::clock::now;
 use crate::net::coalesce::CoalescingStream;
 use crate::net::deadline;
+use crate::net::stall::Delay;
 use crate::net::tls::Tls;
 use crate::net::wire::reply;
 use crate::telemetry::traces;
@@ -232,7 +234,9 @@ impl Peers {
                     return Err(Reason::Deadline.into());
                 }
                 let has_error_info = tonic_types::StatusExt::get_details_error_info(&status).is_some();
-                self.update_status(peer, |s| s.reachable = has_error_info);
+                self.update_status(peer, |s| {
+                    s.reachable = has_error_info && Delay::reported_by(&refusal) != Delay::Hung
+                });
                 if has_error_info {
                     self.record_response(peer, sent_at);
                 }

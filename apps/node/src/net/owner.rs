@@ -63,7 +63,7 @@ impl OwnerLink {
     ) -> anyhow::Result<Self> {
         let channel = || links::channel(node, address, roster, tls);
         let (batches, waiting) = mpsc::channel(4 * BATCHES_PER_CALL_MAX);
-        tokio::spawn(send_loop(channel()?, key.clone(), waiting));
+        crate::lifecycle::spawn("link to the owner", send_loop(channel()?, key.clone(), waiting));
         let calls = (0..CONNECTIONS).map(|_| channel()).collect::<Result<_, _>>()?;
         Ok(Self { key, call_channels: calls, next: AtomicUsize::new(0), batches })
     }

@@ -46,7 +46,8 @@ pub async fn relay<T: Send + Sync + 'static>(
 }
 
 async fn relay_connection(mut caller: TcpStream, address: &str) -> std::io::Result<()> {
-    let mut owner = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
+    let connect = async { TcpStream::connect(crate::net::dns::resolve(address).await?.as_slice()).await };
+    let mut owner = tokio::time::timeout(CONNECT_TIMEOUT, connect).await??;
     caller.set_nodelay(true).and(owner.set_nodelay(true))?;
     let ((mut from_caller, mut to_caller), (mut from_owner, mut to_owner)) = (caller.split(), owner.split());
     let upstream = async {

@@ -55,7 +55,22 @@ impl Tls {
     /// # Errors
     /// When peers would not accept it; the old certificates then stay in use.
     pub fn reload(&self, roster: &Roster, name: &NodeName) -> anyhow::Result<()> {
-        let new = Self::load(&self.paths)?;
+        self.replace_with(&self.read_files()?, roster, name)
+    }
+
+    /// Reads the files again, without using them yet.
+    ///
+    /// # Errors
+    /// A message for the operator.
+    pub fn read_files(&self) -> anyhow::Result<Self> {
+        Self::load(&self.paths)
+    }
+
+    /// Uses the certificates of `new` for new connections, if peers will accept them. Reads no file.
+    ///
+    /// # Errors
+    /// A message for the operator.
+    pub fn replace_with(&self, new: &Self, roster: &Roster, name: &NodeName) -> anyhow::Result<()> {
         new.check(roster, roster.node(name).context("this node is no longer in the roster")?)?;
         *self.current.write() = new.loaded();
         Ok(())
@@ -135,7 +150,7 @@ impl Tls {
     ) -> std::io::Result<ExpiringStream<TlsStream<TcpStream>>> {
         let named = roster.node(peer).map_or(address, |node| &node.address);
         let (name, loaded) = (server_name(named).map_err(std::io::Error::other)?, self.loaded());
-        let addresses: Vec<_> = tokio::net::lookup_host(address).await?.collect();
+        let addresses = crate::net::dns::resolve(address).await?;
         let stream = dial::connect_first(addresses.into_iter(), |tcp| loaded.client.connect(name.clone(), tcp)).await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(|c| c.first());
         let remote = certificate.map_or_else(Caller::unknown, |c| Caller::from_certificate(c));
@@ -249,9 +264,12 @@ pub fn check_private(path: &std::path::Path) -> anyhow::Result<()> {
     let metadata = std::fs::metadata(path).with_context(|| {
         format!("cannot read {path_name}; put the key there, or correct the path in the configuration")
     })?;
+    if metadata.len() > crate::config::file::MAX_BYTES {
+        bail!("{path_name} is too large for a key or secret; correct the path in the configuration");
+    }
     if !is_private(metadata.mode(), metadata.uid()) {
         // Check for a wrong path first, because advice to run `chmod` would not help then.
-        let contents = std::fs::read(path).unwrap_or_default();
+        let contents = crate::config::file::read(path).unwrap_or_default();
         let has = |marker: &str| contents.windows(marker.len()).any(|window| window == marker.as_bytes());
         if has("-----BEGIN") && !has("PRIVATE KEY-----") {
             bail!("{path_name} holds no private key; correct the path in the configuration");
@@ -267,7 +285,8 @@ pub fn check_private(path: &std::path::Path) -> anyhow::Result<()> {
 /// A message for the operator.
 pub fn certificates(path: &std::path::Path, field: &str) -> anyhow::Result<Vec<CertificateDer<'static>>> {
     let path_name = path.display();
-    let all: Vec<_> = CertificateDer::pem_file_iter(path).and_then(Iterator::collect).with_context(|| {
+    let parse = |pem: Vec<u8>| anyhow::Ok(CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>()?);
+    let all = crate::config::file::read(path).and_then(parse).with_context(|| {
         format!("cannot read the certificates {path_name}; put the PEM file there, or correct `{field}` under [tls]")
     })?;
     if all.is_empty() {

@@ -5,6 +5,7 @@
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tally_domain::reservation::{BucketLedger, Claimant, Reservations};
 use tally_domain::{BucketId, Charge, UnixMillis};
 use tally_ports::store::{Store, StoreError, Write, WriteBatch};
@@ -15,7 +16,39 @@ const BUCKETS_MAX: usize = 256;
 
 /// The cached limit buckets.
 #[derive(Default)]
-pub struct BucketCache(Mutex<HashMap<BucketId, CachedBucket>>);
+pub struct BucketCache {
+    buckets: Mutex<HashMap<BucketId, CachedBucket>>,
+    /// A task stopped waiting for a write batch with reservations, which may have been committed anyway.
+    has_missed_write: AtomicBool,
+}
+
+/// Keeps the cache correct for one write batch, even if its task times out before the commit.
+pub struct CacheUpdate<'a> {
+    cache: &'a BucketCache,
+    reserved: BatchReservations,
+    /// This batch is queued after a missed one, so the store has decided on that one when this one is committed.
+    follows_missed_write: bool,
+}
+
+impl CacheUpdate<'_> {
+    /// Applies the store's answer.
+    pub fn finish(mut self, is_committed: bool) {
+        let reserved = BatchReservations(std::mem::take(&mut self.reserved.0));
+        if is_committed && std::mem::take(&mut self.follows_missed_write) {
+            self.cache.clear();
+        } else if is_committed && !reserved.0.is_empty() {
+            self.cache.apply(reserved);
+        }
+    }
+}
+
+impl Drop for CacheUpdate<'_> {
+    fn drop(&mut self) {
+        if self.follows_missed_write || !self.reserved.0.is_empty() {
+            self.cache.has_missed_write.store(true, Ordering::SeqCst);
+        }
+    }
+}
 
 /// A limit bucket's reservations, and its remaining budget once a leader has searched it.
 struct CachedBucket {
@@ -61,8 +94,13 @@ impl BucketCache {
         Ok(read(state, budget.insert(free)))
     }
 
+    /// Call this before a write batch is queued.
+    pub fn begin_write(&self, reserved: BatchReservations) -> CacheUpdate<'_> {
+        CacheUpdate { cache: self, reserved, follows_missed_write: self.has_missed_write.swap(false, Ordering::SeqCst) }
+    }
+
     /// Adds the reservations of a durable write batch to the cache.
-    pub fn apply(&self, reserved: BatchReservations) {
+    fn apply(&self, reserved: BatchReservations) {
         let mut buckets = self.lock();
         for (claimant, reservations) in reserved.0 {
             for reservation in reservations.buckets() {
@@ -86,7 +124,7 @@ impl BucketCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<BucketId, CachedBucket>> {
-        self.0.lock()
+        crate::blocking::lock(&self.buckets)
     }
 }
 

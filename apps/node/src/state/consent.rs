@@ -59,7 +59,7 @@ pub fn record(config: &Config, topic: &str, text: &str) -> anyhow::Result<()> {
 
 /// The text of the consent on a topic, if there is one that has not expired.
 pub fn read(config: &Config, topic: &str) -> Option<String> {
-    let content = std::fs::read_to_string(path(config, topic)).ok()?;
+    let content = crate::blocking::run(|| std::fs::read_to_string(path(config, topic))).ok()?;
     let (until, text) = content.split_once('\n')?;
     (now() < UnixMillis(until.parse().ok()?)).then(|| text.trim_end().to_owned())
 }
@@ -70,7 +70,7 @@ pub fn read(config: &Config, topic: &str) -> Option<String> {
 /// A message for the operator.
 pub fn withdraw(config: &Config, topic: &str) -> anyhow::Result<bool> {
     let path = path(config, topic);
-    match std::fs::remove_file(&path).and_then(|()| File::open(&config.data_dir)?.sync_all()) {
+    match crate::blocking::run(|| std::fs::remove_file(&path).and_then(|()| File::open(&config.data_dir)?.sync_all())) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
         removed => removed.map(|()| true).with_context(|| format!("cannot remove {}", path.display())),
     }

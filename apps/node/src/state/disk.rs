@@ -70,20 +70,21 @@ pub async fn write(ctx: &Core, mut batch: WriteBatch) -> Result<(), CommitError>
     if batch.writes.iter().any(is_binding) && ctx.check_not_fenced().is_err() {
         return Err(CommitError::Recovering);
     }
-    let bucket_changes = BatchReservations::from_batch(&batch);
     let last_entry_hash = batch.log_entries.last().map(|entry| leaf_hash(entry));
     let last_entry_offset = (batch.log_entries.len() as u64).saturating_sub(1);
+    let cache_update = ctx.buckets.begin_write(BatchReservations::from_batch(&batch));
     let begin = Instant::now();
     let (queued, saved_peers) = ctx.fences.with_unsaved(|writes| {
         batch.writes.extend(writes);
         ctx.store.commit(batch)
     });
-    let committed = queued.await.inspect_err(|_| ctx.fences.mark_unsaved(&saved_peers)).map_err(CommitError::Store)?;
+    let outcome = queued.await;
+    cache_update.finish(outcome.is_ok());
+    let committed = outcome.inspect_err(|_| ctx.fences.mark_unsaved(&saved_peers)).map_err(CommitError::Store)?;
     if let Some(hash) = last_entry_hash {
         ctx.last_written.record(LastLogEntry { index: committed.first_entry + last_entry_offset, hash });
     }
     ctx.metrics.observe(&names::COMMIT_SECONDS, &[], begin.elapsed());
-    ctx.buckets.apply(bucket_changes);
     failpoint.pause(Moment::After).await;
     failpoint.crash_if_set(Moment::After);
     Ok(())

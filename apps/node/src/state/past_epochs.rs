@@ -20,7 +20,7 @@ impl PastEpochs {
     /// # Errors
     /// `STORAGE`, `TAMPERED`.
     pub fn reshared(&self, key: &KeyName, store: &dyn Store) -> Result<Arc<[EpochRow]>, Refusal> {
-        let mut all = self.reshared.lock();
+        let mut all = crate::blocking::lock(&self.reshared);
         if let Some(rows) = all.get(key) {
             return Ok(rows.clone());
         }
@@ -51,6 +51,6 @@ impl PastEpochs {
 
     /// Invalidates the cache of [`Self::reshared`] for a key.
     pub fn invalidate(&self, key: &KeyName) {
-        self.reshared.lock().remove(key);
+        crate::blocking::lock(&self.reshared).remove(key);
     }
 }

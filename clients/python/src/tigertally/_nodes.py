@@ -66,11 +66,11 @@ class Nodes:
             return not isinstance(from_rpc_error(cast(grpc.Call, error), endpoint), Unreachable)
         return True
 
-    def once(self, endpoint: str, method: str, request: bytes, seconds: float) -> Any:
+    def once(self, endpoint: str, method: str, request: bytes, seconds: float, failover: bool = False) -> Any:
         """Makes one attempt. Fails early if this node is unresponsive while another responds."""
         service = "PolicyService" if method == "Simulate" else "SigningService"
         call: Any = self._channel(endpoint).unary_unary(f"/tally.v1.{service}/{method}")
-        response = call.future(request, timeout=seconds)
+        response = call.future(request, timeout=seconds, metadata=[("tally-failover", "1")] if failover else None)
         others = [other for other in self.endpoints if other != endpoint]
         try:
             while True:
@@ -89,6 +89,8 @@ class Nodes:
         deadline, count, first = time.monotonic() + seconds, len(self.endpoints), self._preferred_node.get(key, 0)
         best_error, home = unreachable("timed out", "the cluster"), None
         attempts, attempts_max, quorum_errors, retry_after = 0, _ATTEMPTS_MAX, 0, 0.0
+        # A call skips at most one stalled disk and then waits, because all disks may be slow together.
+        may_skip = count > 1
         while attempts < attempts_max:
             rounds, jitter = attempts // count, random.random() / 2
             backoff = min(_BACKOFF * 2 ** min(rounds - 1, 16), _BACKOFF_MAX) * (0.5 + jitter) if rounds else 0.0
@@ -98,9 +100,8 @@ class Nodes:
             time.sleep(pause)
             index, attempts = (first + attempts) % count if home is None else home, attempts + 1
             try:
-                response = self.once(
-                    self.endpoints[index], method, request, min(deadline - time.monotonic(), _ATTEMPT_SECONDS)
-                )
+                timeout = min(deadline - time.monotonic(), _ATTEMPT_SECONDS)
+                response = self.once(self.endpoints[index], method, request, timeout, may_skip and home is None)
                 self._preferred_node[key] = index
                 return response
             except Refused as error:
@@ -108,6 +109,8 @@ class Nodes:
                 if error.reason == "HOME_NODE":
                     named = f"https://{error.metadata.get('address')}"
                     home = self.endpoints.index(named) if named in self.endpoints else None
+                elif may_skip and "disk" in error.metadata:
+                    attempts_max, may_skip = attempts_max + 1, False
                 elif error.retry_after is not None:
                     # The node was overloaded and did not start the request, so this attempt does not count.
                     attempts_max, retry_after = attempts_max + 1, min(error.retry_after, _RETRY_AFTER_MAX)

@@ -51,19 +51,22 @@ pub async fn serve(node: &Arc<Node>) -> anyhow::Result<()> {
     let listener = listener.with_context(|| format!("cannot listen on {} for `[console]`", config.listen))?;
     tracing::info!(address = %config.listen, "serving the console");
     let router = http::router(Arc::new(Console { node: node.clone(), sessions: Sessions::new() }));
-    tokio::spawn(accept(listener, LIMITS, move |stream| {
-        if loaded_at.elapsed() > CERT_RELOAD_INTERVAL {
-            match tls(&config) {
-                Ok(new) => acceptor = new,
-                Err(error) => tracing::warn!(
-                    error = format!("{error:#}"),
-                    "cannot reload the console's TLS certificate; the previous one stays in use"
-                ),
+    crate::lifecycle::spawn(
+        "console",
+        accept(listener, LIMITS, move |stream| {
+            if loaded_at.elapsed() > CERT_RELOAD_INTERVAL {
+                match crate::blocking::run(|| tls(&config)) {
+                    Ok(new) => acceptor = new,
+                    Err(error) => tracing::warn!(
+                        error = format!("{error:#}"),
+                        "cannot reload the console's TLS certificate; the previous one stays in use"
+                    ),
+                }
+                loaded_at = Instant::now();
             }
-            loaded_at = Instant::now();
-        }
-        connection(router.clone(), stream, acceptor.clone())
-    }));
+            connection(router.clone(), stream, acceptor.clone())
+        }),
+    );
     Ok(())
 }
 

@@ -3,9 +3,10 @@
 use super::refused;
 use crate::features::bundle::gossip::retry_on_new_bundle;
 use crate::features::sign;
+use crate::lifecycle::stop_requested;
 use crate::net::caller::Caller;
 use crate::net::wire::reply::{retry_after_ms, status};
-use crate::net::{deadline, stop_signal, wire};
+use crate::net::{deadline, wire};
 use crate::node::Node;
 use crate::pipeline::request::full_result;
 use std::sync::Arc;
@@ -51,7 +52,7 @@ pub type ResponseStream = ReceiverStream<Result<v1::BatchSignResponse, Status>>;
 pub fn sign_stream(node: Arc<Node>, caller: Caller, mut intents: Streaming<v1::BatchSignRequest>) -> ResponseStream {
     let (out, responses) = mpsc::channel(CONCURRENT_MAX);
     tokio::spawn(async move {
-        let mut stop = std::pin::pin!(stop_signal());
+        let mut stop = std::pin::pin!(stop_requested());
         let (mut work, mut next, mut reading) = (JoinSet::new(), 0_u64, true);
         loop {
             tokio::select! {

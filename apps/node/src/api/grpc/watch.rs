@@ -2,8 +2,8 @@
 //! valid across restarts and nothing is missed between two streams. The state of a request is read from the store.
 
 use super::requests;
+use crate::lifecycle::stop_requested;
 use crate::net::caller::Caller;
-use crate::net::stop_signal;
 use crate::net::wire::reply::status;
 use crate::node::Node;
 use crate::pipeline::request::tenants::{self, may_take_slot};
@@ -111,7 +111,7 @@ struct Watcher {
 
 impl Watcher {
     async fn run(mut self) {
-        let mut stop = std::pin::pin!(stop_signal());
+        let mut stop = std::pin::pin!(stop_requested());
         let first = v1::WatchRequestsResponse { request: None, cursor: self.cursor() };
         tokio::select! {
             // `stop` listens for the signal from its first poll on, which must come before the client sees the stream.

@@ -163,8 +163,12 @@ async fn signed(
         retry_on_new_bundle(&node.bundles, || sign::sign(&node.sign, client.clone(), envelope.clone())).await
     };
     // The slot is freed when the work is done, not when the caller disconnects.
-    let work = tokio::spawn(deadline::run_until(until, slot, work.instrument(span)));
-    let done = timeout_at(until, work).await.map_err(timed_out)?;
+    let work = async { tokio::spawn(deadline::run_until(until, slot, work.instrument(span))).await };
+    let done = tokio::select! {
+        biased;
+        refusal = endpoint.node.disk.wait_until_hung() => return Err(refused(refusal)),
+        done = timeout_at(until, work) => done.map_err(timed_out)?,
+    };
     let bytes = done.map_err(|_| refused(Reason::Bug.into()))?.map_err(refused)?;
     v1::SignResponse::decode(bytes.as_slice()).map_err(|_| refused(Reason::Tampered.into()))
 }

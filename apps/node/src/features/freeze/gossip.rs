@@ -7,7 +7,6 @@ use crate::features::freeze::state::{FreezeItem, PeerResponse};
 use crate::net::wire;
 use crate::state::disk::commit;
 use crate::timings::timings;
-use futures_util::future::join_all;
 use std::sync::Arc;
 use tally_domain::boot::SignedMessage;
 use tally_domain::freeze::UnfreezeCertificate;
@@ -27,14 +26,14 @@ const PAGES_MAX: u32 = 100;
 pub async fn announce_to_all(ctx: &Arc<FreezeContext>, item: &FreezeItem) -> v1::Told {
     let (reachable, unreachable): (Vec<_>, Vec<_>) =
         ctx.peers.by_reachability().into_iter().partition(|peer| ctx.peers.status(peer).reachable);
-    let spawn_send = |peer: NodeName| {
+    let send = |peer: NodeName| {
         let ctx = ctx.clone();
-        tokio::spawn(async move { announce_to(&ctx, &peer).await })
+        async move { announce_to(&ctx, &peer).await }
     };
     // Do not wait for peers that did not answer last time.
-    unreachable.into_iter().map(spawn_send).for_each(drop);
+    unreachable.into_iter().for_each(|peer| drop(tokio::spawn(send(peer))));
     // Unfinished tasks continue in the background.
-    let _ = tokio::time::timeout(timings().freeze_gossip, join_all(reachable.into_iter().map(spawn_send))).await;
+    let _ = tokio::time::timeout(timings().freeze_gossip, ctx.peers.send_to_all(reachable, send)).await;
     let bundle = ctx.bundle();
     let others = bundle.roster().nodes.iter().map(|n| &n.name).filter(|name| *name != ctx.name());
     let (acknowledged, waiting) =

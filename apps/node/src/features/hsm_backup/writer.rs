@@ -110,7 +110,7 @@ impl BackupWriter {
         }
         self.check_not_newer_than_store().await?;
         let existing_files: HashSet<Digest> = self.own_files().map(|stored| stored.digest).collect();
-        self.tracked_keys = ctx.vault_store.tracked_keys()?;
+        self.tracked_keys = crate::blocking::run(|| ctx.vault_store.tracked_keys())?;
         for key in self.tracked_keys.clone() {
             if key.needs_maintenance {
                 record(&ctx, BackupWrite::Maintain(key.name.clone())).await?;
@@ -123,7 +123,7 @@ impl BackupWriter {
                     .with_context(|| format!("cannot back up `{}`", key.name))?;
             }
         }
-        self.tracked_keys = ctx.vault_store.tracked_keys()?;
+        self.tracked_keys = crate::blocking::run(|| ctx.vault_store.tracked_keys())?;
         self.publish(&existing_files).await?;
         self.record_complete(started_at).await?;
         if !waiting.is_empty() {

@@ -8,6 +8,7 @@ mod exit;
 mod machine;
 
 use super::pending_checks::{self, CheckMarker, SessionWithMarker};
+use super::stalls::OnStall;
 use crate::clock::now;
 use crate::features::backup;
 use crate::features::sign::SignContext;
@@ -50,6 +51,7 @@ struct Driver<M: SessionMachine> {
     ctx: Arc<SignContext>,
     session_handle: SessionHandle,
     check_marker: Option<CheckMarker>,
+    on_stall: OnStall,
     key: KeyName,
     members: Vec<NodeName>,
     my_index: u8,
@@ -78,8 +80,9 @@ pub async fn drive<M: SessionMachine>(
     first_actions: Vec<Action<M::Output>>,
 ) -> Result<M::Output, FailedSession> {
     let (conflicts, stages) = (Vec::new(), StageTimer::begin(&ctx.metrics, M::NAME, machine.waiting_for().0));
-    let (ctx, SessionWithMarker { session_handle, check_marker }) = (ctx.clone(), marked);
+    let (ctx, SessionWithMarker { session_handle, check_marker, on_stall }) = (ctx.clone(), marked);
     let mut drive = Driver {
+        on_stall,
         ctx,
         session_handle,
         check_marker,
@@ -230,6 +233,7 @@ impl<M: SessionMachine> Driver<M> {
                 peer = self.ctx.bans.wait_for_ban(&self.key, &self.members) => return Err(SessionError::Banned { peer }),
                 refusal = self.ctx.checks.wait_for_shutdown(), if self.check_marker.is_some() => return Err(SessionError::Own(refusal)),
                 inbound = tokio::time::timeout_at(receive_deadline, self.session_handle.inbox.recv()) => inbound,
+                peer = self.on_stall.wait(&self.ctx, stage, &missing) => Ok(Some(Inbound::Unreachable(peer))),
             };
             match inbound {
                 Ok(Some(Inbound::Message(from, bytes))) => return Ok(OwnedEvent::Message(from, bytes)),
@@ -350,7 +354,7 @@ fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> std::thread::Res
         let _ = rustix::process::nice(NICE_INCREMENT);
         work()
     };
-    std::thread::scope(|scope| match std::thread::Builder::new().spawn_scoped(scope, work) {
+    std::thread::scope(|scope| match std::thread::Builder::new().name("session".into()).spawn_scoped(scope, work) {
         Ok(thread) => thread.join(),
         Err(error) => Err(Box::new(error) as _),
     })

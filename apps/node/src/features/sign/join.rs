@@ -7,6 +7,7 @@
 use super::drive::drive_signature;
 use super::host::NodeHost;
 use super::messages;
+use super::stalls::OnStall;
 use crate::features::bundle;
 use crate::features::shares::epochs;
 use crate::features::sign::SignContext;
@@ -64,10 +65,12 @@ pub async fn propose_sign(
 /// Runs this node's side of a session.
 async fn participate(
     ctx: Arc<SignContext>,
-    JoinedSession { guards: session_guards, inbox, inputs, presigned }: JoinedSession<NodeHost>,
+    JoinedSession { guards: session_guards, mut inbox, inputs, presigned }: JoinedSession<NodeHost>,
 ) {
     tracing::info!(attempt = inputs.attempt.0, "this node joins the signing session");
-    let key = inputs.reserved.permit().subject().intent().key.clone();
+    let intent = inputs.reserved.permit().subject().intent();
+    let (key, tenant, request) = (intent.key.clone(), intent.tenant.clone(), intent.request_id);
+    inbox.on_stall = OnStall::TakeOver { leader: inputs.leader.clone(), tenant, request };
     // The driver has logged the failure and told the other members.
     if drive_signature(&ctx, inbox, inputs, presigned).await.is_ok() {
         ctx.record_signature(&key, SigningRole::Participant);

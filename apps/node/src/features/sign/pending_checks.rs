@@ -12,6 +12,7 @@
 use crate::clock::now;
 use crate::features::sign::SignContext;
 use crate::features::sign::sessions::SessionHandle;
+use crate::features::sign::stalls::OnStall;
 use crate::randomness::fresh_rng;
 use crate::state::disk::{self, commit};
 use rand::Rng as _;
@@ -56,11 +57,13 @@ pub struct SessionWithMarker {
     pub session_handle: SessionHandle,
     /// The marker, until the checks are over.
     pub check_marker: Option<CheckMarker>,
+    /// What the session does about a node whose disk is stalled.
+    pub on_stall: OnStall,
 }
 
 impl From<SessionHandle> for SessionWithMarker {
     fn from(session_handle: SessionHandle) -> Self {
-        Self { session_handle, check_marker: None }
+        Self { session_handle, check_marker: None, on_stall: OnStall::Wait }
     }
 }
 

@@ -119,11 +119,13 @@ impl Vaults {
     /// # Errors
     /// `TOKEN_DOMAIN_NOT_FOUND`; `STORAGE`, `TAMPERED`.
     pub fn load(&self, domain: &TokenDomain) -> Result<Arc<LoadedDomain>, Refusal> {
-        if let Some(cached) = self.loaded.read().get(domain) {
+        if let Some(cached) =
+            self.loaded.try_read().unwrap_or_else(|| crate::blocking::run(|| self.loaded.read())).get(domain)
+        {
             return Ok(cached.clone());
         }
         // Read under the lock: otherwise a domain that was read before a change could be cached after `invalidate`.
-        let mut all = self.loaded.write();
+        let mut all = crate::blocking::run(|| self.loaded.write());
         let loaded = Arc::new(self.read(domain)?);
         all.insert(domain.clone(), loaded.clone());
         Ok(loaded)
@@ -145,12 +147,12 @@ impl Vaults {
     /// Drops a domain that has changed from the cache, its data keys first.
     pub fn invalidate(&self, domain: &TokenDomain) {
         self.keys.purge(domain);
-        self.loaded.write().remove(domain);
+        self.invalidate_record(domain);
     }
 
     /// Drops a domain's record from the cache, so that it is read again; its data keys stay.
     pub fn invalidate_record(&self, domain: &TokenDomain) {
-        self.loaded.write().remove(domain);
+        crate::blocking::run(|| self.loaded.write()).remove(domain);
     }
 
     /// Drops data keys that have been cached for too long.

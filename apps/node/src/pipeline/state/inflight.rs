@@ -11,13 +11,12 @@ type Key = (Tenant, RequestId);
 
 /// Requests that are being worked on here.
 #[derive(Default)]
-pub struct Inflight(Mutex<HashMap<Key, watch::Receiver<()>>>);
+pub struct Inflight(Mutex<HashMap<Key, watch::Sender<()>>>);
 
 /// The right to work on a request; released on drop.
 pub struct InflightGuard {
     inflight: Arc<Inflight>,
     key: Key,
-    _done: watch::Sender<()>,
 }
 
 impl Inflight {
@@ -28,9 +27,13 @@ impl Inflight {
         if map.contains_key(&key) {
             return None;
         }
-        let (done, wait) = watch::channel(());
-        map.insert(key.clone(), wait);
-        Some(InflightGuard { inflight: self.clone(), key, _done: done })
+        map.insert(key.clone(), watch::Sender::new(()));
+        Some(InflightGuard { inflight: self.clone(), key })
+    }
+
+    /// Whether another task is waiting for the request.
+    pub fn has_waiter(&self, tenant: &Tenant, request: RequestId) -> bool {
+        self.0.lock().get(&(tenant.clone(), request)).is_some_and(|done| done.receiver_count() > 0)
     }
 
     /// How many requests are being worked on.
@@ -42,7 +45,7 @@ impl Inflight {
     pub async fn wait(&self, tenant: &Tenant, request: RequestId) {
         let receiver = {
             let map = self.0.lock();
-            map.get(&(tenant.clone(), request)).cloned()
+            map.get(&(tenant.clone(), request)).map(watch::Sender::subscribe)
         };
         if let Some(mut receiver) = receiver {
             // The sender never sends: this ends when the guard is dropped.

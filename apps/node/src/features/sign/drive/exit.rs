@@ -32,7 +32,7 @@ impl SessionExit for AbortedSession {
 
     fn retry_ban_write(&mut self, ban: BanRow) {
         let (ctx, check_marker) = (self.ctx.clone(), self.check_marker.take());
-        tokio::spawn(async move {
+        crate::lifecycle::spawn("ban write", async move {
             bans::write_until_stored(Arc::clone(&ctx), ban, check_marker.as_ref().map(CheckMarker::id)).await;
             check_marker.into_iter().for_each(CheckMarker::set_removed);
         });

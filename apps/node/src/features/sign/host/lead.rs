@@ -6,6 +6,8 @@ use crate::features::shares::epochs;
 use crate::features::sign::drive::{SessionMachine as _, deliver, drive_presigning, drive_signature};
 use crate::features::sign::messages;
 use crate::features::sign::pending_checks::SessionWithMarker;
+use crate::features::sign::stalls::OnStall;
+use crate::net::stall::{self, Delay};
 use crate::net::wire;
 use crate::pipeline::request::decisions;
 use crate::pipeline::state::inflight::InflightGuard;
@@ -29,7 +31,7 @@ use tally_signer::member::{Proposal, ProposalResponse, Reports};
 use tally_signer::presign::{self, PresignHost, PresignParams};
 use tally_signer::reservations::BudgetSearch;
 use tally_signer::result::SignResult;
-use tally_signer::session::FailedSession;
+use tally_signer::session::{FailedSession, SessionError};
 use tally_signer::sign_session::{SignInputs, SignSession};
 
 impl LeaderHost for NodeHost {
@@ -111,8 +113,12 @@ impl LeaderHost for NodeHost {
         let epoch = self.ctx.keys.get(&verified.intent().key).map_or(0, |entry| entry.record.epoch.0);
         join_all(peers.iter().map(|peer| async move {
             let request = v1::RecoverRequest { intent: Some(wire::envelope_to_proto(verified.envelope())), epoch };
-            let mut response =
-                self.ctx.peers.call_with_probe(peer, |mut p| async move { p.recover(request).await }).await?;
+            let request = stall::request(request, self.skipped.allows(peer));
+            let response = self.ctx.peers.call_with_probe(peer, |mut p| async move { p.recover(request).await }).await;
+            if is_stalled(&response) {
+                self.skipped.record(peer);
+            }
+            let mut response = response?;
             self.ctx.fences.record_last_entry(peer, response.leaf.take().map(wire::signed_message_from_proto));
             Ok(messages::reports_from_proto(peer, response))
         }))
@@ -127,8 +133,17 @@ impl LeaderHost for NodeHost {
     ) -> Vec<Result<ProposalResponse, Refusal>> {
         join_all(peers.iter().map(|peer| async move {
             let request = messages::proposal_to_proto(&self.ctx, permit, proposal);
+            let request = stall::request(request, self.skipped.can_replace(&self.ctx, permit, peer));
             let response =
                 self.ctx.peers.call_with_probe(peer, |mut p| async move { p.propose_sign(request).await }).await;
+            if is_stalled(&response) {
+                self.skipped.record(peer);
+                // The peer may still join when its write completes, and would then hold the request until its timeout.
+                let record = permit.subject().record();
+                if let Some(me) = record.party(self.ctx.name()) {
+                    self.send(peer, &record.name, proposal.session, me, SessionError::dismissal());
+                }
+            }
             if response
                 .as_ref()
                 .is_err_and(|refusal| matches!(refusal.reason, Reason::StaleEpoch | Reason::KeyChanging))
@@ -151,7 +166,10 @@ impl LeaderHost for NodeHost {
         inputs: SignInputs,
         presigned: Option<Presigned>,
     ) -> Result<SignResult, FailedSession> {
-        drive_signature(&self.ctx, inbox, inputs, presigned).await
+        let mut members: Vec<_> = inputs.members.others().map(|(_, peer)| peer.clone()).collect();
+        members.retain(|peer| self.skipped.can_replace(&self.ctx, inputs.reserved.permit(), peer));
+        let on_stall = OnStall::Replace { members, skipped: self.skipped.clone() };
+        drive_signature(&self.ctx, SessionWithMarker { on_stall, ..inbox }, inputs, presigned).await
     }
 
     async fn deliver_result(&self, member: &NodeName, sign_request: &SignRequest, result: &[u8]) {
@@ -175,6 +193,10 @@ impl LeaderHost for NodeHost {
     fn note_uncombinable(&self, attempt: Attempt, refusal: &Refusal) {
         tracing::warn!(attempt = attempt.0, %refusal, "the stored partial signatures do not combine into a valid signature");
     }
+}
+
+fn is_stalled<T>(response: &Result<T, Refusal>) -> bool {
+    response.as_ref().is_err_and(|refusal| Delay::reported_by(refusal) == Delay::Stalled)
 }
 
 impl PresignHost for NodeHost {
