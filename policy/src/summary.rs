@@ -1,13 +1,14 @@
 //! The request summary that approvers see. It is a pure function of the decoded request, so it is identical on every
 //! node and every approver's machine (S-2.2 step 14). An approval signs its digest.
 //!
-//! Approvers sign this text, so its wording can change only with a new bundle edition. In it, "piece" means an NFT.
+//! Approvers sign this text, so its wording can change only with a new bundle edition.
 
 mod allowance;
 mod call;
 mod client_text;
 mod safe;
 mod spend;
+mod wording;
 
 pub use client_text::{ClientText, MESSAGE_DISPLAY_MAX_BYTES};
 
@@ -21,6 +22,7 @@ use tally_domain::facts::{
     TransactionFacts,
 };
 use tally_domain::{Digest, Edition, ExactNetwork, UnixMillis};
+use wording::wording;
 
 /// The summary that an approver sees, and the digest that the approval signs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,8 +77,8 @@ pub fn approval_text_with(
         PolicyAction::Token(facts) => {
             let (action, rows) = (facts.rule_action(), facts.rows);
             let (card_count, card_source) = match (facts.token, rows) {
-                ("", 1) => ("a card number".to_owned(), "a card number that travels beside the request".to_owned()),
-                ("", _) => (format!("up to {rows} card numbers"), "of tokens that it names later".to_owned()),
+                ("", 1) => ("a card number".to_owned(), wording(bundle).attached_card.to_owned()),
+                ("", _) => (format!("up to {rows} card numbers"), wording(bundle).streamed_tokens.to_owned()),
                 (token, _) => ("a card number".to_owned(), format!("token {token}")),
             };
             let form = if facts.form.is_empty() { String::new() } else { format!(", shown {}", facts.form) };
@@ -125,8 +127,8 @@ pub fn summary(bundle: &Bundle, facts: &Facts) -> String {
             let text = if message.text { "text " } else { "" };
             format!("{text}message of {} bytes, as proof of the address {address} on {network}", message.bytes)
         }
-        Facts::Raw(raw) => format!("raw digest of {} bytes, of something that is not known", raw.bytes),
-        Facts::RawList(list) => format!("{} raw digests, each of something that is not known", list.len()),
+        Facts::Raw(raw) => format!("raw digest of {} bytes, of {}", raw.bytes, wording(bundle).unknown_content),
+        Facts::RawList(list) => format!("{} raw digests, each of {}", list.len(), wording(bundle).unknown_content),
         Facts::Payment(payment) => payment_file(bundle, payment),
         Facts::TypedData(typed) => allowance::typed_data(bundle, typed),
         Facts::Opaque(o) => match bundle.contracts.decode_call(o) {
@@ -148,7 +150,8 @@ fn transaction(bundle: &Bundle, tx: &TransactionFacts) -> String {
     if tx.method == CANCEL_NONCE {
         let (chain, nonce) = (sanitize(&tx.chain), tx.nonce);
         let fee = amount_text(bundle, &tx.chain, &AssetRef::Native, tx.fee_max);
-        return format!("cancels what else has nonce {nonce} on {chain}, and moves nothing; fee at most {fee}");
+        let other = wording(bundle).other_transaction;
+        return format!("cancels {other} nonce {nonce} on {chain}, and moves nothing; fee at most {fee}");
     }
     let (method, chain, effects) = (sanitize(&tx.method), sanitize(&tx.chain), effects(bundle, tx));
     let fee = amount_text(bundle, &tx.chain, &AssetRef::Native, tx.fee_max);
@@ -183,7 +186,7 @@ fn amount_text(bundle: &Bundle, chain: &str, asset: &AssetRef, amount: Amount) -
     let name = contract(asset);
     let Some(resolved) = bundle.assets.resolve(chain, asset, amount) else {
         return match asset {
-            AssetRef::Item { id, .. } => format!("{amount} of piece {id} of {name}"),
+            AssetRef::Item { id, .. } => format!("{amount} of {} {id} of {name}", wording(bundle).nft),
             _ => format!("{amount} smallest units of {name}"),
         };
     };

@@ -1,6 +1,7 @@
 //! Describes allowances and EIP-712 typed data for approvers. They sign this text, so its wording can change only with
-//! a new bundle edition. In it, "pieces" are NFTs, and "handed in" means submitted to the chain.
+//! a new bundle edition.
 
+use super::wording::{Wording, wording};
 use super::{amount_text, contract, movement_text, on_behalf, payee_suffix, safe, sanitize};
 use crate::bundle::Bundle;
 use std::fmt::Write as _;
@@ -30,9 +31,11 @@ pub(super) fn typed_data(bundle: &Bundle, typed: &TypedDataFacts) -> String {
     match typed.authorization.as_deref() {
         Some(Authorization::Transfer { movement, after, before, .. }) => {
             let _ = write!(text, "; {}", movement_text(bundle, &typed.chain, movement));
-            text.push_str(&submission_window(*after, *before));
+            text.push_str(&submission_window(wording(bundle), *after, *before));
         }
-        Some(Authorization::Cancelled) => text.push_str("; takes back an authorization, and moves nothing"),
+        Some(Authorization::Cancelled) => {
+            text.extend(["; ", wording(bundle).cancels_authorization, ", and moves nothing"])
+        }
         None if typed.allowances.is_empty() && typed.safe.is_none() => text.push_str("; what it moves is not known"),
         None => {}
     }
@@ -44,22 +47,25 @@ pub(super) fn typed_data(bundle: &Bundle, typed: &TypedDataFacts) -> String {
 }
 
 /// Describes the period in which a payment can be submitted. Both bounds are exclusive.
-fn submission_window(after: Option<u64>, before: Option<u64>) -> String {
-    let after = after.map(|timestamp| format!(" after {}", format_timestamp(timestamp))).unwrap_or_default();
-    let before = before
-        .map_or_else(|| " at any time".to_owned(), |timestamp| format!(" before {}", format_timestamp(timestamp)));
-    format!(", if handed in{after}{before}")
+fn submission_window(words: &Wording, after: Option<u64>, before: Option<u64>) -> String {
+    let after = after.map(|timestamp| format!(" after {}", format_timestamp(words, timestamp))).unwrap_or_default();
+    let before = before.map_or_else(
+        || " at any time".to_owned(),
+        |timestamp| format!(" before {}", format_timestamp(words, timestamp)),
+    );
+    format!(", if {}{after}{before}", words.submitted)
 }
 
 pub(super) fn allowance(bundle: &Bundle, chain: &str, allowance: &Allowance) -> String {
+    let words = wording(bundle);
     let revoked = bundle.revokes_nft_allowance(chain, allowance);
     let what = match (allowance.cap, &allowance.asset) {
         (AllowanceCap::Unlimited, AssetRef::Collection(_)) => {
-            format!("all pieces of {}", asset_name(bundle, chain, &allowance.asset))
+            format!("all {}s of {}", words.nft, asset_name(bundle, chain, &allowance.asset))
         }
         (AllowanceCap::Unlimited, asset) => format!("any amount of {}", asset_name(bundle, chain, asset)),
         (AllowanceCap::UpTo(_), AssetRef::Collection(_)) => {
-            format!("no more pieces of {}", asset_name(bundle, chain, &allowance.asset))
+            format!("no more {}s of {}", words.nft, asset_name(bundle, chain, &allowance.asset))
         }
         (AllowanceCap::UpTo(amount), asset) if revoked => amount_text(bundle, chain, asset, amount),
         (AllowanceCap::UpTo(amount), asset) => format!("up to {}", amount_text(bundle, chain, asset, amount)),
@@ -75,14 +81,14 @@ pub(super) fn allowance(bundle: &Bundle, chain: &str, allowance: &Allowance) -> 
     }
     match allowance.expires_at {
         // Permit2's `approve` without an expiration.
-        Some(0) if allowance.submit_by.is_none() => text.push_str(" within the block of this transaction alone"),
+        Some(0) if allowance.submit_by.is_none() => text.extend([" ", words.same_block]),
         Some(timestamp) => {
-            let _ = write!(text, " until {}", format_timestamp(timestamp));
+            let _ = write!(text, " until {}", format_timestamp(words, timestamp));
         }
-        None => text.push_str(" without end"),
+        None => text.extend([" ", words.no_expiry]),
     }
     if let Some(timestamp) = allowance.submit_by {
-        let _ = write!(text, ", if handed in by {}", format_timestamp(timestamp));
+        let _ = write!(text, ", if {} by {}", words.submitted, format_timestamp(words, timestamp));
     }
     text
 }
@@ -91,10 +97,10 @@ pub(super) fn allowance(bundle: &Bundle, chain: &str, allowance: &Allowance) -> 
 const MAX_TIMESTAMP_S: u64 = 253_402_300_799;
 
 /// Formats a contract's timestamp in seconds. Contracts accept any number, including those beyond the calendar's range.
-fn format_timestamp(seconds: u64) -> String {
+fn format_timestamp(words: &Wording, seconds: u64) -> String {
     match seconds {
         ..=MAX_TIMESTAMP_S => UnixMillis(seconds.saturating_mul(1_000)).to_string(),
-        _ => format!("the second {seconds} since 1970, after all calendars"),
+        _ => format!("the second {seconds} since 1970, {}", words.beyond_calendar),
     }
 }
 

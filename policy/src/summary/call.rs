@@ -1,6 +1,6 @@
 //! Builds the text that approvers read for calls to contracts whose ABI is in the bundle.
 
-use super::{amount_text, attribution_suffix, sanitize};
+use super::{amount_text, attribution_suffix, sanitize, wording::wording};
 use crate::bundle::{Bundle, Call, Value};
 use std::fmt::Write as _;
 use tally_domain::Edition;
@@ -29,7 +29,7 @@ fn attached_value(bundle: &Bundle, call: &Call<'_>) -> String {
     if call.value == Amount::from(0) {
         return String::new();
     }
-    format!("; {} are sent along", amount_text(bundle, call.chain, &AssetRef::Native, call.value))
+    format!("; {} {}", amount_text(bundle, call.chain, &AssetRef::Native, call.value), wording(bundle).attached_value)
 }
 
 fn argument(text: &mut String, edition: Edition, path: &str, value: &Value) {

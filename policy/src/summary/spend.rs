@@ -1,10 +1,10 @@
 //! Summaries of Bitcoin and Solana transactions. Totals come first, because the audit log stores only the start of a
 //! long summary.
 //!
-//! Approvers sign this text, so its wording can change only with a new bundle edition. In it, a "coin" is a Bitcoin
-//! input, and amounts that "stay with the key" are change or other payments to the key's own addresses.
+//! Approvers sign this text, so its wording can change only with a new bundle edition. In it, "change" includes any
+//! other payment to the key's own addresses.
 
-use super::{amount_text, payee_suffix, sanitize};
+use super::{amount_text, payee_suffix, sanitize, wording::wording};
 use crate::bundle::Bundle;
 use tally_domain::facts::{AssetRef, CANCEL_NONCE, Payee, Payout, SpendFacts, SpendTerms, TRANSFER};
 
@@ -12,10 +12,10 @@ use tally_domain::facts::{AssetRef, CANCEL_NONCE, Payee, Payout, SpendFacts, Spe
 const LOCKTIME_THRESHOLD: u32 = 500_000_000;
 
 pub(super) fn spend(bundle: &Bundle, spend: &SpendFacts) -> String {
-    let (network, coin) = (spend.network, &AssetRef::Native);
+    let (network, coin, words) = (spend.network, &AssetRef::Native, wording(bundle));
     let amount = |asset: &AssetRef, units: u128| amount_text(bundle, network.chain(), asset, units.into());
     let headline = match (spend.payouts.len(), spend.method_without_payee()) {
-        (0, CANCEL_NONCE) => "cancels what else has its nonce, and pays nobody".into(),
+        (0, CANCEL_NONCE) => format!("cancels {} its nonce, and pays nobody", words.other_transaction),
         (0, _) => "pays nobody".into(),
         (1, _) => "1 payment".into(),
         (count, _) => format!("{count} payments"),
@@ -26,8 +26,10 @@ pub(super) fn spend(bundle: &Bundle, spend: &SpendFacts) -> String {
     match &spend.terms {
         SpendTerms::Bitcoin { inputs, lock_time, .. } => {
             parts.push(format!(
-                "{total_out} leave in all, from {inputs} {}",
-                if *inputs == 1 { "coin" } else { "coins" }
+                "{total_out} {}, from {inputs} {}{}",
+                words.total_spent,
+                words.input,
+                if *inputs == 1 { "" } else { "s" }
             ));
             parts.push(format!("fee {fee}, {} sat/vB", spend.fee_rate));
             parts.extend(match *lock_time {
@@ -49,7 +51,7 @@ pub(super) fn spend(bundle: &Bundle, spend: &SpendFacts) -> String {
     }
     parts.extend(spend.payouts.iter().map(|one| payout(bundle, one, &amount(&one.asset, one.amount.into()))));
     let change = spend.retained.iter().map(|change| (amount(&change.asset, change.amount.into()), &change.path));
-    parts.extend(change.map(|(amount, path)| format!("{amount} stay with the key, at {path}")));
+    parts.extend(change.map(|(amount, path)| format!("{amount} {}, at {path}", words.change)));
     parts.extend(spend.memos.iter().map(|memo| format!("memo: {}", sanitize(memo))));
     parts.join("; ")
 }

@@ -23,7 +23,7 @@ pub async fn bitcoin(tour: &Tour) -> StepReport {
     };
     let (own_change, diverted_change) = (pay(Change::Own)?, pay(Change::Elsewhere)?);
     let facts = client.simulate(&own_change, None).await?.facts;
-    let expected = ["2 payments", "from 2 coins", "0.029975 BTC stay with the key, at m/1/0"];
+    let expected = ["2 payments", "from 2 inputs", "0.029975 BTC kept as change, at m/1/0"];
     ensure!(expected.iter().all(|part| facts.contains(part)), "the nodes read {facts:?}");
     let signed = client.sign(&own_change).await?;
     crosscheck::verify(own_change.intent(), &signed)?;
