@@ -96,7 +96,7 @@ pub struct Create {
 /// The options that set a request's ID and its note.
 #[derive(Debug, clap::Args)]
 struct Request {
-    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    /// The request ID (idempotency key), as 32 hex digits or a UUID. Defaults to a new ID.
     ///
     /// Retries work as described in `tally sign --help`.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]

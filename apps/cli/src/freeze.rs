@@ -26,7 +26,7 @@ pub struct Freeze {
     /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
     note: String,
-    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    /// The request ID (idempotency key), as 32 hex digits or a UUID. Defaults to a new ID.
     ///
     /// A retry with the same ID resends the same signed intent, as long as it is stored in the profile's intents/
     /// directory.

@@ -8,7 +8,7 @@ use tally_cli_support::approve;
 use tally_cli_support::formatting::utc;
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, Printer, field, merge};
-use tally_client::{Client, RequestInfo, RequestState};
+use tally_client::{Client, RequestDetails, RequestInfo, RequestState};
 use tally_domain::outcome::Progress;
 use tally_domain::{Action, ClientId, Reason, RequestId};
 
@@ -20,7 +20,7 @@ const APPROVED: &str = "approved";
 pub enum Request {
     /// Show a request, as reported by the first node that knows it.
     Show {
-        /// The request ID, as 32 hex digits.
+        /// The request ID, as 32 hex digits or a UUID.
         #[arg(value_parser = input::request_id)]
         id: RequestId,
     },
@@ -30,7 +30,7 @@ pub enum Request {
     ///
     /// The nodes sign payments but never submit them, so only the client knows the outcome.
     Outcome {
-        /// The request ID, as 32 hex digits.
+        /// The request ID, as 32 hex digits or a UUID.
         #[arg(value_parser = input::request_id)]
         id: RequestId,
         /// The outcome: `sent` (submitted to the network or bank), `final` (paid) or `failed` (will not be paid).
@@ -42,7 +42,7 @@ pub enum Request {
     },
     /// Cancel one of this client's requests permanently. A signature that already exists remains valid.
     Cancel {
-        /// The request ID, as 32 hex digits.
+        /// The request ID, as 32 hex digits or a UUID.
         #[arg(value_parser = input::request_id)]
         id: RequestId,
         /// Show the request that would be cancelled, without cancelling it.
@@ -70,7 +70,9 @@ impl Request {
         match self {
             Self::Show { id } => {
                 let request = client.find_request(id).await?;
-                Ok(CommandOutput::success(request_text(&request), to_json(&request)))
+                let details = list::details_of(client, &request).await;
+                let document = merge(to_json(&request), json!({ "details": details.as_ref().map(list::details_json) }));
+                Ok(CommandOutput::success(detailed_text(&request, details.as_ref()), document))
             }
             Self::Cancel { id, dry_run: true } => {
                 let request = client.find_request(id).await?;
@@ -159,6 +161,10 @@ fn explain_state(state: &RequestState) -> Option<&'static str> {
 }
 
 fn request_text(r: &RequestInfo) -> String {
+    detailed_text(r, None)
+}
+
+fn detailed_text(r: &RequestInfo, details: Option<&RequestDetails>) -> String {
     let mut lines = vec![format!("request {}", r.request_id), field("state", state_text(r))];
     lines.extend(explain_state(&r.state).map(|sentence| field("reason", sentence)));
     lines.extend([
@@ -173,6 +179,8 @@ fn request_text(r: &RequestInfo) -> String {
     lines.extend(approve::decision_lines(&r.said));
     if let RequestState::AwaitingApproval(Some(pending)) = &r.state {
         lines.extend(approve::pending_lines(pending));
+    } else if let Some(details) = details {
+        lines.extend(list::payment_lines(details));
     }
     if matches!(r.state, RequestState::Completed(None)) && r.action == Action::Sign.as_str() {
         lines.push(field("signature", format!("visible only to the requesting client, {}", r.client)));

@@ -42,7 +42,7 @@ pub struct Sign {
     /// For a PSBT that spends the coins of an account below the key, pass the path of that account.
     #[arg(long, value_parser = input::path, default_value = "m")]
     path: DerivationPath,
-    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    /// The request ID (idempotency key), as 32 hex digits or a UUID. Defaults to a new ID.
     ///
     /// A retry with the same ID resends the same signed intent. The profile's intents/ directory stores each intent
     /// until one day after it expires. Reusing an ID with different content is an error.
@@ -50,8 +50,8 @@ pub struct Sign {
     request_id: Option<RequestId>,
     /// The validity period of the request, such as 30m or 8h. Defaults to 5m.
     ///
-    /// Any approvals must arrive within this period. The maximum is 24h for a request that needs approval, and 10m for
-    /// any other.
+    /// Any approvals must arrive within this period. The maximum is 10m for a request that needs no approval. Otherwise
+    /// it is 24h, or up to 7d if the rule has an `@approval_window`.
     #[arg(long, value_parser = input::span, value_name = "DURATION")]
     valid_for: Option<u64>,
     /// A free-text note to record with the request in the audit logs.

@@ -48,7 +48,7 @@ pub struct Common {
     /// The name of the token domain.
     #[arg(long, value_name = "DOMAIN")]
     domain: KeyName,
-    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    /// The request ID (idempotency key), as 32 hex digits or a UUID. Defaults to a new ID.
     ///
     /// Retries work as described in `tally sign --help`.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]

@@ -6,6 +6,7 @@ use serde_json::Value;
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, Progress, UsageError};
 use tally_client::{Client, NodeInfo, RequestParams};
+use tally_domain::next_step::{Actor, NextStep};
 use tally_domain::roster::NodeRole;
 use tally_domain::{Backing, HsmKeySpec, HsmScheme, KeyName, KeySpec, NodeName, Purpose, RequestId, Scheme, Threshold};
 
@@ -46,7 +47,7 @@ pub struct Create {
     /// `raw` is available only for HSM keys and for the scheme schnorr-secp256k1-taproot.
     #[arg(long, value_parser = |s: &str| Purpose::parse(s))]
     purpose: Option<Purpose>,
-    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    /// The request ID (idempotency key), as 32 hex digits or a UUID. Defaults to a new ID.
     ///
     /// A retry with the same ID resends the same signed intent. The profile's intents/ directory stores each intent
     /// until one day after it expires. Reusing an ID with different content is an error.
@@ -76,7 +77,10 @@ impl Create {
             members.insert("rule".into(), created.rule.into());
             members.insert("request_id".into(), prepared.intent.request_id().to_string().into());
         }
-        Ok(CommandOutput::success(text, document))
+        let drill =
+            NextStep::new(Actor::EachOperator, "before the key is funded, test its backup with your custodians")
+                .command("tally-recover drill BACKUP_DIR");
+        Ok(CommandOutput::success(text, document).next_steps(self.threshold.map(|_| drill)))
     }
 
     async fn threshold_params(&self, client: &Client) -> anyhow::Result<RequestParams> {

@@ -35,7 +35,7 @@ pub struct Csr {
     /// The subject of the certificate, as an RFC 4514 distinguished name, such as "CN=payments,O=Acme".
     #[arg(long)]
     subject: String,
-    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    /// The request ID (idempotency key), as 32 hex digits or a UUID. Defaults to a new ID.
     ///
     /// Retries work as described in `tally sign --help`.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]

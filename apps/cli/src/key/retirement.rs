@@ -22,7 +22,7 @@ pub struct RetirementArgs {
     /// Confirm the operation. It cannot be undone.
     #[arg(long)]
     yes: bool,
-    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    /// The request ID (idempotency key), as 32 hex digits or a UUID. Defaults to a new ID.
     ///
     /// If the request needs approval, run the command again with the same ID after it is approved.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]

@@ -5,10 +5,11 @@ use super::{line, to_json};
 use serde_json::{Value, json};
 use tally_cli_support::clock::now;
 use tally_cli_support::formatting::utc;
-use tally_cli_support::output::{CommandOutput, Printer, UsageError, merge};
+use tally_cli_support::output::{CommandOutput, Printer, UsageError, field, merge};
 use tally_client::{Client, ClientError, Code, Indexed, RequestDetails, RequestFilter, RequestInfo, RequestPayment};
-use tally_domain::UnixMillis;
+use tally_domain::approval::APPROVAL_WINDOW_MAX_MS;
 use tally_domain::time::parse_duration;
+use tally_domain::{Action, UnixMillis};
 
 /// The maximum page size, which the nodes also enforce.
 const PAGE_MAX: u32 = 200;
@@ -118,8 +119,7 @@ impl List {
             page = next;
         }
         requests.truncate(limit);
-        let lines: Vec<_> = requests.iter().map(|(request, details)| detail_line(request, details.as_ref())).collect();
-        let text = if lines.is_empty() { "no requests".into() } else { lines.join("\n") };
+        let text = if requests.is_empty() { "no requests".into() } else { table(&requests) };
         let listed = requests.iter().map(|(request, details)| {
             merge(to_json(request), json!({ "details": details.as_ref().map(details_json) }))
         });
@@ -154,13 +154,50 @@ impl List {
     }
 }
 
-fn detail_line(request: &RequestInfo, details: Option<&RequestDetails>) -> String {
+/// Looks up the decoded payments of a signing request. Returns `None` if the node has not indexed it or cannot search,
+/// because the request is worth showing without them.
+pub(super) async fn details_of(client: &Client, request: &RequestInfo) -> Option<RequestDetails> {
+    if request.action != Action::Sign.as_str() {
+        return None;
+    }
+    // The period keeps the search short. Another node may have received the request at any time while it was valid.
+    let filter = RequestFilter {
+        text: request.request_id.to_string(),
+        since_ms: request.received_at.minus(APPROVAL_WINDOW_MAX_MS).0,
+        until_ms: request.received_at.plus(APPROVAL_WINDOW_MAX_MS).0,
+        ..RequestFilter::default()
+    };
+    let rows = client.search_requests(filter, PAGE_MAX, None).await.ok()?.found;
+    rows.into_iter().find(|(found, _)| found.intent_digest == request.intent_digest)?.1
+}
+
+/// Formats a request's payments and note for `tally request show`.
+pub(super) fn payment_lines(details: &RequestDetails) -> Vec<String> {
+    let mut lines: Vec<_> = details.payments.iter().map(|payment| field("payment", payment_text(payment))).collect();
+    let omitted = details.payment_count.saturating_sub(details.payments.len() as u64);
+    lines.extend((omitted > 0).then(|| field("payment", format!("and {omitted} more"))));
+    lines.extend((!details.note.is_empty()).then(|| field("note", format!("{:?}", details.note))));
+    lines
+}
+
+fn payment_text(RequestPayment { asset, amount, address, payee }: &RequestPayment) -> String {
+    let name = if payee.is_empty() { String::new() } else { format!(" ({payee})") };
+    format!("{amount} {asset} to {address}{name}").replace(char::is_control, " ")
+}
+
+/// Formats the requests as a table with a header.
+fn table(requests: &RequestRows) -> String {
+    let header = format!("{:<32}  {:<17} {:<16} {:<16} STATE", "REQUEST", "ACTION", "KEY", "CLIENT");
+    let mut rows = vec![(header, format!("{:<24}  DETAILS", "RECEIVED"))];
+    rows.extend(requests.iter().map(|(request, details)| (line(request), detail_text(request, details.as_ref()))));
+    let width = rows.iter().map(|(left, _)| left.len()).max().unwrap_or(0);
+    rows.iter().map(|(left, right)| format!("{left:<width$}  {right}")).collect::<Vec<_>>().join("\n")
+}
+
+fn detail_text(request: &RequestInfo, details: Option<&RequestDetails>) -> String {
     let mut parts = vec![utc(request.received_at)];
     if let Some(details) = details {
-        parts.extend(details.payments.first().map(|RequestPayment { asset, amount, address, payee }| {
-            let name = if payee.is_empty() { String::new() } else { format!(" ({payee})") };
-            format!("{amount} {asset} to {address}{name}")
-        }));
+        parts.extend(details.payments.first().map(payment_text));
         parts.extend((details.payment_count > 1).then(|| format!("and {} more", details.payment_count - 1)));
         parts.extend(match details.state.as_str() {
             "signed" if details.payment_count > 0 => Some("not reported as sent".into()),
@@ -170,10 +207,10 @@ fn detail_line(request: &RequestInfo, details: Option<&RequestDetails>) -> Strin
         });
         parts.extend((!details.note.is_empty()).then(|| format!("{:?}", details.note)));
     }
-    format!("{}  {}", line(request), parts.join("  ").replace(char::is_control, " "))
+    parts.join("  ").replace(char::is_control, " ")
 }
 
-fn details_json(details: &RequestDetails) -> Value {
+pub(super) fn details_json(details: &RequestDetails) -> Value {
     let RequestDetails { state, rule, reason, note, transaction, payment_count, payments } = details;
     let payments = payments
         .iter()

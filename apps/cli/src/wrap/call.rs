@@ -22,7 +22,7 @@ struct Common {
     /// Unwrapping requires the same context. Do not put secrets in it, because it is recorded in the audit logs.
     #[arg(long = "context", value_parser = parse_context_entry, value_name = "KEY=VALUE")]
     context: Vec<(String, String)>,
-    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    /// The request ID (idempotency key), as 32 hex digits or a UUID. Defaults to a new ID.
     ///
     /// Retries work as described in `tally sign --help`.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]

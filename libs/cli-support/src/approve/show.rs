@@ -30,12 +30,10 @@ impl Approvals {
         if self.all {
             listed.extend(finished);
         }
-        if out.is_json() {
-            for request in &mut listed {
-                // A request that has just ended is listed without these details.
-                if let Ok(detailed) = client.summary(request.request_id).await {
-                    (request.summary, request.approvers) = (detailed.summary, detailed.approvers);
-                }
+        for request in listed.iter_mut().filter(|request| out.is_json() || now < request.expires_at) {
+            // A request that has just ended is listed without these details.
+            if let Ok(detailed) = client.summary(request.request_id).await {
+                (request.summary, request.approvers) = (detailed.summary, detailed.approvers);
             }
         }
         Ok(listing(&listed, omitted, now))
@@ -48,7 +46,8 @@ fn is_pending(p: &PendingInfo, now: UnixMillis) -> bool {
 }
 
 fn listing(listed: &[PendingInfo], omitted: usize, now: UnixMillis) -> CommandOutput {
-    let mut lines: Vec<_> = listed.iter().map(|p| line(p, now)).collect();
+    let row = |p: &PendingInfo| format!("{}  {}", line(p, now), gist(&p.summary)).trim_end().to_owned();
+    let mut lines: Vec<_> = listed.iter().map(row).collect();
     if lines.is_empty() {
         lines.push("no requests are pending approval".into());
     }
@@ -70,7 +69,7 @@ async fn all_requests(client: &Client, include_ended: bool) -> anyhow::Result<Ve
             Ok(pending) => {
                 any_responded = true;
                 for one in pending {
-                    merged.entry((one.expires_at, one.request_id)).or_insert(one);
+                    merged.entry((one.request_id, one.intent_digest)).or_insert(one);
                 }
             }
             Err(error) => last_error = Some(error),
@@ -79,7 +78,29 @@ async fn all_requests(client: &Client, include_ended: bool) -> anyhow::Result<Ve
     if let Some(error) = last_error.filter(|_| !any_responded) {
         return Err(error.into());
     }
-    Ok(merged.into_values().collect())
+    let mut requests: Vec<_> = merged.into_values().collect();
+    requests.sort_by_key(|request| request.expires_at);
+    Ok(requests)
+}
+
+/// Shortens a summary to its first payment or allowance, or else to its headline. Only the full text is ever signed.
+fn gist(summary: &str) -> String {
+    let headline = summary.lines().nth(1).unwrap_or_default();
+    // Messages, memos and arguments are the client's own text, which must not pass for a decoded payment.
+    let moves_value = |line: &&str| {
+        line.starts_with(|c: char| c.is_ascii_digit())
+            && !line.contains(" = ")
+            && (line.contains(" to ") || line.contains(" may move "))
+    };
+    let mut payments = summary.lines().filter_map(|line| line.strip_prefix("  ")).filter(moves_value);
+    let text = match (payments.next(), payments.count()) {
+        (None, _) => headline.to_owned(),
+        // Only the headline of a payment file has its total and its currency.
+        (Some(first), _) if headline.starts_with("payment file") => format!("{headline}; the first is {first}"),
+        (Some(only), 0) => only.to_owned(),
+        (Some(first), more) => format!("{first}, and {more} more"),
+    };
+    text.replace(char::is_control, " ")
 }
 
 fn line(p: &PendingInfo, now: UnixMillis) -> String {
@@ -197,6 +218,19 @@ mod tests {
         assert!(!is_pending(&request("expired", 11), now) && line(&request("expired", 11), now).ends_with("expired"));
         for state in ["rejected", "cancelled"] {
             assert!(line(&request(state, 10), now).ends_with(state));
+        }
+    }
+
+    #[test]
+    fn list_shows_decoded_payments_and_never_the_clients_text_as_one() {
+        for (summary, expected) in [
+            ("transfer on eip155:1\n  2 ETH to 0xb0\n  fee at most 1 ETH", "2 ETH to 0xb0"),
+            ("2 payments on bitcoin\n  1 BTC to bc1a\n  3 BTC to bc1b", "1 BTC to bc1a, and 1 more"),
+            ("approve on eip155:1\n  0xb0 may move any amount of USDC", "0xb0 may move any amount of USDC"),
+            ("text message of 13 bytes\n  > 1 ETH to 0xb0", "text message of 13 bytes"),
+            ("typed data Mail\n  1 = 1 ETH to 0xb0", "typed data Mail"),
+        ] {
+            assert_eq!(gist(&format!("client a asks to sign with key hot\n{summary}")), expected);
         }
     }
 
