@@ -4,15 +4,17 @@
 //! nodes. An approver *operates* the clients that the approver's entry in `groups.toml` lists, and may not decide on
 //! their requests. The *summary* is the description of the request that approvers read.
 
+use crate::bundle::rules::Rule;
 use crate::bundle::{APPROVALS_MAX, Approver, Bundle, DAY_MS, Quorum, missing};
 use std::collections::BTreeSet;
-use tally_domain::approval::{Approval, BadApproval, Verdict};
+use tally_domain::approval::{Approval, BadApproval, ExtendedWindow, Verdict};
 use tally_domain::dsse::{Envelope, VerifyingKey};
 use tally_domain::passkey::ApproverKey;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{ApproverName, ClientId, Digest, Edition, RequestId, Tenant, UnixMillis};
 
-/// The maximum validity of an approval (S-2.2 step 4). A request that is still unsigned after a day needs new approval.
+/// The maximum validity of an approval (S-2.2 step 4), which bounds how long an approved request can be signed. In an
+/// [`ExtendedWindow`], it applies only to the final approval.
 pub const APPROVAL_VALIDITY_MAX_MS: u64 = DAY_MS;
 
 /// The request to be approved.
@@ -28,6 +30,8 @@ pub struct ApprovalTarget<'a> {
     pub intent_digest: Digest,
     /// Digest of the summary that this node displays to approvers, from [`crate::summary_digest`].
     pub summary_digest: Digest,
+    /// The intent's validity period, if it is longer than a day.
+    pub window: Option<ExtendedWindow>,
 }
 
 /// The approvers who have approved a request, and those who have rejected it. Only verified decisions are included.
@@ -35,6 +39,7 @@ pub struct ApprovalTarget<'a> {
 pub struct Approvals {
     approved: BTreeSet<ApproverName>,
     rejected: BTreeSet<ApproverName>,
+    window: Option<ExtendedWindow>,
 }
 
 /// Why an approval does not count.
@@ -55,7 +60,7 @@ pub enum InvalidApproval {
     /// The request ID matches, but the intent differs.
     #[error("the approval is for another intent under this request id")]
     OtherIntent,
-    /// The bundle has changed.
+    /// The bundle has changed, and the active one is of edition 1 or 2.
     #[error("the approval was given under another bundle; review the request and approve it again")]
     OtherBundle,
     /// The approver was shown a different summary.
@@ -81,7 +86,7 @@ impl Approvals {
     /// Collects the valid decisions in `envelopes` and ignores the rest. With more than [`APPROVALS_MAX`] envelopes,
     /// all are ignored.
     pub fn collect(bundle: &Bundle, target: &ApprovalTarget<'_>, envelopes: &[Envelope], now: UnixMillis) -> Self {
-        let mut approvals = Self::none();
+        let mut approvals = Self { window: target.window, ..Self::none() };
         let candidates = if envelopes.len() > APPROVALS_MAX { &[] } else { envelopes };
         for approval in candidates.iter().filter_map(|e| check_approval(bundle, target, e, now).ok()) {
             match approval.verdict {
@@ -94,7 +99,18 @@ impl Approvals {
 
     /// Assumes that these approvers have signed. Use it only to test a bundle, never for a real decision.
     pub fn assumed(approved: BTreeSet<ApproverName>, rejected: BTreeSet<ApproverName>) -> Self {
-        Self { approved, rejected }
+        Self { approved, rejected, window: None }
+    }
+
+    /// The same decisions, for an intent that only rules with a long enough approval window can permit.
+    #[must_use]
+    pub fn within(self, window: ExtendedWindow) -> Self {
+        Self { window: Some(window), ..self }
+    }
+
+    /// Whether the rule lets the request wait for as long as its intent is valid.
+    pub(crate) fn fit_window_of(&self, rule: &Rule) -> bool {
+        self.window.is_none_or(|window| window.length_ms <= rule.approval_window_ms)
     }
 
     /// Returns the approvals that are still needed to satisfy all of `quorums`.
@@ -114,6 +130,8 @@ impl Approvals {
 
 /// Verifies an approval's signer, request, bundle and expiry. A rejection is final: it survives a new bundle, a changed
 /// summary and its own expiry.
+///
+/// From edition 3 on, an approval may have been given under another bundle. All other checks use `bundle`.
 ///
 /// # Errors
 /// [`InvalidApproval`].
@@ -152,7 +170,7 @@ fn check_current(
     approval: Approval,
     now: UnixMillis,
 ) -> Result<Approval, InvalidApproval> {
-    if approval.bundle != bundle.digest() {
+    if bundle.edition() < Edition::Three && approval.bundle != bundle.digest() {
         return Err(InvalidApproval::OtherBundle);
     }
     if approval.summary_digest != target.summary_digest {
@@ -161,7 +179,8 @@ fn check_current(
     if now >= approval.expires_at {
         return Err(InvalidApproval::Expired);
     }
-    if approval.expires_at > now.plus(APPROVAL_VALIDITY_MAX_MS + CLOCK_TOLERANCE_MS) {
+    let expires_with_intent = target.window.is_some_and(|window| approval.expires_at == window.expires_at);
+    if !expires_with_intent && approval.expires_at > now.plus(APPROVAL_VALIDITY_MAX_MS + CLOCK_TOLERANCE_MS) {
         return Err(InvalidApproval::TooLong);
     }
     Ok(approval)
@@ -176,11 +195,17 @@ impl Bundle {
 
     /// Whether these approvers satisfy the rule that permitted a client's request. Several rule IDs are joined by `,`.
     pub fn has_enough_approvals(&self, rule: &str, client: &ClientId, members: &BTreeSet<ApproverName>) -> bool {
-        let approvals = Approvals { approved: members.clone(), rejected: BTreeSet::new() };
+        let approvals = Approvals { approved: members.clone(), ..Approvals::none() };
         rule.split(',').all(|id| {
             let rule = self.full_rules().iter().find(|rule| rule.id == id);
             rule.is_some_and(|rule| approvals.missing(self, client, &rule.approvals).is_empty())
         })
+    }
+
+    /// The shortest approval window among these rules, whose IDs are joined by `,`. `None` if they need no approval.
+    pub fn approval_window_ms(&self, rule: &str) -> Option<u64> {
+        let named = self.full_rules().iter().filter(|one| rule.split(',').any(|id| id == one.id));
+        named.filter(|one| !one.approvals.is_empty()).map(|one| one.approval_window_ms).min()
     }
 
     /// An approver's keys and passkeys.

@@ -4,7 +4,7 @@
 //! Nothing that the leader or another node says is an input here, except the bytes that clients and approvers signed.
 
 pub use crate::denial::NO_RULE;
-pub use crate::intent::{VerifiedIntent, check_sign_times, verify_intent};
+pub use crate::intent::{VerifiedIntent, check_sign_times, check_window_times, verify_intent};
 pub use crate::sign_permit::{Permit, SignRequest, admit_sign, decode_sign_request};
 
 use crate::freeze_ledger::Freezes;

@@ -2,6 +2,10 @@
 //! applies to threshold keys, HSM keys and the cards of token domains alike. Every node computes all of it from the
 //! bytes that the client and the approvers signed (S-2.2 steps 13 and 14).
 
+mod window;
+
+pub use window::{check_after_restore, check_deadline, deadline};
+
 use crate::boot::BootIdentity;
 use crate::client_text::{client_text, explain_denial};
 use crate::denial::permitting_rule;
@@ -9,10 +13,10 @@ use crate::intent::{VerifiedIntent, check_short_validity};
 use crate::operation::Operation;
 use std::cell::LazyCell;
 use tally_audit::event::{ApprovalPending, EventBody};
-use tally_domain::approval::Verdict;
+use tally_domain::approval::{ExtendedWindow, Verdict};
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::facts::Facts;
-use tally_domain::{Approval, ApproverName, Digest, Intent, NodeName, Reason, Refusal, UnixMillis};
+use tally_domain::{Approval, ApproverName, Digest, Edition, Intent, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::{
     APPROVALS_MAX, ApprovalRequirement, ApprovalTarget, ApprovalText, Approvals, Bundle, Decision, DecisionRequest,
     InvalidApproval, PolicyAction, approval_text_with, check_approval, decide, decide_approved,
@@ -77,6 +81,7 @@ impl<'a> ApprovalQuery<'a> {
             client: &intent.client,
             intent_digest: self.verified.digest(),
             summary_digest: self.summary(bundle).digest,
+            window: ExtendedWindow::of(intent),
         }
     }
 
@@ -120,15 +125,24 @@ impl<'a> ApprovalQuery<'a> {
         }
         let approvals = Approvals::collect(bundle, &target, verdicts, now);
         let rule = permitting_rule(decide_approved(bundle, &self.request(), &approvals, now))?;
+        if self.lacks_final(bundle, verdicts, now) {
+            let missing = format!("{rule}: a final approval, which expires within a day");
+            return Err(Refusal::new(Reason::ApprovalsRequired).with("rule", rule).with("missing_1", missing));
+        }
         Ok(PermittedBy { rule, approvals: verdicts.to_vec() })
     }
 
-    /// Returns the currently valid approvals, one per approver.
+    /// Returns the approvals that currently count, one per approver.
     pub fn valid_approvals(&self, bundle: &Bundle, verdicts: &[ApprovalRow], now: UnixMillis) -> Vec<Envelope> {
         // Computed only if there is an approval to check, because a payroll's summary can be megabytes long.
         let target = LazyCell::new(|| self.approval_target(bundle));
         let envelopes = verdicts.iter().filter(|row| row.verdict == Verdict::Approve).filter_map(decode_verdict);
-        envelopes.filter(|e| check_approval(bundle, &target, e, now).is_ok()).take(APPROVALS_MAX).collect()
+        let mut valid: Vec<_> =
+            envelopes.filter(|e| check_approval(bundle, &target, e, now).is_ok()).take(APPROVALS_MAX).collect();
+        if !valid.is_empty() && self.lacks_final(bundle, &valid, now) {
+            self.leave_room_for_final(bundle, &target, &mut valid, now);
+        }
+        valid
     }
 
     /// Returns the request's approval status, given these approvals and rejections.
@@ -136,6 +150,9 @@ impl<'a> ApprovalQuery<'a> {
         let rejected: Vec<_> = verdicts.iter().filter(|row| row.verdict == Verdict::Reject).collect();
         if !rejected.is_empty() {
             return ApprovalState::Rejected(rejected.into_iter().map(|row| row.approver.clone()).collect());
+        }
+        if let Err(expired) = check_deadline(self.verified.intent(), verdicts, now) {
+            return ApprovalState::Denied(expired);
         }
         let approvals = Approvals::collect(
             bundle,
@@ -170,7 +187,12 @@ impl<'a> ApprovalQuery<'a> {
         if contains_pan(Approval::reason(envelope).as_bytes()) {
             return Err(Refusal::new(Reason::CardInText).with("field", "reason"));
         }
-        match decide(bundle, &self.request(), now) {
+        // The approvers of a rule whose window is too short for this request can reject it, but not approve it.
+        let none = match (approval.verdict, target.window) {
+            (Verdict::Approve, Some(window)) => Approvals::none().within(window),
+            _ => Approvals::none(),
+        };
+        match decide_approved(bundle, &self.request(), &none, now) {
             Decision::NeedsApproval(requirements) if bundle.needs_approver(&requirements, &approval.approver) => {}
             Decision::NeedsApproval(_) => {
                 return Err(Refusal::new(Reason::NotAnApprover).with("person", approval.approver.as_str()));
@@ -180,9 +202,14 @@ impl<'a> ApprovalQuery<'a> {
         }
         if approval.verdict == Verdict::Approve {
             check_not_rejected(stored)?;
+            let intent = self.verified.intent();
+            check_deadline(intent, stored, now)?;
+            let postpones = window::postpones_deadline(intent, &approval, stored);
+            // An approval that expires earlier replaces its approver's stored one, so that all nodes get one deadline.
+            let stays = |previous: Approval| target.window.is_none() || previous.expires_at <= approval.expires_at;
+            let counts = |e: Envelope| check_approval(bundle, &target, &e, now).is_ok_and(stays);
             let is_duplicate = |row: &&ApprovalRow| {
-                row.approver == approval.approver
-                    && decode_verdict(row).is_some_and(|e| check_approval(bundle, &target, &e, now).is_ok())
+                row.approver == approval.approver && (postpones || decode_verdict(row).is_some_and(counts))
             };
             if let Some(previous) = stored.iter().find(is_duplicate) {
                 let refusal = Refusal::new(Reason::AlreadyApproved).with("person", approval.approver.as_str());
@@ -201,16 +228,20 @@ impl<'a> ApprovalQuery<'a> {
     }
 
     /// Returns the write batch that records the request as pending approval at this node. `origin_node` is the node
-    /// that the client sent the request to.
+    /// that the client sent the request to. `stored` holds the verdicts that this node already has.
     pub fn pending_batch(
         &self,
         bundle: &Bundle,
+        stored: &[ApprovalRow],
         origin_node: &NodeName,
         boot: &BootIdentity,
         now: UnixMillis,
     ) -> WriteBatch {
         use prost::Message as _;
         let (intent, summary) = (self.verified.intent(), self.summary(bundle).digest);
+        let expires_at = deadline(intent, stored);
+        let counted =
+            if bundle.edition() >= Edition::Three { self.valid_approvals(bundle, stored, now) } else { Vec::new() };
         let row = PendingApprovalRow {
             tenant: intent.tenant.clone(),
             request: intent.request_id,
@@ -218,7 +249,7 @@ impl<'a> ApprovalQuery<'a> {
             leader: origin_node.clone(),
             bundle: bundle.digest(),
             summary_digest: summary,
-            expires_at: intent.expires_at,
+            expires_at,
             at: now,
         };
         let pending = ApprovalPending {
@@ -228,7 +259,8 @@ impl<'a> ApprovalQuery<'a> {
             bundle: bundle.digest(),
             summary_digest: summary,
             leader: origin_node.clone(),
-            expires_at: intent.expires_at,
+            expires_at,
+            approved_by: counted.iter().filter_map(|envelope| Approval::claimed_approver(envelope).ok()).collect(),
         };
         WriteBatch {
             writes: vec![Write::Approval(ApprovalWrite::MarkPending(row))],
@@ -287,21 +319,26 @@ pub fn check_not_rejected(rows: &[ApprovalRow]) -> Result<(), Refusal> {
 /// Returns the write batch that records a permit's approvals that are not yet in `rows`. It may be empty.
 ///
 /// # Errors
-/// `REJECTED`.
+/// `REJECTED`, `EXPIRED`.
 pub fn new_approvals_batch(
+    intent: &Intent,
     approvals: &[Envelope],
     rows: &[ApprovalRow],
     boot: &BootIdentity,
     now: UnixMillis,
 ) -> Result<WriteBatch, Refusal> {
     check_not_rejected(rows)?;
+    check_deadline(intent, rows, now)?;
     let stored: Vec<_> = rows.iter().filter_map(decode_verdict).collect();
     let mut batch = WriteBatch::default();
     for envelope in approvals.iter().filter(|e| !stored.contains(e)) {
         // The approvals were checked for the permit; this only reads them again.
         let approval = Approval::read_unverified(envelope).map_err(|_| Reason::Bug)?;
         let approval_batch = verdict_batch(&approval, envelope, boot, now);
-        batch.writes.extend(approval_batch.writes);
+        // The vote names the approval, so it is logged even if it must not replace the stored one.
+        if !window::postpones_deadline(intent, &approval, rows) {
+            batch.writes.extend(approval_batch.writes);
+        }
         batch.log_entries.extend(approval_batch.log_entries);
     }
     Ok(batch)

@@ -12,6 +12,7 @@ use crate::{sign_permit, tokens};
 use std::collections::BTreeSet;
 use tally_chains::Decoded;
 use tally_domain::activation::VetoParams;
+use tally_domain::approval::ExtendedWindow;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
 use tally_domain::reservation::Claimant;
@@ -195,7 +196,8 @@ fn count_verdicts(
         ApprovalInput::Signed(digest, envelopes) => (digest, envelopes),
     };
     let Intent { tenant, request_id, client, .. } = intent;
-    let target = ApprovalTarget { tenant, request_id: *request_id, client, intent_digest, summary_digest };
+    let window = ExtendedWindow::of(intent);
+    let target = ApprovalTarget { tenant, request_id: *request_id, client, intent_digest, summary_digest, window };
     let (mut valid, mut verdicts) = (Vec::new(), Vec::new());
     for envelope in envelopes {
         let Ok(approval) = Approval::read_unverified(envelope) else { continue };

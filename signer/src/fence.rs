@@ -51,6 +51,10 @@ pub struct PeerRecord {
     /// The peer's operator has accepted this node since the node last detected a rollback.
     #[prost(bool, tag = "6")]
     pub has_accepted: bool,
+    /// When this node last detected its own rollback, in Unix milliseconds. The records of all peers have it, so that
+    /// it outlasts the replacement of one.
+    #[prost(uint64, optional, tag = "7")]
+    pub restored_at_ms: Option<u64>,
 }
 
 /// The parts of [`SignedState`] whose signatures verify.

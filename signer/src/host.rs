@@ -99,6 +99,8 @@ pub trait Host {
     fn inherited_request(&self, intent: &Intent) -> Result<Option<InheritedRequest>, Refusal>;
     /// Refuses with `CANCELLED` if the client has cancelled the request.
     fn check_not_cancelled(&self, intent: &Intent) -> Result<(), Refusal>;
+    /// When this node last found that it had been restored from an older copy.
+    fn restored_at(&self) -> Option<UnixMillis>;
     /// Makes a write batch durable.
     async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal>;
 

@@ -6,7 +6,7 @@ use crate::boot::BootIdentity;
 use crate::exclusion_key::exclusion_key;
 use crate::freeze::unless_frozen;
 use crate::freeze_ledger::Freezes;
-use crate::intent::{VerifiedIntent, check_bundle_version, check_sign_times, expect_action};
+use crate::intent::{VerifiedIntent, check_bundle_version, check_window_times, expect_action};
 use crate::operation::Operation;
 use crate::request::{ClearedPermit, Permit, complete};
 use crate::result::{JobResult, SignResult, WireSignature};
@@ -225,7 +225,7 @@ pub fn admit_hsm_sign(
         return Err(Reason::KeyNotFound.into());
     }
     check_is_home(&record.home, me, bundle.roster())?;
-    check_sign_times(verified.intent(), now)?;
+    check_window_times(verified.intent(), bundle, now)?;
     check_bundle_version(verified.intent(), bundle)?;
     let sign_request = decode_hsm_sign_request(verified.with_bundle_edition(bundle), record, state)?;
     freezes.check(&sign_request.intent().key)?;

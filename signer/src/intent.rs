@@ -2,8 +2,8 @@
 
 mod checks;
 
-pub use checks::check_sign_times;
 pub(crate) use checks::{check_bundle_version, check_purpose, check_short_validity, check_times, expect_action};
+pub use checks::{check_sign_times, check_window_times};
 
 use std::sync::Arc;
 use tally_domain::dsse::Envelope;

@@ -5,7 +5,7 @@ pub(crate) mod payload;
 use crate::approval::{ApprovalQuery, PermittedBy};
 use crate::exclusion_key::exclusion_key;
 use crate::freeze_ledger::Freezes;
-use crate::intent::{VerifiedIntent, check_bundle_version, check_sign_times, expect_action};
+use crate::intent::{VerifiedIntent, check_bundle_version, check_window_times, expect_action};
 use tally_chains::{Decoded, Jobs};
 use tally_domain::dsse::Envelope;
 use tally_domain::facts::Facts;
@@ -172,7 +172,7 @@ pub fn admit_sign(
     expect_action(verified.intent(), Action::Sign)?;
     // Before the checks below, so that another tenant's key gets the same refusal as a key that does not exist.
     owned_key(verified.intent(), key)?;
-    check_sign_times(verified.intent(), now)?;
+    check_window_times(verified.intent(), bundle, now)?;
     check_bundle_version(verified.intent(), bundle)?;
     let sign_request = decode_sign_request(verified.with_bundle_edition(bundle), key)?;
     freezes.check(&sign_request.intent().key)?;

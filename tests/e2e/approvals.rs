@@ -1,6 +1,8 @@
 //! Approvals on real nodes. A pending request is signed once it has enough approvals, by whichever nodes are available
 //! then. A rejection is final on every node.
 
+mod window;
+
 use crate::harness::approvers::*;
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;

@@ -9,7 +9,7 @@ use std::path::Path;
 use tally_audit::verify::{Finding, Report, WarningKind, verify_together};
 use tally_domain::{NodeName, Reason};
 
-fn copy(from: &Path, to: &Path) {
+pub fn copy(from: &Path, to: &Path) {
     let _ = std::fs::remove_dir_all(to);
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
@@ -24,7 +24,7 @@ async fn check_logs(cluster: &Cluster) -> Result<Vec<Report>, Vec<Finding>> {
 }
 
 /// Waits until node `restored` takes part again, and these nodes reach it and no longer fence it.
-async fn wait_accepted(cluster: &Cluster, restored: usize, by: &[usize]) {
+pub async fn wait_accepted(cluster: &Cluster, restored: usize, by: &[usize]) {
     wait_until("the restored node resumes", async || !cluster.at(restored).node().await.unwrap().recovering).await;
     for &i in by {
         wait_until(&format!("node {i} accepts the restored node"), async || {
@@ -179,6 +179,7 @@ async fn node_with_an_empty_store_is_fenced_by_peers_that_knew_it() {
     wait_for_peer_checkpoints(&cluster, 2).await;
     cluster.stop(2);
     std::fs::remove_dir_all(cluster.nodes[2].dir.join("data")).unwrap();
+    cluster.run_text(0, "tallyd --config node-3/node.toml --new-store");
     cluster.launch(2, &[]);
     cluster.wait_serving(2).await;
     assert_eq!(reason(sign(&cluster.at(2), message_params("who am I")).await), Reason::Recovering);
@@ -200,6 +201,7 @@ async fn a_witness_with_an_empty_store_votes_again_once_all_others_have_accepted
     wait_for_peer_checkpoints(&cluster, 4).await;
     cluster.stop(4);
     std::fs::remove_dir_all(cluster.nodes[4].dir.join("data")).unwrap();
+    cluster.run_text(0, "tallyd --config node-5/node.toml --new-store");
     cluster.launch(4, &[]);
     cluster.wait_serving(4).await;
     for i in 0..4 {

@@ -37,6 +37,10 @@ export interface NodeInfo {
   challenge: string;
   trial: string[];
   me: CurrentUser | null;
+  /** Set for a logged-in user if the policy bundle expires soon (a warning) or has expired (critical). */
+  expiry: { severity: string; date_ms: number } | null;
+  /** The start of a renewal that was signed in advance. */
+  renews_at: number | null;
 }
 
 /** A logged-in user, with the node's details. */
@@ -66,6 +70,8 @@ export interface PendingRequest {
   approved: string[];
   asked: string[];
   again: boolean;
+  /** The expiry time that this user's approval must have. It is before `expires` for the final approval. */
+  approval_expires: number;
   limits: { limit: string; amount: string; max: string; left: string | null; decimals: number | null }[];
   advice: { first_count: number; first: string[]; alike: [string, string][] } | null;
 }

@@ -121,6 +121,7 @@ export function renderPending(request: PendingRequest, href?: string): Child {
       [t("limit"), request.limits.map(limit)],
     ]),
     warnings(request, payments.length),
+    request.approval_expires < request.expires && h("p", "", t("finalApproval", formatTime(request.approval_expires))),
     request.words &&
       collapsible(
         t("signedText"),

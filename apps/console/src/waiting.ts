@@ -10,9 +10,13 @@ import { formatTotal, renderPending } from "./payment.js";
 
 /** The data passed to the next console in a URL fragment. It is not secret and approves nothing by itself. */
 interface PartialApproval {
-  requests: [string, string][];
+  /** The tenant, the request ID, and the expiry time that was signed. A console of version 0.2 omits the time. */
+  requests: [string, string, number?][];
   touch: PasskeyProof;
 }
+
+/** How far the clocks of two consoles may differ. Nodes leave this margin in a final approval's expiry time. */
+const CLOCK_MARGIN_MS = 5 * 60_000;
 
 export const linkTo = ({ tenant, id }: { tenant: string; id: string }): string => `#request/${tenant}/${id}`;
 
@@ -30,7 +34,10 @@ export async function approve(
   const proof = await sign(session, APPROVAL, payloads, earlierProof && [earlierProof.credential]);
   proof.assertions.unshift(...(earlierProof?.assertions ?? []));
   if (proof.assertions.length < session.me.pages_needed) {
-    const partial: PartialApproval = { requests: requests.map(({ tenant, id }) => [tenant, id]), touch: proof };
+    const partial: PartialApproval = {
+      requests: requests.map(({ tenant, id, approval_expires }) => [tenant, id, approval_expires]),
+      touch: proof,
+    };
     const remainingConsoles = Object.entries(session.me.pages).filter(
       ([, origin]) => !proof.assertions.some((item) => parseClientData(item).origin === origin),
     );
@@ -96,9 +103,10 @@ export async function waiting(session: Session, main: HTMLElement, idle: boolean
       : h("a", { class: "button", href: linkTo(request) }, t("reviewInFull"));
     return h("article", "card", renderPending(request, linkTo(request)), h("div", "row", actions), cardStatus.element);
   };
+  const nothing = t(session.expiry?.severity === "critical" ? "nothingWhileExpired" : "nothingPending");
   return [
     unsigned,
-    mine?.length ? mine.map(card) : unsigned.length === 0 && h("p", "card", t("nothingPending")),
+    mine?.length ? mine.map(card) : unsigned.length === 0 && h("p", "card", nothing),
     bar,
     statusArea.element,
     others?.length
@@ -114,9 +122,12 @@ export async function waiting(session: Session, main: HTMLElement, idle: boolean
 export async function confirm(session: Session, fragment: string): Promise<Child> {
   const { requests: names, touch }: PartialApproval = JSON.parse(new TextDecoder().decode(fromBase64(fragment)));
   const requests: PendingRequest[] = [];
-  for (const [tenant, id] of names.slice(0, BATCH_MAX)) {
+  for (const [tenant, id, expires] of names.slice(0, BATCH_MAX)) {
     const { pending } = await call<RequestDetails>("request", { tenant, id });
     if (!pending) return h("p", "warn", t("NOT_WAITING"));
+    // A final approval's expiry depends on when it was begun. The link cannot make it later than this node allows.
+    if (expires !== undefined && pending.approval_expires < pending.expires)
+      pending.approval_expires = Math.min(expires, pending.approval_expires + CLOCK_MARGIN_MS);
     requests.push(pending);
   }
   const challenge = toBase64(

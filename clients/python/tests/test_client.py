@@ -19,6 +19,7 @@ import tigertally as tally
 from eth_account import Account as Local
 from eth_account.messages import encode_defunct, encode_typed_data
 from google.rpc import error_details_pb2, status_pb2
+from tigertally._contract import message
 from tigertally.evm import Account
 from tigertally.intent import seal, sign_intent
 from web3 import Web3
@@ -60,6 +61,12 @@ class Vectors(unittest.TestCase):
                 "valid_for": vector["valid_for_ms"] / 1000,
             }
             self.assertEqual(sign_intent(profile, params, options, vector["now_ms"]).envelope.hex(), vector["envelope"])
+            # A week, including the backdated start, fits a 7d approval window exactly.
+            week = 7 * 86_400
+            envelope = message("Envelope").FromString(sign_intent(profile, params, {"valid_for": week}).envelope)
+            body = message("IntentBody").FromString(envelope.payload)
+            self.assertEqual(body.expires_at_ms - body.not_before_ms, 1000 * week)
+            self.assertRaises(tally.UsageError, sign_intent, profile, params, {"valid_for": week + 1})
 
     def mock_node(self, reasons, retry_after_ms, seen):
         """Starts a server that returns these error codes, then succeeds. For None, returns a closed port."""

@@ -30,7 +30,7 @@ use tally_tokenization::{Call, DomainChange, DomainSpec, TokenCall};
 /// Default validity of an intent, from now. It covers all retries and is half the maximum that nodes allow.
 pub const VALIDITY_MS: u64 = 5 * 60 * 1_000;
 
-/// Maximum time for collecting approvals: the longest validity that nodes allow, minus [`BACKDATE_MIN_MS`].
+/// Maximum time for collecting approvals under a rule without `@approval_window`: a day, minus [`BACKDATE_MIN_MS`].
 pub const APPROVAL_TIME_MAX_MS: u64 = APPROVED_INTENT_VALIDITY_MAX_MS - BACKDATE_MIN_MS;
 
 /// Bounds on backdating the start of validity, so that nodes whose clocks are behind accept the intent immediately.
@@ -302,6 +302,9 @@ impl RequestParams {
     ///
     /// Nodes reject an intent that is valid for more than a day, or for more than ten minutes if it needs no approval.
     /// The backdated start counts towards that maximum, so a full day is shortened to [`APPROVAL_TIME_MAX_MS`].
+    ///
+    /// A rule's `@approval_window` allows a signing request up to seven days. A period of more than a day is counted
+    /// from the backdated start, about five minutes ago, so that it fits a window of the same length.
     #[must_use]
     pub fn valid_for(mut self, ms: u64) -> Self {
         self.validity_ms = if ms <= APPROVED_INTENT_VALIDITY_MAX_MS { ms.min(APPROVAL_TIME_MAX_MS) } else { ms };
@@ -354,7 +357,7 @@ impl RequestParams {
             statements: Vec::new(),
             purpose: self.purpose,
             not_before: now.minus(backdate_ms(self.validity_ms)),
-            expires_at: now.plus(self.validity_ms),
+            expires_at: now.plus(remaining_ms(self.validity_ms)),
             min_bundle_version: self.min_bundle_version,
             note: self.note,
             cluster: profile.cluster.clone(),
@@ -399,8 +402,16 @@ pub(crate) fn to_wire(envelope: &Envelope) -> v1::Envelope {
     }
 }
 
-/// Returns how far to backdate an intent that expires `validity_ms` from now.
+/// Returns how long from now an intent with the requested validity expires.
+fn remaining_ms(validity_ms: u64) -> u64 {
+    if validity_ms > APPROVED_INTENT_VALIDITY_MAX_MS { validity_ms - BACKDATE_MAX_MS } else { validity_ms }
+}
+
+/// Returns how far to backdate an intent with the requested validity.
 fn backdate_ms(validity_ms: u64) -> u64 {
+    if validity_ms > APPROVED_INTENT_VALIDITY_MAX_MS {
+        return BACKDATE_MAX_MS;
+    }
     let short = validity_ms <= INTENT_VALIDITY_MAX_MS - BACKDATE_MIN_MS;
     let longest = if short { INTENT_VALIDITY_MAX_MS } else { APPROVED_INTENT_VALIDITY_MAX_MS };
     longest.saturating_sub(validity_ms).clamp(BACKDATE_MIN_MS, BACKDATE_MAX_MS)

@@ -10,6 +10,7 @@ import type { Envelope } from "./gen/tally/v1/types_pb.js";
 import {
   ACTION_SIGN,
   DEFAULT_VALIDITY_MS,
+  DEFAULT_WINDOW_MS,
   envelope,
   hex,
   idBytes,
@@ -95,6 +96,8 @@ export class Client {
         error.reason === "VALIDITY_TOO_LONG" &&
         options.validForMs !== DEFAULT_VALIDITY_MS
       ) {
+        // The rule's approval window is shorter, and five minutes would be too short for approvers.
+        if ((options.validForMs ?? waitMs) > DEFAULT_WINDOW_MS) throw error;
         // No rule requires approval after all. This error does not consume the request ID.
         return this.sign(params, check, { ...options, requestId, validForMs: DEFAULT_VALIDITY_MS });
       }

@@ -11,10 +11,14 @@ export const ACTION_SIGN = 1;
 /** Default validity period of a request. */
 export const DEFAULT_VALIDITY_MS = 300_000;
 
+/** Every rule that requires approval allows this validity period. `@approval_window` can allow up to the maximum. */
+export const DEFAULT_WINDOW_MS = 24 * 60 * 60_000;
+const WINDOW_MAX_MS = 7 * DEFAULT_WINDOW_MS;
+
 /** Limits that nodes enforce: envelope size, note size, and validity period without and with approval. */
 const ENVELOPE_MAX_BYTES = 64 * 1024;
 const NOTE_MAX_BYTES = 256;
-const [SHORT_MAX_MS, LONG_MAX_MS] = [10 * 60_000, 24 * 60 * 60_000];
+const [SHORT_MAX_MS, LONG_MAX_MS] = [10 * 60_000, DEFAULT_WINDOW_MS];
 
 /** The validity period is backdated to tolerate a client clock that runs ahead. */
 const [BACKDATE_MIN_MS, BACKDATE_MAX_MS] = [2_000, 299_000];
@@ -49,7 +53,7 @@ export interface Options {
   requestId?: string;
   /** Shown to approvers and recorded in the audit log. */
   note?: string;
-  /** The validity period, at most a day. Defaults to `waitMs` or five minutes, whichever is longer. */
+  /** The validity period: at most a day, or the rule's approval window. Defaults to `waitMs`, at least 5 minutes. */
   validForMs?: number;
   /** How long to wait for approval before throwing `NeedsApproval`. */
   waitMs?: number;
@@ -84,10 +88,12 @@ export function signIntent(profile: Profile, params: RequestParams, options: Opt
   if (Buffer.byteLength(note) > NOTE_MAX_BYTES || /\p{Cc}/u.test(note)) {
     throw new UsageError("the note must be at most 256 bytes, with no control characters");
   }
-  if (!(validForMs > 0 && validForMs <= LONG_MAX_MS))
-    throw new UsageError("the validity period must be positive and at most a day");
-  const validMs = Math.min(Math.ceil(validForMs), LONG_MAX_MS - BACKDATE_MIN_MS);
-  const longest = validMs <= SHORT_MAX_MS - BACKDATE_MIN_MS ? SHORT_MAX_MS : LONG_MAX_MS;
+  if (!(validForMs > 0 && validForMs <= WINDOW_MAX_MS))
+    throw new UsageError("the validity period must be positive and at most 7 days");
+  // More than a day counts from the backdated start, so that the period fits an approval window of the same length.
+  const asked = Math.ceil(validForMs);
+  const validMs = asked > LONG_MAX_MS ? asked - BACKDATE_MAX_MS : Math.min(asked, LONG_MAX_MS - BACKDATE_MIN_MS);
+  const longest = validMs <= SHORT_MAX_MS - BACKDATE_MIN_MS ? SHORT_MAX_MS : Math.max(asked, LONG_MAX_MS);
   const body = create(IntentBodySchema, {
     ...profile.names,
     requestId: idBytes(requestId),

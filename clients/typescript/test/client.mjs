@@ -83,6 +83,12 @@ test("intents match the test vectors", () => {
     const params = { ...vector, content: Buffer.from(content, "hex") };
     const { bytes } = tally.signIntent(custom, params, { requestId, note, validForMs }, now_ms);
     assert.equal(Buffer.from(bytes).toString("hex"), vector.envelope);
+    // A week, including the backdated start, fits a 7d approval window exactly.
+    const [week, start] = [7 * 86_400_000, now_ms - 299_000];
+    const period = new BinaryWriter().tag(11, 0).uint64(start).tag(12, 0);
+    const long = tally.signIntent(custom, params, { validForMs: week }, now_ms);
+    assert.ok(Buffer.from(long.bytes).includes(period.uint64(start + week).finish()));
+    assert.throws(() => tally.signIntent(custom, params, { validForMs: week + 1 }), /at most 7 days/);
   }
 });
 

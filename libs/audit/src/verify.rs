@@ -254,7 +254,7 @@ fn cross_check<'a>(
     let bundle_findings = bundles::check(&walks);
     let (machine_findings, former_logs) = machines::check(trusted, &walks);
     warnings.extend(former_logs);
-    let mut findings = Vec::new();
+    let mut findings = walk::changed_texts(&walks);
     let mut reports = Vec::new();
     for walk in walks {
         findings.extend(walk.findings);

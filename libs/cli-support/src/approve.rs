@@ -9,16 +9,16 @@ pub use show::{Approvals, decision_lines, pending_lines};
 
 use crate::input;
 use crate::output::{CommandOutput, UsageError, field};
-use agree::{AgreedView, agreed_view};
+use agree::{AgreedView, NodeResponse, agreed_view, median};
 use anyhow::{Context as _, bail};
 use approver::ApproverStatus;
 use serde_json::json;
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 use tally_client::{ApprovalInfo, Client, ClientError, PendingInfo, signing_key};
-use tally_domain::approval::{APPROVAL_TYPE, Verdict};
+use tally_domain::approval::{APPROVAL_TYPE, ExtendedWindow, Verdict};
 use tally_domain::dsse::{Envelope, SigningKey};
-use tally_domain::{Approval, ApproverName, RequestId};
+use tally_domain::{Approval, ApproverName, RequestId, UnixMillis};
 
 /// `tally approve ID --key FILE`
 #[derive(Debug, clap::Args)]
@@ -41,7 +41,7 @@ pub struct Reject {
 
 #[derive(Debug, clap::Args)]
 struct DecisionArgs {
-    /// The request ID, as 32 hex digits.
+    /// The request ID, as 32 hex digits or a UUID.
     #[arg(value_parser = input::request_id)]
     id: RequestId,
     /// The approver's private key file, with mode 0400.
@@ -110,8 +110,24 @@ async fn sign(
     verdict: Verdict,
     reason: &str,
 ) -> anyhow::Result<Submission> {
-    let body = build_approval(client, &view.request, approver.clone(), verdict).to_bytes_with_reason(reason);
-    submit(client, &key.seal(APPROVAL_TYPE, body)).await
+    let approval = build_approval(client, &view.request, approver.clone(), verdict);
+    let mut responses = submit(client, &key.seal(APPROVAL_TYPE, approval.to_bytes_with_reason(reason))).await;
+    if let Some(expires_at) = final_expiry(&responses).filter(|_| verdict == Verdict::Approve) {
+        responses = submit(client, &Approval { expires_at, ..approval }.sign(key)).await;
+    }
+    summarize(responses)
+}
+
+/// The expiry time to sign if most nodes ask for a final approval. It comes from the nodes' clocks, so the approver's
+/// own clock does not matter.
+fn final_expiry(responses: &[NodeResponse]) -> Option<UnixMillis> {
+    let requested = |(_, response): &NodeResponse| {
+        let refused = response.as_ref().err()?.refused()?;
+        refused.metadata.get(ExtendedWindow::FINAL_EXPIRY_KEY)?.parse().ok().map(UnixMillis)
+    };
+    let times: Vec<_> = responses.iter().filter_map(requested).collect();
+    let accepted = responses.iter().filter(|(_, response)| response.is_ok()).count();
+    if times.len() > accepted { median(times) } else { None }
 }
 
 /// Builds the approval deterministically, so that repeating the command changes nothing.
@@ -156,13 +172,22 @@ struct Submission {
 
 /// Submits the decision to every endpoint. Nodes also forward it to each other, but direct delivery does not depend on
 /// that.
-async fn submit(client: &Client, envelope: &Envelope) -> anyhow::Result<Submission> {
-    let (mut latest_status, mut accepted_by, mut failures) = (None, Vec::new(), Vec::new());
+async fn submit(client: &Client, envelope: &Envelope) -> Vec<NodeResponse> {
+    let mut responses = Vec::new();
     for (index, endpoint) in client.endpoints().enumerate() {
         let Some(node) = client.only(index) else { continue };
-        match node.once().submit_approval(envelope).await {
+        responses.push((endpoint.to_owned(), node.once().submit_approval(envelope).await));
+    }
+    responses
+}
+
+/// Fails unless at least one node has accepted the decision.
+fn summarize(responses: Vec<NodeResponse>) -> anyhow::Result<Submission> {
+    let (mut latest_status, mut accepted_by, mut failures) = (None, Vec::new(), Vec::new());
+    for (endpoint, response) in responses {
+        match response {
             Ok(pending) => {
-                accepted_by.push(endpoint.to_owned());
+                accepted_by.push(endpoint);
                 latest_status = Some(pending);
             }
             // The request already has enough approvals and has been signed.
@@ -170,9 +195,9 @@ async fn submit(client: &Client, envelope: &Envelope) -> anyhow::Result<Submissi
                 if latest_status.is_some()
                     && e.refused().is_some_and(|r| r.reason == tally_domain::Reason::NotWaiting) =>
             {
-                accepted_by.push(endpoint.to_owned());
+                accepted_by.push(endpoint);
             }
-            Err(error) => failures.push((endpoint.to_owned(), error)),
+            Err(error) => failures.push((endpoint, error)),
         }
     }
     match latest_status {
@@ -196,6 +221,10 @@ fn render(view: &AgreedView, approver: &ApproverName, verdict: Verdict, submissi
         submission.failures.iter().map(|(endpoint, why)| field("not accepted by", format!("{endpoint}: {why}"))),
     );
     lines.push(field("state", &submission.latest_status.state));
+    let deadline = submission.latest_status.expires_at;
+    if deadline < view.request.expires_at {
+        lines.push(field("until", format!("{deadline}; the request expires then if it has not been signed")));
+    }
     lines.extend(show::missing_lines(&submission.latest_status));
     let failures: Vec<_> =
         submission.failures.iter().map(|(e, why)| json!({ "endpoint": e, "why": why.to_string() })).collect();

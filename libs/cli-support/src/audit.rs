@@ -48,9 +48,9 @@ pub enum Audit {
         ///
         /// Add the log of a replaced machine under a name such as `node-3@old`.
         dir: PathBuf,
-        /// The cluster's first signed policy bundle.
+        /// A signed policy bundle that you trust: the cluster's first, or any that has been active since.
         ///
-        /// Later bundles are read from the logs. If the nodes run an unsigned policy, pass its directory.
+        /// Other bundles are read from the logs. If the nodes run an unsigned policy, pass its directory.
         #[arg(long, value_name = "BUNDLE")]
         bundle: PathBuf,
         /// Accept the logs of only some nodes.
@@ -129,7 +129,7 @@ pub enum Coverage {
 /// Verifies all logs in a directory, and returns their reports or their faults.
 pub fn verify(
     dir: &Path,
-    first_bundle: &read::LoadedBundle,
+    trusted_bundle: &read::LoadedBundle,
     coverage: Coverage,
 ) -> anyhow::Result<Result<Vec<Report>, Vec<String>>> {
     let (mut logs, mut parse_errors, mut unreadable_nodes) = (Vec::new(), Vec::new(), Vec::new());
@@ -159,6 +159,11 @@ pub fn verify(
         ))
         .into());
     }
+    let predecessor = match chain::earliest_predecessor(trusted_bundle, &logs) {
+        Ok(predecessor) => predecessor,
+        Err(finding) => return Ok(Err(parse_errors.into_iter().chain([finding]).collect())),
+    };
+    let first_bundle = predecessor.as_ref().unwrap_or(trusted_bundle);
     let (bundles, later_bundles) = chain::verify_chain(first_bundle, &logs);
     let approvers: Vec<_> = std::iter::once(&first_bundle.bundle).chain(&later_bundles).map(BundleApprovers).collect();
     let approvers: Vec<&dyn BundleRules> = approvers.iter().map(|p| p as &dyn BundleRules).collect();

@@ -210,6 +210,7 @@ impl<L: Log> Reader<L> {
             "needs": needs, "until": pending.expires_at.to_string(), "asked_at": pending.leader,
             "statement_until": attestation_expiry.map(|end| end.to_string()),
             "bundle": pending.bundle.to_string(),
+            "approved_by": Some(&pending.approved_by).filter(|names| !names.is_empty()),
         });
         Ok(context.draft(Kind::PendingApproval).instance(pending.bundle).with_fields(data))
     }

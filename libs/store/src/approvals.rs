@@ -40,7 +40,8 @@ fn put_pending(c: &Connection, row: &PendingApprovalRow) -> Result<(), StoreErro
         c,
         "INSERT INTO waiting (tenant, request, intent, owner, bundle, summary, expires_at, updated_at)
          VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)
-         ON CONFLICT DO UPDATE SET bundle = excluded.bundle, summary = excluded.summary, updated_at = excluded.updated_at",
+         ON CONFLICT DO UPDATE SET bundle = excluded.bundle, summary = excluded.summary,
+                                   expires_at = MIN(expires_at, excluded.expires_at), updated_at = excluded.updated_at",
         params![
             row.tenant.as_str(),
             row.request.0,
@@ -51,7 +52,8 @@ fn put_pending(c: &Connection, row: &PendingApprovalRow) -> Result<(), StoreErro
             row.expires_at.0.cast_signed(),
             at,
         ],
-    ).map(|_| ())
+    )
+    .map(|_| ())
 }
 
 fn put_verdict(c: &Connection, row: &ApprovalRow) -> Result<(), StoreError> {

@@ -1,6 +1,7 @@
 //! Loads `policy.cedar`. Each rule must validate against the schema, contain nothing that would be ignored, and refer
 //! only to names that exist.
 
+mod approval_window;
 pub(crate) mod canonical;
 mod comparisons;
 mod conditions;
@@ -15,7 +16,7 @@ mod source;
 
 pub(crate) use literals::{Band, Literals};
 pub(crate) use references::Definitions;
-pub(crate) use source::numbers as rule_numbers;
+pub(crate) use source::{numbers as rule_numbers, rule_spans};
 
 use crate::bundle::actions::{self, RuleAction, Timing};
 use crate::bundle::{Groups, NAME_FORM, Quorum, confusable_character, confusable_in_line, parse_quorums, valid_name};
@@ -72,6 +73,8 @@ pub struct Rule {
     pub effect: Effect,
     /// The required approvals. Empty if the rule needs none.
     pub approvals: Vec<Quorum>,
+    /// The longest validity of an intent that these approvals can permit: its `@approval_window`, or a day.
+    pub approval_window_ms: u64,
     /// Its `@description`, or empty.
     pub description: String,
     /// Its text in the file, from its first annotation on.
@@ -132,6 +135,7 @@ struct ParsedRule<'a> {
     normalized: NormalizedText,
     id: String,
     approvals: Vec<Quorum>,
+    approval_window_ms: u64,
     policy: Policy,
 }
 
@@ -147,10 +151,8 @@ impl Rules {
         let rule_tokens = source::rules(&tokens);
         check_sizes(&file, &rule_tokens)?;
         check_syntax(&file, &tokens, rule_tokens.len())?;
-        let parsed_rules = rule_tokens
-            .into_iter()
-            .map(|p| parse_rule(&file, definitions.approvers, p))
-            .collect::<Result<Vec<_>, _>>()?;
+        let parsed_rules =
+            rule_tokens.into_iter().map(|p| parse_rule(&file, definitions, p)).collect::<Result<Vec<_>, _>>()?;
         let mut ids = BTreeSet::new();
         let mut policies = PolicySet::new();
         for d in &parsed_rules {
@@ -268,6 +270,7 @@ impl Rules {
             id: parsed.id.clone(),
             effect,
             approvals: parsed.approvals.clone(),
+            approval_window_ms: parsed.approval_window_ms,
             description: parsed.policy.annotation("description").unwrap_or_default().into(),
             text: source::span(file, parsed.tokens).to_owned(),
             ast,
@@ -360,7 +363,7 @@ fn check_syntax(file: &PolicyFile<'_>, tokens: &[Token<'_>], rule_count: usize) 
 
 fn parse_rule<'a>(
     file: &PolicyFile<'_>,
-    approvers: &Groups,
+    definitions: &Definitions<'_>,
     tokens: &'a [Token<'a>],
 ) -> Result<ParsedRule<'a>, BundleError> {
     let start = tokens.first().map_or(0, |t| t.start);
@@ -368,7 +371,7 @@ fn parse_rule<'a>(
     let policy = Policy::parse(None, &normalized.text)
         .map_err(|e| file.cedar_error(start, &normalized, &DetailedError::from(&e)))?;
     for (name, _) in policy.annotations() {
-        if !matches!(name, "id" | "description" | "approvals") {
+        if !matches!(name, "id" | "description" | "approvals" | approval_window::ANNOTATION) {
             let offset = source::annotation(tokens, name).unwrap_or(start);
             return Err(file.error(offset, Problem::UnknownAnnotation { name: name.into() }));
         }
@@ -382,10 +385,13 @@ fn parse_rule<'a>(
     if is_permit && policy.action_constraint() == ActionConstraint::Any {
         return Err(file.error(start, Problem::PermitAnyAction));
     }
-    let approvals = approvals(&policy, approvers)
+    let approvals = approvals(&policy, definitions.approvers)
         .map_err(|problem| file.error(source::annotation(tokens, "approvals").unwrap_or(start), problem))?;
+    let approval_window_ms = approval_window::read(&policy, definitions.warnings.edition()).map_err(|problem| {
+        file.error(source::annotation(tokens, approval_window::ANNOTATION).unwrap_or(start), problem)
+    })?;
     let policy = policy.new_id(PolicyId::new(&id));
-    Ok(ParsedRule { tokens, start, normalized, id, approvals, policy })
+    Ok(ParsedRule { tokens, start, normalized, id, approvals, approval_window_ms, policy })
 }
 
 fn approvals(policy: &Policy, approvers: &Groups) -> Result<Vec<Quorum>, Problem> {

@@ -1,6 +1,6 @@
 //! Handles permits that require approval, and combines the decisions for a request with several parts.
 
-use super::{Decision, Denial, Evaluator, deny_with_error};
+use super::{Decision, Denial, Evaluator, NearMiss, deny_with_error};
 use crate::approvals::{ApprovalPath, ApprovalRequirement};
 use crate::bundle::rules::Rule;
 use std::collections::BTreeSet;
@@ -24,14 +24,28 @@ impl Evaluator<'_> {
             needed: rule.approvals.clone(),
             missing: self.approvals.missing(self.bundle, self.client, &rule.approvals),
         };
-        let mut paths: Vec<_> = permits.iter().map(path).collect();
+        // Rejections were collected from all permits, so that a client cannot avoid one by choosing a long validity.
+        let mut paths: Vec<_> = permits.iter().filter(|rule| self.approvals.fit_window_of(rule)).map(path).collect();
         paths.sort_by_key(|path| path.missing.iter().map(|quorum| quorum.needed).sum::<usize>());
         match paths.first() {
             Some(met) if met.missing.is_empty() => Decision::Permit { rule: met.rule.clone() },
             Some(_) => Decision::NeedsApproval(vec![ApprovalRequirement { paths }]),
-            None => deny_with_error("the deciding rule has no name".into()),
+            None => deny_validity(permits),
         }
     }
+}
+
+/// Denies an intent that is valid for longer than the approval window of every matching permit.
+fn deny_validity(permits: &[&Rule]) -> Decision {
+    let Some(longest) = permits.iter().max_by_key(|rule| rule.approval_window_ms) else {
+        return deny_with_error("the deciding rule has no name".into());
+    };
+    let condition = format!(
+        "the request may wait for approval for at most {} (@approval_window)",
+        crate::bundle::format_duration(longest.approval_window_ms)
+    );
+    let near_misses = vec![NearMiss { rule: longest.id.clone(), condition }];
+    Decision::Deny(Denial { near_misses, ..Denial::with_reason(Reason::ValidityTooLong) })
 }
 
 /// Combines the decisions about the parts of a request. A part is one transfer, allowance, call or digest. If any part

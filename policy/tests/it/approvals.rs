@@ -1,5 +1,7 @@
 //! Approvals: who may approve, what an approval covers, and how many are needed (S-2.2 step 13).
 
+mod edition_three;
+
 use crate::common::bundle::*;
 use crate::common::treasury::*;
 use Verdict::{Approve, Reject};

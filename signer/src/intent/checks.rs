@@ -1,7 +1,8 @@
 //! Checks an intent before the policy is evaluated: its action, times and bundle version, and the purpose of its key.
 
+use tally_domain::approval::APPROVAL_WINDOW_MAX_MS;
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
-use tally_domain::{Action, Intent, PayloadKind, Purpose, Reason, Refusal, UnixMillis};
+use tally_domain::{Action, Edition, Intent, PayloadKind, Purpose, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 
 pub(crate) fn expect_action(intent: &Intent, action: Action) -> Result<(), Refusal> {
@@ -26,12 +27,29 @@ fn check_validity(intent: &Intent, longest_ms: u64) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Checks the times of a signing request. It may be valid for longer than other requests, because it may need approval.
+/// Checks the times of a request that may need approval, and may therefore be valid for a day.
 ///
 /// # Errors
 /// `VALIDITY_TOO_LONG`, `TOO_EARLY`, `EXPIRED`, `BLOCKHASH_EXPIRED`.
 pub fn check_sign_times(intent: &Intent, now: UnixMillis) -> Result<(), Refusal> {
     check_validity(intent, APPROVED_INTENT_VALIDITY_MAX_MS)?;
+    check_current(intent, now)
+}
+
+/// Like [`check_sign_times`], but allows a signing request the longest approval window of the bundle's edition. The
+/// decision then applies the window of the rule.
+///
+/// # Errors
+/// As [`check_sign_times`].
+pub fn check_window_times(intent: &Intent, bundle: &Bundle, now: UnixMillis) -> Result<(), Refusal> {
+    if intent.action != Action::Sign || bundle.edition() < Edition::Three {
+        return check_sign_times(intent, now);
+    }
+    check_validity(intent, APPROVAL_WINDOW_MAX_MS)?;
+    check_current(intent, now)
+}
+
+fn check_current(intent: &Intent, now: UnixMillis) -> Result<(), Refusal> {
     if now.plus(CLOCK_TOLERANCE_MS) < intent.not_before {
         return Err(Reason::TooEarly.into());
     }

@@ -106,7 +106,8 @@ pub async fn join<H: Host>(
     };
     let permit = reserved.permit();
     check_attempt(host, permit.subject(), proposal)?;
-    let conflicts = buckets::find_conflicts(host.buckets(), &permit.claimant(), reserved.reservations())?;
+    let conflicts =
+        buckets::find_conflicts(host.buckets(), &permit.claimant(), permit.charges(), reserved.reservations())?;
     if !conflicts.is_empty() {
         return Ok(ProposalResponse::Conflict(conflicts));
     }
@@ -146,6 +147,7 @@ async fn open_session<H: Host>(
     generates_presignatures: bool,
 ) -> Result<H::Inbox, Refusal> {
     let permit = inputs.reserved.permit();
+    crate::approval::check_after_restore(permit.subject().intent(), host.restored_at())?;
     let mut inbox = host.open_inbox(session, &inputs.members)?;
     let marker_write = if generates_presignatures {
         checks::mark_check_pending(host, &mut inbox, permit.subject().record(), &inputs.members)?

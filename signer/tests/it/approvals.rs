@@ -1,5 +1,7 @@
 //! Tests approvals: which ones a node counts, which ones a vote names, and which are still missing.
 
+mod window;
+
 use crate::world::*;
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::{Envelope, content_digest};

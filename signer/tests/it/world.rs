@@ -129,6 +129,12 @@ impl World {
         Self::with_files("", "version = 3\nedition = 2\n", &format!("{POLICY}{rules}"))
     }
 
+    /// A cluster of edition 3, in which `payouts-large` has these annotations instead of its usual approvals.
+    pub fn of_edition_three(annotations: &str, rules: &str) -> Self {
+        let policy = POLICY.replace("@approvals(\"2 of treasury\")", annotations);
+        Self::with_files("", "version = 3\nedition = 3\n", &format!("{policy}{rules}"))
+    }
+
     fn with_files(limits: &str, manifest: &str, policy: &str) -> Self {
         let identities: Vec<_> =
             vec![SigningKey::ed25519(&[1; 32]), SigningKey::p256(&[2; 32]).unwrap(), SigningKey::ed25519(&[3; 32])];

@@ -24,6 +24,14 @@ impl BundleRules for BundleApprovers<'_> {
         self.0.digest()
     }
 
+    fn edition(&self) -> tally_domain::Edition {
+        self.0.edition()
+    }
+
+    fn approval_window_ms(&self, rule: &str) -> Option<u64> {
+        self.0.approval_window_ms(rule)
+    }
+
     fn keys(&self, approver: &ApproverName) -> Option<Vec<ApproverKey>> {
         self.0.approver_keys(approver)
     }

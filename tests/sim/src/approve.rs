@@ -195,8 +195,14 @@ impl Cluster {
         origin_node: &NodeName,
     ) {
         let (bundle, now) = (self.world.bundle.clone(), self.now);
-        let WriteBatch { writes, log_entries: entries } =
-            approval_query(sign_request).pending_batch(&bundle, origin_node, &self.running_node(node).boot, now);
+        let stored = self.nodes[node].journal.verdicts(&request_key(sign_request.verified()));
+        let WriteBatch { writes, log_entries: entries } = approval_query(sign_request).pending_batch(
+            &bundle,
+            &stored,
+            origin_node,
+            &self.running_node(node).boot,
+            now,
+        );
         batch.writes.extend(writes);
         batch.log_entries.extend(entries);
     }
@@ -235,6 +241,7 @@ impl Cluster {
         }
         check_not_rejected(&verdicts)?;
         let (sign_request, now) = (self.sign_request(node, verified)?, self.clock(node));
+        tally_signer::approval::check_deadline(verified.intent(), &verdicts, now)?;
         Ok(verified.clone().with_approvals(approval_query(&sign_request).valid_approvals(
             &self.world.bundle,
             &verdicts,
@@ -254,8 +261,8 @@ impl Cluster {
             return Ok(());
         }
         let (rows, now) = (self.journal(node).verdicts(&request_key(verified)), self.now);
-        let batch = new_approvals_batch(approvals, &rows, &self.running_node(node).boot, now)?;
-        if batch.writes.is_empty() { Ok(()) } else { self.commit(node, batch) }
+        let batch = new_approvals_batch(verified.intent(), approvals, &rows, &self.running_node(node).boot, now)?;
+        if batch.log_entries.is_empty() { Ok(()) } else { self.commit(node, batch) }
     }
 
     /// Stops all faults, and lets every node learn all that any node knows about these requests.

@@ -171,6 +171,11 @@ impl Host for SimHost {
         self.write(|cluster, node| cluster.log_refusal(node, verified, origin, &refusal)).await.err().unwrap_or(refusal)
     }
 
+    /// Simulated nodes exchange no heartbeats, so they never detect their own rollback.
+    fn restored_at(&self) -> Option<UnixMillis> {
+        None
+    }
+
     async fn store_approvals(&self, permit: &Permit) -> Result<(), Refusal> {
         self.write(|cluster, node| cluster.store_approvals(node, permit.subject().verified(), permit.approvals())).await
     }

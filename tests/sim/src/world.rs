@@ -177,6 +177,20 @@ impl World {
         Self { bundle: Arc::new(Bundle::load(&self.files).expect("the simulation's bundle loads")), ..self }
     }
 
+    /// The same cluster under edition 3, where a request may wait for approval for a week.
+    pub fn with_approval_window(mut self) -> Self {
+        let policy = POLICY.replace("@approvals", "@approval_window(\"7d\") @approvals");
+        self.files.insert("policy.cedar".into(), policy.into());
+        self.files.insert("bundle.toml".into(), "version = 1\nedition = 3\n".into());
+        Self { bundle: Arc::new(Bundle::load(&self.files).expect("the simulation's bundle loads")), ..self }
+    }
+
+    /// A request that needs approval and is valid for `ms`.
+    pub fn request_waiting_for(&self, id: u8, ms: u64) -> Envelope {
+        let intent = Intent::read_unverified(&self.message_request_needing_approval(id, "waits")).expect("an intent");
+        self.desk.seal(PAYLOAD_TYPE, Intent { expires_at: intent.not_before.plus(ms), ..intent }.to_bytes())
+    }
+
     /// A request for new shares.
     pub(crate) fn new_shares(&self, id: u8, key: &KeyName, params: &ShareChangeParams) -> Envelope {
         let (action, kind) = (params.change.action(), ContentKind::ShareOrder);

@@ -7,9 +7,11 @@
 pub mod cancel;
 mod gossip;
 mod view;
+mod window;
 
 pub use gossip::{broadcast_result, deliver_result, gossip_pending, on_announcement};
 pub use view::{list_ended, list_pending, view, with_approvals, with_pending_state};
+pub use window::approval_expiry;
 
 use crate::clock::now;
 use crate::pipeline::request::{self, decisions, tenants};
@@ -19,13 +21,17 @@ use crate::state::disk::commit;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::{EventBody, IntentSender};
+use tally_domain::approval::ExtendedWindow;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::change::ShareChange;
 use tally_domain::key::end::{KeyRetirement, RetirementCertificate};
-use tally_domain::{Approval, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis};
+use tally_domain::{Action, Approval, Edition, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis};
 use tally_ports::store::{ApprovalRow, PendingApprovalRow, RequestRow, RequestState, WriteBatch};
 use tally_signer::admit::{self, SignRequest, VerifiedIntent};
-use tally_signer::approval::{ApprovalQuery, check_not_rejected, decode_verdict, new_approvals_batch, verdict_batch};
+use tally_signer::approval::{
+    ApprovalQuery, check_after_restore, check_deadline, check_not_rejected, decode_verdict, new_approvals_batch,
+    verdict_batch,
+};
 use tally_signer::hsm_sign::{self, HsmSignRequest};
 use tally_signer::retirement::RetirementRequest;
 use tally_signer::shares::ChangeShares;
@@ -139,20 +145,26 @@ pub fn stored_approvals(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -> 
 /// Runs `decide`. If the request needs approvals, runs it again with those that this node has.
 ///
 /// # Errors
-/// As `decide`; `REJECTED`, `CANCELLED`.
+/// As `decide`; `REJECTED`, `CANCELLED`, `EXPIRED`, `RECOVERING`.
 pub async fn decide_with_approvals<T>(
     ctx: &Arc<Pipeline>,
     verified: &VerifiedIntent,
     mut decide: impl FnMut(VerifiedIntent) -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
-    cancel::check_not_cancelled(ctx, &verified.intent().tenant, verified.intent().request_id)?;
+    let intent = verified.intent();
+    cancel::check_not_cancelled(ctx, &intent.tenant, intent.request_id)?;
+    // A rejection holds even if a new bundle requires no approval. For signatures, the store enforces that.
+    if !matches!(intent.action, Action::Sign | Action::Tokenize) && ctx.bundle().edition() >= Edition::Three {
+        check_not_rejected(&stored_approvals(ctx, &intent.tenant, intent.request_id)?)?;
+    }
     let approvals_required = match decide(verified.clone()) {
         Err(refusal) if refusal.reason == Reason::ApprovalsRequired => refusal,
         decided => return decided,
     };
-    let intent = verified.intent();
     let rows = stored_approvals(ctx, &intent.tenant, intent.request_id)?;
     check_not_rejected(&rows)?;
+    check_deadline(intent, &rows, now())?;
+    check_after_restore(intent, ctx.fences.restored_at())?;
     if rows.is_empty() {
         return Err(approvals_required);
     }
@@ -240,7 +252,9 @@ async fn store_pending(
             );
             return Err(Refusal::new(Reason::Overloaded).with("detail", detail));
         }
-        decoded.policy_query().pending_batch(&ctx.bundle(), origin_node, &ctx.boot, now())
+        let verdicts = stored_approvals(ctx, &intent.tenant, intent.request_id)?;
+        check_deadline(intent, &verdicts, now())?;
+        decoded.policy_query().pending_batch(&ctx.bundle(), &verdicts, origin_node, &ctx.boot, now())
     } else {
         WriteBatch::default()
     };
@@ -299,6 +313,7 @@ pub async fn submit(ctx: &Arc<Pipeline>, tenant: &Tenant, envelope: Envelope) ->
         return Err(Reason::Acl.into());
     }
     let row = find_pending(ctx, tenant, request)?;
+    window::require_final_if_last(ctx, &row, &envelope).await?;
     let name = (tenant.clone(), request);
     match accept_approval(ctx, &row, &envelope).await {
         Ok(true) => {
@@ -326,7 +341,8 @@ async fn accept_approval(ctx: &Arc<Pipeline>, row: &PendingApprovalRow, envelope
             return Ok(false);
         }
         let approval = decoded.policy_query().check(&ctx.bundle(), envelope, &stored, now())?;
-        commit(ctx, verdict_batch(&approval, envelope, &ctx.boot, now())).await?;
+        let batch = verdict_batch(&approval, envelope, &ctx.boot, now());
+        commit(ctx, window::with_deadline(ctx, decoded.verified().intent(), batch)?).await?;
         tracing::info!(person = %approval.approver, verdict = ?approval.verdict, "an approver's decision was recorded");
         Ok(true)
     };
@@ -352,7 +368,7 @@ async fn log_refused(ctx: &Arc<Pipeline>, request: RequestId, refusal: Refusal) 
 /// audit log.
 ///
 /// # Errors
-/// `REJECTED`; `STORAGE`.
+/// `REJECTED`, `EXPIRED`; `STORAGE`.
 pub async fn store_approvals(
     ctx: &Arc<Pipeline>,
     verified: &VerifiedIntent,
@@ -362,7 +378,9 @@ pub async fn store_approvals(
         return Ok(());
     }
     let intent = verified.intent();
+    // Without the lock, this write could replace a final approval that arrives at the same time.
+    let _lock = if ExtendedWindow::of(intent).is_some() { Some(ctx.approvals.write_lock().await) } else { None };
     let rows = stored_approvals(ctx, &intent.tenant, intent.request_id)?;
-    let batch = new_approvals_batch(approvals, &rows, &ctx.boot, now())?;
-    if batch.writes.is_empty() { Ok(()) } else { commit(ctx, batch).await }
+    let batch = new_approvals_batch(intent, approvals, &rows, &ctx.boot, now())?;
+    if batch.log_entries.is_empty() { Ok(()) } else { commit(ctx, window::with_deadline(ctx, intent, batch)?).await }
 }

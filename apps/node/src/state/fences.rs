@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tally_domain::boot::SignedMessage;
 use tally_domain::restored::LastLogEntry;
 use tally_domain::roster::Roster;
-use tally_domain::{Digest, NodeName};
+use tally_domain::{Digest, NodeName, UnixMillis};
 use tally_ports::store::{Store, StoreError, Write};
 use tally_signer::fence::{self, PeerRecord, SignedState};
 
@@ -127,6 +127,21 @@ impl Fences {
             state.record.has_accepted &= !restored_again;
             state.unsaved |= before != (state.record.has_seen_lost_state, state.record.has_accepted);
         }
+    }
+
+    /// Records when this node learned from a peer that it was restored, unless that peer has already shown it.
+    pub fn note_restore(&self, peer: &NodeName, at: UnixMillis) {
+        let mut peers = self.peers();
+        if !peers.get(peer).is_some_and(|state| state.record.has_seen_lost_state) {
+            for state in peers.values_mut() {
+                (state.record.restored_at_ms, state.unsaved) = (Some(at.0), true);
+            }
+        }
+    }
+
+    /// When this node last detected that it had been restored from an older copy.
+    pub fn restored_at(&self) -> Option<UnixMillis> {
+        self.peers().values().filter_map(|state| state.record.restored_at_ms).max().map(UnixMillis)
     }
 
     /// Whether this node may vote and sign: either no peer has shown that it lost state, or enough operators have

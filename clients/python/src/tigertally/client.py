@@ -16,6 +16,7 @@ from .intent import (
     ACTION_SIGN,
     CANCELLATION_TYPE,
     DEFAULT_VALIDITY_SECONDS,
+    DEFAULT_WINDOW_SECONDS,
     Kind,
     Options,
     RequestParams,
@@ -125,6 +126,8 @@ class Client:
             raise
         except Refused as error:
             if error.reason == "VALIDITY_TOO_LONG" and options.get("valid_for") != DEFAULT_VALIDITY_SECONDS:
+                if options.get("valid_for", options.get("wait", 0)) > DEFAULT_WINDOW_SECONDS:
+                    raise  # The rule's approval window is shorter, and five minutes would be too short for approvers.
                 # No rule requires approval after all. This error does not consume the request ID.
                 options = options | {"request_id": intent.request_id, "valid_for": DEFAULT_VALIDITY_SECONDS}
                 return self._submit(params, sign_intent(self.profile, params, options), check, options)

@@ -19,10 +19,16 @@ ACTION_SIGN = 1
 # Default validity period of a request.
 DEFAULT_VALIDITY_SECONDS = 300
 
+# Every rule that requires approval allows this validity period.
+DEFAULT_WINDOW_SECONDS = 24 * 60 * 60
+
 # Limits that nodes enforce: envelope size, note size, and validity period without and with approval.
 _ENVELOPE_MAX_BYTES = 64 * 1024
 _NOTE_MAX_BYTES = 256
 _SHORT_MAX_MS, _LONG_MAX_MS = 10 * 60_000, 24 * 60 * 60_000
+
+# The longest `@approval_window` that a rule can have.
+_WINDOW_MAX_MS = 7 * _LONG_MAX_MS
 
 # The validity period is backdated to tolerate a client clock that runs ahead.
 _BACKDATE_MIN_MS, _BACKDATE_MAX_MS = 2_000, 299_000
@@ -64,7 +70,8 @@ class Options(TypedDict, total=False):
     note: str
     """Shown to approvers and recorded in the audit log."""
     valid_for: float
-    """The validity period, at most a day. Defaults to `wait` or five minutes, whichever is longer."""
+    """The validity period: at most a day, or the rule's approval window. Defaults to `wait`, or five minutes if that
+    is longer."""
     wait: float
     """How long to wait for approval before raising `NeedsApproval`."""
     timeout: float
@@ -101,10 +108,14 @@ def sign_intent(profile: Profile, params: RequestParams, options: Options, now_m
     if len(note.encode()) > _NOTE_MAX_BYTES or re.search("[\x00-\x1f\x7f-\x9f]", note):
         raise UsageError("the note must be at most 256 bytes, with no control characters")
     valid_ms = round(1000 * options.get("valid_for", max(options.get("wait", 0), DEFAULT_VALIDITY_SECONDS)))
-    if not 0 < valid_ms <= _LONG_MAX_MS:
-        raise UsageError("`valid_for` and `wait` are in seconds; the validity must be positive and at most a day")
-    valid_ms = min(valid_ms, _LONG_MAX_MS - _BACKDATE_MIN_MS)
-    longest = _SHORT_MAX_MS if valid_ms <= _SHORT_MAX_MS - _BACKDATE_MIN_MS else _LONG_MAX_MS
+    if not 0 < valid_ms <= _WINDOW_MAX_MS:
+        raise UsageError("`valid_for` and `wait` are in seconds; the validity must be positive and at most 7 days")
+    if valid_ms > _LONG_MAX_MS:
+        # Count from the backdated start, so that the period fits an approval window of the same length.
+        longest, valid_ms = valid_ms, valid_ms - _BACKDATE_MAX_MS
+    else:
+        valid_ms = min(valid_ms, _LONG_MAX_MS - _BACKDATE_MIN_MS)
+        longest = _SHORT_MAX_MS if valid_ms <= _SHORT_MAX_MS - _BACKDATE_MIN_MS else _LONG_MAX_MS
     now_ms = time.time_ns() // 1_000_000 if now_ms is None else now_ms
     body = encode(
         "IntentBody",

@@ -28,7 +28,7 @@ pub struct PendingInfo {
     pub summary: String,
     /// The digest of the summary, as the node reports it. Recompute it before you show the summary to an approver.
     pub summary_digest: Digest,
-    /// When the intent expires.
+    /// When the request expires: with its intent, or earlier with its final approval.
     pub expires_at: UnixMillis,
     /// The node that leads the request once it has enough approvals.
     pub owner: NodeName,

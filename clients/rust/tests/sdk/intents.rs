@@ -131,7 +131,7 @@ fn request_ids_default_to_random_and_validity_is_within_node_limits() {
     // The start is backdated for clock skew, but only as far as the nodes' maximum validity period allows.
     let minute = 60_000;
     let params = || RequestParams::sign_message(key("fast"), b"hello".to_vec());
-    for (requested, max) in [(1, 10), (8, 10), (9, 10), (60, 24 * 60), (24 * 60, 24 * 60)] {
+    for (requested, max) in [(1, 10), (8, 10), (9, 10), (60, 24 * 60), (24 * 60, 24 * 60), (72 * 60, 72 * 60)] {
         let sealed = seal(params().valid_for(requested * minute));
         let (from, to) = (sealed.intent().not_before.0, sealed.intent().expires_at.0);
         assert!((requested * minute..=max * minute).contains(&(to - from)), "{requested} min: {} ms", to - from);

@@ -1,6 +1,6 @@
 //! The event for a request that is pending approval.
 
-use tally_domain::{Digest, NodeName, RequestId, Tenant, UnixMillis};
+use tally_domain::{ApproverName, Digest, NodeName, RequestId, Tenant, UnixMillis};
 
 /// This node holds a request until it has enough approvals.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +17,8 @@ pub struct ApprovalPending {
     pub summary_digest: Digest,
     /// The node that received the request from the client. It leads the request once it is approved.
     pub leader: NodeName,
-    /// When the intent expires.
+    /// When the request expires: with its intent, or earlier with its final approval.
     pub expires_at: UnixMillis,
+    /// The approvers whose earlier approvals count under this bundle. Empty before edition 3.
+    pub approved_by: Vec<ApproverName>,
 }

@@ -4,13 +4,20 @@ use super::bundles::{self, Bundles};
 use std::collections::BTreeSet;
 use tally_domain::passkey::ApproverKey;
 use tally_domain::roster::Roster;
-use tally_domain::{ApproverName, ClientId, Digest, Intent, UnixMillis};
+use tally_domain::{ApproverName, ClientId, Digest, Edition, Intent, UnixMillis};
 
 /// A policy bundle's approvers, risk providers and rules. The caller implements it, because this crate does not parse
 /// bundles.
 pub trait BundleRules {
     /// Returns the bundle's digest.
     fn bundle(&self) -> Digest;
+
+    /// Returns the bundle's edition.
+    fn edition(&self) -> Edition;
+
+    /// The longest validity of an intent that approvals can permit under `rule`, which may be a comma-separated list.
+    /// `None` if it requires no approval.
+    fn approval_window_ms(&self, rule: &str) -> Option<u64>;
 
     /// Returns an approver's keys, or `None` if the bundle does not name the approver.
     fn keys(&self, approver: &ApproverName) -> Option<Vec<ApproverKey>>;

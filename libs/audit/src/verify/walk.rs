@@ -3,6 +3,7 @@
 //! A "permit" is a logged policy decision that allows a request. A "fact" is something that a verified entry proves,
 //! such as a vote. Facts are collected here and compared across all logs in `ledger.rs`.
 
+mod approval_use;
 mod approvals;
 mod bundles;
 mod completed;
@@ -17,6 +18,7 @@ mod retirements;
 mod rosters;
 mod tokens;
 
+pub(super) use approval_use::changed_texts;
 pub(super) use freezes::PeerMessage;
 pub(super) use retirements::signed_after_retirement;
 
@@ -332,7 +334,7 @@ impl<'a> Walk<'a> {
                     return Err(Problem::IntentMismatch { request: request_id, field: "request_id" });
                 }
                 let attestations = self.attestations(intent, &rule, bundle);
-                self.approvals.record_permit((tenant.clone(), request_id), &rule, bundle);
+                self.record_permit((tenant.clone(), request_id), &rule, bundle);
                 self.permits.insert(((tenant.clone(), request_id), intent_digest, bundle));
                 let descriptions = attestations.clone().unwrap_or_default();
                 self.report.permits.push(PermitLine {

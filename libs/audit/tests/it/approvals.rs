@@ -1,5 +1,7 @@
 //! Offline verification of approvals, and of requests permitted under a rule that requires them.
 
+mod validity;
+
 use crate::support::approvals::*;
 use crate::support::world::*;
 use tally_audit::event::{self, EventBody};
@@ -11,7 +13,7 @@ use tally_domain::*;
 
 fn check(w: &World, log: Vec<EventBody>) -> Vec<Finding> {
     let export = w.export(0, log);
-    let basis = TrustedInputs::from(&w.roster).with_rules(&[&StubRules]);
+    let basis = TrustedInputs::from(&w.roster).with_rules(&[&StubRules(Edition::One)]);
     verify_log(basis, &export.node, &export.entries, &export.checkpoint).err().unwrap_or_default()
 }
 

@@ -10,7 +10,7 @@ use anyhow::{bail, ensure};
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use tally_client::{ApprovalInfo, Client, ClientError, PendingInfo, Refused};
-use tally_domain::{Reason, RequestId};
+use tally_domain::{Reason, RequestId, UnixMillis};
 use tally_policy::summary_digest;
 
 /// The height of a small terminal, in lines.
@@ -54,7 +54,7 @@ impl AgreedView {
 }
 
 /// An endpoint and its response.
-type NodeResponse = (String, Result<PendingInfo, ClientError>);
+pub type NodeResponse = (String, Result<PendingInfo, ClientError>);
 
 /// Fetches the request from every endpoint, and fails unless enough nodes respond and their views agree.
 pub async fn agreed_view(client: &Client, id: RequestId) -> anyhow::Result<AgreedView> {
@@ -119,8 +119,17 @@ fn agree(responses: Vec<NodeResponse>) -> anyhow::Result<AgreedView> {
         };
         bail!("only {} reported the request, but {from} must decode and report it; {explanation}", nodes.join(", "));
     }
+    // The approver signs this time, and an early one becomes the request's deadline.
+    let expires_at = median(views.iter().map(|p| p.expires_at).collect()).unwrap_or(first.expires_at);
+    let request = PendingInfo { expires_at, ..first };
     let decisions = views.into_iter().flat_map(|p| p.said).collect();
-    Ok(AgreedView { request: first, endpoint: first_endpoint.unwrap_or_default(), decisions, nodes, unavailable })
+    Ok(AgreedView { request, endpoint: first_endpoint.unwrap_or_default(), decisions, nodes, unavailable })
+}
+
+/// The lower median of the times that nodes report. Only a majority of them can make it later.
+pub fn median(mut times: Vec<UnixMillis>) -> Option<UnixMillis> {
+    times.sort();
+    times.get(times.len().checked_sub(1)? / 2).copied()
 }
 
 /// Returns a node's error if it says that the request is no longer pending approval.

@@ -154,8 +154,8 @@ impl fmt::Debug for RequestId {
 pub struct Attempt(pub u32);
 
 impl Attempt {
-    /// The highest attempt number that a node accepts. It allows about ten attempts per second for a request's maximum
-    /// lifetime of a day. A node that sends higher numbers is trying to exhaust them.
+    /// The highest attempt number that a node accepts. It allows about ten attempts per second for the day in which
+    /// a request can be signed. A node that sends higher numbers is trying to exhaust them.
     pub const LAST: Self = Self(1_000_000);
 
     /// Whether an honest node can have reached this attempt.

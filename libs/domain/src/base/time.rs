@@ -24,8 +24,8 @@ pub const CLOCK_TOLERANCE_MS: u64 = 1_000;
 /// Maximum validity of an intent that needs no approval (S-2.2 step 4).
 pub const INTENT_VALIDITY_MAX_MS: u64 = 10 * 60 * 1_000;
 
-/// Maximum validity of an intent that needs approval (S-2.2 step 4). If approvers do not respond within a day, the
-/// client must ask again.
+/// Maximum validity of an intent that needs approval (S-2.2 step 4), unless its rule sets a longer approval window.
+/// No request can be signed for longer than this once it is fully approved.
 pub const APPROVED_INTENT_VALIDITY_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
 
 impl UnixMillis {

@@ -1,6 +1,10 @@
 //! Approvals. An approver signs the request, the summary they were shown, and the policy bundle. The signature is valid
 //! for no other purpose.
 
+mod window;
+
+pub use window::{APPROVAL_WINDOW_MAX_MS, ExtendedWindow};
+
 use crate::base::digest::Digest;
 use crate::base::ids::{ApproverName, ClusterId, RequestId, Tenant};
 use crate::base::time::UnixMillis;

@@ -232,7 +232,7 @@ reasons! {
     BundleEdition = "BUNDLE_EDITION", FailedPrecondition, "Some nodes are not known to support the bundle's edition. \
          Upgrade and start those nodes, then propose the bundle again.";
     /// The bundle is still time-locked.
-    BundleWaits = "BUNDLE_WAITS", FailedPrecondition, "The bundle is a permissive change and is still time-locked. Wait until the time lock ends.";
+    BundleWaits = "BUNDLE_WAITS", FailedPrecondition, "The bundle is still time-locked, or is a renewal that is scheduled or held. Wait until it is due.";
     /// A node has vetoed the bundle.
     BundleVetoed = "BUNDLE_VETOED", FailedPrecondition, "The bundle has been vetoed and will not become active. Give its replacement the next version number.";
     /// The bundle is active, or can no longer become active.
@@ -375,7 +375,8 @@ reasons! {
          validity periods. Set that clock, and use another node in the meantime.";
     /// The intent is valid for longer than allowed.
     ValidityTooLong = "VALIDITY_TOO_LONG", InvalidArgument, "The intent is valid for longer than allowed. Sign a new \
-         one that is valid for at most ten minutes, or a day if it needs approval. It may have the same request ID.";
+         one that is valid for at most ten minutes, or for the rule's approval window (a day by default) if it needs \
+         approval. It may have the same request ID.";
     /// Nodes hold different bundles.
     BundleMismatch = "BUNDLE_MISMATCH", Aborted, "The nodes have different policy bundles, or the bundle has just \
          changed. Retry. If a node stays behind, check that it can reach its peers.";

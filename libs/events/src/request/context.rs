@@ -1,5 +1,5 @@
 //! The fields common to all events of a request: the client, the action and the payments. They are read from the
-//! intent, which may have been logged a day earlier.
+//! intent, which may have been logged a week earlier.
 //!
 //! A movement is one payment of a request: an amount of an asset to one payee.
 

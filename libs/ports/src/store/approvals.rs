@@ -15,7 +15,7 @@ pub const EXPIRED_RETAINED_MAX: u32 = 1_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApprovalWrite {
     /// Marks a request as pending approval. Its ID must be reserved. Repeating the write replaces the summary and the
-    /// bundle. It has no effect on a completed request.
+    /// bundle, and can make the expiry earlier but never later. It has no effect on a completed request.
     MarkPending(PendingApprovalRow),
     /// Stores an approver's verdict. An approval replaces that approver's earlier one. A rejection is final and denies
     /// the request. Any later approval fails with [`super::Conflict::Rejected`].
@@ -60,7 +60,7 @@ pub struct PendingApprovalRow {
     pub bundle: Digest,
     /// Digest of the approval summary that this node shows under that bundle.
     pub summary_digest: Digest,
-    /// When the intent expires.
+    /// When the request expires: with its intent, or earlier with its final approval.
     pub expires_at: UnixMillis,
     /// The time at which this node stored the row.
     pub at: UnixMillis,

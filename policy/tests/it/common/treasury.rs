@@ -103,6 +103,7 @@ impl ApprovalFixture {
             client: &self.client,
             intent_digest: Digest([8; 32]),
             summary_digest: approval_text(&self.bundle, &self.request()).digest,
+            window: None,
         }
     }
 

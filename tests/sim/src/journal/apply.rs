@@ -230,6 +230,7 @@ impl Rows {
             ApprovalWrite::MarkPending(new) => {
                 let row = self.pending.entry((new.tenant.clone(), new.request)).or_insert_with(|| new.clone());
                 (row.bundle, row.summary_digest, row.at) = (new.bundle, new.summary_digest, new.at);
+                row.expires_at = row.expires_at.min(new.expires_at);
             }
             ApprovalWrite::Put(row) => {
                 let verdicts = self.verdicts.entry((row.tenant.clone(), row.request)).or_default();

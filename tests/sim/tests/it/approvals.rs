@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use tally_domain::approval::Verdict::{self, Approve, Reject};
 use tally_domain::dsse::Envelope;
-use tally_domain::{NodeName, Reason, RequestId, Scheme, Tenant};
+use tally_domain::{Approval, Intent, NodeName, Reason, RequestId, Scheme, Tenant};
 use tally_sim::world::Limit;
 use tally_sim::{Attack, Cluster, Faults, Genesis, World};
 
@@ -149,6 +149,38 @@ fn s_2_2_13_three_of_five_sign_only_requests_with_enough_approvals() {
 #[test]
 fn s_2_2_13_non_signing_voters_also_check_approvals_against_their_own_stores() {
     run_schedules(&WITNESSED, 16, 0);
+}
+
+#[test]
+fn leader_that_holds_back_approvals_gets_no_more_than_a_day_to_sign() {
+    const DAY: u64 = 24 * 60 * 60 * 1_000;
+    let genesis = Genesis::from_world(World::new(3, 0, None).with_approval_window(), Scheme::Ed25519, 2, 7);
+    let request = genesis.world.request_waiting_for(1, 7 * DAY);
+    let start = Intent::read_unverified(&request).unwrap().not_before;
+    let until = |approver: &str, ms: u64| {
+        let approval = Approval::read_unverified(&sign_verdict(&genesis, &request, approver, Approve)).unwrap();
+        Approval { expires_at: start.plus(ms), ..approval }.sign(&tally_sim::approvers::approver_key(approver))
+    };
+    // Bob's approval is final unless it lasts for all 7 days. The leader proposes at noon of the given day.
+    for (bobs_expiry, day, is_signed) in [(4, 3, true), (4, 4, false), (4, 2, false), (7, 3, false), (7, 6, false)] {
+        for seed in seeds(3) {
+            let leader = genesis.world.names[seed as usize % 3].clone();
+            let mut cluster = Cluster::new(&genesis, seed, Faults::NONE);
+            cluster.skip_to(start.plus(day * DAY + DAY / 2));
+            cluster.corrupt_leader(&leader, vec![request.clone()]);
+            let with_bob_until = |ms| vec![until("alice", 7 * DAY), until("bob", ms)];
+            // The first set only gets the request past the leader's own checks. Its peers see the second.
+            cluster.set_approvals(with_bob_until((day + 1) * DAY - 1), with_bob_until(bobs_expiry * DAY));
+            cluster.set_attack((!is_signed).then_some(Attack::WrongApprovalsToMembers));
+            cluster.call(&leader, &request);
+            cluster.run();
+            assert_eq!(done_anywhere(&cluster, 1), is_signed, "SIM_SEED={seed}: {bobs_expiry} {day}");
+            let expected = if bobs_expiry == 7 { Reason::ApprovalsRequired } else { Reason::ApprovalExpired };
+            let responses = cluster.honest_responses();
+            let is_refused = responses.iter().filter_map(|one| one.refusal.as_ref()).any(|r| r.reason == expected);
+            assert_eq!(is_refused, !is_signed, "SIM_SEED={seed}: {responses:?}");
+        }
+    }
 }
 
 /// A malicious leader that has valid approvals for the second request, but shows other nodes different ones.

@@ -65,10 +65,13 @@ pub async fn list(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     });
     // An approver can decide without advice, and is told that there is none.
     let mut advice = advice.await.map(|indexed| indexed.found).unwrap_or_default().into_iter();
-    let all =
-        all.into_iter().map(|(row, pending)| pending_json(node, user, &row, pending, json!(advice.next().flatten())));
+    let mut requests = Vec::new();
+    for (row, pending) in all {
+        let advice = json!(advice.next().flatten());
+        requests.push(pending_json(node, user, &row, pending, advice).await);
+    }
     let drafts = if user.access.admin { drafts::list(node, &user.bundle) } else { Vec::new() };
-    Ok(json!({ "requests": all.collect::<Vec<_>>(), "drafts": drafts }))
+    Ok(json!({ "requests": requests, "drafts": drafts }))
 }
 
 /// Returns a request with its history and, while it is pending, everything needed to decide on it. A request that the
@@ -96,7 +99,10 @@ pub async fn get(node: &Arc<Node>, user: &ConsoleUser, RequestRef { tenant, id }
         Ok(None) => return Err(Reason::RequestNotFound.into()),
         Err(refusal) => return Err(refusal.into()),
     };
-    let pending = pending.map(|(row, pending)| pending_json(node, user, &row, pending, json!(advice)));
+    let pending = match pending {
+        Some((row, pending)) => Some(pending_json(node, user, &row, pending, json!(advice)).await),
+        None => None,
+    };
     Ok(json!({ "entry": entry, "story": history, "pending": pending }))
 }
 
@@ -106,13 +112,14 @@ fn is_approver(pending: &v1::PendingRequest, user: &ConsoleUser) -> bool {
 
 /// Encodes a pending request. Omits the digest of the approval text, which the browser computes from the text it
 /// displays.
-fn pending_json(
-    node: &Node,
+async fn pending_json(
+    node: &Arc<Node>,
     user: &ConsoleUser,
     row: &PendingApprovalRow,
     pending: v1::PendingRequest,
     advice: Value,
 ) -> Value {
+    let approval_expiry = approval::approval_expiry(node, row, &user.user_name).await.unwrap_or(row.expires_at);
     let intent =
         Envelope::decode(row.intent.as_slice()).ok().and_then(|envelope| Intent::read_unverified(&envelope).ok());
     let evaluation = intent
@@ -143,7 +150,7 @@ fn pending_json(
         "again": had_approved && !approved.contains(&user.user_name.as_str()),
         "limits": evaluation.iter().flat_map(|evaluation| &evaluation.charges).map(charge).collect::<Vec<_>>(),
         "stopped": evaluation.as_ref().filter(|evaluation| evaluation.verdict == "deny").map(|evaluation| &evaluation.reason),
-        "advice": advice,
+        "advice": advice, "approval_expires": approval_expiry.0,
     })
 }
 

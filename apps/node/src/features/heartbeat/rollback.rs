@@ -59,6 +59,7 @@ pub async fn check_own_signatures(
             if ctx.fences.with_peer(peer, |state| state.lost_state.is_none()) {
                 tracing::error!(peer = %peer, lack = %loss, "a peer holds this node's signature over state that this node has lost");
             }
+            ctx.fences.note_restore(peer, crate::clock::now());
             ctx.fences.record_rollback(peer, &signed);
         }
         None => ctx.fences.with_peer(peer, |state| {
@@ -119,6 +120,10 @@ pub async fn log_acceptance(
         return Ok(());
     };
     let digest = Digest::of(&acceptance.to_bytes()).0.to_vec();
+    // A node that is accepted before it starts never sees the evidence of its restore.
+    if ctx.fences.with_peer(peer, |state| state.record.received_acceptance != digest) {
+        ctx.fences.note_restore(peer, crate::clock::now());
+    }
     let is_new = ctx.fences.with_peer(peer, |state| {
         let is_new = state.record.received_acceptance != digest;
         if is_new {

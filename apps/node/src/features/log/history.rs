@@ -132,7 +132,7 @@ fn to_entry(index: u64, event: Event, last: &mut Option<ReceivedIntent>) -> Opti
 
 /// Returns the rule under which this node permitted a completed request, or an empty string if no such decision was
 /// logged shortly before completion. The search goes back only by the maximum call duration, because a request that
-/// waited for approvers may be a day old.
+/// waited for approvers may be a week old.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.

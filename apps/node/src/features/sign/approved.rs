@@ -18,7 +18,7 @@ use tally_ports::store::PendingApprovalRow;
 use tally_signer::approval::ApprovalState;
 use tracing::Instrument as _;
 
-/// Maintains requests that wait for approvals: ends expired ones, restarts approval after a bundle change, and signs
+/// Maintains requests that wait for approvals: ends expired ones, reviews them after a bundle change, and signs
 /// approved ones.
 pub async fn maintain_pending(ctx: &Arc<SignContext>) {
     let rows = match ctx.store.pending_approvals() {
@@ -35,7 +35,7 @@ pub async fn maintain_pending(ctx: &Arc<SignContext>) {
         let outcome = if now() > row.expires_at.plus(CLOCK_TOLERANCE_MS) {
             decisions::log_expired(ctx, row).await
         } else if row.bundle != ctx.bundle().digest() {
-            offload_for_row(ctx, row, restart_approval(ctx, row)).await
+            offload_for_row(ctx, row, review_under_new_bundle(ctx, row)).await
         } else {
             Ok(())
         };
@@ -52,14 +52,15 @@ fn name(row: &PendingApprovalRow) -> RequestName {
     (row.tenant.clone(), row.request)
 }
 
-/// Asks for approvals again after a change of the bundle: those given under the former one are void.
-async fn restart_approval(ctx: &Arc<SignContext>, row: &PendingApprovalRow) -> Result<(), Refusal> {
+/// Logs the request's summary under the new bundle, and which of its approvals still count.
+async fn review_under_new_bundle(ctx: &Arc<SignContext>, row: &PendingApprovalRow) -> Result<(), Refusal> {
     if check_open(ctx, &row.tenant, row.request, &stored_approvals(ctx, &row.tenant, row.request)?).is_err() {
         return Ok(());
     }
     let decoded = decode_row(ctx, row).await?;
     let _lock = ctx.approvals().write_lock().await;
-    commit(ctx, decoded.policy_query().pending_batch(&ctx.bundle(), &row.leader, &ctx.boot, now())).await?;
+    let stored = stored_approvals(ctx, &row.tenant, row.request)?;
+    commit(ctx, decoded.policy_query().pending_batch(&ctx.bundle(), &stored, &row.leader, &ctx.boot, now())).await?;
     ctx.approvals().mark_changed(&name(row));
     Ok(())
 }

@@ -39,11 +39,12 @@ use tally_signer::sign_session::SignSession;
 /// Implements the I/O interface that the leader and member logic of `tally-signer` call.
 pub(super) struct NodeHost {
     ctx: Arc<SignContext>,
+    pub(super) skipped: Arc<super::stalls::SkippedPeer>,
 }
 
 impl NodeHost {
     pub(super) fn new(ctx: &Arc<SignContext>) -> Self {
-        Self { ctx: ctx.clone() }
+        Self { ctx: ctx.clone(), skipped: Arc::default() }
     }
 
     fn summary(&self, permit: &Permit) -> String {
@@ -107,7 +108,7 @@ impl Host for NodeHost {
     }
 
     fn retry_ban_write(&self, ban: BanRow) {
-        tokio::spawn(bans::write_until_stored(Arc::clone(&self.ctx), ban, None));
+        crate::lifecycle::spawn("ban write", bans::write_until_stored(Arc::clone(&self.ctx), ban, None));
     }
 
     fn is_banned(&self, key: &KeyName, peer: &NodeName) -> bool {
@@ -192,6 +193,10 @@ impl Host for NodeHost {
 
     async fn log_refusal(&self, verified: &VerifiedIntent, origin: &IntentSender, refusal: Refusal) -> Refusal {
         decisions::log_refusal(&self.ctx, verified, origin.clone(), refusal).await
+    }
+
+    fn restored_at(&self) -> Option<UnixMillis> {
+        self.ctx.fences.restored_at()
     }
 
     async fn store_approvals(&self, permit: &Permit) -> Result<(), Refusal> {

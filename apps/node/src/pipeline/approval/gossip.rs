@@ -9,7 +9,6 @@ use crate::pipeline::request;
 use crate::pipeline::state::Pipeline;
 use crate::pipeline::state::approvals::RequestName;
 use crate::timings::timings;
-use futures_util::future::join_all;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::IntentSender;
@@ -27,12 +26,12 @@ const DECISIONS_MAX: usize = 2 * tally_policy::APPROVALS_MAX;
 
 /// Announces a request to every peer, with any other requests whose latest state the peer lacks.
 pub async fn announce_to_all(ctx: &Arc<Pipeline>, name: &RequestName) {
-    let sends = ctx.peers.by_reachability().into_iter().map(|peer| {
+    let sends = ctx.peers.send_to_all(ctx.peers.by_reachability(), |peer| {
         let ctx = ctx.clone();
-        tokio::spawn(async move { announce_to(&ctx, &peer).await })
+        async move { announce_to(&ctx, &peer).await }
     });
     // Unfinished tasks continue in the background.
-    if tokio::time::timeout(timings().approval_gossip, join_all(sends)).await.is_err() {
+    if tokio::time::timeout(timings().approval_gossip, sends).await.is_err() {
         tracing::info!(request = %name.1, "the pending request has not reached every node yet");
     }
 }
@@ -157,7 +156,7 @@ pub async fn on_announcement(
     let verified = request::content::verify_with_content(ctx, envelope, &IntentSender::Peer(from.clone())).await?;
     let intent = verified.intent();
     tracing::Span::current().record("request", intent.request_id.to_string());
-    admit::check_sign_times(intent, now())?;
+    admit::check_window_times(intent, &ctx.bundle(), now())?;
     if let Some(result) = request::stored_result(ctx, &verified)? {
         // Only the token domain's home node knows the result of a card request.
         let has_other_home =

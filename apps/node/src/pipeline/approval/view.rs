@@ -7,7 +7,7 @@ use crate::pipeline::state::Pipeline;
 use crate::pipeline::state::approvals::SigningFailure;
 use std::sync::Arc;
 use tally_domain::approval::Verdict;
-use tally_domain::{Approval, Reason, Refusal, Tenant, passkey};
+use tally_domain::{Approval, Edition, Reason, Refusal, Tenant, passkey};
 use tally_policy::{ApprovalPath, ApprovalRequirement, Quorum};
 use tally_ports::store::{ApprovalRow, PendingApprovalRow};
 use tally_proto::v1;
@@ -126,6 +126,10 @@ pub async fn with_approvals(
             mark_expired(&mut request);
         } else {
             mark_awaiting(&mut request);
+            // A new bundle may have voided some of the stored approvals.
+            if let Some(pending) = pending.as_ref().filter(|_| ctx.bundle().edition() >= Edition::Three) {
+                request.said.clone_from(&pending.said);
+            }
             request.pending = pending;
         }
     }
@@ -192,7 +196,7 @@ fn pending_to_proto(
         bundle_digest: bundle.digest().0.to_vec(),
         summary: summary.text,
         summary_digest: summary.digest.0.to_vec(),
-        expires_at_ms: intent.expires_at.0,
+        expires_at_ms: tally_signer::approval::deadline(intent, approvals).0,
         owner: row.leader.to_string(),
         signers: decoded.nodes_needed(),
         state: state.into(),

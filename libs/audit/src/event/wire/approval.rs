@@ -3,7 +3,7 @@
 use super::{parse_digest, parse_node, parse_request_id, parse_tenant};
 use crate::event::{ApprovalPending, BadLogEntry};
 use crate::schema::ApprovalPendingBody;
-use tally_domain::UnixMillis;
+use tally_domain::{ApproverName, UnixMillis};
 
 impl From<&ApprovalPending> for ApprovalPendingBody {
     fn from(pending: &ApprovalPending) -> Self {
@@ -15,6 +15,7 @@ impl From<&ApprovalPending> for ApprovalPendingBody {
             summary_digest: pending.summary_digest.0.to_vec(),
             owner: pending.leader.as_str().into(),
             expires_at_ms: pending.expires_at.0,
+            approved_by: pending.approved_by.iter().map(ToString::to_string).collect(),
         }
     }
 }
@@ -23,6 +24,7 @@ impl TryFrom<ApprovalPendingBody> for ApprovalPending {
     type Error = BadLogEntry;
 
     fn try_from(pending: ApprovalPendingBody) -> Result<Self, BadLogEntry> {
+        let approver = |name: &String| ApproverName::parse(name).map_err(|_| BadLogEntry::Field("approved_by"));
         Ok(Self {
             tenant: parse_tenant(&pending.tenant)?,
             request_id: parse_request_id(&pending.request_id)?,
@@ -31,6 +33,7 @@ impl TryFrom<ApprovalPendingBody> for ApprovalPending {
             summary_digest: parse_digest("summary_digest", &pending.summary_digest)?,
             leader: parse_node("owner", &pending.owner)?,
             expires_at: UnixMillis(pending.expires_at_ms),
+            approved_by: pending.approved_by.iter().map(approver).collect::<Result<_, _>>()?,
         })
     }
 }

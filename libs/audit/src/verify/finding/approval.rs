@@ -1,7 +1,7 @@
 //! Findings about approvals.
 
 use tally_domain::approval::BadApproval;
-use tally_domain::{ApproverName, RequestId};
+use tally_domain::{ApproverName, NodeName, RequestId};
 
 /// An invalid approval or rejection, or an action that ignores the approvers' decision.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -50,6 +50,25 @@ pub enum ApprovalProblem {
         request: RequestId,
         /// The approver.
         approver: ApproverName,
+    },
+    /// The node counted approvals from an earlier bundle, although the new bundle changed the request's summary.
+    #[error(
+        "request {request} was permitted with approvals from an earlier bundle, but the log of {witness} shows that \
+         its text had changed"
+    )]
+    TextChanged {
+        /// The request.
+        request: RequestId,
+        /// The node that logged the new summary's digest.
+        witness: NodeName,
+    },
+    /// The node proceeded with a request that is valid for more than a day, without meeting the conditions for that.
+    #[error("the node proceeded with request {request}, which is valid for more than a day, although {why}")]
+    Window {
+        /// The request.
+        request: RequestId,
+        /// The condition that was not met.
+        why: &'static str,
     },
     /// The node proceeded with too few approvals, or with the wrong approvers.
     #[error("rule {rule} permitted request {request}, but the request lacks the approvals that the rule requires")]

@@ -1,47 +1,85 @@
-//! Checks one log's approvals. If a rule requires approval, the approvers' signatures must precede any vote or
-//! signature in the same log. No vote or signature may follow a rejection or a cancellation.
+//! Checks and records one log's approvals, rejections and cancellations. `approval_use.rs` checks the votes and
+//! operations that rest on them.
 //!
 //! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind. A
 //! "permit" is a logged policy decision that allows a request.
 
+use super::approval_use::CarriedUse;
 use super::{RequestKey, Walk};
 use crate::event::ApprovalPending;
 use crate::verify::ApprovalLine;
 use crate::verify::finding::{ApprovalProblem, Problem};
 use crate::verify::trusted::BundleRules;
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::approval::Verdict;
+use tally_domain::approval::{ExtendedWindow, Verdict};
 use tally_domain::cancel::Cancellation;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::outcome::Outcome;
-use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_domain::vote::VoteBody;
-use tally_domain::{Action, Approval, ApproverName, Digest, Intent, RequestId};
+use tally_domain::{Action, Approval, ApproverName, Digest, Edition, Intent, UnixMillis};
 
 /// Maximum time between a permit decision and its entry. A permit is logged again when limit budget becomes available,
 /// which can be at the end of the longest call.
-const DECISION_LOG_DELAY_MAX_MS: u64 = 2 * 60 * 1_000;
+pub(super) const DECISION_LOG_DELAY_MAX_MS: u64 = 2 * 60 * 1_000;
+
+/// An approval in the log.
+pub(super) struct LoggedApproval {
+    pub(super) approval: Approval,
+    /// Its envelopes. The digest does not cover the signature, so an approver's second key gives a second envelope.
+    pub(super) envelopes: Vec<Envelope>,
+    /// When it was first logged.
+    pub(super) at: UnixMillis,
+}
+
+/// A permit in the log.
+pub(super) struct LoggedPermit {
+    pub(super) rule: String,
+    pub(super) bundle: Digest,
+    pub(super) at: UnixMillis,
+    /// Whether the request was neither rejected nor cancelled at that time.
+    pub(super) was_open: bool,
+}
 
 /// The approvals of a log.
 #[derive(Default)]
 pub(super) struct ApprovalHistory {
     /// The approvals, keyed by the digest with which votes refer to them.
-    approvals: BTreeMap<Digest, Approval>,
+    pub(super) by_digest: BTreeMap<Digest, LoggedApproval>,
+    /// The digests of each intent's approvals.
+    by_intent: BTreeMap<Digest, BTreeSet<Digest>>,
     rejected: BTreeMap<RequestKey, ApproverName>,
     cancelled: BTreeSet<RequestKey>,
-    /// Rule and bundle of the last permit.
-    permitted_by: BTreeMap<RequestKey, (String, Digest)>,
+    /// The last permit of each request.
+    pub(super) permits: BTreeMap<RequestKey, LoggedPermit>,
+    /// The digest of the summary that the node showed, for each pair of intent and bundle.
+    pub(super) texts: BTreeMap<(Digest, Digest), Digest>,
+    pub(super) carried: Vec<CarriedUse>,
 }
 
 impl ApprovalHistory {
-    pub(super) fn record_permit(&mut self, request: RequestKey, rule: &str, bundle: Digest) {
-        self.permitted_by.insert(request, (rule.to_owned(), bundle));
+    pub(super) fn of_intent(&self, intent: Digest) -> impl Iterator<Item = &LoggedApproval> {
+        self.by_intent.get(&intent).into_iter().flatten().filter_map(|digest| self.by_digest.get(digest))
+    }
+
+    fn record(&mut self, approval: Approval, envelope: &Envelope, at: UnixMillis) {
+        let digest = content_digest(envelope);
+        self.by_intent.entry(approval.intent_digest).or_default().insert(digest);
+        let logged = self.by_digest.entry(digest).or_insert(LoggedApproval { approval, envelopes: Vec::new(), at });
+        if !logged.envelopes.contains(envelope) {
+            logged.envelopes.push(envelope.clone());
+        }
     }
 }
 
 impl Walk<'_> {
+    pub(super) fn record_permit(&mut self, request: RequestKey, rule: &str, bundle: Digest) {
+        let was_open = self.check_not_rejected(&request).is_ok();
+        self.approvals.permits.insert(request, LoggedPermit { rule: rule.to_owned(), bundle, at: self.time, was_open });
+    }
+
     /// Checks that a request pending approval matches an intent that its client signed.
-    pub(super) fn check_approval_pending(&self, pending: &ApprovalPending) -> Result<(), Problem> {
+    pub(super) fn check_approval_pending(&mut self, pending: &ApprovalPending) -> Result<(), Problem> {
+        self.approvals.texts.insert((pending.intent_digest, pending.bundle), pending.summary_digest);
+        let has_deadline = |i: &Intent| ExtendedWindow::of(i).is_some() && pending.expires_at < i.expires_at;
         let request = pending.request_id;
         let intent = self.intents.get(&pending.intent_digest).and_then(|intent| intent.as_ref().ok());
         match intent {
@@ -49,7 +87,7 @@ impl Walk<'_> {
             Some(i) if (&i.tenant, i.request_id) != (&pending.tenant, request) => {
                 Err(Problem::IntentMismatch { request, field: "request_id" })
             }
-            Some(i) if i.expires_at != pending.expires_at => {
+            Some(i) if i.expires_at != pending.expires_at && !has_deadline(i) => {
                 Err(Problem::IntentMismatch { request, field: "expires_at" })
             }
             Some(_) => Ok(()),
@@ -58,11 +96,7 @@ impl Walk<'_> {
 
     pub(super) fn check_approval(&mut self, envelope: &Envelope) -> Result<(), Problem> {
         let approval = Approval::read_unverified(envelope).map_err(ApprovalProblem::from)?;
-        if let Some(rules) = self.rules_for_bundle(approval.bundle) {
-            let approver = approval.approver.clone();
-            let keys = rules.keys(&approver).ok_or(ApprovalProblem::UnknownApprover { approver })?;
-            Approval::verify(envelope, &keys).map_err(ApprovalProblem::from)?;
-        }
+        self.check_approver_signature(&approval, envelope)?;
         let (approver, request) = (approval.approver.clone(), approval.request_id);
         if !matches!(self.intents.get(&approval.intent_digest), Some(Ok(_))) {
             return Err(ApprovalProblem::WithoutIntent { approver, request }.into());
@@ -74,10 +108,23 @@ impl Walk<'_> {
             reason: Approval::reason(envelope),
         });
         match approval.verdict {
-            Verdict::Approve => drop(self.approvals.approvals.insert(content_digest(envelope), approval)),
+            Verdict::Approve => self.approvals.record(approval, envelope, self.time),
             Verdict::Reject => drop(self.approvals.rejected.insert((approval.tenant, request), approver)),
         }
         Ok(())
+    }
+
+    /// Verifies a verdict under the bundle that it names. Under edition 3, the node may have verified it under another
+    /// one. That is checked exactly when the approval is used.
+    fn check_approver_signature(&self, approval: &Approval, envelope: &Envelope) -> Result<(), ApprovalProblem> {
+        let verify = |rules: &dyn BundleRules| {
+            let unknown = || ApprovalProblem::UnknownApprover { approver: approval.approver.clone() };
+            let keys = rules.keys(&approval.approver).ok_or_else(unknown)?;
+            Approval::verify(envelope, &keys).map(drop).map_err(ApprovalProblem::from)
+        };
+        let Some(Err(problem)) = self.rules_for_bundle(approval.bundle).map(verify) else { return Ok(()) };
+        let holds = self.rules.iter().any(|rules| rules.edition() >= Edition::Three && verify(*rules).is_ok());
+        if holds { Ok(()) } else { Err(problem) }
     }
 
     pub(super) fn check_cancellation(&mut self, envelope: &Envelope) -> Result<(), Problem> {
@@ -105,7 +152,7 @@ impl Walk<'_> {
         checked.map_err(|detail| Problem::ContradictsAttestations { request: intent.request_id, detail })
     }
 
-    fn rules_for_bundle(&self, bundle: Digest) -> Option<&dyn BundleRules> {
+    pub(super) fn rules_for_bundle(&self, bundle: Digest) -> Option<&dyn BundleRules> {
         self.rules.iter().copied().find(|a| a.bundle() == bundle)
     }
 
@@ -118,58 +165,10 @@ impl Walk<'_> {
     }
 
     /// Fails if the request was rejected by an approver or cancelled.
-    fn check_not_rejected(&self, request: &RequestKey) -> Result<(), Problem> {
+    pub(super) fn check_not_rejected(&self, request: &RequestKey) -> Result<(), Problem> {
         match self.approvals.rejected.get(request).cloned() {
             Some(approver) => Err(ApprovalProblem::AfterRejection { request: request.1, approver }.into()),
             None => self.check_not_cancelled(request),
-        }
-    }
-
-    /// Checks that the approvals named by a vote are in the log, apply to this request, and satisfy the rule.
-    pub(super) fn check_vote_approvals(&self, body: &VoteBody) -> Result<(), Problem> {
-        let request = body.request_id;
-        self.check_not_rejected(&(body.tenant.clone(), request))?;
-        let mut approved_by = BTreeSet::new();
-        for digest in &body.approvals {
-            let approval = self.approvals.approvals.get(digest).ok_or(ApprovalProblem::NotInLog { request })?;
-            let field_matches = [
-                ("request_id", (&approval.tenant, approval.request_id) == (&body.tenant, request)),
-                ("intent_digest", approval.intent_digest == body.intent_digest),
-                ("bundle", approval.bundle == body.bundle),
-                ("expires_at", approval.expires_at.plus(CLOCK_TOLERANCE_MS) > self.time),
-                ("person", approved_by.insert(approval.approver.clone())),
-            ];
-            if let Some((field, _)) = field_matches.into_iter().find(|(_, field_matches)| !field_matches) {
-                return Err(ApprovalProblem::Mismatch { request, approver: approval.approver.clone(), field }.into());
-            }
-        }
-        self.check_enough_approvals(request, body.intent_digest, &body.rule, body.bundle, &approved_by)
-    }
-
-    /// A key in an HSM signs without votes, so the approvals earlier in the log must be enough.
-    pub(super) fn check_logged_approvals(&self, request: &RequestKey, intent: Digest) -> Result<(), Problem> {
-        self.check_not_rejected(request)?;
-        let Some((rule, bundle)) = self.approvals.permitted_by.get(request) else { return Ok(()) };
-        let applies_to_intent = |a: &&Approval| a.intent_digest == intent && a.bundle == *bundle;
-        let approved_by =
-            self.approvals.approvals.values().filter(applies_to_intent).map(|a| a.approver.clone()).collect();
-        self.check_enough_approvals(request.1, intent, rule, *bundle, &approved_by)
-    }
-
-    fn check_enough_approvals(
-        &self,
-        request: RequestId,
-        intent: Digest,
-        rule: &str,
-        bundle: Digest,
-        approved_by: &BTreeSet<ApproverName>,
-    ) -> Result<(), Problem> {
-        let Some(rules) = self.rules_for_bundle(bundle) else { return Ok(()) };
-        let Some(Ok(intent)) = self.intents.get(&intent) else { return Ok(()) };
-        if rules.is_satisfied(rule, &intent.client, approved_by) {
-            Ok(())
-        } else {
-            Err(ApprovalProblem::NotEnough { request, rule: rule.to_owned() }.into())
         }
     }
 }

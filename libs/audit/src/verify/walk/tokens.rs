@@ -1,5 +1,5 @@
 //! Checks one log's token domains: each use or change follows a permitted intent for that domain, and happens
-//! while the domain is not frozen.
+//! while the domain is not frozen. A reveal also has the approvals that its rule requires.
 //!
 //! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind.
 
@@ -23,7 +23,11 @@ impl Walk<'_> {
 
     pub(super) fn check_token_operation(&mut self, operation: TokensUsed) -> Result<(), Problem> {
         self.report.tokens += u64::from(operation.rows.saturating_sub(operation.refused_rows));
-        self.check_domain_permitted(&operation.cause, &operation.domain, |action| action == operation.action)
+        self.check_domain_permitted(&operation.cause, &operation.domain, |action| action == operation.action)?;
+        match operation.action {
+            Action::Reveal | Action::RevealMany => self.check_reveal_approvals(&operation),
+            _ => Ok(()),
+        }
     }
 
     fn check_domain_permitted(

@@ -23,11 +23,21 @@ pub fn key_of(approver: &str) -> SigningKey {
 }
 
 /// A stub for the bundle's approvers and rules.
-pub struct StubRules;
+pub struct StubRules(pub Edition);
+
+pub const DAY: u64 = 24 * 60 * 60 * 1_000;
 
 impl BundleRules for StubRules {
     fn bundle(&self) -> Digest {
         bundle()
+    }
+
+    fn edition(&self) -> Edition {
+        self.0
+    }
+
+    fn approval_window_ms(&self, rule: &str) -> Option<u64> {
+        (rule == LARGE).then_some(5 * DAY)
     }
 
     fn keys(&self, approver: &ApproverName) -> Option<Vec<ApproverKey>> {
@@ -54,6 +64,7 @@ pub fn approval_pending(intent: &Intent) -> EventBody {
         summary_digest: Digest([8; 32]),
         leader: node_name(0),
         expires_at: intent.expires_at,
+        approved_by: Vec::new(),
     })
 }
 

@@ -1,0 +1,176 @@
+//! Checks that the approvals on which a vote or an operation rests were valid and sufficient at that time, under the
+//! bundle that permitted the request.
+//!
+//! A *carried* approval was given under another bundle. From edition 3 on, it counts if it passes every check again.
+
+use super::approvals::{DECISION_LOG_DELAY_MAX_MS, LoggedApproval};
+use super::{RequestKey, Walk};
+use crate::event::TokensUsed;
+use crate::verify::FINDINGS_MAX;
+use crate::verify::finding::{ApprovalProblem, Finding, Problem};
+use crate::verify::trusted::BundleRules;
+use std::collections::BTreeSet;
+use tally_domain::approval::ExtendedWindow;
+use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS};
+use tally_domain::vote::VoteBody;
+use tally_domain::{Action, Approval, Digest, Edition, Intent, RequestId, UnixMillis};
+
+/// The policy decision on which a vote or an operation rests.
+#[derive(Clone, Copy)]
+struct Basis<'a> {
+    intent: Digest,
+    rule: &'a str,
+    bundle: Digest,
+    /// The earliest time at which the node can have decided.
+    at: UnixMillis,
+}
+
+/// A vote or an operation that depends on carried approvals.
+pub(super) struct CarriedUse {
+    entry_index: u64,
+    request: RequestId,
+    action: Action,
+    intent: Digest,
+    bundle: Digest,
+    /// The digests of the summaries that have enough approvals.
+    approved_texts: BTreeSet<Digest>,
+}
+
+impl Walk<'_> {
+    /// Checks that the approvals named by a vote are in the log, apply to this request, and satisfy the rule.
+    pub(super) fn check_vote_approvals(&mut self, body: &VoteBody) -> Result<(), Problem> {
+        let request = body.request_id;
+        self.check_not_rejected(&(body.tenant.clone(), request))?;
+        let (mut approved_by, mut counted) = (BTreeSet::new(), Vec::new());
+        for digest in &body.approvals {
+            let logged = self.approvals.by_digest.get(digest).ok_or(ApprovalProblem::NotInLog { request })?;
+            let approval = &logged.approval;
+            let field_matches = [
+                ("request_id", (&approval.tenant, approval.request_id) == (&body.tenant, request)),
+                ("intent_digest", approval.intent_digest == body.intent_digest),
+                ("bundle", self.holds_under(logged, body.bundle)),
+                ("expires_at", !is_expired(approval, self.time)),
+                ("person", approved_by.insert(approval.approver.clone())),
+            ];
+            if let Some((field, _)) = field_matches.into_iter().find(|(_, field_matches)| !field_matches) {
+                return Err(ApprovalProblem::Mismatch { request, approver: approval.approver.clone(), field }.into());
+            }
+            counted.push(approval.clone());
+        }
+        let basis = Basis { intent: body.intent_digest, rule: &body.rule, bundle: body.bundle, at: self.time };
+        self.check_enough(basis, &counted)
+    }
+
+    /// Checks an operation that does not name its approvals, such as an HSM key's signature. The valid approvals
+    /// earlier in the log must be enough.
+    pub(super) fn check_logged_approvals(&mut self, request: &RequestKey, intent: Digest) -> Result<(), Problem> {
+        self.check_not_rejected(request)?;
+        self.check_approved_at(request, intent, self.time)
+    }
+
+    /// Checks a reveal of card numbers whose rule requires approval. A stream is decided once, when it is opened.
+    pub(super) fn check_reveal_approvals(&mut self, reveal: &TokensUsed) -> Result<(), Problem> {
+        let (request, intent) = ((reveal.cause.tenant.clone(), reveal.cause.request_id), reveal.cause.intent_digest);
+        let Some(permit) = self.approvals.permits.get(&request) else { return Ok(()) };
+        let (Some(rules), Some(Ok(signed))) = (self.rules_for_bundle(permit.bundle), self.intents.get(&intent)) else {
+            return Ok(());
+        };
+        if rules.is_satisfied(&permit.rule, &signed.client, &BTreeSet::new()) {
+            return Ok(());
+        }
+        if reveal.action == Action::RevealMany && permit.was_open {
+            let opened_at = permit.at;
+            return self.check_approved_at(&request, intent, opened_at);
+        }
+        self.check_logged_approvals(&request, intent)
+    }
+
+    fn check_approved_at(&mut self, request: &RequestKey, intent: Digest, time: UnixMillis) -> Result<(), Problem> {
+        let Some(permit) = self.approvals.permits.get(request) else { return Ok(()) };
+        let (rule, bundle, at) = (permit.rule.clone(), permit.bundle, time.minus(DECISION_LOG_DELAY_MAX_MS));
+        let valid = self
+            .approvals
+            .of_intent(intent)
+            .filter(|logged| !is_expired(&logged.approval, at.max(logged.at)) && self.holds_under(logged, bundle));
+        let counted: Vec<_> = valid.map(|logged| logged.approval.clone()).collect();
+        self.check_enough(Basis { intent, rule: &rule, bundle, at }, &counted)
+    }
+
+    /// Whether the approval can count under this bundle. If the bundle was not supplied, the node is trusted on that.
+    fn holds_under(&self, logged: &LoggedApproval, bundle: Digest) -> bool {
+        let Some(rules) = self.rules_for_bundle(bundle) else { return true };
+        if rules.edition() < Edition::Three {
+            return logged.approval.bundle == bundle;
+        }
+        let keys = rules.keys(&logged.approval.approver).unwrap_or_default();
+        logged.envelopes.iter().any(|envelope| Approval::verify(envelope, &keys).is_ok())
+    }
+
+    fn check_enough(&mut self, basis: Basis<'_>, counted: &[Approval]) -> Result<(), Problem> {
+        let Some(rules) = self.rules_for_bundle(basis.bundle) else { return Ok(()) };
+        let Some(Ok(intent)) = self.intents.get(&basis.intent) else { return Ok(()) };
+        self.check_window(basis, rules, intent, counted)?;
+        let suffice = |is_selected: &dyn Fn(&Approval) -> bool| {
+            let approvers = counted.iter().filter(|one| is_selected(one)).map(|one| one.approver.clone());
+            rules.is_satisfied(basis.rule, &intent.client, &approvers.collect())
+        };
+        if suffice(&|one| one.bundle == basis.bundle) {
+            return Ok(());
+        }
+        let mut approved_texts: BTreeSet<_> = counted.iter().map(|one| one.summary_digest).collect();
+        approved_texts.retain(|text| suffice(&|one| one.summary_digest == *text));
+        let (request, action, entry_index) = (intent.request_id, intent.action, self.entry_index);
+        if approved_texts.is_empty() {
+            return Err(ApprovalProblem::NotEnough { request, rule: basis.rule.to_owned() }.into());
+        }
+        let Basis { intent, bundle, .. } = basis;
+        self.approvals.carried.push(CarriedUse { entry_index, request, action, intent, bundle, approved_texts });
+        Ok(())
+    }
+
+    /// Checks the conditions for an intent that is valid for more than a day.
+    fn check_window(
+        &self,
+        basis: Basis<'_>,
+        rules: &dyn BundleRules,
+        intent: &Intent,
+        counted: &[Approval],
+    ) -> Result<(), Problem> {
+        let Some(window) = ExtendedWindow::of(intent) else { return Ok(()) };
+        let latest = self.time.plus(APPROVED_INTENT_VALIDITY_MAX_MS + CLOCK_TOLERANCE_MS);
+        // The deadline is checked with the decision, and an earlier one than the vote's may pass during the session.
+        let decided_at = basis.at.min(self.time.minus(DECISION_LOG_DELAY_MAX_MS));
+        let mut logged = self.approvals.of_intent(basis.intent).map(|logged| &logged.approval);
+        let why = if rules.approval_window_ms(basis.rule).is_none_or(|allowed| allowed < window.length_ms) {
+            "its rule has no such approval window"
+        } else if logged.any(|one| window.is_final(one) && is_expired(one, decided_at)) {
+            "its final approval had expired"
+        } else if !counted.iter().any(|one| window.is_final(one) && one.expires_at <= latest) {
+            "it had no final approval that expires within a day"
+        } else {
+            return Ok(());
+        };
+        Err(ApprovalProblem::Window { request: intent.request_id, why }.into())
+    }
+}
+
+fn is_expired(approval: &Approval, at: UnixMillis) -> bool {
+    approval.expires_at.plus(CLOCK_TOLERANCE_MS) <= at
+}
+
+/// Finds uses of carried approvals whose text differs from the one that a node logged under the deciding bundle. The
+/// audit does not decode requests, so it relies on those entries.
+pub(in crate::verify) fn changed_texts(walks: &[Walk<'_>]) -> Vec<Finding> {
+    let uses = walks.iter().flat_map(|walk| walk.approvals.carried.iter().map(move |used| (walk, used)));
+    let findings = uses.filter_map(|(walk, used)| {
+        // The text of other requests includes the state of a key, which honest nodes learn at different times.
+        let mut comparable = walks.iter().filter(|other| used.action == Action::Sign || other.machine == walk.machine);
+        let witness = comparable.find(|other| {
+            let logged = other.approvals.texts.get(&(used.intent, used.bundle));
+            logged.is_some_and(|text| !used.approved_texts.contains(text))
+        })?;
+        let problem = ApprovalProblem::TextChanged { request: used.request, witness: witness.report.node.clone() };
+        Some(Finding { node: walk.report.node.clone(), entry_index: Some(used.entry_index), problem: problem.into() })
+    });
+    findings.take(FINDINGS_MAX).collect()
+}
