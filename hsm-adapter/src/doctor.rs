@@ -54,6 +54,8 @@ pub struct Report {
     pub findings: Vec<Finding>,
     /// The capability file, if the HSM could be examined.
     pub capability: Option<String>,
+    /// The PKCS#11 token's serial number, if the HSM could be examined.
+    pub serial: Option<String>,
     /// Whether a node can use the HSM. `None` after a dry run.
     pub usable: Option<bool>,
 }

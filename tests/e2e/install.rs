@@ -1,5 +1,8 @@
-//! Installs a cluster from scratch with the commands in docs/operate/install.md, then renews certificates and keys with
-//! those in docs/operate/certificates.md.
+//! Installs a cluster with a separate command for each step, then renews certificates and keys with the commands in
+//! docs/operate/certificates.md.
+
+mod mistakes;
+mod pages;
 
 use crate::harness::cluster::tallyd;
 use crate::harness::wait::wait_blocking;

@@ -95,6 +95,61 @@ async fn rolling_upgrade_from_the_released_version_keeps_everything_working() {
     admins::verify_logs(&cluster, &[&first, &second]).await;
 }
 
+/// Follows "Roll back one node" in docs/operate/upgrades.md.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_upgrade_can_be_rolled_back_until_edition_3_is_active() {
+    let (mut cluster, first) = released::prepare();
+    (0..3).for_each(|i| cluster.launch(i, &[]));
+    cluster.wait_all_serving().await;
+    let public_key = create_fast(&cluster.client("payouts-1")).await;
+
+    // The new version stores a share, a bundle and a signature, and then crashes.
+    let config = cluster.file("node-3/node.toml");
+    let old_config = std::fs::read_to_string(&config).unwrap();
+    restart_with(&mut cluster, 2, programs::path("tallyd")).await;
+    wait_healthy(&cluster).await;
+    cluster.run_text(0, "tally key refresh fast");
+    let second = activate_bundle(&cluster, &first, 2).await;
+    let intent = cluster.at(2).sign_intent(message_params("upgraded")).unwrap();
+    let signature = cluster.at(2).sign(&intent).await.unwrap().signature;
+    cluster.kill(2);
+
+    cluster.nodes[2].program = program("tallyd");
+    std::fs::write(&config, format!("{old_config}[store]\nlease = \"10s\"\n")).unwrap();
+    assert!(cluster.refuses_to_start(2).contains("unknown field `lease`"));
+    std::fs::write(&config, old_config).unwrap();
+    assert!(cluster.nodes[2].tallyd().arg("--check-config").status().unwrap().success());
+    cluster.launch(2, &[]);
+    wait_healthy(&cluster).await;
+    assert_eq!(cluster.at(2).sign(&intent).await.unwrap().signature, signature);
+    verify_ed25519(&public_key, b"back", &sign(&cluster.at(2), message_params("back")).await.unwrap().signature);
+
+    for i in 0..3 {
+        restart_with(&mut cluster, i, programs::path("tallyd")).await;
+    }
+    for i in 0..3 {
+        let all_read_it =
+            async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|p| p.edition == Some(3)));
+        poll_request(&cluster, i, "its peers support edition 3", all_read_it).await;
+    }
+    let third = second.next(3, ("bundle.toml", "edition = 2", "edition = 3"), &[ALICE, BOB]);
+    admins::propose(&cluster.at(2), &third).await.unwrap();
+    wait_active(&cluster, 2, &third).await;
+    cluster.stop(2);
+    cluster.nodes[2].program = program("tallyd");
+    let refusal = cluster.refuses_to_start(2);
+    assert!(refusal.contains("damaged") && refusal.contains("edition"), "{refusal}");
+    cluster.nodes[2].program = programs::path("tallyd");
+    cluster.launch(2, &[]);
+    wait_healthy(&cluster).await;
+    admins::verify_logs(&cluster, &[&first, &second, &third]).await;
+}
+
+async fn wait_healthy(cluster: &Cluster) {
+    let is_healthy = async || cluster.command_line("tally node status").output().unwrap().status.success();
+    crate::harness::wait::wait_until("the cluster is healthy", is_healthy).await;
+}
+
 /// A restrictive change that affects no request in this test, because none is this long.
 const RESTRICTIVE: (&str, &str, &str) = (
     "policy.cedar",

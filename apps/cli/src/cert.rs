@@ -2,7 +2,8 @@
 //! move: only the signing request and the certificate are exchanged.
 
 pub mod holder;
-mod install;
+pub mod install;
+mod issue;
 mod renew;
 
 use rustls::pki_types::ServerName;
@@ -10,9 +11,9 @@ use serde_json::json;
 use std::path::{Path, PathBuf};
 use tally_cli_support::authority::{self, Authority, CertSubject, DAYS_MAX};
 use tally_cli_support::disk::{self, Mode};
-use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::output::{CommandOutput, UsageError, field};
 use tally_cli_support::pem::{self, CertChain, CertDetails, CsrKey};
+use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_domain::{ClientId, ClusterId, NodeName};
 
 /// The default validity of a node's certificate: one year, plus a month in which to renew it.
@@ -42,6 +43,10 @@ pub enum Cert {
     ///
     /// Only the public key is taken from the request. The names in the certificate come from this command's options.
     Sign(Sign),
+    /// Issue the certificates of several nodes and clients, and create the cluster's CA if asked to.
+    ///
+    /// Only the public keys are taken from the requests. The names in the certificates come from the options.
+    Issue(issue::Issue),
     /// Verify and install the certificate of a node or client.
     ///
     /// The command applies the same checks as the nodes. It then writes the certificate to the path in the node's
@@ -93,11 +98,11 @@ impl Cert {
             Self::Authority { dir, cluster, days } => {
                 Authority::create(&dir, &cluster, days)?;
                 let (cert, key) = (dir.join(authority::CERT), dir.join(authority::KEY));
-                render_written(
-                    &cert,
-                    format!("Give {} to every node and client. Keep {} offline.", cert.display(), key.display()),
-                )
+                let action =
+                    format!("give {} to every node and client, and keep {} offline", cert.display(), key.display());
+                Ok(render_written(&cert)?.next_steps([NextStep::new(Actor::Authority, action)]))
             }
+            Self::Issue(issue) => issue.run(),
             Self::Sign(sign) => sign.run(),
             Self::Install(install) => install.run(),
             Self::Renew(renew) => renew.run(),
@@ -121,15 +126,28 @@ impl Sign {
         let key = CsrKey::read(&self.request)?;
         let cert = Authority::open(&self.authority)?.issue_certificate(&subject, &key, self.days.unwrap_or(days))?;
         disk::create(&self.out, cert, Mode::Public)?;
-        let (cert, ca) = (shell_quote(&self.out), shell_quote(&self.authority.join(authority::CERT)));
-        render_written(&self.out, format!("To install it, its owner runs: tally cert install DIR {cert} --ca {ca}"))
+        let install = install_step(&subject, &self.out, &self.authority.join(authority::CERT));
+        Ok(render_written(&self.out)?.next_steps([install]))
     }
 }
 
-/// Reads back a newly written certificate, and shows it together with the user's next step.
-fn render_written(file: &Path, next: String) -> anyhow::Result<CommandOutput> {
+fn install_step(subject: &CertSubject, cert: &Path, ca: &Path) -> NextStep {
+    let (cert, ca) = (shell_quote(cert), shell_quote(ca));
+    match subject {
+        CertSubject::Node(name, _) => {
+            let action = "wait for the admins' bundle, and join; for a renewal, run `tally cert install` instead";
+            NextStep::new(Actor::Operator(name.clone()), action)
+                .command(format!("tally node join NODE_DIR BUNDLE --digest DIGEST --cert {cert} --ca {ca}"))
+        }
+        CertSubject::Client(id) => NextStep::new(Actor::ClientOwner, format!("install the certificate of {id}"))
+            .command(format!("tally cert install CLIENT_DIR {cert} --ca {ca}")),
+    }
+}
+
+/// Reads back a newly written certificate, and shows it.
+fn render_written(file: &Path) -> anyhow::Result<CommandOutput> {
     let details = CertChain::read(file)?.first_details;
-    let text = format!("wrote {}\n{}\n{next}", file.display(), details.lines().join("\n"));
+    let text = format!("wrote {}\n{}", file.display(), details.lines().join("\n"));
     Ok(CommandOutput::success(text, json!({ "file": file, "certificate": details.to_json() })))
 }
 

@@ -1,6 +1,6 @@
 //! `tally hsm`: commands for the nodes' HSMs, and for testing an HSM before a node uses it.
 
-mod doctor;
+pub mod doctor;
 mod replicate;
 mod status;
 

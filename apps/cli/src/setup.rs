@@ -2,8 +2,10 @@
 //! the machine that will use the keys.
 
 pub mod client;
+mod join;
 pub mod node;
 mod pin;
+mod recovery;
 
 use crate::cert;
 use crate::cert::holder::{ENROLMENT_FILE, TlsIdentity};
@@ -11,7 +13,6 @@ use crate::enrolment::Enrolment;
 use serde_json::json;
 use std::path::Path;
 use tally_cli_support::disk;
-use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::output::{CommandOutput, field};
 use tally_cli_support::pem;
 
@@ -51,19 +52,17 @@ impl std::fmt::Display for Address {
     }
 }
 
-/// Creates the directory, and fails if it contains one of these files. Other files, such as the PIN file, are allowed.
-fn prepare_dir(dir: &Path, files: &[&str]) -> anyhow::Result<()> {
+/// Fails if the directory contains one of these files. Other files, such as the PIN file, are allowed.
+fn must_be_unused(dir: &Path, files: &[&str]) -> anyhow::Result<()> {
     use cert::holder::{CONFIG, PROFILE};
     files.iter().chain(&[CONFIG, PROFILE, ENROLMENT_FILE]).try_for_each(|name| disk::must_be_new(&dir.join(name)))?;
-    disk::make_dir(dir)
+    Ok(())
 }
 
 /// Writes the first certificate request. Call this after writing the enrolment file.
 fn write_first_csr(dir: &Path) -> anyhow::Result<CommandOutput> {
     let tls_identity = TlsIdentity::open(dir)?;
-    let next_step =
-        format!("Send the enrolment file to the admins. Then: tally cert install {} CERT --ca FILE", shell_quote(dir));
-    tls_identity.write_csr(&pem::read_key(&tls_identity.tls.key)?, &next_step)
+    tls_identity.write_csr(&pem::read_key(&tls_identity.tls.key)?)
 }
 
 fn write_enrolment(dir: &Path, enrolment: &Enrolment) -> anyhow::Result<CommandOutput> {

@@ -9,6 +9,7 @@ use crate::{check, now};
 use anyhow::ensure;
 use serde_json::json;
 use std::path::PathBuf;
+use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_medium::BackupDir;
 use tally_recovery::{Backup, BackupKind, Label, share};
 
@@ -76,13 +77,12 @@ impl Grant {
         let encrypted_grant =
             Backup::seal(grant.to_draft(cluster, node.clone()), &restore_request_key, now(), &mut rand::rng())?;
         tally_medium::write_new(&self.out, encrypted_grant.to_text().as_bytes())?;
-        let out = self.out.display();
+        let out = shell_quote(&self.out);
         let mut lines: Vec<_> = faults.iter().map(|fault| format!("FAILED {fault}")).collect();
-        lines.push(format!(
-            "{out} decrypts {} files of {node}. On the new machine: tallyd --config FILE --restore {out}",
-            files.len()
-        ));
+        lines.push(format!("{out} decrypts {} files of {node}", files.len()));
         let json = json!({ "ok": faults.is_empty(), "node": node, "files": files, "faults": faults });
-        Ok(CommandOutput { success: faults.is_empty(), text: lines.join("\n"), json })
+        let restore = NextStep::new(Actor::Operator(node), "restore the backups on the node's machine")
+            .command(format!("tallyd --config node.toml --restore {out}"));
+        Ok(CommandOutput { success: faults.is_empty(), text: lines.join("\n"), json }.next_steps(&[restore]))
     }
 }

@@ -8,6 +8,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use tally_domain::NodeName;
+use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_hsm_adapter::OfflineHsm;
 use tally_medium::{read_key, write_new};
 use tally_recovery::{Decryptor, KeyBits, PrivateKey, RecoveryKey};
@@ -21,7 +22,7 @@ pub struct Keygen {
     node: NodeName,
     /// The path to write the recovery key's public file to.
     ///
-    /// Set `key` under `[recovery]` in the node's configuration to this file.
+    /// Pass this file to `tally node init --recovery-key`, or set `key` under `[recovery]` to it.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// The number of custodians needed to decrypt backups.
@@ -37,6 +38,9 @@ pub struct Keygen {
     /// The file to write a custodian's recovery share to. Repeat it for each custodian.
     #[arg(long, alias = "part", value_name = "FILE", conflicts_with = "module")]
     recovery_share: Vec<PathBuf>,
+    /// Ask each custodian in turn to copy their recovery share to paper, and to type the copy back in.
+    #[arg(long, requires = "threshold")]
+    check_copies: bool,
     #[command(flatten)]
     hsms: HsmArgs,
     /// Generate a 2048-bit key for development. Production nodes refuse such a key.
@@ -69,16 +73,37 @@ impl Keygen {
             "{} differs from the data that was written: check the storage device",
             self.out.display()
         );
-        let (node, id, out) = (&self.node, key.id(), self.out.display());
-        let text = format!(
-            "recovery key {id} of {node}: RSA-{}; {custody_note}; a test decryption succeeded\n\
-             Give {out} to {node} as `key` under [recovery], and check that `tally recovery status` shows this id.",
-            key.bits()
-        );
+        let (node, id, out) = (&self.node, key.id(), shell_quote(&self.out));
+        let check_share = format!("tally-recover check-share --recovery-key {out}");
+        let mut steps = Vec::new();
+        if self.check_copies {
+            let advice = || format!("recovery key {id} is complete, but not all copies are checked (`{check_share}`)");
+            self.check_paper_copies(&key).with_context(advice)?;
+        } else if self.threshold.is_some() {
+            let action = "copy your recovery share and the key's ID to paper, and type the share back in";
+            steps.push(NextStep::new(Actor::Custodians(node.clone()), action).command(check_share));
+        }
+        let action = "set up the node with this key; for an existing node, set `key` under [recovery] instead";
+        steps.push(NextStep::new(Actor::Operator(node.clone()), action).command(format!(
+            "tally node init NODE_DIR --cluster CLUSTER --name {node} --address HOST:PORT --module MODULE --hsm-label \
+             LABEL --pin-file PIN_FILE --backup-dir BACKUP_DIR --recovery-key {out} --recovery-key-id ID"
+        )));
+        let text =
+            format!("recovery key {id} of {node}: RSA-{}; {custody_note}; a test decryption succeeded", key.bits());
         let json = json!({
             "ok": true, "node": node, "recovery_key": id.to_string(), "bits": key.bits(), "needed": self.threshold,
         });
-        Ok(CommandOutput { success: true, text, json })
+        Ok(CommandOutput { success: true, text, json }.next_steps(&steps))
+    }
+
+    fn check_paper_copies(&self, key: &RecoveryKey) -> anyhow::Result<()> {
+        let mut checked = Vec::new();
+        for file in &self.recovery_share {
+            let prompt = format!("Open {} in another terminal, and copy it to paper.\nFrom the paper", file.display());
+            let share = prompt_for_share(&prompt, key, &checked)?.context("no recovery share was entered")?;
+            checked.push(share);
+        }
+        Ok(())
     }
 
     fn split(&self, bits: KeyBits, needed: u8) -> anyhow::Result<RecoveryKey> {

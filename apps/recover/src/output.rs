@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
+use tally_domain::next_step::NextStep;
 use tally_medium::BackupDirError;
 use tally_ports::hsm::HsmError;
 use tally_recovery::RecoveryError;
@@ -17,6 +18,17 @@ pub struct CommandOutput {
     pub text: String,
     /// The output for scripts.
     pub json: Value,
+}
+
+impl CommandOutput {
+    /// If the command succeeded, appends the next steps to the text, and adds them as the JSON member `next_steps`.
+    pub fn next_steps(mut self, steps: &[NextStep]) -> Self {
+        if let (true, Value::Object(members)) = (self.success, &mut self.json) {
+            self.text.extend(steps.iter().map(|step| format!("\n{step}")));
+            members.insert("next_steps".into(), json!(steps));
+        }
+        self
+    }
 }
 
 /// Prints the outcome and returns the exit code.

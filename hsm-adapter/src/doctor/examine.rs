@@ -196,7 +196,12 @@ pub fn examine(params: &DoctorParams, program: &Path) -> std::io::Result<Report>
         }
     }
     let usable = findings.iter().all(|f| !f.needed || !f.verdict.is_failure());
-    Ok(Report { capability: capability::render_file(&observed), usable: Some(usable), findings })
+    Ok(Report {
+        capability: capability::render_file(&observed),
+        serial: observed.remove("serial"),
+        usable: Some(usable),
+        findings,
+    })
 }
 
 fn dry_run_report(params: &DoctorParams) -> Report {
@@ -211,7 +216,7 @@ fn dry_run_report(params: &DoctorParams) -> Report {
         };
         check.finding(Verdict::Planned, detail)
     };
-    Report { findings: CHECKS.iter().map(plan).collect(), capability: None, usable: None }
+    Report { findings: CHECKS.iter().map(plan).collect(), capability: None, serial: None, usable: None }
 }
 
 /// One run of the process that calls the module.

@@ -32,6 +32,7 @@ pub fn info(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let profile = Profile::for_model(info.manufacturer_id(), info.model())?;
     target.record_capability("manufacturer", info.manufacturer_id());
     target.record_capability("model", info.model());
+    target.record_capability("serial", info.serial_number());
     target.record_capability("known as", &profile.name);
     let detail = format!(
         "{} {}, serial {}, hardware {}, firmware {}; {} {}, PKCS#11 {}; built-in profile {}",

@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use tally_domain::dsse::SigningKey;
+use tally_domain::next_step::{Actor, NextStep};
 use zeroize::Zeroizing;
 
 /// `tally keyfile ...`
@@ -52,10 +53,10 @@ impl Keyfile {
                     field("public key", &public),
                     format!("Share only {}.", public_file.display()),
                 ];
-                Ok(CommandOutput::success(
-                    lines.join("\n"),
-                    json!({ "file": file, "public_file": public_file, "public_key": public }),
-                ))
+                let json = json!({ "file": file, "public_file": public_file, "public_key": public });
+                let action = "confirm the public key with its owner, and add it to the policy bundle (an admin's key \
+                     with `tally policy enrol --admin`)";
+                Ok(CommandOutput::success(lines.join("\n"), json).next_steps([NextStep::new(Actor::Admin, action)]))
             }
             Self::Show { file } => {
                 let public = read(&file)?.verifying_key().to_string();

@@ -159,7 +159,7 @@ pub fn files() -> Vec<Vec<u8>> {
         what: "no".into(),
         todo: Some("go".into()),
     };
-    let report = Report { findings: vec![finding], capability: None, usable: Some(false) };
+    let report = Report { findings: vec![finding], capability: None, serial: None, usable: Some(false) };
     let (params, report) = (serde_json::to_string(&params).unwrap(), serde_json::to_string(&report).unwrap());
     let all = [
         (5, params.as_str()),

@@ -7,10 +7,10 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use tally_cli_support::authority::CertSubject;
-use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::output::{CommandOutput, UsageError, field};
 use tally_cli_support::pem::{self, CertChain};
 use tally_cli_support::{disk, input};
+use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_domain::{ClientId, ClusterId, NodeName, Tenant};
 
 pub const CONFIG: &str = "node.toml";
@@ -24,6 +24,13 @@ pub struct NodeToml {
     pub name: NodeName,
     pub tls: TlsFiles,
     pub policy: Option<toml::Table>,
+    pub recovery: Option<RecoveryToml>,
+}
+
+#[derive(Deserialize)]
+pub struct RecoveryToml {
+    #[serde(alias = "medium")]
+    pub backup_dir: PathBuf,
 }
 
 /// The fields of `profile.toml` that are needed here. The SDK cannot read a profile until its certificate exists.
@@ -57,8 +64,11 @@ pub struct TlsIdentity {
 
 /// Reads `node.toml` or `profile.toml`.
 pub fn read_settings<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
-    Ok(toml::from_str(&input::text(path)?)
-        .map_err(|e| UsageError(format!("{}: {}", path.display(), e.to_string().trim_end())))?)
+    let text = input::text(path)?;
+    toml::from_str(&text).map_err(|error| {
+        let lookalike = error.span().and_then(|span| tally_domain::text::describe_lookalike(&text, span.start));
+        UsageError(format!("{}: {}", path.display(), lookalike.unwrap_or_else(|| error.to_string()).trim_end())).into()
+    })
 }
 
 impl TlsIdentity {
@@ -108,10 +118,13 @@ impl TlsIdentity {
         disk::with_suffix(&self.tls.key, ".next")
     }
 
-    /// Writes the certificate request for a key, and reports it with the enrolment file and the next steps.
-    pub fn write_csr(&self, key: &KeyPair, next_step: &str) -> anyhow::Result<CommandOutput> {
+    /// Writes the certificate request for a key, and reports it with the enrolment file and the CA's next step.
+    pub fn write_csr(&self, key: &KeyPair) -> anyhow::Result<CommandOutput> {
         let (name, subject_args) = match &self.subject {
-            CertSubject::Node(name, hosts) => ("node.csr", format!("--node {name} --host {}", hosts.join(" --host "))),
+            CertSubject::Node(name, hosts) => ("node.csr", {
+                let hosts = shell_quote(hosts.join(",").as_ref());
+                format!("--node {name} {hosts}")
+            }),
             CertSubject::Client(id) => ("client.csr", format!("--client {id}")),
         };
         let (file, hash) = (self.dir.join(name), pem::spki_sha256(key));
@@ -121,13 +134,13 @@ impl TlsIdentity {
         let mut lines =
             entry.map_or_else(|| vec![self.subject.uri(&self.cluster), field("TLS key", &hash)], Entry::lines);
         lines.extend(enrolment_file.iter().map(|enrolment| field("enrolment file", enrolment.display())));
-        lines.extend([
-            field("request", file.display()),
-            "Have the request signed by your company's CA, or by the cluster's CA:".into(),
-            format!("  tally cert sign {} --authority CA_DIR {subject_args} --out CERT", shell_quote(&file)),
-            next_step.into(),
-        ]);
+        lines.push(field("request", file.display()));
+        let issue = NextStep::new(Actor::Authority, "issue the certificate, with your company's tools or this command")
+            .command(format!(
+                "tally cert issue --authority CA_DIR --out CERTS_DIR {subject_args} {}",
+                shell_quote(&file)
+            ));
         let json = json!({ "request": file, "tls_spki_sha256": hash, "card_file": enrolment_file, "card": entry.map(Entry::to_json) });
-        Ok(CommandOutput::success(lines.join("\n"), json))
+        Ok(CommandOutput::success(lines.join("\n"), json).next_steps([issue]))
     }
 }

@@ -1,12 +1,13 @@
 //! `tally cert install`: validates a certificate before it replaces a working one.
 
-use super::holder::TlsIdentity;
+use super::holder::{PROFILE, TlsIdentity};
 use anyhow::Context as _;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{CertificateError, RootCertStore};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tally_cli_support::authority::CertSubject;
@@ -14,26 +15,50 @@ use tally_cli_support::bundle::read;
 use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_cli_support::pem::{self, CertChain};
 use tally_cli_support::{disk, input};
+use tally_domain::next_step::{Actor, NextStep, shell_quote};
+use tally_domain::secret::is_systemd_or_kubernetes_secret;
 
 /// `tally cert install`
 #[derive(Debug, clap::Args)]
 pub struct Install {
     /// The directory that contains the node's node.toml or the client's profile.toml.
-    dir: PathBuf,
+    pub dir: PathBuf,
     /// A file with the certificate, followed by the certificates of any intermediate CAs.
-    cert: PathBuf,
+    pub cert: PathBuf,
     /// A CA certificate to trust in addition to those already trusted. Required for the first installation.
     #[arg(long, value_name = "FILE")]
-    ca: Option<PathBuf>,
+    pub ca: Option<PathBuf>,
     /// The active signed bundle. Required if the certificate is for a new key.
     ///
     /// The bundle's roster must list the new key. Get the bundle with `tally policy fetch`.
     #[arg(long, value_name = "FILE")]
-    bundle: Option<PathBuf>,
+    pub bundle: Option<PathBuf>,
 }
 
 impl Install {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
+        let TlsIdentity { subject, tls, .. } = TlsIdentity::open(&self.dir)?;
+        let step = match (subject, tls.cert.exists()) {
+            (CertSubject::Node(name, _), true) => {
+                NextStep::new(Actor::Operator(name), "send SIGHUP to a running node to load the new TLS certificate")
+            }
+            (CertSubject::Node(name, _), false) => {
+                NextStep::new(Actor::Operator(name), "confirm the bundle's digest with the other operators, and pin it")
+                    .command(format!("tally node pin {} BUNDLE --digest DIGEST", shell_quote(&self.dir)))
+            }
+            (CertSubject::Client(_), true) => {
+                NextStep::new(Actor::ClientOwner, "make the client's programs read the profile again")
+            }
+            (CertSubject::Client(_), false) => {
+                NextStep::new(Actor::ClientOwner, "when the nodes run with a bundle that lists this client, test it")
+                    .command(format!("tally node status --profile {}", shell_quote(&self.dir.join(PROFILE))))
+            }
+        };
+        Ok(self.install()?.next_steps([step]))
+    }
+
+    /// Verifies and installs the certificate.
+    pub fn install(&self) -> anyhow::Result<CommandOutput> {
         let (tls_identity, chain) = (TlsIdentity::open(&self.dir)?, CertChain::read(&self.cert)?);
         let (tls, hash, cert_path) = (&tls_identity.tls, &chain.first_details.spki_sha256, self.cert.display());
         let matches_key = |key: &Path| anyhow::Ok(key.exists() && pem::spki_sha256(&pem::read_key(key)?) == *hash);
@@ -58,14 +83,13 @@ impl Install {
         }
         // If the command is interrupted between the key and the certificate, running it again completes the change.
         if is_new_key && let Some(old) = promote_next_key(&tls_identity, hash)? {
-            next_steps.push(format!("The old key is {}: delete it once the new one works.", old.display()));
+            next_steps.push(NextStep::new(
+                Actor::You,
+                format!("delete the old key {} once the new one works", old.display()),
+            ));
         }
         disk::replace(&tls.cert, chain.text()?)?;
-        next_steps.push(match tls_identity.subject {
-            CertSubject::Node(..) => "Send SIGHUP to a running node to load the new TLS certificate.".into(),
-            CertSubject::Client(_) => "Programs use it when they next read the profile.".into(),
-        });
-        super::render_written(&tls.cert, next_steps.join("\n"))
+        Ok(super::render_written(&tls.cert)?.next_steps(next_steps))
     }
 
     /// Returns the CAs to trust. Existing CAs are kept, because peers may still use certificates that they issued.
@@ -125,6 +149,11 @@ fn promote_next_key(tls_identity: &TlsIdentity, hash: &str) -> anyhow::Result<Op
     let swap = || {
         if let Some(old) = &old {
             disk::copy_owner(&next, key)?;
+            // A node may read a key that root owns through its group.
+            let (current, new) = (key.metadata()?, next.metadata()?);
+            if is_systemd_or_kubernetes_secret(current.mode() & 0o777, new.uid()) {
+                std::fs::set_permissions(&next, current.permissions())?;
+            }
             std::fs::rename(key, old)?;
         }
         std::fs::rename(&next, key)?;

@@ -6,9 +6,9 @@ use crate::enrolment::Entry;
 use std::path::PathBuf;
 use tally_cli_support::authority::CertSubject;
 use tally_cli_support::disk;
-use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_cli_support::pem;
+use tally_domain::next_step::{Actor, NextStep, shell_quote};
 
 /// `tally cert renew`
 #[derive(Debug, clap::Args)]
@@ -58,7 +58,8 @@ impl Renew {
         let Some(enrolment) = tls_identity.enrolment.as_mut().filter(|_| self.new_key) else {
             // The roster does not change, so the enrolment file is not needed.
             tls_identity.enrolment = None;
-            return tls_identity.write_csr(&key, &format!("Then: tally cert install {dir} CERT"));
+            let install = NextStep::new(Actor::You, "install it").command(format!("tally cert install {dir} CERT"));
+            return Ok(tls_identity.write_csr(&key)?.next_steps([install]));
         };
         match &mut enrolment.entry {
             Entry::Node(node) => node.tls_spki_sha256 = pem::spki_sha256(&key),
@@ -66,11 +67,10 @@ impl Renew {
         }
         disk::replace(&self.dir.join(ENROLMENT_FILE), enrolment.text())?;
         let install = format!("tally cert install {dir} CERT --bundle FILE");
-        tls_identity.write_csr(
-            &key,
-            &format!(
-                "Send the enrolment file to the admins (`{admin_command}`). When their bundle is active: {install}"
-            ),
-        )
+        let enrol = format!("{admin_command} POLICY_DIR {}", shell_quote(&self.dir.join(ENROLMENT_FILE)));
+        Ok(tls_identity.write_csr(&key)?.next_steps([
+            NextStep::new(Actor::Admin, "confirm the new key with its owner, and add it to the roster").command(enrol),
+            NextStep::new(Actor::You, "when that bundle is active, install the certificate").command(install),
+        ]))
     }
 }

@@ -15,6 +15,9 @@ use tally_client::Exit;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
+/// The default timeout of one check. It leaves a slow HSM time to generate an RSA key.
+const TIMEOUT_SECONDS: u64 = 90;
+
 /// Test whether a node can use an HSM (a PKCS#11 token), and report its capabilities and quirks.
 ///
 /// Existing keys are not touched. By default, the tests create only session objects, which are removed afterwards.
@@ -44,7 +47,7 @@ pub struct Doctor {
     ///
     /// Generating an RSA key takes a few seconds, and much longer on a slow HSM.
     #[arg(long, alias = "patience", value_name = "SECONDS")]
-    #[arg(default_value_t = 90, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(default_value_t = TIMEOUT_SECONDS, value_parser = clap::value_parser!(u64).range(1..=3600))]
     timeout: u64,
     /// Write the HSM's capability file to this path.
     ///
@@ -63,6 +66,7 @@ pub struct Doctor {
 struct Report {
     findings: Vec<Finding>,
     capability: Option<String>,
+    serial: Option<String>,
     usable: Option<bool>,
 }
 
@@ -75,9 +79,40 @@ struct Finding {
     todo: Option<String>,
 }
 
+/// An HSM that a node can use.
+pub struct UsableHsm {
+    pub serial: String,
+    /// The text of the capability file.
+    pub capability: String,
+    /// One line that names any missing features.
+    pub verdict: String,
+}
+
+/// Runs the default checks for `tally node init`. If a node cannot use the HSM, the error lists the failed checks.
+pub async fn require_usable(
+    module: PathBuf,
+    token: String,
+    pin_file: PathBuf,
+    env: &[(String, String)],
+) -> anyhow::Result<UsableHsm> {
+    let (serial, out, hsmd, timeout) = (None, None, None, TIMEOUT_SECONDS);
+    let doctor =
+        Doctor { module, token, serial, pin_file, write_token_objects: false, dry_run: false, timeout, out, hsmd };
+    let (report, _) = doctor.examine(env).await?;
+    let verdict = verdict(&report);
+    if report.usable != Some(true) {
+        let failures: Vec<_> = report.findings.iter().filter(|finding| !is_passing(finding)).map(line).collect();
+        bail!("{verdict}\n{}", failures.join("\n"));
+    }
+    let found = report.serial.zip(report.capability);
+    let (serial, capability) =
+        found.context("hsmd reported no serial number; it must have the same version as tally")?;
+    Ok(UsableHsm { serial, capability, verdict })
+}
+
 impl Doctor {
-    /// Runs the command.
-    pub async fn run(self) -> anyhow::Result<CommandOutput> {
+    /// Returns the report of `hsmd`, parsed and as JSON.
+    async fn examine(&self, env: &[(String, String)]) -> anyhow::Result<(Report, Value)> {
         let program = programs::find("hsmd", "--hsmd", self.hsmd.as_deref())?;
         let params = json!({
             "module": std::path::absolute(&self.module).context("cannot determine the current directory")?,
@@ -85,7 +120,8 @@ impl Doctor {
             "write_token_objects": self.write_token_objects, "dry_run": self.dry_run, "patience_s": self.timeout,
         });
         let progress = Progress::start("testing the HSM", None);
-        let output = run_hsmd(&program, &params).await.with_context(|| format!("cannot run {}", program.display()))?;
+        let output =
+            run_hsmd(&program, &params, env).await.with_context(|| format!("cannot run {}", program.display()))?;
         drop(progress);
         if !output.status.success() {
             bail!("{} failed: {}", program.display(), String::from_utf8_lossy(&output.stderr).trim());
@@ -97,7 +133,12 @@ impl Doctor {
             )
         };
         let document: Value = serde_json::from_slice(&output.stdout).with_context(no_report_message)?;
-        let report = Report::deserialize(&document).with_context(no_report_message)?;
+        Ok((Report::deserialize(&document).with_context(no_report_message)?, document))
+    }
+
+    /// Runs the command.
+    pub async fn run(self) -> anyhow::Result<CommandOutput> {
+        let (report, document) = self.examine(&[]).await?;
         if let (Some(out), Some(capability)) = (&self.out, &report.capability) {
             write_new(out, capability)?;
         }
@@ -145,9 +186,10 @@ fn line(finding: &Finding) -> String {
     }
 }
 
-async fn run_hsmd(program: &std::path::Path, params: &Value) -> std::io::Result<Output> {
+async fn run_hsmd(program: &std::path::Path, params: &Value, env: &[(String, String)]) -> std::io::Result<Output> {
     let mut child = Command::new(program)
         .arg("doctor")
+        .envs(env.iter().cloned())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

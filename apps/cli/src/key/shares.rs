@@ -13,6 +13,7 @@ use tally_cli_support::output::{CommandOutput, Printer, Progress, UsageError, fi
 use tally_cli_support::profile::ProfileArg;
 use tally_client::{Client, ClientError, KeyBacking, NewShares, RequestParams};
 use tally_domain::key::change::{Holders, ShareChange, ShareChangeParams, join_names};
+use tally_domain::next_step::{Actor, NextStep};
 use tally_domain::{Intent, KeyName, NodeName, Reason, RequestId};
 
 /// The arguments of all three commands.
@@ -28,7 +29,7 @@ pub struct Shares {
     /// The key keeps signing with its old shares. To finish, run the command with --request-id instead of --prepare.
     #[arg(long)]
     prepare: bool,
-    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    /// The request ID (idempotency key), as 32 hex digits or a UUID. Defaults to a new ID.
     ///
     /// Pass the same ID to continue after --prepare, after a failure, or after the request is approved.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]
@@ -200,7 +201,11 @@ impl Plan {
             "verdict": if shares.switched { "switched" } else { "prepared" }, "key": key.as_str(), "epoch": epoch,
             "request_id": id.to_string(), "rule": shares.rule, "behind": names(&shares.behind), "plan": self.json(),
         });
-        CommandOutput::success(lines.join("\n"), json)
+        let action = "after the last key, run a drill with your custodians, and destroy the old backups";
+        let clean_up = NextStep::new(Actor::EachOperator, action)
+            .command("tally-recover drill BACKUP_DIR")
+            .command("tally recovery prune BACKUP_DIR --node NODE");
+        CommandOutput::success(lines.join("\n"), json).next_steps(shares.switched.then_some(clean_up))
     }
 }
 

@@ -1,12 +1,12 @@
 //! `tally policy enrol`: adds enrolment files and admins to a bundle's roster, or creates a cluster's first bundle. The
 //! existing roster text is preserved, including comments.
 
+use super::{fetch, steps};
 use crate::enrolment::{Enrolment, Entry};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::output::{CommandOutput, UsageError, field};
 use tally_cli_support::{bundle, disk, input, keyfile};
 use tally_domain::dsse::VerifyingKey;
@@ -15,7 +15,7 @@ use toml::{Spanned, Value};
 
 const ROSTER: &str = "roster.toml";
 
-const FIRST_HEADER: &str = "version = 1\nedition = 3\nloosening_delay = \"24h\"\n";
+const FIRST_HEADER: &str = "version = 1\nedition = 3\ntime_lock = \"24h\"\nmax_validity = \"30d\"\n";
 
 const FIRST_RULES: &str = r#"// No rule here lets anybody sign. `tally policy init DIR` writes examples of such rules.
 
@@ -31,7 +31,35 @@ when { ["key", "all"].contains(context.freeze.scope) };
 
 @id("operators-veto")
 permit (principal in Group::"operators", action == Action::"veto_policy", resource == Key::"*");
+
+// Operators manage KEKs and token domains. No rule here lets them destroy a KEK or a domain's keys, or delete a domain.
+@id("operators-add-keks")
+permit (principal in Group::"operators", action == Action::"create_kek", resource);
+
+@id("operators-maintain-keks")
+permit (principal in Group::"operators", action == Action::"change_kek", resource)
+when { ["rotate", "disable", "enable", "cancel", "replicate"].contains(context.kek.change) };
+
+@id("operators-maintain-domains")
+permit (principal in Group::"operators", action == Action::"manage_domain", resource)
+when { ["create", "rotate", "pause", "continue", "suspend", "resume"].contains(context.domain.change) };
+
+// The rules below apply only to clients that you enrol in their groups.
+@id("kek-users")
+permit (principal in Group::"kek-users",
+        action in [Action::"generate_data_key", Action::"wrap", Action::"unwrap", Action::"rewrap"], resource);
+
+@id("card-writers")
+permit (principal in Group::"card-writers",
+        action in [Action::"tokenize", Action::"search_token", Action::"show_token"], resource);
+
+@id("card-readers")
+permit (principal in Group::"card-readers", action == Action::"reveal", resource)
+when { context.token.rows <= 1 };
 "#;
+
+/// The groups that [`FIRST_RULES`] refers to.
+const FIRST_GROUPS: [&str; 4] = ["operators", "kek-users", "card-writers", "card-readers"];
 
 /// `tally policy enrol`
 #[derive(Debug, clap::Args)]
@@ -41,9 +69,12 @@ pub struct Enrol {
     /// The enrolment files (card.toml) of the clients or nodes to add.
     ///
     /// Nodes can be added here only until the first bundle is signed. After that, use `tally policy nodes`.
-    #[arg(value_name = "ENROLMENT_FILES", required_unless_present_any = ["admins", "admins_needed"])]
+    #[arg(value_name = "ENROLMENT_FILES", required_unless_present_any = ["admins", "admins_needed", "clients"])]
     cards: Vec<PathBuf>,
-    /// A group to put the newly enrolled clients in. May be repeated.
+    /// A client's enrolment file, and that client's groups, separated by commas. May be repeated.
+    #[arg(long = "client", num_args = 2, value_names = ["ENROLMENT_FILE", "GROUPS"])]
+    clients: Vec<String>,
+    /// A group for the new clients among ENROLMENT_FILES. May be repeated.
     #[arg(long = "group", value_name = "GROUP")]
     groups: Vec<String>,
     /// An admin to add. KEY is a public key or the path of a .pub file. May be repeated.
@@ -73,7 +104,15 @@ struct ClientSpans {
 
 impl Enrol {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
-        let enrolments = self.cards.iter().map(|path| Enrolment::read(path)).collect::<Result<Vec<_>, _>>()?;
+        let mut inputs: Vec<_> = self.cards.iter().map(|path| (path.clone(), self.groups.clone())).collect();
+        for [path, groups] in self.clients.as_chunks::<2>().0 {
+            inputs.push((path.into(), groups.split_terminator(',').map(|group| group.trim().into()).collect()));
+        }
+        let enrolments = inputs.iter().map(|(path, _)| Enrolment::read(path)).collect::<Result<Vec<_>, _>>()?;
+        let mut clients = enrolments.iter().zip(&inputs).skip(self.cards.len());
+        if let Some((_, (path, _))) = clients.find(|(enrolment, _)| matches!(enrolment.entry, Entry::Node(_))) {
+            return Err(UsageError(format!("--client {}: this is a node's enrolment file", path.display())).into());
+        }
         let mut files = if self.dir.exists() { bundle::files(&self.dir)? } else { Files::new() };
         let is_new = files.is_empty();
         let is_first_bundle = is_new || bundle::load(&self.dir, &files)?.version() == 1;
@@ -82,9 +121,8 @@ impl Enrol {
         }
         let mut text = String::from_utf8(files.remove(ROSTER).unwrap_or_default())?;
         let (mut lines, mut enrolled) = (Vec::new(), Vec::new());
-        for (enrolment, path) in enrolments.iter().zip(&self.cards) {
-            let outcome = self
-                .add(&mut text, enrolment, is_first_bundle)
+        for (enrolment, (path, groups)) in enrolments.iter().zip(&inputs) {
+            let outcome = Self::add(&mut text, enrolment, groups, is_first_bundle)
                 .map_err(|why| UsageError(format!("{}: {why}", path.display())))?;
             lines.extend(enrolment.entry.lines().into_iter().chain([field("roster", outcome)]));
             enrolled.push(json!({ "card": enrolment.entry.to_json(), "outcome": outcome }));
@@ -100,9 +138,20 @@ impl Enrol {
         }
         let (admins, needed) = (loaded.admins().names(), loaded.admins().needed());
         lines.extend(needed.map(|needed| format!("{needed} of {} admins must sign a bundle.", admins.len())));
-        lines.push(format!("Confirm each key with its owner. Then: tally policy check {}", shell_quote(&self.dir)));
+        lines.push("Confirm each key with its owner.".into());
+        if is_new {
+            let clients = &loaded.roster().clients;
+            let is_empty = |group: &&str| clients.iter().all(|client| client.groups.iter().all(|own| own != group));
+            let empty: Vec<_> = FIRST_GROUPS.into_iter().filter(is_empty).collect();
+            lines.extend((!empty.is_empty()).then(|| format!("These groups have no client: {}.", empty.join(", "))));
+            lines.push("No rule permits signing yet. Once the cluster runs, granting a right takes 24 hours.".into());
+        }
+        let sign = match is_first_bundle && !fetch::signed_path(&self.dir).exists() {
+            true => steps::sign("add your rules and assets, and sign the bundle", &self.dir, true, "1.bundle"),
+            false => steps::sign("increase `version` in bundle.toml, and sign the bundle", &self.dir, false, "FILE"),
+        };
         let json = json!({ "dir": self.dir, "written": !self.dry_run, "cards": enrolled, "admins": admins, "admins_needed": needed });
-        Ok(CommandOutput::success(lines.join("\n"), json))
+        Ok(CommandOutput::success(lines.join("\n"), json).next_steps((!self.dry_run).then_some(sign)))
     }
 
     fn first_files(&self, enrolments: &[Enrolment]) -> Result<Files, UsageError> {
@@ -116,14 +165,19 @@ impl Enrol {
                 self.dir.display()
             )));
         };
-        let roster = format!("cluster = \"{cluster}\"\ngroups = [\"operators\"]\n");
+        let roster = format!("cluster = \"{cluster}\"\ngroups = {FIRST_GROUPS:?}\n");
         let files =
             [("bundle.toml", FIRST_HEADER), ("policy.cedar", FIRST_RULES), ("assets.toml", ""), (ROSTER, &roster)];
         Ok(files.into_iter().map(|(name, text)| (name.into(), text.into())).collect())
     }
 
     /// Adds an enrolment file's entry to the roster text, and returns the outcome.
-    fn add(&self, text: &mut String, enrolment: &Enrolment, is_first_bundle: bool) -> anyhow::Result<&'static str> {
+    fn add(
+        text: &mut String,
+        enrolment: &Enrolment,
+        groups: &[String],
+        is_first_bundle: bool,
+    ) -> anyhow::Result<&'static str> {
         let roster = tally_policy::read_roster(text)?;
         anyhow::ensure!(
             roster.cluster == enrolment.cluster,
@@ -143,11 +197,7 @@ impl Enrol {
             ),
             Entry::Client(client) => match roster.client(&client.id) {
                 None => {
-                    text.push_str(&format!(
-                        "{}groups = {}\n",
-                        enrolment.entry.table(),
-                        Value::from(self.groups.clone())
-                    ));
+                    text.push_str(&format!("{}groups = {}\n", enrolment.entry.table(), Value::from(groups.to_vec())));
                     "added"
                 }
                 Some(old) if (&old.tenant, &old.intent_key) != (&client.tenant, &client.intent_key) => {
@@ -156,7 +206,7 @@ impl Enrol {
                         old.id
                     )
                 }
-                Some(old) if !self.groups.iter().all(|group| old.groups.contains(group)) => {
+                Some(old) if !groups.iter().all(|group| old.groups.contains(group)) => {
                     anyhow::bail!("--group applies only to new clients; change the groups of `{}` in {ROSTER}", old.id)
                 }
                 Some(old) if client.tls_spki_sha256.iter().all(|key| old.tls_spki_sha256.contains(key)) => "unchanged",

@@ -4,12 +4,13 @@ use super::show;
 use futures_util::future::join_all;
 use serde_json::json;
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use tally_cli_support::bundle::read;
 use tally_cli_support::disk::{self, Mode};
-use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::output::{CommandOutput, UsageError, error_chain, field};
 use tally_client::{Client, Exit};
+use tally_domain::next_step::{Actor, NextStep, shell_quote};
+use tally_policy::Files;
 
 /// `tally policy fetch`
 #[derive(Debug, clap::Args)]
@@ -21,11 +22,63 @@ pub struct Fetch {
     out: Option<PathBuf>,
 }
 
+/// The maximum distance of a pending bundle's version from the active one. One node reports the pending bundles, and it
+/// must not be able to make the admins use up all version numbers.
+const VERSION_GAP_MAX: u64 = 1_000;
+
+/// The bundle that is active at a majority of endpoints.
+pub struct ActiveBundle {
+    pub files: Files,
+    /// The lowest version above those of the active, pending and scheduled bundles.
+    pub next_version: u64,
+    pub signed: Vec<u8>,
+    dir: PathBuf,
+    out: PathBuf,
+}
+
+impl ActiveBundle {
+    /// Writes the signed bundle, and creates the directory with these files.
+    pub fn write(&self, files: &Files) -> anyhow::Result<()> {
+        disk::create(&self.out, &self.signed, Mode::Public)?;
+        tally_cli_support::bundle::create(&self.dir, files)
+    }
+}
+
+/// The default file for the signed bundle whose files are in `dir`.
+pub fn signed_path(dir: &Path) -> PathBuf {
+    disk::with_suffix(&dir.components().collect::<PathBuf>(), ".bundle")
+}
+
 impl Fetch {
+    pub fn to(dir: PathBuf) -> Self {
+        Self { dir, out: None }
+    }
+
     pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
+        let (output, active) = self.download(client).await?;
+        active.iter().try_for_each(|active| active.write(&active.files))?;
+        Ok(output)
+    }
+
+    /// Returns the command's output and, if a majority of endpoints agrees, the bundle. Writes nothing.
+    pub async fn download(self, client: &Client) -> anyhow::Result<(CommandOutput, Option<ActiveBundle>)> {
         let dir: PathBuf = self.dir.components().collect();
-        let out = self.out.unwrap_or_else(|| disk::with_suffix(&dir, ".bundle"));
+        let out = self.out.unwrap_or_else(|| signed_path(&dir));
         disk::must_be_new(&dir).and_then(|()| disk::must_be_new(&out))?;
+        Self::query(client, dir, out).await
+    }
+
+    /// Fetches the bundle for a command that does not write it. The error is the output if no majority agrees.
+    pub async fn in_memory(client: &Client) -> anyhow::Result<Result<ActiveBundle, CommandOutput>> {
+        let (output, active) = Self::query(client, PathBuf::new(), PathBuf::new()).await?;
+        Ok(active.ok_or(output))
+    }
+
+    async fn query(
+        client: &Client,
+        dir: PathBuf,
+        out: PathBuf,
+    ) -> anyhow::Result<(CommandOutput, Option<ActiveBundle>)> {
         let mut seen = BTreeSet::new();
         let endpoints = client.endpoints().enumerate().filter(|(_, endpoint)| seen.insert(*endpoint));
         let clients = endpoints.filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
@@ -55,17 +108,22 @@ impl Fetch {
             let text = format!(
                 "nothing was written: more than half of the profile's endpoints must have the same active bundle\n{lines}"
             );
-            return Ok(CommandOutput::with_exit(Exit::Unavailable, text, json!({ "bundle": null, "nodes": nodes })));
+            let json = json!({ "bundle": null, "nodes": nodes });
+            return Ok((CommandOutput::with_exit(Exit::Unavailable, text, json), None));
         };
-        disk::create(&out, signed.to_bytes(), Mode::Public)?;
-        tally_cli_support::bundle::create(&dir, files)?;
         let (version, dir_text, file) = (bundle.version(), shell_quote(&dir), shell_quote(&out));
-        let text = format!(
-            "wrote version {version} to {file}, and its files to {dir_text}\n{lines}\n\
-             For the next bundle, increase `version` in bundle.toml; then: tally policy sign {dir_text} --previous {file} --dry-run"
-        );
+        // A client that cannot read the history may still fetch.
+        let known = client.policy_history().await.unwrap_or_default().into_iter().map(|known| known.name.version);
+        let highest = known.filter(|known| known.saturating_sub(version) <= VERSION_GAP_MAX).fold(version, u64::max);
+        let next_version = highest.saturating_add(1);
+        let text = format!("wrote version {version} to {file}, and its files to {dir_text}\n{lines}");
         let header = show::header_json(bundle.header(), &bundle.digest().to_string());
-        Ok(CommandOutput::success(text, json!({ "bundle": header, "dir": dir, "file": out, "nodes": nodes })))
+        let json = json!({ "bundle": header, "dir": dir, "file": out, "nodes": nodes, "next_version": next_version });
+        let action = format!("edit the files, set `version = {next_version}` in bundle.toml, and review the change");
+        let review = format!("tally policy sign {dir_text} --previous {file} --dry-run");
+        let output =
+            CommandOutput::success(text, json).next_steps([NextStep::new(Actor::Admin, action).command(review)]);
+        Ok((output, Some(ActiveBundle { files: files.clone(), next_version, signed: signed.to_bytes(), dir, out })))
     }
 }
 

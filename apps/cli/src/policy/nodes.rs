@@ -3,15 +3,16 @@
 //! A node is a name in the roster. A machine is the installation, with its own identity key, that currently has that
 //! name. Replacing a node gives the name to a new machine.
 
-use super::diff;
+use super::fetch::Fetch;
+use super::{diff, steps};
 use crate::enrolment::{Enrolment, Entry};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use tally_cli_support::bundle;
 use tally_cli_support::bundle::membership::{edit_files, save};
-use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::output::{CommandOutput, UsageError, field};
+use tally_cli_support::profile::ProfileArg;
 use tally_domain::quorum::{
     BadRosterChange, RosterChange, Tolerance, can_replace_lost_node, consents, quorum_without, sync_sources,
 };
@@ -22,7 +23,7 @@ use tally_policy::{BundleVerifyError, node_change};
 /// `tally policy nodes`
 #[derive(Debug, clap::Args)]
 pub struct Nodes {
-    /// A directory with the files of the active bundle, as written by `tally policy fetch`.
+    /// A directory with the files of the active bundle, as written by `tally policy fetch`. With --fetch, a new one.
     dir: PathBuf,
     /// The enrolment files (card.toml) of the nodes to add, replace or update.
     ///
@@ -49,18 +50,30 @@ pub struct Nodes {
     /// Use this option when too many machines are lost to replace them in the normal way.
     #[arg(long)]
     rebuild: bool,
+    /// First download the active bundle to DIR and DIR.bundle, as `tally policy fetch` does.
+    ///
+    /// The new bundle then gets a higher version than all pending and scheduled bundles.
+    #[arg(long, conflicts_with = "rebuild")]
+    fetch: bool,
     /// Show the change, without writing anything.
     #[arg(long)]
     dry_run: bool,
 }
 
 impl Nodes {
-    pub fn run(self) -> anyhow::Result<CommandOutput> {
-        let files = bundle::files(&self.dir)?;
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
+        let active = match self.fetch {
+            true => match Fetch::to(self.dir.clone()).download(&profile.client()?).await? {
+                (failure, None) => return Ok(failure),
+                (_, active) => active,
+            },
+            false => None,
+        };
+        let files = active.as_ref().map_or_else(|| bundle::files(&self.dir), |active| Ok(active.files.clone()))?;
         let old = bundle::load(&self.dir, &files)?;
         let voting = if let [faulty, restored] = self.voting[..] { Some(Tolerance { faulty, restored }) } else { None };
         let nothing_written_error = |why: &dyn std::fmt::Display| UsageError(format!("nothing was written: {why}"));
-        let version = old.version().saturating_add(1);
+        let version = active.as_ref().map_or(old.version().saturating_add(1), |active| active.next_version);
         let files = edit_files(files, version, &self.nodes(old.roster())?, voting, &self.key_lost)
             .map_err(|e| nothing_written_error(&e))?;
         let new = bundle::load(&self.dir, &files).map_err(|e| nothing_written_error(&e))?;
@@ -85,16 +98,12 @@ impl Nodes {
         if self.dry_run {
             lines.push("dry run: nothing was written".into());
         } else {
-            save(&self.dir, &files)?;
-            let previous = if self.rebuild { "" } else { " --previous ACTIVE.bundle" };
-            let dir = shell_quote(&self.dir);
-            lines
-                .push(format!("wrote version {version}. Next: tally policy sign {dir}{previous} --key KEY --out FILE"));
+            active.map_or_else(|| save(&self.dir, &files), |active| active.write(&files))?;
+            lines.push(format!("wrote version {version}"));
         }
-        Ok(CommandOutput::success(
-            lines.join("\n"),
-            json!({ "written": !self.dry_run, "version": version, "diff": diff }),
-        ))
+        let json = json!({ "written": !self.dry_run, "version": version, "diff": diff });
+        let sign = steps::sign("sign the bundle", &self.dir, self.rebuild, &format!("{version}.bundle"));
+        Ok(CommandOutput::success(lines.join("\n"), json).next_steps((!self.dry_run).then_some(sign)))
     }
 
     /// Returns the nodes of the next roster: the current nodes with the requested changes applied.
@@ -181,7 +190,7 @@ pub(super) fn plan(before: &Roster, after: &Roster, change: &RosterChange) -> (V
         ));
         lines.push(field(
             "then",
-            format!("start {new} with this bundle pinned; do not restore any node until state sync has finished"),
+            format!("{new} joins with this bundle; do not restore or replace another node during the state sync"),
         ));
     }
     if !can_replace_lost_node(after) {

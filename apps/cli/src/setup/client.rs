@@ -2,7 +2,7 @@
 //! the client to the roster.
 
 use super::Address;
-use crate::cert::holder::{PROFILE, ProfileToml, read_settings};
+use crate::cert::holder::{ENROLMENT_FILE, PROFILE, ProfileToml, read_settings};
 use crate::enrolment::{Enrolment, Entry};
 use std::path::{Path, PathBuf};
 use tally_cli_support::disk::{self, Mode};
@@ -11,6 +11,7 @@ use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_cli_support::pem;
 use tally_cli_support::profile::{self, INTENT_KEY, TLS_KEY};
 use tally_client::ENDPOINTS_MAX;
+use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_domain::roster::RosterClient;
 use tally_domain::{ClientId, ClusterId, Tenant};
 
@@ -68,13 +69,17 @@ impl Init {
         if endpoints.len() > ENDPOINTS_MAX {
             return Err(UsageError(format!("a profile has at most {ENDPOINTS_MAX} endpoints")).into());
         }
-        super::prepare_dir(&dir, &[TLS_KEY, INTENT_KEY, "client.csr"])?;
+        super::must_be_unused(&dir, &[TLS_KEY, INTENT_KEY, "client.csr"])?;
+        disk::make_dir(&dir)?;
         keyfile::create(&dir.join(INTENT_KEY), scheme)?;
         pem::create_key(&dir.join(TLS_KEY))?;
         let text = profile::to_toml([tenant.as_str(), id.as_str(), cluster.as_str()], &endpoints, "ca.pem");
         disk::create(&dir.join(PROFILE), text, Mode::Public)?;
         write_enrolment(&dir)?;
-        super::write_first_csr(&dir)
+        let enrolment_file = shell_quote(&dir.join(ENROLMENT_FILE));
+        let enrol = NextStep::new(Actor::Admin, "confirm both keys with the client's owner, and enrol the client")
+            .command(format!("tally policy enrol POLICY_DIR --client {enrolment_file} GROUPS"));
+        Ok(super::write_first_csr(&dir)?.next_steps([enrol]))
     }
 }
 

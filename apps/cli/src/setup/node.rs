@@ -1,35 +1,47 @@
-//! `tally node init|enrolment|pin`: creates a node's configuration and keys, writes the enrolment file from which the
-//! admins add the node to the roster, and sets the bundle that it starts with.
+//! `tally node init|enrolment|join|pin`: creates a node's configuration and keys, writes the enrolment file from which
+//! the admins add the node to the roster, and sets the bundle that it starts with.
 
 use super::Address;
-use crate::cert::holder::{CONFIG, NodeToml, read_settings};
+use super::recovery::RecoveryArgs;
+use crate::cert::holder::{CONFIG, ENROLMENT_FILE, NodeToml, read_settings};
 use crate::enrolment::{Enrolment, Entry};
+use crate::hsm::doctor;
 use anyhow::Context as _;
+use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use tally_cli_support::disk::{self, Mode};
-use tally_cli_support::output::CommandOutput;
+use tally_cli_support::output::{CommandOutput, field};
 use tally_cli_support::pem;
 use tally_cli_support::programs::{self, identity};
 use tally_domain::dsse::VerifyingKey;
+use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_domain::roster::{NodeRole, RosterNode};
 use tally_domain::{ClusterId, NodeName};
 
 const TLS_KEY: &str = "node.key";
+const CAPABILITY_FILE: &str = "hsm-profile.toml";
+const RECOVERY_KEY: &str = "node-recovery-key.pem";
 
 /// The commands of `tally node` that need no cluster.
 #[derive(Debug, clap::Subcommand)]
 pub enum Setup {
     /// Create the configuration and keys of a new node.
     ///
-    /// The command creates the identity key in the HSM. It writes the configuration, a TLS key, a certificate signing
-    /// request and the enrolment file (card.toml) for the roster. Existing files are never overwritten.
+    /// The command tests the HSM, and creates the identity key in it. It writes the configuration, a TLS key, a
+    /// certificate signing request and the enrolment file (card.toml) for the roster. Existing files are never
+    /// overwritten. Mount the node's data disk first.
     ///
     /// Run it on the node's machine as the node's user, or as root if you use the Debian package.
     Init(Box<Init>),
     /// Write the enrolment file (card.toml) of an existing node, with its current public keys.
     #[command(alias = "card")]
     Enrolment(Machine),
+    /// Install a new node's certificate, set the bundle that it starts with, and check its configuration.
+    ///
+    /// The command combines `tally cert install`, `tally node pin` and `tallyd --check-config`. If one of them fails,
+    /// correct the fault and run the command again.
+    Join(super::join::Join),
     /// Set the signed bundle that a new node starts with. The bundle's roster must list the node.
     Pin(super::pin::Pin),
 }
@@ -76,8 +88,11 @@ pub struct Init {
     #[arg(long = "hsm-label", alias = "token", value_name = "LABEL")]
     token: String,
     /// The serial number of the PKCS#11 token, as shown in the first line of `tally hsm doctor`.
+    ///
+    /// Without this option, the command runs the tests of `tally hsm doctor` on the only token with the given label,
+    /// and takes the serial number and the capability file from them.
     #[arg(long)]
-    serial: String,
+    serial: Option<String>,
     /// A file with the HSM's user PIN, with mode 0400 or 0600. The PIN is tried only once.
     #[arg(long, value_name = "FILE")]
     pin_file: PathBuf,
@@ -87,13 +102,19 @@ pub struct Init {
     /// An environment variable for the PKCS#11 library, such as SOFTHSM2_CONF=FILE. May be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
     env: Vec<(String, String)>,
+    #[command(flatten)]
+    recovery: RecoveryArgs,
+    /// Print the next steps for replacing a lost node of a running cluster, instead of those for a new cluster.
+    #[arg(long)]
+    replace: bool,
 }
 
 impl Setup {
     /// Runs the command.
-    pub fn run(self) -> anyhow::Result<CommandOutput> {
+    pub async fn run(self) -> anyhow::Result<CommandOutput> {
         match self {
-            Self::Init(init) => init.run(),
+            Self::Init(init) => init.run().await,
+            Self::Join(join) => join.run(),
             Self::Enrolment(machine) => machine.write_enrolment(machine.identity()?),
             Self::Pin(pin) => pin.run(),
         }
@@ -101,24 +122,66 @@ impl Setup {
 }
 
 impl Init {
-    fn run(&self) -> anyhow::Result<CommandOutput> {
-        let (dir, text) = (&self.machine.dir, self.config()?);
-        super::prepare_dir(dir, &[TLS_KEY, "node.csr"])?;
-        disk::create(&dir.join(CONFIG), text, Mode::Public)?;
-        // The HSM step is the most likely to fail. Remove the configuration then, so that the command can be run again.
-        let identity = self.machine.identity().inspect_err(|_| drop(std::fs::remove_file(dir.join(CONFIG))))?;
+    async fn run(&self) -> anyhow::Result<CommandOutput> {
+        let (dir, recovery_key) = (&self.machine.dir, self.recovery.read_key()?);
+        super::must_be_unused(dir, &[TLS_KEY, "node.csr"])?;
+        let mut files: Vec<_> = recovery_key.iter().map(|key| (RECOVERY_KEY, key.to_pem())).collect();
+        let (serial, verdict) = match &self.serial {
+            Some(serial) => (serial.clone(), "not tested, because --serial was given".into()),
+            None => {
+                let (module, pin_file) = (self.module.clone(), self.pin_file.clone());
+                let hsm = doctor::require_usable(module, self.token.clone(), pin_file, &self.env).await?;
+                files.extend(self.token_profile.is_none().then_some((CAPABILITY_FILE, hsm.capability)));
+                (hsm.serial, hsm.verdict)
+            }
+        };
+        files.push((CONFIG, self.config(&serial)?));
+        files.iter().try_for_each(|(name, _)| disk::must_be_new(&dir.join(name)))?;
+        disk::make_dir(dir)?;
+        files.iter().try_for_each(|(name, text)| disk::create(&dir.join(name), text, Mode::Public))?;
+        // The HSM step is the most likely to fail. Remove these files then, so that the command can be run again.
+        let remove_files = || files.iter().for_each(|(name, _)| drop(std::fs::remove_file(dir.join(name))));
+        let identity = self.machine.identity().inspect_err(|_| remove_files())?;
         pem::create_key(&dir.join(TLS_KEY))?;
         self.machine.write_enrolment(identity)?;
-        super::write_first_csr(dir)
+        let key_id = recovery_key.map(|key| key.id().to_string());
+        let key_line = field("recovery key", key_id.as_deref().unwrap_or("none, so the node writes no backups"));
+        Ok(super::write_first_csr(dir)?
+            .with_part(
+                "hsm_serial",
+                CommandOutput::success(field("HSM", format!("{serial}; {verdict}")), json!(serial)),
+            )
+            .with_part("recovery_key", CommandOutput::success(key_line, json!(key_id)))
+            .next_steps(self.enrolment_steps()))
     }
 
-    fn config(&self) -> anyhow::Result<String> {
+    fn enrolment_steps(&self) -> Vec<NextStep> {
+        let (name, file) = (&self.name, shell_quote(&self.machine.dir.join(ENROLMENT_FILE)));
+        if !self.replace {
+            let action = "confirm both keys with the operator, and write the first bundle; for an existing cluster, \
+                 use `tally policy nodes` instead";
+            let enrol = format!("tally policy enrol POLICY_DIR {file} OTHER_ENROLMENT_FILES --admin NAME=KEY");
+            return vec![NextStep::new(Actor::Admin, action).command(enrol)];
+        }
+        let role = if self.machine.witness { ",witness" } else { "" };
+        vec![
+            NextStep::new(
+                Actor::OtherOperators,
+                format!("get both keys directly from the operator of {name}, and consent"),
+            )
+            .command(format!("tallyd --config node.toml --accept-node {name}=IDENTITY,TLS_SPKI_SHA256{role}")),
+            NextStep::new(Actor::Admin, "write the bundle that replaces the node")
+                .command(format!("tally policy nodes replace-{name} {file} --fetch")),
+        ]
+    }
+
+    fn config(&self, serial: &str) -> anyhow::Result<String> {
         let (Self { cluster, name, .. }, Address { host, port }) = (self, &self.machine.address);
         let default_ip = if host == "localhost" { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
         let listen = self.listen.unwrap_or(SocketAddr::new(host.parse().unwrap_or(default_ip.into()), *port));
         let data_dir = self.data_dir.as_deref().map_or(Ok("data".into()), absolute)?;
         let (module, pin_file) = (absolute(&self.module)?, absolute(&self.pin_file)?);
-        let [label, serial] = [&self.token, &self.serial].map(|text| toml::Value::from(text.as_str()));
+        let [label, serial] = [self.token.as_str(), serial].map(toml::Value::from);
         let mut text = format!(
             "cluster = \"{cluster}\"\nname = \"{name}\"\nlisten = \"{listen}\"\ndata_dir = {data_dir}\n\n\
              [tls]\nca = \"ca.pem\"\ncert = \"node.pem\"\nkey = \"{TLS_KEY}\"\n\n\
@@ -126,6 +189,8 @@ impl Init {
         );
         if let Some(profile) = &self.token_profile {
             text += &format!("profile = {}\n", absolute(profile)?);
+        } else if self.serial.is_none() {
+            text += &format!("profile = \"{CAPABILITY_FILE}\"\n");
         }
         let mut env = toml::Table::new();
         for (name, value) in &self.env {
@@ -136,6 +201,9 @@ impl Init {
         }
         if !env.is_empty() {
             text += &format!("env = {}\n", toml::Value::Table(env));
+        }
+        if let Some(backup_dir) = &self.recovery.backup_dir {
+            text += &format!("\n[recovery]\nkey = \"{RECOVERY_KEY}\"\nbackup_dir = {}\n", absolute(backup_dir)?);
         }
         Ok(text)
     }

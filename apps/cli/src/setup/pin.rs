@@ -8,11 +8,11 @@ use serde_json::json;
 use std::path::PathBuf;
 use tally_cli_support::bundle::read;
 use tally_cli_support::clock;
-use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_cli_support::{disk, input};
-use tally_domain::Digest;
 use tally_domain::roster::Roster;
+use tally_domain::{Digest, NodeName};
+use tally_medium::BackupDir;
 use tally_policy::Trust;
 
 const BUNDLE: &str = "pinned.bundle";
@@ -21,7 +21,7 @@ const BUNDLE: &str = "pinned.bundle";
 #[derive(Debug, clap::Args)]
 pub struct Pin {
     /// The directory that contains the node's node.toml and card.toml.
-    dir: PathBuf,
+    pub dir: PathBuf,
     /// The signed bundle. It is copied into DIR.
     bundle: PathBuf,
     /// The expected digest of the bundle. Get it from the other operators, not from the bundle file.
@@ -29,8 +29,25 @@ pub struct Pin {
     digest: Digest,
 }
 
+/// A node whose first bundle is set.
+pub struct Pinned {
+    pub name: NodeName,
+    /// The path of `node.toml`.
+    pub config: PathBuf,
+    /// Whether the cluster still has its original nodes.
+    pub is_new_cluster: bool,
+    /// Whether a former machine has left backups to restore.
+    pub has_backups: bool,
+}
+
 impl Pin {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
+        let (output, node) = self.pin()?;
+        Ok(output.next_steps(super::join::steps_after_pinning(&node)))
+    }
+
+    /// Verifies the bundle, and adds it to the configuration unless it is already there.
+    pub fn pin(&self) -> anyhow::Result<(CommandOutput, Pinned)> {
         let (file, bundle_path) = (self.dir.join(CONFIG), self.bundle.display());
         let config: NodeToml = read_settings(&file)?;
         let signed = read::load(&self.bundle)?.signed;
@@ -62,17 +79,12 @@ impl Pin {
                 disk::replace(&file, format!("{text}\n[policy]\npinned = \"{pinned}\"\nbundle = \"{BUNDLE}\"\n"))?;
             }
         }
-        let (name, version, run) = (&config.name, bundle.version(), format!("tallyd --config {}", shell_quote(&file)));
-        // With the Debian package, root sets up the node, but the node must not run as root.
-        let start = match file.starts_with("/etc/tigertally") {
-            true => {
-                "chown -R tally: /var/lib/tigertally && tallyd-admin --check-config && systemctl enable --now tallyd"
-                    .into()
-            }
-            false => format!("{run} --check-config && {run}"),
-        };
-        let text = format!("{name} will start with bundle version {version}, {pinned}\nCheck and start it: {start}");
-        Ok(CommandOutput::success(text, json!({ "config": file, "pinned": pinned, "version": version })))
+        let (name, version, is_new_cluster) = (config.name, bundle.version(), bundle.roster().earlier.is_empty());
+        let backups = config.recovery.and_then(|section| BackupDir::at(&self.dir.join(section.backup_dir)).list().ok());
+        let has_backups = !is_new_cluster && backups.is_some_and(|files| !files.is_empty());
+        let text = format!("{name} will start with bundle version {version}, {pinned}");
+        let output = CommandOutput::success(text, json!({ "config": file, "pinned": pinned, "version": version }));
+        Ok((output, Pinned { name, config: file, is_new_cluster, has_backups }))
     }
 }
 
@@ -80,7 +92,7 @@ fn lists_node(roster: &Roster, enrolment: &Enrolment) -> bool {
     matches!(&enrolment.entry, Entry::Node(enrolled) if roster.cluster == enrolment.cluster && roster.node(&enrolled.name) == Some(enrolled))
 }
 
-fn digest(text: &str) -> Result<Digest, &'static str> {
+pub fn digest(text: &str) -> Result<Digest, &'static str> {
     let digits: String = text.to_ascii_lowercase().split_whitespace().collect();
     let bytes = hex::decode(digits.trim_start_matches("sha256:")).ok();
     bytes

@@ -76,6 +76,29 @@ fn key_files_are_owner_only_and_never_overwritten() {
 }
 
 #[test]
+fn a_key_with_mode_0440_is_accepted_only_if_root_owns_it() {
+    let world = TestEnv::set_up();
+    for (mode, is_accepted) in [(0o440, rustix::process::geteuid().is_root()), (0o444, false), (0o460, false)] {
+        std::fs::set_permissions(world.path("node-1/node.key"), std::fs::Permissions::from_mode(mode)).unwrap();
+        assert_eq!(world.run_line("cert renew node-1").code == 0, is_accepted, "{mode:o}");
+    }
+}
+
+#[test]
+fn one_bad_request_prevents_all_certificates_and_the_new_authority() {
+    let world = TestEnv::set_up();
+    let issue = "cert issue --authority new --out certs --node node-1 node-1.example,::1 node-1/node.csr";
+    world.assert_usage_error(issue, "--new-authority");
+    for (client, phrase) in [("ops ops/card.toml", "certificate request"), ("node-1 ops/client.csr", "written twice")] {
+        world.assert_usage_error(&format!("{issue} --new-authority prod --client {client}"), phrase);
+    }
+    assert!(!world.path("new").exists() && !world.path("certs").exists());
+    let issued = world.run_ok(&format!("{issue} --new-authority prod"));
+    assert_eq!(issued["certificates"][0]["certificate"]["hosts"], serde_json::json!(["node-1.example", "::1"]));
+    assert_eq!(issued["next_steps"][0]["who"], "the operator of node-1");
+}
+
+#[test]
 fn a_certificate_that_nodes_would_refuse_is_not_installed() {
     let world = TestEnv::set_up();
     let good = world.run_ok(&format!("{SIGN} --node node-1 --host node-1.example --out good.pem"));

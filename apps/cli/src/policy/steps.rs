@@ -1,0 +1,54 @@
+//! The next steps of a bundle, from its directory to its activation.
+
+use super::fetch;
+use std::path::Path;
+use tally_client::ProposalInfo;
+use tally_domain::next_step::{Actor, NextStep, shell_quote};
+use tally_policy::{Bundle, SignedBundle};
+
+const JOIN_OPTIONS: &str = "--digest DIGEST --cert CERT --ca CA_CERT";
+
+fn sign_command(dir: &Path, previous: Option<&Path>, out: &Path) -> String {
+    let previous = previous.map(|file| format!(" --previous {}", shell_quote(file))).unwrap_or_default();
+    format!("tally policy sign {}{previous} --key ADMIN_KEY --out {}", shell_quote(dir), shell_quote(out))
+}
+
+/// The first signature of the bundle in `dir`.
+pub fn sign(action: &str, dir: &Path, is_first_bundle: bool, out: &str) -> NextStep {
+    let active = Some(fetch::signed_path(dir)).filter(|file| file.exists()).unwrap_or_else(|| "ACTIVE_BUNDLE".into());
+    let previous = (!is_first_bundle).then_some(active.as_path());
+    NextStep::new(Actor::Admin, action).command(sign_command(dir, previous, out.as_ref()))
+}
+
+/// The step after an admin has signed the bundle in `dir` into `out`. `is_complete` means that enough admins have.
+pub fn after_signing(dir: &Path, previous: Option<&Path>, out: &Path, is_complete: bool) -> NextStep {
+    let file = shell_quote(out);
+    match (is_complete, previous) {
+        (false, _) => {
+            NextStep::new(Actor::AnotherAdmin, "review and sign the bundle").command(sign_command(dir, previous, out))
+        }
+        (true, Some(_)) => {
+            NextStep::new(Actor::Admin, "send the bundle to the nodes").command(format!("tally policy propose {file}"))
+        }
+        (true, None) => {
+            NextStep::new(Actor::EachOperator, "read the bundle, confirm its digest with the other operators, and join")
+                .command(format!("tally policy show {file}"))
+                .command(format!("tally node join NODE_DIR {file} {JOIN_OPTIONS}"))
+        }
+    }
+}
+
+/// The step after the bundle in `file` was proposed, if it is active and has brought new machines into the roster.
+pub fn after_proposal(proposal: &ProposalInfo, signed: &SignedBundle, file: &Path) -> Option<NextStep> {
+    let is_changed = |name: &str| proposal.changes.iter().any(|c| c.file == "roster.toml" && c.item == name);
+    if proposal.state != "active" || proposal.changes.iter().all(|change| change.file != "roster.toml") {
+        return None;
+    }
+    let bundle = Bundle::load(&signed.files().ok()?).ok()?;
+    let former = &bundle.roster().earlier.last()?.roster.nodes;
+    let new = bundle.roster().nodes.iter().filter(|node| former.iter().all(|old| old.identity != node.identity));
+    let names: Vec<_> = new.map(|node| node.name.clone()).filter(|name| is_changed(name.as_str())).collect();
+    let action = "get the active bundle's digest from the other operators, and join on the new machine";
+    let join = format!("tally node join NODE_DIR {} {JOIN_OPTIONS}", shell_quote(file));
+    (!names.is_empty()).then(|| NextStep::new(Actor::Operators(names), action).command(join))
+}
