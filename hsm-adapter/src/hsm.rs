@@ -91,7 +91,7 @@ impl Pkcs11Hsm {
             let identity = worker.identity()?;
             {
                 let _changing = worker.lock_exclusive()?;
-                check_all_keys(worker.session()?, worker.rules())?;
+                worker.token().hints.replace(check_all_keys(worker.session()?, worker.rules())?);
                 worker.require_paired()?;
             }
             Ok((identity, capabilities(worker)?, pin_state(worker)?))

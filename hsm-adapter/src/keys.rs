@@ -4,6 +4,7 @@
 //! A vault key is a token domain's key in the HSM. It is either an index key, which computes fingerprints (HMACs of
 //! card numbers), or a KEK-W, which wraps data keys with AES-KW.
 
+pub mod hints;
 pub mod identity;
 pub mod signing_keys;
 
@@ -13,6 +14,7 @@ use crate::templates::Templates;
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
+use std::time::Instant;
 use tally_domain::HsmScheme;
 use tally_ports::hsm::{HsmError, IndexKeyId, KekId, ObjectId, SealingKeyId, VaultKey};
 
@@ -220,28 +222,54 @@ pub fn verify_or_destroy(session: &Session, key: Key, created: ObjectHandle, rul
 }
 
 /// Rejects an HSM that holds a private or secret key that is not ours, or that has the wrong attributes (S-4.4).
-pub fn check_all_keys(session: &Session, rules: KeyRules) -> Result<(), Fault> {
-    for class in [ObjectClass::PRIVATE_KEY, ObjectClass::SECRET_KEY] {
-        for handle in session.find_objects(&[Attribute::Class(class), Attribute::Token(true)])? {
-            let types = [AttributeType::Id, AttributeType::Label, AttributeType::KeyType];
-            let attributes = session.get_attributes(handle, &types)?;
-            let id = attributes.iter().find_map(|a| if let Attribute::Id(id) = a { Some(id.as_slice()) } else { None });
-            let key = match id {
-                Some(id) if class == ObjectClass::PRIVATE_KEY && *id == IDENTITY_ID => Some(Key::Identity),
-                Some(_) if class == ObjectClass::PRIVATE_KEY => signing_keys::recognize(&attributes),
-                Some(id) if class == ObjectClass::SECRET_KEY => recognize(id, &attributes),
-                _ => None,
-            };
-            let Some(key) = key else {
-                let detail = format!(
-                    "the HSM has a key that this node did not create ({attributes:?}): remove it, or use another HSM"
-                );
-                return Err(config_error(detail).into());
-            };
-            check_attributes(session, key, handle, rules)?;
-        }
+/// Returns the keys with their handles.
+pub fn check_all_keys(session: &Session, rules: KeyRules) -> Result<Vec<(Key, ObjectHandle)>, Fault> {
+    let mut keys = Vec::new();
+    for (class, handle) in stored_objects(session)? {
+        let attributes = session.get_attributes(handle, &IDENTIFYING_ATTRIBUTES)?;
+        let Some(key) = identify(class, &attributes) else {
+            let detail = format!(
+                "the HSM has a key that this node did not create ({attributes:?}): remove it, or use another HSM"
+            );
+            return Err(config_error(detail).into());
+        };
+        check_attributes(session, key, handle, rules)?;
+        keys.push((key, handle));
     }
-    Ok(())
+    Ok(keys)
+}
+
+/// Lists as many of our keys as can be read before `until`, without checking their attributes.
+pub fn list(session: &Session, until: Instant) -> Result<Vec<(Key, ObjectHandle)>, Fault> {
+    let mut keys = Vec::new();
+    for (class, handle) in stored_objects(session)?.into_iter().take_while(|_| Instant::now() < until) {
+        let attributes = session.get_attributes(handle, &IDENTIFYING_ATTRIBUTES)?;
+        keys.extend(identify(class, &attributes).map(|key| (key, handle)));
+    }
+    Ok(keys)
+}
+
+fn stored_objects(session: &Session) -> Result<Vec<(ObjectClass, ObjectHandle)>, Fault> {
+    let mut all = Vec::new();
+    for class in [ObjectClass::PRIVATE_KEY, ObjectClass::SECRET_KEY] {
+        let handles = session.find_objects(&[Attribute::Class(class), Attribute::Token(true)])?;
+        all.extend(handles.into_iter().map(|handle| (class, handle)));
+    }
+    Ok(all)
+}
+
+/// The attributes that [`identify`] needs.
+const IDENTIFYING_ATTRIBUTES: [AttributeType; 3] = [AttributeType::Id, AttributeType::Label, AttributeType::KeyType];
+
+fn identify(class: ObjectClass, attributes: &[Attribute]) -> Option<Key> {
+    let id = attributes.iter().find_map(|a| if let Attribute::Id(id) = a { Some(id.as_slice()) } else { None })?;
+    if class == ObjectClass::SECRET_KEY {
+        recognize(id, attributes)
+    } else if *id == IDENTITY_ID {
+        Some(Key::Identity)
+    } else {
+        signing_keys::recognize(attributes)
+    }
 }
 
 /// Identifies one of our secret keys by its label.
@@ -261,7 +289,7 @@ fn recognize(id: &[u8], attributes: &[Attribute]) -> Option<Key> {
 
 /// Checks that a key's attributes match its template. Also checks that it was generated in the HSM and never left it,
 /// except for keys that a node's two HSMs share or that are backed up under the recovery key.
-fn check_attributes(session: &Session, key: Key, handle: ObjectHandle, rules: KeyRules) -> Result<(), Fault> {
+pub fn check_attributes(session: &Session, key: Key, handle: ObjectHandle, rules: KeyRules) -> Result<(), Fault> {
     let generated_locally =
         [Attribute::Local(true), Attribute::AlwaysSensitive(true), Attribute::NeverExtractable(true)];
     let may_be_shared = matches!(key, Key::Kek(_) | Key::Transfer | Key::Vault(_));

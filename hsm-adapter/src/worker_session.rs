@@ -5,6 +5,7 @@
 
 mod backup;
 mod kek;
+mod lookup;
 pub mod seal;
 mod signing_keys;
 mod transfer;
@@ -185,10 +186,11 @@ impl WorkerSession {
             }
         }
         let exclusive = self.lock_exclusive()?;
-        let found = self.find(key)?.ok_or_else(|| self.missing_key_fault(key))?;
+        let found = self.locate(key)?.ok_or_else(|| self.missing_key_fault(key))?;
         let _using = exclusive.downgrade().ok_or_else(|| self.op_deadline.timeout_fault())?;
         self.shared.token.cache_handle(open_session, key, found);
-        work(self.session()?, found)
+        // A module may still describe a key that it can no longer use, so a retry must search.
+        work(self.session()?, found).inspect_err(|_| self.shared.token.hints.set(key, None))
     }
 
     /// Returns the handle of a key, if the HSM has it. Fails if the key's attributes are wrong. The caller must hold

@@ -7,6 +7,7 @@
 //! - each fault (error, hang, lost reply, wrong data) in each call: [`matrix`], [`signing_faults`], [`pair_faults`];
 //! - an HSM that hangs, disappears or is re-initialised: [`outages`];
 //! - keys and PINs that other processes change: [`others`];
+//! - the number of searches for keys: [`lookups`];
 //! - two vendors' modules in one process: [`both`];
 //! - emulations of Thales Luna 7 and AWS CloudHSM, with SoftHSM only: [`devices`].
 //!
@@ -34,6 +35,7 @@ pub mod devices;
 pub mod faults;
 pub mod keks;
 pub mod kind;
+pub mod lookups;
 pub mod matrix;
 pub mod others;
 pub mod outages;
@@ -156,6 +158,7 @@ macro_rules! suite {
             every_transfer_fault_gives_a_typed_error_and_recovers
             interrupted_pairing_can_be_retried
         );
+        $crate::suite!($kind, lookups: using_every_key_needs_a_constant_number_of_searches);
         $crate::suite!($kind, matrix: every_call_fault_gives_a_typed_error_and_recovers);
         $crate::suite!($kind, signing_faults: every_signing_key_fault_gives_a_typed_error_and_recovers);
     };

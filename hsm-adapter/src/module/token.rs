@@ -7,6 +7,7 @@ use crate::deadline::{OpDeadline, wait};
 use crate::fault::{Fault, FaultClass};
 use crate::gate::ModuleGuard;
 use crate::keys::Key;
+use crate::keys::hints::HandleHints;
 use crate::module::Module;
 use cryptoki::error::{Error, RvError};
 use cryptoki::object::ObjectHandle;
@@ -39,6 +40,7 @@ pub struct Pkcs11Token {
     pub model: String,
     pub hardware: String,
     pub firmware: String,
+    pub hints: HandleHints,
     slot: Mutex<Slot>,
     login_state: Mutex<LoginState>,
     login_state_returned: Condvar,
@@ -140,6 +142,7 @@ impl Pkcs11Token {
             model: info.model().into(),
             hardware: info.hardware_version().to_string(),
             firmware: info.firmware_version().to_string(),
+            hints: HandleHints::default(),
             slot: Mutex::new(slot),
             login_state: Mutex::new(LoginState::LoggedOut),
             login_state_returned: Condvar::new(),
@@ -199,7 +202,7 @@ impl Pkcs11Token {
         };
         let state = session.get(self.module).map(|s| s.get_session_info().map(|i| i.session_state()));
         let outcome = match state {
-            Some(Ok(SessionState::RwUser)) => Ok(()),
+            Some(Ok(SessionState::RwUser)) => return Ok(()),
             Some(Ok(_)) => try_pin(self.module, &session.session, pin),
             Some(Err(_)) | None => {
                 let new_session = self.open_session()?;
@@ -208,6 +211,7 @@ impl Pkcs11Token {
                 outcome
             }
         };
+        self.hints.note_new_login();
         outcome.inspect_err(|e| remember_pin_refusal(&mut guard.login_state, ref_count, e))
     }
 
@@ -258,6 +262,7 @@ impl Pkcs11Token {
     /// Forgets the handles of a key in all sessions.
     pub fn evict_handles(&self, key: Key) {
         self.handles.lock().remove(&key);
+        self.hints.set(key, None);
     }
 
     fn clear_handles(&self) {

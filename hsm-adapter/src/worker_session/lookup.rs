@@ -1,0 +1,35 @@
+//! Finds the handle of a key that a session is about to use, without a search where possible.
+//!
+//! SoftHSM decrypts an attribute of every object for each search. A node has one sealing key per share and tests all
+//! shares periodically, so a search per key and session would take quadratic time, under the exclusive object lock.
+
+use super::WorkerSession;
+use crate::fault::Fault;
+use crate::keys::{self, Key};
+use cryptoki::object::ObjectHandle;
+use std::time::Instant;
+
+/// Listing the keys may take the operation's remaining time divided by this. The rest is for the operation itself.
+const LISTING_TIME_DIVISOR: u32 = 4;
+
+impl WorkerSession {
+    /// Like [`Self::find`], but first tries the handle under which any session last saw the key. The caller must hold
+    /// the exclusive object lock.
+    pub(super) fn locate(&self, key: Key) -> Result<Option<ObjectHandle>, Fault> {
+        let (session, hints) = (self.session()?, &self.shared.token.hints);
+        // A new session searches for the identity key, as a test of the HSM.
+        if let Some(hint) = hints.get(key).filter(|_| key != Key::Identity) {
+            // The attributes include the class, ID and label, so a handle that means another object here fails.
+            if keys::check_attributes(session, key, hint, self.rules()).is_ok() {
+                return Ok(Some(hint));
+            }
+            if hints.take_new_login() {
+                let remaining = self.op_deadline.expires_at.saturating_duration_since(Instant::now());
+                hints.replace(keys::list(session, Instant::now() + remaining / LISTING_TIME_DIVISOR)?);
+            }
+        }
+        let found = self.find(key)?;
+        hints.set(key, found);
+        Ok(found)
+    }
+}
