@@ -18,6 +18,9 @@ const ALGORITHMS = [-7, -8, -257];
 /** The authenticator data flag that marks a passkey as eligible for syncing. */
 const BACKUP_ELIGIBLE = 0x08;
 
+/** The payload type of a new passkey's test signature (`ENROLMENT_TYPE` in apps/node/src/api/console/webauthn.rs). */
+const ENROLMENT = "application/vnd.tally.passkey-test.v1";
+
 /** Signs with one of the passkeys in `ids`, or with any if `ids` is empty. The node signs for a `trial` user. */
 export async function getAssertion(
   nodeInfo: NodeInfo,
@@ -60,10 +63,11 @@ export async function sign(
 export const send = <T>(name: string, payloads: Bytes[], proof: PasskeyProof): Promise<T> =>
   call(name, { payloads: payloads.map(toBase64), touch: proof });
 
+/** Creates a passkey and signs once with it, so that the node can check that it accepts this device's signatures. */
 export async function create(
   nodeInfo: NodeInfo,
   person: string,
-): Promise<{ id: string; key: string; synced: boolean }> {
+): Promise<{ id: string; key: string; synced: boolean; touch: PasskeyProof }> {
   const publicKey: PublicKeyCredentialCreationOptions = {
     challenge: random(32),
     rp: { id: nodeInfo.rp_id, name: `Tigertally ${nodeInfo.cluster}` },
@@ -75,9 +79,7 @@ export async function create(
   const credential = (await navigator.credentials.create({ publicKey })) as PublicKeyCredential;
   const response = credential.response as AuthenticatorAttestationResponse;
   const flags = new Uint8Array(response.getAuthenticatorData())[32] ?? 0;
-  return {
-    id: toBase64(credential.rawId),
-    key: toBase64(response.getPublicKey() ?? new ArrayBuffer(0)),
-    synced: (flags & BACKUP_ELIGIBLE) !== 0,
-  };
+  const [id, key] = [toBase64(credential.rawId), toBase64(response.getPublicKey() ?? new ArrayBuffer(0))];
+  const touch = await getAssertion(nodeInfo, await contentDigest(ENROLMENT, fromBase64(key)), [id]);
+  return { id, key, synced: (flags & BACKUP_ELIGIBLE) !== 0, touch };
 }

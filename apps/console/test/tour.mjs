@@ -68,6 +68,10 @@ async function usersEnrolAndAdminsSign() {
   }
   assert.match(erin.entry, /synced = true/);
   await dana.checkAccessibility("enrol");
+  const [id, key] = ["id", "key"].map((name) => dana.entry.match(new RegExp(`^${name} = "(.*)"`, "m"))[1]);
+  const touch = { credential: id, assertions: [[id, id, id]] };
+  const untested = { person: "dana", label: "phone", admin: false, synced: false, id, key, touch };
+  assert.equal((await dana.call("enrol", untested)).status, 403, "enrolment needs a valid test signature");
   await dana.open(url(1));
   await dana.checkAccessibility("login");
   await dana.press("Log in with a passkey");
@@ -460,6 +464,25 @@ async function offlineAuditIdentifiesApprovers() {
   assert.equal((await cluster.tryTally(`${verify} ${ids.root.replace(/:\d+:/, ":5:")}`)).verified, false);
 }
 
+async function everyScreenShowsTheBundlesExpiry() {
+  await trialUser.press("English");
+  for (const [days, banner] of [
+    [23, "The policy bundle expires on"],
+    [31, "The policy bundle expired on"],
+  ]) {
+    await cluster.down();
+    process.env.TALLY_TEST_CLOCK_OFFSET_MS = days * 86_400_000;
+    await (days < 30 ? cluster.up() : assert.rejects(cluster.up(), /bundle EXPIRED/));
+    await logInAs("alice", 1, "rules");
+    for (const screen of ["activity", "reports", "rules", "nodes", "waiting"]) {
+      await trialUser.open(url(1, screen));
+      await trialUser.expectText(banner);
+    }
+  }
+  await trialUser.expectText("No request can reach you");
+  await trialUser.checkAccessibility("expired");
+}
+
 const STEPS = [
   start,
   usersEnrolAndAdminsSign,
@@ -473,6 +496,7 @@ const STEPS = [
   operatorVetoesAndFreezes,
   screensRenderInChinese,
   offlineAuditIdentifiesApprovers,
+  everyScreenShowsTheBundlesExpiry,
 ];
 
 try {

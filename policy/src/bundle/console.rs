@@ -16,7 +16,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tally_domain::passkey::{CONSOLES_NEEDED_MAX, CredentialKey, Passkey, RelyingParty, mnemonic};
+use tally_domain::passkey::{AssertionRules, CONSOLES_NEEDED_MAX, CredentialKey, Passkey, RelyingParty, mnemonic};
 use tally_domain::roster::Roster;
 use tally_domain::{ApproverName, Edition, NodeName};
 use toml::Spanned;
@@ -64,7 +64,9 @@ pub struct EnrolledPasskey {
 #[serde(deny_unknown_fields)]
 struct ConsoleToml {
     rp_id: Spanned<String>,
+    #[serde(alias = "consoles_needed")]
     pages_needed: Option<Spanned<usize>>,
+    #[serde(alias = "urls")]
     pages: BTreeMap<Spanned<String>, Spanned<String>>,
     #[serde(default)]
     passkey: Vec<PasskeyToml>,
@@ -75,6 +77,7 @@ struct ConsoleToml {
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct PasskeyToml {
+    #[serde(alias = "approver")]
     person: Spanned<String>,
     #[serde(default)]
     admin: bool,
@@ -118,7 +121,8 @@ impl Console {
         holders
             .used_keys
             .extend(holders.groups.approvers().flat_map(|(_, person)| &person.keys).map(ToString::to_string));
-        let passkeys = rows.passkey.iter().map(|row| holders.enrol(&source, row, &party)).collect::<Result<_, _>>()?;
+        let passkeys = rows.passkey.iter().map(|row| holders.enrol(&source, row, &party, warnings.edition()));
+        let passkeys = passkeys.collect::<Result<_, _>>()?;
         Ok(Self { relying_party: party, passkeys, views, declared_urls })
     }
 }
@@ -129,6 +133,7 @@ impl PasskeyHolders<'_> {
         source: &Source<'_>,
         row: &PasskeyToml,
         party: &Arc<RelyingParty>,
+        edition: Edition,
     ) -> Result<EnrolledPasskey, BundleError> {
         let name = row.person.get_ref();
         let unknown = |what, known| source.error(&row.person, Problem::UnknownName { what, name: name.clone(), known });
@@ -145,6 +150,7 @@ impl PasskeyHolders<'_> {
             })?,
             synced: *row.synced.get_ref(),
             relying_party: party.clone(),
+            rules: AssertionRules::new(edition, self.groups.device_bound_group(&approver).is_some()),
         };
         let label = source.value(&row.label, "label", "one line of at most 64 characters", label)?;
         let key = passkey.key.as_file_key().map_or_else(|| passkey.to_string(), ToString::to_string);

@@ -15,13 +15,18 @@ const CONSOLE_URLS: [&str; 2] = ["https://one.tally.example", "https://two.tally
 
 fn enrolled(user: &str, seed: u8) -> EnrolledPasskey {
     let party = Arc::new(RelyingParty { id: String::new(), consoles: Default::default(), consoles_needed: 1 });
-    let passkey =
-        Passkey { id: vec![seed], key: key(seed).verifying_key().into(), synced: false, relying_party: party };
+    let passkey = Passkey {
+        id: vec![seed],
+        key: key(seed).verifying_key().into(),
+        synced: false,
+        relying_party: party,
+        rules: Default::default(),
+    };
     EnrolledPasskey { user: user.parse().unwrap(), admin: false, label: "phone".into(), passkey }
 }
 
 /// The example with two consoles. Bob has passkey 101. Zoe, who is an admin and operates the client, has passkey 102.
-fn files() -> Files {
+pub fn files() -> Files {
     let mut files = treasury();
     let nodes = bundle(&files).roster().nodes.iter().map(|node| node.name.clone()).collect::<Vec<_>>();
     let console = format!(
@@ -59,6 +64,19 @@ fn passkey_signature(seed: u8, digest: Digest, urls: &[&str]) -> Signature {
 fn passkey_envelope(seed: u8, payload_type: &str, payload: Vec<u8>, urls: &[&str]) -> Envelope {
     let unsigned = Envelope { payload, payload_type: payload_type.into(), signatures: Vec::new() };
     Envelope { signatures: vec![passkey_signature(seed, content_digest(&unsigned), urls)], ..unsigned }
+}
+
+#[test]
+fn passkey_approval_survives_a_new_bundle_only_under_its_passkey_rules() {
+    let fixture = |version: u64, pages: &str| {
+        let mut files = edited("console.toml", "pages_needed = 2", pages);
+        files.insert("bundle.toml".into(), format!("version = {version}\nedition = 3\n").into());
+        ApprovalFixture::with(&files, payout(50_000_000_000))
+    };
+    let body = fixture(1, "pages_needed = 1").approval("bob", Verdict::Approve).to_bytes();
+    let envelope = passkey_envelope(101, APPROVAL_TYPE, body, &CONSOLE_URLS[..1]);
+    let counts = |new: ApprovalFixture| check_approval(&new.bundle, &new.subject(), &envelope, EVENING).is_ok();
+    assert!(counts(fixture(2, "pages_needed = 1")) && !counts(fixture(2, "pages_needed = 2")));
 }
 
 #[test]
@@ -282,4 +300,52 @@ fn removing_a_payee_compares_parsed_entries() {
     for not_a_payee in ["Acme", "3704", ""] {
         assert_eq!(remove(not_a_payee), None, "{not_a_payee}");
     }
+}
+
+fn edition_three(mut files: Files) -> Files {
+    change(&mut files, "bundle.toml", "edition = 2", "edition = 3");
+    files
+}
+
+fn device_bound_treasury() -> Files {
+    edited("groups.toml", "name = \"treasury\"", "name = \"treasury\"\npasskeys = \"device-bound\"")
+}
+
+#[test]
+fn edition_and_groups_select_the_passkey_rules_for_nodes_and_auditors() {
+    let android = |assertion: &mut Assertion| {
+        assertion.client_data = String::from_utf8_lossy(&assertion.client_data).replace('/', "\\/").into_bytes();
+    };
+    let now_synced = |assertion: &mut Assertion| assertion.authenticator_data[32] |= 0x18;
+    for (files, expected) in [
+        (files(), [false, false]),
+        (edition_three(files()), [true, true]),
+        (edition_three(device_bound_treasury()), [true, false]),
+    ] {
+        let fixture = ApprovalFixture::with(&files, payout(50_000_000_000));
+        let is_accepted = |alter: fn(&mut Assertion)| {
+            let payload = fixture.approval("bob", Verdict::Approve).to_bytes_with_reason("");
+            let mut envelope = passkey_envelope(101, APPROVAL_TYPE, payload, &CONSOLE_URLS);
+            let mut signature = PasskeySignature::decode(&*envelope.signatures[0].signature).unwrap();
+            for assertion in &mut signature.assertions {
+                alter(assertion);
+                assertion.signature = key(101).sign(&assertion.signed());
+            }
+            envelope.signatures[0].signature = signature.encode_to_vec();
+            let at_node = check_approval(&fixture.bundle, &fixture.subject(), &envelope, EVENING).is_ok();
+            let audited = fixture.bundle.approver_keys(&"bob".parse().unwrap()).unwrap();
+            assert_eq!(audited.iter().any(|key| key.verify(&envelope, &signature.encode_to_vec()).is_some()), at_node);
+            at_node
+        };
+        assert_eq!([is_accepted(android), is_accepted(now_synced)], expected);
+    }
+}
+
+#[test]
+fn dropping_the_device_bound_requirement_is_permissive_under_edition_three() {
+    let [free, bound] = [files(), device_bound_treasury()].map(|files| bundle(&edition_three(files)));
+    let between = |old, new| changes(old, new).iter().map(|change| change.direction).collect::<Vec<_>>();
+    assert_eq!(between(&bound, &free), [Direction::Permissive]);
+    assert_eq!(between(&free, &bound), [Direction::Restrictive]);
+    assert_eq!(directions(&device_bound_treasury()), []);
 }

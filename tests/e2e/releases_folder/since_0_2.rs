@@ -161,6 +161,7 @@ fn passkey() -> Passkey {
         key: authenticator().verifying_key().into(),
         synced: false,
         relying_party: party,
+        rules: Default::default(),
     }
 }
 

@@ -43,6 +43,7 @@ pub fn configure(dir: &Path, addresses: &[String]) -> anyhow::Result<String> {
             key: key.into(),
             synced: false,
             relying_party: party.clone(),
+            rules: Default::default(),
         };
         parts.extend([
             "\n".into(),

@@ -4,6 +4,7 @@
 //! envelope, and every node and auditor can verify it without the console. Verification is stateless. The signature
 //! counter is ignored, because synced passkeys have none.
 
+mod client_data;
 mod key;
 mod mnemonic;
 
@@ -11,6 +12,7 @@ pub use key::CredentialKey;
 pub use mnemonic::mnemonic;
 
 use crate::base::digest::{Digest, TaggedHash};
+use crate::base::edition::Edition;
 use crate::base::ids::NodeName;
 use crate::crypto::dsse::{Envelope, SigningKey, VerifyingKey, content_digest};
 pub use crate::records::{Assertion, PasskeySignature};
@@ -18,6 +20,7 @@ use crate::request::approval::APPROVAL_TYPE;
 use crate::request::intent::decode_canonical;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use client_data::ClientData;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -70,6 +73,31 @@ pub struct Passkey {
     pub synced: bool,
     /// The relying party that it belongs to.
     pub relying_party: Arc<RelyingParty>,
+    /// The rules that the bundle sets for its assertions.
+    pub rules: AssertionRules,
+}
+
+/// The checks that differ between bundles. They are part of the passkey, so that nodes and auditors apply the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum AssertionRules {
+    /// The client data has a fixed layout, and the "backup eligible" flag is the same as at enrolment.
+    #[default]
+    EditionTwo,
+    /// The client data is any JSON object. The flag may change, as it does when some password managers are updated.
+    AnyDevice,
+    /// The client data is any JSON object, and the flag is not set.
+    DeviceBound,
+}
+
+impl AssertionRules {
+    /// The rules for a user, who may be in a group that requires device-bound passkeys.
+    pub fn new(edition: Edition, is_device_bound: bool) -> Self {
+        match edition {
+            Edition::One | Edition::Two => Self::EditionTwo,
+            Edition::Three if is_device_bound => Self::DeviceBound,
+            Edition::Three => Self::AnyDevice,
+        }
+    }
 }
 
 /// Why a passkey's signature is rejected.
@@ -100,8 +128,23 @@ pub enum BadAssertion {
     #[error("the device did not verify its user: set up a PIN, face recognition or a fingerprint on it")]
     Unverified,
     /// Synced although it was enrolled as bound to its device, or the reverse.
-    #[error("the passkey's `synced` state has changed since it was enrolled: enrol it again")]
+    #[error(
+        "the passkey's `synced` state has changed since it was enrolled: enrol it again, or ask the admins to set \
+         `edition = 3` in bundle.toml, which accepts this change outside device-bound groups"
+    )]
     Backup,
+    /// Synced although its user is in a group that requires device-bound passkeys.
+    #[error(
+        "the passkey can now be synced to other devices, but its user is in a group that requires device-bound \
+         passkeys: enrol a security key"
+    )]
+    NotDeviceBound,
+    /// The client data is valid, but not in the layout that edition 2 requires.
+    #[error(
+        "this browser formats the passkey's response in a way that needs bundle edition 3, as some Android browsers \
+         do: use another browser, or ask the admins to set `edition = 3` in bundle.toml"
+    )]
+    NeedsEditionThree,
     /// The cryptographic verification failed.
     #[error("the passkey's signature does not verify")]
     Signature,
@@ -140,28 +183,28 @@ impl Passkey {
         Ok(console)
     }
 
-    /// Implements the "limited verification algorithm" of section 5.8.1.2, which needs no JSON parser. Browsers older
-    /// than level 2 end the client data after the origin.
     fn check_client_data(&self, challenge: &[u8], client_data: &[u8]) -> Result<&NodeName, BadAssertion> {
         let text = std::str::from_utf8(client_data).ok().filter(|text| text.len() <= CLIENT_DATA_MAX_BYTES);
-        let rest = text.and_then(|text| text.strip_prefix(r#"{"type":"webauthn.get","challenge":""#));
-        let (signed_challenge, rest) =
-            rest.and_then(|rest| rest.split_once(r#"","origin":""#)).ok_or(BadAssertion::Form)?;
-        let (origin, rest) = rest.split_once('"').ok_or(BadAssertion::Form)?;
-        if signed_challenge != URL_SAFE_NO_PAD.encode(challenge) {
+        let text = text.ok_or(BadAssertion::Form)?;
+        let as_json = || ClientData::from_json(text).and_then(|data| self.console_of(challenge, &data));
+        match self.rules {
+            AssertionRules::AnyDevice | AssertionRules::DeviceBound => as_json(),
+            // JSON is parsed only to name the cause of a rejection.
+            AssertionRules::EditionTwo => ClientData::from_fixed_layout(text)
+                .and_then(|data| self.console_of(challenge, &data))
+                .map_err(|cause| if as_json().is_ok() { BadAssertion::NeedsEditionThree } else { cause }),
+        }
+    }
+
+    fn console_of(&self, challenge: &[u8], data: &ClientData) -> Result<&NodeName, BadAssertion> {
+        if data.challenge != URL_SAFE_NO_PAD.encode(challenge) {
             return Err(BadAssertion::Challenge);
         }
-        let is_same_origin =
-            rest.strip_prefix(r#","crossOrigin":false"#).is_some_and(|rest| rest.starts_with(['}', ',']));
-        if !is_same_origin && rest != "}" {
+        if data.is_cross_origin {
             return Err(BadAssertion::Frame);
         }
-        self.relying_party
-            .consoles
-            .iter()
-            .find(|(_, console)| *console == origin)
-            .map(|(node, _)| node)
-            .ok_or(BadAssertion::Origin)
+        let console = self.relying_party.consoles.iter().find(|(_, origin)| **origin == data.origin);
+        console.map(|(node, _)| node).ok_or(BadAssertion::Origin)
     }
 
     fn check_authenticator(&self, data: &[u8]) -> Result<(), BadAssertion> {
@@ -176,10 +219,18 @@ impl Passkey {
             Err(BadAssertion::Party)
         } else if !has(USER_PRESENT) || !has(USER_VERIFIED) {
             Err(BadAssertion::Unverified)
-        } else if has(BACKUP_ELIGIBLE) != self.synced || has(BACKED_UP) && !self.synced {
-            Err(BadAssertion::Backup)
         } else {
-            Ok(())
+            self.check_backup_flags(has(BACKUP_ELIGIBLE), has(BACKED_UP))
+        }
+    }
+
+    fn check_backup_flags(&self, is_eligible: bool, is_backed_up: bool) -> Result<(), BadAssertion> {
+        match self.rules {
+            // Section 6.1.3 forbids this combination.
+            _ if is_backed_up && !is_eligible => Err(BadAssertion::Form),
+            AssertionRules::EditionTwo if is_eligible != self.synced => Err(BadAssertion::Backup),
+            AssertionRules::DeviceBound if is_eligible => Err(BadAssertion::NotDeviceBound),
+            _ => Ok(()),
         }
     }
 
@@ -231,6 +282,11 @@ impl Assertion {
             [&Digest::of(rp_id.as_bytes()).0[..], &[USER_PRESENT | USER_VERIFIED], &[0; 4]].concat();
         let unsigned = Self { authenticator_data, client_data: client_data.into(), signature: Vec::new() };
         Self { signature: key.sign(&unsigned.signed()), ..unsigned }
+    }
+
+    /// Whether the authenticator reports that the passkey may be copied to other devices.
+    pub fn is_backup_eligible(&self) -> bool {
+        self.authenticator_data.get(32).is_some_and(|flags| flags & BACKUP_ELIGIBLE != 0)
     }
 
     /// The bytes that the authenticator signs.

@@ -14,7 +14,7 @@ fn enrolled(key: CredentialKey, synced: bool) -> Passkey {
     let consoles =
         ["node-1", "node-2"].into_iter().zip(CONSOLES).map(|(node, console)| (node.parse().unwrap(), console.into()));
     let party = Arc::new(RelyingParty { id: "example.org".into(), consoles: consoles.collect(), consoles_needed: 2 });
-    Passkey { id: vec![1], key, synced, relying_party: party }
+    Passkey { id: vec![1], key, synced, relying_party: party, rules: AssertionRules::EditionTwo }
 }
 
 #[test]
@@ -29,7 +29,11 @@ fn published_vectors_verify_and_three_pass_the_assertion_checks() {
         assert_eq!(key.verify(&assertion.signed(), &assertion.signature), Ok(()), "{name}");
         assert!(key.verify(&assertion.signed()[1..], &assertion.signature).is_err(), "{name}");
         let synced = assertion.authenticator_data[32] & 0x08 != 0;
-        outcomes.push(enrolled(key, synced).check(&challenge, &assertion).err());
+        let passkey = enrolled(key, synced);
+        let outcome = passkey.check(&challenge, &assertion).err();
+        let edition_three = Passkey { rules: AssertionRules::AnyDevice, ..passkey };
+        assert_eq!(edition_three.check(&challenge, &assertion).err(), outcome, "{name}");
+        outcomes.push(outcome);
     }
     let count = |outcome| outcomes.iter().filter(|one| **one == outcome).count();
     assert_eq!([None, Some(BadAssertion::Unverified), Some(BadAssertion::Frame)].map(count), [3, 7, 2]);
@@ -58,7 +62,9 @@ fn each_rule_can_reject_a_validly_signed_assertion() {
         ("false}", "false,\"more\":1}", None),
         (",\"crossOrigin\":false", "", None),
         ("webauthn.get", "webauthn.create", Some(Form)),
-        ("{", " {", Some(Form)),
+        ("{", " {", Some(NeedsEditionThree)),
+        ("//", "\\/\\/", Some(NeedsEditionThree)),
+        ("\"crossOrigin\":false", "\"androidPackageName\":\"org.mozilla.firefox\"", Some(NeedsEditionThree)),
         ("false}", &long, Some(Form)),
         ("BwcH", "CAcH", Some(Challenge)),
         ("\",\"origin", "=\",\"origin", Some(Challenge)),
@@ -77,7 +83,7 @@ fn each_rule_can_reject_a_validly_signed_assertion() {
         (false, 0x04, 0, Some(Unverified)),
         (false, 0x01, 0, Some(Unverified)),
         (false, 0x0d, 0, Some(Backup)),
-        (false, 0x15, 0, Some(Backup)),
+        (false, 0x15, 0, Some(Form)),
         (true, 0x05, 0, Some(Backup)),
         (true, 0x0d, 0, None),
         (true, 0x1d, 0, None),
@@ -96,6 +102,64 @@ fn each_rule_can_reject_a_validly_signed_assertion() {
     assert_eq!(check(false, &|a| a.authenticator_data[0] ^= 1), Some(Party));
     assert_eq!(check(false, &|a| a.authenticator_data.truncate(36)), Some(Form));
     assert_eq!(check(false, &|a| a.authenticator_data[33..].fill(0xff)), None, "the counter decides nothing");
+}
+
+fn check_under(rules: AssertionRules, synced: bool, change: impl Fn(&mut Assertion)) -> Option<BadAssertion> {
+    let mut assertion = assertion_at(CONSOLES[0], Digest([7; 32]));
+    change(&mut assertion);
+    assertion.signature = key().sign(&assertion.signed());
+    Passkey { rules, ..enrolled(key().verifying_key().into(), synced) }.check(&[7; 32], &assertion).err()
+}
+
+#[test]
+fn edition_three_parses_client_data_as_json_without_repeated_members() {
+    use BadAssertion::*;
+    let long = format!(r#","x":"{}"}}"#, "a".repeat(1024));
+    for (from, to, expected) in [
+        (
+            r#"//example.org","crossOrigin":false"#,
+            r#"\/\/example.org","androidPackageName":"com.android.chrome""#,
+            None,
+        ),
+        ("{", " {\n\"tokenBinding\": {\"status\": \"supported\"}, ", None),
+        ("false", "null", None),
+        ("}", r#","origin":"https://example.org"}"#, Some(Form)),
+        ("}", r#","\u006frigin":"https://evil.example"}"#, Some(Form)),
+        ("}", r#","crossOrigin":true}"#, Some(Form)),
+        ("}", r#","x":1,"x":1}"#, Some(Form)),
+        ("}", "}{}", Some(Form)),
+        ("}", &long, Some(Form)),
+        ("false", "\"false\"", Some(Form)),
+        ("\"origin", "\"Origin", Some(Form)),
+        ("webauthn.get", "webauthn.create", Some(Form)),
+        ("BwcH", "CAcH", Some(Challenge)),
+        ("example.org", "example.org.evil.example", Some(Origin)),
+        ("https://example.org", "android:apk-key-hash:AAAA", Some(Origin)),
+        ("false", "true", Some(Frame)),
+        ("}", r#","topOrigin":"https://evil.example"}"#, Some(Frame)),
+    ] {
+        let change = |a: &mut Assertion| {
+            let text = String::from_utf8(a.client_data.clone()).unwrap();
+            assert!(text.contains(from), "{from}");
+            a.client_data = text.replacen(from, to, 1).into_bytes();
+        };
+        assert_eq!(check_under(AssertionRules::AnyDevice, false, change), expected, "{to}");
+    }
+}
+
+#[test]
+fn edition_three_checks_the_backup_flag_only_in_device_bound_groups() {
+    use AssertionRules::{AnyDevice, DeviceBound};
+    for (rules, synced, flags, expected) in [
+        (AnyDevice, false, 0x1d, None),
+        (AnyDevice, true, 0x05, None),
+        (AnyDevice, true, 0x15, Some(BadAssertion::Form)),
+        (DeviceBound, false, 0x05, None),
+        (DeviceBound, false, 0x0d, Some(BadAssertion::NotDeviceBound)),
+        (DeviceBound, false, 0x15, Some(BadAssertion::Form)),
+    ] {
+        assert_eq!(check_under(rules, synced, |a| a.authenticator_data[32] = flags), expected, "{rules:?} {flags:#x}");
+    }
 }
 
 #[test]

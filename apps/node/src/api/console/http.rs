@@ -20,10 +20,12 @@ use tally_domain::Reason;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-/// Maximum body size for anonymous and for logged-in users. The latter fits the largest bundle twice, to allow for
-/// escaping.
+/// Maximum body size for anonymous and for logged-in users. The latter fits a batch of approvals many times over.
 const ANONYMOUS_MAX_BYTES: usize = 16 * 1024;
 const BODY_MAX_BYTES: usize = 4 * 1024 * 1024;
+
+/// Maximum body size for users who may edit the rules: both bundles of a split draft, in Base64.
+const DRAFT_MAX_BYTES: usize = 3 * tally_policy::BUNDLE_MAX_BYTES;
 
 /// Timeout for reading a body, long enough to upload a bundle from a phone.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -116,7 +118,7 @@ impl FromRequest<Arc<Console>> for ApiCall {
             return Err(text_response(StatusCode::FORBIDDEN, advice.into()));
         };
         let user = session_user(console, &site, &head.headers);
-        let body = read_body(body, user.is_some()).await.map_err(|error| json(Err(error)))?;
+        let body = read_body(body, user.as_ref()).await.map_err(|error| json(Err(error)))?;
         Ok(Self { console: console.clone(), site, user, body })
     }
 }
@@ -137,11 +139,15 @@ fn session_user(console: &Console, site: &Site, headers: &HeaderMap) -> Option<C
     console.sessions.user(token, console.node.bundle(), now(), is_active)
 }
 
-async fn read_body(body: Body, is_logged_in: bool) -> Result<Bytes, ApiError> {
-    let max_bytes = if is_logged_in { BODY_MAX_BYTES } else { ANONYMOUS_MAX_BYTES };
+async fn read_body(body: Body, user: Option<&ConsoleUser>) -> Result<Bytes, ApiError> {
+    let max_bytes = match user {
+        Some(user) if user.check_access(tally_policy::Screen::Rules).is_ok() => DRAFT_MAX_BYTES,
+        Some(_) => BODY_MAX_BYTES,
+        None => ANONYMOUS_MAX_BYTES,
+    };
     match timeout(BODY_TIMEOUT, to_bytes(body, max_bytes)).await {
         Ok(Ok(body)) => Ok(body),
-        _ if is_logged_in => Err(Reason::Oversized.into()),
+        _ if user.is_some() => Err(Reason::Oversized.into()),
         _ => Err(ApiError::LoggedOut),
     }
 }
@@ -157,8 +163,8 @@ async fn hello(ApiCall { console, site, user, .. }: ApiCall) -> Response {
     json(Ok(sessions::hello(&console, &site, user.as_ref())))
 }
 
-async fn enrol(ApiCall { site, body, .. }: ApiCall) -> Response {
-    json(parse_body(&body).and_then(|new| webauthn::enrol(&site, new)))
+async fn enrol(ApiCall { console, site, body, .. }: ApiCall) -> Response {
+    json(parse_body(&body).and_then(|new| webauthn::enrol(&console.node, &site, new)))
 }
 
 async fn trial(ApiCall { console, site, body, .. }: ApiCall) -> Response {

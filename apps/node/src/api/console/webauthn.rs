@@ -12,12 +12,15 @@ use prost::Message as _;
 use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
-use tally_domain::ApproverName;
-use tally_domain::dsse::{Envelope, Signature, SigningKey, content_digest};
+use tally_domain::dsse::{Envelope, Signature, SigningKey, content_digest, pae};
 use tally_domain::passkey::{
-    Assertion, BATCH_MAX, BadAssertion, CredentialKey, Passkey, PasskeySignature, RelyingParty,
+    Assertion, AssertionRules, BATCH_MAX, BadAssertion, CredentialKey, Passkey, PasskeySignature, RelyingParty,
 };
+use tally_domain::{ApproverName, Digest};
 use tally_policy::{Bundle, EnrolledPasskey};
+
+/// The payload type of a new passkey's test signature. The payload is its public key. The signature grants nothing.
+const ENROLMENT_TYPE: &str = "application/vnd.tally.passkey-test.v1";
 
 /// One passkey's WebAuthn assertions for one challenge, from one or more consoles.
 #[derive(Deserialize)]
@@ -96,21 +99,32 @@ pub struct NewPasskey {
     synced: bool,
     id: Bytes,
     key: Bytes,
+    /// The test signature.
+    touch: PasskeyResponse,
 }
 
 /// Returns the bundle entry and the verification words that a user gives to the admins. Nothing is stored, because only
-/// a bundle can enrol a passkey.
-pub fn enrol(site: &Site, new_passkey: NewPasskey) -> ApiResult {
+/// a bundle can enrol a passkey. The test signature reveals a device that nodes would reject before the admins sign a
+/// bundle for it and wait for the time lock.
+pub fn enrol(node: &Node, site: &Site, new_passkey: NewPasskey) -> ApiResult {
     let person = ApproverName::parse(new_passkey.person.trim()).map_err(ApiError::invalid_parameter)?;
     let key = CredentialKey::from_spki(&new_passkey.key.0).ok_or_else(|| {
         ApiError::invalid_parameter(
             "the device's key is none of ES256, EdDSA and RS256; use an authenticator that supports one of them",
         )
     })?;
-    let party = Arc::new(RelyingParty { id: site.rp_id.clone(), consoles: Default::default(), consoles_needed: 1 });
-    let passkey = Passkey { id: new_passkey.id.0, key, synced: new_passkey.synced, relying_party: party };
-    let enrolled =
+    let consoles = [(node.name().clone(), site.origin.clone())].into();
+    let party = Arc::new(RelyingParty { id: site.rp_id.clone(), consoles, consoles_needed: 1 });
+    // The caller is anonymous, so the answer must not depend on the user's groups. Loading the bundle checks those.
+    let rules = AssertionRules::new(node.bundle().edition(), false);
+    let passkey = Passkey { id: new_passkey.id.0, key, synced: new_passkey.synced, relying_party: party, rules };
+    let mut enrolled =
         EnrolledPasskey { user: person, admin: new_passkey.admin, label: new_passkey.label.trim().into(), passkey };
+    let assertion = new_passkey.touch.assertions(&enrolled).pop().ok_or(ApiError::Passkey(BadAssertion::Form))?;
+    // Some providers set the flag only once the passkey is in use.
+    enrolled.passkey.synced |= assertion.is_backup_eligible();
+    let challenge = Digest::of(&pae(ENROLMENT_TYPE, &new_passkey.key.0));
+    enrolled.passkey.check(challenge.as_bytes(), &assertion).map_err(ApiError::Passkey)?;
     Ok(json!({ "entry": enrolled.entry(), "words": enrolled.fingerprint_words() }))
 }
 
