@@ -1,5 +1,7 @@
 //! Cluster events are delivered consistently to a webhook, NATS, Slack, Teams and the CLI.
 
+mod chats;
+mod connections;
 mod faults;
 
 use crate::freezes::{freeze, unfreeze};
@@ -50,7 +52,7 @@ async fn events_reach_every_sink_in_order_and_without_secrets() {
     std::fs::write(cluster.dir.path().join("policy/lists/vendors.txt"), format!("{VENDOR} = {PAYEE}\n")).unwrap();
     std::fs::write(cluster.dir.path().join("policy/bundle.toml"), "version = 1\nedition = 2\n").unwrap();
     cluster.set_client_tenant("stranger", "other", "[]");
-    let first = admins::sign_first(&cluster, 24 * 3_600_000);
+    let first = admins::sign_first(&cluster, tally_policy::VALIDITY_MAX_MS);
     let receiver = Receiver::start(Some(&cluster.authority.issue("spiffe://test/receiver"))).await;
     let nats = Nats::start(&cluster).await;
     nats.make_stream().await;
@@ -62,8 +64,10 @@ async fn events_reach_every_sink_in_order_and_without_secrets() {
         chat(&cluster, &receiver, 0, "slack", "details = true\nonly_asked_here = true"),
     ];
     sinks::configure(&cluster, 0, &at_first.concat());
-    let at_second =
-        [chat(&cluster, &receiver, 1, "teams", ""), chat(&cluster, &receiver, 1, "slack", "only_asked_here = true")];
+    let at_second = [
+        chat(&cluster, &receiver, 1, "teams", "interval = \"1s\""),
+        chat(&cluster, &receiver, 1, "slack", "only_asked_here = true"),
+    ];
     sinks::configure(&cluster, 1, &at_second.concat());
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.wait_all_serving().await;
@@ -235,12 +239,9 @@ async fn replay_skips_prompts_for_finished_requests(cluster: &Cluster, receiver:
     let again = "kind = \"teams\"\nsince = 2026-01-01\nevents = [\"request.waiting\", \"freeze\"]";
     std::fs::write(cluster.nodes[1].dir.join("node.toml"), config.replace("kind = \"teams\"", again)).unwrap();
     cluster.sighup(1);
-    let emitted = receiver.wait_for_count("teams", before + 2).await.split_off(before);
-    assert!(
-        emitted[0].body.contains("freeze.set hot") && emitted[1].body.contains("freeze.lifted hot"),
-        "{}",
-        emitted[0].body
-    );
+    let card = receiver.wait_for_count("teams", before + 1).await.remove(before).body;
+    let has_both = card.split_once("freeze.set hot").is_some_and(|(_, rest)| rest.contains("freeze.lifted hot"));
+    assert!(has_both && !card.contains("tally approve"), "{card}");
 }
 
 fn tally(cluster: &Cluster, client: &str, args: &str) -> Command {

@@ -4,6 +4,7 @@
 mod address;
 mod console;
 mod credentials;
+pub(crate) mod file;
 mod parse_error;
 mod policy;
 mod recovery;
@@ -18,7 +19,7 @@ pub use policy::Policy;
 pub use recovery::Recovery;
 pub use rpc::{Account, Rpc};
 pub use signing::Signing;
-pub use sink::{Sink, SinkKind};
+pub use sink::{Sink, SinkKind, TlsVerify};
 pub use store::Store;
 pub use telemetry::{Metrics, Traces};
 
@@ -381,7 +382,7 @@ impl Config {
     /// # Errors
     /// When it cannot be read, is not TOML, or has unknown fields.
     pub fn load(file: &Path) -> anyhow::Result<Self> {
-        let text = std::fs::read_to_string(file).with_context(|| {
+        let text = file::read_text(file).with_context(|| {
             format!("cannot read the configuration {}; `--config` names a node.toml", file.display())
         })?;
         let mut config = Self::parse(&text, file)?;

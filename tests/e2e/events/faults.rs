@@ -16,13 +16,13 @@ const HOUR_MS: u64 = 3_600_000;
 const REQUESTS: &str = "events = [\"request\"]";
 
 /// Only the first node runs: it needs no other to refuse a request.
-async fn start(cluster: &mut Cluster, ahead_ms: u64) {
+pub(super) async fn start(cluster: &mut Cluster, ahead_ms: u64) {
     cluster.launch(0, &[("TALLY_TEST_CLOCK_OFFSET_MS", &ahead_ms.to_string())]);
     cluster.wait_serving(0).await;
 }
 
 /// Sends `count` failing requests, each producing two events. Returns all request events so far.
-async fn send_failing_requests(cluster: &Cluster, count: usize) -> Vec<String> {
+pub(super) async fn send_failing_requests(cluster: &Cluster, count: usize) -> Vec<String> {
     let client = cluster.at(0);
     for _ in 0..count {
         let intent = client.sign_intent(RequestParams::sign_message(key("none"), b"hello".to_vec())).unwrap();
@@ -31,13 +31,13 @@ async fn send_failing_requests(cluster: &Cluster, count: usize) -> Vec<String> {
     sinks::read(cluster, 0, from_the_beginning(&["request"])).await
 }
 
-async fn wait_for_sink(cluster: &Cluster, name: &str, holds: impl Fn(&SinkInfo) -> bool) -> SinkInfo {
+pub(super) async fn wait_for_sink(cluster: &Cluster, name: &str, holds: impl Fn(&SinkInfo) -> bool) -> SinkInfo {
     let found =
         async || cluster.at(0).node().await.ok()?.sinks.into_iter().find(|sink| sink.name == name && holds(sink));
     wait_for(&format!("sink {name} has the expected state"), found).await
 }
 
-async fn fault(cluster: &Cluster, name: &str) -> String {
+pub(super) async fn fault(cluster: &Cluster, name: &str) -> String {
     wait_for_sink(cluster, name, |sink| sink.failing.is_some()).await.failing.unwrap().1
 }
 

@@ -12,6 +12,8 @@ use hyper::body::{Bytes, Incoming};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
@@ -102,6 +104,11 @@ impl Delivery {
 pub enum ScriptedResponse {
     Status(u16),
     WithHeader(u16, &'static str, String),
+    /// Responds with 400 and `reason` if the request's body contains `text`, and otherwise with 200.
+    Reject {
+        text: String,
+        reason: &'static str,
+    },
     /// Responds with 200 after this delay.
     Delayed(Duration),
 }
@@ -122,12 +129,24 @@ pub struct Receiver {
 
 impl Receiver {
     pub async fn start(tls: Option<&IssuedCert>) -> Self {
+        Self::start_with(tls, WebPkiClientVerifier::no_client_auth()).await
+    }
+
+    /// Starts a receiver that requires a client certificate from the authority in `ca_pem`.
+    pub async fn start_mutual(tls: &IssuedCert, ca_pem: &str) -> Self {
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_slice(ca_pem.as_bytes()).unwrap()).unwrap();
+        Self::start_with(Some(tls), WebPkiClientVerifier::builder(roots.into()).build().unwrap()).await
+    }
+
+    async fn start_with(tls: Option<&IssuedCert>, clients: Arc<dyn ClientCertVerifier>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (port, scheme) = (listener.local_addr().unwrap().port(), if tls.is_some() { "https" } else { "http" });
         let acceptor = tls.map(|tls| {
             let cert = CertificateDer::from_pem_slice(tls.cert.as_bytes()).unwrap();
             let key = PrivateKeyDer::from_pem_slice(tls.key.as_bytes()).unwrap();
-            let config = rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(vec![cert], key);
+            let config =
+                rustls::ServerConfig::builder().with_client_cert_verifier(clients).with_single_cert(vec![cert], key);
             tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap()))
         });
         let this = Self { port, scheme, paths: Arc::default() };
@@ -157,7 +176,7 @@ impl Receiver {
             let (mut paths, path) = (self.paths.lock().unwrap(), head.uri.path().trim_start_matches('/'));
             paths.deliveries.entry(path.into()).or_default().push(Delivery {
                 headers: head.headers,
-                body,
+                body: body.clone(),
                 at: Instant::now(),
             });
             paths.responses.get(path).cloned()
@@ -165,6 +184,10 @@ impl Receiver {
         let response = match answer.unwrap_or(ScriptedResponse::Status(200)) {
             ScriptedResponse::Status(status) => Response::builder().status(status),
             ScriptedResponse::WithHeader(status, name, value) => Response::builder().status(status).header(name, value),
+            ScriptedResponse::Reject { text, reason } if body.contains(&text) => {
+                return Ok(Response::builder().status(400).body(reason.into()).unwrap());
+            }
+            ScriptedResponse::Reject { .. } => Response::builder(),
             ScriptedResponse::Delayed(by) => {
                 tokio::time::sleep(by).await;
                 Response::builder()
@@ -212,7 +235,7 @@ impl Receiver {
     }
 }
 
-/// A `nats-server` with JetStream, TLS and a password, on loopback.
+/// A `nats-server` with JetStream, mutual TLS and a password, on loopback.
 pub struct Nats {
     dir: PathBuf,
     port: u16,
@@ -226,7 +249,8 @@ impl Nats {
         cluster.authority.issue("spiffe://test/nats").write(&dir, "nats");
         let mut config = std::fs::File::create(dir.join("conf")).unwrap();
         writeln!(config, "listen: 127.0.0.1:{port}\njetstream {{ store_dir: data }}").unwrap();
-        writeln!(config, "tls {{ cert_file: nats.pem, key_file: nats.key, timeout: 30 }}").unwrap();
+        let clients = "ca_file: \"../ca.pem\", verify: true";
+        writeln!(config, "tls {{ cert_file: nats.pem, key_file: nats.key, {clients}, timeout: 30 }}").unwrap();
         writeln!(config, "authorization {{ user: tally, password: \"{PASSWORD}\", timeout: 30 }}").unwrap();
         let mut this = Self { dir, port, server: None };
         this.launch().await;
@@ -251,6 +275,7 @@ impl Nats {
 
     async fn connect(&self) -> Option<jetstream::Context> {
         let options = async_nats::ConnectOptions::with_user_and_password("tally".into(), PASSWORD.into());
+        let options = options.add_client_certificate(self.dir.join("nats.pem"), self.dir.join("nats.key"));
         let client = options.add_root_certificates(self.dir.join("../ca.pem")).connect(self.url()).await.ok()?;
         Some(jetstream::new(client))
     }
@@ -262,6 +287,7 @@ impl Nats {
     pub fn sink(&self, more: &str) -> String {
         format!(
             "[[sink]]\nname = \"nats\"\nkind = \"nats\"\nurl = \"{}\"\nca = \"../ca.pem\"\nuser = \"tally\"\n\
+             cert = \"../nats/nats.pem\"\nkey = \"../nats/nats.key\"\n\
              password_file = \"password\"\ntenants = [\"*\"]\n{more}\n",
             self.url()
         )

@@ -37,6 +37,20 @@ pub struct Sink {
     pub since: Option<String>,
     /// A PEM file of certificate authorities for the sink's certificate, used instead of the system's.
     pub ca: Option<PathBuf>,
+    /// A PEM file with a client certificate, for a server that requires one. It needs `key`.
+    pub cert: Option<PathBuf>,
+    /// A PEM file with the private key of `cert`, readable only by its owner.
+    pub key: Option<PathBuf>,
+    /// The name that the server's certificate must have. The default is the host in the URL.
+    pub server_name: Option<String>,
+    /// `full` (the default) checks the authority and the name of the server's certificate. `ca` checks only that an
+    /// authority in the file `ca` has issued it.
+    #[serde(default)]
+    pub verify: TlsVerify,
+    /// An HTTP proxy that supports `CONNECT`, such as `http://proxy.internal:3128`. Not valid for NATS.
+    pub proxy: Option<String>,
+    /// A file with `USER:PASSWORD` for the proxy, readable only by its owner.
+    pub proxy_credentials_file: Option<PathBuf>,
     /// The private networks in which the sink may be located, such as `10.1.2.0/24`. Not valid for NATS.
     #[serde(default)]
     pub allow: Vec<String>,
@@ -45,6 +59,9 @@ pub struct Sink {
     /// Whether Slack and Teams messages include amounts and payees.
     #[serde(default)]
     pub details: bool,
+    /// The shortest time between two chat messages, from `1s` to `2m`. The default is `1s` for Slack and `12s` for
+    /// Teams.
+    pub interval: Option<String>,
     /// The prefix of the NATS subjects. The default is `tally.events`.
     pub subject: Option<String>,
     /// The NATS `.creds` file.
@@ -62,6 +79,17 @@ fn text_or_time<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Stri
         toml::Value::Datetime(time) => Ok(Some(time.to_string())),
         _ => Err(serde::de::Error::custom("`since` must be a date, a timestamp, \"beginning\" or a cursor in quotes")),
     }
+}
+
+/// How the certificate of a server outside the cluster is verified.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum TlsVerify {
+    /// A trusted authority has issued it for the server's name.
+    #[default]
+    Full,
+    /// An authority in the file `ca` has issued it, for any name.
+    Ca,
 }
 
 /// The kinds of sinks.
@@ -97,8 +125,12 @@ impl SinkKind {
 
 impl Sink {
     pub(super) fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
-        let Self { url_file, ca, secret_file, credentials_file, password_file, .. } = self;
-        [url_file, ca, secret_file, credentials_file, password_file].into_iter().flatten()
+        let Self {
+            url_file, ca, cert, key, proxy_credentials_file, secret_file, credentials_file, password_file, ..
+        } = self;
+        [url_file, ca, cert, key, proxy_credentials_file, secret_file, credentials_file, password_file]
+            .into_iter()
+            .flatten()
     }
 
     fn check(&self) -> anyhow::Result<()> {
@@ -119,6 +151,8 @@ impl Sink {
         let unused = [
             ("secret_file", self.secret_file.is_some() && kind != SinkKind::Webhook),
             ("details", self.details && !kind.is_chat()),
+            ("interval", self.interval.is_some() && !kind.is_chat()),
+            ("proxy", self.proxy.is_some() && is_nats),
             ("allow", !self.allow.is_empty() && is_nats),
             ("subject", self.subject.is_some() && !is_nats),
             ("credentials_file", self.credentials_file.is_some() && !is_nats),
@@ -127,6 +161,10 @@ impl Sink {
         if let Some((field, _)) = unused.into_iter().find(|(_, is_unused)| *is_unused) {
             bail!("a sink of kind `{}` has no `{field}` setting: remove it", kind.as_str());
         }
+        ensure!(
+            self.proxy.is_some() || self.proxy_credentials_file.is_none(),
+            "`proxy_credentials_file` requires `proxy`"
+        );
         ensure!(self.user.is_some() == self.password_file.is_some(), "`user` and `password_file` must be set together");
         ensure!(
             self.user.is_none() || self.credentials_file.is_none(),

@@ -1,15 +1,16 @@
-//! Webhook and chat sinks. Sends one `POST` per event, each after the previous response.
+//! The HTTP client of webhook and chat sinks. Sends each `POST` after the previous response.
 //!
-//! The host name is resolved once per connection. Every address is checked, and the connection uses one of the checked
-//! addresses. Redirects and proxies are not used. Only the status and `Retry-After` of a response are interpreted.
+//! The host name is resolved once per connection. Every address is checked, and a direct connection uses one of the
+//! checked addresses. Redirects are not followed.
 
 use super::address_filter::AddressFilter;
-use super::publisher::{Failure, RESPONSE_TIMEOUT};
+use super::proxy::Proxy;
+use super::publisher::{Cause, Failure, RESPONSE_TIMEOUT};
 use super::settings;
 use crate::clock::now;
 use crate::config::Sink;
 use anyhow::{Context as _, anyhow, ensure};
-use http::{HeaderMap, Request, StatusCode, Uri, header};
+use http::{HeaderMap, Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Bytes;
 use hyper::client::conn::http1::{SendRequest, handshake};
@@ -19,28 +20,29 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tally_events::webhook::Secrets;
-use tally_events::{CONTENT_TYPE, CloudEvent, notice};
+use tally_events::{CONTENT_TYPE, CloudEvent, response};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout};
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
-/// Size and time limits for draining a response body so that the connection can be reused. The body is discarded.
+/// Size and time limits for reading a response body, which gives the reason for a failure in a line or two.
 const BODY_MAX_BYTES: usize = 4 * 1024;
 const BODY_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The connect timeout per address, which leaves time to try the next one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The interval between chat messages. Slack accepts one per second, and Teams four.
-const CHAT_PAUSE: Duration = Duration::from_secs(1);
+/// How long a node with a proxy waits for its own lookup of the sink. Such networks may drop queries for outside names.
+const PROXIED_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The payload format of an event.
-pub(super) enum Format {
-    Webhook(Secrets),
-    Slack { details: bool },
-    Teams { details: bool },
+/// The content of one `POST`.
+struct Payload<'a> {
+    content_type: &'static str,
+    body: &'a str,
+    /// A webhook's secrets, and the event's ID.
+    signing: Option<(&'a Secrets, &'a str)>,
 }
 
 /// An endpoint.
@@ -52,18 +54,18 @@ pub(super) struct HttpSink {
     path: Zeroizing<String>,
     tls: Option<TlsConnector>,
     address_filter: AddressFilter,
-    format: Format,
+    server_name: String,
+    proxy: Option<Proxy>,
 }
 
 /// A connection to an endpoint, opened on demand.
 pub(super) struct HttpConnection<'a> {
     sink: &'a HttpSink,
     open: Option<SendRequest<Full<Bytes>>>,
-    not_before: Instant,
 }
 
 impl HttpSink {
-    pub(super) fn new(sink: &Sink, url: &str, format: Format) -> anyhow::Result<Self> {
+    pub(super) fn new(sink: &Sink, url: &str) -> anyhow::Result<Self> {
         let uri = url.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("https" | "http")));
         let (uri, authority) = uri
             .and_then(|uri| Some((uri.clone(), uri.authority()?.clone())))
@@ -81,33 +83,60 @@ impl HttpSink {
         );
         let address_filter = AddressFilter::new(&sink.allow, has_tls)?;
         host.parse::<IpAddr>().map_or(Ok(()), |address| address_filter.check(address))?;
+        let proxy = sink.proxy.as_deref().map(|url| Proxy::new(url, sink.proxy_credentials_file.as_deref()));
+        ensure!(
+            proxy.is_none() || has_tls || host.parse::<IpAddr>().is_ok(),
+            "with `proxy`, use https:// or an IP address, because the node cannot check how the proxy resolves a name"
+        );
         let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
         Ok(Self {
+            server_name: sink.server_name.as_ref().unwrap_or(&host).clone(),
             host,
             port: authority.port_u16().unwrap_or(if has_tls { 443 } else { 80 }),
             authority: authority.to_string(),
             path: Zeroizing::new(format!("{}{query}", uri.path())),
-            tls: has_tls.then(|| settings::tls(sink)).transpose()?.map(|tls| Arc::new(tls).into()),
+            tls: settings::tls(sink, has_tls)?.map(|tls| Arc::new(tls).into()),
             address_filter,
-            format,
+            proxy: proxy.transpose()?,
         })
     }
 
     pub(super) fn connection(&self) -> HttpConnection<'_> {
-        HttpConnection { sink: self, open: None, not_before: Instant::now() }
+        HttpConnection { sink: self, open: None }
+    }
+
+    async fn connect_directly(&self) -> anyhow::Result<TcpStream> {
+        let host = self.host.as_str();
+        let found = lookup_host((host, self.port)).await.with_context(|| format!("cannot resolve {host}"))?;
+        let addresses: Vec<_> = found.collect();
+        addresses.iter().try_for_each(|address| self.address_filter.check(address.ip()))?;
+        connect_any(&addresses).await.with_context(|| format!("cannot reach {}", self.authority))
+    }
+
+    /// The proxy gets the host name, because its rules list names. The node still checks the addresses that it can
+    /// resolve itself. Whichever server the proxy reaches gets a request only if it passes TLS verification.
+    async fn connect_through(&self, proxy: &Proxy) -> anyhow::Result<TcpStream> {
+        let (host, port) = (self.host.as_str(), self.port);
+        if let Ok(Ok(mut found)) = timeout(PROXIED_LOOKUP_TIMEOUT, lookup_host((host, port))).await {
+            found.try_for_each(|address| self.address_filter.check(address.ip()))?;
+        }
+        let target = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        let failed = || format!("cannot connect through the proxy {}", proxy.address);
+        let addresses: Vec<_> = lookup_host(proxy.address.as_str()).await.with_context(failed)?.collect();
+        let mut tcp = connect_any(&addresses).await.with_context(failed)?;
+        proxy.open_tunnel(&mut tcp, &target).await.with_context(failed)?;
+        Ok(tcp)
     }
 
     async fn connect(&self) -> anyhow::Result<SendRequest<Full<Bytes>>> {
-        let host = self.host.as_str();
-        let found =
-            tokio::net::lookup_host((host, self.port)).await.with_context(|| format!("cannot resolve {host}"))?;
-        let addresses: Vec<_> = found.collect();
-        addresses.iter().try_for_each(|address| self.address_filter.check(address.ip()))?;
-        let tcp = connect_any(&addresses).await.with_context(|| format!("cannot reach {}", self.authority))?;
+        let tcp = match &self.proxy {
+            Some(proxy) => self.connect_through(proxy).await?,
+            None => self.connect_directly().await?,
+        };
         tcp.set_nodelay(true).context("cannot set up the connection")?;
         let Some(tls) = &self.tls else { return start_http(tcp).await };
-        let name =
-            ServerName::try_from(host.to_owned()).with_context(|| format!("{host} is not a valid TLS server name"))?;
+        let name = ServerName::try_from(self.server_name.clone())
+            .with_context(|| format!("{} is not a valid TLS server name", self.server_name))?;
         start_http(
             tls.connect(name, tcp)
                 .await
@@ -116,22 +145,17 @@ impl HttpSink {
         .await
     }
 
-    fn request(&self, event: &CloudEvent) -> anyhow::Result<Request<Full<Bytes>>> {
-        let (content_type, body) = match self.format {
-            Format::Webhook(_) => (CONTENT_TYPE, event.body.clone()),
-            Format::Slack { details } => ("application/json", notice::slack(&event.json(), details).to_string()),
-            Format::Teams { details } => ("application/json", notice::teams(&event.json(), details).to_string()),
-        };
+    fn request(&self, payload: &Payload<'_>) -> anyhow::Result<Request<Full<Bytes>>> {
         let mut request = Request::post(self.path.as_str())
             .header(header::HOST, &self.authority)
             .header(header::USER_AGENT, concat!("tallyd/", env!("CARGO_PKG_VERSION")))
-            .header(header::CONTENT_TYPE, content_type);
-        if let Format::Webhook(secrets) = &self.format {
-            for (name, value) in secrets.headers(&event.id, now(), body.as_bytes()) {
+            .header(header::CONTENT_TYPE, payload.content_type);
+        if let Some((secrets, id)) = payload.signing {
+            for (name, value) in secrets.headers(id, now(), payload.body.as_bytes()) {
                 request = request.header(name, value);
             }
         }
-        request.body(body.into()).context("cannot build the HTTP request")
+        request.body(payload.body.to_owned().into()).context("cannot build the HTTP request")
     }
 }
 
@@ -158,48 +182,69 @@ async fn start_http(
 }
 
 impl HttpConnection<'_> {
-    /// Delivers one event.
-    pub(super) async fn send(&mut self, event: &CloudEvent) -> Result<(), Failure> {
-        if !matches!(self.sink.format, Format::Webhook(_)) {
-            tokio::time::sleep_until(self.not_before).await;
-        }
-        let timed_out = |_| anyhow!("no answer within {} s", RESPONSE_TIMEOUT.as_secs());
-        let (status, headers) = timeout(RESPONSE_TIMEOUT, self.post(event)).await.map_err(timed_out)??;
-        self.not_before = Instant::now() + CHAT_PAUSE;
-        let fault = match status {
-            _ if status.is_success() => return Ok(()),
-            _ if status.is_redirection() => {
-                format!("the endpoint returned {status}, and redirects are not followed: correct the URL")
-            }
-            _ => format!("the endpoint returned {status}"),
-        };
-        Err(Failure {
-            fault,
-            wait: retry_after(&headers).unwrap_or_default(),
-            is_permanent: status == StatusCode::GONE,
-        })
+    /// Delivers one event to a webhook.
+    pub(super) async fn send_event(&mut self, event: &CloudEvent, secrets: &Secrets) -> Result<(), Failure> {
+        let signing = Some((secrets, event.id.as_str()));
+        self.send(&Payload { content_type: CONTENT_TYPE, body: &event.body, signing }, response::error_code).await
     }
 
-    async fn post(&mut self, event: &CloudEvent) -> anyhow::Result<(StatusCode, HeaderMap)> {
+    /// Posts one chat message.
+    pub(super) async fn send_chat(&mut self, message: &serde_json::Value) -> Result<(), Failure> {
+        let body = message.to_string();
+        self.send(&Payload { content_type: "application/json", body: &body, signing: None }, response::reason).await
+    }
+
+    async fn send(
+        &mut self,
+        payload: &Payload<'_>,
+        reason_in: fn(&[u8], &str) -> Option<String>,
+    ) -> Result<(), Failure> {
+        let timed_out = |_| anyhow!("no answer within {} s", RESPONSE_TIMEOUT.as_secs());
+        let response = timeout(RESPONSE_TIMEOUT, self.post(payload)).await.map_err(timed_out)??;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(());
+        }
+        let detail = if status.is_redirection() {
+            ", and redirects are not followed: correct the URL".into()
+        } else {
+            reason_in(response.body(), &self.sink.path).map(|reason| format!(" ({reason})")).unwrap_or_default()
+        };
+        let wait = retry_after(response.headers()).unwrap_or_default();
+        let cause = match status {
+            StatusCode::GONE => Cause::Permanent,
+            _ if !wait.is_zero() => Cause::Temporary,
+            // Content filters answer with 403.
+            StatusCode::BAD_REQUEST
+            | StatusCode::FORBIDDEN
+            | StatusCode::PAYLOAD_TOO_LARGE
+            | StatusCode::UNPROCESSABLE_ENTITY => Cause::Rejected,
+            _ => Cause::Temporary,
+        };
+        Err(Failure { fault: format!("the endpoint returned {status}{detail}"), wait, cause })
+    }
+
+    async fn post(&mut self, payload: &Payload<'_>) -> anyhow::Result<Response<Bytes>> {
         // A server may close an idle connection at any time, so retry on a new one.
         if let Some(open) = self.open.take()
-            && let Ok(response) = self.exchange(open, event).await
+            && let Ok(response) = self.exchange(open, payload).await
         {
             return Ok(response);
         }
-        self.exchange(self.sink.connect().await?, event).await
+        self.exchange(self.sink.connect().await?, payload).await
     }
 
+    /// A response body that is too long or too slow is returned as empty.
     async fn exchange(
         &mut self,
         mut sender: SendRequest<Full<Bytes>>,
-        event: &CloudEvent,
-    ) -> anyhow::Result<(StatusCode, HeaderMap)> {
+        payload: &Payload<'_>,
+    ) -> anyhow::Result<Response<Bytes>> {
         sender.ready().await.context("the connection is closed")?;
-        let (head, body) = sender.send_request(self.sink.request(event)?).await.context("no answer")?.into_parts();
-        let rest = timeout(BODY_TIME_MAX, Limited::new(body, BODY_MAX_BYTES).collect()).await;
-        self.open = matches!(rest, Ok(Ok(_))).then_some(sender);
-        Ok((head.status, head.headers))
+        let (head, body) = sender.send_request(self.sink.request(payload)?).await.context("no answer")?.into_parts();
+        let body = timeout(BODY_TIME_MAX, Limited::new(body, BODY_MAX_BYTES).collect()).await.ok().and_then(Result::ok);
+        self.open = body.is_some().then_some(sender);
+        Ok(Response::from_parts(head, body.map(|body| body.to_bytes()).unwrap_or_default()))
     }
 }
 

@@ -21,6 +21,10 @@ const SUBJECT: &str = "tally.events";
 /// The placeholder in a subject for an event without a tenant.
 const NO_TENANT: &str = "_";
 
+/// The most events that are published before their acknowledgements are read. The library has a limit on unread
+/// acknowledgements, and a page of the log can have any number of events.
+const BATCH_MAX: usize = 256;
+
 /// The servers of one cluster of NATS.
 pub(super) struct NatsSink {
     servers: Vec<ServerAddr>,
@@ -66,7 +70,7 @@ impl NatsSink {
             (None, Some((user, file))) => Login::Password(user, read_secret(file, "password_file")?),
             (None, None) => Login::None,
         };
-        let this = Self { servers, subject, tls: has_tls.then(|| settings::tls(sink)).transpose()?, login };
+        let this = Self { servers, subject, tls: settings::tls(sink, has_tls)?, login };
         this.options().map(|_| this)
     }
 
@@ -100,11 +104,9 @@ impl NatsSink {
         let client =
             connected.map_err(|error| anyhow!("cannot connect to NATS: {}", error.to_string().escape_debug()))?;
         was_connected.store(true, Ordering::Relaxed);
-        Ok(NatsConnection {
-            sink: self,
-            stream: ContextBuilder::new().timeout(RESPONSE_TIMEOUT).build(client.clone()),
-            client,
-        })
+        // With backpressure, a publish beyond the limit would wait without a timeout.
+        let stream = ContextBuilder::new().max_ack_inflight(BATCH_MAX).backpressure_on_inflight(false);
+        Ok(NatsConnection { sink: self, stream: stream.timeout(RESPONSE_TIMEOUT).build(client.clone()), client })
     }
 
     /// The NATS subject of an event, such as `tally.events.acme.request.signed.v1`.
@@ -133,13 +135,19 @@ impl NatsConnection<'_> {
         self.client.connection_state() == State::Disconnected
     }
 
-    /// Publishes all events, and then passes each to `on_stored` as the stream acknowledges it. A duplicate is a
-    /// success.
+    /// Publishes the events, and passes each to `on_stored` as the stream acknowledges it. A duplicate is a success.
     pub(super) async fn send(
         &self,
         events: &[CloudEvent],
         mut on_stored: impl FnMut(&CloudEvent),
     ) -> Result<(), Failure> {
+        for batch in events.chunks(BATCH_MAX) {
+            self.send_batch(batch, &mut on_stored).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_batch(&self, events: &[CloudEvent], mut on_stored: impl FnMut(&CloudEvent)) -> Result<(), Failure> {
         let mut sent = Vec::with_capacity(events.len());
         for event in events {
             let message = PublishMessage::build().message_id(&event.id).header("Content-Type", CONTENT_TYPE);

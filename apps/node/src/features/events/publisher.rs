@@ -2,8 +2,11 @@
 //!
 //! The position moves only on acknowledgements and reaches the disk later, so a crash repeats events and loses none.
 
+mod chat;
+
 use super::http::HttpConnection;
 use super::nats::NatsConnection;
+use super::reminders::Reminders;
 use super::settings::{Settings, Target};
 use super::{NodeLog, StartPosition, reader};
 use crate::clock::now;
@@ -18,6 +21,7 @@ use rand::Rng as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::{Reason, Refusal, UnixMillis};
+use tally_events::webhook::Secrets;
 use tally_events::{CloudEvent, PAGE_ENTRIES, Position, Reader, retry};
 use tally_ports::store::{SinkRow, Write, WriteBatch};
 use tally_signer::approval::check_not_rejected;
@@ -51,13 +55,23 @@ pub(super) struct Failure {
     pub(super) fault: String,
     /// How long the receiver has asked to wait.
     pub(super) wait: Duration,
-    /// Whether the failure is permanent.
-    pub(super) is_permanent: bool,
+    pub(super) cause: Cause,
+}
+
+/// Whether another attempt can succeed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The receiver or the network may recover.
+    Temporary,
+    /// The receiver may object to this message's content, and accept others.
+    Rejected,
+    /// The sink needs its operator.
+    Permanent,
 }
 
 impl From<anyhow::Error> for Failure {
     fn from(error: anyhow::Error) -> Self {
-        Self { fault: format!("{error:#}"), wait: Duration::ZERO, is_permanent: false }
+        Self { fault: format!("{error:#}"), wait: Duration::ZERO, cause: Cause::Temporary }
     }
 }
 
@@ -68,17 +82,20 @@ impl From<Refusal> for Failure {
 }
 
 enum Connection<'a> {
-    Http(HttpConnection<'a>),
+    Webhook(HttpConnection<'a>, &'a Secrets),
     Nats(Box<NatsConnection<'a>>),
 }
 
 pub(super) struct Publisher {
     ctx: Arc<EventsContext>,
     reader: Reader<NodeLog>,
+    reminders: Reminders,
     row: SinkRow,
     /// The last stored row, and the time of the last attempt to store one.
     saved: (SinkRow, Instant),
     progress: watch::Sender<SinkProgress>,
+    /// The earliest time for the next chat message.
+    next_post_at: Instant,
 }
 
 impl Publisher {
@@ -103,7 +120,7 @@ impl Publisher {
         let (row, mismatch) = match start_position {
             Ok(Some(at)) => (begin(at, since_text), None),
             Ok(None) => (SinkRow { since: since_text, ..default_row }, None),
-            Err(fault) => (default_row, Some(Failure { fault, wait: Duration::ZERO, is_permanent: true })),
+            Err(fault) => (default_row, Some(Failure { fault, wait: Duration::ZERO, cause: Cause::Permanent })),
         };
         let next = Position { entry: row.entry_index, slot: row.slot };
         if stored.as_ref() != Some(&row) {
@@ -113,10 +130,21 @@ impl Publisher {
         [&SINK_EVENTS, &SINK_FAILURES].into_iter().for_each(|metric| ctx.metrics.add(metric, &[name.as_str()], 0));
         let (progress, progress_rx) =
             watch::channel(SinkProgress { name, kind, next, oldest_event_at: None, failure: None });
+        // An expired bundle stops the cluster, so a chat is reminded whichever events it selects.
+        let reminders = Reminders::new(|reminder| kind.is_chat() || filter.selects(reminder));
         let (stop, stopped) = watch::channel(false);
-        let this = Self { reader: reader(&ctx, filter), ctx, saved: (row.clone(), Instant::now()), row, progress };
-        let thread =
-            std::thread::Builder::new().name("sink".into()).spawn(move || this.run(&target, mismatch, stopped));
+        let this = Self {
+            reader: reader(&ctx, filter),
+            reminders,
+            ctx,
+            saved: (row.clone(), Instant::now()),
+            row,
+            progress,
+            next_post_at: Instant::now(),
+        };
+        let thread = std::thread::Builder::new()
+            .name("sink".into())
+            .spawn(move || crate::lifecycle::supervise_thread("sink", || this.run(&target, mismatch, stopped)));
         Ok(RunningSink { progress: progress_rx, stop, thread: thread.context("cannot start a thread")? })
     }
 
@@ -141,9 +169,13 @@ impl Publisher {
                         }
                     }
                 };
+                // A panic restarts only this sink, because a receiver's response must not be able to stop the node.
+                let work = futures_util::FutureExt::catch_unwind(std::panic::AssertUnwindSafe(work));
+                let crashed =
+                    |_| Some(Failure::from(anyhow::anyhow!("the sink crashed and restarts; report this bug")));
                 let failure = tokio::select! {
                     _ = stopped.changed() => None,
-                    failure = work => failure,
+                    failure = work => failure.unwrap_or_else(crashed),
                 };
                 self.save().await;
                 failure
@@ -156,14 +188,17 @@ impl Publisher {
     async fn deliver(&mut self, target: &Target) -> Result<(), Failure> {
         let (mut connection, mut last_used) = (None, Instant::now());
         loop {
+            crate::lifecycle::panic_if_set("sink");
             let from = self.position();
-            let page = self.reader.page(from, u64::MAX)?;
+            let mut page = self.reader.page(from, u64::MAX)?;
+            page.events.extend(self.reminders.due(&self.ctx, page.next));
             if let Some(first) = page.events.first() {
                 self.progress.send_modify(|progress| progress.oldest_event_at = Some(first.time));
                 let open = match (connection.take(), target) {
                     (Some(Connection::Nats(open)), _) if open.is_disconnected() => return Ok(()),
                     (Some(open), _) => open,
-                    (None, Target::Http(sink)) => Connection::Http(sink.connection()),
+                    (None, Target::Chat(sink, chat)) => return self.deliver_to_chat(sink, chat).await,
+                    (None, Target::Webhook(sink, secrets)) => Connection::Webhook(sink.connection(), secrets),
                     (None, Target::Nats(sink)) => Connection::Nats(Box::new(sink.connect().await?)),
                 };
                 self.send(connection.insert(open), &page.events).await?;
@@ -198,20 +233,29 @@ impl Publisher {
     async fn send(&mut self, connection: &mut Connection<'_>, events: &[CloudEvent]) -> Result<(), Failure> {
         match connection {
             Connection::Nats(connection) => connection.send(events, |event| self.record_delivery(event)).await,
-            Connection::Http(connection) => {
+            Connection::Webhook(connection, secrets) => {
                 for event in events {
                     self.progress.send_modify(|progress| progress.oldest_event_at = Some(event.time));
-                    if self.progress.borrow().kind.is_chat() && !self.is_relevant(event) {
-                        self.move_to(event.position.after());
-                        continue;
-                    }
-                    connection.send(event).await?;
+                    connection
+                        .send_event(event, secrets)
+                        .await
+                        .map_err(|failure| self.with_skip_advice(failure, event))?;
                     self.record_delivery(event);
                     self.save_if_due().await;
                 }
                 Ok(())
             }
         }
+    }
+
+    /// A webhook's receiver relies on getting every event in order, so only the operator may skip one.
+    fn with_skip_advice(&self, failure: Failure, event: &CloudEvent) -> Failure {
+        if failure.cause != Cause::Rejected || event.kind.is_reminder() {
+            return failure;
+        }
+        let (id, next) = (&event.id, event.position.after().cursor(self.ctx.name()));
+        let advice = format!("fix the receiver, or skip event {id}: set `since = \"{next}\"` and send SIGHUP");
+        Failure { fault: format!("{}; {advice}", failure.fault), ..failure }
     }
 
     /// Whether an event is still relevant to a chat. After an outage or in a replay, approvers are not notified of
@@ -228,7 +272,8 @@ impl Publisher {
 
     fn record_delivery(&mut self, event: &CloudEvent) {
         self.ctx.metrics.count(&SINK_EVENTS, &[self.row.name.as_str()]);
-        self.move_to(event.position.after());
+        let next = self.reminders.delivered(event);
+        self.move_to(next);
         self.mark_healthy(Some(event.time));
     }
 
@@ -240,11 +285,12 @@ impl Publisher {
     }
 
     /// Waits until the next attempt, or indefinitely if the sink has failed permanently.
-    async fn back_off(&mut self, Failure { fault, wait, is_permanent }: Failure) {
+    async fn back_off(&mut self, Failure { fault, wait, cause }: Failure) {
         let (at, sink) = (now(), self.row.name.clone());
         let since = *self.row.failing_since.get_or_insert(at);
         let retry_after_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-        let next_try = retry::next_try(since, at, retry_after_ms, fresh_rng().next_u64()).filter(|_| !is_permanent);
+        let next_try =
+            retry::next_try(since, at, retry_after_ms, fresh_rng().next_u64()).filter(|_| cause != Cause::Permanent);
         match next_try {
             Some(retry_at) => {
                 tracing::warn!(%sink, fault, again = %retry_at, "delivery to the sink failed and will be retried")

@@ -1,23 +1,27 @@
 //! A sink's configuration, with its files read and validated. This module opens no connections.
 
-use super::http::{Format, HttpSink};
+use super::http::HttpSink;
 use super::nats::NatsSink;
 use crate::config::{Sink, SinkKind};
+use crate::net::outbound_tls::OutboundTls;
 use anyhow::{Context as _, anyhow, ensure};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::sync::Arc;
+use std::time::Duration;
+use tally_domain::time::parse_duration;
 use tally_domain::{NodeName, SinkName};
+use tally_events::notice::ChatService;
 use tally_events::webhook::Secrets;
 use tally_events::{Filter, Kind, Since};
 use zeroize::Zeroizing;
 
 /// Largest file with a secret: a `.creds` file of NATS has a few kilobytes.
 const SECRET_MAX_BYTES: usize = 64 * 1024;
+
+/// The longest `interval` between chat messages. It lets ten sinks share the rate limit of one Teams connection.
+const INTERVAL_MAX_SECONDS: u32 = 120;
 
 /// One sink, ready to run.
 pub struct Settings {
@@ -32,8 +36,16 @@ pub struct Settings {
 
 /// Where events go.
 pub(super) enum Target {
-    Http(HttpSink),
+    Webhook(HttpSink, Secrets),
+    Chat(HttpSink, Chat),
     Nats(Box<NatsSink>),
+}
+
+/// The settings of a Slack or Teams sink.
+pub(super) struct Chat {
+    pub(super) service: ChatService,
+    pub(super) details: bool,
+    pub(super) interval: Duration,
 }
 
 /// Checks a sink without starting it.
@@ -75,19 +87,29 @@ fn target(sink: &Sink) -> anyhow::Result<Target> {
         Some(file) => read_secret(file, "url_file")?,
         None => Zeroizing::new(sink.url.clone().unwrap_or_default()),
     };
-    let format = match sink.kind {
-        SinkKind::Nats => return NatsSink::new(sink, &url).map(|sink| Target::Nats(Box::new(sink))),
-        SinkKind::Slack => Format::Slack { details: sink.details },
-        SinkKind::Teams => Format::Teams { details: sink.details },
+    match sink.kind {
+        SinkKind::Nats => NatsSink::new(sink, &url).map(|sink| Target::Nats(Box::new(sink))),
+        SinkKind::Slack => chat(sink, &url, ChatService::Slack),
+        SinkKind::Teams => chat(sink, &url, ChatService::Teams),
         SinkKind::Webhook => {
             let missing =
                 || anyhow!(tally_events::EventsError::Secret).context("a webhook sink requires `secret_file`");
             let file = sink.secret_file.as_ref().ok_or_else(missing)?;
             let secrets = Secrets::parse(&read_secret(file, "secret_file")?);
-            Format::Webhook(secrets.with_context(|| format!("`secret_file` {}", file.display()))?)
+            let secrets = secrets.with_context(|| format!("`secret_file` {}", file.display()))?;
+            Ok(Target::Webhook(HttpSink::new(sink, &url)?, secrets))
         }
+    }
+}
+
+fn chat(sink: &Sink, url: &str, service: ChatService) -> anyhow::Result<Target> {
+    let parse = |text| {
+        let seconds = parse_duration(text).filter(|seconds| (1..=INTERVAL_MAX_SECONDS).contains(seconds));
+        let interval = seconds.map(|seconds| Duration::from_secs(seconds.into()));
+        interval.with_context(|| format!("`interval` must be a duration from 1s to {INTERVAL_MAX_SECONDS}s"))
     };
-    HttpSink::new(sink, &url, format).map(Target::Http)
+    let interval = sink.interval.as_deref().map_or(Ok(service.interval()), parse)?;
+    Ok(Target::Chat(HttpSink::new(sink, url)?, Chat { service, details: sink.details, interval }))
 }
 
 /// Reads a secret from a file that only its owner may read. Accepts text as editors save it, and trims surrounding
@@ -112,26 +134,17 @@ pub fn read_secret(file: &Path, field: &str) -> anyhow::Result<Zeroizing<String>
     Ok(Zeroizing::new(text.trim().to_owned()))
 }
 
-/// TLS that trusts the authorities in the sink's `ca`, or else those of the system.
-pub(super) fn tls(sink: &Sink) -> anyhow::Result<ClientConfig> {
-    tls_with_ca(sink.ca.as_deref())
-}
-
-/// TLS that trusts the authorities in the file `ca`, or else those of the system.
-pub fn tls_with_ca(ca: Option<&Path>) -> anyhow::Result<ClientConfig> {
-    let authorities: Vec<_> = match ca {
-        Some(file) => CertificateDer::pem_file_iter(file)
-            .and_then(Iterator::collect)
-            .with_context(|| format!("`ca`: cannot read the certificates in {}", file.display()))?,
-        None => rustls_native_certs::load_native_certs().certs,
+/// The sink's TLS configuration, if its URL asks for TLS.
+pub(super) fn tls(sink: &Sink, has_tls: bool) -> anyhow::Result<Option<ClientConfig>> {
+    let tls = OutboundTls {
+        ca: sink.ca.as_deref(),
+        cert: sink.cert.as_deref(),
+        key: sink.key.as_deref(),
+        server_name: sink.server_name.as_deref(),
+        verify: sink.verify,
     };
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(authorities);
-    ensure!(
-        !roots.is_empty(),
-        "no trusted certificate authority was found: name a PEM file in `ca`, or install the ca-certificates package"
-    );
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-    let builder = builder.with_safe_default_protocol_versions().context("no supported TLS version is available")?;
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+    // Released versions accept an unused `ca` with http://.
+    let needs_tls = OutboundTls { ca: None, ..tls }.is_set();
+    ensure!(has_tls || !needs_tls, "`cert`, `key`, `server_name` and `verify` require an https:// or tls:// URL");
+    has_tls.then(|| tls.client_config()).transpose()
 }

@@ -46,7 +46,7 @@ pub struct SinkProgress {
 pub struct SinkFailure {
     /// When the consecutive failures began.
     pub since: UnixMillis,
-    /// The last fault, for the operator. It omits the URL's path and the response body, which may contain secrets.
+    /// The last fault, for the operator. It omits the URL's path, which may contain secrets.
     pub fault: String,
     /// When it is tried again; `None` if it is paused until the next reload or start.
     pub next_try: Option<UnixMillis>,
