@@ -19,6 +19,8 @@ VERSION: str = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["pa
 PROGRAMS = ("tallyd", "hsmd", "tally", "tally-recover")
 CRATES = [word for crate in PROGRAMS for word in ("-p", crate)]
 DOC = "usr/share/doc/tigertally"
+# Debian requires an address. The default is in a reserved domain, because only the builder knows the right one.
+MAINTAINER = os.environ.get("DEB_MAINTAINER", "Local build <nobody@build.invalid>")
 FILES = {
     "deploy/systemd/tallyd.service": "usr/lib/systemd/system/tallyd.service",
     "deploy/systemd/tigertally.sysusers": "usr/lib/sysusers.d/tigertally.conf",
@@ -29,6 +31,7 @@ FILES = {
     "deploy/grafana/tally.json": f"{DOC}/examples/grafana.json",
     "deploy/deb/postinst": "DEBIAN/postinst",
     "deploy/deb/prerm": "DEBIAN/prerm",
+    "deploy/deb/postrm": "DEBIAN/postrm",
     "LICENSE": f"{DOC}/copyright",
 }
 COMPLETIONS = {
@@ -125,9 +128,9 @@ def debian(programs: Path, sbom: bytes, scratch: Path, out: Path) -> None:
     control = f"""Package: tigertally
 Version: {VERSION}-1
 Architecture: {run("dpkg", "--print-architecture").decode().strip()}
-Maintainer: {os.environ.get("DEB_MAINTAINER", "The Tigertally project")}
+Maintainer: {MAINTAINER}
 Installed-Size: {size // 1024}
-Depends: libc6 (>= 2.{glibc}), libgcc-s1, procps, systemd (>= 247)
+Depends: ca-certificates, libc6 (>= 2.{glibc}), libgcc-s1, procps, systemd (>= 247)
 Suggests: softhsm2
 Section: admin
 Priority: optional
@@ -158,6 +161,8 @@ def main() -> None:
     parser.add_argument("--programs", type=Path, help="use the binaries in this directory instead of building them")
     parser.add_argument("--out", type=Path, default=TARGET / "package")
     arguments = parser.parse_args()
+    if not re.fullmatch(r"[^<>\n]+ <[^<>@\s]+@[^<>@\s]+>", MAINTAINER):
+        sys.exit("DEB_MAINTAINER must have the form `NAME <EMAIL_ADDRESS>`")
     # dpkg-deb and hatchling use this for all timestamps, which makes their output reproducible.
     if "SOURCE_DATE_EPOCH" not in os.environ:
         os.environ["SOURCE_DATE_EPOCH"] = run("git", "log", "-1", "--format=%ct").decode().strip()

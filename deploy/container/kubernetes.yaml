@@ -1,9 +1,12 @@
 # Runs one node. Each node needs its own operator and infrastructure: `replicas: 3` would defeat threshold security.
-# node.toml names /run/tls/{ca.crt,tls.crt,tls.key}, /run/pin/pin and /var/lib/tigertally/data, and listens on 0.0.0.0:7101.
+# docs/operate/containers.md lists what to change here, and the objects that you create yourself.
 apiVersion: v1
 kind: Service
 metadata: { name: node-1 }
 spec:
+  # Peers and clients are outside this Kubernetes cluster. The load balancer must forward TCP without terminating TLS.
+  type: LoadBalancer
+  loadBalancerSourceRanges: [192.0.2.0/24]
   selector: { app: node-1 }
   ports: [{ name: grpc, port: 7101 }]
 ---
@@ -32,6 +35,8 @@ spec:
     metadata: { labels: { app: node-1 } }
     spec:
       automountServiceAccountToken: false
+      # Lets the container `reload` signal the node.
+      shareProcessNamespace: true
       terminationGracePeriodSeconds: 90
       securityContext:
         runAsNonRoot: true
@@ -41,7 +46,11 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: tallyd
-          image: tigertally
+          image: registry.example/tigertally:0.3.0
+          # Only to prepare a new data volume. Remove it again afterwards.
+          #args: [--config, /etc/tigertally/node.toml, --new-store]
+          # No CPU limit: throttling one signer would delay the signatures of its peers.
+          resources: { requests: { cpu: "2", memory: 2Gi }, limits: { memory: 2Gi } }
           ports: [{ containerPort: 7101 }]
           # No liveness probe: a restart fixes neither the HSM nor a peer, and would retry a wrong PIN.
           readinessProbe: { tcpSocket: { port: 7101 } }
@@ -51,20 +60,41 @@ spec:
             capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: data, mountPath: /var/lib/tigertally }
+            - { name: backups, mountPath: /mnt/backups }
             - { name: config, mountPath: /etc/tigertally, readOnly: true }
             - { name: tls, mountPath: /run/tls, readOnly: true }
             - { name: pin, mountPath: /run/pin, readOnly: true }
             - { name: module, mountPath: /opt/vendor, readOnly: true }
             - { name: tmp, mountPath: /tmp }
+        # cert-manager renews the certificate every 60 days, and the node reads it only on SIGHUP.
+        - name: reload
+          image: registry.example/tigertally:0.3.0
+          command:
+            - sh
+            - -c
+            - |
+              loaded=
+              while sleep 60; do
+                current=$(cat /run/tls/tls.crt /run/tls/ca.crt) || continue
+                if [ "$current" != "$loaded" ] && pkill -HUP --exact --oldest tallyd; then loaded=$current; fi
+              done
+          resources: { requests: { cpu: 10m, memory: 32Mi }, limits: { memory: 32Mi } }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts: [{ name: tls, mountPath: /run/tls, readOnly: true }]
       volumes:
         - { name: config, configMap: { name: node-1 } }
         # 256 is mode 0400. fsGroup adds group read permission.
         - { name: tls, secret: { secretName: node-1-tls, defaultMode: 256 } }
         - { name: pin, secret: { secretName: node-1-pin, defaultMode: 256 } }
-        - { name: module, hostPath: { path: /opt/vendor, type: Directory } }
+        - { name: module, persistentVolumeClaim: { claimName: node-1-module, readOnly: true } }
+        - { name: backups, persistentVolumeClaim: { claimName: node-1-backups } }
         - { name: tmp, emptyDir: { medium: Memory } }
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
-        accessModes: [ReadWriteOncePod]
+        # Older versions of Kubernetes do not apply fsGroup to ReadWriteOncePod volumes.
+        accessModes: [ReadWriteOnce]
         resources: { requests: { storage: 20Gi } }

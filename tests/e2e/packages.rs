@@ -14,3 +14,10 @@ fn packaged_programs_sign_for_the_packaged_clients_of_python_and_typescript() {
     let output = python.arg(programs).arg(stock::anvil()).arg(folder.path()).output().unwrap();
     assert!(output.status.success(), "{}", stock::output_text(&output));
 }
+
+#[test]
+fn kubernetes_example_and_package_scripts_are_valid() {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("packages/deploy.py");
+    let output = Command::new(stock::kubernetes()).arg(script).output().unwrap();
+    assert!(output.status.success(), "{}", stock::output_text(&output));
+}

@@ -16,7 +16,8 @@ fn example(name: &str) -> PathBuf {
 /// The gate runs this before all other tests, so that none of them waits for a download.
 #[test]
 fn packages_of_other_languages_install() {
-    let environments: [fn() -> PathBuf; 8] = [python, web3py, wallets, events, for_packages, sign_js, ethers, console];
+    let environments: [fn() -> PathBuf; 9] =
+        [python, web3py, wallets, events, for_packages, kubernetes, sign_js, ethers, console];
     std::thread::scope(|scope| {
         for install in environments {
             scope.spawn(move || assert!(install().exists()));
@@ -62,6 +63,11 @@ pub fn events() -> PathBuf {
 /// A Python environment with the dependencies, linter and type checker of the `tigertally` package.
 pub fn for_packages() -> PathBuf {
     venv("packages", root().join("clients/test/requirements.txt"))
+}
+
+/// A Python with the API schemas of Kubernetes.
+pub fn kubernetes() -> PathBuf {
+    venv("kubernetes", root().join("tests/e2e/packages/requirements.txt"))
 }
 
 fn venv(name: &str, requirements: PathBuf) -> PathBuf {
