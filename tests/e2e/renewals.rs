@@ -167,9 +167,12 @@ async fn idle_cluster_of_edition_two_is_reminded_and_renews_after_expiry() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn edition_three_is_refused_until_the_released_node_is_updated() {
     let (mut cluster, first) = released::prepare();
-    (0..2).for_each(|i| cluster.nodes[i].program = programs::path("tallyd"));
+
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.wait_all_serving().await;
+    for i in [1, 0] {
+        update(&mut cluster, i).await;
+    }
     let knows_editions = async || cluster.at(0).node().await.unwrap().peers.iter().all(|peer| peer.edition.is_some());
     wait_until("node-1 knows the editions of its peers", knows_editions).await;
     let edit = ("bundle.toml", "edition = 2", "edition = 3\nmax_validity = \"400d\"");
@@ -181,11 +184,16 @@ async fn edition_three_is_refused_until_the_released_node_is_updated() {
     let sign = "tally policy sign next --previous first.bundle --dry-run";
     expect(&cluster, 1, sign, "node-3 cannot read bundle edition 3");
 
-    cluster.stop(2);
-    cluster.nodes[2].program = programs::path("tallyd");
-    cluster.launch(2, &[]);
+    update(&mut cluster, 2).await;
     let is_updated = async || cluster.at(0).node().await.unwrap().peers.iter().all(|peer| peer.edition >= Some(3));
     wait_until("node-1 knows of the update", is_updated).await;
     assert!(!admins::propose(&cluster.at(0), &next).await.unwrap().proposal.tightens);
     wait_active(&cluster, 0, &next).await;
+}
+
+async fn update(cluster: &mut Cluster, i: usize) {
+    cluster.stop(i);
+    cluster.nodes[i].program = programs::path("tallyd");
+    cluster.launch(i, &[]);
+    cluster.wait_serving(i).await;
 }

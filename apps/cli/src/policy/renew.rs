@@ -57,6 +57,12 @@ impl Renew {
         };
         let (active, version) = (read::from_bytes(&fetched.signed, "the active bundle")?, fetched.next_version);
         let file = self.file.clone().unwrap_or_else(|| format!("renewal-{version}.bundle").into());
+        // A forgotten file may have little of its validity period left.
+        ensure!(
+            self.file.is_some() || !file.exists(),
+            "{} holds an unfinished renewal; name it to add your signature, or delete it to start again",
+            file.display()
+        );
         let mut signed = if file.exists() { self.open(&file, &active)? } else { self.pack(&active, version)? };
 
         let is_scheduled = renewal::check_start(&active.bundle, &signed, clock::now())?.is_some();
@@ -72,7 +78,7 @@ impl Renew {
             sign::add_signature(&mut signed, &key, admins, path)?;
         }
         let is_complete = sign::has_enough_signatures(&signed, admins)?;
-        if !is_complete || self.file.is_some() || file.exists() {
+        if !is_complete || self.file.is_some() {
             disk::replace(&file, signed.to_bytes())?;
         }
         if is_complete {
@@ -159,7 +165,7 @@ impl Renew {
                 },
                 "waiting" | "ready" if !other.tightens && !self.supersede => bail!(
                     "nothing was signed: version {version} is pending{}, and brings its own validity period; wait for \
-                     it, veto it, or add --supersede to discard it",
+                     it or, if it is stuck or has expired, veto it or add --supersede to discard it",
                     other.due.map(|due| format!(" (due {})", utc(due))).unwrap_or_default()
                 ),
                 _ => {}

@@ -69,7 +69,8 @@ impl Sign {
             None => None,
         };
         if let (Some(previous), Some(first)) = (&self.previous, &self.split) {
-            return self.run_split(previous, first);
+            let output = self.run_split(previous, first)?;
+            return Ok(warning.iter().fold(output, |output, line| output.append_if_success(line)));
         }
         let draft = tally_policy::BundleSource { bundle: &bundle, files: &files };
         let mut changes = previous.as_ref().map(|previous| diff::describe_draft(previous.source(), draft));

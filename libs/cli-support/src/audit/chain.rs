@@ -4,7 +4,7 @@ use crate::bundle::read::{self, LoadedBundle};
 use std::collections::BTreeMap;
 use tally_audit::event::{BundleEvent, Event, EventBody};
 use tally_audit::verify::{BundleFacts, Bundles, ExportedLog, envelopes};
-use tally_domain::activation::BundleName;
+use tally_domain::activation::{BundleName, BundleVote};
 use tally_domain::{Digest, UnixMillis};
 use tally_policy::{Bundle, SignedBundle, Trust, changes, is_restrictive, was_restrictive_in_0_1};
 
@@ -15,22 +15,25 @@ use tally_policy::{Bundle, SignedBundle, Trust, changes, is_restrictive, was_res
 /// A finding if the trusted bundle was never active in these logs. They may be older, or belong to a forged branch.
 pub fn earliest_predecessor(trusted: &LoadedBundle, logs: &[ExportedLog]) -> Result<Option<LoadedBundle>, String> {
     let Some(previous) = trusted.bundle.header().previous else { return Ok(None) };
+    // The votes are verified later, with the rest of each log.
     let activated = |entry: &Vec<u8>| match Event::from_entry(entry).ok()?.body {
-        EventBody::Bundle(BundleEvent::Pinned { envelope } | BundleEvent::Activated { envelope, .. }) => {
-            SignedBundle::from_bytes(&envelope).ok().map(|signed| (signed.digest(), signed))
+        EventBody::Bundle(BundleEvent::Pinned { envelope }) => Some(SignedBundle::from_bytes(&envelope).ok()?.digest()),
+        EventBody::Bundle(BundleEvent::Activated { certificate, .. }) => {
+            Some(BundleVote::from_bytes(certificate.votes.first()?.claimed()?.1).ok()?.bundle.digest)
         }
         _ => None,
     };
-    let mut active = BTreeMap::new();
-    active.extend(logs.iter().flat_map(|log| &log.entries).filter_map(activated));
-    if !active.contains_key(&trusted.bundle.digest()) {
+    if !logs.iter().flat_map(|log| &log.entries).any(|entry| activated(entry) == Some(trusted.bundle.digest())) {
         return Err(format!(
             "the given bundle, version {}, is never active in these logs; pass an earlier bundle, or export the logs \
              again",
             trusted.bundle.version()
         ));
     }
-    let chain = std::iter::successors(active.get(&previous), |signed| active.get(&signed.header().previous?));
+    let found = logs.iter().flat_map(|log| envelopes(&log.entries));
+    let mut known = BTreeMap::new();
+    known.extend(found.filter_map(|bytes| SignedBundle::from_bytes(&bytes).ok()).map(|one| (one.digest(), one)));
+    let chain = std::iter::successors(known.get(&previous), |signed| known.get(&signed.header().previous?));
     let earliest = chain.last().map(|signed| read::from_bytes(&signed.to_bytes(), "the first bundle in the logs"));
     earliest.transpose().map_err(|error| error.to_string())
 }

@@ -11,6 +11,10 @@ use std::sync::Arc;
 use tally_domain::{Reason, UnixMillis};
 use tally_policy::{Bundle, Screen, SignedBundle, Validity, renewal};
 
+/// How long the button continues a renewal that another admin has begun: a long weekend. An older one has lost too much
+/// of its validity period, but admins can still open it as a draft.
+const REUSE_MAX_MS: u64 = 4 * 24 * 3_600_000;
+
 /// The parameters of a renewal.
 #[derive(serde::Deserialize)]
 pub struct Params {
@@ -47,6 +51,7 @@ fn find_or_pack(node: &Node, active: &Bundle, start: Option<UnixMillis>) -> Resu
     let is_same_renewal = |draft: &SignedBundle| {
         let is_same_period = |validity: Validity| {
             Some(validity.not_before).filter(|start| *start > now()) == start
+                && now() < validity.not_before.plus(REUSE_MAX_MS.min(active.max_validity_ms() / 2))
                 && validity.not_after == validity.not_before.plus(active.max_validity_ms())
         };
         draft.header().version == version
