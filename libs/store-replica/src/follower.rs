@@ -24,6 +24,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long erased card data may stay in the write-ahead log of a follower's file.
 const WAL_TRUNCATE_INTERVAL: Duration = Duration::from_secs(10);
 
+/// A follower whose disk has not answered the store's probe for this long leaves the lease to another replica.
+const DISK_PROBE_MAX: Duration = Duration::from_secs(2);
+
 /// A follower replica.
 pub struct Follower {
     replica: Arc<Replica>,
@@ -136,6 +139,7 @@ impl Follower {
             None if !lease.is_expired || lease.is_new_server => FollowerState::Vacant,
             None if replica.store.schema()? > SCHEMA => FollowerState::TooOld,
             None if self.copy == CopyState::Differs => FollowerState::CopyDiffers,
+            None if has_disk_fault(&replica.store) => FollowerState::Vacant,
             None => return self.take_lease(lease.head, local_position),
         }))
     }
@@ -190,6 +194,12 @@ impl Follower {
             }
         }
     }
+}
+
+/// A follower applies entries without an fsync, so it can be up to date on a disk that it could not serve from.
+fn has_disk_fault(store: &SqliteStore) -> bool {
+    let io = store.io_state().status();
+    io.are_files_lost || io.write.is_some_and(|age| age >= DISK_PROBE_MAX)
 }
 
 fn holder(replica: &Replica, lease: &Lease) -> Option<LeaseHolder> {

@@ -11,7 +11,6 @@
 //! In this file, "log" means SQLite's write-ahead log and "checkpoint" means copying it into the database file. Neither
 //! refers to the audit log.
 
-use crate::open::BUSY_TIMEOUT;
 use crate::sql::{checkpoint_wal, is_failed_fsync, sqlite_error, truncate_wal};
 use parking_lot::{Mutex, MutexGuard};
 use rusqlite::Connection;
@@ -40,7 +39,10 @@ const PASSES: usize = 2;
 /// The pause before a failed truncation is retried. Erased data stays in the log until a truncation succeeds.
 const TRUNCATE_RETRY: Duration = Duration::from_secs(2);
 
-/// How long a retried truncation waits for readers. Commits wait for as long as it does.
+/// How long a truncation waits for readers. Commits wait for as long as it does, and a freeze must take under a second.
+const TRUNCATE_WAIT: Duration = Duration::from_millis(750);
+
+/// The same for a retry, for which no caller waits.
 const TRUNCATE_RETRY_WAIT: Duration = Duration::from_millis(20);
 
 /// The connection that makes all checkpoints. It must be the last of the store's to close.
@@ -93,7 +95,7 @@ impl WalCheckpointer {
 
     /// Checkpoints the whole log and truncates it. After a failure, it is retried in the background until it succeeds.
     pub fn truncate_wal(&self) -> Result<(), StoreError> {
-        self.truncate(&self.lock(), BUSY_TIMEOUT)
+        self.truncate(&self.lock(), TRUNCATE_WAIT)
     }
 
     /// Schedules a truncation, unless one is scheduled already.

@@ -20,7 +20,7 @@ const SQLITE_VERSION_MIN: i32 = 3_051_003;
 
 /// How long a connection waits for another's lock. They contend only during recovery and checkpoints of the write-ahead
 /// log, which take milliseconds.
-pub const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Statements kept compiled by each connection: more than the crate has, so that none is compiled twice.
 const STATEMENT_CACHE_SIZE: usize = 256;

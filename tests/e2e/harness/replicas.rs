@@ -51,6 +51,7 @@ pub async fn prepare(cluster: &Cluster, urls: &[String]) -> Vec<Replica> {
         Replica { port, direct, config, child: None }
     };
     let replicas: Vec<_> = urls.iter().enumerate().map(make).collect();
+    assert!(tallyd(&replicas[0].config).arg("--new-store").output().unwrap().status.success());
     move_store(&replicas[0].config, "postgres");
     std::os::unix::fs::symlink("replica-0.log", node.dir.join("tallyd.log")).unwrap();
     let listener = TcpListener::bind(("127.0.0.1", node.port)).await.unwrap();

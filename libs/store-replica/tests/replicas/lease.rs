@@ -44,3 +44,14 @@ fn stopped_follower_is_reported_until_the_operator_lowers_the_number_of_replicas
     eventually("it is forgotten", || (owner.status().replicas.len() == 1).then_some(()));
     assert!(findings(&owner).is_empty());
 }
+
+#[test]
+fn follower_whose_files_were_deleted_does_not_take_over() {
+    let server = Postgres::start(free_port());
+    let a = Machine::first(&[server.port]);
+    let replica = a.open();
+    assert_log_entries(&replica, 0);
+    std::fs::remove_file(a.dir.path().join("tally.db-wal")).unwrap();
+    eventually("the store notices", || replica.store.io_state().status().are_files_lost.then_some(()));
+    assert_eq!(follower_state(&replica), FollowerState::Vacant);
+}

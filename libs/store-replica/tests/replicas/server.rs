@@ -10,6 +10,7 @@ fn non_durable_server_is_rejected_and_later_loss_of_durability_is_reported() {
     let risk =
         |durability| if let ReplicaError::NotDurable(risk) = expect_error(check(durability)) { risk } else { panic!() };
     assert_eq!(risk(Durability { standby: true, ..NO_STANDBY }), DurabilityRisk::NoStandby);
+    assert!(expect_error(check(Durability { standby: true, ..NO_STANDBY })).may_be_outage());
     let a = Machine::first(&[server.port]);
     let owner = a.become_owner();
     append(&owner, 0..1);
