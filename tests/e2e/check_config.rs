@@ -20,7 +20,7 @@ fn all_configuration_errors_are_reported_together_and_nothing_is_started() {
     let file = node.dir.join("node.toml");
     let (good, reported) = run_check(&file);
     assert!(good && reported.contains("is valid"), "{reported}");
-    assert!(!node.dir.join("data/tally.db").exists());
+    assert!(!node.dir.join("data").exists());
 
     let text = std::fs::read_to_string(&file).unwrap();
     let pin = node.hsm.pin_file.display().to_string();

@@ -15,7 +15,11 @@ fn assert_prints(cluster: &Cluster, code: i32, line: &str, phrase: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_start_without_the_data_disk_is_refused_and_leaves_nothing() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::prepare(3);
+    // Enrolment has left nothing that a disk mounted afterwards would hide.
+    fs::create_dir(cluster.file("node-1/data")).unwrap();
+    (0..3).for_each(|i| cluster.launch(i, &[]));
+    cluster.wait_all_serving().await;
     create_fast(&cluster.at(0)).await;
     cluster.stop(0);
     assert_prints(&cluster, 1, &format!("{TALLYD} --new-store"), "already contains a store");
@@ -58,6 +62,18 @@ async fn a_first_start_survives_crashes_and_is_allowed_only_once() {
     }
     fs::remove_file(cluster.file("node-1/data/tally.db")).unwrap();
     assert!(cluster.refuses_to_start(0).contains("contains no store"));
+}
+
+#[test]
+fn enrolment_marks_a_data_directory_that_is_elsewhere() {
+    let cluster = Cluster::prepare(1);
+    let config = fs::read_to_string(cluster.file("node-1/node.toml")).unwrap().replace("\"data\"", "\"../var\"");
+    fs::write(cluster.file("node-1/node.toml"), &config).unwrap();
+    assert_prints(&cluster, 1, &format!("{TALLYD} --check-config"), "contains no store");
+    fs::write(cluster.file("node-1/new.toml"), config.replace("bundle_dir", "# bundle_dir")).unwrap();
+    cluster.run_text(0, "tallyd --config node-1/new.toml --init");
+    assert!(cluster.file("var/first-start").exists());
+    cluster.run_text(0, &format!("{TALLYD} --check-config"));
 }
 
 #[test]
