@@ -171,7 +171,7 @@ fn leader_that_holds_back_approvals_gets_no_more_than_a_day_to_sign() {
             let with_bob_until = |ms| vec![until("alice", 7 * DAY), until("bob", ms)];
             // The first set only gets the request past the leader's own checks. Its peers see the second.
             cluster.set_approvals(with_bob_until((day + 1) * DAY - 1), with_bob_until(bobs_expiry * DAY));
-            cluster.set_attack((!is_signed).then_some(Attack::WrongApprovalsToMembers));
+            cluster.set_attack(Some(if is_signed { Attack::None } else { Attack::WrongApprovalsToMembers }));
             cluster.call(&leader, &request);
             cluster.run();
             assert_eq!(done_anywhere(&cluster, 1), is_signed, "SIM_SEED={seed}: {bobs_expiry} {day}");
