@@ -186,13 +186,15 @@ pub fn was_restrictive_in_0_1(changes: &[Change]) -> bool {
 /// Whether the only time-locked changes are those that remove this client's freeze or veto rights. The client may not
 /// veto them. Otherwise a thief of its keys could keep those rights forever.
 pub fn revokes_only_from(changes: &[Change], client: &ClientId) -> bool {
+    let locked = || changes.iter().filter(|change| change.direction == Direction::Permissive);
+    let user = locked().next().map(|change| &change.item);
+    let concerns_one_user = locked().all(|change| change.revokes_from_user && Some(&change.item) == user);
     let is_own_right = |change: &Change| {
         let own = change.revokes.iter().filter(|right| right.client == *client).count();
         // One stolen passkey can veto as every client that its user operates.
-        change.only_revokes_protection() && (own == change.revokes.len() || change.revokes_from_user && own > 0)
+        change.only_revokes_protection() && (own == change.revokes.len() || concerns_one_user && own > 0)
     };
-    !is_restrictive(changes)
-        && changes.iter().all(|change| change.direction == Direction::Restrictive || is_own_right(change))
+    !is_restrictive(changes) && locked().all(is_own_right)
 }
 
 impl std::fmt::Display for Change {

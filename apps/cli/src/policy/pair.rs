@@ -92,14 +92,16 @@ pub async fn propose(profile: &ProfileArg, first: &Path, second: &Path) -> anyho
         ))
     })?;
     let output = live::propose(profile, first).await?;
+    // Proposing also succeeds if the first bundle is time-locked.
+    let is_pending = profile.client()?.policy().await.is_ok_and(|active| active.version < predecessor.version());
     Ok(match output.exit() {
-        Exit::Done => {
+        Exit::Done if !is_pending => {
             let second = live::propose(profile, second).await;
             output.with_part("second", second.unwrap_or_else(|error| CommandOutput::failure(&error)))
         }
-        Exit::Unavailable => {
+        Exit::Done | Exit::Unavailable => {
             let step = NextStep::new(Actor::You, "propose the second bundle once the first is active");
-            output.next_steps([step.command(propose_command(first, second))])
+            output.exit_with(Exit::Unavailable).next_steps([step.command(propose_command(first, second))])
         }
         _ => output,
     })

@@ -151,8 +151,8 @@ fn entries_are_read_within_their_limits() {
         assert_eq!(parse_entries(&bytes[..cut]).is_ok(), whole_entries, "{cut}");
     }
     assert_eq!(parse_entries(&bytes[..bytes.len() - 1]), Err(BadEntries::Truncated { offset: 11 }));
-    let huge = [&bytes[..7], &[0, 0x10, 0, 1]].concat();
-    assert_eq!(parse_entries(&huge), Err(BadEntries::Oversized { offset: 7, length: 0x10_0001 }));
+    let huge = [&bytes[..7], &[1, 0x10, 0, 1]].concat();
+    assert_eq!(parse_entries(&huge), Err(BadEntries::Oversized { offset: 7, length: 0x0110_0001 }));
     let mut out = Vec::new();
     append_entry(&mut out, &vec![0; ENTRY_MAX_BYTES]).unwrap();
     let length = ENTRY_MAX_BYTES + 1;

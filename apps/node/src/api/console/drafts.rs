@@ -26,11 +26,9 @@ use std::sync::Arc;
 use tally_domain::dsse::Signature;
 use tally_domain::passkey::PasskeySignature;
 use tally_domain::{Reason, RequestId, Tenant};
+use tally_policy::renewal::BACKDATE_MS;
 use tally_policy::{Bundle, BundleVerifyError, Edit, Files, Screen, SignedBundle, Validity};
 use tokio::sync::Mutex;
-
-/// A draft's validity is backdated by this much, for nodes whose clocks are behind.
-const BACKDATE_MS: u64 = 5 * 60 * 1_000;
 
 /// How far back a replay goes, and how many of its changes are shown.
 const REPLAY_WINDOW_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
