@@ -149,7 +149,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.peer }} has been unreachable for a day, and the policy bundle of {{ $labels.instance }} expires within 14 days"
-          description: "The next bundle may need this peer's vote. Bring the peer back or replace it. See `docs/operate/nodes.md`."
+          description: "The next bundle may need this peer's vote. Bring the peer back or replace it. See `docs/runbooks/replace-node.md`."
       - alert: TallyFrozen
         expr: tally_freezes > 0
         labels: { severity: ticket }

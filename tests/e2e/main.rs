@@ -97,6 +97,7 @@ mod releases;
 mod releases_folder;
 mod releases_output;
 mod reloads;
+mod renewals;
 mod replicas;
 mod risk_providers;
 mod rollback;

@@ -51,7 +51,7 @@ pub fn peers(node: &Node) -> Vec<Finding> {
         && silent.len() > Quorum::for_roster(bundle.roster()).spare_voters().unwrap_or(0)
     {
         let message = format!("the policy bundle, valid until {end}, cannot be renewed without {}", silent.join(", "));
-        let remedy = "bring the unreachable nodes back, or replace them; see docs/operate/nodes.md";
+        let remedy = "bring the unreachable nodes back, or replace them; see docs/runbooks/replace-node.md";
         found.push(Finding::warning(FindingKind::RenewalAtRisk, "bundle", message, remedy).with_date(end));
     }
     found

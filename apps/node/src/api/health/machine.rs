@@ -48,7 +48,7 @@ fn store(name: &NodeName, status: &DiskStatus, read_error: Option<&String>, visi
     let mut found = Vec::new();
     let mut add = |kind, message: String, remedy| found.push(Finding::critical(kind, name.as_str(), message, remedy));
     if status.is_data_dir_lost {
-        let remedy = "put the directory back and restart the node; if it is lost, see docs/runbooks/recovery.md";
+        let remedy = "do not stop the node yet, because its open files can be saved; see docs/operate/disk-faults.md";
         add(FindingKind::DataDeleted, format!("the data directory of {name} was deleted, moved or replaced"), remedy);
     }
     if let Some(age) = status.oldest_operation.filter(|_| status.is_unresponsive || status.is_hung) {

@@ -70,7 +70,11 @@ fn classify(
         (has_former_recovery_key && !is_drill_verified(ctx, current))
             .then(|| "no drill has decrypted the backup that replaces it".into())
     } else {
-        Some(format!("epoch {} is not backed up at {}", current.epoch.0, holders_without_backup.join(", ")))
+        Some(format!(
+            "the backup of epoch {} is not yet confirmed by {}",
+            current.epoch.0,
+            holders_without_backup.join(", ")
+        ))
     };
     Some((reason, keep_reason))
 }
