@@ -60,10 +60,9 @@ async function replaceAddressInTheConsole() {
   assert.equal(first.details.changes[0].words, `1 removed: ${VENDOR} (Hosting vendor)`);
 }
 
-/** The list exceeds gRPC's default message limit of 4 MiB. Most of it is comments, which load quickly. */
+/** The list exceeds gRPC's default message limit of 4 MiB. */
 async function addDenyListWithTheCli() {
-  const comment = "#".repeat(4400);
-  const lines = Array.from({ length: 1000 }, (_, n) => `0x${(n + 1).toString(16).padStart(40, "0")} ${comment}\n`);
+  const lines = Array.from({ length: 100_000 }, (_, n) => `0x${(n + 1).toString(16).padStart(40, "0")}\n`);
   writeFileSync(join(cluster.dir, "next/lists/blocked.txt"), lines.join(""));
   cluster.editFile("next/policy.cedar", (text) => text + FORBID);
   cluster.editFile("next/lists/vendors.txt", (text) => `${text}${NEW_ADDRESS}\n`);
@@ -78,7 +77,7 @@ async function addDenyListWithTheCli() {
   await cluster.tally("policy fetch large");
   assert.equal(cluster.read("large/lists/blocked.txt").length, lines.join("").length);
   await logInAs("alice", 3);
-  await admin.expectText("blocked (1000)");
+  await admin.expectText("blocked (100000)");
   await admin.expand("Change a limit");
   await admin.fillField("New maximum", "800");
   await admin.press("Add to the draft");
