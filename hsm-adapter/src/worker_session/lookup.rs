@@ -18,17 +18,17 @@ impl WorkerSession {
     pub(super) fn locate(&self, key: Key) -> Result<Option<ObjectHandle>, Fault> {
         let (session, hints) = (self.session()?, &self.shared.token.hints);
         // A new session searches for the identity key, as a test of the HSM.
-        if let Some(hint) = hints.get(key).filter(|_| key != Key::Identity) {
-            // The attributes include the class, ID and label, so a handle that means another object here fails.
-            if keys::check_attributes(session, key, hint, self.rules()).is_ok() {
-                return Ok(Some(hint));
-            }
-            if hints.take_new_login() {
-                let remaining = self.op_deadline.expires_at.saturating_duration_since(Instant::now());
-                hints.replace(keys::list(session, Instant::now() + remaining / LISTING_TIME_DIVISOR)?);
-            }
+        let hint = hints.get(key).filter(|_| key != Key::Identity);
+        // The attributes include the class, ID and label, so a handle that means another object here fails.
+        if hint.is_some_and(|hint| keys::check_attributes(session, key, hint, self.rules()).is_ok()) {
+            return Ok(hint);
         }
+        // The search comes first, so that a session that was lost with the login fails before it uses up the listing.
         let found = self.find(key)?;
+        if hint.is_some() && found.is_some() && hints.take_new_login() {
+            let remaining = self.op_deadline.expires_at.saturating_duration_since(Instant::now());
+            hints.replace(keys::list(session, Instant::now() + remaining / LISTING_TIME_DIVISOR)?);
+        }
         hints.set(key, found);
         Ok(found)
     }
