@@ -19,6 +19,7 @@ const REPLACE: &str = include_str!("../../../docs/runbooks/replace-node.md");
 const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 const CARD: &str = "4111111111111111";
 
+/// The code blocks of a page that are in this language.
 fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
     page.split(&format!("```{language}\n")).skip(1).map(|rest| rest.split_once("```").unwrap().0).collect()
 }
@@ -76,8 +77,7 @@ impl Reader {
         values.insert("/media/".into(), "media/".into());
         values.insert("/usr/lib/vendor/libpkcs11.so".into(), SoftHsmToken::module().unwrap().display().to_string());
         if !is_full {
-            let shortcuts =
-                [("ecdsa-secp256k1", "ed25519"), (" keygen", " keygen --development"), (" drill", " drill --help")];
+            let shortcuts = [("ecdsa-secp256k1", "ed25519"), (" keygen", " keygen --development")];
             values.extend(shortcuts.map(|(from, to)| (from.into(), to.into())));
         }
         Self { site, backups, is_full, values, announced: Vec::new() }
@@ -121,7 +121,7 @@ impl Reader {
             "node status" => return self.status_until(|all| all.iter().all(|node| is_synced_with(node, 2))),
             "recovery status" => return self.site.until(line.trim_start_matches("tally "), |_| true),
             "drill" if !self.is_full => {
-                self.expect(&(line.replace(" --help", "") + " --help"), true);
+                self.expect(&format!("{line} --help"), true);
                 return self.announced.push("recovery status".into());
             }
             "node join" if line.ends_with("--start") => self.start(&line, node, "tally key create"),
@@ -139,7 +139,7 @@ impl Reader {
                 self.site.edit("policy/policy.cedar", |text| text + blocks(INSTALL, "cedar")[0]);
                 return self.site.edit("policy/assets.toml", |text| text + blocks(INSTALL, "toml")[0]);
             }
-            "key create" | "key refresh" => return self.wait_for_backups(),
+            "key create" | "key refresh" | "drill" => return self.wait_for_backups(),
             _ => return,
         };
         self.values.insert(placeholder.into(), word_after(result, label));

@@ -4,7 +4,9 @@ use super::fetch;
 use std::path::Path;
 use tally_client::ProposalInfo;
 use tally_domain::next_step::{Actor, NextStep, shell_quote};
-use tally_policy::{Bundle, SignedBundle};
+use tally_policy::{SignedBundle, read_roster};
+
+const ROSTER: &str = "roster.toml";
 
 const JOIN_OPTIONS: &str = "--digest DIGEST --cert CERT --ca CA_CERT";
 
@@ -40,14 +42,14 @@ pub fn after_signing(dir: &Path, previous: Option<&Path>, out: &Path, is_complet
 
 /// The step after the bundle in `file` was proposed, if it is active and has brought new machines into the roster.
 pub fn after_proposal(proposal: &ProposalInfo, signed: &SignedBundle, file: &Path) -> Option<NextStep> {
-    let is_changed = |name: &str| proposal.changes.iter().any(|c| c.file == "roster.toml" && c.item == name);
-    if proposal.state != "active" || proposal.changes.iter().all(|change| change.file != "roster.toml") {
+    // A change of nodes is the only permissive change without a time lock.
+    if proposal.state != "active" || proposal.tightens || proposal.due != Some(proposal.first_seen) {
         return None;
     }
-    let bundle = Bundle::load(&signed.files().ok()?).ok()?;
-    let former = &bundle.roster().earlier.last()?.roster.nodes;
-    let new = bundle.roster().nodes.iter().filter(|node| former.iter().all(|old| old.identity != node.identity));
-    let names: Vec<_> = new.map(|node| node.name.clone()).filter(|name| is_changed(name.as_str())).collect();
+    let roster = read_roster(std::str::from_utf8(signed.files().ok()?.get(ROSTER)?).ok()?).ok()?;
+    let former = &roster.earlier.last()?.roster.nodes;
+    let new = roster.nodes.iter().filter(|node| former.iter().all(|old| old.identity != node.identity));
+    let names: Vec<_> = new.map(|node| node.name.clone()).filter(|name| !proposal.voted_by.contains(name)).collect();
     let action = "get the active bundle's digest from the other operators, and join on the new machine";
     let join = format!("tally node join NODE_DIR {} {JOIN_OPTIONS}", shell_quote(file));
     (!names.is_empty()).then(|| NextStep::new(Actor::Operators(names), action).command(join))
