@@ -5,6 +5,7 @@ import { formatApiError, formatDuration, formatList, formatTime, t } from "./i18
 import { renderChanges } from "./nodes.js";
 import { sign } from "./passkey.js";
 import { BUNDLE, bundle } from "./payloads.js";
+import { addressWarnings, betweenBundles, delayedChanges, remainingChanges } from "./split.js";
 function difference(before, after) {
     const parts = [...new Set([...Object.keys(before), ...Object.keys(after)])]
         .filter((path) => before[path] !== after[path])
@@ -34,7 +35,8 @@ export class Draft {
         this.active = active;
         this.storageKey = `draft ${session.me.person} ${active.digest}`;
         const saved = sessionStorage.getItem(this.storageKey);
-        this.files = saved ? JSON.parse(saved) : active.files;
+        const texts = saved ? JSON.parse(saved) : active.files;
+        this.files = Object.fromEntries(Object.keys(texts).map((path) => [path, texts[path] ?? active.files[path] ?? ""]));
         this.renderEditor("policy.cedar");
         if (saved)
             void this.statusArea.run(() => this.edit(null));
@@ -45,16 +47,27 @@ export class Draft {
     async open(source) {
         this.applyResponse(await call("draft", source));
     }
-    applyResponse({ files, problem, checked }) {
+    save() {
+        const omitUnchanged = (path, text) => (text === this.active.files[path] ? null : text);
+        try {
+            sessionStorage.setItem(this.storageKey, JSON.stringify(this.files, omitUnchanged));
+        }
+        catch {
+            sessionStorage.removeItem(this.storageKey);
+        }
+    }
+    applyResponse(response) {
+        const { files, problem, checked } = response;
         this.files = files;
-        sessionStorage.setItem(this.storageKey, JSON.stringify(files));
+        this.save();
         this.renderEditor(this.editor.querySelector("select")?.value ?? "policy.cedar");
         const discard = this.statusArea.button(t("discard"), "", async () => {
             sessionStorage.removeItem(this.storageKey);
             redraw();
         });
         const recheck = !checked && this.statusArea.button(t("check"), "", () => this.edit(null));
-        fill(this.element, checked ? this.renderSummary(checked, discard) : h("div", "row", recheck, discard));
+        const summary = checked && this.renderSummary({ ...response, checked }, discard);
+        fill(this.element, summary ?? h("div", "row", recheck, discard));
         if (problem)
             this.statusArea.show("bad", problem);
         else
@@ -72,33 +85,48 @@ export class Draft {
         };
         text.oninput = () => {
             this.files = { ...this.files, [file.value]: text.value };
-            sessionStorage.setItem(this.storageKey, JSON.stringify(this.files));
+            this.save();
             fill(this.element);
         };
         fill(this.editor, this.statusArea.form([field(t("file"), file), field(t("text"), text, "wide")], t("check"), "", () => this.edit(null)));
     }
-    renderSummary(checked, discard) {
-        const { me } = this.session;
-        const [statusArea, replayed] = [new StatusArea(), h("div", "")];
+    renderBundle(title, { files, checked }, changes = checked.changes) {
+        const untimed = checked.not_before > Date.now() ? t("startsOn", formatTime(checked.not_before)) : t("immediate");
         const cases = checked.changed_cases.map(({ name, was, is, expected }) => [userText(name), was, is, expected]);
-        const save = async () => download(`${checked.version}.bundle`, "application/octet-stream", [fromBase64(checked.file)]);
-        const maySign = me.admin && !checked.too_old;
         return [
-            h("h3", "", t("draft", checked.version)),
-            renderChanges(checked.changes) || h("p", "", t("noChange")),
-            h("p", checked.wait === null ? "good" : "warn", checked.wait === null ? t("immediate") : t("timeLocked", formatDuration(checked.wait))),
+            h("h3", "", title),
+            addressWarnings(changes),
+            renderChanges(changes.filter(({ payee }) => !payee)) || h("p", "", t("noChange")),
+            h("p", checked.wait === null ? "good" : "warn", checked.wait === null ? untimed : t("timeLocked", formatDuration(checked.wait))),
             checked.too_old && h("p", "bad", formatApiError(checked.too_old)),
             checked.doubts.length > 0 && h("div", "warn", bulletList(checked.doubts)),
-            collapsible(t("difference"), pre(difference(this.active.files, this.files))),
+            collapsible(t("difference"), pre(difference(this.active.files, files))),
             definitionList([
                 [t("until"), formatTime(checked.not_after)],
                 [t("cases"), t("casesChanged", cases.length, checked.cases)],
                 [t("signedBy"), formatList(checked.signed_by)],
             ]),
             cases.length > 0 && table([t("name"), t("before"), t("after"), t("expected")], cases),
+        ];
+    }
+    renderSummary(draft, discard) {
+        const { me } = this.session;
+        const { checked, first, separable, delayed = [] } = draft;
+        const [statusArea, replayed] = [new StatusArea(), h("div", "")];
+        const bundles = first ? [first, draft] : [draft];
+        const saveButton = ({ checked: { version, file } }) => statusArea.button(first ? t("saveVersion", version) : t("saveFile"), "", async () => download(`${version}.bundle`, "application/octet-stream", [fromBase64(file)]));
+        const maySign = me.admin && !checked.too_old;
+        const remaining = remainingChanges(checked.changes, first?.checked.changes ?? []);
+        return [
+            first && [this.renderBundle(t("firstBundle", first.checked.version), first), betweenBundles(first.interruptions)],
+            this.renderBundle(t(first ? "secondBundle" : "draft", checked.version), draft, remaining),
+            separable && h("p", "bad", t("splitOffer")),
+            delayedChanges(delayed),
+            first && maySign && h("p", "soft", t("signTwice")),
             replayed,
             !me.admin && h("p", "soft", t("adminsOnly")),
-            h("div", "row", statusArea.button(t("replay"), "", () => this.replay(checked, replayed)), maySign && statusArea.button(t("signDraft"), "primary", () => this.sign(checked)), statusArea.button(t("saveFile"), "", save), discard),
+            h("div", "row", statusArea.button(t("replay"), "", () => this.replay(checked, replayed)), separable && statusArea.button(t("splitDraft"), "primary", () => this.open({ split: checked.file })), maySign &&
+                statusArea.button(t(first ? "signBoth" : "signDraft"), separable ? "" : "primary", () => this.sign(bundles)), first && statusArea.button(t("joinDraft"), "", () => this.edit(null)), bundles.map(saveButton), discard),
             statusArea.element,
         ];
     }
@@ -107,18 +135,32 @@ export class Draft {
         const rows = shown.map((item) => [formatTime(item.time), userText(item.summary), item.was, item.is]);
         fill(container, h("p", { role: "status" }, t("replayed", requests, changed, tightened, loosened)), rows.length > 0 && table([t("time"), t("request"), t("before"), t("after")], rows));
     }
-    async sign(checked) {
+    async sign(bundles) {
         const { me } = this.session;
         const ids = me.passkeys.filter(({ admin }) => admin).map(({ id }) => id);
-        const proof = await sign(this.session, BUNDLE, [bundle(this.session, checked, this.files)], ids);
-        const response = await call("sign", { file: checked.file, touch: proof });
-        if (response.proposed) {
-            sessionStorage.removeItem(this.storageKey);
-            return redraw(t(response.proposed === "active" ? "nowActive" : "nowProposed", checked.version));
+        const signed = [];
+        for (const { files, checked } of bundles) {
+            signed.push({ checked, touch: await sign(this.session, BUNDLE, [bundle(this.session, checked, files)], ids) });
         }
-        this.applyResponse(response);
+        const notices = [];
+        let last;
+        for (const { checked, touch } of signed) {
+            last = await call("sign", { file: checked.file, touch }).catch((error) => {
+                if (notices.length > 0)
+                    this.statusArea.show("warn", notices.join(" "));
+                throw error;
+            });
+            if (last.proposed)
+                notices.push(t(last.proposed === "active" ? "nowActive" : "nowProposed", checked.version));
+            else if (notices.length > 0)
+                notices.push(t("secondNotProposed", checked.version));
+        }
+        if (last && notices.length === 0)
+            this.applyResponse(last);
         sessionStorage.removeItem(this.storageKey);
-        const signatureCounts = response.checked?.signed_by.includes(me.person);
+        if (notices.length > 0)
+            return redraw(notices.join(" "));
+        const signatureCounts = (last?.first ?? last)?.checked?.signed_by.includes(me.person);
         this.statusArea.show(signatureCounts ? "good" : "warn", t(signatureCounts ? "youSigned" : "signElsewhere"));
     }
 }

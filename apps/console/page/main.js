@@ -1,7 +1,7 @@
 import { activity } from "./activity.js";
 import { call, fetchNodeInfo } from "./api.js";
 import { fill, h, redraw, StatusArea } from "./dom.js";
-import { formatError, language, locale, t } from "./i18n.js";
+import { formatError, formatTime, language, locale, t } from "./i18n.js";
 import { enrol, login } from "./login.js";
 import { nodes } from "./nodes.js";
 import { reports } from "./reports.js";
@@ -30,6 +30,15 @@ function header(nodeInfo, screen) {
         h("div", "row", me?.person, me?.trial && h("span", "badge warn", t("trial")), languageButton, me && logoutButton, statusArea.element),
     ];
 }
+function expiryBanner({ expiry, renews_at, time }) {
+    if (!expiry)
+        return null;
+    const end = formatTime(expiry.date_ms);
+    if (expiry.severity === "critical")
+        return h("p", "bad", t("bundleExpired", end));
+    const isScheduled = renews_at !== null && time < renews_at && renews_at <= expiry.date_ms;
+    return h("p", "warn", isScheduled ? t("bundleRenews", end, formatTime(renews_at)) : t("bundleExpires", end));
+}
 function content(screen, nodeInfo, [first = "", second = ""], idle) {
     const session = nodeInfo;
     return {
@@ -53,11 +62,12 @@ async function render(idle, notice) {
     clearTimeout(timer);
     const [name, ...rest] = location.hash.slice(1).split("/");
     const requested = SCREENS.find((item) => item === name) ?? "waiting";
-    let [screen, body, top] = [requested, null, null];
+    let [screen, body, top, expiry] = [requested, null, null, null];
     try {
         const nodeInfo = await fetchNodeInfo(idle);
         screen = nodeInfo.me || requested === "enrol" ? requested : "login";
         top = header(nodeInfo, screen);
+        expiry = expiryBanner(nodeInfo);
         body = await content(screen, nodeInfo, rest, idle);
     }
     catch (error) {
@@ -72,7 +82,8 @@ async function render(idle, notice) {
     if (AUTO_REFRESHED.includes(screen))
         scheduleRefresh();
     const banner = notice && screen !== "login" && h("p", { class: "good done", role: "status" }, notice);
-    const view = h("div", screen === "login" || screen === "enrol" ? "narrow" : "", h("h1", "", t(screen)), banner, body);
+    const width = screen === "login" || screen === "enrol" ? "narrow" : "";
+    const view = h("div", width, expiry, h("h1", "", t(screen)), banner, body);
     const wouldMove = screen === "waiting" && main.querySelector("article") !== null;
     if (idle && (view.textContent === renderedText || isInUse()))
         return;

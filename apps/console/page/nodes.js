@@ -3,6 +3,10 @@ import { bulletList, dropdown, field, h, redraw, StatusArea, table } from "./dom
 import { formatList, formatTime, t, tryTranslate } from "./i18n.js";
 import { send, sign } from "./passkey.js";
 import { freeze, INTENT, veto } from "./payloads.js";
+const renderFinding = ({ kind, date_ms, text }) => [
+    h("strong", "", tryTranslate(`finding ${kind}`) ?? kind, date_ms ? ` (${formatTime(date_ms)})` : ""),
+    text ? h("div", { lang: "en" }, text) : h("div", "", t("seeStatus")),
+];
 export const renderChanges = (all) => bulletList(all.map(({ looser, file, item, words }) => [
     h("span", `badge ${looser ? "warn" : "good"}`, t(looser ? "permissive" : "restrictive")),
     ` ${file} ${item}: ${words}`,
@@ -29,8 +33,9 @@ export async function nodes(session, idle) {
     const problems = [
         ...status.freezes.map(({ key, at, by }) => t("isFrozen", key || t("everything"), by, formatTime(at))),
         ...status.nodes.filter((node) => node.state !== "well").map((node) => `${node.name}: ${state(node.state)}`),
-        ...status.troubles.map((trouble) => tryTranslate(`trouble ${trouble}`) ?? trouble),
+        ...status.findings.filter(({ severity }) => severity !== "warning").map(renderFinding),
     ];
+    const warnings = status.findings.filter(({ severity }) => severity === "warning").map(renderFinding);
     const key = dropdown([
         ...status.keys.map(({ name, tenant }) => [name, `${name} (${tenant})`]),
         ["", t("everything")],
@@ -42,6 +47,7 @@ export async function nodes(session, idle) {
     ]);
     return [
         h("div", problems.length > 0 ? "bad" : "good", h("p", "verdict", t(problems.length > 0 ? "attention" : "healthy")), bulletList(problems)),
+        warnings.length > 0 && h("div", "warn", bulletList(warnings)),
         h("h2", "", t("expiring")),
         bulletList(status.ends.map(({ at, what, name }) => `${formatTime(at)}: ${tryTranslate(`end ${what}`, name) ?? what}`)) || h("p", "soft", t("nothingExpiring")),
         h("h2", "", t("seenFrom", session.node)),

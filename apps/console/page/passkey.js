@@ -3,6 +3,7 @@ import { contentDigest, fromBase64, random, taggedHash, toBase64, toHex } from "
 export const BATCH_MAX = 50;
 const ALGORITHMS = [-7, -8, -257];
 const BACKUP_ELIGIBLE = 0x08;
+const ENROLMENT = "application/vnd.tally.passkey-test.v1";
 export async function getAssertion(nodeInfo, challenge, ids, trial) {
     if (trial)
         return call("trial", { person: trial, challenge: toBase64(challenge) });
@@ -35,9 +36,7 @@ export async function create(nodeInfo, person) {
     const credential = (await navigator.credentials.create({ publicKey }));
     const response = credential.response;
     const flags = new Uint8Array(response.getAuthenticatorData())[32] ?? 0;
-    return {
-        id: toBase64(credential.rawId),
-        key: toBase64(response.getPublicKey() ?? new ArrayBuffer(0)),
-        synced: (flags & BACKUP_ELIGIBLE) !== 0,
-    };
+    const [id, key] = [toBase64(credential.rawId), toBase64(response.getPublicKey() ?? new ArrayBuffer(0))];
+    const touch = await getAssertion(nodeInfo, await contentDigest(ENROLMENT, fromBase64(key)), [id]);
+    return { id, key, synced: (flags & BACKUP_ELIGIBLE) !== 0, touch };
 }

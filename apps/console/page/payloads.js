@@ -17,7 +17,7 @@ export async function encodeVerdict(session, request, reason) {
         6: fromHex(request.bundle),
         7: reason === undefined ? 1 : 2,
         8: session.me.person,
-        9: request.expires,
+        9: request.approval_expires,
         10: reason ?? "",
     });
 }

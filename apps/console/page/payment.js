@@ -91,6 +91,7 @@ export function renderPending(request, href) {
             [t("limit"), request.limits.map(limit)],
         ]),
         warnings(request, payments.length),
+        request.approval_expires < request.expires && h("p", "", t("finalApproval", formatTime(request.approval_expires))),
         request.words &&
             collapsible(t("signedText"), pre(request.text), h("p", "soft", t("compareFingerprint"), " ", code(request.words))),
     ];

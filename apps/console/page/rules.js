@@ -5,6 +5,7 @@ import { Draft } from "./draft.js";
 import { formatDuration, formatList, formatTime, formatUnits, groupDigits, t, tryTranslate, } from "./i18n.js";
 import { renderProposals } from "./nodes.js";
 import { payee, quorums } from "./payment.js";
+import { renewalCard } from "./renewal.js";
 const CONDITIONS = [
     [/^context\.\w+\.amount\.lessThanOrEqual\(decimal\("([\d.]+)"\)\)$/, "atMost"],
     [/^context\.tx\.fee\.lessThanOrEqual\(decimal\("([\d.]+)"\)\)$/, "feeAtMost"],
@@ -16,7 +17,7 @@ function condition(text) {
     const [pattern, messageKey] = CONDITIONS.find(([item]) => item.test(text)) ?? [];
     return pattern && messageKey ? t(messageKey, groupDigits(pattern.exec(text)?.[1] ?? "")) : code(text);
 }
-function rule({ id, forbids, description, who, actions, keys, conditions, approvals }) {
+function rule({ id, forbids, description, who, actions, keys, conditions, approvals, approval_window }) {
     const names = (all, none) => formatList(all) || t(none);
     const actionNames = names(actions.map((action) => tryTranslate(`action ${action}`) ?? action.replaceAll("_", " ")), "anything");
     return [
@@ -26,7 +27,7 @@ function rule({ id, forbids, description, who, actions, keys, conditions, approv
             description && h("div", "soft", userText(description)),
         ],
         bulletList(conditions.map(condition)),
-        quorums(approvals),
+        approvals.length > 0 && [quorums(approvals), h("div", "soft", t("approveWithin", formatDuration(approval_window)))],
     ];
 }
 function forms(summary, draft) {
@@ -44,8 +45,12 @@ function forms(summary, draft) {
         h("textarea", { required: "", rows: "5" }),
         summary.groups.map((group) => [group, checkbox()]),
     ];
-    const file = h("input", { type: "file" });
-    file.onchange = () => statusArea.run(async () => file.files?.[0] && draft.open({ file: toBase64(await file.files[0].arrayBuffer()) }));
+    const file = h("input", { type: "file", multiple: "" });
+    file.onchange = () => statusArea.run(async () => {
+        const chosen = await Promise.all(Array.from(file.files ?? [], async (one) => toBase64(await one.arrayBuffer())));
+        if (chosen.length > 0)
+            await draft.open(chosen.length === 1 ? { file: chosen[0] } : { pair: chosen });
+    });
     const form = (title, inputs, edit) => collapsible(t(title), statusArea.form(inputs, t("addToDraft"), "", () => draft.edit(edit())));
     return [
         form("addPayee", [field(t("list"), onList), field(t("address"), address), field(t("name"), name)], () => ({
@@ -106,7 +111,7 @@ export async function rules(session) {
     const active = await call("rules");
     const { files, words } = active;
     const draft = files && new Draft(session, { digest: active.digest, files });
-    const storedDrafts = active.drafts.map(({ digest, version, signed_by }) => h("div", "row", t("storedDraft", version, formatList(signed_by) || "–"), draft?.statusArea.button(t("open"), "", () => draft.open({ kept: digest }))));
+    const storedDrafts = active.drafts.map(({ digest, version, first, signed_by }) => h("div", "row", t(first ? "storedPair" : "storedDraft", version, formatList(signed_by) || "–", first ?? ""), draft?.statusArea.button(t("open"), "", () => draft.open({ kept: digest }))));
     return [
         definitionList([
             [t("version"), String(active.version)],
@@ -116,6 +121,7 @@ export async function rules(session) {
                 active.words.admins_needed ? t("quorum", active.words.admins_needed, formatList(words.admins)) : null,
             ],
         ]),
+        files && renewalCard(session, { digest: active.digest, files }),
         renderProposals(session, active.proposals),
         draft &&
             h("section", "card", h("h2", "", t("change")), storedDrafts, forms(words, draft), draft.statusArea.element, draft.element),

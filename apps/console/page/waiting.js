@@ -5,6 +5,7 @@ import { formatApiError, formatList, t } from "./i18n.js";
 import { BATCH_MAX, challengeOf, send, sign } from "./passkey.js";
 import { APPROVAL, encodeVerdict } from "./payloads.js";
 import { formatTotal, renderPending } from "./payment.js";
+const CLOCK_MARGIN_MS = 5 * 60_000;
 export const linkTo = ({ tenant, id }) => `#request/${tenant}/${id}`;
 const parseClientData = ([, clientData]) => JSON.parse(new TextDecoder().decode(fromBase64(clientData)));
 export async function approve(session, requests, statusArea, earlierProof) {
@@ -12,7 +13,10 @@ export async function approve(session, requests, statusArea, earlierProof) {
     const proof = await sign(session, APPROVAL, payloads, earlierProof && [earlierProof.credential]);
     proof.assertions.unshift(...(earlierProof?.assertions ?? []));
     if (proof.assertions.length < session.me.pages_needed) {
-        const partial = { requests: requests.map(({ tenant, id }) => [tenant, id]), touch: proof };
+        const partial = {
+            requests: requests.map(({ tenant, id, approval_expires }) => [tenant, id, approval_expires]),
+            touch: proof,
+        };
         const remainingConsoles = Object.entries(session.me.pages).filter(([, origin]) => !proof.assertions.some((item) => parseClientData(item).origin === origin));
         const link = ([node, origin]) => h("a", { class: "button", href: `${origin}/#confirm/${toBase64(utf8(JSON.stringify(partial)))}` }, t("confirmAt", node));
         return statusArea.show("warn", t("confirmElsewhere"), h("div", "row", remainingConsoles.map(link)));
@@ -54,9 +58,10 @@ export async function waiting(session, main, idle) {
             : h("a", { class: "button", href: linkTo(request) }, t("reviewInFull"));
         return h("article", "card", renderPending(request, linkTo(request)), h("div", "row", actions), cardStatus.element);
     };
+    const nothing = t(session.expiry?.severity === "critical" ? "nothingWhileExpired" : "nothingPending");
     return [
         unsigned,
-        mine?.length ? mine.map(card) : unsigned.length === 0 && h("p", "card", t("nothingPending")),
+        mine?.length ? mine.map(card) : unsigned.length === 0 && h("p", "card", nothing),
         bar,
         statusArea.element,
         others?.length
@@ -70,10 +75,12 @@ export async function waiting(session, main, idle) {
 export async function confirm(session, fragment) {
     const { requests: names, touch } = JSON.parse(new TextDecoder().decode(fromBase64(fragment)));
     const requests = [];
-    for (const [tenant, id] of names.slice(0, BATCH_MAX)) {
+    for (const [tenant, id, expires] of names.slice(0, BATCH_MAX)) {
         const { pending } = await call("request", { tenant, id });
         if (!pending)
             return h("p", "warn", t("NOT_WAITING"));
+        if (expires !== undefined && pending.approval_expires < pending.expires)
+            pending.approval_expires = Math.min(expires, pending.approval_expires + CLOCK_MARGIN_MS);
         requests.push(pending);
     }
     const challenge = toBase64(await challengeOf(APPROVAL, await Promise.all(requests.map((request) => encodeVerdict(session, request)))));

@@ -61,7 +61,8 @@ pub struct IntentBody {
     pub purpose: u32,
     #[prost(uint64, tag = "11")]
     pub not_before_ms: u64,
-    /// The expiry time. It is at most ten minutes after `not_before_ms`, or a day if the request needs approval.
+    /// The expiry time. It is at most ten minutes after `not_before_ms`, or the rule's approval window (a day by default)
+    /// if the request needs approval.
     #[prost(uint64, tag = "12")]
     pub expires_at_ms: u64,
     #[prost(uint64, tag = "13")]
@@ -289,7 +290,7 @@ pub struct PendingRequest {
     pub summary: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "9")]
     pub summary_digest: ::prost::alloc::vec::Vec<u8>,
-    /// The time at which the intent expires.
+    /// The time at which the request expires: with its intent, or earlier with its final approval.
     #[prost(uint64, tag = "10")]
     pub expires_at_ms: u64,
     /// The node to which the client sent the request, as far as this node knows. That node leads the request once it has
@@ -402,7 +403,8 @@ pub struct ApprovalBody {
     /// The approver's name.
     #[prost(string, tag = "8")]
     pub person: ::prost::alloc::string::String,
-    /// The time at which the approval expires, at most a day from now.
+    /// The time at which the approval expires, at most a day from now. If the intent is valid for more than a day, every
+    /// approval except the final one expires with the intent instead.
     #[prost(uint64, tag = "9")]
     pub expires_at_ms: u64,
     /// The approver's explanation for a rejection: one line of at most 256 bytes. It must be empty in an approval.
@@ -6115,6 +6117,55 @@ pub struct GetStatusResponse {
     /// The node's replicas, if its store is in PostgreSQL. Set only for callers that can see all tenants.
     #[prost(message, optional, tag = "110")]
     pub replicas: ::core::option::Option<Replicas>,
+    /// The node's evaluation of its own health. Nodes of version 0.2.0 and older do not set it.
+    #[prost(message, optional, tag = "120")]
+    pub health: ::core::option::Option<NodeHealth>,
+}
+/// A node's health. The node reports it even while its disk hangs.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NodeHealth {
+    /// The conditions that need attention, the most urgent first.
+    #[prost(message, repeated, tag = "1")]
+    pub findings: ::prost::alloc::vec::Vec<HealthFinding>,
+    /// The data disk. Set only for callers that can see all tenants.
+    #[prost(message, optional, tag = "2")]
+    pub disk: ::core::option::Option<DiskStatus>,
+}
+/// A condition that needs attention.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealthFinding {
+    /// A stable name, such as `disk_full` or `bundle_expiry`. Later versions may add kinds.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// `critical` or `warning`.
+    #[prost(string, tag = "2")]
+    pub severity: ::prost::alloc::string::String,
+    /// The name of the affected item, such as a node, limit or sink.
+    #[prost(string, tag = "3")]
+    pub subject: ::prost::alloc::string::String,
+    /// The time that the message mentions, such as an expiry date.
+    #[prost(uint64, optional, tag = "4")]
+    pub date_ms: ::core::option::Option<u64>,
+    /// A description of the condition. Programs must not depend on its wording.
+    #[prost(string, tag = "5")]
+    pub message: ::prost::alloc::string::String,
+    /// What to do about it.
+    #[prost(string, tag = "6")]
+    pub remedy: ::prost::alloc::string::String,
+}
+/// The file system that holds a node's data directory.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiskStatus {
+    #[prost(uint64, tag = "1")]
+    pub free_bytes: u64,
+    #[prost(uint64, tag = "2")]
+    pub total_bytes: u64,
+    /// The estimated time until it is full. Absent unless free space is shrinking steadily.
+    #[prost(uint64, optional, tag = "3")]
+    pub full_in_ms: ::core::option::Option<u64>,
+    /// The median latency of recent writes to the store. Absent if there were too few.
+    #[prost(uint64, optional, tag = "4")]
+    pub write_latency_us: ::core::option::Option<u64>,
 }
 /// The delivery status of an event sink. A time is 0 if it does not apply.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9967,11 +10018,27 @@ pub struct VetoResponse {
     pub told: ::core::option::Option<Told>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HistoryRequest {}
+pub struct HistoryRequest {
+    /// If not 0, the response has the `details` of the bundle with this version instead of the list of all bundles.
+    #[prost(uint64, tag = "1")]
+    pub details_of_version: u64,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HistoryResponse {
     #[prost(message, repeated, tag = "1")]
     pub proposals: ::prost::alloc::vec::Vec<Proposal>,
+    /// Absent unless it was requested and the node has the bundle's predecessor.
+    #[prost(message, optional, tag = "2")]
+    pub details: ::core::option::Option<BundleDetails>,
+}
+/// Who signed a bundle, and how it differs from its predecessor.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BundleDetails {
+    /// The names of the admins who signed.
+    #[prost(string, repeated, tag = "1")]
+    pub signed_by: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "2")]
+    pub changes: ::prost::alloc::vec::Vec<Change>,
 }
 /// A signed bundle and its state at this node.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -9983,7 +10050,8 @@ pub struct Proposal {
     /// The digest of the previous bundle. Empty for the first bundle.
     #[prost(bytes = "vec", tag = "3")]
     pub previous: ::prost::alloc::vec::Vec<u8>,
-    /// "active", "replaced", "waiting", "ready", "vetoed" or "overtaken".
+    /// "active", "replaced", "waiting", "ready", "vetoed" or "overtaken". From bundle edition 3, a renewal can also be
+    /// "scheduled" (before its start), "held" (while another bundle is pending) or "void" (scheduled, then overtaken).
     #[prost(string, tag = "4")]
     pub state: ::prost::alloc::string::String,
     /// The time at which this node first saw the bundle.

@@ -428,9 +428,12 @@ pub struct ApprovalPendingBody {
     /// The node that received the request from the client. It leads the request once it is approved.
     #[prost(string, tag = "6")]
     pub owner: ::prost::alloc::string::String,
-    /// When the intent expires.
+    /// When the request expires: with its intent, or earlier with its final approval.
     #[prost(uint64, tag = "7")]
     pub expires_at_ms: u64,
+    /// The approvers whose earlier approvals count under this bundle. Written only under edition 3 or later.
+    #[prost(string, repeated, tag = "8")]
+    pub approved_by: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A policy bundle event.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]

@@ -619,7 +619,8 @@ pub struct IntentBody {
     /// The start of the validity period, in Unix milliseconds.
     #[prost(uint64, tag = "11")]
     pub not_before_ms: u64,
-    /// The expiry time. It is at most ten minutes after `not_before_ms`, or a day if the request needs approval.
+    /// The expiry time. It is at most ten minutes after `not_before_ms`, or the rule's approval window (a day by default)
+    /// if the request needs approval.
     #[prost(uint64, tag = "12")]
     pub expires_at_ms: u64,
     /// The lowest version of the policy bundle under which a node may decide on the request.
@@ -682,7 +683,8 @@ pub struct ApprovalBody {
     /// The approver's name.
     #[prost(string, tag = "8")]
     pub approver: ::prost::alloc::string::String,
-    /// The time at which the approval expires, at most a day from now.
+    /// The time at which the approval expires, at most a day from now. If the intent is valid for more than a day, every
+    /// approval except the final one expires with the intent instead.
     #[prost(uint64, tag = "9")]
     pub expires_at_ms: u64,
     /// The approver's explanation for a rejection: one line of at most 256 bytes. It must be empty in an approval.

@@ -1,0 +1,32 @@
+import { call } from "./api.js";
+import { field, h, redraw, StatusArea } from "./dom.js";
+import { formatTime, t } from "./i18n.js";
+import { sign } from "./passkey.js";
+import { BUNDLE, bundle } from "./payloads.js";
+const VERSION = /^(\s*["']?version["']?\s*=\s*)[^\s#]+/m;
+export function renewalCard(session, active) {
+    const { me } = session;
+    const [statusArea, start] = [new StatusArea(), h("input", { type: "date" })];
+    const renew = async () => {
+        const prepared = await call("renewal", { start: start.value ? start.valueAsNumber : null });
+        if ("pending" in prepared)
+            return statusArea.show("warn", t("renewalPending", prepared.pending));
+        const { version, file, not_before, not_after } = prepared;
+        const settings = (active.files["bundle.toml"] ?? "").replace(VERSION, (_, key) => `${key}${version}`);
+        const files = { ...active.files, "bundle.toml": settings };
+        const payload = bundle(session, { ...prepared, previous: active.digest }, files);
+        const period = t("renewalPeriod", formatTime(not_before), formatTime(not_after));
+        statusArea.show("soft", period);
+        const ids = me.passkeys.filter(({ admin }) => admin).map(({ id }) => id);
+        const touch = await sign(session, BUNDLE, [payload], ids);
+        const { proposed, checked } = await call("sign", { file, touch });
+        if (proposed === "ready")
+            return statusArea.show("warn", t("renewalLacksVotes", version));
+        const unfinished = checked?.signed_by.includes(me.person) ? "youSigned" : "signElsewhere";
+        const finished = proposed === "active" ? "nowActive" : "nowProposed";
+        redraw(`${t(proposed ? finished : unfinished, version)} ${period}`);
+    };
+    const form = statusArea.form([field(t("renewalStart"), start)], t("renewButton"), "primary", renew);
+    const content = [h("h2", "", t("renewalTitle")), h("p", "", t("renewalHelp")), form, statusArea.element];
+    return me.admin && h("section", "card", content);
+}
