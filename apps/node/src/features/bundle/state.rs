@@ -52,6 +52,12 @@ impl Proposals {
         cache.iter().find(|f| (f.predecessor, f.envelope) == (predecessor, envelope)).map(|f| f.bundle.clone())
     }
 
+    /// As [`Proposals::successor`], by the bundle's own digest. This avoids reading and hashing a large envelope.
+    pub fn successor_by_digest(&self, predecessor: Digest, digest: Digest) -> Option<Arc<Bundle>> {
+        let cache = self.successor.lock();
+        cache.iter().find(|f| (f.predecessor, f.bundle.digest()) == (predecessor, digest)).map(|f| f.bundle.clone())
+    }
+
     /// Caches a bundle whose admin signatures and number were verified as a successor of `predecessor`.
     pub fn cache_successor(&self, predecessor: Digest, envelope: Digest, bundle: Arc<Bundle>) {
         let mut cache = self.successor.lock();

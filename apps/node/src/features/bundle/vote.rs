@@ -120,6 +120,9 @@ pub async fn reply(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery
 }
 
 async fn successor(ctx: &Arc<BundleContext>, name: BundleName, active: &Arc<Bundle>) -> Result<Arc<Bundle>, Refusal> {
+    if let Some(verified) = ctx.proposals.successor_by_digest(active.digest(), name.digest) {
+        return Ok(verified);
+    }
     let signed = SignedBundle::from_bytes(&bundle::bytes(ctx, &name.digest)?).map_err(|_| Reason::Tampered)?;
     propose::verify_successor(ctx, signed, active).await
 }
