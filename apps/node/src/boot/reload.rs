@@ -44,15 +44,15 @@ async fn reload(node: &Node, tls: &Tls, sinks: anyhow::Result<()>) {
     node.reload.record(ReloadOutcome { at: now(), fault });
 }
 
-/// Reloads TLS, and reconnects to peers if the key changed. Peers reject the old connections once a bundle drops the
-/// old key.
+/// Reloads TLS, and reconnects to peers if the key or the expiry date changed. Peers reject the old connections once a
+/// bundle drops the old key, and warn about the old certificate's expiry for as long as a connection uses it.
 async fn reload_tls(node: &Node, tls: &Tls) -> anyhow::Result<()> {
     let new = blocking::run(|| tls.read_files())?;
     // The lock prevents a roster change meanwhile. The files are read first, so that they cannot block a policy change.
     let _lock = node.bundles.proposals().write_lock().await;
-    let (bundle, before) = (node.bundle(), tls.spki_sha256()?);
+    let (bundle, old_key, old_expiry) = (node.bundle(), tls.spki_sha256()?, tls.expiry().own);
     tls.replace_with(&new, bundle.roster(), node.name())?;
-    if tls.spki_sha256()? != before {
+    if tls.spki_sha256()? != old_key || tls.expiry().own != old_expiry {
         node.peers.replace_channels(Peers::dial(node.name(), bundle.roster(), tls)?, &BTreeSet::new());
     }
     Ok(())
