@@ -29,10 +29,10 @@ pub enum InvalidAttestation {
     #[error("the request has none")]
     Absent,
     /// The request has no attestation from this provider, but has one from a provider that the bundle does not list.
-    #[error("the request has none, but one of `{0}`, which sources.toml does not name")]
+    #[error("the request has none; it has one from `{0}`, which is not listed in sources.toml")]
     UnknownProvider(RiskProviderName),
     /// The signature does not verify, so it may be forged.
-    #[error("none of the source's keys in sources.toml has signed it")]
+    #[error("it is not signed by any of the provider's keys in sources.toml")]
     Signature,
     /// The attestation names the digest of a different intent, so it may be replayed from another request.
     #[error("it is about another request")]
@@ -41,7 +41,7 @@ pub enum InvalidAttestation {
     #[error("sources.toml does not admit its model `{0}`")]
     Model(ModelName),
     /// The attestation lacks the score or verdict that the bundle expects, or has one that the bundle does not know.
-    #[error("its score or verdict is none that sources.toml allows")]
+    #[error("its score or verdict is missing, or is not allowed by sources.toml")]
     Values,
     /// The attestation has expired.
     #[error("it expired at {0}")]

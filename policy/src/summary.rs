@@ -102,7 +102,7 @@ pub fn approval_text_with(
         // Check at time zero, so that the text and its digest do not change when an attestation expires.
         let attestations = VerifiedAttestations::verify_at(bundle, request.attestations, UnixMillis(0)).summary_lines();
         attestations.iter().for_each(|line| text.extend(["\n", line]));
-        text.push_str(&client_text.lines());
+        text.push_str(&client_text.lines(wording(bundle)));
     }
     let digest = summary_digest(&text);
     ApprovalText { text, digest }

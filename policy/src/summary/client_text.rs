@@ -1,6 +1,7 @@
 //! Displays client-supplied text: the message and the note. Both are shown in full, and escaped so that nothing in them
 //! can move the cursor, stay hidden or fake another line.
 
+use super::wording::Wording;
 use std::fmt::Write as _;
 use tally_domain::Digest;
 
@@ -25,13 +26,13 @@ pub struct ClientText<'a> {
 
 impl ClientText<'_> {
     /// Returns the lines to display below the decoded facts.
-    pub(super) fn lines(&self) -> String {
+    pub(super) fn lines(&self, wording: &Wording) -> String {
         let mut lines = String::new();
         if let Some(message) = self.message {
             // Writing to a string does not fail.
             let _ = write!(lines, "\n  SHA-256 {}", Digest::of(message));
             if let Some(why) = &self.why_not_text {
-                let _ = write!(lines, "\n  no text: {}", escaped(why));
+                let _ = write!(lines, "\n  {}: {}", wording.not_text, escaped(why));
             }
             match std::str::from_utf8(message) {
                 Ok(text) => lines.push_str(&quoted(text)),
@@ -39,7 +40,9 @@ impl ClientText<'_> {
                     let hex: String = message.iter().map(|byte| format!("{byte:02x}")).collect();
                     let _ = write!(lines, "\n  > 0x{hex}");
                 }
-                Err(_) => lines.push_str("\n  only its hash says what it is"),
+                Err(_) => {
+                    let _ = write!(lines, "\n  {}", wording.hash_only);
+                }
             }
         }
         if !self.note.is_empty() {
@@ -94,10 +97,11 @@ fn is_invisible(c: char) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::summary::wording::EDITIONS_1_AND_2;
 
     fn lines(message: &[u8]) -> String {
         ClientText { message: Some(message), ..ClientText::default() }
-            .lines()
+            .lines(&EDITIONS_1_AND_2)
             .lines()
             .skip(2)
             .collect::<Vec<_>>()

@@ -20,9 +20,11 @@ pub(super) struct Wording {
     pub(super) unknown_content: &'static str,
     pub(super) attached_card: &'static str,
     pub(super) streamed_tokens: &'static str,
+    pub(super) not_text: &'static str,
+    pub(super) hash_only: &'static str,
 }
 
-const EDITIONS_1_AND_2: Wording = Wording {
+pub(super) const EDITIONS_1_AND_2: Wording = Wording {
     nft: "piece",
     submitted: "handed in",
     no_expiry: "without end",
@@ -37,6 +39,8 @@ const EDITIONS_1_AND_2: Wording = Wording {
     unknown_content: "something that is not known",
     attached_card: "a card number that travels beside the request",
     streamed_tokens: "of tokens that it names later",
+    not_text: "no text",
+    hash_only: "only its hash says what it is",
 };
 
 const EDITION_3: Wording = Wording {
@@ -54,6 +58,8 @@ const EDITION_3: Wording = Wording {
     unknown_content: "unknown content",
     attached_card: "a card number that is sent with the request",
     streamed_tokens: "for card tokens that the client sends later",
+    not_text: "not plain text",
+    hash_only: "binary content, identified only by its hash",
 };
 
 /// The phrases of the bundle's edition.
