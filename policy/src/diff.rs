@@ -49,6 +49,17 @@ pub enum Direction {
     Permissive,
 }
 
+/// Who loses the freeze and veto rights that a change revokes. This decides who may veto the change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RevokedFrom {
+    /// The clients themselves.
+    Clients,
+    /// The console user that the change's `item` names.
+    OneUser,
+    /// Any number of console users.
+    Users,
+}
+
 /// One change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
@@ -74,8 +85,8 @@ pub struct Change {
     base_direction: Direction,
     /// Set if the change gives a named payee another address.
     pub payee: Option<AddressChange>,
-    /// Whether one console user holds all the rights in `revokes`.
-    revokes_from_user: bool,
+    /// Who loses the rights in `revokes`.
+    revoked_from: RevokedFrom,
     /// Whether the change may take something away, even if it is classified as permissive.
     pub(crate) may_restrict: bool,
     /// The edit that makes this change alone, if one is known.
@@ -122,6 +133,12 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
              displayed"
         );
         all.push(Change::new(Direction::Permissive, BUNDLE, "", description));
+    }
+    // The operators of a removed client lose its rights anyway, so removing them too must not give it a veto.
+    for change in all.iter_mut().filter(|change| change.revoked_from == RevokedFrom::OneUser) {
+        if change.revokes.iter().all(|right| new.roster().client(&right.client).is_none()) {
+            change.revoked_from = RevokedFrom::Clients;
+        }
     }
     all
 }
@@ -183,16 +200,22 @@ pub fn was_restrictive_in_0_1(changes: &[Change]) -> bool {
     changes.iter().all(|change| was_classified(change) && change.base_direction == Direction::Restrictive)
 }
 
-/// Whether the only time-locked changes are those that remove this client's freeze or veto rights. The client may not
-/// veto them. Otherwise a thief of its keys could keep those rights forever.
+/// Whether the only time-locked changes remove freeze or veto rights from this client, or from one of its operators.
+/// The client may not veto them. Otherwise a thief of its keys could keep those rights forever.
 pub fn revokes_only_from(changes: &[Change], client: &ClientId) -> bool {
     let locked = || changes.iter().filter(|change| change.direction == Direction::Permissive);
     let user = locked().next().map(|change| &change.item);
-    let concerns_one_user = locked().all(|change| change.revokes_from_user && Some(&change.item) == user);
+    let concerns_one_user =
+        locked().all(|change| change.revoked_from == RevokedFrom::OneUser && Some(&change.item) == user);
     let is_own_right = |change: &Change| {
         let own = change.revokes.iter().filter(|right| right.client == *client).count();
-        // One stolen passkey can veto as every client that its user operates.
-        change.only_revokes_protection() && (own == change.revokes.len() || concerns_one_user && own > 0)
+        let is_own = match change.revoked_from {
+            RevokedFrom::Clients => own == change.revokes.len(),
+            // One stolen passkey can veto as every client that its user operates.
+            RevokedFrom::OneUser => concerns_one_user && own > 0,
+            RevokedFrom::Users => false,
+        };
+        change.only_revokes_protection() && is_own
     };
     !is_restrictive(changes) && locked().all(is_own_right)
 }
@@ -222,7 +245,7 @@ impl Change {
             removed_with: None,
             base_direction: direction,
             payee: None,
-            revokes_from_user: false,
+            revoked_from: RevokedFrom::Clients,
             may_restrict: direction == Direction::Restrictive,
             step: None,
         }
@@ -237,7 +260,11 @@ impl Change {
     }
 
     fn revoking_from_user(self, revokes: BTreeSet<RevokedRight>) -> Self {
-        Self { revokes_from_user: true, ..self.revoking(revokes) }
+        Self { revoked_from: RevokedFrom::OneUser, ..self.revoking(revokes) }
+    }
+
+    fn revoking_from_users(self, revokes: BTreeSet<RevokedRight>) -> Self {
+        Self { revoked_from: RevokedFrom::Users, ..self.revoking(revokes) }
     }
 
     fn removed_with(self, client: Option<ClientId>) -> Self {

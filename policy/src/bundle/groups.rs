@@ -138,7 +138,7 @@ impl Groups {
     }
 
     /// Returns one of the approver's groups that forbids synced passkeys.
-    pub(super) fn device_bound_group(&self, approver: &ApproverName) -> Option<&str> {
+    pub(crate) fn device_bound_group(&self, approver: &ApproverName) -> Option<&str> {
         let contains_approver = |group: &&String| self.group(group).is_some_and(|members| members.contains(approver));
         self.device_bound.iter().find(contains_approver).map(String::as_str)
     }

@@ -5,12 +5,18 @@
 use super::protective_rights::ProtectiveRights;
 use super::{Change, Direction, Step};
 use crate::bundle::{Bundle, CONSOLE, EnrolledPasskey, View};
+use tally_domain::Edition;
 
 use Direction::{Permissive, Restrictive};
+
+const STILL_SIGNS: &str = "; the passkey keeps working until the time lock ends. To stop its approvals and bundle \
+     signatures immediately, first propose a bundle that sets `admin = false` on it and removes the user from all \
+     approver groups";
 
 pub(super) fn changes(active: &Bundle, next: &Bundle, rights: &ProtectiveRights<'_>) -> Vec<Change> {
     let (old, new) = (active.console(), next.console());
     let change = |direction, item: &str, description: String| Change::new(direction, CONSOLE, item, description);
+    let edition = active.edition();
     let mut all = Vec::new();
     if let Some((old, new)) = old.zip(new) {
         if old.relying_party.id != new.relying_party.id {
@@ -40,10 +46,12 @@ pub(super) fn changes(active: &Bundle, next: &Bundle, rights: &ProtectiveRights<
         for (node, url) in this.declared_urls.iter().filter(|(node, url)| !has_url(node, url)) {
             let is_lost = direction == Restrictive && this.relying_party.consoles.contains_key(node);
             let change = change(direction, node.as_str(), format!("the console URL {url} is {verb}"));
-            all.push(change.made_by(Step::RemoveUrl).revoking(rights.held_through_passkeys(active, |_| is_lost)));
+            all.push(
+                change.made_by(Step::RemoveUrl).revoking_from_users(rights.held_through_passkeys(active, |_| is_lost)),
+            );
         }
         let has_passkey = |one: &EnrolledPasskey| {
-            counterpart.is_some_and(|counterpart| counterpart.passkeys.iter().any(|other| covers(other, one)))
+            counterpart.is_some_and(|counterpart| counterpart.passkeys.iter().any(|other| covers(other, one, edition)))
         };
         for one in this.passkeys.iter().filter(|one| !has_passkey(one)) {
             let kind = if one.passkey.synced { "synced" } else { "device-bound" };
@@ -56,8 +64,11 @@ pub(super) fn changes(active: &Bundle, next: &Bundle, rights: &ProtectiveRights<
             // A passkey that only stops signing bundles can still freeze and veto.
             let is_lost = direction == Restrictive && !has_passkey(&EnrolledPasskey { admin: false, ..one.clone() });
             let revoked = rights.held_through_passkeys(active, |user| is_lost && *user == one.user);
-            let change = change(direction, one.user.as_str(), description);
-            all.push(change.made_by(Step::Passkey(one.passkey.id.clone())).revoking_from_user(revoked));
+            let mut change = change(direction, one.user.as_str(), description).revoking_from_user(revoked);
+            if change.only_revokes_protection() && can_approve_or_sign(active, one) {
+                change.description.push_str(STILL_SIGNS);
+            }
+            all.push(change.made_by(Step::Passkey(one.passkey.id.clone())));
         }
         let has_view = |view: &View| counterpart.is_some_and(|counterpart| counterpart.views.contains(view));
         for (index, view) in this.views.iter().enumerate().filter(|(_, view)| !has_view(view)) {
@@ -69,9 +80,15 @@ pub(super) fn changes(active: &Bundle, next: &Bundle, rights: &ProtectiveRights<
     all
 }
 
-/// Whether `one` is the same passkey as `other`, with at least the same rights. The label and ID affect no decision.
-fn covers(one: &EnrolledPasskey, other: &EnrolledPasskey) -> bool {
+/// Whether the passkey can approve requests or sign bundles.
+pub(super) fn can_approve_or_sign(bundle: &Bundle, passkey: &EnrolledPasskey) -> bool {
+    passkey.admin || !bundle.groups.groups_containing(&passkey.user).is_empty()
+}
+
+/// Whether `one` is the same passkey as `other`, with at least the same rights. The console looks passkeys up by ID, so
+/// changing the ID disables a passkey. Editions before 3 ignore that.
+fn covers(one: &EnrolledPasskey, other: &EnrolledPasskey, edition: Edition) -> bool {
     let is_same =
         (&one.user, &one.passkey.key, one.passkey.synced) == (&other.user, &other.passkey.key, other.passkey.synced);
-    is_same && one.admin >= other.admin
+    is_same && (edition < Edition::Three || one.passkey.id == other.passkey.id) && one.admin >= other.admin
 }

@@ -1,6 +1,7 @@
 //! Compares the approvers and admins of two bundles, and classifies each change as restrictive or permissive. An
 //! approver who is listed as *operating* a client may not approve that client's requests.
 
+use super::console::can_approve_or_sign;
 use super::protective_rights::ProtectiveRights;
 use super::{Change, Direction, Step};
 use crate::bundle::{Admins, Approver, Bundle, GROUPS, ROSTER};
@@ -11,7 +12,7 @@ use tally_domain::{ApproverName, ClientId, Edition};
 use Direction::{Permissive, Restrictive};
 
 /// Changes to approvers and their groups. Fewer approvers can approve less, so removing an approver, a key or a group
-/// membership is restrictive.
+/// membership is normally restrictive.
 pub(super) fn approvers(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>) -> Vec<Change> {
     let change = |direction, item: &str, description: String| Change::new(direction, GROUPS, item, description);
     let mut all = Vec::new();
@@ -29,8 +30,9 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_
     for name in &names {
         let (before, after) = (old.groups.group(name), new.groups.group(name));
         match (before, after) {
-            (Some(_), None) => {
-                all.push(change(Restrictive, name, "the approver group is removed".into()).made_by(Step::Row(GROUP)))
+            (Some(members), None) => {
+                let removal = leaving(old, new, name, members, "the approver group is removed");
+                all.push(removal.made_by(Step::Row(GROUP)));
             }
             (None, Some(members)) => {
                 let description = format!("the approver group is added: {}", join_names(members.iter()));
@@ -43,20 +45,45 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_
         if old.edition() >= Edition::Three && old.groups.is_device_bound(name) != is_bound {
             let (direction, verb) = if is_bound { (Restrictive, "now") } else { (Permissive, "no longer") };
             let description = format!("the approver group {verb} requires device-bound passkeys");
-            all.push(change(direction, name, description).made_by(Step::Field(GROUP, "passkeys")));
+            // A passkey that has become synced since its enrolment stops working, even for freezes and vetoes.
+            let revoked = rights.held_through_passkeys(old, |user| {
+                is_bound && after.contains(user) && old.groups.device_bound_group(user).is_none()
+            });
+            let requirement = change(direction, name, description).made_by(Step::Field(GROUP, "passkeys"));
+            all.push(requirement.revoking_from_users(revoked));
         }
         let (joined, left) = (after - before, before - after);
         if !left.is_empty() {
-            all.push(
-                change(Restrictive, name, format!("removed from the approver group: {}", join_names(left.iter())))
-                    .made_by(Step::Remove(GROUP, "persons", left.iter().map(ToString::to_string).collect())),
-            );
+            let description = format!("removed from the approver group: {}", join_names(left.iter()));
+            all.push(leaving(old, new, name, &left, &description).made_by(Step::Remove(
+                GROUP,
+                "persons",
+                left.iter().map(ToString::to_string).collect(),
+            )));
         }
         if !joined.is_empty() {
             all.push(change(Permissive, name, format!("added to the approver group: {}", join_names(joined.iter()))));
         }
     }
     all
+}
+
+/// The change in which `users` leave `group`. From edition 3 on, leaving one's last device-bound group enables any
+/// passkey that was refused for having become synced. That is permissive if the passkey can still approve or sign.
+fn leaving(old: &Bundle, new: &Bundle, group: &str, users: &BTreeSet<ApproverName>, description: &str) -> Change {
+    let was_bound = old.edition() >= Edition::Three && old.groups.is_device_bound(group);
+    let passkeys = new.console().into_iter().flat_map(|console| &console.passkeys);
+    let unbound: BTreeSet<_> = passkeys
+        .filter(|one| was_bound && users.contains(&one.user) && new.groups.device_bound_group(&one.user).is_none())
+        .filter(|one| can_approve_or_sign(new, one))
+        .map(|one| &one.user)
+        .collect();
+    if unbound.is_empty() {
+        return Change::new(Restrictive, GROUPS, group, description);
+    }
+    let names = join_names(unbound.iter());
+    let description = format!("{description}; {names} can then approve or sign bundles with synced passkeys");
+    Change::new(Permissive, GROUPS, group, description).may_restrict(true)
 }
 
 fn approver(

@@ -28,6 +28,7 @@ mod limits;
 mod load;
 mod mutated;
 mod nodes;
+mod passkey_changes;
 mod payments;
 mod reference;
 mod renewals;

@@ -12,9 +12,9 @@ const NEW: &str = "0x00000000000000000000000000000000000000aa";
 const INK: &str = "0x3c44cdddb6a900fa2b585dd299e03d12fa4293bc";
 
 /// A file, a text in it, and its replacement. An empty text appends to the file.
-type Replacement<'a> = (&'a str, &'a str, &'a str);
+pub type Replacement<'a> = (&'a str, &'a str, &'a str);
 
-fn with(files: &Files, edits: &[Replacement<'_>]) -> Files {
+pub fn with(files: &Files, edits: &[Replacement<'_>]) -> Files {
     let mut files = files.clone();
     for (path, from, to) in edits {
         if from.is_empty() {
@@ -27,7 +27,7 @@ fn with(files: &Files, edits: &[Replacement<'_>]) -> Files {
 }
 
 /// The treasury example with a console and named vendors. Zoe operates the client that may freeze and veto.
-fn active(edition: u8) -> Files {
+pub fn active(edition: u8) -> Files {
     let mut files = crate::console::files();
     files.insert("bundle.toml".into(), format!("version = 1\nedition = {edition}\n").into());
     files.insert("lists/vendors.txt".into(), format!("# Vendors\n{VENDOR} = Paper, Ltd\n{INK} = Ink\n").into());
