@@ -56,6 +56,8 @@ async fn scheduled_renewal_yields_to_changes_and_starts_by_itself() {
     let (mut cluster, first, chat) = start(3).await;
     expect(&cluster, 1, &format!("{RENEW} --start 31d"), "choose an earlier start");
     expect(&cluster, 4, "tally policy renew --key alice.key --start 20d", "renew renewal-2.bundle --key");
+    expect(&cluster, 4, "tally policy renew renewal-2.bundle --key alice.key", "already signed");
+    expect(&cluster, 4, "tally policy renew mistyped.bundle --key bob.key", "starts a NEW renewal");
     expect(&cluster, 0, "tally policy renew renewal-2.bundle --key bob.key", "SCHEDULED version 2");
     expect(&cluster, 5, "tally policy activate 2", "no vote before its start");
 
@@ -74,6 +76,7 @@ async fn scheduled_renewal_yields_to_changes_and_starts_by_itself() {
     // A renewal that has started waits for a pending change, and continues when that is vetoed.
     admins::propose(&cluster.at(0), &third.next(4, PERMISSIVE, &[ALICE, BOB])).await.unwrap();
     expect(&cluster, 1, RENEW, "version 4 is pending");
+    expect(&cluster, 1, &format!("{RENEW} --start 20h"), "would make this renewal void");
     let fifth = third.next(5, NO_CHANGE, &[ALICE, BOB]);
     admins::propose(&cluster.at(1), &fifth).await.unwrap();
     cluster.wait_rounds(0, Task::Housekeeping, 1).await;

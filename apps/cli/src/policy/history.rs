@@ -15,6 +15,9 @@ pub async fn run(client: &Client, verbose: bool) -> anyhow::Result<CommandOutput
         let text = "no signed bundle: the policy is an unsigned directory, which is allowed only in development mode";
         return Ok(CommandOutput::success(text, json!({ "bundles": [] })));
     }
+    let active = client.policy().await.ok();
+    let expiry = active.and_then(|active| Some((active.digest, active.not_after?)));
+    let expired = expiry.filter(|(_, end)| *end <= tally_cli_support::clock::now());
     let _progress = Progress::start("comparing bundles", None);
     let undescribed = if verbose { 0 } else { all.len().saturating_sub(DESCRIBED) };
     let (mut lines, mut bundles) = (Vec::new(), Vec::new());
@@ -25,7 +28,12 @@ pub async fn run(client: &Client, verbose: bool) -> anyhow::Result<CommandOutput
             Err(error) => vec![field("not described", error)],
         };
         below.extend(bundle.vetoed_by.iter().map(|node| field("vetoed by", node)));
-        lines.push(headline(bundle));
+        lines.push(match expired {
+            Some((digest, end)) if digest == bundle.name.digest => {
+                format!("{}  EXPIRED at {}", headline(bundle), utc(end))
+            }
+            _ => headline(bundle),
+        });
         lines.extend(below.iter().map(|line| format!("     {}", printable(line))));
         bundles.push(merge(json!(bundle), json!({ "details": details.ok().flatten() })));
     }

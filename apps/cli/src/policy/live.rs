@@ -10,7 +10,7 @@ use serde_json::json;
 use std::path::Path;
 use tally_cli_support::bundle::read;
 use tally_cli_support::formatting::utc;
-use tally_cli_support::output::{CommandOutput, Progress, field, merge};
+use tally_cli_support::output::{CommandOutput, Progress, field, merge, metadata_lines, refusal_json};
 use tally_cli_support::profile::ProfileArg;
 use tally_client::{
     Client, ClientError, Code, Exit, NodeInfo, NotActive, ProposalInfo, Proposed, Refused, RequestParams,
@@ -43,7 +43,14 @@ pub async fn propose_signed(
     let progress = Progress::start("proposing", None);
     let proposed = client.propose(signed.to_bytes()).await;
     drop(progress);
-    let proposed = proposed?;
+    let proposed = match proposed {
+        Err(error) if error.refused().is_some_and(|refused| refused.reason == Reason::BundleChain) => {
+            let action = "if this is the second bundle of a split draft, do not sign it again; propose the first too";
+            let step = NextStep::new(Actor::Admin, action).command("tally policy propose FIRST SECOND");
+            return Ok(CommandOutput::failure(&error.into()).next_steps([step]));
+        }
+        proposed => proposed?,
+    };
     let output = outcome(&proposed, &known_proposals, signed.header().validity.map(|validity| validity.not_after));
     Ok(extend(output, &proposed.proposal).next_steps(next_steps(&proposed)))
 }
@@ -104,6 +111,7 @@ fn outcome(proposed: &Proposed, known_proposals: &[ProposalInfo], until: Option<
     let until = until.filter(|_| proposed.not_active.is_some());
     lines.extend(until.map(|end| field("until", format!("{}, when this bundle expires", utc(end)))));
     lines.extend(detail_lines(p));
+    lines.push(field("stored by", "the node that was called"));
     lines.extend(delivery_lines(&proposed.told));
     // A vetoed or overtaken bundle never becomes active, even if proposed again. A time lock is expected for a
     // permissive change, and counts as success.
@@ -174,8 +182,31 @@ pub async fn activate(profile: &ProfileArg, version: u64) -> anyhow::Result<Comm
     Ok(activation_output(version, profile.client()?.activate(version).await))
 }
 
+/// Reports a vote that `tally policy renew` has resumed instead of renewing. This is never a success, because the
+/// activated bundle may be about to expire.
+pub fn resumed_output(version: u64, outcome: Result<ProposalInfo, ClientError>) -> CommandOutput {
+    let text = format!("No new renewal was signed, because version {version} was waiting for votes.");
+    let resumed = CommandOutput::success(text, json!(version));
+    if let Err(error) = &outcome
+        && let Some(refused) = error.refused()
+        && let Some(waits_for) = refused.metadata.get("waits_for")
+    {
+        // The reason's usual advice mentions a request ID, which a bundle does not have.
+        let details = metadata_lines(refused).join("\n");
+        let text = format!("NOT RENEWED: too few nodes have voted ({})\n{details}", refused.reason.as_str());
+        let output = CommandOutput::with_exit(Exit::Unavailable, text, refusal_json(refused));
+        return output.with_part("resumed", resumed).next_steps(missing_vote_steps(version, waits_for.split(" | ")));
+    }
+    if outcome.is_err() {
+        return activation_output(version, outcome).with_part("resumed", resumed);
+    }
+    let step = NextStep::new(Actor::Admin, format!("version {version} may expire soon; to renew it, run"))
+        .command("tally policy renew --key ADMIN_KEY");
+    activation_output(version, outcome).with_part("resumed", resumed).exit_with(Exit::Unavailable).next_steps([step])
+}
+
 /// Reports an activation, or the steps that get the bundle its missing votes.
-pub fn activation_output(version: u64, outcome: Result<ProposalInfo, ClientError>) -> CommandOutput {
+fn activation_output(version: u64, outcome: Result<ProposalInfo, ClientError>) -> CommandOutput {
     let activated = match outcome {
         Ok(activated) => activated,
         Err(error) => {

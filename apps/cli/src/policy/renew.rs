@@ -2,14 +2,14 @@
 
 use super::fetch::Fetch;
 use super::{live, show, sign};
-use anyhow::{bail, ensure};
+use anyhow::ensure;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tally_cli_support::bundle::read::{self, LoadedBundle};
 use tally_cli_support::formatting::utc;
 use tally_cli_support::output::{CommandOutput, UsageError, field};
 use tally_cli_support::{clock, disk};
-use tally_client::{Client, Exit};
+use tally_client::{Client, ClientError, Exit};
 use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_domain::time::parse_duration_ms;
 use tally_domain::{Reason, UnixMillis};
@@ -63,19 +63,28 @@ impl Renew {
             "{} holds an unfinished renewal; name it to add your signature, or delete it to start again",
             file.display()
         );
-        let mut signed = if file.exists() { self.open(&file, &active)? } else { self.pack(&active, version)? };
+        let is_new = !file.exists();
+        let mut signed = if is_new { self.pack(&active, version)? } else { self.open(&file, &active)? };
 
-        let is_scheduled = renewal::check_start(&active.bundle, &signed, clock::now())?.is_some();
-        if let Some(unfinished_vote) = self.check_pending(client, &signed, is_scheduled).await? {
+        let start = renewal::check_start(&active.bundle, &signed, clock::now())?;
+        if let Some(unfinished_vote) = self.check_pending(client, &signed, start).await? {
             return Ok(unfinished_vote);
         }
-        let (admins, notes) = (active.bundle.admins(), notes(&active.bundle, &signed));
+        let (admins, mut notes) = (active.bundle.admins(), notes(&active.bundle, &signed));
+        if is_new && self.file.is_some() {
+            let text = "did not exist, so this starts a NEW renewal; to sign another admin's, check the file name";
+            notes.push(field("note", format!("{} {text}", file.display())));
+        }
         if self.dry_run {
             return sign::render(&signed, admins, Some((notes, Value::Null)));
         }
         for path in &self.keys {
             let key = tally_client::signing_key(path).map_err(|e| UsageError(e.to_string()))?;
+            let count = signed.signers(admins)?.len();
             sign::add_signature(&mut signed, &key, admins, path)?;
+            if signed.signers(admins)?.len() == count {
+                notes.push(field("note", format!("the owner of {} has already signed this renewal", path.display())));
+            }
         }
         let is_complete = sign::has_enough_signatures(&signed, admins)?;
         if !is_complete || self.file.is_some() {
@@ -144,7 +153,7 @@ impl Renew {
         &self,
         client: &Client,
         signed: &SignedBundle,
-        is_scheduled: bool,
+        start: Option<UnixMillis>,
     ) -> anyhow::Result<Option<CommandOutput>> {
         for other in client.policy_history().await?.iter().filter(|other| other.name.digest != signed.digest()) {
             let version = other.name.version;
@@ -152,26 +161,40 @@ impl Renew {
                 version != signed.header().version,
                 "nothing was signed: another bundle has taken version {version}; start a new renewal with another file"
             );
-            match other.state.as_str() {
-                _ if is_scheduled => {}
-                "ready" if other.tightens && !self.dry_run => match client.activate(version).await {
-                    Err(error) if error.refused().is_some_and(|refused| refused.reason == Reason::BundleExpired) => {}
-                    outcome => {
-                        let text =
-                            format!("No new renewal was signed, because version {version} was waiting for votes.");
-                        let resumed = CommandOutput::success(text, json!(version));
-                        return Ok(Some(live::activation_output(version, outcome).with_part("resumed", resumed)));
-                    }
-                },
-                "waiting" | "ready" if !other.tightens && !self.supersede => bail!(
-                    "nothing was signed: version {version} is pending{}, and brings its own validity period; wait for \
-                     it or, if it is stuck or has expired, veto it or add --supersede to discard it",
-                    other.due.map(|due| format!(" (due {})", utc(due))).unwrap_or_default()
-                ),
-                _ => {}
+            let is_due_later = start.zip(other.due).is_some_and(|(start, due)| start < due);
+            let is_discarded = self.supersede && !other.tightens;
+            if !matches!(other.state.as_str(), "waiting" | "ready") || is_due_later || is_discarded {
+                continue;
             }
+            // The nodes are trying to activate it anyway, and only their answer tells whether it has expired.
+            if other.state == "ready" && !self.dry_run {
+                match client.activate(version).await {
+                    Err(error) if self.can_ignore(&error) => continue,
+                    Err(_) if !other.tightens => {}
+                    outcome => return Ok(Some(live::resumed_output(version, outcome))),
+                }
+            }
+            let due = other.due.map(|due| format!(" (due {})", utc(due))).unwrap_or_default();
+            ensure!(
+                start.is_none(),
+                "nothing was signed: version {version} is pending{due}, and would make this renewal void; schedule \
+                 the renewal once that version is active or vetoed"
+            );
+            ensure!(
+                other.tightens,
+                "nothing was signed: version {version} is pending{due}, and its expiry date replaces the current one \
+                 when it becomes active; wait for it, veto it, or add --supersede to discard it"
+            );
         }
         Ok(None)
+    }
+
+    /// Whether a bundle that failed to activate has expired, and need not delay the renewal. One that has votes is
+    /// better completed, because its voters cannot vote for the renewal.
+    fn can_ignore(&self, error: &ClientError) -> bool {
+        error.refused().is_some_and(|refused| {
+            refused.reason == Reason::BundleExpired || (self.supersede && refused.metadata.contains_key("expired"))
+        })
     }
 }
 

@@ -107,7 +107,8 @@ impl Sign {
             let (out, dir) = (out.display(), self.dir.display());
             bail!(
                 "{out} does not match the files in {dir} and the given previous bundle; choose another --out file, \
-                 or, to add your signature to it, pass the directory and --previous bundle that it was created from"
+                 or, to add your signature to it, pass the directory and --previous bundle that it was created from, \
+                 and `--split FIRST` if the first admin split the draft"
             );
         }
         Ok(signed)

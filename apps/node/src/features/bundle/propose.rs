@@ -50,8 +50,12 @@ pub async fn propose(ctx: &Arc<BundleContext>, bytes: &[u8]) -> Result<v1::Propo
 /// `BUNDLE_NOT_FOUND`, `BUNDLE_WAITS`, `BUNDLE_VETOED`, `BUNDLE_SETTLED`; `PARTICIPANTS` when fewer than a quorum vote.
 pub async fn activate(ctx: &Arc<BundleContext>, version: u64) -> Result<v1::ActivateResponse, Refusal> {
     let known = bundle::by_version(ctx, version)?;
-    if known.state != BundleState::Active {
-        collect(ctx, known.row.bundle).await?;
+    if known.state != BundleState::Active
+        && let Err(error) = collect(ctx, known.row.bundle).await
+    {
+        // A node that has voted repeats its vote without checking the time, so the reason may not show the expiry.
+        let has_expired = known.state == BundleState::Ready && !super::renewal::is_pending(ctx, &known)?;
+        return Err(if has_expired { error.with("expired", "this bundle can get no more votes") } else { error });
     }
     Ok(v1::ActivateResponse { proposal: Some(proposal(ctx, known.row.bundle)?) })
 }

@@ -39,6 +39,8 @@ pub struct Renewal {
     pub validity: Validity,
     /// `Scheduled`, `Held`, `Ready` or `Void`.
     pub state: BundleState,
+    /// The version of a pending policy change, which makes the renewal void if it becomes active.
+    pub pending_change: Option<u64>,
 }
 
 /// Whether a bundle was stored as a scheduled renewal. No other restrictive bundle has to wait.
@@ -83,6 +85,7 @@ pub(super) fn review(
             }
         }
     }
+    let pending_change = preferred;
     let irrevocable = *ctx.renewals.irrevocable.lock();
     for (known, _) in renewals.iter_mut().filter(|(known, _)| known.state == BundleState::Ready) {
         let can_yield =
@@ -96,7 +99,9 @@ pub(super) fn review(
     let at = now();
     let next = renewals.into_iter().min_by_key(|(known, _)| known.row.vote_due_at.max(at));
     let current = match next {
-        Some((known, validity)) => Some(Renewal { name: known.row.bundle, validity, state: known.state }),
+        Some((known, validity)) => {
+            Some(Renewal { name: known.row.bundle, validity, state: known.state, pending_change })
+        }
         None => void(ctx, active, &all)?,
     };
     *ctx.renewals.current.lock() = current;
@@ -109,7 +114,7 @@ fn void(ctx: &BundleContext, active: &Bundle, all: &[KnownBundle]) -> Result<Opt
     let Some(known) = last.filter(|known| known.state == BundleState::Void) else { return Ok(None) };
     let validity = outline(ctx, &known.row)?.validity;
     let is_missed = active.header().validity.is_some_and(|active| active.not_after < validity.not_after);
-    Ok(is_missed.then_some(Renewal { name: known.row.bundle, validity, state: known.state }))
+    Ok(is_missed.then_some(Renewal { name: known.row.bundle, validity, state: known.state, pending_change: None }))
 }
 
 /// Whether this node must poll a quorum before it votes for any successor. That is so once a renewal has started,
@@ -151,9 +156,11 @@ pub fn scheduled_renewal(ctx: &BundleContext) -> Option<(UnixMillis, UnixMillis)
     Some((not_before, not_after))
 }
 
-/// Warns about a renewal that is void, is held, or lacks the vote of an unreachable node. Reads only memory.
+/// Warns about a renewal that is or will be void, is held, or lacks an unreachable node's vote. Reads only memory.
 pub fn findings(ctx: &BundleContext) -> Vec<Finding> {
-    let Some(Renewal { name: BundleName { version, .. }, state, .. }) = current(ctx) else { return Vec::new() };
+    let Some(Renewal { name: BundleName { version, .. }, state, pending_change, .. }) = current(ctx) else {
+        return Vec::new();
+    };
     let warning = |kind, problem: String, remedy: String| {
         Finding::warning(kind, format!("version {version}"), format!("renewal version {version} {problem}"), remedy)
     };
@@ -173,6 +180,16 @@ pub fn findings(ctx: &BundleContext) -> Vec<Finding> {
                 "wait for version {by}, veto it, or have the admins run `tally policy renew --supersede --key FILE`"
             ),
         )],
+        BundleState::Scheduled => {
+            let voided_by = |change: u64| {
+                warning(
+                    FindingKind::RenewalAtRisk,
+                    format!("will be void once the pending version {change} is active"),
+                    "have the admins schedule a new one then, with `tally policy renew --start DATE --key FILE`".into(),
+                )
+            };
+            pending_change.into_iter().map(voided_by).collect()
+        }
         BundleState::Ready => {
             let unreachable = ctx.peers.by_reachability().into_iter().filter(|peer| !ctx.peers.status(peer).reachable);
             let blocked_by = |peer| {
