@@ -146,13 +146,17 @@ impl Init {
         self.machine.write_enrolment(identity)?;
         let key_id = recovery_key.map(|key| key.id().to_string());
         let key_line = field("recovery key", key_id.as_deref().unwrap_or("none, so the node writes no backups"));
-        Ok(super::write_first_csr(dir)?
+        let mut output = super::write_first_csr(dir)?
             .with_part(
                 "hsm_serial",
                 CommandOutput::success(field("HSM", format!("{serial}; {verdict}")), json!(serial)),
             )
-            .with_part("recovery_key", CommandOutput::success(key_line, json!(key_id)))
-            .next_steps(self.enrolment_steps()))
+            .with_part("recovery_key", CommandOutput::success(key_line, json!(key_id)));
+        let data_dir = self.data_dir.clone().unwrap_or_else(|| dir.join("data"));
+        if let Some(warning) = self.recovery.file_system_warning(&data_dir) {
+            output = output.with_part("warning", CommandOutput::success(format!("WARNING: {warning}"), json!(warning)));
+        }
+        Ok(output.next_steps(self.enrolment_steps()))
     }
 
     fn enrolment_steps(&self) -> Vec<NextStep> {

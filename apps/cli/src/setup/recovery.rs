@@ -1,7 +1,8 @@
 //! The options of `tally node init` that fill the `[recovery]` section.
 
 use anyhow::Context as _;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 use tally_cli_support::output::UsageError;
 use tally_domain::Digest;
 use tally_medium::BackupDir;
@@ -46,6 +47,21 @@ impl RecoveryArgs {
             return Err(UsageError(message.into()).into());
         }
         Ok(Some(key))
+    }
+
+    /// Returns a warning if the backups would be on the file system of `data_dir`, which need not exist yet. The node
+    /// refuses that, but it is not an error here, because the backup volume may be mounted later.
+    pub fn file_system_warning(&self, data_dir: &Path) -> Option<String> {
+        let backup_dir = self.backup_dir.as_ref()?;
+        let data_dir = std::path::absolute(data_dir).ok()?;
+        let data_device = data_dir.ancestors().find_map(|dir| dir.metadata().ok())?.dev();
+        (backup_dir.metadata().ok()?.dev() == data_device).then(|| {
+            format!(
+                "{} is on the same file system as the data directory, so `tally node join` will refuse it: mount \
+                 another volume there, or change `backup_dir` in node.toml",
+                backup_dir.display()
+            )
+        })
     }
 }
 
