@@ -263,6 +263,13 @@ fn consent_to_nodes(args: &Args, config: &Config) -> anyhow::Result<()> {
     if args.withdraw {
         return Ok(());
     }
+    for assignment in args.accept_node.iter().filter(|assignment| assignment.machine.is_none()) {
+        print_line(&format!(
+            "until this consent expires in 7 days, {} is treated as gone while it is unreachable: once the other \
+             operators have consented too, a renewal that waits for its vote activates automatically",
+            assignment.node
+        ))?;
+    }
     // `NODE=none` may only declare a node gone, so it does not lead to a command that removes the node permanently.
     let changes = args.accept_node.iter().map(|assignment| assignment.machine.as_ref().map(|_| " ENROLMENT_FILE"));
     let admin = match changes.collect::<Option<String>>().filter(|files| !files.is_empty()) {

@@ -135,11 +135,15 @@ impl TlsIdentity {
             entry.map_or_else(|| vec![self.subject.uri(&self.cluster), field("TLS key", &hash)], Entry::lines);
         lines.extend(enrolment_file.iter().map(|enrolment| field("enrolment file", enrolment.display())));
         lines.push(field("request", file.display()));
-        let issue = NextStep::new(Actor::Authority, "issue the certificate, with your company's tools or this command")
-            .command(format!(
-                "tally cert issue --authority CA_DIR --out CERTS_DIR {subject_args} {}",
-                shell_quote(&file)
-            ));
+        let action = format!(
+            "issue the certificate, with your company's tools or this command; if the CA does not exist yet, add \
+             `--new-authority {}`",
+            self.cluster
+        );
+        let issue = NextStep::new(Actor::Authority, action).command(format!(
+            "tally cert issue --authority CA_DIR --out CERTS_DIR {subject_args} {}",
+            shell_quote(&file)
+        ));
         let json = json!({ "request": file, "tls_spki_sha256": hash, "card_file": enrolment_file, "card": entry.map(Entry::to_json) });
         Ok(CommandOutput::success(lines.join("\n"), json).next_steps([issue]))
     }

@@ -167,7 +167,9 @@ fn verdict(report: &Report) -> String {
     match (report.usable, missing_features(false)) {
         (None, _) => "dry run: no checks were run".into(),
         (Some(true), missing) if missing.is_empty() => "a node can use this HSM".into(),
-        (Some(true), missing) => format!("a node can use this HSM, without: {missing}"),
+        (Some(true), missing) => {
+            format!("a node can use this HSM; it failed only checks of optional features: {missing}")
+        }
         (Some(false), _) => format!("a node cannot use this HSM as it is; it needs: {}", missing_features(true)),
     }
 }

@@ -124,7 +124,7 @@ impl VoterAvailability {
             _ if !self.has_quorum() => {
                 let names: Vec<_> = self.missing.iter().map(NodeName::as_str).collect();
                 format!(
-                    "limits: {votes} of {voters} voters needed, {} can vote: limited requests wait for {}",
+                    "limits: {votes} of {voters} voters needed, {} can vote: limited requests fail without {}",
                     self.available_count(),
                     names.join(", ")
                 )
@@ -200,9 +200,9 @@ mod tests {
     #[test]
     fn voter_shortage_is_reported_with_names_only_if_limits_apply() {
         assert!(node_problems(node_with_peers_down(1)).is_empty());
-        let waits = "limits: 4 of 5 voters needed, 3 can vote: limited requests wait for node-4, node-5: bring those \
-                     nodes back";
-        assert_eq!(node_problems(node_with_peers_down(2)), [waits]);
+        let expected = "limits: 4 of 5 voters needed, 3 can vote: limited requests fail without node-4, node-5: bring \
+                        those nodes back";
+        assert_eq!(node_problems(node_with_peers_down(2)), [expected]);
         let mut no_limits = node_with_peers_down(2);
         no_limits.quorum.limits = false;
         assert!(node_problems(no_limits).is_empty());
@@ -216,7 +216,9 @@ mod tests {
             let mut one = node_with_peers_down(1);
             disqualify(&mut one.peers[0]);
             assert!(
-                node_problems(one).iter().any(|t| t.contains("3 can vote: limited requests wait for node-2, node-5"))
+                node_problems(one)
+                    .iter()
+                    .any(|t| t.contains("3 can vote: limited requests fail without node-2, node-5"))
             );
         }
         // It is sufficient for one leader to reach a quorum.
@@ -264,7 +266,7 @@ mod tests {
         full.findings.push(Finding::critical(FindingKind::DiskFull, "node-2", "", ""));
         let reports = HealthReports::from([(NodeName::parse("node-2").unwrap(), full)]);
         let found = findings(&[("a", Ok(node_with_peers_down(1)))], &reports);
-        assert!(found[0].message.ends_with("wait for node-2, node-5"), "{found:?}");
+        assert!(found[0].message.ends_with("fail without node-2, node-5"), "{found:?}");
     }
 
     #[test]

@@ -30,6 +30,11 @@ impl Holder {
         self.share.is_some_and(ShareState::is_lost)
     }
 
+    /// A share that was restored from a backup needs only a refresh.
+    fn needs_repair(&self) -> bool {
+        self.has_lost_share() && self.share != Some(ShareState::Hollow)
+    }
+
     /// Describes the holder's problem, if it has one.
     fn describe(&self) -> Option<String> {
         match (self.share, self.unavailable) {
@@ -140,7 +145,8 @@ impl SignerHealth {
         let key = self.keys.first().filter(|_| !self.is_healthy())?;
         let remedy = match self.holders.iter().any(Holder::has_lost_share) {
             true if self.remaining_shares() < self.t as usize => "see docs/runbooks/recovery.md",
-            true => "run `tally key repair`",
+            true if self.holders.iter().any(Holder::needs_repair) => "run `tally key repair`",
+            true => "run `tally key refresh`",
             false => "fix the problems of its signers",
         };
         Some(Finding::critical(FindingKind::KeySigners, key.as_str(), self.line(), remedy))

@@ -79,9 +79,10 @@ fn verdict<'a>(reports: impl Iterator<Item = &'a BackupsInfo>, exit: Exit) -> St
 
 fn status_text(b: &BackupsInfo) -> String {
     let ago = |time: UnixMillis| format!("{} ago", format_duration(b.time.0.saturating_sub(time.0) / 1_000 * 1_000));
+    let noun = if b.item_count == 1 { "backup" } else { "backups" };
     let verdict = if b.is_healthy() { "" } else { " UNHEALTHY" };
     let mut lines = vec![format!(
-        "{}{verdict}: {} backups expected, {} missing, {} old",
+        "{}{verdict}: {} {noun} expected, {} missing, {} old",
         b.node, b.item_count, b.missing_count, b.old_count
     )];
     lines.push(field(

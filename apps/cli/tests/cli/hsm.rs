@@ -35,7 +35,11 @@ fn the_doctor_says_what_a_node_needs_and_writes_the_capability_file_once() {
     {
         assert!(result.stdout.contains(phrase), "{phrase}: {}", result.stdout);
     }
-    assert!(result.stdout.starts_with("a node can use this HSM, without: "), "{}", result.stdout);
+    assert!(
+        result.stdout.starts_with("a node can use this HSM; it failed only checks of optional features: "),
+        "{}",
+        result.stdout
+    );
     assert!(!result.stdout.contains("NEEDED, not offered"));
     assert_eq!(std::fs::read_to_string(usable.path("vault.toml")).unwrap(), "name = \"ACME vault\"\n");
     let again = doctor(&usable, &["--out", "vault.toml"]);

@@ -179,7 +179,7 @@ reasons! {
          approver that it names. Use a key that groups.toml in the active bundle lists for that approver.";
     /// The approval is for another request, intent, bundle or summary.
     ApprovalMismatch = "APPROVAL_MISMATCH", FailedPrecondition, "The approval is for a different request, intent, \
-         bundle or summary than this node has. Review the request again, and sign the current summary.";
+         bundle or request summary than this node has. Review the request again, and sign its current summary.";
     /// The approval has expired, or is valid for too long.
     ApprovalExpired = "APPROVAL_EXPIRED", FailedPrecondition, "The approval has expired, or is valid for more than a \
          day. Review the request again, and sign a new approval.";
@@ -200,7 +200,8 @@ reasons! {
          count it. If the budget is spent, wait for the window to pass or request less. If the limit can never allow \
          it, change the request or the limit.";
     /// The bundle is outside its time of validity.
-    BundleExpired = "BUNDLE_EXPIRED", FailedPrecondition, "The policy bundle has expired or is not valid yet. Its admins must sign a new one.";
+    BundleExpired = "BUNDLE_EXPIRED", FailedPrecondition, "The policy bundle has expired or is not valid yet. Its \
+         admins must sign a new one, for example with `tally policy renew`.";
     /// Not a bundle, or one with content that this version does not enforce.
     BundleInvalid = "BUNDLE_INVALID", InvalidArgument, "The file is not a valid signed policy bundle, or this \
          version cannot enforce all of it. Check its files with `tally policy check`.";
@@ -232,7 +233,8 @@ reasons! {
     BundleEdition = "BUNDLE_EDITION", FailedPrecondition, "Some nodes are not known to support the bundle's edition. \
          Upgrade and start those nodes, then propose the bundle again.";
     /// The bundle is still time-locked.
-    BundleWaits = "BUNDLE_WAITS", FailedPrecondition, "The bundle is still time-locked, or is a renewal that is scheduled or held. Wait until it is due.";
+    BundleWaits = "BUNDLE_WAITS", FailedPrecondition, "The bundle is still time-locked, or is a renewal that is \
+         scheduled for later or held while another bundle is pending. Check `tally policy status`, and wait.";
     /// A node has vetoed the bundle.
     BundleVetoed = "BUNDLE_VETOED", FailedPrecondition, "The bundle has been vetoed and will not become active. Give its replacement the next version number.";
     /// The bundle is active, or can no longer become active.
@@ -432,7 +434,8 @@ reasons! {
     /// The call took longer than its deadline.
     Deadline = "DEADLINE", DeadlineExceeded, "The call exceeded its deadline. Check the request's state, or retry with the same request ID.";
     /// Stored data fails its integrity check.
-    Tampered = "TAMPERED", DataLoss, "Stored data failed its integrity check, and the node refuses to use it. Restore the node from a good copy.";
+    Tampered = "TAMPERED", DataLoss, "Stored data failed its integrity check, and the node refuses to use it. \
+         Preserve the disk as evidence first, then restore the node from a good copy.";
     /// An internal bug.
     Bug = "INTERNAL", Internal, "The node had an internal error. Look up the error's ID in the node's log, and report it.";
 }

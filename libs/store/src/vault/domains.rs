@@ -87,6 +87,7 @@ pub fn purge(c: &Connection, domain: &TokenDomain, tokens_max: u32) -> Result<()
     if left.is_some() {
         return Ok(());
     }
+    // `token_bucket` is not a rate limiter: it counts the tokens issued for each combination of preserved digits.
     for table in ["token_subject", "token_bucket", "rotation", "token_import", "backup_row"] {
         run(c, &format!("DELETE FROM {table} WHERE domain = ?1"), params![id])?;
     }

@@ -76,7 +76,8 @@ pub fn keys(node: &Node, visibility: &Visibility) -> Vec<Finding> {
     if visibility.sees_all() {
         for (holder, count) in count_by_health(&node.shares).1.into_iter().filter(|(_, count)| *count > 0) {
             let message = format!("{holder} has lost {count} of its key shares");
-            found.push(Finding::critical(FindingKind::KeySigners, holder, message, "run `tally key repair`"));
+            let remedy = "run `tally key repair`, or `tally key refresh` for a share that was restored from a backup";
+            found.push(Finding::critical(FindingKind::KeySigners, holder, message, remedy));
         }
     }
     found

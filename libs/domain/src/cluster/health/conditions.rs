@@ -22,7 +22,7 @@ pub fn bundle_expiry(not_after: UnixMillis, now: UnixMillis, renewal_start: Opti
     let message = if has_expired {
         format!("the policy bundle EXPIRED at {not_after}, so nothing is signed, unwrapped or revealed")
     } else {
-        format!("the policy bundle expires at {not_after}, and signing stops then")
+        format!("the policy bundle expires at {not_after}, when signing, unwrapping and card reveals will stop")
     };
     let remedy = match renewal_start {
         Some(start) if start <= now => "run `tally policy status` to see why its renewal is not active yet".into(),
@@ -126,4 +126,21 @@ pub fn sink_paused(node: &NodeName, sink: &str) -> Finding {
 pub fn peer_blocked(node: &NodeName, peer: &NodeName, key: &KeyName, interruptions: u32) -> Finding {
     let message = format!("{node} no longer signs with {peer} for key {key} after {interruptions} interrupted checks");
     Finding::critical(FindingKind::PeerBlocked, key.as_str(), message, format!("run `tally key refresh {key}`"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::Severity;
+
+    #[test]
+    fn expired_certificate_is_critical_for_a_peer_and_a_warning_for_a_client() {
+        let (node, not_after) = (NodeName::parse("node-1").unwrap(), UnixMillis(90 * DAY_MS));
+        let severity =
+            |whose, now| certificate_expiry(&node, whose, "other", not_after, now).map(|finding| finding.severity);
+        assert_eq!(severity("peer", UnixMillis(0)), None);
+        assert_eq!(severity("peer", UnixMillis(not_after.0 - 1)), Some(Severity::Warning));
+        assert_eq!(severity("peer", not_after), Some(Severity::Critical));
+        assert_eq!(severity("client", not_after), Some(Severity::Warning));
+    }
 }
