@@ -16,6 +16,12 @@ const STORM_SECONDS: &str = "600";
 /// The number of lines in the card file of the import test.
 const IMPORT_LINES: &str = "1000000";
 
+/// The length of the deny-list that the manual promises to support.
+const DENY_LIST_ADDRESSES: &str = "100000";
+
+/// The simulated days of the year test. This is the longest validity that a policy bundle can have.
+const YEAR_DAYS: &str = "400";
+
 /// One of the long runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Long {
@@ -23,7 +29,7 @@ pub enum Long {
     Clients,
     /// Random faults in a cluster of real processes.
     Storm,
-    /// A large file of cards.
+    /// A large file of cards, and a large deny-list.
     Import,
     /// Coverage-guided fuzzing of every decoder.
     Fuzz,
@@ -32,6 +38,9 @@ pub enum Long {
     Rosters,
     /// The suite of the HSM adapter on a second PKCS#11 module, which is built first.
     Hsm,
+    /// 400 simulated days of payments, bundle renewals and certificate changes. Also the manual's installation and
+    /// node replacement, in production mode and with real drills.
+    Year,
     /// Interleaved benchmarks of the last release and the current code.
     Speed,
 }
@@ -41,7 +50,8 @@ const FUZZ_TIME_PER_TARGET: Duration = Duration::from_secs(15);
 
 /// The runs that continuous integration rotates through. [`Long::Speed`] is left out: it cannot fail a commit, and its
 /// two optimised builds would not fit into 90 minutes on 2 cores.
-const ROTATION: [Long; 6] = [Long::Clients, Long::Storm, Long::Import, Long::Fuzz, Long::Rosters, Long::Hsm];
+const ROTATION: [Long; 7] =
+    [Long::Clients, Long::Storm, Long::Import, Long::Fuzz, Long::Rosters, Long::Hsm, Long::Year];
 
 /// Runs the next long run of the rotation. The number of commits selects it, so a commit gets the same verdict each
 /// time.
@@ -71,6 +81,7 @@ pub fn run(root: &Path, selected: Option<Long>) -> anyhow::Result<()> {
             Long::Import => import(root),
             Long::Rosters => rosters(root),
             Long::Hsm => run_step(root, "second module", Command::new("make").arg("test-hsm")),
+            Long::Year => year(root),
             Long::Speed => speed::run(root),
             Long::Fuzz => fuzz::run(root, None, FUZZ_TIME_PER_TARGET),
         })
@@ -102,7 +113,14 @@ fn storm(root: &Path) -> anyhow::Result<()> {
 
 fn import(root: &Path) -> anyhow::Result<()> {
     let mut import = end_to_end(root, "cards_import::");
-    run_step(root, "import", import.env("TALLY_IMPORT_LINES", IMPORT_LINES))
+    run_step(root, "import", import.env("TALLY_IMPORT_LINES", IMPORT_LINES))?;
+    let mut deny_list = end_to_end(root, "console::admins_split_drafts");
+    run_step(root, "deny-list", deny_list.env("TALLY_DENY_LIST_ADDRESSES", DENY_LIST_ADDRESSES))
+}
+
+fn year(root: &Path) -> anyhow::Result<()> {
+    run_step(root, "procedures", end_to_end(root, "install::pages::").env("TALLY_FULL_PROCEDURES", "1"))?;
+    run_step(root, "year", end_to_end(root, "year::").env("TALLY_YEAR_DAYS", YEAR_DAYS))
 }
 
 fn rosters(root: &Path) -> anyhow::Result<()> {

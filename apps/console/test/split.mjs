@@ -7,6 +7,9 @@ import { launch, User } from "./browser.mjs";
 import { Cluster, VENDOR } from "./cluster.mjs";
 
 const NEW_ADDRESS = `0x${"ab".repeat(20)}`;
+// By default, nodes send the list to each other in two chunks. The list of the long run also exceeds gRPC's default
+// message limit of 4 MiB. Five nodes that load it need both processors, so it cannot run beside other tests.
+const DENIED_COUNT = Number(process.env.TALLY_DENY_LIST_ADDRESSES ?? 4_000);
 const FORBID = `@id("blocked")
 forbid (principal, action == Action::"sign", resource) when { context.tx.to in List::"blocked" };`;
 
@@ -60,9 +63,8 @@ async function replaceAddressInTheConsole() {
   assert.equal(first.details.changes[0].words, `1 removed: ${VENDOR} (Hosting vendor)`);
 }
 
-/** The list exceeds gRPC's default message limit of 4 MiB. */
 async function addDenyListWithTheCli() {
-  const lines = Array.from({ length: 100_000 }, (_, n) => `0x${(n + 1).toString(16).padStart(40, "0")}\n`);
+  const lines = Array.from({ length: DENIED_COUNT }, (_, n) => `0x${(n + 1).toString(16).padStart(40, "0")}\n`);
   writeFileSync(join(cluster.dir, "next/lists/blocked.txt"), lines.join(""));
   cluster.editFile("next/policy.cedar", (text) => text + FORBID);
   cluster.editFile("next/lists/vendors.txt", (text) => `${text}${NEW_ADDRESS}\n`);
@@ -77,7 +79,7 @@ async function addDenyListWithTheCli() {
   await cluster.tally("policy fetch large");
   assert.equal(cluster.read("large/lists/blocked.txt").length, lines.join("").length);
   await logInAs("alice", 3);
-  await admin.expectText("blocked (100000)");
+  await admin.expectText(`blocked (${DENIED_COUNT})`);
   await admin.expand("Change a limit");
   await admin.fillField("New maximum", "800");
   await admin.press("Add to the draft");

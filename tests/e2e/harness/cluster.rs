@@ -449,7 +449,7 @@ pub fn expect_start_failure(mut command: Command) -> String {
     std::io::read_to_string(node.0.stderr.take().unwrap()).unwrap()
 }
 
-struct KillOnDrop(Child);
+pub struct KillOnDrop(pub Child);
 
 impl Drop for KillOnDrop {
     fn drop(&mut self) {
