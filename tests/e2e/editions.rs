@@ -32,7 +32,8 @@ async fn newer_edition_activates_only_when_every_node_reports_support() {
 
     cluster.launch(2, &[]);
     cluster.wait_serving(2).await;
-    let all_read_it = async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|p| p.edition == Some(2)));
+    let newest = Some(tally_domain::Edition::NEWEST.number());
+    let all_read_it = async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|p| p.edition == newest));
     poll_request(&cluster, 0, "it knows the editions of its peers", all_read_it).await;
     let proposed = admins::propose(&cluster.at(0), &newer).await.unwrap();
     assert_eq!(proposed.proposal.state, "waiting", "a change of edition loosens");

@@ -100,7 +100,10 @@ async fn cluster_serves_every_day_and_announces_each_deadline_a_week_early() {
         }
         for (&task, &since) in &warned_on {
             let is_away = task == Task::RenewBundle && (HOLIDAY_START..HOLIDAY_END).contains(&day);
-            if day >= since + REACTION_DAYS && !is_away {
+            // A certificate never outlives its authority, and replacing the authority renews all certificates.
+            let needs_new_authority = matches!(task, Task::RenewNodeCertificates | Task::RenewClientCertificate)
+                && warned_on.contains_key(&Task::ReplaceAuthority);
+            if day >= since + REACTION_DAYS && !is_away && !needs_new_authority {
                 perform(&mut site, task).await;
                 println!("day {day}: {task:?} is done");
                 done.insert(task);

@@ -186,6 +186,11 @@ impl Site {
     pub fn drill(&self) {
         let shares = [1, 2].map(|share| format!("--recovery-share custodians/node-1/part-{share}.txt"));
         self.tally(&format!("recovery drill backups/node-1 {}", shares.join(" ")));
+        // If the next day came first, the node would take the drill for interrupted.
+        wait_blocking("the node has read the drill's result", || {
+            let status = self.command("tally", "--json recovery status").output().unwrap();
+            String::from_utf8_lossy(&status.stdout).contains("\"passed\"").then_some(())
+        });
     }
 
     fn create_authority(&mut self) {
