@@ -3,7 +3,7 @@
 
 pub mod console;
 pub mod grpc;
-mod health;
+pub(crate) mod health;
 pub mod json_rpc;
 pub mod metrics_page;
 mod visibility;

@@ -1,6 +1,7 @@
 //! `SIGHUP` reloads the `[tls]` files and the configured event sinks. If either is invalid, its previous settings stay
 //! in use. The error is reported until a reload succeeds.
 
+use crate::api::health::certificates::peer_expiries;
 use crate::boot::load_bundle;
 use crate::clock::now;
 use crate::config::Config;
@@ -10,9 +11,10 @@ use crate::net::tls::Tls;
 use crate::node::Node;
 use crate::node::reload::ReloadOutcome;
 use crate::telemetry::metrics::names::RELOAD_FAILED;
+use crate::timings::timings;
 use crate::{blocking, lifecycle};
 use anyhow::Context as _;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Reloads at each `SIGHUP`, including one that arrived during startup.
@@ -20,6 +22,29 @@ pub async fn on_hangup(node: Arc<Node>, tls: Tls) {
     loop {
         lifecycle::reload_requested().await;
         reload(&node, &tls, reload_sinks(&node).await).await;
+    }
+}
+
+/// Reconnects to the peers whenever one of them presents a renewed certificate, until the node stops. This node's own
+/// connection to that peer would otherwise break when the old certificate expires, and fail the calls in progress.
+pub async fn on_peer_renewal(node: Arc<Node>, tls: Tls) {
+    let mut known = BTreeMap::new();
+    loop {
+        let mut is_renewed = false;
+        for (peer, expiry) in peer_expiries(&node) {
+            let latest = known.entry(peer).or_insert(expiry);
+            is_renewed |= *latest < expiry;
+            *latest = expiry.max(*latest);
+        }
+        if is_renewed {
+            // The lock prevents a roster change meanwhile.
+            let _lock = node.bundles.proposals().write_lock().await;
+            match Peers::dial(node.name(), node.bundle().roster(), &tls) {
+                Ok(channels) => node.peers.replace_channels(channels, &BTreeSet::new()),
+                Err(error) => tracing::warn!(%error, "cannot reconnect to a peer that has renewed its certificate"),
+            }
+        }
+        tokio::time::sleep(timings().housekeeping).await;
     }
 }
 

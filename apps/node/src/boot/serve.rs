@@ -114,6 +114,7 @@ async fn serve(config: Config, owned: Option<WritableStore>) -> anyhow::Result<(
     lifecycle::spawn("lease renewal", renew_lease(node.clone()));
     let rpc = Endpoint::open(&node).await?;
     events::start(&node.events).await?;
+    lifecycle::spawn("peer certificates", reload::on_peer_renewal(node.clone(), tls.clone()));
     lifecycle::spawn("reload", reload::on_hangup(node.clone(), tls.clone()));
     let slots = node.connections.clone();
     let connections = select_all([listener].into_iter().chain(direct).map(|listener| {

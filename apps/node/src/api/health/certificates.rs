@@ -26,7 +26,8 @@ pub fn expiries(node: &Node, visibility: &Visibility) -> Vec<v1::CertificateEnd>
     all
 }
 
-fn peer_expiries(node: &Node) -> Vec<(String, UnixMillis)> {
+/// The earliest expiry among the certificates with which each peer is connected to this node.
+pub fn peer_expiries(node: &Node) -> Vec<(String, UnixMillis)> {
     let bundle = node.bundle();
     node.connections
         .certificates
