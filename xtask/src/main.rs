@@ -85,6 +85,8 @@ enum Long {
     Rosters,
     /// Run the HSM adapter's tests on Kryoptic (a second software HSM) too, as `make test-hsm` does
     Hsm,
+    /// Run a cluster through 400 simulated days, and follow the installation and node replacement pages in full
+    Year,
     /// Compare the speed of the last release and the current code in interleaved runs
     Speed,
     /// Run coverage-guided fuzzing on the decoders
@@ -137,6 +139,7 @@ fn run(command: &Command) -> anyhow::Result<()> {
             Some(Long::Import) => long::run(&root, Some(long::Long::Import)),
             Some(Long::Rosters) => long::run(&root, Some(long::Long::Rosters)),
             Some(Long::Hsm) => long::run(&root, Some(long::Long::Hsm)),
+            Some(Long::Year) => long::run(&root, Some(long::Long::Year)),
             Some(Long::Speed) => long::run(&root, Some(long::Long::Speed)),
             Some(Long::Fuzz { target, minutes }) => {
                 fuzz::run(&root, target.as_deref(), Duration::from_secs(u64::from(*minutes) * 60))
