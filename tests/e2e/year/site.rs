@@ -182,7 +182,7 @@ impl Site {
         self.reload().await;
     }
 
-    /// Only one node is drilled, because a drill takes as long as ten simulated days.
+    /// Only one node is drilled, because a drill takes as long as dozens of simulated days.
     pub fn drill(&self) {
         let shares = [1, 2].map(|share| format!("--recovery-share custodians/node-1/part-{share}.txt"));
         self.tally(&format!("recovery drill backups/node-1 {}", shares.join(" ")));

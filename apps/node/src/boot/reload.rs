@@ -1,5 +1,5 @@
 //! `SIGHUP` reloads the `[tls]` files and the configured event sinks. If either is invalid, its previous settings stay
-//! in use. The error is reported until a reload succeeds.
+//! in use. The error is reported until a reload succeeds. The node also reconnects when a peer has reloaded.
 
 use crate::api::health::certificates::peer_expiries;
 use crate::boot::load_bundle;

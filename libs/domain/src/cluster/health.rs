@@ -123,7 +123,7 @@ pub enum Outage {
 pub struct Finding {
     /// How urgent it is.
     pub severity: Severity,
-    /// What it is about.
+    /// The kind of condition.
     pub kind: FindingKind,
     /// The name of the affected item, such as a node, limit or sink.
     pub subject: String,
