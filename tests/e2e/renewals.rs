@@ -150,6 +150,25 @@ async fn a_renewal_and_a_change_never_split_the_votes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn next_version_skips_a_void_bundle_that_only_one_node_has_seen() {
+    let (mut cluster, first, _chat) = start(3).await;
+    (0..2).for_each(|i| cluster.kill(i));
+    admins::propose(&cluster.at(2), &first.next(7, PERMISSIVE, &[ALICE, BOB])).await.unwrap();
+    cluster.kill(2);
+    for i in 0..2 {
+        cluster.launch(i, &[]);
+        cluster.wait_serving(i).await;
+        assert!(cluster.nodes[i].tallyd().args(["--accept-node", "node-3=none"]).output().unwrap().status.success());
+    }
+    admins::propose(&cluster.at(0), &first.next(2, NO_CHANGE, &[ALICE, BOB])).await.unwrap();
+    wait_state(&cluster, 0..2, 2, "active").await;
+
+    cluster.launch(2, &[]);
+    cluster.wait_serving(2).await;
+    expect(&cluster, 0, "tally policy fetch next", "set `version = 8`");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_cluster_of_edition_two_is_reminded_and_renews_after_expiry() {
     let (mut cluster, first, chat) = start(2).await;
     tally_cli_support::bundle::create(&cluster.file("next"), &first.next(2, NO_CHANGE, &[]).files).unwrap();

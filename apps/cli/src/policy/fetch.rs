@@ -22,7 +22,7 @@ pub struct Fetch {
     out: Option<PathBuf>,
 }
 
-/// The maximum distance of a pending bundle's version from the active one. One node reports the pending bundles, and it
+/// The maximum distance of a pending bundle's version from the active one. Any one node can report a version, and it
 /// must not be able to make the admins use up all version numbers.
 const VERSION_GAP_MAX: u64 = 1_000;
 
@@ -81,8 +81,9 @@ impl Fetch {
     ) -> anyhow::Result<(CommandOutput, Option<ActiveBundle>)> {
         let mut seen = BTreeSet::new();
         let endpoints = client.endpoints().enumerate().filter(|(_, endpoint)| seen.insert(*endpoint));
-        let clients = endpoints.filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
-        let responses = join_all(clients.map(async |(endpoint, one)| (endpoint, fetch_active_bundle(one).await))).await;
+        let clients: Vec<_> = endpoints.filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?.once()))).collect();
+        let responses = clients.iter().map(async |(endpoint, node)| (*endpoint, fetch_active_bundle(node).await));
+        let responses = join_all(responses).await;
         let describe = |response: &anyhow::Result<read::LoadedBundle>| match response {
             Ok(read) => format!("version {}, {}", read.bundle.version(), read.bundle.digest()),
             Err(error) => error_chain(error),
@@ -112,10 +113,8 @@ impl Fetch {
             return Ok((CommandOutput::with_exit(Exit::Unavailable, text, json), None));
         };
         let (version, dir_text, file) = (bundle.version(), shell_quote(&dir), shell_quote(&out));
-        // A client that cannot read the history may still fetch.
-        let known = client.policy_history().await.unwrap_or_default().into_iter().map(|known| known.name.version);
-        let highest = known.filter(|known| known.saturating_sub(version) <= VERSION_GAP_MAX).fold(version, u64::max);
-        let next_version = highest.saturating_add(1);
+        let answering = clients.iter().zip(&responses).filter(|(_, (_, response))| response.is_ok());
+        let next_version = next_version(answering.map(|((_, node), _)| node), version).await;
         let text = format!("wrote version {version} to {file}, and its files to {dir_text}\n{lines}");
         let header = show::header_json(bundle.header(), &bundle.digest().to_string());
         let json = json!({ "bundle": header, "dir": dir, "file": out, "nodes": nodes, "next_version": next_version });
@@ -127,8 +126,18 @@ impl Fetch {
     }
 }
 
-async fn fetch_active_bundle(node: Client) -> anyhow::Result<read::LoadedBundle> {
-    let bytes = node.once().signed_policy().await?;
+/// The lowest version above all that any of these nodes has stored. One node's history is not enough: a node that was
+/// down never learns of a bundle that became void meanwhile, but the other nodes refuse to reuse that bundle's version.
+async fn next_version(nodes: impl Iterator<Item = &Client>, active: u64) -> u64 {
+    let histories = join_all(nodes.map(Client::policy_history)).await;
+    // A client that cannot read the history may still fetch.
+    let stored = histories.into_iter().flat_map(Result::unwrap_or_default).map(|known| known.name.version);
+    let plausible = stored.filter(|version| version.saturating_sub(active) <= VERSION_GAP_MAX);
+    plausible.fold(active, u64::max).saturating_add(1)
+}
+
+async fn fetch_active_bundle(node: &Client) -> anyhow::Result<read::LoadedBundle> {
+    let bytes = node.signed_policy().await?;
     let bytes = bytes
         .ok_or_else(|| UsageError("the node's policy is an unsigned directory; copy that directory instead".into()))?;
     read::from_bytes(&bytes, "the node's bundle")
