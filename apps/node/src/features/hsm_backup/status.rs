@@ -5,9 +5,9 @@
 //! backups. A manifest is a machine's signed list of its backup files.
 
 use super::writer::BackupWriter;
-use crate::clock::now;
 use crate::features::backup::state::{BackupItem, BackupItemState, ObsoleteBackup, StoredBackup};
 use std::collections::HashSet;
+use std::time::Duration;
 use tally_domain::KekNumber;
 use tally_domain::token::{DomainState, TokenDomain};
 use tally_domain::{DomainName, HsmKeyRecord, KeyName};
@@ -17,7 +17,7 @@ use tally_recovery::{BackupKind, RecoveryError};
 
 /// The lag from which a key counts as not backed up: it spans many runs of the backup task, so that a burst of writes
 /// raises no alarm.
-const LAG_MAX_MS: u64 = 30_000;
+const LAG_MAX: Duration = Duration::from_secs(30);
 
 const SUCCESSOR_ADVICE: &str = "create a successor (a threshold key, or one that this HSM can wrap), migrate \
      everything that depends on this key, and retire this one";
@@ -107,9 +107,7 @@ fn state(writer: &BackupWriter, record: &HsmKeyRecord, former_files: &[StoredBac
         };
     }
     match complete.complete_at {
-        Some(created_at) if now().0.saturating_sub(created_at.0) <= LAG_MAX_MS => {
-            BackupItemState::BackedUp { created_at }
-        }
+        Some(round) if round.instant.elapsed() <= LAG_MAX => BackupItemState::BackedUp { created_at: round.time },
         _ => missing("the backup lags behind the changes"),
     }
 }

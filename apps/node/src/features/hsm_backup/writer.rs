@@ -17,7 +17,7 @@ use crate::timings::{Task, timings};
 use anyhow::{Context as _, ensure};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tally_domain::{Digest, HsmKeyRecord, KeyName, UnixMillis};
 use tally_ports::store::hsm_backup::{BackupWrite, KeyImage, PageRef, SavedFile, TrackedKey};
 use tally_recovery::hsm_backup::{self, Machine, Manifest};
@@ -44,7 +44,16 @@ pub(super) struct CompleteBackup {
     /// Whether all copies are for the present recovery key.
     pub recovery_key_check: Result<(), RecoveryError>,
     /// All changes to the key before this time are in a backup that a manifest lists.
-    pub complete_at: Option<UnixMillis>,
+    pub complete_at: Option<RoundStart>,
+}
+
+/// When a round started.
+#[derive(Clone, Copy)]
+pub(super) struct RoundStart {
+    /// The time that the status shows.
+    pub time: UnixMillis,
+    /// Measures the lag, so that setting the clock during a round raises no alarm.
+    pub instant: Instant,
 }
 
 pub(super) struct BackupWriter {
@@ -100,7 +109,7 @@ pub async fn maintain(ctx: Arc<HsmBackupContext>, facts: Arc<dyn KeyFacts>) {
 impl BackupWriter {
     /// Runs one backup round. Returns the pause before the next.
     async fn round(&mut self, waiting: &mut Vec<Waiter>) -> anyhow::Result<Duration> {
-        let (ctx, started_at) = (self.ctx.clone(), now());
+        let (ctx, started_at) = (self.ctx.clone(), RoundStart { time: now(), instant: Instant::now() });
         if ctx.backup.backups().target().is_none() {
             return Ok(timings().hsm_backup);
         }
@@ -260,7 +269,7 @@ impl BackupWriter {
     }
 
     /// Records what the manifest covers: new keys in the HSM, and all changes before `started_at`.
-    async fn record_complete(&mut self, started_at: UnixMillis) -> anyhow::Result<()> {
+    async fn record_complete(&mut self, started_at: RoundStart) -> anyhow::Result<()> {
         let copies = self.complete_backups.values().flat_map(|complete| &complete.copies);
         let new: Vec<_> = copies.filter(|object| !self.verified_copies.contains(*object)).copied().collect();
         if !new.is_empty() {
@@ -272,7 +281,7 @@ impl BackupWriter {
             complete.complete_at = Some(started_at);
         }
         if self.incomplete_keys.is_empty() {
-            self.ctx.hsm_backups.record_complete(started_at);
+            self.ctx.hsm_backups.record_complete(started_at.time);
         }
         Ok(())
     }
