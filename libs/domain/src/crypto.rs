@@ -1,4 +1,6 @@
-//! Signed envelopes and public keys.
+//! Signed envelopes, public keys and the verification of signatures.
 
 pub mod dsse;
+mod ecdsa_p256;
+pub mod ed25519;
 pub mod spki;

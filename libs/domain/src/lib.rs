@@ -20,7 +20,7 @@ pub use base::{
     threshold, time,
 };
 pub use cluster::{activation, boot, freeze, health, quorum, restored, roster};
-pub use crypto::{dsse, spki};
+pub use crypto::{dsse, ed25519, spki};
 pub use facts::{account, currency};
 pub use keys::{backup_image, hsm_key, hsm_object, kek, key, token, wrap};
 pub use limits::{limit, reservation};

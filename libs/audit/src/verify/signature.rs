@@ -10,7 +10,7 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use k256::ecdsa::signature::hazmat::PrehashVerifier as _;
 use k256::elliptic_curve::sec1::ToSec1Point as _;
 use sha2::{Digest as _, Sha256, Sha512};
-use tally_domain::dsse;
+use tally_domain::ed25519;
 use tally_domain::key::KeyRecord;
 use tally_domain::signatures::voted_digest;
 use tally_domain::{DerivationPath, Digest, HsmKeyRecord, HsmScheme, PublicKey, Scheme};
@@ -59,8 +59,7 @@ fn verify_one(public_key: &[u8], to_sign: &[u8], signature: &[u8]) -> Option<Key
     match public_key.len() {
         33 => ecdsa_verifies(public_key, to_sign, signature).map(|()| KeyKind::Threshold(Scheme::EcdsaSecp256k1)),
         32 => {
-            let ed25519 = dsse::VerifyingKey::ed25519(public_key);
-            if ed25519.is_ok_and(|key| key.verify(to_sign, signature).is_ok()) {
+            if ed25519::verify(public_key.try_into().ok()?, to_sign, signature.try_into().ok()?) {
                 return Some(KeyKind::Threshold(Scheme::Ed25519));
             }
             bip340_verifies(public_key, to_sign, signature).map(|()| KeyKind::Threshold(Scheme::Taproot))

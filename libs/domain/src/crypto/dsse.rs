@@ -4,16 +4,15 @@
 //! Pre-authentication encoding: `"DSSEv1" SP len(type) SP type SP len(body) SP body` (DSSE protocol, v1.0.2).
 
 use crate::base::digest::Digest;
+use crate::crypto::{ecdsa_p256, ed25519};
 use ed25519_dalek::Signer as _;
-use p256::ecdsa::signature::Verifier as _;
 pub use tally_formats::{Envelope, Signature};
 use zeroize::Zeroizing;
 
 /// The pre-authentication encoding: the bytes that a signature covers.
 pub fn pae(payload_type: &str, payload: &[u8]) -> Vec<u8> {
-    let mut out = format!("DSSEv1 {} {payload_type} {} ", payload_type.len(), payload.len()).into_bytes();
-    out.extend_from_slice(payload);
-    out
+    let (type_length, length) = (payload_type.len().to_string(), payload.len().to_string());
+    [b"DSSEv1", type_length.as_bytes(), payload_type.as_bytes(), length.as_bytes(), payload].join(&b' ')
 }
 
 /// Digest that names an envelope's content. It covers type and payload, not the signatures.
@@ -78,18 +77,8 @@ impl VerifyingKey {
     /// [`BadSignature`].
     pub fn verify(&self, message: &[u8], signature: &[u8]) -> Result<(), BadSignature> {
         match self {
-            Self::Ed25519(key) => {
-                let sig = ed25519_dalek::Signature::from_slice(signature).map_err(|_| BadSignature)?;
-                key.verify_strict(message, &sig).map_err(|_| BadSignature)
-            }
-            Self::P256(key) => {
-                let sig = p256::ecdsa::Signature::from_slice(signature).map_err(|_| BadSignature)?;
-                // A high s is a second encoding of the same signature; accept one form only.
-                if sig.normalize_s() != sig {
-                    return Err(BadSignature);
-                }
-                key.verify(message, &sig).map_err(|_| BadSignature)
-            }
+            Self::Ed25519(key) => ed25519::verify_decoded(key, message, signature).then_some(()).ok_or(BadSignature),
+            Self::P256(key) => ecdsa_p256::verify(key, &Digest::of(message).0, signature),
         }
     }
 
@@ -104,14 +93,32 @@ impl VerifyingKey {
         }
         self.verify(&pae(&e.payload_type, &e.payload), &sole_signature.signature)
     }
+
+    /// Whether `key_id` is this key's text form. Equivalent to comparing it with `to_string`, but does not allocate.
+    pub fn has_key_id(&self, key_id: &str) -> bool {
+        self.with_text(|prefix, digits| key_id.strip_prefix(prefix) == Some(digits)).unwrap_or(false)
+    }
+
+    /// Calls `read` with the two parts of the key's text form: the prefix and the hex digits.
+    fn with_text<T>(&self, read: impl FnOnce(&str, &str) -> T) -> Option<T> {
+        let mut buffer = [0; 66];
+        let point;
+        let (prefix, bytes) = match self {
+            Self::Ed25519(key) => ("ed25519:", key.as_bytes().as_slice()),
+            Self::P256(key) => {
+                point = key.to_sec1_point(true);
+                ("p256:", point.as_bytes())
+            }
+        };
+        let digits = buffer.get_mut(..2 * bytes.len())?;
+        hex::encode_to_slice(bytes, digits).ok()?;
+        Some(read(prefix, std::str::from_utf8(digits).ok()?))
+    }
 }
 
 impl std::fmt::Display for VerifyingKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Ed25519(k) => write!(f, "ed25519:{}", hex::encode(k.as_bytes())),
-            Self::P256(k) => write!(f, "p256:{}", hex::encode(k.to_sec1_point(true).as_bytes())),
-        }
+        self.with_text(|prefix, digits| write!(f, "{prefix}{digits}")).unwrap_or(Err(std::fmt::Error))
     }
 }
 
@@ -212,6 +219,20 @@ mod tests {
             let mut twice = e.clone();
             twice.signatures.push(e.signatures[0].clone());
             assert!(vk.verify_envelope(&twice, "t").is_err());
+        }
+    }
+
+    #[test]
+    fn key_id_matches_only_in_its_exact_text_form() {
+        for key in [SigningKey::ed25519(&[7; 32]), SigningKey::p256(&[9; 32]).unwrap()].map(|key| key.verifying_key()) {
+            let text = key.to_string();
+            assert!(key.has_key_id(&text));
+            let (kind, digits) = text.split_once(':').unwrap();
+            let other_key = SigningKey::ed25519(&[8; 32]).verifying_key().to_string();
+            let upper_case = format!("{kind}:{}", digits.to_uppercase());
+            for wrong in ["", digits, &format!("{kind}:"), &format!("{text}0"), &upper_case, &other_key] {
+                assert!(!key.has_key_id(wrong), "{wrong}");
+            }
         }
     }
 

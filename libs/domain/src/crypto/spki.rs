@@ -6,6 +6,7 @@
 
 use crate::base::scheme::HsmScheme;
 use crate::crypto::dsse::BadSignature;
+use crate::crypto::{ecdsa_p256, ed25519};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use k256::ecdsa::signature::hazmat::PrehashVerifier as _;
 use rsa::traits::PublicKeyParts as _;
@@ -203,13 +204,7 @@ impl PublicKey {
             return Err(BadSignature);
         }
         match self {
-            Self::P256(key) => {
-                let parsed_signature = p256::ecdsa::Signature::from_slice(signature).map_err(|_| BadSignature)?;
-                if parsed_signature.normalize_s() != parsed_signature {
-                    return Err(BadSignature);
-                }
-                key.verify_prehash(to_sign, &parsed_signature).map_err(|_| BadSignature)
-            }
+            Self::P256(key) => ecdsa_p256::verify(key, to_sign, signature),
             Self::Secp256k1(key) => {
                 let parsed_signature = k256::ecdsa::Signature::from_slice(signature).map_err(|_| BadSignature)?;
                 if parsed_signature.normalize_s() != parsed_signature {
@@ -217,10 +212,7 @@ impl PublicKey {
                 }
                 key.verify_prehash(to_sign, &parsed_signature).map_err(|_| BadSignature)
             }
-            Self::Ed25519(key) => {
-                let parsed_signature = ed25519_dalek::Signature::from_slice(signature).map_err(|_| BadSignature)?;
-                key.verify_strict(to_sign, &parsed_signature).map_err(|_| BadSignature)
-            }
+            Self::Ed25519(key) => ed25519::verify_decoded(key, to_sign, signature).then_some(()).ok_or(BadSignature),
             Self::Rsa3072(key) => {
                 if signature.len() != RSA3072_BYTES {
                     return Err(BadSignature);
