@@ -16,7 +16,7 @@ pub const SIZE_MAX: u64 = 1 << 48;
 
 /// Hash of a leaf: SHA-256(0x00 || leaf).
 pub fn leaf_hash(leaf: &[u8]) -> Digest {
-    Digest(Sha256::new_with_prefix([0]).chain_update(leaf).finalize().into())
+    Digest::of(&[&[0], leaf].concat())
 }
 
 /// Hash of an inner node: SHA-256(0x01 || left || right).

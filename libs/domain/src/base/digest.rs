@@ -9,7 +9,10 @@ pub struct Digest(pub [u8; 32]);
 impl Digest {
     /// SHA-256 of `bytes`.
     pub fn of(bytes: &[u8]) -> Self {
-        Self(Sha256::digest(bytes).into())
+        // On processors without SHA instructions, AWS-LC is up to 1.6 times as fast as the `sha2` crate.
+        let mut digest = [0; 32];
+        digest.copy_from_slice(aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, bytes).as_ref());
+        Self(digest)
     }
 
     /// The digest in `bytes`, if there are exactly 32 of them.

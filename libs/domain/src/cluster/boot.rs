@@ -71,8 +71,7 @@ impl BootCert {
     /// # Errors
     /// [`BadSignedMessage`].
     pub fn verify(envelope: &Envelope, roster: &Roster) -> Result<Self, BadSignedMessage> {
-        let digest = Digest::of(&envelope.encode_to_vec());
-        if let Some(cert) = roster.boot_cache.get(&digest, roster) {
+        if let Some(cert) = roster.boot_cache.get(envelope, roster) {
             return Ok(cert);
         }
         let body: BootCertBody = decode_canonical(&envelope.payload).map_err(|_| BadSignedMessage::Malformed)?;
@@ -87,7 +86,7 @@ impl BootCert {
             return Err(BadSignedMessage::UnknownNode);
         }
         node.identity.verify_envelope(envelope, PAYLOAD_TYPE)?;
-        roster.boot_cache.insert(digest, node.identity.clone(), cert.clone());
+        roster.boot_cache.insert(envelope, node.identity.clone(), cert.clone());
         Ok(cert)
     }
 }
@@ -95,22 +94,35 @@ impl BootCert {
 /// A cache of verified boot certificates. The same certificate comes with every vote of a node. An entry records which
 /// identity key signed the bytes, so it is valid for any roster with that key.
 #[derive(Debug, Default)]
-pub struct BootCertCache(Mutex<BTreeMap<Digest, (VerifyingKey, BootCert)>>);
+pub struct BootCertCache(Mutex<BTreeMap<Vec<u8>, VerifiedCert>>);
+
+/// What the cache holds for a certificate's payload.
+#[derive(Debug)]
+struct VerifiedCert {
+    signature: Vec<u8>,
+    identity: VerifyingKey,
+    cert: BootCert,
+}
 
 impl BootCertCache {
-    fn get(&self, envelope: &Digest, roster: &Roster) -> Option<BootCert> {
+    /// Compares every part of the envelope that verification reads: the payload, its type and the only signature.
+    fn get(&self, envelope: &Envelope, roster: &Roster) -> Option<BootCert> {
+        let [sole_signature] = envelope.signatures.as_slice() else { return None };
         let cache = self.0.lock();
-        let (identity, cert) = cache.get(envelope)?;
+        let VerifiedCert { signature, identity, cert } = cache.get(&envelope.payload)?;
+        let matches_envelope = envelope.payload_type == PAYLOAD_TYPE && sole_signature.signature == *signature;
         let matches_roster = cert.cluster == roster.cluster && roster.node(&cert.node)?.identity == *identity;
-        matches_roster.then(|| cert.clone())
+        (matches_envelope && matches_roster).then(|| cert.clone())
     }
 
-    fn insert(&self, envelope: Digest, identity: VerifyingKey, cert: BootCert) {
+    fn insert(&self, envelope: &Envelope, identity: VerifyingKey, cert: BootCert) {
+        let [sole_signature] = envelope.signatures.as_slice() else { return };
         let mut cache = self.0.lock();
         if cache.len() >= BOOT_CACHE_MAX {
             cache.clear();
         }
-        cache.insert(envelope, (identity, cert));
+        let signature = sole_signature.signature.clone();
+        cache.insert(envelope.payload.clone(), VerifiedCert { signature, identity, cert });
     }
 }
 

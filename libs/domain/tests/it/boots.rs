@@ -50,6 +50,9 @@ fn boot_certificate_verifies_repeatedly_and_a_modified_one_fails() {
     let mut other = envelope.clone();
     other.payload = certificate(&identity, 3).1.payload;
     assert_eq!(BootCert::verify(&other, &roster), Err(BadSignedMessage::Signature));
+    let mut other = envelope.clone();
+    other.signatures.push(envelope.signatures[0].clone());
+    assert_eq!(BootCert::verify(&other, &roster), Err(BadSignedMessage::Signature));
     let mut other = envelope;
     other.payload_type.push('x');
     assert_eq!(BootCert::verify(&other, &roster), Err(BadSignedMessage::Signature));
