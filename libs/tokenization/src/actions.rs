@@ -69,6 +69,10 @@ impl CardAction {
     /// # Errors
     /// `MALFORMED`.
     pub fn of(intent: &Intent) -> Option<Result<Self, Refusal>> {
+        // Every intent passes through here, and each mismatch below would build an error.
+        if intent.kind != ExactAction::KIND {
+            return None;
+        }
         let content = |action| intent.exact_content(action).ok();
         let decoded = if let Some(content) = content(ForwardCall::ACTION) {
             ForwardCall::from_bytes(&content).map(Self::Forward)

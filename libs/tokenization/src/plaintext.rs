@@ -16,7 +16,8 @@ const SUSPECT_DIGITS_MIN: usize = crate::pan::DIGITS_MIN as usize;
 /// Whether a text has a card number in it, by the rules of [`crate::scrub`]. Tokens never count: those of digits alone
 /// start with 9, which no brand does, or fail the check digit.
 pub fn contains_pan(text: &[u8]) -> bool {
-    scrub(text).1 > 0
+    // Most texts are too short to hold one.
+    text.len() >= SUSPECT_DIGITS_MIN && scrub(text).1 > 0
 }
 
 /// The field of an intent that holds a card number, if one does. Content that is to be signed is not searched: long
