@@ -7,11 +7,23 @@ mod secp256k1;
 
 use crate::fault::{Fault, Misuse};
 use hmac::{Hmac, KeyInit as _, Mac as _};
+use parking_lot::Mutex;
 use sha2::Sha512;
+use std::collections::BTreeMap;
 use tally_domain::{DerivationPath, Digest, Scheme};
 
-pub(crate) use secp256k1::{encode, parse};
+pub(crate) use secp256k1::encode;
 pub use secp256k1::{output_key, xpub};
+
+/// Maximum number of cached keys, at about 500 bytes each. The cache is cleared when it overflows.
+const CACHE_MAX: usize = 1_024;
+
+/// All arguments of a derivation: scheme, root key, chain code, path and Merkle root.
+type Arguments = (u32, Vec<u8>, Digest, Vec<u32>, Option<Digest>);
+
+/// The keys that were derived recently. A node needs the same key several times for one signature, and each derivation
+/// would validate the root and then multiply once for each step.
+static CACHE: Mutex<BTreeMap<Arguments, DerivedKey>> = Mutex::new(BTreeMap::new());
 
 /// A child key, and how it differs from its root. All of it is public.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +66,26 @@ pub fn derive(
 /// # Errors
 /// As [`derive`]; [`Misuse::Scripts`] when a Merkle root is given for a non-Taproot key.
 pub fn derive_output(
+    scheme: Scheme,
+    public_key: &[u8],
+    chain_code: &Digest,
+    path: &DerivationPath,
+    merkle_root: Option<Digest>,
+) -> Result<DerivedKey, Fault> {
+    let arguments = (scheme.number(), public_key.to_vec(), *chain_code, path.steps().to_vec(), merkle_root);
+    if let Some(key) = CACHE.lock().get(&arguments) {
+        return Ok(key.clone());
+    }
+    let key = compute(scheme, public_key, chain_code, path, merkle_root)?;
+    let mut cache = CACHE.lock();
+    if cache.len() >= CACHE_MAX {
+        cache.clear();
+    }
+    cache.insert(arguments, key.clone());
+    Ok(key)
+}
+
+fn compute(
     scheme: Scheme,
     public_key: &[u8],
     chain_code: &Digest,

@@ -2,8 +2,6 @@
 
 use crate::derive::DerivedKey;
 use crate::fault::{Disagreement, FailedCheck, Fault, Misuse};
-use crate::offline::{Material as AnyMaterial, frost::Material};
-use crate::online::{Cached as AnyCached, frost::Cached};
 use crate::share::{FrostShare, Secret};
 use crate::signature::Signature;
 use frost_core::keys::{KeyPackage, PublicKeyPackage, SigningShare, VerifyingShare};
@@ -21,13 +19,9 @@ pub(crate) trait Suite: Ciphersuite {
     const SCHEME: Scheme;
 
     fn wrap_secret(package: KeyPackage<Self>) -> Secret;
-    fn wrap_material(material: Material<Self>) -> AnyMaterial;
-    fn wrap_cached(cached: Cached<Self>) -> AnyCached;
     fn signature(bytes: [u8; 64]) -> Signature;
 
-    /// Converts a share of a child key to a share of the key that actually signs.
-    fn signing_package(child: KeyPackage<Self>, derived: &DerivedKey) -> KeyPackage<Self>;
-    /// The same conversion for the public key and public shares.
+    /// Converts the public key and public shares of a child to those of the key that actually signs.
     fn signing_public(child: PublicKeyPackage<Self>, derived: &DerivedKey) -> PublicKeyPackage<Self>;
 }
 
@@ -38,20 +32,8 @@ impl Suite for Ed25519 {
         Secret::Ed25519(Box::new(FrostShare::new(package)))
     }
 
-    fn wrap_material(material: Material<Self>) -> AnyMaterial {
-        AnyMaterial::Ed25519(Box::new(material))
-    }
-
-    fn wrap_cached(cached: Cached<Self>) -> AnyCached {
-        AnyCached::Ed25519(Box::new(cached))
-    }
-
     fn signature(bytes: [u8; 64]) -> Signature {
         Signature::Ed25519(bytes)
-    }
-
-    fn signing_package(child: KeyPackage<Self>, _: &DerivedKey) -> KeyPackage<Self> {
-        child
     }
 
     fn signing_public(child: PublicKeyPackage<Self>, _: &DerivedKey) -> PublicKeyPackage<Self> {
@@ -67,23 +49,11 @@ impl Suite for Taproot {
         Secret::Taproot(Box::new(FrostShare::new(package)))
     }
 
-    fn wrap_material(material: Material<Self>) -> AnyMaterial {
-        AnyMaterial::Taproot(Box::new(material))
-    }
-
-    fn wrap_cached(cached: Cached<Self>) -> AnyCached {
-        AnyCached::Taproot(Box::new(cached))
-    }
-
     fn signature(bytes: [u8; 64]) -> Signature {
         Signature::Bip340(bytes)
     }
 
     /// BIP-341: the child is the internal key, and the output key signs.
-    fn signing_package(child: KeyPackage<Self>, derived: &DerivedKey) -> KeyPackage<Self> {
-        child.tweak(derived.merkle_root.map(|root| root.0))
-    }
-
     fn signing_public(child: PublicKeyPackage<Self>, derived: &DerivedKey) -> PublicKeyPackage<Self> {
         child.tweak(derived.merkle_root.map(|root| root.0))
     }
@@ -94,16 +64,17 @@ pub(crate) fn identifier<C: Ciphersuite>(party: PartyIndex) -> Result<Identifier
     Identifier::try_from(u16::from(party.get())).map_err(|_| Fault::Bug { what: "party index zero" })
 }
 
-/// Returns this node's share of a child's signing key. Adding the tweak to every share adds it to the shared secret.
+/// Returns this node's share of a Taproot output key. Adding the tweak to every share adds it to the shared secret.
 ///
 /// The child may be chosen after the nonces are known, which would be unsafe for ECDSA presignatures. It is safe here
 /// because FROST hashes the key into its binding factors, and EdDSA and BIP-340 hash it into the challenge.
-pub(crate) fn signing_share<C: Suite>(root: &KeyPackage<C>, derived: &DerivedKey) -> Result<KeyPackage<C>, Fault> {
+pub(crate) fn signing_share(root: &KeyPackage<Taproot>, derived: &DerivedKey) -> Result<KeyPackage<Taproot>, Fault> {
+    let merkle_root = derived.merkle_root.map(|root| root.0);
     if derived.is_root() {
-        return Ok(C::signing_package(root.clone(), derived));
+        return Ok(root.clone().tweak(merkle_root));
     }
-    let tweak = tweak_scalar::<C>(derived)?;
-    let offset = C::Group::generator() * tweak;
+    let tweak = tweak_scalar::<Taproot>(derived)?;
+    let offset = <Taproot as Ciphersuite>::Group::generator() * tweak;
     let child = KeyPackage::new(
         *root.identifier(),
         SigningShare::new(root.signing_share().to_scalar() + tweak),
@@ -111,10 +82,10 @@ pub(crate) fn signing_share<C: Suite>(root: &KeyPackage<C>, derived: &DerivedKey
         VerifyingKey::new(root.verifying_key().to_element() + offset),
         *root.min_signers(),
     );
-    Ok(C::signing_package(child, derived))
+    Ok(child.tweak(merkle_root))
 }
 
-/// The public side of [`signing_share`], for all parties.
+/// The public side of [`signing_share`], for all parties and for either suite.
 pub(crate) fn signing_public<C: Suite>(
     root: PublicKeyPackage<C>,
     derived: &DerivedKey,

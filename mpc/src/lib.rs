@@ -23,6 +23,7 @@
 pub mod bare;
 pub mod batch;
 pub mod derive;
+mod ed25519;
 pub mod fault;
 mod frost;
 pub mod import;

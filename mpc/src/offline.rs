@@ -1,10 +1,10 @@
 //! The message-independent part of a signature: the two rounds of an ECDSA presignature, or FROST's round of nonce
 //! commitments.
 
+pub(crate) mod ed25519;
 pub(crate) mod frost;
 
 use crate::fault::{Fault, Misuse};
-use crate::frost::{Ed25519, Taproot};
 use crate::machine::{Machine, Messages, Outgoing, PartyContext, Progress, Step};
 use crate::online::ecdsa;
 use crate::session::{Protocol, SessionId};
@@ -44,8 +44,8 @@ pub(crate) enum Material {
     /// An ECDSA presignature for a pool. [`Presigned::open`](crate::Presigned::open) makes it ready to sign.
     Hidden(Box<Hidden>),
     Ecdsa(ecdsa::Material),
-    Ed25519(Box<frost::Material<Ed25519>>),
-    Taproot(Box<frost::Material<Taproot>>),
+    Ed25519(Box<ed25519::Material>),
+    Taproot(Box<frost::Material>),
 }
 
 /// The messages that a signer waits for.
@@ -54,8 +54,8 @@ enum Round {
     EcdsaProducts(AwaitingProducts),
     LegacyCommitments(legacy::offline::Commitments),
     LegacyProducts(legacy::offline::Products),
-    Ed25519Commitments(frost::Commitments<Ed25519>),
-    TaprootCommitments(frost::Commitments<Taproot>),
+    Ed25519Commitments(ed25519::Commitments),
+    TaprootCommitments(Box<frost::Commitments>),
 }
 
 impl Offline {
@@ -109,13 +109,13 @@ impl Offline {
             }
             Secret::Ed25519(secret) => {
                 let ctx = ctx(ProtocolKind::OfflineFrost);
-                let (round, messages) = frost::start(&ctx, secret.package(), rng)?;
+                let (round, messages) = ed25519::start(&ctx, secret.package(), rng)?;
                 (ctx, Round::Ed25519Commitments(round), messages)
             }
             Secret::Taproot(secret) => {
                 let ctx = ctx(ProtocolKind::OfflineFrost);
                 let (round, messages) = frost::start(&ctx, secret.package(), rng)?;
-                (ctx, Round::TaprootCommitments(round), messages)
+                (ctx, Round::TaprootCommitments(Box::new(round)), messages)
             }
         };
         let (machine, outgoing) = Machine::start(ctx, round, messages);
@@ -156,7 +156,7 @@ impl Offline {
                     return Ok(Step::Next(Round::LegacyProducts(state), messages));
                 }
                 (Round::LegacyProducts(state), Secret::Legacy(secret)) => state.finish(ctx, secret, &bodies)?,
-                (Round::Ed25519Commitments(state), Secret::Ed25519(_)) => state.finish(ctx, &bodies)?,
+                (Round::Ed25519Commitments(state), Secret::Ed25519(_)) => state.finish(&bodies)?,
                 (Round::TaprootCommitments(state), Secret::Taproot(_)) => state.finish(ctx, &bodies)?,
                 (
                     Round::LegacyCommitments(_)

@@ -2,7 +2,8 @@
 //! combining needs, so any node can combine stored partials after a crash.
 
 pub(crate) mod ecdsa;
-pub(crate) mod frost;
+mod ed25519;
+mod frost;
 
 use crate::derive::{DerivedKey, derive_output};
 use crate::fault::{BadMessage, Disagreement, Fault, Misuse};
@@ -60,7 +61,7 @@ pub fn partial(
         (Material::Ecdsa(material), Secret::Legacy(_) | Secret::Ecdsa(_)) => {
             ecdsa::partial(material, &task, &presignature.binding).map(|bytes| (bytes, Cached::Empty))
         }
-        (Material::Ed25519(material), Secret::Ed25519(secret)) => frost::partial(material, secret, &task),
+        (Material::Ed25519(material), Secret::Ed25519(secret)) => ed25519::partial(material, secret, &task),
         (Material::Taproot(material), Secret::Taproot(secret)) => frost::partial(material, secret, &task),
         (Material::Hidden(_), _) => Err(Fault::caller(Misuse::MissingSigner)),
         (Material::Ecdsa(_) | Material::Ed25519(_) | Material::Taproot(_), _) => {
@@ -142,11 +143,10 @@ pub(crate) fn round(scheme: Scheme) -> u8 {
     }
 }
 
-/// Data common to all partials that this signer has already decoded. It is cached because decoding a point costs a
-/// scalar multiplication.
+/// Data common to all partials that this signer has already decoded or computed.
 pub(crate) enum Cached {
     Empty,
-    Ed25519(Box<frost::Cached<Ed25519>>),
+    Ed25519(ed25519::Cached),
     Taproot(Box<frost::Cached<Taproot>>),
 }
 
@@ -199,7 +199,7 @@ impl SignTask {
     fn check_encoding(&self, from: PartyIndex, bytes: &[u8], cached: &Cached) -> Result<(), Fault> {
         match (self.key.scheme, cached) {
             (Scheme::EcdsaSecp256k1, _) => self.read::<ecdsa::Partial>(from, bytes).map(drop),
-            (Scheme::Ed25519, Cached::Ed25519(cached)) => frost::check_encoding(self, from, bytes, Some(cached)),
+            (Scheme::Ed25519, Cached::Ed25519(cached)) if cached.share(bytes).is_some() => Ok(()),
             (Scheme::Ed25519, _) => frost::check_encoding::<Ed25519>(self, from, bytes, None),
             (Scheme::Taproot, Cached::Taproot(cached)) => frost::check_encoding(self, from, bytes, Some(cached)),
             (Scheme::Taproot, _) => frost::check_encoding::<Taproot>(self, from, bytes, None),
@@ -234,17 +234,19 @@ impl SignTask {
         if !partials.keys().copied().eq(self.signers.iter()) {
             return Err(Fault::caller(Misuse::MissingSigner));
         }
+        let is_valid =
+            |signature: &Signature| verify(self.key.scheme, &self.derived.public_key, &self.input.message, signature);
+        if let Cached::Ed25519(cached) = cached
+            && let Some(signature) = cached.aggregate(partials).filter(is_valid)
+        {
+            return Ok(signature);
+        }
         let signature = match (self.key.scheme, cached) {
             (Scheme::EcdsaSecp256k1, _) => ecdsa::combine(self, partials),
-            (Scheme::Ed25519, Cached::Ed25519(cached)) => frost::combine(self, partials, Some(cached)),
             (Scheme::Ed25519, _) => frost::combine::<Ed25519>(self, partials, None),
             (Scheme::Taproot, Cached::Taproot(cached)) => frost::combine(self, partials, Some(cached)),
             (Scheme::Taproot, _) => frost::combine::<Taproot>(self, partials, None),
         }?;
-        if verify(self.key.scheme, &self.derived.public_key, &self.input.message, &signature) {
-            Ok(signature)
-        } else {
-            Err(self.mismatch(Disagreement::Signature))
-        }
+        if is_valid(&signature) { Ok(signature) } else { Err(self.mismatch(Disagreement::Signature)) }
     }
 }

@@ -187,11 +187,12 @@ mod tests {
     /// The largest case is FROST with eight signers, the maximum for which pools are kept.
     #[test]
     fn a_presignature_takes_4_kib_at_most() {
-        use crate::frost::{Ed25519, Taproot};
-        use crate::offline::frost::{Commitment, Material};
-        let per_signer =
-            size_of::<(PartyIndex, Commitment<Ed25519>)>().max(size_of::<(PartyIndex, Commitment<Taproot>)>());
-        let fixed_size = size_of::<Presigned>() + size_of::<Material<Ed25519>>().max(size_of::<Material<Taproot>>());
+        use crate::offline::{ed25519, frost};
+        let per_signer = size_of::<crate::ed25519::Commitment>()
+            .max(size_of::<(PartyIndex, frost::Commitment<crate::frost::Taproot>)>());
+        // The two nonces of Ed25519 have an allocation of their own.
+        let material = (size_of::<ed25519::Material>() + 2 * 32).max(size_of::<frost::Material>());
+        let fixed_size = size_of::<Presigned>() + material;
         // The seed and the public key are on the heap too.
         assert!(fixed_size + 32 + 33 + 8 * (per_signer + size_of::<Digest>() + 1) <= 4_096);
     }

@@ -1,6 +1,7 @@
 //! Finished signatures, and the verification that every node performs before accepting one.
 
-use k256::ecdsa::{RecoveryId, Signature as EcdsaSignature, VerifyingKey};
+use secp256k1::Message;
+use secp256k1::ecdsa::{RecoverableSignature, RecoveryId};
 use tally_domain::Scheme;
 
 /// A signature of one of our schemes.
@@ -43,10 +44,12 @@ impl Signature {
 #[must_use]
 pub fn verify(scheme: Scheme, public_key: &[u8], message: &[u8], signature: &Signature) -> bool {
     match (scheme, signature) {
-        (Scheme::EcdsaSecp256k1, Signature::Ecdsa { r, s, recovery_id }) => {
-            message.len() == 32 && verify_ecdsa(public_key, message, r, s, *recovery_id).unwrap_or(false)
+        (Scheme::EcdsaSecp256k1, Signature::Ecdsa { recovery_id, .. }) => {
+            verify_ecdsa(public_key, message, &signature.to_bytes(), *recovery_id).unwrap_or(false)
         }
-        (Scheme::Ed25519, Signature::Ed25519(bytes)) => verify_ed25519(public_key, message, bytes).unwrap_or(false),
+        (Scheme::Ed25519, Signature::Ed25519(bytes)) => {
+            <&[u8; 32]>::try_from(public_key).is_ok_and(|key| tally_domain::ed25519::verify(key, message, bytes))
+        }
         (Scheme::Taproot, Signature::Bip340(bytes)) => {
             message.len() == 32 && verify_bip340(public_key, message, bytes).unwrap_or(false)
         }
@@ -56,21 +59,16 @@ pub fn verify(scheme: Scheme, public_key: &[u8], message: &[u8], signature: &Sig
     }
 }
 
-fn verify_ecdsa(public_key: &[u8], digest: &[u8], r: &[u8; 32], s: &[u8; 32], recovery_id: u8) -> Option<bool> {
-    let key = VerifyingKey::from(crate::derive::parse(public_key).ok()?);
-    let signature = EcdsaSignature::from_scalars(*r, *s).ok()?;
-    let id = RecoveryId::from_byte(recovery_id)?;
-    let is_low_s = signature.normalize_s() == signature;
+/// Uses libsecp256k1, which is faster than `k256` and shares no code with the engines that have made the signature.
+fn verify_ecdsa(public_key: &[u8], digest: &[u8], bytes: &[u8; 64], recovery_id: u8) -> Option<bool> {
+    let id = RecoveryId::try_from(i32::from(recovery_id)).ok()?;
+    let signature = RecoverableSignature::from_compact(bytes, id).ok()?;
+    let mut low_s = signature.to_standard();
+    low_s.normalize_s();
     // Recovery solves the verification equation sR = zG + rQ for Q (SEC 1, 4.1.6). If Q is the key, the signature is
-    // valid.
-    let recovered = VerifyingKey::recover_from_prehash(digest, &signature, id).ok()?;
-    Some(is_low_s && recovered == key)
-}
-
-fn verify_ed25519(public_key: &[u8], message: &[u8], bytes: &[u8; 64]) -> Option<bool> {
-    let key = ed25519_dalek::VerifyingKey::from_bytes(public_key.try_into().ok()?).ok()?;
-    let signature = ed25519_dalek::Signature::from_bytes(bytes);
-    Some(key.verify_strict(message, &signature).is_ok())
+    // valid. Only the compressed encoding of a valid key can equal that of Q.
+    let recovered = signature.recover(Message::from_digest(digest.try_into().ok()?)).ok()?;
+    Some(low_s.serialize_compact() == *bytes && recovered.serialize() == public_key)
 }
 
 fn verify_bip340(public_key: &[u8], message: &[u8], bytes: &[u8; 64]) -> Option<bool> {

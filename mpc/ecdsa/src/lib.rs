@@ -34,6 +34,6 @@ mod wire;
 pub use check::{Abort, Check};
 pub use opening::{Hidden, OPENING_BYTES, Opened};
 pub use pairing::{Handshake, OFFER_BYTES, Paired, Pairings};
-pub use secrets::on_wiped_stack;
+pub use secrets::{declassify, on_wiped_stack};
 pub use share::Share;
 pub use wire::{Body, Received, Sent};

@@ -19,12 +19,12 @@ pub fn on_wiped_stack<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Returns its argument, which was computed from secrets but is public: a verdict, or a hash of a message to a peer.
+/// Returns its argument, which was computed from secrets but is public: a verdict, or part of a message to a peer.
 ///
 /// The value is read from a table. Valgrind, which tracks the flow of secrets in the constant-time check, reports this
 /// one access and treats the result as public. The check allows reports from this function and from nowhere else.
 #[inline(never)]
-pub(crate) fn declassify(byte: u8) -> u8 {
+pub fn declassify(byte: u8) -> u8 {
     static ALL_BYTES: std::sync::LazyLock<Vec<u8>> = std::sync::LazyLock::new(|| (0..=u8::MAX).collect());
     black_box(ALL_BYTES.as_slice()).get(usize::from(byte)).copied().unwrap_or_default()
 }

@@ -64,7 +64,7 @@ pub(super) fn x_only(key: &PublicKey) -> [u8; 32] {
 }
 
 fn add_tweak(key: &PublicKey, tweak: &Scalar) -> Result<PublicKey, Fault> {
-    let point = key.to_projective() + ProjectivePoint::GENERATOR * *tweak;
+    let point = key.to_projective() + ProjectivePoint::mul_by_generator(tweak);
     PublicKey::from_affine(point.to_affine()).map_err(|_| Fault::caller(Misuse::NoSuchChild))
 }
 
@@ -73,7 +73,7 @@ fn canonical_scalar(bytes: [u8; 32]) -> Result<Scalar, Fault> {
 }
 
 /// A compressed secp256k1 point that is not the identity.
-pub(crate) fn parse(public_key: &[u8]) -> Result<PublicKey, Fault> {
+fn parse(public_key: &[u8]) -> Result<PublicKey, Fault> {
     let key = PublicKey::from_sec1_bytes(public_key).map_err(|_| Fault::caller(Misuse::BadPublicKey))?;
     if encode(&key) == public_key { Ok(key) } else { Err(Fault::caller(Misuse::BadPublicKey)) }
 }

@@ -1,9 +1,10 @@
-//! FROST round 1 (RFC 9591, section 5.1): one pair of hedged nonces for one signature (S-3.10). A hedged nonce is
-//! derived from both fresh randomness and the secret share.
+//! FROST round 1 for Taproot (RFC 9591, section 5.1): one pair of hedged nonces for one signature (S-3.10). A hedged
+//! nonce is derived from both fresh randomness and the secret share. The commitment list is generic, because the
+//! library combines the partials of both suites.
 
 use super::Material as AnyMaterial;
 use crate::fault::{Disagreement, Fault};
-use crate::frost::{self, RngCompat, Suite};
+use crate::frost::{self, RngCompat, Suite, Taproot};
 use crate::machine::{Messages, PartyContext, RoundMessages};
 use frost_core::Identifier;
 use frost_core::keys::KeyPackage;
@@ -14,20 +15,20 @@ use std::collections::BTreeMap;
 use tally_domain::PartyIndex;
 
 /// Waits for round 1.
-pub(crate) struct Commitments<C: Suite> {
-    nonces: SigningNonces<C>,
+pub(crate) struct Commitments {
+    nonces: SigningNonces<Taproot>,
 }
 
 /// Unused nonces, and the commitments of exactly the signer set S, including our own as it was sent.
-pub(crate) struct Material<C: Suite> {
+pub(crate) struct Material {
     /// Zeroed when dropped.
-    pub(crate) nonces: SigningNonces<C>,
+    pub(crate) nonces: SigningNonces<Taproot>,
     /// A vector, because a map allocates space for eleven entries and pools hold thousands of these.
-    list: Vec<(PartyIndex, Commitment<C>)>,
+    list: Vec<(PartyIndex, Commitment<Taproot>)>,
 }
 
-impl<C: Suite> Material<C> {
-    pub(crate) fn list(&self) -> CommitmentList<C> {
+impl Material {
+    pub(crate) fn list(&self) -> CommitmentList<Taproot> {
         CommitmentList(self.list.iter().copied().collect())
     }
 }
@@ -46,11 +47,11 @@ pub(crate) struct Commitment<C: Suite> {
 #[serde(bound = "C: Suite")]
 pub(crate) struct CommitmentList<C: Suite>(pub(crate) BTreeMap<PartyIndex, Commitment<C>>);
 
-pub(crate) fn start<C: Suite, R: CryptoRng + ?Sized>(
+pub(crate) fn start<R: CryptoRng + ?Sized>(
     ctx: &PartyContext,
-    package: &KeyPackage<C>,
+    package: &KeyPackage<Taproot>,
     rng: &mut R,
-) -> Result<(Commitments<C>, Messages), Fault> {
+) -> Result<(Commitments, Messages), Fault> {
     let (nonces, _) = round1::commit(package.signing_share(), &mut RngCompat(rng));
     let own = Commitment::from_nonces(&nonces);
     // Fails when a nonce is zero, because the library refuses to serialise the identity point.
@@ -59,13 +60,14 @@ pub(crate) fn start<C: Suite, R: CryptoRng + ?Sized>(
     Ok((Commitments { nonces }, messages))
 }
 
-impl<C: Suite> Commitments<C> {
+impl Commitments {
     pub(crate) fn finish(self, ctx: &PartyContext, bodies: &RoundMessages) -> Result<(AnyMaterial, Vec<u8>), Fault> {
-        let received = bodies.decode(|_, _: &Commitment<C>| Ok(()))?;
+        let received = bodies.decode(|_, _: &Commitment<Taproot>| Ok(()))?;
         let list =
             CommitmentList(received.into_iter().chain([(ctx.me, Commitment::from_nonces(&self.nonces))]).collect());
         let public = list.to_bytes()?;
-        Ok((C::wrap_material(Material { nonces: self.nonces, list: list.0.into_iter().collect() }), public))
+        let material = Material { nonces: self.nonces, list: list.0.into_iter().collect() };
+        Ok((AnyMaterial::Taproot(Box::new(material)), public))
     }
 }
 

@@ -1,8 +1,9 @@
-//! FROST round 2 and aggregation (RFC 9591, sections 5.2 and 5.3), under the child key.
+//! FROST in the library (RFC 9591, sections 5.2 and 5.3), under the child key: round 2 for Taproot, and aggregation
+//! with blame for both suites.
 
 use super::{Cached as AnyCached, SignTask};
 use crate::fault::{BadMessage, Disagreement, Fault, Misuse};
-use crate::frost::{self, Suite};
+use crate::frost::{self, Suite, Taproot};
 use crate::offline::frost::{CommitmentList, Material};
 use crate::share::FrostShare;
 use crate::signature::Signature;
@@ -43,9 +44,9 @@ impl<'a> Partial<'a> {
     }
 }
 
-pub(super) fn partial<C: Suite>(
-    material: &Material<C>,
-    secret: &FrostShare<C>,
+pub(super) fn partial(
+    material: &Material,
+    secret: &FrostShare<Taproot>,
     task: &SignTask,
 ) -> Result<(Vec<u8>, AnyCached), Fault> {
     let package = frost::signing_share(secret.package(), &task.derived)?;
@@ -57,7 +58,7 @@ pub(super) fn partial<C: Suite>(
     let encoded_list = wire::encode(&list)?.to_vec();
     let bytes = task.add_header(&[&task.context.0, encoded_list.as_slice(), &share.serialize()].concat())?;
     let keys = secret.public(&task.key)?.clone();
-    Ok((bytes, C::wrap_cached(Cached { list, encoded_list, keys })))
+    Ok((bytes, AnyCached::Taproot(Box::new(Cached { list, encoded_list, keys }))))
 }
 
 pub(super) fn check_encoding<C: Suite>(

@@ -1,0 +1,170 @@
+//! The arithmetic of a signer in FROST(Ed25519, SHA-512): sections 4, 5.1, 5.2 and 6.1 of RFC 9591.
+//!
+//! It gives the same bytes as `frost-ed25519`, whose generic code multiplies without tables and encodes a point again
+//! for each use. Here a point stays beside its encoding. Nonces and shares are handled in constant time, and
+//! commitments, which are public, in variable time.
+
+use crate::derive::DerivedKey;
+use curve25519_dalek_4::edwards::CompressedEdwardsY;
+use curve25519_dalek_4::traits::{Identity as _, IsIdentity as _, VartimeMultiscalarMul as _};
+use curve25519_dalek_4::{EdwardsPoint, Scalar};
+use rand_core::CryptoRng;
+use sha2::{Digest as _, Sha512};
+use std::sync::LazyLock;
+use tally_domain::PartyIndex;
+use tally_ecdsa::declassify;
+use zeroize::Zeroizing;
+
+/// The suite's context string, which starts the input of every hash except the challenge.
+const CONTEXT: &[u8] = b"FROST-ED25519-SHA512-v1";
+
+/// A point of prime order, and its canonical encoding.
+#[derive(Clone, Copy)]
+pub(crate) struct Point {
+    point: EdwardsPoint,
+    bytes: [u8; 32],
+}
+
+impl Point {
+    /// Reads a public point. Refuses the identity and points with torsion. That also refuses all non-canonical
+    /// encodings, because none of them stands for a point of prime order.
+    pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
+        let bytes = bytes.try_into().ok()?;
+        let point = CompressedEdwardsY(bytes).decompress()?;
+        // The scalar -1 is the order minus one, so adding the point once more gives the order times the point.
+        let times_order =
+            EdwardsPoint::vartime_double_scalar_mul_basepoint(&-Scalar::ONE, &point, &Scalar::ZERO) + point;
+        (times_order.is_identity() && !point.is_identity()).then_some(Self { point, bytes })
+    }
+
+    /// Encodes a point of the prime-order group that everyone may know. Refuses the identity.
+    fn publish(point: EdwardsPoint) -> Option<Self> {
+        let bytes = point.compress().0.map(declassify);
+        (bytes != CompressedEdwardsY::identity().0).then_some(Self { point, bytes })
+    }
+
+    /// The encoding of this point plus `tweak` times the generator, unless that is the identity.
+    pub(crate) fn tweaked(&self, tweak: &Scalar) -> Option<[u8; 32]> {
+        Self::publish(self.point + EdwardsPoint::mul_base(tweak)).map(|child| child.bytes)
+    }
+}
+
+/// One signer's commitments to its two nonces.
+#[derive(Clone, Copy)]
+pub(crate) struct Commitment {
+    pub(crate) party: PartyIndex,
+    hiding: Point,
+    binding: Point,
+}
+
+impl Commitment {
+    /// Reads the two points that `party` has sent.
+    pub(crate) fn read(party: PartyIndex, bytes: &[u8]) -> Option<Self> {
+        let (hiding, binding) = bytes.split_at_checked(32)?;
+        Some(Self { party, hiding: Point::read(hiding)?, binding: Point::read(binding)? })
+    }
+
+    pub(crate) fn to_bytes(self) -> [[u8; 32]; 2] {
+        [self.hiding.bytes, self.binding.bytes]
+    }
+}
+
+/// A signer's nonces for one signature.
+pub(crate) struct Nonces {
+    /// The hiding nonce and the binding nonce. Boxed, so that a move leaves no copies.
+    scalars: Box<Zeroizing<[Scalar; 2]>>,
+    me: PartyIndex,
+    committed: [[u8; 32]; 2],
+}
+
+/// A signature share, and the group commitment R that it is for.
+pub(crate) struct Signed {
+    pub(crate) big_r: [u8; 32],
+    pub(crate) share: [u8; 32],
+}
+
+impl Nonces {
+    /// Derives both nonces from fresh randomness and the secret share. Returns `None` if one of them is zero.
+    pub(crate) fn commit<R: CryptoRng + ?Sized>(
+        me: PartyIndex,
+        share: &Scalar,
+        rng: &mut R,
+    ) -> Option<(Self, Commitment)> {
+        let mut scalars = Box::new(Zeroizing::new([Scalar::ZERO; 2]));
+        for scalar in scalars.iter_mut() {
+            let mut random = Zeroizing::new([0; 32]);
+            rng.fill_bytes(random.as_mut_slice());
+            *scalar = hash_to_scalar(&[CONTEXT, b"nonce", random.as_slice(), share.as_bytes()]);
+        }
+        let [hiding, binding] = scalars.each_ref().map(|scalar| Point::publish(EdwardsPoint::mul_base(scalar)));
+        let commitment = Commitment { party: me, hiding: hiding?, binding: binding? };
+        Some((Self { scalars, me, committed: commitment.to_bytes() }, commitment))
+    }
+
+    /// Signs under a child of the key that `share` belongs to. `list` has the commitments of distinct signers, in the
+    /// order of their index. Returns `None` if it lacks this signer's own, or if R is the identity.
+    pub(crate) fn sign(&self, share: &Scalar, key: &DerivedKey, list: &[Commitment], message: &[u8]) -> Option<Signed> {
+        let position = list.iter().position(|entry| entry.party == self.me && entry.to_bytes() == self.committed)?;
+        let factors = binding_factors(&key.public_key, list, message);
+        let bound = EdwardsPoint::vartime_multiscalar_mul(&factors, list.iter().map(|entry| entry.binding.point));
+        let big_r = Point::publish(list.iter().fold(bound, |sum, entry| sum + entry.hiding.point))?.bytes;
+        let weight = lagrange(self.me, list)? * hash_to_scalar(&[&big_r, &key.public_key, message]);
+        let child_share = Zeroizing::new(share + read_scalar(key.tweak)?);
+        let [hiding, binding] = &**self.scalars;
+        Some(Signed { big_r, share: (hiding + binding * factors.get(position)? + weight * *child_share).to_bytes() })
+    }
+}
+
+/// Reads a public scalar. Refuses one that is not below the order.
+pub(crate) fn read_scalar(bytes: [u8; 32]) -> Option<Scalar> {
+    Scalar::from_canonical_bytes(bytes).into()
+}
+
+fn binding_factors(public_key: &[u8], list: &[Commitment], message: &[u8]) -> Vec<Scalar> {
+    let identifier = |entry: &Commitment| Scalar::from(entry.party.get()).to_bytes();
+    let encoded = Vec::from_iter(list.iter().map(|entry| [identifier(entry), entry.hiding.bytes, entry.binding.bytes]));
+    let list_hash = hash(&[CONTEXT, b"com", encoded.as_flattened().as_flattened()]);
+    let message_hash = hash(&[CONTEXT, b"msg", message]);
+    let factor = |entry| hash_to_scalar(&[CONTEXT, b"rho", public_key, &message_hash, &list_hash, &identifier(entry)]);
+    list.iter().map(factor).collect()
+}
+
+/// The Lagrange coefficient of `me` among the signers, for the value at zero.
+fn lagrange(me: PartyIndex, list: &[Commitment]) -> Option<Scalar> {
+    /// The inverses of 1, 2, and so on, up to the largest difference between two indices.
+    static INVERSES: LazyLock<Vec<Scalar>> =
+        LazyLock::new(|| (1..PartyIndex::MAX).map(|difference| Scalar::from(difference).invert()).collect());
+    let factor = |peer: PartyIndex| {
+        let inverse = INVERSES.get(usize::from(peer.get().abs_diff(me.get())).checked_sub(1)?)?;
+        let magnitude = Scalar::from(peer.get()) * inverse;
+        Some(if peer > me { magnitude } else { -magnitude })
+    };
+    list.iter().map(|entry| entry.party).filter(|party| *party != me).map(factor).product()
+}
+
+fn hash(parts: &[&[u8]]) -> [u8; 64] {
+    parts.iter().fold(Sha512::new(), |hash, part| hash.chain_update(part)).finalize().into()
+}
+
+fn hash_to_scalar(parts: &[&[u8]]) -> Scalar {
+    Scalar::from_bytes_mod_order_wide(&Zeroizing::new(hash(parts)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The other tests have no key with the highest index, because generating one takes seconds.
+    #[test]
+    fn lagrange_coefficients_match_the_library_for_all_indices() {
+        let point = Point::publish(EdwardsPoint::mul_base(&Scalar::ONE)).unwrap();
+        let parties = (1..=PartyIndex::MAX).map(|index| PartyIndex::new(index).unwrap());
+        let list = Vec::from_iter(parties.clone().map(|party| Commitment { party, hiding: point, binding: point }));
+        for me in parties.clone() {
+            assert_eq!(
+                lagrange(me, &list),
+                crate::sharing::lagrange::<crate::frost::Ed25519>(parties.clone(), me).ok()
+            );
+        }
+    }
+}
