@@ -18,7 +18,7 @@ use tally_tokenization::plaintext::field_with_pan;
 pub struct VerifiedIntent {
     /// Shared by clones: its content may have megabytes.
     intent: Arc<Intent>,
-    envelope: Envelope,
+    envelope: Arc<Envelope>,
     digest: Digest,
     approvals: Vec<Envelope>,
     bundle: Digest,
@@ -82,7 +82,8 @@ impl VerifiedIntent {
 ///
 /// # Errors
 /// `OVERSIZED`, `MALFORMED`, `UNKNOWN_CLIENT`, `INTENT_SIGNATURE`, `ACL`, `CARD_IN_TEXT`.
-pub fn verify_intent(bundle: &Bundle, envelope: Envelope) -> Result<VerifiedIntent, Refusal> {
+pub fn verify_intent(bundle: &Bundle, envelope: impl Into<Arc<Envelope>>) -> Result<VerifiedIntent, Refusal> {
+    let envelope = envelope.into();
     let client_id = Intent::claimed_client(&envelope)?;
     let client = bundle.roster().client(&client_id).ok_or(Reason::UnknownClient)?;
     let intent = client.verify_intent(&envelope)?;

@@ -8,6 +8,7 @@ use crate::exclusion_key::exclusion_key;
 use crate::freeze_ledger::Freezes;
 use crate::intent::{VerifiedIntent, check_bundle_version, check_window_times, expect_action};
 use crate::key_view::KeyView;
+use std::sync::Arc;
 use tally_chains::{Decoded, Jobs};
 use tally_domain::dsse::Envelope;
 use tally_domain::facts::Facts;
@@ -112,7 +113,7 @@ fn owned_key<'a>(
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Permit {
-    subject: SignRequest,
+    subject: Arc<SignRequest>,
     rule: String,
     approvals: Vec<Envelope>,
     bundle: Digest,
@@ -184,5 +185,5 @@ pub fn admit_sign(
     let charges = charges(&sign_request)?;
     let exclusion_key = if charges.is_empty() { None } else { sign_request.derive_exclusion_key(bundle) };
     let sign_request = SignRequest { exclusion_key, ..sign_request };
-    Ok(Permit { subject: sign_request, rule, approvals, bundle: bundle.digest(), charges })
+    Ok(Permit { subject: Arc::new(sign_request), rule, approvals, bundle: bundle.digest(), charges })
 }
