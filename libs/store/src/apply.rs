@@ -19,30 +19,40 @@ use crate::read::log_size;
 use crate::records::LoggedEntries;
 use crate::reservations;
 use crate::retirement;
+use crate::routine::is_routine;
 use crate::sql::run;
 use crate::state_sync;
-use crate::tables::SqlTables;
+use crate::tables::{Memo, SqlTables};
 use crate::vault;
 use rusqlite::{Connection, params};
+use std::cell::RefCell;
 use tally_domain::key::KeyState;
 use tally_domain::{Digest, Incarnation, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 use tally_ports::store::rules::{self, Edit, FRONTIER_INTERVAL};
 use tally_ports::store::{AttemptId, Committed, ReserveId, StoreError, Write, WriteBatch};
 
-/// Applies a write batch, stopping at the first error.
-pub fn apply(c: &Connection, batch: &WriteBatch) -> Result<Committed, StoreError> {
+/// Applies a write batch, stopping at the first error. `memo` comes from the previous batch of the same transaction.
+pub fn apply(c: &Connection, memo: &mut Memo, batch: &WriteBatch) -> Result<Committed, StoreError> {
+    // An error leaves the caller's memo empty, because it may describe changes that are then rolled back.
+    let mut current = std::mem::take(memo);
     // The entries come first, because the rows refer to them, and a later write of the batch may read those rows.
-    let first_entry = log_size(c)?;
+    let first_entry = current.log_size.map_or_else(|| log_size(c), Ok)?;
+    current.log_size = Some(first_entry + batch.log_entries.len() as u64);
     for (index, entry) in (first_entry..).zip(&batch.log_entries) {
         let cell = packed::pack_entry(c, entry)?;
         run(c, "INSERT INTO log (idx, leaf) VALUES (?1, ?2)", params![index.cast_signed(), cell])?;
     }
     let logged = LoggedEntries::new(first_entry, &batch.log_entries);
+    let current = RefCell::new(current);
     for write in &batch.writes {
-        for edit in rules::edits(&SqlTables(c), write)? {
+        for edit in rules::edits(&SqlTables(c, &current), write)? {
             apply_edit(c, &logged, write, edit)?;
         }
+        if !is_routine(write) {
+            current.replace(Memo::default());
+        }
     }
+    *memo = current.into_inner();
     Ok(Committed { first_entry })
 }
 

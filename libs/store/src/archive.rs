@@ -103,7 +103,7 @@ impl ArchiveStore for SqliteStore {
     }
 
     fn tombstone(&self, request: RequestRef<'_>) -> Read<Option<Tombstone>> {
-        tombstones::get(&self.reader(), request)
+        self.read_request(request, |c| tombstones::get(c, request))
     }
 
     fn list_tombstones(&self, after: Option<RequestRef<'_>>, limit: u32) -> Read<Vec<Tombstone>> {

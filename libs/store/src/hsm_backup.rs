@@ -103,7 +103,12 @@ impl HsmBackupStore for SqliteStore {
     }
 
     fn key_copy(&self, object: &[u8; 16]) -> Result<Option<(KeyCopy, bool)>, StoreError> {
-        export::copy(&self.reader(), object)
+        let cache = self.writer.read_cache();
+        if let Some(found) = cache.key_copy(object) {
+            return Ok(Some(found));
+        }
+        let start = cache.begin_lookup();
+        Ok(export::copy(&self.reader(), object)?.inspect(|found| cache.insert_key_copy(start, found)))
     }
 
     fn backup_generation(&self) -> Result<u64, StoreError> {

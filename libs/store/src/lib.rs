@@ -32,10 +32,12 @@ mod open;
 mod outbox;
 mod packed;
 mod read;
+mod read_cache;
 mod records;
 pub mod replica;
 mod reservations;
 mod retirement;
+mod routine;
 mod sql;
 mod state_sync;
 mod tables;
@@ -48,6 +50,7 @@ mod writer;
 
 pub use compaction::CompactionProgress;
 pub use downgrade::PREVIOUS_RELEASE;
+pub use writer::{IndexedEntry, Scheduler, Task};
 
 use checkpointer::WalCheckpointer;
 use open::StoreParts;
@@ -61,6 +64,7 @@ use tally_domain::detached::ContentId;
 use tally_domain::reservation::BucketLedger;
 use tally_domain::{BucketId, Digest, Incarnation, KeyName, NodeName, RequestId, Tenant};
 use tally_ports::Pending;
+use tally_ports::store::rules::RequestRef;
 use tally_ports::store::{
     ApprovalRow, Approvals, AttemptRow, BanRow, BundleRow, Bundles, CancellationRow, CheckpointRow, Committed,
     EpochRow, FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedBucket, PeerHead,
@@ -153,6 +157,26 @@ impl SqliteStore {
         records::result_entry(&self.reader(), tenant, request)
     }
 
+    /// Lets group commits include all write batches that the callers' runtime has ready. Without a scheduler, a group
+    /// has only those that arrived during the previous one. Only the first call has an effect.
+    pub fn set_scheduler(&self, scheduler: Box<dyn Scheduler>) {
+        self.writer.set_scheduler(scheduler);
+    }
+
+    /// The last audit log entry that a write batch has made durable since the store was opened.
+    pub fn last_written_entry(&self) -> Option<IndexedEntry> {
+        self.writer.last_entry()
+    }
+
+    /// Reads rows of one request, unless it is [known to have none](read_cache).
+    fn read_request<T: Default>(
+        &self,
+        request: RequestRef<'_>,
+        read: impl FnOnce(&Connection) -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        if self.writer.read_cache().is_new(request) { Ok(T::default()) } else { read(&self.reader()) }
+    }
+
     /// The connection for reads.
     fn reader(&self) -> io_state::ReadGuard<'_> {
         self.writer.io.begin_read(&self.reader)
@@ -170,7 +194,14 @@ impl Store for SqliteStore {
     }
 
     fn request(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<RequestRow>, StoreError> {
-        read::request(&self.reader(), tenant, request)
+        self.read_request((tenant, request), |c| {
+            let start = self.writer.read_cache().begin_lookup();
+            let known = read::request_if_known(c, tenant, request)?;
+            if known.is_none() {
+                self.writer.read_cache().insert_new(start, (tenant, request));
+            }
+            Ok(known.flatten())
+        })
     }
 
     fn requests(&self, tenant: &Tenant, before: Option<u64>, limit: u32) -> Result<Vec<RequestRow>, StoreError> {
@@ -178,7 +209,7 @@ impl Store for SqliteStore {
     }
 
     fn attempts(&self, tenant: &Tenant, request: &RequestId) -> Result<Vec<AttemptRow>, StoreError> {
-        read::attempts(&self.reader(), tenant, request)
+        self.read_request((tenant, request), |c| read::attempts(c, tenant, request))
     }
 
     fn bucket(&self, bucket: &BucketId) -> Result<BucketLedger, StoreError> {
@@ -268,7 +299,7 @@ impl Store for SqliteStore {
 
 impl Approvals for SqliteStore {
     fn pending_approval(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<PendingApprovalRow>, StoreError> {
-        approvals::pending_request(&self.reader(), tenant, request)
+        self.read_request((tenant, request), |c| approvals::pending_request(c, tenant, request))
     }
 
     fn pending_approvals(&self) -> Result<Vec<PendingApprovalRow>, StoreError> {
@@ -280,11 +311,11 @@ impl Approvals for SqliteStore {
     }
 
     fn approvals(&self, tenant: &Tenant, request: &RequestId) -> Result<Vec<ApprovalRow>, StoreError> {
-        approvals::approvals(&self.reader(), tenant, request)
+        self.read_request((tenant, request), |c| approvals::approvals(c, tenant, request))
     }
 
     fn cancellation(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<CancellationRow>, StoreError> {
-        approvals::cancellation(&self.reader(), tenant, request)
+        self.read_request((tenant, request), |c| approvals::cancellation(c, tenant, request))
     }
 }
 

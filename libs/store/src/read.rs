@@ -19,15 +19,45 @@ use tally_ports::store::{
 /// It is more than one write batch holds, and more than a large file's chunks.
 const LOG_READ_MAX_BYTES: usize = 64 * 1024 * 1024;
 
-const REQUEST_COLUMNS: &str =
-    "SELECT tenant, request, intent_digest, client, key, action, claimed_at, refused, result, updated_at,
-     seq FROM request";
+/// A query for the columns that [`request_row`] reads.
+macro_rules! select_requests {
+    ($rest:literal) => {
+        concat!(
+            "SELECT tenant, request, intent_digest, client, key, action, claimed_at, refused, result, updated_at, seq
+             FROM request ",
+            $rest
+        )
+    };
+}
+
 const KEY_COLUMNS: &str = "SELECT record, request, sealed_share, state, certificate, updated_at FROM key";
 
 /// One request.
 pub fn request(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<Option<RequestRow>, StoreError> {
-    let sql = format!("{REQUEST_COLUMNS} WHERE tenant = ?1 AND request = ?2");
-    first(c, &sql, params![tenant.as_str(), request.0], |row| request_row(c, row))
+    let sql = select_requests!("WHERE tenant = ?1 AND request = ?2");
+    first(c, sql, params![tenant.as_str(), request.0], |row| request_row(c, row))
+}
+
+/// As [`request`], but the outer option is `None` if no other table has a row for the request either.
+pub fn request_if_known(
+    c: &Connection,
+    tenant: &Tenant,
+    request: &RequestId,
+) -> Result<Option<Option<RequestRow>>, StoreError> {
+    // SQLite runs the parts of a `UNION ALL` from left to right, and only the first row is fetched.
+    let sql = select_requests!(
+        "WHERE tenant = ?1 AND request = ?2
+         UNION ALL SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
+         WHERE EXISTS (SELECT 1 FROM tombstone WHERE request = ?2)
+         OR EXISTS (SELECT 1 FROM bound_request WHERE tenant = ?1 AND request = ?2)
+         OR EXISTS (SELECT 1 FROM attempt WHERE tenant = ?1 AND request = ?2)
+         OR EXISTS (SELECT 1 FROM cancellation WHERE tenant = ?1 AND request = ?2)
+         OR EXISTS (SELECT 1 FROM approval WHERE tenant = ?1 AND request = ?2)
+         OR EXISTS (SELECT 1 FROM waiting WHERE tenant = ?1 AND request = ?2)"
+    );
+    first(c, sql, params![tenant.as_str(), request.0], |row| {
+        column::<Option<i64>>(row, 10)?.map(|_| request_row(c, row)).transpose()
+    })
 }
 
 /// A tenant's requests, newest first.
@@ -38,10 +68,9 @@ pub fn requests(
     limit: u32,
 ) -> Result<Vec<RequestRow>, StoreError> {
     let before = before.and_then(|seq| i64::try_from(seq).ok()).unwrap_or(i64::MAX);
-    let sql = format!(
-        "{REQUEST_COLUMNS} INDEXED BY request_by_tenant WHERE tenant = ?1 AND seq < ?2 ORDER BY seq DESC LIMIT ?3"
-    );
-    all(c, &sql, params![tenant.as_str(), before, limit], |row| request_row(c, row))
+    let sql =
+        select_requests!("INDEXED BY request_by_tenant WHERE tenant = ?1 AND seq < ?2 ORDER BY seq DESC LIMIT ?3");
+    all(c, sql, params![tenant.as_str(), before, limit], |row| request_row(c, row))
 }
 
 /// All attempts at a request.

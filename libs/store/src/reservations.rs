@@ -20,7 +20,12 @@ use tally_domain::reservation::{
 use tally_domain::{BucketId, BucketReservation, Digest, Interval, RequestId, Reservations, UnixMillis};
 use tally_ports::store::{ReservationKey, StoreError, rules};
 
-const COLUMNS: &str = "SELECT once, request, nth, from_unit, to_unit, first, last FROM claim";
+/// A query for the columns that [`range`] reads.
+macro_rules! select_ranges {
+    ($rest:literal) => {
+        concat!("SELECT once, request, nth, from_unit, to_unit, first, last FROM claim ", $rest)
+    };
+}
 
 /// Stores the reservations in all their buckets. If one is refused, the caller rolls back the whole write batch.
 pub fn reserve(c: &Connection, claimant: &Claimant, reservations: &Reservations) -> Result<(), StoreError> {
@@ -36,7 +41,7 @@ pub fn bucket(c: &Connection, bucket: &BucketId) -> Result<BucketLedger, StoreEr
 }
 
 fn all_ranges(c: &Connection, bucket: &BucketId) -> Result<Vec<RangeRow>, StoreError> {
-    all(c, &format!("{COLUMNS} WHERE line = ?1"), [bucket.0.0], range)
+    all(c, select_ranges!("WHERE line = ?1"), [bucket.0.0], range)
 }
 
 fn reserve_in_bucket(
@@ -64,10 +69,8 @@ fn reserve_in_bucket(
     let BucketTotals { size_class_mask: sizes, reserved, .. } = bucket_totals.with_reservation(&existing, &voted);
     state.record(voted, reservation.window_ms());
     let pruned_before = state.pruned_before();
-    let reserved = totals::without_pruned(c, &bucket, pruned_before, reserved)?;
-    put_totals(c, &bucket, BucketTotals { pruned_before, size_class_mask: sizes, reserved })?;
-    run(c, "DELETE FROM claim WHERE line = ?1 AND last < ?2", params![bucket.0.0, pruned_before.0.cast_signed()])
-        .map(|_| ())
+    let reserved = totals::prune(c, &bucket, pruned_before, reserved)?;
+    put_totals(c, &bucket, BucketTotals { pruned_before, size_class_mask: sizes, reserved })
 }
 
 /// Stores a reservation that another node has voted for.
@@ -213,15 +216,15 @@ fn range_beyond_max(
 ) -> Result<Option<RangeRow>, StoreError> {
     let horizon = horizon_ms(reservation.window_ms());
     let (earliest_counted, horizon_end) = (counts_from(at, horizon), at.plus(horizon).0.cast_signed());
-    let sql = format!(
-        "{COLUMNS} WHERE line = ?1 AND size = ?2 AND from_unit >= ?3 AND to_unit > ?4 AND last >= ?5 AND first < ?6
+    let sql = select_ranges!(
+        "WHERE line = ?1 AND size = ?2 AND from_unit >= ?3 AND to_unit > ?4 AND last >= ?5 AND first < ?6
          AND once <> ?7 LIMIT 1"
     );
     let (bucket, max) = (reservation.bucket().0.0, reservation.max());
     for (size, length_bound) in sizes(size_classes) {
         let (from, to) = (max.saturating_sub(length_bound).to_be_bytes(), max.to_be_bytes());
         let bounds = params![bucket, size, from, to, earliest_counted, horizon_end, claimant.exclusion_key.0];
-        if let Some(range) = first(c, &sql, bounds, range)? {
+        if let Some(range) = first(c, sql, bounds, range)? {
             return Ok(Some(range));
         }
     }
@@ -240,14 +243,13 @@ fn overlapping_ranges(
     reservation: &BucketReservation,
     size_classes: i64,
 ) -> Result<Vec<RangeRow>, StoreError> {
-    let sql =
-        format!("{COLUMNS} WHERE line = ?1 AND size = ?2 AND from_unit >= ?3 AND from_unit < ?4 AND to_unit > ?5");
+    let sql = select_ranges!("WHERE line = ?1 AND size = ?2 AND from_unit >= ?3 AND from_unit < ?4 AND to_unit > ?5");
     let mut ranges = Vec::new();
     for interval in reservation.intervals() {
         let (from, to) = (interval.from().to_be_bytes(), interval.to().to_be_bytes());
         for (size, length_bound) in sizes(size_classes) {
             let from_unit = interval.from().saturating_sub(length_bound).to_be_bytes();
-            let found = all(c, &sql, params![reservation.bucket().0.0, size, from_unit, to, from], range)?;
+            let found = all(c, sql, params![reservation.bucket().0.0, size, from_unit, to, from], range)?;
             ranges.extend(found.into_iter().filter(|p| !p.claimant.is_same(claimant)));
         }
     }
@@ -261,8 +263,8 @@ fn claimant_reservations(
     bucket: &BucketId,
     exclusion_key: &Digest,
 ) -> Result<Vec<VotedReservation>, StoreError> {
-    let sql = format!("{COLUMNS} INDEXED BY claim_by_claimant WHERE once = ?1 AND line = ?2");
-    Ok(group_ranges(all(c, &sql, params![exclusion_key.0, bucket.0.0], range)?))
+    let sql = select_ranges!("INDEXED BY claim_by_claimant WHERE once = ?1 AND line = ?2");
+    Ok(group_ranges(all(c, sql, params![exclusion_key.0, bucket.0.0], range)?))
 }
 
 /// One row, which is one reserved range.

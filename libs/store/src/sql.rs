@@ -2,6 +2,7 @@
 
 use crate::replica::changes;
 use rusqlite::{Connection, Error, ErrorCode, Params, Row, ToSql, ffi};
+use std::ops::Deref;
 use tally_ports::store::StoreError;
 
 /// Runs a statement that returns no rows. Returns the number of rows changed.
@@ -67,9 +68,60 @@ pub fn column<T: rusqlite::types::FromSql>(row: &Row<'_>, index: usize) -> Resul
     row.get(index).map_err(sqlite_error)
 }
 
-/// Rolls back the writer's open transaction and begins a new one.
-pub fn restart_transaction(c: &Connection) -> Result<(), StoreError> {
-    c.execute_batch("ROLLBACK; BEGIN IMMEDIATE").map_err(sqlite_error)
+/// The transaction of a group commit. It is rolled back unless it is committed. Unlike [`rusqlite::Transaction`], it
+/// does not compile `BEGIN` and `COMMIT` anew each time.
+pub struct WriteTransaction<'a>(&'a Connection);
+
+impl<'a> WriteTransaction<'a> {
+    pub fn begin(c: &'a mut Connection) -> Result<Self, StoreError> {
+        control(c, "BEGIN IMMEDIATE").map_err(sqlite_error)?;
+        Ok(Self(c))
+    }
+
+    pub fn commit(self) -> Result<(), Error> {
+        control(self.0, "COMMIT")
+    }
+
+    /// Rolls back all changes and begins anew.
+    pub fn restart(&self) -> Result<(), StoreError> {
+        self.0.execute_batch("ROLLBACK; BEGIN IMMEDIATE").map_err(sqlite_error)
+    }
+
+    pub fn savepoint(&self) -> Result<(), StoreError> {
+        control(self.0, "SAVEPOINT batch").map_err(sqlite_error)
+    }
+
+    pub fn release_savepoint(&self) -> Result<(), StoreError> {
+        control(self.0, "RELEASE batch").map_err(sqlite_error)
+    }
+
+    pub fn roll_back_savepoint(&self) -> Result<(), StoreError> {
+        self.0.execute_batch("ROLLBACK TO batch; RELEASE batch").map_err(sqlite_error)
+    }
+}
+
+impl Deref for WriteTransaction<'_> {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        self.0
+    }
+}
+
+impl Drop for WriteTransaction<'_> {
+    fn drop(&mut self) {
+        // SQLite may have rolled back already, after an error.
+        if !self.0.is_autocommit()
+            && let Err(error) = self.0.execute_batch("ROLLBACK")
+        {
+            tracing::error!(%error, "cannot roll back a transaction");
+        }
+    }
+}
+
+/// Runs a statement that begins or ends a transaction or a savepoint.
+fn control(c: &Connection, sql: &str) -> Result<(), Error> {
+    c.prepare_cached(sql)?.execute([]).map(drop)
 }
 
 /// Checkpoints and truncates the write-ahead log. The outer error is SQLite's. The inner one means that another

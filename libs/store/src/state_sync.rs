@@ -106,7 +106,7 @@ impl StateSyncStore for SqliteStore {
     }
 
     fn inherited_request(&self, request: RequestRef<'_>) -> Read<Option<InheritedRequest>> {
-        inherited_request(&self.reader(), request)
+        self.read_request(request, |c| inherited_request(c, request))
     }
 
     fn synced_name(&self, name: &KeyName) -> Read<Vec<SyncedKeyName>> {

@@ -1,4 +1,4 @@
-//! The reads that the store's rules ask for, inside the writer's transaction. Each is one statement.
+//! The reads that the store's rules ask for, inside the writer's transaction. Each is at most one statement.
 //!
 //! The rules are the checks in `tally_ports::store::rules`, which decide whether a write is allowed. They are unrelated
 //! to policy rules.
@@ -8,10 +8,11 @@ use crate::read::{self, number};
 use crate::sql::{column, first};
 use crate::{approvals, archive, bundle, checks, freeze, kek, retirement, state_sync, tombstones};
 use rusqlite::{Connection, Params, params};
+use std::cell::RefCell;
 use tally_domain::activation::BundleName;
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::end::RetirementState;
-use tally_domain::{Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName};
+use tally_domain::{Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName, RequestId, Tenant};
 use tally_ports::hsm::KekId;
 use tally_ports::store::rules::{
     ActiveBundle, Activity, KeyBlockers, Progress, Read, RequestBlockers, RequestRef, StoredAttempt, Tables,
@@ -21,7 +22,33 @@ use tally_ports::store::{
     SegmentRow, ShrinkCandidate, StateSyncRow, SyncSourceRow, SyncedKeyName, Tombstone,
 };
 
-pub struct SqlTables<'a>(pub &'a Connection);
+/// Answers that the rules ask for repeatedly within one transaction. They stay true for as long as it applies only
+/// [routine](crate::routine) writes.
+#[derive(Default)]
+pub struct Memo {
+    pub log_size: Option<u64>,
+    state_sync: Option<Option<StateSyncRow>>,
+    active_bundle: Option<Option<ActiveBundle>>,
+    /// The last KEK version that was found.
+    kek_state: Option<(KeyName, KekNumber, KekState)>,
+    /// The last key that was found to be neither frozen nor retired.
+    unblocked_key: Option<KeyName>,
+    /// The last request that was found to be neither rejected nor cancelled.
+    unblocked_request: Option<(Tenant, RequestId)>,
+    /// The last request that was found to have no tombstone.
+    without_tombstone: Option<(Tenant, RequestId)>,
+}
+
+fn is_same(remembered: Option<&(Tenant, RequestId)>, request: RequestRef<'_>) -> bool {
+    remembered.is_some_and(|(tenant, id)| (tenant, id) == request)
+}
+
+fn read_once<T: Clone>(remembered: &mut Option<T>, read: impl FnOnce() -> Read<T>) -> Read<T> {
+    let value = remembered.take().map_or_else(read, Ok)?;
+    Ok(remembered.insert(value).clone())
+}
+
+pub struct SqlTables<'a>(pub &'a Connection, pub &'a RefCell<Memo>);
 
 impl SqlTables<'_> {
     fn exists(&self, sql: &str, params: impl Params) -> Read<bool> {
@@ -60,7 +87,15 @@ impl Tables for SqlTables<'_> {
     }
 
     fn request_blockers(&self, (tenant, request): RequestRef<'_>) -> Read<RequestBlockers> {
-        approvals::rejection_and_cancellation(self.0, tenant, request)
+        let unblocked = &mut self.1.borrow_mut().unblocked_request;
+        if is_same(unblocked.as_ref(), (tenant, request)) {
+            return Ok(RequestBlockers::default());
+        }
+        let blockers = approvals::rejection_and_cancellation(self.0, tenant, request)?;
+        if matches!(blockers, RequestBlockers { rejected_by: None, cancelled: false }) {
+            *unblocked = Some((tenant.clone(), *request));
+        }
+        Ok(blockers)
     }
 
     fn verdicts(&self, (tenant, request): RequestRef<'_>) -> Read<Vec<ApprovalRow>> {
@@ -80,7 +115,15 @@ impl Tables for SqlTables<'_> {
     }
 
     fn tombstone(&self, request: RequestRef<'_>) -> Read<Option<Tombstone>> {
-        tombstones::get(self.0, request)
+        let without_tombstone = &mut self.1.borrow_mut().without_tombstone;
+        if is_same(without_tombstone.as_ref(), request) {
+            return Ok(None);
+        }
+        let tombstone = tombstones::get(self.0, request)?;
+        if tombstone.is_none() {
+            *without_tombstone = Some((request.0.clone(), *request.1));
+        }
+        Ok(tombstone)
     }
 
     fn shrink_candidate(&self, request: RequestRef<'_>) -> Read<Option<ShrinkCandidate>> {
@@ -120,8 +163,14 @@ impl Tables for SqlTables<'_> {
     }
 
     fn kek_state(&self, kek: &KeyName, number: KekNumber) -> Read<Option<KekState>> {
+        let last = &mut self.1.borrow_mut().kek_state;
+        if let Some((.., state)) = last.as_ref().filter(|last| (&last.0, last.1) == (kek, number)) {
+            return Ok(Some(*state));
+        }
         let sql = "SELECT state, destroy_at FROM kek_version WHERE kek = ?1 AND number = ?2";
-        first(self.0, sql, params![kek.as_str(), number.0], |row| kek::state(row, 0))
+        let state = first(self.0, sql, params![kek.as_str(), number.0], |row| kek::state(row, 0))?;
+        *last = state.map(|state| (kek.clone(), number, state));
+        Ok(state)
     }
 
     fn last_kek_number(&self, kek: &KeyName) -> Read<Option<KekNumber>> {
@@ -138,11 +187,19 @@ impl Tables for SqlTables<'_> {
     }
 
     fn key_blockers(&self, key: &KeyName) -> Read<KeyBlockers> {
-        freeze::key_blockers(self.0, key)
+        let unblocked = &mut self.1.borrow_mut().unblocked_key;
+        if unblocked.as_ref() == Some(key) {
+            return Ok(KeyBlockers { freezes: Vec::new(), retired: false });
+        }
+        let blockers = freeze::key_blockers(self.0, key)?;
+        if blockers.freezes.is_empty() && !blockers.retired {
+            *unblocked = Some(key.clone());
+        }
+        Ok(blockers)
     }
 
     fn state_sync(&self) -> Read<Option<StateSyncRow>> {
-        state_sync::state(self.0)
+        read_once(&mut self.1.borrow_mut().state_sync, || state_sync::state(self.0))
     }
 
     fn sync_sources(&self) -> Read<Vec<SyncSourceRow>> {
@@ -158,7 +215,7 @@ impl Tables for SqlTables<'_> {
     }
 
     fn active_bundle(&self) -> Read<Option<ActiveBundle>> {
-        bundle::active(self.0)
+        read_once(&mut self.1.borrow_mut().active_bundle, || bundle::active(self.0))
     }
 
     fn bundle_names(&self) -> Read<Vec<BundleName>> {

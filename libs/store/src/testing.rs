@@ -7,6 +7,7 @@ use crate::packed::codec::{self, Loaded, Source};
 use crate::packed::hints;
 use crate::replica::{Journal, Term, history};
 use crate::sql::{all, column, first, run, sqlite_error};
+use crate::tables::Memo;
 use crate::vault::{keks, read as vault};
 use crate::{approvals, bucket_names, bundle, checks, freeze, kek, read, reservations, retirement};
 use rusqlite::types::Value;
@@ -102,7 +103,7 @@ impl TamperableDb {
         connection.set_prepared_statement_cache_capacity(1_000);
         migrate(&mut connection)?;
         for batch in batches {
-            apply(&connection, batch)?;
+            apply(&connection, &mut Memo::default(), batch)?;
         }
         let names = |kind: &str| {
             let sql = "SELECT name FROM sqlite_schema WHERE type = ?1 AND name NOT LIKE 'sqlite_%' ORDER BY name";
@@ -145,7 +146,7 @@ impl TamperableDb {
             }
         }
         let read = read_all(&tx, names);
-        let next_write = apply(&tx, next).map(drop);
+        let next_write = apply(&tx, &mut Memo::default(), next).map(drop);
         tx.rollback().map_err(sqlite_error)?;
         Ok(Some(TamperOutcome { changed, read, next_write }))
     }
@@ -226,6 +227,7 @@ fn read_all(c: &Connection, names: &RowIds) -> Result<String, StoreError> {
     add!(read::requests(c, tenant, None, 100), approvals::pending_requests(c), approvals::ended(c, tenant));
     for request in &names.requests {
         add!(read::request(c, tenant, request), read::attempts(c, tenant, request));
+        add!(read::request_if_known(c, tenant, request));
         add!(approvals::pending_request(c, tenant, request), approvals::approvals(c, tenant, request));
         add!(approvals::cancellation(c, tenant, request), approvals::rejection_and_cancellation(c, tenant, request));
     }

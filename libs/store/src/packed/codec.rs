@@ -4,8 +4,8 @@
 
 use crate::sql::damaged;
 use prost::Message;
-use sha2::{Digest as _, Sha256};
 use std::rc::Rc;
+use tally_domain::Digest;
 use tally_ports::store::StoreError;
 
 /// Earlier releases stored Protocol Buffers messages in these cells. No field has the number zero, so no such message
@@ -159,7 +159,9 @@ impl Packed {
 
     fn expand(&self, mut load: impl FnMut(Source) -> Result<Rc<[u8]>, StoreError>) -> Result<Vec<u8>, StoreError> {
         let (copies, []) = self.copies.as_chunks::<4>() else { return Err(malformed()) };
-        let (mut value, mut literals) = (Vec::new(), self.literals.as_slice());
+        let copied = copies.iter().fold(0, |sum: u64, &[.., length]| sum.saturating_add(length));
+        let mut value = Vec::with_capacity(self.literals.len() + copied.min(VALUE_MAX_BYTES as u64) as usize);
+        let mut literals = self.literals.as_slice();
         for &[literal_count, source, offset, length] in copies {
             let [literal_count, offset, length] =
                 [literal_count, offset, length].map(|number| usize::try_from(number).unwrap_or(usize::MAX));
@@ -189,37 +191,40 @@ fn malformed() -> StoreError {
 }
 
 fn checksum(value: &[u8]) -> u64 {
-    Sha256::digest(value).iter().take(size_of::<u64>()).fold(0, |sum, byte| sum << 8 | u64::from(*byte))
+    Digest::of(value).0.iter().take(size_of::<u64>()).fold(0, |sum, byte| sum << 8 | u64::from(*byte))
 }
 
 /// A position in one of the sources. The value itself counts as the source after the last.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Place {
+    /// More bits of the hash, which reject nearly every false candidate without reading it. Zero in an empty slot.
+    tag: u32,
     source: u32,
     offset: u32,
 }
 
 /// A hash table with one candidate for each slot. A collision costs at most a copy, and never a longer search.
-struct Places(Vec<Option<Place>>);
+struct Places(Vec<Place>);
 
 impl Places {
-    /// The slot for the bytes at `offset`, or `None` if too few are left for a copy.
-    fn slot(&mut self, bytes: &[u8], offset: usize) -> Option<&mut Option<Place>> {
+    /// The slot and the tag for the bytes at `offset`, or `None` if too few are left for a copy.
+    fn slot(&mut self, bytes: &[u8], offset: usize) -> Option<(&mut Place, u32)> {
         /// 2^64 divided by the golden ratio (Fibonacci hashing).
         const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
         let key = u128::from_le_bytes(*bytes.get(offset..)?.first_chunk::<MATCH_BYTES>()?);
         let hash = ((key as u64).wrapping_mul(MULTIPLIER) ^ (key >> 64) as u64).wrapping_mul(MULTIPLIER);
         let slot = ((hash >> 32) * self.0.len() as u64) >> 32;
-        self.0.get_mut(slot as usize)
+        Some((self.0.get_mut(slot as usize)?, (hash >> 16) as u32 | 1))
     }
 
     fn from_sources(sources: &[Loaded], value: &[u8]) -> Self {
         let bytes = value.len() + sources.iter().map(|loaded| loaded.bytes.len()).sum::<usize>();
-        let mut places = Self(vec![None; 2 * bytes / STRIDE]);
-        for (source, loaded) in (0..).zip(sources) {
-            for offset in (0..loaded.bytes.len()).step_by(STRIDE) {
-                if let Some(slot) = places.slot(&loaded.bytes, offset) {
-                    slot.get_or_insert(Place { source, offset: offset as u32 });
+        let mut places = Self(vec![Place::default(); 2 * bytes / STRIDE]);
+        // The first position wins its slot. Overwriting in reverse order achieves that without a branch.
+        for (source, loaded) in sources.iter().enumerate().rev() {
+            for offset in (0..loaded.bytes.len().div_ceil(STRIDE)).rev().map(|step| step * STRIDE) {
+                if let Some((slot, tag)) = places.slot(&loaded.bytes, offset) {
+                    *slot = Place { tag, source: source as u32, offset: offset as u32 };
                 }
             }
         }
@@ -231,14 +236,15 @@ impl Places {
 fn find_copies(value: &[u8], sources: &[Loaded]) -> Packed {
     let (mut places, mut packed) = (Places::from_sources(sources, value), Packed::default());
     let (mut done, mut at) = (0, 0);
-    while let Some(slot) = places.slot(value, at) {
-        let Some(place) = *slot else {
-            if at.is_multiple_of(STRIDE) {
-                *slot = Some(Place { source: sources.len() as u32, offset: at as u32 });
+    while let Some((slot, tag)) = places.slot(value, at) {
+        let place = *slot;
+        if place.tag != tag {
+            if at.is_multiple_of(STRIDE) && place.tag == 0 {
+                *slot = Place { tag, source: sources.len() as u32, offset: at as u32 };
             }
             at += 1;
             continue;
-        };
+        }
         let loaded = sources.get(place.source as usize);
         let (source, bytes) = loaded.map_or((OWN_BYTES, value), |loaded| (loaded.source.number(), &*loaded.bytes));
         let (before, after) = bytes.split_at(place.offset as usize);

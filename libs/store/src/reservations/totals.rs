@@ -7,7 +7,7 @@
 //! reservations count against the same budget.
 
 use super::{all_ranges, claimant_reservations, counts_from, group_ranges};
-use crate::sql::{all, column};
+use crate::sql::{all, column, run};
 use rusqlite::{Connection, Params, params};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::reservation::{Claimant, Units, VotedReservation, horizon_ms, largest_reservation};
@@ -45,16 +45,15 @@ pub fn reserved_by_others(
     Ok(count_only(c, &bucket, outside_window, in_window, others)?.saturated())
 }
 
-/// Returns the sum without the reservations that were last issued before `pruned_before`.
-pub fn without_pruned(
-    c: &Connection,
-    bucket: &BucketId,
-    pruned_before: UnixMillis,
-    total: Units,
-) -> Result<Units, StoreError> {
-    let sql = "SELECT DISTINCT once FROM claim WHERE line = ?1 AND last < ?2";
-    let pruned_claimants = exclusion_keys(c, sql, params![bucket.0.0, pruned_before.0.cast_signed()])?;
-    count_only(c, bucket, pruned_claimants, |voted| voted.last_issued_at >= pruned_before, total)
+/// Deletes the reservations that were last issued before `pruned_before`, and returns the sum without them.
+pub fn prune(c: &Connection, bucket: &BucketId, pruned_before: UnixMillis, total: Units) -> Result<Units, StoreError> {
+    let bounds = params![bucket.0.0, pruned_before.0.cast_signed()];
+    let pruned_claimants = exclusion_keys(c, "SELECT once FROM claim WHERE line = ?1 AND last < ?2", bounds)?;
+    if pruned_claimants.is_empty() {
+        return Ok(total);
+    }
+    let total = count_only(c, bucket, pruned_claimants, |voted| voted.last_issued_at >= pruned_before, total)?;
+    run(c, "DELETE FROM claim WHERE line = ?1 AND last < ?2", bounds).map(|_| total)
 }
 
 /// Adjusts the sum so that, for these claimants, it includes only the reservations that `counts` accepts.
