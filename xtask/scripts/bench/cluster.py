@@ -1,5 +1,6 @@
 """A development cluster to measure, and the processes around it."""
 
+import ctypes
 import json
 import os
 import socket
@@ -49,6 +50,14 @@ def cpu_ms(process: Path) -> float:
     return 1_000 * (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
 
 
+def process_cpu_ms(pid: int) -> float:
+    """The CPU time of a process, including its ended threads. Unlike `cpu_ms`, it is not rounded to clock ticks."""
+    clock = ctypes.c_int()
+    if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise OSError(error, f"process {pid} has no CPU clock")
+    return 1_000 * time.clock_gettime(clock.value)
+
+
 @dataclass(frozen=True)
 class Measurement:
     """One run of `tally bench`. A batch of cards is a single call, so it has no latencies."""
@@ -58,6 +67,17 @@ class Measurement:
     p50_ms: float = 0
     p99_ms: float = 0
     baseline_p50_ms: float = 0
+
+
+def measurement(arguments: str, output: dict[str, Any]) -> Measurement:
+    """Reads the output of `tally bench`, and fails if any call has failed."""
+    phases = [output[name] for name in ("revealing", "signing", "keeping", "wrapping") if name in output]
+    if any(phase["errors"] for phase in phases) or output.get("refused"):
+        raise SystemExit(f"calls of `tally bench {arguments}` failed: {output}")
+    if not phases:
+        return Measurement(output["kept"], output.get("revealed_per_second", output["kept_per_second"]))
+    calls = phases[0]
+    return Measurement(calls["done"], calls["rate"], calls["p50_ms"], calls["p99_ms"], output["floor"]["p50_ms"])
 
 
 class Cluster:
@@ -103,11 +123,4 @@ class Cluster:
 
     def bench(self, arguments: str) -> Measurement:
         """Measures a workload. With `--purpose`, the result is that of revealing cards."""
-        output = self.tally(f"bench {arguments}")
-        members = ("revealing", "signing", "keeping", "wrapping")
-        calls: dict[str, Any] = next((output[name] for name in members if name in output), {})
-        if calls.get("errors") or output.get("refused"):
-            raise SystemExit(f"calls of `tally bench {arguments}` failed: {output}")
-        if not calls:
-            return Measurement(output["kept"], output.get("revealed_per_second", output["kept_per_second"]))
-        return Measurement(calls["done"], calls["rate"], calls["p50_ms"], calls["p99_ms"], output["floor"]["p50_ms"])
+        return measurement(arguments, self.tally(f"bench {arguments}"))

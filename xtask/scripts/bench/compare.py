@@ -1,0 +1,187 @@
+"""Compares the last release with the current code in interleaved runs. Fails if a call fails, but not if it is slow."""
+
+import argparse
+import json
+import statistics
+import sys
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, redirect_stdout
+from functools import cache, partial
+from pathlib import Path
+
+import transit
+from contender import Contender, Figures
+from table import RUNS, header, number, row
+
+VERSIONS = ("release", "current")
+
+# For each row: its title, the highest acceptable ratio of CPU time, and the key.
+THRESHOLD = {
+    "ed25519": ("Ed25519", 0.35, "fast"),
+    "ecdsa": ("ECDSA", 0.33, "hot"),
+    "ed25519-limit": ("Ed25519 under a limit", 0.4, "fast-limited"),
+    "ecdsa-limit": ("ECDSA under a limit", 0.4, "hot-limited"),
+}
+# For each row: its title, the highest acceptable ratio of CPU time, the arguments of `tally bench`, and the method.
+SINGLE_NODE = {
+    "p256": ("P-256 in the HSM", 0.55, "sign jwt --message-bytes 40", "Sign"),
+    "wrap": ("wrap 32 bytes", 0.65, "wrap vault", "Wrap"),
+    "tokenize": ("`Tokenize`", 0.65, "token cards", "Tokenize"),
+    "reveal": ("`Reveal`", 0.65, "token cards --purpose refund", "Reveal"),
+}
+ROWS = [*THRESHOLD, *SINGLE_NODE, "loopback", "round-trips", "distant"]
+
+# Round-trip times between nodes.
+NEAR_MS, FAR_MS = 40, 150
+# The number of requests in a run of one caller, by round-trip time. A longer delay hides more of the noise.
+REQUESTS = {0: 41, NEAR_MS: 5, FAR_MS: 3}
+# The lowest acceptable rate of one client under a limit, at FAR_MS.
+DISTANT_RATE_MIN = 150
+
+# The runs of each measurement, by version.
+Results = dict[str, dict[str, list[Figures]]]
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    for version in VERSIONS:
+        parser.add_argument(version, type=Path, help=f"the folder with the {version} tally, tallyd and hsmd")
+    parser.add_argument("--generator", type=Path, help="the tally that loads both clusters; default: the current one")
+    parser.add_argument("--row", action="append", choices=ROWS, help="measure only this row; can be repeated")
+    parser.add_argument("--runs", type=int, default=RUNS, help="the number of runs of each version for each row")
+    parser.add_argument("--seconds", type=int, default=4, help="the length of a run")
+    parser.add_argument("--out", type=Path, help="also write the tables to this file")
+    parser.add_argument("--json", type=Path, help="write the figures of every run to this file")
+
+
+class Comparison:
+    """Starts each server when a row first needs it, and collects the results."""
+
+    def __init__(self, stack: ExitStack, arguments: argparse.Namespace) -> None:
+        self.arguments, self.start = arguments, time.monotonic()
+        self.results: Results = {}
+        generator = (arguments.generator or arguments.current / "tally").resolve()
+
+        def start_cluster(version: str, distant: bool) -> Contender:
+            self.progress(f"starting the {version} cluster{' behind a proxy' if distant else ''}")
+            return Contender(stack, getattr(arguments, version).resolve(), generator, distant)
+
+        self.cluster, self.vault = cache(start_cluster), cache(lambda: transit.Transit(stack))
+
+    def progress(self, text: str) -> None:
+        print(f"[{time.monotonic() - self.start:4.0f} s] {text}", file=sys.stderr, flush=True)
+
+    def measure(self, name: str, workload: Callable[[Contender], Figures], distant: bool = False) -> None:
+        runners = {version: partial(workload, self.cluster(version, distant)) for version in VERSIONS}
+        if name == "p256" and not transit.missing_programs():
+            self.progress(f"Vault {self.vault().version} runs")
+            runners["vault"] = partial(self.vault().cost, self.arguments.seconds)
+        for run in range(self.arguments.runs):
+            # The order alternates, so that a drift in the machine's speed favours neither version.
+            for version in reversed(runners) if run % 2 else runners:
+                figures = runners[version]()
+                self.results.setdefault(name, {}).setdefault(version, []).append(figures)
+                self.progress(f"{name}, {version}: " + ", ".join(f"{k} {v:.4g}" for k, v in figures.items()))
+        if self.arguments.json:
+            self.arguments.json.write_text(json.dumps(self.results, indent=1) + "\n")
+
+    def measure_latencies(self, round_trip_ms: int) -> None:
+        for name, (_, _, key) in THRESHOLD.items():
+            workload = partial(Contender.latency, key=key, round_trip_ms=round_trip_ms, count=REQUESTS[round_trip_ms])
+            self.measure(f"{name} at {round_trip_ms} ms", workload, distant=round_trip_ms > 0)
+        for version in VERSIONS:
+            self.cluster(version, round_trip_ms > 0).restart()
+
+    def measure_row(self, name: str) -> None:
+        seconds = self.arguments.seconds
+        if name in THRESHOLD:
+            self.measure(name, lambda cluster: cluster.sustained_cost(THRESHOLD[name][2], seconds))
+        elif name in SINGLE_NODE:
+            self.measure(name, lambda cluster: cluster.cost(*SINGLE_NODE[name][2:], seconds))
+        elif name == "loopback":
+            self.measure_latencies(0)
+        elif name == "round-trips":
+            self.measure_latencies(NEAR_MS)
+            self.measure_latencies(FAR_MS)
+        else:
+            self.measure(name, lambda cluster: cluster.distant_rate("fast-limited", FAR_MS, seconds), distant=True)
+
+
+def series(results: Results, name: str, figure: str) -> list[list[float]]:
+    """One figure of every run, for the release and for the current code."""
+    return [[figures[figure] for figures in results[name][version]] for version in VERSIONS]
+
+
+def spread(runs: list[float]) -> str:
+    median = number(statistics.median(runs))
+    return f"{median} ({number(min(runs))} to {number(max(runs))})" if len(runs) > 1 else median
+
+
+def target_row(title: str, runs: list[list[float]], target: str, is_met: Callable[[float, float], bool]) -> None:
+    """`is_met` gets the current code's median, and its ratio to that of the release."""
+    release, current = map(statistics.median, runs)
+    verdict = "yes" if is_met(current, current / release) else "no"
+    row(title, *map(spread, runs), current / release, target, verdict)
+
+
+def ratio_row(title: str, runs: list[list[float]], ratio_max: float) -> None:
+    target_row(title, runs, f"ratio at most {ratio_max}", lambda _, ratio: ratio <= ratio_max)
+
+
+def vault_row(results: Results) -> None:
+    title, runs = "P-256 in the HSM, per second", series(results, "p256", "rate")
+    if "vault" in results["p256"]:
+        rates = [figures["rate"] for figures in results["p256"]["vault"]]
+        target_row(title, runs, f"above Vault's {spread(rates)}", lambda rate, _: rate > statistics.median(rates))
+    else:
+        missing = " or ".join(f"`{name}`" for name in transit.missing_programs())
+        row(title, *map(spread, runs), "", "above Vault's", f"not measured: no {missing} on the `PATH`")
+
+
+def round_trips_row(results: Results, name: str) -> None:
+    """Each round trip adds the difference between the two delays to the latency."""
+    near, far = (series(results, f"{name} at {ms} ms", "p50_ms") for ms in (NEAR_MS, FAR_MS))
+    trips = [
+        [(far_ms - near_ms) / (FAR_MS - NEAR_MS) for near_ms, far_ms in zip(*version, strict=True)]
+        for version in zip(near, far, strict=True)
+    ]
+    trips_max = 2 if name.endswith("limit") else 1
+    # Noise at the shorter delay lowers the estimate. The verdict therefore rests on a bound that noise cannot fake.
+    is_met = statistics.median(far[1]) < (trips_max + 1) * FAR_MS
+    target_row(f"{THRESHOLD[name][0]}, round trips", trips, f"at most {trips_max}", lambda *_: is_met)
+
+
+def report(results: Results) -> None:
+    header("Targets", "measure", *VERSIONS, "ratio", "target", "met")
+    for name, (title, ratio_max, *_) in (THRESHOLD | SINGLE_NODE).items():
+        if name in results:
+            ratio_row(f"{title}, CPU ms", series(results, name, "cpu_ms"), ratio_max)
+    if "p256" in results:
+        vault_row(results)
+    for name in THRESHOLD:
+        if f"{name} at {FAR_MS} ms" in results:
+            round_trips_row(results, name)
+    if "distant" in results:
+        title, runs = f"Ed25519 under a limit at {FAR_MS} ms, per second", series(results, "distant", "rate")
+        target_row(title, runs, f"at least {DISTANT_RATE_MIN}", lambda rate, _: rate >= DISTANT_RATE_MIN)
+    for name, (title, *_) in THRESHOLD.items():
+        if f"{name} at 0 ms" in results:
+            ratio_row(f"{title}, 1 caller, p50 ms", series(results, f"{name} at 0 ms", "p50_ms"), 1)
+    if delays := [ms for ms in REQUESTS if f"ed25519 at {ms} ms" in results]:
+        header("Latency", "1 caller, p50 ms", *(f"{version} at {ms} ms" for ms in delays for version in VERSIONS))
+        for name, (title, *_) in THRESHOLD.items():
+            cells = [runs for ms in delays for runs in series(results, f"{name} at {ms} ms", "p50_ms")]
+            row(title, *map(statistics.median, cells))
+
+
+def run(arguments: argparse.Namespace) -> None:
+    if min(arguments.runs, arguments.seconds) < 1:
+        raise SystemExit("--runs and --seconds must be at least 1")
+    with ExitStack() as stack:
+        comparison = Comparison(stack, arguments)
+        for name in dict.fromkeys(arguments.row or ROWS):
+            comparison.measure_row(name)
+    report(comparison.results)
+    if arguments.out:
+        with arguments.out.open("w") as file, redirect_stdout(file):
+            report(comparison.results)
