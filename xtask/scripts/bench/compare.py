@@ -181,7 +181,8 @@ def run(arguments: argparse.Namespace) -> None:
         comparison = Comparison(stack, arguments)
         for name in dict.fromkeys(arguments.row or ROWS):
             comparison.measure_row(name)
+            # Written after every row, so that a later failure loses nothing.
+            if arguments.out:
+                with arguments.out.open("w") as file, redirect_stdout(file):
+                    report(comparison.results)
     report(comparison.results)
-    if arguments.out:
-        with arguments.out.open("w") as file, redirect_stdout(file):
-            report(comparison.results)

@@ -33,6 +33,10 @@ REFILL_SECONDS = 1.0
 # The time that nodes get to finish the background work of a key refresh.
 SETTLE_SECONDS = 0.3
 
+# The calls that one client keeps in progress at a distant cluster. A connection carries at most 100, and the client
+# needs room for the health checks that it makes while calls are slow.
+DISTANT_CALLERS = 80
+
 Figures = dict[str, float]
 
 
@@ -219,10 +223,10 @@ class Contender(Cluster):
         return {"p50_ms": p50_ms}
 
     def distant_rate(self, key: str, round_trip_ms: int, seconds: int) -> Figures:
-        """Measures as many callers as one connection allows, after a warm-up at the same delay."""
-        arguments = f"{self.signing(key)} --concurrency 100"
+        """Measures the rate of one client, after a warm-up at the same delay."""
+        arguments = f"{self.signing(key)} --concurrency {DISTANT_CALLERS}"
         with self.delayed(round_trip_ms):
-            self.bench(f"{arguments} --count 100 --seconds 600")
+            self.bench(f"{arguments} --count {DISTANT_CALLERS} --seconds 600")
             rate = self.bench(f"{arguments} --seconds {seconds}").rate
         self.restart()
         return {"rate": rate}
