@@ -33,8 +33,8 @@ REFILL_SECONDS = 1.0
 # The time that nodes get to finish the background work of a key refresh.
 SETTLE_SECONDS = 0.3
 
-# The calls that one client keeps in progress at a distant cluster. A connection carries at most 100, and the client
-# needs room for the health checks that it makes while calls are slow.
+# The calls that one client keeps in progress at a distant cluster. With two round trips of 150 ms, they allow over 250
+# signatures a second. More would only wait at a slower cluster, and could exceed their deadline there.
 DISTANT_CALLERS = 80
 
 Figures = dict[str, float]
