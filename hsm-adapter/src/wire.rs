@@ -8,12 +8,14 @@
 //! a version mismatch must keep their encoding between releases.
 
 mod error;
+mod outgoing;
 mod request;
 mod response;
 mod status;
 mod values;
 
 pub use error::WireError;
+pub use outgoing::Outgoing;
 pub use request::{Hello, HsmSettings, ProcessTask, Request};
 pub use response::{Liveness, Response, WireResult, outcome};
 pub use values::WireRowCiphertext;

@@ -3,13 +3,10 @@
 //!
 //! The process is `hsmd`, the child process that loads the HSM vendor's PKCS#11 library (the module).
 
-mod outgoing;
-
 use super::request_too_long;
 use crate::fault::Fault;
-use crate::wire::{self, Malformed, WireResult};
+use crate::wire::{self, Malformed, Outgoing, WireResult};
 use futures_channel::oneshot;
-use outgoing::Outgoing;
 use parking_lot::{Condvar, Mutex};
 use serde::Serialize;
 use std::collections::HashMap;
