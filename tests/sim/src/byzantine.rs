@@ -1,5 +1,9 @@
 //! A malicious session member, built from a correct node whose outgoing session messages are altered.
 
+mod second_call;
+
+pub use second_call::ForwardedVotes;
+
 use crate::cluster::Cluster;
 use crate::ecdsa::{self, Part};
 use crate::packet::Body;
@@ -12,6 +16,7 @@ use tally_domain::dsse::SigningKey;
 use tally_domain::vote::{VOTE_TYPE, VoteBody};
 use tally_domain::{Attempt, Digest, Incarnation, NodeName};
 use tally_signer::boot::UncertifiedBootKey;
+use tally_signer::direct::PartialExchange;
 use tally_signer::member::ProposalResponse;
 
 /// Session messages, as the signer encodes them after its version byte. They are redefined here, so that a malicious
@@ -110,6 +115,10 @@ pub enum Behaviour {
     FlipPartial,
     /// The partial signature of an earlier session.
     ReplayedPartial,
+    /// Leads, and changes the votes in the second call of a direct signature.
+    Forward(ForwardedVotes),
+    /// Leads, and repeats the second call of an earlier direct signature.
+    ReplayedSecondCall,
     /// Leads a new attempt without an abandonment, although all signers of an earlier one have released their partial
     /// signatures.
     RestartWithoutAbandoning,
@@ -134,6 +143,8 @@ pub(crate) struct MaliciousMember {
     partial: Option<Vec<u8>>,
     vote_of_another: Option<Vec<u8>>,
     presignature: Option<Digest>,
+    exchange: Option<PartialExchange>,
+    own_vote: Option<SignedMessage>,
 }
 
 impl Cluster {
@@ -147,6 +158,8 @@ impl Cluster {
             partial: None,
             vote_of_another: None,
             presignature: None,
+            exchange: None,
+            own_vote: None,
         });
     }
 
@@ -186,7 +199,7 @@ impl MaliciousMember {
             Arc::make_mut(request).proposal.attempt.0 += 1;
         }
         self.tamper_call(cluster, &mut body);
-        let Body::Session { key, bytes } = body else { return vec![body] };
+        let Body::Session { key, bytes } = body else { return self.tamper_second_call(cluster, body) };
         let mut message = read(&bytes).expect("the correct node inside sends correct messages");
         if let Behaviour::Corrupt(part) = self.behaviour {
             ecdsa::corrupt(part, &mut message, cluster.history.is_signing(&self.node, key));
@@ -199,7 +212,7 @@ impl MaliciousMember {
         out.into_iter().map(|bytes| Body::Session { key, bytes }).collect()
     }
 
-    /// Changes a proposal with a presignature, or the member's reply in direct (single-call) signing.
+    /// Changes a proposal with a presignature, or the member's reply to the first call of a direct signature.
     fn tamper_call(&mut self, cluster: &Cluster, body: &mut Body) {
         let offer = match body {
             Body::Propose { request, .. } => {
@@ -211,13 +224,14 @@ impl MaliciousMember {
                 })
             }
             Body::ProposeReply { response: Ok(ProposalResponse::Signed(reply)), .. } => {
-                let offset = reply.partial.len() - 32;
-                reply.partial[offset] ^= u8::from(self.behaviour == Behaviour::FlipPartial);
+                self.tamper_partial(&mut reply.partial);
                 Some(&mut reply.offer)
             }
+            Body::ProposeReply { response: Ok(ProposalResponse::Voted(offer)), .. } => Some(&mut **offer),
             _ => None,
         };
         let Some(offer) = offer else { return };
+        self.own_vote = Some(offer.vote.clone());
         offer.opening[0] ^= u8::from(self.behaviour == Behaviour::WrongSeed);
         if self.behaviour == Behaviour::Corrupt(Part::Opening) {
             ecdsa::corrupt_opening(&mut offer.nonce_opening);

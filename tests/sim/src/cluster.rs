@@ -10,7 +10,7 @@ use crate::history::History;
 use crate::journal::Journal;
 use crate::malicious_leader::MaliciousLeader;
 use crate::node::{CallId, Node};
-use crate::packet::{Body, Packet};
+use crate::packet::{Body, Packet, ReplyTo};
 use crate::state_sync::PageTamper;
 use crate::tasks::{SharedCluster, Timers};
 use crate::world::{START_OF_TIME, World};
@@ -254,6 +254,7 @@ impl Cluster {
         let crosses_partition = self.partition.contains(&packet.from) != self.partition.contains(&packet.to);
         let partial = match &packet.body {
             Body::Session { bytes, .. } => matches!(read(bytes), Some(Message::Partial(_))),
+            Body::Exchange { .. } | Body::ExchangeReply { response: Ok(_), .. } => true,
             body => matches!(body, Body::ProposeReply { response: Ok(ProposalResponse::Signed(_)), .. }),
         };
         let drop = if partial { self.faults.drop_partial } else { self.faults.drop };
@@ -288,7 +289,7 @@ impl Cluster {
         }
     }
 
-    fn deliver(&mut self, packet: Packet) {
+    pub(crate) fn deliver(&mut self, packet: Packet) {
         if self.nodes[&packet.to].running.is_none() || !self.accepts_from(&packet.to, &packet.from) {
             return;
         }
@@ -304,12 +305,14 @@ impl Cluster {
         self.running_node(&to).unreachable.remove(&from);
         match body {
             Body::Session { key, bytes } => self.deliver_to_session(&to, from, key, Inbound::Message(bytes)),
-            Body::VoteReply { key, response } => {
+            Body::VoteReply { reply_to: ReplyTo::Session(key), response } => {
                 self.deliver_to_session(&to, from, key, Inbound::Voted(Box::new(response)))
             }
             Body::Propose { .. }
             | Body::Presign { .. }
             | Body::Vote { .. }
+            | Body::Exchange { .. }
+            | Body::CheckReservations { .. }
             | Body::Recover { .. }
             | Body::Probe { .. }
             | Body::SyncPage { .. }
@@ -318,6 +321,9 @@ impl Cluster {
             }
             Body::ProposeReply { rpc, .. }
             | Body::PresignReply { rpc, .. }
+            | Body::VoteReply { reply_to: ReplyTo::Call(rpc), .. }
+            | Body::ExchangeReply { rpc, .. }
+            | Body::CheckReservationsReply { rpc, .. }
             | Body::RecoverReply { rpc, .. }
             | Body::ProbeReply { rpc }
             | Body::SyncPageReply { rpc, .. } => {

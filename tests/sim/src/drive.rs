@@ -1,7 +1,7 @@
 //! Drives a session that signs or makes presignatures: feeds it packets, and carries out its actions in order.
 
 use crate::cluster::Cluster;
-use crate::packet::Body;
+use crate::packet::{Body, ReplyTo};
 use crate::tasks::SimHost;
 use rand::rngs::StdRng;
 use std::cell::{Cell, RefCell};
@@ -210,7 +210,7 @@ impl<M: Machine> Driver<'_, M> {
                 }
                 Some(Action::RequestVotes { voters, envelope, approvals, body }) => {
                     let (envelope, verdicts, body) = (Arc::from(envelope), Arc::new(approvals), Arc::new(body));
-                    let request = Body::Vote { key: session, envelope, verdicts, body };
+                    let request = Body::Vote { reply_to: ReplyTo::Session(session), envelope, verdicts, body };
                     host.with(|cluster, node| {
                         voters.iter().for_each(|voter| cluster.send(node, voter, request.clone()))
                     });

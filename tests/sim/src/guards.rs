@@ -46,6 +46,10 @@ pub enum Guard {
     InheritedAttempts,
     /// Without it, a request that shrinks leaves nothing behind.
     Tombstone,
+    /// Without it, a leader reserves budget in another node's partition of a limit bucket without telling that node.
+    PartitionCheck,
+    /// Without it, a leader that has signed in one call answers its client before the result leaves the node.
+    ResultDelivery,
 }
 
 impl Cluster {

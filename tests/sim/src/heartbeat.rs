@@ -98,7 +98,10 @@ impl Cluster {
                 .pooled_presignature
                 .as_ref()
                 .is_some_and(|pooled| pooled.direct_signing_offer.is_some()),
-            Body::ProposeReply { response, .. } => matches!(response, Ok(ProposalResponse::Signed(_))),
+            Body::ProposeReply { response, .. } => {
+                matches!(response, Ok(ProposalResponse::Signed(_) | ProposalResponse::Voted(_)))
+            }
+            Body::Exchange { .. } | Body::ExchangeReply { response: Ok(_), .. } => true,
             Body::Session { .. } | Body::VoteReply { .. } | Body::RecoverReply { .. } | Body::Complete { .. } => true,
             _ => false,
         };

@@ -1,6 +1,7 @@
 //! The history of everything that the nodes have sent. Each message from an honest node is checked against its disk at
 //! that moment.
 
+mod direct;
 mod secrets;
 
 use crate::approvers::{DESK, has_enough_approvals};
@@ -17,7 +18,7 @@ use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
 use tally_domain::reservation::Claimant;
 use tally_domain::vote::{QuorumCertificate, VOTE_TYPE, VoteBody};
-use tally_domain::{Attempt, BucketReservation, Digest, Intent, KeyName, NodeName, Refusal, UnixMillis};
+use tally_domain::{Attempt, BucketReservation, Digest, Intent, KeyName, NodeName, Refusal, Reservations, UnixMillis};
 use tally_mpc::HEADER_BYTES;
 use tally_ports::store::{Conflict, Write, WriteBatch};
 use tally_signer::approval::decode_verdict;
@@ -61,6 +62,8 @@ pub struct History {
     abandonments: BTreeSet<NodeAttempt>,
     /// The request and attempt of each session at each node.
     session_attempts: BTreeMap<(NodeName, SessionKey), NodeAttempt>,
+    /// The request and attempt for which each node has offered each presignature in direct signing.
+    offers: BTreeMap<(NodeName, Digest), NodeAttempt>,
     /// The digest of each node's last protocol message in each session, which shows its one-time material.
     materials: BTreeMap<(NodeName, SessionKey), Digest>,
     /// The partial signature made from each piece of one-time material.
@@ -89,6 +92,7 @@ impl History {
             partials: BTreeMap::new(),
             abandonments: BTreeSet::new(),
             session_attempts: BTreeMap::new(),
+            offers: BTreeMap::new(),
             materials: BTreeMap::new(),
             partial_by_material: BTreeMap::new(),
             keys: BTreeMap::new(),
@@ -130,6 +134,7 @@ impl History {
 
     /// Checks a packet that leaves an honest node.
     pub(crate) fn check_outgoing(&mut self, from: &NodeName, node: &Node, body: &Body) {
+        self.check_direct_signing(from, node, body);
         match body {
             Body::Session { key, bytes } => match read(bytes) {
                 Some(Message::Statement(vote)) => _ = self.check_vote(from, node, &vote),
@@ -153,23 +158,7 @@ impl History {
                     self.record_violation(format!("{from} announces a result that it has not stored"));
                 }
             }
-            Body::Propose { request, .. } => {
-                self.count("proposal");
-                if let Some(offer) = request
-                    .proposal
-                    .pooled_presignature
-                    .as_ref()
-                    .and_then(|pooled| pooled.direct_signing_offer.as_ref())
-                {
-                    self.check_vote(from, node, &offer.vote.encode_to_vec());
-                }
-            }
-            Body::ProposeReply { response: Ok(ProposalResponse::Signed(reply)), .. } => {
-                self.count("direct reply");
-                let vote = self.check_vote(from, node, &reply.offer.vote.encode_to_vec());
-                self.check_partial((from.clone(), (vote.tenant, vote.request_id), vote.attempt), node, &reply.partial);
-                self.check_used_once(from, presignature_part_id(from, vote.nonce_binding), reply.partial.clone());
-            }
+            Body::Propose { .. } => self.count("proposal"),
             Body::ProposeReply { response: Ok(ProposalResponse::PresignatureMissing), .. } => {
                 self.count("presignature missing")
             }
@@ -184,6 +173,10 @@ impl History {
             | Body::Presign { .. }
             | Body::PresignReply { .. }
             | Body::VoteReply { .. }
+            | Body::Exchange { .. }
+            | Body::ExchangeReply { .. }
+            | Body::CheckReservations { .. }
+            | Body::CheckReservationsReply { .. }
             | Body::Probe { .. }
             | Body::ProbeReply { .. }
             | Body::SyncPage { .. }
@@ -221,8 +214,11 @@ impl History {
     /// S-3.15: a peer that has failed a check receives no further message in any session with that key, not even an
     /// abort.
     pub(crate) fn check_not_banned(&mut self, from: &NodeName, to: &NodeName, node: &Node, body: &Body) {
-        let Body::Session { key, .. } = body else { return };
-        if self.keys.get(key).is_some_and(|key| node.has_banned(key, to)) {
+        let key = match body {
+            Body::Session { key, .. } => self.keys.get(key).cloned(),
+            body => self.key_of_exchange(from, node, body),
+        };
+        if key.is_some_and(|key| node.has_banned(&key, to)) {
             self.record_violation(format!("S-3.15: {from} sends a message to {to}, which it has banned"));
         }
     }
@@ -343,8 +339,13 @@ impl History {
         let (_, body) = message.open_past(VOTE_TYPE, self.world.bundle.roster()).expect("an honest vote");
         let vote = VoteBody::from_bytes(body).expect("an honest vote");
         self.check_approved(from, node, &(vote.tenant.clone(), vote.request_id));
+        assert!(vote.reservations.is_some(), "a vote for a limited request");
+        self.check_reservations_stored(from, node, &vote);
+    }
+
+    fn check_reservations_stored(&mut self, from: &NodeName, node: &Node, vote: &VoteBody) {
         let by = vote.claimant();
-        for reservation in vote.reservations.expect("a vote for a limited request").buckets() {
+        for reservation in vote.reservations.iter().flat_map(Reservations::buckets) {
             let ledger = node.journal.bucket(&reservation.bucket());
             if !ledger.voted().any(|v| v.claimant == by && v.intervals == reservation.intervals()) {
                 self.record_violation(format!("I8: {from} votes without storing its reservations"));

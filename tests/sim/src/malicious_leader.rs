@@ -12,7 +12,7 @@ pub use attack::Attack;
 
 use crate::cluster::{Cluster, ScheduledCall};
 use crate::node::SessionKey;
-use crate::packet::{Body, Packet};
+use crate::packet::{Body, Packet, ReplyTo};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
@@ -145,7 +145,7 @@ impl Cluster {
             Body::ProposeReply { rpc, response } if attacker.rpcs.contains_key(&rpc) => {
                 self.on_proposal_response(&from, rpc, response)
             }
-            Body::VoteReply { key, response } if attacker.sessions.contains_key(&key) => {
+            Body::VoteReply { reply_to: ReplyTo::Session(key), response } if attacker.sessions.contains_key(&key) => {
                 self.on_vote_response(&from, key, response)
             }
             body => return Some(Packet { from, to, body }),

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
-use tally_domain::{Digest, NodeName, Refusal};
+use tally_domain::{Digest, NodeName, Refusal, Reservations};
+use tally_signer::direct::PartialExchange;
 use tally_signer::member::{Proposal, ProposalResponse, Reports, VoteOutcome};
 use tally_signer::presign::PresignParams;
 
@@ -19,6 +20,13 @@ pub(crate) struct ProposeRequest {
     pub(crate) proposal: Proposal,
 }
 
+/// Who waits for a vote: a session, or a call of a leader that signs directly.
+#[derive(Clone, Copy)]
+pub(crate) enum ReplyTo {
+    Session(SessionKey),
+    Call(u64),
+}
+
 /// A message. `rpc` ties a response to its request.
 #[derive(Clone)]
 pub(crate) enum Body {
@@ -27,8 +35,12 @@ pub(crate) enum Body {
     ProposeReply { rpc: u64, response: Result<ProposalResponse, Refusal> },
     Presign { rpc: u64, params: PresignParams },
     PresignReply { rpc: u64, response: Result<(), Refusal> },
-    Vote { key: SessionKey, envelope: Arc<Envelope>, verdicts: Arc<Vec<Envelope>>, body: Arc<Vec<u8>> },
-    VoteReply { key: SessionKey, response: Result<VoteOutcome, Refusal> },
+    Vote { reply_to: ReplyTo, envelope: Arc<Envelope>, verdicts: Arc<Vec<Envelope>>, body: Arc<Vec<u8>> },
+    VoteReply { reply_to: ReplyTo, response: Result<VoteOutcome, Refusal> },
+    Exchange { rpc: u64, exchange: PartialExchange },
+    ExchangeReply { rpc: u64, presignature: Digest, response: Result<Vec<u8>, Refusal> },
+    CheckReservations { rpc: u64, reservations: Reservations },
+    CheckReservationsReply { rpc: u64, in_use: bool },
     Recover { rpc: u64, envelope: Arc<Envelope> },
     RecoverReply { rpc: u64, response: Result<Reports, Refusal> },
     Probe { rpc: u64 },

@@ -41,6 +41,11 @@ impl Cluster {
         levels.values().fold((0, 0), |(own, others), level| (own + level.ready, others + level.for_peers))
     }
 
+    /// The pool of a running node.
+    pub fn pool_of(&mut self, node: &NodeName) -> Arc<Pool> {
+        self.running_node(node).pool.clone()
+    }
+
     /// Gives a node that has started its empty pool.
     pub(crate) fn init_pool(&mut self, node: &NodeName) {
         let per_key_max = if self.presigning_enabled { PER_KEY_MAX } else { 0 };

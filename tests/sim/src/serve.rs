@@ -62,6 +62,7 @@ impl SimHost {
                         let _ = drive(self, inbox, start, presigned).await;
                     }
                     Ok(ProposalResponse::Signed(signed)) => reply(Ok(ProposalResponse::Signed(signed))),
+                    Ok(ProposalResponse::Voted(offer)) => reply(Ok(ProposalResponse::Voted(offer))),
                     Ok(ProposalResponse::PresignatureMissing) => reply(Ok(ProposalResponse::PresignatureMissing)),
                     Ok(ProposalResponse::Completed(result)) => reply(Ok(ProposalResponse::Completed(result))),
                     Ok(ProposalResponse::Conflict(found)) => reply(Ok(ProposalResponse::Conflict(found))),
@@ -76,8 +77,17 @@ impl SimHost {
                 }
                 Err(refusal) => reply(Body::PresignReply { rpc, response: Err(refusal) }),
             },
-            Body::Vote { key, envelope, verdicts, body } => {
-                reply(Body::VoteReply { key, response: self.vote(from, &envelope, &verdicts, &body).await });
+            Body::Vote { reply_to, envelope, verdicts, body } => {
+                reply(Body::VoteReply { reply_to, response: self.vote(from, &envelope, &verdicts, &body).await });
+            }
+            Body::Exchange { rpc, exchange } => {
+                let presignature = exchange.presignature;
+                let response = member::exchange_partials(self, from, exchange).await.map(|answer| answer.partial);
+                reply(Body::ExchangeReply { rpc, presignature, response });
+            }
+            Body::CheckReservations { rpc, reservations } => {
+                let in_use = self.holds().suspend_early_votes(&reservations, self.now());
+                reply(Body::CheckReservationsReply { rpc, in_use });
             }
             Body::Recover { rpc, envelope } => {
                 let response = async { member::report(self, &self.verify_intent(&envelope)?).await }.await;

@@ -8,12 +8,9 @@ use crate::node::SessionKey;
 use crate::packet::Body;
 use std::collections::BTreeMap;
 use tally_domain::digest::TaggedHash;
-use tally_domain::vote::VoteBody;
 use tally_domain::{Digest, NodeName};
 use tally_mpc::fault::FailedCheck;
 use tally_mpc::{Check, Fault};
-use tally_signer::direct::Offer;
-use tally_signer::member::ProposalResponse;
 use tally_signer::session::{Failure, SessionError};
 
 type PairingId = [u8; 32];
@@ -44,22 +41,10 @@ impl History {
 
     /// Checks a packet that leaves an honest node.
     pub(crate) fn check_secret_uses(&mut self, from: &NodeName, to: &NodeName, body: &Body) {
-        match body {
-            Body::Session { key, bytes } => {
-                let before = self.secret_uses.transcript.unwrap_or(Digest([0; 32]));
-                self.secret_uses.transcript = Some(TaggedHash::new("sim").field(&before.0).field(bytes).finish());
-                self.check_message(&(from.clone(), *key), to, read(bytes).expect("an honest message"));
-            }
-            Body::Propose { request, .. } => {
-                let pooled = request.proposal.pooled_presignature.as_ref();
-                if let Some(offer) = pooled.and_then(|pooled| pooled.direct_signing_offer.as_ref()) {
-                    self.check_offer(from, offer);
-                }
-            }
-            Body::ProposeReply { response: Ok(ProposalResponse::Signed(reply)), .. } => {
-                self.check_offer(from, &reply.offer);
-            }
-            _ => {}
+        if let Body::Session { key, bytes } = body {
+            let before = self.secret_uses.transcript.unwrap_or(Digest([0; 32]));
+            self.secret_uses.transcript = Some(TaggedHash::new("sim").field(&before.0).field(bytes).finish());
+            self.check_message(&(from.clone(), *key), to, read(bytes).expect("an honest message"));
         }
     }
 
@@ -92,15 +77,8 @@ impl History {
         }
     }
 
-    fn check_offer(&mut self, from: &NodeName, offer: &Offer) {
-        let payload = &offer.vote.signed.as_ref().expect("an honest vote").payload;
-        let vote = VoteBody::from_bytes(payload).expect("an honest vote");
-        let attempt = (from.clone(), (vote.tenant, vote.request_id), vote.attempt);
-        self.check_opening(&attempt, &offer.opening, &offer.nonce_opening);
-    }
-
     /// Checks the opening of a presignature from the pool.
-    fn check_opening(&mut self, attempt: &NodeAttempt, seed: &[u8], nonce_opening: &[u8]) {
+    pub(super) fn check_opening(&mut self, attempt: &NodeAttempt, seed: &[u8], nonce_opening: &[u8]) {
         self.check_revealed_once(attempt, seed);
         if let Some(point) = nonce_point(nonce_opening) {
             self.count("opening of a hidden nonce point");

@@ -2,19 +2,21 @@
 
 use super::intent_request_key;
 use crate::drive::{InboxHandle, drive};
-use crate::packet::{Body, ProposeRequest};
+use crate::guards::Guard;
+use crate::packet::{Body, ProposeRequest, ReplyTo};
 use crate::tasks::SimHost;
 use rand::RngExt as _;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::IntentSender;
-use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal};
+use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal, Reservations};
 use tally_mpc::Presigned;
 use tally_signer::admit::{Permit, SignRequest, VerifiedIntent};
+use tally_signer::direct::PartialExchange;
 use tally_signer::host::{Host as _, SessionKey};
 use tally_signer::lead::{Audience, LeaderHost};
-use tally_signer::member::{Proposal, ProposalResponse, Reports};
+use tally_signer::member::{Proposal, ProposalResponse, Reports, VoteOutcome};
 use tally_signer::reservations::BudgetSearch;
 use tally_signer::result::SignResult;
 use tally_signer::session::FailedSession;
@@ -43,6 +45,24 @@ impl SimHost {
         };
         peers.iter().map(response).collect()
     }
+
+    /// As [`Self::call`], for one peer.
+    async fn call_one<T>(
+        &self,
+        peer: &NodeName,
+        request: impl Fn(u64) -> Body,
+        read: impl Fn(Body) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        self.call(std::slice::from_ref(peer), request, read).await.pop().expect("one response")
+    }
+
+    fn is_off(&self, guard: Guard) -> bool {
+        self.with(|cluster, _| cluster.disabled_guard == Some(guard))
+    }
+}
+
+fn complete(sign_request: &SignRequest, result: &[u8]) -> Body {
+    Body::Complete { envelope: Arc::new(sign_request.verified().envelope().clone()), result: result.to_vec() }
 }
 
 impl LeaderHost for SimHost {
@@ -113,6 +133,10 @@ impl LeaderHost for SimHost {
         self.with(|cluster, node| !cluster.is_malicious(node) && cluster.journal(peer).is_syncing())
     }
 
+    fn clock_offset_ms(&self, peer: &NodeName) -> u64 {
+        self.with(|cluster, node| cluster.clock(node).0.abs_diff(cluster.clock(peer).0))
+    }
+
     async fn probe(&self, peers: &[NodeName]) {
         self.call(peers, |rpc| Body::Probe { rpc }, Ok).await;
     }
@@ -145,6 +169,39 @@ impl LeaderHost for SimHost {
         self.call(peers, |rpc| Body::Propose { rpc, request: request.clone() }, read).await
     }
 
+    async fn request_vote(&self, voter: NodeName, permit: &Permit, body: &[u8]) -> Result<VoteOutcome, Refusal> {
+        let request = |rpc| Body::Vote {
+            reply_to: ReplyTo::Call(rpc),
+            envelope: Arc::new(permit.subject().verified().envelope().clone()),
+            verdicts: Arc::new(permit.approvals().to_vec()),
+            body: Arc::new(body.to_vec()),
+        };
+        let read = |reply| match reply {
+            Body::VoteReply { response, .. } => response,
+            _ => panic!("unexpected response type"),
+        };
+        self.call_one(&voter, request, read).await
+    }
+
+    async fn exchange_partials(&self, member: &NodeName, exchange: PartialExchange) -> Result<Vec<u8>, Refusal> {
+        let read = |reply| match reply {
+            Body::ExchangeReply { response, .. } => response,
+            _ => panic!("unexpected response type"),
+        };
+        self.call_one(member, |rpc| Body::Exchange { rpc, exchange: exchange.clone() }, read).await
+    }
+
+    async fn check_reservations(&self, peer: NodeName, reservations: &Reservations) -> Result<bool, Refusal> {
+        if self.is_off(Guard::PartitionCheck) {
+            return Ok(false);
+        }
+        let read = |reply| match reply {
+            Body::CheckReservationsReply { in_use, .. } => Ok(in_use),
+            _ => panic!("unexpected response type"),
+        };
+        self.call_one(&peer, |rpc| Body::CheckReservations { rpc, reservations: reservations.clone() }, read).await
+    }
+
     fn send(&self, to: &NodeName, key: &KeyName, session: SessionKey, _: PartyIndex, bytes: Vec<u8>) {
         self.with(|cluster, node| cluster.send_in_session(node, to, key, session, bytes));
     }
@@ -160,13 +217,13 @@ impl LeaderHost for SimHost {
 
     /// The member gets only the ordinary announcement. The invariants must hold even if it never arrives.
     async fn deliver_result(&self, _: &NodeName, sign_request: &SignRequest, result: &[u8]) {
-        self.announce(Audience::Signers, sign_request, result);
+        if !self.is_off(Guard::ResultDelivery) {
+            self.announce(Audience::Signers, sign_request, result);
+        }
     }
 
     fn announce(&self, to: Audience, sign_request: &SignRequest, result: &[u8]) {
-        let body =
-            Body::Complete { envelope: Arc::new(sign_request.verified().envelope().clone()), result: result.to_vec() };
-        let bundle = self.bundle();
+        let (body, bundle) = (complete(sign_request, result), self.bundle());
         self.with(|cluster, node| match to {
             Audience::All => cluster.gossip(node, &body),
             Audience::Signers => {
@@ -174,6 +231,12 @@ impl LeaderHost for SimHost {
                 signers.for_each(|signer| cluster.send(node, &signer.name, body.clone()));
             }
         });
+    }
+
+    fn announce_to_non_signers(&self, member: &NodeName, sign_request: &SignRequest, result: &[u8]) {
+        for peer in self.peers().iter().filter(|peer| *peer != member) {
+            self.with(|cluster, node| cluster.send(node, peer, complete(sign_request, result)));
+        }
     }
 
     fn begin_stage(&self, _: &'static str) {}

@@ -257,7 +257,7 @@ impl Cluster {
         let response = response.and_then(|response| match response {
             ProposalResponse::Joined(()) | ProposalResponse::Completed(_) => Ok(()),
             ProposalResponse::Conflict(_) => Err(Reason::Contention.into()),
-            ProposalResponse::Signed(_) | ProposalResponse::PresignatureMissing => {
+            ProposalResponse::Signed(_) | ProposalResponse::Voted(_) | ProposalResponse::PresignatureMissing => {
                 panic!("the malicious leader has proposed no presignature")
             }
         });

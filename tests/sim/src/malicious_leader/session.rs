@@ -3,7 +3,7 @@
 use super::Attack;
 use crate::cluster::Cluster;
 use crate::node::SessionKey;
-use crate::packet::Body;
+use crate::packet::{Body, ReplyTo};
 use prost::Message as _;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -116,7 +116,11 @@ impl Cluster {
         let (envelope, verdicts, body) = (Arc::new(envelope), Arc::new(verdicts), Arc::new(body));
         for voter in voters {
             let (envelope, verdicts, body) = (envelope.clone(), verdicts.clone(), body.clone());
-            self.send_unchecked(&leader_name, voter, Body::Vote { key, envelope, verdicts, body });
+            self.send_unchecked(
+                &leader_name,
+                voter,
+                Body::Vote { reply_to: ReplyTo::Session(key), envelope, verdicts, body },
+            );
         }
     }
 

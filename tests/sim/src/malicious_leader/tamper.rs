@@ -5,7 +5,7 @@ use super::{Attack, LedSession};
 use crate::byzantine::{Message, read, write};
 use crate::cluster::Cluster;
 use crate::node::SessionKey;
-use crate::packet::Body;
+use crate::packet::{Body, ReplyTo};
 use prost::Message as _;
 use std::sync::Arc;
 use tally_domain::boot::SignedMessage;
@@ -131,7 +131,11 @@ impl Cluster {
         };
         let (envelope, body) = (Arc::new(envelope), Arc::new(vote.to_bytes()));
         let verdicts = Arc::new(self.attacker().approvals.clone());
-        self.send_unchecked(&leader_name, voter, Body::Vote { key, envelope, verdicts, body });
+        self.send_unchecked(
+            &leader_name,
+            voter,
+            Body::Vote { reply_to: ReplyTo::Session(key), envelope, verdicts, body },
+        );
     }
 
     /// Returns the result that is sent to a node, if any.
