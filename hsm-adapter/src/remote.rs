@@ -98,7 +98,7 @@ impl RemoteHsm {
 
     fn call<T: WireResult>(&self, operation: Operation, request: &Request<'_>) -> Pending<Result<T, HsmError>> {
         match self.supervisor.link() {
-            Ok(link) => link.call(operation.name(), operation.timeout(self.deadline) + RESPONSE_GRACE, request),
+            Ok(link) => link.call_batched(operation.name(), operation.timeout(self.deadline) + RESPONSE_GRACE, request),
             Err(down) => Box::pin(std::future::ready(Err(down))),
         }
     }

@@ -13,11 +13,11 @@ use crate::fault::config_error;
 use crate::hsm::{Pkcs11Hsm, provision};
 use crate::pairing::{LocalPartner, PAIRING, PAIRING_TIMEOUT, Partner as _};
 use crate::wire::{
-    self, Bytes, Frame, Hello, HsmSettings, Liveness, Malformed, ProcessTask, Request, Response, WireError, WireResult,
+    self, Bytes, Frame, Hello, HsmSettings, Incoming, Liveness, Malformed, Outgoing, ProcessTask, Request, Response,
+    WireError, WireResult,
 };
-use parking_lot::Mutex;
 use serde::Serialize;
-use std::io::Write as _;
+use std::io::Read;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,8 +35,8 @@ use tasks::Tasks;
 /// # Errors
 /// If the other end violates the protocol, or the socket cannot be read.
 pub fn serve(socket: UnixStream, start_log: impl FnOnce(&str, bool) -> Result<(), String>) -> std::io::Result<()> {
-    let mut incoming = socket.try_clone()?;
-    let out = Arc::new(ResponseWriter(Mutex::new(socket)));
+    let mut incoming = Incoming::new(socket.try_clone()?);
+    let out = Arc::new(ResponseWriter::start(socket)?);
     let Some((id, frame)) = wire::read(&mut incoming)? else { return Ok(()) };
     let hello: Hello = wire::body(&frame).map_err(malformed)?;
     if let Err(reason) = start_log(&hello.log_level, hello.log_json) {
@@ -104,7 +104,7 @@ fn load_config(settings: HsmSettings) -> Result<Config, HsmError> {
 }
 
 /// Performs the steps of pairing this HSM with another, as the node requests them.
-fn serve_pairing(incoming: &mut UnixStream, mut partner: LocalPartner, out: &ResponseWriter) -> std::io::Result<()> {
+fn serve_pairing(incoming: &mut impl Read, mut partner: LocalPartner, out: &ResponseWriter) -> std::io::Result<()> {
     while let Some((id, frame)) = wire::read(incoming)? {
         match wire::body(&frame).map_err(malformed)? {
             Request::GenerateTransportKey => out.send(id, &partner.generate_transport_key()),
@@ -122,11 +122,15 @@ fn serve_pairing(incoming: &mut UnixStream, mut partner: LocalPartner, out: &Res
 }
 
 /// Serves requests until the node disconnects. Responses are sent as they become ready, in any order.
-fn serve_requests(incoming: &mut UnixStream, hsm: &Pkcs11Hsm, out: &Arc<ResponseWriter>) -> std::io::Result<()> {
+fn serve_requests(incoming: &mut impl Read, hsm: &Pkcs11Hsm, out: &Arc<ResponseWriter>) -> std::io::Result<()> {
     let tasks = Tasks::start()?;
     while let Some((id, frame)) = wire::read(incoming)? {
         let request = wire::body(&frame).map_err(malformed)?;
-        tasks.spawn(dispatch(hsm, request, Reply { id, out: Arc::clone(out) }).map_err(malformed)?);
+        // The status reads the worker pool's state, which the thread that wakes it may have locked. Every other future
+        // only encodes and sends a result.
+        let takes_locks = matches!(request, Request::Status);
+        let respond = dispatch(hsm, request, Reply { id, out: Arc::clone(out) }).map_err(malformed)?;
+        if takes_locks { tasks.spawn(respond) } else { tasks::spawn_inline(respond) }
     }
     Ok(())
 }
@@ -225,25 +229,33 @@ impl Reply {
     }
 }
 
-/// The socket that carries responses to the node.
-struct ResponseWriter(Mutex<UnixStream>);
+/// The socket that carries responses to the node. Sending never blocks, so a node that is slow to read cannot make a
+/// worker appear hung.
+struct ResponseWriter(Arc<Outgoing>);
 
 impl ResponseWriter {
-    fn send<T: WireResult>(&self, id: u64, outcome: &Result<T, HsmError>) {
-        self.write(match outcome {
-            Ok(result) => encode_response(id, &result.pack()),
-            Err(error) => encode_response(id, &Response::Failed(WireError::from(error))),
-        });
+    fn start(socket: UnixStream) -> std::io::Result<Self> {
+        // The backlog has one response for each request, and the node bounds the number of its calls in flight.
+        let outgoing = Arc::new(Outgoing::new(socket, usize::MAX));
+        let flushing = Arc::clone(&outgoing);
+        std::thread::Builder::new().name("hsmd-out".into()).spawn(move || flushing.send_backlog())?;
+        Ok(Self(outgoing))
     }
 
-    fn write(&self, frame: Option<Frame>) {
-        let mut socket = self.0.lock();
-        // The write fails if the node has disconnected. The read loop notices that and exits.
-        if let Some(frame) = frame
-            && let Err(e) = socket.write_all(&frame)
-        {
-            tracing::debug!(error = %e, "cannot send a response to the node");
+    fn send<T: WireResult>(&self, id: u64, outcome: &Result<T, HsmError>) {
+        let frame = match outcome {
+            Ok(result) => encode_response(id, &result.pack()),
+            Err(error) => encode_response(id, &Response::Failed(WireError::from(error))),
+        };
+        if frame.is_some_and(|frame| self.0.push(id, frame)) {
+            self.0.flush();
         }
+    }
+}
+
+impl Drop for ResponseWriter {
+    fn drop(&mut self) {
+        self.0.stop();
     }
 }
 

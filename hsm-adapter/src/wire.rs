@@ -8,6 +8,7 @@
 //! a version mismatch must keep their encoding between releases.
 
 mod error;
+mod incoming;
 mod outgoing;
 mod request;
 mod response;
@@ -15,6 +16,7 @@ mod status;
 mod values;
 
 pub use error::WireError;
+pub use incoming::Incoming;
 pub use outgoing::Outgoing;
 pub use request::{Hello, HsmSettings, ProcessTask, Request};
 pub use response::{Liveness, Response, WireResult, outcome};

@@ -5,7 +5,7 @@
 
 use super::request_too_long;
 use crate::fault::Fault;
-use crate::wire::{self, Malformed, Outgoing, WireResult};
+use crate::wire::{self, FRAME_MAX_BYTES, Incoming, Malformed, Outgoing, WireResult};
 use futures_channel::oneshot;
 use parking_lot::{Condvar, Mutex};
 use serde::Serialize;
@@ -13,6 +13,7 @@ use std::collections::HashMap;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 use tally_ports::Pending;
 use tally_ports::hsm::HsmError;
@@ -20,6 +21,10 @@ use tally_ports::hsm::HsmError;
 /// Maximum number of calls in flight. The process has a queue for each priority, and rejects calls that do not fit.
 /// More outstanding calls than all queues hold means that it has stopped responding.
 const CALLS_MAX: usize = 4 * crate::pool::QUEUE_MAX;
+
+/// Maximum size of the unsent requests: enough for one frame of any size and many ordinary ones. A process that leaves
+/// more unread is not working.
+const BACKLOG_MAX_BYTES: usize = 2 * FRAME_MAX_BYTES;
 
 /// The connection to one process.
 pub struct Link {
@@ -58,9 +63,9 @@ impl Link {
     /// Starts the threads that read and write. They end with the socket.
     pub fn new(socket: UnixStream) -> Result<Arc<Self>, HsmError> {
         let read_socket = socket.try_clone().map_err(|e| device_error("starting a process", e.to_string()))?;
-        let outgoing = Arc::new(Outgoing::new(socket));
+        let outgoing = Arc::new(Outgoing::new(socket, BACKLOG_MAX_BYTES));
         let flushing = Arc::clone(&outgoing);
-        crate::pool::spawn("tally-hsmd-out", move || flushing.flush())?;
+        crate::pool::spawn("tally-hsmd-out", move || flushing.send_backlog())?;
         let link = Arc::new(Self {
             calls: Mutex::default(),
             changed: Condvar::new(),
@@ -70,7 +75,7 @@ impl Link {
             responded: AtomicBool::new(false),
         });
         let reader = Arc::clone(&link);
-        crate::pool::spawn("tally-hsmd-in", move || reader.read(read_socket))?;
+        crate::pool::spawn("tally-hsmd-in", move || reader.read(Incoming::new(read_socket)))?;
         Ok(link)
     }
 
@@ -81,6 +86,35 @@ impl Link {
         timeout: Duration,
         request: &impl Serialize,
     ) -> Pending<Result<T, HsmError>> {
+        let response = self.queue(operation, timeout, request);
+        self.outgoing.flush();
+        Box::pin(async move { response.await.unwrap_or_else(|_| Err(connection_closed(operation))) })
+    }
+
+    /// As [`Link::call`], but the future yields to its executor once before it sends the request. Tasks that are ready
+    /// to run queue their requests meanwhile, and one write carries them all. If the future is not polled, the next
+    /// [`Link::expire`] sends the request.
+    pub fn call_batched<T: WireResult>(
+        self: &Arc<Self>,
+        operation: &'static str,
+        timeout: Duration,
+        request: &impl Serialize,
+    ) -> Pending<Result<T, HsmError>> {
+        let (response, outgoing) = (self.queue(operation, timeout, request), Arc::clone(&self.outgoing));
+        Box::pin(async move {
+            yield_once().await;
+            outgoing.flush();
+            response.await.unwrap_or_else(|_| Err(connection_closed(operation)))
+        })
+    }
+
+    /// Registers a call and queues its request.
+    fn queue<T: WireResult>(
+        self: &Arc<Self>,
+        operation: &'static str,
+        timeout: Duration,
+        request: &impl Serialize,
+    ) -> oneshot::Receiver<Result<T, HsmError>> {
         let (sender, receiver) = oneshot::channel();
         let id = self.next_call_id.fetch_add(1, Ordering::Relaxed);
         let link = Arc::downgrade(self);
@@ -106,8 +140,7 @@ impl Link {
         if let Err((call, reason)) = self.begin(id, call, request) {
             let _answered = (call.respond)(Reply::Error(reason));
         }
-        let connection_closed = move |_| Err(device_error(operation, "a closed connection".into()));
-        Box::pin(async move { receiver.await.unwrap_or_else(connection_closed) })
+        receiver
     }
 
     fn begin(&self, id: u64, call: Call, request: &impl Serialize) -> Result<(), (Call, HsmError)> {
@@ -122,20 +155,22 @@ impl Link {
             }
             calls.in_flight.insert(id, call);
         }
-        if self.outgoing.send(id, frame) {
+        if self.outgoing.push(id, frame) {
             return Ok(());
         }
         // If the call is no longer there, the connection has ended, and the caller has been answered.
         self.calls.lock().in_flight.remove(&id).map_or(Ok(()), |call| Err((call, HsmError::Busy)))
     }
 
-    /// Fails calls whose deadline has passed. A request that is still wholly unsent is never sent.
+    /// Fails calls whose deadline has passed. A request that is still wholly unsent is never sent. Then sends the
+    /// other queued requests.
     pub fn expire(&self, now: Instant) {
         let expired_calls: Vec<_> = self.calls.lock().in_flight.extract_if(|_, call| now >= call.expires_at).collect();
         for (id, call) in expired_calls {
             let started = !self.outgoing.cancel(id);
             let _answered = (call.respond)(Reply::Error(HsmError::Deadline { operation: call.operation, started }));
         }
+        self.outgoing.flush();
     }
 
     /// Waits for `timeout`, or until the connection ends. Returns whether it has ended.
@@ -179,7 +214,7 @@ impl Link {
     }
 
     /// The main loop of the thread that reads.
-    fn read(&self, mut socket: UnixStream) {
+    fn read(&self, mut socket: Incoming<UnixStream>) {
         loop {
             match wire::read(&mut socket) {
                 Ok(Some((id, body))) => {
@@ -199,6 +234,22 @@ impl Link {
         }
         self.close();
     }
+}
+
+/// Lets the executor run its other ready tasks first.
+fn yield_once() -> impl Future<Output = ()> {
+    let mut has_yielded = false;
+    std::future::poll_fn(move |context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+}
+
+fn connection_closed(operation: &'static str) -> HsmError {
+    device_error(operation, "a closed connection".into())
 }
 
 fn device_error(operation: &'static str, code: String) -> HsmError {

@@ -1,4 +1,4 @@
-//! A small executor: one thread that drives futures to completion.
+//! A small executor: it drives futures to completion, on its own thread or on the threads that wake them.
 
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ pub struct Tasks {
 
 struct Task {
     future: Mutex<Option<Pending<()>>>,
-    ready: Sender<Arc<Task>>,
+    /// The executor's queue, or `None` if the thread that wakes the future polls it.
+    ready: Option<Sender<Arc<Task>>>,
 }
 
 impl Tasks {
@@ -32,8 +33,14 @@ impl Tasks {
 
     /// Drives a future to completion. The calling thread polls it first.
     pub fn spawn(&self, future: Pending<()>) {
-        Arc::new(Task { future: Mutex::new(Some(future)), ready: self.ready.clone() }).poll();
+        Arc::new(Task { future: Mutex::new(Some(future)), ready: Some(self.ready.clone()) }).poll();
     }
+}
+
+/// Drives a future to completion on the threads that wake it, which saves a switch to another thread. The future must
+/// not block, wake itself, or take a lock that such a thread may hold.
+pub fn spawn_inline(future: Pending<()>) {
+    Arc::new(Task { future: Mutex::new(Some(future)), ready: None }).poll();
 }
 
 impl Task {
@@ -48,10 +55,11 @@ impl Task {
 }
 
 impl Wake for Task {
-    /// Only puts the task into the queue: the caller may hold locks.
     fn wake(self: Arc<Self>) {
-        let ready = self.ready.clone();
-        // This fails only when the process ends.
-        drop(ready.send(self));
+        match self.ready.clone() {
+            // This fails only when the process ends.
+            Some(ready) => drop(ready.send(self)),
+            None => self.poll(),
+        }
     }
 }

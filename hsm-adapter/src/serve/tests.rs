@@ -1,5 +1,5 @@
 use super::*;
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Write as _};
 use std::thread::JoinHandle;
 
 fn start_server(log: Result<(), String>) -> (UnixStream, JoinHandle<std::io::Result<()>>) {

@@ -1,24 +1,23 @@
-//! Outgoing frames to the process. A frame that the socket does not accept immediately is queued, and another thread
-//! sends it.
-//!
-//! The process is `hsmd`, the child process that loads the HSM vendor's PKCS#11 library (the module).
+//! Outgoing frames, at either end of the connection. No sender blocks on the socket. One write carries all frames that
+//! are queued at that moment, and a separate thread sends whatever the socket does not accept immediately.
 
-use crate::wire::{FRAME_MAX_BYTES, Frame};
-use parking_lot::{Condvar, Mutex};
+use super::Frame;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
-use rustix::net::{SendFlags, send};
+use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use std::collections::VecDeque;
+use std::io::IoSlice;
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 
-/// Maximum size of the backlog: enough for one frame of any size and many ordinary ones. A process that leaves more
-/// unread is not working.
-const BACKLOG_MAX_BYTES: usize = 2 * FRAME_MAX_BYTES;
+/// Maximum number of frames in one write. With this many, the system call is a negligible part of each frame's cost.
+const FRAMES_PER_WRITE_MAX: usize = 32;
 
 /// The sending side of a socket.
 pub struct Outgoing {
     socket: UnixStream,
+    backlog_max_bytes: usize,
     backlog: Mutex<Backlog>,
     changed: Condvar,
 }
@@ -26,30 +25,55 @@ pub struct Outgoing {
 #[derive(Default)]
 struct Backlog {
     frames: VecDeque<(u64, Frame)>,
+    /// The size of `frames` and of the frames that are being written.
     bytes: usize,
     /// How much of the first frame has been sent.
     sent_bytes: usize,
-    closed: bool,
+    state: State,
+}
+
+#[derive(Default, Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// Any thread may write.
+    #[default]
+    Idle,
+    /// A thread is writing. It also sends the frames that are queued meanwhile.
+    Writing,
+    /// The socket is full, and [`Outgoing::send_backlog`] waits for room.
+    Full,
+    /// Nothing more is sent.
+    Closed,
 }
 
 impl Outgoing {
-    pub fn new(socket: UnixStream) -> Self {
-        Self { socket, backlog: Mutex::default(), changed: Condvar::new() }
+    /// The caller must run [`Outgoing::send_backlog`] on a thread of its own.
+    pub fn new(socket: UnixStream, backlog_max_bytes: usize) -> Self {
+        Self { socket, backlog_max_bytes, backlog: Mutex::default(), changed: Condvar::new() }
     }
 
-    /// Sends a frame, or what fits of it, and leaves the rest to [`Outgoing::flush`]. Returns whether there was room.
-    pub fn send(&self, id: u64, frame: Frame) -> bool {
+    /// Queues a frame for the next [`Outgoing::flush`]. Returns whether there was room.
+    pub fn push(&self, id: u64, frame: Frame) -> bool {
         let mut backlog = self.backlog.lock();
-        if backlog.bytes + frame.len() > BACKLOG_MAX_BYTES {
+        if backlog.state == State::Closed {
+            return true;
+        }
+        if backlog.bytes + frame.len() > self.backlog_max_bytes {
             return false;
         }
-        let was_empty = backlog.frames.is_empty();
         backlog.bytes += frame.len();
         backlog.frames.push_back((id, frame));
-        if was_empty && !self.drain(&mut backlog) {
-            self.changed.notify_all();
+        if backlog.state == State::Idle && backlog.frames.len() >= FRAMES_PER_WRITE_MAX {
+            self.drain(&mut backlog);
         }
         true
+    }
+
+    /// Sends the queued frames, unless another thread is already responsible for them.
+    pub fn flush(&self) {
+        let mut backlog = self.backlog.lock();
+        if backlog.state == State::Idle {
+            self.drain(&mut backlog);
+        }
     }
 
     /// Removes a frame if none of it has been sent, and returns whether it did.
@@ -63,22 +87,20 @@ impl Outgoing {
         true
     }
 
-    /// Sends queued frames until the socket closes.
-    pub fn flush(&self) {
+    /// Sends the frames that did not fit into the socket, until [`Outgoing::stop`] or [`Outgoing::close`].
+    pub fn send_backlog(&self) {
+        let mut backlog = self.backlog.lock();
         loop {
-            {
-                let mut backlog = self.backlog.lock();
-                while backlog.frames.is_empty() && !backlog.closed {
-                    self.changed.wait(&mut backlog);
-                }
-                if backlog.closed {
-                    return;
-                }
+            self.changed.wait_while(&mut backlog, |backlog| matches!(backlog.state, State::Idle | State::Writing));
+            if backlog.state == State::Closed {
+                return;
             }
-            match poll(&mut [PollFd::new(&self.socket, PollFlags::OUT)], None) {
-                Ok(_) | Err(Errno::INTR) => drop(self.drain(&mut self.backlog.lock())),
-                Err(e) => {
-                    tracing::error!(error = %e, "cannot wait for the PKCS#11 module's process");
+            match MutexGuard::unlocked(&mut backlog, || poll(&mut [PollFd::new(&self.socket, PollFlags::OUT)], None)) {
+                _ if backlog.state == State::Closed => return,
+                Ok(_) | Err(Errno::INTR) => self.drain(&mut backlog),
+                Err(error) => {
+                    tracing::error!(%error, "cannot wait for the connection between the node and hsmd");
+                    drop(backlog);
                     return self.close();
                 }
             }
@@ -87,47 +109,73 @@ impl Outgoing {
 
     /// Shuts down the write side. The other side can still respond.
     pub fn shutdown_write(&self) {
+        self.flush();
         // Ignore errors, because a process that has exited needs no notice.
         let _gone = self.socket.shutdown(Shutdown::Write);
     }
 
-    /// Shuts down the socket, and drops the queued frames.
+    /// Drops the queued frames and all later ones.
+    pub fn stop(&self) {
+        self.discard(&mut self.backlog.lock());
+    }
+
+    /// As [`Outgoing::stop`], and shuts down the socket.
     pub fn close(&self) {
-        *self.backlog.lock() = Backlog { closed: true, ..Backlog::default() };
+        self.stop();
         let _gone = self.socket.shutdown(Shutdown::Both);
+    }
+
+    fn discard(&self, backlog: &mut Backlog) {
+        *backlog = Backlog { state: State::Closed, ..Backlog::default() };
         self.changed.notify_all();
     }
 
-    /// Sends as much as the socket accepts without blocking. Returns whether the backlog is empty.
-    fn drain(&self, backlog: &mut Backlog) -> bool {
-        while let Some((_, frame)) = backlog.frames.front() {
-            let rest = frame.get(backlog.sent_bytes..).unwrap_or_default();
-            match send(&self.socket, rest, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) {
-                Ok(n) if n < rest.len() => backlog.sent_bytes += n,
-                Ok(_) => {
-                    backlog.bytes -= frame.len();
-                    backlog.sent_bytes = 0;
-                    backlog.frames.pop_front();
-                }
-                Err(Errno::INTR) => {}
-                Err(Errno::AGAIN) => return false,
-                // The process has exited. The reader thread notices and closes the connection, and the supervisor then
-                // fails the pending calls.
+    /// Sends as much as the socket accepts without blocking. The lock is released during each write, because the write
+    /// wakes the other process, which often takes over this thread's core.
+    fn drain(&self, backlog: &mut MutexGuard<'_, Backlog>) {
+        backlog.state = State::Writing;
+        while !backlog.frames.is_empty() {
+            let (count, mut sent) = (backlog.frames.len().min(FRAMES_PER_WRITE_MAX), backlog.sent_bytes);
+            let mut frames: VecDeque<_> = backlog.frames.drain(..count).collect();
+            let outcome = MutexGuard::unlocked(backlog, || self.write(&frames, sent));
+            match outcome {
+                _ if backlog.state == State::Closed => return,
+                Ok(bytes) => sent += bytes,
+                Err(Errno::INTR | Errno::AGAIN) => {}
+                // The other process has exited. The thread that reads notices this too, and ends the connection.
                 Err(error) => {
-                    tracing::debug!(%error, "cannot write to the PKCS#11 module's process");
-                    *backlog = Backlog { closed: true, ..Backlog::default() };
+                    tracing::debug!(%error, "cannot write to the connection between the node and hsmd");
+                    return self.discard(backlog);
                 }
             }
+            while let Some((_, frame)) = frames.pop_front_if(|(_, frame)| frame.len() <= sent) {
+                sent -= frame.len();
+                backlog.bytes -= frame.len();
+            }
+            backlog.sent_bytes = sent;
+            frames.into_iter().rev().for_each(|unsent| backlog.frames.push_front(unsent));
+            if outcome == Err(Errno::AGAIN) {
+                backlog.state = State::Full;
+                self.changed.notify_all();
+                return;
+            }
         }
-        true
+        backlog.state = State::Idle;
+    }
+
+    /// Writes the frames with one system call, except for the first `sent_bytes` of the first frame.
+    fn write(&self, frames: &VecDeque<(u64, Frame)>, mut sent_bytes: usize) -> Result<usize, Errno> {
+        let unsent = frames.iter().map(|(_, frame)| frame.get(std::mem::take(&mut sent_bytes)..).unwrap_or_default());
+        let slices: Vec<_> = unsent.map(IoSlice::new).collect();
+        sendmsg(&self.socket, &slices, &mut SendAncillaryBuffer::default(), SendFlags::DONTWAIT | SendFlags::NOSIGNAL)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::io::Read as _;
-    use std::sync::Arc;
+    use crate::wire::{self, Bytes, FRAME_MAX_BYTES, Incoming};
+    use std::io::{ErrorKind, Read as _};
 
     fn frame(byte: u8, length: usize) -> Frame {
         Frame::new(vec![byte; length])
@@ -136,20 +184,67 @@ mod tests {
     #[test]
     fn senders_never_block_on_the_reader_and_unsent_frames_can_be_withdrawn() {
         let (node_socket, mut hsmd_socket) = UnixStream::pair().unwrap();
-        let outgoing = Arc::new(Outgoing::new(node_socket));
+        let outgoing = Outgoing::new(node_socket, 2 * FRAME_MAX_BYTES);
         // More than a socket holds.
-        assert!(outgoing.send(1, frame(1, FRAME_MAX_BYTES)));
-        assert!(outgoing.send(2, frame(2, 10)) && outgoing.send(3, frame(3, 10)));
-        assert!(!outgoing.send(4, frame(4, BACKLOG_MAX_BYTES - FRAME_MAX_BYTES)), "the backlog must be bounded");
+        assert!(outgoing.push(1, frame(1, FRAME_MAX_BYTES)));
+        assert!(outgoing.push(2, frame(2, 10)) && outgoing.push(3, frame(3, 10)));
+        outgoing.flush();
+        assert!(!outgoing.push(4, frame(4, FRAME_MAX_BYTES)), "the backlog must be bounded");
         assert!(!outgoing.cancel(1), "it is half sent");
         assert!(outgoing.cancel(2) && !outgoing.cancel(2));
-        let flushing = Arc::clone(&outgoing);
-        let flusher = std::thread::spawn(move || flushing.flush());
         let mut received = vec![0; FRAME_MAX_BYTES + 10];
-        hsmd_socket.read_exact(&mut received).unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| outgoing.send_backlog());
+            hsmd_socket.read_exact(&mut received).unwrap();
+            outgoing.close();
+        });
         assert_eq!((received[0], received[FRAME_MAX_BYTES - 1], &received[FRAME_MAX_BYTES..]), (1, 1, &[3; 10][..]));
-        outgoing.close();
-        flusher.join().unwrap();
         assert_eq!(hsmd_socket.read(&mut received).unwrap(), 0);
+    }
+
+    #[test]
+    fn frames_are_sent_by_a_flush_or_when_they_fill_a_write() {
+        let (node_socket, mut hsmd_socket) = UnixStream::pair().unwrap();
+        hsmd_socket.set_nonblocking(true).unwrap();
+        let (outgoing, mut received) = (Outgoing::new(node_socket, FRAME_MAX_BYTES), [0; 64]);
+        assert!(outgoing.push(1, frame(1, 2)) && outgoing.push(2, frame(2, 1)));
+        assert_eq!(hsmd_socket.read(&mut received).unwrap_err().kind(), ErrorKind::WouldBlock);
+        outgoing.flush();
+        assert_eq!((hsmd_socket.read(&mut received).unwrap(), &received[..3]), (3, &[1, 1, 2][..]));
+        assert!((0..=FRAMES_PER_WRITE_MAX).all(|_| outgoing.push(3, frame(3, 1))));
+        assert_eq!(hsmd_socket.read(&mut received).unwrap(), FRAMES_PER_WRITE_MAX);
+    }
+
+    #[test]
+    fn frames_of_concurrent_senders_arrive_whole_and_in_each_senders_order() {
+        const SENDERS: u8 = 4;
+        const FRAMES: u64 = 100;
+        // Some frames are larger than the reader's buffer, and together they are larger than the socket's.
+        let body = |sender: u8, id: u64| vec![sender; 1 + usize::try_from(id * id * 3).unwrap()];
+        let (node_socket, hsmd_socket) = UnixStream::pair().unwrap();
+        let (outgoing, mut incoming) = (Outgoing::new(node_socket, usize::MAX), Incoming::new(hsmd_socket));
+        let received: Vec<_> = std::thread::scope(|scope| {
+            let outgoing = &outgoing;
+            scope.spawn(|| outgoing.send_backlog());
+            for sender in 0..SENDERS {
+                scope.spawn(move || {
+                    for id in 0..FRAMES {
+                        outgoing.push(id, wire::frame(id, &Bytes(&body(sender, id))).unwrap());
+                        outgoing.flush();
+                    }
+                });
+            }
+            let received = (0..FRAMES * u64::from(SENDERS)).map_while(|_| wire::read(&mut incoming).ok()?).collect();
+            outgoing.close();
+            received
+        });
+        let mut next_ids = [0; SENDERS as usize];
+        for (id, frame) in received {
+            let Bytes(bytes) = wire::body(&frame).unwrap();
+            let next_id = &mut next_ids[usize::from(bytes[0])];
+            assert!(id == *next_id && bytes == body(bytes[0], id));
+            *next_id += 1;
+        }
+        assert_eq!(next_ids, [FRAMES; SENDERS as usize]);
     }
 }
