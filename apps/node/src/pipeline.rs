@@ -46,13 +46,15 @@ pub struct Reply {
 }
 
 /// The point at which a permit is written to the audit log.
-#[derive(PartialEq, Eq)]
 pub enum LogPermit {
     /// In its own write batch, before the work.
     First,
     /// In the write batch that records the outcome, which saves a wait for the disk. Only for work that has no side
     /// effects before that write. A permit with limit charges is still logged first, because other nodes vote on it.
     WithOutcome,
+    /// As `WithOutcome`, but the permit is logged even if the work fails, and is logged first if it rests on approvals.
+    /// The work must use [`RunningRequest::record_result`].
+    WithResult,
 }
 
 /// The work of one action at this node.
@@ -143,6 +145,8 @@ pub async fn run<W: Work>(
         };
         Err(running.log_refusal(refusal).await)
     };
+    // Pinned, because the future is large, and the timeout would hold a second copy of it.
+    let stages = std::pin::pin!(stages);
     tokio::time::timeout(W::TIME_MAX, stages).await.unwrap_or_else(|_| Err(Reason::Deadline.into()))
 }
 
@@ -180,10 +184,16 @@ async fn reserve_limits<A: Operation>(
     log: LogPermit,
 ) -> Result<(ClearedPermit<A>, Option<UnloggedPermit>), Refusal> {
     let (work, summary) = (permit.work(), permit.summary(&ctx.bundle()));
-    if !work.charges().is_empty() || !permit.approvals().is_empty() {
+    let involves_peers = !work.charges().is_empty() || !permit.approvals().is_empty();
+    if involves_peers {
         ctx.check_not_follower()?;
     }
-    if log == LogPermit::WithOutcome && work.charges().is_empty() {
+    let is_deferred = match log {
+        LogPermit::First => false,
+        LogPermit::WithOutcome => work.charges().is_empty(),
+        LogPermit::WithResult => !involves_peers,
+    };
+    if is_deferred {
         let unlogged_permit = UnloggedPermit { rule: permit.rule().into(), summary };
         return Ok((permit.start_uncharged()?, Some(unlogged_permit)));
     }

@@ -7,10 +7,15 @@ use crate::pipeline::request::decisions;
 use crate::pipeline::state::inflight::InflightGuard;
 use crate::state::disk::commit;
 use std::sync::Arc;
+use std::time::Duration;
 use tally_domain::{Reason, Refusal};
 use tally_ports::store::WriteBatch;
 use tally_signer::lead::Audience;
 use tally_signer::request::complete;
+
+/// How long [`RunningRequest::record_result`] leaves a permit unlogged. A working HSM answers much sooner, and a call
+/// that times out does so much later, so its permit is in the log by then.
+const UNLOGGED_MAX: Duration = Duration::from_secs(1);
 
 /// A request while its work runs.
 pub struct RunningRequest {
@@ -45,6 +50,43 @@ impl RunningRequest {
     pub async fn complete(&self, mut batch: WriteBatch, result: Vec<u8>) -> Result<(), Refusal> {
         batch.writes.push(complete(self.request.verified.intent(), result, now()));
         self.record(batch).await
+    }
+
+    /// Runs `work`, commits the write batch that it returns, and then returns its value. An unlogged permit shares that
+    /// commit. If the work fails or is slow, or the store refuses its result, the permit gets a commit of its own.
+    /// The audit log therefore has the same entries as if the permit had been logged first.
+    ///
+    /// # Errors
+    /// The error of `work`; as [`commit`] and [`decisions::commit_permit`].
+    pub async fn record_result<T>(
+        &self,
+        work: impl Future<Output = Result<(WriteBatch, T), Refusal>>,
+    ) -> Result<T, Refusal> {
+        let Request { ctx, verified, origin } = &self.request;
+        let mut work = std::pin::pin!(work);
+        if let Some(UnloggedPermit { rule, summary }) = &self.unlogged_permit {
+            let permit = || decisions::permit_batch(ctx, verified, origin.clone(), rule, summary, Vec::new(), Vec::new);
+            // Built before the work, so that its entries have the time of the decision.
+            let mut batch = permit();
+            let (permit_alone, failure) = match tokio::time::timeout(UNLOGGED_MAX, &mut work).await {
+                Ok(Ok((result, value))) => {
+                    batch.writes.extend(result.writes);
+                    batch.log_entries.extend(result.log_entries);
+                    match commit(ctx, batch).await {
+                        Ok(()) => return Ok(value),
+                        // The follower forwards the request to the owner replica, which logs its own decision.
+                        Err(refusal) if ctx.replication.is_follower() => return Err(refusal),
+                        Err(refusal) => (permit(), Some(refusal)),
+                    }
+                }
+                Ok(Err(refusal)) => (batch, Some(refusal)),
+                Err(_still_running) => (batch, None),
+            };
+            decisions::commit_permit(ctx, verified, origin.clone(), rule, permit_alone).await?;
+            failure.map_or(Ok(()), Err)?;
+        }
+        let (batch, value) = work.await?;
+        commit(ctx, batch).await.map(|()| value)
     }
 
     /// Prepends the request and its permit to a write batch, unless they are already logged.

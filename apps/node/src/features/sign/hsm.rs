@@ -4,12 +4,13 @@ use crate::clock::now;
 use crate::features::sign::SignContext;
 use crate::net::wire::reply;
 use crate::pipeline::state::last_signed::SigningRole;
-use crate::pipeline::{self, Request, RunningRequest, Work};
+use crate::pipeline::{self, LogPermit, Request, RunningRequest, Work};
 use crate::state::hsm_keys::HsmKeyEntry;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::IntentSender;
 use tally_domain::{Intent, Reason, Refusal};
+use tally_ports::store::WriteBatch;
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::hsm_sign::{HsmSignRequest, admit_hsm_sign};
 use tally_signer::request::ClearedPermit;
@@ -41,6 +42,8 @@ impl Work for SignInHsm {
 
     /// The caller applies one timeout to both threshold and HSM signatures.
     const TIME_MAX: Duration = pipeline::NO_TIMEOUT;
+    /// See docs/adr/0046-one-commit-for-an-hsm-signature.md.
+    const LOG_PERMIT: LogPermit = LogPermit::WithResult;
 
     fn response_for_retry(_: &SignContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(Some(result.to_vec()))
@@ -52,26 +55,35 @@ impl Work for SignInHsm {
         cleared: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let Intent { tenant, request_id, key, .. } = cleared.intent();
-        if ctx.store.inherited_request((tenant, request_id))?.is_some_and(|inherited| inherited.completed) {
-            let detail = "this node's previous machine has signed the request; fetch the result from another node";
-            return Err(Refusal::new(Reason::AlreadySigned).with("detail", detail));
-        }
-        let key = key.clone();
-        let sign_request = cleared.operation();
-        let mut signatures = Vec::new();
-        for job in sign_request.jobs().iter() {
-            let signature =
-                ctx.hsm.sign(sign_request.record().object(), sign_request.scheme(), job.to_sign.to_bytes()).await;
-            signatures.push(signature.map_err(|e| reply::from_hsm_error(&e))?);
-        }
-        let completed = cleared.complete(signatures).inspect_err(|_| {
-            tracing::error!(%key, "the HSM's signature does not verify under the recorded key");
-        })?;
-        running.record(completed.batch(&ctx.boot, now())).await?;
+        let key = cleared.intent().key.clone();
+        let result = running.record_result(sign_in_hsm(ctx, cleared)).await?;
         ctx.record_signature(&key, SigningRole::Leader);
-        let result = completed.to_bytes();
         running.announce_if_approved(&result);
         Ok(result)
     }
+}
+
+/// Asks the HSM for the signatures and verifies them. Returns the write batch that stores the result, and the encoded
+/// result, which must not leave the node before that batch is durable.
+async fn sign_in_hsm(
+    ctx: &SignContext,
+    cleared: ClearedPermit<HsmSignRequest>,
+) -> Result<(WriteBatch, Vec<u8>), Refusal> {
+    let Intent { tenant, request_id, key, .. } = cleared.intent();
+    if ctx.store.inherited_request((tenant, request_id))?.is_some_and(|inherited| inherited.completed) {
+        let detail = "this node's previous machine has signed the request; fetch the result from another node";
+        return Err(Refusal::new(Reason::AlreadySigned).with("detail", detail));
+    }
+    let key = key.clone();
+    let sign_request = cleared.operation();
+    let mut signatures = Vec::new();
+    for job in sign_request.jobs().iter() {
+        let signature =
+            ctx.hsm.sign(sign_request.record().object(), sign_request.scheme(), job.to_sign.to_bytes()).await;
+        signatures.push(signature.map_err(|e| reply::from_hsm_error(&e))?);
+    }
+    let completed = cleared.complete(signatures).inspect_err(|_| {
+        tracing::error!(%key, "the HSM's signature does not verify under the recorded key");
+    })?;
+    Ok((completed.batch(&ctx.boot, now()), completed.to_bytes()))
 }
