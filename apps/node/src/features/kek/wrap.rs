@@ -17,6 +17,7 @@ use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::freeze::unless_frozen;
 use tally_signer::request::ClearedPermit;
+use tally_signer::veto::while_bundle_active;
 use tally_signer::wrap::{AttachedData, Job, WrapOperation, admit_wrap, returns_plaintext};
 
 /// Wraps, unwraps, rewraps or generates a data key for a client, as `action` says.
@@ -69,7 +70,7 @@ impl Work for Wrap {
         cleared: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let kek = cleared.intent().key.clone();
+        let (kek, bundle) = (cleared.intent().key.clone(), cleared.verified().bundle());
         let (job, in_progress) = cleared.into_job();
         if let Job::Generate { params: wrap_params, .. }
         | Job::Encrypt { params: wrap_params, .. }
@@ -90,7 +91,7 @@ impl Work for Wrap {
             (_, None, Some(decrypted)) => in_progress.verified(decrypted)?,
             (_, None, None) => return Err(Reason::Bug.into()),
         };
-        running.record(done.batch(&ctx.boot, now())).await?;
+        running.record(while_bundle_active(done.batch(&ctx.boot, now()), bundle)).await?;
         Ok(Reply { message: done.to_bytes(), secret: plaintext })
     }
 
