@@ -7,7 +7,7 @@
 mod offline;
 mod pairing;
 
-pub use offline::BatchOffline;
+pub use offline::{BatchOffline, PRESIGNATURES_MAX};
 pub use pairing::receive_offer;
 
 use crate::fault::{BadMessage, Fault, Misuse};

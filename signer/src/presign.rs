@@ -19,15 +19,17 @@ use crate::shares::check_epoch;
 use rand_core::Rng as _;
 use std::sync::Arc;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, Scheme, SignerSet};
+use tally_domain::{Edition, Epoch, KeyName, NodeName, Reason, Refusal, Scheme, SignerSet};
 use tally_ports::store::WriteBatch;
 
-/// Maximum number of presignatures per session. An ECDSA batch takes up to about a tenth of a second on one core, after
-/// which another key gets its turn. A FROST batch costs less than the session's messages.
-pub fn session_max(scheme: Scheme) -> usize {
-    match scheme {
-        Scheme::EcdsaSecp256k1 => 8,
-        Scheme::Ed25519 | Scheme::Taproot => 64,
+/// Maximum number of presignatures per session. A batch takes up to a few tenths of a second on one core, after which
+/// another key gets its turn. Nodes that lack edition 3 refuse the larger batches.
+pub fn session_max(scheme: Scheme, edition: Edition) -> usize {
+    match (scheme, edition >= Edition::Three) {
+        (Scheme::EcdsaSecp256k1, false) => 8,
+        (Scheme::EcdsaSecp256k1, true) => 24,
+        (Scheme::Ed25519 | Scheme::Taproot, false) => 64,
+        (Scheme::Ed25519 | Scheme::Taproot, true) => tally_mpc::batch::PRESIGNATURES_MAX,
     }
 }
 
@@ -79,6 +81,7 @@ pub fn can_request(host: &impl LeaderHost, record: &KeyRecord, peer: &NodeName) 
 /// ones from the others. Pairings that have ended are dropped too.
 pub fn drop_unusable(host: &impl LeaderHost) {
     host.pairings().forget_ended(host.now());
+    host.pool().waiting.drop_expired(host.now());
     let engine = host.bundle().ecdsa_engine();
     host.pool().retain(host.now(), |scope| {
         let is_usable = |peer: &NodeName| match scope.leader == *host.name() {
@@ -142,7 +145,7 @@ async fn prepare<H: Host>(
     (members, signers): (Members, SignerSet),
     params: &PresignParams,
 ) -> Result<(H::Inbox, PresignInputs), Refusal> {
-    if !(1..=session_max(record.scheme)).contains(&params.count) {
+    if !(1..=session_max(record.scheme, host.bundle().edition())).contains(&params.count) {
         return Err(Refusal::new(Reason::ParameterRange).with("field", "count"));
     }
     let engine = host.bundle().ecdsa_engine();

@@ -27,9 +27,18 @@ const GRACE_MS: u64 = 10_000;
 const BURST_REQUESTS: usize = 10;
 const BURST_MS: u64 = 1_000;
 
-/// During a burst, an ECDSA pool is refilled only once it has fallen to its target divided by this. Even at low
-/// priority, a refill takes processor time from the burst that the pool is meant to serve.
-const LOW_WATER_DIVISOR: usize = 4;
+/// During a burst, a pool is refilled only once it has fallen to this many quarters of its target. Even at low
+/// priority, an ECDSA refill takes processor time from the burst that the pool is meant to serve. A FROST refill is
+/// cheap, and waits only so that one session's messages serve many presignatures.
+fn low_water_quarters(scheme: Scheme) -> usize {
+    match scheme {
+        Scheme::EcdsaSecp256k1 => 1,
+        Scheme::Ed25519 | Scheme::Taproot => 3,
+    }
+}
+
+/// A refill is urgent while a key has fewer presignatures than this, which one wave of callers can use up.
+const URGENT_BELOW: usize = 32;
 
 /// How long a leader may use a presignature, and how far back it counts demand. Restoring a memory snapshot would reuse
 /// one-time material, so the lifetime is as short as the cost of regeneration allows (S-3.2).
@@ -87,6 +96,8 @@ pub struct PoolLevel {
 /// All presignatures of a node.
 pub struct Pool {
     me: NodeName,
+    /// Presignatures that have left the pool for an attempt, and wait for its leader's second call.
+    pub(crate) waiting: crate::direct::WaitingAttempts,
     per_key_max: usize,
     state: Mutex<State>,
 }
@@ -97,6 +108,8 @@ struct State {
     demand: BTreeMap<KeyName, Demand>,
     /// The leaders that have a refill in progress.
     refilling: BTreeSet<NodeName>,
+    /// Each peer's rank by distance. The nearest have rank 0.
+    distance_ranks: BTreeMap<NodeName, usize>,
 }
 
 struct ScopeQueue {
@@ -130,7 +143,7 @@ impl Demand {
     /// Whether a burst should defer the refill of a pool that has `ready` presignatures.
     fn defers_refill(&self, ready: usize, now: UnixMillis) -> bool {
         let is_burst = self.times.iter().nth_back(BURST_REQUESTS - 1).is_some_and(|at| is_within(*at, now, BURST_MS));
-        is_burst && self.scheme == Scheme::EcdsaSecp256k1 && ready > self.times.len() / LOW_WATER_DIVISOR
+        is_burst && ready > self.times.len() * low_water_quarters(self.scheme) / 4
     }
 }
 
@@ -143,6 +156,11 @@ impl State {
         self.leader_queues(leader).map(|queue| queue.items.len()).sum()
     }
 
+    fn count_for_key(&self, key: &KeyName, leader: &NodeName) -> usize {
+        let queues = self.queues.get(key).into_iter().flatten();
+        queues.filter(|queue| queue.scope.leader == *leader).map(|queue| queue.items.len()).sum()
+    }
+
     fn queue(&mut self, scope: &PoolScope) -> Option<&mut ScopeQueue> {
         self.queues.get_mut(&scope.key)?.iter_mut().find(|queue| queue.scope == *scope)
     }
@@ -152,7 +170,7 @@ impl Pool {
     /// Creates an empty pool for node `me`, with a target of at most `per_key_max` per key. With 0, the node generates
     /// no presignatures, for itself or for peers.
     pub fn new(me: NodeName, per_key_max: usize) -> Self {
-        Self { me, per_key_max, state: Mutex::default() }
+        Self { me, waiting: Default::default(), per_key_max, state: Mutex::default() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -199,8 +217,18 @@ impl Pool {
         levels
     }
 
-    /// Takes the oldest presignature that this node may propose and whose peers are all `usable`. Also returns those
-    /// peers.
+    /// Returns the number of presignatures that this node may propose for a key.
+    pub fn ready(&self, key: &KeyName) -> usize {
+        self.state().count_for_key(key, &self.me)
+    }
+
+    /// Sets each peer's rank by distance, which [`Pool::take_as_leader`] follows. A peer without one has rank 0.
+    pub fn set_distance_ranks(&self, ranks: BTreeMap<NodeName, usize>) {
+        self.state().distance_ranks = ranks;
+    }
+
+    /// Takes a presignature that this node may propose and whose peers are all `usable`, and also returns those peers.
+    /// It takes the oldest among those with the nearest peers.
     pub fn take_as_leader(
         &self,
         record: &KeyRecord,
@@ -213,10 +241,12 @@ impl Pool {
             scope.leader == self.me && scope.is_current(record, engine) && peers(scope).iter().all(&usable)
         };
         let mut state = self.state();
-        let queues = state.queues.get_mut(&record.name)?;
+        let State { queues, distance_ranks, .. } = &mut *state;
+        let rank = |scope: &PoolScope| scope.signers.iter().filter_map(|name| distance_ranks.get(name).copied()).max();
+        let queues = queues.get_mut(&record.name)?;
         queues.iter_mut().for_each(|queue| queue.expire(now));
         let non_empty = queues.iter_mut().filter(|queue| !queue.items.is_empty() && is_usable(&queue.scope));
-        let queue = non_empty.min_by_key(|queue| queue.oldest())?;
+        let queue = non_empty.min_by_key(|queue| (rank(&queue.scope).unwrap_or(0), queue.oldest()))?;
         queue.items.pop_front().map(|(_, presigned)| (presigned, peers(&queue.scope)))
     }
 
@@ -278,6 +308,11 @@ pub struct RefillSlot {
 }
 
 impl RefillSlot {
+    /// Whether this node holds hardly any presignatures of the key for the leader.
+    pub(crate) fn is_urgent(&self) -> bool {
+        self.pool.state().count_for_key(&self.scope.key, &self.scope.leader) < URGENT_BELOW
+    }
+
     /// Adds the presignatures to the pool.
     pub(crate) fn finish(self, created: Vec<Presigned>, now: UnixMillis) {
         let (scope, mut state) = (&self.scope, self.pool.state());
@@ -307,7 +342,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ecdsa_refill_yields_to_a_burst_while_the_pool_has_enough_presignatures() {
+    fn refill_yields_to_a_burst_while_the_pool_has_enough_presignatures() {
         let defers = |scheme, every_ms: u64, ready, pause_ms| {
             let demand = Demand { scheme, times: (1..=400).map(|nth| UnixMillis(nth * every_ms)).collect() };
             demand.defers_refill(ready, UnixMillis(400 * every_ms + pause_ms))
@@ -317,6 +352,8 @@ mod tests {
         assert!(!defers(Scheme::EcdsaSecp256k1, 5, 101, BURST_MS), "the burst is over");
         assert!(!defers(Scheme::EcdsaSecp256k1, 5, 100, 0), "the pool runs low");
         assert!(!defers(Scheme::EcdsaSecp256k1, 200, 399, 0), "a steady trickle");
-        assert!(!defers(Scheme::Ed25519, 5, 399, 0));
+        assert!(defers(Scheme::Ed25519, 5, 301, 0), "the session would be small");
+        assert!(!defers(Scheme::Ed25519, 5, 300, 0));
+        assert!(!defers(Scheme::Ed25519, 5, 399, BURST_MS));
     }
 }

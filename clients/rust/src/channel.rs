@@ -24,6 +24,8 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Link {
     pub(crate) endpoint: Arc<str>,
     pub(crate) channel: Channel,
+    /// When the last liveness probe ended. The lock is held during a probe, so that concurrent calls share one.
+    pub(crate) last_probe: Arc<tokio::sync::Mutex<Option<tokio::time::Instant>>>,
 }
 
 /// A connection whose calls carry their timeout (`grpc-timeout`), so that a node starts no new work for a caller that
@@ -93,7 +95,7 @@ pub(crate) fn links(profile: &Profile) -> Result<Vec<Link>, ClientError> {
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .connect_with_connector_lazy(Dialer::new());
-        Ok(Link { endpoint: url.as_str().into(), channel })
+        Ok(Link { endpoint: url.as_str().into(), channel, last_probe: Arc::default() })
     };
     let links: Result<Vec<_>, tonic::transport::Error> = profile.endpoints.iter().map(link).collect();
     links.map_err(|e| {

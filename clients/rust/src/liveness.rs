@@ -48,17 +48,28 @@ const DEMOTION_PERIOD: Duration = Duration::from_secs(10);
 pub(crate) async fn detect_hang(link: &Link, others: &[Link], timeouts: ProbeTimeouts) {
     sleep(timeouts.probe_after).await;
     loop {
-        let mut probe = std::pin::pin!(is_alive(link.channel.clone()));
+        let mut probe = std::pin::pin!(shared_probe(link));
         if timeout(HEAD_START, &mut probe).await.is_err() {
             tokio::select! {
                 biased;
-                _ = &mut probe => {}
+                () = &mut probe => {}
                 () = any_alive(others) => if timeout(timeouts.grace, &mut probe).await.is_err() {
                     return;
                 },
             }
         }
         sleep(PROBE_INTERVAL).await;
+    }
+}
+
+/// Completes when a liveness probe of the node next ends. Between distant nodes, every signature lasts long enough for
+/// a probe, and one probe for each would use up the connection's streams.
+async fn shared_probe(link: &Link) {
+    let needed_at = Instant::now();
+    let mut last_probe = link.last_probe.lock().await;
+    if last_probe.is_none_or(|ended_at| ended_at <= needed_at) {
+        is_alive(link.channel.clone()).await;
+        *last_probe = Some(Instant::now());
     }
 }
 

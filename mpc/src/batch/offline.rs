@@ -8,10 +8,12 @@ use crate::fault::{BadMessage, Fault, Misuse};
 use crate::{KeyShare, MESSAGE_MAX_BYTES, Offline, Outgoing, Presignature, Progress, SessionId, wire};
 use rand_core::CryptoRng;
 use std::collections::BTreeMap;
-use tally_domain::signatures::SIGNATURES_MAX;
 use tally_domain::{PartyIndex, Scheme, SignerSet};
 use tally_ecdsa::{Handshake, Paired};
 use zeroize::Zeroizing;
+
+/// Maximum number of presignatures in a batch. A refill of a pool needs more than a request has signatures.
+pub const PRESIGNATURES_MAX: usize = 256;
 
 /// Number of ECDSA presignatures per group. In round 2, each takes up to 55 KB of [`MESSAGE_MAX_BYTES`]. FROST takes
 /// 100 bytes each, so all its presignatures form one group.
@@ -47,7 +49,7 @@ impl BatchOffline {
         handshake: Option<Handshake>,
         rng: &mut R,
     ) -> Result<(Self, Vec<Outgoing>), Fault> {
-        if !(1..=SIGNATURES_MAX).contains(&count) {
+        if !(1..=PRESIGNATURES_MAX).contains(&count) {
             return Err(Fault::caller(Misuse::Count));
         }
         let (machines, completed, early_messages) = Default::default();
@@ -113,7 +115,7 @@ impl BatchOffline {
 
     /// Starts the machines of the current group, and gives them the messages that have arrived early.
     fn start_group<R: CryptoRng + ?Sized>(&mut self, share: &KeyShare, rng: &mut R) -> Result<Vec<Outgoing>, Fault> {
-        let size = if share.scheme() == Scheme::EcdsaSecp256k1 { ECDSA_GROUP } else { SIGNATURES_MAX };
+        let size = if share.scheme() == Scheme::EcdsaSecp256k1 { ECDSA_GROUP } else { PRESIGNATURES_MAX };
         let session = |index| if self.count == 1 { self.session } else { self.session.for_presignature(index) };
         let indices = (self.completed.len()..self.count).take(size);
         let started =

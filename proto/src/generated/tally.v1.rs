@@ -1278,8 +1278,8 @@ pub mod signing_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Signs a stream of intents. Each response is sent as soon as it is ready, in any order. The node works on up to 16
-        /// intents of the stream concurrently. When the node shuts down, it responds to those and ends the stream. Resend any
-        /// intent that got no response.
+        /// intents of the stream concurrently, or up to 64 if its peers are distant. When the node shuts down, it responds to
+        /// those and ends the stream. Resend any intent that got no response.
         pub async fn batch_sign(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::BatchSignRequest>,
@@ -1436,8 +1436,8 @@ pub mod signing_service_server {
             + std::marker::Send
             + 'static;
         /// Signs a stream of intents. Each response is sent as soon as it is ready, in any order. The node works on up to 16
-        /// intents of the stream concurrently. When the node shuts down, it responds to those and ends the stream. Resend any
-        /// intent that got no response.
+        /// intents of the stream concurrently, or up to 64 if its peers are distant. When the node shuts down, it responds to
+        /// those and ends the stream. Resend any intent that got no response.
         async fn batch_sign(
             &self,
             request: tonic::Request<tonic::Streaming<super::BatchSignRequest>>,
@@ -8378,6 +8378,64 @@ pub mod node_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// The calls that were ready to be sent at one moment.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MultiplexRequest {
+    /// At most 64.
+    #[prost(message, repeated, tag = "1")]
+    pub calls: ::prost::alloc::vec::Vec<PeerCall>,
+    /// The sender's latest audit log entry, signed by the sender. It replaces the `leaf` fields of the requests.
+    #[prost(message, optional, tag = "2")]
+    pub leaf: ::core::option::Option<Statement>,
+}
+/// One call within a Multiplex stream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PeerCall {
+    /// Identifies the call within its stream. 0 if the caller wants no reply.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The name of a method of PeerService, such as `Vote`.
+    #[prost(string, tag = "2")]
+    pub method: ::prost::alloc::string::String,
+    /// The method's encoded request.
+    #[prost(bytes = "vec", tag = "3")]
+    pub request: ::prost::alloc::vec::Vec<u8>,
+    /// The time until the caller's deadline, in microseconds.
+    #[prost(uint64, tag = "4")]
+    pub timeout_us: u64,
+    /// True if the caller would rather use another node than wait for a stalled disk.
+    #[prost(bool, tag = "5")]
+    pub failover: bool,
+    /// The W3C Trace Context headers of the same names. Empty if the call is not traced.
+    #[prost(string, tag = "6")]
+    pub traceparent: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub tracestate: ::prost::alloc::string::String,
+}
+/// The replies that were ready to be sent at one moment, in any order.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MultiplexResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub replies: ::prost::alloc::vec::Vec<PeerReply>,
+    /// The sender's latest audit log entry, signed by the sender. It replaces the `leaf` fields of the responses.
+    #[prost(message, optional, tag = "2")]
+    pub leaf: ::core::option::Option<Statement>,
+    /// True if the sender is shutting down. The caller then ends its side of the stream, and still gets its replies.
+    #[prost(bool, tag = "3")]
+    pub closing: bool,
+}
+/// The outcome of one call within a Multiplex stream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PeerReply {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The gRPC status code.
+    #[prost(int32, tag = "2")]
+    pub code: i32,
+    /// The method's encoded response if `code` is 0, and an encoded google.rpc.Status otherwise.
+    #[prost(bytes = "vec", tag = "3")]
+    pub body: ::prost::alloc::vec::Vec<u8>,
+}
 /// Requests one page of state sync data.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HandOverRequest {
@@ -8541,7 +8599,7 @@ pub struct ProposeSignRequest {
     /// The binding that identifies the presignature to use, if one was computed ahead of time.
     #[prost(bytes = "vec", tag = "60")]
     pub presignature: ::prost::alloc::vec::Vec<u8>,
-    /// If set, asks the peer to sign within this call, without a session.
+    /// If set, asks the peer to sign without a session: within this call, or under a limit in ExchangePartials.
     #[prost(message, optional, tag = "61")]
     pub offer: ::core::option::Option<Offer>,
 }
@@ -8587,11 +8645,47 @@ pub struct ProposeSignResponse {
     /// True if the peer does not have the presignature, and so does not join.
     #[prost(bool, tag = "60")]
     pub out_of_stock: bool,
-    /// The response to an offer. `partial` then has the peer's partial signature.
+    /// The response to an offer. `partial` then has the peer's partial signature, unless a limit applies.
     #[prost(message, optional, tag = "61")]
     pub offer: ::core::option::Option<Offer>,
     #[prost(bytes = "vec", tag = "62")]
     pub partial: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExchangePartialsRequest {
+    /// The binding of the presignature for which both nodes have voted.
+    #[prost(bytes = "vec", tag = "1")]
+    pub presignature: ::prost::alloc::vec::Vec<u8>,
+    /// The votes from outside the signing set that complete the quorum certificate.
+    #[prost(message, repeated, tag = "2")]
+    pub votes: ::prost::alloc::vec::Vec<Statement>,
+    /// The caller's partial signature.
+    #[prost(bytes = "vec", tag = "3")]
+    pub partial: ::prost::alloc::vec::Vec<u8>,
+    /// The sender's latest audit log entry, signed by the sender.
+    #[prost(message, optional, tag = "4")]
+    pub leaf: ::core::option::Option<Statement>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExchangePartialsResponse {
+    /// The peer's partial signature. The peer has stored it, and the result.
+    #[prost(bytes = "vec", tag = "1")]
+    pub partial: ::prost::alloc::vec::Vec<u8>,
+    /// The sender's latest audit log entry, signed by the sender.
+    #[prost(message, optional, tag = "2")]
+    pub leaf: ::core::option::Option<Statement>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckReservationsRequest {
+    /// The limit reservations, encoded as in a vote.
+    #[prost(bytes = "vec", tag = "1")]
+    pub claims: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckReservationsResponse {
+    /// True if the peer has already voted for a part of these ranges, in a request that is still in progress.
+    #[prost(bool, tag = "1")]
+    pub in_use: bool,
 }
 /// Reservations in a voter's records that conflict with a requested reservation.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9164,6 +9258,57 @@ pub mod peer_service_client {
             );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "Vote"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Completes a signature under a velocity limit, after the peer has answered the caller's offer with its own vote.
+        pub async fn exchange_partials(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExchangePartialsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExchangePartialsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/ExchangePartials",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "ExchangePartials"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Announces that the caller is about to reserve budget in the peer's partition of a limit bucket. For the next few
+        /// seconds, the peer reserves budget in that bucket only after its signers have agreed.
+        pub async fn check_reservations(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckReservationsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckReservationsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/CheckReservations",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "CheckReservations"));
             self.inner.unary(req, path, codec).await
         }
         /// Delivers one protocol message of a session.
@@ -9775,6 +9920,32 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "FetchShares"));
             self.inner.unary(req, path, codec).await
         }
+        /// Carries the calls that signatures need, many in each message. The peer checks and answers each call as if it had
+        /// arrived separately.
+        pub async fn multiplex(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::MultiplexRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::MultiplexResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/Multiplex",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "Multiplex"));
+            self.inner.streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -9822,6 +9993,23 @@ pub mod peer_service_server {
             &self,
             request: tonic::Request<super::VoteRequest>,
         ) -> std::result::Result<tonic::Response<super::VoteResponse>, tonic::Status>;
+        /// Completes a signature under a velocity limit, after the peer has answered the caller's offer with its own vote.
+        async fn exchange_partials(
+            &self,
+            request: tonic::Request<super::ExchangePartialsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExchangePartialsResponse>,
+            tonic::Status,
+        >;
+        /// Announces that the caller is about to reserve budget in the peer's partition of a limit bucket. For the next few
+        /// seconds, the peer reserves budget in that bucket only after its signers have agreed.
+        async fn check_reservations(
+            &self,
+            request: tonic::Request<super::CheckReservationsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckReservationsResponse>,
+            tonic::Status,
+        >;
         /// Delivers one protocol message of a session.
         async fn deliver(
             &self,
@@ -10017,6 +10205,18 @@ pub mod peer_service_server {
             tonic::Response<super::FetchSharesResponse>,
             tonic::Status,
         >;
+        /// Server streaming response type for the Multiplex method.
+        type MultiplexStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::MultiplexResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Carries the calls that signatures need, many in each message. The peer checks and answers each call as if it had
+        /// arrived separately.
+        async fn multiplex(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::MultiplexRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::MultiplexStream>, tonic::Status>;
     }
     /// The internal protocol between nodes. The TLS connection identifies the sender.
     #[derive(Debug)]
@@ -10301,6 +10501,97 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = VoteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.PeerService/ExchangePartials" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExchangePartialsSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ExchangePartialsRequest>
+                    for ExchangePartialsSvc<T> {
+                        type Response = super::ExchangePartialsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExchangePartialsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::exchange_partials(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExchangePartialsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.PeerService/CheckReservations" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckReservationsSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::CheckReservationsRequest>
+                    for CheckReservationsSvc<T> {
+                        type Response = super::CheckReservationsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckReservationsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::check_reservations(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckReservationsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -11392,6 +11683,54 @@ pub mod peer_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.PeerService/Multiplex" => {
+                    #[allow(non_camel_case_types)]
+                    struct MultiplexSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::StreamingService<super::MultiplexRequest>
+                    for MultiplexSvc<T> {
+                        type Response = super::MultiplexResponse;
+                        type ResponseStream = T::MultiplexStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::MultiplexRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::multiplex(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MultiplexSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -142,6 +142,11 @@ impl PresignSession {
         self.handshake.is_some() || matches!(&self.stage, Stage::Offline { machine, .. } if machine.is_pairing())
     }
 
+    /// Whether the pool is about to run empty, so that signatures depend on this session.
+    pub fn is_urgent(&self) -> bool {
+        self.refill.as_ref().is_some_and(RefillSlot::is_urgent)
+    }
+
     /// The stage in which the session waits, and the members that it waits for: for time-outs.
     pub fn waiting_for(&self) -> (&'static str, Vec<NodeName>) {
         let others = self.members.others().map(|(party, _)| party);

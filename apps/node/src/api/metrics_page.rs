@@ -159,6 +159,8 @@ impl MetricsPage {
         for peer in node.peers.by_reachability() {
             let times = interrupted.iter().filter(|check| check.peer == peer).map(|check| check.count).max();
             node.metrics.set(&names::INTERRUPTED, &[peer.as_str()], f64::from(times.unwrap_or(0)));
+            let round_trip = node.peers.round_trip(&peer).unwrap_or_default();
+            node.metrics.set(&names::PEER_ROUND_TRIP, &[peer.as_str()], round_trip.as_secs_f64());
             let (peer_status, peer) = (node.peers.status(&peer), [peer.as_str()]);
             node.metrics.set(&names::PEER_UP, &peer, flag(peer_status.reachable));
             node.metrics.set(&names::PEER_FENCED, &peer, flag(peer_status.fenced));

@@ -24,6 +24,7 @@ use crate::pipeline::state::Pipeline;
 use crate::state::extends;
 use checks::OtChecks;
 use host::NodeHost;
+use presign::RefillWaiters;
 use sessions::Sessions;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,6 +50,7 @@ pub struct SignContext {
     load: Arc<Load>,
     sessions: Arc<Sessions>,
     presignatures: Arc<Pool>,
+    refill_waiters: RefillWaiters,
     checks: OtChecks,
     /// Limit budget that this node's sessions are about to vote for.
     budget_holds: Arc<Holds>,
@@ -80,6 +82,7 @@ impl SignContext {
                 pipeline.config.name.clone(),
                 pipeline.config.signing.presignatures.into(),
             )),
+            refill_waiters: RefillWaiters::new(std::thread::available_parallelism().map_or(1, usize::from)),
             checks: OtChecks::load(&*pipeline.store, &pipeline.keys)?,
             budget_holds: Arc::default(),
         }))
@@ -120,6 +123,7 @@ pub async fn sign_verified(
             Some(entry) => hsm::sign(ctx, verified, origin, entry).await,
             None => {
                 ctx.check_not_follower()?;
+                presign::wait_if_busy(ctx, &verified.intent().key).await;
                 let host = NodeHost::new(ctx);
                 loop {
                     match lead::sign(&host, &verified, &origin).await {
@@ -130,5 +134,7 @@ pub async fn sign_verified(
             }
         }
     };
+    // Pinned, because the future is large, and each wrapper would copy it.
+    let work = std::pin::pin!(work);
     tokio::time::timeout(SIGN_DEADLINE, offload_if(ctx, is_large, work)).await.unwrap_or(Err(Reason::Deadline.into()))
 }

@@ -1,17 +1,22 @@
 //! Links to the other nodes: one HTTP/2 connection each, made when it is needed, pinned to the roster's key.
 
+mod calls;
+mod distance;
 mod liveness;
+pub mod multiplexer;
+pub mod rpc;
 mod stalls;
+
+pub use calls::Patience;
 
 use crate::clock::now;
 use crate::net::coalesce::CoalescingStream;
 use crate::net::deadline;
-use crate::net::stall::Delay;
 use crate::net::tls::Tls;
-use crate::net::wire::reply;
 use crate::telemetry::traces;
 use hyper_util::rt::TokioIo;
 use liveness::LivenessProbe;
+use multiplexer::Multiplexer;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -23,7 +28,6 @@ use tally_ports::store::{Store, StoreError};
 use tally_proto::v1::peer_service_client::PeerServiceClient;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
-use tonic::Code;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
@@ -47,6 +51,9 @@ pub const PEER_MESSAGE_MAX_BYTES: usize = 256 * 1024 + 1024;
 /// time out. The peer gets any further results when it asks for them.
 const ANNOUNCEMENTS_MAX: usize = 1_024;
 
+/// Maximum multiplexed streams from one peer. It needs one, and more only while older ones are ending.
+const STREAMS_MAX: usize = 8;
+
 /// A client for a peer's service.
 pub type PeerClient = PeerServiceClient<InterceptedService<Channel, PeerInterceptor>>;
 
@@ -55,8 +62,13 @@ type PeerInterceptor = fn(tonic::Request<()>) -> Result<tonic::Request<()>, toni
 /// Adds the trace and the time-out to a call to a peer.
 fn prepare_request(mut request: tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status> {
     traces::inject(request.metadata_mut());
-    request.set_timeout(deadline::remaining().unwrap_or(CALL_TIMEOUT).min(CALL_TIMEOUT));
+    request.set_timeout(time_left());
     Ok(request)
+}
+
+/// The time that a call to a peer may take if it begins now.
+fn time_left() -> Duration {
+    deadline::remaining().unwrap_or(CALL_TIMEOUT).min(CALL_TIMEOUT)
 }
 
 /// This node's view of a peer.
@@ -93,10 +105,22 @@ pub struct LastHeartbeat {
 #[derive(Clone)]
 struct Link {
     channel: Channel,
+    multiplexer: Arc<Multiplexer>,
+    /// Permits for the streams that the peer opens to this node.
+    streams: Arc<Semaphore>,
     status: Arc<Mutex<PeerStatus>>,
     heartbeat: Arc<tokio::sync::Mutex<Option<LastHeartbeat>>>,
     announcements: Arc<Semaphore>,
     liveness: LivenessProbe,
+    distance: Arc<Mutex<distance::Distance>>,
+}
+
+impl Link {
+    fn client(&self) -> PeerClient {
+        PeerServiceClient::with_interceptor(self.channel.clone(), prepare_request as PeerInterceptor)
+            .max_decoding_message_size(PEER_MESSAGE_MAX_BYTES)
+            .max_encoding_message_size(PEER_MESSAGE_MAX_BYTES)
+    }
 }
 
 /// The links to all other nodes.
@@ -137,13 +161,16 @@ impl Peers {
         let old = std::mem::take(&mut *links);
         for (peer, channel) in channels.0 {
             let link = match old.get(&peer).filter(|_| !replaced.contains(&peer)) {
-                Some(link) => Link { channel, ..Link::clone(link) },
+                Some(link) => Link { channel, multiplexer: Arc::default(), ..Link::clone(link) },
                 None => Link {
                     channel,
+                    multiplexer: Arc::default(),
+                    streams: Arc::new(Semaphore::new(STREAMS_MAX)),
                     status: Arc::default(),
                     heartbeat: Arc::default(),
                     announcements: Arc::new(Semaphore::new(ANNOUNCEMENTS_MAX)),
                     liveness: LivenessProbe::default(),
+                    distance: Arc::default(),
                 },
             };
             links.insert(peer, Arc::new(link));
@@ -163,102 +190,24 @@ impl Peers {
     /// # Errors
     /// `UNKNOWN_NODE` when the roster has no such peer.
     pub fn service(&self, peer: &NodeName) -> Result<PeerClient, Refusal> {
-        let link = self.link(peer).ok_or(Reason::UnknownNode)?;
-        Ok(PeerServiceClient::with_interceptor(link.channel.clone(), prepare_request as PeerInterceptor)
-            .max_decoding_message_size(PEER_MESSAGE_MAX_BYTES)
-            .max_encoding_message_size(PEER_MESSAGE_MAX_BYTES))
-    }
-
-    /// Calls a peer with the usual time-out, and notes whether it can be reached.
-    ///
-    /// # Errors
-    /// The peer's refusal, or `SIGNERS` naming it when it cannot be reached.
-    pub async fn call<T, F, C>(&self, peer: &NodeName, call: C) -> Result<T, Refusal>
-    where
-        C: FnOnce(PeerClient) -> F,
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    {
-        self.call_unless_hung(std::future::pending(), peer, call).await
-    }
-
-    /// As [`Peers::call`], but gives up on a hung peer within a second. Use it when a client is waiting and other peers
-    /// could serve it.
-    ///
-    /// # Errors
-    /// As [`Peers::call`].
-    pub async fn call_with_probe<T, F, C>(&self, peer: &NodeName, call: C) -> Result<T, Refusal>
-    where
-        C: FnOnce(PeerClient) -> F,
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    {
-        let link = self.link(peer).ok_or(Reason::UnknownNode)?;
-        self.call_unless_hung(link.liveness.wait_until_hung(link.channel.clone()), peer, call).await
-    }
-
-    async fn call_unless_hung<T, F, C>(
-        &self,
-        hung: impl Future<Output = ()>,
-        peer: &NodeName,
-        call: C,
-    ) -> Result<T, Refusal>
-    where
-        C: FnOnce(PeerClient) -> F,
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    {
-        // A caller's deadline that expires before the normal timeout says nothing about the peer's health.
-        let left = deadline::remaining().unwrap_or(CALL_TIMEOUT);
-        if left.is_zero() {
-            return Err(Reason::Deadline.into());
-        }
-        let unreachable = || Refusal::new(Reason::Signers).with("node", peer.as_str());
-        let sent_at = Instant::now();
-        let outcome = tokio::select! {
-            biased;
-            outcome = tokio::time::timeout(CALL_TIMEOUT.min(left), call(self.service(peer)?)) => outcome,
-            () = hung => {
-                self.update_status(peer, |s| s.reachable = false);
-                return Err(unreachable());
-            }
-        };
-        let caller_deadline_first = left < CALL_TIMEOUT;
-        match outcome {
-            Ok(Ok(response)) => {
-                self.update_status(peer, |s| s.reachable = true);
-                self.record_response(peer, sent_at);
-                Ok(response.into_inner())
-            }
-            Ok(Err(status)) => {
-                let refusal = reply::refusal_from_status(&status);
-                let timed_out = matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded);
-                if caller_deadline_first && timed_out {
-                    return Err(Reason::Deadline.into());
-                }
-                let has_error_info = tonic_types::StatusExt::get_details_error_info(&status).is_some();
-                self.update_status(peer, |s| {
-                    s.reachable = has_error_info && Delay::reported_by(&refusal) != Delay::Hung
-                });
-                if has_error_info {
-                    self.record_response(peer, sent_at);
-                }
-                if has_error_info { Err(refusal.with("node", peer.as_str())) } else { Err(unreachable()) }
-            }
-            Err(_) if caller_deadline_first => Err(Reason::Deadline.into()),
-            Err(_) => {
-                self.update_status(peer, |s| s.reachable = false);
-                Err(unreachable())
-            }
-        }
+        Ok(self.link(peer).ok_or(Reason::UnknownNode)?.client())
     }
 
     fn record_response(&self, peer: &NodeName, sent_at: Instant) {
         if let Some(link) = self.link(peer) {
             link.liveness.record_response(sent_at);
+            link.distance.lock().record(sent_at, Instant::now());
         }
     }
 
     /// Permission to announce a result to a peer; `None` if too many announcements are under way.
     pub fn announcement_permit(&self, peer: &NodeName) -> Option<OwnedSemaphorePermit> {
         self.link(peer)?.announcements.clone().try_acquire_owned().ok()
+    }
+
+    /// Permission to serve a multiplexed stream from a peer; `None` if it has too many.
+    pub fn stream_permit(&self, peer: &NodeName) -> Option<OwnedSemaphorePermit> {
+        self.link(peer)?.streams.clone().try_acquire_owned().ok()
     }
 
     /// Returns this node's view of a peer.
@@ -298,14 +247,14 @@ impl Peers {
         }
     }
 
-    /// Returns all peers, best first. Reachable peers come first, and among them those seen recently. Ties are ordered
-    /// randomly to spread the load.
+    /// Returns all peers, best first. Reachable peers come first, and among them those seen recently, and then the
+    /// nearest. Ties are ordered randomly to spread the load.
     pub fn by_reachability(&self) -> Vec<NodeName> {
         let mut names = self.names();
-        let since = now().minus(RECENTLY_SEEN_MS);
+        let (since, ranks) = (now().minus(RECENTLY_SEEN_MS), self.distance_ranks());
         names.sort_by_cached_key(|n| {
             let status = self.status(n);
-            (!status.reachable, status.last_seen.is_none_or(|at| at < since), rand::random::<u32>())
+            (!status.reachable, status.last_seen.is_none_or(|at| at < since), ranks.get(n), rand::random::<u32>())
         });
         names
     }

@@ -22,13 +22,22 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tally_domain::{Reason, Refusal};
 use tokio::time::Instant;
 use tonic::body::Body;
 use tower::{Layer, Service};
 
-/// Maximum concurrent sessions. Each costs about 5 ms of CPU time and 200 KiB. More would only slow them all down.
-pub const SESSIONS_MAX: usize = 64;
+/// Maximum concurrent sessions, of about 200 KiB each. With 2-of-3 keys, a node joins about as many as it leads.
+pub const SESSIONS_MAX: usize = 2 * WORK_MAX * DISTANCE_FACTOR_MAX;
+
+/// Each further round-trip time of this length between the nodes adds `WORK_MAX` slots. A call that waits for the
+/// network holds its slot without using a processor.
+const ROUND_TRIP_PER_FACTOR: Duration = Duration::from_millis(25);
+
+/// The largest factor by which distance multiplies the slots. It allows one client 300 signatures a second at 150 ms,
+/// and bounds the effect of peers that answer slowly on purpose.
+const DISTANCE_FACTOR_MAX: usize = 4;
 
 /// Maximum client requests that wait for a slot.
 const QUEUE_MAX: usize = 256;
@@ -36,8 +45,8 @@ const QUEUE_MAX: usize = 256;
 /// Maximum concurrent calls per client, including queued ones. This is half of the total capacity.
 const CALLS_PER_CLIENT_MAX: usize = (WORK_MAX + QUEUE_MAX) / 2;
 
-/// Maximum concurrent calls per peer. It allows a proposal or vote, a round and the result for every possible session.
-const CALLS_PER_PEER_MAX: usize = 4 * SESSIONS_MAX;
+/// Maximum concurrent calls per peer. It allows a proposal, a vote, a round and the result for each request it leads.
+const CALLS_PER_PEER_MAX: usize = 4 * WORK_MAX * DISTANCE_FACTOR_MAX;
 
 /// The gRPC path of the unary signing call.
 const SIGN_PATH: &str = "/tally.v1.SigningService/Sign";
@@ -133,6 +142,17 @@ impl Load {
         self.work.record_cpu_burst(timing);
     }
 
+    /// Scales the concurrency limit to the round-trip time between this node and its peers.
+    pub fn set_round_trip(&self, round_trip: Duration) {
+        let steps = usize::try_from(round_trip.as_millis() / ROUND_TRIP_PER_FACTOR.as_millis()).unwrap_or(usize::MAX);
+        self.work.set_distance_factor(1 + steps.min(DISTANCE_FACTOR_MAX - 1));
+    }
+
+    /// Returns the factor by which distance multiplies the concurrency limit. It is 1 within a region.
+    pub fn distance_factor(&self) -> usize {
+        self.work.distance_factor()
+    }
+
     /// Returns the current concurrency limit, which depends on the node's load.
     pub fn concurrency_limit(&self) -> usize {
         self.work.limit()
@@ -158,6 +178,15 @@ impl Load {
     /// `OVERLOADED`, immediately, when the queue is also full.
     pub async fn take_signature_slot(&self, caller: &Caller) -> Result<deadline::Slot, Refusal> {
         self.take_slot(caller.key(), SIGN_PATH).await.map(|slot| Arc::new(slot) as deadline::Slot)
+    }
+
+    /// Takes a slot for a peer's call that comes over a multiplexed stream. It never waits.
+    ///
+    /// # Errors
+    /// `OVERLOADED` when the peer has used its quota.
+    pub fn take_peer_slot(&self, caller: &Caller) -> Result<deadline::Slot, Refusal> {
+        let call = CounterGuard::try_acquire(&self.call_counter(caller.key()), CALLS_PER_PEER_MAX);
+        Ok(Arc::new(call.ok_or_else(|| self.shed(PEER_PATH_PREFIX))?))
     }
 
     /// Takes a slot for a call, after a wait if there is none.
@@ -293,8 +322,8 @@ mod tests {
         let now = |caller, path| load.take_slot(caller, path).now_or_never().expect("this waits").map(drop);
         now("honest", SIGN_PATH).unwrap();
         now("node-2", "/tally.v1.PeerService/ProposeSign").unwrap();
-        let (_peer, refused) = flood(&load, "node-2", "/tally.v1.PeerService/Deliver", 300).await;
-        assert_eq!(refused, 300 - CALLS_PER_PEER_MAX);
+        let (_peer, refused) = flood(&load, "node-2", "/tally.v1.PeerService/Deliver", 600).await;
+        assert_eq!(refused, 600 - CALLS_PER_PEER_MAX);
     }
 
     #[tokio::test]

@@ -21,7 +21,7 @@ use tonic::{Status, Streaming};
 use tonic_types::StatusExt as _;
 use tracing::{Instrument as _, field};
 
-/// Maximum concurrent intents per stream. It is a quarter of a node's limit on concurrent sessions, so that a batch
+/// Maximum concurrent intents per stream between near nodes. It is half of a node's concurrency limit, so that a batch
 /// leaves capacity for other callers.
 const CONCURRENT_MAX: usize = 16;
 
@@ -40,7 +40,8 @@ pub async fn sign_one(
             retry_on_new_bundle(&node.bundles, || sign::sign(&node.sign, caller.clone(), envelope.clone())).await?;
         full_result(&node, &stored).await
     };
-    let work = tokio::spawn(deadline::propagate(work.instrument(span)));
+    // Boxed first, so that no wrapper copies the large future.
+    let work = tokio::spawn(deadline::propagate(Box::pin(work).instrument(span)));
     work.await.map_err(|_| refused(Reason::Bug))?.map_err(|r| status(&r))
 }
 
@@ -55,9 +56,10 @@ pub fn sign_stream(node: Arc<Node>, caller: Caller, mut intents: Streaming<v1::B
         let mut stop = std::pin::pin!(stop_requested());
         let (mut work, mut next, mut reading) = (JoinSet::new(), 0_u64, true);
         loop {
+            let concurrent_max = CONCURRENT_MAX * node.load.distance_factor();
             tokio::select! {
                 () = &mut stop, if reading => reading = false,
-                read = intents.message(), if reading && work.len() < CONCURRENT_MAX => match read {
+                read = intents.message(), if reading && work.len() < concurrent_max => match read {
                     Ok(Some(request)) => {
                         work.spawn(sign_item(node.clone(), caller.clone(), next, request.intent));
                         next += 1;

@@ -14,7 +14,7 @@ use crate::features::backup;
 use crate::features::sign::SignContext;
 use crate::features::sign::sessions::{SessionHandle, SessionKey};
 use crate::net::cpu_burst::QueuedBurst;
-use crate::net::links::PEER_MESSAGE_MAX_BYTES;
+use crate::net::links::{PEER_MESSAGE_MAX_BYTES, Patience, rpc};
 use crate::net::wire::reply;
 use crate::pipeline::limits;
 use crate::randomness;
@@ -148,6 +148,7 @@ pub(super) fn report_failure(ctx: &SignContext, kind: &str, failure: &Failure) {
     ctx.metrics.count(&names::SESSION_FAILURES, &[kind, refusal.reason.as_str()]);
     culprits.iter().for_each(|peer| ctx.metrics.count(&names::BLAME, &[peer.as_str()]));
     missing.iter().for_each(|peer| ctx.metrics.count(&names::MISSING, &[peer.as_str()]));
+    ctx.peers.demote(missing, refusal);
 }
 
 /// The failure when the runtime shuts down: nothing else cancels the tasks that the driver waits for.
@@ -375,12 +376,11 @@ pub async fn deliver(
     if message.len() > PEER_MESSAGE_MAX_BYTES {
         return Err(Reason::Oversized.into());
     }
-    let log_entry = ctx.last_log_entry();
-    let request = v1::DeliverRequest { session: session.to_vec(), from: u32::from(from), message, leaf: log_entry };
+    let request = v1::DeliverRequest { session: session.to_vec(), from: u32::from(from), message, leaf: None };
     tokio::select! {
         biased;
         _ = ctx.bans.wait_for_ban(key, std::slice::from_ref(to)) => Err(Reason::PeerBanned.into()),
-        outcome = ctx.peers.call(to, |mut peer| async move { peer.deliver(request).await }) => outcome.map(|_| ()),
+        outcome = ctx.call_peer::<rpc::Deliver>(to, request, Patience::UntilTimeout) => outcome.map(|_| ()),
     }
 }
 

@@ -1,5 +1,9 @@
 //! Keeps the pool of presignatures filled, and takes part in presigning sessions that other nodes lead.
 
+mod waiters;
+
+pub use waiters::RefillWaiters;
+
 use super::drive::drive_presigning;
 use super::host::NodeHost;
 use crate::clock::now;
@@ -10,13 +14,18 @@ use crate::timings::Task;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tally_domain::{Edition, Epoch, KeyName, NodeName, Reason, Refusal};
+use tally_domain::{EcdsaEngine, Edition, Epoch, KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::presign::{self, PresignParams};
+use waiters::Activity;
 
-/// Pause between refills, unless a key needed more presignatures than one session makes. Demand accumulates meanwhile,
-/// so that one session makes several presignatures.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Time between the starts of two rounds of refills, unless a key needed more presignatures than one session makes.
+/// Demand accumulates meanwhile, so that one session makes several presignatures.
+const REFILL_EVERY: Duration = Duration::from_millis(100);
+
+/// How long refills keep one order of the peers. Concurrent requests then go to the same peer, where they share
+/// messages and writes, and over time the load still spreads over equally near peers.
+const PEER_ORDER_LIFETIME: Duration = Duration::from_secs(2);
 
 /// How often unusable presignatures are removed from the pool. Their use is refused immediately, so this only clears
 /// them from memory.
@@ -31,6 +40,7 @@ pub async fn maintain(ctx: Arc<SignContext>) {
     let sweeping = async {
         loop {
             presign::drop_unusable(&host);
+            apply_distances(&ctx);
             ctx.metrics.count_round(Task::Presign);
             tokio::time::sleep(SWEEP_EVERY).await;
         }
@@ -38,35 +48,60 @@ pub async fn maintain(ctx: Arc<SignContext>) {
     tokio::join!(sweeping, fill(&ctx, &host));
 }
 
+/// Passes the measured distances to the pool and to admission control.
+fn apply_distances(ctx: &SignContext) {
+    ctx.presignatures.set_distance_ranks(ctx.peers.distance_ranks());
+    // Nodes that lack edition 3 would refuse the additional sessions.
+    if ctx.bundle().edition() >= Edition::Three {
+        ctx.load.set_round_trip(ctx.peers.median_round_trip());
+    }
+}
+
+/// Waits for the running refill if the key's pool is empty and the node is busy; see [`waiters`].
+pub(super) async fn wait_if_busy(ctx: &SignContext, key: &KeyName) {
+    if !ctx.refill_waiters.is_running(key) || ctx.presignatures.ready(key) > 0 {
+        return;
+    }
+    let activity = Activity { requests: ctx.inflight().count(), sessions: ctx.sessions.count() };
+    if let Some(mut refill) = ctx.refill_waiters.admit(key, activity) {
+        // However the wait ends, the request continues. Without a presignature, it runs a session.
+        let _ = tokio::time::timeout(waiters::WAIT_MAX, refill.changed()).await;
+    }
+}
+
 /// Refills the pool, one session at a time and round-robin over the keys.
 async fn fill(ctx: &SignContext, host: &NodeHost) {
-    let mut backoffs = HashMap::new();
+    let (mut backoffs, mut peers, mut reorder_at) = (HashMap::new(), Vec::new(), Instant::now());
     loop {
+        let next_round = tokio::time::Instant::now() + REFILL_EVERY;
         let shortfalls =
             if ctx.check_can_participate().is_ok() { ctx.presignatures.shortfalls(now()) } else { Vec::new() };
         backoffs.retain(|(key, _), _| shortfalls.iter().any(|(short_key, _)| short_key == key));
         let mut is_behind = false;
         for (key, count) in shortfalls {
-            let generated = refill(ctx, host, &key, count, &mut backoffs).await;
+            if Instant::now() >= reorder_at {
+                (peers, reorder_at) = (ctx.peers.by_reachability(), Instant::now() + PEER_ORDER_LIFETIME);
+            }
+            let generated = refill(ctx, host, &key, count, peers.clone(), &mut backoffs).await;
             is_behind |= generated.is_some_and(|generated| generated < count);
         }
         if !is_behind {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep_until(next_round).await;
         }
     }
 }
 
-/// Makes up to `count` presignatures with the first eligible peers in order of reachability, and returns the number on
-/// success. After a failure, the session's peers are skipped for a backoff period.
+/// Makes up to `count` presignatures with the first eligible `peers`, and returns the number on success. After a
+/// failure, the session's peers are skipped for a backoff period.
 async fn refill(
     ctx: &SignContext,
     host: &NodeHost,
     key: &KeyName,
     count: usize,
+    mut peers: Vec<NodeName>,
     backoffs: &mut HashMap<(KeyName, NodeName), Backoff>,
 ) -> Option<usize> {
     let record = presign::signing_key(host, key).ok()?;
-    let mut peers = ctx.peers.by_reachability();
     peers.retain(|peer| {
         // Nodes of version 0.1 lack the call.
         let is_supported = ctx.peers.status(peer).edition.is_some_and(|edition| edition >= Edition::Two.number());
@@ -74,7 +109,13 @@ async fn refill(
         is_supported && is_due && presign::can_request(host, &record, peer)
     });
     let peers = peers.get(..usize::from(record.threshold.t()) - 1)?;
-    let count = count.min(presign::session_max(record.scheme));
+    let engine = ctx.bundle().ecdsa_engine().for_scheme(record.scheme);
+    // An ECDSA refill is slow with the legacy engine, and between distant nodes, because every four presignatures take
+    // further round trips. It then keeps the small size of edition 2, and no request waits for it.
+    let is_slow = engine.is_some_and(|engine| engine == EcdsaEngine::Legacy || ctx.load.distance_factor() > 1);
+    let edition = if is_slow { Edition::Two } else { ctx.bundle().edition() };
+    let count = count.min(presign::session_max(record.scheme, edition));
+    let _waiters = (engine.is_some() && !is_slow).then(|| ctx.refill_waiters.begin(key, count));
     let generated = tokio::time::timeout(SESSION_TIMEOUT, presign::generate(host, record, peers, count)).await;
     let generated = generated.unwrap_or(Err(Reason::Deadline.into()));
     for peer in peers {

@@ -9,9 +9,8 @@
 use crate::net::cpu_burst::BurstTiming;
 use std::time::{Duration, Instant};
 
-/// Upper bound of the concurrency limit. With 2-of-3 keys, each node joins about as many sessions as it leads, so it
-/// may lead half of its session limit.
-pub const WORK_MAX: usize = super::SESSIONS_MAX / 2;
+/// Upper bound of the concurrency limit between near nodes. More calls would only slow each other down.
+pub const WORK_MAX: usize = 32;
 
 /// Lower bound of the concurrency limit.
 const WORK_MIN: usize = 1;

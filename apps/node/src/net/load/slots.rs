@@ -27,6 +27,8 @@ pub struct Slots(Mutex<State>);
 struct State {
     /// The concurrency limit that applies while clients share the node.
     limiter: AdaptiveLimit,
+    /// Multiplies every limit, because calls between distant nodes spend most of their time waiting for the network.
+    distance_factor: usize,
     last: Option<LastRequest>,
     /// The node counts as shared until this time, because more than one client has called recently.
     shared_until: Option<Instant>,
@@ -88,7 +90,19 @@ impl Slots {
 
     /// Notes how long a session's CPU burst took.
     pub fn record_cpu_burst(self: &Arc<Self>, timing: BurstTiming) {
-        self.change(|state| state.limiter.record_burst(timing, state.running_calls, Instant::now()));
+        self.change(|state| {
+            state.limiter.record_burst(timing, state.running_calls / state.distance_factor, Instant::now());
+        });
+    }
+
+    /// Sets the factor by which distance multiplies the limits. It must be at least 1.
+    pub fn set_distance_factor(self: &Arc<Self>, factor: usize) {
+        self.change(|state| state.distance_factor = factor);
+    }
+
+    /// Returns the factor by which distance multiplies the limits.
+    pub fn distance_factor(&self) -> usize {
+        self.state().distance_factor
     }
 
     /// Returns the current concurrency limit, which depends on the node's load.
@@ -127,6 +141,7 @@ impl Default for State {
     fn default() -> Self {
         Self {
             limiter: AdaptiveLimit::new(SHARED_WAIT_MAX),
+            distance_factor: 1,
             last: None,
             shared_until: None,
             running_calls: 0,
@@ -155,7 +170,7 @@ impl State {
     /// Returns the concurrency limit. A sole client may use the node's full capacity, although each signature then
     /// takes longer.
     fn limit(&self) -> usize {
-        if self.shared_until.is_some() { self.limiter.limit() } else { WORK_MAX }
+        self.distance_factor * if self.shared_until.is_some() { self.limiter.limit() } else { WORK_MAX }
     }
 
     /// Returns the concurrency limit of one client, which leaves a quarter for the others.
@@ -167,7 +182,7 @@ impl State {
     /// adaptive limit, so that busy clients do not delay it.
     fn has_capacity(&self, client: &str) -> bool {
         let client_calls = self.clients.get(client).map_or(0, |client| client.running_calls);
-        let limit = if client_calls == 0 { WORK_MAX } else { self.limit() };
+        let limit = if client_calls == 0 { self.distance_factor * WORK_MAX } else { self.limit() };
         self.running_calls < limit && client_calls < self.limit_per_client()
     }
 
@@ -245,6 +260,17 @@ mod tests {
         let _some: Vec<_> = (0..8).map(|_| slots.try_take("one").expect("alone there is room")).collect();
         drop(slots.try_take("another"));
         assert!(slots.try_take("one").is_none(), "with another there is not");
+    }
+
+    #[test]
+    fn slots_grow_with_the_round_trip_time_and_leave_a_quarter_for_other_clients() {
+        for (round_trip_ms, slots_of_one_client) in [(0, 24), (24, 24), (40, 48), (150, 96), (5_000, 96)] {
+            let load = crate::net::load::Load::new(Arc::default());
+            load.set_round_trip(Duration::from_millis(round_trip_ms));
+            let take_all = |client| Vec::from_iter(std::iter::from_fn(|| load.work.try_take(client)));
+            let (first, second) = (take_all("first"), take_all("second"));
+            assert_eq!((first.len(), second.len()), (slots_of_one_client, slots_of_one_client / 3));
+        }
     }
 
     #[tokio::test]

@@ -58,7 +58,7 @@ table! {
     CALL_SECONDS = seconds("tally_call_seconds", &["method"], "Time from receiving a call's headers to sending its response.");
     CALLS_PENDING = gauge("tally_calls_pending", &[], "Calls in progress, including queued calls.");
     CALLS_QUEUED = gauge("tally_calls_queued", &[], "Calls that are waiting for a free slot.");
-    CALLS_LIMIT = gauge("tally_calls_limit", &[], "Current limit on concurrent calls that need protocol rounds or the HSM. It adapts to processor load.");
+    CALLS_LIMIT = gauge("tally_calls_limit", &[], "Current limit on concurrent calls that need protocol rounds or the HSM. It adapts to processor load and to the round-trip time between nodes.");
     SHED = counter("tally_calls_shed_total", &["caller"], "Calls from clients and from peers that were rejected because of overload.");
     CONNECTIONS = gauge("tally_connections", &[], "Connections whose caller has been identified.");
     CONNECTIONS_SHED = counter("tally_connections_shed_total", &["why"], "Connections closed because a limit was reached: on unfinished `handshakes`, on one `caller`, or on all \
@@ -83,6 +83,7 @@ table! {
     PENDING_APPROVAL = gauge("tally_requests_waiting_for_persons", &[], "Requests that are pending approval.");
     PEER_UP = gauge("tally_peer_reachable", &["peer"], "1 if the last call to the peer succeeded.");
     PEER_FENCED = gauge("tally_peer_fenced", &["peer"], "1 if this node has fenced the peer.");
+    PEER_ROUND_TRIP = gauge("tally_peer_round_trip_seconds", &["peer"], "The duration of the fastest recent call to the peer. 0 until it has answered 8 calls.");
     CLOCK_OFFSET = gauge("tally_peer_clock_offset_seconds", &["peer"], "The peer's clock minus this node's clock.");
     RECOVERING = gauge("tally_recovering", &[], "1 if peers have fenced this node.");
     SYNCING = gauge("tally_learning", &[], "1 while this node is a new machine in state sync and does not vote yet.");

@@ -107,9 +107,10 @@ impl SessionMachine for PresignSession {
     const SILENCE_TIMEOUT: Duration = KeygenSession::SILENCE_TIMEOUT;
 
     /// FROST presigning keeps normal priority. Its nonces cost less ahead of time than within a signature, so a busy
-    /// node needs them most. So does the setup of a pairing, which would otherwise keep signatures waiting.
+    /// node needs them most. So do the setup of a pairing and an urgent refill, which would otherwise keep signatures
+    /// waiting.
     fn is_low_priority(&self) -> bool {
-        self.record().scheme == Scheme::EcdsaSecp256k1 && !self.may_set_up_pairing()
+        self.record().scheme == Scheme::EcdsaSecp256k1 && !self.may_set_up_pairing() && !self.is_urgent()
     }
     fn handle(&mut self, event: Event<'_>, now: UnixMillis, rng: &mut StdRng) -> Result<Vec<Action<()>>, SessionError> {
         Self::handle(self, event, now, rng)
