@@ -14,6 +14,7 @@ pub mod inbox;
 pub mod keys;
 pub mod last_written;
 pub mod past_epochs;
+mod peer_calls;
 pub mod replicas;
 pub mod restore_fence;
 pub mod retirements;
@@ -138,6 +139,7 @@ impl Core {
         let fences = Fences::load(&*store, &config.name, bundle.roster())
             .context("cannot read the stored audit log positions that peers have signed")?;
         let archive = Arc::<archive::ArchiveHandle>::default();
+        disk::scheduler::attach(&store);
         Ok(Arc::new(Self {
             audit_log: audit_log::AuditLog::new(store.clone(), archive.clone()),
             archive,
@@ -195,7 +197,7 @@ impl Core {
     /// Returns the last durable audit log entry, signed. It accompanies votes, partial signatures and results, so that
     /// peers can detect if this node is later restored from an older copy.
     pub fn last_log_entry(&self) -> Option<v1::Statement> {
-        self.last_written.signed(&self.boot)
+        self.last_written.signed(self.audit_log.store(), &self.boot)
     }
 
     /// Refuses to take part in anything while this node is fenced: it was restored from an older copy, and its peers'

@@ -2,6 +2,7 @@
 //! fault injection see all of them.
 
 pub mod failpoint;
+pub(super) mod scheduler;
 
 use crate::state::Core;
 use crate::state::buckets::BatchReservations;
@@ -9,8 +10,6 @@ use crate::state::replicas::{ForwardToOwner, Replication};
 use crate::telemetry::metrics::names;
 use failpoint::{Failpoint, Moment};
 use std::time::Instant;
-use tally_audit::merkle::leaf_hash;
-use tally_domain::restored::LastLogEntry;
 use tally_domain::{Reason, Refusal};
 use tally_ports::store::{Store, StoreError, Write, WriteBatch};
 
@@ -70,8 +69,6 @@ pub async fn write(ctx: &Core, mut batch: WriteBatch) -> Result<(), CommitError>
     if batch.writes.iter().any(is_binding) && ctx.check_not_fenced().is_err() {
         return Err(CommitError::Recovering);
     }
-    let last_entry_hash = batch.log_entries.last().map(|entry| leaf_hash(entry));
-    let last_entry_offset = (batch.log_entries.len() as u64).saturating_sub(1);
     let cache_update = ctx.buckets.begin_write(BatchReservations::from_batch(&batch));
     let begin = Instant::now();
     let (queued, saved_peers) = ctx.fences.with_unsaved(|writes| {
@@ -80,10 +77,7 @@ pub async fn write(ctx: &Core, mut batch: WriteBatch) -> Result<(), CommitError>
     });
     let outcome = queued.await;
     cache_update.finish(outcome.is_ok());
-    let committed = outcome.inspect_err(|_| ctx.fences.mark_unsaved(&saved_peers)).map_err(CommitError::Store)?;
-    if let Some(hash) = last_entry_hash {
-        ctx.last_written.record(LastLogEntry { index: committed.first_entry + last_entry_offset, hash });
-    }
+    outcome.inspect_err(|_| ctx.fences.mark_unsaved(&saved_peers)).map_err(CommitError::Store)?;
     ctx.metrics.observe(&names::COMMIT_SECONDS, &[], begin.elapsed());
     failpoint.pause(Moment::After).await;
     failpoint.crash_if_set(Moment::After);

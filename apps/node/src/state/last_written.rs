@@ -2,27 +2,26 @@
 
 use crate::net::wire;
 use parking_lot::Mutex;
+use tally_audit::merkle::leaf_hash;
 use tally_domain::restored::LastLogEntry;
 use tally_proto::v1;
 use tally_signer::boot::BootIdentity;
+use tally_store::SqliteStore;
 
-/// The last audit log entry written since startup, with its lazily signed form.
+/// The index and the signed position of the last audit log entry that was asked for.
 #[derive(Default)]
-pub struct LastWritten(Mutex<Option<(LastLogEntry, Option<v1::Statement>)>>);
+pub struct LastWritten(Mutex<Option<(u64, v1::Statement)>>);
 
 impl LastWritten {
-    /// Records an entry that is on disk.
-    pub fn record(&self, entry: LastLogEntry) {
-        let mut last = self.0.lock();
-        if last.as_ref().is_none_or(|(last, _)| entry.index > last.index) {
-            *last = Some((entry, None));
+    /// Returns the last entry written since startup as a signed message. It is signed when it is first needed, so all
+    /// requests of a group commit share one signature.
+    pub fn signed(&self, store: &SqliteStore, boot: &BootIdentity) -> Option<v1::Statement> {
+        let mut signed = self.0.lock();
+        let (index, entry) = store.last_written_entry()?;
+        if signed.as_ref().is_none_or(|(signed_index, _)| *signed_index != index) {
+            let position = LastLogEntry { index, hash: leaf_hash(&entry) };
+            *signed = Some((index, wire::signed_message_to_proto(&position.sign(boot.key(), boot.cert()))));
         }
-    }
-
-    /// Returns the last entry as a signed message. Each entry is signed at most once, when it is first needed.
-    pub fn signed(&self, boot: &BootIdentity) -> Option<v1::Statement> {
-        let mut last = self.0.lock();
-        let (entry, signed) = last.as_mut()?;
-        Some(signed.get_or_insert_with(|| wire::signed_message_to_proto(&entry.sign(boot.key(), boot.cert()))).clone())
+        signed.as_ref().map(|(_, message)| message.clone())
     }
 }
