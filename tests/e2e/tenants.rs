@@ -57,7 +57,7 @@ const NO_NAME: Expected = NotFound(Reason::PolicyDenied);
 
 /// Each method, with the expected response for another tenant's client, a same-tenant client in no group, and another
 /// tenant's auditor.
-const TABLE: [(&str, [Expected; 3]); 100] = [
+const TABLE: [(&str, [Expected; 3]); 103] = [
     ("SigningService/Sign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/BatchSign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/GetRequest", [NO_REQUEST, AcmeData, NO_REQUEST]),
@@ -135,6 +135,8 @@ const TABLE: [(&str, [Expected; 3]); 100] = [
     ("PeerService/Presign", [NO_NODE; 3]),
     ("PeerService/ProposeKey", [NO_NODE; 3]),
     ("PeerService/Vote", [NO_NODE; 3]),
+    ("PeerService/ExchangePartials", [NO_NODE; 3]),
+    ("PeerService/CheckReservations", [NO_NODE; 3]),
     ("PeerService/Deliver", [NO_NODE; 3]),
     ("PeerService/Recover", [NO_NODE; 3]),
     ("PeerService/Complete", [NO_NODE; 3]),
@@ -159,6 +161,7 @@ const TABLE: [(&str, [Expected; 3]); 100] = [
     ("PeerService/FetchContent", [NO_NODE; 3]),
     ("PeerService/FetchActivations", [NO_NODE; 3]),
     ("PeerService/FetchShares", [NO_NODE; 3]),
+    ("PeerService/Multiplex", [NO_NODE; 3]),
 ];
 
 const LIMITS: &str = r#"

@@ -46,9 +46,9 @@ use tower::util::MapRequestLayer;
 /// Maximum streams per connection. tonic's default would remove hyper's own limit.
 const STREAMS_MAX: u32 = 100;
 
-/// How many bytes a caller may send on one connection before the node reads them: one message between nodes. More would
-/// let callers take up memory.
-const WINDOW_BYTES: u32 = 256 * 1024;
+/// How many bytes a caller may send on one connection before the node reads them. It allows a peer about 5 MB a second
+/// at a round-trip time of 150 ms. More would let callers take up memory.
+const WINDOW_BYTES: u32 = 1024 * 1024;
 
 /// Maximum header size per call. Our own clients send a few hundred bytes.
 const HEADERS_MAX_BYTES: u32 = 16 * 1024;

@@ -66,7 +66,11 @@ pub const UNKNOWN: &str = "unknown";
 /// The call's outcome as a label: `ok`, the code of a `Reason`, or a word for an error of the gRPC library. Only
 /// answers without a body have their status in the headers; a stream that fails later counts as `ok`.
 fn outcome(headers: &http::HeaderMap) -> &'static str {
-    let Some(status) = Status::from_header_map(headers) else { return "ok" };
+    Status::from_header_map(headers).as_ref().map_or("ok", status_outcome)
+}
+
+/// The outcome label of a call that has ended with this status.
+pub fn status_outcome(status: &Status) -> &'static str {
     let reason = status.get_details_error_info().and_then(|info| Reason::parse(&info.reason));
     match (reason, status.code()) {
         (Some(reason), _) => reason.as_str(),

@@ -123,7 +123,6 @@ where
         }
         let only_reads =
             READ_PREFIXES.iter().any(|prefix| method.starts_with(prefix)) && !CHECKPOINT_METHODS.contains(&method);
-        let limit = if has_alternative { Delay::Stalled } else { Delay::Hung };
         let (disk, call) = (self.disk.clone(), self.inner.call(request));
         let refuse = |refusal: Refusal| Ok(reply::status(&refusal).into_http());
         Box::pin(async move {
@@ -138,14 +137,23 @@ where
             };
             tokio::select! {
                 biased;
-                delay = wait_for_delay(disk, only_reads, limit) => refuse(delay.refusal()),
+                delay = wait_for_delay(disk, only_reads, has_alternative) => refuse(delay.refusal()),
                 response = response => response,
             }
         })
     }
 }
 
-async fn wait_for_delay(mut disk: watch::Receiver<DiskState>, only_reads: bool, limit: Delay) -> Delay {
+/// Completes when a call on a multiplexed stream must stop waiting for the disk. None of those calls only reads.
+pub async fn overdue(disk: watch::Receiver<DiskState>, method: &str, has_alternative: bool) -> Delay {
+    if MEMORY_METHODS.contains(&method) {
+        return std::future::pending().await;
+    }
+    wait_for_delay(disk, false, has_alternative).await
+}
+
+async fn wait_for_delay(mut disk: watch::Receiver<DiskState>, only_reads: bool, has_alternative: bool) -> Delay {
+    let limit = if has_alternative { Delay::Stalled } else { Delay::Hung };
     let delay = |state: &DiskState| if only_reads { state.reads } else { state.writes };
     let reached = disk.wait_for(|state| delay(state) >= limit).await.map(|state| delay(&state));
     match reached {

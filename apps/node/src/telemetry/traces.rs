@@ -13,10 +13,12 @@ use opentelemetry_otlp::WithExportConfig as _;
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
+use std::collections::HashMap;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tally_domain::NodeName;
+use tonic::Code;
 use tonic::metadata::{MetadataKey, MetadataMap};
 use tower::Service;
 use tracing::{Instrument as _, Span, Subscriber, field};
@@ -33,6 +35,10 @@ const EXPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Longest name of a method in a span.
 const METHOD_MAX_BYTES: usize = 80;
+
+/// The headers of W3C Trace Context.
+const TRACEPARENT: &str = "traceparent";
+const TRACESTATE: &str = "tracestate";
 
 /// Sends spans until it is shut down.
 pub struct Exporter(SdkTracerProvider);
@@ -96,15 +102,62 @@ impl Injector for Outgoing<'_> {
     }
 }
 
-struct Incoming<'a>(&'a http::HeaderMap);
+/// Returns the `traceparent` and `tracestate` of the current span. They are empty if traces are not exported.
+pub fn current_context() -> (String, String) {
+    let mut headers = HashMap::new();
+    TraceContextPropagator::new().inject_context(&Span::current().context(), &mut headers);
+    (headers.remove(TRACEPARENT).unwrap_or_default(), headers.remove(TRACESTATE).unwrap_or_default())
+}
+
+/// Makes the span of a call that this node serves, within the trace that the caller names.
+pub fn call_span(path: &str, traceparent: &str, tracestate: &str) -> Span {
+    let method = if path.len() > METHOD_MAX_BYTES { "" } else { path };
+    let span = tracing::info_span!(
+        target: TRACE,
+        "rpc",
+        method,
+        otel.name = method.trim_start_matches('/'),
+        otel.kind = "server",
+        otel.status_code = field::Empty,
+        rpc.system = "grpc",
+        rpc.grpc.status_code = field::Empty,
+    );
+    if !span.is_disabled() {
+        let parent = TraceContextPropagator::new().extract(&Incoming { traceparent, tracestate });
+        // A span without a parent begins a trace of its own.
+        let _ = span.set_parent(parent);
+    }
+    span
+}
+
+/// Records how a call has ended in its span.
+pub fn record_code(span: &Span, code: Code) {
+    if span.is_disabled() {
+        return;
+    }
+    span.record("rpc.grpc.status_code", i32::from(code).to_string());
+    if SERVER_ERROR_CODES.contains(&code) {
+        span.record("otel.status_code", "ERROR");
+    }
+}
+
+struct Incoming<'a> {
+    traceparent: &'a str,
+    tracestate: &'a str,
+}
 
 impl Extractor for Incoming<'_> {
     fn get(&self, key: &str) -> Option<&str> {
-        self.0.get(key).and_then(|value| value.to_str().ok())
+        let value = match key {
+            TRACEPARENT => self.traceparent,
+            TRACESTATE => self.tracestate,
+            _ => "",
+        };
+        (!value.is_empty()).then_some(value)
     }
 
     fn keys(&self) -> Vec<&str> {
-        self.0.keys().map(http::HeaderName::as_str).collect()
+        vec![TRACEPARENT, TRACESTATE]
     }
 }
 
@@ -124,9 +177,9 @@ impl<S> tower::Layer<S> for TraceLayer {
     }
 }
 
-/// Codes of gRPC that are the server's fault: unknown, deadline exceeded, unimplemented, internal, unavailable, data
-/// loss (OpenTelemetry's conventions for RPC spans).
-const SERVER_ERROR_CODES: [&str; 6] = ["2", "4", "12", "13", "14", "15"];
+/// Codes of gRPC that are the server's fault (OpenTelemetry's conventions for RPC spans).
+const SERVER_ERROR_CODES: [Code; 6] =
+    [Code::Unknown, Code::DeadlineExceeded, Code::Unimplemented, Code::Internal, Code::Unavailable, Code::DataLoss];
 
 impl<S, B, R> Service<http::Request<B>> for TraceService<S>
 where
@@ -143,32 +196,15 @@ where
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
         let path = request.uri().path();
-        let method = if path.len() > METHOD_MAX_BYTES { "" } else { path };
-        let span = tracing::info_span!(
-            target: TRACE,
-            "rpc",
-            method,
-            otel.name = method.trim_start_matches('/'),
-            otel.kind = "server",
-            otel.status_code = field::Empty,
-            rpc.system = "grpc",
-            rpc.grpc.status_code = field::Empty,
-        );
-        if !span.is_disabled() {
-            let parent = TraceContextPropagator::new().extract(&Incoming(request.headers()));
-            // A span without a parent begins a trace of its own.
-            let _ = span.set_parent(parent);
-        }
+        let header = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let span = call_span(path, header(TRACEPARENT), header(TRACESTATE));
         let response = span.in_scope(|| self.0.call(request));
-        let call_span = span.clone();
+        let own_span = span.clone();
         let traced = async move {
             let response = response.await?;
             // A gRPC answer with an error has no body, and its code in the headers.
-            let code = response.headers().get("grpc-status").and_then(|code| code.to_str().ok());
-            call_span.record("rpc.grpc.status_code", code.unwrap_or("0"));
-            if code.is_some_and(|code| SERVER_ERROR_CODES.contains(&code)) {
-                call_span.record("otel.status_code", "ERROR");
-            }
+            let code = response.headers().get("grpc-status").map(|code| Code::from_bytes(code.as_bytes()));
+            record_code(&own_span, code.unwrap_or(Code::Ok));
             Ok(response)
         };
         Box::pin(traced.instrument(span))

@@ -4,28 +4,39 @@
 //! retirement or destruction. `Complete` and `HandResult` both deliver a request's result, but only `Complete` waits
 //! until it is stored.
 
+mod multiplex;
+mod signing;
+
 use super::serve::await_response;
 use super::service::service;
 use crate::features::sign::{self, approved};
 use crate::features::{bundle, freeze, heartbeat, key, reshare, retirement, shares, state_sync};
 use crate::net::wire::reply::status;
-use crate::net::{caller, deadline, wire};
+use crate::net::{caller, deadline};
 use crate::node::Node;
 use crate::pipeline::{approval, request};
 use std::sync::Arc;
-use tally_domain::{NodeName, Refusal};
+use tally_domain::NodeName;
 use tally_proto::v1;
 use tally_proto::v1::peer_service_server::{PeerService, PeerServiceServer};
-use tokio::task::JoinHandle;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 use tracing::{Instrument as _, field};
 
 /// One node's service for its peers.
-pub struct PeerApi(Arc<Node>);
+pub struct PeerApi(Arc<Node>, Transport);
+
+/// How calls reach the handlers.
+#[derive(PartialEq, Eq)]
+enum Transport {
+    Unary,
+    /// A multiplexed stream, which sends one log position for all responses in a message.
+    Stream,
+}
 
 /// `PeerService`.
 pub fn service(node: Arc<Node>, limit: usize) -> PeerServiceServer<PeerApi> {
-    PeerServiceServer::new(PeerApi(node)).max_decoding_message_size(limit).max_encoding_message_size(limit)
+    let api = PeerApi(node, Transport::Unary);
+    PeerServiceServer::new(api).max_decoding_message_size(limit).max_encoding_message_size(limit)
 }
 
 fn peer<T>(node: &Node, request: &Request<T>) -> Result<NodeName, Status> {
@@ -45,28 +56,14 @@ fn leader<T>(node: &Node, request: &Request<T>) -> Result<NodeName, Status> {
     node.state_sync.check_finished().map(|()| from).map_err(|r| status(&r))
 }
 
-/// Records the peer's log position that accompanies a result, and starts verifying and storing the result.
-fn spawn_store_result(
-    node: &Arc<Node>,
-    request: Request<v1::CompleteRequest>,
-) -> Result<JoinHandle<Result<v1::CompleteResponse, Refusal>>, Status> {
-    let from = leader(node, &request)?;
-    let (node, mut request) = (node.clone(), request.into_inner());
-    node.fences.record_last_entry(&from, request.leaf.take().map(wire::signed_message_from_proto));
-    let work = async move {
-        // Let the response to `HandResult` go out first, because the leader's client is waiting for it.
-        tokio::task::yield_now().await;
-        request::store_result(&node, from, request).await.map(|()| v1::CompleteResponse {})
-    };
-    Ok(tokio::spawn(deadline::hold_slot(work)))
-}
-
 service!(PeerService for PeerApi {
     greet(v1::GreetRequest) -> v1::GreetResponse;
     propose_sign(v1::ProposeSignRequest) -> v1::ProposeSignResponse;
     presign(v1::PresignRequest) -> v1::PresignResponse;
     propose_key(v1::ProposeKeyRequest) -> v1::ProposeKeyResponse;
     vote(v1::VoteRequest) -> v1::VoteResponse;
+    exchange_partials(v1::ExchangePartialsRequest) -> v1::ExchangePartialsResponse;
+    check_reservations(v1::CheckReservationsRequest) -> v1::CheckReservationsResponse;
     deliver(v1::DeliverRequest) -> v1::DeliverResponse;
     recover(v1::RecoverRequest) -> v1::RecoverResponse;
     complete(v1::CompleteRequest) -> v1::CompleteResponse;
@@ -91,27 +88,25 @@ service!(PeerService for PeerApi {
     fetch_activations(v1::FetchActivationsRequest) -> v1::FetchActivationsResponse;
     fetch_shares(v1::FetchSharesRequest) -> v1::FetchSharesResponse;
     fetch_key(v1::FetchKeyRequest) -> v1::FetchKeyResponse;
+    multiplex(Streaming<v1::MultiplexRequest>) -> multiplex::Responses;
+} with {
+    type MultiplexStream = multiplex::Responses;
 });
 
 impl PeerApi {
+    async fn multiplex(
+        &self,
+        request: Request<Streaming<v1::MultiplexRequest>>,
+    ) -> Result<Response<multiplex::Responses>, Status> {
+        multiplex::open(&self.0, request).map(Response::new)
+    }
+
     async fn greet(&self, request: Request<v1::GreetRequest>) -> Result<Response<v1::GreetResponse>, Status> {
         let from = peer(&self.0, &request)?;
         heartbeat::handle_heartbeat(&self.0.heartbeat, &from, request.into_inner())
             .await
             .map(Response::new)
             .map_err(|r| status(&r))
-    }
-
-    async fn propose_sign(
-        &self,
-        request: Request<v1::ProposeSignRequest>,
-    ) -> Result<Response<v1::ProposeSignResponse>, Status> {
-        let from = leader(&self.0, &request)?;
-        let span = tracing::info_span!("join_sign", leader = %from, request = field::Empty);
-        let node = self.0.clone();
-        // Run in a separate task, so that work already persisted is completed even if the leader disconnects.
-        let work = async move { sign::join::propose_sign(&node.sign, from, request.into_inner()).await };
-        await_response(tokio::spawn(deadline::propagate(work.instrument(span)))).await
     }
 
     async fn presign(&self, request: Request<v1::PresignRequest>) -> Result<Response<v1::PresignResponse>, Status> {
@@ -130,39 +125,11 @@ impl PeerApi {
         await_response(tokio::spawn(deadline::propagate(work.instrument(span)))).await
     }
 
-    async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
-        let from = leader(&self.0, &request)?;
-        let span = tracing::info_span!("vote", leader = %from, request = field::Empty);
-        let node = self.0.clone();
-        let work = async move { sign::join::vote(&node.sign, from, request.into_inner()).await };
-        await_response(tokio::spawn(deadline::propagate(work.instrument(span)))).await
-    }
-
-    async fn deliver(&self, request: Request<v1::DeliverRequest>) -> Result<Response<v1::DeliverResponse>, Status> {
-        let from = unfenced_peer(&self.0, &request)?;
-        let frame = request.into_inner();
-        self.0.fences.record_last_entry(&from, frame.leaf.map(wire::signed_message_from_proto));
-        let session = wire::session(&frame.session).map_err(|r| status(&r))?;
-        let delivered = self.0.sign.sessions().deliver(session, from, frame.from, frame.message);
-        delivered.map(|()| Response::new(v1::DeliverResponse {})).map_err(|r| status(&r))
-    }
-
     async fn recover(&self, request: Request<v1::RecoverRequest>) -> Result<Response<v1::RecoverResponse>, Status> {
         let from = leader(&self.0, &request)?;
         let node = self.0.clone();
         let work = async move { sign::join::recover(&node.sign, from, request.into_inner()).await };
         await_response(tokio::spawn(work)).await
-    }
-
-    async fn complete(&self, request: Request<v1::CompleteRequest>) -> Result<Response<v1::CompleteResponse>, Status> {
-        await_response(spawn_store_result(&self.0, request)?).await
-    }
-
-    async fn hand_result(
-        &self,
-        request: Request<v1::CompleteRequest>,
-    ) -> Result<Response<v1::CompleteResponse>, Status> {
-        spawn_store_result(&self.0, request).map(|_| Response::new(v1::CompleteResponse {}))
     }
 
     async fn announce_key(

@@ -51,10 +51,10 @@ impl LivenessProbe {
     }
 
     /// Completes once the peer counts as hung.
-    pub(super) async fn wait_until_hung(&self, channel: Channel) {
+    pub(super) async fn wait_until_hung(&self, channel: &Channel) {
         sleep(PROBE_AFTER).await;
         loop {
-            let sent_at = self.send_probe(&channel);
+            let sent_at = self.send_probe(channel);
             let timeout = self.lock().timeout(Instant::now());
             sleep_until(sent_at + timeout).await;
             let is_alive = self.lock().last_response.is_some_and(|last| last >= sent_at);

@@ -3,6 +3,7 @@
 
 use super::{DecodedRequest, accept_approval, decode, pending_row, store_pending, stored_approvals};
 use crate::clock::now;
+use crate::net::links::{Patience, rpc};
 use crate::net::wire;
 use crate::pipeline::approval::{administration, cancel};
 use crate::pipeline::request;
@@ -38,18 +39,24 @@ pub async fn announce_to_all(ctx: &Arc<Pipeline>, name: &RequestName) {
 
 /// Sends a result to other nodes in the background. Each verifies it independently.
 pub fn broadcast_result(ctx: &Arc<Pipeline>, to: Audience, verified: &VerifiedIntent, bytes: &[u8]) {
-    send_to_each(ctx, peers_in(ctx, to), &result_to_proto(ctx, verified, bytes));
+    send_to_each(ctx, peers_in(ctx, to), &result_to_proto(verified, bytes));
+}
+
+/// As [`broadcast_result`] to all nodes, but leaves out `member`, which has the result.
+pub fn broadcast_result_except(ctx: &Arc<Pipeline>, member: &NodeName, verified: &VerifiedIntent, bytes: &[u8]) {
+    let mut peers = peers_in(ctx, Audience::All);
+    peers.retain(|peer| peer != member);
+    send_to_each(ctx, peers, &result_to_proto(verified, bytes));
 }
 
 /// As [`broadcast_result`] to the signers, but waits until `member` has received the message or is unreachable.
 pub async fn deliver_result(ctx: &Arc<Pipeline>, member: &NodeName, verified: &VerifiedIntent, bytes: &[u8]) {
-    let (ctx, member, request) = (ctx.clone(), member.clone(), result_to_proto(ctx, verified, bytes));
+    let (ctx, member, request) = (ctx.clone(), member.clone(), result_to_proto(verified, bytes));
     // Run in a separate task, so that all signers get the result even if the client disconnects. `member` goes first,
     // because the caller waits for it.
     let task = tokio::spawn(async move {
-        let message = request.clone();
         let is_delivered =
-            ctx.peers.call_with_probe(&member, |mut p| async move { p.hand_result(message).await }).await.is_ok();
+            ctx.call_peer::<rpc::HandResult>(&member, request.clone(), Patience::UntilHung).await.is_ok();
         let mut others = peers_in(&ctx, Audience::Signers);
         others.retain(|peer| !is_delivered || *peer != member);
         send_to_each(&ctx, others, &request);
@@ -64,19 +71,14 @@ fn peers_in(ctx: &Pipeline, audience: Audience) -> Vec<NodeName> {
     peers
 }
 
-fn result_to_proto(ctx: &Pipeline, verified: &VerifiedIntent, bytes: &[u8]) -> v1::CompleteRequest {
+fn result_to_proto(verified: &VerifiedIntent, bytes: &[u8]) -> v1::CompleteRequest {
     let intent = Some(wire::envelope_to_proto(verified.envelope()));
-    v1::CompleteRequest { intent, result: bytes.to_vec(), leaf: ctx.last_log_entry() }
+    v1::CompleteRequest { intent, result: bytes.to_vec(), leaf: None }
 }
 
 fn send_to_each(ctx: &Arc<Pipeline>, peers: Vec<NodeName>, request: &v1::CompleteRequest) {
     for peer in peers {
-        let Some(permit) = ctx.peers.announcement_permit(&peer) else { continue };
-        let (ctx, request) = (ctx.clone(), request.clone());
-        tokio::spawn(async move {
-            let _ = ctx.peers.call(&peer, |mut p| async move { p.complete(request).await }).await;
-            drop(permit);
-        });
+        ctx.announce_result(&peer, request);
     }
 }
 

@@ -313,7 +313,7 @@ pub async fn vote(
     let batch = while_bundle_active(batch, reservation.body().bundle);
     commit(ctx, unless_rejected(unless_frozen(batch, &verified.intent().key), verified.intent())).await?;
     let vote = Some(wire::signed_message_to_proto(&vote));
-    Ok(v1::VoteResponse { vote, in_the_way: Vec::new(), leaf: ctx.last_log_entry() })
+    Ok(v1::VoteResponse { vote, in_the_way: Vec::new(), leaf: None })
 }
 
 /// Returns this node's own decision on the home node's work, with a summary for the audit log. Each kind of work that a
