@@ -21,13 +21,11 @@ mod lists;
 pub(crate) mod name_use;
 mod networks;
 mod parse;
-mod permit_cache;
 mod quorums;
 mod recipients;
 mod risk_providers;
 mod roster;
 mod routes;
-mod rule_input;
 pub(crate) mod rules;
 mod signed;
 mod size;
@@ -52,7 +50,6 @@ pub(crate) use quorums::{missing, parse as parse_quorums};
 pub(crate) use recipients::Recipients;
 pub(crate) use risk_providers::{RiskProvider, RiskProviders};
 pub(crate) use routes::Routes;
-pub(crate) use rule_input::RuleInput;
 pub(crate) use warnings::Warnings;
 
 pub use admins::Admins;
@@ -133,7 +130,6 @@ pub struct Bundle {
     /// The clients, groups, actions and bank accounts. Only [`Bundle::decision_entities`] has the listed addresses.
     pub(crate) entities: Entities,
     decision_entities: OnceLock<Option<Entities>>,
-    pub(crate) permit_cache: permit_cache::PermitCache,
     client_groups: BTreeSet<String>,
     /// The entries of all lists, by the first and last characters of their addresses.
     pub(crate) lookalikes: OnceLock<BTreeMap<String, Vec<ListEntry>>>,

@@ -6,7 +6,6 @@
 mod allowance;
 mod call;
 mod exact;
-mod input;
 mod payment;
 mod pending;
 mod records;
@@ -18,11 +17,11 @@ use crate::amount::whole_units;
 use crate::approvals::{ApprovalRequirement, Approvals};
 use crate::attestations::{MissingAttestation, VerifiedAttestations};
 use crate::bundle::rules::Effect;
-use crate::bundle::{Asset, Bundle, RuleInput, actions};
+use crate::bundle::{Asset, Bundle, actions};
 use crate::charges::charges;
 use crate::request::{DecisionRequest, PolicyAction};
 use crate::summary::MESSAGE_DISPLAY_MAX_BYTES;
-use cedar_policy::RestrictedExpression;
+use cedar_policy::{Context, Request, RestrictedExpression};
 use exact::ExactFields;
 use records::{bundle_record, hsm_spec_record, key_record, message_record, raw_record, scope_record, spec_record};
 use tally_domain::facts::{AddressProof, Amount, AssetRef, Facts, Movement, OpaqueFacts, TransactionFacts};
@@ -160,16 +159,16 @@ fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approval
             evaluator.evaluate(actions::SIGN_BIP137, message_record(message))
         }
         PolicyAction::Sign(Facts::Message(message) | Facts::AddressProof(AddressProof { message, .. })) => {
-            evaluator.evaluate_cached("sign_message", message_record(message))
+            evaluator.evaluate("sign_message", message_record(message))
         }
         PolicyAction::Sign(Facts::Reserves(facts)) => {
             evaluator.evaluate(actions::PROVE_RESERVES, records::reserves(facts))
         }
         PolicyAction::Sign(Facts::Trial(run)) => evaluator.evaluate(actions::SIGN_TRIAL, records::trial(run)),
         PolicyAction::Sign(Facts::Opaque(opaque)) => evaluator.opaque(opaque),
-        PolicyAction::Sign(Facts::Raw(raw)) => evaluator.evaluate_cached("sign_raw", raw_record(raw)),
+        PolicyAction::Sign(Facts::Raw(raw)) => evaluator.evaluate("sign_raw", raw_record(raw)),
         PolicyAction::Sign(Facts::RawList(list)) => {
-            let each = list.iter().map(|raw| evaluator.evaluate_cached("sign_raw", raw_record(raw)));
+            let each = list.iter().map(|raw| evaluator.evaluate("sign_raw", raw_record(raw)));
             pending::combine(each).unwrap_or_else(|| deny_with_error("the list has no digests".into()))
         }
         PolicyAction::Sign(Facts::Payment(payment)) => evaluator.payment(payment),
@@ -288,11 +287,7 @@ impl Evaluator<'_> {
     }
 
     fn evaluate(&self, action: &str, fields: Fields) -> Decision {
-        self.evaluate_input(action, self.input(action, fields))
-    }
-
-    fn evaluate_input(&self, action: &str, input: RuleInput) -> Decision {
-        let Some(request) = input.into_request(&self.bundle.vocabulary) else {
+        let Some(request) = self.request(action, fields) else {
             return deny_with_error(format!("the facts do not fit the schema of action `{action}`"));
         };
         let (rules, Some(entities)) = (&self.bundle.rules, self.bundle.decision_entities()) else {
@@ -320,6 +315,28 @@ impl Evaluator<'_> {
             attestation,
             ..Denial::with_reason(reason)
         })
+    }
+
+    /// The request in Cedar's terms, checked against the schema.
+    fn request(&self, action: &str, fields: Fields) -> Option<Request> {
+        let (vocabulary, descriptor) = (&self.bundle.vocabulary, actions::find(action)?);
+        let now = vec![
+            ("hour".into(), RestrictedExpression::new_long(self.now.hour_utc().into())),
+            ("weekday".into(), RestrictedExpression::new_long(self.now.weekday_utc().into())),
+        ];
+        let facts = [
+            (descriptor.record.into(), RestrictedExpression::new_record(fields).ok()?),
+            ("now".into(), RestrictedExpression::new_record(now).ok()?),
+        ];
+        let context = Context::from_pairs(facts.into_iter().chain(self.attestations.records()));
+        Request::new(
+            vocabulary.client(self.client.as_str()),
+            vocabulary.action(action),
+            if descriptor.is_on_domain() { vocabulary.domain(self.key) } else { vocabulary.key(self.key) },
+            context.ok()?,
+            Some(vocabulary.request_schema()),
+        )
+        .ok()
     }
 }
 

@@ -112,7 +112,6 @@ pub(super) fn load(files: &Files, signed: Option<Header>, purpose: LoadFor) -> R
         ceremonies: ceremonies::load(files, &keys, &warnings)?,
         payee_names: lists::load_names(files, &warnings, rules.list(), &limits)?,
         decision_entities: OnceLock::new(),
-        permit_cache: Default::default(),
         client_groups,
         lookalikes: OnceLock::new(),
         assets,

@@ -7,7 +7,7 @@ use tally_domain::token::{DomainFacts, ExportFacts, ForwardFacts, TokenFacts};
 
 impl Evaluator<'_> {
     pub(super) fn token(&self, facts: &TokenFacts<'_>) -> Decision {
-        self.evaluate_cached(facts.rule_action(), token_record(facts.purpose, facts.form, facts.rows))
+        self.evaluate(facts.rule_action(), token_record(facts.purpose, facts.form, facts.rows))
     }
 
     pub(super) fn update_card(&self) -> Decision {

@@ -16,7 +16,7 @@ impl Evaluator<'_> {
             ("plaintext".into(), RestrictedExpression::new_bool(facts.plaintext)),
             ("version".into(), RestrictedExpression::new_long(facts.version.0.into())),
         ];
-        self.evaluate_cached(facts.kind.as_str(), record)
+        self.evaluate(facts.kind.as_str(), record)
     }
 
     pub(super) fn create_kek(&self) -> Decision {

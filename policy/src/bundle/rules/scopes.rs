@@ -6,7 +6,7 @@
 //! for other actions are skipped.
 //!
 //! A scope depends only on the client, action, key and the bundle's entities, so the matching scopes are cached. The
-//! conditions of their rules are evaluated on every call.
+//! conditions of their rules are evaluated for every request.
 
 use super::conditions::absent_attribute;
 use crate::error::Problem;
