@@ -1,10 +1,12 @@
 //! The node's metrics. Counting takes a lock for nanoseconds; gauges are read when a collector asks.
 
+mod by_labels;
 pub mod hsm;
 pub mod names;
 pub mod recent;
 
 use crate::timings::Task;
+use by_labels::ByLabels;
 use names::{Kind, Metric, TABLE};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
@@ -13,6 +15,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -35,7 +38,7 @@ pub struct Metrics {
     counters: HashMap<&'static str, Series<Counter>>,
     gauges: HashMap<&'static str, Series<Gauge<f64, AtomicU64>>>,
     seconds: HashMap<&'static str, Series<Histogram>>,
-    stages: Mutex<BTreeMap<(String, String), StageTotal>>,
+    stages: ByLabels<Arc<Mutex<StageTotal>>>,
     recent: recent::Recent,
 }
 
@@ -51,26 +54,25 @@ pub struct StageTotal {
 /// All series of one metric.
 struct Series<M> {
     family: Family<Labels, M, Constructor<M>>,
+    /// The same series, because a lookup in `family` allocates every label value.
+    known: ByLabels<M>,
     count: AtomicUsize,
 }
 
 impl<M: Clone> Series<M> {
     fn new(make: Constructor<M>) -> Self {
-        Self { family: Family::new_with_constructor(make), count: AtomicUsize::new(0) }
+        Self { family: Family::new_with_constructor(make), known: ByLabels::default(), count: AtomicUsize::new(0) }
     }
 
     fn with_labels(&self, metric: &Metric, values: &[&str]) -> M {
-        let named = |label_values: &[&str]| {
-            metric.labels.iter().copied().zip(label_values.iter().map(|v| (*v).to_owned())).collect()
+        let series = |values: &[&str]| {
+            let labels = metric.labels.iter().copied().zip(values.iter().map(|v| (*v).to_owned())).collect();
+            self.family.get_or_create_owned(&labels)
         };
-        let labels: Labels = named(values);
-        if let Some(existing) = self.family.get(&labels) {
-            return existing.clone();
-        }
-        if self.count.fetch_add(1, Ordering::Relaxed) < SERIES_MAX {
-            return self.family.get_or_create_owned(&labels);
-        }
-        self.family.get_or_create_owned(&named(&vec![OTHER; metric.labels.len()]))
+        self.known.get(values).unwrap_or_else(|| match self.count.fetch_add(1, Ordering::Relaxed) < SERIES_MAX {
+            true => self.known.insert(values, series(values)),
+            false => series(&vec![OTHER; metric.labels.len()]),
+        })
     }
 }
 
@@ -99,7 +101,7 @@ impl Default for Metrics {
                 }
             }
         }
-        Self { registry, counters, gauges, seconds, stages: Mutex::default(), recent: recent::Recent::default() }
+        Self { registry, counters, gauges, seconds, stages: ByLabels::default(), recent: recent::Recent::default() }
     }
 }
 
@@ -156,18 +158,20 @@ impl Metrics {
         if metric.name == names::COMMIT_SECONDS.name {
             self.recent.record_commit(time);
         }
-        if let [session, stage] = labels
-            && metric.name == names::STAGE_SECONDS.name
-        {
-            let mut stages = self.stages.lock();
-            let total = stages.entry(((*session).to_owned(), (*stage).to_owned())).or_default();
+        if metric.name == names::STAGE_SECONDS.name {
+            let total = self.stages.get(labels).unwrap_or_else(|| self.stages.insert(labels, Arc::default()));
+            let mut total = total.lock();
             (total.count, total.time) = (total.count.saturating_add(1), total.time.saturating_add(time));
         }
     }
 
     /// Number and total time of the runs of each stage, by session and stage.
     pub fn stages(&self) -> BTreeMap<(String, String), StageTotal> {
-        self.stages.lock().clone()
+        let entry = |(labels, total): (Vec<String>, Arc<Mutex<StageTotal>>)| {
+            let [session, stage] = <[String; 2]>::try_from(labels).ok()?;
+            Some(((session, stage), *total.lock()))
+        };
+        self.stages.all().into_iter().filter_map(entry).collect()
     }
 
     /// All metrics as text (OpenMetrics).
