@@ -52,7 +52,7 @@ use crate::net::wire::reply;
 use crate::node::Node;
 use tally_domain::key::KeyState;
 use tally_domain::roster::RosterClient;
-use tally_domain::{KeyName, Reason, Refusal, Tenant};
+use tally_domain::{ClientId, KeyName, Reason, Refusal, Tenant};
 use tonic::{Request, Status};
 
 /// Full names, for health checks of one service.
@@ -78,6 +78,11 @@ pub const SERVICE_NAMES: [&str; 16] = [
 /// Looks up the calling client in the roster of the active bundle.
 fn client<T>(node: &Node, request: &Request<T>) -> Result<RosterClient, Status> {
     caller::client(request, node.bundle().roster()).cloned().map_err(|r| reply::status(&r))
+}
+
+/// Like [`client`], without copying the client's keys and groups.
+fn client_id<T>(node: &Node, request: &Request<T>) -> Result<ClientId, Status> {
+    caller::client(request, node.bundle().roster()).map(|client| client.id.clone()).map_err(|r| reply::status(&r))
 }
 
 /// The state reported for a key that is active but frozen.

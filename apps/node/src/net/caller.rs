@@ -5,6 +5,7 @@ use crate::net::coalesce::CoalescingStream;
 use crate::net::connections::ConnectionSlot;
 use sha2::{Digest as _, Sha256};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tally_domain::roster::{Roster, RosterClient, RosterNode};
@@ -28,8 +29,9 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// INVARIANT: a caller whose certificate has expired is unknown.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Caller {
-    name: Option<CertificateName>,
-    spki_sha256: String,
+    /// Shared, because every call gets copies of its connection's caller.
+    name: Option<Arc<CertificateName>>,
+    spki_sha256: Arc<str>,
     expires_at: UnixMillis,
 }
 
@@ -45,7 +47,7 @@ pub enum CertificateName {
 impl Caller {
     /// A caller that no roster knows.
     pub fn unknown() -> Self {
-        Self { name: None, spki_sha256: String::new(), expires_at: UnixMillis(u64::MAX) }
+        Self { name: None, spki_sha256: Arc::default(), expires_at: UnixMillis(u64::MAX) }
     }
 
     /// Reads a verified certificate.
@@ -54,7 +56,8 @@ impl Caller {
         let expires_at = not_after(&cert);
         match CertificateName::read(&cert) {
             Some(name) => {
-                Self { name: Some(name), spki_sha256: hex::encode(Sha256::digest(cert.public_key().raw)), expires_at }
+                let spki_sha256 = hex::encode(Sha256::digest(cert.public_key().raw)).into();
+                Self { name: Some(name.into()), spki_sha256, expires_at }
             }
             None => Self { expires_at, ..Self::unknown() },
         }
@@ -62,7 +65,7 @@ impl Caller {
 
     /// Encodes the caller as one line of text, for a follower replica that vouches for it.
     pub fn to_line(&self) -> String {
-        let uri = match &self.name {
+        let uri = match self.certificate_name() {
             Some(CertificateName::Node(cluster, name)) => format!("spiffe://{cluster}/node/{name}"),
             Some(CertificateName::Client(cluster, id)) => format!("spiffe://{cluster}/client/{id}"),
             None => String::new(),
@@ -75,7 +78,7 @@ impl Caller {
         let (expires_at, rest) = line.split_once(' ')?;
         let (key, uri) = rest.split_once(' ')?;
         Some(Self {
-            name: CertificateName::parse(uri),
+            name: CertificateName::parse(uri).map(Arc::new),
             spki_sha256: key.into(),
             expires_at: UnixMillis(expires_at.parse().ok()?),
         })
@@ -83,7 +86,7 @@ impl Caller {
 
     /// The name in the certificate, whether or not the roster has it.
     pub fn certificate_name(&self) -> Option<&CertificateName> {
-        self.name.as_ref()
+        self.name.as_deref()
     }
 
     /// When the certificate expires.
@@ -126,7 +129,7 @@ impl Caller {
 
     /// Whether the certificate says that it is a node.
     pub fn is_node(&self) -> bool {
-        matches!(self.name, Some(CertificateName::Node(..)))
+        matches!(self.certificate_name(), Some(CertificateName::Node(..)))
     }
 
     /// The roster's node that this caller is.
@@ -141,14 +144,16 @@ impl Caller {
 
     /// Returns the caller's node in the roster, even if its certificate has expired. Only for reporting.
     pub fn node_ignoring_expiry<'a>(&self, roster: &'a Roster) -> Option<&'a RosterNode> {
-        let Some(CertificateName::Node(cluster, name)) = &self.name else { return None };
+        let Some(CertificateName::Node(cluster, name)) = self.certificate_name() else { return None };
         roster.node(name).filter(|n| *cluster == roster.cluster && n.has_tls_key(&self.spki_sha256))
     }
 
     /// Returns the caller's client in the roster, even if its certificate has expired. Only for reporting.
     pub fn client_ignoring_expiry<'a>(&self, roster: &'a Roster) -> Option<&'a RosterClient> {
-        let Some(CertificateName::Client(cluster, id)) = &self.name else { return None };
-        roster.client(id).filter(|c| *cluster == roster.cluster && c.tls_spki_sha256.contains(&self.spki_sha256))
+        let Some(CertificateName::Client(cluster, id)) = self.certificate_name() else { return None };
+        roster
+            .client(id)
+            .filter(|c| *cluster == roster.cluster && c.tls_spki_sha256.iter().any(|key| key == self.key()))
     }
 }
 
@@ -182,7 +187,7 @@ impl Caller {
             true => CertificateName::Node(cluster, NodeName::parse("node-1").unwrap()),
             false => CertificateName::Client(cluster, ClientId::parse("client-1").unwrap()),
         };
-        Self { name: Some(name), spki_sha256: key.into(), expires_at: UnixMillis(u64::MAX) }
+        Self { name: Some(name.into()), spki_sha256: key.into(), expires_at: UnixMillis(u64::MAX) }
     }
 
     /// Sets the expiry time of the caller's certificate.

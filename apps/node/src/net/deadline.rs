@@ -3,6 +3,7 @@
 //!
 //! A slot is the call's share of the node's concurrency limits, granted by `load`.
 
+use futures_util::FutureExt as _;
 use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,8 +31,8 @@ pub const CALL_MAX: Duration = Duration::from_secs(120);
 const DIGITS_MAX: usize = 8;
 
 /// Runs `work` with the caller's deadline and slot.
-pub async fn run_until<T>(until: Instant, slot: Slot, work: impl Future<Output = T>) -> T {
-    CALL_CONTEXT.scope(CallContext { until, slot }, work).await
+pub fn run_until<T>(until: Instant, slot: Slot, work: impl Future<Output = T>) -> impl Future<Output = T> {
+    CALL_CONTEXT.scope(CallContext { until, slot }, work)
 }
 
 /// Propagates the caller's deadline and slot to a separate task.
@@ -45,11 +46,8 @@ pub fn propagate<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
 /// because it must finish or because the caller cannot know its duration.
 pub fn hold_slot<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
     let slot = CALL_CONTEXT.try_with(|context| context.slot.clone()).unwrap_or_else(|_| Arc::new(()));
-    async move {
-        let outcome = work.await;
-        drop(slot);
-        outcome
-    }
+    // An `async` block would have room for `work` twice.
+    work.inspect(move |_| drop(slot))
 }
 
 /// Returns the time until the caller's deadline, or `None` for background work.

@@ -2,7 +2,7 @@
 //! missed. It answers the same calls from them meanwhile, because two nodes that start together would otherwise
 //! deadlock. All other calls wait until startup is complete.
 
-use std::pin::Pin;
+use futures_util::future::{BoxFuture, Either};
 use std::task::{Context, Poll};
 use tokio::sync::watch;
 use tower::{Layer, Service};
@@ -40,25 +40,25 @@ where
 {
     type Response = S::Response;
     type Error = S::Error;
-    type Future = Pin<Box<dyn Future<Output = Result<S::Response, S::Error>> + Send>>;
+    type Future = Either<S::Future, BoxFuture<'static, Result<S::Response, S::Error>>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(cx)
     }
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
+        let path = request.uri().path();
+        if *self.open.borrow() || path == HEARTBEAT_METHOD || path.starts_with(FETCH_PREFIX) {
+            return Either::Left(self.inner.call(request));
+        }
         let clone = self.inner.clone();
         // The instance that was polled ready must take the call, not its clone.
         let mut inner = std::mem::replace(&mut self.inner, clone);
-        let path = request.uri().path();
-        if *self.open.borrow() || path == HEARTBEAT_METHOD || path.starts_with(FETCH_PREFIX) {
-            return Box::pin(inner.call(request));
-        }
         let mut open = self.open.clone();
-        Box::pin(async move {
+        Either::Right(Box::pin(async move {
             // If the sender is gone, the node is shutting down and the connection will close.
             let _ = open.wait_for(|open| *open).await;
             inner.call(request).await
-        })
+        }))
     }
 }

@@ -2,7 +2,7 @@
 //! oversized messages. They would otherwise be plain INTERNAL and OUT_OF_RANGE.
 
 use crate::net::wire::reply;
-use std::pin::Pin;
+use futures_util::future::{MapOk, TryFutureExt as _};
 use std::task::{Context, Poll};
 use tally_domain::Reason;
 use tonic::body::Body;
@@ -28,27 +28,22 @@ impl<S> Layer<S> for TypedErrorsLayer {
 impl<S, B> Service<http::Request<B>> for TypedErrorsService<S>
 where
     S: Service<http::Request<B>, Response = http::Response<Body>>,
-    S::Future: Send + 'static,
-    S::Error: Send,
 {
     type Response = http::Response<Body>;
     type Error = S::Error;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, S::Error>> + Send>>;
+    type Future = MapOk<S::Future, fn(Self::Response) -> Self::Response>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.0.poll_ready(cx)
     }
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        let future = self.0.call(request);
-        Box::pin(async move {
-            let response = future.await?;
-            Ok(match reason(response.headers()) {
-                Some(reason) => reply::status(&reason.into()).into_http(),
-                None => response,
-            })
-        })
+        self.0.call(request).map_ok(with_reason)
     }
+}
+
+fn with_reason(response: http::Response<Body>) -> http::Response<Body> {
+    reason(response.headers()).map_or(response, |reason| reply::status(&reason.into()).into_http())
 }
 
 /// Infers the reason for a status without details. The status is in the headers only if the response has no body.

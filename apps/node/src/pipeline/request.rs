@@ -26,6 +26,7 @@ use tally_audit::event::IntentSender;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::{KeyName, NodeName, Refusal};
+use tally_ports::store::RequestRow;
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::recovery;
@@ -39,7 +40,7 @@ pub async fn verify_forwarded(
     envelope: Option<v1::Envelope>,
     origin: &IntentSender,
 ) -> Result<VerifiedIntent, Refusal> {
-    let envelope: Envelope = wire::envelope_from_proto(envelope)?;
+    let envelope: Arc<Envelope> = Arc::new(wire::envelope_from_proto(envelope)?);
     match content::verify_with_content(ctx, envelope.clone(), origin).await {
         Ok(verified) => Ok(verified),
         Err(refusal) => Err(decisions::refuse_unverified(ctx, &envelope, origin.clone(), refusal).await),
@@ -52,7 +53,16 @@ pub async fn verify_forwarded(
 /// `REQUEST_ID_CONFLICT` when the id names another intent; the answer of the request's tombstone, if it has shrunk.
 pub fn stored_result(ctx: &Pipeline, verified: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
     let intent = verified.intent();
-    let row = ctx.store.request(&intent.tenant, &intent.request_id)?;
+    result_in_row(ctx, verified, ctx.store.request(&intent.tenant, &intent.request_id)?)
+}
+
+/// Like [`stored_result`], for a caller that has read the request's row.
+fn result_in_row(
+    ctx: &Pipeline,
+    verified: &VerifiedIntent,
+    row: Option<RequestRow>,
+) -> Result<Option<Vec<u8>>, Refusal> {
+    let intent = verified.intent();
     if row.is_none()
         && let Some(tombstone) = ctx.store.tombstone((&intent.tenant, &intent.request_id))?
     {

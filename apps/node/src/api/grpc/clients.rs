@@ -59,7 +59,7 @@ service!(SigningService for ClientApi {
 
 impl ClientApi {
     async fn sign(&self, request: Request<v1::SignRequest>) -> Result<Response<v1::SignResponse>, Status> {
-        let caller = client(&self.0, &request)?.id;
+        let caller = super::client_id(&self.0, &request)?;
         signatures::sign_one(&self.0, caller, request.into_inner().intent).await.map(Response::new)
     }
 

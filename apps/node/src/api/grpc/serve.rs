@@ -1,6 +1,6 @@
 //! The common wrapper for handlers whose request contains a signed message.
 
-use super::{client, refused};
+use super::{client_id, refused};
 use crate::features::bundle::gossip::retry_on_new_bundle;
 use crate::net::wire::reply::status;
 use crate::net::{deadline, wire};
@@ -69,20 +69,20 @@ pub async fn serve<M: SignedRequest, T: Send + 'static, W: Future<Output = Resul
     mode: RunMode,
     work: impl FnOnce(Call, M) -> W,
 ) -> Result<Response<T>, Status> {
-    let client = client(node, &request)?.id;
+    let client = client_id(node, &request)?;
     let span = span(&client);
     if mode != RunMode::EvenIfFenced {
         node.check_can_participate().map_err(|r| status(&r))?;
     }
     let mut message = request.into_inner();
     let envelope = wire::envelope_from_proto(message.take_envelope()).map_err(|r| status(&r))?;
-    // Boxed, so that the code of a task is compiled once for each type of answer.
-    let work = work(Call { ctx: node.pipeline.clone(), client, envelope }, message).instrument(span);
-    let work = match mode {
-        RunMode::UntilDeadline => deadline::propagate(work).boxed(),
-        RunMode::ToCompletion | RunMode::EvenIfFenced => deadline::hold_slot(work).boxed(),
+    // Boxed first, so that no wrapper copies the large future, and a task is compiled once for each type of answer.
+    let work = work(Call { ctx: node.pipeline.clone(), client, envelope }, message).boxed().instrument(span);
+    let task = match mode {
+        RunMode::UntilDeadline => tokio::spawn(deadline::propagate(work)),
+        RunMode::ToCompletion | RunMode::EvenIfFenced => tokio::spawn(deadline::hold_slot(work)),
     };
-    await_response(tokio::spawn(work)).await
+    await_response(task).await
 }
 
 /// Runs a feature's `work`, and retries if another bundle became active meanwhile.

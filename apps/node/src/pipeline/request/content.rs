@@ -33,7 +33,7 @@ const CONCURRENT_FETCHES: usize = 8;
 /// As [`admit::verify_intent`]; `CONTENT_MISSING`, `OVERSIZED`, `SIGNERS`, `STORAGE`, `TAMPERED`.
 pub async fn verify_with_content(
     ctx: &Arc<Pipeline>,
-    envelope: Envelope,
+    envelope: impl Into<Arc<Envelope>>,
     from: &IntentSender,
 ) -> Result<VerifiedIntent, Refusal> {
     let verified = admit::verify_intent(&ctx.bundle(), envelope)?;

@@ -37,7 +37,7 @@ pub async fn verify_intent(
     caller: ClientId,
     envelope: Envelope,
 ) -> Result<(VerifiedIntent, IntentSender), Refusal> {
-    let origin = IntentSender::Client(caller);
+    let (origin, envelope) = (IntentSender::Client(caller), Arc::new(envelope));
     match verify_with_content(ctx, envelope.clone(), &origin).await {
         Ok(verified) => {
             tracing::Span::current().record("request", verified.intent().request_id.to_string());

@@ -1,6 +1,6 @@
 //! Verifies and stores the results of requests that other nodes have completed.
 
-use super::{administration, decisions, offload, stored_result, verify_forwarded};
+use super::{administration, decisions, offload, result_in_row, verify_forwarded};
 use crate::clock::now;
 use crate::pipeline::state::Pipeline;
 use crate::pipeline::state::last_signed::SigningRole;
@@ -29,7 +29,9 @@ async fn store(ctx: &Arc<Pipeline>, verified: &VerifiedIntent, peer: NodeName, r
     let origin = IntentSender::Peer(peer.clone());
     let intent = verified.intent();
     let _guard = ctx.inflight.take(&intent.tenant, intent.request_id).await;
-    if stored_result(ctx, verified)?.is_some() {
+    let row = ctx.store.request(&intent.tenant, &intent.request_id)?;
+    let was_known = row.is_some();
+    if result_in_row(ctx, verified, row)?.is_some() {
         return Ok(());
     }
     if intent.action.is_administrative() {
@@ -51,7 +53,7 @@ async fn store(ctx: &Arc<Pipeline>, verified: &VerifiedIntent, peer: NodeName, r
     let batch = member::result_batch(received, verified, key, &result, ctx.bundle().roster(), &ctx.boot, now())?;
     commit(ctx, batch).await?;
     // A node that took part in a signature made from a presignature in one call receives the result here.
-    let attempts = ctx.store.attempts(&intent.tenant, &intent.request_id)?;
+    let attempts = if was_known { ctx.store.attempts(&intent.tenant, &intent.request_id)? } else { Vec::new() };
     let released = attempts.last().is_some_and(|row| matches!(row.state, AttemptState::Released { .. }));
     ctx.record_signature(&intent.key, if released { SigningRole::Participant } else { SigningRole::Observer });
     Ok(())
