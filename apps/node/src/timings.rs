@@ -105,6 +105,8 @@ pub(crate) struct Timings {
     pub voter_probe: Duration,
     /// How long a search waits for the index to reach the end of the log.
     pub index_catch_up: Duration,
+    /// How long a permit waits for the HSM's signature, to share its commit, before it is logged alone.
+    pub unlogged_permit: Duration,
 
     /// The age of an unfinished read or write from which callers with an alternative use another node.
     pub disk_stalled: Duration,
@@ -170,6 +172,8 @@ impl Timings {
         voter_probe: Duration::from_secs(2),
         // After this the answer says how far the index is behind.
         index_catch_up: Duration::from_secs(2),
+        // A working HSM answers much sooner, and the call's own timeout, which logs nothing, comes much later.
+        unlogged_permit: Duration::from_secs(1),
 
         // Many times a normal fsync, and leaves a freeze enough time at a second node.
         disk_stalled: Duration::from_millis(250),
@@ -216,6 +220,8 @@ impl Timings {
             voter_probe: peer_timeout,
             // Less than the five seconds that a client waits for a read.
             index_catch_up: Duration::from_secs(4),
+            // Longer than the HSM's timeout.
+            unlogged_permit: Duration::from_secs(15),
             disk_stalled: peer_timeout,
             // As long as a client waits for a signature.
             disk_unresponsive: Duration::from_secs(20),

@@ -6,16 +6,12 @@ use crate::pipeline::approval;
 use crate::pipeline::request::decisions;
 use crate::pipeline::state::inflight::InflightGuard;
 use crate::state::disk::commit;
+use crate::timings::timings;
 use std::sync::Arc;
-use std::time::Duration;
 use tally_domain::{Reason, Refusal};
 use tally_ports::store::WriteBatch;
 use tally_signer::lead::Audience;
 use tally_signer::request::complete;
-
-/// How long [`RunningRequest::record_result`] leaves a permit unlogged. A working HSM answers much sooner, and a call
-/// that times out does so much later, so its permit is in the log by then.
-const UNLOGGED_MAX: Duration = Duration::from_secs(1);
 
 /// A request while its work runs.
 pub struct RunningRequest {
@@ -68,7 +64,7 @@ impl RunningRequest {
             let permit = || decisions::permit_batch(ctx, verified, origin.clone(), rule, summary, Vec::new(), Vec::new);
             // Built before the work, so that its entries have the time of the decision.
             let mut batch = permit();
-            let (permit_alone, failure) = match tokio::time::timeout(UNLOGGED_MAX, &mut work).await {
+            let (permit_alone, failure) = match tokio::time::timeout(timings().unlogged_permit, &mut work).await {
                 Ok(Ok((result, value))) => {
                     batch.writes.extend(result.writes);
                     batch.log_entries.extend(result.log_entries);
