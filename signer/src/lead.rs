@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! sign -> attempts -> recover           resumes earlier attempts
-//!                  -> direct            one call, with a presignature that was made ahead of time
+//!                  -> direct            no session, with a presignature that was made ahead of time
 //!                  -> attempt -> voters, budget, assemble, session
 //! ```
 
@@ -13,6 +13,7 @@ mod attempts;
 mod direct;
 mod epochs;
 mod host;
+mod partitions;
 mod recover;
 mod voters;
 
@@ -54,7 +55,8 @@ pub async fn sign(
 ) -> Result<Vec<u8>, Refusal> {
     crate::member::check_signer(host.bundle().roster(), host.name())?;
     let intent = verified.intent();
-    let mut reused_permit = None;
+    // The search is kept with the permit. Otherwise each try would collide with the same reservations again.
+    let mut earlier_try = None;
     for _ in 0..CONTENTION_TRIES_MAX {
         let guard = host.lock(intent).await;
         host.check_deadline()?;
@@ -74,15 +76,18 @@ pub async fn sign(
         {
             return Ok(bytes);
         }
-        let (permit, direct_attempt) = match reused_permit.take() {
-            Some(permit) => (permit, None),
-            None => decide(host, verified, origin).await?,
+        let (permit, mut budget_search, direct_attempt) = match earlier_try.take() {
+            Some((permit, budget_search)) => (permit, budget_search, None),
+            None => {
+                let (permit, direct_attempt) = decide(host, verified, origin).await?;
+                let budget_search = budget_search(host, &permit);
+                (permit, budget_search, direct_attempt)
+            }
         };
-        let mut budget_search = budget_search(host, &permit);
         match attempts::run(host, &permit, origin, &mut budget_search, direct_attempt).await {
             // The key has new shares, so decide again immediately.
             Err(_) if check_still_active(host, &permit).is_err() => continue,
-            Err(refusal) if refusal.reason == Reason::Contention => reused_permit = Some(permit),
+            Err(refusal) if refusal.reason == Reason::Contention => earlier_try = Some((permit, budget_search)),
             Err(refusal) if refusal.reason == Reason::VelocityLimit => {
                 return Err(host.log_budget_exhausted(&permit, origin, &budget_search, refusal).await);
             }
@@ -146,7 +151,7 @@ async fn decide(
     host: &impl LeaderHost,
     verified: &VerifiedIntent,
     origin: &IntentSender,
-) -> Result<(Permit, Option<DirectAttempt>), Refusal> {
+) -> Result<(Permit, Option<Box<DirectAttempt>>), Refusal> {
     let _stage = host.begin_stage("admit");
     let (key, bundle) = (host.key(&verified.intent().key), host.bundle());
     let admit = |verified| admit_locally(host, verified, key.as_ref(), &bundle);
@@ -155,18 +160,27 @@ async fn decide(
         host.pool().note_demand(permit.subject().record(), host.now());
     }
     let is_direct = crate::direct::is_eligible(&permit) && attempts::has_no_earlier_attempt(host, verified.intent())?;
-    let (direct_attempt, vote) = if is_direct { direct::begin(host, &permit).await } else { None }.unzip();
-    let batch = vote.into_iter().fold(host.permit_batch(&permit, origin, Vec::new()), concat_batches);
-    host.commit_permit(&permit, origin, batch).await?;
-    Ok((permit, direct_attempt))
+    let direct_start = if is_direct { direct::begin(host, &permit).await } else { None };
+    if let Some((direct_attempt, vote)) = direct_start {
+        let has_limit = !permit.charges().is_empty();
+        if has_limit {
+            host.log_budget_found(&permit, origin).await?;
+        }
+        let batch = concat_batches(host.permit_batch(&permit, origin, Vec::new()), vote);
+        match host.commit_permit(&permit, origin, batch).await {
+            // This node has voted for another leader's reservation meanwhile. A session finds other ranges.
+            Err(refusal) if has_limit && refusal.reason == Reason::Contention => {}
+            committed => return committed.map(|()| (permit, Some(direct_attempt))),
+        }
+    }
+    host.commit_permit(&permit, origin, host.permit_batch(&permit, origin, Vec::new())).await?;
+    Ok((permit, None))
 }
 
 /// Starts a search for free budget. Each node starts in its own partition of a limit bucket, to avoid colliding with
 /// other leaders.
 fn budget_search(host: &impl LeaderHost, permit: &Permit) -> BudgetSearch {
-    let record = permit.subject().record();
-    let partition_index = record.party(host.name()).map_or(0, |party| party.get().saturating_sub(1));
-    BudgetSearch::new(permit.charges()).starting_in(Partition { index: partition_index, count: record.threshold.n() })
+    BudgetSearch::new(permit.charges()).starting_in(Partition::of_holder(permit.subject().record(), host.name()))
 }
 
 /// Whether a leader would sign with this peer now.

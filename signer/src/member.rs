@@ -1,4 +1,4 @@
-//! A node's answers to a leader. It joins a session (`join`), signs in one call (`direct`), votes without signing
+//! A node's answers to a leader. It joins a session (`join`), signs without one (`direct`), votes without signing
 //! (`vote`), reports its attempts (`report`), or stores a result. It does not trust the leader, and admits each request
 //! independently.
 
@@ -7,6 +7,7 @@ mod join;
 mod report;
 mod vote;
 
+pub use direct::{ExchangedPartial, exchange_partials};
 pub(crate) use join::read_signer_set;
 pub use join::{JoinedSession, Proposal, ProposalResponse, ProposedPresignature, join};
 pub(crate) use report::own_reports;

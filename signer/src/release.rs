@@ -89,7 +89,7 @@ impl UnreleasedPartial {
     /// Combines with the only other partial. The signatures reveal this node's partial, so they must not be sent before
     /// [`UnreleasedPartial::batch`] is durable.
     pub(crate) fn combine(
-        mut self,
+        &mut self,
         from: PartyIndex,
         partial: &[u8],
     ) -> Result<(Vec<Signature>, QuorumCertificate), Fault> {

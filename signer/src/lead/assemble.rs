@@ -1,6 +1,7 @@
 //! Chooses the signer set S: picks peers, proposes to them, and dismisses those that agreed if another one refuses.
 
 use super::attempt::AttemptError;
+use super::partitions::collides_with_early_vote;
 use super::{LeaderHost, is_ready};
 use crate::checks;
 use crate::host::SessionKey;
@@ -9,13 +10,19 @@ use crate::presign_pool::PoolScope;
 use crate::reservations::BudgetSearch;
 use crate::session::{Members, SessionError};
 use crate::sign_permit::Permit;
+use futures_util::future::join;
 use rand_core::Rng as _;
 use std::collections::BTreeSet;
+use std::time::Duration;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyRecord;
 use tally_domain::reason::Cause;
 use tally_domain::{Attempt, NodeName, Reason, Refusal, Reservations, SignerSet};
 use tally_mpc::Presigned;
+
+/// The pause after a collision with another leader's early vote. That leader writes the vote, and then asks this node
+/// to vote too. Afterwards, this node's search avoids the ranges.
+const EARLY_VOTE_PAUSE: Duration = Duration::from_millis(50);
 
 /// Peers to leave out, or to ask last, for the rest of this call.
 #[derive(Default)]
@@ -26,6 +33,9 @@ pub(super) struct Exclusions {
     suspects: BTreeSet<NodeName>,
     /// The first storage error reported by a peer.
     storage_error: Option<Refusal>,
+    /// Whether this call has given way to an early vote. It does so only once, so that a peer that always reports one
+    /// cannot block its partition.
+    has_given_way: bool,
 }
 
 impl Exclusions {
@@ -143,40 +153,59 @@ pub(super) async fn assemble<H: LeaderHost>(
                 direct_signing_offer: None,
             }),
         };
-        let responses = host.propose(&peers, permit, &proposal).await;
-        if responses.iter().all(|response| matches!(response, Ok(ProposalResponse::Joined(())))) {
+        let check = collides_with_early_vote(host, permit, reservations, &peers);
+        let (responses, collides) = join(host.propose(&peers, permit, &proposal), check).await;
+        let gives_way = collides && !std::mem::replace(&mut exclusions.has_given_way, true);
+        if !gives_way && responses.iter().all(|response| matches!(response, Ok(ProposalResponse::Joined(())))) {
             return Ok(AssembledSigners { inbox, members, signers, presigned });
         }
-        let (mut refusals, mut stored_result, mut has_conflict) = (Vec::new(), None, false);
-        for (peer, response) in peers.into_iter().zip(responses) {
-            match response {
-                Ok(ProposalResponse::Joined(())) => {
-                    host.send(&peer, &record.name, session, members.me(), SessionError::dismissal());
-                }
-                Ok(ProposalResponse::Completed(result)) => stored_result = Some(result),
-                Ok(ProposalResponse::Conflict(conflicts)) => {
-                    budget_search.note_conflicts(&conflicts);
-                    has_conflict = true;
-                }
-                Ok(ProposalResponse::PresignatureMissing) if presigned.is_some() => {
-                    host.pool().clear(&PoolScope::new(record, host.bundle().ecdsa_engine(), host.name(), &members));
-                    exclusions.suspects.insert(peer);
-                }
-                // The answer does not match the proposal, so treat the peer as unreachable.
-                Ok(ProposalResponse::PresignatureMissing | ProposalResponse::Signed(_)) => {
-                    refusals.push((peer, Reason::Signers.into()))
-                }
-                Err(refusal) => refusals.push((peer, refusal)),
-            }
-        }
-        if let Some(result) = stored_result {
-            return Err(AttemptError::Completed(result));
-        }
-        if has_conflict {
+        let responses = peers.into_iter().zip(responses).collect();
+        let refusals = call_off(host, record, (&proposal, &members), responses, exclusions, budget_search)?;
+        if gives_way {
+            host.pause(EARLY_VOTE_PAUSE).await;
             return Err(AttemptError::ReservationConflict);
         }
         detail = detail.or_else(|| refusals.iter().find_map(|(_, refusal)| refusal_detail(refusal)));
         exclude_peers(refusals, exclusions, &mut peer_error)?;
+    }
+}
+
+/// Dismisses the peers that have joined a session that does not take place, and returns the refusals of the others.
+/// Fails if a peer has the result or reports conflicting reservations.
+fn call_off(
+    host: &impl LeaderHost,
+    record: &KeyRecord,
+    (proposal, members): (&Proposal, &Members),
+    responses: Vec<(NodeName, Result<ProposalResponse, Refusal>)>,
+    exclusions: &mut Exclusions,
+    budget_search: &mut BudgetSearch,
+) -> Result<Vec<(NodeName, Refusal)>, AttemptError> {
+    let (mut refusals, mut stored_result, mut has_conflict) = (Vec::new(), None, false);
+    for (peer, response) in responses {
+        match response {
+            Ok(ProposalResponse::Joined(())) => {
+                host.send(&peer, &record.name, proposal.session, members.me(), SessionError::dismissal());
+            }
+            Ok(ProposalResponse::Completed(result)) => stored_result = Some(result),
+            Ok(ProposalResponse::Conflict(conflicts)) => {
+                budget_search.note_conflicts(&conflicts);
+                has_conflict = true;
+            }
+            Ok(ProposalResponse::PresignatureMissing) if proposal.pooled_presignature.is_some() => {
+                host.pool().clear(&PoolScope::new(record, host.bundle().ecdsa_engine(), host.name(), members));
+                exclusions.suspects.insert(peer);
+            }
+            // The answer does not match the proposal, so treat the peer as unreachable.
+            Ok(ProposalResponse::PresignatureMissing | ProposalResponse::Signed(_) | ProposalResponse::Voted(_)) => {
+                refusals.push((peer, Reason::Signers.into()));
+            }
+            Err(refusal) => refusals.push((peer, refusal)),
+        }
+    }
+    match stored_result {
+        Some(result) => Err(AttemptError::Completed(result)),
+        None if has_conflict => Err(AttemptError::ReservationConflict),
+        None => Ok(refusals),
     }
 }
 

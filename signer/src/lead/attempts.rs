@@ -25,7 +25,7 @@ const ATTEMPTS_MAX: u32 = 3;
 
 /// The leader's next step.
 enum State {
-    /// This node has voted in attempt 1: ask the peer to sign in one call.
+    /// This node has voted in attempt 1: ask the peer to sign without a session.
     Direct(Box<DirectAttempt>),
     /// Nothing shows an earlier attempt: start attempt 1 without asking the peers.
     First,
@@ -65,7 +65,7 @@ pub(super) async fn run(
     permit: &Permit,
     origin: &IntentSender,
     budget_search: &mut BudgetSearch,
-    direct_attempt: Option<DirectAttempt>,
+    direct_attempt: Option<Box<DirectAttempt>>,
 ) -> Result<Vec<u8>, Refusal> {
     let (exclusions, uncombinable) = Default::default();
     let mut attempts = Attempts {
@@ -79,7 +79,7 @@ pub(super) async fn run(
         attempt_count: 0,
     };
     let mut state = match direct_attempt {
-        Some(direct_attempt) => State::Direct(Box::new(direct_attempt)),
+        Some(direct_attempt) => State::Direct(direct_attempt),
         None if has_no_earlier_attempt(host, permit.subject().intent())? => State::First,
         None => State::Recover,
     };
@@ -176,9 +176,10 @@ impl<H: LeaderHost> Attempts<'_, H> {
     async fn attempt(&mut self, attempt: Attempt, abandonments: &[SignedMessage]) -> Result<Vec<u8>, AttemptError> {
         self.attempt_count += 1;
         let params = AttemptParams { attempt, abandonments };
-        let result =
-            attempt_once(self.host, self.permit, self.origin, &params, &mut self.exclusions, self.budget_search)
-                .await?;
+        let session =
+            attempt_once(self.host, self.permit, self.origin, &params, &mut self.exclusions, self.budget_search);
+        // Boxed, so that a direct signature does not carry the state of a session.
+        let result = Box::pin(session).await?;
         let bytes = result.encode_to_vec();
         let audience = if concerns_only_signers(self.permit) { Audience::Signers } else { Audience::All };
         self.host.announce(audience, self.permit.subject(), &bytes);

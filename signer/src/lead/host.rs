@@ -1,8 +1,9 @@
 //! The effects that only a leader needs: waiting, calling peers, and running its session.
 
+use crate::direct::PartialExchange;
 use crate::host::{Host, SessionKey};
 use crate::intent::VerifiedIntent;
-use crate::member::{Proposal, ProposalResponse, Reports};
+use crate::member::{Proposal, ProposalResponse, Reports, VoteOutcome};
 use crate::reservations::BudgetSearch;
 use crate::result::SignResult;
 use crate::session::FailedSession;
@@ -11,7 +12,7 @@ use crate::sign_session::SignInputs;
 use std::time::Duration;
 use tally_audit::event::IntentSender;
 use tally_domain::key::KeyRecord;
-use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Refusal};
+use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Refusal, Reservations};
 use tally_mpc::Presigned;
 
 /// The nodes to which a result is announced.
@@ -71,6 +72,8 @@ pub trait LeaderHost: Host {
     fn is_reachable(&self, peer: &NodeName) -> bool;
     /// Whether a peer last reported that it is in state sync and does not vote yet.
     fn is_syncing(&self, peer: &NodeName) -> bool;
+    /// How far a peer's clock was from this node's at the last heartbeat, in either direction.
+    fn clock_offset_ms(&self, peer: &NodeName) -> u64;
     /// Finds out anew whether these peers are reachable.
     async fn probe(&self, peers: &[NodeName]);
     /// Asks peers for their attempts at a request.
@@ -82,6 +85,13 @@ pub trait LeaderHost: Host {
         permit: &Permit,
         proposal: &Proposal,
     ) -> Vec<Result<ProposalResponse, Refusal>>;
+    /// Asks a voter outside the signer set for the vote whose encoded content is `body`. Once polled, the request is
+    /// delivered even if the future is dropped, so that every voter learns of the reservations.
+    async fn request_vote(&self, voter: NodeName, permit: &Permit, body: &[u8]) -> Result<VoteOutcome, Refusal>;
+    /// Makes the second call of a direct signature. Returns the member's partial signature.
+    async fn exchange_partials(&self, member: &NodeName, exchange: PartialExchange) -> Result<Vec<u8>, Refusal>;
+    /// Has a peer run [`Holds::suspend_early_votes`](crate::reservations::holds::Holds::suspend_early_votes).
+    async fn check_reservations(&self, peer: NodeName, reservations: &Reservations) -> Result<bool, Refusal>;
     /// Sends a message of a session in the background, unless the peer is banned for the key.
     fn send(&self, to: &NodeName, key: &KeyName, session: SessionKey, from: PartyIndex, bytes: Vec<u8>);
     /// Runs a [`SignSession`](crate::sign_session::SignSession) to its end.
@@ -95,6 +105,8 @@ pub trait LeaderHost: Host {
     async fn deliver_result(&self, member: &NodeName, sign_request: &SignRequest, result: &[u8]);
     /// Announces a durable result in the background.
     fn announce(&self, to: Audience, sign_request: &SignRequest, result: &[u8]);
+    /// Like [`LeaderHost::announce`] to all nodes, but leaves out `member`, which has the result.
+    fn announce_to_non_signers(&self, member: &NodeName, sign_request: &SignRequest, result: &[u8]);
 
     /// Starts timing a stage, for operators.
     fn begin_stage(&self, stage: &'static str) -> Self::Stage;

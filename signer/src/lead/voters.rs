@@ -3,11 +3,13 @@
 
 use super::LeaderHost;
 use crate::member::VoteOutcome;
-use crate::reservations::BucketConflict;
+use crate::reservations::{Ballot, BucketConflict};
 use crate::sign_permit::Permit;
+use futures_util::future::select_all;
 use std::collections::BTreeSet;
 use tally_domain::boot::SignedMessage;
 use tally_domain::reason::Cause;
+use tally_domain::roster::Roster;
 use tally_domain::{ExactReason, NodeName, Quorum, Reason, Refusal};
 
 /// Checks that a quorum is reachable, if a limit needs one, before an attempt reserves any budget. Voters that did not
@@ -36,11 +38,48 @@ pub(super) async fn check_quorum_reachable(host: &impl LeaderHost, permit: &Perm
         .with("available", reachable.len().to_string()))
 }
 
-fn reachable_voters(host: &impl LeaderHost, quorum: &Quorum) -> BTreeSet<NodeName> {
+pub(super) fn reachable_voters(host: &impl LeaderHost, quorum: &Quorum) -> BTreeSet<NodeName> {
     let mut voters = quorum.voters().clone();
     let can_vote = |peer: &NodeName| host.is_reachable(peer) && !host.is_fenced(peer) && !host.is_syncing(peer);
     voters.retain(|voter| voter == host.name() || can_vote(voter));
     voters
+}
+
+/// Asks all voters outside S at once, and counts their votes until the ballot lacks only those of S.
+///
+/// # Errors
+/// The last refusal, with the conflicts that all voters have reported, once no quorum is possible.
+pub(super) async fn collect_votes(
+    host: &impl LeaderHost,
+    permit: &Permit,
+    roster: &Roster,
+    ballot: &mut Ballot,
+) -> Result<(), NoVote> {
+    let (mut voters, body) = (ballot.missing_voters(), ballot.body().to_bytes());
+    let (mut requests, mut conflicts) = (Vec::new(), Vec::new());
+    for voter in &voters {
+        requests.push(Box::pin(host.request_vote(voter.clone(), permit, &body)));
+    }
+    while !requests.is_empty() && !ballot.missing_voters().is_empty() {
+        let (response, index, others) = select_all(requests).await;
+        // `select_all` removes the finished request in the same way.
+        let voter = voters.swap_remove(index);
+        requests = others;
+        let why = match read_vote(&voter, response).map(|vote| ballot.add(&voter, vote, roster)) {
+            Ok(Ok(())) => continue,
+            Ok(Err(_)) => Refusal::new(Reason::Voters),
+            Err(no_vote) => {
+                conflicts.extend(no_vote.conflicts);
+                no_vote.why
+            }
+        };
+        if !ballot.record_refusal(voter) {
+            let names: Vec<_> = ballot.refusing_voters().map(NodeName::as_str).collect();
+            let why = if why.reason == Reason::Voters { why.with("node", names.join(",")) } else { why };
+            return Err(NoVote { why, conflicts });
+        }
+    }
+    Ok(())
 }
 
 /// The reason why a voter did not vote.

@@ -1,45 +1,149 @@
-//! The member's side of a [signature in one call](crate::direct).
+//! The member's side of [direct signing](crate::direct).
 
-use super::check_still_active;
-use crate::direct::{DirectVote, Offer, Reply, is_eligible, record_failure};
+use super::{ProposalResponse, check_still_active};
+use crate::direct::{
+    DirectVote, Offer, PartialExchange, Reply, STAGE, WaitingAttempt, combine, is_eligible, record_failure,
+};
 use crate::host::Host;
+use crate::reservations::Ballot;
 use crate::session::{SessionError, concat_batches};
 use crate::sign_session::{SignInputs, failure};
 use tally_audit::event::IntentSender;
-use tally_domain::{Reason, Refusal};
+use tally_domain::boot::SignedMessage;
+use tally_domain::{KeyName, NodeName, Reason, Refusal};
 use tally_mpc::Presigned;
+use tally_ports::store::{AttemptState, WriteBatch};
 
-/// Verifies the leader's vote. Commits the permit, this node's vote and its partial in one write batch before anything
-/// is sent.
-pub(super) async fn reply(
+/// Verifies the leader's vote, and answers with this node's own. Without a limit, the answer also has this node's
+/// partial signature. All of it is committed in one write batch with the permit, before anything is sent.
+pub(super) async fn reply<S>(
     host: &impl Host,
     origin: &IntentSender,
     inputs: SignInputs,
     presigned: Presigned,
-    offer: Offer,
-) -> Result<Reply, Refusal> {
+    leader_offer: Offer,
+) -> Result<ProposalResponse<S>, Refusal> {
     if !is_eligible(inputs.reserved.permit()) {
         return Err(Refusal::new(Reason::ProtocolViolation)
             .with("detail", "this request needs a signing session and cannot be signed in one call"));
     }
     let now = host.now();
-    let computed = host.compute(|| {
-        let (own_vote, vote_batch) = DirectVote::new(&inputs, presigned, now);
-        let own_offer = own_vote.offer(&inputs);
-        let unreleased = own_vote.partial(&inputs, offer, now)?;
-        Ok::<_, SessionError>((own_offer, concat_batches(vote_batch, unreleased.batch(&inputs.boot, now)), unreleased))
-    });
-    let (offer, batch, unreleased) = match computed.await? {
-        Ok(computed) => computed,
-        Err(error) => return Err(record_failure(host, failure(&inputs, &error, false, now)).await?),
+    let vote = || {
+        let (own_vote, batch) = DirectVote::new(&inputs, presigned, now);
+        Ok((own_vote.offer(&inputs), own_vote.accept(&inputs, leader_offer)?, batch))
     };
+    if inputs.reserved.reservations().is_some() {
+        let (offer, votes, batch) = compute(host, &inputs, false, vote).await?;
+        commit_vote(host, origin, &inputs, batch).await?;
+        host.pool().waiting.insert(Box::new(WaitingAttempt { inputs, votes, voted_at: host.now() }));
+        return Ok(ProposalResponse::Voted(Box::new(offer)));
+    }
+    let sign = || {
+        let (offer, votes, batch) = vote()?;
+        let unreleased = votes.partial(&inputs, now)?;
+        Ok((offer, concat_batches(batch, unreleased.batch(&inputs.boot, now)), unreleased))
+    };
+    let (offer, batch, unreleased) = compute(host, &inputs, false, sign).await?;
+    commit_vote(host, origin, &inputs, batch).await?;
+    Ok(ProposalResponse::Signed(Box::new(Reply { offer, partial: unreleased.persisted().partial })))
+}
+
+/// A member's answer to the second call.
+#[derive(Debug, Clone)]
+pub struct ExchangedPartial {
+    /// The key that has signed.
+    pub key: KeyName,
+    /// The member's partial signature. It is on the member's disk, together with the result.
+    pub partial: Vec<u8>,
+}
+
+/// Answers a leader's second call. Checks the quorum certificate and the leader's partial signature, and commits this
+/// node's partial signature and the result in one write batch.
+///
+/// # Errors
+/// `SESSION_ABORTED` if the attempt no longer waits, for example after a restart. Any [`Refusal`] ends the attempt,
+/// because the presignature is gone.
+pub async fn exchange_partials(
+    host: &impl Host,
+    leader: &NodeName,
+    exchange: PartialExchange,
+) -> Result<ExchangedPartial, Refusal> {
+    let has_ended = || {
+        Refusal::new(Reason::SessionAborted).with("round", STAGE).with("detail", "the attempt has ended on this node")
+    };
+    let waiting = host.pool().waiting.take(leader, exchange.presignature, host.now()).ok_or_else(has_ended)?;
+    let WaitingAttempt { inputs, mut votes, .. } = *waiting;
+    let sign_request = inputs.reserved.permit().subject();
+    let _guard = host.try_lock(sign_request.intent()).ok_or(Reason::Contention)?;
+    // The request was unlocked between the calls, so another leader may have made this node abandon the attempt.
+    let attempts = host.attempts(sign_request.intent())?;
+    if !attempts.last().is_some_and(|row| row.attempt == inputs.attempt && matches!(row.state, AttemptState::Voted(_)))
+    {
+        return Err(has_ended());
+    }
+    check_may_answer(host, &inputs)?;
+    let now = host.now();
+    let sign = || {
+        count_votes(&mut votes.ballot, &inputs, exchange.votes)?;
+        let mut unreleased = votes.partial(&inputs, now)?;
+        let (_, batch) = combine(&inputs, &mut unreleased, &exchange.partial, now)?;
+        Ok((unreleased, batch))
+    };
+    let (unreleased, batch) = compute(host, &inputs, true, sign).await?;
+    host.commit(batch).await?;
+    check_may_answer(host, &inputs)?;
+    Ok(ExchangedPartial { key: sign_request.intent().key.clone(), partial: unreleased.persisted().partial })
+}
+
+/// Counts the votes that the leader has forwarded. An honest leader sends exactly those that the quorum needs.
+fn count_votes(ballot: &mut Ballot, inputs: &SignInputs, votes: Vec<SignedMessage>) -> Result<(), SessionError> {
+    let violation =
+        |what: &str| SessionError::Violation { from: inputs.leader.clone(), stage: STAGE, what: what.into() };
+    if votes.len() > ballot.missing_voters().len() {
+        return Err(violation("unexpected forwarded votes"));
+    }
+    let signers_votes = ballot.signer_votes();
+    for vote in votes {
+        ballot.add_forwarded(vote, inputs.bundle.roster()).map_err(|bad| violation(&bad.to_string()))?;
+    }
+    // The result contains the signers' votes, and must have the same bytes on both signers.
+    if ballot.signer_votes() != signers_votes {
+        return Err(violation("unexpected forwarded votes"));
+    }
+    if ballot.is_complete() { Ok(()) } else { Err(violation("too few votes for the limits that apply")) }
+}
+
+/// Runs a step's arithmetic. If a check fails, records the failure, and abandons the attempt if this node `has_voted`.
+async fn compute<T>(
+    host: &impl Host,
+    inputs: &SignInputs,
+    has_voted: bool,
+    work: impl FnOnce() -> Result<T, SessionError>,
+) -> Result<T, Refusal> {
+    match host.compute(work).await? {
+        Ok(computed) => Ok(computed),
+        Err(error) => Err(record_failure(host, failure(inputs, &error, has_voted, host.now())).await?),
+    }
+}
+
+async fn commit_vote(
+    host: &impl Host,
+    origin: &IntentSender,
+    inputs: &SignInputs,
+    batch: WriteBatch,
+) -> Result<(), Refusal> {
     let permit = inputs.reserved.permit();
     host.commit_permit(permit, origin, concat_batches(host.permit_batch(permit, origin, Vec::new()), batch)).await?;
-    // If a check below fails, the leader abandons the attempt and never releases its own partial signature. The partial
-    // that was just stored then cannot become part of a signature.
+    // If this fails, the leader abandons the attempt and never releases its own partial signature. A partial that was
+    // just stored then cannot become part of a signature.
+    check_may_answer(host, inputs)
+}
+
+fn check_may_answer(host: &impl Host, inputs: &SignInputs) -> Result<(), Refusal> {
+    let permit = inputs.reserved.permit();
     check_still_active(host, permit)?;
     if host.is_banned(&permit.subject().intent().key, &inputs.leader) {
         return Err(Refusal::new(Reason::PeerBanned).with("peer", inputs.leader.as_str()));
     }
-    Ok(Reply { offer, partial: unreleased.persisted().partial })
+    Ok(())
 }

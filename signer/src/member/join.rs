@@ -40,7 +40,7 @@ pub struct Proposal {
 pub struct ProposedPresignature {
     /// The hash that identifies the presignature (its binding).
     pub presignature: Digest,
-    /// The leader's vote, if it asks for a [signature in one call](crate::direct).
+    /// The leader's vote, if it asks for a [direct signature](crate::direct).
     pub direct_signing_offer: Option<Offer>,
 }
 
@@ -51,6 +51,8 @@ pub enum ProposalResponse<S = ()> {
     Joined(S),
     /// It has accepted the leader's offer and signed directly.
     Signed(Box<Reply>),
+    /// It has accepted the leader's offer under a limit, and waits for the votes of the other voters.
+    Voted(Box<Offer>),
     /// It does not have the proposed presignature.
     PresignatureMissing,
     /// It has the request's result.
@@ -127,9 +129,7 @@ pub async fn join<H: Host>(
     match (proposal.pooled_presignature.clone(), presigned) {
         (Some(_), None) => Ok(ProposalResponse::PresignatureMissing),
         (Some(ProposedPresignature { direct_signing_offer: Some(direct_signing_offer), .. }), Some(presigned)) => {
-            Ok(ProposalResponse::Signed(Box::new(
-                direct::reply(host, &origin, inputs, presigned, direct_signing_offer).await?,
-            )))
+            direct::reply(host, &origin, inputs, presigned, direct_signing_offer).await
         }
         (_, presigned) => {
             let inbox = open_session(host, &origin, proposal.session, &inputs, presigned.is_none()).await?;

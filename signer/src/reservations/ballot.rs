@@ -202,6 +202,11 @@ impl Ballot {
         self.refusing_voters.iter()
     }
 
+    /// The votes of S, ordered by party so that every member encodes them identically.
+    pub(crate) fn signer_votes(&self) -> Vec<SignedMessage> {
+        self.body.signers.iter().filter_map(|signer| self.votes.get(signer).cloned()).collect()
+    }
+
     /// The votes of voters outside S, for forwarding.
     pub fn non_signer_votes(&self) -> Vec<SignedMessage> {
         let others = self.votes.iter().filter(|(voter, _)| !self.body.signers.contains(voter));
@@ -229,9 +234,7 @@ impl Ballot {
         if !self.body.reservations.as_ref().is_none_or(|reservations| reservations.is_valid_at(now)) {
             return Err(BallotError::Expired);
         }
-        // Order the votes of S by party, so that every member encodes them identically.
-        let signer_votes = self.body.signers.iter().filter_map(|s| self.votes.get(s).cloned());
-        let votes = signer_votes.chain(self.non_signer_votes()).collect();
+        let votes = self.signer_votes().into_iter().chain(self.non_signer_votes()).collect();
         Ok((self.body, QuorumCertificate { votes }))
     }
 
@@ -265,10 +268,8 @@ fn verify_vote(vote: &SignedMessage, roster: &Roster) -> Result<(NodeName, VoteB
 /// result contains votes and is compared byte for byte. With a wrong ID, members would store different results for one
 /// request.
 pub(crate) fn key_ids_match(message: &SignedMessage, roster: &Roster) -> bool {
-    let signed_by = |envelope: &Envelope, key: &VerifyingKey| {
-        let name = key.to_string();
-        envelope.signatures.iter().all(|s| s.key_id == name)
-    };
+    let signed_by =
+        |envelope: &Envelope, key: &VerifyingKey| envelope.signatures.iter().all(|s| key.has_key_id(&s.key_id));
     let (Some(signed), Some(cert)) = (&message.signed, &message.boot_cert) else { return false };
     BootCert::verify(cert, roster).is_ok_and(|boot| {
         signed_by(signed, &boot.boot_key) && roster.node(&boot.node).is_some_and(|node| signed_by(cert, &node.identity))

@@ -9,8 +9,11 @@
 use crate::reservations::budget::{BucketSearch, BucketView, merged, subtract};
 use crate::reservations::voter::BucketConflict;
 use rand_core::Rng;
+use tally_domain::key::KeyRecord;
 use tally_domain::reservation::{BadReservation, INTERVALS_MAX};
-use tally_domain::{BucketId, BucketReservation, Charge, Interval, LimitId, Refusal, Reservations, UnixMillis};
+use tally_domain::{
+    BucketId, BucketReservation, Charge, Interval, LimitId, NodeName, Refusal, Reservations, UnixMillis,
+};
 
 /// Maximum number of reserved ranges per bucket that a leader accepts from voters in one call. This stops a malicious
 /// voter from exhausting its memory.
@@ -44,6 +47,21 @@ pub struct Partition {
 impl Partition {
     /// The whole bucket.
     pub const WHOLE: Self = Self { index: 0, count: 1 };
+
+    /// The partition of a key's share-holder, or the first one for any other node.
+    pub(crate) fn of_holder(record: &KeyRecord, node: &NodeName) -> Self {
+        let index = record.party(node).map_or(0, |party| party.get().saturating_sub(1));
+        Self { index, count: record.threshold.n() }
+    }
+
+    /// Whether any of the ranges that are reserved for `charges` overlaps this partition.
+    pub(crate) fn overlaps(self, charges: &[Charge], reservations: &Reservations) -> bool {
+        charges.iter().any(|charge| {
+            let in_bucket = reservations.buckets().iter().filter(|one| one.bucket() == charge.bucket);
+            let mut ranges = in_bucket.flat_map(BucketReservation::intervals);
+            self.range(charge.max).is_some_and(|partition| ranges.any(|range| range.overlaps(partition)))
+        })
+    }
 
     fn range(self, max: u128) -> Option<Interval> {
         let length = max.div_ceil(u128::from(self.count.max(1)));

@@ -10,7 +10,7 @@ mod gossip;
 mod view;
 mod window;
 
-pub use gossip::{broadcast_result, deliver_result, gossip_pending, on_announcement};
+pub use gossip::{broadcast_result, broadcast_result_except, deliver_result, gossip_pending, on_announcement};
 pub use view::{list_ended, list_pending, view, with_approvals, with_pending_state};
 pub use window::approval_expiry;
 

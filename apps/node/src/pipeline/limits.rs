@@ -6,6 +6,7 @@ pub mod home;
 pub mod usage;
 
 use crate::clock::now;
+use crate::net::links::{Patience, rpc};
 use crate::net::wire;
 use crate::pipeline::state::Pipeline;
 use crate::randomness::fresh_rng;
@@ -117,21 +118,27 @@ pub fn request_votes(
     for voter in voters {
         let (ctx, inbox, request) = (ctx.clone(), inbox.clone(), request.clone());
         tokio::spawn(async move {
-            let mut response = ctx.peers.call(&voter, |mut p| async move { p.vote(request).await }).await;
-            if let Ok(response) = &mut response {
-                ctx.fences.record_last_entry(&voter, response.leaf.take().map(wire::signed_message_from_proto));
-            }
+            let response = request_vote(&ctx, &voter, request).await;
             // The session may have ended meanwhile, and then needs no answer.
             let _ = inbox.send(to_inbound(voter, response)).await;
         });
     }
 }
 
-fn to_inbound(voter: NodeName, response: Result<v1::VoteResponse, Refusal>) -> Inbound {
-    let response = response.map(|response| match response.vote {
+/// Asks one voter.
+///
+/// # Errors
+/// The voter's refusal, or `SIGNERS` when it cannot be reached.
+pub async fn request_vote(ctx: &Pipeline, voter: &NodeName, request: v1::VoteRequest) -> Result<VoteOutcome, Refusal> {
+    let response = ctx.call_peer::<rpc::Vote>(voter, request, Patience::UntilTimeout).await?;
+    ctx.fences.record_last_entry(voter, response.leaf.map(wire::signed_message_from_proto));
+    Ok(match response.vote {
         Some(vote) => VoteOutcome::Vote(wire::signed_message_from_proto(vote)),
         None => VoteOutcome::Conflict(conflicts_from_proto(&response.in_the_way)),
-    });
+    })
+}
+
+fn to_inbound(voter: NodeName, response: Result<VoteOutcome, Refusal>) -> Inbound {
     match read_vote(&voter, response) {
         Ok(vote) => Inbound::Vote(vote),
         Err(NoVote { why: refusal, conflicts }) => Inbound::NoVote(voter, refusal, conflicts),

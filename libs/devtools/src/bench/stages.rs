@@ -7,7 +7,8 @@ use tally_cli_support::output::field;
 use tally_client::Client;
 
 /// Stages in the order in which a signature goes through them; other stages come last.
-const ORDER: [&str; 9] = ["admit", "direct", "propose", "hello", "offline", "vote", "quorum", "combine", "record"];
+const ORDER: [&str; 10] =
+    ["admit", "direct", "propose", "hello", "offline", "vote", "quorum", "combine", "exchange", "record"];
 
 /// The name under which nodes report the stages of signing sessions.
 const SIGN: &str = "sign";

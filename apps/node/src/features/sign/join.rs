@@ -2,12 +2,14 @@
 //! response.
 //!
 //! On the wire, `claims` are limit reservations, `in_the_way` lists the reservations that conflict with them,
-//! `out_of_stock` means that the presignature is missing, and `leaf` is the sender's signed audit log position.
+//! `out_of_stock` means that the presignature is missing, and `leaf` is the sender's signed audit log position. The
+//! transport adds it to the responses of `net::links::rpc`.
 
 use super::drive::drive_signature;
 use super::host::NodeHost;
 use super::messages;
 use super::stalls::OnStall;
+use crate::clock::now;
 use crate::features::bundle;
 use crate::features::shares::epochs;
 use crate::features::sign::SignContext;
@@ -17,9 +19,10 @@ use crate::pipeline::request::{self, offload};
 use crate::pipeline::state::last_signed::SigningRole;
 use std::sync::Arc;
 use tally_audit::event::IntentSender;
-use tally_domain::{Attempt, Epoch, NodeName, Refusal};
+use tally_domain::{Attempt, Digest, Epoch, NodeName, Refusal, Reservations};
 use tally_proto::v1;
-use tally_signer::member::{self, JoinedSession, Proposal, ProposalResponse, VoteOutcome};
+use tally_signer::direct::PartialExchange;
+use tally_signer::member::{self, ExchangedPartial, JoinedSession, Proposal, ProposalResponse, VoteOutcome};
 use tracing::Instrument as _;
 
 /// Answers a proposal to sign: joins, returns the result if there is one already, or refuses.
@@ -53,13 +56,46 @@ pub async fn propose_sign(
     match offload(ctx, verified.intent(), member::join(&NodeHost::new(ctx), leader, &verified, &proposal)).await? {
         ProposalResponse::Joined(joined) => drop(tokio::spawn(participate(ctx.clone(), joined).in_current_span())),
         ProposalResponse::Signed(reply) => {
-            (response.offer, response.partial) = (Some(messages::offer_to_proto(ctx, &reply.offer)), reply.partial);
+            (response.offer, response.partial) = (Some(messages::offer_to_proto(&reply.offer)), reply.partial);
         }
+        ProposalResponse::Voted(offer) => response.offer = Some(messages::offer_to_proto(&offer)),
         ProposalResponse::PresignatureMissing => response.out_of_stock = true,
         ProposalResponse::Completed(result) => response.result = result,
         ProposalResponse::Conflict(conflicts) => response.in_the_way = limits::conflicts_to_proto(&conflicts),
     }
     Ok(response)
+}
+
+/// Answers the second call of a signature under a limit with this node's partial signature.
+///
+/// # Errors
+/// A [`Refusal`].
+pub async fn exchange_partials(
+    ctx: &Arc<SignContext>,
+    leader: NodeName,
+    request: v1::ExchangePartialsRequest,
+) -> Result<v1::ExchangePartialsResponse, Refusal> {
+    ctx.fences.record_last_entry(&leader, request.leaf.map(wire::signed_message_from_proto));
+    let exchange = PartialExchange {
+        presignature: Digest::from_slice(&request.presignature).ok_or_else(|| Refusal::malformed("presignature"))?,
+        votes: request.votes.into_iter().map(wire::signed_message_from_proto).collect(),
+        partial: request.partial,
+    };
+    let ExchangedPartial { key, partial } = member::exchange_partials(&NodeHost::new(ctx), &leader, exchange).await?;
+    ctx.record_signature(&key, SigningRole::Participant);
+    Ok(v1::ExchangePartialsResponse { partial, leaf: None })
+}
+
+/// Suspends this node's early votes in the limit buckets in which another leader is about to reserve budget.
+///
+/// # Errors
+/// `MALFORMED`.
+pub fn check_reservations(
+    ctx: &SignContext,
+    request: &v1::CheckReservationsRequest,
+) -> Result<v1::CheckReservationsResponse, Refusal> {
+    let reservations = Reservations::from_bytes(&request.claims).map_err(|_| Refusal::malformed("claims"))?;
+    Ok(v1::CheckReservationsResponse { in_use: ctx.budget_holds.suspend_early_votes(&reservations, now()) })
 }
 
 /// Runs this node's side of a session.
@@ -102,11 +138,9 @@ pub async fn vote(
     epochs::catch_up_if_signers_differ(&ctx.shares, &leader, &verified.intent().key, &vote_request.body.signers).await;
     let key = request::get_or_fetch_key(ctx, &leader, &verified.intent().key).await;
     Ok(match offload(ctx, verified.intent(), member::vote(&host, leader, &verified, key, vote_request)).await? {
-        VoteOutcome::Vote(vote) => v1::VoteResponse {
-            vote: Some(wire::signed_message_to_proto(&vote)),
-            in_the_way: Vec::new(),
-            leaf: ctx.last_log_entry(),
-        },
+        VoteOutcome::Vote(vote) => {
+            v1::VoteResponse { vote: Some(wire::signed_message_to_proto(&vote)), in_the_way: Vec::new(), leaf: None }
+        }
         VoteOutcome::Conflict(conflicts) => {
             v1::VoteResponse { vote: None, in_the_way: limits::conflicts_to_proto(&conflicts), leaf: None }
         }

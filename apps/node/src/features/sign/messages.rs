@@ -1,6 +1,6 @@
 //! Wire conversions of proposals and reports. `tally-signer` validates their content.
 //!
-//! In signing with a presignature in one call, an offer is a signer's vote, sent with its seed of the presignature
+//! In signing without a session, an offer is a signer's vote, sent with its seed of the presignature
 //! (`opening`). On the wire, `claims` are limit reservations, `in_the_way` lists conflicting ones, and `leaf` is the
 //! sender's signed audit log position.
 
@@ -15,7 +15,7 @@ use tally_signer::direct::{Offer, Reply};
 use tally_signer::member::{Proposal, ProposalResponse, ProposedPresignature, Reports};
 use tally_signer::recovery::{AttemptOutcome, AttemptReport};
 
-pub(super) fn proposal_to_proto(ctx: &SignContext, permit: &Permit, proposal: &Proposal) -> v1::ProposeSignRequest {
+pub(super) fn proposal_to_proto(permit: &Permit, proposal: &Proposal) -> v1::ProposeSignRequest {
     let presigned = proposal.pooled_presignature.as_ref();
     v1::ProposeSignRequest {
         session: proposal.session.to_vec(),
@@ -28,9 +28,7 @@ pub(super) fn proposal_to_proto(ctx: &SignContext, permit: &Permit, proposal: &P
         claims: proposal.reservations.clone(),
         abandonments: proposal.abandonments.iter().map(wire::signed_message_to_proto).collect(),
         presignature: presigned.map(|presigned| presigned.presignature.0.to_vec()).unwrap_or_default(),
-        offer: presigned
-            .and_then(|presigned| presigned.direct_signing_offer.as_ref())
-            .map(|offer| offer_to_proto(ctx, offer)),
+        offer: presigned.and_then(|presigned| presigned.direct_signing_offer.as_ref()).map(offer_to_proto),
     }
 }
 
@@ -50,11 +48,11 @@ pub(super) fn presigned_from_proto(
     }))
 }
 
-pub(super) fn offer_to_proto(ctx: &SignContext, offer: &Offer) -> v1::Offer {
+pub(super) fn offer_to_proto(offer: &Offer) -> v1::Offer {
     v1::Offer {
         vote: Some(wire::signed_message_to_proto(&offer.vote)),
         opening: offer.opening.to_vec(),
-        leaf: ctx.last_log_entry(),
+        leaf: None,
         nonce_opening: offer.nonce_opening.clone(),
     }
 }
@@ -79,10 +77,11 @@ pub(super) fn proposal_response_from_proto(
     } else if response.out_of_stock {
         ProposalResponse::PresignatureMissing
     } else if let Some(offer) = response.offer {
-        ProposalResponse::Signed(Box::new(Reply {
-            offer: offer_from_proto(ctx, peer, offer)?,
-            partial: response.partial,
-        }))
+        let offer = offer_from_proto(ctx, peer, offer)?;
+        match response.partial {
+            partial if partial.is_empty() => ProposalResponse::Voted(Box::new(offer)),
+            partial => ProposalResponse::Signed(Box::new(Reply { offer, partial })),
+        }
     } else {
         ProposalResponse::Joined(())
     })

@@ -7,6 +7,7 @@ use crate::features::sign::drive::{SessionMachine as _, deliver, drive_presignin
 use crate::features::sign::messages;
 use crate::features::sign::pending_checks::SessionWithMarker;
 use crate::features::sign::stalls::OnStall;
+use crate::net::links::{Patience, rpc};
 use crate::net::stall::{self, Delay};
 use crate::net::wire;
 use crate::pipeline::request::decisions;
@@ -20,19 +21,21 @@ use futures_util::future::join_all;
 use std::time::Duration;
 use tally_audit::event::IntentSender;
 use tally_domain::key::KeyRecord;
-use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal};
+use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal, Reservations};
 use tally_mpc::Presigned;
 use tally_ports::store::{EpochState, WriteBatch};
 use tally_proto::v1;
 use tally_signer::admit::{Permit, SignRequest, VerifiedIntent};
+use tally_signer::direct::PartialExchange;
 use tally_signer::host::SessionKey;
 use tally_signer::lead::{Audience, LeaderHost};
-use tally_signer::member::{Proposal, ProposalResponse, Reports};
+use tally_signer::member::{Proposal, ProposalResponse, Reports, VoteOutcome};
 use tally_signer::presign::{self, PresignHost, PresignParams};
 use tally_signer::reservations::BudgetSearch;
 use tally_signer::result::SignResult;
 use tally_signer::session::{FailedSession, SessionError};
 use tally_signer::sign_session::{SignInputs, SignSession};
+use tracing::Instrument as _;
 
 impl LeaderHost for NodeHost {
     type Stage = StageTimer;
@@ -96,6 +99,10 @@ impl LeaderHost for NodeHost {
         self.ctx.peers.status(peer).reachable
     }
 
+    fn clock_offset_ms(&self, peer: &NodeName) -> u64 {
+        self.ctx.peers.status(peer).clock_offset_ms.unsigned_abs()
+    }
+
     fn is_syncing(&self, peer: &NodeName) -> bool {
         self.ctx.peers.status(peer).syncing
     }
@@ -132,10 +139,9 @@ impl LeaderHost for NodeHost {
         proposal: &Proposal,
     ) -> Vec<Result<ProposalResponse, Refusal>> {
         join_all(peers.iter().map(|peer| async move {
-            let request = messages::proposal_to_proto(&self.ctx, permit, proposal);
-            let request = stall::request(request, self.skipped.can_replace(&self.ctx, permit, peer));
-            let response =
-                self.ctx.peers.call_with_probe(peer, |mut p| async move { p.propose_sign(request).await }).await;
+            let request = messages::proposal_to_proto(permit, proposal);
+            let patience = Patience::probing(self.skipped.can_replace(&self.ctx, permit, peer));
+            let response = self.ctx.call_peer::<rpc::ProposeSign>(peer, request, patience).await;
             if is_stalled(&response) {
                 self.skipped.record(peer);
                 // The peer may still join when its write completes, and would then hold the request until its timeout.
@@ -153,6 +159,33 @@ impl LeaderHost for NodeHost {
             messages::proposal_response_from_proto(&self.ctx, peer, response?)
         }))
         .await
+    }
+
+    async fn request_vote(&self, voter: NodeName, permit: &Permit, body: &[u8]) -> Result<VoteOutcome, Refusal> {
+        let (ctx, envelope) = (self.ctx.pipeline.clone(), permit.subject().verified().envelope());
+        let request = limits::vote_request(&ctx, envelope, permit.approvals(), body.to_vec());
+        // The task outlives a leader that has enough votes, and records whether this voter is reachable.
+        let call = tokio::spawn(async move { limits::request_vote(&ctx, &voter, request).await }.in_current_span());
+        call.await.unwrap_or(Err(Reason::Bug.into()))
+    }
+
+    async fn exchange_partials(&self, member: &NodeName, exchange: PartialExchange) -> Result<Vec<u8>, Refusal> {
+        let request = v1::ExchangePartialsRequest {
+            presignature: exchange.presignature.0.to_vec(),
+            votes: exchange.votes.iter().map(wire::signed_message_to_proto).collect(),
+            partial: exchange.partial,
+            leaf: None,
+        };
+        // No probe: this node has released its partial, so no other peer could finish the attempt sooner.
+        let response = self.ctx.call_peer::<rpc::ExchangePartials>(member, request, Patience::UntilTimeout).await?;
+        self.ctx.fences.record_last_entry(member, response.leaf.map(wire::signed_message_from_proto));
+        Ok(response.partial)
+    }
+
+    async fn check_reservations(&self, peer: NodeName, reservations: &Reservations) -> Result<bool, Refusal> {
+        let request = v1::CheckReservationsRequest { claims: reservations.to_bytes() };
+        let response = self.ctx.call_peer::<rpc::CheckReservations>(&peer, request, Patience::UntilHung).await?;
+        Ok(response.in_use)
     }
 
     fn send(&self, to: &NodeName, key: &KeyName, session: SessionKey, from: PartyIndex, bytes: Vec<u8>) {
@@ -180,6 +213,11 @@ impl LeaderHost for NodeHost {
     fn announce(&self, to: Audience, sign_request: &SignRequest, result: &[u8]) {
         self.ctx.record_signature(&sign_request.intent().key, SigningRole::Leader);
         approval::broadcast_result(&self.ctx, to, sign_request.verified(), result);
+    }
+
+    fn announce_to_non_signers(&self, member: &NodeName, sign_request: &SignRequest, result: &[u8]) {
+        self.ctx.record_signature(&sign_request.intent().key, SigningRole::Leader);
+        approval::broadcast_result_except(&self.ctx, member, sign_request.verified(), result);
     }
 
     fn begin_stage(&self, stage: &'static str) -> StageTimer {
