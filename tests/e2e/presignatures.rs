@@ -24,7 +24,7 @@ async fn pool_of(cluster: &Cluster, i: usize, name: &str) -> (u32, u32) {
     stocks.get(&key(name)).map_or((0, 0), |stock| (stock.ready, stock.wanted))
 }
 
-async fn wait_pool_filled(cluster: &Cluster, name: &str) {
+pub async fn wait_pool_filled(cluster: &Cluster, name: &str) {
     wait_until(
         "the pool is full",
         async || matches!(pool(cluster, name).await, (ready, wanted) if ready >= wanted.max(1)),
@@ -38,7 +38,7 @@ async fn stage_count(cluster: &Cluster, stage: &str) -> u64 {
     stages.iter().filter(|s| s.session == "sign" && s.stage == stage).map(|s| s.count).sum()
 }
 
-fn held_for_peers(cluster: &Cluster, i: usize) -> f64 {
+pub fn held_for_peers(cluster: &Cluster, i: usize) -> f64 {
     telemetry::metric_value(cluster, i, "tally_presignatures{leader=\"peer\"}")
 }
 

@@ -1,8 +1,10 @@
 //! Presignatures that are made ahead of time. The schedules of the other files have them for every odd seed.
 
 use crate::{ECDSA, TAPROOT, THREE_OF_FIVE, TWO_OF_THREE, assert_no_violations, count};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::dsse::Envelope;
-use tally_domain::{NodeName, Reason, Scheme};
+use tally_domain::{EcdsaEngine, NodeName, Reason, Scheme};
 use tally_sim::world::Limit;
 use tally_sim::{Behaviour, Cluster, Faults, Genesis, Part, World};
 
@@ -80,6 +82,34 @@ fn a_leader_that_missed_a_result_and_voted_for_other_content_still_gives_the_res
     cluster.verify(genesis, &[first, other], |_| true);
     cluster.verify_logs(|_| true);
     assert_no_violations(&cluster, 2);
+}
+
+#[test]
+fn leader_takes_the_presignature_with_the_nearest_peer_whichever_is_older() {
+    let (genesis, names) = (&*TWO_OF_THREE, &TWO_OF_THREE.world.names);
+    for (near, distant) in [(&names[1], &names[2]), (&names[2], &names[1])] {
+        let mut cluster = with_full_pools(genesis, 1);
+        let pool = cluster.pool_of(&names[0]);
+        let take = |cluster: &Cluster, usable: &dyn Fn(&NodeName) -> bool| {
+            pool.take_as_leader(&genesis.created.record, EcdsaEngine::Native, cluster.now(), usable)
+        };
+        // Each signature replaces one presignature, with a random peer.
+        for id in 1..=u8::MAX {
+            let peers = RefCell::new(BTreeSet::new());
+            let note_and_skip = |peer: &NodeName| {
+                peers.borrow_mut().insert(peer.clone());
+                false
+            };
+            if take(&cluster, &note_and_skip).is_none() && peers.borrow().len() == 2 {
+                break;
+            }
+            assert!(submit(&mut cluster, genesis, &names[0], id).1);
+        }
+        pool.set_distance_ranks(BTreeMap::from([(near.clone(), 0), (distant.clone(), 1)]));
+        for peer in [near, distant] {
+            assert_eq!(take(&cluster, &|_| true).unwrap().1, std::slice::from_ref(peer));
+        }
+    }
 }
 
 #[test]
