@@ -226,7 +226,9 @@ class Contender(Cluster):
         """Measures the rate of one client, after a warm-up at the same delay."""
         arguments = f"{self.signing(key)} --concurrency {DISTANT_CALLERS}"
         with self.delayed(round_trip_ms):
-            self.bench(f"{arguments} --count {DISTANT_CALLERS} --seconds 600")
+            # Running nodes remember the shortest round trip of the last minute.
+            self.restart()
+            self.bench(f"{arguments} --count {3 * DISTANT_CALLERS} --seconds 600")
             rate = self.bench(f"{arguments} --seconds {seconds}").rate
         self.restart()
         return {"rate": rate}
