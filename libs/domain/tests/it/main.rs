@@ -15,5 +15,6 @@ mod freezes;
 mod hsm_keys;
 mod passkeys;
 mod public_keys;
+mod verification;
 mod wrap;
 mod wycheproof;

@@ -16,7 +16,7 @@ fn strict(key: &[u8; 32], message: &[u8], signature: &[u8; 64]) -> bool {
 
 /// Signs with `s = nonce + k * secret`, whatever the encodings of the key and of R are.
 fn sign(secret: Scalar, key: &[u8; 32], nonce: Scalar, r: [u8; 32], message: &[u8]) -> [u8; 64] {
-    let k = Scalar::from_bytes_mod_order_wide(&Sha512::digest([&r, key, message].concat()).into());
+    let k = Scalar::from_bytes_mod_order_wide(&Sha512::digest([&r[..], key, message].concat()).into());
     [r, (nonce + k * secret).to_bytes()].concat().try_into().unwrap()
 }
 
@@ -125,7 +125,7 @@ fn non_canonical_r_and_s_are_refused() {
     assert!(subject.verdict(b"m", &signature));
     // Each round adds the group order to s, as (order - 1) + 1. Fourteen multiples always fit in 256 bits.
     for _ in 0..14 {
-        let mut carry = 1;
+        let mut carry = 1_u16;
         for (byte, addend) in signature[32..].iter_mut().zip((-Scalar::ONE).to_bytes()) {
             let [low, high] = (u16::from(*byte) + u16::from(addend) + carry).to_le_bytes();
             (*byte, carry) = (low, u16::from(high));
