@@ -293,11 +293,12 @@ async fn s_3_3_home_node_killed_at_any_durable_write_makes_one_key_and_one_signa
         cluster.wait_for_crash(0).await;
         cluster.launch(0, &[]);
         cluster.wait_serving(0).await;
-        let stored = cluster.at(0).request(id).await.unwrap().state;
+        let stored = cluster.at(0).request(id).await.map(|request| request.state);
         let signed = client.sign(&intent).await.unwrap();
         match (place, stored) {
-            ("complete.after", RequestState::Completed(Some(stored))) => assert_eq!(*stored, signed),
-            ("complete.before", RequestState::Received) => {}
+            ("complete.after", Ok(RequestState::Completed(Some(stored)))) => assert_eq!(*stored, signed),
+            // The permit shares the result's commit, so the node has neither.
+            ("complete.before", Err(error)) if has_reason(&error, Reason::RequestNotFound) => {}
             other => panic!("{other:?}"),
         }
         for i in 0..3 {

@@ -76,7 +76,7 @@ async fn followers_serve_from_the_owners_state_and_support_rolling_upgrades() {
         at_follower(&cluster, 1, async || vault::unwrap_blob(&direct, "vault", &blob).await).await,
         b"a data key of 24 bytes.."
     );
-    let signed = at_follower(&cluster, 2, async || sign(&direct, jwt("by a follower")).await.unwrap()).await;
+    let signed = at_follower(&cluster, 1, async || sign(&direct, jwt("by a follower")).await.unwrap()).await;
     verify_ed25519(&signed.public_key[signed.public_key.len() - 32..], b"by a follower", &signed.signature);
     // Work that only the owner can do, sent to each of a follower's two addresses.
     for through in [&direct, &client_at(&cluster, "payouts-1", all[1].port)] {
@@ -135,7 +135,7 @@ async fn one_result_and_no_stale_responses(cluster: &Cluster, direct: &Client, t
     at_follower(cluster, 1, async || vault::wrap(direct, "vault", &[1; 32]).await.unwrap()).await;
     vault::change(&at_owner, "vault", tally_domain::KekChange::Rotate).await.unwrap();
     assert_eq!(vault::wrap(direct, "vault", &[1; 32]).await.unwrap().by.version.0, 2);
-    at_follower(cluster, 2, async || sign(direct, jwt("before the freeze")).await.unwrap()).await;
+    at_follower(cluster, 1, async || sign(direct, jwt("before the freeze")).await.unwrap()).await;
     freeze(&at_owner, &key_scope("jwt")).await.unwrap();
     assert_eq!(reason(sign(direct, jwt("frozen")).await), Reason::Frozen);
 }

@@ -82,6 +82,27 @@ fn every_operation_passes_through_the_pipe_and_back() {
 }
 
 #[test]
+fn calls_that_share_writes_each_get_their_own_response() {
+    let fixture = Fixture::new();
+    let hsm = fixture.provisioned();
+    // More calls than one write carries.
+    let calls: Vec<_> = (0..70_u8).map(|n| hsm.sign_identity(vec![n])).collect();
+    for (n, call) in (0_u8..).zip(calls) {
+        hsm.identity().verify(&[n], &wait(call).unwrap()).unwrap();
+    }
+}
+
+#[test]
+fn call_starts_even_if_its_future_is_never_polled() {
+    let fixture = Fixture::new();
+    let hsm = fixture.provisioned();
+    // A zero delay makes the fault module log the call.
+    fixture.set_faults("C_GenerateKey delay_ms=0");
+    drop(hsm.create_sealing_key(KEY));
+    wait_until("the call", || fixture.count("C_GenerateKey") > 0);
+}
+
+#[test]
 fn call_too_large_for_a_frame_is_rejected_and_other_calls_continue() {
     let fixture = Fixture::new();
     let hsm = fixture.provisioned();
