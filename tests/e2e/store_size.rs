@@ -52,5 +52,5 @@ async fn a_signature_takes_its_log_entries_and_at_most_a_kilobyte() {
     // The first signature stores what is needed only once, such as the peers' boot certificates.
     sign(&client, pay(SIGNATURES, 1)).await.unwrap();
     assert_small(&cluster, "Ed25519 on the direct path", |n| message_params(&format!("message {n}"))).await;
-    assert_small(&cluster, "ECDSA in sessions under a limit", |n| pay(n, 1)).await;
+    assert_small(&cluster, "ECDSA under a limit", |n| pay(n, 1)).await;
 }

@@ -9,6 +9,8 @@
 //!   may thus be proposed any attempt, with every promise that exists.
 //! - A node may try to promise at any time, even while its session runs or after it has released. That covers a
 //!   release or a promise that reaches the disk after its task has lost the request's lock.
+//! - Signing in two calls has the writes of a session with a pooled presignature. Its member commits the release and
+//!   the result together, which the model allows as two consecutive steps.
 //! - The malicious node has signed every possible vote and promise, and has every partial signature of its own.
 
 use crate::memo::{Memo, Table};

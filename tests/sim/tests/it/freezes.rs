@@ -31,7 +31,7 @@ fn unfreeze_all(cluster: &mut Cluster, rng: &mut StdRng, freezes: &[(FreezeName,
 
 /// Delivers requests and freezes to random nodes at random times. Then stops the faults, gossips all freezes and lifts
 /// them.
-fn run_schedule(genesis: &Genesis, seed: u64, counts: &mut BTreeMap<&'static str, u64>) {
+pub fn run_schedule(genesis: &Genesis, seed: u64, counts: &mut BTreeMap<&'static str, u64>) {
     let mut rng = StdRng::seed_from_u64(seed ^ 0xf1ee);
     let mut cluster = crate::cluster_of(genesis, seed, Faults::random(&mut rng));
     let names = genesis.world.names.clone();

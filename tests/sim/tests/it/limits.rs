@@ -13,7 +13,7 @@ use tally_domain::{NodeName, Reason, Scheme};
 use tally_sim::world::Limit;
 use tally_sim::{Behaviour, Cluster, Faults, Genesis, World};
 
-const LIMIT: Limit = Limit { max: 60, window_ms: 60_000 };
+pub const LIMIT: Limit = Limit { max: 60, window_ms: 60_000 };
 
 /// Three signers: a quorum is all of them.
 static PLAIN: LazyLock<Genesis> = LazyLock::new(|| genesis(3, 0, 2));
@@ -26,7 +26,7 @@ fn genesis(signers: u8, witnesses: u8, t: u32) -> Genesis {
 
 /// The faulty nodes in a run.
 #[derive(Clone, Copy, PartialEq)]
-enum Faulty {
+pub enum Faulty {
     Nobody,
     /// A signer votes for everything and remembers nothing of it, and a witness is restored from an older copy of its
     /// disk, again and again: one bad and one restored voter, which is what four votes of five withstand.
@@ -82,7 +82,7 @@ fn count_completed(cluster: &mut Cluster, requests: &[Envelope], at: &NodeName) 
     responses.filter(|response| matches!(response, Some(Ok(_)))).count()
 }
 
-fn run_schedule(genesis: &Genesis, faulty: Faulty, seed: u64, counts: &mut BTreeMap<&'static str, u64>) {
+pub fn run_schedule(genesis: &Genesis, faulty: Faulty, seed: u64, counts: &mut BTreeMap<&'static str, u64>) {
     let mut rng = StdRng::seed_from_u64(seed ^ 0x11a1);
     let mut run = Run { genesis, cluster: crate::cluster_of(genesis, seed, Faults::random(&mut rng)), faulty, seed };
     let last = genesis.world.names.last().unwrap();

@@ -25,6 +25,7 @@ mod rosters;
 mod schedules;
 mod shares;
 mod silence;
+mod two_calls;
 
 use std::sync::LazyLock;
 use tally_domain::dsse::Envelope;
