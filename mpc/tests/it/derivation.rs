@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use sha2::Sha512;
 use tally_domain::{DerivationPath, Digest, Scheme};
 use tally_mpc::fault::Misuse;
-use tally_mpc::{Fault, derive, xpub};
+use tally_mpc::{Fault, derive, derive_output, xpub};
 
 /// BIP-32, test vector 2: the chain m.
 const MASTER: &str =
@@ -119,6 +119,29 @@ fn derivation_rejects_invalid_public_keys() {
             assert_eq!(fault, misuse(Misuse::BadPublicKey), "{bad:?}");
         }
     }
+}
+
+/// Derived keys are cached, so each case differs from the first in exactly one argument.
+#[test]
+fn every_argument_changes_the_derived_key_and_repeating_a_call_does_not() {
+    let root = |byte| secp256k1::SecretKey::from_byte_array([byte; 32]).unwrap().public_key(secp256k1::SECP256K1);
+    let cases = [
+        (Scheme::Taproot, 1, 1, "m/0", None),
+        (Scheme::EcdsaSecp256k1, 1, 1, "m/0", None),
+        (Scheme::Taproot, 2, 1, "m/0", None),
+        (Scheme::Taproot, 1, 2, "m/0", None),
+        (Scheme::Taproot, 1, 1, "m/1", None),
+        (Scheme::Taproot, 1, 1, "m/0/0", None),
+        (Scheme::Taproot, 1, 1, "m/0", Some(Digest([0; 32]))),
+    ];
+    let derive_all = || {
+        cases.map(|(scheme, key, chain_code, at, scripts)| {
+            derive_output(scheme, &root(key).serialize(), &Digest([chain_code; 32]), &path(at), scripts).unwrap()
+        })
+    };
+    let first = derive_all();
+    assert_eq!(std::collections::BTreeSet::from_iter(first.iter().map(|key| &key.public_key)).len(), cases.len());
+    assert_eq!(derive_all(), first);
 }
 
 /// Derives an Ed25519 child as documented, with a different curve library from the one that signs.

@@ -14,6 +14,7 @@ mod batches;
 mod blame;
 mod checks;
 mod derivation;
+mod ed25519;
 mod engines;
 mod harness;
 mod import;

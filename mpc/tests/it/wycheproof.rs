@@ -1,5 +1,6 @@
 //! Runs the Wycheproof vectors against the verification that every node applies to a finished signature.
 
+use k256::ecdsa::{RecoveryId, VerifyingKey};
 use sha2::{Digest as _, Sha256};
 use tally_domain::Scheme;
 use tally_mpc::{Signature, verify};
@@ -9,11 +10,26 @@ use wycheproof::{TestResult, ecdsa, eddsa};
 /// The largest accepted s: half the order of the curve.
 const HALF: &str = "7fffffffffffffffffffffffffffffff5d576e7357a4501ddfe92f46681b20a0";
 
+/// The verdict of nodes of earlier releases, which verify with `k256`.
+fn k256_accepts(key: &[u8], digest: &[u8], r: [u8; 32], s: [u8; 32], id: u8) -> bool {
+    let (Ok(signature), Some(id)) = (k256::ecdsa::Signature::from_scalars(r, s), RecoveryId::from_byte(id)) else {
+        return false;
+    };
+    let recovered = VerifyingKey::recover_from_prehash(digest, &signature, id);
+    signature.normalize_s() == signature && recovered.is_ok_and(|found| found.to_sec1_point(true).as_bytes() == key)
+}
+
+/// Verifies a signature, and checks that `k256` gives the same verdict.
+fn accepts_ecdsa(key: &[u8], digest: &[u8], r: [u8; 32], s: [u8; 32], recovery_id: u8) -> bool {
+    let verdict = verify(Scheme::EcdsaSecp256k1, key, digest, &Signature::Ecdsa { r, s, recovery_id });
+    assert_eq!(verdict, digest.len() == 32 && k256_accepts(key, digest, r, s, recovery_id));
+    verdict
+}
+
 /// Returns the number of recovery IDs with which the signature verifies.
 fn valid_recovery_ids(key: &[u8], message: &[u8], r: [u8; 32], s: [u8; 32]) -> usize {
     let digest = Sha256::digest(message);
-    let signs = |id: &u8| verify(Scheme::EcdsaSecp256k1, key, &digest, &Signature::Ecdsa { r, s, recovery_id: *id });
-    (0..=u8::MAX).filter(signs).count()
+    (0..=u8::MAX).filter(|id| accepts_ecdsa(key, &digest, r, s, *id)).count()
 }
 
 fn compressed(point: &[u8]) -> Vec<u8> {
@@ -65,6 +81,24 @@ fn ecdsa_verification_matches_wycheproof_on_malleability() {
         }
     }
     assert!(valid > 10 && invalid > 10, "{valid} {invalid}");
+}
+
+/// Wycheproof has only digests of messages, and only keys in one encoding.
+#[test]
+fn ecdsa_verification_reduces_the_digest_and_needs_the_compressed_key() {
+    let secret = secp256k1::SecretKey::from_byte_array([7; 32]).unwrap();
+    let key = secret.public_key(secp256k1::SECP256K1);
+    for digest in [[0; 32], [1; 32], secp256k1::constants::CURVE_ORDER, [0xff; 32]] {
+        let signature = secp256k1::SECP256K1.sign_ecdsa_recoverable(secp256k1::Message::from_digest(digest), &secret);
+        let (id, bytes) = signature.serialize_compact();
+        let (r, s, id) = (bytes[..32].try_into().unwrap(), bytes[32..].try_into().unwrap(), i32::from(id) as u8);
+        assert!(accepts_ecdsa(&key.serialize(), &digest, r, s, id));
+        assert!(!accepts_ecdsa(&key.serialize(), &digest[1..], r, s, id));
+        let negated = key.negate(secp256k1::SECP256K1).serialize();
+        for other in [key.serialize_uncompressed().as_slice(), &key.serialize()[1..], &negated, &[]] {
+            assert!(!accepts_ecdsa(other, &digest, r, s, id));
+        }
+    }
 }
 
 #[test]
