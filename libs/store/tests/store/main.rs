@@ -16,8 +16,10 @@ mod vault_helpers;
 
 mod contract;
 mod durability;
+mod groups;
 mod migrations;
 mod packing;
+mod read_cache;
 mod releases;
 mod vault {
     mod backups;

@@ -7,7 +7,11 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use tally_domain::{Action, Attempt, ClientId, Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 use tally_ports::Pending;
-use tally_ports::store::{AttemptId, Committed, Conflict, ReserveId, Store, StoreError, Write, WriteBatch};
+use tally_ports::store::{
+    ArchiveWrite, AttemptId, Committed, Conflict, ReserveId, Store, StoreError, Tombstone, TombstoneOutcome, Write,
+    WriteBatch,
+};
+use tally_store::SqliteStore;
 
 struct Unpark(Thread);
 
@@ -31,6 +35,14 @@ pub fn wait<T>(mut future: Pending<T>) -> T {
 /// Commits writes without audit log entries.
 pub fn commit(s: &dyn Store, writes: Vec<Write>) -> Result<Committed, StoreError> {
     wait(s.commit(WriteBatch { writes, log_entries: vec![] }))
+}
+
+/// Queues write batches while the writer cannot start, so that they form one group.
+pub fn queue_group(
+    s: &SqliteStore,
+    batches: impl IntoIterator<Item = WriteBatch>,
+) -> Vec<Pending<Result<Committed, StoreError>>> {
+    s.with_writer(|_| batches.into_iter().map(|batch| s.commit(batch)).collect())
 }
 
 /// Commits one write and demands success.
@@ -92,6 +104,12 @@ pub fn release(n: u64, partial: &[u8]) -> Write {
 
 pub fn abandon(n: u64, statement: &[u8]) -> Write {
     Write::Abandon { attempt: attempt(n), message: statement.to_vec() }
+}
+
+pub fn inherit_tombstone(n: u64) -> Write {
+    let (reserved_id, outcome) = (id_reservation(n, b"intent"), TombstoneOutcome::Completed);
+    let tombstone = Tombstone { reserved_id, outcome, inherited: true, first_entry: None, result_entry: None };
+    Write::Archive(ArchiveWrite::Inherit(Box::new(tombstone)))
 }
 
 pub fn refuse(n: u64, reason: &str) -> Write {

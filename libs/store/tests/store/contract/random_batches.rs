@@ -47,6 +47,25 @@ fn both_engines_give_the_same_results_and_rows_for_random_write_batches() {
     assert_eq!(seen_conflicts.len(), CONFLICTS, "{seen_conflicts:?}");
 }
 
+/// The journal applies each batch on its own, so this checks what SQLite remembers between the batches of a group.
+#[test]
+fn groups_of_random_write_batches_give_the_same_results_as_single_ones() {
+    const GROUP: u64 = 8;
+    for seed in 0..SEEDS {
+        let ((_dir, sqlite), journal) = (replay::store(), tally_sim::journal::JournalStore::default());
+        let mut generator = WriteGenerator { rng: StdRng::seed_from_u64(seed), now: UnixMillis(1_000_000) };
+        for n in 0..BATCHES / GROUP {
+            let group: Vec<Vec<_>> =
+                (0..GROUP).map(|_| (0..generator.pick([1, 1, 2, 3])).map(|_| generator.write()).collect()).collect();
+            let batch = |writes: &Vec<Write>| WriteBatch { writes: writes.clone(), log_entries: vec![vec![n as u8]] };
+            for (writes, reply) in group.iter().zip(queue_group(&sqlite, group.iter().map(batch))) {
+                assert_eq!(wait(reply), wait(journal.commit(batch(writes))), "seed {seed}, group {n}: {writes:?}");
+            }
+            assert_same_rows(&sqlite, &journal, &format!("seed {seed}, group {n}"));
+        }
+    }
+}
+
 fn assert_same_rows(a: &dyn Store, b: &dyn Store, when: &str) {
     macro_rules! same {
         ($($read:ident($($argument:expr),*)),+) => {
