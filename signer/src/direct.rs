@@ -30,16 +30,15 @@ mod waiting;
 pub(crate) use waiting::{WaitingAttempt, WaitingAttempts};
 
 use crate::freeze::unless_frozen;
-use crate::host::Host;
 use crate::release::{self, UnreleasedPartial};
 use crate::reservations::{BadVote, Ballot};
 use crate::result::{self, SignResult};
-use crate::session::{Failure, SessionError, concat_batches};
+use crate::session::{SessionError, concat_batches};
 use crate::sign_permit::Permit;
 use crate::sign_session::{OwnVote, SignInputs, ballot_error, context_digest};
 use std::collections::BTreeMap;
 use tally_domain::boot::SignedMessage;
-use tally_domain::{Digest, Edition, NodeName, PartyIndex, Quorum, Refusal, UnixMillis};
+use tally_domain::{Digest, Edition, NodeName, PartyIndex, Quorum, UnixMillis};
 use tally_mpc::{Opening, Presignatures, Presigned};
 use tally_ports::store::WriteBatch;
 
@@ -182,13 +181,4 @@ pub(crate) fn combine(
         result::from_combined(sign_request, permit.rule(), &signatures, certificate).map_err(SessionError::Own)?;
     let batch = concat_batches(unreleased.batch(boot, now), result::complete_batch(sign_request, &result, boot, now));
     Ok((result, unless_frozen(batch, &sign_request.intent().key)))
-}
-
-/// Enforces a failed attempt's ban and commits its write batch. If the commit fails, the ban is written later. Returns
-/// the reason why the attempt failed, or the commit's error as `Err`.
-pub(crate) async fn record_failure(host: &impl Host, failure: Failure) -> Result<Refusal, Refusal> {
-    host.note_failure(&failure);
-    let ban = failure.ban();
-    host.commit(failure.batch).await.inspect_err(|_| ban.into_iter().for_each(|ban| host.retry_ban_write(ban)))?;
-    Ok(failure.refusal)
 }

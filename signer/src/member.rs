@@ -7,6 +7,7 @@ mod join;
 mod report;
 mod vote;
 
+pub(crate) use direct::record_failure;
 pub use direct::{ExchangedPartial, exchange_partials};
 pub(crate) use join::read_signer_set;
 pub use join::{JoinedSession, Proposal, ProposalResponse, ProposedPresignature, join};

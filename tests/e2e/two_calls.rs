@@ -86,22 +86,26 @@ async fn both_schemes_sign_in_two_calls_and_every_node_gets_the_result() {
 }
 
 /// The third signer is down, so the second is the member. It writes its partial signature and the result in one batch.
+///
+/// The key is an ECDSA key, because its demand for presignatures outlasts the member's wait for a refill that the
+/// leader's crash has interrupted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kill_at_any_write_of_the_two_calls_leaves_one_result() {
     let mut cluster = start().await;
     let client = cluster.client("payouts-1");
-    let fast = create_fast(&client).await;
+    let hot = create_hot(&client).await;
     cluster.stop(2);
+    let mut payments = (0..).map(|nonce| client.sign_intent(pay(nonce, 1)).unwrap());
     for (victim, write) in [(0, "vote"), (1, "vote"), (0, "release"), (1, "release"), (0, "complete")] {
         for place in ["before", "after"].map(|moment| format!("{write}.{moment}")) {
             // After a restart, this creates demand at the leader, or shows it that the member's presignatures are gone.
-            let demand = client.sign_intent(message_params("demand")).unwrap();
+            let demand = payments.next().unwrap();
             cluster.at(0).sign(&demand).await.unwrap();
             // The member has left any session once it returns the result.
             cluster.at(1).sign(&demand).await.unwrap();
-            wait_pool_filled(&cluster, "fast").await;
+            wait_pool_filled(&cluster, "hot").await;
 
-            let (intent, survivor) = (client.sign_intent(message_params(&place)).unwrap(), 1 - victim);
+            let (intent, survivor) = (payments.next().unwrap(), 1 - victim);
             let sessions = stage_count(&cluster, survivor, "hello").await;
             std::fs::write(failpoint_file(&cluster, victim), &place).unwrap();
             assert!(cluster.at(0).sign(&intent).await.is_err(), "node {victim} at {place}");
@@ -112,7 +116,7 @@ async fn kill_at_any_write_of_the_two_calls_leaves_one_result() {
             cluster.wait_serving(victim).await;
 
             let signed = client.sign(&intent).await.unwrap();
-            verify_ed25519(&fast, place.as_bytes(), &signed.signature);
+            assert_eq!(recover_public_key(&signed), hot, "node {victim} at {place}");
             assert_eq!(client.rotated(1).sign(&intent).await.unwrap(), signed, "node {victim} at {place}");
         }
     }

@@ -13,16 +13,11 @@ use crate::sign_permit::Permit;
 use futures_util::future::join;
 use rand_core::Rng as _;
 use std::collections::BTreeSet;
-use std::time::Duration;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyRecord;
 use tally_domain::reason::Cause;
 use tally_domain::{Attempt, NodeName, Reason, Refusal, Reservations, SignerSet};
 use tally_mpc::Presigned;
-
-/// The pause after a collision with another leader's early vote. That leader writes the vote, and then asks this node
-/// to vote too. Afterwards, this node's search avoids the ranges.
-const EARLY_VOTE_PAUSE: Duration = Duration::from_millis(50);
 
 /// Peers to leave out, or to ask last, for the rest of this call.
 #[derive(Default)]
@@ -33,9 +28,6 @@ pub(super) struct Exclusions {
     suspects: BTreeSet<NodeName>,
     /// The first storage error reported by a peer.
     storage_error: Option<Refusal>,
-    /// Whether this call has given way to an early vote. It does so only once, so that a peer that always reports one
-    /// cannot block its partition.
-    has_given_way: bool,
 }
 
 impl Exclusions {
@@ -155,15 +147,15 @@ pub(super) async fn assemble<H: LeaderHost>(
         };
         let check = collides_with_early_vote(host, permit, reservations, &peers);
         let (responses, collides) = join(host.propose(&peers, permit, &proposal), check).await;
-        let gives_way = collides && !std::mem::replace(&mut exclusions.has_given_way, true);
+        let gives_way = collides && budget_search.give_way();
         if !gives_way && responses.iter().all(|response| matches!(response, Ok(ProposalResponse::Joined(())))) {
             return Ok(AssembledSigners { inbox, members, signers, presigned });
         }
         let responses = peers.into_iter().zip(responses).collect();
         let refusals = call_off(host, record, (&proposal, &members), responses, exclusions, budget_search)?;
         if gives_way {
-            host.pause(EARLY_VOTE_PAUSE).await;
-            return Err(AttemptError::ReservationConflict);
+            // The other leader is about to ask for this node's vote. After a pause, the search avoids its ranges.
+            return Err(AttemptError::Refused(Reason::Contention.into()));
         }
         detail = detail.or_else(|| refusals.iter().find_map(|(_, refusal)| refusal_detail(refusal)));
         exclude_peers(refusals, exclusions, &mut peer_error)?;

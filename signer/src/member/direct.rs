@@ -1,12 +1,10 @@
 //! The member's side of [direct signing](crate::direct).
 
 use super::{ProposalResponse, check_still_active};
-use crate::direct::{
-    DirectVote, Offer, PartialExchange, Reply, STAGE, WaitingAttempt, combine, is_eligible, record_failure,
-};
+use crate::direct::{DirectVote, Offer, PartialExchange, Reply, STAGE, WaitingAttempt, combine, is_eligible};
 use crate::host::Host;
 use crate::reservations::Ballot;
-use crate::session::{SessionError, concat_batches};
+use crate::session::{Failure, SessionError, concat_batches};
 use crate::sign_session::{SignInputs, failure};
 use tally_audit::event::IntentSender;
 use tally_domain::boot::SignedMessage;
@@ -146,4 +144,13 @@ fn check_may_answer(host: &impl Host, inputs: &SignInputs) -> Result<(), Refusal
         return Err(Refusal::new(Reason::PeerBanned).with("peer", inputs.leader.as_str()));
     }
     Ok(())
+}
+
+/// Enforces a failed attempt's ban and commits its write batch. If the commit fails, the ban is written later. Returns
+/// the reason why the attempt failed, or the commit's error as `Err`.
+pub(crate) async fn record_failure(host: &impl Host, failure: Failure) -> Result<Refusal, Refusal> {
+    host.note_failure(&failure);
+    let ban = failure.ban();
+    host.commit(failure.batch).await.inspect_err(|_| ban.into_iter().for_each(|ban| host.retry_ban_write(ban)))?;
+    Ok(failure.refusal)
 }

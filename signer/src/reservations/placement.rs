@@ -19,6 +19,10 @@ use tally_domain::{
 /// voter from exhausting its memory.
 pub const HINTS_MAX: usize = 4096;
 
+/// How often one call gives way to other leaders' early votes. This outlasts a slow write at such a leader, and leaves
+/// the call a few tries if a malicious node always reports an early vote.
+const GIVE_WAY_MAX: u8 = 5;
+
 /// A limit bucket has too little budget left for the charge, as far as the leader knows.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("limit {limit} has too little budget left")]
@@ -33,6 +37,7 @@ pub struct BudgetSearch {
     buckets: Vec<BucketHints>,
     partition: Partition,
     has_collided: bool,
+    times_given_way: u8,
 }
 
 /// The partition of each limit bucket in which a leader starts its search.
@@ -81,7 +86,12 @@ impl BudgetSearch {
     /// Starts a search for these charges.
     pub fn new(charges: &[Charge]) -> Self {
         let bucket = |charge: &Charge| BucketHints { charge: charge.clone(), hints: Vec::new() };
-        Self { buckets: charges.iter().map(bucket).collect(), partition: Partition::WHOLE, has_collided: false }
+        Self {
+            buckets: charges.iter().map(bucket).collect(),
+            partition: Partition::WHOLE,
+            has_collided: false,
+            times_given_way: 0,
+        }
     }
 
     /// Sets the partition of each bucket to search first.
@@ -102,6 +112,12 @@ impl BudgetSearch {
             let left = HINTS_MAX.saturating_sub(bucket.hints.len());
             bucket.hints.extend(taken.into_iter().take(left));
         }
+    }
+
+    /// Records that a node has reported an early vote for the chosen ranges. Returns whether to give them up.
+    pub(crate) fn give_way(&mut self) -> bool {
+        self.times_given_way = self.times_given_way.saturating_add(1);
+        self.times_given_way <= GIVE_WAY_MAX
     }
 
     /// Records all conflicts that a refusing voter reported.
