@@ -189,6 +189,17 @@ impl Load {
         Ok(Arc::new(call.ok_or_else(|| self.shed(PEER_PATH_PREFIX))?))
     }
 
+    /// Like [`Load::take_peer_slot`], for an announcement that gets no reply. Its sender does not wait, so these
+    /// have a quota of their own: a node that is behind on storing results must still vote and answer heartbeats.
+    ///
+    /// # Errors
+    /// `OVERLOADED` when the peer has used that quota.
+    pub fn take_announcement_slot(&self, caller: &Caller) -> Result<deadline::Slot, Refusal> {
+        let counter = self.call_counter(&format!("{} announcements", caller.key()));
+        let call = CounterGuard::try_acquire(&counter, CALLS_PER_PEER_MAX);
+        Ok(Arc::new(call.ok_or_else(|| self.shed(PEER_PATH_PREFIX))?))
+    }
+
     /// Takes a slot for a call, after a wait if there is none.
     ///
     /// # Errors

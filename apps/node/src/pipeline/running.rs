@@ -8,10 +8,15 @@ use crate::pipeline::state::inflight::InflightGuard;
 use crate::state::disk::commit;
 use crate::timings::timings;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tally_domain::{Reason, Refusal};
 use tally_ports::store::WriteBatch;
 use tally_signer::lead::Audience;
 use tally_signer::request::complete;
+
+/// A permit's log entries get a new time stamp if the work has taken longer than this. The audit warns of a clock error
+/// when an entry is a second older than the one before it.
+const PERMIT_AGE_MAX: Duration = Duration::from_millis(50);
 
 /// A request while its work runs.
 pub struct RunningRequest {
@@ -63,8 +68,12 @@ impl RunningRequest {
         if let Some(UnloggedPermit { rule, summary }) = &self.unlogged_permit {
             let permit = || decisions::permit_batch(ctx, verified, origin.clone(), rule, summary, Vec::new(), Vec::new);
             // Built before the work, so that its entries have the time of the decision.
-            let mut batch = permit();
-            let (permit_alone, failure) = match tokio::time::timeout(timings().unlogged_permit, &mut work).await {
+            let (mut batch, built_at) = (permit(), Instant::now());
+            let outcome = tokio::time::timeout(timings().unlogged_permit, &mut work).await;
+            if built_at.elapsed() > PERMIT_AGE_MAX {
+                batch = permit();
+            }
+            let (permit_alone, failure) = match outcome {
                 Ok(Ok((result, value))) => {
                     batch.writes.extend(result.writes);
                     batch.log_entries.extend(result.log_entries);

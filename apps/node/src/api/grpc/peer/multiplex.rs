@@ -214,7 +214,11 @@ impl Handler {
         let span = traces::call_span(path, &call.traceparent, &call.tracestate);
         let end = received_at + Duration::from_micros(call.timeout_us).min(deadline::CALL_MAX);
         let work = async {
-            let slot = node.load.take_peer_slot(&self.caller).map_err(|r| status(&r))?;
+            let slot = match call.id {
+                0 => node.load.take_announcement_slot(&self.caller),
+                _ => node.load.take_peer_slot(&self.caller),
+            };
+            let slot = slot.map_err(|r| status(&r))?;
             if Instant::now() >= end {
                 return Err(refused(Reason::Deadline));
             }

@@ -144,11 +144,14 @@ impl LeaderHost for NodeHost {
             let response = self.ctx.call_peer::<rpc::ProposeSign>(peer, request, patience).await;
             if is_stalled(&response) {
                 self.skipped.record(peer);
-                // The peer may still join when its write completes, and would then hold the request until its timeout.
-                let record = permit.subject().record();
-                if let Some(me) = record.party(self.ctx.name()) {
-                    self.send(peer, &record.name, proposal.session, me, SessionError::dismissal());
-                }
+            }
+            // A stalled or paused peer may still join the session, and would then hold the request until its timeout.
+            let has_given_up = is_stalled(&response)
+                || response.as_ref().is_err_and(|refusal| matches!(refusal.reason, Reason::Signers | Reason::Deadline));
+            let is_session = proposal.pooled_presignature.as_ref().is_none_or(|one| one.direct_signing_offer.is_none());
+            let record = permit.subject().record();
+            if let Some(me) = record.party(self.ctx.name()).filter(|_| has_given_up && is_session) {
+                self.send(peer, &record.name, proposal.session, me, SessionError::dismissal());
             }
             if response
                 .as_ref()
