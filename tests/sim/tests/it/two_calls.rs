@@ -98,6 +98,8 @@ fn node_that_knows_of_a_freeze_releases_nothing_in_either_call() {
     run_schedules(24, |seed, counts| freezes::run_schedule(&genesis, seed, counts));
 }
 
+type Interference<'a> = dyn Fn(&mut Cluster, &NodeName) + 'a;
+
 /// Each case changes the member's state while the second call is in flight.
 #[test]
 fn member_gives_no_partial_after_a_promise_a_restart_or_a_long_wait() {
@@ -107,7 +109,7 @@ fn member_gives_no_partial_after_a_promise_a_restart_or_a_long_wait() {
     let promise = |cluster: &mut Cluster, member: &NodeName| drop(sign(cluster, member, &envelope));
     let restart = |cluster: &mut Cluster, member: &NodeName| cluster.restore(member, cluster.copy_disk(member));
     let wait = |cluster: &mut Cluster, _: &NodeName| cluster.skip_to(cluster.now().plus(10_000));
-    let cases: [&dyn Fn(&mut Cluster, &NodeName); 3] = [&promise, &restart, &wait];
+    let cases: [&Interference<'_>; 3] = [&promise, &restart, &wait];
     for meanwhile in cases {
         let mut cluster = with_full_pools(genesis, 1);
         cluster.call_now(leader, &envelope);
