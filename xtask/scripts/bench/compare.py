@@ -47,9 +47,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     for version in VERSIONS:
         parser.add_argument(version, type=Path, help=f"the folder with the {version} tally, tallyd and hsmd")
     parser.add_argument("--generator", type=Path, help="the tally that loads both clusters; default: the current one")
-    parser.add_argument("--row", action="append", choices=ROWS, help="measure only this row; can be repeated")
-    parser.add_argument("--runs", type=int, default=RUNS, help="the number of runs of each version for each row")
-    parser.add_argument("--seconds", type=int, default=4, help="the length of a run")
+    row_help = (
+        "measure only this row; can be repeated. Most rows measure CPU time. `loopback` and `round-trips` measure "
+        f"one caller's latency without and with a delay between nodes, and `distant` the rate at {FAR_MS} ms"
+    )
+    parser.add_argument("--row", action="append", choices=ROWS, help=row_help)
+    parser.add_argument("--runs", type=int, default=RUNS, help="runs of each version for a row; default: %(default)s")
+    parser.add_argument("--seconds", type=int, default=5, help="the length of a run; default: %(default)s")
     parser.add_argument("--out", type=Path, help="also write the tables to this file")
     parser.add_argument("--json", type=Path, help="write the figures of every run to this file")
 
