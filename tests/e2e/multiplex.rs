@@ -57,7 +57,8 @@ fn deliver(id: u64) -> v1::PeerCall {
 }
 
 fn reason_of(reply: &v1::PeerReply) -> Reason {
-    reason_and_code::<()>(Err(Status::with_details(reply.code.into(), "", reply.body.clone().into()))).1
+    let message = tonic_types::Status::decode(reply.body.as_slice()).unwrap().message;
+    reason_and_code::<()>(Err(Status::with_details(reply.code.into(), message, reply.body.clone().into()))).1
 }
 
 fn send_signal(cluster: &Cluster, i: usize, signal: Signal) {
@@ -104,7 +105,7 @@ async fn calls_on_a_stream_are_answered_independently_and_survive_a_shutdown() {
     let vote = requester.request(&intent, requester.body(&intent, Some(reservations(&charge(), 1))).to_bytes());
 
     // The first call waits for the disk. It delays none of the others, and no error affects another call.
-    let paused = cluster.pause_at(WITNESS, "vote.before");
+    let paused = cluster.pause_at(WITNESS, "concur.before");
     let mut stream = Stream::open(&requester.peer).await;
     let calls = vec![
         call(1, "Vote", &vote),

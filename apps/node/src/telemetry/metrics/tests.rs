@@ -108,7 +108,7 @@ fn metric_names_are_well_formed_and_unique() {
         assert_eq!(
             metric.name.ends_with("_seconds"),
             metric.kind == Kind::Seconds
-                || ["offset", "timestamp", "lag"].iter().any(|time| metric.name.contains(time)),
+                || ["offset", "timestamp", "lag", "round_trip"].iter().any(|time| metric.name.contains(time)),
             "{}",
             metric.name
         );
