@@ -51,8 +51,8 @@ pub(super) async fn begin(host: &impl LeaderHost, permit: &Permit) -> Option<(Bo
 }
 
 /// Reserves budget that the leader may vote for before any peer has agreed. Such a vote must not fail for a reason that
-/// the leader can foresee, because its ranges would be lost to other requests. A quorum must therefore be reachable, and
-/// the ranges must lie in the leader's own partition, where no other leader is reserving.
+/// the leader can foresee, because its ranges would be lost to other requests. A quorum must therefore be reachable,
+/// and the ranges must lie in the leader's own partition, where no other leader is reserving.
 fn reserve_early(host: &impl LeaderHost, permit: &Permit) -> Option<(Reservations, Hold)> {
     let quorum = Quorum::for_roster(host.bundle().roster());
     let mut voters = reachable_voters(host, &quorum);

@@ -1,9 +1,9 @@
-//! The caller's end of `PeerService.Multiplex`: one stream to a peer, whose messages each carry all calls that are ready.
+//! The caller's end of `PeerService.Multiplex`: one stream to a peer, whose messages carry all calls that are ready.
 //!
 //! A stream takes calls only after the peer has accepted it. Until then, and whenever it cannot take a call, the caller
 //! makes a unary call. A peer that is starting, stopping or running an older version therefore needs no special case.
 //!
-//! INVARIANT: a message's log position is read after its calls were queued, so it covers the entries behind all of them.
+//! INVARIANT: a message's log position is read after its calls were queued, so it covers the entries behind them.
 //! The position in a response is recorded before any of its replies is handed out.
 
 use super::{CALL_TIMEOUT, PEER_MESSAGE_MAX_BYTES};

@@ -1,8 +1,8 @@
 //! The serving end of `PeerService.Multiplex`. Each call in a message gets what the server's layers give a unary call
-//! (metrics, a span, stall reports, a slot and a deadline), and then goes to the unary handler. The startup gate and the
-//! expiry of the caller's certificate apply to the stream as a whole.
+//! (metrics, a span, stall reports, a slot and a deadline), and then goes to the unary handler. The startup gate and
+//! the expiry of the caller's certificate apply to the stream as a whole.
 //!
-//! The response stream does all of this as it is polled. A peer that does not read replies is therefore not read either.
+//! The response stream does all of this as it is polled. If the peer stops reading replies, no more calls are read.
 //!
 //! INVARIANT: a message's log position is recorded before any of its calls is handled. The position in a response is
 //! read after its replies were computed, so it covers the entries behind all of them.
@@ -165,7 +165,7 @@ struct Handler {
 /// Defines the methods that a stream accepts.
 macro_rules! dispatch {
     ($($method:ident => $function:ident,)*) => {
-        /// Returns a method's name and gRPC path, as constants: a name that a caller has made up must not become a label.
+        /// Returns a method's name and gRPC path, as constants: a made-up name must not become a metric label.
         fn known_method(name: &str) -> Option<(&'static str, &'static str)> {
             match name {
                 $(rpc::$method::NAME => Some((rpc::$method::NAME, concat!("/tally.v1.PeerService/", stringify!($method)))),)*
