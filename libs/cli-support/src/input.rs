@@ -85,10 +85,7 @@ pub fn object_length(text: &str) -> Option<usize> {
 
 /// Reads a request id: 32 hex digits or a UUID.
 pub fn request_id(text: &str) -> Result<RequestId, String> {
-    let is_uuid = text.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
-    let digits = if is_uuid { text.replace('-', "").to_ascii_lowercase() } else { text.to_owned() };
-    RequestId::from_hex(&digits)
-        .ok_or_else(|| "a request id is 32 hex digits or a UUID, and must not be all zeros".into())
+    RequestId::parse(text).ok_or_else(|| "a request id is 32 hex digits or a UUID, and must not be all zeros".into())
 }
 
 /// Parses a derivation path such as `m/0/7`.

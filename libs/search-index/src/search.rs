@@ -195,8 +195,9 @@ impl Conditions {
         if !filter.key.is_empty() {
             conditions.add("key = $", filter.key.clone());
         }
-        let any_field_sql =
-            "(instr(words, $) OR instr(payees, $) OR seq IN (SELECT seq FROM detail WHERE id = $ UNION ALL
+        // A request ID may be written as a UUID.
+        let any_field_sql = "(instr(words, $) OR instr(payees, $) OR seq IN (
+                         SELECT seq FROM detail WHERE id = replace($, '-', '') UNION ALL
                          SELECT seq FROM detail WHERE lower(transaction_id) = $ AND transaction_id <> ''))";
         let texts = [
             ("payee", "instr(payees, $)", &filter.payee),

@@ -141,6 +141,12 @@ impl RequestId {
     pub fn from_hex(s: &str) -> Option<Self> {
         Self::from_slice(&hex::decode(s).ok()?)
     }
+
+    /// Reads an ID as users write it: 32 hexadecimal digits, or a UUID.
+    pub fn parse(text: &str) -> Option<Self> {
+        let is_uuid = text.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
+        if is_uuid { Self::from_hex(&text.replace('-', "")) } else { Self::from_hex(text) }
+    }
 }
 
 impl fmt::Display for RequestId {
@@ -243,5 +249,12 @@ mod tests {
         assert!(RequestId::from_slice(&[1; 15]).is_none());
         assert!(RequestId::from_slice(&[0; 16]).is_none());
         assert!(RequestId::from_hex(&"01".repeat(16)).is_some());
+    }
+
+    #[test]
+    fn a_request_id_may_be_written_as_a_uuid() {
+        let id = RequestId::parse("1797C15E-e1eb-4a02-b147-0a85ef9d8fb3").unwrap();
+        assert_eq!(RequestId::parse("1797c15ee1eb4a02b1470a85ef9d8fb3"), Some(id));
+        assert_eq!(RequestId::parse("1797c15ee1eb-4a02-b147-0a85-ef9d8fb3"), None);
     }
 }

@@ -77,7 +77,7 @@ pub async fn list(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
 /// Returns a request with its history and, while it is pending, everything needed to decide on it. A request that the
 /// user may not see is reported as not found.
 pub async fn get(node: &Arc<Node>, user: &ConsoleUser, RequestRef { tenant, id }: RequestRef) -> ApiResult {
-    let id = RequestId::from_hex(&id).ok_or(Reason::RequestNotFound)?;
+    let id = RequestId::parse(&id).ok_or(Reason::RequestNotFound)?;
     let pending = match approval::find_pending(node, &tenant, id) {
         Ok(row) => approval::view(node, &row).await.ok().map(|pending| (row, pending)),
         Err(_) => None,
