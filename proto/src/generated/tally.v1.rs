@@ -22,18 +22,18 @@ pub struct EnvelopeSignature {
 /// An intent, which is a request as the client signs it. It is the payload of an envelope of type
 /// "application/vnd.tally.intent.v1+protobuf". It must be encoded canonically: fields in ascending order, default values
 /// omitted, `path` packed, and no unknown fields. Nodes reject any other encoding.
+///
+/// `action`, `kind` and `purpose` take the values of the enums below. Their type is uint32, which has the same encoding.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IntentBody {
-    /// The idempotency key: 16 random bytes. It permanently identifies one intent within the tenant.
+    /// The idempotency key: 16 random bytes, such as those of a UUID. It permanently identifies one intent within the tenant.
     #[prost(bytes = "vec", tag = "1")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
     #[prost(string, tag = "2")]
     pub tenant: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub client: ::prost::alloc::string::String,
-    /// 1 = sign, 2 = create key, 3 = create HSM key, 4 = generate data key, 5 = wrap, 6 = unwrap, 7 = rewrap, 8 = create
-    /// KEK, 9 = change KEK, 20 = freeze, 21 = unfreeze, 22 = retire key, 23 = destroy key, 24 = refresh, 25 = repair, 26 =
-    /// reshare, 30 = veto. The requests of TokenService use 40 to 50.
+    /// An IntentAction.
     #[prost(uint32, tag = "4")]
     pub action: u32,
     #[prost(string, tag = "5")]
@@ -41,22 +41,15 @@ pub struct IntentBody {
     /// The derivation path: at most 5 non-hardened BIP-32 indices. Empty selects the key itself.
     #[prost(uint32, repeated, tag = "6")]
     pub path: ::prost::alloc::vec::Vec<u32>,
-    /// The kind of content. 1 = raw unsigned EVM transaction, 2 = message, 3 = KeySpecBody, 4 = raw digest (32 bytes, only
-    /// for HSM and Taproot keys with the purpose raw), 5 = bank payment file (ISO 20022 pain.001), 6 = HsmKeySpecBody, 7 =
-    /// WrapSpecBody, 8 = KekSpecBody, 20 = FreezeSpecBody, 21 = UnfreezeSpecBody, 22 = no content (to retire or destroy a
-    /// key), 24 = ShareOrderBody, 30 = VetoSpecBody, 40 = TokenDomainBody, 41 = DomainChangeBody, 42 = TokenCallBody, 50 =
-    /// typed data (EIP-712, JSON), 51 = message with the EIP-191 prefix.
-    ///
-    /// Edition 2 of the policy bundle adds 52 = RawDigestList, 60 = PSBT (binary, version 0 or 2), 61 = BIP-322 message,
-    /// 62 = SolanaTransaction, 63 = text of a Solana off-chain message. Kinds 60 to 63 require a transaction key.
+    /// An IntentKind, which says how nodes decode `content`.
     #[prost(uint32, tag = "7")]
     pub kind: u32,
-    /// The CAIP-2 chain ID, such as "eip155:1". Set for transactions, typed data and kinds 60 to 63. Otherwise empty.
+    /// The CAIP-2 chain ID, such as "eip155:1". Set for transactions, typed data, and all Bitcoin and Solana content.
     #[prost(string, tag = "8")]
     pub chain: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "9")]
     pub content: ::prost::alloc::vec::Vec<u8>,
-    /// The purpose that the client expects the key to have: 1 = transaction, 2 = message, 3 = raw, 4 = wrap.
+    /// The KeyPurpose that the client expects the key to have.
     #[prost(uint32, tag = "10")]
     pub purpose: u32,
     #[prost(uint64, tag = "11")]
@@ -226,6 +219,283 @@ pub struct Certificate {
 pub struct KeyEndCertificate {
     #[prost(message, repeated, tag = "1")]
     pub votes: ::prost::alloc::vec::Vec<Statement>,
+}
+/// The operation that an intent asks for (`IntentBody.action`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum IntentAction {
+    Unspecified = 0,
+    /// Signs the content. Call SigningService.
+    Sign = 1,
+    /// Creates a threshold key. Call KeyService, here and for the next value.
+    CreateKey = 2,
+    CreateHsmKey = 3,
+    /// The values 4 to 9 are the calls of WrapService.
+    GenerateDataKey = 4,
+    Wrap = 5,
+    Unwrap = 6,
+    Rewrap = 7,
+    CreateKek = 8,
+    ChangeKek = 9,
+    /// The values 20 and 21 are the calls of FreezeService.
+    Freeze = 20,
+    Unfreeze = 21,
+    /// The values 22 to 26 are calls of KeyService.
+    RetireKey = 22,
+    DestroyKey = 23,
+    RefreshKey = 24,
+    RepairKey = 25,
+    ReshareKey = 26,
+    /// Vetoes a proposed bundle. Call PolicyService.
+    VetoPolicy = 30,
+    /// The values 40 to 50 are the calls of TokenService.
+    CreateDomain = 40,
+    ChangeDomain = 41,
+    Tokenize = 42,
+    Reveal = 43,
+    SearchToken = 44,
+    ShowToken = 45,
+    DeleteToken = 46,
+    TokenizeMany = 47,
+    RevealMany = 48,
+    SuspendToken = 49,
+    ResumeToken = 50,
+}
+impl IntentAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "INTENT_ACTION_UNSPECIFIED",
+            Self::Sign => "INTENT_ACTION_SIGN",
+            Self::CreateKey => "INTENT_ACTION_CREATE_KEY",
+            Self::CreateHsmKey => "INTENT_ACTION_CREATE_HSM_KEY",
+            Self::GenerateDataKey => "INTENT_ACTION_GENERATE_DATA_KEY",
+            Self::Wrap => "INTENT_ACTION_WRAP",
+            Self::Unwrap => "INTENT_ACTION_UNWRAP",
+            Self::Rewrap => "INTENT_ACTION_REWRAP",
+            Self::CreateKek => "INTENT_ACTION_CREATE_KEK",
+            Self::ChangeKek => "INTENT_ACTION_CHANGE_KEK",
+            Self::Freeze => "INTENT_ACTION_FREEZE",
+            Self::Unfreeze => "INTENT_ACTION_UNFREEZE",
+            Self::RetireKey => "INTENT_ACTION_RETIRE_KEY",
+            Self::DestroyKey => "INTENT_ACTION_DESTROY_KEY",
+            Self::RefreshKey => "INTENT_ACTION_REFRESH_KEY",
+            Self::RepairKey => "INTENT_ACTION_REPAIR_KEY",
+            Self::ReshareKey => "INTENT_ACTION_RESHARE_KEY",
+            Self::VetoPolicy => "INTENT_ACTION_VETO_POLICY",
+            Self::CreateDomain => "INTENT_ACTION_CREATE_DOMAIN",
+            Self::ChangeDomain => "INTENT_ACTION_CHANGE_DOMAIN",
+            Self::Tokenize => "INTENT_ACTION_TOKENIZE",
+            Self::Reveal => "INTENT_ACTION_REVEAL",
+            Self::SearchToken => "INTENT_ACTION_SEARCH_TOKEN",
+            Self::ShowToken => "INTENT_ACTION_SHOW_TOKEN",
+            Self::DeleteToken => "INTENT_ACTION_DELETE_TOKEN",
+            Self::TokenizeMany => "INTENT_ACTION_TOKENIZE_MANY",
+            Self::RevealMany => "INTENT_ACTION_REVEAL_MANY",
+            Self::SuspendToken => "INTENT_ACTION_SUSPEND_TOKEN",
+            Self::ResumeToken => "INTENT_ACTION_RESUME_TOKEN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "INTENT_ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "INTENT_ACTION_SIGN" => Some(Self::Sign),
+            "INTENT_ACTION_CREATE_KEY" => Some(Self::CreateKey),
+            "INTENT_ACTION_CREATE_HSM_KEY" => Some(Self::CreateHsmKey),
+            "INTENT_ACTION_GENERATE_DATA_KEY" => Some(Self::GenerateDataKey),
+            "INTENT_ACTION_WRAP" => Some(Self::Wrap),
+            "INTENT_ACTION_UNWRAP" => Some(Self::Unwrap),
+            "INTENT_ACTION_REWRAP" => Some(Self::Rewrap),
+            "INTENT_ACTION_CREATE_KEK" => Some(Self::CreateKek),
+            "INTENT_ACTION_CHANGE_KEK" => Some(Self::ChangeKek),
+            "INTENT_ACTION_FREEZE" => Some(Self::Freeze),
+            "INTENT_ACTION_UNFREEZE" => Some(Self::Unfreeze),
+            "INTENT_ACTION_RETIRE_KEY" => Some(Self::RetireKey),
+            "INTENT_ACTION_DESTROY_KEY" => Some(Self::DestroyKey),
+            "INTENT_ACTION_REFRESH_KEY" => Some(Self::RefreshKey),
+            "INTENT_ACTION_REPAIR_KEY" => Some(Self::RepairKey),
+            "INTENT_ACTION_RESHARE_KEY" => Some(Self::ReshareKey),
+            "INTENT_ACTION_VETO_POLICY" => Some(Self::VetoPolicy),
+            "INTENT_ACTION_CREATE_DOMAIN" => Some(Self::CreateDomain),
+            "INTENT_ACTION_CHANGE_DOMAIN" => Some(Self::ChangeDomain),
+            "INTENT_ACTION_TOKENIZE" => Some(Self::Tokenize),
+            "INTENT_ACTION_REVEAL" => Some(Self::Reveal),
+            "INTENT_ACTION_SEARCH_TOKEN" => Some(Self::SearchToken),
+            "INTENT_ACTION_SHOW_TOKEN" => Some(Self::ShowToken),
+            "INTENT_ACTION_DELETE_TOKEN" => Some(Self::DeleteToken),
+            "INTENT_ACTION_TOKENIZE_MANY" => Some(Self::TokenizeMany),
+            "INTENT_ACTION_REVEAL_MANY" => Some(Self::RevealMany),
+            "INTENT_ACTION_SUSPEND_TOKEN" => Some(Self::SuspendToken),
+            "INTENT_ACTION_RESUME_TOKEN" => Some(Self::ResumeToken),
+            _ => None,
+        }
+    }
+}
+/// The type of an intent's content (`IntentBody.kind`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum IntentKind {
+    Unspecified = 0,
+    /// An unsigned EVM transaction: its EIP-2718 type byte, if it has one, and its RLP.
+    EvmTransaction = 1,
+    /// A message, for a key with the purpose message.
+    Message = 2,
+    /// A KeySpecBody.
+    KeySpec = 3,
+    /// A digest of 32 bytes, for an HSM key or a Taproot key with the purpose raw.
+    RawDigest = 4,
+    /// A bank payment file (ISO 20022 pain.001).
+    Iso20022 = 5,
+    /// An HsmKeySpecBody.
+    HsmKeySpec = 6,
+    /// A WrapSpecBody.
+    WrapSpec = 7,
+    /// A KekSpecBody.
+    KekSpec = 8,
+    /// A FreezeSpecBody.
+    FreezeSpec = 20,
+    /// An UnfreezeSpecBody.
+    UnfreezeSpec = 21,
+    /// No content, to retire or destroy a key. With content, this kind marks a special case of the action, such as a
+    /// forward. The content is then a message with the name of that case as field 1 (string), and its own content as
+    /// field 2 (bytes).
+    KeyEnd = 22,
+    /// A ShareOrderBody.
+    ShareOrder = 24,
+    /// A VetoSpecBody.
+    VetoSpec = 30,
+    /// A TokenDomainBody.
+    DomainSpec = 40,
+    /// A DomainChangeBody.
+    DomainChange = 41,
+    /// A TokenCallBody.
+    TokenCall = 42,
+    /// Typed data (EIP-712), as JSON.
+    TypedData = 50,
+    /// A message that is signed with the EIP-191 prefix.
+    PersonalMessage = 51,
+    /// A RawDigestList. This kind and all following ones need bundle edition 2 or later.
+    RawDigests = 52,
+    /// A binary PSBT of version 0 or 2. This kind and all following ones need a key with the purpose transaction.
+    Psbt = 60,
+    /// A message that is signed according to BIP-322.
+    BitcoinMessage = 61,
+    /// A SolanaTransaction.
+    SolanaTransaction = 62,
+    /// The text of a Solana off-chain message.
+    SolanaMessage = 63,
+}
+impl IntentKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "INTENT_KIND_UNSPECIFIED",
+            Self::EvmTransaction => "INTENT_KIND_EVM_TRANSACTION",
+            Self::Message => "INTENT_KIND_MESSAGE",
+            Self::KeySpec => "INTENT_KIND_KEY_SPEC",
+            Self::RawDigest => "INTENT_KIND_RAW_DIGEST",
+            Self::Iso20022 => "INTENT_KIND_ISO20022",
+            Self::HsmKeySpec => "INTENT_KIND_HSM_KEY_SPEC",
+            Self::WrapSpec => "INTENT_KIND_WRAP_SPEC",
+            Self::KekSpec => "INTENT_KIND_KEK_SPEC",
+            Self::FreezeSpec => "INTENT_KIND_FREEZE_SPEC",
+            Self::UnfreezeSpec => "INTENT_KIND_UNFREEZE_SPEC",
+            Self::KeyEnd => "INTENT_KIND_KEY_END",
+            Self::ShareOrder => "INTENT_KIND_SHARE_ORDER",
+            Self::VetoSpec => "INTENT_KIND_VETO_SPEC",
+            Self::DomainSpec => "INTENT_KIND_DOMAIN_SPEC",
+            Self::DomainChange => "INTENT_KIND_DOMAIN_CHANGE",
+            Self::TokenCall => "INTENT_KIND_TOKEN_CALL",
+            Self::TypedData => "INTENT_KIND_TYPED_DATA",
+            Self::PersonalMessage => "INTENT_KIND_PERSONAL_MESSAGE",
+            Self::RawDigests => "INTENT_KIND_RAW_DIGESTS",
+            Self::Psbt => "INTENT_KIND_PSBT",
+            Self::BitcoinMessage => "INTENT_KIND_BITCOIN_MESSAGE",
+            Self::SolanaTransaction => "INTENT_KIND_SOLANA_TRANSACTION",
+            Self::SolanaMessage => "INTENT_KIND_SOLANA_MESSAGE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "INTENT_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "INTENT_KIND_EVM_TRANSACTION" => Some(Self::EvmTransaction),
+            "INTENT_KIND_MESSAGE" => Some(Self::Message),
+            "INTENT_KIND_KEY_SPEC" => Some(Self::KeySpec),
+            "INTENT_KIND_RAW_DIGEST" => Some(Self::RawDigest),
+            "INTENT_KIND_ISO20022" => Some(Self::Iso20022),
+            "INTENT_KIND_HSM_KEY_SPEC" => Some(Self::HsmKeySpec),
+            "INTENT_KIND_WRAP_SPEC" => Some(Self::WrapSpec),
+            "INTENT_KIND_KEK_SPEC" => Some(Self::KekSpec),
+            "INTENT_KIND_FREEZE_SPEC" => Some(Self::FreezeSpec),
+            "INTENT_KIND_UNFREEZE_SPEC" => Some(Self::UnfreezeSpec),
+            "INTENT_KIND_KEY_END" => Some(Self::KeyEnd),
+            "INTENT_KIND_SHARE_ORDER" => Some(Self::ShareOrder),
+            "INTENT_KIND_VETO_SPEC" => Some(Self::VetoSpec),
+            "INTENT_KIND_DOMAIN_SPEC" => Some(Self::DomainSpec),
+            "INTENT_KIND_DOMAIN_CHANGE" => Some(Self::DomainChange),
+            "INTENT_KIND_TOKEN_CALL" => Some(Self::TokenCall),
+            "INTENT_KIND_TYPED_DATA" => Some(Self::TypedData),
+            "INTENT_KIND_PERSONAL_MESSAGE" => Some(Self::PersonalMessage),
+            "INTENT_KIND_RAW_DIGESTS" => Some(Self::RawDigests),
+            "INTENT_KIND_PSBT" => Some(Self::Psbt),
+            "INTENT_KIND_BITCOIN_MESSAGE" => Some(Self::BitcoinMessage),
+            "INTENT_KIND_SOLANA_TRANSACTION" => Some(Self::SolanaTransaction),
+            "INTENT_KIND_SOLANA_MESSAGE" => Some(Self::SolanaMessage),
+            _ => None,
+        }
+    }
+}
+/// The one kind of content that a key may be used for (`IntentBody.purpose`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum KeyPurpose {
+    Unspecified = 0,
+    /// Transactions, typed data and payment files, which every node decodes.
+    Transaction = 1,
+    /// Messages.
+    Message = 2,
+    /// Digests, whose content no node sees.
+    Raw = 3,
+    /// Wrapping data. The key is a KEK.
+    Wrap = 4,
+    /// Storing cards. The key is a token domain.
+    Tokenize = 5,
+}
+impl KeyPurpose {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "KEY_PURPOSE_UNSPECIFIED",
+            Self::Transaction => "KEY_PURPOSE_TRANSACTION",
+            Self::Message => "KEY_PURPOSE_MESSAGE",
+            Self::Raw => "KEY_PURPOSE_RAW",
+            Self::Wrap => "KEY_PURPOSE_WRAP",
+            Self::Tokenize => "KEY_PURPOSE_TOKENIZE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "KEY_PURPOSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "KEY_PURPOSE_TRANSACTION" => Some(Self::Transaction),
+            "KEY_PURPOSE_MESSAGE" => Some(Self::Message),
+            "KEY_PURPOSE_RAW" => Some(Self::Raw),
+            "KEY_PURPOSE_WRAP" => Some(Self::Wrap),
+            "KEY_PURPOSE_TOKENIZE" => Some(Self::Tokenize),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPendingRequest {

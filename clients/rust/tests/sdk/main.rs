@@ -10,6 +10,7 @@
 
 mod calls;
 mod card_vectors;
+mod contract_enums;
 mod files;
 mod intents;
 mod newer_nodes;
