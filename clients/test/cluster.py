@@ -1,0 +1,182 @@
+"""A development cluster on private ports, for the tests of the SDKs, the agent and the PKCS#11 module.
+
+A test file defines `RULES`, gets its cluster from `shared()`, and ends with `main(RULES)`. It then runs alone as
+`python FILE PROGRAMS EMPTY_FOLDER [TEST...]`, and with the other files on one cluster through entry_points.py.
+"""
+
+import json
+import os
+import re
+import shlex
+import subprocess
+import sys
+import time
+import unittest
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from types import ModuleType
+from typing import Any, Self, TypeVar
+
+from processor import Processor
+
+ROOT = Path(__file__).resolve().parents[2]
+NODES = ("node-1", "node-2", "node-3")
+ADMIN_KEYS = "--key client/admins/alice.key --key client/admins/bob.key"
+# Only ends a hung test with a message. No test depends on its value.
+DEADLINE_SECONDS = 300
+
+Value = TypeVar("Value")
+
+
+def wait_for(what: str, condition: Callable[[], Value]) -> Value:
+    """Returns the first true value of `condition`."""
+    deadline = time.monotonic() + DEADLINE_SECONDS
+    while not (value := condition()):
+        assert time.monotonic() < deadline, f"still waiting for {what}"
+        time.sleep(0.1)
+    return value
+
+
+def code_blocks(page: str, language: str) -> list[str]:
+    """The fenced blocks of one language on a page of the manual, such as "docs/integrate/agent.md"."""
+    return re.findall(rf"^```{language}\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
+
+
+class Cluster:
+    """Three nodes with the development policy, followed by `rules` and `limits`.
+
+    node-1 is connected to `processor`. The route `pay` sends it the cards of the token domain `cards`.
+    """
+
+    def __init__(self, programs: Path, folder: Path, rules: str = "", limits: str = "") -> None:
+        self.programs, self.folder = Path(programs).resolve(), Path(folder).resolve()
+        self.directory = self.folder / "cluster"
+        self.profile, self.bundle = self.directory / "client/profile.toml", self.directory / "policy.bundle"
+        self.environment = os.environ | {"TALLY_PROFILE": str(self.profile), "TALLY_TEST_TIMINGS": "1"}
+        self._stack, self._version = ExitStack(), 1
+        self.directory.mkdir(parents=True)
+        self.tally("dev init --base-port 0 --witnesses 0 --dir .")
+        self.processor = self._stack.enter_context(Processor(self.directory))
+        self._append("policy/policy.cedar", rules)
+        self._append("policy/limits.toml", limits)
+        # Several test files pay the same vendor.
+        limits_file = self.directory / "policy/limits.toml"
+        limits_file.write_text(limits_file.read_text().replace('"5_000"', '"500_000"', 1))
+        self.bundle.unlink()
+        digest = self.tally(f"policy sign policy {ADMIN_KEYS} --out policy.bundle")["bundle"]["digest"]
+        for config in self.directory.glob("node-*/node.toml"):
+            text = re.sub(r"sha256:\w+", f"sha256:{digest}", config.read_text())
+            config.write_text(text + "[signing]\npresignatures = 0\n")
+
+    def __enter__(self) -> Self:
+        with self._stack as stack:
+            command = [self.programs / "tally", "dev", "up", "--dir", self.directory]
+            nodes = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, env=self.environment))
+            stack.callback(nodes.terminate)
+            # `dev up` prints its first line when all nodes are ready.
+            assert nodes.stdout and b"listens at" in nodes.stdout.readline()
+            self._stack = stack.pop_all()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    def _append(self, name: str, text: str) -> None:
+        with (self.directory / name).open("a") as file:
+            file.write(f"\n{text}\n")
+
+    def run(self, arguments: str, codes: Sequence[int] = (0,)) -> str:
+        """Runs `tally` in the cluster's directory, and returns its standard output."""
+        command = [str(self.programs / "tally"), *shlex.split(arguments)]
+        done = subprocess.run(
+            command, cwd=self.directory, env=self.environment, capture_output=True, text=True, check=False
+        )
+        assert done.returncode in codes, f"tally {arguments}: {done.returncode}\n{done.stdout}{done.stderr}"
+        return done.stdout
+
+    def tally(self, arguments: str, codes: Sequence[int] = (0,)) -> Any:
+        """Runs `tally --json`, and returns its result."""
+        return json.loads(self.run(f"--json {arguments}", codes))
+
+    def approve(self, request_id: str) -> None:
+        """Gives the two approvals that `@approvals("2 of treasury")` asks for."""
+        for approver in ("alice", "bob"):
+            self.decide("approve", request_id, approver)
+
+    def decide(self, verdict: str, request_id: str, approver: str) -> None:
+        """Has one approver approve or reject a request."""
+        self.run(f"{verdict} {request_id} --key client/people/{approver}.key --yes")
+
+    @contextmanager
+    def frozen(self, key: str) -> Iterator[None]:
+        """Freezes a key on every node, for the duration of the block."""
+        self.tally(f"freeze --key {key}")
+        self._wait_for_nodes("the freeze", lambda node: key in _frozen_keys(node))
+        try:
+            yield
+        finally:
+            self.tally(f"unfreeze --key {key}")
+            self._wait_for_nodes("the end of the freeze", lambda node: key not in _frozen_keys(node))
+
+    def add_rules(self, rules: str) -> None:
+        """Activates a bundle with more `forbid` rules. Name their actions: forbidding `freeze` is time-locked."""
+        self._version += 1
+        self._append("policy/policy.cedar", rules)
+        settings = self.directory / "policy/bundle.toml"
+        settings.write_text(re.sub(r"version = \d+", f"version = {self._version}", settings.read_text()))
+        previous, self.bundle = self.bundle, self.directory / f"{self._version}.bundle"
+        self.tally(f"policy sign policy --previous {previous.name} {ADMIN_KEYS} --out {self.bundle.name}")
+        proposal = self.tally(f"policy propose {self.bundle.name}")
+        assert proposal["tightens"], proposal
+        self._wait_for_nodes("the new bundle", lambda node: node["bundle_version"] == self._version)
+
+    def _wait_for_nodes(self, what: str, condition: Callable[[Any], bool]) -> None:
+        # `node status` exits with an error while a key is frozen.
+        wait_for(what, lambda: all(map(condition, self.tally("node status", codes=range(7))["nodes"])))
+
+    def events(self, kind: str) -> list[Any]:
+        """The data of all events of one type, such as "request.signed", from the audit logs of all nodes."""
+        logs = [self.run(f"--json events --since beginning --node {node} --type {kind}") for node in NODES]
+        return [json.loads(line)["data"] for log in logs for line in log.splitlines()]
+
+    def signatures(self, key: str) -> list[str]:
+        """The IDs of the requests that a key has signed, according to the audit logs."""
+        return self._request_ids("request.signed", key)
+
+    def requests(self, key: str) -> list[str]:
+        """The IDs of all requests for a key in the audit logs, whatever their outcome."""
+        return self._request_ids("request.asked", key)
+
+    def _request_ids(self, kind: str, key: str) -> list[str]:
+        return list(dict.fromkeys(event["request"] for event in self.events(kind) if event.get("key") == key))
+
+
+def _frozen_keys(node: Any) -> list[str]:
+    return [freeze["key"] for freeze in node["freezes"]]
+
+
+_shared: list[Cluster] = []
+
+
+def shared() -> Cluster:
+    """The cluster that `main` has started."""
+    return _shared[0]
+
+
+def long_run(case: type[unittest.TestCase]) -> type[unittest.TestCase]:
+    """Marks tests that only `make long RUN=tools` runs. That command sets TALLY_LONG_RUN."""
+    return unittest.skipUnless(os.environ.get("TALLY_LONG_RUN"), "part of the long run `tools`")(case)
+
+
+def main(rules: str = "", limits: str = "", modules: Sequence[ModuleType] = ()) -> None:
+    """Starts the shared cluster, and runs the tests of `modules`, or else those of the script."""
+    programs, folder, *names = sys.argv[1:]
+    loader, suite = unittest.TestLoader(), unittest.TestSuite()
+    loader.testNamePatterns = [f"*{name}*" for name in names] or None
+    with Cluster(Path(programs), Path(folder), rules, limits) as cluster:
+        _shared.append(cluster)
+        for module in modules or [sys.modules["__main__"]]:
+            suite.addTests(loader.loadTestsFromModule(module))
+        result = unittest.TextTestRunner(verbosity=2).run(suite)
+    sys.exit(0 if result.wasSuccessful() and result.testsRun else 1)
