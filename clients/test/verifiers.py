@@ -1,0 +1,112 @@
+"""Checks the results of scenarios with other libraries, the command line and the processor's records."""
+
+from typing import Any
+
+import jwt as pyjwt
+import rlp
+from btclib.script.engine import verify_transaction
+from btclib.tx import Tx, TxOut
+from cluster import Cluster, wait_for
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, utils
+from cryptography.hazmat.primitives.serialization import load_der_public_key
+from eth_account import Account
+from eth_account.messages import encode_defunct, encode_typed_data
+from fixtures import BITCOIN_VENDOR, COIN_SATOSHIS, coin_script
+from solders.transaction import Transaction
+
+
+def evm_transaction(_: Cluster, call: Any, result: Any) -> None:
+    signed = bytes.fromhex(result["signed_transaction"])
+    assert Account.recover_transaction(signed) == call["address"]
+    assert signed[:1] + rlp.encode(rlp.decode(signed[1:])[:-3]) == bytes.fromhex(call["transaction"])
+
+
+def typed_data(_: Cluster, call: Any, result: Any) -> None:
+    message = encode_typed_data(full_message=call["typed_data"])
+    assert Account.recover_message(message, signature=bytes.fromhex(result["signature"])) == call["address"]
+
+
+def personal_message(_: Cluster, call: Any, result: Any) -> None:
+    message = encode_defunct(hexstr=call["message"])
+    assert Account.recover_message(message, signature=bytes.fromhex(result["signature"])) == call["address"]
+
+
+def psbt(cluster: Cluster, call: Any, result: Any) -> None:
+    chain = "bitcoin" if call["key"] == "btc" else "bitcoin-regtest"
+    address = cluster.tally(f"key address {call['key']} --chain {chain} --path m/0/7")["address"]
+    final = Tx.parse(bytes.fromhex(result["final_transaction"]))
+    verify_transaction([TxOut(COIN_SATOSHIS, coin_script(address))], final)
+    assert [output.script_pub_key.script for output in final.vout] == [BITCOIN_VENDOR]
+
+
+def solana_transaction(_: Cluster, call: Any, result: Any) -> None:
+    signed = Transaction.from_bytes(bytes.fromhex(result["signed_transaction"]))
+    assert signed.verify_with_results() == [True]
+    assert signed.message == Transaction.from_bytes(bytes.fromhex(call["transaction"])).message
+
+
+def message(_: Cluster, call: Any, result: Any) -> None:
+    _verify(call, result, bytes.fromhex(call["message"]), hashes.SHA256())
+
+
+def digest(_: Cluster, call: Any, result: Any) -> None:
+    data = bytes.fromhex(call["digest"])
+    _verify(call, result, data, utils.Prehashed(hashes.SHA256() if len(data) == 32 else hashes.SHA512()))
+
+
+def _public_key(call: Any) -> Any:
+    return load_der_public_key(bytes.fromhex(call["public_key"]))
+
+
+def _verify(call: Any, result: Any, data: bytes, algorithm: Any) -> None:
+    key, signature = _public_key(call), bytes.fromhex(result["signature"])
+    if isinstance(key, ed25519.Ed25519PublicKey):
+        key.verify(signature, data)
+    elif isinstance(key, ec.EllipticCurvePublicKey):
+        r, s = int.from_bytes(signature[:32]), int.from_bytes(signature[32:])
+        key.verify(utils.encode_dss_signature(r, s), data, ec.ECDSA(algorithm))
+    else:
+        pss = padding.PSS(padding.MGF1(hashes.SHA256()), 32)
+        key.verify(signature, data, pss if call["key"].endswith("pss") else padding.PKCS1v15(), algorithm)
+
+
+def jwt(_: Cluster, call: Any, result: Any) -> None:
+    claims = pyjwt.decode(result["token"], _public_key(call), [call["algorithm"]], audience=call["claims"]["aud"])
+    assert call["claims"].items() <= claims.items()
+    assert claims["exp"] - claims["iat"] == call["lifetime"] and len(claims["jti"]) >= 22
+
+
+def key(cluster: Cluster, call: Any, result: Any) -> None:
+    shown = cluster.tally(f"key show {call['name']}")
+    assert (shown["scheme"], shown["purpose"]) == (call["scheme"], call["purpose"])
+    assert shown["public_key"] == result["public_key"]
+
+
+def charge(cluster: Cluster, call: Any, result: Any) -> None:
+    charges = cluster.processor.charges
+    expected = {"amount": 1250, "currency": "EUR", "card": "4242424242424242", **call["parameters"]}
+    assert charges.count(expected) == 1
+    assert result["fields"] == {"id": f"charge-{len(charges)}"}
+
+
+def outcome(cluster: Cluster, call: Any, _: Any) -> None:
+    def details() -> Any:
+        requests = cluster.tally("request list --limit 5")["requests"]
+        return next(one["details"] for one in requests if one["request_id"] == call["request_id"].replace("-", ""))
+
+    # A background task updates the search index.
+    wait_for("the outcome", lambda: (details() or {}).get("state") == call["outcome"])
+    assert details()["transaction"] == call["reference"]
+
+
+def event(_: Cluster, call: Any, result: Any) -> None:
+    assert result["event"]["type"] == "tally.request.signed.v1"
+    assert result["event"]["data"]["request"] == call["request_id"]
+    assert result["cursor"] == result["event"]["cursor"]
+
+
+def proof(cluster: Cluster, call: Any, result: Any) -> None:
+    file = cluster.directory / f"{call['request_id']}.tlog-proof"
+    file.write_text(result["proof"])
+    cluster.run(f"audit proof {file.name} --bundle policy.bundle --without-intent --request-id {call['request_id']}")
