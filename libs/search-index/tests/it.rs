@@ -112,6 +112,7 @@ fn requests_are_found_by_amount_payee_note_date_and_state() {
         (json!({ "note": "%" }), &[]),
         (json!({ "text": "0xabc" }), &[2]),
         (json!({ "text": "05".repeat(16) }), &[5]),
+        (json!({ "text": "05050505-0505-0505-0505-050505050505" }), &[5]),
         (json!({ "since": 2 * DAY_MS, "until": 4 * DAY_MS }), &[3, 2]),
         (json!({ "state": "signed" }), &[6, 2, 1]),
         (json!({ "state": "final" }), &[2]),
