@@ -157,6 +157,7 @@ const CHECKS: &[Check] = &[
     optional_check("ECDSA P-256", "a key pair", signing::p256),
     optional_check("ECDSA secp256k1", "a key pair", signing::secp256k1),
     optional_check("RSA-PSS 3072", "a key pair", signing::rsa),
+    optional_check("RSA PKCS#1 3072", "a key pair", signing::rsa_pkcs1),
     required_check("EXTRACTABLE", "an AES key", attributes::extractable),
     required_check("MODIFIABLE", "an AES key", attributes::modifiable),
     optional_check("mechanism kept", "an AES key", attributes::allowed_mechanisms),

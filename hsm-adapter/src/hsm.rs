@@ -25,7 +25,7 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::{HsmScheme, PublicKey, SecretBytes};
+use tally_domain::{ExactHsmScheme, PublicKey, SecretBytes};
 use tally_ports::Pending;
 use tally_ports::hsm::{
     DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, Isolation, KekId, KeyCheckValue, ObjectId, PinState, SealParams,
@@ -178,15 +178,15 @@ impl Hsm for Pkcs11Hsm {
         self.submit(Operation::DestroyKey, move |worker, attempt| worker.destroy(Key::Sealing(id), attempt))
     }
 
-    fn create_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<PublicKey, HsmError>> {
+    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<PublicKey, HsmError>> {
         self.submit(Operation::CreateKeyPair, move |worker, _| worker.ensure_signing_key(id, scheme))
     }
 
-    fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<(), HsmError>> {
+    fn destroy_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<(), HsmError>> {
         self.submit(Operation::DestroyKey, move |worker, _| worker.destroy_signing_key(id, scheme))
     }
 
-    fn sign(&self, id: ObjectId, scheme: HsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
+    fn sign(&self, id: ObjectId, scheme: ExactHsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
         self.submit(Operation::Sign, move |worker, _| worker.sign_with_client_key(id, scheme, &to_sign))
     }
 

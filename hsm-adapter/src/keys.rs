@@ -15,7 +15,7 @@ use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 use std::time::Instant;
-use tally_domain::HsmScheme;
+use tally_domain::ExactHsmScheme;
 use tally_ports::hsm::{HsmError, IndexKeyId, KekId, ObjectId, SealingKeyId, VaultKey};
 
 pub const IDENTITY_LABEL: &str = "tally-identity";
@@ -55,7 +55,7 @@ pub enum Key {
     /// Wraps KEKs and token domain keys for transfer between a node's two HSMs. Both HSMs hold it.
     Transfer,
     /// Signs for clients.
-    Signing(ObjectId, HsmScheme),
+    Signing(ObjectId, ExactHsmScheme),
     /// Serves a token domain.
     Vault(VaultKey),
 }
@@ -96,11 +96,11 @@ impl Key {
     /// All attributes of the private or secret object. Each key has a single purpose, and does not rely on the PKCS#11
     /// module's defaults.
     pub fn attributes(self) -> Vec<Attribute> {
-        self.attributes_with_identity_scheme(HsmScheme::Ed25519)
+        self.attributes_with_identity_scheme(ExactHsmScheme::Ed25519)
     }
 
     /// Like `attributes`, for an HSM whose identity key has this scheme.
-    pub fn attributes_with_identity_scheme(self, identity: HsmScheme) -> Vec<Attribute> {
+    pub fn attributes_with_identity_scheme(self, identity: ExactHsmScheme) -> Vec<Attribute> {
         let (label, key_type, mechanism, usage) = match self {
             Self::Identity => {
                 let (_, key_type, mechanism, usage) = signing_keys::private_key_spec(identity);
@@ -298,11 +298,11 @@ pub fn check_attributes(session: &Session, key: Key, handle: ObjectHandle, rules
     let origin: &[Attribute] = if may_be_unwrapped { &[] } else { &generated_locally };
     let expected =
         |identity| [rules.templates.adapt(key.attributes_with_identity_scheme(identity)).as_slice(), origin].concat();
-    let types: Vec<_> = expected(HsmScheme::Ed25519).iter().map(Attribute::attribute_type).collect();
+    let types: Vec<_> = expected(ExactHsmScheme::Ed25519).iter().map(Attribute::attribute_type).collect();
     let actual = session.get_attributes(handle, &types)?;
     // Identity keys of both schemes have the same attribute types, with different values.
     let is_ecdsa = actual.contains(&Attribute::KeyType(KeyType::EC));
-    let expected = expected(if is_ecdsa { HsmScheme::EcdsaP256 } else { HsmScheme::Ed25519 });
+    let expected = expected(if is_ecdsa { ExactHsmScheme::EcdsaP256 } else { ExactHsmScheme::Ed25519 });
     match expected.iter().find(|w| !actual.contains(w)) {
         None => Ok(()),
         Some(missing) if may_be_shared && generated_locally.contains(missing) => {

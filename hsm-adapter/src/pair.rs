@@ -19,7 +19,7 @@ use crate::worker_session::seal::NO_CHECK_VALUE;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::{HsmScheme, PublicKey, SecretBytes};
+use tally_domain::{ExactHsmScheme, PublicKey, SecretBytes};
 use tally_ports::Pending;
 use tally_ports::hsm::{
     DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, Isolation, KekId, KeyCheckValue, ObjectId, SealParams,
@@ -193,15 +193,15 @@ impl Hsm for HsmPair {
         self.primary.destroy_sealing_key(id)
     }
 
-    fn create_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<PublicKey, HsmError>> {
+    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<PublicKey, HsmError>> {
         self.primary.create_signing_key(id, scheme)
     }
 
-    fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<(), HsmError>> {
+    fn destroy_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<(), HsmError>> {
         self.primary.destroy_signing_key(id, scheme)
     }
 
-    fn sign(&self, id: ObjectId, scheme: HsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
+    fn sign(&self, id: ObjectId, scheme: ExactHsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
         self.primary.sign(id, scheme, to_sign)
     }
 

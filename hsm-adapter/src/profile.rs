@@ -5,7 +5,7 @@ use crate::fault::config_error;
 use crate::templates::Templates;
 use cryptoki::object::Attribute;
 use serde::{Deserialize, Serialize};
-use tally_domain::HsmScheme;
+use tally_domain::ExactHsmScheme;
 use tally_ports::hsm::HsmError;
 
 /// One file per HSM model. The last is the fallback for all other models.
@@ -195,25 +195,31 @@ pub struct Schemes {
     pub p256: bool,
     pub secp256k1: bool,
     pub ed25519: bool,
-    pub rsa: bool,
+    pub rsa_pss: bool,
+    pub rsa_pkcs1: bool,
 }
 
 impl Schemes {
     /// Whether the HSM supports this scheme.
-    pub fn supports(self, scheme: HsmScheme) -> bool {
+    pub fn supports(self, scheme: ExactHsmScheme) -> bool {
         match scheme {
-            HsmScheme::EcdsaP256 => self.p256,
-            HsmScheme::EcdsaSecp256k1 => self.secp256k1,
-            HsmScheme::Ed25519 => self.ed25519,
-            HsmScheme::Rsa3072 => self.rsa,
+            ExactHsmScheme::EcdsaP256 => self.p256,
+            ExactHsmScheme::EcdsaSecp256k1 => self.secp256k1,
+            ExactHsmScheme::Ed25519 => self.ed25519,
+            ExactHsmScheme::Rsa3072 => self.rsa_pss,
+            ExactHsmScheme::Rsa3072Pkcs1 => self.rsa_pkcs1,
+            _ => false,
         }
     }
 
     /// The names of the supported schemes.
     pub fn names(self) -> Vec<&'static str> {
-        use HsmScheme::{EcdsaP256, EcdsaSecp256k1, Ed25519, Rsa3072};
-        let all = [EcdsaP256, EcdsaSecp256k1, Ed25519, Rsa3072];
-        all.into_iter().filter(|scheme| self.supports(*scheme)).map(HsmScheme::as_str).collect()
+        ExactHsmScheme::ALL
+            .iter()
+            .copied()
+            .filter(|scheme| self.supports(*scheme))
+            .map(ExactHsmScheme::as_str)
+            .collect()
     }
 }
 

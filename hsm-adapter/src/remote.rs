@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use supervisor::Supervisor;
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::{HsmScheme, PublicKey, SecretBytes};
+use tally_domain::{ExactHsmScheme, PublicKey, SecretBytes};
 use tally_ports::Pending;
 use tally_ports::hsm::{
     DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, KekId, KeyCheckValue, ObjectId, SealParams, SealingKeyId,
@@ -152,15 +152,15 @@ impl Hsm for RemoteHsm {
         self.call(Operation::DestroyKey, &Request::DestroySealingKey { id: id.0 })
     }
 
-    fn create_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<PublicKey, HsmError>> {
+    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<PublicKey, HsmError>> {
         self.call(Operation::CreateKeyPair, &Request::CreateSigningKey { id: id.0, scheme: scheme.number() })
     }
 
-    fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<(), HsmError>> {
+    fn destroy_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<(), HsmError>> {
         self.call(Operation::DestroyKey, &Request::DestroySigningKey { id: id.0, scheme: scheme.number() })
     }
 
-    fn sign(&self, id: ObjectId, scheme: HsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
+    fn sign(&self, id: ObjectId, scheme: ExactHsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
         let (scheme, to_sign) = (scheme.number(), Bytes(&to_sign));
         self.call(Operation::Sign, &Request::Sign { id: id.0, scheme, to_sign })
     }

@@ -7,7 +7,7 @@ use crate::profile::Schemes;
 use crate::templates::Templates;
 use cryptoki::mechanism::MechanismType;
 use cryptoki::session::Session;
-use tally_domain::HsmScheme;
+use tally_domain::ExactHsmScheme;
 
 /// Probes the schemes that the HSM supports.
 pub fn probe(token: &Pkcs11Token, session: &Session, templates: Templates) -> Result<Schemes, Fault> {
@@ -15,21 +15,27 @@ pub fn probe(token: &Pkcs11Token, session: &Session, templates: Templates) -> Re
     let mechanisms = token.module.context.get_mechanism_list(token.slot())?;
     let ecdsa = mechanisms.contains(&MechanismType::ECDSA);
     let try_scheme = |scheme| signing_keys::try_signing(session, scheme, templates);
-    let p256 = ecdsa && is_supported(try_scheme(HsmScheme::EcdsaP256))?;
+    let p256 = ecdsa && is_supported(try_scheme(ExactHsmScheme::EcdsaP256))?;
     let supports = |scheme| match try_scheme(scheme) {
         // An HSM may report an unknown curve with any code (Kryoptic: `CKR_GENERAL_ERROR`). This HSM is not broken,
         // because it has just generated a pair on another curve.
         Err(fault) if p256 && fault.class == FaultClass::Unknown => Ok(false),
         outcome => is_supported(outcome),
     };
-    let secp256k1 = ecdsa && supports(HsmScheme::EcdsaSecp256k1)?;
-    Ok(Schemes { p256, secp256k1, ed25519: supports(HsmScheme::Ed25519)?, rsa: supports_rsa(token, &mechanisms)? })
+    let secp256k1 = ecdsa && supports(ExactHsmScheme::EcdsaSecp256k1)?;
+    Ok(Schemes {
+        p256,
+        secp256k1,
+        ed25519: supports(ExactHsmScheme::Ed25519)?,
+        rsa_pss: supports_rsa(token, &mechanisms, MechanismType::RSA_PKCS_PSS)?,
+        rsa_pkcs1: supports_rsa(token, &mechanisms, MechanismType::RSA_PKCS)?,
+    })
 }
 
-/// Whether the HSM supports RSA keys, according to its mechanism information. Generating a trial pair would take a
-/// second.
-fn supports_rsa(token: &Pkcs11Token, mechanisms: &[MechanismType]) -> Result<bool, Fault> {
-    for mechanism in [MechanismType::RSA_PKCS_KEY_PAIR_GEN, MechanismType::RSA_PKCS_PSS] {
+/// Whether the HSM supports RSA keys with this padding, according to its mechanism information. Generating a trial pair
+/// would take a second.
+fn supports_rsa(token: &Pkcs11Token, mechanisms: &[MechanismType], padding: MechanismType) -> Result<bool, Fault> {
+    for mechanism in [MechanismType::RSA_PKCS_KEY_PAIR_GEN, padding] {
         if !mechanisms.contains(&mechanism) {
             return Ok(false);
         }

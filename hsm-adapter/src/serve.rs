@@ -21,7 +21,7 @@ use std::io::Read;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::HsmScheme;
+use tally_domain::ExactHsmScheme;
 use tally_ports::Pending;
 use tally_ports::hsm::{
     BackupHsm, Hsm, HsmError, IndexKeyId, KekId, ObjectId, PlainRow, SealedRow, SealingKeyId, VaultHsm,
@@ -137,7 +137,7 @@ fn serve_requests(incoming: &mut impl Read, hsm: &Pkcs11Hsm, out: &Arc<ResponseW
 
 /// Begins an operation. The returned future sends its response.
 fn dispatch(hsm: &Pkcs11Hsm, request: Request<'_>, reply: Reply) -> Result<Pending<()>, Malformed> {
-    let parse_scheme = |scheme: u32| HsmScheme::from_number(scheme).ok_or(Malformed);
+    let parse_scheme = |scheme: u32| ExactHsmScheme::from_number(scheme).ok_or(Malformed);
     Ok(match request {
         Request::SignIdentity { message } => reply.send_when_ready(hsm.sign_identity(message.to_vec())),
         Request::CreateSealingKey { id } => reply.send_when_ready(hsm.create_sealing_key(SealingKeyId(id))),

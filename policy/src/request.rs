@@ -8,7 +8,7 @@ use tally_domain::key::change::ChangeFacts;
 use tally_domain::key::end::{KeyFacts, KeyRetirement};
 use tally_domain::token::{Brand, CardToken, DomainFacts, ExportFacts, ForwardFacts, Reuse, TokenFacts};
 use tally_domain::{
-    ClientId, FreezeName, HsmKeySpec, Intent, KekChange, KekNumber, KeyName, KeySpec, NodeName, Scope, WrapFacts,
+    ClientId, ExactHsmKeySpec, FreezeName, Intent, KekChange, KekNumber, KeyName, KeySpec, NodeName, Scope, WrapFacts,
 };
 
 /// The input to a decision: the client, the key and the action.
@@ -34,7 +34,7 @@ pub enum PolicyAction<'a> {
     /// Import a threshold key with this specification. The text identifies the wallet to approvers.
     ImportKey(&'a KeySpec, &'a str),
     /// Create an HSM key with this specification.
-    CreateHsmKey(&'a HsmKeySpec),
+    CreateHsmKey(&'a ExactHsmKeySpec),
     /// Retire or destroy this key.
     RetireKey(KeyRetirement, &'a KeyFacts),
     /// Make new shares of this key.

@@ -8,6 +8,7 @@ mod allowance;
 mod call;
 mod cards;
 mod client_text;
+mod jwt;
 mod safe;
 mod spend;
 mod wording;
@@ -69,10 +70,7 @@ fn request_text(bundle: &Bundle, request: &DecisionRequest<'_>) -> String {
             format!("client {client} asks to create key {key}\n{} {t} of {n} for {}", spec.scheme, spec.purpose)
         }
         PolicyAction::ImportKey(_, wallet) => format!("client {client} asks to import key {key}\n{wallet}"),
-        PolicyAction::CreateHsmKey(spec) => {
-            let (scheme, home, purpose) = (spec.scheme, &spec.home, spec.purpose);
-            format!("client {client} asks to create key {key}\n{scheme} in the HSM of {home} for {purpose}")
-        }
+        PolicyAction::CreateHsmKey(spec) => format!("client {client} asks to create key {key}\n{spec}"),
         PolicyAction::RetireKey(retirement, facts) => {
             format!("client {client} asks to {} key {key}\n{facts}\n{}", retirement.as_str(), retirement.consequence())
         }
@@ -148,6 +146,7 @@ pub fn summary(bundle: &Bundle, facts: &Facts) -> String {
             format!("proof of reserves for {address} on {network}, which moves nothing{block}; challenge: {challenge}")
         }
         Facts::Trial(run) => format!("trial message of key ceremony run {run}, which moves nothing"),
+        Facts::Jwt(facts) => jwt::jwt(facts),
         Facts::Raw(raw) => format!("raw digest of {} bytes, of {}", raw.bytes, wording(bundle).unknown_content),
         Facts::RawList(list) => format!("{} raw digests, each of {}", list.len(), wording(bundle).unknown_content),
         Facts::Payment(payment) => payment_file(bundle, payment),

@@ -6,6 +6,7 @@ pub use crate::key_view::KeyView;
 use crate::administration::{AdminRequest, AdminState};
 use crate::client_text::{client_text, explain_denial};
 use crate::exclusion_key::exclusion_key;
+use crate::hsm_key::RequestedKey;
 use crate::import::ImportKey;
 use crate::operation::Operation as _;
 use crate::retirement::RetirementRequest;
@@ -19,8 +20,8 @@ use tally_domain::dsse::Envelope;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
 use tally_domain::reservation::Claimant;
 use tally_domain::{
-    Action, Approval, ApproverName, Charge, Digest, Edition, HsmKeySpec, Intent, KekSpec, KeySpec, Reason, Refusal,
-    Scope, UnixMillis,
+    Action, Approval, ApproverName, Charge, Digest, Edition, ExactHsmKeySpec, Intent, KekSpec, KeySpec, Reason,
+    Refusal, Scope, UnixMillis,
 };
 use tally_policy::{
     APPROVALS_MAX, ApprovalTarget, Approvals, Bundle, Decision, DecisionRequest, InvalidApproval, PolicyAction,
@@ -93,7 +94,10 @@ pub fn evaluate(
         },
         Action::CreateHsmKey => {
             let malformed = || Refusal::new(Reason::Malformed).with("field", "content");
-            evaluate_as(PolicyAction::CreateHsmKey(&HsmKeySpec::from_bytes(&intent.content).map_err(|_| malformed())?))
+            let requested =
+                RequestedKey::Signing(ExactHsmKeySpec::from_bytes(&intent.content).map_err(|_| malformed())?);
+            requested.check_edition(bundle)?;
+            evaluate_as(requested.policy_action())
         }
         Action::CreateKek => match KekSpec::from_bytes(&intent.content)? {
             KekSpec::Create { home } => evaluate_as(PolicyAction::CreateKek(&home)),

@@ -16,7 +16,8 @@ use tally_domain::boot::SignedMessage;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::roster::Roster;
 use tally_domain::{
-    Action, Digest, HsmKeyRecord, HsmKeySpec, Intent, KekSpec, Material, NodeName, Purpose, Reason, Refusal, UnixMillis,
+    Action, Digest, ExactHsmKeySpec, ExactPurpose, ExactReason, HsmKeyRecord, Intent, KekSpec, Material, NodeName,
+    Reason, Refusal, UnixMillis,
 };
 use tally_policy::{Bundle, PolicyAction};
 use tally_ports::hsm::ObjectId;
@@ -27,7 +28,7 @@ use tally_tokenization::spec::{BadSpec, Checked, DomainSpec};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RequestedKey {
     /// A key that signs.
-    Signing(HsmKeySpec),
+    Signing(ExactHsmKeySpec),
     /// A key that wraps.
     Kek {
         /// The node whose HSM will hold the key.
@@ -47,11 +48,23 @@ impl RequestedKey {
         }
     }
 
-    fn purpose(&self) -> Purpose {
+    fn purpose(&self) -> ExactPurpose {
         match self {
             Self::Signing(spec) => spec.purpose,
-            Self::Kek { .. } => Purpose::Wrap,
-            Self::TokenDomain(_) => Purpose::Tokenize,
+            Self::Kek { .. } => ExactPurpose::Wrap,
+            Self::TokenDomain(_) => ExactPurpose::Tokenize,
+        }
+    }
+
+    /// Refuses a key whose scheme or purpose the bundle's edition lacks, because older nodes could not read its record.
+    pub(crate) fn check_edition(&self, bundle: &Bundle) -> Result<(), Refusal> {
+        match self {
+            Self::Signing(spec) if bundle.edition() < spec.since() => {
+                let detail = format!("a key of scheme `{}` for `{}` needs a newer edition", spec.scheme, spec.purpose);
+                let refusal = Refusal::from(ExactReason::EDITION_TOO_OLD).with("edition", spec.since().to_string());
+                Err(refusal.with("detail", detail))
+            }
+            Self::Signing(_) | Self::Kek { .. } | Self::TokenDomain(_) => Ok(()),
         }
     }
 
@@ -84,9 +97,7 @@ impl Operation for RequestedKey {
 
     fn summary(&self, intent: &Intent, _: &Bundle) -> String {
         match self {
-            Self::Signing(HsmKeySpec { scheme, purpose, home }) => {
-                format!("create {scheme} in the HSM of {home} for {purpose}")
-            }
+            Self::Signing(spec) => format!("create {spec}"),
             Self::Kek { .. } => wrap::describe(intent).unwrap_or_default(),
             Self::TokenDomain(_) => tokens::describe(intent).unwrap_or_default(),
         }
@@ -127,7 +138,7 @@ pub fn requested_key(intent: &Intent, roster: &Roster) -> Result<RequestedKey, R
     let params = || intent.order(intent.action);
     let requested_key = match intent.action {
         Action::CreateHsmKey => RequestedKey::Signing(
-            HsmKeySpec::from_bytes(params()?)
+            ExactHsmKeySpec::from_bytes(params()?)
                 .map_err(|e| range_error(format!("the HSM key specification is invalid: {e}")))?,
         ),
         Action::CreateKek => match KekSpec::from_bytes(params()?) {
@@ -144,7 +155,7 @@ pub fn requested_key(intent: &Intent, roster: &Roster) -> Result<RequestedKey, R
             requested_key.home()
         )));
     }
-    if requested_key.purpose() != intent.purpose {
+    if requested_key.purpose().category() != intent.purpose {
         return Err(Reason::KeyPurpose.into());
     }
     Ok(requested_key)
@@ -177,6 +188,7 @@ pub fn admit_create_hsm(
     let intent = verified.intent();
     check_admin_times(intent, bundle, now)?;
     check_bundle_version(intent, bundle)?;
+    requested_key.check_edition(bundle)?;
     let state_check = name_conflict.map_or_else(|| freezes.check(&intent.key), Err);
     Permit::decide_and_check(verified, requested_key, me, bundle, now, state_check)
 }
@@ -195,6 +207,7 @@ pub fn admit_name_vote(
     let requested_key = requested_key(intent, bundle.roster())?;
     check_admin_times(intent, bundle, now)?;
     check_bundle_version(intent, bundle)?;
+    requested_key.check_edition(bundle)?;
     let home = requested_key.home().clone();
     Permit::decide(verified, requested_key, &home, bundle, now)
 }

@@ -18,7 +18,9 @@ use tally_chains::{Decoded, Job, Jobs, ToSign};
 use tally_domain::facts::Facts;
 use tally_domain::key::KeyState;
 use tally_domain::roster::Roster;
-use tally_domain::{Action, Digest, HsmKeyRecord, HsmScheme, Intent, NodeName, PublicKey, Reason, Refusal, UnixMillis};
+use tally_domain::{
+    Action, Digest, ExactHsmScheme, ExactPublicKey, HsmKeyRecord, Intent, NodeName, Reason, Refusal, UnixMillis,
+};
 use tally_policy::{Bundle, PolicyAction};
 use tally_ports::store::{Write, WriteBatch};
 
@@ -28,7 +30,7 @@ use tally_ports::store::{Write, WriteBatch};
 pub struct HsmSignRequest {
     verified: VerifiedIntent,
     record: HsmKeyRecord,
-    public_key: PublicKey,
+    public_key: ExactPublicKey,
     facts: Facts,
     jobs: Jobs,
     account_nonce: Option<u64>,
@@ -51,13 +53,18 @@ impl HsmSignRequest {
     }
 
     /// The key's signature scheme.
-    pub fn scheme(&self) -> HsmScheme {
+    pub fn scheme(&self) -> ExactHsmScheme {
         self.public_key.scheme()
     }
 
     /// The facts that this node decoded.
     pub fn facts(&self) -> &Facts {
         &self.facts
+    }
+
+    /// Whether the request is for a JWT, which can be signed only while its client presents the signing input.
+    pub fn is_jwt(&self) -> bool {
+        matches!(self.facts, Facts::Jwt(_))
     }
 
     /// The signatures to make.
@@ -106,7 +113,7 @@ pub fn decode_hsm_sign_request(
         return Err(Reason::KeyNotActive.into());
     }
     let Decoded { facts, jobs, account_nonce } = payload::for_hsm_key(verified.edition(), intent, record)?;
-    let public_key = record.public_key().ok_or(Reason::KeyPurpose)?.clone();
+    let public_key = record.exact_public_key().ok_or(Reason::KeyPurpose)?.clone();
     Ok(HsmSignRequest { record: record.clone(), public_key, facts, jobs, account_nonce, verified })
 }
 
@@ -126,7 +133,7 @@ impl Operation for HsmSignRequest {
     }
 
     fn exclusion_key(&self, bundle: &Bundle) -> Option<Digest> {
-        let sender = || self.public_key.secp256k1_compressed();
+        let sender = || self.public_key.key().secp256k1_compressed();
         exclusion_key(bundle, self.intent(), &self.facts, self.account_nonce, sender)
     }
 }
@@ -167,10 +174,10 @@ fn verified_result(
     let verified = |(job, bytes): (&Job, Vec<u8>)| {
         public_key.verify(job.to_sign.message(), &bytes).map_err(|_| Reason::Hsm)?;
         let recovery_id = match &job.to_sign {
-            ToSign::Digest(digest) => public_key.recovery_id(&digest.0, &bytes).unwrap_or_default().into(),
-            ToSign::Message(_) | ToSign::Output { .. } => 0,
+            ToSign::Digest(digest) => public_key.key().recovery_id(&digest.0, &bytes).unwrap_or_default().into(),
+            ToSign::LongDigest(_) | ToSign::Message(_) | ToSign::Output { .. } => 0,
         };
-        Ok(JobResult::new(job, public_key.to_spki(), WireSignature { bytes, recovery_id }))
+        Ok(JobResult::new(job, public_key.key().to_spki(), WireSignature { bytes, recovery_id }))
     };
     let verified = jobs.iter().zip(signatures).map(verified).collect::<Result<_, Refusal>>()?;
     let result =
@@ -209,19 +216,52 @@ impl HsmSignResult {
     }
 }
 
-/// Decides whether this node signs with a key in its own HSM. The cheapest checks run first, as for a threshold key. A
-/// voter makes the same decision, with the key's home node as `me`.
+/// Decides whether this node signs with a key in its own HSM. A JWT is checked against its signing input before the
+/// policy is evaluated, so that no approver is asked about a description that is false.
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when the key lives elsewhere.
+pub fn admit_at_home(
+    verified: VerifiedIntent,
+    jwt_signing_input: &[u8],
+    key: (&HsmKeyRecord, KeyState),
+    me: &NodeName,
+    freezes: &Freezes,
+    bundle: &Bundle,
+    now: UnixMillis,
+) -> Result<Permit<HsmSignRequest>, Refusal> {
+    let sign_request = check_request(verified, key, me, freezes, bundle, now)?;
+    if sign_request.is_jwt() {
+        crate::jwt::check(sign_request.intent().payload(), jwt_signing_input, now)?;
+    }
+    Permit::decide(sign_request.verified.clone(), sign_request, me, bundle, now)
+}
+
+/// Makes the decision of [`admit_at_home`] from the intent alone, as a voter does. `home` is the key's home node.
+///
+/// # Errors
+/// As [`admit_at_home`].
 pub fn admit_hsm_sign(
+    verified: VerifiedIntent,
+    key: (&HsmKeyRecord, KeyState),
+    home: &NodeName,
+    freezes: &Freezes,
+    bundle: &Bundle,
+    now: UnixMillis,
+) -> Result<Permit<HsmSignRequest>, Refusal> {
+    let sign_request = check_request(verified, key, home, freezes, bundle, now)?;
+    Permit::decide(sign_request.verified.clone(), sign_request, home, bundle, now)
+}
+
+/// The cheapest checks run first, as for a threshold key.
+fn check_request(
     verified: VerifiedIntent,
     (record, state): (&HsmKeyRecord, KeyState),
     me: &NodeName,
     freezes: &Freezes,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<Permit<HsmSignRequest>, Refusal> {
+) -> Result<HsmSignRequest, Refusal> {
     expect_action(verified.intent(), Action::Sign)?;
     if record.tenant != verified.intent().tenant {
         return Err(Reason::KeyNotFound.into());
@@ -232,5 +272,5 @@ pub fn admit_hsm_sign(
     let sign_request = decode_hsm_sign_request(verified.with_bundle_edition(bundle), record, state)?;
     freezes.check(&sign_request.intent().key)?;
     ceremony::check_closed(sign_request.intent(), KeyView::Hsm(record), bundle)?;
-    Permit::decide(sign_request.verified.clone(), sign_request, me, bundle, now)
+    Ok(sign_request)
 }

@@ -13,8 +13,8 @@ use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::end::{KeyFacts, KeyRetirement, KeyShape, RetirementVote, key_digest};
 use tally_domain::{
-    Attempt, ClusterId, DerivationPath, Digest, HsmKeyRecord, HsmKeySpec, Intent, KeyName, KeySpec, Material, NodeName,
-    Purpose, Reason, Refusal, Scheme, UnixMillis,
+    Attempt, ClusterId, DerivationPath, Digest, ExactHsmKeySpec, ExactPurpose, HsmKeyRecord, Intent, KeyName, KeySpec,
+    Material, NodeName, Reason, Refusal, Scheme, UnixMillis,
 };
 use tally_policy::{Bundle, PolicyAction};
 use tally_ports::store::{AttemptId, RetirementWrite, Write, WriteBatch};
@@ -85,10 +85,10 @@ fn hsm_key_facts(key: &HsmKeyRecord) -> Result<KeyFacts, Refusal> {
             ));
         }
     };
-    let point = public.secp256k1_compressed().filter(|_| key.purpose == Purpose::Transaction);
+    let point = public.key().secp256k1_compressed().filter(|_| key.purpose == ExactPurpose::Transaction);
     let evm_address = point.and_then(|point| tally_chains::evm_address(&point).ok());
-    let spec = HsmKeySpec { scheme: public.scheme(), purpose: key.purpose, home: key.home.clone() };
-    Ok(KeyFacts { shape: KeyShape::Hsm(spec), public_key: public.to_spki(), evm_address })
+    let spec = ExactHsmKeySpec::new(public.scheme(), key.purpose, key.home.clone()).map_err(|_| Reason::Tampered)?;
+    Ok(KeyFacts { shape: KeyShape::Hsm(spec), public_key: public.key().to_spki(), evm_address })
 }
 
 /// Checks that a key may be retired or destroyed now. A frozen key can be retired, so an abused key need not be

@@ -12,7 +12,7 @@ use aws_lc_rs::rsa::{KeyPair, KeySize, OAEP_SHA1_MGF1SHA1, OaepPrivateDecrypting
 use aws_lc_rs::signature::KeyPair as _;
 use cryptoki::object::Attribute;
 use std::path::Path;
-use tally_domain::{HsmScheme, SecretBytes};
+use tally_domain::{ExactHsmScheme, ExactPublicKey, SecretBytes};
 use tally_hsm_adapter::{Config, HsmPair, Pkcs11Hsm, Role, provision, provision_pair};
 use tally_ports::hsm::{
     BackupHsm as _, HomeKey, Hsm, HsmError, IndexKeyId, InstalledKey, ObjectId, RecoverableKey, SealParams, StrictKey,
@@ -109,14 +109,14 @@ pub fn signing_key_is_restored_on_another_hsm_or_reported_as_not_exportable<K: K
         let id = ObjectId([n; 16]);
         match recovery.create(&old, HomeKey::Signing(id, scheme)) {
             // SoftHSM 2.6 wraps no Edwards key. The id is still free for a key without a copy.
-            Err(HsmError::Unsupported { .. }) if scheme == HsmScheme::Ed25519 => {
+            Err(HsmError::Unsupported { .. }) if scheme == ExactHsmScheme::Ed25519 => {
                 wait(old.create_signing_key(id, scheme)).unwrap();
             }
             created => {
                 let backup = created.unwrap();
                 recovery.restore(&new, HomeKey::Signing(id, scheme), &backup).unwrap();
                 let signature = wait(new.sign(id, scheme, vec![7; 32])).unwrap();
-                backup.public_key.unwrap().verify(&[7; 32], &signature).unwrap();
+                ExactPublicKey::new(backup.public_key.unwrap(), scheme).unwrap().verify(&[7; 32], &signature).unwrap();
             }
         }
     }

@@ -10,7 +10,7 @@ use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::object::{Attribute, AttributeType};
 use std::path::Path;
 use tally_domain::wrap::PLAINTEXT_MAX_BYTES;
-use tally_domain::{HsmScheme, SecretBytes};
+use tally_domain::{ExactHsmScheme, SecretBytes};
 use tally_hsm_adapter::{Config, HsmPair, Pkcs11Hsm, Profile, Role, provision, provision_pair};
 use tally_ports::hsm::{
     Hsm, HsmError, IndexKeyId, ObjectId, PlainRow, SealedRow, SealingKeyId, StrictKey, VaultHsm, VaultKey,
@@ -96,9 +96,9 @@ fn exercise_node_keys(token: &TestHsm, capabilities: &str) -> (Pkcs11Hsm, Vec<u8
     }
     let shares = sealed_by_all_workers(&hsm);
     assert_handles_are_per_session(token);
-    let (signing, scheme) = (ObjectId([1; 16]), HsmScheme::EcdsaSecp256k1);
+    let (signing, scheme) = (ObjectId([1; 16]), ExactHsmScheme::EcdsaSecp256k1);
     let public = wait(hsm.create_signing_key(signing, scheme)).unwrap();
-    let edwards = wait(hsm.create_signing_key(ObjectId([2; 16]), HsmScheme::Ed25519));
+    let edwards = wait(hsm.create_signing_key(ObjectId([2; 16]), ExactHsmScheme::Ed25519));
     assert!(matches!(edwards, Err(HsmError::Unsupported { .. })), "{edwards:?}");
     assert_eq!(wait(hsm.create_kek(kek(1))).unwrap().check_value.to_string(), "000000");
     let wrapped = wait(hsm.wrap(seal_params(1), secret())).unwrap();

@@ -9,7 +9,7 @@ use cryptoki::session::Session;
 use cryptoki::slot::Slot;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tally_domain::{HsmScheme, SecretBytes};
+use tally_domain::{ExactHsmScheme, SecretBytes};
 use tally_hsm_adapter::testing::PIN;
 use tally_hsm_adapter::{Config, Mode, Pkcs11Hsm, Role, provision};
 
@@ -24,7 +24,7 @@ pub trait Kind {
     /// The text of its profile.
     const PROFILE: &'static str;
     /// The keys that it can sign with.
-    const SCHEMES: &'static [HsmScheme];
+    const SCHEMES: &'static [ExactHsmScheme];
     /// Whether wrong PINs lock the HSM.
     const PIN_LOCKS: bool;
     /// Whether a process sees that another has tried a wrong PIN.

@@ -4,7 +4,7 @@ use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};
 use crate::process::{fork, in_another_process, wait};
 use std::path::Path;
-use tally_domain::{HsmScheme, SecretBytes};
+use tally_domain::{ExactHsmScheme, SecretBytes};
 use tally_hsm_adapter::{Pkcs11Hsm, provision};
 use tally_ports::hsm::{BreakerState, Hsm, HsmError, KekId, ObjectId, PinState, SealParams, SealingKeyId};
 
@@ -19,11 +19,11 @@ pub fn externally_deleted_keys_are_not_found_and_the_hsm_stays_usable<K: Kind>(d
     let (sealing, signing) = (SealingKeyId([1; 16]), ObjectId([3; 16]));
     wait(hsm.create_sealing_key(sealing)).unwrap();
     wait(hsm.create_kek(params().kek)).unwrap();
-    wait(hsm.create_signing_key(signing, HsmScheme::EcdsaP256)).unwrap();
+    wait(hsm.create_signing_key(signing, ExactHsmScheme::EcdsaP256)).unwrap();
     // Used once, so that their handles are known.
     let sealed = wait(hsm.seal(sealing, vec![], secret())).unwrap();
     let wrapped = wait(hsm.wrap(params(), secret())).unwrap();
-    wait(hsm.sign(signing, HsmScheme::EcdsaP256, vec![1; 32])).unwrap();
+    wait(hsm.sign(signing, ExactHsmScheme::EcdsaP256, vec![1; 32])).unwrap();
 
     in_another_process::<K>(NAME, dir, &token, "delete-all-but-the-identity");
     for _ in 0..5 {
@@ -31,7 +31,7 @@ pub fn externally_deleted_keys_are_not_found_and_the_hsm_stays_usable<K: Kind>(d
             wait(hsm.unseal(sealing, vec![], sealed.clone())).map(drop),
             wait(hsm.seal(sealing, vec![], secret())).map(drop),
             wait(hsm.unwrap(params(), wrapped.clone())).map(drop),
-            wait(hsm.sign(signing, HsmScheme::EcdsaP256, vec![1; 32])).map(drop),
+            wait(hsm.sign(signing, ExactHsmScheme::EcdsaP256, vec![1; 32])).map(drop),
             wait(hsm.destroy_sealing_key(sealing)),
         ];
         for outcome in outcomes {

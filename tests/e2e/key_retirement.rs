@@ -165,7 +165,10 @@ async fn a_home_without_the_record_destroys_its_key(cluster: &mut Cluster) {
     };
     poll_request(cluster, 1, "all must destroy it", everywhere).await;
     let hsm = tokio::task::block_in_place(|| connect_to_hsm(&cluster.nodes[0].hsm));
-    assert!(matches!(hsm.sign(object, HsmScheme::Ed25519, vec![1; 32]).await, Err(HsmError::KeyNotFound { .. })));
+    assert!(matches!(
+        hsm.sign(object, HsmScheme::Ed25519.into(), vec![1; 32]).await,
+        Err(HsmError::KeyNotFound { .. })
+    ));
 }
 
 async fn retirement_needs_a_permitting_majority(cluster: &Cluster) {
@@ -326,7 +329,7 @@ async fn a_returning_home_destroys_its_key_after_unfreeze(cluster: &mut Cluster)
     let object = HsmKeyRecord::from_bytes(&stored(cluster, 1, "record FROM hsm_key", "jwt")).unwrap().object();
     let token_signs = async |cluster: &Cluster| {
         let hsm = tokio::task::block_in_place(|| connect_to_hsm(&cluster.nodes[1].hsm));
-        hsm.sign(object, scheme, vec![1; 32]).await
+        hsm.sign(object, scheme.into(), vec![1; 32]).await
     };
     for i in [0, 2, WITNESS] {
         wait_for_key_state(cluster, i, "jwt", "active").await;

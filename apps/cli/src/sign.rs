@@ -1,10 +1,14 @@
 //! `tally sign`: asks for a signature and shows it only after verifying it.
 
 pub mod bip137;
+mod content;
 mod digests;
 mod encoded;
+pub mod jwt;
 mod payment;
 pub mod wallet;
+
+pub use content::Content;
 
 use crate::intents::IntentStore;
 use crate::risk_provider::RiskProviderArgs;
@@ -13,17 +17,15 @@ use anyhow::Context as _;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tally_chains::bitcoin::AddressType;
-use tally_chains::declared_chain;
 use tally_cli_support::crosscheck::{self, Verification};
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, field};
 use tally_cli_support::profile::ProfileArg;
 use tally_cli_support::proof::{ProofFiles, ProofWait};
-use tally_cli_support::{disk, evm_tx, output::UsageError};
+use tally_cli_support::{disk, output::UsageError};
 use tally_client::{Client, RequestParams, Signed, SignedIntent};
-use tally_domain::signatures::RawDigest;
-use tally_domain::text::{self, strip_bom};
-use tally_domain::{ContentKind, DerivationPath, Digest, KeyName, Network, PayloadKind, RequestId, WalletKind};
+use tally_domain::text::strip_bom;
+use tally_domain::{ContentKind, DerivationPath, KeyName, PayloadKind, RequestId};
 use wallet::{SignInput, WalletOptions};
 
 /// `tally sign`
@@ -35,6 +37,8 @@ pub struct Sign {
     content: Content,
     #[command(flatten)]
     hints: WalletOptions,
+    #[command(flatten)]
+    jwt_options: jwt::JwtOptions,
     /// The type of the address that a BIP-137 message proves: p2wpkh (the default), p2sh-p2wpkh or p2pkh.
     #[arg(long = "type", value_name = "TYPE", value_parser = bip137::address_type)]
     address_type: Option<AddressType>,
@@ -73,139 +77,6 @@ pub struct Sign {
     proof_wait: ProofWait,
 }
 
-#[derive(Debug, clap::Args)]
-#[group(required = true, multiple = false)]
-pub struct Content {
-    /// An unsigned EVM transaction, as a hex payload or JSON. Use `-` for standard input.
-    ///
-    /// The supported types are EIP-1559, EIP-2930, and legacy with EIP-155.
-    #[arg(long, value_name = "FILE")]
-    evm_tx: Option<PathBuf>,
-    /// EIP-712 typed data, in the JSON format that wallets accept. Use `-` for standard input.
-    ///
-    /// Requires a key with the purpose `transaction`.
-    #[arg(long, value_name = "FILE")]
-    typed_data: Option<PathBuf>,
-    /// A Bitcoin PSBT of version 0 or 2, in binary, Base64 or hex. Use `-` for standard input.
-    #[arg(long, value_name = "FILE")]
-    psbt: Option<PathBuf>,
-    /// A Solana transaction or its message, in binary, Base64, Base58 or hex. Use `-` for standard input.
-    #[arg(long, value_name = "FILE")]
-    solana_tx: Option<PathBuf>,
-    /// A BIP-322 message that proves control of the Bitcoin address at --path. Use `-` for standard input.
-    ///
-    /// Requires a key with the purpose `transaction`.
-    #[arg(long, value_name = "FILE")]
-    bitcoin_message: Option<PathBuf>,
-    /// A BIP-137 message that proves control of the Bitcoin address at --path. Use `-` for standard input.
-    ///
-    /// This is the form of Bitcoin Core's `signmessage`, which most exchanges ask for. Requires an ECDSA key with the
-    /// purpose `transaction`, and bundle edition 3. For a Taproot address, use --bitcoin-message.
-    #[arg(long, value_name = "FILE")]
-    bip137_message: Option<PathBuf>,
-    /// An off-chain text message that proves control of the Solana address at --path. Use `-` for standard input.
-    ///
-    /// Requires a key with the purpose `transaction`.
-    #[arg(long, value_name = "FILE")]
-    solana_message: Option<PathBuf>,
-    /// A message for EVM wallets. Use `-` for standard input.
-    ///
-    /// The message is signed with the EIP-191 prefix, even by an HSM key.
-    #[arg(long, value_name = "FILE")]
-    personal_message: Option<PathBuf>,
-    /// A message of arbitrary bytes. Use `-` for standard input.
-    ///
-    /// A threshold ECDSA key signs it with the EIP-191 prefix. A Taproot key signs its BIP-340 tagged hash, with the
-    /// tag `tally/message`. Other keys sign the bytes unchanged.
-    #[arg(long, value_name = "FILE")]
-    message: Option<PathBuf>,
-    /// A raw digest, as 64 hex digits. The nodes cannot inspect the content behind it.
-    ///
-    /// Requires an HSM key or a Taproot key with the purpose `raw`. For a Taproot output that commits to scripts,
-    /// append their Merkle root (BIP-341) as another 64 hex digits.
-    #[arg(long, value_parser = digests::parse_digest, value_name = "HEX")]
-    raw_digest: Option<RawDigest>,
-    /// A file with up to 100 raw digests for one request, one per line. Use `-` for standard input.
-    ///
-    /// Each digest is written as for --raw-digest, and may be followed by its own derivation path: `HEX m/0/7`. Either
-    /// all digests are signed or none.
-    #[arg(long, value_name = "FILE")]
-    raw_digests: Option<PathBuf>,
-    /// A bank payment file (ISO 20022 pain.001), which is signed byte for byte. Use `-` for standard input.
-    #[arg(long, value_name = "FILE")]
-    payment: Option<PathBuf>,
-    /// The trial message of the key ceremony with this run ID, which is 64 hex digits.
-    ///
-    /// Any threshold key can sign it, even while its ceremony is open. Requires bundle edition 3.
-    #[arg(long, value_parser = run_id, value_name = "RUN_ID")]
-    trial: Option<Digest>,
-}
-
-fn run_id(text: &str) -> Result<Digest, &'static str> {
-    hex::decode(text).ok().and_then(|bytes| Digest::from_slice(&bytes)).ok_or("expected 64 hex digits")
-}
-
-impl Content {
-    /// Builds the request parameters for signing this content with the child key at `path`.
-    pub async fn to_params(
-        &self,
-        client: &Client,
-        key: KeyName,
-        path: DerivationPath,
-        wallet_options: &WalletOptions,
-    ) -> anyhow::Result<SignInput> {
-        let wallet_inputs = [
-            (WalletKind::Psbt, &self.psbt),
-            (WalletKind::SolanaTransaction, &self.solana_tx),
-            (WalletKind::BitcoinMessage, &self.bitcoin_message),
-            (WalletKind::SolanaMessage, &self.solana_message),
-        ];
-        if let Some((kind, file)) = wallet_inputs.into_iter().find_map(|(kind, file)| Some((kind, file.as_ref()?))) {
-            let read = wallet_options.to_params(client, key, kind, file).await?;
-            return Ok(SignInput { params: read.params.path(path), ..read });
-        }
-        if let Some(file) = &self.bip137_message {
-            let network = wallet_options.network(client, &key, Network::Bitcoin).await?;
-            return Ok(RequestParams::sign_bip137(key, network, input::read(file)?).path(path).into());
-        }
-        wallet_options.check_unused()?;
-        if let Some(file) = &self.evm_tx {
-            let payload = evm_tx::parse(&input::read(file)?)?;
-            evm_tx::check_sender(client, &key, &path, payload.from).await?;
-            return Ok(RequestParams::sign_evm(key, &payload.chain, payload.bytes).path(path).into());
-        }
-        Ok(self.other_params(key)?.path(path).into())
-    }
-
-    fn other_params(&self, key: KeyName) -> anyhow::Result<RequestParams> {
-        if let Some(file) = &self.typed_data {
-            let file_bytes = input::read(file)?;
-            let json =
-                text::read(&file_bytes).map_err(|e| UsageError(format!("typed data: {e}")))?.into_owned().into_bytes();
-            let chain = declared_chain(PayloadKind::TypedData, &json).map_err(|e| UsageError(e.to_string()))?;
-            return Ok(RequestParams::sign_typed_data(key, &chain, json));
-        }
-        if let Some(run) = self.trial {
-            return Ok(RequestParams::sign_trial(key, run));
-        }
-        if let Some(file) = &self.raw_digests {
-            return Ok(RequestParams::sign_raw_list(key, &digests::read(file)?));
-        }
-        Ok(match (&self.personal_message, &self.message, &self.payment, &self.raw_digest) {
-            (Some(file), ..) => RequestParams::sign_personal_message(key, input::read(file)?),
-            (_, Some(file), ..) => RequestParams::sign_message(key, input::read(file)?),
-            (_, _, Some(file), _) => RequestParams::sign_payment(key, payment::read(file)?),
-            (_, _, _, Some(RawDigest { digest, merkle_root: None, .. })) => RequestParams::sign_raw(key, digest.0),
-            (_, _, _, Some(RawDigest { digest, merkle_root: Some(root), .. })) => {
-                RequestParams::sign_raw_for_scripts(key, digest.0, root.0)
-            }
-            (None, None, None, None) => {
-                return Err(UsageError("give one thing to sign, for example with --evm-tx or --psbt".into()).into());
-            }
-        })
-    }
-}
-
 impl Sign {
     /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
@@ -224,12 +95,20 @@ impl Sign {
             anyhow::ensure!(has_file, UsageError("--out is for --psbt and --solana-tx".into()));
             disk::must_be_new(out)?;
         }
+        let id = self.request_id.map_or_else(|| client.new_request_id(), Ok)?;
+        let unsigned = self.jwt_options.read(&client, &self.key, self.content.jwt.as_deref(), (id, &store)).await?;
         let SignInput { params, encoding, mut notes } =
-            self.content.to_params(&client, self.key, self.path, &self.hints).await?;
+            self.content.to_params(&client, self.key, self.path, &self.hints, unsigned.as_ref()).await?;
         let params = self.valid_for.into_iter().fold(params, RequestParams::valid_for);
-        let prepared = store.prepare_with(&client, params.note(&self.note), self.request_id, |params| {
-            self.sources.sign_intent(&client, params)
-        })?;
+        let prepared =
+            store.prepare_with(&client, params.note(&self.note).request_id(id), self.request_id, |params| {
+                self.sources.sign_intent(&client, params)
+            })?;
+        if let Some(unsigned) = &unsigned {
+            let token = store.finish(&prepared, client.sign_jwt(&prepared.intent, unsigned).await)?;
+            let output = jwt::render(id, unsigned, &token);
+            return Ok(with_proof(output, proof, &client, &prepared.intent, token.signed()).await);
+        }
         let signed = store.finish(&prepared, client.sign(&prepared.intent).await)?;
         let intent = prepared.intent;
         let verified = crosscheck::verify(intent.intent(), &signed)?;
@@ -259,10 +138,20 @@ impl Sign {
             let address_type = self.address_type.unwrap_or(AddressType::P2wpkh);
             output = output.with_part("bip137", bip137::render(intent.intent(), &signed, address_type)?);
         }
-        Ok(match proof {
-            Some(proof) => output.with_part("proof", proof.save_after_signing(&client, &intent, &signed).await),
-            None => output,
-        })
+        Ok(with_proof(output, proof, &client, &intent, &signed).await)
+    }
+}
+
+async fn with_proof(
+    output: CommandOutput,
+    proof: Option<ProofFiles>,
+    client: &Client,
+    intent: &SignedIntent,
+    signed: &Signed,
+) -> CommandOutput {
+    match proof {
+        Some(proof) => output.with_part("proof", proof.save_after_signing(client, intent, signed).await),
+        None => output,
     }
 }
 

@@ -2,9 +2,9 @@
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::response::{self, BadField, KeyInfo};
+use crate::response::{self, BadField, KeyBacking, KeyInfo};
 use crate::timeouts::READ;
-use tally_domain::KeyName;
+use tally_domain::{ExactHsmScheme, ExactPublicKey, KeyName};
 use tally_proto::v1;
 use tally_proto::v1::key_service_client::KeyServiceClient;
 
@@ -14,6 +14,8 @@ use tally_proto::v1::key_service_client::KeyServiceClient;
 pub struct KeyDetails {
     /// The key, as [`Client::key`] returns it.
     pub key: KeyInfo,
+    /// The name of the key's scheme, as the node reports it. For `rsa-3072-pkcs1`, [`KeyInfo`] says only `rsa-3072`.
+    pub exact_scheme: String,
     /// The name of the key's purpose, as the node reports it. For a newer purpose with no enum variant,
     /// [`KeyInfo::purpose`] holds only a broader one.
     pub exact_purpose: String,
@@ -27,8 +29,17 @@ pub struct KeyDetails {
     pub record: Vec<u8>,
 }
 
+impl KeyDetails {
+    /// The public key and exact scheme of a signing key in an HSM, which verify its signatures. Returns `None` for other
+    /// keys, and for a scheme that this version does not know.
+    pub fn hsm_public_key(&self) -> Option<ExactPublicKey> {
+        let KeyBacking::Hsm { public_key, .. } = &self.key.backing else { return None };
+        ExactPublicKey::new(public_key.clone(), ExactHsmScheme::parse(&self.exact_scheme).ok()?).ok()
+    }
+}
+
 impl Client {
-    /// One key, with its exact purpose.
+    /// One key, with its exact scheme and purpose.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -51,9 +62,17 @@ impl Client {
 
 fn details(key: Option<v1::Key>) -> Result<KeyDetails, BadField> {
     let key = key.ok_or(BadField("key"))?;
+    let exact_scheme = if key.exact_scheme.is_empty() { &key.scheme } else { &key.exact_scheme }.clone();
     let exact_purpose = if key.exact_purpose.is_empty() { &key.purpose } else { &key.exact_purpose }.clone();
     let ceremony = Some(key.ceremony.clone()).filter(|state| !state.is_empty());
     let signed = key.certificate.first().and_then(|statement| statement.signed.as_ref());
     let record = signed.map(|envelope| envelope.payload.clone()).unwrap_or_default();
-    Ok(KeyDetails { record, imported: key.imported, key: response::key(Some(key))?, exact_purpose, ceremony })
+    Ok(KeyDetails {
+        record,
+        imported: key.imported,
+        key: response::key(Some(key))?,
+        exact_scheme,
+        exact_purpose,
+        ceremony,
+    })
 }

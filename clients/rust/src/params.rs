@@ -19,9 +19,9 @@ use tally_domain::signatures::RawDigest;
 use tally_domain::solana::SolanaTransaction;
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::{
-    Action, ContentKind, DerivationPath, Digest, EncryptionContext, ExactAction, FreezeName, HsmKeySpec, Intent,
-    KekChange, KekNumber, KekSpec, KeyName, KeySpec, Network, NodeName, Purpose, RequestId, Scope, UnixMillis,
-    WrapCall, WrapSpec,
+    Action, ContentKind, DerivationPath, Digest, EncryptionContext, ExactAction, ExactHsmKeySpec, FreezeName,
+    HsmKeySpec, Intent, KekChange, KekNumber, KekSpec, KeyName, KeySpec, Network, NodeName, Purpose, RequestId, Scope,
+    UnixMillis, WrapCall, WrapSpec,
 };
 use tally_proto::v1;
 use tally_tokenization::plaintext::field_with_pan;
@@ -133,6 +133,12 @@ impl RequestParams {
         Self::new(Action::Sign, key, ContentKind::RawDigest, Purpose::Raw, digest.to_vec())
     }
 
+    /// A request to sign a raw digest with an HSM key whose purpose is raw. The digest has 32 bytes. A key of scheme
+    /// `rsa-3072-pkcs1` also signs 48 bytes as SHA-384, and 64 bytes as SHA-512.
+    pub fn sign_digest(key: KeyName, digest: &[u8]) -> Self {
+        Self::new(Action::Sign, key, ContentKind::RawDigest, Purpose::Raw, digest.to_vec())
+    }
+
     /// A request to sign a raw digest with the key of a Taproot output that commits to scripts (BIP-341).
     pub fn sign_raw_for_scripts(key: KeyName, digest: [u8; 32], merkle_root: [u8; 32]) -> Self {
         Self::new(Action::Sign, key, ContentKind::RawDigest, Purpose::Raw, [digest, merkle_root].concat())
@@ -147,6 +153,11 @@ impl RequestParams {
     /// A request to create a key in a node's HSM.
     pub fn create_hsm_key(key: KeyName, spec: &HsmKeySpec) -> Self {
         Self::new(Action::CreateHsmKey, key, ContentKind::HsmKeySpec, spec.purpose, spec.to_bytes())
+    }
+
+    /// Like [`Self::create_hsm_key`], but also for the scheme `rsa-3072-pkcs1` and the purpose `jwt`.
+    pub fn create_exact_hsm_key(key: KeyName, spec: &ExactHsmKeySpec) -> Self {
+        Self::new(Action::CreateHsmKey, key, ContentKind::HsmKeySpec, spec.purpose.category(), spec.to_bytes())
     }
 
     /// A request to generate a data key of `bytes` bytes under a KEK. If `plaintext` is set, the response also contains

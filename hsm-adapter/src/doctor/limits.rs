@@ -11,7 +11,7 @@ use crate::gcm::encrypt;
 use crate::keys::signing_keys;
 use crate::probe;
 use cryptoki::object::{Attribute, ObjectClass};
-use tally_domain::HsmScheme;
+use tally_domain::ExactHsmScheme;
 
 /// A node needs one session for a worker, one to hold the login, and one to test new keys.
 const SESSIONS_MIN: usize = 3;
@@ -66,13 +66,13 @@ pub fn timing(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
         Attribute::Sensitive(true),
         Attribute::Extractable(false),
     ])?;
-    let (signing_key, id) = pair(target, HsmScheme::EcdsaP256)?;
+    let (signing_key, id) = pair(target, ExactHsmScheme::EcdsaP256)?;
     let search_template = [Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::Id(id.0.to_vec())];
     let find = target.median_latency("C_FindObjects", |s| s.find_objects(&search_template))?;
     let iv_mode = target.call("C_Encrypt", probe::gcm_iv)?;
     let seal = target.median_latency("C_Encrypt", |s| encrypt(s, key, iv_mode, &mut [3; 12], b"aad", &[7; 32]))?;
     let sign =
-        target.median_latency("C_Sign", |s| signing_keys::sign(s, signing_key, HsmScheme::EcdsaP256, &[7; 32]))?;
+        target.median_latency("C_Sign", |s| signing_keys::sign(s, signing_key, ExactHsmScheme::EcdsaP256, &[7; 32]))?;
     let [find, seal, sign] = [find, seal, sign].map(|elapsed| elapsed.as_micros());
     let detail = format!("find {find} us, AES-GCM of 32 bytes {seal} us, ECDSA P-256 {sign} us (medians)");
     Ok(vec![new_finding(Verdict::Ok, detail)])

@@ -7,9 +7,8 @@ use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use crate::keys::signing_keys;
-use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
-use tally_domain::{Digest, HsmScheme, PublicKey, spki};
+use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, HsmScheme, spki};
 use tally_ports::hsm::ObjectId;
 
 /// Signatures per key: enough for both high and low s to appear.
@@ -24,7 +23,7 @@ pub fn identity(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let mut findings = check_signatures(target, pair, id, scheme)?;
     findings.retain(|finding| finding.verdict.is_failure());
     findings.push(match scheme {
-        HsmScheme::Ed25519 => new_finding(Verdict::Ok, "a new node gets an Ed25519 key"),
+        ExactHsmScheme::Ed25519 => new_finding(Verdict::Ok, "a new node gets an Ed25519 key"),
         _ => new_finding(Verdict::Differs, "the HSM has no Ed25519: a new node gets a P-256 key")
             .with_advice("nothing: nodes of both kinds work together"),
     });
@@ -43,27 +42,32 @@ pub fn identity(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
 }
 
 pub fn ed25519(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let (pair, id) = pair(target, HsmScheme::Ed25519)?;
-    check_signatures(target, pair, id, HsmScheme::Ed25519)
+    let (pair, id) = pair(target, ExactHsmScheme::Ed25519)?;
+    check_signatures(target, pair, id, ExactHsmScheme::Ed25519)
 }
 
 pub fn p256(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let (pair, id) = pair(target, HsmScheme::EcdsaP256)?;
-    check_signatures(target, pair, id, HsmScheme::EcdsaP256)
+    let (pair, id) = pair(target, ExactHsmScheme::EcdsaP256)?;
+    check_signatures(target, pair, id, ExactHsmScheme::EcdsaP256)
 }
 
 pub fn secp256k1(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let (pair, id) = pair(target, HsmScheme::EcdsaSecp256k1)?;
-    check_signatures(target, pair, id, HsmScheme::EcdsaSecp256k1)
+    let (pair, id) = pair(target, ExactHsmScheme::EcdsaSecp256k1)?;
+    check_signatures(target, pair, id, ExactHsmScheme::EcdsaSecp256k1)
 }
 
 pub fn rsa(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let (pair, id) = pair(target, HsmScheme::Rsa3072)?;
-    check_signatures(target, pair, id, HsmScheme::Rsa3072)
+    let (pair, id) = pair(target, ExactHsmScheme::Rsa3072)?;
+    check_signatures(target, pair, id, ExactHsmScheme::Rsa3072)
+}
+
+pub fn rsa_pkcs1(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
+    let (pair, id) = pair(target, ExactHsmScheme::Rsa3072Pkcs1)?;
+    check_signatures(target, pair, id, ExactHsmScheme::Rsa3072Pkcs1)
 }
 
 /// Generates a key pair from the adapter's templates, but as session objects.
-pub fn pair(target: &HsmUnderTest<'_>, scheme: HsmScheme) -> Result<(ObjectHandle, ObjectId), Fault> {
+pub fn pair(target: &HsmUnderTest<'_>, scheme: ExactHsmScheme) -> Result<(ObjectHandle, ObjectId), Fault> {
     let id = ObjectId(target.new_object_id());
     let to_session_template = |template: Vec<Attribute>| -> Vec<Attribute> {
         let changed = template.into_iter().map(|attribute| match attribute {
@@ -84,16 +88,18 @@ fn check_signatures(
     target: &HsmUnderTest<'_>,
     key: ObjectHandle,
     id: ObjectId,
-    scheme: HsmScheme,
+    scheme: ExactHsmScheme,
 ) -> Result<Vec<Finding>, Fault> {
-    let public: PublicKey =
+    let public =
         target.call("C_FindObjects or C_GetAttributeValue", |s| signing_keys::read_public_key(s, id, scheme))?;
+    let public = ExactPublicKey::new(public, scheme)
+        .map_err(|_| Fault::bad_result("C_GetAttributeValue", "another kind of key"))?;
     let mut high_s_count = 0;
     for n in 0..SIGNATURES {
         let digest = Digest::of(&[n]).0;
         let signature = target.call("C_Sign", |s| signing_keys::sign(s, key, scheme, &digest))?;
-        let normalized = match scheme {
-            HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => spki::low_s(scheme, &signature).ok(),
+        let normalized = match scheme.category() {
+            ecdsa @ (HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1) => spki::low_s(ecdsa, &signature).ok(),
             HsmScheme::Ed25519 | HsmScheme::Rsa3072 => Some(signature.clone()),
         };
         let Some(normalized) = normalized.filter(|normalized| public.verify(&digest, normalized).is_ok()) else {
@@ -109,9 +115,16 @@ fn check_signatures(
         findings
             .push(new_finding(Verdict::Differs, detail).with_advice("nothing: a node normalizes signatures to low s"));
     }
-    let other = target.call_raw("C_Sign", |s| s.sign(&Mechanism::RsaPkcs, key, &[1; 32]));
-    if scheme == HsmScheme::Rsa3072 && other.is_ok() {
-        let detail = "a key restricted to RSA-PSS also signs with PKCS#1 v1.5";
+    let (other_scheme, detail) = match scheme {
+        ExactHsmScheme::Rsa3072 => {
+            (ExactHsmScheme::Rsa3072Pkcs1, "a key restricted to RSA-PSS also signs with PKCS#1 v1.5")
+        }
+        ExactHsmScheme::Rsa3072Pkcs1 => {
+            (ExactHsmScheme::Rsa3072, "a key restricted to PKCS#1 v1.5 also signs with RSA-PSS")
+        }
+        _ => return Ok(findings),
+    };
+    if target.call("C_Sign", |s| signing_keys::sign(s, key, other_scheme, &[1; 32])).is_ok() {
         findings.push(new_finding(Verdict::Differs, detail).with_advice("do not let other programs use this HSM"));
     }
     Ok(findings)

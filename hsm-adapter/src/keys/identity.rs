@@ -8,23 +8,23 @@ use crate::templates::Templates;
 use cryptoki::object::{Attribute, AttributeType, ObjectHandle};
 use cryptoki::session::Session;
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::{Digest, HsmScheme, PublicKey, spki};
+use tally_domain::{Digest, ExactHsmScheme, HsmScheme, PublicKey, spki};
 use tally_ports::hsm::ObjectId;
 
 /// Chooses the scheme of a new identity key by trying it. The mechanism list is not reliable, because an HSM's mode may
 /// forbid a listed mechanism.
-pub fn choose_scheme(session: &Session, templates: Templates) -> Result<HsmScheme, Fault> {
-    match signing_keys::try_signing(session, HsmScheme::Ed25519, templates) {
+pub fn choose_scheme(session: &Session, templates: Templates) -> Result<ExactHsmScheme, Fault> {
+    match signing_keys::try_signing(session, ExactHsmScheme::Ed25519, templates) {
         // Some HSMs reject Ed25519 with a vendor-specific code. If P-256 works, the HSM is not broken.
         Err(fault) if matches!(fault.class, FaultClass::Refused | FaultClass::Unknown) => {}
-        outcome => return outcome.map(|()| HsmScheme::Ed25519),
+        outcome => return outcome.map(|()| ExactHsmScheme::Ed25519),
     }
-    match signing_keys::try_signing(session, HsmScheme::EcdsaP256, templates) {
+    match signing_keys::try_signing(session, ExactHsmScheme::EcdsaP256, templates) {
         Err(fault) if fault.class == FaultClass::Refused => Err(match signing_keys::probe_templates(session)? {
             Some(probed) if probed != templates && probed != Templates::STANDARD => profile_mismatch(probed),
             _ => fault,
         }),
-        outcome => outcome.map(|()| HsmScheme::EcdsaP256),
+        outcome => outcome.map(|()| ExactHsmScheme::EcdsaP256),
     }
 }
 
@@ -76,9 +76,9 @@ pub fn public(session: &Session) -> Result<(VerifyingKey, EcPoint), Fault> {
 /// s.
 pub fn sign(session: &Session, key: ObjectHandle, public: &VerifyingKey, message: &[u8]) -> Result<Vec<u8>, Fault> {
     match public {
-        VerifyingKey::Ed25519(_) => signing_keys::sign(session, key, HsmScheme::Ed25519, message),
+        VerifyingKey::Ed25519(_) => signing_keys::sign(session, key, ExactHsmScheme::Ed25519, message),
         VerifyingKey::P256(_) => {
-            let signature = signing_keys::sign(session, key, HsmScheme::EcdsaP256, &Digest::of(message).0)?;
+            let signature = signing_keys::sign(session, key, ExactHsmScheme::EcdsaP256, &Digest::of(message).0)?;
             spki::low_s(HsmScheme::EcdsaP256, &signature)
                 .map_err(|_| Fault::bad_result("C_Sign", "a malformed ECDSA signature"))
         }

@@ -9,10 +9,14 @@ use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsPssParams};
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
-use tally_domain::{HsmScheme, PublicKey};
-use tally_ports::hsm::ObjectId;
+use tally_domain::{ExactHsmScheme, HsmScheme, PublicKey, digest_info};
+use tally_ports::hsm::{HsmError, ObjectId};
 
 const LABEL: &str = "tally-signing";
+
+/// The label of an RSA key for PKCS#1 v1.5. It binds the key to its padding even in an HSM that has no
+/// `CKA_ALLOWED_MECHANISMS`, because the label is checked before a key is used.
+const PKCS1_LABEL: &str = "tally-signing-pkcs1";
 
 /// `CKA_ID` of a key pair that is generated only to probe the HSM.
 const TRIAL_ID: ObjectId = ObjectId(*b"tally-trial-pair");
@@ -33,28 +37,34 @@ pub const RSA_BITS: u64 = 3072;
 const POINT_HEADERS: [[u8; 2]; 2] = [[0x04, 0x41], [0x04, 0x20]];
 
 /// The label, type, mechanism and usage of a private key.
-pub fn private_key_spec(scheme: HsmScheme) -> (&'static str, KeyType, MechanismType, Vec<Attribute>) {
-    let (key_type, mechanism) = match scheme {
+pub fn private_key_spec(scheme: ExactHsmScheme) -> (&'static str, KeyType, MechanismType, Vec<Attribute>) {
+    let (key_type, mechanism) = match scheme.category() {
         HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => (KeyType::EC, MechanismType::ECDSA),
         HsmScheme::Ed25519 => (KeyType::EC_EDWARDS, MechanismType::EDDSA),
+        HsmScheme::Rsa3072 if scheme == ExactHsmScheme::Rsa3072Pkcs1 => (KeyType::RSA, MechanismType::RSA_PKCS),
         HsmScheme::Rsa3072 => (KeyType::RSA, MechanismType::RSA_PKCS_PSS),
     };
     let usage = vec![Attribute::Sign(true), Attribute::SignRecover(false), Attribute::Decrypt(false)];
-    (LABEL, key_type, mechanism, usage)
+    (label(scheme), key_type, mechanism, usage)
+}
+
+fn label(scheme: ExactHsmScheme) -> &'static str {
+    if scheme == ExactHsmScheme::Rsa3072Pkcs1 { PKCS1_LABEL } else { LABEL }
 }
 
 /// Identifies one of our signing keys by its label, ID and type. Both ECDSA curves count as P-256 here, because their
 /// private keys have the same template.
 pub fn recognize(attributes: &[Attribute]) -> Option<Key> {
-    let has_our_label = attributes.contains(&Attribute::Label(LABEL.into()));
+    let has_label = |label: &str| attributes.contains(&Attribute::Label(label.into()));
     let id = attributes.iter().find_map(|a| if let Attribute::Id(id) = a { Some(id.as_slice()) } else { None })?;
     let scheme = attributes.iter().find_map(|a| match a {
-        Attribute::KeyType(KeyType::EC) => Some(HsmScheme::EcdsaP256),
-        Attribute::KeyType(KeyType::EC_EDWARDS) => Some(HsmScheme::Ed25519),
-        Attribute::KeyType(KeyType::RSA) => Some(HsmScheme::Rsa3072),
+        Attribute::KeyType(KeyType::EC) => Some(ExactHsmScheme::EcdsaP256),
+        Attribute::KeyType(KeyType::EC_EDWARDS) => Some(ExactHsmScheme::Ed25519),
+        Attribute::KeyType(KeyType::RSA) if has_label(PKCS1_LABEL) => Some(ExactHsmScheme::Rsa3072Pkcs1),
+        Attribute::KeyType(KeyType::RSA) => Some(ExactHsmScheme::Rsa3072),
         _ => None,
     })?;
-    let id = id.try_into().ok().filter(|_| has_our_label)?;
+    let id = id.try_into().ok().filter(|_| has_label(label(scheme)))?;
     Some(Key::Signing(ObjectId(id), scheme))
 }
 
@@ -62,7 +72,7 @@ pub fn recognize(attributes: &[Attribute]) -> Option<Key> {
 pub fn generate(
     session: &Session,
     id: ObjectId,
-    scheme: HsmScheme,
+    scheme: ExactHsmScheme,
     supported: Templates,
 ) -> Result<ObjectHandle, Fault> {
     let (mechanism, public, private) = templates(id, scheme, supported);
@@ -72,15 +82,15 @@ pub fn generate(
 /// Returns the generation mechanism, the public key template and the private key template.
 pub fn templates(
     id: ObjectId,
-    scheme: HsmScheme,
+    scheme: ExactHsmScheme,
     supported: Templates,
 ) -> (Mechanism<'static>, Vec<Attribute>, Vec<Attribute>) {
-    let (mechanism, public) = public_template(LABEL, id, scheme);
+    let (mechanism, public) = public_template(label(scheme), id, scheme);
     (mechanism, supported.adapt(public), supported.adapt(Key::Signing(id, scheme).attributes()))
 }
 
 /// Returns the generation mechanism and all attributes of the public key.
-pub fn public_template(label: &str, id: ObjectId, scheme: HsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
+pub fn public_template(label: &str, id: ObjectId, scheme: ExactHsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
     let (mechanism, key_params) = key_params(scheme);
     let mut public = vec![
         Attribute::Token(true),
@@ -100,7 +110,7 @@ pub fn public_template(label: &str, id: ObjectId, scheme: HsmScheme) -> (Mechani
 /// the pair.
 pub fn with_trial_key_pair(
     session: &Session,
-    scheme: HsmScheme,
+    scheme: ExactHsmScheme,
     supported: Templates,
     work: impl FnOnce(ObjectHandle) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
@@ -116,14 +126,14 @@ pub fn with_trial_key_pair(
 }
 
 /// Fails unless the HSM can generate such a key pair and sign with it.
-pub fn try_signing(session: &Session, scheme: HsmScheme, supported: Templates) -> Result<(), Fault> {
+pub fn try_signing(session: &Session, scheme: ExactHsmScheme, supported: Templates) -> Result<(), Fault> {
     with_trial_key_pair(session, scheme, supported, |key| sign(session, key, scheme, &[1; 32]).map(drop))
 }
 
 /// The mechanism that makes a pair, and the attributes that choose its curve or size.
-fn key_params(scheme: HsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
+fn key_params(scheme: ExactHsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
     let curve = |params: &[u8]| vec![Attribute::EcParams(params.to_vec())];
-    match scheme {
+    match scheme.category() {
         HsmScheme::EcdsaP256 => (Mechanism::EccKeyPairGen, curve(&P256_PARAMS)),
         HsmScheme::EcdsaSecp256k1 => (Mechanism::EccKeyPairGen, curve(&SECP256K1_PARAMS)),
         HsmScheme::Ed25519 => (Mechanism::EccEdwardsKeyPairGen, curve(&ED25519_PARAMS)),
@@ -135,7 +145,7 @@ fn key_params(scheme: HsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
 }
 
 /// Reads a public key from the HSM.
-pub fn read_public_key(session: &Session, id: ObjectId, scheme: HsmScheme) -> Result<PublicKey, Fault> {
+pub fn read_public_key(session: &Session, id: ObjectId, scheme: ExactHsmScheme) -> Result<PublicKey, Fault> {
     let name = || Key::Signing(id, scheme).name();
     let found = find_public_keys(session, id)?;
     let [handle] = found.as_slice() else {
@@ -146,12 +156,12 @@ pub fn read_public_key(session: &Session, id: ObjectId, scheme: HsmScheme) -> Re
         ))
         .into());
     };
-    let types = match scheme {
+    let types = match scheme.category() {
         HsmScheme::Rsa3072 => vec![AttributeType::Modulus, AttributeType::PublicExponent],
         _ => vec![AttributeType::EcPoint, AttributeType::EcParams],
     };
     let attributes = session.get_attributes(*handle, &types)?;
-    let bytes = match (scheme, attributes.as_slice()) {
+    let bytes = match (scheme.category(), attributes.as_slice()) {
         (HsmScheme::Rsa3072, [Attribute::Modulus(n), Attribute::PublicExponent(e)]) if *e == RSA_EXPONENT => {
             Some(n.clone())
         }
@@ -165,7 +175,7 @@ pub fn read_public_key(session: &Session, id: ObjectId, scheme: HsmScheme) -> Re
         (HsmScheme::Ed25519, [Attribute::EcPoint(p), _]) => Some(raw_point(p)),
         _ => None,
     };
-    let key = bytes.and_then(|bytes| PublicKey::from_key(scheme, &bytes).ok());
+    let key = bytes.and_then(|bytes| PublicKey::from_key(scheme.category(), &bytes).ok());
     key.ok_or_else(|| config_error(format!("{} in the HSM is not a valid {scheme} key", name())).into())
 }
 
@@ -174,11 +184,16 @@ pub fn find_public_keys(session: &Session, id: ObjectId) -> Result<Vec<ObjectHan
     Ok(session.find_objects(&[Attribute::Class(ObjectClass::PUBLIC_KEY), Attribute::Id(id.0.to_vec())])?)
 }
 
-/// Signs a 32-byte digest or, for Ed25519, the message itself.
-pub fn sign(session: &Session, key: ObjectHandle, scheme: HsmScheme, to_sign: &[u8]) -> Result<Vec<u8>, Fault> {
-    let mechanism = match scheme {
+/// Signs a digest or, for Ed25519, the message itself.
+pub fn sign(session: &Session, key: ObjectHandle, scheme: ExactHsmScheme, to_sign: &[u8]) -> Result<Vec<u8>, Fault> {
+    let mechanism = match scheme.category() {
         HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => Mechanism::Ecdsa,
         HsmScheme::Ed25519 => Mechanism::Eddsa(EddsaParams::new(EddsaSignatureScheme::Pure)),
+        // This mechanism pads any bytes, so the name of the hash function is added here.
+        HsmScheme::Rsa3072 if scheme == ExactHsmScheme::Rsa3072Pkcs1 => {
+            let unsupported = || HsmError::Unsupported { detail: format!("digests of {} bytes", to_sign.len()) };
+            return Ok(session.sign(&Mechanism::RsaPkcs, key, &digest_info(to_sign).ok_or_else(unsupported)?)?);
+        }
         HsmScheme::Rsa3072 => Mechanism::RsaPkcsPss(PkcsPssParams {
             hash_alg: MechanismType::SHA256,
             mgf: PkcsMgfType::MGF1_SHA256,
@@ -199,7 +214,7 @@ pub fn raw_point(point: &[u8]) -> Vec<u8> {
 
 /// Probes which attributes the HSM accepts, using session key pairs. Returns `None` if it generates no pair at all.
 pub fn probe_templates(session: &Session) -> Result<Option<Templates>, Fault> {
-    for scheme in [HsmScheme::EcdsaP256, HsmScheme::Ed25519] {
+    for scheme in [ExactHsmScheme::EcdsaP256, ExactHsmScheme::Ed25519] {
         let accepts = |templates| match with_trial_key_pair(session, scheme, templates, |_| Ok(())) {
             Err(fault) if fault.class == FaultClass::Refused => Ok(false),
             outcome => outcome.map(|()| true),

@@ -6,7 +6,7 @@
 
 use super::{Bytes, Malformed};
 use serde::{Deserialize, Serialize};
-use tally_domain::HsmScheme;
+use tally_domain::ExactHsmScheme;
 use tally_ports::hsm::{
     HomeKey, IndexKeyId, InstalledKey, KekId, KeyCheckValue, ObjectId, RowCiphertext, SealParams, StrictKey, VaultKey,
 };
@@ -129,7 +129,7 @@ impl TryFrom<WireHomeKey> for HomeKey {
             WireHomeKey::Kek(id) => Self::Kek(KekId(id)),
             WireHomeKey::Vault(key) => Self::Vault(key.into()),
             WireHomeKey::Signing(id, scheme) => {
-                Self::Signing(ObjectId(id), HsmScheme::from_number(scheme).ok_or(Malformed)?)
+                Self::Signing(ObjectId(id), ExactHsmScheme::from_number(scheme).ok_or(Malformed)?)
             }
         })
     }

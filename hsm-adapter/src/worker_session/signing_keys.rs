@@ -3,7 +3,7 @@
 use super::{Attempt, WorkerSession};
 use crate::fault::Fault;
 use crate::keys::{Key, signing_keys};
-use tally_domain::{Digest, HsmScheme, PublicKey, spki};
+use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, HsmScheme, PublicKey, spki};
 use tally_ports::hsm::{HsmError, ObjectId};
 
 /// Test message, signed with a new key pair to check that its keys match. No client message has this prefix.
@@ -12,17 +12,17 @@ const PROBE: &[u8] = b"tally/v1/signing-probe";
 impl WorkerSession {
     /// Creates a key, or finds the one that an earlier attempt created. Returns the public key, after checking that it
     /// verifies a signature by the private key.
-    pub fn ensure_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Result<PublicKey, Fault> {
+    pub fn ensure_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Result<PublicKey, Fault> {
         self.require_scheme(scheme)?;
         self.create_key(Key::Signing(id, scheme), Attempt::Retry)?;
         let public = {
             let _changing = self.lock_exclusive()?;
             signing_keys::read_public_key(self.session()?, id, scheme)?
         };
-        self.check_key_pair(id, &public).map(|()| public)
+        self.check_key_pair(id, scheme, &public).map(|()| public)
     }
 
-    pub(super) fn require_scheme(&self, scheme: HsmScheme) -> Result<(), Fault> {
+    pub(super) fn require_scheme(&self, scheme: ExactHsmScheme) -> Result<(), Fault> {
         if self.shared.capabilities.get().is_some_and(|c| !c.probed.schemes.supports(scheme)) {
             return Err(HsmError::Unsupported { detail: format!("{scheme} keys") }.into());
         }
@@ -30,9 +30,9 @@ impl WorkerSession {
     }
 
     /// Fails unless the public key verifies a signature by the key in the HSM.
-    pub(super) fn check_key_pair(&self, id: ObjectId, public: &PublicKey) -> Result<(), Fault> {
-        let scheme = public.scheme();
-        let probe = match scheme {
+    pub(super) fn check_key_pair(&self, id: ObjectId, scheme: ExactHsmScheme, public: &PublicKey) -> Result<(), Fault> {
+        let public = ExactPublicKey::new(public.clone(), scheme).map_err(|_| invalid_signature())?;
+        let probe = match scheme.category() {
             HsmScheme::Ed25519 => PROBE.to_vec(),
             HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 | HsmScheme::Rsa3072 => Digest::of(PROBE).0.to_vec(),
         };
@@ -41,7 +41,7 @@ impl WorkerSession {
     }
 
     /// Destroys the remaining objects of a key pair, the private key first.
-    pub fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Result<(), Fault> {
+    pub fn destroy_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Result<(), Fault> {
         self.destroy(Key::Signing(id, scheme), Attempt::Retry)?;
         let _changing = self.lock_exclusive()?;
         let session = self.session()?;
@@ -51,13 +51,13 @@ impl WorkerSession {
     }
 
     /// Signs. An ECDSA signature has two valid values of s, and an HSM may produce either. This returns the lower one.
-    pub fn sign_with_client_key(&self, id: ObjectId, scheme: HsmScheme, to_sign: &[u8]) -> Result<Vec<u8>, Fault> {
+    pub fn sign_with_client_key(&self, id: ObjectId, scheme: ExactHsmScheme, to_sign: &[u8]) -> Result<Vec<u8>, Fault> {
         let signature = self.with_key(Key::Signing(id, scheme), |session, handle| {
             signing_keys::sign(session, handle, scheme, to_sign)
         })?;
-        match scheme {
+        match scheme.category() {
             HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => {
-                spki::low_s(scheme, &signature).map_err(|_| invalid_signature())
+                spki::low_s(scheme.category(), &signature).map_err(|_| invalid_signature())
             }
             HsmScheme::Ed25519 | HsmScheme::Rsa3072 => Ok(signature),
         }

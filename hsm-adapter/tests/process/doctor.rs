@@ -88,6 +88,7 @@ fn healthy_hsm_passes_with_its_keys_untouched_and_a_usable_capability_file() {
         ("HMAC-SHA-256", Verdict::Differs, "a key of 4 bytes is refused"),
         ("Ed25519", Verdict::Ok, "16 signatures verify"),
         ("RSA-PSS 3072", Verdict::Ok, "16 signatures verify"),
+        ("RSA PKCS#1 3072", Verdict::Ok, "16 signatures verify"),
         ("EXTRACTABLE", Verdict::Ok, ""),
         ("MODIFIABLE", Verdict::Ok, ""),
         ("mechanism kept", Verdict::Ok, ""),

@@ -5,13 +5,11 @@ use crate::fixture::{Fixture, wait, wait_until};
 use rustix::process::Signal;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use tally_domain::{Digest, HsmScheme, SecretBytes};
+use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, SecretBytes};
 use tally_hsm_adapter::{PinSource, RemoteConfig, RemoteHsm, hsmd_path, provision_remote};
 use tally_ports::hsm::{BreakerState, Hsm, HsmError, Isolation, KekId, ObjectId, PinState, SealParams, SealingKeyId};
 
 const KEY: SealingKeyId = SealingKeyId([1; 16]);
-const SCHEMES: [HsmScheme; 4] =
-    [HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1, HsmScheme::Ed25519, HsmScheme::Rsa3072];
 
 fn secret(bytes: &[u8]) -> SecretBytes {
     SecretBytes::new(bytes.to_vec())
@@ -53,11 +51,11 @@ fn every_operation_passes_through_the_pipe_and_back() {
     wait(hsm.destroy_sealing_key(KEY)).unwrap();
     assert!(matches!(wait(hsm.seal(KEY, vec![], secret(b"x"))), Err(HsmError::KeyNotFound { .. })));
 
-    for (n, scheme) in (1..).zip(SCHEMES) {
+    for (n, &scheme) in (1..).zip(ExactHsmScheme::ALL) {
         let public = wait(hsm.create_signing_key(ObjectId([n; 16]), scheme)).unwrap();
         let to_sign = Digest::of(b"message").0.to_vec();
         let signature = wait(hsm.sign(ObjectId([n; 16]), scheme, to_sign.clone())).unwrap();
-        public.verify(&to_sign, &signature).unwrap();
+        ExactPublicKey::new(public, scheme).unwrap().verify(&to_sign, &signature).unwrap();
     }
 
     let seal = |n: u8, aad: &[u8]| SealParams { kek: KekId([n; 16]), aad: aad.to_vec() };

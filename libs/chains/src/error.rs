@@ -90,6 +90,9 @@ pub enum ChainError {
     /// Not 32 bytes, or all of them zero.
     #[error("a raw digest must be 32 bytes long and not all zeros")]
     RawDigest,
+    /// Not the length of SHA-256, SHA-384 or SHA-512, or all bytes zero.
+    #[error("a raw digest for an `rsa-3072-pkcs1` key must be 32, 48 or 64 bytes long and not all zeros")]
+    Pkcs1Digest,
     /// The content is not a canonically encoded list of raw digests.
     #[error("the content is not a valid RawDigestList: {0}")]
     RawList(BadIntent),
@@ -148,7 +151,7 @@ pub enum ChainError {
     #[error("Bitcoin and Solana need a policy bundle with `edition = 2`")]
     WalletNeedsEdition,
     /// Content that nodes of release 0.2.0 cannot read, under a bundle that they may be running.
-    #[error("BIP-137 messages and trial messages need a policy bundle with `edition = 3`")]
+    #[error("BIP-137 messages, trial messages and JWTs need a policy bundle with `edition = 3`")]
     NeedsEditionThree,
     /// A BIP-137 message for a key that has no ECDSA address.
     #[error(
@@ -162,6 +165,20 @@ pub enum ChainError {
     /// A trial message with more or less than a run ID.
     #[error("a trial message takes a run ID of 32 bytes, and no chain or derivation path")]
     Trial,
+    /// The description of a JWT is not valid.
+    #[error("{0}")]
+    Jwt(tally_domain::jwt::BadJwt),
+    /// A JWT names an algorithm that the key does not sign with.
+    #[error("the token's `alg` is {given}, but the key signs with {key}")]
+    JwtAlgorithm {
+        /// The token's algorithm.
+        given: &'static str,
+        /// The key's algorithm.
+        key: &'static str,
+    },
+    /// A JWT for a threshold key.
+    #[error("only an HSM key with the purpose `jwt` signs JWTs")]
+    JwtNeedsHsm,
     /// The intent names no network of the content's family.
     #[error("the intent's chain `{given}` is not a {main} network; the main network is `{}`", main.chain())]
     Network {
@@ -218,10 +235,12 @@ impl ChainError {
             Self::Solana(bad) => bad.reason(),
             Self::WalletScheme { .. } | Self::Bip137Scheme | Self::TrialNeedsThreshold => Reason::KeyScheme,
             Self::NeedsEditionThree => Reason::BundleEdition,
-            Self::Trial => Reason::Malformed,
+            Self::Trial | Self::Jwt(_) => Reason::Malformed,
+            Self::JwtAlgorithm { .. } => Reason::KeyScheme,
             Self::KeyScheme { .. } | Self::HsmKeyScheme { .. } | Self::TooLargeForEd25519 => Reason::KeyScheme,
-            Self::RawNeedsHsm => Reason::KeyPurpose,
+            Self::RawNeedsHsm | Self::JwtNeedsHsm => Reason::KeyPurpose,
             Self::RawDigest
+            | Self::Pkcs1Digest
             | Self::RawOutput
             | Self::HsmPath
             | Self::ListNeedsEdition

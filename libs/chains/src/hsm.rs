@@ -4,14 +4,19 @@
 
 use crate::{ChainError, Decoded, ToSign, evm, iso20022, raw, solana, typed_data};
 use tally_domain::facts::Facts;
-use tally_domain::{Digest, Edition, HsmScheme, PayloadKind, Scheme};
+use tally_domain::{Digest, Edition, ExactHsmScheme, HsmScheme, PayloadKind, Scheme};
 
 /// Reads the content of an intent for a key in an HSM, as [`crate::decode`] does for a threshold key.
 ///
 /// # Errors
 /// [`ChainError`] when the content is not of that kind, names a chain where there is none, or cannot be signed with
 /// that scheme.
-pub fn decode_hsm(kind: PayloadKind, scheme: HsmScheme, chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
+pub fn decode_hsm(
+    kind: PayloadKind,
+    scheme: impl Into<ExactHsmScheme>,
+    chain: &str,
+    content: &[u8],
+) -> Result<Decoded, ChainError> {
     decode_hsm_as(Edition::NEWEST, kind, scheme, chain, content)
 }
 
@@ -22,20 +27,21 @@ pub fn decode_hsm(kind: PayloadKind, scheme: HsmScheme, chain: &str, content: &[
 pub fn decode_hsm_as(
     edition: Edition,
     kind: PayloadKind,
-    scheme: HsmScheme,
+    scheme: impl Into<ExactHsmScheme>,
     chain: &str,
     content: &[u8],
 ) -> Result<Decoded, ChainError> {
-    read(edition, kind, scheme, chain, content).and_then(solana::reject_disguised_transaction)
+    read(edition, kind, scheme.into(), chain, content).and_then(solana::reject_disguised_transaction)
 }
 
 fn read(
     edition: Edition,
     kind: PayloadKind,
-    scheme: HsmScheme,
+    exact_scheme: ExactHsmScheme,
     chain: &str,
     content: &[u8],
 ) -> Result<Decoded, ChainError> {
+    let scheme = exact_scheme.category();
     match (kind, scheme) {
         (PayloadKind::EvmTransaction, HsmScheme::EcdsaSecp256k1) => evm::decode(edition, chain, content),
         (PayloadKind::TypedData, HsmScheme::EcdsaSecp256k1) => typed_data::decode(edition, chain, content),
@@ -55,12 +61,17 @@ fn read(
         (PayloadKind::Iso20022, HsmScheme::Ed25519) => iso20022::decode(edition, Scheme::Ed25519, content),
         // All other schemes sign the SHA-256 of the file.
         (PayloadKind::Iso20022, _) => iso20022::decode(edition, Scheme::EcdsaSecp256k1, content),
+        // Not for lists: there, 64 bytes are a digest and a Merkle root.
+        (PayloadKind::RawDigest, _) if exact_scheme == ExactHsmScheme::Rsa3072Pkcs1 => {
+            raw::decode_single(content, pkcs1_digest)
+        }
         (PayloadKind::RawDigest, _) => raw::decode_single(content, |digest| raw_digest(scheme, digest)),
         (PayloadKind::Wallet(_), _) => Err(ChainError::NeedsWallet),
         (PayloadKind::Bip137Message, HsmScheme::EcdsaSecp256k1) => {
             crate::bitcoin::bip137::decode(edition, chain, content)
         }
         (PayloadKind::Bip137Message, _) => Err(ChainError::Bip137Scheme),
+        (PayloadKind::Jwt, _) => crate::jwt::decode(edition, exact_scheme.jose_algorithm(), chain, content),
         (PayloadKind::Trial, _) => Err(ChainError::TrialNeedsThreshold),
         (PayloadKind::RawDigests, _) => {
             let decoded = raw::decode_list(edition, content, |digest| raw_digest(scheme, digest))?;
@@ -87,6 +98,13 @@ fn signing_input(scheme: HsmScheme, content: &[u8]) -> ToSign {
         HsmScheme::Ed25519 => ToSign::Message(content.to_vec()),
         HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 | HsmScheme::Rsa3072 => ToSign::Digest(Digest::of(content)),
     }
+}
+
+fn pkcs1_digest(content: &[u8]) -> Result<ToSign, ChainError> {
+    if !ExactHsmScheme::Rsa3072Pkcs1.signs_digest_of(content.len()) || content.iter().all(|byte| *byte == 0) {
+        return Err(ChainError::Pkcs1Digest);
+    }
+    Ok(Digest::from_slice(content).map_or_else(|| ToSign::LongDigest(content.to_vec()), ToSign::Digest))
 }
 
 fn raw_digest(scheme: HsmScheme, content: &[u8]) -> Result<ToSign, ChainError> {

@@ -74,6 +74,8 @@ impl Jobs {
 pub enum ToSign {
     /// ECDSA, Taproot keys and RSA sign this digest.
     Digest(Digest),
+    /// RSA with PKCS#1 v1.5 signs this digest of SHA-384 or SHA-512.
+    LongDigest(Vec<u8>),
     /// A Taproot key signs this digest with the key of an output that commits to scripts.
     Output {
         /// The digest that is signed.
@@ -92,7 +94,7 @@ impl ToSign {
         match self {
             Self::Digest(digest) => digest.0.to_vec(),
             Self::Output { digest, merkle_root } => [digest.0, merkle_root.0].concat(),
-            Self::Message(message) => message.clone(),
+            Self::LongDigest(bytes) | Self::Message(bytes) => bytes.clone(),
         }
     }
 
@@ -101,7 +103,7 @@ impl ToSign {
         match self {
             Self::Digest(digest) => *digest,
             Self::Output { .. } => Digest::of(&self.to_bytes()),
-            Self::Message(message) => Digest::of(message),
+            Self::LongDigest(bytes) | Self::Message(bytes) => Digest::of(bytes),
         }
     }
 
@@ -109,7 +111,7 @@ impl ToSign {
     pub fn message(&self) -> &[u8] {
         match self {
             Self::Digest(digest) | Self::Output { digest, .. } => &digest.0,
-            Self::Message(message) => message,
+            Self::LongDigest(bytes) | Self::Message(bytes) => bytes,
         }
     }
 
@@ -117,7 +119,7 @@ impl ToSign {
     pub fn merkle_root(&self) -> Option<Digest> {
         match self {
             Self::Output { merkle_root, .. } => Some(*merkle_root),
-            Self::Digest(_) | Self::Message(_) => None,
+            Self::Digest(_) | Self::LongDigest(_) | Self::Message(_) => None,
         }
     }
 }

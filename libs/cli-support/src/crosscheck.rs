@@ -6,9 +6,10 @@
 //! `home` field is set only for an HSM key.
 
 use anyhow::{Context as _, bail, ensure};
-use aws_lc_rs::digest::SHA256;
+use aws_lc_rs::digest::{SHA256, SHA384, SHA512};
 use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED, RSA_PSS_2048_8192_SHA256, UnparsedPublicKey, VerificationAlgorithm,
+    ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512,
+    RSA_PSS_2048_8192_SHA256, UnparsedPublicKey, VerificationAlgorithm,
 };
 use curve25519_dalek::edwards::{CompressedEdwardsY, EdwardsPoint};
 use secp256k1::ecdsa::{RecoverableSignature, RecoveryId};
@@ -17,7 +18,9 @@ use sha2::{Digest as _, Sha256};
 use tally_chains::{Assembled, Decoded, ProducedSignature, ToSign, assemble, decode, decode_hsm, evm_address};
 use tally_client::{ListedSignature, Signed};
 use tally_domain::spki::Parts;
-use tally_domain::{ChainFamily, Digest, Intent, PayloadKind, PublicKey, Scheme, WalletFormat};
+use tally_domain::{
+    ChainFamily, Digest, ExactHsmScheme, ExactPublicKey, Intent, PayloadKind, PublicKey, Scheme, WalletFormat,
+};
 
 /// The length of a compressed secp256k1 point. An Ed25519 public key has 32 bytes.
 const SECP256K1_KEY_BYTES: usize = 33;
@@ -38,8 +41,15 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verification> 
     let secp256k1_key = if signed.home.is_some() {
         let key =
             PublicKey::from_spki(&signed.public_key).context("cannot parse the public key in the node's answer")?;
-        let decoded = decode_hsm(kind, key.scheme(), &intent.chain, intent.payload())?;
-        verify_each(intent, decoded, signed, |to_sign, entry| verify_hsm_signature(&key, to_sign, entry))?;
+        let verify_as = |key: &ExactPublicKey| {
+            let decoded = decode_hsm(kind, key.scheme(), &intent.chain, intent.payload())?;
+            verify_each(intent, decoded, signed, |to_sign, entry| verify_hsm_signature(key, to_sign, entry))
+        };
+        // The response does not name the padding of an RSA key.
+        let pkcs1 = ExactPublicKey::new(key.clone(), ExactHsmScheme::Rsa3072Pkcs1);
+        if !pkcs1.is_ok_and(|key| verify_as(&key).is_ok()) {
+            verify_as(&key.clone().into())?;
+        }
         key.secp256k1_compressed()
     } else if signed.public_key.len() == SECP256K1_KEY_BYTES {
         verify_each(intent, decode_threshold(Scheme::EcdsaSecp256k1)?, signed, |to_sign, entry| {
@@ -158,18 +168,28 @@ fn is_for_evm(kind: PayloadKind) -> bool {
 }
 
 /// Verifies a signature made by an HSM key.
-fn verify_hsm_signature(key: &PublicKey, to_sign: &ToSign, entry: &ListedSignature) -> anyhow::Result<()> {
+fn verify_hsm_signature(key: &ExactPublicKey, to_sign: &ToSign, entry: &ListedSignature) -> anyhow::Result<()> {
+    let (scheme, key) = (key.scheme(), key.key());
     ensure!(entry.public_key == key.to_spki(), "the node's answer names two different HSM keys");
     if let Some(compressed) = key.secp256k1_compressed() {
         return verify_ecdsa(&compressed, to_sign, entry);
     }
     match (to_sign, key.parts()) {
-        (ToSign::Digest(digest), Parts::Point { x, y }) => {
-            verify_with_aws_lc(&ECDSA_P256_SHA256_FIXED, &[&[4], &x[..], &y].concat(), *digest, &entry.signature)
-        }
-        (ToSign::Digest(digest), Parts::Rsa { .. }) => {
+        (ToSign::Digest(digest), Parts::Point { x, y }) => verify_with_aws_lc(
+            &ECDSA_P256_SHA256_FIXED,
+            &[&[4], &x[..], &y].concat(),
+            (&SHA256, &digest.0),
+            &entry.signature,
+        ),
+        (ToSign::Digest(_) | ToSign::LongDigest(_), Parts::Rsa { .. }) => {
             let key = entry.public_key.get(RSA_KEY_OFFSET..).context("the RSA key is too short")?;
-            verify_with_aws_lc(&RSA_PSS_2048_8192_SHA256, key, *digest, &entry.signature)
+            let (algorithm, hash) = match (scheme, to_sign.message().len()) {
+                (ExactHsmScheme::Rsa3072Pkcs1, 64) => (&RSA_PKCS1_2048_8192_SHA512, &SHA512),
+                (ExactHsmScheme::Rsa3072Pkcs1, 48) => (&RSA_PKCS1_2048_8192_SHA384, &SHA384),
+                (ExactHsmScheme::Rsa3072Pkcs1, _) => (&RSA_PKCS1_2048_8192_SHA256, &SHA256),
+                _ => (&RSA_PSS_2048_8192_SHA256, &SHA256),
+            };
+            verify_with_aws_lc(algorithm, key, (hash, to_sign.message()), &entry.signature)
         }
         (ToSign::Message(message), Parts::Ed25519(key)) => ed25519(&key, message, &entry.signature),
         _ => bail!("the key's scheme cannot sign this type of content"),
@@ -182,10 +202,10 @@ const RSA_KEY_OFFSET: usize = 24;
 fn verify_with_aws_lc(
     algorithm: &'static dyn VerificationAlgorithm,
     key: &[u8],
-    digest: Digest,
+    (hash, digest): (&'static aws_lc_rs::digest::Algorithm, &[u8]),
     signature: &[u8],
 ) -> anyhow::Result<()> {
-    let digest = aws_lc_rs::digest::Digest::import_less_safe(&digest.0, &SHA256).context("the digest is too short")?;
+    let digest = aws_lc_rs::digest::Digest::import_less_safe(digest, hash).context("the digest is too short")?;
     let verified = UnparsedPublicKey::new(algorithm, key).verify_digest(&digest, signature);
     verified.ok().context("the signature does not verify with AWS-LC")
 }

@@ -5,6 +5,7 @@ pub mod chain;
 pub mod decimal;
 pub mod digest;
 pub mod edition;
+pub mod exact_scheme;
 pub mod freeze_name;
 pub mod ids;
 pub mod network;

@@ -3,4 +3,6 @@
 pub mod dsse;
 mod ecdsa_p256;
 pub mod ed25519;
+pub mod exact_key;
+pub mod jwk;
 pub mod spki;

@@ -2,6 +2,7 @@
 
 pub mod backup_image;
 pub mod hsm_key;
+pub mod hsm_key_spec;
 pub mod hsm_object;
 pub mod kek;
 pub mod key;

@@ -20,17 +20,19 @@ pub use base::{
     threshold, time,
 };
 pub use cluster::{activation, boot, freeze, health, quorum, restored, roster};
-pub use crypto::{dsse, ed25519, spki};
+pub use crypto::{dsse, ed25519, jwk, spki};
 pub use facts::{account, currency};
 pub use keys::{backup_image, hsm_key, hsm_object, kek, key, token, wrap};
 pub use limits::{limit, reservation};
-pub use request::{approval, cancel, detached, inherited, intent, passkey, reason, signatures, solana, source};
+pub use request::{approval, cancel, detached, inherited, intent, jwt, passkey, reason, signatures, solana, source};
 pub use signing::{evidence, outcome, vote};
 
 pub use account::{Account, Agent};
 pub use approval::Approval;
+pub use base::exact_scheme::{ExactHsmScheme, ExactPurpose};
 pub use base::time::UnixMillis;
 pub use chain::{ChainFamily, ExactNetwork, WalletFormat};
+pub use crypto::exact_key::{ExactPublicKey, digest_info};
 pub use currency::Currency;
 pub use digest::Digest;
 pub use edition::Edition;
@@ -44,6 +46,7 @@ pub use ids::{
 };
 pub use intent::{Action, ContentKind, ExactAction, Intent, KeySpec, PayloadKind, WalletKind};
 pub use kek::{KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion};
+pub use keys::hsm_key_spec::{BadHsmKeySpec, ExactHsmKeySpec};
 pub use limit::{BucketId, Charge};
 pub use network::Network;
 pub use path::DerivationPath;

@@ -14,10 +14,10 @@ pub use tally_domain::hsm_object::*;
 pub use vault::*;
 
 use super::Pending;
+use tally_domain::ExactHsmScheme;
 use tally_domain::digest::TaggedHash;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ids::{Epoch, KeyName, RequestId};
-use tally_domain::scheme::HsmScheme;
 use tally_domain::secret::SecretBytes;
 use tally_domain::spki::PublicKey;
 
@@ -63,15 +63,15 @@ pub trait Hsm: VaultHsm + BackupHsm + Send + Sync {
 
     /// Creates a signing key that never leaves the HSM, or finds the one that an earlier attempt created under this ID.
     /// Returns the public key after a test signature.
-    fn create_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<PublicKey, HsmError>>;
+    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<PublicKey, HsmError>>;
 
     /// Destroys both halves of a signing key. Succeeds if the key is not there. A standby never has a signing key.
-    fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<(), HsmError>>;
+    fn destroy_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<(), HsmError>>;
 
-    /// Signs the 32-byte digest (ECDSA and RSA) or the message (Ed25519). ECDSA returns r and s in 64 bytes, with low
-    /// s. Ed25519 returns 64 bytes. RSA uses PSS with SHA-256 and a 32-byte salt. The caller verifies the signature
-    /// before any further use.
-    fn sign(&self, id: ObjectId, scheme: HsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>>;
+    /// Signs the digest (ECDSA and RSA) or the message (Ed25519). ECDSA returns r and s in 64 bytes, with low s.
+    /// Ed25519 returns 64 bytes. RSA uses the padding of its scheme. The caller verifies the signature before any
+    /// further use.
+    fn sign(&self, id: ObjectId, scheme: ExactHsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>>;
 
     /// Creates an AES-256 KEK that never leaves the node's HSMs and is restricted to GCM. Only the primary HSM creates
     /// KEKs. If the outcome of a call is unknown, the caller retries with a new ID.

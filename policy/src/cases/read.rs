@@ -5,6 +5,7 @@ mod administration;
 mod attestations;
 mod cards;
 mod evm;
+mod jwt;
 mod shares;
 mod spend;
 mod statements;
@@ -23,8 +24,8 @@ use tally_domain::facts::{
 use tally_domain::key::change::ShareChange;
 use tally_domain::key::end::{KeyFacts, KeyRetirement, KeyShape};
 use tally_domain::{
-    Account, ApproverName, Backing, ClientId, Currency, Edition, HsmKeySpec, HsmScheme, KeyName, KeySpec, NodeName,
-    Purpose, Reason, Scheme, Threshold, UnixMillis,
+    Account, ApproverName, Backing, ClientId, Currency, Edition, ExactHsmKeySpec, ExactHsmScheme, ExactPurpose,
+    KeyName, KeySpec, NodeName, Purpose, Reason, Scheme, Threshold, UnixMillis,
 };
 use toml::Spanned;
 use toml::value::Datetime;
@@ -58,6 +59,7 @@ struct CaseToml {
     prove_reserves: Option<statements::ReservesToml>,
     sign_bip137: Option<statements::Bip137Toml>,
     sign_trial: Option<statements::TrialToml>,
+    sign_jwt: Option<jwt::JwtToml>,
     raw: Option<RawToml>,
     opaque: Option<OpaqueToml>,
     create_key: Option<KeyToml>,
@@ -234,6 +236,7 @@ impl Reader<'_> {
     fn action(&self, row: &CaseToml) -> Result<CaseAction, BundleError> {
         let mut actions = self.card_actions(row)?;
         actions.extend(self.administrative_actions(row)?);
+        actions.extend(row.sign_jwt.clone().map(|jwt| CaseAction::Sign(jwt.into_facts())));
         actions.extend(self.statements(row)?.into_iter().map(CaseAction::Sign));
         if let Some(transfer) = &row.transfer {
             actions.push(CaseAction::Sign(Facts::Transaction(self.transaction(transfer)?)));
@@ -344,8 +347,6 @@ impl Reader<'_> {
 
     fn key_shape(&self, row: &KeyToml) -> Result<KeyShape, BundleError> {
         let backing = self.source.value(&row.backing, "backing", "`threshold` or `hsm`", |s| Backing::parse(s).ok())?;
-        let purpose = "`transaction`, `message` or `raw`";
-        let purpose = self.source.value(&row.purpose, "purpose", purpose, |s| Purpose::parse(s).ok())?;
         let scheme = "the name of a scheme, such as `ecdsa-secp256k1`";
         match (backing, &row.t, &row.n, &row.home) {
             (Backing::Threshold, Some(t), Some(n), None) => {
@@ -361,12 +362,16 @@ impl Reader<'_> {
                     )
                 })?;
                 let scheme = self.source.value(&row.scheme, "scheme", scheme, |s| Scheme::parse(s).ok())?;
+                let purpose = "`transaction`, `message` or `raw`";
+                let purpose = self.source.value(&row.purpose, "purpose", purpose, |s| Purpose::parse(s).ok())?;
                 Ok(KeyShape::Threshold(KeySpec { scheme, threshold, purpose }))
             }
             (Backing::Hsm, None, None, Some(home)) => {
-                let scheme = self.source.value(&row.scheme, "scheme", scheme, |s| HsmScheme::parse(s).ok())?;
+                let scheme = self.source.value(&row.scheme, "scheme", scheme, |s| ExactHsmScheme::parse(s).ok())?;
                 let home = self.source.value(home, "node name", NAME_FORM, |s| NodeName::parse(s).ok())?;
-                Ok(KeyShape::Hsm(HsmKeySpec { scheme, purpose, home }))
+                let purpose = "`transaction`, `message`, `raw`, or `jwt` for a P-256 or RSA key";
+                let spec = |s: &str| ExactHsmKeySpec::new(scheme, ExactPurpose::parse(s).ok()?, home.clone()).ok();
+                Ok(KeyShape::Hsm(self.source.value(&row.purpose, "purpose", purpose, spec)?))
             }
             _ => Err(self.source.error(&row.backing, Problem::CaseKeySpec)),
         }

@@ -1,11 +1,11 @@
-//! Builds the Cedar context records for messages, raw digests, keys, freezes and vetoes.
+//! Builds the Cedar context records for messages, JWTs, raw digests, keys, freezes and vetoes.
 
 use super::{Fields, text};
 use cedar_policy::RestrictedExpression;
-use tally_domain::facts::{MessageFacts, RawFacts, ReservesFacts};
+use tally_domain::facts::{JwtFacts, MessageFacts, RawFacts, ReservesFacts};
 use tally_domain::key::change::ChangeFacts;
 use tally_domain::key::end::KeyShape;
-use tally_domain::{Backing, HsmKeySpec, KeySpec, NodeName, Scope};
+use tally_domain::{Backing, ExactHsmKeySpec, KeySpec, NodeName, Scope};
 
 pub(super) fn message_record(message: &MessageFacts) -> Fields {
     let bytes = i64::try_from(message.bytes).unwrap_or(i64::MAX);
@@ -23,12 +23,25 @@ pub(super) fn trial(run: &tally_domain::Digest) -> Fields {
     vec![("run".into(), text(&run.to_string()))]
 }
 
+pub(super) fn jwt(jwt: &JwtFacts) -> Fields {
+    let set = |texts: &[String]| RestrictedExpression::new_set(texts.iter().map(|one| text(one)));
+    let lifetime = i64::try_from(jwt.lifetime_seconds()).unwrap_or(i64::MAX);
+    vec![
+        ("iss".into(), text(&jwt.issuer)),
+        ("aud".into(), set(&jwt.audiences)),
+        ("sub".into(), text(&jwt.subject)),
+        ("lifetime_seconds".into(), RestrictedExpression::new_long(lifetime)),
+        ("claims".into(), set(&jwt.claims)),
+        ("typ".into(), text(&jwt.token_type)),
+    ]
+}
+
 pub(super) fn raw_record(raw: &RawFacts) -> Fields {
     vec![("bytes".into(), RestrictedExpression::new_long(i64::try_from(raw.bytes).unwrap_or(i64::MAX)))]
 }
 
 /// An HSM key is presented as 1 of 1, because only its home node signs with it.
-pub(super) fn hsm_spec_record(spec: &HsmKeySpec) -> Fields {
+pub(super) fn hsm_spec_record(spec: &ExactHsmKeySpec) -> Fields {
     vec![
         ("backing".into(), text(Backing::Hsm.as_str())),
         ("scheme".into(), text(spec.scheme.as_str())),

@@ -7,7 +7,8 @@ use tally_domain::facts::{
     OpaqueFacts, PaymentBlock, PaymentFacts, PaymentTerms, RawFacts, TransactionFacts, TypedDataFacts, UndecodedCall,
 };
 use tally_domain::{
-    Account, Currency, HsmKeySpec, HsmScheme, KeySpec, NodeName, Purpose, Reason, Scheme, Threshold, UnixMillis,
+    Account, Currency, ExactHsmKeySpec, ExactHsmScheme, ExactPurpose, HsmKeySpec, HsmScheme, KeySpec, NodeName,
+    Purpose, Reason, Scheme, Threshold, UnixMillis,
 };
 use tally_policy::{Decision, NEAR_MISSES_MAX, PolicyAction};
 
@@ -237,6 +238,39 @@ fn messages_and_keys_are_decided_too() {
 }
 
 #[test]
+fn from_edition_three_a_rule_for_other_keys_is_no_near_miss() {
+    let policy = r#"
+        @id("others") permit (principal, action == Action::"sign", resource)
+        when { (resource == Key::"btc" || resource == Key::"sol") && context.now.hour < 1 };
+        @id("night") permit (principal, action == Action::"sign", resource)
+        when { resource == Key::"btc" || context.now.hour < 1 };"#;
+    for (edition, expected) in [(2, &["night", "others"][..]), (3, &["night"])] {
+        let mut files = example_with("policy.cedar", policy);
+        files.insert("bundle.toml".into(), format!("version = 1\nedition = {edition}\n").into());
+        let denial = denied(sign(&bundle(&files), &payout(1)));
+        let mut rules: Vec<_> = near_misses(&denial).into_iter().map(|(rule, _)| rule).collect();
+        rules.sort_unstable();
+        assert_eq!(rules, expected);
+    }
+}
+
+#[test]
+fn rules_name_the_pkcs1_scheme_and_the_jwt_purpose_from_edition_three() {
+    for condition in [r#"context.spec.scheme == "rsa-3072-pkcs1""#, r#"context.spec.purpose == "jwt""#] {
+        let rule = r#"@id("new") permit (principal, action == Action::"create_key", resource)"#;
+        let mut files = example_with("policy.cedar", &format!("{rule} when {{ {condition} }};"));
+        assert!(load_error(&files).to_string().contains("from edition 3"), "{condition}");
+        files.insert("bundle.toml".into(), "version = 1\nedition = 3\n".into());
+        let decide = |scheme, purpose| {
+            let spec = ExactHsmKeySpec::new(scheme, purpose, NodeName::parse("node-1").unwrap()).unwrap();
+            decide_action(&bundle(&files), "operator", "new", PolicyAction::CreateHsmKey(&spec), EVENING)
+        };
+        assert_eq!(decide(ExactHsmScheme::Rsa3072Pkcs1, ExactPurpose::Jwt), permit("new"));
+        assert!(matches!(decide(ExactHsmScheme::Rsa3072, ExactPurpose::Message), Decision::Deny(_)));
+    }
+}
+
+#[test]
 fn near_misses_are_bounded() {
     let rule = |i| {
         format!(
@@ -289,7 +323,7 @@ fn rules_distinguish_hsm_keys_from_threshold_keys() {
     let b = bundle(&example_with("policy.cedar", rules));
     let hsm = |scheme, purpose| {
         let spec = HsmKeySpec { scheme, purpose, home: NodeName::parse("node-1").unwrap() };
-        decide_action(&b, "operator", "new", PolicyAction::CreateHsmKey(&spec), EVENING)
+        decide_action(&b, "operator", "new", PolicyAction::CreateHsmKey(&spec.into()), EVENING)
     };
     assert_eq!(hsm(HsmScheme::EcdsaP256, Purpose::Message), permit("hsm-keys"));
     assert_eq!(hsm(HsmScheme::Rsa3072, Purpose::Message), permit("hsm-keys"));
@@ -304,7 +338,8 @@ fn rules_distinguish_hsm_keys_from_threshold_keys() {
         purpose: Purpose::Message,
         home: NodeName::parse("node-1").unwrap(),
     };
-    let example = decide_action(&bundle(&example()), "operator", "new", PolicyAction::CreateHsmKey(&spec), EVENING);
+    let example =
+        decide_action(&bundle(&example()), "operator", "new", PolicyAction::CreateHsmKey(&spec.into()), EVENING);
     assert_eq!(near_misses(&denied(example)), [("operators-make-keys", "context.spec.t >= 2")]);
 }
 
@@ -447,6 +482,7 @@ proptest! {
                 Facts::Message(m) => key == "receipts" && m.text,
                 Facts::Opaque(_) | Facts::Payment(_) | Facts::Raw(_) | Facts::RawList(_) | Facts::TypedData(_) => false,
                 Facts::Spend(_) | Facts::AddressProof(_) | Facts::Reserves(_) | Facts::Trial(_) => false,
+                Facts::Jwt(_) => false,
             };
             prop_assert!(fits);
         }

@@ -138,10 +138,12 @@ pub struct KeySpecBody {
 /// The content of an intent that creates an HSM key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HsmKeySpecBody {
-    /// 1 = ecdsa-p256, 2 = ecdsa-secp256k1, 3 = ed25519, 4 = rsa-3072.
+    /// 1 = ecdsa-p256, 2 = ecdsa-secp256k1, 3 = ed25519, 4 = rsa-3072 (PSS), 5 = rsa-3072-pkcs1 (PKCS#1 v1.5, from
+    /// bundle edition 3).
     #[prost(uint32, tag = "1")]
     pub scheme: u32,
-    /// 1 = transaction (EVM and Bitcoin: ecdsa-secp256k1, Solana: ed25519), 2 = message, 3 = raw.
+    /// 1 = transaction (EVM and Bitcoin: ecdsa-secp256k1, Solana: ed25519), 2 = message, 3 = raw, 6 = jwt (from bundle
+    /// edition 3, with ecdsa-p256 or an RSA scheme). For a jwt key, `IntentBody.purpose` is 2.
     #[prost(uint32, tag = "2")]
     pub purpose: u32,
     /// The name of the home node, whose HSM will hold the key.
@@ -1246,10 +1248,54 @@ pub struct WatchRequestsResponse {
     pub cursor: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct SignRequest {
     /// An envelope around an IntentBody with action 1.
     #[prost(message, optional, tag = "1")]
     pub intent: ::core::option::Option<Envelope>,
+    /// For a JWT (see JwtBody), its signing input: the header and the claims in Base64url without padding, separated by a
+    /// dot, at most 16384 bytes. The token is this text, a dot, and the signature in Base64url. No node logs or stores the
+    /// field. After APPROVALS_REQUIRED, the client must therefore call Sign again with the same intent and signing input.
+    #[prost(bytes = "vec", tag = "2")]
+    pub jwt_signing_input: ::prost::alloc::vec::Vec<u8>,
+}
+/// Describes a JSON Web Token (JWT) to sign, for rules, approvers and the audit log. It must be encoded canonically.
+///
+/// The intent has action 1, kind 22 and purpose 2. Its content is a tally.formats.v1.ExactContent with the action
+/// "sign_jwt" and this message. The key must be an HSM key with the exact purpose "jwt". Requires bundle edition 3.
+/// BatchSign does not sign JWTs.
+///
+/// The token's header may have only `alg`, `typ` and `kid`. Its claims must include `iat`, `exp`, and a `jti` of at
+/// least 22 characters that holds 128 random bits.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JwtBody {
+    /// The header's `alg`: ES256, RS256 or PS256. It must be the algorithm of the key's scheme.
+    #[prost(string, tag = "1")]
+    pub algorithm: ::prost::alloc::string::String,
+    /// The header's `typ`, or empty.
+    #[prost(string, tag = "2")]
+    pub r#type: ::prost::alloc::string::String,
+    /// The claim `iss`, or empty.
+    #[prost(string, tag = "3")]
+    pub issuer: ::prost::alloc::string::String,
+    /// The claim `aud`, in the token's order. A string is a list of one.
+    #[prost(string, repeated, tag = "4")]
+    pub audiences: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The claim `sub`, or empty.
+    #[prost(string, tag = "5")]
+    pub subject: ::prost::alloc::string::String,
+    /// The claim `iat`, in Unix seconds.
+    #[prost(uint64, tag = "6")]
+    pub issued_at: u64,
+    /// The claim `exp`, in Unix seconds.
+    #[prost(uint64, tag = "7")]
+    pub expires_at: u64,
+    /// The names of all claims except iss, aud, sub, iat, exp and jti, sorted by their bytes.
+    #[prost(string, repeated, tag = "8")]
+    pub claims: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The SHA-256 of the signing input.
+    #[prost(bytes = "vec", tag = "9")]
+    pub digest: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SignResponse {
@@ -5782,6 +5828,10 @@ pub struct Key {
     /// without the policy.
     #[prost(bool, tag = "63")]
     pub imported: bool,
+    /// Set only if no value of `scheme` describes the key's scheme exactly, such as "rsa-3072-pkcs1". `scheme` then names
+    /// the scheme with the same kind of public key. Clients must accept any value here.
+    #[prost(string, tag = "64")]
+    pub exact_scheme: ::prost::alloc::string::String,
     /// "open", "closed" or "other-key" if ceremonies.toml names the key, and otherwise empty. "other-key" means that the
     /// closed ceremony made another key of this name. Do not fund a key in the state "open" or "other-key": it signs only
     /// its trial message.

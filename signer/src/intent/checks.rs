@@ -2,7 +2,7 @@
 
 use tally_domain::approval::APPROVAL_WINDOW_MAX_MS;
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
-use tally_domain::{Action, Edition, Intent, PayloadKind, Purpose, Reason, Refusal, UnixMillis};
+use tally_domain::{Action, Edition, ExactPurpose, Intent, PayloadKind, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 
 pub(crate) fn expect_action(intent: &Intent, action: Action) -> Result<(), Refusal> {
@@ -79,11 +79,11 @@ pub(crate) fn check_bundle_version(intent: &Intent, bundle: &Bundle) -> Result<(
 }
 
 /// Checks that the key's purpose, and the one that the client expects, are for this kind of payload.
-pub(crate) fn check_purpose(intent: &Intent, kind: PayloadKind, key_purpose: Purpose) -> Result<(), Refusal> {
-    if key_purpose != kind.purpose() || intent.purpose != key_purpose {
+pub(crate) fn check_purpose(intent: &Intent, kind: PayloadKind, key_purpose: ExactPurpose) -> Result<(), Refusal> {
+    if key_purpose != kind.exact_purpose() || intent.purpose != key_purpose.category() {
         return Err(Refusal::new(Reason::KeyPurpose)
             .with("purpose", key_purpose.as_str())
-            .with("needed", kind.purpose().as_str()));
+            .with("needed", kind.exact_purpose().as_str()));
     }
     Ok(())
 }

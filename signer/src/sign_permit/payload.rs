@@ -15,7 +15,7 @@ pub(crate) fn for_threshold_key(edition: Edition, intent: &Intent, record: &KeyR
     }
     // A trial message is no content of any purpose, so every key may sign it.
     let is_trial = kind == PayloadKind::Trial;
-    check_purpose(intent, kind, if is_trial { kind.purpose() } else { record.purpose })?;
+    check_purpose(intent, kind, if is_trial { kind.exact_purpose() } else { record.purpose.into() })?;
     if is_trial && !intent.path.is_root() {
         return Err(refusal(ChainError::Trial));
     }
@@ -36,7 +36,8 @@ pub(crate) fn for_hsm_key(edition: Edition, intent: &Intent, record: &HsmKeyReco
         return Err(refusal(ChainError::TrialNeedsThreshold));
     }
     check_purpose(intent, kind, record.purpose)?;
-    let public_key = record.public_key().ok_or(Reason::KeyPurpose)?;
+    let exact_key = record.exact_public_key().ok_or(Reason::KeyPurpose)?;
+    let public_key = exact_key.key();
     if !intent.path.is_root() {
         return Err(refusal(ChainError::HsmPath));
     }
@@ -44,8 +45,7 @@ pub(crate) fn for_hsm_key(edition: Edition, intent: &Intent, record: &HsmKeyReco
         let other_scheme = || refusal(ChainError::WalletScheme { main: kind.spec().family.spec().main });
         return for_wallet(edition, kind, intent, &Wallet::from_hsm_key(public_key).ok_or_else(other_scheme)?);
     }
-    let decoded =
-        decode_hsm_as(edition, kind, public_key.scheme(), &intent.chain, intent.payload()).map_err(refusal)?;
+    let decoded = decode_hsm_as(edition, kind, exact_key.scheme(), &intent.chain, intent.payload()).map_err(refusal)?;
     Ok(decoded.with_signer_facts(edition, intent.payload(), || public_key.secp256k1_compressed()))
 }
 

@@ -116,9 +116,9 @@ fn every_use_of_a_frozen_key_is_refused_before_policy_evaluation() {
         name: KeyName::parse("jwt").unwrap(),
         tenant: acme(),
         request_id: RequestId([200; 16]),
-        purpose: Purpose::Message,
+        purpose: ExactPurpose::Message,
         home: name(0),
-        material: Material::Signing(PublicKey::P256(*signing.verifying_key())),
+        material: Material::Signing(PublicKey::P256(*signing.verifying_key()).into()),
     };
     let token = Intent { key: record.name.clone(), ..w.note() };
     let signs = |freezes: &Freezes| {

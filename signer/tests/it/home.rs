@@ -45,8 +45,8 @@ fn jwt() -> HsmKeyRecord {
     let key = p256::ecdsa::SigningKey::from_slice(&[5; 32]).unwrap();
     HsmKeyRecord {
         name: KeyName::parse("jwt").unwrap(),
-        purpose: Purpose::Message,
-        material: Material::Signing(PublicKey::P256(*key.verifying_key())),
+        purpose: ExactPurpose::Message,
+        material: Material::Signing(PublicKey::P256(*key.verifying_key()).into()),
         ..vault()
     }
 }

@@ -10,7 +10,7 @@ use tally_ports::hsm::{KekId, KeyCheckValue};
 use tally_ports::store::{ApprovalWrite, FreezeWrite, Write};
 use tally_signer::admit::verify_intent;
 use tally_signer::freeze::Freezes;
-use tally_signer::hsm_key::{RequestedKey, admit_create_hsm, check_announcement};
+use tally_signer::hsm_key::{RequestedKey, admit_create_hsm, admit_name_vote, check_announcement};
 use tally_signer::hsm_sign::{HsmSignRequest, admit_hsm_sign};
 use tally_signer::request::{ClearedPermit, Permit};
 
@@ -20,9 +20,9 @@ fn record(key: &str, purpose: Purpose, public_key: PublicKey) -> HsmKeyRecord {
         name: KeyName::parse(key).unwrap(),
         tenant: Tenant::parse("acme").unwrap(),
         request_id: RequestId([200; 16]),
-        purpose,
+        purpose: purpose.into(),
         home: name(0),
-        material: Material::Signing(public_key),
+        material: Material::Signing(public_key.into()),
     }
 }
 
@@ -89,7 +89,7 @@ fn hsm_key_admission_fails_with_the_same_reasons_as_for_a_threshold_key() {
 
     assert_eq!(with_key(&w, |r| r.tenant = Tenant::parse("other").unwrap()), Reason::KeyNotFound);
     assert_eq!(with_key(&w, |r| r.name = KeyName::parse("another").unwrap()), Reason::KeyNotFound);
-    assert_eq!(with_key(&w, |r| r.purpose = Purpose::Raw), Reason::KeyPurpose);
+    assert_eq!(with_key(&w, |r| r.purpose = ExactPurpose::Raw), Reason::KeyPurpose);
     let verified = verify_intent(&w.bundle, w.sign_intent(&note(&w))).unwrap();
     let pending = admit_hsm_sign(verified, (&jwt(), KeyState::Pending), &name(0), &Freezes::default(), &w.bundle, NOW)
         .unwrap_err();
@@ -218,10 +218,10 @@ fn new_key_is_checked_against_its_purpose_home_node_and_policy() {
         admit_create_hsm(verified, None, &name(0), &Freezes::default(), &w.bundle, NOW)
     };
     let permit = create(&good, |_| {}).unwrap().start_uncharged().unwrap();
-    assert_eq!((permit.operation(), permit.rule()), (&RequestedKey::Signing(good.clone()), "make-hsm-keys"));
-    let made = permit.record(Material::Signing(PublicKey::P256(*p256().verifying_key())), &w.boots[0]).unwrap();
+    assert_eq!((permit.operation(), permit.rule()), (&RequestedKey::Signing(good.clone().into()), "make-hsm-keys"));
+    let made = permit.record(Material::Signing(PublicKey::P256(*p256().verifying_key()).into()), &w.boots[0]).unwrap();
     assert_eq!((made.object(), &made.home), (permit.object(), &name(0)));
-    let other_scheme = Material::Signing(PublicKey::Secp256k1(*k256().verifying_key()));
+    let other_scheme = Material::Signing(PublicKey::Secp256k1(*k256().verifying_key()).into());
     let kek = Material::Kek { id: KekId([1; 16]), check_value: KeyCheckValue([1; 3]) };
     for other in [other_scheme, kek] {
         assert_eq!(permit.record(other, &w.boots[0]).unwrap_err().reason, Reason::Hsm);
@@ -242,6 +242,36 @@ fn new_key_is_checked_against_its_purpose_home_node_and_policy() {
 }
 
 #[test]
+fn the_pkcs1_scheme_and_the_jwt_purpose_need_edition_three() {
+    let (two, three) = (World::of_edition_two(""), World::of_edition_three(r#"@approvals("2 of treasury")"#, ""));
+    for (scheme, purpose) in
+        [(ExactHsmScheme::Rsa3072Pkcs1, ExactPurpose::Message), (ExactHsmScheme::EcdsaP256, ExactPurpose::Jwt)]
+    {
+        let spec = ExactHsmKeySpec::new(scheme, purpose, name(0)).unwrap();
+        let decisions = |w: &World| {
+            let (action, kind) = (Action::CreateHsmKey, ContentKind::HsmKeySpec);
+            let intent = Intent { action, kind, content: spec.to_bytes(), ..note(w) };
+            let verified = || verify_intent(&w.bundle, w.sign_intent(&intent)).unwrap();
+            let at_home = admit_create_hsm(verified(), None, &name(0), &Freezes::default(), &w.bundle, NOW);
+            [at_home, admit_name_vote(verified(), &w.bundle, NOW)]
+        };
+        for refused in decisions(&two) {
+            assert_eq!(refused.map(drop).unwrap_err().exact(), Some(ExactReason::EDITION_TOO_OLD));
+        }
+        for permit in decisions(&three) {
+            assert_eq!(permit.unwrap().operation(), &RequestedKey::Signing(spec.clone()));
+        }
+    }
+}
+
+#[test]
+fn a_jwt_key_signs_no_message() {
+    let w = World::new();
+    let refusal = admit(&w, &note(&w), &HsmKeyRecord { purpose: ExactPurpose::Jwt, ..jwt() }).unwrap_err();
+    assert_eq!((refusal.reason, &*refusal.metadata["purpose"]), (Reason::KeyPurpose, "jwt"));
+}
+
+#[test]
 fn key_announcement_must_come_from_the_home_node_and_match_a_client_intent() {
     let w = World::new();
     let spec = HsmKeySpec { scheme: HsmScheme::EcdsaP256, purpose: Purpose::Message, home: name(0) };
@@ -256,14 +286,15 @@ fn key_announcement_must_come_from_the_home_node_and_match_a_client_intent() {
     assert_eq!(announce(&by(&good, 0), name(1)), Err(Reason::ProtocolViolation), "brought by another");
     assert_eq!(announce(&by(&good, 1), name(0)), Err(Reason::ProtocolViolation), "signed by another");
     assert_eq!(announce(&SignedMessage::default(), name(0)), Err(Reason::ProtocolViolation));
-    let changes: [fn(&mut HsmKeyRecord); 7] = [
+    let changes: [fn(&mut HsmKeyRecord); 8] = [
         |r| r.name = KeyName::parse("another").unwrap(),
         |r| r.tenant = Tenant::parse("other").unwrap(),
         |r| r.request_id = RequestId([9; 16]),
-        |r| r.purpose = Purpose::Raw,
+        |r| r.purpose = ExactPurpose::Raw,
+        |r| r.purpose = ExactPurpose::Jwt,
         |r| r.home = name(1),
         |r| r.cluster = ClusterId::parse("prod").unwrap(),
-        |r| r.material = Material::Signing(PublicKey::Secp256k1(*k256().verifying_key())),
+        |r| r.material = Material::Signing(PublicKey::Secp256k1(*k256().verifying_key()).into()),
     ];
     for change in changes {
         let mut other = good.clone();

@@ -183,8 +183,9 @@ fn key_that_the_cluster_has_is_found_in_every_form() {
     assert_eq!(detail(&edwards, held(Scheme::Ed25519, &negated)), same);
 
     let KeyRecord { cluster, name: key, tenant, request_id, purpose, .. } = held(Scheme::EcdsaSecp256k1, &[]);
-    let material = Material::Signing(PublicKey::from_threshold(&params.public_key).unwrap());
-    let in_hsm = HsmKeyRecord { cluster, name: key, tenant, request_id, purpose, home: name(0), material };
+    let material = Material::Signing(PublicKey::from_threshold(&params.public_key).unwrap().into());
+    let in_hsm =
+        HsmKeyRecord { cluster, name: key, tenant, request_id, purpose: purpose.into(), home: name(0), material };
     let refusal = check_not_held(&params, &[], [in_hsm].iter()).unwrap_err();
     assert_eq!(refusal.exact(), Some(ExactReason::KEY_ALREADY_HELD));
 }

@@ -24,7 +24,7 @@ pub fn vault() -> HsmKeyRecord {
         name: KeyName::parse("vault").unwrap(),
         tenant: Tenant::parse("acme").unwrap(),
         request_id: RequestId([200; 16]),
-        purpose: Purpose::Wrap,
+        purpose: ExactPurpose::Wrap,
         home: name(0),
         material: Material::Kek { id: KekId([1; 16]), check_value: KeyCheckValue([1; 3]) },
     }
@@ -149,7 +149,8 @@ fn kek_admission_fails_with_the_same_reasons_as_signing() {
     assert_eq!(with(|_| {}, KeyState::Pending), Reason::KeyNotActive);
     let signing = |r: &mut HsmKeyRecord| {
         let key = p256::ecdsa::SigningKey::from_slice(&[5; 32]).unwrap();
-        (r.purpose, r.material) = (Purpose::Message, Material::Signing(PublicKey::P256(*key.verifying_key())));
+        (r.purpose, r.material) =
+            (ExactPurpose::Message, Material::Signing(PublicKey::P256(*key.verifying_key()).into()));
     };
     assert_eq!(with(signing, KeyState::Active), Reason::KeyPurpose);
 }
@@ -385,7 +386,7 @@ fn kek_is_created_and_announced_like_a_signing_key() {
     let record = permit.start_uncharged().unwrap().record(vault().material, &w.boots[0]).unwrap();
     let message = record.sign(w.boots[0].key(), w.boots[0].cert());
     let announced = check_announcement(&verified(&w, &intent), &message, &name(0), w.bundle.roster()).unwrap();
-    assert_eq!((&announced, announced.purpose), (&record, Purpose::Wrap));
+    assert_eq!((&announced, announced.purpose), (&record, ExactPurpose::Wrap));
     // An intent to change a KEK cannot create one.
     let rotate = change_intent(&w, &KekSpec::Change(KekChange::Rotate));
     let as_creation = Intent { action: Action::CreateKek, ..rotate.clone() };

@@ -8,7 +8,7 @@ use cryptoki::types::AuthPin;
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use tally_domain::HsmScheme;
+use tally_domain::ExactHsmScheme;
 use tally_hsm_adapter::testing::PIN;
 
 /// Names the library that was built.
@@ -19,7 +19,8 @@ pub struct Kryoptic;
 
 impl Kind for Kryoptic {
     const PROFILE: &'static str = include_str!("../../../hsm-adapter/profiles/kryoptic-1.5.toml");
-    const SCHEMES: &'static [HsmScheme] = &[HsmScheme::EcdsaP256, HsmScheme::Ed25519, HsmScheme::Rsa3072];
+    const SCHEMES: &'static [ExactHsmScheme] =
+        &[ExactHsmScheme::EcdsaP256, ExactHsmScheme::Ed25519, ExactHsmScheme::Rsa3072, ExactHsmScheme::Rsa3072Pkcs1];
     const PIN_LOCKS: bool = true;
     const REPORTS_WRONG_PINS: bool = false;
     const SEES_A_NEW_PIN: bool = true;

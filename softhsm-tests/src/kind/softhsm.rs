@@ -3,7 +3,7 @@
 use super::Kind;
 use crate::wycheproof::Deviation;
 use std::path::{Path, PathBuf};
-use tally_domain::HsmScheme;
+use tally_domain::ExactHsmScheme;
 use tally_hsm_adapter::testing::{SOFTHSM_ENV, SoftHsmToken};
 
 /// SoftHSM 2.
@@ -11,8 +11,7 @@ pub struct SoftHsm;
 
 impl Kind for SoftHsm {
     const PROFILE: &'static str = include_str!("../../../hsm-adapter/profiles/softhsm-2.6.toml");
-    const SCHEMES: &'static [HsmScheme] =
-        &[HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1, HsmScheme::Ed25519, HsmScheme::Rsa3072];
+    const SCHEMES: &'static [ExactHsmScheme] = ExactHsmScheme::ALL;
     const PIN_LOCKS: bool = false;
     const REPORTS_WRONG_PINS: bool = true;
     const SEES_A_NEW_PIN: bool = false;

@@ -15,9 +15,9 @@ use tally_domain::outcome::{Outcome, Progress};
 use tally_domain::restored::{Acceptance, Start};
 use tally_domain::vote::VoteBody;
 use tally_domain::{
-    Action, ApproverName, Attempt, BucketReservation, ClientId, Digest, Epoch, FreezeId, FreezeName, HsmKeyRecord,
-    HsmScheme, Incarnation, Interval, LimitId, Material, PublicKey, Purpose, RequestId, Reservations, Scheme, Scope,
-    Threshold,
+    Action, ApproverName, Attempt, BucketReservation, ClientId, Digest, Epoch, ExactPurpose, FreezeId, FreezeName,
+    HsmKeyRecord, HsmScheme, Incarnation, Interval, LimitId, Material, PublicKey, Purpose, RequestId, Reservations,
+    Scheme, Scope, Threshold,
 };
 use tally_ports::hsm::{KekId, KeyCheckValue};
 use tally_ports::store::{ReserveId, Tombstone, TombstoneOutcome};
@@ -209,7 +209,7 @@ fn kek_record() -> HsmKeyRecord {
         name: world::key_name(),
         tenant: world::tenant(),
         request_id: RequestId([7; 16]),
-        purpose: Purpose::Wrap,
+        purpose: ExactPurpose::Wrap,
         home: world::node(1),
         material: Material::Kek { id: KekId([1; 16]), check_value: KeyCheckValue([1, 2, 3]) },
     }
@@ -241,7 +241,11 @@ fn acceptance() -> Acceptance {
 
 /// Examples of every body, each prefixed with its parser's index.
 pub fn examples() -> Vec<Vec<u8>> {
-    let signing = HsmKeyRecord { purpose: Purpose::Message, material: Material::Signing(public_key()), ..kek_record() };
+    let signing = HsmKeyRecord {
+        purpose: ExactPurpose::Message,
+        material: Material::Signing(public_key().into()),
+        ..kek_record()
+    };
     let all = [
         (0, vote(&[1, 2]).to_bytes()),
         (0, vote_with_reservations().to_bytes()),

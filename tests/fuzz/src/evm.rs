@@ -33,7 +33,7 @@ pub fn decode_checked(kind: PayloadKind, content: &[u8]) -> Result<Decoded, tall
 pub fn digest(decoded: &Decoded) -> [u8; 32] {
     match &decoded.jobs.first().to_sign {
         ToSign::Digest(digest) => digest.0,
-        ToSign::Output { .. } | ToSign::Message(_) => panic!("signed by its digest"),
+        ToSign::LongDigest(_) | ToSign::Output { .. } | ToSign::Message(_) => panic!("signed by its digest"),
     }
 }
 

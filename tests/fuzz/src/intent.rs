@@ -14,8 +14,9 @@ use tally_domain::signatures::RawDigest;
 use tally_domain::source::Attestation;
 use tally_domain::token::{Brand, CardToken, Reuse, TokenDomain};
 use tally_domain::{
-    DerivationPath, Digest, DomainName, EncryptionContext, Epoch, FreezeId, FreezeName, HsmKeySpec, HsmScheme, Intent,
-    KekChange, KekNumber, KekSpec, KeySpec, Purpose, RequestId, Scheme, Scope, Threshold, WrapCall, WrapSpec,
+    DerivationPath, Digest, DomainName, EncryptionContext, Epoch, ExactHsmKeySpec, ExactHsmScheme, ExactPurpose,
+    FreezeId, FreezeName, HsmKeySpec, HsmScheme, Intent, KekChange, KekNumber, KekSpec, KeySpec, Purpose, RequestId,
+    Scheme, Scope, Threshold, WrapCall, WrapSpec,
 };
 use tally_tokenization::call::Import;
 use tally_tokenization::pan::Form;
@@ -77,7 +78,7 @@ type Reader = fn(&[u8]) -> Result<Vec<u8>, BadIntent>;
 
 const READERS: [(&str, Reader); 13] = [
     ("key", |b| KeySpec::from_bytes(b).map(|spec| spec.to_bytes())),
-    ("hsm-key", |b| HsmKeySpec::from_bytes(b).map(|spec| spec.to_bytes())),
+    ("hsm-key", |b| ExactHsmKeySpec::from_bytes(b).map(|spec| spec.to_bytes()).map_err(|_| BadIntent::NotCanonical)),
     ("kek", |b| KekSpec::from_bytes(b).map(|spec| spec.to_bytes())),
     ("wrap", |b| WrapSpec::from_bytes(b).map(|spec| spec.to_bytes())),
     ("freeze", |b| FreezeSpec::from_bytes(b).map(|spec| spec.to_bytes())),
@@ -142,6 +143,7 @@ pub fn specs() -> Vec<Vec<u8>> {
         (0, KeySpec { scheme: Scheme::EcdsaSecp256k1, threshold, purpose: Purpose::Transaction }.to_bytes()),
         (0, KeySpec { scheme: Scheme::Taproot, threshold, purpose: Purpose::Raw }.to_bytes()),
         (1, HsmKeySpec { scheme: HsmScheme::Rsa3072, purpose: Purpose::Message, home: world::node(1) }.to_bytes()),
+        (1, ExactHsmKeySpec::new(ExactHsmScheme::Rsa3072Pkcs1, ExactPurpose::Jwt, world::node(1)).unwrap().to_bytes()),
         (2, KekSpec::Create { home: world::node(2) }.to_bytes()),
         (2, KekSpec::Change(KekChange::Destroy(one, 86_400)).to_bytes()),
         (3, wrap(WrapCall::GenerateDataKey { bytes: 32, plaintext: true, version: Some(one) })),

@@ -1,13 +1,15 @@
 //! `tally key create`: creates a threshold key by distributed key generation, or a key in one node's HSM.
 
-use super::show::key_text;
+use super::show::{exact_key_json, exact_key_text};
 use crate::intents::{IntentStore, RequestArgs};
 use serde_json::Value;
 use tally_cli_support::output::{CommandOutput, Progress, UsageError};
 use tally_client::{Client, NodeInfo, RequestParams};
 use tally_domain::next_step::{Actor, NextStep};
 use tally_domain::roster::NodeRole;
-use tally_domain::{Backing, HsmKeySpec, HsmScheme, KeyName, KeySpec, NodeName, Purpose, Scheme, Threshold};
+use tally_domain::{
+    Backing, ExactHsmKeySpec, ExactHsmScheme, ExactPurpose, KeyName, KeySpec, NodeName, Purpose, Scheme, Threshold,
+};
 
 /// `tally key create`
 #[derive(Debug, clap::Args)]
@@ -21,7 +23,8 @@ pub struct Create {
     ///
     /// A threshold key takes ecdsa-secp256k1, ed25519 or schnorr-secp256k1-taproot.
     ///
-    /// An HSM key takes ecdsa-p256, ecdsa-secp256k1, ed25519 or rsa-3072.
+    /// An HSM key takes ecdsa-p256, ecdsa-secp256k1, ed25519, rsa-3072 (PSS padding) or rsa-3072-pkcs1 (PKCS#1 v1.5
+    /// padding, which most tools expect; needs bundle edition 3).
     #[arg(long)]
     scheme: String,
     /// The number of nodes needed to sign. Required for a threshold key, and not allowed for an HSM key.
@@ -38,14 +41,16 @@ pub struct Create {
     /// Defaults to the first node that responds.
     #[arg(long, value_name = "NODE")]
     home: Option<NodeName>,
-    /// The kind of content that the key signs: transaction, message or raw.
+    /// The kind of content that the key signs: transaction, message, raw or jwt.
     ///
     /// The default is `transaction` for an ecdsa-secp256k1 threshold key, and `message` for any other key. To sign
     /// Solana or Taproot transactions, pass `transaction` explicitly.
     ///
     /// `raw` is available only for HSM keys and for the scheme schnorr-secp256k1-taproot.
-    #[arg(long, value_parser = |s: &str| Purpose::parse(s))]
-    purpose: Option<Purpose>,
+    ///
+    /// `jwt` is available only for HSM keys of scheme ecdsa-p256, rsa-3072-pkcs1 or rsa-3072, from bundle edition 3.
+    #[arg(long, value_parser = |s: &str| ExactPurpose::parse(s))]
+    purpose: Option<ExactPurpose>,
     #[command(flatten)]
     request: RequestArgs,
 }
@@ -62,8 +67,10 @@ impl Create {
         let created = client.create_key(&prepared.intent).await;
         drop(progress);
         let created = store.finish(&prepared, created)?;
-        let text = format!("PERMITTED by rule {}\n{}", created.rule, key_text(&created.key));
-        let mut document = serde_json::to_value(&created.key)?;
+        let purpose = self.purpose.unwrap_or(created.key.purpose.into()).as_str();
+        let key_text = exact_key_text(&created.key, &self.scheme, purpose);
+        let text = format!("PERMITTED by rule {}\n{key_text}", created.rule);
+        let mut document = exact_key_json(&created.key, &self.scheme, purpose);
         if let Value::Object(members) = &mut document {
             members.insert("verdict".into(), "permitted".into());
             members.insert("rule".into(), created.rule.into());
@@ -80,27 +87,30 @@ impl Create {
         let Some(t) = self.threshold else {
             return Err(UsageError("a threshold key needs --threshold, the number of nodes that sign".into()).into());
         };
-        if self.home.is_some() || self.purpose == Some(Purpose::Wrap) {
+        if self.home.is_some() || self.purpose == Some(ExactPurpose::Wrap) {
             return Err(
                 UsageError("--home and the purpose wrap are for keys in an HSM: add --backing hsm".into()).into()
             );
         }
-        if self.purpose == Some(Purpose::Raw) && scheme != Scheme::Taproot {
+        if self.purpose == Some(ExactPurpose::Raw) && scheme != Scheme::Taproot {
             let message = "the purpose raw requires an HSM key, or a threshold key of scheme";
             return Err(UsageError(format!("{message} {}: add --backing hsm", Scheme::Taproot)).into());
+        }
+        if self.purpose == Some(ExactPurpose::Jwt) {
+            return Err(UsageError("the purpose jwt requires an HSM key: add --backing hsm".into()).into());
         }
         let n = match self.of {
             Some(n) => n,
             None => count_signers(&client.node().await?)?,
         };
         let threshold = Threshold::new(t, n).map_err(|e| UsageError(e.to_string()))?;
-        let purpose = self.purpose.unwrap_or(default_purpose(scheme));
+        let purpose = self.purpose.map_or(default_purpose(scheme), ExactPurpose::category);
         Ok(RequestParams::create_key(self.name.clone(), KeySpec { scheme, threshold, purpose }))
     }
 
     async fn hsm_params(&self, client: &Client) -> anyhow::Result<RequestParams> {
-        let scheme = HsmScheme::parse(&self.scheme).map_err(|e| UsageError(e.to_string()))?;
-        if self.purpose == Some(Purpose::Wrap) {
+        let scheme = ExactHsmScheme::parse(&self.scheme).map_err(|e| UsageError(e.to_string()))?;
+        if self.purpose == Some(ExactPurpose::Wrap) {
             return Err(UsageError(
                 "a key-encryption key (KEK) has no signature scheme; create one with `tally wrap create NAME`".into(),
             )
@@ -113,8 +123,9 @@ impl Create {
             Some(home) => home.clone(),
             None => client.node().await?.node,
         };
-        let purpose = self.purpose.unwrap_or(Purpose::Message);
-        Ok(RequestParams::create_hsm_key(self.name.clone(), &HsmKeySpec { scheme, purpose, home }))
+        let purpose = self.purpose.unwrap_or(ExactPurpose::Message);
+        let spec = ExactHsmKeySpec::new(scheme, purpose, home).map_err(|e| UsageError(e.to_string()))?;
+        Ok(RequestParams::create_exact_hsm_key(self.name.clone(), &spec))
     }
 }
 

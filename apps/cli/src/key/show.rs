@@ -2,7 +2,7 @@
 
 use crate::freeze;
 use crate::node::signers::SignerHealth;
-use serde_json::json;
+use serde_json::{Value, json};
 use tally_cli_support::output::{CommandOutput, field, merge};
 use tally_client::{FreezeInfo, KeyBacking, KeyDetails, KeyInfo};
 use tally_domain::Network;
@@ -18,9 +18,9 @@ pub fn list(details: &[KeyDetails]) -> CommandOutput {
     };
     let widest = |cell: &dyn Fn(&KeyInfo) -> usize| details.iter().map(|one| cell(&one.key)).max().unwrap_or_default();
     let name_width = widest(&|k| k.name.as_str().len());
-    let scheme_width = widest(&|k| k.backing.scheme().len());
+    let scheme_width = details.iter().map(|one| one.exact_scheme.len()).max().unwrap_or_default();
     let backing_width = widest(&|k| backing_text(k).len());
-    let line = |KeyDetails { key: k, imported, .. }: &KeyDetails| {
+    let line = |KeyDetails { key: k, imported, exact_scheme: scheme, exact_purpose: purpose, .. }: &KeyDetails| {
         let imported = if *imported { "  imported" } else { "" };
         let public = match &k.backing {
             KeyBacking::Kek { check_value, .. } => format!("check value {check_value}"),
@@ -29,7 +29,6 @@ pub fn list(details: &[KeyDetails]) -> CommandOutput {
         };
         let backup =
             if k.not_backed_up_at.as_ref().is_some_and(|nodes| !nodes.is_empty()) { "  not backed up" } else { "" };
-        let (scheme, purpose) = (k.backing.scheme(), k.purpose.as_str());
         format!(
             "{:<name_width$}  {scheme:<scheme_width$}  {:<backing_width$}  {purpose:<11}  {:<8}  {public}{imported}{backup}",
             k.name.as_str(),
@@ -38,7 +37,7 @@ pub fn list(details: &[KeyDetails]) -> CommandOutput {
         )
     };
     let lines: Vec<_> = details.iter().map(line).collect();
-    let keys: Vec<_> = details.iter().map(|one| merge(json!(one.key), json!({ "imported": one.imported }))).collect();
+    let keys: Vec<_> = details.iter().map(details_json).collect();
     let text = if lines.is_empty() { "no keys".into() } else { lines.join("\n") };
     CommandOutput::success(text, json!({ "keys": keys }))
 }
@@ -47,27 +46,41 @@ pub fn list(details: &[KeyDetails]) -> CommandOutput {
 pub fn details(details: &KeyDetails, freezes: &[FreezeInfo], signers: Option<&SignerHealth>) -> CommandOutput {
     let k = &details.key;
     let covering_freezes: Vec<_> = freezes.iter().filter(|f| f.scope.covers(&k.name)).collect();
-    let mut lines = vec![key_text(k)];
+    let mut lines = vec![exact_key_text(k, &details.exact_scheme, &details.exact_purpose)];
     lines.extend(details.imported.then(|| field("imported", IMPORTED)));
     lines.extend(
         signers.map(|signers| field(if signers.is_healthy() { "now" } else { "UNHEALTHY" }, signers.describe())),
     );
     lines.extend(covering_freezes.iter().map(|f| field("FROZEN", freeze::line(f))));
     let signers = signers.map(SignerHealth::to_json);
-    let document =
-        merge(json!(k), json!({ "imported": details.imported, "freezes": covering_freezes, "signers": signers }));
+    let document = merge(details_json(details), json!({ "freezes": covering_freezes, "signers": signers }));
     CommandOutput::success(lines.join("\n"), document)
 }
 
-/// Formats one key as text.
+fn details_json(details: &KeyDetails) -> Value {
+    let key = exact_key_json(&details.key, &details.exact_scheme, &details.exact_purpose);
+    merge(key, json!({ "imported": details.imported }))
+}
+
+/// Formats one key as JSON, with its exact scheme and purpose.
+pub fn exact_key_json(k: &KeyInfo, scheme: &str, purpose: &str) -> Value {
+    merge(json!(k), json!({ "scheme": scheme, "purpose": purpose }))
+}
+
+/// Formats a threshold key as text.
 pub fn key_text(k: &KeyInfo) -> String {
-    let mut lines = vec![format!("key {}", k.name), field("scheme", k.backing.scheme())];
+    exact_key_text(k, k.backing.scheme(), k.purpose.as_str())
+}
+
+/// Formats one key as text, with its exact scheme and purpose.
+pub fn exact_key_text(k: &KeyInfo, scheme: &str, purpose: &str) -> String {
+    let mut lines = vec![format!("key {}", k.name), field("scheme", scheme)];
     match &k.backing {
         KeyBacking::Threshold { threshold, epoch, participants, xpub, chain_code, .. } => {
             let participants: Vec<_> = participants.iter().map(ToString::to_string).collect();
             lines.extend([
                 field("threshold", format!("{} of {}", threshold.t(), threshold.n())),
-                field("purpose", k.purpose),
+                field("purpose", purpose),
                 field("state", &k.state),
                 field("epoch", epoch.0),
                 field("participants", participants.join(", ")),
@@ -78,13 +91,13 @@ pub fn key_text(k: &KeyInfo) -> String {
         }
         KeyBacking::Hsm { home, .. } => lines.extend([
             field("backing", format!("HSM of {home}")),
-            field("purpose", k.purpose),
+            field("purpose", purpose),
             field("state", &k.state),
             field("public key", hex::encode(&k.public_key)),
         ]),
         KeyBacking::Kek { home, check_value } => lines.extend([
             field("backing", format!("HSM of {home}")),
-            field("purpose", k.purpose),
+            field("purpose", purpose),
             field("state", &k.state),
             field("check value", check_value),
         ]),

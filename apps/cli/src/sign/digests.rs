@@ -6,11 +6,26 @@ use tally_cli_support::output::UsageError;
 use tally_domain::signatures::{RawDigest, SIGNATURES_MAX};
 use tally_domain::{DerivationPath, Digest, text};
 
+/// The content of a request for one raw digest.
+#[derive(Debug, Clone)]
+pub(super) struct SingleDigest(pub(super) Vec<u8>);
+
+/// Parses the value of `--raw-digest`. The key determines whether 64 bytes are a SHA-512 or end in a Merkle root.
+pub(super) fn parse_single(text: &str) -> Result<SingleDigest, String> {
+    let bytes = hex::decode(without_prefix(text)).ok().filter(|bytes| matches!(bytes.len(), 32 | 48 | 64));
+    let form =
+        "a digest is 64 hex digits, or 128 with a Merkle root appended; an rsa-3072-pkcs1 key also takes 96 or 128";
+    bytes.map(SingleDigest).ok_or_else(|| form.into())
+}
+
+fn without_prefix(text: &str) -> &str {
+    text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).unwrap_or(text)
+}
+
 /// Parses a hex digest, optionally followed by the Merkle root of a Taproot output's script tree (BIP-341).
-pub(super) fn parse_digest(text: &str) -> Result<RawDigest, String> {
+fn parse_digest(text: &str) -> Result<RawDigest, String> {
     let invalid = || "a digest is 64 hex digits, or 128 with a Merkle root appended".to_owned();
-    let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).unwrap_or(text);
-    let bytes = hex::decode(digits).map_err(|_| invalid())?;
+    let bytes = hex::decode(without_prefix(text)).map_err(|_| invalid())?;
     let (digest, root) = bytes.split_at_checked(32).ok_or_else(invalid)?;
     let digest = Digest::from_slice(digest).ok_or_else(invalid)?;
     let merkle_root = if root.is_empty() { None } else { Some(Digest::from_slice(root).ok_or_else(invalid)?) };

@@ -9,12 +9,12 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use aws_lc_rs::hmac;
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrap as _, KeyWrapPadded as _};
 use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P256K1_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, RSA_PSS_SHA256,
-    RsaKeyPair,
+    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P256K1_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, RSA_PKCS1_SHA256,
+    RSA_PSS_SHA256, RsaKeyPair,
 };
 use std::collections::BTreeMap;
 use tally_domain::token::{CardToken, DataKeyNumber, TokenDomain};
-use tally_domain::{Digest, HsmScheme, Material, PublicKey, SecretBytes};
+use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, HsmScheme, Material, SecretBytes};
 use tally_ports::store::hsm_backup::{CardImage, DomainImage};
 use tally_recovery::hsm_backup::{KeyFile, Reader};
 use tally_tokenization::DomainSpec;
@@ -177,8 +177,8 @@ fn check_value(key: &SecretBytes) -> Option<Vec<u8>> {
     cipher(key.expose())?.seal_in_place_append_tag(nonce, Aad::from(CHECK_VALUE_AAD), &mut tag).ok().map(|()| tag)
 }
 
-fn check_key_pair(pkcs8: &SecretBytes, public: &PublicKey) -> Option<()> {
-    let (der, scheme, rng) = (pkcs8.expose(), public.scheme(), aws_lc_rs::rand::SystemRandom::new());
+fn check_key_pair(pkcs8: &SecretBytes, public: &ExactPublicKey) -> Option<()> {
+    let (der, scheme, rng) = (pkcs8.expose(), public.scheme().category(), aws_lc_rs::rand::SystemRandom::new());
     let ecdsa = |curve| {
         let signature = EcdsaKeyPair::from_pkcs8(curve, der).ok()?.sign(&rng, PROBE_MESSAGE).ok()?;
         tally_domain::spki::low_s(scheme, signature.as_ref()).ok()
@@ -193,7 +193,9 @@ fn check_key_pair(pkcs8: &SecretBytes, public: &PublicKey) -> Option<()> {
         HsmScheme::Rsa3072 => {
             let key = RsaKeyPair::from_pkcs8(der).ok()?;
             let mut signature = vec![0; key.public_modulus_len()];
-            key.sign(&RSA_PSS_SHA256, &rng, PROBE_MESSAGE, &mut signature).ok().map(|()| signature)?
+            let padding =
+                if public.scheme() == ExactHsmScheme::Rsa3072Pkcs1 { &RSA_PKCS1_SHA256 } else { &RSA_PSS_SHA256 };
+            key.sign(padding, &rng, PROBE_MESSAGE, &mut signature).ok().map(|()| signature)?
         }
     };
     public.verify(&Digest::of(PROBE_MESSAGE).0, &signature).ok()

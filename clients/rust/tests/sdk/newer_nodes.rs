@@ -104,6 +104,28 @@ async fn a_key_with_an_unknown_purpose_is_listed_under_its_category() {
     }
 }
 
+#[tokio::test]
+async fn a_key_with_an_unknown_scheme_is_listed_but_verifies_nothing() {
+    let (files, script) = (Files::new(&[]), Script::default());
+    let client = client(&files, &[&script]).await;
+    let public_key = tally_domain::PublicKey::from_key(tally_domain::HsmScheme::Rsa3072, &[0xff; 384]).unwrap();
+    for (sent, usable) in [("", Some("rsa-3072")), ("rsa-3072-pkcs1", Some("rsa-3072-pkcs1")), ("later", None)] {
+        *script.key.lock().unwrap() = Some(v1::Key {
+            name: "fast".into(),
+            backing: "hsm".into(),
+            home: "node-1".into(),
+            scheme: "rsa-3072".into(),
+            exact_scheme: sent.into(),
+            purpose: "raw".into(),
+            public_key: public_key.to_spki(),
+            ..Default::default()
+        });
+        let details = client.key_details(&name()).await.unwrap();
+        assert_eq!(details.hsm_public_key().map(|key| key.scheme().as_str()), usable);
+        assert_eq!(client.keys().await.unwrap(), [details.key]);
+    }
+}
+
 type RpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]

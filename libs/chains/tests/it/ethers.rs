@@ -22,7 +22,7 @@ fn evm(chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
 fn digest(decoded: &Decoded) -> [u8; 32] {
     match &decoded.jobs.first().to_sign {
         ToSign::Digest(digest) => digest.0,
-        ToSign::Output { .. } | ToSign::Message(_) => panic!("signed by its digest"),
+        ToSign::LongDigest(_) | ToSign::Output { .. } | ToSign::Message(_) => panic!("signed by its digest"),
     }
 }
 

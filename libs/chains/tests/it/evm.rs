@@ -49,7 +49,9 @@ fn token_transfer(units: u128) -> Eip1559 {
 fn digest(d: &Decoded) -> Digest {
     match d.jobs.first().to_sign {
         ToSign::Digest(digest) => digest,
-        ToSign::Output { .. } | ToSign::Message(_) => panic!("an EVM transaction is signed by its digest"),
+        ToSign::LongDigest(_) | ToSign::Output { .. } | ToSign::Message(_) => {
+            panic!("an EVM transaction is signed by its digest")
+        }
     }
 }
 

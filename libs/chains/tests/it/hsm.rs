@@ -2,7 +2,8 @@
 
 use tally_chains::{ChainError, ToSign, decode, decode_hsm};
 use tally_domain::facts::{Facts, MessageFacts, RawFacts};
-use tally_domain::{Digest, HsmScheme, PayloadKind, Reason, Scheme};
+use tally_domain::signatures::RawDigest;
+use tally_domain::{DerivationPath, Digest, ExactHsmScheme, HsmScheme, PayloadKind, Reason, Scheme};
 
 const ALL: [HsmScheme; 4] = [HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1, HsmScheme::Ed25519, HsmScheme::Rsa3072];
 
@@ -24,6 +25,26 @@ fn messages_are_hashed_without_a_prefix_or_signed_directly_with_ed25519() {
         assert_eq!(decode_hsm(PayloadKind::Message, scheme, "", b""), Err(ChainError::Empty));
         assert_eq!(decode_hsm(PayloadKind::Message, scheme, "eip155:1", b"x"), Err(ChainError::MessageForChain));
     }
+}
+
+#[test]
+fn only_a_pkcs1_key_signs_longer_digests_and_never_in_a_list() {
+    let pkcs1 = |kind, content: &[u8]| decode_hsm(kind, ExactHsmScheme::Rsa3072Pkcs1, "", content);
+    for length in [32, 48, 64] {
+        let digest = vec![7; length];
+        let decoded = pkcs1(PayloadKind::RawDigest, &digest).unwrap();
+        assert_eq!(decoded.facts, Facts::Raw(RawFacts { bytes: length as u64 }));
+        assert_eq!(decoded.jobs.first().to_sign.message(), digest);
+        for scheme in ALL {
+            assert_eq!(decode_hsm(PayloadKind::RawDigest, scheme, "", &digest).is_ok(), length == 32);
+        }
+    }
+    for bad in [&[][..], &[7; 20], &[7; 51], &[7; 65], &[0; 64]] {
+        assert_eq!(pkcs1(PayloadKind::RawDigest, bad), Err(ChainError::Pkcs1Digest));
+    }
+    let entry = |merkle_root| RawDigest { digest: Digest([7; 32]), path: DerivationPath::default(), merkle_root };
+    assert!(pkcs1(PayloadKind::RawDigests, &RawDigest::encode_list(&[entry(None)])).is_ok());
+    assert!(pkcs1(PayloadKind::RawDigests, &RawDigest::encode_list(&[entry(Some(Digest([8; 32])))])).is_err());
 }
 
 #[test]

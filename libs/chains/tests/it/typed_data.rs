@@ -22,7 +22,7 @@ fn facts(document: &Value) -> TypedDataFacts {
 fn digest(document: &Value) -> B256 {
     match read("eip155:1", document).unwrap().jobs.first().to_sign {
         ToSign::Digest(digest) => B256::from(digest.0),
-        ToSign::Output { .. } | ToSign::Message(_) => panic!("signed by its digest"),
+        ToSign::LongDigest(_) | ToSign::Output { .. } | ToSign::Message(_) => panic!("signed by its digest"),
     }
 }
 

@@ -6,7 +6,7 @@ use tally_audit::event::LoggedSignature;
 use tally_audit::proof::SignedRequest;
 use tally_chains::{ProducedSignature, assemble, decode_as, decode_hsm_as, evm_transaction_hash, signed_transaction};
 use tally_domain::facts::Facts;
-use tally_domain::{Edition, Intent, PayloadKind, PublicKey};
+use tally_domain::{Edition, ExactPublicKey, Intent, PayloadKind, PublicKey};
 
 const MISMATCH: &str = "the signatures in the entry do not cover the intent's content and path";
 
@@ -31,8 +31,11 @@ pub fn check(intent: &Intent, request: &SignedRequest) -> anyhow::Result<SignedC
     let decode = |edition| match request.threshold_scheme {
         Some(scheme) => decode_as(edition, kind, scheme, &intent.chain, intent.payload()).ok(),
         None => {
-            let scheme = PublicKey::from_spki(&first.public_key).ok()?.scheme();
-            decode_hsm_as(edition, kind, scheme, &intent.chain, intent.payload()).ok()
+            // Only the signature shows the padding of an RSA key.
+            let key = PublicKey::from_spki(&first.public_key).ok()?;
+            let key =
+                ExactPublicKey::candidates(&key).find(|key| key.verify(&first.to_sign, &first.signature).is_ok())?;
+            decode_hsm_as(edition, kind, key.scheme(), &intent.chain, intent.payload()).ok()
         }
     };
     // The entry does not name its edition, and a later one may refuse content that an earlier one has signed.

@@ -5,11 +5,13 @@
 //! never signs two records for one name, so two keys with the same name cannot both get a majority.
 
 use crate::base::digest::Digest;
+use crate::base::exact_scheme::{ExactHsmScheme, ExactPurpose};
 use crate::base::ids::{ClusterId, KeyName, NodeName, RequestId, Tenant};
 use crate::base::scheme::{HsmScheme, Purpose};
 use crate::cluster::boot::{BadSignedMessage, SignedMessage};
 use crate::cluster::roster::Roster;
 use crate::crypto::dsse::{Envelope, SigningKey};
+use crate::crypto::exact_key::ExactPublicKey;
 use crate::crypto::spki::PublicKey;
 use crate::keys::hsm_object::{KekId, KeyCheckValue, ObjectId};
 pub use crate::records::HsmKeyCertificate;
@@ -22,7 +24,7 @@ use tally_formats::{HsmKeyRecordBody, HsmKeySpecBody};
 pub const HSM_KEY_TYPE: &str = "application/vnd.tally.hsm-key.v1+protobuf";
 
 /// Specification of a new signing key. The client names the home node, so that one intent creates one key, whichever
-/// node receives it.
+/// node receives it. [`crate::ExactHsmKeySpec`] also has the newer schemes and purposes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HsmKeySpec {
     /// Scheme of the key.
@@ -45,7 +47,7 @@ pub struct HsmKeyRecord {
     /// The ID of the request that created the key.
     pub request_id: RequestId,
     /// Its one purpose.
-    pub purpose: Purpose,
+    pub purpose: ExactPurpose,
     /// The node whose HSM holds the key.
     pub home: NodeName,
     /// Public facts about the key itself.
@@ -55,8 +57,8 @@ pub struct HsmKeyRecord {
 /// Public facts about a key, as it was made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Material {
-    /// A signing key's public key, which also determines the scheme.
-    Signing(PublicKey),
+    /// A signing key's public key and scheme.
+    Signing(ExactPublicKey),
     /// The first version of a KEK, with purpose [`Purpose::Wrap`]. Only its home node knows the later versions.
     Kek {
         /// The key's ID in the HSM.
@@ -97,6 +99,11 @@ impl HsmKeySpec {
 impl HsmKeyRecord {
     /// The public key, if this is a signing key.
     pub fn public_key(&self) -> Option<&PublicKey> {
+        self.exact_public_key().map(ExactPublicKey::key)
+    }
+
+    /// The public key with its exact scheme, if this is a signing key. Signatures are verified with this one.
+    pub fn exact_public_key(&self) -> Option<&ExactPublicKey> {
         match &self.material {
             Material::Signing(public_key) => Some(public_key),
             Material::Kek { .. } | Material::Tokens { .. } => None,
@@ -129,7 +136,7 @@ impl HsmKeyRecord {
         };
         match &self.material {
             Material::Signing(public_key) => {
-                (body.scheme, body.public_key) = (public_key.scheme().number(), public_key.to_spki());
+                (body.scheme, body.public_key) = (public_key.scheme().number(), public_key.key().to_spki());
             }
             Material::Kek { id, check_value } => {
                 (body.kek_id, body.check_value) = (id.0.to_vec(), check_value.0.to_vec());
@@ -149,7 +156,7 @@ impl HsmKeyRecord {
     }
 
     fn from_body(b: &HsmKeyRecordBody) -> Option<Self> {
-        let purpose = Purpose::from_number(b.purpose)?;
+        let purpose = ExactPurpose::from_number(b.purpose)?;
         Some(Self {
             cluster: ClusterId::parse(&b.cluster).ok()?,
             name: KeyName::parse(&b.name).ok()?,
@@ -157,10 +164,10 @@ impl HsmKeyRecord {
             request_id: RequestId::from_slice(&b.request_id)?,
             purpose,
             home: NodeName::parse(&b.home).ok()?,
-            material: match purpose {
+            material: match purpose.category() {
                 Purpose::Wrap => kek_material(b)?,
                 Purpose::Tokenize => tokens_material(b)?,
-                Purpose::Transaction | Purpose::Message | Purpose::Raw => signing_material(b)?,
+                Purpose::Transaction | Purpose::Message | Purpose::Raw => signing_material(b, purpose)?,
             },
         })
     }
@@ -184,9 +191,10 @@ impl HsmKeyRecord {
     }
 }
 
-fn signing_material(b: &HsmKeyRecordBody) -> Option<Material> {
-    let public_key = PublicKey::from_spki(&b.public_key).ok()?;
-    let fields_match_kind = HsmScheme::from_number(b.scheme)? == public_key.scheme() && b.kek_id.is_empty();
+fn signing_material(b: &HsmKeyRecordBody, purpose: ExactPurpose) -> Option<Material> {
+    let scheme = ExactHsmScheme::from_number(b.scheme)?;
+    let public_key = ExactPublicKey::new(PublicKey::from_spki(&b.public_key).ok()?, scheme).ok()?;
+    let fields_match_kind = purpose.suits(scheme) && b.kek_id.is_empty();
     (fields_match_kind && b.check_value.is_empty() && b.spec.is_empty()).then_some(Material::Signing(public_key))
 }
 

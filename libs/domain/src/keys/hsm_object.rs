@@ -4,8 +4,8 @@
 //! instead decrypts its data keys into the node's memory.
 
 use crate::base::digest::TaggedHash;
+use crate::base::exact_scheme::ExactHsmScheme;
 use crate::base::ids::{KeyName, RequestId};
-use crate::base::scheme::HsmScheme;
 
 /// The ID of a signing key in the HSM (`CKA_ID`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -59,7 +59,7 @@ pub enum HomeKey {
     /// Another key of a token domain.
     Vault(VaultKey),
     /// A signing key.
-    Signing(ObjectId, HsmScheme),
+    Signing(ObjectId, ExactHsmScheme),
 }
 
 impl HomeKey {

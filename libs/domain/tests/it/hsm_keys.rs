@@ -56,9 +56,9 @@ fn record(home: u8, seed: u8) -> HsmKeyRecord {
         name: KeyName::parse("jwt").unwrap(),
         tenant: Tenant::parse("acme").unwrap(),
         request_id: RequestId([seed; 16]),
-        purpose: Purpose::Message,
+        purpose: ExactPurpose::Message,
         home: name(home),
-        material: Material::Signing(PublicKey::P256(*key.verifying_key())),
+        material: Material::Signing(PublicKey::P256(*key.verifying_key()).into()),
     }
 }
 
@@ -87,7 +87,7 @@ fn specs_and_records_have_one_encoding() {
 fn kek_is_certified_like_a_signing_key_but_never_mistaken_for_one() {
     let signing = record(1, 7);
     let kek = HsmKeyRecord {
-        purpose: Purpose::Wrap,
+        purpose: ExactPurpose::Wrap,
         material: Material::Kek { id: KekId([7; 16]), check_value: KeyCheckValue([1, 2, 3]) },
         ..signing.clone()
     };
@@ -95,8 +95,8 @@ fn kek_is_certified_like_a_signing_key_but_never_mistaken_for_one() {
     assert_eq!((kek.public_key(), kek.algorithm()), (None, "aes-256"));
     // The purpose says which of the two it is; neither may carry the other's parts.
     for bad in [
-        HsmKeyRecord { purpose: Purpose::Message, ..kek.clone() },
-        HsmKeyRecord { purpose: Purpose::Wrap, ..signing.clone() },
+        HsmKeyRecord { purpose: ExactPurpose::Message, ..kek.clone() },
+        HsmKeyRecord { purpose: ExactPurpose::Wrap, ..signing.clone() },
     ] {
         assert_eq!(HsmKeyRecord::from_bytes(&bad.to_bytes()), Err(BadSignedMessage::Malformed));
     }

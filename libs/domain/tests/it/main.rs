@@ -11,8 +11,10 @@
 mod activation;
 mod boots;
 mod error_reference;
+mod exact_keys;
 mod freezes;
 mod hsm_keys;
+mod jwts;
 mod passkeys;
 mod public_keys;
 mod verification;

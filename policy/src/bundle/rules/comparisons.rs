@@ -12,7 +12,7 @@ use crate::bundle::vocabulary::{
 use crate::bundle::{ArgType, ListEntry, has_bad_checksum, is_invisible};
 use crate::error::Problem;
 use serde_json::Value;
-use tally_domain::{Backing, Currency, Edition, ExactNetwork, HsmScheme, Purpose, Scheme};
+use tally_domain::{Backing, Currency, Edition, ExactHsmScheme, ExactNetwork, ExactPurpose, Purpose, Scheme};
 
 /// The prefix of a bank's proprietary codes.
 const PROPRIETARY: &str = "Prtry:";
@@ -134,7 +134,7 @@ impl Definitions<'_> {
                 Edition::Two,
             ),
             Form::Backing | Form::Scheme | Form::Purpose => {
-                let (exists, what, known) = key_attribute(form, text);
+                let (exists, what, known) = key_attribute(form, text, self.warnings.edition());
                 require_known(exists, what, known, Edition::One)
             }
             Form::ContextPairs => require_known(
@@ -175,6 +175,7 @@ impl Definitions<'_> {
             | Form::Args
             | Form::Amount
             | Form::Nodes
+            | Form::Texts
             | Form::Number { .. } => None,
         }
     }
@@ -245,19 +246,22 @@ fn check_bank(text: &str) -> Option<Finding> {
 }
 
 /// Whether the text is a valid backing, scheme or purpose, with a description of the valid values.
-fn key_attribute(form: Form, text: &str) -> (bool, &'static str, &'static str) {
+fn key_attribute(form: Form, text: &str, edition: Edition) -> (bool, &'static str, &'static str) {
     match form {
         Form::Backing => (Backing::parse(text).is_ok(), "backing", "the backings are `threshold` and `hsm`"),
         Form::Scheme => (
-            Scheme::parse(text).is_ok() || HsmScheme::parse(text).is_ok(),
+            Scheme::parse(text).is_ok() || ExactHsmScheme::parse(text).is_ok_and(|scheme| scheme.since() <= edition),
             "scheme",
             "the schemes are `ecdsa-secp256k1`, `ed25519`, `schnorr-secp256k1-taproot`, and in an HSM `ecdsa-p256`, \
-             `rsa-3072` too",
+             `rsa-3072` and, from edition 3, `rsa-3072-pkcs1` too",
         ),
         _ => (
-            Purpose::parse(text).is_ok_and(|purpose| !matches!(purpose, Purpose::Wrap | Purpose::Tokenize)),
+            ExactPurpose::parse(text).is_ok_and(|purpose| {
+                purpose.since() <= edition && !matches!(purpose.category(), Purpose::Wrap | Purpose::Tokenize)
+            }),
             "purpose",
-            "the purposes are `transaction`, `message`, and for keys in an HSM or for Taproot also `raw`",
+            "the purposes are `transaction`, `message`, and for keys in an HSM or for Taproot also `raw`; from edition \
+             3, keys in an HSM also have `jwt`",
         ),
     }
 }

@@ -230,6 +230,37 @@ pub struct SolanaSignerBody {
     #[prost(uint32, repeated, tag = "1")]
     pub path: ::prost::alloc::vec::Vec<u32>,
 }
+/// The content of the exact action `sign_jwt`, whose category is `sign`. The public API calls it `tally.v1.JwtBody`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JwtBody {
+    /// The header's `alg`: ES256, RS256 or PS256. It must be the algorithm of the key's scheme.
+    #[prost(string, tag = "1")]
+    pub algorithm: ::prost::alloc::string::String,
+    /// The header's `typ`, or empty.
+    #[prost(string, tag = "2")]
+    pub r#type: ::prost::alloc::string::String,
+    /// The claim `iss`, or empty.
+    #[prost(string, tag = "3")]
+    pub issuer: ::prost::alloc::string::String,
+    /// The claim `aud`, in the token's order. A string is a list of one.
+    #[prost(string, repeated, tag = "4")]
+    pub audiences: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The claim `sub`, or empty.
+    #[prost(string, tag = "5")]
+    pub subject: ::prost::alloc::string::String,
+    /// The claim `iat`, in Unix seconds.
+    #[prost(uint64, tag = "6")]
+    pub issued_at: u64,
+    /// The claim `exp`, in Unix seconds.
+    #[prost(uint64, tag = "7")]
+    pub expires_at: u64,
+    /// The names of all claims except iss, aud, sub, iat, exp and jti, sorted by their bytes.
+    #[prost(string, repeated, tag = "8")]
+    pub claims: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The SHA-256 of the signing input.
+    #[prost(bytes = "vec", tag = "9")]
+    pub digest: ::prost::alloc::vec::Vec<u8>,
+}
 /// The policy bundle to veto. The public API calls it `tally.v1.VetoSpecBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VetoSpecBody {
@@ -447,10 +478,12 @@ pub struct ExportBody {
 /// The parameters of a new HSM key. The public API calls it `tally.v1.HsmKeySpecBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HsmKeySpecBody {
-    /// 1 = ecdsa-p256, 2 = ecdsa-secp256k1, 3 = ed25519, 4 = rsa-3072.
+    /// 1 = ecdsa-p256, 2 = ecdsa-secp256k1, 3 = ed25519, 4 = rsa-3072 (PSS), 5 = rsa-3072-pkcs1 (PKCS#1 v1.5, from
+    /// bundle edition 3).
     #[prost(uint32, tag = "1")]
     pub scheme: u32,
-    /// 1 = transaction (EVM and Bitcoin: ecdsa-secp256k1, Solana: ed25519), 2 = message, 3 = raw.
+    /// 1 = transaction (EVM and Bitcoin: ecdsa-secp256k1, Solana: ed25519), 2 = message, 3 = raw, 6 = jwt (from bundle
+    /// edition 3, with ecdsa-p256 or an RSA scheme). For a jwt key, `IntentBody.purpose` is 2.
     #[prost(uint32, tag = "2")]
     pub purpose: u32,
     /// The name of the home node, whose HSM will hold the key.
@@ -569,7 +602,7 @@ pub struct KeyRecordBody {
     /// Numbered as in `tally.v1.KeySpecBody`.
     #[prost(uint32, tag = "5")]
     pub scheme: u32,
-    /// Numbered as in `tally.v1.IntentBody`.
+    /// Numbered as in `tally.v1.IntentBody`, or 6 for the purpose jwt.
     #[prost(uint32, tag = "6")]
     pub purpose: u32,
     /// The number of shares needed to sign.
@@ -618,7 +651,7 @@ pub struct HsmKeyRecordBody {
     /// Numbered as in `tally.v1.HsmKeySpecBody`.
     #[prost(uint32, tag = "5")]
     pub scheme: u32,
-    /// Numbered as in `tally.v1.IntentBody`.
+    /// Numbered as in `tally.v1.IntentBody`, or 6 for the purpose jwt.
     #[prost(uint32, tag = "6")]
     pub purpose: u32,
     /// The node whose HSM holds the key.

@@ -60,7 +60,7 @@ service!(SigningService for ClientApi {
 impl ClientApi {
     async fn sign(&self, request: Request<v1::SignRequest>) -> Result<Response<v1::SignResponse>, Status> {
         let caller = super::client_id(&self.0, &request)?;
-        signatures::sign_one(&self.0, caller, request.into_inner().intent).await.map(Response::new)
+        signatures::sign_one(&self.0, caller, request.into_inner()).await.map(Response::new)
     }
 
     async fn batch_sign(
@@ -242,7 +242,7 @@ impl ClientApi {
             let wallet = Wallet::from_hsm_key(public_key);
             return Ok(Response::new(v1::DeriveKeyResponse {
                 public_key: public_key.to_spki(),
-                addresses: key::encode::addresses(&self.0.bundle(), &record.name, record.purpose, wallet),
+                addresses: key::encode::addresses(&self.0.bundle(), &record.name, record.purpose.category(), wallet),
                 evm_address: key::encode::evm_address(&record),
             }));
         }

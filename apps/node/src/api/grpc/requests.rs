@@ -50,7 +50,7 @@ pub fn view_for(client: &ClientId, node: &Node, row: RequestRow) -> v1::Request 
 }
 
 pub(super) fn moves_value(node: &Node, key: &KeyName) -> bool {
-    let hsm_purpose = node.hsm_keys.get(key).map(|entry| entry.record.purpose);
+    let hsm_purpose = node.hsm_keys.get(key).map(|entry| entry.record.purpose.category());
     let purpose = hsm_purpose.or_else(|| node.keys.get(key).map(|entry| entry.record.purpose));
     matches!(purpose, Some(Purpose::Transaction | Purpose::Raw))
 }

@@ -8,7 +8,7 @@
 
 use super::{check_backup_dir, record};
 use crate::features::hsm_backup::HsmBackupContext;
-use tally_domain::{HsmScheme, PublicKey, Reason, Refusal};
+use tally_domain::{ExactHsmScheme, PublicKey, Reason, Refusal};
 use tally_ports::hsm::{GeneratedKek, HomeKey, HsmError, KekId, ObjectId, RecoverableKey, VaultKey};
 use tally_ports::store::hsm_backup::{BackupWrite, KeyCopy};
 use tally_recovery::RecoveryKey;
@@ -37,7 +37,7 @@ pub async fn vault_key(ctx: &HsmBackupContext, key: VaultKey) -> CreateResult<Op
 
 /// Creates a signing key, or finds the one from an earlier attempt. It gets no backup copy if the HSM cannot wrap this
 /// key type.
-pub async fn signing_key(ctx: &HsmBackupContext, id: ObjectId, scheme: HsmScheme) -> CreateResult<PublicKey> {
+pub async fn signing_key(ctx: &HsmBackupContext, id: ObjectId, scheme: ExactHsmScheme) -> CreateResult<PublicKey> {
     let Some(target) = ctx.backup.backups().target() else { return Ok(ctx.hsm.create_signing_key(id, scheme).await) };
     if let Some((copy, _)) = ctx.vault_store.key_copy(&id.0)? {
         return Ok(Ok(PublicKey::from_spki(&copy.public_key).map_err(|_| Reason::Tampered)?));

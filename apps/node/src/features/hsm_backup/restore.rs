@@ -350,7 +350,8 @@ async fn install_in_hsms(
         (HomeKey::Signing(id, scheme), _) => {
             let probe = Digest::of(PROBE).0;
             let signature = ctx.hsm.sign(id, scheme, probe.to_vec()).await?;
-            let verifies = file.record.public_key().is_some_and(|public| public.verify(&probe, &signature).is_ok());
+            let verifies =
+                file.record.exact_public_key().is_some_and(|public| public.verify(&probe, &signature).is_ok());
             ensure!(verifies, "a test signature by the key restored to the HSM does not match the recorded public key");
         }
         (HomeKey::Kek(_) | HomeKey::Vault(_), None) => {}

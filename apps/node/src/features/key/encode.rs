@@ -23,6 +23,7 @@ pub fn key_to_proto(entry: &KeyEntry, certificate: Option<&KeyCertificate>) -> v
     v1::Key {
         name: record.name.to_string(),
         scheme: record.scheme.as_str().into(),
+        exact_scheme: String::new(),
         purpose: record.purpose.as_str().into(),
         exact_purpose: String::new(),
         t: record.threshold.t().into(),
@@ -53,15 +54,19 @@ pub fn key_to_proto(entry: &KeyEntry, certificate: Option<&KeyCertificate>) -> v
 pub fn hsm_key_to_proto(entry: &HsmKeyEntry) -> v1::Key {
     let record = &entry.record;
     let (public_key, pem, check_value) = match &record.material {
-        Material::Signing(key) => (key.to_spki(), key.to_pem(), String::new()),
+        Material::Signing(key) => (key.key().to_spki(), key.key().to_pem(), String::new()),
         Material::Kek { check_value, .. } => (Vec::new(), String::new(), check_value.to_string()),
         Material::Tokens { .. } => (Vec::new(), String::new(), String::new()),
     };
+    let scheme = record.public_key().map_or(record.algorithm(), |key| key.scheme().as_str());
+    let purpose = record.purpose.category().as_str();
+    let unless_same = |exact: &str, category: &str| if exact == category { String::new() } else { exact.to_owned() };
     v1::Key {
         name: record.name.to_string(),
-        scheme: record.algorithm().into(),
-        purpose: record.purpose.as_str().into(),
-        exact_purpose: String::new(),
+        scheme: scheme.into(),
+        exact_scheme: unless_same(record.algorithm(), scheme),
+        purpose: purpose.into(),
+        exact_purpose: unless_same(record.purpose.as_str(), purpose),
         t: 1,
         n: 1,
         epoch: 0,
@@ -118,7 +123,7 @@ fn signed_records_to_proto(entry: &HsmKeyEntry) -> Vec<v1::Statement> {
 
 /// The Ethereum address of a key that signs transactions. Other keys have none: nobody should pay to them.
 pub fn evm_address(record: &HsmKeyRecord) -> String {
-    match (record.purpose, record.public_key().and_then(PublicKey::secp256k1_compressed)) {
+    match (record.purpose.category(), record.public_key().and_then(PublicKey::secp256k1_compressed)) {
         (Purpose::Transaction, Some(point)) => tally_chains::evm_address(&point).unwrap_or_default(),
         _ => String::new(),
     }

@@ -95,7 +95,7 @@ async fn destroy_in_hsm(ctx: &RetirementContext, record: &[u8]) -> Result<(), Re
             ctx.hsm.destroy_sealing_key(SealingKeyId::derive(&key.name, key.epoch, &key.request_id)).await
         }
         (_, Ok(key)) if key.home == *ctx.name() => {
-            ctx.hsm.destroy_signing_key(key.object(), key.public_key().ok_or(Reason::Tampered)?.scheme()).await
+            ctx.hsm.destroy_signing_key(key.object(), key.exact_public_key().ok_or(Reason::Tampered)?.scheme()).await
         }
         (Ok(_), _) | (_, Ok(_)) => Ok(()),
         (Err(_), Err(_)) => return Err(Reason::Tampered.into()),

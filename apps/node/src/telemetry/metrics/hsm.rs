@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::token::Fingerprint;
-use tally_domain::{HsmScheme, PublicKey, SecretBytes};
+use tally_domain::{ExactHsmScheme, PublicKey, SecretBytes};
 use tally_ports::Pending;
 use tally_ports::hsm::{
     BackupHsm, DataKey, GeneratedKek, HomeKey, Hsm, HsmError, HsmStatus, IndexKeyId, InstalledKey, KekId,
@@ -78,13 +78,13 @@ impl Hsm for MeteredHsm {
     fn destroy_sealing_key(&self, id: SealingKeyId) -> Pending<Result<(), HsmError>> {
         self.timed("destroy_sealing_key", self.inner.destroy_sealing_key(id))
     }
-    fn create_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<PublicKey, HsmError>> {
+    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<PublicKey, HsmError>> {
         self.timed("create_signing_key", self.inner.create_signing_key(id, scheme))
     }
-    fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<(), HsmError>> {
+    fn destroy_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<(), HsmError>> {
         self.timed("destroy_signing_key", self.inner.destroy_signing_key(id, scheme))
     }
-    fn sign(&self, id: ObjectId, scheme: HsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
+    fn sign(&self, id: ObjectId, scheme: ExactHsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
         self.timed("sign", self.inner.sign(id, scheme, to_sign))
     }
     fn create_kek(&self, id: KekId) -> Pending<Result<GeneratedKek, HsmError>> {

@@ -151,7 +151,7 @@ fn is_answered(cx: &Context<'_>, question: &Question, evidence: Evidence) -> boo
 }
 
 fn has_signed(record: &HsmKeyRecord, completion: &Completion) -> bool {
-    completion.signatures.iter().all(|s| signature::matches_hsm_key(record, &s.path, &s.public_key))
+    completion.signatures.iter().all(|logged| signature::matches_hsm_key(record, logged))
 }
 
 fn report(out: &mut Conclusion<'_, '_>, question: Question, evidence: Evidence) {

@@ -14,9 +14,9 @@ impl World {
             name: key_name(name),
             tenant: tenant(),
             request_id: request(seed),
-            purpose: Purpose::Message,
+            purpose: ExactPurpose::Message,
             home: node_name(home),
-            material: Material::Signing(PublicKey::P256(*p256_key(seed).verifying_key())),
+            material: Material::Signing(PublicKey::P256(*p256_key(seed).verifying_key()).into()),
         }
     }
 

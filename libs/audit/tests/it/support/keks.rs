@@ -25,7 +25,7 @@ impl World {
             name: key_name(VAULT),
             tenant: tenant(),
             request_id: request(100),
-            purpose: Purpose::Wrap,
+            purpose: ExactPurpose::Wrap,
             home: node_name(home),
             material: Material::Kek { id, check_value },
         }

@@ -7,7 +7,7 @@ use crate::base::ids::{ClusterId, KeyName, NodeName, RequestId, Tenant};
 use crate::cluster::boot::{BadSignedMessage, SignedMessage};
 use crate::cluster::roster::Roster;
 use crate::crypto::dsse::{Envelope, SigningKey};
-use crate::keys::hsm_key::HsmKeySpec;
+use crate::keys::hsm_key_spec::ExactHsmKeySpec;
 pub use crate::records::RetirementCertificate;
 use crate::request::intent::decode_canonical;
 use crate::request::intent::{Action, KeySpec};
@@ -92,7 +92,7 @@ pub enum KeyShape {
     /// Nodes hold shares.
     Threshold(KeySpec),
     /// One node's HSM holds it.
-    Hsm(HsmKeySpec),
+    Hsm(ExactHsmKeySpec),
 }
 
 impl fmt::Display for KeyShape {
@@ -101,7 +101,7 @@ impl fmt::Display for KeyShape {
             Self::Threshold(KeySpec { scheme, purpose, threshold }) => {
                 write!(f, "{scheme} {} of {} for {purpose}", threshold.t(), threshold.n())
             }
-            Self::Hsm(HsmKeySpec { scheme, purpose, home }) => write!(f, "{scheme} in the HSM of {home} for {purpose}"),
+            Self::Hsm(spec) => write!(f, "{spec}"),
         }
     }
 }

@@ -6,6 +6,7 @@
 use super::{Action, ContentKind, ExactAction, Intent};
 use crate::base::chain::WalletFormat;
 use crate::base::digest::Digest;
+use crate::base::exact_scheme::ExactPurpose;
 use crate::base::scheme::Purpose;
 use crate::request::reason::Refusal;
 
@@ -32,6 +33,8 @@ pub enum PayloadKind {
     Bip137Message,
     /// [`ExactAction::SIGN_TRIAL`].
     Trial,
+    /// [`ExactAction::SIGN_JWT`].
+    Jwt,
 }
 
 impl ExactAction {
@@ -40,11 +43,17 @@ impl ExactAction {
 
     /// Signs the trial message of a key ceremony. The content is the 32-byte run ID.
     pub const SIGN_TRIAL: Self = Self::new("sign_trial", Action::Sign);
+
+    /// Signs a JSON Web Token. The content is a [`crate::request::jwt::JwtContent`].
+    pub const SIGN_JWT: Self = Self::new("sign_jwt", Action::Sign);
 }
 
 /// The exact actions whose content is a payload.
-const EXACT_PAYLOADS: [(ExactAction, PayloadKind); 2] =
-    [(ExactAction::SIGN_BIP137, PayloadKind::Bip137Message), (ExactAction::SIGN_TRIAL, PayloadKind::Trial)];
+const EXACT_PAYLOADS: [(ExactAction, PayloadKind); 3] = [
+    (ExactAction::SIGN_BIP137, PayloadKind::Bip137Message),
+    (ExactAction::SIGN_TRIAL, PayloadKind::Trial),
+    (ExactAction::SIGN_JWT, PayloadKind::Jwt),
+];
 
 /// Bitcoin or Solana content, as the SDK names it.
 ///
@@ -101,7 +110,8 @@ impl PayloadKind {
             | Self::Iso20022
             | Self::RawDigest
             | Self::RawDigests
-            | Self::Trial => false,
+            | Self::Trial
+            | Self::Jwt => false,
         }
     }
 
@@ -125,8 +135,14 @@ impl PayloadKind {
             Self::Wallet(_) | Self::Bip137Message => Purpose::Transaction,
             // A trial's intent states this purpose, but the key may have any.
             Self::Message | Self::PersonalMessage | Self::Trial => Purpose::Message,
+            Self::Jwt => ExactPurpose::Jwt.category(),
             Self::RawDigest | Self::RawDigests => Purpose::Raw,
         }
+    }
+
+    /// The exact purpose that a key must have to sign such a payload. Its category is [`Self::purpose`].
+    pub fn exact_purpose(self) -> ExactPurpose {
+        if self == Self::Jwt { ExactPurpose::Jwt } else { self.purpose().into() }
     }
 }
 

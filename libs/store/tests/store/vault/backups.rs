@@ -4,7 +4,7 @@ use crate::helpers::{self, replay};
 use crate::vault_helpers::*;
 use std::collections::HashMap;
 use tally_domain::token::{DataKeyNumber, Reuse};
-use tally_domain::{ClusterId, Digest, HsmKeyRecord, KeyName, Material, Purpose};
+use tally_domain::{ClusterId, Digest, ExactPurpose, HsmKeyRecord, KeyName, Material};
 use tally_ports::store::Write;
 use tally_ports::store::hsm_backup::{
     BackupWrite, HsmBackupStore as _, KeyImage, PAGE_ROWS, PageImage, PageRef, RESTORE_SEAL_COUNT_MARGIN, SavedFile,
@@ -52,7 +52,7 @@ fn fill(s: &SqliteStore) {
         name: name(),
         tenant: helpers::tenant(),
         request_id: helpers::request(0),
-        purpose: Purpose::Tokenize,
+        purpose: ExactPurpose::Tokenize,
         home: helpers::node("node-1"),
         material: Material::Tokens { spec: Digest::of(b"record") },
     };
