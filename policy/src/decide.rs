@@ -165,6 +165,7 @@ fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approval
             evaluator.evaluate(actions::PROVE_RESERVES, records::reserves(facts))
         }
         PolicyAction::Sign(Facts::Trial(run)) => evaluator.evaluate(actions::SIGN_TRIAL, records::trial(run)),
+        PolicyAction::Sign(Facts::Jwt(jwt)) => evaluator.evaluate(actions::SIGN_JWT, records::jwt(jwt)),
         PolicyAction::Sign(Facts::Opaque(opaque)) => evaluator.opaque(opaque),
         PolicyAction::Sign(Facts::Raw(raw)) => evaluator.evaluate("sign_raw", raw_record(raw)),
         PolicyAction::Sign(Facts::RawList(list)) => {
@@ -306,7 +307,10 @@ impl Evaluator<'_> {
             unattested(Effect::Forbid).chain(unattested(Effect::Permit)).next().filter(|_| attestation_could_help);
         let attestation = missing.and_then(|(rule, source)| self.attestations.missing(rule, source)).map(Box::new);
         let reason = if attestation.is_some() { Reason::StatementMissing } else { Reason::PolicyDenied };
-        let near = rules.near_misses(&result, &request, entities).into_iter().take(NEAR_MISSES_MAX);
+        let near = rules.near_misses(&result, &request, entities).into_iter();
+        // The nearest rule is logged with the denial, so older editions keep their choice.
+        let is_relevant = |condition: &str| self.bundle.edition() < Edition::Three || !only_selects_keys(condition);
+        let near = near.filter(|(_, condition)| is_relevant(condition)).take(NEAR_MISSES_MAX);
         Decision::Deny(Denial {
             forbidden_by: forbids.iter().map(|rule| rule.id.clone()).collect(),
             near_misses: near.map(|(rule, c)| NearMiss { rule: rule.into(), condition: c.into() }).collect(),
@@ -361,6 +365,12 @@ impl Denial {
             rejected_by: vec![],
         }
     }
+}
+
+/// Whether a condition only names the keys that its rule is for. A rule for other keys does not explain a denial.
+fn only_selects_keys(condition: &str) -> bool {
+    condition.contains("resource == ")
+        && !["context", "principal", "unless"].iter().any(|word| condition.contains(word))
 }
 
 fn deny_with_error(error: String) -> Decision {

@@ -80,17 +80,20 @@ pub enum Key {
     },
     /// Print the extended public key (BIP-32) of a Bitcoin key or of one of its accounts.
     Xpub(AccountArgs),
-    /// Print the public key in a standard format.
+    /// Print public keys in a standard format.
     Export {
         /// The name of the key.
         name: KeyName,
+        /// The names of further keys, for the formats pem and jwks.
+        more: Vec<KeyName>,
         /// The output format.
         #[arg(long, value_enum)]
         format: Format,
     },
     /// Create a certificate signing request (PKCS#10) that is signed by the key.
     ///
-    /// The policy applies to this signature as it does to any other message.
+    /// The policy applies to this signature as it does to any other. A key with the purpose `raw` signs the request's
+    /// SHA-256 (the action `sign_raw`), and one with the purpose `message` signs its binary content (`sign_message`).
     Csr(Csr),
     /// Replace the shares of a threshold key with new shares on the same nodes.
     ///
@@ -166,7 +169,7 @@ impl Key {
             Self::Addresses(addresses) => addresses.run(&client, out).await,
             Self::Descriptor { account, kind } => account.descriptor(&client, &kind, out).await,
             Self::Xpub(account) => account.xpub(&client, out).await,
-            Self::Export { name, format } => public::export(&client.key(&name).await?, format),
+            Self::Export { name, more, format } => public::export(&client, &[vec![name], more].concat(), format).await,
             Self::Refresh(shares) => shares.run(&client, profile, ShareChange::Refresh, out).await,
             Self::Repair { shares, node } => {
                 shares.run(&client, profile, ShareChange::Repair(shares::reject_duplicates(node)?), out).await

@@ -2,12 +2,10 @@
 
 use crate::output::UsageError;
 use anyhow::Context as _;
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use serde_json::{Value, json};
 use tally_chains::Wallet;
 use tally_client::{KeyBacking, KeyInfo};
-use tally_domain::spki::Parts;
-use tally_domain::{Backing, DerivationPath, Digest, HsmScheme, PublicKey, Purpose};
+use tally_domain::{Backing, DerivationPath, Digest, ExactHsmScheme, ExactPublicKey, Purpose};
 
 /// The error for a derivation path on an HSM key.
 pub const ONE_ADDRESS: &str =
@@ -39,27 +37,13 @@ pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet>
 }
 
 /// Builds a JSON Web Key. `alg` is set only if the key signs messages as that algorithm specifies.
-pub fn jwk(key: &KeyInfo, public: &PublicKey) -> Value {
-    let text = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
-    let (curve, algorithm) = match public.scheme() {
-        HsmScheme::EcdsaP256 => ("P-256", "ES256"),
-        HsmScheme::EcdsaSecp256k1 => ("secp256k1", "ES256K"),
-        HsmScheme::Ed25519 => ("Ed25519", "EdDSA"),
-        HsmScheme::Rsa3072 => ("", "PS256"),
-    };
-    let mut jwk = match public.parts() {
-        Parts::Point { x, y } => json!({ "kty": "EC", "crv": curve, "x": text(&x), "y": text(&y) }),
-        Parts::Ed25519(x) => json!({ "kty": "OKP", "crv": curve, "x": text(&x) }),
-        Parts::Rsa { n, e } => json!({ "kty": "RSA", "n": text(&n), "e": text(&e) }),
-    };
+pub fn jwk(key: &KeyInfo, public: &ExactPublicKey) -> Value {
+    let mut members = public.key().jwk_members();
+    members.insert("kid", key.name.to_string());
     // Threshold ECDSA adds the EIP-191 prefix to messages, which matches no JOSE algorithm.
-    let prefixed = key.backing.kind() == Backing::Threshold && public.scheme() == HsmScheme::EcdsaSecp256k1;
-    if let Value::Object(members) = &mut jwk {
-        members.insert("kid".into(), key.name.as_str().into());
-        if key.purpose == Purpose::Message && !prefixed {
-            members.insert("use".into(), "sig".into());
-            members.insert("alg".into(), algorithm.into());
-        }
+    let prefixed = key.backing.kind() == Backing::Threshold && public.scheme() == ExactHsmScheme::EcdsaSecp256k1;
+    if key.purpose == Purpose::Message && !prefixed {
+        members.extend([("use", "sig".into()), ("alg", public.scheme().jose_algorithm().into())]);
     }
-    jwk
+    json!(members)
 }

@@ -1,24 +1,33 @@
-//! `tally key csr`: creates a certificate signing request (RFC 2986). The key signs it as an ordinary message.
+//! `tally key csr`: creates a certificate signing request (RFC 2986). The key signs it as an ordinary message, or as a
+//! raw digest.
 
+mod san;
+
+use super::public::unknown_scheme;
 use crate::intents::IntentStore;
 use anyhow::Context as _;
 use serde_json::json;
 use tally_cli_support::crosscheck;
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, UsageError};
-use tally_client::{Client, KeyBacking, RequestParams};
-use tally_domain::{HsmScheme, KeyName, PublicKey, Purpose, RequestId};
+use tally_client::{Client, ClientError, KeyBacking, KeyDetails, RequestParams};
+use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, ExactPurpose, KeyName, Purpose, RequestId};
+use x509_cert::attr::Attributes;
 use x509_cert::der::asn1::{Any, BitString, ObjectIdentifier, Uint};
 use x509_cert::der::pem::LineEnding;
 use x509_cert::der::{Decode as _, Encode as _, EncodePem as _};
+use x509_cert::ext::ToExtension as _;
+use x509_cert::ext::pkix::SubjectAltName;
+use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::name::Name;
-use x509_cert::request::{CertReq, CertReqInfo, Version};
+use x509_cert::request::{CertReq, CertReqInfo, ExtensionReq, Version};
 use x509_cert::spki::{AlgorithmIdentifier, SubjectPublicKeyInfoOwned};
 
-/// ecdsa-with-SHA256 (RFC 5758), Ed25519 (RFC 8410), RSASSA-PSS (RFC 4055).
+/// ecdsa-with-SHA256 (RFC 5758), Ed25519 (RFC 8410), RSASSA-PSS and sha256WithRSAEncryption (RFC 4055).
 const ECDSA_SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.2");
 const ED25519: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.101.112");
 const RSA_PSS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.10");
+const RSA_PKCS1_SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.11");
 
 /// RSASSA-PSS-params (RFC 4055, 3.1): [0] SHA-256, [1] MGF1 with SHA-256, [2] a salt of 32 bytes.
 const PSS_PARAMS: [u8; 54] = [
@@ -30,11 +39,14 @@ const PSS_PARAMS: [u8; 54] = [
 /// `tally key csr`
 #[derive(Debug, clap::Args)]
 pub struct Csr {
-    /// The name of an HSM key with the purpose `message`.
+    /// The name of an HSM key with the purpose `raw` or `message`.
     name: KeyName,
     /// The subject of the certificate, as an RFC 4514 distinguished name, such as "CN=payments,O=Acme".
     #[arg(long)]
     subject: String,
+    /// A subject alternative name: DNS:NAME, IP:ADDRESS, email:ADDRESS or URI:URI. May be repeated.
+    #[arg(long, value_parser = san::parse, value_name = "TYPE:NAME")]
+    san: Vec<GeneralName>,
     /// The request ID (idempotency key), as 32 hex digits or a UUID. Defaults to a new ID.
     ///
     /// Retries work as described in `tally sign --help`.
@@ -51,29 +63,28 @@ impl Csr {
                 self.subject
             ))
         })?;
-        let key = client.key(&self.name).await?;
-        let public = match &key.backing {
-            KeyBacking::Hsm { public_key, .. } if key.purpose == Purpose::Message => public_key.clone(),
-            _ => {
-                let message = format!(
-                    "{} cannot sign a certificate request: this requires an HSM key with the purpose `message`",
-                    key.name
-                );
-                return Err(UsageError(message).into());
-            }
-        };
+        if subject.is_empty() && self.san.is_empty() {
+            return Err(UsageError("a certificate request with an empty subject needs --san".into()).into());
+        }
+        let details = client.key_details(&self.name).await?;
+        let (key, public) = (&details.key, signing_key(&details)?);
         let info = CertReqInfo {
             version: Version::V1,
+            public_key: SubjectPublicKeyInfoOwned::from_der(&public.key().to_spki())?,
+            attributes: attributes(self.san, &subject)?,
             subject,
-            public_key: SubjectPublicKeyInfoOwned::from_der(&public.to_spki())?,
-            attributes: x509_cert::attr::Attributes::default(),
         };
-        let params = RequestParams::sign_message(self.name, info.to_der()?).note("certificate request");
-        let prepared = store.prepare(client, params, self.request_id)?;
-        let signed = store.finish(&prepared, client.sign(&prepared.intent).await)?;
+        let content = info.to_der()?;
+        let params = match key.purpose {
+            Purpose::Raw => RequestParams::sign_raw(self.name, Digest::of(&content).0),
+            _ => RequestParams::sign_message(self.name, content.clone()),
+        };
+        let prepared = store.prepare(client, params.note("certificate request"), self.request_id)?;
+        let signed = store.finish(&prepared, client.sign(&prepared.intent).await.map_err(explain_binary))?;
         crosscheck::verify(prepared.intent.intent(), &signed)?;
-        anyhow::ensure!(signed.public_key == public.to_spki(), "the signature was not made by key {}", key.name);
-        let pem = request(info, &public, &signed.signature)?.to_pem(LineEnding::LF)?;
+        let is_by_key = public.verify_message(&content, &signed.signature).is_ok();
+        anyhow::ensure!(is_by_key, "the signature was not made by key {}", key.name);
+        let pem = request(info, public.scheme(), &signed.signature)?.to_pem(LineEnding::LF)?;
         let json = json!({
             "key": key.name.as_str(), "csr": pem, "rule": signed.rule,
             "request_id": prepared.intent.request_id().to_string(),
@@ -82,12 +93,53 @@ impl Csr {
     }
 }
 
+/// Returns the public key, if the key can sign a certificate request.
+fn signing_key(details: &KeyDetails) -> Result<ExactPublicKey, UsageError> {
+    let why = match (&details.key.backing, ExactPurpose::parse(&details.exact_purpose)) {
+        (KeyBacking::Hsm { .. }, Ok(ExactPurpose::Raw | ExactPurpose::Message)) => {
+            match details.hsm_public_key().ok_or_else(|| unknown_scheme(details))? {
+                public if public.scheme() != ExactHsmScheme::Ed25519 || details.key.purpose == Purpose::Message => {
+                    return Ok(public);
+                }
+                _ => "Ed25519 signs the whole request, not its digest, so such a key needs the purpose `message`",
+            }
+        }
+        _ => "this requires an HSM key with the purpose `raw` or `message`",
+    };
+    Err(UsageError(format!("{} cannot sign a certificate request: {why}", details.key.name)))
+}
+
+/// The attribute that asks for these subject alternative names (RFC 2985, 5.4.2), if there are any.
+fn attributes(names: Vec<GeneralName>, subject: &Name) -> anyhow::Result<Attributes> {
+    let mut attributes = Attributes::default();
+    if !names.is_empty() {
+        let extension = (&SubjectAltName(names)).to_extension(subject, &[])?;
+        attributes.insert(ExtensionReq(vec![extension]).try_into()?)?;
+    }
+    Ok(attributes)
+}
+
+/// Replaces a node's advice on how to save a message as text, which is of no use for a certificate request.
+fn explain_binary(mut error: ClientError) -> ClientError {
+    if let ClientError::Refused(refused) = &mut error
+        && let Some(detail) = refused.metadata.get_mut("detail")
+        && detail.starts_with("the message is not readable text")
+    {
+        *detail = "a certificate request is binary, and the policy lets this key sign only text: use a key with the \
+                   purpose `raw`, or add a rule that permits `sign_message` without `context.message.text`"
+            .into();
+    }
+    error
+}
+
 /// Assembles the certificate signing request from its content and the key's signature.
-fn request(info: CertReqInfo, public: &PublicKey, signature: &[u8]) -> anyhow::Result<CertReq> {
-    let (oid, parameters, signature) = match public.scheme() {
-        HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => (ECDSA_SHA256, None, ecdsa_der(signature)?),
-        HsmScheme::Ed25519 => (ED25519, None, signature.to_vec()),
-        HsmScheme::Rsa3072 => (RSA_PSS, Some(Any::from_der(&PSS_PARAMS)?), signature.to_vec()),
+fn request(info: CertReqInfo, scheme: ExactHsmScheme, signature: &[u8]) -> anyhow::Result<CertReq> {
+    let (oid, parameters, signature) = match scheme {
+        ExactHsmScheme::EcdsaP256 | ExactHsmScheme::EcdsaSecp256k1 => (ECDSA_SHA256, None, ecdsa_der(signature)?),
+        ExactHsmScheme::Ed25519 => (ED25519, None, signature.to_vec()),
+        ExactHsmScheme::Rsa3072 => (RSA_PSS, Some(Any::from_der(&PSS_PARAMS)?), signature.to_vec()),
+        ExactHsmScheme::Rsa3072Pkcs1 => (RSA_PKCS1_SHA256, Some(Any::null()), signature.to_vec()),
+        _ => anyhow::bail!("the scheme {scheme} has no signature algorithm for certificates"),
     };
     let algorithm = AlgorithmIdentifier { oid, parameters };
     Ok(CertReq { info, algorithm, signature: BitString::from_bytes(&signature)? })

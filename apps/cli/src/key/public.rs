@@ -1,10 +1,11 @@
-//! `tally key export`: public keys as PEM and as JSON Web Keys (RFC 7517, 7518, 8037, 8812).
+//! `tally key export`: public keys as PEM, as JSON Web Keys (RFC 7517, 7518, 8037, 8812) and as JWK Sets.
 
 use serde_json::json;
 use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_cli_support::public_key::jwk;
-use tally_client::{KeyBacking, KeyInfo};
-use tally_domain::{Reason, Scheme};
+use tally_client::{Client, KeyBacking, KeyDetails};
+use tally_domain::jwk::key_set;
+use tally_domain::{ExactPublicKey, ExactPurpose, KeyName, Reason, Scheme};
 
 /// The formats in which a public key can be exported.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
@@ -13,28 +14,67 @@ pub enum Format {
     Pem,
     /// A JSON Web Key.
     Jwk,
+    /// A JWK Set of HSM keys, as `tally agent` serves it. Each `kid` is the key's thumbprint (RFC 7638).
+    Jwks,
 }
 
-/// Exports the public key in the given format.
-pub fn export(key: &KeyInfo, format: Format) -> anyhow::Result<CommandOutput> {
-    if let KeyBacking::Kek { .. } = &key.backing {
-        return Err(UsageError(format!("{}: {}", key.name, Reason::KeyNotExportable.sentence())).into());
-    }
-    if let KeyBacking::Threshold { scheme: Scheme::Taproot, .. } = &key.backing {
-        let message =
-            "an x-only public key cannot be exported as PEM or JWK; `tally key show` prints it in hex, with the xpub";
-        return Err(UsageError(message.into()).into());
-    }
-    let public =
-        key.to_public_key().ok_or_else(|| UsageError(format!("cannot parse the public key of {}", key.name)))?;
-    Ok(match format {
-        Format::Pem => {
-            let pem = public.to_pem();
-            CommandOutput::success(pem.trim_end(), json!({ "name": key.name.as_str(), "pem": pem }))
+/// Exports the public keys in the given format.
+pub async fn export(client: &Client, names: &[KeyName], format: Format) -> anyhow::Result<CommandOutput> {
+    let mut keys: Vec<(KeyDetails, ExactPublicKey)> = Vec::new();
+    for name in names {
+        if keys.iter().any(|(details, _)| details.key.name == *name) {
+            return Err(UsageError(format!("key {name} is named twice")).into());
         }
-        Format::Jwk => {
-            let jwk = jwk(key, &public);
-            CommandOutput::success(format!("{jwk:#}"), jwk)
+        let details = client.key_details(name).await?;
+        let public = public_key(&details, format)?;
+        keys.push((details, public));
+    }
+    let document = match (format, keys.as_slice()) {
+        (Format::Pem, _) => return Ok(pem(&keys)),
+        // The tokens of such a key name its thumbprint.
+        (Format::Jwk, [(details, public)]) if details.exact_purpose == ExactPurpose::Jwt.as_str() => public.jwk(),
+        (Format::Jwk, [(details, public)]) => jwk(&details.key, public),
+        (Format::Jwk, _) => return Err(UsageError("a JWK holds one key: use --format jwks for several".into()).into()),
+        (Format::Jwks, _) => key_set(keys.iter().map(|(_, public)| public)),
+    };
+    Ok(CommandOutput::success(format!("{document:#}"), document))
+}
+
+fn public_key(details: &KeyDetails, format: Format) -> Result<ExactPublicKey, UsageError> {
+    let key = &details.key;
+    let refusal = match (&key.backing, format) {
+        (KeyBacking::Kek { .. }, _) => format!("{}: {}", key.name, Reason::KeyNotExportable.sentence()),
+        (KeyBacking::Threshold { scheme: Scheme::Taproot, .. }, _) => {
+            "an x-only public key cannot be exported as PEM or JWK; `tally key show` prints it in hex, with the xpub"
+                .into()
         }
-    })
+        (KeyBacking::Threshold { .. }, Format::Jwks) => {
+            format!("a JWK Set lists only HSM keys, and {} is a threshold key: use --format jwk", key.name)
+        }
+        (KeyBacking::Threshold { .. }, _) => {
+            let unreadable = || UsageError(format!("cannot parse the public key of {}", key.name));
+            return key.to_public_key().map(Into::into).ok_or_else(unreadable);
+        }
+        (KeyBacking::Hsm { .. }, _) => return details.hsm_public_key().ok_or_else(|| unknown_scheme(details)),
+    };
+    Err(UsageError(refusal))
+}
+
+/// The error for a key of a scheme that only newer nodes know.
+pub(super) fn unknown_scheme(details: &KeyDetails) -> UsageError {
+    let (name, scheme) = (&details.key.name, &details.exact_scheme);
+    UsageError(format!("key {name} has the scheme {scheme:?}, which this version does not know: update tally"))
+}
+
+fn pem(keys: &[(KeyDetails, ExactPublicKey)]) -> CommandOutput {
+    let text: String = keys.iter().map(|(_, public)| public.key().to_pem()).collect();
+    let entry = |(details, public): &(KeyDetails, ExactPublicKey)| {
+        let (name, pem) = (details.key.name.as_str(), public.key().to_pem());
+        json!({ "name": name, "pem": pem })
+    };
+    let document = match keys {
+        [only] => entry(only),
+        _ => json!({ "keys": keys.iter().map(entry).collect::<Vec<_>>() }),
+    };
+    CommandOutput::success(text.trim_end(), document)
 }

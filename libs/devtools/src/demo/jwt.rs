@@ -59,7 +59,7 @@ pub fn sign_params(message: &[u8]) -> anyhow::Result<RequestParams> {
 /// Returns the JWT's claims if the `jsonwebtoken` crate verifies it with the exported key.
 fn verify_jwt(key: &KeyInfo, token: &str) -> anyhow::Result<Value> {
     let public = key.to_public_key().context("cannot parse the public key")?;
-    let jwk: Jwk = serde_json::from_value(public_key::jwk(key, &public))?;
+    let jwk: Jwk = serde_json::from_value(public_key::jwk(key, &public.into()))?;
     let read = jsonwebtoken::decode::<Value>(token, &DecodingKey::from_jwk(&jwk)?, &Validation::new(Algorithm::ES256));
     Ok(read.context("the jsonwebtoken crate rejects the JWT")?.claims)
 }
