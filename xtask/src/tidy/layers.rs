@@ -10,7 +10,7 @@ use super::purity::PURE;
 use super::tree::{Member, short_name};
 
 /// Each crate, with the crates that it may depend on. ARCHITECTURE.md has the same table.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 41] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 42] = [
     ("formats", &[]),
     ("ports", &["domain"]),
     ("domain", &["formats"]),
@@ -122,6 +122,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 41] = [
     ),
     ("sim", &["ports", "domain", "policy", "chains", "mpc", "audit", "signer"]),
     ("p11fault", &[]),
+    ("pkcs11", &[]),
     ("softhsm-tests", &["ports", "domain", "hsm-adapter", "p11fault"]),
     (
         "fuzz",
@@ -157,7 +158,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 41] = [
 
 /// Each family of libraries (a name, alone or followed by a hyphen), with the only crates that may depend on it.
 const RESTRICTED_LIBRARIES: [(&str, &[&str]); 4] = [
-    ("cryptoki", &["hsm-adapter", "p11fault", "softhsm-tests"]),
+    ("cryptoki", &["hsm-adapter", "p11fault", "pkcs11", "softhsm-tests"]),
     ("rusqlite", &["store", "activity", "auditor"]),
     ("tokio-postgres", &["replica"]),
     ("tonic", &["proto", "node", "client", "cli"]),
