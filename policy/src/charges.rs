@@ -3,7 +3,7 @@
 //! A request is first split into *activities*. An activity is a *movement* (one transfer of one asset to one payee), an
 //! allowance, a fee, or an operation that moves no value. Each activity is matched against each limit.
 
-use crate::bundle::actions::{EXPORT, FORWARD, PROVE_RESERVES, SIGN_BIP137, SIGN_TRIAL, UPDATE_CARD};
+use crate::bundle::actions::{EXPORT, FORWARD, PROVE_RESERVES, SIGN_BIP137, SIGN_JWT, SIGN_TRIAL, UPDATE_CARD};
 use crate::bundle::{AssetAmount, Bundle, CALLS, Cap, GroupBy, Limit, ListEntry, Scope};
 use crate::request::{DecisionRequest, PolicyAction};
 use std::collections::BTreeMap;
@@ -129,6 +129,7 @@ fn activities<'a>(bundle: &'a Bundle, action: PolicyAction<'a>) -> Vec<Activity<
         PolicyAction::Sign(Facts::Message(_) | Facts::AddressProof(_)) => one("sign_message", Outflow::Nothing),
         PolicyAction::Sign(Facts::Reserves(_)) => one(PROVE_RESERVES, Outflow::Nothing),
         PolicyAction::Sign(Facts::Trial(_)) => one(SIGN_TRIAL, Outflow::Nothing),
+        PolicyAction::Sign(Facts::Jwt(_)) => one(SIGN_JWT, Outflow::Nothing),
         PolicyAction::Sign(Facts::Opaque(opaque)) => from_opaque(bundle, opaque),
         PolicyAction::Sign(Facts::Raw(_)) => one("sign_raw", Outflow::Unknown { to: "" }),
         PolicyAction::Sign(Facts::RawList(list)) => {

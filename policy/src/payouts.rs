@@ -64,6 +64,6 @@ pub fn payouts(bundle: &Bundle, facts: &Facts) -> Vec<Payout> {
             each.collect()
         }
         Facts::Message(_) | Facts::AddressProof(_) | Facts::Raw(_) | Facts::RawList(_) | Facts::Opaque(_) => Vec::new(),
-        Facts::Reserves(_) | Facts::Trial(_) => Vec::new(),
+        Facts::Reserves(_) | Facts::Trial(_) | Facts::Jwt(_) => Vec::new(),
     }
 }

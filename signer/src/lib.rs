@@ -36,6 +36,7 @@ pub mod hsm_key;
 pub mod hsm_sign;
 pub mod import;
 mod intent;
+mod jwt;
 pub mod kek;
 mod kek_summary;
 mod key_view;

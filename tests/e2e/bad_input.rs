@@ -215,7 +215,7 @@ async fn malformed_or_oversized_bodies_get_a_typed_error() {
         assert_eq!(reason_and_code(outcome), (Code::InvalidArgument, Reason::Malformed));
     }
     let mut service = v1::signing_service_client::SigningServiceClient::new(channel.clone());
-    let empty = service.sign(v1::SignRequest { intent: None }).await;
+    let empty = service.sign(v1::SignRequest { intent: None, ..Default::default() }).await;
     assert_eq!(reason_and_code(empty), (Code::InvalidArgument, Reason::Malformed));
 
     // Over the limit of an intent, and over the limit of any message.

@@ -134,7 +134,7 @@ async fn hostile_connections_and_messages_do_no_harm() {
     assert!(service.sign(request).await.is_err());
     let fields = |n| {
         let signatures = vec![v1::EnvelopeSignature::default(); n];
-        v1::SignRequest { intent: Some(v1::Envelope { signatures, ..v1::Envelope::default() }) }
+        v1::SignRequest { intent: Some(v1::Envelope { signatures, ..v1::Envelope::default() }), ..Default::default() }
     };
     let mut service = SigningServiceClient::new(raw::connect(&cluster, 0, client_cert).await.unwrap());
     assert_eq!(reason_and_code(service.sign(fields(1_000_000)).await), (Code::InvalidArgument, Reason::Oversized));
@@ -181,7 +181,8 @@ async fn overloading_client_is_shed_with_a_retry_delay_and_others_are_served() {
     cluster.set_paused(2, true);
     let (hurried, client_cert) = (RequestId([8; 16]), &cluster.clients["payouts-1"].tls);
     let intent = Some(raw::envelope_of(&client.sign_intent(message_params("in a hurry").request_id(hurried)).unwrap()));
-    let gone = refusal_within("300m", &cluster, client_cert, SIGN, &v1::SignRequest { intent }).await;
+    let gone =
+        refusal_within("300m", &cluster, client_cert, SIGN, &v1::SignRequest { intent, ..Default::default() }).await;
     assert!(matches!(gone.code(), Code::DeadlineExceeded | Code::Cancelled), "{gone:?}");
     wait_until("the work has ended", async || telemetry::metric_value(&cluster, 0, "tally_requests_inflight") == 0.0)
         .await;
@@ -193,7 +194,8 @@ async fn overloading_client_is_shed_with_a_retry_delay_and_others_are_served() {
     // A call whose deadline has already passed is not processed at all.
     let late = RequestId([9; 16]);
     let intent = Some(raw::envelope_of(&client.sign_intent(message_params("too late").request_id(late)).unwrap()));
-    let refused = call_past_deadline(&cluster, client_cert, SIGN, &v1::SignRequest { intent }).await;
+    let refused =
+        call_past_deadline(&cluster, client_cert, SIGN, &v1::SignRequest { intent, ..Default::default() }).await;
     assert_eq!(reason_and_code::<()>(Err(refused)), (Code::DeadlineExceeded, Reason::Deadline));
     assert_eq!(reason(client.request(late).await), Reason::RequestNotFound);
 }
@@ -235,7 +237,7 @@ async fn flood(cluster: &Cluster) {
 
     for (mut body, intent) in bodies.into_iter().zip(intents.iter().cycle()) {
         // This fails for the calls that were shed.
-        let _ = body.send_data(frame(&v1::SignRequest { intent: intent.clone() }), true);
+        let _ = body.send_data(frame(&v1::SignRequest { intent: intent.clone(), ..Default::default() }), true);
     }
     for _ in 0..CALLS_PER_CLIENT {
         let refusal = next_refusal().await;

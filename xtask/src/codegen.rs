@@ -1,4 +1,5 @@
 //! Generates Rust from `proto/`: the gRPC API with its descriptor set, the signed messages and the audit log entries.
+//! It also copies the API's contract into the Go SDK.
 //!
 //! The code is committed: a build needs neither protoc nor a build script, and reviewers see every change to the API.
 
@@ -16,9 +17,14 @@ const PACKAGE_DIR: &str = "tally/v1";
 const GENERATED_DIR: &str = "proto/src/generated";
 /// The descriptor set, without source positions: reflection needs none, and a comment must not change it.
 const DESCRIPTOR_FILE: &str = "tally.bin";
+/// The Go SDK's copies of the descriptor set and of [`REASONS_FILE`]. A Go module cannot embed files outside itself.
+const GO_DIR: &str = "clients/go/internal/contract/generated";
+/// The class of each error reason, in `clients/`.
+const REASONS_FILE: &str = "reasons.json";
 
 /// Messages that carry a secret. They get no `Debug`, so that no log can show one by mistake.
-const SECRET_MESSAGES: [&str; 15] = [
+const SECRET_MESSAGES: [&str; 16] = [
+    ".tally.v1.SignRequest",
     ".tally.v1.CardDetails",
     ".tally.v1.UpdateCardRequest",
     ".tally.v1.ForwardRequest",
@@ -84,7 +90,7 @@ pub fn check(root: &Path) -> anyhow::Result<()> {
         let names = differing_names(&generated, &committed_files);
         ensure!(
             names.is_empty(),
-            "{relative}: out of date with the .proto files: {}; run `cargo xtask codegen` and commit the result",
+            "{relative}: out of date with its sources: {}; run `cargo xtask codegen` and commit the result",
             names.join(", ")
         );
     }
@@ -105,11 +111,19 @@ fn compile_package(proto_root: &Path, package_dir: &str) -> anyhow::Result<proto
 
 /// Returns the files of each generated directory.
 fn generate(root: &Path) -> anyhow::Result<BTreeMap<&'static str, Files>> {
-    let mut directories = BTreeMap::from([(GENERATED_DIR, generate_api(root)?)]);
+    let api = generate_api(root)?;
+    let mut directories = BTreeMap::from([(GO_DIR, go_contract(root, &api)?), (GENERATED_DIR, api)]);
     for package in &FORMAT_PACKAGES {
         directories.insert(package.directory, generate_formats(root, package)?);
     }
     Ok(directories)
+}
+
+fn go_contract(root: &Path, api: &Files) -> anyhow::Result<Files> {
+    let descriptors = api.get(DESCRIPTOR_FILE).context("the API has no descriptor set")?.clone();
+    let path = root.join("clients").join(REASONS_FILE);
+    let reasons = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    Ok(Files::from([(DESCRIPTOR_FILE.to_owned(), descriptors), (REASONS_FILE.to_owned(), reasons)]))
 }
 
 fn generate_formats(root: &Path, package: &FormatPackage) -> anyhow::Result<Files> {

@@ -161,7 +161,7 @@ impl Client {
     /// # Ok(()) }
     /// ```
     pub async fn sign(&self, intent: &SignedIntent) -> Result<Signed, ClientError> {
-        let request = v1::SignRequest { intent: Some(intent.to_wire()) };
+        let request = v1::SignRequest { intent: Some(intent.to_wire()), ..Default::default() };
         let send = |c, r: v1::SignRequest| async move {
             upload(&c, intent.intent()).await?;
             SigningServiceClient::new(c).sign(r).await

@@ -5,8 +5,8 @@
 //! converts responses and errors into its own types. Responses that implement `serde::Serialize` produce the JSON that
 //! `tally --json` prints for them.
 //!
-//! The SDK does not hold shares, decode transactions or make decisions. It does not verify signatures either. If you
-//! rely on a signature, check it with the chain's own library and the key's public key.
+//! The SDK does not hold shares, decode transactions or make decisions. It verifies only the signatures of JWTs. If you
+//! rely on another signature, check it with the chain's own library and the key's public key.
 //!
 //! A retry always sends the *same* envelope. Its request ID is an idempotency key that is permanently bound to one
 //! intent. Sending it twice, to any nodes, produces at most one signature.
@@ -36,6 +36,7 @@ mod health;
 mod homes;
 mod import;
 mod json;
+mod jwt;
 mod key_details;
 mod key_retirement;
 mod lanes;
@@ -71,6 +72,7 @@ pub use events::{EventPage, EventQuery};
 pub use evidence::{LogCosignatures, LogTimestamp};
 pub use health::{DiskInfo, NodeHealth, NodeStatus};
 pub use import::ImportCheck;
+pub use jwt::{Jwt, UnsignedJwt};
 pub use key_details::KeyDetails;
 pub use key_retirement::{RetiredKey, RetirementAtNode};
 pub use params::{APPROVAL_TIME_MAX_MS, Draft, RequestParams, SignedIntent, VALIDITY_MS};

@@ -30,6 +30,7 @@ mod hsm;
 pub mod iso20022;
 mod jobs;
 mod json;
+mod jwt;
 mod message;
 mod raw;
 pub mod reserves;
@@ -124,6 +125,7 @@ fn read(
         (PayloadKind::Wallet(_), _) => Err(ChainError::NeedsWallet),
         (PayloadKind::Bip137Message, Scheme::EcdsaSecp256k1) => self::bitcoin::bip137::decode(edition, chain, content),
         (PayloadKind::Bip137Message, _) => Err(ChainError::Bip137Scheme),
+        (PayloadKind::Jwt, _) => Err(ChainError::JwtNeedsHsm),
         (PayloadKind::Trial, _) => trial::decode(edition, scheme, chain, content),
     }
 }

@@ -68,6 +68,7 @@ impl Decoded {
             | Facts::Spend(_)
             | Facts::Reserves(_)
             | Facts::Trial(_)
+            | Facts::Jwt(_)
             | Facts::AddressProof(_) => {}
         }
         self

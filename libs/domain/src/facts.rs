@@ -7,6 +7,7 @@ mod amount;
 mod attribution;
 mod call;
 pub mod currency;
+mod jwt;
 mod payment;
 mod safe;
 mod spend;
@@ -15,6 +16,7 @@ pub use allowance::{Allowance, AllowanceCap, Authorization, TypedDataFacts};
 pub use amount::Amount;
 pub use attribution::split_attribution;
 pub use call::{PERMIT2, STANDARD_SELECTORS, UndecodedCall};
+pub use jwt::JwtFacts;
 pub use payment::{CreditTransfer, PaymentBlock, PaymentFacts, PaymentTerms};
 pub use safe::{SafeCall, SafeTransaction};
 pub use spend::{
@@ -47,6 +49,8 @@ pub enum Facts {
     Reserves(ReservesFacts),
     /// The trial message of a key ceremony, with its run ID.
     Trial(crate::base::digest::Digest),
+    /// A JSON Web Token.
+    Jwt(JwtFacts),
 }
 
 impl Facts {
@@ -60,7 +64,7 @@ impl Facts {
             Self::Spend(SpendFacts { network, .. }) | Self::AddressProof(AddressProof { network, .. }) => {
                 network.chain()
             }
-            Self::Message(_) | Self::Raw(_) | Self::RawList(_) | Self::Payment(_) | Self::Trial(_) => "",
+            Self::Message(_) | Self::Raw(_) | Self::RawList(_) | Self::Payment(_) | Self::Trial(_) | Self::Jwt(_) => "",
         }
     }
 }

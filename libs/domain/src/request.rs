@@ -5,6 +5,7 @@ pub mod cancel;
 pub mod detached;
 pub mod inherited;
 pub mod intent;
+pub mod jwt;
 pub mod passkey;
 pub mod reason;
 pub mod signatures;

@@ -8,6 +8,7 @@ pub(crate) const UPDATE_CARD: &str = "update_card";
 pub(crate) const PROVE_RESERVES: &str = "prove_reserves";
 pub(crate) const SIGN_BIP137: &str = "sign_bip137";
 pub(crate) const SIGN_TRIAL: &str = "sign_trial";
+pub(crate) const SIGN_JWT: &str = "sign_jwt";
 pub(crate) const FORWARD: &str = "forward";
 pub(crate) const EXPORT: &str = "export";
 
@@ -63,6 +64,7 @@ const ACTIONS: &[RuleAction] = &[
     row(SIGN_BIP137, "message", Class::UsesKey, Timing::MayAwaitApproval, Edition::Three),
     row(PROVE_RESERVES, "reserves", Class::UsesKey, Timing::MayAwaitApproval, Edition::Three),
     row(SIGN_TRIAL, "trial", Class::UsesKey, Timing::MayAwaitApproval, Edition::Three),
+    row(SIGN_JWT, "jwt", Class::UsesKey, Timing::MayAwaitApproval, Edition::Three),
     row("sign_opaque", "opaque", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
     row("sign_raw", "raw", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
     row("create_key", "spec", Class::ManagesKey, Timing::MayAwaitApprovalSince(Edition::Three), Edition::One),

@@ -465,7 +465,7 @@ pub enum Problem {
     /// A test case specifies no action, or more than one.
     #[error(
         "a policy test case must have exactly one of `transfer`, `spend`, `allowance`, `call`, `typed_data`, \
-         `payment`, `message`, `sign_bip137`, `prove_reserves`, \
+         `payment`, `message`, `sign_bip137`, `prove_reserves`, `sign_jwt`, \
          `sign_trial`, `raw`, `opaque`, `create_key`, `import_key`, `retire_key`, `destroy_key`, \
          `refresh_key`, `repair_key`, `reshare_key`, `create_kek`, `change_kek`, `manage_domain`, `unfreeze`, \
          `forward`, `export` and `update_card`"

@@ -75,7 +75,7 @@ pub fn signed(cluster: &Cluster, intent: &Intent) -> v1::Envelope {
 
 pub async fn sign(channel: Channel, intent: v1::Envelope) -> Result<v1::SignResponse, Status> {
     let mut service = v1::signing_service_client::SigningServiceClient::new(channel);
-    service.sign(v1::SignRequest { intent: Some(intent) }).await.map(tonic::Response::into_inner)
+    service.sign(v1::SignRequest { intent: Some(intent), ..Default::default() }).await.map(tonic::Response::into_inner)
 }
 
 /// The typed reason and code of an error; an error without one fails the test.

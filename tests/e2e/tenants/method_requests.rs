@@ -97,7 +97,8 @@ impl Caller {
 
     /// Encodes a request that holds only an intent, which is the first field of all such messages.
     fn intent_request(&self, params: RequestParams) -> Vec<u8> {
-        v1::SignRequest { intent: Some(raw::envelope_of(&self.sign_intent(params))) }.encode_to_vec()
+        v1::SignRequest { intent: Some(raw::envelope_of(&self.sign_intent(params))), ..Default::default() }
+            .encode_to_vec()
     }
 
     /// Builds one or more requests of a method about these objects.

@@ -1,8 +1,10 @@
 //! `tally policy simulate|replay`: how a bundle would decide one request, or past requests.
 
 use super::evaluation::{self, UsageTime, charge_text};
+use crate::intents::IntentStore;
 use crate::risk_provider::RiskProviderArgs;
 use crate::sign::Content;
+use crate::sign::jwt::JwtOptions;
 use crate::sign::wallet::WalletOptions;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -32,6 +34,8 @@ pub struct Simulate {
     #[command(flatten)]
     hints: WalletOptions,
     #[command(flatten)]
+    jwt_options: JwtOptions,
+    #[command(flatten)]
     sources: RiskProviderArgs,
     /// The derivation path of a child key, such as m/0/7. The path m is the key itself.
     #[arg(long, value_parser = input::path, default_value = "m")]
@@ -51,7 +55,9 @@ impl Simulate {
             Some(draft) => self.hints.with_draft(&draft.bundle, &self.key),
             None => self.hints,
         };
-        let params = self.content.to_params(&client, self.key, self.path, &hints).await?.params;
+        let request = (client.new_request_id()?, &IntentStore::for_profile(profile.path()?));
+        let jwt = self.jwt_options.read(&client, &self.key, self.content.jwt.as_deref(), request).await?;
+        let params = self.content.to_params(&client, self.key, self.path, &hints, jwt.as_ref()).await?.params;
         let (exit, lines, json) = simulate_intent(&client, &self.sources.sign_intent(&client, params)?, draft).await?;
         Ok(CommandOutput::with_exit(exit, lines.join("\n"), json))
     }

@@ -100,12 +100,18 @@ impl SignContext {
 }
 
 /// Signs for a client and returns the encoded result. The same intent always gets the same bytes.
+/// `jwt_signing_input` is a secret, and is used only if the intent is for a JWT.
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn sign(ctx: &Arc<SignContext>, caller: ClientId, envelope: Envelope) -> Result<Vec<u8>, Refusal> {
+pub async fn sign(
+    ctx: &Arc<SignContext>,
+    caller: ClientId,
+    envelope: Envelope,
+    jwt_signing_input: &[u8],
+) -> Result<Vec<u8>, Refusal> {
     let (verified, origin) = decisions::verify_intent(ctx, caller, envelope).await?;
-    sign_verified(ctx, verified, origin).await
+    sign_verified(ctx, verified, origin, jwt_signing_input).await
 }
 
 /// Signs a request whose intent is verified. Called by [`sign`], or without the client once the request is approved.
@@ -116,11 +122,12 @@ pub async fn sign_verified(
     ctx: &Arc<SignContext>,
     verified: VerifiedIntent,
     origin: IntentSender,
+    jwt_signing_input: &[u8],
 ) -> Result<Vec<u8>, Refusal> {
     let is_large = verified.intent().detached.is_some();
     let work = async {
         match ctx.hsm_keys.get_for_tenant(&verified.intent().tenant, &verified.intent().key) {
-            Some(entry) => hsm::sign(ctx, verified, origin, entry).await,
+            Some(entry) => hsm::sign(ctx, verified, origin, entry, jwt_signing_input).await,
             None => {
                 ctx.check_not_follower()?;
                 presign::wait_if_busy(ctx, &verified.intent().key).await;

@@ -292,6 +292,7 @@ mod tests {
             "digests",
             "payroll",
             "tokens",
+            "service-tokens",
             "operators-create-keys",
             "operators-import-keys",
             "operators-change-shares",

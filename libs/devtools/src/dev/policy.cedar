@@ -98,6 +98,12 @@ when { context.payment.currency == "EUR" && context.payment.amount.lessThanOrEqu
 permit (principal in Group::"payouts", action == Action::"sign_message", resource == Key::"jwt")
 when { context.message.text && context.message.bytes <= 4096 };
 
+@id("service-tokens")
+permit (principal in Group::"payouts", action == Action::"sign_jwt", resource == Key::"service-tokens")
+when { context.jwt.iss == "https://auth.example.com" && context.jwt.aud == ["ledger"]
+       && context.jwt.sub like "svc-*" && context.jwt.lifetime_seconds <= 900
+       && ["scope"].containsAll(context.jwt.claims) };
+
 @id("operators-create-keys")
 permit (principal in Group::"operators", action == Action::"create_key", resource);
 

@@ -267,6 +267,7 @@ fn content_kind(facts: &Facts) -> &'static str {
         Facts::TypedData(_) => "typed_data",
         Facts::Payment(_) => "payment_file",
         Facts::Message(_) | Facts::AddressProof(_) | Facts::Reserves(_) | Facts::Trial(_) => "message",
+        Facts::Jwt(_) => "jwt",
         Facts::Raw(_) | Facts::RawList(_) => "raw",
         Facts::Opaque(_) => "call",
     }

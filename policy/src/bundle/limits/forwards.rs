@@ -20,6 +20,7 @@ impl Reader<'_> {
                     actions::SIGN_BIP137 | actions::PROVE_RESERVES | actions::SIGN_TRIAL => {
                         "a limit on `sign_bip137`, `prove_reserves` or `sign_trial`"
                     }
+                    actions::SIGN_JWT => "a limit on `sign_jwt`",
                     _ => "a limit on `forward`, `export` or `update_card`",
                 };
                 Err(self.source.error(given, Problem::NeedsEditionThree { what }))

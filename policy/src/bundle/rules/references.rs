@@ -111,6 +111,9 @@ impl Definitions<'_> {
                             what: "a rule for `sign_bip137`, `prove_reserves` or `sign_trial`",
                         }
                     }
+                    Edition::Three if id == actions::SIGN_JWT => {
+                        Problem::NeedsEditionThree { what: "a rule for `sign_jwt`" }
+                    }
                     Edition::Three => Problem::NeedsEditionThree {
                         what: "a rule for `import_key`, `forward`, `export` or `update_card`",
                     },

@@ -15,6 +15,8 @@ pub(crate) enum Form {
     Bool,
     /// Free text.
     Text,
+    /// A set of free texts.
+    Texts,
     /// An address, or an empty string.
     Address,
     /// A bank account.
@@ -158,6 +160,12 @@ pub(crate) const FIELDS: &[(&str, Form)] = &[
     ("reserves.challenge", Form::Text),
     ("reserves.block", Form::Text),
     ("trial.run", Form::Text),
+    ("jwt.iss", Form::Text),
+    ("jwt.aud", Form::Texts),
+    ("jwt.sub", Form::Text),
+    ("jwt.lifetime_seconds", COUNT),
+    ("jwt.claims", Form::Texts),
+    ("jwt.typ", Form::Text),
     ("opaque.chain", Form::Chain),
     ("opaque.to", Form::Address),
     ("raw.bytes", COUNT),
@@ -331,7 +339,7 @@ mod tests {
                 Form::Amount => "decimal",
                 Form::Address => "Address",
                 Form::Account => "Account",
-                Form::TypedDataValues | Form::ContextPairs | Form::Banks | Form::Nodes => "Set",
+                Form::TypedDataValues | Form::ContextPairs | Form::Banks | Form::Nodes | Form::Texts => "Set",
                 _ => "String",
             };
             assert!(kind.ends_with(expected_type), "{field}: {kind}");

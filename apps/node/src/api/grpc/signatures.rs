@@ -10,7 +10,7 @@ use crate::net::{deadline, wire};
 use crate::node::Node;
 use crate::pipeline::request::full_result;
 use std::sync::Arc;
-use tally_domain::{ClientId, Reason};
+use tally_domain::{ClientId, Reason, SecretBytes};
 use tally_proto::v1;
 use tally_proto::v1::batch_sign_response::Outcome;
 use tokio::sync::mpsc;
@@ -29,15 +29,16 @@ const CONCURRENT_MAX: usize = 16;
 pub async fn sign_one(
     node: &Arc<Node>,
     caller: ClientId,
-    intent: Option<v1::Envelope>,
+    request: v1::SignRequest,
 ) -> Result<v1::SignResponse, Status> {
+    let jwt_signing_input = SecretBytes::new(request.jwt_signing_input);
     let span = tracing::info_span!("sign", client = %caller, request = field::Empty);
     node.check_can_participate().map_err(|r| status(&r))?;
-    let envelope = wire::envelope_from_proto(intent).map_err(|r| status(&r))?;
+    let envelope = wire::envelope_from_proto(request.intent).map_err(|r| status(&r))?;
     let node = node.clone();
     let work = async move {
-        let stored =
-            retry_on_new_bundle(&node.bundles, || sign::sign(&node.sign, caller.clone(), envelope.clone())).await?;
+        let sign = || sign::sign(&node.sign, caller.clone(), envelope.clone(), jwt_signing_input.expose());
+        let stored = retry_on_new_bundle(&node.bundles, sign).await?;
         full_result(&node, &stored).await
     };
     // Boxed first, so that no wrapper copies the large future.
@@ -109,7 +110,7 @@ async fn sign_in_slot(
     let end = Instant::now() + deadline::CALL_MAX;
     let work = async {
         let slot = node.load.take_signature_slot(caller).await.map_err(|r| status(&r))?;
-        deadline::run_until(end, slot, sign_one(node, client, intent)).await
+        deadline::run_until(end, slot, sign_one(node, client, v1::SignRequest { intent, ..Default::default() })).await
     };
     tokio::time::timeout_at(end, work).await.unwrap_or_else(|_| Err(refused(Reason::Deadline)))
 }

@@ -160,7 +160,7 @@ async fn signed(
     let (node, client) = (endpoint.node.clone(), client.id.clone());
     let span = tracing::info_span!("rpc", client = %client, method, request = field::Empty, otel.name = method, otel.kind = "server");
     let work = async move {
-        retry_on_new_bundle(&node.bundles, || sign::sign(&node.sign, client.clone(), envelope.clone())).await
+        retry_on_new_bundle(&node.bundles, || sign::sign(&node.sign, client.clone(), envelope.clone(), &[])).await
     };
     // The slot is freed when the work is done, not when the caller disconnects.
     let work = async { tokio::spawn(deadline::run_until(until, slot, work.instrument(span))).await };

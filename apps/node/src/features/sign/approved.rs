@@ -89,7 +89,7 @@ pub async fn lead_if_approved(ctx: &Arc<SignContext>, row: &PendingApprovalRow) 
     let Some(since) = ctx.approvals().set_ready(&name, approved) else { return };
     let Some(lead_delay) = lead_delay(ctx, &decoded, &row.leader) else {
         // Another node may have completed the request while this one was unreachable. A peer responds with the result
-        // when the request is announced again. The home node of a token domain waits for its client instead.
+        // when the request is announced again. The home node of a token domain or a JWT key waits for its client.
         if !is_home(ctx, &decoded) || decoded.verified().intent().action == Action::Unfreeze {
             ctx.approvals().schedule_resend(&name);
         }
@@ -108,6 +108,8 @@ fn is_home(ctx: &SignContext, decoded: &DecodedRequest) -> bool {
 fn lead_delay(ctx: &SignContext, decoded: &DecodedRequest, origin_node: &NodeName) -> Option<Duration> {
     let me = ctx.name();
     match decoded {
+        // No node keeps the signing input, so the client must send it again.
+        DecodedRequest::Hsm(sign_request) if sign_request.is_jwt() => None,
         DecodedRequest::Hsm(sign_request) => (sign_request.record().home == *me).then_some(Duration::ZERO),
         // A card number or token goes only to the client, which calls again once the request is approved.
         DecodedRequest::Tokens(_) => None,
@@ -137,7 +139,7 @@ async fn lead(ctx: Arc<SignContext>, decoded: DecodedRequest, name: RequestName,
         IntentSender::Peer(origin_node)
     };
     let span = tracing::info_span!("approved", request = %name.1);
-    let outcome = super::sign_verified(&ctx, verified, origin).instrument(span).await;
+    let outcome = super::sign_verified(&ctx, verified, origin, &[]).instrument(span).await;
     match outcome {
         Ok(_) => {
             ctx.approvals().end_leading(&name, None);

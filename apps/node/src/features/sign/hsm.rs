@@ -12,7 +12,7 @@ use tally_audit::event::IntentSender;
 use tally_domain::{Intent, Reason, Refusal};
 use tally_ports::store::WriteBatch;
 use tally_signer::admit::VerifiedIntent;
-use tally_signer::hsm_sign::{HsmSignRequest, admit_hsm_sign};
+use tally_signer::hsm_sign::{HsmSignRequest, admit_at_home};
 use tally_signer::request::ClearedPermit;
 
 /// Signs for a client and returns the encoded result. The same intent always gets the same bytes. A signature leaves
@@ -25,10 +25,13 @@ pub async fn sign(
     verified: VerifiedIntent,
     origin: IntentSender,
     entry: HsmKeyEntry,
+    jwt_signing_input: &[u8],
 ) -> Result<Vec<u8>, Refusal> {
     let admit = |ctx: &SignContext, verified, _: Option<&[u8]>| {
         let key = (&*entry.record, entry.state());
-        Ok((admit_hsm_sign(verified, key, ctx.name(), &ctx.freezes.ledger(), &ctx.bundle(), now())?, SignInHsm))
+        let permit =
+            admit_at_home(verified, jwt_signing_input, key, ctx.name(), &ctx.freezes.ledger(), &ctx.bundle(), now())?;
+        Ok((permit, SignInHsm))
     };
     pipeline::run(ctx, Request { ctx: ctx.pipeline.clone(), verified, origin }, admit).await
 }

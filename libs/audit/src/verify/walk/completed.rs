@@ -8,8 +8,9 @@ use crate::verify::finding::Problem;
 use crate::verify::ledger::{Completion, RequestKey};
 use crate::verify::prepare::Opened;
 use crate::verify::signature::{self, KeyKind};
+use tally_domain::jwt::JwtContent;
 use tally_domain::signatures::RawDigest;
-use tally_domain::{ContentKind, Digest, Intent};
+use tally_domain::{ContentKind, Digest, Intent, PayloadKind};
 
 impl Walk<'_> {
     pub(super) fn check_completion(
@@ -60,6 +61,10 @@ fn differing_field(intent: &Intent, request: &RequestKey, completion: &Completio
         // checked here. The signed digests are compared with the votes separately.
         signatures if intent.wallet_format().is_some_and(|format| !format.is_message()) => {
             signatures.iter().any(|logged| !logged.path.steps().starts_with(intent.path.steps())).then_some("path")
+        }
+        [only] if intent.payload_kind().is_ok_and(|kind| kind == PayloadKind::Jwt) => {
+            let is_requested = JwtContent::from_bytes(intent.payload()).is_ok_and(|jwt| only.to_sign == jwt.digest.0);
+            (!is_requested).then_some("content")
         }
         [only] => (only.path != intent.path).then_some("path"),
         _ => Some("content"),

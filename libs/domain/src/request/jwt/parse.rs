@@ -1,0 +1,74 @@
+//! Parses a JWT's signing input. It refuses everything that two verifiers might read differently.
+
+use super::json::{self, Json, Members};
+use super::{BAD_ALGORITHM, BAD_AUDIENCE, BAD_TEXT, BAD_TIMES, BadJwt, JwtContent, SIGNING_INPUT_MAX_BYTES, is_text};
+use crate::base::digest::Digest;
+use crate::facts::JwtFacts;
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use zeroize::Zeroizing;
+
+/// Shortest `jti`: 128 bits in Base64url. Whoever can guess the `jti` can rebuild the token from the audit log.
+const ID_MIN_BYTES: usize = 22;
+
+pub(super) const TOO_LONG: BadJwt = BadJwt("the header and the claims must have at most 16384 bytes in Base64url");
+const BAD_ENCODING: BadJwt =
+    BadJwt("the signing input must be a header and claims in Base64url without padding, separated by one dot");
+
+impl JwtContent {
+    /// Returns the content that describes this signing input.
+    ///
+    /// # Errors
+    /// [`BadJwt`].
+    pub fn of_signing_input(input: &[u8]) -> Result<Self, BadJwt> {
+        if input.len() > SIGNING_INPUT_MAX_BYTES {
+            return Err(TOO_LONG);
+        }
+        let (header, claims) = str::from_utf8(input).ok().and_then(|text| text.split_once('.')).ok_or(BAD_ENCODING)?;
+        let (mut header, mut claims) = (members(header)?, members(claims)?);
+        let algorithm = header.remove("alg").and_then(text).ok_or(BAD_ALGORITHM)?;
+        let token_type = optional_text(&mut header, "typ")?;
+        optional_text(&mut header, "kid")?;
+        // Other parameters change how a verifier finds the key (`jwk`, `jku`, `x5u`) or reads the claims (`b64`,
+        // `crit`, `cty`, `zip`).
+        if !header.is_empty() {
+            return Err(BadJwt("the header may have only `alg`, `typ` and `kid`"));
+        }
+        if !matches!(claims.remove("jti"), Some(Json::Text(id)) if id.len() >= ID_MIN_BYTES) {
+            return Err(BadJwt("`jti` must be a string of at least 22 characters that holds 128 random bits"));
+        }
+        let (issuer, subject) = (optional_text(&mut claims, "iss")?, optional_text(&mut claims, "sub")?);
+        let audiences = audiences(claims.remove("aud")).ok_or(BAD_AUDIENCE)?;
+        let (Some(Json::Integer(issued_at)), Some(Json::Integer(expires_at))) =
+            (claims.remove("iat"), claims.remove("exp"))
+        else {
+            return Err(BAD_TIMES);
+        };
+        let claims = claims.into_keys().collect();
+        let facts = JwtFacts { token_type, issuer, audiences, subject, issued_at, expires_at, claims };
+        Self::new(&algorithm, facts, Digest::of(input))
+    }
+}
+
+fn members(encoded: &str) -> Result<Members, BadJwt> {
+    json::object(&Zeroizing::new(BASE64_URL_SAFE_NO_PAD.decode(encoded).map_err(|_| BAD_ENCODING)?))
+}
+
+fn text(value: Json) -> Option<String> {
+    match value {
+        Json::Text(text) if is_text(&text) => Some(text.as_str().into()),
+        _ => None,
+    }
+}
+
+/// An empty string is refused, so that an empty fact always means that the member is absent.
+fn optional_text(members: &mut Members, name: &str) -> Result<String, BadJwt> {
+    members.remove(name).map_or(Some(String::new()), text).ok_or(BAD_TEXT)
+}
+
+fn audiences(value: Option<Json>) -> Option<Vec<String>> {
+    match value {
+        None => Some(Vec::new()),
+        Some(Json::List(list)) if !list.is_empty() => list.into_iter().map(text).collect(),
+        Some(one) => Some(vec![text(one)?]),
+    }
+}
