@@ -27,6 +27,7 @@ mod dual_control;
 mod ecdsa_engine;
 mod editions;
 mod freeze;
+mod jwts;
 mod large_lists;
 mod limits;
 mod load;

@@ -18,6 +18,7 @@ mod frozen_keks;
 mod home;
 mod hsm_keys;
 mod import;
+mod jwts;
 mod keks;
 mod limited;
 mod recovery;

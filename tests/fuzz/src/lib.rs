@@ -34,6 +34,7 @@ mod fixture;
 mod frames;
 mod import_files;
 mod intent;
+mod jwts;
 mod key_files;
 mod late_rounds;
 mod log;

@@ -2,8 +2,8 @@
 
 use crate::{
     archive, backups, bodies, bundle, callers, cards, certificates, config, ecdsa_rounds, ecdsa_sessions, evm, frames,
-    intent, late_rounds, log, payment, proofs, responses, rounds, routes, rows, rpc, sealed, sessions, signed, strings,
-    typed_data, wallets, witness,
+    intent, jwts, late_rounds, log, payment, proofs, responses, rounds, routes, rows, rpc, sealed, sessions, signed,
+    strings, typed_data, wallets, witness,
 };
 use std::fmt::Debug;
 
@@ -196,6 +196,7 @@ pub const TARGETS: [Target; 54] = [
         dictionary: typed_data::DICTIONARY,
     },
     Target { name: "payment", run: payment::file, examples: payment::files, dictionary: payment::DICTIONARY },
+    Target { name: "jwt", run: jwts::token, examples: jwts::tokens, dictionary: jwts::DICTIONARY },
     Target { name: "psbt", run: wallets::psbt, examples: wallets::psbts, dictionary: &[] },
     Target { name: "solana", run: wallets::transaction, examples: wallets::transactions, dictionary: &[] },
     Target { name: "frame", run: frames::stream, examples: frames::streams, dictionary: &[] },

@@ -79,6 +79,7 @@ const PAYLOADS: Group = &[
     ("tx-request", 6_000),
     ("typed-data", 5_000),
     ("payment", 3_000),
+    ("jwt", 5_000),
     ("psbt", 10_000),
     ("solana", 20_000),
     ("reserves", 2_000),

@@ -141,3 +141,19 @@ fn detached_content_is_in_the_log_before_its_intent_is_permitted() {
         assert_eq!(with(chunks), [Problem::NoContent { request: request(1) }]);
     }
 }
+
+#[test]
+fn jwt_signature_must_cover_the_digest_in_the_intent() {
+    let w = World::new();
+    let input = jwt::signing_input(("ES256", "kid"), "{}", (1, 300), &[7; 16]).unwrap();
+    let content = ExactAction::SIGN_JWT.encode(jwt::JwtContent::of_signing_input(input.expose()).unwrap().to_bytes());
+    let intent = Intent { kind: ExactAction::KIND, content, ..message(&w, 1) };
+    let after_signing = |signed: &[u8]| {
+        let mut completed = w.hsm_completed(&Intent { content: signed.to_vec(), ..intent.clone() }, 7);
+        let EventBody::Completed { intent_digest, .. } = &mut completed else { panic!("unexpected event") };
+        *intent_digest = intent.digest();
+        problems(&w, 0, [key_events(&w, 0), vec![w.received(&intent), w.permitted(&intent), completed]].concat())
+    };
+    assert_eq!(after_signing(input.expose()), []);
+    assert_eq!(after_signing(b"another token"), [Problem::IntentMismatch { request: request(1), field: "content" }]);
+}
