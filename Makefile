@@ -1,7 +1,7 @@
 # Entry points for developers and CI. The checks are implemented in xtask/.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build package manual demo demo-stop check test coverage long bench test-hsm advisories fmt
+.PHONY: help setup build package sdks manual demo demo-stop check test coverage long bench test-hsm advisories fmt
 
 TARGET_DIR := $(or $(CARGO_TARGET_DIR),target)
 DEMO_DIR := $(TARGET_DIR)/demo
@@ -18,8 +18,11 @@ setup: ## Install the system packages that the tests need (apt-get; sudo when no
 build: ## Build tallyd, hsmd, tally, tally-collect and tally-recover, optimised
 	cargo build --locked --release -p tallyd -p hsmd -p tally -p tally-collect -p tally-recover
 
-package: ## Build the Debian package, the wheel, the npm package and an SBOM, in target/package; SIGN=KEY signs their checksums
+package: ## Build the Debian package, the SDKs and an SBOM, in target/package; SIGN=KEY signs their checksums
 	python3 deploy/package.py $(if $(SIGN),--sign "$$SIGN")
+
+sdks: ## Build only the SDKs for Python, TypeScript and Go, in target/package; needs no Rust compiler
+	python3 deploy/package.py --only sdks
 
 manual: ## Build the manual as a website with search, in target/manual/book
 	cargo xtask manual

@@ -175,6 +175,7 @@ def main() -> None:
     parser.add_argument("--programs", type=Path, help="use the binaries in this directory instead of building them")
     parser.add_argument("--out", type=Path, default=TARGET / "package")
     parser.add_argument("--sign", metavar="KEY", help="sign SHA256SUMS with this key of your GnuPG keyring")
+    parser.add_argument("--only", choices=("debian", "sdks"), help="build one part; the SDKs need no Rust compiler")
     arguments = parser.parse_args()
     if arguments.sign:
         # The build takes long, so a mistyped key is reported first.
@@ -186,15 +187,17 @@ def main() -> None:
         os.environ["SOURCE_DATE_EPOCH"] = run("git", "log", "-1", "--format=%ct").decode().strip()
     os.umask(0o022)
     check_tags()
-    programs, sbom = (arguments.programs or build()).resolve(), bill_of_materials()
     with tempfile.TemporaryDirectory() as folder:
         scratch, artifacts = Path(folder), Path(folder, "out")
         artifacts.mkdir()
-        (artifacts / f"tigertally-{VERSION}.cdx.json").write_bytes(sbom)
-        debian(programs, sbom, scratch, artifacts)
-        clients(scratch, artifacts)
-        # These are the digests of the installed files, which nodes log at their start.
-        (artifacts / "PROGRAMS.sha256").write_text(checksums([scratch / name for name in PROGRAMS]))
+        if arguments.only != "sdks":
+            programs, sbom = (arguments.programs or build()).resolve(), bill_of_materials()
+            (artifacts / f"tigertally-{VERSION}.cdx.json").write_bytes(sbom)
+            debian(programs, sbom, scratch, artifacts)
+            # These are the digests of the installed files, which nodes log at their start.
+            (artifacts / "PROGRAMS.sha256").write_text(checksums([scratch / name for name in PROGRAMS]))
+        if arguments.only != "debian":
+            clients(scratch, artifacts)
         sums = checksums(list(artifacts.iterdir()))
         (artifacts / "SHA256SUMS").write_text(sums)
         if arguments.sign:

@@ -75,6 +75,7 @@ def create(cluster: Cluster) -> dict[str, Any]:
         key = cluster.tally(f"key create {name} --backing hsm --scheme {scheme} --purpose {purpose} --home node-2")
         values[name] = key | {"spki": key["public_key"]}
     cluster.tally("wrap create data --home node-3")
+    cluster.tally("wrap create vault")
     cluster.tally("domain create cards --home node-1 --reuse per-subject")
     values["digests"] = {name: hashlib.new(name, b"release").hexdigest() for name in ("sha256", "sha512")}
     values["payments"] = {

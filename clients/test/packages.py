@@ -1,36 +1,24 @@
-"""packages.py PROGRAMS ANVIL EMPTY_FOLDER: builds the packages, installs them there, and runs the clients' tests with them."""
+"""packages.py PROGRAMS EMPTY_FOLDER: lints the Python sources, builds the Debian package, and tests what it installs."""
 
 import json
 import os
 import re
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
-from contextlib import ExitStack
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-PROGRAMS, ANVIL, FOLDER = sys.argv[1], sys.argv[2], Path(sys.argv[3])
+PROGRAMS, FOLDER = sys.argv[1], Path(sys.argv[2])
 OUT, SYSTEM, CLUSTER = FOLDER / "out", FOLDER / "system", FOLDER / "cluster"
 TALLY = SYSTEM / "usr/bin/tally"
-RULES = """
-@id("personal") permit (principal == Client::"payouts-1", action == Action::"sign_message", resource == Key::"personal");
-@id("mail") permit (principal == Client::"payouts-1", action == Action::"sign_typed_data", resource == Key::"mail");
-"""
 
 
 def run(*command: str | Path, cwd: Path = FOLDER, codes: tuple[int, ...] = (0,), **env: str) -> str:
     result = subprocess.run(command, cwd=cwd, env=os.environ | env, capture_output=True, text=True, check=False)
     assert result.returncode in codes, f"{command}: {result.returncode}\n{result.stdout}{result.stderr}"
     return result.stdout + result.stderr
-
-
-def tally(arguments: str) -> dict[str, object]:
-    result = subprocess.run([TALLY, "--json", *arguments.split()], cwd=CLUSTER, capture_output=True, check=False)
-    assert result.returncode == 0, (arguments, result)
-    return json.loads(result.stdout)
 
 
 def lint_sources() -> None:
@@ -49,7 +37,16 @@ def lint_sources() -> None:
 
 
 def build_signed_packages() -> None:
-    build = (sys.executable, ROOT / "deploy/package.py", "--programs", PROGRAMS, "--out", OUT, "--sign")
+    build = (
+        sys.executable,
+        ROOT / "deploy/package.py",
+        "--programs",
+        PROGRAMS,
+        "--only=debian",
+        "--out",
+        OUT,
+        "--sign",
+    )
     signer, keyring = "releases@build.invalid", FOLDER / "releases.gpg"
     # The path of the agent's socket must be short.
     with tempfile.TemporaryDirectory() as home:
@@ -90,21 +87,8 @@ def check_debian_package() -> None:
         run("systemd-analyze", "security", "--offline=true", f"--threshold={exposure}", f"--root={SYSTEM}", unit)
 
 
-def make_cluster() -> None:
-    CLUSTER.mkdir()
-    tally("dev init --base-port 0 --witnesses 0 --dir .")
-    with (CLUSTER / "policy/policy.cedar").open("a") as rules:
-        rules.write(RULES)
-    limits = CLUSTER / "policy/limits.toml"
-    limits.write_text(limits.read_text().replace('"5_000"', '"50_000"'))
-    (CLUSTER / "policy.bundle").unlink()
-    signed = tally("policy sign policy --key client/admins/alice.key --key client/admins/bob.key --out policy.bundle")
-    for config in CLUSTER.glob("node-*/node.toml"):
-        text = re.sub(r"sha256:\w+", f"sha256:{signed['bundle']['digest']}", config.read_text())
-        config.write_text(text + "[signing]\npresignatures = 0\n")
-
-
 def check_systemd_credentials_and_wrong_pin() -> None:
+    run(TALLY, "dev", "init", "--base-port", "0", "--witnesses", "0", "--dir", CLUSTER)
     unit, node, credentials = (
         (SYSTEM / "usr/lib/systemd/system/tallyd.service").read_text(),
         CLUSTER / "node-1",
@@ -131,61 +115,16 @@ def check_systemd_credentials_and_wrong_pin() -> None:
     )
 
 
-def install_clients() -> None:
-    run(sys.executable, "-m", "pip", "install", "--no-deps", "--target", "python", next(OUT.glob("*.whl")))
-    shutil.copytree(ROOT / "clients/typescript/test", FOLDER / "typescript")
-    (FOLDER / "typescript/package.json").write_text("{}")
-    pinned = json.loads((ROOT / "clients/typescript/package.json").read_text())["devDependencies"]
-    packages = [next(OUT.glob("*.tgz")), *(f"{name}@{pinned[name]}" for name in ("ethers", "viem"))]
-    quiet = ["--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"]
-    run("npm", "install", *quiet, *packages, cwd=FOLDER / "typescript")
-
-
-def run_client_tests() -> None:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = str(free.getsockname()[1])
-    with ExitStack() as stack:
-        nodes = stack.enter_context(subprocess.Popen([TALLY, "dev", "up", "--dir", CLUSTER], stdout=subprocess.PIPE))
-        stack.callback(nodes.terminate)
-        chain = stack.enter_context(
-            subprocess.Popen([ANVIL, "--chain-id", "1", "--port", port], stdout=subprocess.DEVNULL)
-        )
-        stack.callback(chain.terminate)
-        install_clients()
-        # `dev up` prints its first line when all nodes are ready.
-        assert b"listens at" in nodes.stdout.readline()
-        tally("node status")
-        kinds = {"hot": "transaction", "mail": "transaction", "personal": "message"}
-        keys = {
-            item: tally(f"key create {item} --scheme ecdsa-secp256k1 --threshold 2 --purpose {kinds[item]}")
-            for item in kinds
-        }
-        keys["fast"] = tally("key create fast --scheme ed25519 --threshold 2 --purpose message")
-        fixture = {"tally": str(TALLY), "cluster": str(CLUSTER), "chain": f"http://127.0.0.1:{port}", "keys": keys}
-        for vectors in ("vectors.json", "card-vectors.json"):
-            fixture |= json.loads((ROOT / "clients" / vectors).read_text())
-        env = {
-            "FIXTURE": json.dumps(fixture),
-            "TALLY_PROFILE": str(CLUSTER / "client/profile.toml"),
-            "PYTHONPATH": "python",
-        }
-        print(run(sys.executable, "-B", ROOT / "clients/python/tests/test_client.py", "-v", **env))
-        # Run the examples from the manual.
-        manual = (ROOT / "docs/integrate/libraries.md").read_text()
-        manual = manual.replace("0xYOUR_ADDRESS", keys["hot"]["evm_address"])
-        manual = manual.replace("http://127.0.0.1:8545", fixture["chain"])
-        (FOLDER / "typescript/pay.mjs").write_text(re.findall(r"```js\n(.*?)```", manual, re.DOTALL)[0])
-        python = re.findall(r"```python\n(.*?)```", manual, re.DOTALL)[0]
-        for program in ([sys.executable, "-c", python], ["node", "typescript/pay.mjs"]):
-            assert re.search("^sent 0x[0-9a-f]{64}$", output := run(*program, **env), re.MULTILINE), output
-        assert not any("VALIDITY_TOO_LONG" in log.read_text() for log in CLUSTER.glob("*/tallyd.log"))
-        print(run("node", "typescript/client.mjs", **env))
+def run_entry_points() -> None:
+    """Runs the tests of the agent and the module against the files of the Debian package."""
+    module = next(SYSTEM.glob("usr/lib/*/pkcs11/libtally_pkcs11.so"))
+    (SYSTEM / "usr/bin" / module.name).symlink_to(module)
+    print(run(sys.executable, "-B", ROOT / "clients/test/entry_points.py", SYSTEM / "usr/bin", FOLDER / "tools"))
 
 
 if __name__ == "__main__":
     os.environ.pop("TALLY_PROFILE", None)
     lint_sources()
     check_debian_package()
-    make_cluster()
     check_systemd_credentials_and_wrong_pin()
-    run_client_tests()
+    run_entry_points()

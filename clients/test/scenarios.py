@@ -102,7 +102,7 @@ def run(cluster: Cluster, values: Mapping[str, Any], name: str, command: Sequenc
             try:
                 Scenario(cluster, driver, values).run(scenario["steps"])
                 print(f"ok      {name}: {scenario['name']}", flush=True)
-            except Exception:
+            except Exception:  # noqa: BLE001 - one run reports every failure.
                 failures += 1
                 print(f"FAILED  {name}: {scenario['name']}\n{traceback.format_exc(limit=-2)[-1500:]}", flush=True)
     return failures

@@ -1,18 +1,34 @@
-//! The Debian package, the wheel and the npm package, built from the current code and used outside the checkout
-//! (`clients/test`).
+//! The Debian package and the SDKs, built from the current code and used outside the checkout (`clients/test`).
 
 use crate::harness::{programs, stock};
 use std::path::Path;
 use std::process::Command;
-use tally_node::timings::TEST_TIMINGS;
+
+/// Set by `cargo xtask long tools`.
+const LONG_RUN: &str = "TALLY_LONG_RUN";
+
+/// Runs a script of `clients/test` with the programs' directory, then `arguments`, then an empty folder.
+fn run_script(name: &str, arguments: &[&Path]) {
+    let (folder, mut python) = (tempfile::tempdir().unwrap(), Command::new(stock::for_packages()));
+    python.arg("-B").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../clients/test").join(name));
+    python.arg(programs::directory()).args(arguments).arg(folder.path());
+    python.env_remove("TALLY_PROFILE").env("NODE_MODULES", stock::typescript_sdk().join("node_modules"));
+    if std::env::var_os(LONG_RUN).is_some() {
+        python.env("SCHEMATHESIS", stock::schemathesis());
+    }
+    let output = python.output().unwrap();
+    println!("{}", stock::output_text(&output));
+    assert!(output.status.success(), "{name} failed");
+}
 
 #[test]
-fn packaged_programs_sign_for_the_packaged_clients_of_python_and_typescript() {
-    let (folder, programs) = (tempfile::tempdir().unwrap(), programs::path("tally").with_file_name(""));
-    let mut python = Command::new(stock::for_packages());
-    python.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../clients/test/packages.py")).env(TEST_TIMINGS, "1");
-    let output = python.arg(programs).arg(stock::anvil()).arg(folder.path()).output().unwrap();
-    assert!(output.status.success(), "{}", stock::output_text(&output));
+fn standard_tools_use_the_agent_and_the_module_of_the_debian_package() {
+    run_script("packages.py", &[]);
+}
+
+#[test]
+fn every_sdk_installs_outside_the_checkout_and_passes_the_scenarios() {
+    run_script("sdks.py", &[&stock::anvil()]);
 }
 
 #[test]

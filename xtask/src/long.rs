@@ -49,6 +49,8 @@ pub enum Long {
     Retention,
     /// The search for branches and addresses that depend on secrets, with Valgrind on the release build.
     ConstantTime,
+    /// Standard tools that are slow to install or to run, through the agent and the PKCS#11 module.
+    Tools,
     /// Mutation testing of the ECDSA engine.
     Mutants,
     /// Interleaved benchmarks of the last release and the current code.
@@ -61,7 +63,7 @@ const FUZZ_TIME_PER_TARGET: Duration = Duration::from_secs(15);
 /// The runs that continuous integration rotates through. [`Long::Speed`] is left out: it cannot fail a commit, and its
 /// two optimised builds would not fit into 90 minutes on 2 cores. [`Long::Mutants`] is left out too: with its
 /// installation it needs about 20 minutes of processor time.
-const ROTATION: [Long; 9] = [
+const ROTATION: [Long; 10] = [
     Long::Clients,
     Long::Storm,
     Long::Import,
@@ -71,6 +73,7 @@ const ROTATION: [Long; 9] = [
     Long::Year,
     Long::Retention,
     Long::ConstantTime,
+    Long::Tools,
 ];
 
 /// Runs the next long run of the rotation. The number of commits selects it, so a commit gets the same verdict each
@@ -104,6 +107,7 @@ pub fn run(root: &Path, selected: Option<Long>) -> anyhow::Result<()> {
             Long::Year => year(root),
             Long::Retention => retention(root),
             Long::ConstantTime => constant_time(root),
+            Long::Tools => tools(root),
             Long::Mutants => mutants(root),
             Long::Speed => speed::run(root),
             Long::Fuzz => fuzz::run(root, None, FUZZ_TIME_PER_TARGET),
@@ -127,6 +131,12 @@ fn clients(root: &Path) -> anyhow::Result<()> {
     run_step(root, "alloy", &mut build)?;
     let mut test = end_to_end(root, "third_party_clients::");
     run_step(root, "clients", test.env("TALLY_ALLOY_CLIENT", target.join("debug/alloy-client")))
+}
+
+fn tools(root: &Path) -> anyhow::Result<()> {
+    // The other steps build only programs, and the PKCS#11 module is a library.
+    run_step(root, "module", cargo_with_lint_settings().args(["build", "--locked", "--workspace", "--lib"]))?;
+    run_step(root, "tools", end_to_end(root, "packages::standard_tools").env("TALLY_LONG_RUN", "1"))
 }
 
 fn storm(root: &Path) -> anyhow::Result<()> {

@@ -30,6 +30,8 @@ fn packages_of_other_languages_install() {
         ethers,
         console,
         go_tools,
+        go_sdk,
+        typescript_sdk,
     ];
     std::thread::scope(|scope| {
         for install in environments {
@@ -78,6 +80,16 @@ pub fn for_packages() -> PathBuf {
     venv("packages", root().join("clients/test/requirements.txt"))
 }
 
+/// The program schemathesis, which tests an API against its OpenAPI file. Only a long run installs it.
+pub fn schemathesis() -> PathBuf {
+    venv("schemathesis", root().join("clients/test/tools-requirements.txt")).with_file_name("schemathesis")
+}
+
+/// The dependencies of the TypeScript SDK and of its tests, in `node_modules`.
+pub fn typescript_sdk() -> PathBuf {
+    npm("typescript-sdk", &root().join("clients/typescript"), &["package.json", "package-lock.json"], |_| ())
+}
+
 /// A Python with moto, an S3 server.
 pub fn moto() -> PathBuf {
     venv("moto", root().join("tests/e2e/s3/requirements.txt"))
@@ -108,8 +120,20 @@ pub fn kubernetes() -> PathBuf {
 pub fn go_tools() -> PathBuf {
     let module = root().join("tests/go");
     let mut sources = files(&module.join("tlogcheck"));
-    sources.extend(["go.mod", "go.sum", "build"].map(|name| module.join(name)));
+    sources.extend(["go.mod", "go.sum", "build", "toolchain"].map(|name| module.join(name)));
     cached_dir("go", &sources, |dir| run_ok(Command::new(module.join("build")).arg(dir)))
+}
+
+/// Downloads and compiles the dependencies of the Go SDK, and lints it.
+fn go_sdk() -> PathBuf {
+    let script = root().join("clients/test/golang.py");
+    let mut sources = vec![script.clone(), root().join("clients/go")];
+    while let Some(index) = sources.iter().position(|source| source.is_dir()) {
+        let dir = sources.remove(index);
+        sources.extend(files(&dir));
+    }
+    require_program("python3");
+    cached_dir("go-sdk", &sources, |_| run_ok(Command::new("python3").arg(&script)))
 }
 
 fn venv(name: &str, requirements: PathBuf) -> PathBuf {
