@@ -17,6 +17,8 @@ from solders.transaction import Transaction
 RULES = """
 @id("personal") permit (principal == Client::"payouts-1", action == Action::"sign_message", resource == Key::"personal");
 @id("mail") permit (principal == Client::"payouts-1", action == Action::"sign_typed_data", resource == Key::"mail");
+@id("taproot-messages")
+permit (principal == Client::"payouts-1", action == Action::"sign_message", resource == Key::"btc-regtest");
 @id("notes") permit (principal == Client::"payouts-1", action == Action::"sign_message", resource)
 when { [Key::"notes-p256", Key::"notes-pss", Key::"notes-pkcs1", Key::"issuer-p256"].contains(resource) };
 @id("raw-p256") permit (principal == Client::"payouts-1", action == Action::"sign_raw", resource == Key::"raw-p256");

@@ -11,9 +11,10 @@ import {
 
 const protoFile = fromBinary(FileDescriptorSetSchema, readFileSync("../../proto/src/generated/tally.bin")).file;
 const withImports = (name) => [name, ...protoFile.find((file) => file.name === name).dependency.flatMap(withImports)];
+const services = "activity audit content forward key node policy signing token wrap".split(" ");
 const request = create(CodeGeneratorRequestSchema, {
   protoFile,
-  fileToGenerate: [...new Set(["signing", "policy", "audit"].flatMap((name) => withImports(`tally/v1/${name}.proto`)))],
+  fileToGenerate: [...new Set(services.flatMap((name) => withImports(`tally/v1/${name}.proto`)))],
   parameter: "target=ts,import_extension=js",
 });
 const input = toBinary(CodeGeneratorRequestSchema, request);

@@ -1,8 +1,8 @@
 // Error classes, grouped by how the caller should respond.
 
-import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
 import { Code, type ConnectError } from "@connectrpc/connect";
 import { REASONS } from "./gen/reasons.js";
+import { decodeFields } from "./wire.js";
 
 /** Base class of this package's errors. */
 export class TallyError extends Error {
@@ -37,6 +37,11 @@ export class Refused extends TallyError {
     super(`${reason}: ${description}`);
     this.sentence = description;
   }
+
+  /** The most specific error code, such as `CVV_MISSING`. `reason` is its category. */
+  get exactReason(): string {
+    return this.metadata.exact_reason ?? this.reason;
+  }
 }
 
 /** A rule, limit, freeze or approver denied the request. Retrying does not help. */
@@ -51,10 +56,24 @@ export class Unavailable extends Refused {}
 /** No node responded in time. */
 export class Unreachable extends Unavailable {}
 
+/** The node could not connect to the processor, and sent nothing. The same `SignedForward` may be sent again. */
+export class NotSent extends Unavailable {}
+
+/** The processor may have received the request, and the node will never send it again. Look up the payment there. */
+export class ForwardInDoubt extends Refused {}
+
 const CLASSES: Record<string, typeof Refused> = { denied: Denied, approval: NeedsApproval, unavailable: Unavailable };
 const RETRIED = [Code.Unavailable, Code.DeadlineExceeded, Code.Aborted];
 
-export function refusal(reason: string, description: string, metadata = {}, endpoint = ""): Refused {
+export function refusal(
+  reason: string,
+  description: string,
+  metadata: Refused["metadata"] = {},
+  endpoint = "",
+): Refused {
+  // These two are never retried. After a further attempt that got no response, `NotSent` would no longer be true.
+  if (metadata.exact_reason === "NOT_SENT") return new NotSent(reason, description, metadata, endpoint);
+  if (metadata.exact_reason === "FORWARD_IN_DOUBT") return new ForwardInDoubt(reason, description, metadata, endpoint);
   const [kind, isRetried] = (Object.hasOwn(REASONS, reason) && REASONS[reason]) || ["other", false];
   return Object.assign(new (CLASSES[kind] ?? Refused)(reason, description, metadata, endpoint), { isRetried });
 }
@@ -66,27 +85,44 @@ export function unreachable(cause: string, endpoint: string): Refused {
   });
 }
 
-/** Decodes the varint and length-delimited fields of a google.rpc message, indexed by field number. */
-function fields(message: Uint8Array = new Uint8Array()) {
-  const [reader, numbers, parts] = [new BinaryReader(message), [] as number[], [] as Uint8Array[][]];
-  while (reader.pos < reader.len) {
-    const [field, type] = reader.tag();
-    if (type === WireType.Varint) numbers[field] = Number(reader.int64());
-    else if (type === WireType.LengthDelimited) parts[field] = [...(parts[field] ?? []), reader.bytes()];
-    else reader.skip(type, field);
+/** Adds the request ID to the errors of a call. */
+export async function withRequestId<T>(requestId: string, call: () => Promise<T>): Promise<T> {
+  try {
+    return await call();
+  } catch (error) {
+    if (error instanceof TallyError) error.requestId = requestId;
+    throw error;
   }
-  return { numbers, parts, text: (field: number) => new TextDecoder().decode(parts[field]?.[0]) };
+}
+
+/** Parses an argument with a library. Do not use it for secrets, which the library's message may quote. */
+export function parseArgument<T>(problem: string, parse: () => T): T {
+  try {
+    return parse();
+  } catch (error) {
+    if (error instanceof UsageError) throw error;
+    throw new UsageError(`${problem}: ${(error as Error).message.split("\n")[0]}`);
+  }
+}
+
+/** Runs a check of untrusted data. Libraries throw on malformed data, which counts as a failed check. */
+export function holds(check: () => boolean): boolean {
+  try {
+    return check();
+  } catch {
+    return false;
+  }
 }
 
 /** Converts a failed call. A known reason overrides the gRPC status, which a proxy may have set. */
 export function fromRpcError({ code, rawMessage, details, cause }: ConnectError, endpoint: string): Refused {
   const detail = (name: string) =>
-    details.flatMap((one) => ("type" in one && one.type === `google.rpc.${name}` ? [fields(one.value)] : []))[0];
+    details.flatMap((one) => ("type" in one && one.type === `google.rpc.${name}` ? [decodeFields(one.value)] : []))[0];
   const [info, retry] = [detail("ErrorInfo"), detail("RetryInfo")];
   const reason = info?.text(2) === "tally" ? info.text(1) : "";
-  const metadata = Object.fromEntries((info?.parts[3] ?? []).map(fields).map(({ text }) => [text(1), text(2)]));
+  const metadata = Object.fromEntries((info?.parts[3] ?? []).map(decodeFields).map(({ text }) => [text(1), text(2)]));
   if (Object.hasOwn(REASONS, reason)) {
-    const [, seconds = 0, nanos = 0] = fields(retry?.parts[1]?.[0]).numbers;
+    const [, seconds = 0, nanos = 0] = decodeFields(retry?.parts[1]?.[0]).numbers;
     const retryAfterMs = retry && seconds * 1e3 + nanos / 1e6;
     return Object.assign(refusal(reason, rawMessage, metadata, endpoint), { retryAfterMs });
   }

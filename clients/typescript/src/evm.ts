@@ -1,8 +1,10 @@
-// Code shared by the ethers and viem accounts.
+// Code shared by the Ethereum calls and by the ethers and viem accounts.
 
-import type { Client, Signed } from "./client.js";
+import type { Client } from "./client.js";
 import { UsageError } from "./errors.js";
-import { hex, Kind, type Options } from "./intent.js";
+import { Kind, type Options } from "./intent.js";
+import type { Signed } from "./requests.js";
+import { hex } from "./wire.js";
 
 export type Hex = `0x${string}`;
 
@@ -15,7 +17,7 @@ export interface Key {
 }
 
 /** Encodes a signature as r, s, v. */
-const withV = ({ signature, recoveryId }: Signed): Hex => `0x${hex(signature)}${(27 + recoveryId).toString(16)}`;
+export const withV = ({ signature, recoveryId }: Signed): Hex => `0x${hex(signature)}${(27 + recoveryId).toString(16)}`;
 
 export const isSame = (one: string, other: string): boolean => one.toLowerCase() === other.toLowerCase();
 

@@ -1,9 +1,14 @@
-// Tigertally client. Ethereum accounts are in "@tigertally/client/ethers" and "@tigertally/client/viem".
+// Tigertally client. The calls for chains are in "@tigertally/client/ethereum", "/bitcoin" and "/solana". Accounts for
+// Ethereum libraries are in "@tigertally/client/ethers" and "/viem".
 
-export { type Check, Client, type Request, type Signed } from "./client.js";
+export type { Address, AddressParams } from "./addresses.js";
+export type { Card, Revealed, RevealParams, Tokenized } from "./cards.js";
+export { Client, type PathOptions } from "./client.js";
 export {
   Denied,
+  ForwardInDoubt,
   NeedsApproval,
+  NotSent,
   Refused,
   TallyError,
   Unavailable,
@@ -11,6 +16,15 @@ export {
   UsageError,
   WrongAnswer,
 } from "./errors.js";
+export type { EventOptions, TallyEvent } from "./events.js";
+export type { Forward, Forwarded, SignedForward, StoredForward } from "./forward.js";
 export { Kind, type Options, type Order, type RequestParams, seal, signIntent } from "./intent.js";
+export type { Jwt, JwtParams } from "./jwt.js";
+export type { CreatedKey, HsmKeySpec, KeyInfo, ThresholdKeySpec } from "./keys.js";
 export { Profile } from "./profile.js";
 export type { Proof, ProofOptions } from "./proof.js";
+export type { Outcome, Request, Signed } from "./requests.js";
+export { Secret } from "./secret.js";
+export type { Check } from "./signing.js";
+export type { PublicKey } from "./verify.js";
+export type { Context, DataKey, Unwrapped, Wrapped } from "./wrapping.js";

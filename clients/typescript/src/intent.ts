@@ -1,12 +1,11 @@
 // A request and its signed envelope (docs/integrate/clients.md, "An intent, step by step").
 
 import { randomUUID } from "node:crypto";
-import { create, toBinary } from "@bufbuild/protobuf";
+import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { UsageError } from "./errors.js";
-import { type Envelope, EnvelopeSchema, IntentBodySchema } from "./gen/tally/v1/types_pb.js";
+import { type Envelope, EnvelopeSchema, IntentAction, IntentBodySchema, KeyPurpose } from "./gen/tally/v1/types_pb.js";
 import type { Profile } from "./profile.js";
-
-export const ACTION_SIGN = 1;
+import { hex, sha256 } from "./wire.js";
 
 /** Default validity period of a request. */
 export const DEFAULT_VALIDITY_MS = 300_000;
@@ -19,6 +18,13 @@ const WINDOW_MAX_MS = 7 * DEFAULT_WINDOW_MS;
 const ENVELOPE_MAX_BYTES = 64 * 1024;
 const NOTE_MAX_BYTES = 256;
 const [SHORT_MAX_MS, LONG_MAX_MS] = [10 * 60_000, DEFAULT_WINDOW_MS];
+
+/** The size limit of a PSBT or payment file that is uploaded beside its intent. */
+const CONTENT_MAX_BYTES = 16 * 1024 * 1024;
+
+/** A derivation path has at most five steps, and none of them is hardened. */
+const PATH_MAX_STEPS = 5;
+export const HARDENED = 2 ** 31;
 
 /** The validity period is backdated to tolerate a client clock that runs ahead. */
 const [BACKDATE_MIN_MS, BACKDATE_MAX_MS] = [2_000, 299_000];
@@ -33,10 +39,20 @@ export enum Kind {
   PersonalMessage = 51,
   Psbt = 60,
   BitcoinMessage = 61,
+  SolanaTransaction = 62,
+  SolanaMessage = 63,
 }
 
-const PURPOSES: Partial<Record<Kind, number>> = { [Kind.Message]: 2, [Kind.PersonalMessage]: 2, [Kind.RawDigest]: 3 };
-const PURPOSE_TRANSACTION = 1;
+const PURPOSES: Partial<Record<Kind, KeyPurpose>> = {
+  [Kind.Message]: KeyPurpose.MESSAGE,
+  [Kind.PersonalMessage]: KeyPurpose.MESSAGE,
+  [Kind.RawDigest]: KeyPurpose.RAW,
+};
+
+/** The fields of an intent that describe its action. */
+export type IntentFields = Extract<MessageInitShape<typeof IntentBodySchema>, { $typeName?: undefined }> & {
+  key: string;
+};
 
 /** The content to sign and the key to use. `chain` is a CAIP-2 ID, such as "eip155:1". */
 export interface RequestParams {
@@ -47,7 +63,7 @@ export interface RequestParams {
   path?: number[];
 }
 
-/** Options for signing calls. */
+/** Options for calls that send an intent. */
 export interface Options {
   /** The idempotency key: 32 hex digits or a UUID. Store it before the call. Each ID is signed at most once. */
   requestId?: string;
@@ -61,24 +77,65 @@ export interface Options {
   timeoutMs?: number;
 }
 
-export const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
-
 export function idBytes(requestId: string): Uint8Array {
   const digits = requestId.replaceAll("-", "");
   if (!/^[0-9a-f]{32}$/i.test(digits)) throw new UsageError("the request ID must be 32 hex digits or a UUID");
   return Buffer.from(digits, "hex");
 }
 
+export function checkPath(path: number[] = []): number[] {
+  if (path.length > PATH_MAX_STEPS || !path.every((step) => Number.isInteger(step) && step >= 0 && step < HARDENED)) {
+    throw new UsageError("a path is a list of at most 5 indices that are not hardened, such as [0, 7]");
+  }
+  return path;
+}
+
+/** The bytes that a DSSE signature covers. */
+export const preAuthentication = (payloadType: string, payload: Uint8Array): Uint8Array =>
+  Buffer.concat([Buffer.from(`DSSEv1 ${payloadType.length} ${payloadType} ${payload.length} `), payload]);
+
 /** Signs a payload and returns its DSSE envelope. */
-export function envelope(profile: Profile, bodyType: "intent" | "cancellation", payload: Uint8Array): Envelope {
+export function envelope(
+  profile: Profile,
+  bodyType: "intent" | "cancellation" | "outcome",
+  payload: Uint8Array,
+): Envelope {
   const payloadType = `application/vnd.tally.${bodyType}.v1+protobuf`;
-  const head = Buffer.from(`DSSEv1 ${payloadType.length} ${payloadType} ${payload.length} `);
-  const signatures = [{ keyId: profile.keyId, signature: profile.sign(Buffer.concat([head, payload])) }];
+  const signatures = [{ keyId: profile.keyId, signature: profile.sign(preAuthentication(payloadType, payload)) }];
   return create(EnvelopeSchema, { payload, payloadType, signatures });
 }
 
-/** Builds and signs an intent. Generates a request ID if `options` has none. */
+function signingFields({ key, path, kind, chain, content }: RequestParams): IntentFields {
+  const purpose = PURPOSES[kind] ?? KeyPurpose.TRANSACTION;
+  return { action: IntentAction.SIGN, key, path: checkPath(path ?? []), kind, chain, content, purpose };
+}
+
+/** The fields of a signing request. They name a PSBT or payment file by its hash if it does not fit the intent. */
+export function fittedFields(profile: Profile, params: RequestParams, options: Options): IntentFields {
+  const [fields, { kind, content }] = [signingFields(params), params];
+  if (kind !== Kind.Psbt && kind !== Kind.BankPayments) return fields;
+  if (content.length > CONTENT_MAX_BYTES) throw new UsageError("the file exceeds 16 MiB; split it");
+  const fits =
+    content.length < ENVELOPE_MAX_BYTES && build(profile, fields, options).bytes.length <= ENVELOPE_MAX_BYTES;
+  if (fits) return fields;
+  return { ...fields, content: undefined, contentSha256: sha256(content), contentSize: BigInt(content.length) };
+}
+
+/** Builds and signs the intent of a signing request. Generates a request ID if `options` has none. */
 export function signIntent(profile: Profile, params: RequestParams, options: Options, nowMs = Date.now()) {
+  return signFields(profile, signingFields(params), options, nowMs);
+}
+
+/** Builds and signs an intent of any action. */
+export function signFields(profile: Profile, fields: IntentFields, options: Options, nowMs = Date.now()) {
+  const signed = build(profile, fields, options, nowMs);
+  if (signed.bytes.length > ENVELOPE_MAX_BYTES) {
+    throw new UsageError("the request exceeds 64 KiB; only PSBTs and payment files may be larger");
+  }
+  return signed;
+}
+
+function build(profile: Profile, fields: IntentFields, options: Options, nowMs = Date.now()) {
   const {
     requestId = randomUUID(),
     note = "",
@@ -96,25 +153,15 @@ export function signIntent(profile: Profile, params: RequestParams, options: Opt
   const longest = validMs <= SHORT_MAX_MS - BACKDATE_MIN_MS ? SHORT_MAX_MS : Math.max(asked, LONG_MAX_MS);
   const body = create(IntentBodySchema, {
     ...profile.names,
+    ...fields,
     requestId: idBytes(requestId),
-    action: ACTION_SIGN,
-    key: params.key,
-    path: params.path,
-    kind: params.kind,
-    chain: params.chain,
-    content: params.content,
-    purpose: PURPOSES[params.kind] ?? PURPOSE_TRANSACTION,
     notBeforeMs: BigInt(nowMs - Math.min(longest - validMs, BACKDATE_MAX_MS)),
     expiresAtMs: BigInt(nowMs + validMs),
     note,
   });
   // `toBinary` produces the canonical encoding that nodes require: fields sorted by number, defaults omitted.
   const intent = envelope(profile, "intent", toBinary(IntentBodySchema, body));
-  const bytes = toBinary(EnvelopeSchema, intent);
-  if (bytes.length > ENVELOPE_MAX_BYTES) {
-    throw new UsageError("the request exceeds 64 KiB; use `tally sign` for larger files");
-  }
-  return { requestId: hex(body.requestId), intent, bytes };
+  return { requestId: hex(body.requestId), intent, bytes: toBinary(EnvelopeSchema, intent) };
 }
 
 /** @deprecated Use `RequestParams`. */

@@ -1,14 +1,23 @@
 // Retries and failover between nodes. The rules match the Rust client's (clients/vectors.json).
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { type CallOptions, type Client, ConnectError, createClient } from "@connectrpc/connect";
+import { type CallOptions, ConnectError, createClient } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
-import { fromRpcError, Refused, Unreachable, unreachable } from "./errors.js";
+import { fromRpcError, NotSent, Refused, Unreachable, unreachable } from "./errors.js";
+import { ActivityService } from "./gen/tally/v1/activity_pb.js";
 import { AuditService } from "./gen/tally/v1/audit_pb.js";
+import { ContentService } from "./gen/tally/v1/content_pb.js";
+import { ForwardService } from "./gen/tally/v1/forward_pb.js";
+import { KeyService } from "./gen/tally/v1/key_pb.js";
+import { NodeService } from "./gen/tally/v1/node_pb.js";
 import { PolicyService } from "./gen/tally/v1/policy_pb.js";
 import { SigningService } from "./gen/tally/v1/signing_pb.js";
+import { TokenService } from "./gen/tally/v1/token_pb.js";
+import { KeyWrapService } from "./gen/tally/v1/wrap_pb.js";
 import type { Profile } from "./profile.js";
 
+/** The default total timeout of a call, and the timeout of one read. */
+export const [CALL_MS, READ_MS] = [45_000, 5_000];
 /** Two attempts at each of three nodes. More would only delay the error. */
 const ATTEMPTS_MAX = 6;
 /** Backoff starts with the second pass over the nodes and doubles with each pass. */
@@ -23,17 +32,35 @@ const PROBE_MS = 1_000;
 const QUORUM_ERRORS_MAX = 2;
 /** Fits the approval text of the largest payment file. */
 const RESPONSE_MAX_BYTES = 32 * 1024 * 1024;
+/** An event stream may be idle for hours, so only a ping shows that its connection is lost. */
+const PING_MS = 15_000;
 
-type Service = Client<typeof SigningService> &
-  Pick<Client<typeof PolicyService>, "simulate"> &
-  Pick<Client<typeof AuditService>, "getProof">;
-type Send<T> = (service: Service, options: CallOptions) => Promise<T>;
-
-interface Link {
-  endpoint: string;
-  service: Service;
-  sessionManager: Http2SessionManager;
+function connect(profile: Profile, endpoint: string) {
+  // A node serves 100 calls on a connection. Forwards and event streams get their own, so that they block no others.
+  const quick = new Http2SessionManager(endpoint, {}, profile.tls());
+  const slow = new Http2SessionManager(endpoint, { pingIntervalMs: PING_MS }, profile.tls());
+  const over = (sessionManager: Http2SessionManager) =>
+    createGrpcTransport({ baseUrl: endpoint, sessionManager, readMaxBytes: RESPONSE_MAX_BYTES });
+  const [transport, slowTransport] = [over(quick), over(slow)];
+  const service = {
+    ...createClient(SigningService, transport),
+    ...createClient(ContentService, transport),
+    ...createClient(KeyService, transport),
+    ...createClient(KeyWrapService, transport),
+    ...createClient(TokenService, transport),
+    ...createClient(ForwardService, slowTransport),
+    getProof: createClient(AuditService, transport).getProof,
+    getStatus: createClient(NodeService, transport).getStatus,
+    readEvents: createClient(AuditService, slowTransport).readEvents,
+    reportOutcome: createClient(ActivityService, transport).reportOutcome,
+    simulate: createClient(PolicyService, transport).simulate,
+  };
+  return { endpoint, service, connections: [quick, slow] };
 }
+
+export type Link = ReturnType<typeof connect>;
+export type Service = Link["service"];
+type Send<T> = (service: Service, options: CallOptions) => Promise<T>;
 
 /** Ranks errors by usefulness: a node's own error, then a connection failure, then a redirect. */
 const rank = ({ reason }: Refused) => ({ NOT_A_SIGNER: 0, HOME_NODE: 1, UNREACHABLE: 2 })[reason] ?? 3;
@@ -63,19 +90,21 @@ const isAlive = (link: Link): Promise<boolean> =>
 export class Nodes {
   readonly links: Link[];
   readonly #preferredNode = new Map<string, number>();
+  #closing = new AbortController();
 
-  constructor(profile: Profile) {
-    this.links = profile.endpoints.map((endpoint) => {
-      const sessionManager = new Http2SessionManager(endpoint, {}, profile.tls());
-      const transport = createGrpcTransport({ baseUrl: endpoint, sessionManager, readMaxBytes: RESPONSE_MAX_BYTES });
-      const { simulate } = createClient(PolicyService, transport);
-      const { getProof } = createClient(AuditService, transport);
-      return { endpoint, sessionManager, service: { ...createClient(SigningService, transport), simulate, getProof } };
-    });
+  constructor(readonly profile: Profile) {
+    this.links = profile.endpoints.map((endpoint) => connect(profile, endpoint));
+  }
+
+  /** Aborts at the next `close`. */
+  get closed(): AbortSignal {
+    return this.#closing.signal;
   }
 
   close(): void {
-    for (const { sessionManager } of this.links) sessionManager.abort();
+    this.#closing.abort();
+    this.#closing = new AbortController();
+    for (const connection of this.links.flatMap(({ connections }) => connections)) connection.abort();
   }
 
   /** Makes one attempt. Fails early if this node is unresponsive while another responds. */
@@ -97,7 +126,7 @@ export class Nodes {
   }
 
   /** Retries until the outcome is final, starting with the node that last succeeded for the key. */
-  async call<T>(key: string, send: Send<T>, ms: number): Promise<T> {
+  async call<T>(key: string, send: Send<T>, ms: number, attemptMs = ATTEMPT_MS): Promise<T> {
     const [deadline, count, first] = [performance.now() + ms, this.links.length, this.#preferredNode.get(key) ?? 0];
     let bestError = unreachable("timed out", "the cluster");
     let [attemptsMax, quorumErrors, retryAfter, home] = [ATTEMPTS_MAX, 0, 0, -1];
@@ -115,12 +144,12 @@ export class Nodes {
       if (pause > 0) await sleep(pause);
       retryAfter = 0;
       try {
-        const timeout = Math.max(1, Math.min(deadline - performance.now(), ATTEMPT_MS));
+        const timeout = Math.max(1, Math.min(deadline - performance.now(), attemptMs));
         const response = await this.once(link, sendOne, timeout);
         this.#preferredNode.set(key, index);
         return response;
       } catch (error) {
-        if (!(error instanceof Refused)) throw error;
+        if (!(error instanceof Refused) || error instanceof NotSent) throw error;
         quorumErrors += Number(error.reason === "VOTERS");
         if (error.reason === "HOME_NODE") {
           home = this.links.findIndex(({ endpoint }) => endpoint === `https://${error.metadata.address}`);

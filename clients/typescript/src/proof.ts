@@ -1,9 +1,13 @@
 // Fetches the proof that a request's signatures are in a node's audit log.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { Refused, Unavailable, UsageError } from "./errors.js";
-import { hex, idBytes } from "./intent.js";
+import { fromBinary } from "@bufbuild/protobuf";
+import { holds, Refused, Unavailable, UsageError, WrongAnswer } from "./errors.js";
+import type { GetProofResponse } from "./gen/tally/v1/audit_pb.js";
+import { EnvelopeSchema } from "./gen/tally/v1/types_pb.js";
+import { idBytes, preAuthentication } from "./intent.js";
 import type { Nodes } from "./nodes.js";
+import { decodeFields, equal, hex, sha256 } from "./wire.js";
 
 /** The timeout of one call, in which a node may read its archive, and the pause between two passes over the nodes. */
 const [PROOF_MS, POLL_MS] = [20_000, 1_000];
@@ -11,7 +15,11 @@ const [PROOF_MS, POLL_MS] = [20_000, 1_000];
 /** A checkpoint has at most 100 signatures, including the node's own. */
 const COSIGNATURES_MAX = 99;
 
-/** An unverified proof. Store `text` as FILE and `intent` as FILE.intent for `tally audit proof FILE`. */
+/** Field numbers of `Entry` and `CompletedBody` in entry.proto. */
+const [COMPLETED, TENANT, REQUEST_ID, INTENT_DIGEST] = [16, 1, 2, 3];
+
+/** A proof whose signatures are not verified yet. Store `text` as FILE and `intent` as FILE.intent, and run
+ * `tally audit proof FILE`. */
 export interface Proof {
   text: string;
   /** Only the requesting client and auditors receive it. */
@@ -27,29 +35,47 @@ export interface ProofOptions {
 }
 
 /** Orders errors, the most useful first. A node that is unreachable or too old may have what the others lack. */
-function rank(error: Refused): number {
-  const code = error.metadata.exact_reason ?? error.reason;
-  return { NOT_COSIGNED: 0, NO_PROOF: 3, REQUEST_NOT_FOUND: 4 }[code] ?? (error instanceof Unavailable ? 1 : 2);
+function rank(error: Refused | WrongAnswer): number {
+  if (!(error instanceof Refused)) return 2;
+  return (
+    { NOT_COSIGNED: 0, NO_PROOF: 4, REQUEST_NOT_FOUND: 5 }[error.exactReason] ?? (error instanceof Unavailable ? 1 : 3)
+  );
 }
 
-export async function fetchProof(nodes: Nodes, tenant: string, id: string, options: ProofOptions): Promise<Proof> {
+/** Whether the proof's log entry names this request, and the intent that came with it. */
+function isAbout({ proof, intent }: GetProofResponse, tenant: string, requestId: Uint8Array): boolean {
+  const [, entry = ""] = /^c2sp\.org\/tlog-proof@v1\nextra (\S+)\n/.exec(proof) ?? [];
+  const completed = decodeFields(decodeFields(Buffer.from(entry, "base64")).parts[COMPLETED]?.[0]);
+  const { payloadType, payload } = fromBinary(EnvelopeSchema, intent);
+  const digest = sha256(preAuthentication(payloadType, payload));
+  return (
+    completed.text(TENANT) === tenant &&
+    equal(completed.parts[REQUEST_ID]?.[0], requestId) &&
+    (intent.length === 0 || equal(completed.parts[INTENT_DIGEST]?.[0], digest))
+  );
+}
+
+export async function fetchProof(nodes: Nodes, id: string, options: ProofOptions): Promise<Proof> {
   const { cosignatures = 0, waitMs = 0, ...unknown } = options;
   const [misspelled] = Object.keys(unknown);
   if (misspelled) throw new UsageError(`unknown option \`${misspelled}\``);
   if (!(Number.isInteger(cosignatures) && cosignatures >= 0 && cosignatures <= COSIGNATURES_MAX && waitMs >= 0)) {
     throw new UsageError("`cosignatures` must be an integer from 0 to 99, and `waitMs` must not be negative");
   }
-  const query = { tenant, requestId: idBytes(id), minCosignatures: cosignatures };
+  const query = { tenant: nodes.profile.names.tenant, requestId: idBytes(id), minCosignatures: cosignatures };
   const deadline = performance.now() + waitMs;
   for (;;) {
-    const errors: Refused[] = [];
+    const errors: (Refused | WrongAnswer)[] = [];
     for (const link of nodes.links) {
       try {
         const response = await nodes.once(link, (service, call) => service.getProof(query, call), PROOF_MS);
+        if (!holds(() => isAbout(response, query.tenant, query.requestId))) {
+          throw new WrongAnswer(`${link.endpoint} returned a proof that is not about this request`);
+        }
         const intent = response.intent.length > 0 ? response.intent : undefined;
         return { text: response.proof, intent, cosignatures: response.cosignatures };
       } catch (error) {
-        if (!(error instanceof Refused)) throw error;
+        if (!(error instanceof Refused || error instanceof WrongAnswer)) throw error;
         error.requestId = hex(query.requestId);
         errors.push(error);
       }

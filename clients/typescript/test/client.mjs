@@ -1,4 +1,4 @@
-// Tests the installed package against vectors, mock servers, a cluster and a chain. Run by ../../test/packages.py.
+// Tests the installed package against vectors, mock servers, a cluster and a chain. Run by ../../test/sdks.py.
 
 import assert from "node:assert/strict";
 import { execFile, execFileSync } from "node:child_process";

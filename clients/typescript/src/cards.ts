@@ -1,0 +1,164 @@
+// Tokenizes and reveals cards, and signs tickets for the card form.
+
+import { randomBytes } from "node:crypto";
+import { create, toBinary } from "@bufbuild/protobuf";
+import { UsageError, WrongAnswer } from "./errors.js";
+import { type RevealResponse, TokenCallBodySchema, type TokenizeResponse } from "./gen/tally/v1/token_pb.js";
+import { IntentAction, IntentKind, KeyPurpose } from "./gen/tally/v1/types_pb.js";
+import { type Options, preAuthentication } from "./intent.js";
+import type { Profile } from "./profile.js";
+import { exposed, Secret } from "./secret.js";
+import type { Call, Seed } from "./sender.js";
+import { base64url, hex, taggedHash } from "./wire.js";
+
+const TICKET_TYPE = "application/vnd.tally.ticket.v1+json";
+
+/** The longest life of a ticket that the collector accepts, and the size of its ID. */
+const [TICKET_MS, TICKET_ID_BYTES] = [30 * 60_000, 16];
+
+/** The forms of a revealed number: their values in `TokenCallBody.form`, and what the result must look like. */
+const FORMS = {
+  full: { form: 1, pattern: /^\d{12,19}$/ },
+  masked: { form: 2, pattern: /^\*{8,15}\d{4}$/ },
+  "bin-last4": { form: 3, pattern: /^(?=.{12,19}$)\d{4,8}\*{4,}\d{4}$/ },
+};
+
+/** A card to store. `expiry` is YYYY-MM. `subject` identifies the customer. */
+export interface Card {
+  number: string | Secret<string>;
+  subject?: string;
+  expiry?: string;
+  holder?: string | Secret<string>;
+  transactionId?: string | Secret<string>;
+  cvv?: string | Secret<string>;
+}
+
+export interface Tokenized {
+  requestId: string;
+  rule: string;
+  token: string;
+  /** False if the card already had this token. Its details then stay as they were. */
+  created: boolean;
+}
+
+export interface RevealParams {
+  token: string;
+  form: keyof typeof FORMS;
+  /** The reason for the reveal, as the policy names it, such as "refund". */
+  purpose: string;
+}
+
+export interface Revealed {
+  requestId: string;
+  rule: string;
+  /** The card number, with `*` for each hidden digit. */
+  number: Secret<string>;
+  /** The stored details, if the whole number is revealed. */
+  details: Secret<{ expiry?: string; holder?: string; transactionId?: string }>;
+}
+
+const digitsOf = (text: string) => text.replace(/[ -]/g, "");
+
+/** Card tokens that have only digits fail the Luhn check. */
+function isCardNumber(text: string): boolean {
+  const digits = digitsOf(text);
+  if (!/^\d{12,19}$/.test(digits)) return false;
+  const terms = [...digits].reverse().map((digit, index) => Number(digit) * (1 + (index % 2)));
+  return terms.reduce((sum, term) => sum + (term > 9 ? term - 9 : term), 0) % 10 === 0;
+}
+
+/** An intent stays in the audit log, so a card number that is passed by mistake must not get into it. */
+export function checkLogged(texts: Record<string, string>): void {
+  for (const [name, text] of Object.entries(texts)) {
+    if (typeof text !== "string") throw new UsageError(`\`${name}\` must be a string`);
+    if (isCardNumber(text)) throw new UsageError(`\`${name}\` looks like a card number, and would be logged as it is`);
+  }
+}
+
+function tokenFields(
+  domain: string,
+  body: { action: IntentAction; card?: Uint8Array; token?: string; purpose?: string; form?: number },
+) {
+  const content = toBinary(TokenCallBodySchema, create(TokenCallBodySchema, body));
+  return { action: body.action, key: domain, kind: IntentKind.TOKEN_CALL, content, purpose: KeyPurpose.TOKENIZE };
+}
+
+export function tokenizeCall(
+  domain: string,
+  card: Card,
+  { note = "" }: Options,
+  { salt }: Seed,
+): Call<TokenizeResponse, Tokenized> {
+  checkLogged({ domain, note });
+  const [number, { subject = "", expiry }] = [exposed(card.number), card];
+  const [holder, transactionId, cvv] = [card.holder, card.transactionId, card.cvv].map((text) =>
+    exposed<string | undefined>(text),
+  );
+  // The details are hashed in this order.
+  const present = Object.entries({ expiry, holder, transaction_id: transactionId, cvv }).filter(
+    ([, text]) => text !== undefined,
+  );
+  const hashed = [number, subject, ...present.flat()];
+  if (!hashed.every((text) => typeof text === "string")) {
+    throw new UsageError("a card is an object with a `number`, and its number, subject and details are strings");
+  }
+  const commitment = taggedHash(present.length > 0 ? "tally/v1/card-details" : "tally/v1/card", salt, ...hashed);
+  const details =
+    present.length > 0 ? { expiry, holder, transactionId, cvv: cvv === undefined ? cvv : Buffer.from(cvv) } : undefined;
+  return {
+    fields: tokenFields(domain, { action: IntentAction.TOKENIZE, card: commitment }),
+    send: (service, intent, call) =>
+      service.tokenize({ intent, salt, card: Buffer.from(number), subject, details }, call),
+    read({ token, created, rule }, requestId) {
+      if (!/^[\w-]{12,64}$/.test(token) || isCardNumber(token) || digitsOf(token).includes(digitsOf(number))) {
+        throw new WrongAnswer("the result is not a card token");
+      }
+      return { requestId, rule, token, created };
+    },
+  };
+}
+
+export function revealCall(
+  domain: string,
+  params: RevealParams,
+  { note = "" }: Options,
+): Call<RevealResponse, Revealed> {
+  const { token, purpose } = params;
+  checkLogged({ domain, token, purpose, note });
+  if (!Object.hasOwn(FORMS, params.form)) throw new UsageError('`form` must be "full", "masked" or "bin-last4"');
+  const { form, pattern } = FORMS[params.form];
+  return {
+    fields: tokenFields(domain, { action: IntentAction.REVEAL, purpose, token, form }),
+    send: (service, intent, call) => service.reveal({ intent }, call),
+    read({ value, details, rule }, requestId) {
+      const number = new TextDecoder().decode(value);
+      if (!pattern.test(number) || (params.form === "full" && !isCardNumber(number))) {
+        throw new WrongAnswer(`the result is not a card number in the form "${params.form}"`);
+      }
+      const { expiry, holder, transactionId } = details ?? {};
+      return { requestId, rule, number: new Secret(number), details: new Secret({ expiry, holder, transactionId }) };
+    },
+  };
+}
+
+export function signTicket(
+  profile: Profile,
+  audience: string,
+  domain: string,
+  subject: string,
+  returnUrl?: string,
+): string {
+  checkLogged({ domain, subject });
+  if (![domain, subject].every((name) => /^[\w.-]{1,64}$/.test(name))) {
+    throw new UsageError("a domain or subject has 1 to 64 letters, digits and `._-`");
+  }
+  const ticket = {
+    id: hex(randomBytes(TICKET_ID_BYTES)),
+    audience,
+    domain,
+    subject,
+    expires_at_ms: Date.now() + TICKET_MS,
+  };
+  const payload = Buffer.from(JSON.stringify({ ...ticket, return_url: returnUrl || undefined }));
+  return [payload, profile.sign(preAuthentication(TICKET_TYPE, payload))].map(base64url).join(".");
+}

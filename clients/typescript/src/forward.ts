@@ -1,0 +1,98 @@
+// Sends a stored card to a payment processor.
+
+import { randomBytes } from "node:crypto";
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { checkLogged } from "./cards.js";
+import { parseArgument, UsageError, withRequestId } from "./errors.js";
+import { ForwardRequestSchema } from "./gen/tally/v1/forward_pb.js";
+import { IntentAction, IntentKind, KeyPurpose } from "./gen/tally/v1/types_pb.js";
+import { idBytes, type Options, signFields } from "./intent.js";
+import type { Nodes } from "./nodes.js";
+import type { Profile } from "./profile.js";
+import { exposed, Secret } from "./secret.js";
+import { SALT_BYTES, untilApproved } from "./sender.js";
+import { encodeFields, taggedHash } from "./wire.js";
+import { sortedEntries } from "./wrapping.js";
+
+/** One attempt outlasts a node's 10 seconds to connect and 60 to wait. The total adds time to find the home node. */
+const [ATTEMPT_MS, TOTAL_MS] = [90_000, 120_000];
+
+/** The largest amount has 12 digits. */
+const AMOUNT_LIMIT = 10 ** 12;
+
+/** A request to insert a stored card into a route's request, and to send that to the route's processor. */
+export interface Forward {
+  domain: string;
+  token: string;
+  route: string;
+  /** The amount in the currency's minor unit, such as cents. */
+  amount?: number;
+  currency?: string;
+  /** The customer. The node refuses a card that belongs to another. */
+  subject?: string;
+  /** The values of the route's parameters. */
+  values?: Record<string, string>;
+  /** The ID of an earlier request, whose idempotency key the processor receives instead of this request's. */
+  repeats?: string;
+}
+
+/** A signed forward. Store it until the outcome is known, because only these bytes can repeat it. */
+export interface SignedForward {
+  requestId: string;
+  domain: string;
+  /** Holds the values but no card data. Store `request.expose()`; `forward` accepts those bytes as they are. */
+  request: Secret<Uint8Array>;
+}
+
+/** A `SignedForward`, possibly read back from storage. */
+export type StoredForward = Omit<SignedForward, "request"> & { request: Uint8Array | Secret<Uint8Array> };
+
+/** The processor's response (`ForwardResponse` in forward.proto). A status of 500 or above proves nothing. */
+export interface Forwarded {
+  requestId: string;
+  rule: string;
+  status: number;
+  /** The fields that the route selects from the response. They may hold personal data. */
+  fields: Secret<Record<string, string>>;
+  withheld: string[];
+  unreadable: string;
+  idempotencyKey: string;
+}
+
+export function signForward(profile: Profile, forward: Forward, options: Options): SignedForward {
+  const { domain, token, route, amount, currency = "", subject = "", repeats } = forward;
+  checkLogged({ domain, token, route, currency, note: options.note ?? "" });
+  if (typeof subject !== "string") throw new UsageError("`subject` must be a string");
+  if ((amount === undefined) !== (currency === ""))
+    throw new UsageError("`amount` and `currency` must be given together");
+  if (amount !== undefined && !(Number.isInteger(amount) && amount >= 0 && amount < AMOUNT_LIMIT)) {
+    throw new UsageError("`amount` must be a whole number of the currency's minor unit, such as 1250 for 12.50 EUR");
+  }
+  const [salt, entries] = [randomBytes(SALT_BYTES), sortedEntries("values", forward.values ?? {})];
+  const commitment = taggedHash("tally/v1/forward-values", salt, subject, ...entries.flat());
+  const body = encodeFields(token, route, amount ?? 0, currency, commitment, repeats ? idBytes(repeats) : "");
+  const fields = { action: IntentAction.REVEAL, key: domain, kind: IntentKind.KEY_END, purpose: KeyPurpose.TOKENIZE };
+  const { requestId, intent } = signFields(profile, { ...fields, content: encodeFields("forward", body) }, options);
+  const values = entries.map(([name, value]) => ({ name, value }));
+  const request = toBinary(ForwardRequestSchema, create(ForwardRequestSchema, { intent, salt, subject, values }));
+  return { requestId, domain, request: new Secret(request) };
+}
+
+export async function sendForward(nodes: Nodes, signed: StoredForward, options: Options): Promise<Forwarded> {
+  const [{ requestId, domain }, bytes, { waitMs = 0, timeoutMs = TOTAL_MS }] = [
+    signed,
+    exposed(signed.request),
+    options,
+  ];
+  if (!(bytes instanceof Uint8Array)) {
+    throw new UsageError(
+      "`forward` takes the result of `signForward`; to store that, save the bytes of `request.expose()`",
+    );
+  }
+  const request = parseArgument("`request` is not a signed forward", () => fromBinary(ForwardRequestSchema, bytes));
+  const attempt = () => nodes.call(domain, (service, call) => service.forward(request, call), timeoutMs, ATTEMPT_MS);
+  const response = await withRequestId(requestId, () => untilApproved(waitMs, attempt));
+  const { rule, status, withheld, unreadable, idempotencyKey } = response;
+  const fields = new Secret(Object.fromEntries(response.fields.map(({ name, value }) => [name, value])));
+  return { requestId, rule, status, fields, withheld, unreadable, idempotencyKey };
+}

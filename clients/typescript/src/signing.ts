@@ -1,0 +1,82 @@
+// Requests a signature, uploads large content, and waits for approvals.
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { type CallOptions, Code, ConnectError } from "@connectrpc/connect";
+import { NeedsApproval, refusal, Unavailable, WrongAnswer, withRequestId } from "./errors.js";
+import { fittedFields, type Options, type RequestParams } from "./intent.js";
+import type { Nodes, Service } from "./nodes.js";
+import { decodeSigned, findRequest, type Request, type Signed } from "./requests.js";
+import { hasReason, POLL_MS, requestIdOf, type Sender } from "./sender.js";
+
+/** The most that one PutContent call accepts. */
+const CHUNK_BYTES = 1024 * 1024;
+
+const COMPLETED = "A request with this ID was completed, but no node returns its signature. See `tally request proof`.";
+
+/** Verifies that a result is the key's signature over exactly the requested content. Throwing counts as false. */
+export type Check = (signed: Signed) => boolean | Promise<boolean>;
+
+export async function sign(sender: Sender, params: RequestParams, check: Check, options: Options): Promise<Signed> {
+  const [requestId, { waitMs = 0 }] = [requestIdOf(options), options];
+  const fields = fittedFields(sender.nodes.profile, params, options);
+  let mismatch = new WrongAnswer(`the result is not a signature over this request by the pinned key ${params.key}`);
+  const lookUp = (error: unknown) => {
+    // A retry has new timestamps, so the nodes see a different intent with the same ID.
+    if (hasReason(error, "REQUEST_ID_CONFLICT")) mismatch = error;
+    else if (!(error instanceof NeedsApproval && waitMs > 0)) throw error;
+    return waitForResult(sender.nodes, requestId, waitMs);
+  };
+  return withRequestId(requestId, async () => {
+    const signed = await sender
+      .send({ ...options, requestId }, () => ({
+        fields,
+        isCompletedByNodes: true,
+        async send(service, intent, call) {
+          if (fields.contentSha256) await upload(service, fields.contentSha256, params.content, call);
+          return decodeSigned(requestId, await service.sign({ intent }, call));
+        },
+        read: (signed: Signed) => signed,
+      }))
+      .catch(lookUp);
+    const isValid = await Promise.resolve(signed)
+      .then(check)
+      .catch(() => false);
+    if (isValid !== true) throw mismatch;
+    return signed;
+  });
+}
+
+/** Sends the part of the content that the node does not have. The first call only asks how much it has. */
+async function upload(service: Service, sha256: Uint8Array, content: Uint8Array, call: CallOptions): Promise<void> {
+  const size = BigInt(content.length);
+  for (let [offset, piece] = [0n, content.subarray(0, 0)]; offset < size; ) {
+    const { received } = await service.putContent({ sha256, size, offset, piece }, call);
+    if (piece.length > 0 && received <= offset) {
+      throw new ConnectError("the node discarded the content during the upload", Code.Aborted);
+    }
+    [offset, piece] = [received, content.subarray(Number(received), Number(received) + CHUNK_BYTES)];
+  }
+}
+
+async function waitForResult(nodes: Nodes, requestId: string, ms: number): Promise<Signed> {
+  const deadline = performance.now() + ms;
+  for (;;) {
+    const status = await findRequest(nodes, requestId).catch((error) => {
+      if (error instanceof Unavailable) return error;
+      throw error;
+    });
+    if (!(status instanceof Unavailable)) {
+      if (status.signed) return status.signed;
+      if (status.state === "completed") throw refusal("ALREADY_SIGNED", COMPLETED);
+      if (status.state === "refused") throw refusal(status.reason, "The request has ended without a signature.");
+    }
+    const remaining = deadline - performance.now();
+    if (!(remaining > 0)) throw status instanceof Unavailable ? status : unfinished(status);
+    await sleep(Math.min(POLL_MS, remaining));
+  }
+}
+
+const unfinished = ({ state, approvers }: Request) =>
+  state === "waiting"
+    ? refusal("APPROVALS_REQUIRED", "The request is pending approval.", { asked: approvers.join(", ") })
+    : new Unavailable("IN_DOUBT", "The request was received but has no result. Cancel it, then use a new request ID.");
