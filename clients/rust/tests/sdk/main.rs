@@ -8,6 +8,7 @@
     reason = "tests fail loudly"
 )]
 
+mod action_vectors;
 mod calls;
 mod card_vectors;
 mod contract_enums;
