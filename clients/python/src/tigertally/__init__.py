@@ -1,7 +1,8 @@
 """Tigertally client. Ethereum accounts are in `tigertally.evm`."""
 
+from .async_client import AsyncClient
 from .cards import Card, Forward, Forwarded, SignedForward
-from .client import Client, Request, Signed
+from .client import Client
 from .errors import (
     Denied,
     ForwardInDoubt,
@@ -14,18 +15,30 @@ from .errors import (
     UsageError,
     WrongAnswer,
 )
+from .events import Event, EventOptions
 from .intent import Intent, Kind, Options, Order, RequestParams, SignedIntent
+from .jwt import Jwt
+from .keys import Address, Key
 from .profile import Profile
 from .proof import Proof
+from .results import Request, Signed
+from .wrapping import DataKey
 
 __all__ = [
+    "Address",
+    "AsyncClient",
     "Card",
     "Client",
+    "DataKey",
     "Denied",
+    "Event",
+    "EventOptions",
     "Forward",
     "ForwardInDoubt",
     "Forwarded",
     "Intent",
+    "Jwt",
+    "Key",
     "Kind",
     "NeedsApproval",
     "NotSent",

@@ -1,16 +1,20 @@
 """Retries and failover between nodes. The rules match the Rust client's (clients/vectors.json)."""
 
-import os
+import hashlib
 import random
-import threading
 import time
+from collections.abc import Sequence
 from typing import Any, cast
 
 import grpc
 
-from ._contract import message
+from ._contract import decode, encode, path_of
+from ._steps import Sleep, Steps, Wait
+from ._transport import Lane, Transport
 from .errors import Refused, Unreachable, from_rpc_error, unreachable
-from .profile import Profile
+
+# The timeout of a read, which touches only one node's own state, and the interval at which calls poll.
+READ_SECONDS, POLL_SECONDS = 5.0, 1.0
 
 # Two attempts at each of three nodes. More would only delay the error.
 _ATTEMPTS_MAX = 6
@@ -18,102 +22,95 @@ _ATTEMPTS_MAX = 6
 _BACKOFF, _BACKOFF_MAX = 0.15, 2.0
 # Upper bound on a retry delay that a node requests, in seconds.
 _RETRY_AFTER_MAX = 10.0
-# Long enough for the leader to time out a session with an unresponsive signer.
-_ATTEMPT_SECONDS = 20.0
-# Longer than a node needs for a forward: 10 seconds to connect, and up to 60 for the processor's response.
-FORWARD_ATTEMPT_SECONDS = 90.0
+# The timeouts of one attempt and of all attempts. An attempt is long enough for the leader to time out a session with
+# an unresponsive signer.
+_DEFAULT_SECONDS = (20.0, 45.0)
+# A forward takes up to 10 seconds to connect, and 60 for the processor's response. Key generation is as slow.
+_METHOD_SECONDS = {"Forward": (90.0, 120.0), "CreateKey": (90.0, 120.0)}
 # Interval and timeout of liveness probes. They are needed because a suspended node keeps its connections open.
 _PROBE_SECONDS = 1.0
 # One node that cannot reach a quorum may be partitioned. After a second such error, stop retrying.
 _QUORUM_ERRORS_MAX = 2
-
-# The service of each method that is not in SigningService.
-_SERVICES = {
-    "Forward": "ForwardService",
-    "GetProof": "AuditService",
-    "Simulate": "PolicyService",
-    "Tokenize": "TokenService",
-}
-
-_OPTIONS = [
-    ("grpc.enable_retries", 0),
-    ("grpc.enable_http_proxy", 0),
-    ("grpc.max_reconnect_backoff_ms", 1_000),
-    ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.use_local_subchannel_pool", 1),
-    # Fits the approval text of the largest payment file.
-    ("grpc.max_receive_message_length", 32 * 1024 * 1024),
-]
+# The largest chunk that PutContent accepts.
+_CHUNK_BYTES = 1024 * 1024
 
 
 class Nodes:
-    def __init__(self, profile: Profile) -> None:
-        self.endpoints = list(profile.endpoints)
-        self._tls = grpc.ssl_channel_credentials(profile.ca, profile.key, profile.cert)
-        self._channels: dict[tuple[int, str, bool], grpc.Channel] = {}
-        self._lock = threading.Lock()
+    def __init__(self, endpoints: Sequence[str], transport: Transport) -> None:
+        self.endpoints, self.transport = list(endpoints), transport
         self._preferred_node: dict[str, int] = {}
 
-    def close(self) -> None:
-        with self._lock:
-            for name in [name for name in self._channels if name[0] == os.getpid()]:
-                self._channels.pop(name).close()
-
-    def _channel(self, endpoint: str, for_forwards: bool = False) -> grpc.Channel:
-        # A channel inherited across `fork` hangs (grpc/grpc#13873), so each process opens its own.
-        # A node serves 100 calls per connection, and a slow processor must not block other calls.
-        name = (os.getpid(), endpoint, for_forwards)
-        with self._lock:
-            if name not in self._channels:
-                address = endpoint.removeprefix("https://").rstrip("/")
-                self._channels[name] = grpc.secure_channel(address, self._tls, _OPTIONS)
-            return self._channels[name]
-
-    def _is_alive(self, endpoint: str) -> bool:
-        check: Any = self._channel(endpoint).unary_unary("/grpc.health.v1.Health/Check")
+    def _is_alive(self, endpoint: str) -> Steps[bool]:
+        check = self.transport.start(endpoint, Lane.CALLS, "/grpc.health.v1.Health/Check", b"", _PROBE_SECONDS, None)
         try:
-            check(b"", timeout=_PROBE_SECONDS)
+            yield Wait(check)
         except grpc.RpcError as error:
             return not isinstance(from_rpc_error(cast(grpc.Call, error), endpoint), Unreachable)
+        finally:
+            check.cancel()
         return True
 
-    def once(self, endpoint: str, method: str, request: bytes, seconds: float, failover: bool = False) -> Any:
-        """Makes one attempt. Fails early if this node is unresponsive while another responds."""
-        service = _SERVICES.get(method, "SigningService")
-        call: Any = self._channel(endpoint, method == "Forward").unary_unary(f"/tally.v1.{service}/{method}")
-        response = call.future(request, timeout=seconds, metadata=[("tally-failover", "1")] if failover else None)
-        others = [other for other in self.endpoints if other != endpoint]
-        try:
-            while True:
-                try:
-                    return message(f"{method}Response").FromString(response.result(_PROBE_SECONDS))
-                except grpc.FutureTimeoutError:
-                    if not self._is_alive(endpoint) and any(map(self._is_alive, others)) and not response.done():
-                        raise unreachable("the node is unresponsive", endpoint) from None
-                except grpc.RpcError as error:
-                    raise from_rpc_error(cast(grpc.Call, error), endpoint) from None
-        finally:
-            response.cancel()
+    def _only_others_are_alive(self, endpoint: str) -> Steps[bool]:
+        if (yield from self._is_alive(endpoint)):
+            return False
+        for other in self.endpoints:
+            if other != endpoint and (yield from self._is_alive(other)):
+                return True
+        return False
 
-    def call(self, key: str, method: str, request: bytes, seconds: float) -> Any:
+    def once(self, endpoint: str, method: str, request: bytes, seconds: float, failover: bool = False) -> Steps[Any]:
+        """Makes one attempt. Fails early if this node is unresponsive while another responds."""
+        lane = Lane.FORWARDS if method == "Forward" else Lane.CALLS
+        metadata = (("tally-failover", "1"),) if failover else None
+        call = self.transport.start(endpoint, lane, path_of(method), request, seconds, metadata)
+        try:
+            while (response := (yield Wait(call, _PROBE_SECONDS))) is None:
+                if (yield from self._only_others_are_alive(endpoint)) and not call.done():
+                    raise unreachable("the node is unresponsive", endpoint)
+            return decode(f"{method}Response", response)
+        except grpc.RpcError as error:
+            raise from_rpc_error(cast(grpc.Call, error), endpoint) from None
+        finally:
+            call.cancel()
+
+    def _upload(self, endpoint: str, content: bytes, seconds: float) -> Steps[None]:
+        """Sends the part of an intent's detached content that the node does not have."""
+        whole = {"sha256": hashlib.sha256(content).digest(), "size": len(content)}
+        # The first call only asks how much the node has.
+        offset, chunk = 0, b""
+        while offset < len(content):
+            request = encode("PutContentRequest", **whole, offset=offset, piece=chunk)
+            received = (yield from self.once(endpoint, "PutContent", request, seconds)).received
+            if chunk and received <= offset:
+                raise unreachable("the node discarded the content during the upload", endpoint)
+            offset, chunk = received, content[received : received + _CHUNK_BYTES]
+
+    def call(
+        self, key: str, method: str, request: bytes, seconds: float | None = None, detached: bytes = b""
+    ) -> Steps[Any]:
         """Retries until the outcome is final, starting with the node that last succeeded for the key."""
-        deadline, count, first = time.monotonic() + seconds, len(self.endpoints), self._preferred_node.get(key, 0)
+        attempt_seconds, total_seconds = _METHOD_SECONDS.get(method, _DEFAULT_SECONDS)
+        deadline = time.monotonic() + (total_seconds if seconds is None else seconds)
+        count, first = len(self.endpoints), self._preferred_node.get(key, 0)
         best_error, home = unreachable("timed out", "the cluster"), None
         attempts, attempts_max, quorum_errors, retry_after = 0, _ATTEMPTS_MAX, 0, 0.0
         # A call skips at most one stalled disk and then waits, because all disks may be slow together.
         may_skip = count > 1
-        attempt_seconds = FORWARD_ATTEMPT_SECONDS if method == "Forward" else _ATTEMPT_SECONDS
         while attempts < attempts_max:
             rounds, jitter = attempts // count, random.random() / 2
             backoff = min(_BACKOFF * 2 ** min(rounds - 1, 16), _BACKOFF_MAX) * (0.5 + jitter) if rounds else 0.0
             pause, retry_after = retry_after * (1 + jitter) or backoff, 0.0
             if time.monotonic() + pause >= deadline:
                 break
-            time.sleep(pause)
+            if pause:
+                yield Sleep(pause)
             index, attempts = (first + attempts) % count if home is None else home, attempts + 1
             try:
+                endpoint = self.endpoints[index]
+                if detached:
+                    yield from self._upload(endpoint, detached, min(deadline - time.monotonic(), attempt_seconds))
                 timeout = min(deadline - time.monotonic(), attempt_seconds)
-                response = self.once(self.endpoints[index], method, request, timeout, may_skip and home is None)
+                response = yield from self.once(endpoint, method, request, timeout, may_skip and home is None)
                 self._preferred_node[key] = index
                 return response
             except Refused as error:

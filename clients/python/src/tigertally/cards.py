@@ -1,18 +1,20 @@
-"""Builds the requests for cards: tokenizing, forwarding to a payment processor, and tickets for the card form."""
+"""Cards: tokenizing, revealing, forwarding to a payment processor, and tickets for the card form."""
 
-import base64
-import hashlib
 import json
 import re
 import secrets
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from itertools import chain
+from typing import Unpack
 
-from ._contract import encode, message
-from .errors import UsageError
-from .intent import Options, id_bytes, pre_authentication, sign_fields
+from ._contract import encode, encode_numbered
+from ._encoding import base64url, tagged_hash
+from ._session import Draft, Seed, Session, about
+from ._steps import Steps
+from .errors import UsageError, WrongAnswer
+from .intent import KIND_EXACT, Action, Options, Purpose, id_bytes, pre_authentication, sign_fields, without_approval
 from .profile import Profile
 
 TICKET_TYPE = "application/vnd.tally.ticket.v1+json"
@@ -20,9 +22,10 @@ TICKET_TYPE = "application/vnd.tally.ticket.v1+json"
 # The longest life of a ticket that the collector accepts.
 TICKET_SECONDS = 30 * 60
 
-# The numbers of `IntentBody` (types.proto, token.proto and forward.proto).
-_ACTION_TOKENIZE, _ACTION_REVEAL, _KIND_TOKEN_CALL, _KIND_EXACT, _PURPOSE_TOKENIZE = 42, 43, 42, 22, 5
-_SALT_BYTES = 32
+# The numbers of `IntentBody.kind` and `TokenCallBody.form` (types.proto and token.proto).
+_KIND_TOKEN_CALL, _FORM_FULL, _FORM_MASKED = 42, 1, 2
+_TOKEN = "[A-Za-z0-9_-]{1,64}"
+_HTTP_STATUSES = range(100, 1000)
 
 # The largest amount has 12 digits.
 _AMOUNT_LIMIT = 10**12
@@ -30,7 +33,7 @@ _AMOUNT_LIMIT = 10**12
 
 @dataclass(frozen=True)
 class Card:
-    """A card to store. `expiry` is YYYY-MM. `repr` shows nothing."""
+    """A card to store, or a revealed one. `expiry` is YYYY-MM. `repr` shows nothing."""
 
     number: str = field(repr=False)
     expiry: str | None = field(default=None, repr=False)
@@ -83,94 +86,134 @@ class Forwarded:
     idempotency_key: str
 
 
-def _tagged_hash(tag: str, salt: bytes, texts: Iterable[str], pairs: Iterable[tuple[str, str]]) -> bytes:
-    fields = [tag.encode(), salt, *(text.encode() for part in (texts, *pairs) for text in part)]
-    return hashlib.sha256(b"".join(len(item).to_bytes(8) + item for item in fields)).digest()
-
-
-def card_commitment(salt: bytes, card: Card, subject: str) -> bytes:
-    """The salted hash that stands for a card in its intent (`TokenizeRequest.salt` in token.proto)."""
-    tag = "tally/v1/card-details" if card.details() else "tally/v1/card"
-    return _tagged_hash(tag, salt, [card.number, subject], card.details().items())
-
-
-def values_commitment(salt: bytes, subject: str, values: Mapping[str, str]) -> bytes:
-    """The salted hash that stands for a forward's values (`ForwardRequest.salt` in forward.proto)."""
-    return _tagged_hash("tally/v1/forward-values", salt, [subject], sorted(values.items()))
-
-
-def _varint(number: int) -> bytes:
-    return bytes([number]) if number < 0x80 else bytes([number & 0x7F | 0x80]) + _varint(number >> 7)
-
-
-def _numbered(*fields: bytes | int) -> bytes:
-    """Canonically encodes fields 1, 2, 3... of a message of `tally.formats.v1`, which the descriptor set lacks."""
-    return b"".join(
-        _varint(number << 3) + _varint(value)
-        if isinstance(value, int)
-        else _varint(number << 3 | 2) + _varint(len(value)) + value
-        for number, value in enumerate(fields, 1)
-        if value
+def tokenize(session: Session, /, domain: str, card: Card, subject: str = "", **options: Unpack[Options]) -> Steps[str]:
+    """Stores a card, and returns its card token. A card that already has a token keeps its details."""
+    if not isinstance(card, Card) or not all(isinstance(text, str) for text in (card.number, *card.details().values())):
+        raise UsageError('`card` must be a `Card` whose fields are strings, such as Card(number, expiry="2030-12")')
+    _refuse_card_numbers(options, domain)
+    answer = yield from session.submit(
+        lambda seed: tokenize_draft(domain, card, subject, seed.salt), without_approval(options)
     )
+    token = str(answer.response.token)
+    with about(answer.request_id):
+        # A caller stores the token in the clear.
+        if not re.fullmatch(_TOKEN, token) or _is_card_number(token) or _digits(card.number) in _digits(token):
+            raise WrongAnswer("the result is not a card token")
+    return token
 
 
-def _sign(profile: Profile, options: Options, *public: str, **fields: object) -> tuple[str, Any]:
-    # The intent stays in the audit log, so a card number that is passed by mistake must not get into it.
-    if any(_is_card_number(text) for text in (*public, options.get("note", ""))):
-        raise UsageError("the domain, token, route or note looks like a card number; these are logged as they are")
-    intent = sign_fields(profile, fields | {"purpose": _PURPOSE_TOKENIZE}, options)
-    return intent.request_id, message("Envelope").FromString(intent.envelope)
+def reveal(
+    session: Session, /, domain: str, token: str, purpose: str, *, full: bool = False, **options: Unpack[Options]
+) -> Steps[Card]:
+    """Returns a card whose number is masked up to its last four digits, or with `full=True` the whole card.
+
+    `purpose` is the reason for the call, as the policy names it.
+    """
+    _refuse_card_numbers(options, domain, token, purpose)
+    answer = yield from session.submit(lambda _: reveal_draft(domain, token, purpose, full), options)
+    number, details = answer.response.value.decode(errors="replace"), answer.response.details
+    is_valid = number.isdigit() and _is_card_number(number) if full else re.fullmatch(r"\*{8,15}[0-9]{4}", number)
+    with about(answer.request_id):
+        if not is_valid:
+            raise WrongAnswer(f"the result is not a {'whole' if full else 'masked'} card number")
+    return Card(number, details.expiry or None, details.holder or None, details.transaction_id or None)
 
 
-def _is_card_number(text: str) -> bool:
-    """Card tokens that have only digits fail the Luhn check."""
-    if not re.fullmatch("[0-9]{12,19}", digits := re.sub("[ -]", "", text)):
-        return False
-    return sum(sum(divmod(int(digit) * (1 + index % 2), 10)) for index, digit in enumerate(digits[::-1])) % 10 == 0
+def forward(session: Session, /, signed: Forward | SignedForward, **options: Unpack[Options]) -> Steps[Forwarded]:
+    """Has the home node send the request at most once, and returns the processor's response, even a decline.
 
+    Repeating the call returns the same response. Only the same client can repeat a `Forward`, by its `request_id`.
+    Any process can repeat a stored `SignedForward`.
 
-def tokenize_request(profile: Profile, domain: str, card: Card, subject: str, options: Options) -> tuple[str, bytes]:
-    """Returns the request ID and an encoded `TokenizeRequest`."""
-    salt = secrets.token_bytes(_SALT_BYTES)
-    content = encode("TokenCallBody", action=_ACTION_TOKENIZE, card=card_commitment(salt, card, subject))
-    request_id, intent = _sign(
-        profile, options, domain, action=_ACTION_TOKENIZE, key=domain, kind=_KIND_TOKEN_CALL, content=content
-    )
-    details = {name: value.encode() if name == "cvv" else value for name, value in card.details().items()}
-    return request_id, encode(
-        "TokenizeRequest", intent=intent, salt=salt, card=card.number.encode(), subject=subject, details=details or None
+    After `NotSent`, nothing was charged so far. After `ForwardInDoubt`, only the processor knows. After any other
+    `Unavailable`, the card may have been charged: repeat the call to find out.
+    """
+    if isinstance(signed, Forward):
+        _refuse_card_numbers(options, signed.domain, signed.token, signed.route)
+        answer = yield from session.submit(lambda seed: forward_draft(signed, seed.salt), options)
+        request_id, response = answer.request_id, answer.response
+    elif options.keys() - {"wait", "timeout"}:
+        raise UsageError("a signed forward takes only `wait` and `timeout`; pass other options to `sign_forward`")
+    else:
+        request_id, wait, timeout = signed.request_id, options.get("wait", 0), options.get("timeout")
+        with about(request_id):
+            response = yield from session.send(signed.domain, "Forward", signed.request, wait, timeout)
+    with about(request_id):
+        if response.status not in _HTTP_STATUSES:
+            raise WrongAnswer("the result has no HTTP status; look up the payment at the processor")
+    fields, withheld = {item.name: item.value for item in response.fields}, tuple(response.withheld)
+    return Forwarded(
+        request_id, response.rule, response.status, fields, withheld, response.unreadable, response.idempotency_key
     )
 
 
 def sign_forward(profile: Profile, forward: Forward, options: Options) -> SignedForward:
-    amount, salt = forward.amount, secrets.token_bytes(_SALT_BYTES)
+    _refuse_card_numbers(options, forward.domain, forward.token, forward.route)
+    draft = forward_draft(forward, Seed().salt)
+    intent = sign_fields(profile, draft.intent, options)
+    return SignedForward(intent.request_id, forward.domain, draft.encode(intent))
+
+
+def tokenize_draft(domain: str, card: Card, subject: str, salt: bytes) -> Draft:
+    """The intent has only a salted hash of the card (`TokenizeRequest.salt` in token.proto)."""
+    tag = "tally/v1/card-details" if card.details() else "tally/v1/card"
+    commitment = tagged_hash(tag, salt, card.number, subject, *chain(*card.details().items()))
+    content = encode("TokenCallBody", action=Action.TOKENIZE, card=commitment)
+    details = {name: value.encode() if name == "cvv" else value for name, value in card.details().items()}
+    beside = {"salt": salt, "card": card.number.encode(), "subject": subject, "details": details or None}
+    return Draft("Tokenize", _fields(Action.TOKENIZE, domain, _KIND_TOKEN_CALL, content), beside)
+
+
+def reveal_draft(domain: str, token: str, purpose: str, full: bool) -> Draft:
+    form = _FORM_FULL if full else _FORM_MASKED
+    content = encode("TokenCallBody", action=Action.REVEAL, purpose=purpose, token=token, form=form)
+    return Draft("Reveal", _fields(Action.REVEAL, domain, _KIND_TOKEN_CALL, content))
+
+
+def forward_draft(forward: Forward, salt: bytes) -> Draft:
+    """The intent has only a salted hash of the subject and the values (`ForwardRequest.salt` in forward.proto)."""
+    amount = forward.amount
     if (amount is None) != (forward.currency == ""):
         raise UsageError("`amount` and `currency` must be given together")
     if amount is not None and (type(amount) is not int or not 0 <= amount < _AMOUNT_LIMIT):
         raise UsageError("`amount` must be a whole number of the currency's minor unit, such as 1250 for 12.50 EUR")
     if not all(isinstance(value, str) for value in forward.values.values()):
         raise UsageError("every entry of `values` must be a string")
-    body = _numbered(
+    values = sorted(forward.values.items())
+    body = encode_numbered(
         forward.token.encode(),
         forward.route.encode(),
         amount or 0,
         forward.currency.encode(),
-        values_commitment(salt, forward.subject, forward.values),
+        tagged_hash("tally/v1/forward-values", salt, forward.subject, *chain(*values)),
         id_bytes(forward.repeats) if forward.repeats else b"",
     )
-    fields = {"action": _ACTION_REVEAL, "key": forward.domain, "kind": _KIND_EXACT}
-    public = (forward.domain, forward.token, forward.route)
-    request_id, intent = _sign(profile, options, *public, **fields, content=_numbered(b"forward", body))
-    values = [{"name": name, "value": value} for name, value in sorted(forward.values.items())]
-    request = encode("ForwardRequest", intent=intent, salt=salt, subject=forward.subject, values=values)
-    return SignedForward(request_id, forward.domain, request)
+    named = [{"name": name, "value": value} for name, value in values]
+    intent = _fields(Action.REVEAL, forward.domain, KIND_EXACT, encode_numbered(b"forward", body))
+    return Draft("Forward", intent, {"salt": salt, "subject": forward.subject, "values": named})
 
 
-def decode_forwarded(request_id: str, response: Any) -> Forwarded:
-    fields, withheld = {item.name: item.value for item in response.fields}, tuple(response.withheld)
-    return Forwarded(
-        request_id, response.rule, response.status, fields, withheld, response.unreadable, response.idempotency_key
-    )
+def _fields(action: Action, domain: str, kind: int, content: bytes) -> dict[str, object]:
+    return {"action": action, "key": domain, "kind": kind, "content": content, "purpose": Purpose.TOKENIZE}
+
+
+def _refuse_card_numbers(options: Options, *public: str) -> None:
+    # The intent stays in the audit log, so a card number that is passed by mistake must not get into it.
+    if any(_is_card_number(text) for text in (*public, options.get("note", ""))):
+        raise UsageError(
+            "the domain, token, route, purpose or note looks like a card number; these are logged as they are"
+        )
+
+
+def _digits(text: str) -> str:
+    return re.sub("[ -]", "", text)
+
+
+def _is_card_number(text: str) -> bool:
+    """Card tokens that have only digits fail the Luhn check."""
+    if not re.fullmatch("[0-9]{12,19}", digits := _digits(text)):
+        return False
+    return sum(sum(divmod(int(digit) * (1 + index % 2), 10)) for index, digit in enumerate(digits[::-1])) % 10 == 0
 
 
 def sign_ticket(profile: Profile, audience: str, domain: str, subject: str, return_url: str | None) -> str:
@@ -185,4 +228,4 @@ def sign_ticket(profile: Profile, audience: str, domain: str, subject: str, retu
     }
     payload = json.dumps(ticket | ({"return_url": return_url} if return_url else {})).encode()
     _, signature = profile.sign(pre_authentication(TICKET_TYPE, payload))
-    return ".".join(base64.urlsafe_b64encode(part).decode().rstrip("=") for part in (payload, signature))
+    return f"{base64url(payload)}.{base64url(signature)}"

@@ -1,12 +1,13 @@
 """A request and its signed envelope (docs/integrate/clients.md, "An intent, step by step")."""
 
+import hashlib
 import re
 import secrets
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import TypedDict
+from typing import Any, TypedDict
 
 from ._contract import encode
 from .errors import UsageError
@@ -15,6 +16,8 @@ from .profile import Profile
 INTENT_TYPE = "application/vnd.tally.intent.v1+protobuf"
 CANCELLATION_TYPE = "application/vnd.tally.cancellation.v1+protobuf"
 ACTION_SIGN = 1
+# The kind of content that names its own action (`ExactContent` in request.proto).
+KIND_EXACT = 22
 
 # Default validity period of a request.
 DEFAULT_VALIDITY_SECONDS = 300
@@ -22,10 +25,13 @@ DEFAULT_VALIDITY_SECONDS = 300
 # Every rule that requires approval allows this validity period.
 DEFAULT_WINDOW_SECONDS = 24 * 60 * 60
 
-# Limits that nodes enforce: envelope size, note size, and validity period without and with approval.
-_ENVELOPE_MAX_BYTES = 64 * 1024
+# Limits that nodes enforce: envelope size, size of detached content, note size, and validity period without and with approval.
+_ENVELOPE_MAX_BYTES, _DETACHED_MAX_BYTES = 64 * 1024, 16 * 1024 * 1024
 _NOTE_MAX_BYTES = 256
 _SHORT_MAX_MS, _LONG_MAX_MS = 10 * 60_000, 24 * 60 * 60_000
+
+# A derivation path has at most five steps, and no hardened one.
+_PATH_MAX_STEPS, _HARDENED = 5, 2**31
 
 # The longest `@approval_window` that a rule can have.
 _WINDOW_MAX_MS = 7 * _LONG_MAX_MS
@@ -45,10 +51,36 @@ class Kind(IntEnum):
     PERSONAL_MESSAGE = 51
     PSBT = 60
     BITCOIN_MESSAGE = 61
+    SOLANA_TRANSACTION = 62
+    SOLANA_MESSAGE = 63
 
 
-_PURPOSES = {Kind.MESSAGE: 2, Kind.PERSONAL_MESSAGE: 2, Kind.RAW_DIGEST: 3}
-_PURPOSE_TRANSACTION = 1
+class Action(IntEnum):
+    """The values of `IntentAction` (types.proto) that this package sends."""
+
+    SIGN = ACTION_SIGN
+    CREATE_KEY = 2
+    CREATE_HSM_KEY = 3
+    GENERATE_DATA_KEY = 4
+    WRAP = 5
+    UNWRAP = 6
+    REWRAP = 7
+    TOKENIZE = 42
+    REVEAL = 43
+
+
+class Purpose(IntEnum):
+    """`KeyPurpose` in types.proto."""
+
+    TRANSACTION = 1
+    MESSAGE = 2
+    RAW = 3
+    WRAP = 4
+    TOKENIZE = 5
+
+
+_PURPOSES = {Kind.MESSAGE: Purpose.MESSAGE, Kind.PERSONAL_MESSAGE: Purpose.MESSAGE, Kind.RAW_DIGEST: Purpose.RAW}
+_DETACHABLE = (Kind.BANK_PAYMENTS, Kind.PSBT)
 
 
 @dataclass(frozen=True)
@@ -63,7 +95,7 @@ class RequestParams:
 
 
 class Options(TypedDict, total=False):
-    """Options for signing calls. Times are in seconds."""
+    """Options for calls that send an intent. Times are in seconds."""
 
     request_id: str
     """The idempotency key: 32 hex digits or a UUID. Store it before the call. Each ID is signed at most once."""
@@ -75,7 +107,7 @@ class Options(TypedDict, total=False):
     wait: float
     """How long to wait for approval before raising `NeedsApproval`."""
     timeout: float
-    """The total timeout across all attempts. Defaults to 45."""
+    """The total timeout across all attempts. Defaults to 45, or to 120 for `create_key` and `forward`."""
 
 
 @dataclass(frozen=True)
@@ -84,12 +116,25 @@ class SignedIntent:
 
     request_id: str
     envelope: bytes
+    detached: bytes = field(default=b"", repr=False)
+    """Content that is too large for the envelope, and is uploaded before it."""
 
 
 def id_bytes(request_id: str) -> bytes:
     if not re.fullmatch("[0-9a-fA-F]{32}", digits := str(request_id).replace("-", "")):
         raise UsageError("the request ID must be 32 hex digits or a UUID")
     return bytes.fromhex(digits)
+
+
+def checked_path(path: Sequence[int]) -> Sequence[int]:
+    if len(path) > _PATH_MAX_STEPS or not all(type(step) is int and 0 <= step < _HARDENED for step in path):
+        raise UsageError("a path is a list of at most five indices below 2**31, such as [0, 7] for m/0/7")
+    return path
+
+
+def without_approval(options: Options) -> Options:
+    """For the actions that no rule can make wait. Nodes refuse the long validity that `wait` implies."""
+    return options | {"wait": 0}
 
 
 def pre_authentication(payload_type: str, payload: bytes) -> bytes:
@@ -106,20 +151,23 @@ def envelope(profile: Profile, payload_type: str, payload: bytes) -> bytes:
 
 def sign_intent(profile: Profile, params: RequestParams, options: Options, now_ms: int | None = None) -> SignedIntent:
     """Builds and signs an intent. Generates a request ID if `options` has none."""
-    fields = {
-        "action": ACTION_SIGN,
+    return sign_fields(profile, signing_fields(params), options, now_ms)
+
+
+def signing_fields(params: RequestParams) -> dict[str, object]:
+    return {
+        "action": Action.SIGN,
         "key": params.key,
-        "path": params.path,
+        "path": checked_path(params.path),
         "kind": params.kind,
         "chain": params.chain,
         "content": params.content,
-        "purpose": _PURPOSES.get(params.kind, _PURPOSE_TRANSACTION),
+        "purpose": _PURPOSES.get(params.kind, Purpose.TRANSACTION),
     }
-    return sign_fields(profile, fields, options, now_ms)
 
 
 def sign_fields(
-    profile: Profile, fields: Mapping[str, object], options: Options, now_ms: int | None = None
+    profile: Profile, fields: Mapping[str, Any], options: Options, now_ms: int | None = None
 ) -> SignedIntent:
     """Signs an intent of any action. `fields` are those fields of `IntentBody` that describe the action."""
     if unknown := sorted(options.keys() - Options.__optional_keys__):
@@ -137,21 +185,25 @@ def sign_fields(
         valid_ms = min(valid_ms, _LONG_MAX_MS - _BACKDATE_MIN_MS)
         longest = _SHORT_MAX_MS if valid_ms <= _SHORT_MAX_MS - _BACKDATE_MIN_MS else _LONG_MAX_MS
     now_ms = time.time_ns() // 1_000_000 if now_ms is None else now_ms
-    body = encode(
-        "IntentBody",
-        request_id=request_id,
-        tenant=profile.tenant,
-        client=profile.client,
-        not_before_ms=now_ms - min(longest - valid_ms, _BACKDATE_MAX_MS),
-        expires_at_ms=now_ms + valid_ms,
-        note=note,
-        cluster=profile.cluster,
+    body = {
+        "request_id": request_id,
+        "tenant": profile.tenant,
+        "client": profile.client,
+        "not_before_ms": now_ms - min(longest - valid_ms, _BACKDATE_MAX_MS),
+        "expires_at_ms": now_ms + valid_ms,
+        "note": note,
+        "cluster": profile.cluster,
         **fields,
-    )
-    encoded = envelope(profile, INTENT_TYPE, body)
-    if len(encoded) > _ENVELOPE_MAX_BYTES:
-        raise UsageError("the request exceeds 64 KiB; use `tally sign` for larger files")
-    return SignedIntent(request_id.hex(), encoded)
+    }
+    content = fields.get("content", b"")
+    if len(content) < _ENVELOPE_MAX_BYTES:
+        encoded = envelope(profile, INTENT_TYPE, encode("IntentBody", **body))
+        if len(encoded) <= _ENVELOPE_MAX_BYTES:
+            return SignedIntent(request_id.hex(), encoded)
+    if fields.get("kind") not in _DETACHABLE or len(content) > _DETACHED_MAX_BYTES:
+        raise UsageError("the request exceeds 64 KiB, or 16 MiB for a PSBT or a bank payment file")
+    body |= {"content": b"", "content_sha256": hashlib.sha256(content).digest(), "content_size": len(content)}
+    return SignedIntent(request_id.hex(), envelope(profile, INTENT_TYPE, encode("IntentBody", **body)), content)
 
 
 Order = RequestParams

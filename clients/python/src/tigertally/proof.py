@@ -1,17 +1,28 @@
 """Fetches the proof that a request's signatures are in a node's audit log."""
 
+import base64
 import time
 from dataclasses import dataclass, field
+from typing import Any
 
-from ._contract import encode
-from ._nodes import Nodes
-from .errors import Refused, Unavailable, UsageError
+from google.protobuf.empty_pb2 import Empty
+from google.protobuf.message import DecodeError
+from google.protobuf.unknown_fields import UnknownFieldSet
+
+from ._contract import decode, encode
+from ._nodes import POLL_SECONDS
+from ._session import Session, about
+from ._steps import Sleep, Steps
+from .errors import Refused, Unavailable, UsageError, WrongAnswer
 from .intent import id_bytes
 
-# The timeout of one call, in which a node may read its archive, and the pause between two passes over the nodes.
-_PROOF_SECONDS, _POLL_SECONDS = 20.0, 1.0
+# The timeout of one call, in which a node may read its archive.
+_PROOF_SECONDS = 20.0
 # A checkpoint has at most 100 signatures, including the node's own.
 _COSIGNATURES_MAX = 99
+_HEADER = "c2sp.org/tlog-proof@v1\nextra "
+# The field numbers of `Entry.completed`, and of its tenant and request ID (entry.proto).
+_COMPLETED, _TENANT, _REQUEST_ID = 16, 1, 2
 
 
 @dataclass(frozen=True)
@@ -26,24 +37,50 @@ class Proof:
     cosignatures: int
 
 
-def fetch_proof(nodes: Nodes, tenant: str, request_id: str, cosignatures: int, wait: float) -> Proof:
+def fetch_proof(session: Session, /, request_id: str, *, cosignatures: int = 0, wait: float = 0) -> Steps[Proof]:
+    """Returns the proof of a signed request, from the first node that has one with enough cosignatures.
+
+    It keeps asking for `wait` seconds. An error concerns only the proof: never sign again because of it.
+    """
     if not (isinstance(cosignatures, int) and 0 <= cosignatures <= _COSIGNATURES_MAX and wait >= 0):
         raise UsageError("`cosignatures` must be an integer from 0 to 99, and `wait` must not be negative")
-    query = encode("GetProofRequest", tenant=tenant, request_id=id_bytes(request_id), min_cosignatures=cosignatures)
-    deadline = time.monotonic() + wait
-    while True:
-        errors = []
-        for endpoint in nodes.endpoints:
-            try:
-                response = nodes.once(endpoint, "GetProof", query, _PROOF_SECONDS)
+    tenant, wanted, deadline = session.profile.tenant, id_bytes(request_id), time.monotonic() + wait
+    query = encode("GetProofRequest", tenant=tenant, request_id=wanted, min_cosignatures=cosignatures)
+    with about(wanted.hex()):
+        while True:
+            errors = []
+            for endpoint in session.nodes.endpoints:
+                try:
+                    response = yield from session.nodes.once(endpoint, "GetProof", query, _PROOF_SECONDS)
+                except Refused as error:
+                    errors.append(error)
+                    continue
+                if not _is_about(response, tenant, wanted) or response.cosignatures < cosignatures:
+                    raise WrongAnswer(f"{endpoint} did not return the proof that was asked for")
                 return Proof(response.proof, response.intent or None, response.cosignatures)
-            except Refused as error:
-                errors.append(error)
-        best, remaining = min(errors, key=_rank), deadline - time.monotonic()
-        if not isinstance(best, Unavailable) or remaining <= 0:
-            best.request_id = id_bytes(request_id).hex()
-            raise best
-        time.sleep(min(_POLL_SECONDS, remaining))
+            best, remaining = min(errors, key=_rank), deadline - time.monotonic()
+            if not isinstance(best, Unavailable) or remaining <= 0:
+                raise best
+            yield Sleep(min(POLL_SECONDS, remaining))
+
+
+def _is_about(response: Any, tenant: str, request_id: bytes) -> bool:
+    """Whether the proof's log entry and its intent name the request."""
+    if response.intent and decode("IntentBody", decode("Envelope", response.intent).payload).request_id != request_id:
+        return False
+    try:
+        entry = base64.b64decode(response.proof.removeprefix(_HEADER).partition("\n")[0], validate=True)
+        completed = _fields(_fields(entry)[_COMPLETED])
+    except (DecodeError, KeyError, TypeError, ValueError):
+        return False
+    names = (completed.get(_TENANT), completed.get(_REQUEST_ID))
+    return response.proof.startswith(_HEADER) and names == (tenant.encode(), request_id)
+
+
+def _fields(encoded: bytes) -> dict[int, Any]:
+    """Reads a message of the audit log, which the descriptor set lacks."""
+    items: Any = UnknownFieldSet(Empty.FromString(encoded))
+    return {item.field_number: item.data for item in items}
 
 
 def _rank(error: Refused) -> int:

@@ -1,0 +1,42 @@
+"""The methods of both clients that call no node."""
+
+import os
+from abc import ABC, abstractmethod
+from typing import Self
+
+from . import cards
+from .intent import DEFAULT_VALIDITY_SECONDS, Options
+from .profile import Profile
+
+
+class BaseClient(ABC):
+    profile: Profile
+
+    @abstractmethod
+    def __init__(self, profile: Profile) -> None: ...
+
+    @classmethod
+    def from_profile(cls, path: str | os.PathLike[str] | None = None) -> Self:
+        """Reads a profile. The path defaults to TALLY_PROFILE, then to client/profile.toml."""
+        return cls(Profile.load(path))
+
+    def ticket(self, form: str, domain: str, subject: str, return_url: str | None = None) -> str:
+        """Signs a ticket, which lets one customer enter one card within 30 minutes. No node is called.
+
+        `form` is the shop's address at `tally-collect`, such as "https://pay.example.com/shops/books".
+        """
+        return cards.sign_ticket(self.profile, form, domain, subject, return_url)
+
+    def sign_forward(
+        self,
+        forward: cards.Forward,
+        *,
+        request_id: str = "",
+        note: str = "",
+        valid_for: float = DEFAULT_VALIDITY_SECONDS,
+    ) -> cards.SignedForward:
+        """Signs a forward, and sends nothing. Sign each request ID once: a second result would conflict with the first."""
+        options: Options = {"note": note, "valid_for": valid_for}
+        return cards.sign_forward(
+            self.profile, forward, options | {"request_id": request_id} if request_id else options
+        )

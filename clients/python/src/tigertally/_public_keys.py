@@ -1,0 +1,97 @@
+"""Pinned public keys, and verification with them."""
+
+import hashlib
+import json
+from typing import TypeAlias
+
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa, utils
+
+from ._encoding import base64url
+from .errors import UsageError
+
+PublicKey: TypeAlias = ed25519.Ed25519PublicKey | ec.EllipticCurvePublicKey | rsa.RSAPublicKey
+
+# The length of an Ed25519 key, of a coordinate, and of r or s.
+_FIELD_BYTES = 32
+_HASHES = {32: hashes.SHA256(), 48: hashes.SHA384(), 64: hashes.SHA512()}
+
+PKCS1 = padding.PKCS1v15()
+PSS = padding.PSS(padding.MGF1(hashes.SHA256()), salt_length=32)
+
+
+def load(pinned: bytes | str) -> PublicKey:
+    """Reads a SubjectPublicKeyInfo in PEM or DER, or the 32 bytes of an Ed25519 key."""
+    try:
+        encoded = pinned.encode() if isinstance(pinned, str) else bytes(memoryview(pinned))
+        if len(encoded) == _FIELD_BYTES and not isinstance(pinned, str):
+            return ed25519.Ed25519PublicKey.from_public_bytes(encoded)
+        if (start := encoded.find(b"-----BEGIN")) >= 0:
+            key = serialization.load_pem_public_key(encoded[start:])
+        else:
+            key = serialization.load_der_public_key(encoded)
+        if isinstance(key, ed25519.Ed25519PublicKey | ec.EllipticCurvePublicKey | rsa.RSAPublicKey):
+            return key
+    except (TypeError, ValueError, UnsupportedAlgorithm):
+        pass
+    raise UsageError(
+        "`public_key` must be the PEM that `tally key export` prints (in UTF-8), the same in DER, "
+        "or the 32 bytes of an Ed25519 key"
+    )
+
+
+def digest_sizes(key: PublicKey) -> tuple[int, ...]:
+    return tuple(_HASHES) if isinstance(key, rsa.RSAPublicKey) else (_FIELD_BYTES,)
+
+
+def verifies_digest(
+    key: PublicKey, digest: bytes, signature: bytes, paddings: tuple[padding.AsymmetricPadding, ...] = (PSS, PKCS1)
+) -> bool:
+    """An RSA public key does not name its padding, so by default either counts. Its HSM signs with only one."""
+    try:
+        if isinstance(key, ed25519.Ed25519PublicKey):
+            key.verify(signature, digest)
+        elif isinstance(key, ec.EllipticCurvePublicKey):
+            r, s = int.from_bytes(signature[:_FIELD_BYTES]), int.from_bytes(signature[_FIELD_BYTES:])
+            key.verify(utils.encode_dss_signature(r, s), digest, ec.ECDSA(utils.Prehashed(hashes.SHA256())))
+            return len(signature) == 2 * _FIELD_BYTES
+        elif len(paddings) > 1:
+            return any(verifies_digest(key, digest, signature, (one,)) for one in paddings)
+        else:
+            key.verify(signature, digest, paddings[0], utils.Prehashed(_HASHES[len(digest)]))
+    except InvalidSignature:
+        return False
+    return True
+
+
+def verifies_message(key: PublicKey, content: bytes, signature: bytes) -> bool:
+    is_hashed = not isinstance(key, ed25519.Ed25519PublicKey)
+    return verifies_digest(key, hashlib.sha256(content).digest() if is_hashed else content, signature)
+
+
+def secp256k1_point(encoded: bytes | str) -> ec.EllipticCurvePublicKey:
+    """Reads a compressed point, which threshold keys have, or the SubjectPublicKeyInfo of an HSM key."""
+    if isinstance(encoded, bytes) and len(encoded) == 1 + _FIELD_BYTES:
+        return ec.EllipticCurvePublicKey.from_encoded_point(ec.SECP256K1(), encoded)
+    key = load(encoded)
+    if not (isinstance(key, ec.EllipticCurvePublicKey) and key.curve.name == "secp256k1"):
+        raise UsageError("the public key is not a secp256k1 key")
+    return key
+
+
+def compressed(key: ec.EllipticCurvePublicKey) -> bytes:
+    return key.public_bytes(serialization.Encoding.X962, serialization.PublicFormat.CompressedPoint)
+
+
+def thumbprint(key: ec.EllipticCurvePublicKey | rsa.RSAPublicKey) -> str:
+    """The JWK thumbprint (RFC 7638) of a P-256 or RSA key."""
+    if isinstance(key, rsa.RSAPublicKey):
+        numbers = {"e": key.public_numbers().e, "n": key.public_numbers().n}
+        members = {name: base64url(value.to_bytes((value.bit_length() + 7) // 8)) for name, value in numbers.items()}
+        members["kty"] = "RSA"
+    else:
+        numbers = {"x": key.public_numbers().x, "y": key.public_numbers().y}
+        members = {name: base64url(value.to_bytes(_FIELD_BYTES)) for name, value in numbers.items()}
+        members |= {"crv": "P-256", "kty": "EC"}
+    return base64url(hashlib.sha256(json.dumps(members, separators=(",", ":"), sort_keys=True).encode()).digest())

@@ -1,0 +1,102 @@
+"""Calls about an earlier request: its state, its cancellation and its outcome."""
+
+import re
+import time
+from typing import Any, Literal
+
+from ._contract import decode, encode
+from ._nodes import READ_SECONDS
+from ._session import Session, about
+from ._steps import Steps
+from .errors import Refused, Unavailable, UsageError, WrongAnswer
+from .intent import CANCELLATION_TYPE, Action, envelope, id_bytes
+from .profile import Profile
+from .results import Request, decode_request
+
+Outcome = Literal["sent", "final", "failed"]
+
+_OUTCOME_TYPE = "application/vnd.tally.outcome.v1+protobuf"
+_PROGRESS = {"sent": 1, "final": 2, "failed": 3}
+_STATE_ORDER = ("received", "waiting", "refused", "completed")
+# The actions of this package that can be pending approval, other than those of the category `sign`.
+_CANCELLED_ACTIONS = {
+    "create_key": Action.CREATE_KEY,
+    "create_hsm_key": Action.CREATE_HSM_KEY,
+    "reveal": Action.REVEAL,
+    "forward": Action.REVEAL,
+}
+
+
+def request(session: Session, /, request_id: str) -> Steps[Request]:
+    """Returns a request's state. Asks each node, since one may have missed it. Does not verify the signature."""
+    wanted = id_bytes(request_id)
+    query = encode("GetRequestRequest", tenant=session.profile.tenant, request_id=wanted)
+    statuses, errors = [], []
+    with about(wanted.hex()):
+        for endpoint in session.nodes.endpoints:
+            try:
+                response = yield from session.nodes.once(endpoint, "GetRequest", query, READ_SECONDS)
+            except Refused as error:
+                errors.append(error)
+                continue
+            if response.request.request_id != wanted:
+                raise WrongAnswer(f"{endpoint} returned another request than the one asked for")
+            if (status := decode_request(response.request)).signed:
+                return status
+            statuses.append(status)
+        if statuses:
+            return max(statuses, key=lambda status: (_STATE_ORDER.index(status.state), len(status.approved_by)))
+        # Prefer `Unavailable`, because an unreachable node may have the request.
+        raise max(errors, key=lambda error: isinstance(error, Unavailable))
+
+
+def cancel(session: Session, /, request_id: str) -> Steps[None]:
+    """Cancels a request so that it can never be carried out. Fails with ALREADY_SIGNED if it is too late."""
+    status = yield from request(session, request_id)
+    action = _CANCELLED_ACTIONS.get(status.action, Action.SIGN)
+    fields = _naming(session.profile, status.request_id, status.intent_digest)
+    body = encode("CancellationBody", **fields, key=status.key, action=action)
+    query = encode("CancelRequestRequest", cancellation=_signed(session.profile, CANCELLATION_TYPE, body))
+    with about(status.request_id):
+        yield from session.nodes.call(status.key, "CancelRequest", query)
+
+
+def report_outcome(
+    session: Session, /, request_id: str, outcome: Outcome, reference: str = ""
+) -> Steps[dict[str, Refused]]:
+    """Tells every node what became of a signed payment. `reference` is its transaction ID or the bank's reference.
+
+    Raises an error if no node accepts the report. Otherwise returns the errors of the endpoints that did not. The
+    call is safe to repeat.
+    """
+    if outcome not in _PROGRESS:
+        raise UsageError('the outcome must be "sent", "final" or "failed"')
+    if not re.fullmatch("[A-Za-z0-9._:/-]{0,128}", reference):
+        raise UsageError("the reference must be at most 128 letters, digits and `._:/-`")
+    status = yield from request(session, request_id)
+    now_ms = time.time_ns() // 1_000_000
+    body = outcome_body(session.profile, status.request_id, status.intent_digest, outcome, reference, now_ms)
+    query, errors = encode("ReportOutcomeRequest", outcome=_signed(session.profile, _OUTCOME_TYPE, body)), {}
+    with about(status.request_id):
+        for endpoint in session.nodes.endpoints:
+            try:
+                yield from session.nodes.once(endpoint, "ReportOutcome", query, READ_SECONDS)
+            except Refused as error:
+                errors[endpoint] = error
+        if errors.keys() == set(session.nodes.endpoints):
+            raise max(errors.values(), key=lambda error: isinstance(error, Unavailable))
+    return errors
+
+
+def outcome_body(profile: Profile, request_id: str, digest: bytes, outcome: str, reference: str, at_ms: int) -> bytes:
+    fields = _naming(profile, request_id, digest)
+    return encode("OutcomeBody", **fields, progress=_PROGRESS[outcome], transaction=reference, at_ms=at_ms)
+
+
+def _naming(profile: Profile, request_id: str, intent_digest: bytes) -> dict[str, object]:
+    signer = {"cluster": profile.cluster, "tenant": profile.tenant, "client": profile.client}
+    return {**signer, "request_id": id_bytes(request_id), "intent_digest": intent_digest}
+
+
+def _signed(profile: Profile, payload_type: str, body: bytes) -> Any:
+    return decode("Envelope", envelope(profile, payload_type, body))

@@ -1,0 +1,65 @@
+"""The results of signing, and the state of a request."""
+
+from dataclasses import dataclass, field
+from typing import Any
+
+_STATES = {1: "received", 2: "refused", 3: "completed", 4: "waiting"}
+_ENDINGS = {"rejected": "REJECTED", "cancelled": "CANCELLED", "expired": "EXPIRED"}
+
+
+@dataclass(frozen=True)
+class Signed:
+    """A signing result (`SignResponse` in signing.proto). `repr` omits signatures, which may be credentials."""
+
+    request_id: str
+    rule: str
+    signature: bytes = field(repr=False)
+    recovery_id: int = field(repr=False)
+    signed_payload: bytes = field(repr=False)
+    final_transaction: bytes = field(repr=False)
+    paths: tuple[tuple[int, ...], ...] = field(default=(), repr=False)
+    """The derivation path of each signature of a Bitcoin or Solana transaction, as the node states it."""
+
+
+@dataclass(frozen=True)
+class Request:
+    """The most advanced status that any node reports. `state` is received, waiting, completed or refused."""
+
+    request_id: str
+    key: str
+    intent_digest: bytes
+    state: str
+    reason: str
+    approvers: tuple[str, ...]
+    """The approvers who may approve the request while it is pending."""
+    signed: Signed | None
+    approved_by: tuple[str, ...] = ()
+    """The approvers who have approved it."""
+    action: str = ""
+    """The name of the action, such as "sign" or "reveal"."""
+
+
+def decode_signed(request_id: str, response: Any) -> Signed:
+    return Signed(
+        request_id,
+        response.rule,
+        response.signature.bytes,
+        response.signature.recovery_id,
+        response.signed_payload,
+        response.final_transaction,
+        tuple(tuple(listed.path) for listed in response.signatures),
+    )
+
+
+def decode_request(proto: Any) -> Request:
+    request_id, state, reason = proto.request_id.hex(), _STATES.get(proto.state, "received"), proto.reason
+    if state == "waiting" and proto.pending.state in _ENDINGS:
+        state, reason = "refused", _ENDINGS[proto.pending.state]
+    signed = decode_signed(request_id, proto.result) if proto.HasField("result") else None
+    approvers = tuple(approver.person for approver in proto.pending.approvers)
+    # `pending` leaves out the approvals that a new bundle has voided.
+    decisions = proto.pending.said if state == "waiting" else proto.said
+    approved_by = tuple(dict.fromkeys(said.person for said in decisions if said.verdict == "approved"))
+    return Request(
+        request_id, proto.key, proto.intent_digest, state, reason, approvers, signed, approved_by, proto.action
+    )
