@@ -57,6 +57,7 @@ pub struct RequestParams {
     note: String,
     request_id: Option<RequestId>,
     validity_ms: u64,
+    issued_at: Option<UnixMillis>,
 }
 
 impl RequestParams {
@@ -292,6 +293,7 @@ impl RequestParams {
             note: String::new(),
             request_id: None,
             validity_ms: VALIDITY_MS,
+            issued_at: None,
         }
     }
 
@@ -334,6 +336,14 @@ impl RequestParams {
         self
     }
 
+    /// Counts the validity period from `time` instead of from now. With the same request ID and time, the same
+    /// parameters give the same intent, so a program can repeat a request without having stored its envelope.
+    #[must_use]
+    pub fn issued_at(mut self, time: UnixMillis) -> Self {
+        self.issued_at = Some(time);
+        self
+    }
+
     /// Makes nodes reject the intent if their policy bundle has a lower version.
     #[must_use]
     pub fn min_bundle_version(mut self, version: u64) -> Self {
@@ -365,7 +375,7 @@ impl RequestParams {
         if self.note.len() > NOTE_MAX_BYTES || self.note.chars().any(char::is_control) {
             return Err(ClientError::Order { field: "note", want: "at most 256 bytes without control characters" });
         }
-        let now = now();
+        let now = self.issued_at.unwrap_or_else(now);
         let intent = Intent {
             request_id,
             tenant: profile.tenant.clone(),
@@ -407,6 +417,7 @@ impl RequestParams {
             note: intent.note.clone(),
             request_id: self.request_id.map(|_| intent.request_id),
             validity_ms: self.validity_ms,
+            issued_at: self.issued_at,
         };
         params == *self
     }
