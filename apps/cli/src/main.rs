@@ -7,6 +7,7 @@
 //! Does not: hold shares or make decisions. It verifies the signatures that it shows, using libraries that no node
 //! signs with.
 
+mod agent;
 mod archive;
 mod batch;
 mod bundle_notice;
@@ -95,6 +96,10 @@ enum Command {
     /// Tokenize, search for and reveal card numbers (PANs).
     #[command(subcommand)]
     Token(token::Token),
+    /// Serve a JSON API, part of Vault's transit API, and JWKS to local programs, until SIGTERM.
+    ///
+    /// The agent holds one client profile, and turns HTTP calls into signed requests. The PKCS#11 module uses it too.
+    Agent(agent::Agent),
     /// Approve a pending request.
     ///
     /// The command shows the request as the nodes decoded it, asks for confirmation, and signs the approval.
@@ -185,6 +190,7 @@ async fn run(command: Command, profile: &profile::ProfileArg, out: Printer) -> a
         Command::Wrap(wrap) => wrap.run(profile, out).await,
         Command::Domain(domain) => domain.run(profile).await,
         Command::Token(token) => token.run(profile).await,
+        Command::Agent(agent) => agent.run().await,
         Command::Approve(approve) => approve.run(&profile.client()?).await,
         Command::Reject(reject) => reject.run(&profile.client()?).await,
         Command::Approvals(approvals) => approvals.run(&profile.client()?, out).await,

@@ -30,6 +30,7 @@ SECTIONS = {
 }
 
 PACKAGES = ["tallyd", "hsmd", "tally", "tally-policy", "tally-store", "tally-activity", "tally-chains", "tally-mpc"]
+PACKAGES += ["tally-agent"]
 CRITERION = ["--bench", "--warm-up-time=0.5", "--measurement-time=1"]
 # The benchmarks of single crates, with their arguments.
 COMPONENTS: dict[str, list[str]] = {
@@ -40,6 +41,7 @@ COMPONENTS: dict[str, list[str]] = {
     "search": ["--bench"],
     "isolation": ["--bench"],
     "deadline": ["--bench"],
+    "agent": ["--bench"],
 }
 
 

@@ -10,7 +10,7 @@ use super::purity::PURE;
 use super::tree::{Member, short_name};
 
 /// Each crate, with the crates that it may depend on. ARCHITECTURE.md has the same table.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 42] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 43] = [
     ("formats", &[]),
     ("ports", &["domain"]),
     ("domain", &["formats"]),
@@ -84,6 +84,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 42] = [
         "cli-support",
         &["ceremony", "client", "domain", "policy", "chains", "audit", "auditor", "archive", "tokenization"],
     ),
+    ("agent", &["cli-support", "client", "domain", "chains", "tokenization"]),
     ("card-import", &["cli-support", "client", "domain", "tokenization"]),
     (
         "devtools",
@@ -105,6 +106,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 42] = [
         &[
             "ports",
             "cli-support",
+            "agent",
             "card-import",
             "ceremony",
             "devtools",

@@ -1,0 +1,158 @@
+//! The JSON API: finds the handler of a call. openapi.json is its contract.
+
+mod body;
+mod call;
+mod cards;
+mod ledger;
+mod lookup;
+mod sign;
+mod wrap;
+
+pub(crate) use ledger::Ledger;
+
+use crate::Agent;
+use crate::config::DomainConfig;
+use crate::http::{JSON, Request, Response, json, response, set_header};
+use crate::problem::Problem;
+use body::Body;
+use call::{Call, IDEMPOTENCY_KEY, IdempotencyKey};
+use http::header::ALLOW;
+use http::{Method, StatusCode};
+use serde_json::Value;
+use sign::Content;
+use tally_domain::KeyName;
+
+const OPENAPI: &str = include_str!("../openapi.json");
+
+/// The body of a successful response, or the problem.
+type Outcome = Result<Value, Problem>;
+
+enum Route<'a> {
+    OpenApi,
+    Key(&'a str),
+    Request(&'a str),
+    Cancel(&'a str),
+    /// A call that sends an intent for a key or a token domain.
+    Intent(&'a str, Operation),
+}
+
+#[derive(Clone, Copy)]
+enum Operation {
+    Sign(Content),
+    SignJwt,
+    Wrap,
+    Unwrap,
+    DataKey,
+    Tokenize,
+    Reveal,
+    Forward,
+}
+
+impl<'a> Route<'a> {
+    fn find(path: &'a str) -> Option<Self> {
+        let segments: Vec<_> = path.strip_prefix("/v1/")?.split('/').collect();
+        Some(match *segments.as_slice() {
+            ["openapi.json"] => Self::OpenApi,
+            ["requests", id] => Self::Request(id),
+            ["requests", id, "cancel"] => Self::Cancel(id),
+            ["keys", key] => Self::Key(key),
+            ["keys", key, "sign", "jwt"] => Self::Intent(key, Operation::SignJwt),
+            ["keys", key, "sign", content] => Self::Intent(key, Operation::Sign(Content::named(content)?)),
+            ["keys", key, "wrap"] => Self::Intent(key, Operation::Wrap),
+            ["keys", key, "unwrap"] => Self::Intent(key, Operation::Unwrap),
+            ["keys", key, "data-key"] => Self::Intent(key, Operation::DataKey),
+            ["domains", domain, "tokenize"] => Self::Intent(domain, Operation::Tokenize),
+            ["domains", domain, "reveal"] => Self::Intent(domain, Operation::Reveal),
+            ["domains", domain, "forward"] => Self::Intent(domain, Operation::Forward),
+            _ => return None,
+        })
+    }
+
+    fn method(&self) -> Method {
+        match self {
+            Self::OpenApi | Self::Key(_) | Self::Request(_) => Method::GET,
+            Self::Cancel(_) | Self::Intent(..) => Method::POST,
+        }
+    }
+}
+
+pub(crate) async fn respond(agent: &Agent, request: Request) -> Response {
+    let Some(route) = Route::find(&request.path) else {
+        let detail = "The agent has no such path. GET /v1/openapi.json lists its calls.";
+        return Problem::new(StatusCode::NOT_FOUND, "PATH_NOT_FOUND", detail).into_response();
+    };
+    let method = route.method();
+    if request.method != method {
+        let problem = Problem::new(StatusCode::METHOD_NOT_ALLOWED, "WRONG_METHOD", format!("Use {method}."));
+        let mut response = problem.into_response();
+        set_header(&mut response, ALLOW, method.as_str());
+        return response;
+    }
+    // Ignoring `?path=` on a signing call would sign with another child key than the caller expects.
+    if !request.query.is_empty() && !matches!(route, Route::Key(_)) {
+        return Problem::invalid("this call takes no query string").into_response();
+    }
+    match route {
+        Route::OpenApi => response(StatusCode::OK, JSON, OPENAPI),
+        Route::Key(name) => render(Box::pin(lookup::key(agent, name, &request.query)).await),
+        Route::Request(id) => render(Box::pin(lookup::request(agent, id)).await),
+        Route::Cancel(id) => render(Box::pin(lookup::cancel(agent, id)).await),
+        Route::Intent(name, operation) => match IdempotencyKey::of(&request.headers) {
+            Err(problem) => problem.into_response(),
+            Ok(key) => {
+                let mut response = render(submit(agent, name, operation, &request, &key).await);
+                set_header(&mut response, IDEMPOTENCY_KEY, key.as_str());
+                response
+            }
+        },
+    }
+}
+
+async fn submit(agent: &Agent, name: &str, operation: Operation, request: &Request, key: &IdempotencyKey) -> Outcome {
+    let name = match operation {
+        Operation::Tokenize => served_domain(agent, name, "tokenize", |domain| domain.tokenize),
+        Operation::Reveal => served_domain(agent, name, "reveal", |domain| domain.reveal),
+        Operation::Forward => served_domain(agent, name, "forward", |domain| domain.forward),
+        _ => served_key(agent, name),
+    }?;
+    let mut body = Body::parse(&request.body)?;
+    let call = Call::new(agent, name, key, &mut body)?;
+    // Each future is boxed, so that a call holds only the state of its own operation.
+    let mut result = match operation {
+        Operation::Sign(content) => Box::pin(sign::sign(&call, content, body)).await,
+        Operation::SignJwt => Box::pin(sign::jwt(&call, body)).await,
+        Operation::Wrap => Box::pin(wrap::wrap(&call, body)).await,
+        Operation::Unwrap => Box::pin(wrap::unwrap(&call, body)).await,
+        Operation::DataKey => Box::pin(wrap::data_key(&call, body)).await,
+        Operation::Tokenize => Box::pin(cards::tokenize(&call, body)).await,
+        Operation::Reveal => Box::pin(cards::reveal(&call, body)).await,
+        Operation::Forward => Box::pin(cards::forward(&call, body)).await,
+    }?;
+    if let Value::Object(members) = &mut result {
+        members.insert("request_id".into(), call.id.to_string().into());
+    }
+    Ok(result)
+}
+
+fn render(outcome: Outcome) -> Response {
+    outcome.map_or_else(Problem::into_response, |result| json(StatusCode::OK, &result))
+}
+
+fn served_key(agent: &Agent, name: &str) -> Result<KeyName, Problem> {
+    KeyName::parse(name).ok().filter(|name| agent.config.keys.contains_key(name)).ok_or_else(|| {
+        let detail = "The agent does not serve this key. Add a [keys.NAME] table to its configuration.";
+        Problem::new(StatusCode::NOT_FOUND, "NOT_SERVED", detail)
+    })
+}
+
+fn served_domain(
+    agent: &Agent,
+    name: &str,
+    setting: &str,
+    is_enabled: fn(&DomainConfig) -> bool,
+) -> Result<KeyName, Problem> {
+    KeyName::parse(name).ok().filter(|name| agent.config.domains.get(name).is_some_and(is_enabled)).ok_or_else(|| {
+        let detail = format!("This call is off. Set `{setting} = true` under [domains.NAME] in the configuration.");
+        Problem::new(StatusCode::NOT_FOUND, "NOT_SERVED", detail)
+    })
+}

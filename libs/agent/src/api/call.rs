@@ -1,0 +1,234 @@
+//! Sends one intent for each idempotency key, however often the call is repeated.
+//!
+//! The request ID is a hash of the idempotency key, and the nodes bind it to the digest of the first intent. A retry
+//! must therefore send that same intent, including its times. The ledger supplies them. If the ledger has lost them,
+//! the agent asks the nodes for the request, and tries each second around its arrival until the digests match. A match
+//! proves that the content is the same.
+
+use super::body::Body;
+use super::ledger::{Entry, Stamp};
+use crate::Agent;
+use crate::problem::Problem;
+use futures_util::future::join_all;
+use http::header::HeaderName;
+use http::{HeaderMap, StatusCode};
+use tally_cli_support::clock::now;
+use tally_client::{Client, ClientError, Exit, RequestInfo, RequestParams, RequestState, SignedIntent};
+use tally_domain::digest::TaggedHash;
+use tally_domain::{KeyName, Reason, RequestId, UnixMillis};
+use zeroize::Zeroizing;
+
+pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+
+/// The longest idempotency key that payment APIs commonly accept.
+const KEY_MAX_BYTES: usize = 255;
+
+/// From enough time for one attempt, to the longest approval window that a rule can have.
+const VALID_FOR_SECONDS: std::ops::RangeInclusive<u64> = 10..=7 * 24 * 60 * 60;
+
+/// How far an intent's time may lie from its arrival at a node. It covers the longest validity without approvals, and
+/// any clock error that nodes tolerate.
+const SEARCH_SECONDS: u64 = 10 * 60;
+
+const SECOND_MS: u64 = 1_000;
+
+pub(super) enum IdempotencyKey {
+    Given(String),
+    /// The caller has sent none. It gets this one in the response, and can use it to repeat the call.
+    Generated(String),
+}
+
+impl IdempotencyKey {
+    pub(super) fn of(headers: &HeaderMap) -> Result<Self, Problem> {
+        let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();
+        let Some(value) = values.next() else { return Ok(Self::Generated(hex::encode(*random::<16>()?))) };
+        let text = value.to_str().unwrap_or_default();
+        // The IETF draft puts the key in quotes, and most clients do not.
+        let key = text.strip_prefix('"').and_then(|text| text.strip_suffix('"')).unwrap_or(text);
+        if (1..=KEY_MAX_BYTES).contains(&key.len()) && values.next().is_none() {
+            Ok(Self::Given(key.into()))
+        } else {
+            Err(Problem::invalid("send one Idempotency-Key of 1 to 255 ASCII characters, such as a UUID"))
+        }
+    }
+
+    pub(super) fn as_str(&self) -> &str {
+        let (Self::Given(key) | Self::Generated(key)) = self;
+        key
+    }
+}
+
+/// A call that sends an intent.
+pub(super) struct Call<'a> {
+    pub(super) agent: &'a Agent,
+    /// The key or token domain.
+    pub(super) name: KeyName,
+    pub(super) id: RequestId,
+    pub(super) idempotency_key: &'a IdempotencyKey,
+    note: String,
+    valid_for_seconds: Option<u64>,
+}
+
+/// A signed intent, and the values that are sent beside it.
+struct Built<Attached> {
+    stamp: Stamp,
+    intent: SignedIntent,
+    attached: Attached,
+}
+
+impl<'a> Call<'a> {
+    /// Takes the members that all such calls have out of the body.
+    pub(super) fn new(
+        agent: &'a Agent,
+        name: KeyName,
+        idempotency_key: &'a IdempotencyKey,
+        body: &mut Body,
+    ) -> Result<Self, Problem> {
+        let hash = TaggedHash::new("tally/v1/agent-request-id")
+            .field(agent.client.profile().client.as_str().as_bytes())
+            .field(idempotency_key.as_str().as_bytes());
+        let id = RequestId(hash.finish().0.first_chunk().copied().unwrap_or_default());
+        let note = body.text("note")?.map(|note| note.to_string()).unwrap_or_default();
+        let valid_for_seconds = body.integer("valid_for_seconds", VALID_FOR_SECONDS)?;
+        Ok(Self { agent, name, id, idempotency_key, note, valid_for_seconds })
+    }
+
+    /// Builds the intent, sends it, and passes the response to `verify`. For the same stamp, `build` must always return
+    /// the same parameters.
+    pub(super) async fn run<Attached, Reply, Verified>(
+        &self,
+        build: impl Fn(&Stamp) -> Result<(RequestParams, Attached), ClientError>,
+        send: impl AsyncFn(&Client, &SignedIntent, &Attached) -> Result<Reply, ClientError>,
+        verify: impl FnOnce(&SignedIntent, Reply) -> Result<Verified, Problem>,
+    ) -> Result<Verified, Problem> {
+        let (client, ledger) = (&self.agent.client, &self.agent.ledger);
+        let sign = |stamp: Stamp| {
+            let (params, attached) = build(&stamp)?;
+            let params = self.valid_for_seconds.into_iter().fold(params, |params, s| params.valid_for(s * SECOND_MS));
+            let intent = client.sign_intent(params.note(&self.note).request_id(self.id).issued_at(stamp.issued_at))?;
+            Ok::<_, ClientError>(Built { stamp, intent, attached })
+        };
+        // Nothing is awaited between reading and writing the ledger, and the agent has one thread. Concurrent
+        // duplicates therefore get the same stamp.
+        let known = ledger.get(self.id, now());
+        let mut built = sign(match &known {
+            Some(entry) => entry.stamp.clone(),
+            None => Stamp { issued_at: whole_second(now()), salt: random()? },
+        })?;
+        let outcome = async {
+            match known {
+                Some(entry) if entry.intent_digest != built.intent.intent().digest() => return Err(key_reused()),
+                Some(_) => (),
+                None => self.remember(&built),
+            }
+            let mut reply = Box::pin(send(client, &built.intent, &built.attached)).await;
+            if let Err(error) = &reply
+                && let Some((node, earlier)) = Box::pin(self.earlier_request(&built.intent, error)).await?
+            {
+                // A retry with the right body must not be compared with this one.
+                ledger.forget(self.id);
+                built = rebuild(&earlier, &built.stamp, &sign).await.ok_or_else(key_reused)?;
+                self.remember(&built);
+                reply = Box::pin(send(&client.rotated(node), &built.intent, &built.attached)).await;
+            }
+            // Nodes release the ID in this case, so that the caller can ask for a shorter validity.
+            if reply.as_ref().is_err_and(|error| has_reason(error, Reason::ValidityTooLong)) {
+                ledger.forget(self.id);
+            }
+            verify(&built.intent, reply?)
+        };
+        outcome.await.map_err(|problem| problem.for_request(self.id))
+    }
+
+    fn remember<Attached>(&self, Built { stamp, intent, .. }: &Built<Attached>) {
+        let intent = intent.intent();
+        let entry = Entry { stamp: stamp.clone(), intent_digest: intent.digest(), expires_at: intent.expires_at };
+        self.agent.ledger.put(self.id, entry);
+    }
+
+    /// After an error, looks for an earlier intent with this request ID, and returns it with the index of its node.
+    ///
+    /// A conflict is not the only sign of one. A node that has missed the earlier request judges the new intent by
+    /// itself, and could report an exceeded limit for a payment that is already signed.
+    async fn earlier_request(
+        &self,
+        sent: &SignedIntent,
+        error: &ClientError,
+    ) -> Result<Option<(usize, RequestInfo)>, Problem> {
+        let is_conflict = has_reason(error, Reason::RequestIdConflict);
+        let is_given = matches!(self.idempotency_key, IdempotencyKey::Given(_));
+        if !is_given || error.refused().is_none() || error.exit() == Exit::Unavailable {
+            return Ok(None);
+        }
+        let client = &self.agent.client;
+        // A denial need not wait for a node that hangs.
+        let node = |index| if is_conflict { client.pinned(index) } else { client.only(index).map(|node| node.once()) };
+        let nodes: Vec<_> = (0..).map_while(node).collect();
+        let reports = join_all(nodes.iter().map(|node| node.request(self.id))).await;
+        let is_incomplete = reports.iter().any(|report| report.as_ref().is_err_and(ClientError::is_transient));
+        let digest = sent.intent().digest();
+        let found = reports.into_iter().enumerate().filter_map(|(index, report)| Some((index, report.ok()?)));
+        // Of equally advanced requests, the error tells whether this intent or another holds the ID.
+        let best = found
+            .filter_map(|(index, info)| Some((progress(&info.state)?, index, info)))
+            .max_by_key(|(progress, _, info)| (*progress, (info.intent_digest == digest) != is_conflict));
+        match best {
+            Some((_, index, info)) if is_conflict || info.intent_digest != digest => Ok(Some((index, info))),
+            None if is_conflict && is_incomplete => {
+                let detail = "The Idempotency-Key has been used, and the node that knows its request is unreachable. \
+                     Repeat the call with the same key.";
+                Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "NODES_UNAVAILABLE", detail))
+            }
+            _ => Ok(None),
+        }
+    }
+}
+
+/// Finds the stamp that gives the intent of an earlier request. There is none if the content differs.
+async fn rebuild<Attached>(
+    earlier: &RequestInfo,
+    stamp: &Stamp,
+    sign: &impl Fn(Stamp) -> Result<Built<Attached>, ClientError>,
+) -> Option<Built<Attached>> {
+    let arrival = whole_second(earlier.received_at);
+    let nearby = (0..=SEARCH_SECONDS).flat_map(|s| [arrival.minus(s * SECOND_MS), arrival.plus((s + 1) * SECOND_MS)]);
+    for issued_at in std::iter::once(stamp.issued_at).chain(nearby) {
+        let built = sign(Stamp { issued_at, salt: stamp.salt.clone() }).ok()?;
+        if built.intent.intent().digest() == earlier.intent_digest {
+            return Some(built);
+        }
+        tokio::task::yield_now().await;
+    }
+    None
+}
+
+/// Ranks the states of a request. Returns `None` for one that does not bind its ID.
+fn progress(state: &RequestState) -> Option<u8> {
+    match state {
+        RequestState::Refused(reason) if reason == Reason::ValidityTooLong.as_str() => None,
+        RequestState::Refused(_) => Some(0),
+        RequestState::Received => Some(1),
+        RequestState::AwaitingApproval(_) => Some(2),
+        RequestState::Completed(_) => Some(3),
+    }
+}
+
+fn key_reused() -> Problem {
+    let detail = "This Idempotency-Key belongs to a request with other content, or to a tokenization whose salt the \
+         agent no longer has. That request may have been carried out: look it up by `request_id` before you use a new key.";
+    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "IDEMPOTENCY_KEY_REUSED", detail)
+}
+
+fn has_reason(error: &ClientError, reason: Reason) -> bool {
+    error.refused().is_some_and(|refused| refused.reason == reason)
+}
+
+fn whole_second(time: UnixMillis) -> UnixMillis {
+    UnixMillis(time.0 - time.0 % SECOND_MS)
+}
+
+fn random<const BYTES: usize>() -> Result<Zeroizing<[u8; BYTES]>, ClientError> {
+    let mut bytes = Zeroizing::new([0; BYTES]);
+    getrandom::fill(bytes.as_mut_slice()).map_err(|_| ClientError::Randomness)?;
+    Ok(bytes)
+}

@@ -1,0 +1,120 @@
+//! The calls on token domains.
+
+use super::Outcome;
+use super::body::{Body, invalid_member, must_be, required};
+use super::call::{Call, IdempotencyKey};
+use crate::problem::Problem;
+use serde_json::json;
+use tally_cli_support::output::merge;
+use tally_client::cards::{CardDetails, CardExpiry};
+use tally_client::forward::Forward;
+use tally_client::{BoundCard, RequestParams};
+use tally_domain::token::{CardAmount, CardToken};
+use tally_domain::{Currency, RequestId, RouteName, SecretBytes, Subject};
+use tally_tokenization::Call as TokenCall;
+use tally_tokenization::pan::{DIGITS_MAX, DIGITS_MIN, Form, HIDDEN_MIN, Pan};
+
+pub(super) async fn tokenize(call: &Call<'_>, mut body: Body) -> Outcome {
+    let number = required(body.parsed("number", |text| Pan::parse(text.as_bytes()))?, "number")?;
+    let subject = subject(&mut body)?;
+    let expiry = body.parsed("expiry", CardExpiry::parse)?;
+    let (holder, cvv) = (body.text("holder")?, body.text("cvv")?);
+    body.finish()?;
+    call.run(
+        |stamp| {
+            let details = expiry.into_iter().fold(CardDetails::new(), CardDetails::expiry);
+            let details = holder.iter().fold(details, |details, holder| details.holder(holder));
+            let details = cvv.iter().fold(details, |details, cvv| details.cvv(cvv.as_bytes()));
+            // A salt from the intent key would survive a restart, but would let the key's holder guess the card.
+            let card = BoundCard::with_details(SecretBytes::new(number.expose().to_vec()), subject.clone(), details)?;
+            let card = card.with_salt(*stamp.salt);
+            Ok((RequestParams::tokens(call.name.clone(), "", TokenCall::Tokenize { card: card.commitment() }), card))
+        },
+        async |client, intent, card| client.tokenize(intent, card).await,
+        |_, card| {
+            if card.token.as_str().as_bytes().windows(number.expose().len()).any(|part| part == number.expose()) {
+                return Err(Problem::wrong_answer("the card token contains the card number"));
+            }
+            Ok(json!({ "rule": card.by.rule, "token": card.token.as_str(), "created": card.created }))
+        },
+    )
+    .await
+}
+
+pub(super) async fn reveal(call: &Call<'_>, mut body: Body) -> Outcome {
+    let token = required(body.parsed("token", CardToken::parse)?, "token")?;
+    let form = body.parsed("form", |text| Form::parse(text).ok_or("expected masked, bin-last4 or full"))?;
+    let form = form.unwrap_or(Form::Masked);
+    let purpose = required(body.text("purpose")?, "purpose")?;
+    body.finish()?;
+    let params = RequestParams::tokens(call.name.clone(), &purpose, TokenCall::Reveal { token, form });
+    call.run(
+        |_| Ok((params.clone(), ())),
+        async |client, intent, ()| client.reveal_card(intent).await,
+        |_, card| {
+            let number = std::str::from_utf8(card.number.value.expose()).ok().filter(|number| has_form(number, form));
+            let number = number.ok_or_else(|| Problem::wrong_answer("the card number is not in the requested form"))?;
+            let details = Some(&card.details).filter(|_| form == Form::Full);
+            Ok(json!({
+                "rule": card.number.by.rule, "number": number,
+                "expiry": details.and_then(|details| details.expiry.as_deref()),
+                "holder": details.and_then(|details| Some(details.holder.as_ref()?.as_str())),
+            }))
+        },
+    )
+    .await
+}
+
+fn has_form(number: &str, form: Form) -> bool {
+    let (digits, hidden) = (number.bytes().filter(u8::is_ascii_digit).count(), number.matches('*').count());
+    let is_complete =
+        digits + hidden == number.len() && (DIGITS_MIN.into()..=DIGITS_MAX.into()).contains(&number.len());
+    is_complete
+        && match form {
+            Form::Full => Pan::parse(number.as_bytes()).is_ok(),
+            Form::Masked => digits == 4,
+            Form::BinLast4 => hidden >= HIDDEN_MIN,
+        }
+}
+
+pub(super) async fn forward(call: &Call<'_>, body: Body) -> Outcome {
+    let forward = read_forward(call, body)?;
+    if matches!(call.idempotency_key, IdempotencyKey::Generated(_)) {
+        return Err(Problem::invalid("a forward needs an Idempotency-Key header, so that a retry cannot charge twice"));
+    }
+    call.run(
+        |_| Ok((forward.params(call.agent.client.profile(), call.id)?, ())),
+        async |client, intent, ()| {
+            client.forward(&forward.clone().with_intent(client.profile(), intent.clone())?).await
+        },
+        |_, response| Ok(merge(json!({ "rule": response.by.rule }), json!(response))),
+    )
+    .await
+}
+
+fn read_forward(call: &Call<'_>, mut body: Body) -> Result<Forward, Problem> {
+    let token = required(body.parsed("token", CardToken::parse)?, "token")?;
+    let route = required(body.parsed("route", RouteName::parse)?, "route")?;
+    let currency =
+        body.parsed("currency", |code| Currency::parse(code).ok_or("expected an ISO 4217 code, such as EUR"))?;
+    let amount = match (body.integer("amount_minor", 0..=u64::MAX)?, currency) {
+        (Some(units), Some(currency)) => {
+            Some(CardAmount::new(units, currency).ok_or_else(|| must_be("amount_minor", "at most 12 digits long"))?)
+        }
+        (None, None) => None,
+        _ => return Err(Problem::invalid("give `amount_minor` and `currency` together")),
+    };
+    let repeats = body.parsed("repeats", |id| RequestId::parse(id).ok_or("expected a request ID"))?;
+    let forward = amount.into_iter().fold(Forward::new(call.name.clone(), token, route), Forward::amount);
+    let forward = subject(&mut body)?.into_iter().fold(forward, Forward::subject);
+    let forward = repeats.into_iter().fold(forward, Forward::repeats);
+    let forward = body.pairs("values")?.into_iter().fold(forward, |forward, (name, text)| forward.value(name, text));
+    body.finish()?;
+    Ok(forward)
+}
+
+/// The parser's own error would repeat the subject, which identifies a person.
+fn subject(body: &mut Body) -> Result<Option<Subject>, Problem> {
+    let invalid = |_| invalid_member("subject", "expected 1 to 64 letters, digits, `.`, `_` or `-`");
+    body.text("subject")?.map(|text| Subject::parse(&text).map_err(invalid)).transpose()
+}

@@ -1,0 +1,109 @@
+//! The calls that send no intent: getting a key, and getting or cancelling a request.
+
+use super::{Outcome, served_key, sign};
+use crate::keys::{self, Fetched};
+use crate::problem::Problem;
+use crate::{Agent, verify};
+use http::StatusCode;
+use serde_json::{Value, json};
+use tally_cli_support::output::merge;
+use tally_client::{ProofOptions, RequestInfo, RequestState, Signed, SignedIntent};
+use tally_domain::{DerivationPath, ExactAction, Reason, RequestId};
+
+pub(super) async fn key(agent: &Agent, name: &str, query: &str) -> Outcome {
+    let name = served_key(agent, name)?;
+    let path = match query.strip_prefix("path=") {
+        Some(path) => DerivationPath::parse(&path.replace("%2F", "/").replace("%2f", "/"))
+            .map_err(|cause| Problem::invalid(format!("`path`: {cause}")))?,
+        None if query.is_empty() => DerivationPath::default(),
+        None => return Err(Problem::invalid("the only query parameter is `path`")),
+    };
+    let Fetched { key: details, is_confirmed } = agent.fetch_and_compare(&name).await?;
+    let key = &details.key;
+    let (public_key, addresses) = (keys::child_key(key, &path)?, keys::addresses(key, &path)?);
+    // Only an xpub pins the chain code, on which the child keys depend.
+    let pin = agent.config.keys.get(&name).and_then(|pins| pins.public_key.as_deref());
+    if !is_confirmed && !path.is_root() && (pin.is_none() || pin != key.xpub()) {
+        return Err(keys::unconfirmed(&name));
+    }
+    Ok(json!({
+        "name": name, "backing": key.backing.kind().as_str(), "scheme": details.exact_scheme,
+        "purpose": details.exact_purpose, "state": key.state, "network": key.network, "xpub": key.xpub(),
+        "path": path.to_string(), "public_key": hex::encode(public_key), "addresses": addresses,
+    }))
+}
+
+pub(super) async fn request(agent: &Agent, id: &str) -> Outcome {
+    let request = own_request(agent, id).await?;
+    let result = match &request.state {
+        RequestState::Completed(Some(signed)) => verified_result(agent, &request, signed).await,
+        _ => Ok(None),
+    };
+    let result = result.map_err(|problem| problem.for_request(request.request_id))?;
+    Ok(merge(describe(&request), json!({ "result": result })))
+}
+
+pub(super) async fn cancel(agent: &Agent, id: &str) -> Outcome {
+    let id = own_request(agent, id).await?.request_id;
+    let cancelled = agent.client.cancel_request(id).await.map_err(|error| Problem::from(error).for_request(id))?;
+    Ok(describe(&cancelled))
+}
+
+/// Nodes show a client all requests of its tenant. The agent shows only those that it could have sent.
+async fn own_request(agent: &Agent, id: &str) -> Result<RequestInfo, Problem> {
+    let id = RequestId::parse(id).ok_or_else(|| Problem::invalid("a request ID is 32 hex digits or a UUID"))?;
+    let request = agent.client.find_request(id).await.map_err(|error| Problem::from(error).for_request(id))?;
+    if request.request_id != id {
+        return Err(Problem::wrong_answer("it describes another request").for_request(id));
+    }
+    let is_served = agent.config.keys.contains_key(&request.key) || agent.config.domains.contains_key(&request.key);
+    if is_served && request.client == agent.client.profile().client {
+        return Ok(request);
+    }
+    let detail = "The request belongs to another client, or to a key that the agent does not serve.";
+    Err(Problem::new(StatusCode::NOT_FOUND, Reason::RequestNotFound.as_str(), detail).for_request(id))
+}
+
+/// Verifies a signature against the intent in a node's audit log, which the agent's own key has signed. Returns `None`
+/// if the intent alone does not give the result. The caller then repeats its call.
+async fn verified_result(agent: &Agent, request: &RequestInfo, signed: &Signed) -> Result<Option<Value>, Problem> {
+    if request.action == ExactAction::SIGN_JWT.as_str() {
+        return Ok(None);
+    }
+    let proof = agent.client.proof(request.request_id, ProofOptions::default()).await;
+    let envelope = proof.ok().and_then(|proof| proof.intent);
+    let Some(intent) = envelope.and_then(|bytes| SignedIntent::from_bytes(&bytes, agent.client.profile()).ok()) else {
+        return Ok(None);
+    };
+    let intent = intent.intent();
+    if (intent.request_id, &intent.key) != (request.request_id, &request.key) {
+        return Err(Problem::wrong_answer("it has the intent of another request"));
+    }
+    if intent.kind == ExactAction::KIND {
+        return Ok(None);
+    }
+    verify::signature(&*agent.key(&intent.key).await?, intent, signed)?;
+    Ok(Some(merge(sign::result(intent, signed), json!({ "request_id": intent.request_id.to_string() }))))
+}
+
+fn describe(request: &RequestInfo) -> Value {
+    let pending = if let RequestState::AwaitingApproval(pending) = &request.state { pending.as_deref() } else { None };
+    let (state, reason) = match (&request.state, pending.map(|pending| pending.state.as_str())) {
+        (RequestState::Received, _) => ("received", None),
+        (RequestState::Completed(_), _) => ("completed", None),
+        (RequestState::Refused(reason), _) => ("refused", Some(reason.as_str())),
+        (_, Some("expired")) => ("refused", Some(Reason::Expired.as_str())),
+        (_, Some("rejected")) => ("refused", Some(Reason::Rejected.as_str())),
+        (_, Some("cancelled")) => ("refused", Some(Reason::Cancelled.as_str())),
+        (_, state) => {
+            let state = if state == Some("approved") { "approved" } else { "awaiting_approval" };
+            (state, pending.and_then(|pending| pending.reason.as_deref()))
+        }
+    };
+    let approvers: Vec<_> = pending.iter().flat_map(|pending| &pending.approvers).map(|(name, _)| name).collect();
+    let approved = request.said.iter().filter(|said| said.verdict == "approved");
+    json!({
+        "request_id": request.request_id.to_string(), "key": request.key, "action": request.action, "state": state,
+        "reason": reason, "approvers": approvers, "approved_by": approved.map(|said| &said.person).collect::<Vec<_>>(),
+    })
+}

@@ -1,0 +1,174 @@
+//! The agent's configuration file. docs/reference/agent-configuration.md describes each setting.
+
+use anyhow::{Context as _, ensure};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tally_cli_support::input;
+use tally_cli_support::output::UsageError;
+use tally_domain::time::parse_duration;
+use tally_domain::{KeyName, text};
+
+/// hvac gives up after 30 seconds, and would then not learn the request ID.
+const TOOL_WAIT_DEFAULT: Span = Span(Duration::from_secs(25));
+
+/// The PKCS#11 module gives up on a response after 15 minutes.
+pub(crate) const TOOL_WAIT_MAX: Duration = Duration::from_secs(10 * 60);
+
+/// A rotation has to wait this long for verifiers to see a new key.
+const JWKS_MAX_AGE_DEFAULT: Span = Span(Duration::from_secs(5 * 60));
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Config {
+    pub(crate) profile: PathBuf,
+    pub(crate) socket: Option<PathBuf>,
+    pub(crate) listen: Option<SocketAddr>,
+    pub(crate) token_file: Option<PathBuf>,
+    #[serde(default)]
+    pub(crate) hosts: Vec<String>,
+    pub(crate) tls: Option<TlsFiles>,
+    /// How long a transit call waits for approvers.
+    #[serde(default = "tool_wait_default")]
+    pub(crate) tool_wait: Span,
+    #[serde(default)]
+    pub(crate) keys: BTreeMap<KeyName, KeyConfig>,
+    #[serde(default)]
+    pub(crate) domains: BTreeMap<KeyName, DomainConfig>,
+    #[serde(default)]
+    pub(crate) jwks: BTreeMap<String, JwksConfig>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TlsFiles {
+    pub(crate) cert: PathBuf,
+    pub(crate) key: PathBuf,
+}
+
+/// A signing key or a KEK that the agent serves.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct KeyConfig {
+    /// Pins the public key, in hex or as an xpub.
+    pub(crate) public_key: Option<String>,
+    /// Pins one of the root key's addresses.
+    pub(crate) address: Option<String>,
+    /// Whether the transit API and the PKCS#11 module serve the key.
+    #[serde(default)]
+    pub(crate) tools: bool,
+    pub(crate) certificate: Option<PathBuf>,
+    /// The validity of a tool's signing request, which is the time that approvers have.
+    pub(crate) tool_valid_for: Option<Span>,
+}
+
+/// The calls that are enabled for a token domain.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct DomainConfig {
+    pub(crate) tokenize: bool,
+    pub(crate) reveal: bool,
+    pub(crate) forward: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct JwksConfig {
+    pub(crate) keys: Vec<KeyName>,
+    #[serde(default = "jwks_max_age_default")]
+    pub(crate) max_age: Span,
+}
+
+/// A duration, written like `90s` or `5m`.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct Span(pub(crate) Duration);
+
+impl TryFrom<String> for Span {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let seconds = parse_duration(&text).ok_or("expected a duration such as \"90s\" or \"5m\"")?;
+        Ok(Self(Duration::from_secs(seconds.into())))
+    }
+}
+
+fn tool_wait_default() -> Span {
+    TOOL_WAIT_DEFAULT
+}
+
+fn jwks_max_age_default() -> Span {
+    JWKS_MAX_AGE_DEFAULT
+}
+
+impl Config {
+    /// Reads the file. The paths in it are relative to its directory.
+    pub(crate) fn load(path: &Path) -> anyhow::Result<Self> {
+        let parsed = Self::parse(&input::text(path)?);
+        let mut config = parsed.map_err(|error| UsageError(format!("{}: {error:#}", path.display())))?;
+        let folder = path.parent().unwrap_or(Path::new(""));
+        let tls = config.tls.iter_mut().flat_map(|tls| [&mut tls.cert, &mut tls.key]);
+        let certificates = config.keys.values_mut().filter_map(|key| key.certificate.as_mut());
+        let others = [&mut config.profile].into_iter().chain(&mut config.socket).chain(&mut config.token_file);
+        tls.chain(certificates).chain(others).for_each(|file| *file = folder.join(&*file));
+        Ok(config)
+    }
+
+    pub(crate) fn parse(toml: &str) -> anyhow::Result<Self> {
+        let config: Self = toml::from_str(toml).map_err(|error| {
+            let lookalike = error.span().and_then(|span| text::describe_lookalike(toml, span.start));
+            // The parser's full message quotes the line, in which someone may have put an access token.
+            let before = error.span().and_then(|span| toml.get(..span.start)).unwrap_or_default();
+            let line = before.matches('\n').count() + 1;
+            anyhow::anyhow!(lookalike.unwrap_or_else(|| format!("line {line}: {}", error.message())))
+        })?;
+        config.check_listeners()?;
+        ensure!(config.tool_wait.0 <= TOOL_WAIT_MAX, "`tool_wait` must be at most 10m");
+        for (name, key) in &config.keys {
+            let is_for_tools = key.certificate.is_some() || key.tool_valid_for.is_some();
+            ensure!(
+                key.tools || !is_for_tools,
+                "[keys.{name}]: `certificate` and `tool_valid_for` need `tools = true`"
+            );
+        }
+        for (name, set) in &config.jwks {
+            KeyName::parse(name).ok().context("[jwks]: a set's name has 1 to 64 letters, digits, `.`, `_` or `-`")?;
+            ensure!(!set.keys.is_empty(), "[jwks.{name}]: `keys` must list at least one key");
+        }
+        Ok(config)
+    }
+
+    fn check_listeners(&self) -> anyhow::Result<()> {
+        let Some(address) = self.listen else {
+            ensure!(self.socket.is_some(), "set `socket`, `listen` or both");
+            ensure!(
+                self.token_file.is_none() && self.tls.is_none() && self.hosts.is_empty(),
+                "`token_file`, `hosts` and [tls] apply only to `listen`; the socket is protected by its file mode"
+            );
+            return Ok(());
+        };
+        ensure!(
+            self.token_file.is_some(),
+            "`listen` needs `token_file`, because every local user can connect; create the file with: \
+             (umask 077; openssl rand -hex 32 > agent.token)"
+        );
+        ensure!(
+            self.tls.is_some() || address.ip().is_loopback(),
+            "plain HTTP is allowed only on a loopback address; add a [tls] table with `cert` and `key`"
+        );
+        ensure!(
+            !address.ip().is_unspecified() || !self.hosts.is_empty(),
+            "to listen on all addresses, list the names that callers use in `hosts`"
+        );
+        for host in &self.hosts {
+            let is_name = host.parse::<http::uri::Authority>().is_ok_and(|authority| authority.host() == host);
+            ensure!(
+                is_name && !host.contains('*'),
+                "`hosts`: write {host:?} as one name or address, without a scheme or a port"
+            );
+        }
+        Ok(())
+    }
+}

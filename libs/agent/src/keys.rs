@@ -1,0 +1,171 @@
+//! The public parts of keys, against which results are verified.
+//!
+//! A key is fetched at its first use, and then kept. It is accepted if it matches a pin in the configuration, or else if
+//! two nodes report it. One compromised node therefore cannot substitute its own key.
+
+use crate::Agent;
+use crate::problem::Problem;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use http::StatusCode;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tally_chains::evm_address;
+use tally_cli_support::{crosscheck, public_key};
+use tally_client::{ClientError, KeyBacking, KeyDetails, KeyInfo};
+use tally_domain::{DerivationPath, KeyName, Network, Purpose, Scheme};
+
+/// A single faulty node cannot supply two matching reports.
+const REPORTS_WANTED: usize = 2;
+
+/// It holds only keys that the configuration names.
+#[derive(Default)]
+pub(crate) struct KeyCache(Mutex<BTreeMap<KeyName, Arc<KeyDetails>>>);
+
+/// A key as the nodes report it now.
+pub(crate) struct Fetched {
+    pub(crate) key: Arc<KeyDetails>,
+    /// Whether two nodes have reported it, or the profile has only one.
+    pub(crate) is_confirmed: bool,
+}
+
+impl Agent {
+    /// Returns a key from the cache, so its state may be out of date.
+    pub(crate) async fn key(&self, name: &KeyName) -> Result<Arc<KeyDetails>, Problem> {
+        let cached = self.keys.0.lock().get(name).cloned();
+        match cached {
+            Some(key) => Ok(key),
+            None => self.fetch_key(name).await,
+        }
+    }
+
+    /// Asks the nodes for a key, even if it is in the cache.
+    pub(crate) async fn fetch_key(&self, name: &KeyName) -> Result<Arc<KeyDetails>, Problem> {
+        Ok(Box::pin(self.fetch_and_compare(name)).await?.key)
+    }
+
+    pub(crate) async fn fetch_and_compare(&self, name: &KeyName) -> Result<Fetched, Problem> {
+        let (key, others) = self.reports(name).await?;
+        if key.key.name != *name || !others.iter().all(|other| is_same_key(&key, other)) {
+            return Err(Problem::wrong_answer(format_args!("the nodes disagree about key {name}")));
+        }
+        self.check_pins(&key.key)?;
+        let is_confirmed = !others.is_empty() || self.client.endpoints().count() == 1;
+        let is_pinned =
+            self.config.keys.get(name).is_some_and(|pins| pins.public_key.is_some() || pins.address.is_some());
+        // A KEK has no public key that a node could substitute.
+        if !is_confirmed && !is_pinned && !matches!(key.key.backing, KeyBacking::Kek { .. }) {
+            return Err(unconfirmed(name));
+        }
+        let mut cache = self.keys.0.lock();
+        if cache.get(name).is_some_and(|known| !is_same_key(known, &key)) {
+            return Err(Problem::wrong_answer(format_args!("key {name} has changed since the agent started")));
+        }
+        let key = Arc::new(key);
+        // If a key's creation is not completed, another key can get its name.
+        if key.key.state != "pending" {
+            cache.insert(name.clone(), key.clone());
+        }
+        Ok(Fetched { key, is_confirmed })
+    }
+
+    /// Returns the first report of a key, and the second if another node has one.
+    async fn reports(&self, name: &KeyName) -> Result<(KeyDetails, Vec<KeyDetails>), ClientError> {
+        let mut calls = FuturesUnordered::new();
+        for node in (0..).map_while(|index| self.client.pinned(index)) {
+            calls.push(async move { node.key_details(name).await });
+        }
+        let (mut reports, mut errors) = (Vec::new(), Vec::new());
+        while reports.len() < REPORTS_WANTED
+            && let Some(outcome) = calls.next().await
+        {
+            match outcome {
+                Ok(report) => reports.push(report),
+                Err(error) => errors.push(error),
+            }
+        }
+        let mut reports = reports.into_iter();
+        if let Some(first) = reports.next() {
+            return Ok((first, reports.collect()));
+        }
+        let error = errors.into_iter().min_by_key(ClientError::is_transient);
+        Err(error.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }))
+    }
+
+    fn check_pins(&self, key: &KeyInfo) -> Result<(), Problem> {
+        let root = DerivationPath::default();
+        // Pins are compared with values that are computed from the same root as every child key.
+        if matches!(key.backing, KeyBacking::Threshold { .. }) && child_key(key, &root)? != key.public_key {
+            return Err(Problem::wrong_answer("a key's xpub does not match its public key"));
+        }
+        let Some(pins) = self.config.keys.get(&key.name) else { return Ok(()) };
+        let is_public_key = |pin: &String| {
+            key.xpub() == Some(pin.as_str())
+                || (!pin.is_empty() && hex::encode(&key.public_key).eq_ignore_ascii_case(pin.trim_start_matches("0x")))
+        };
+        let addresses = addresses(key, &root)?;
+        let is_address = |pin: &String| {
+            addresses.iter().any(|(kind, own)| own == pin || (*kind == "evm" && own.eq_ignore_ascii_case(pin)))
+        };
+        if pins.public_key.as_ref().is_none_or(is_public_key) && pins.address.as_ref().is_none_or(is_address) {
+            return Ok(());
+        }
+        let detail = format!(
+            "The nodes' key {0} does not have the `public_key` or `address` that the agent's configuration pins. \
+             Compare it with `tally key show {0}`.",
+            key.name
+        );
+        Err(Problem::new(StatusCode::BAD_GATEWAY, "PIN_MISMATCH", detail))
+    }
+}
+
+pub(crate) fn unconfirmed(name: &KeyName) -> Problem {
+    let detail = format!(
+        "Only one node has reported key {name}. Repeat the call when another is reachable, or pin the key's \
+         `public_key` in the agent's configuration. For child keys, pin its xpub."
+    );
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "NODES_UNAVAILABLE", detail)
+}
+
+fn is_same_key(one: &KeyDetails, other: &KeyDetails) -> bool {
+    let identity = |key: &KeyDetails| {
+        let chain_code = match key.key.backing {
+            KeyBacking::Threshold { chain_code, .. } => chain_code,
+            KeyBacking::Hsm { .. } | KeyBacking::Kek { .. } => None,
+        };
+        let kind = (key.key.backing.kind(), key.exact_scheme.clone(), key.exact_purpose.clone());
+        (kind, key.key.public_key.clone(), key.key.xpub().map(String::from).ok_or(chain_code))
+    };
+    identity(one) == identity(other)
+}
+
+/// Returns the key that verifies the signatures at a path, in the form in which nodes return it.
+pub(crate) fn child_key(key: &KeyInfo, path: &DerivationPath) -> Result<Vec<u8>, Problem> {
+    let derived = match &key.backing {
+        KeyBacking::Threshold { scheme: Scheme::Taproot, xpub, .. } => {
+            xpub.as_ref().and_then(|xpub| crosscheck::taproot_child(xpub, path.steps()).ok())
+        }
+        KeyBacking::Threshold { .. } => public_key::wallet(key, path).ok().and_then(|wallet| wallet.key_at(path)),
+        _ if path.is_root() => Some(key.public_key.clone()),
+        _ => return Err(Problem::invalid("a key in an HSM has no child keys; omit `path`")),
+    };
+    derived.ok_or_else(|| Problem::wrong_answer("no child key can be derived from the key that it reports"))
+}
+
+/// Computes the addresses at a path, by type: `evm`, `solana`, or a Bitcoin type such as `p2wpkh`. Leaves out those
+/// from which the key could not spend.
+pub(crate) fn addresses(key: &KeyInfo, path: &DerivationPath) -> Result<BTreeMap<&'static str, String>, Problem> {
+    let mut addresses = BTreeMap::new();
+    let Ok(wallet) = public_key::wallet(key, path) else { return Ok(addresses) };
+    if key.evm_address.is_some() && key.network.as_deref().and_then(Network::of_chain).is_none() {
+        let address = wallet.key_at(path).and_then(|child| evm_address(&child).ok());
+        addresses.insert("evm", address.ok_or_else(|| Problem::wrong_answer("the key has no EVM address"))?);
+    }
+    if key.purpose == Purpose::Transaction {
+        for own in wallet.addresses(key.network.as_deref()).unwrap_or_default() {
+            addresses.insert(if own.kind.is_empty() { "solana" } else { own.kind }, own.address);
+        }
+    }
+    Ok(addresses)
+}
