@@ -1,8 +1,9 @@
-"""Builds the release artifacts: the Debian package, the wheel, the npm package, an SBOM and their checksums."""
+"""Builds the release artifacts: the Debian package, the SDKs' packages, an SBOM and their checksums."""
 
 import argparse
 import gzip
 import hashlib
+import io
 import json
 import os
 import re
@@ -11,23 +12,29 @@ import subprocess
 import sys
 import tempfile
 import tomllib
+import zipfile
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 VERSION: str = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 PROGRAMS = ("tallyd", "hsmd", "tally", "tally-collect", "tally-recover")
-CRATES = [word for crate in PROGRAMS for word in ("-p", crate)]
+MODULE = "libtally_pkcs11.so"
+CRATES = [word for crate in (*PROGRAMS, "tally-pkcs11") for word in ("-p", crate)]
+GO_MODULE = "tigertally.example/tigertally"
 DOC = "usr/share/doc/tigertally"
 # Debian requires an address. The default is in a reserved domain, because only the builder knows the right one.
 MAINTAINER = os.environ.get("DEB_MAINTAINER", "Local build <nobody@build.invalid>")
 FILES = {
     "deploy/systemd/tallyd.service": "usr/lib/systemd/system/tallyd.service",
     "deploy/systemd/tally-collect.service": "usr/lib/systemd/system/tally-collect.service",
+    "deploy/systemd/tally-agent@.service": "usr/lib/systemd/system/tally-agent@.service",
     "deploy/systemd/tigertally.sysusers": "usr/lib/sysusers.d/tigertally.conf",
     "deploy/systemd/tigertally.tmpfiles": "usr/lib/tmpfiles.d/tigertally.conf",
     "deploy/systemd/tallyd-admin": "usr/sbin/tallyd-admin",
     "deploy/systemd/module.conf": f"{DOC}/examples/module.conf",
+    "deploy/systemd/agent.toml": f"{DOC}/examples/agent.toml",
+    "libs/agent/openapi.json": "usr/share/tigertally/openapi.json",
     "deploy/alerts.yml": f"{DOC}/examples/alerts.yml",
     "deploy/grafana/tally.json": f"{DOC}/examples/grafana.json",
     "deploy/deb/postinst": "DEBIAN/postinst",
@@ -103,7 +110,7 @@ def debian(programs: Path, sbom: bytes, scratch: Path, out: Path) -> None:
         file = scratch / "deb" / name
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(content)
-        file.chmod(0o755 if content.startswith((b"#!/", b"\x7fELF")) else 0o644)
+        file.chmod(0o755 if content.startswith((b"#!/", b"\x7fELF")) and file.name != MODULE else 0o644)
 
     for source, name in FILES.items():
         put(name, (ROOT / source).read_bytes())
@@ -112,9 +119,11 @@ def debian(programs: Path, sbom: bytes, scratch: Path, out: Path) -> None:
             put(f"{DOC}/{file.relative_to(ROOT)}", file.read_bytes())
     put(f"{DOC}/changelog.gz", gzip.compress((ROOT / "CHANGELOG.md").read_bytes(), mtime=0))
     put(f"{DOC}/bom.cdx.json", sbom)
-    for name in PROGRAMS:
+    modules = f"usr/lib/{run('cc', '-print-multiarch').decode().strip()}/pkcs11"
+    binaries = dict.fromkeys(PROGRAMS, "usr/bin") | {MODULE: modules}
+    for name, folder in binaries.items():
         run("strip", "-o", scratch / name, programs / name)
-        put(f"usr/bin/{name}", (scratch / name).read_bytes())
+        put(f"{folder}/{name}", (scratch / name).read_bytes())
     for shell, place in COMPLETIONS.items():
         put(place.format("tally"), run(programs / "tally", "completion", shell))
         put(place.format("tallyd"), run(programs / "tallyd", "--completion", shell))
@@ -124,7 +133,7 @@ def debian(programs: Path, sbom: bytes, scratch: Path, out: Path) -> None:
     run(programs / "tally-recover", "man", scratch / "man")
     for page in [*(scratch / "man").iterdir(), *(ROOT / "deploy/man").iterdir()]:
         put(f"usr/share/man/man{page.suffix[1:]}/{page.name}.gz", gzip.compress(page.read_bytes(), mtime=0))
-    needed = run("objdump", "--private-headers", *(scratch / name for name in PROGRAMS))
+    needed = run("objdump", "--private-headers", *(scratch / name for name in binaries))
     glibc = max(map(int, re.findall(rb"GLIBC_2\.(\d+)", needed)))
     size = sum(file.stat().st_size for file in (scratch / "deb").rglob("*") if file.is_file())
     control = f"""Package: tigertally
@@ -137,7 +146,8 @@ Suggests: softhsm2
 Section: admin
 Priority: optional
 Description: threshold and HSM signing under policy
- A node, its command line, the card form's server, and the offline tool for backups.
+ A node, its command line, the agent and its PKCS#11 module, the card form's
+ server, and the offline tool for backups.
 """
     put("DEBIAN/control", control.encode())
     run("dpkg-deb", "--root-owner-group", "--build", scratch / "deb", out)
@@ -156,6 +166,33 @@ def clients(scratch: Path, out: Path) -> None:
     for file in (f"tigertally-{VERSION}-py3-none-any.whl", f"tigertally-client-{VERSION}.tgz"):
         if not (out / file).exists():
             sys.exit(f"{file} was not built; set the clients' versions to the version in Cargo.toml")
+
+
+def go_modules(out: Path) -> None:
+    """Packs the Go SDK's two modules as the file tree of a module proxy, which `GOPROXY=file://...` reads."""
+
+    def add(archive: zipfile.ZipFile, name: str, content: bytes) -> None:
+        # A ZipInfo has a fixed date, which makes the archive reproducible.
+        entry = zipfile.ZipInfo(name)
+        entry.external_attr = 0o644 << 16
+        archive.writestr(entry, content, zipfile.ZIP_DEFLATED)
+
+    source, version = ROOT / "clients/go", f"v{VERSION}"
+    ethereum = source / "ethereum"
+    if f"{GO_MODULE} {version}\n" not in (ethereum / "go.mod").read_text():
+        sys.exit(f"clients/go/ethereum/go.mod must require {GO_MODULE} {version}, the version in Cargo.toml")
+    with zipfile.ZipFile(out / f"tigertally-go-{VERSION}.zip", "w") as tree:
+        for module, folder in ((GO_MODULE, source), (f"{GO_MODULE}/ethereum", ethereum)):
+            content = io.BytesIO()
+            with zipfile.ZipFile(content, "w") as archive:
+                add(archive, f"{module}@{version}/LICENSE", (ROOT / "LICENSE").read_bytes())
+                for file in sorted(filter(Path.is_file, folder.rglob("*"))):
+                    if folder == ethereum or not file.is_relative_to(ethereum):
+                        add(archive, f"{module}@{version}/{file.relative_to(folder)}", file.read_bytes())
+            add(tree, f"{module}/@v/list", f"{version}\n".encode())
+            add(tree, f"{module}/@v/{version}.info", json.dumps({"Version": version}).encode())
+            add(tree, f"{module}/@v/{version}.mod", (folder / "go.mod").read_bytes())
+            add(tree, f"{module}/@v/{version}.zip", content.getvalue())
 
 
 def checksums(files: list[Path]) -> str:
@@ -198,6 +235,7 @@ def main() -> None:
             (artifacts / "PROGRAMS.sha256").write_text(checksums([scratch / name for name in PROGRAMS]))
         if arguments.only != "debian":
             clients(scratch, artifacts)
+            go_modules(artifacts)
         sums = checksums(list(artifacts.iterdir()))
         (artifacts / "SHA256SUMS").write_text(sums)
         if arguments.sign:

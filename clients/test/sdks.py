@@ -92,7 +92,7 @@ def run_own_tests(cluster: Cluster, keys: Any, chain: str) -> None:
     for file in sorted(TYPESCRIPT.glob("*.mjs")):
         if not file.name.startswith(("driver", "support")):
             print(run("node", file))
-    golang.test(cluster, chain)
+    golang.test()
 
 
 def run_manual(address: str, chain: str) -> None:
@@ -100,7 +100,7 @@ def run_manual(address: str, chain: str) -> None:
     runners = {
         ("python", "python"): lambda text: run(sys.executable, "-c", text),
         ("typescript", "js"): lambda text: run("node", "--input-type=module", "--eval", text, cwd=TYPESCRIPT),
-        ("go", "go"): golang.run_example,
+        ("go", "go"): lambda text: golang.run_example(FOLDER / "go", text),
     }
     for (page, language), runner in runners.items():
         programs = code_blocks(f"docs/integrate/{page}.md", language)[:2]
@@ -119,7 +119,7 @@ def main() -> None:
         "Python": [*python_driver, "blocking"],
         "asyncio": [*python_driver, "asyncio"],
         "TypeScript": ["node", str(TYPESCRIPT / "driver.mjs")],
-        "Go": golang.install(FOLDER / "go", PACKAGES),
+        "Go": golang.install(FOLDER / "go", PACKAGES, REPOSITORY),
     }
     os.environ["PYTHONPATH"] = str(FOLDER / "python")
     with Cluster(PROGRAMS, FOLDER, fixtures.RULES) as cluster, anvil() as chain:

@@ -110,11 +110,12 @@ fn compile_package(proto_root: &Path, package_dir: &str) -> anyhow::Result<proto
 }
 
 /// Returns the files of each generated directory.
-fn generate(root: &Path) -> anyhow::Result<BTreeMap<&'static str, Files>> {
+fn generate(root: &Path) -> anyhow::Result<Vec<(&'static str, Files)>> {
     let api = generate_api(root)?;
-    let mut directories = BTreeMap::from([(GO_DIR, go_contract(root, &api)?), (GENERATED_DIR, api)]);
+    let go = go_contract(root, &api)?;
+    let mut directories = vec![(GENERATED_DIR, api), (GO_DIR, go)];
     for package in &FORMAT_PACKAGES {
-        directories.insert(package.directory, generate_formats(root, package)?);
+        directories.push((package.directory, generate_formats(root, package)?));
     }
     Ok(directories)
 }

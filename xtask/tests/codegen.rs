@@ -12,6 +12,8 @@ fn contract() -> TempDir {
     let root = tempfile::tempdir().unwrap();
     fs::create_dir_all(root.path().join("proto/tally/v1")).unwrap();
     fs::write(root.path().join("proto/tally/v1/greeter.proto"), CONTRACT).unwrap();
+    fs::create_dir(root.path().join("clients")).unwrap();
+    fs::write(root.path().join("clients/reasons.json"), "{}").unwrap();
     for package in ["formats", "records", "audit"] {
         let directory = root.path().join(format!("proto/formats/tally/{package}/v1"));
         let schema =
@@ -71,6 +73,16 @@ fn a_comment_in_the_contract_does_not_change_the_descriptor_set() {
     fs::write(root.path().join("proto/tally/v1/greeter.proto"), CONTRACT.replace("hello", "goodbye")).unwrap();
     let problem = check(root.path()).unwrap_err().to_string();
     assert!(problem.contains("tally.v1.rs") && !problem.contains("tally.bin"), "{problem}");
+}
+
+#[test]
+fn the_go_sdk_gets_copies_that_are_checked() {
+    let root = contract();
+    write(root.path()).unwrap();
+    let read = |name: &str| fs::read(root.path().join(name)).unwrap();
+    assert_eq!(read("clients/go/internal/contract/generated/tally.bin"), read("proto/src/generated/tally.bin"));
+    fs::write(root.path().join("clients/reasons.json"), r#"{"NEW": ["other", false]}"#).unwrap();
+    assert!(check(root.path()).unwrap_err().to_string().contains("reasons.json"));
 }
 
 #[test]

@@ -1,0 +1,183 @@
+package tigertally
+
+import (
+	"context"
+	"encoding/json"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"tigertally.example/tigertally/internal/contract"
+)
+
+// The longest life of a ticket that the collector accepts.
+const ticketLifetime = 30 * time.Minute
+
+var (
+	cardDigits = regexp.MustCompile(`^[0-9]{12,19}$`)
+	// The form of a card token, and of a token domain, a subject and a purpose.
+	cardName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
+)
+
+// Card is a payment card. Only Number is required.
+type Card struct {
+	Number Secret
+	// Expiry is YYYY-MM, MM/YY or MM/YYYY.
+	Expiry string
+	Holder Secret
+	// TransactionID is the card network's reference to an earlier payment.
+	TransactionID string
+	// CVV is held for one forward, and is never stored or returned.
+	CVV Secret
+}
+
+// Token is a card token.
+type Token struct {
+	RequestID, Rule string
+	Token           string
+	// Created is false if the card already had this token. It then keeps its earlier details.
+	Created bool
+}
+
+// Tokenize stores a card in a token domain. The subject is the ID of the cardholder, and may be empty.
+func (c *Client) Tokenize(ctx context.Context, domain string, card Card, subject string, opts ...Option) (*Token, error) {
+	if err := checkLogged(opts, domain); err != nil {
+		return nil, err
+	}
+	tag, hashed, details := "tally/v1/card", [][]byte{card.Number.Bytes(), []byte(subject)}, contract.Fields{}
+	values := [][]byte{[]byte(card.Expiry), card.Holder.Bytes(), []byte(card.TransactionID), card.CVV.Bytes()}
+	beside := contract.Fields{"card": card.Number.Bytes(), "subject": subject}
+	for index, name := range []string{"expiry", "holder", "transaction_id", "cvv"} {
+		if value := values[index]; len(value) > 0 {
+			tag, hashed = "tally/v1/card-details", append(hashed, []byte(name), value)
+			details[name], beside["details"] = value, details
+		}
+	}
+	build := func(s stamp) (_, _ contract.Fields) {
+		beside["salt"] = s.random[:]
+		return tokenCall(actionTokenize, contract.Fields{"card": commitment(tag, s.random[:], hashed...)}), beside
+	}
+	r := rpc{service: "TokenService", method: "Tokenize", timeouts: signTimeouts, key: domain}
+	response, id, err := c.submit(ctx, intent{r, build}, opts)
+	if err != nil {
+		return nil, err
+	}
+	token, number := response.Text("token"), digitsOf(card.Number.Text())
+	if !cardName.MatchString(token) || isCardNumber(token) || strings.Contains(token, number) {
+		return nil, wrongAnswer(id, "the result is not a card token")
+	}
+	return &Token{id, response.Text("rule"), token, response.Bool("created")}, nil
+}
+
+// Form says how much of a card number is revealed.
+type Form uint32
+
+// The forms of a card number. Hidden digits are `*`.
+const (
+	Full Form = iota + 1
+	// Masked shows the last four digits.
+	Masked
+	// BINLast4 also shows the first six or eight digits.
+	BINLast4
+)
+
+var formPatterns = map[Form]*regexp.Regexp{
+	Full:     cardDigits,
+	Masked:   regexp.MustCompile(`^\*{8,15}[0-9]{4}$`),
+	BINLast4: regexp.MustCompile(`^[0-9]{1,8}\*{1,14}[0-9]{4}$`),
+}
+
+// Revealed is a card number. Card has the stored details only if the whole number is revealed.
+type Revealed struct {
+	RequestID, Rule string
+	Card            Card
+}
+
+// Reveal returns all or part of a card number. The purpose, such as "refund", is visible to rules.
+func (c *Client) Reveal(
+	ctx context.Context, domain, token string, form Form, purpose string, opts ...Option,
+) (*Revealed, error) {
+	if err := checkLogged(opts, domain, token, purpose); err != nil {
+		return nil, err
+	}
+	if formPatterns[form] == nil || !cardName.MatchString(purpose) {
+		return nil, usage("Reveal needs a form, and a purpose of 1 to 64 letters, digits and `._-`")
+	}
+	body := tokenCall(actionReveal, contract.Fields{"token": token, "form": form, "purpose": purpose})
+	r := rpc{service: "TokenService", method: "Reveal", timeouts: signTimeouts, key: domain}
+	response, id, err := c.submit(ctx, intent{r, func(stamp) (_, _ contract.Fields) { return body, nil }}, opts)
+	if err != nil {
+		return nil, err
+	}
+	number, details := response.Bytes("value"), response.Message("details")
+	if !formPatterns[form].Match(number) || form == Full && !isCardNumber(string(number)) {
+		return nil, wrongAnswer(id, "the result is not a card number in the requested form")
+	}
+	card := Card{Number: NewSecret(number), Expiry: details.Text("expiry"), Holder: NewSecret(details.Text("holder"))}
+	card.TransactionID = details.Text("transaction_id")
+	return &Revealed{id, response.Text("rule"), card}, nil
+}
+
+func tokenCall(action int, call contract.Fields) contract.Fields {
+	call["action"] = action
+	content := contract.Encode("TokenCallBody", call)
+	return contract.Fields{"action": action, "kind": kindTokenCall, "purpose": purposeTokenize, "content": content}
+}
+
+// Ticket signs a ticket, which lets one customer enter one card within 30 minutes. It calls no node.
+//
+// The form is the shop's address at tally-collect, such as "https://pay.example.com/shops/books". The return URL may be
+// empty.
+func (c *Client) Ticket(form, domain, subject, returnURL string) (Secret, error) {
+	for _, name := range []string{domain, subject} {
+		if !cardName.MatchString(name) || isCardNumber(name) {
+			return Secret{}, usage("a domain or subject has 1 to 64 letters, digits and `._-`, and is not a card number")
+		}
+	}
+	ticket := map[string]any{
+		"id": NewRequestID(), "audience": form, "domain": domain, "subject": subject,
+		"expires_at_ms": c.now().Add(ticketLifetime).UnixMilli(),
+	}
+	if returnURL != "" {
+		ticket["return_url"] = returnURL
+	}
+	payload, err := json.Marshal(ticket)
+	if err != nil {
+		return Secret{}, err
+	}
+	_, signature, err := c.intentKey("application/vnd.tally.ticket.v1+json", payload)
+	if err != nil {
+		return Secret{}, err
+	}
+	return NewSecret(base64URL(payload) + "." + base64URL(signature)), nil
+}
+
+// checkLogged keeps a card number that is passed by mistake out of the intent, which stays in the audit log.
+func checkLogged(opts []Option, texts ...string) error {
+	o, _, err := resolve(opts)
+	if slices.ContainsFunc(append(texts, o.note), isCardNumber) {
+		return usage("the domain, token, route, purpose or note looks like a card number; these are logged as they are")
+	}
+	return err
+}
+
+// digitsOf removes the spaces, dashes and invisible characters that may separate the digits of a card number.
+func digitsOf(text string) string {
+	isSeparator := func(r rune) bool { return unicode.In(r, unicode.White_Space, unicode.Dash, unicode.Cf) }
+	return strings.Join(strings.FieldsFunc(text, isSeparator), "")
+}
+
+// isCardNumber applies the Luhn check, which card tokens of only digits fail.
+func isCardNumber(text string) bool {
+	digits, sum := digitsOf(text), 0
+	if !cardDigits.MatchString(digits) {
+		return false
+	}
+	for index := range len(digits) {
+		value := int(digits[len(digits)-1-index]-'0') * (1 + index%2)
+		sum += value/10 + value%10
+	}
+	return sum%10 == 0
+}

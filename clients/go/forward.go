@@ -1,0 +1,138 @@
+package tigertally
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"tigertally.example/tigertally/internal/contract"
+)
+
+const (
+	// The largest amount has 12 digits.
+	amountMax = 999_999_999_999
+	// The range of HTTP status codes that a node can receive.
+	httpStatusMin, httpStatusMax = 100, 999
+)
+
+// ForwardParams asks a node to insert a stored card into a route's request, and to send that to the route's processor.
+type ForwardParams struct {
+	Domain, Token, Route string
+	// Amount is in the currency's minor unit, such as cents. Leave it and Currency empty if the route has no amount.
+	Amount   uint64
+	Currency string
+	// Subject is the customer. The node refuses a card that belongs to another.
+	Subject string
+	// Values holds the route's other parameters.
+	Values map[string]string
+	// Repeats is the ID of an earlier request, whose idempotency key the processor receives instead of this request's.
+	Repeats string
+}
+
+// SignedForward is a forward that is ready to send. Store its fields until the outcome is known, because only these
+// bytes can repeat it.
+type SignedForward struct {
+	RequestID, Domain string
+	Request           Secret
+}
+
+// Forwarded is the processor's response (ForwardResponse in forward.proto).
+type Forwarded struct {
+	RequestID, Rule string
+	// Status is the HTTP status. A status of 500 or above does not show whether the card was charged.
+	Status int
+	// Fields has the fields that the route lists. Withheld names those that were left out.
+	Fields   map[string]string
+	Withheld []string
+	// Unreadable says why the body could not be read. It is empty if it was read.
+	Unreadable     string
+	IdempotencyKey string
+}
+
+// SignForward signs a forward, and sends nothing. Signing the same arguments and request ID again gives the same bytes
+// only while this client remembers the request.
+func (c *Client) SignForward(p ForwardParams, opts ...Option) (*SignedForward, error) {
+	if err := checkLogged(opts, p.Domain, p.Token, p.Route); err != nil {
+		return nil, err
+	}
+	o, id, err := resolve(opts)
+	if err != nil {
+		return nil, err
+	}
+	i, err := p.intent()
+	if err != nil {
+		return nil, err
+	}
+	s, isResumed := c.forwards.find(id, i, c.now())
+	if !isResumed {
+		s = c.newStamp(i, o)
+	}
+	request, err := c.seal(i, id, s)
+	if err != nil {
+		return nil, err
+	}
+	c.forwards.put(id, s)
+	return &SignedForward{id.String(), p.Domain, NewSecret(request)}, nil
+}
+
+func forwardRPC(domain string) rpc {
+	return rpc{service: "ForwardService", method: "Forward", timeouts: longTimeouts, key: domain}
+}
+
+func (p ForwardParams) intent() (intent, error) {
+	if p.Amount > amountMax || p.Amount > 0 && p.Currency == "" {
+		return intent{}, usage("an amount has at most 12 digits, and needs a currency")
+	}
+	var repeats []byte
+	if p.Repeats != "" {
+		id, err := parseRequestID(p.Repeats)
+		if err != nil {
+			return intent{}, err
+		}
+		repeats = id[:]
+	}
+	hashed, values := [][]byte{[]byte(p.Subject)}, []contract.Fields{}
+	for _, name := range slices.Sorted(maps.Keys(p.Values)) {
+		hashed = append(hashed, []byte(name), []byte(p.Values[name]))
+		values = append(values, contract.Fields{"name": name, "value": p.Values[name]})
+	}
+	return intent{forwardRPC(p.Domain), func(s stamp) (_, _ contract.Fields) {
+		digest := commitment("tally/v1/forward-values", s.random[:], hashed...)
+		content := contract.Numbered("forward", contract.Numbered(p.Token, p.Route, p.Amount, p.Currency, digest, repeats))
+		body := contract.Fields{"action": actionReveal, "kind": kindExact, "purpose": purposeTokenize, "content": content}
+		return body, contract.Fields{"salt": s.random[:], "subject": p.Subject, "values": values}
+	}}, nil
+}
+
+// Forward has the home node send a forward at most once, and returns the processor's response, even a decline. Of the
+// options, it uses [WithWait] and [WithTimeout].
+//
+// Repeating the call returns the same response. After [ErrNotSent], nothing was charged so far. After
+// [ErrForwardInDoubt], only the processor knows. After any other [UnavailableError], the card may have been charged:
+// repeat the call to find out.
+func (c *Client) Forward(ctx context.Context, signed *SignedForward, opts ...Option) (*Forwarded, error) {
+	o, _, err := resolve(opts)
+	if err != nil {
+		return nil, err
+	}
+	r := forwardRPC(signed.Domain)
+	r.total = cmp.Or(o.timeout, r.total)
+	response, err := c.callUntilApproved(ctx, r, signed.Request.Bytes(), o.wait)
+	if err != nil {
+		return nil, annotate(ctx, err, signed.RequestID)
+	}
+	status := response.Uint("status")
+	if status < httpStatusMin || status > httpStatusMax {
+		return nil, wrongAnswer(signed.RequestID, "the result has no HTTP status; look up the payment at the processor")
+	}
+	fields := map[string]string{}
+	for _, field := range response.Messages("fields") {
+		fields[field.Text("name")] = field.Text("value")
+	}
+	return &Forwarded{
+		RequestID: signed.RequestID, Rule: response.Text("rule"), Status: int(status), Fields: fields,
+		Withheld: response.Texts("withheld"), Unreadable: response.Text("unreadable"),
+		IdempotencyKey: response.Text("idempotency_key"),
+	}, nil
+}

@@ -1,0 +1,197 @@
+package tigertally
+
+import (
+	"context"
+	"crypto/sha256"
+	"slices"
+	"strings"
+	"time"
+
+	"tigertally.example/tigertally/internal/contract"
+)
+
+const (
+	// A PSBT or a payment file above this size is uploaded. The rest of an envelope takes less than the difference.
+	inlineMaxBytes = envelopeMaxBytes - 2*1024
+	// Nodes refuse larger content.
+	contentMaxBytes = 16 << 20
+)
+
+// Kind is the type of the content to sign (IntentKind in types.proto).
+type Kind uint32
+
+// The kinds of content.
+const (
+	KindEVMTransaction    Kind = 1
+	KindMessage           Kind = 2
+	KindRawDigest         Kind = 4
+	KindBankPayments      Kind = 5
+	KindTypedData         Kind = 50
+	KindPersonalMessage   Kind = 51
+	KindPSBT              Kind = 60
+	KindBitcoinMessage    Kind = 61
+	KindSolanaTransaction Kind = 62
+	KindSolanaMessage     Kind = 63
+)
+
+// SignParams is the content to sign and the key to use.
+type SignParams struct {
+	Key string
+	// Path selects a child key. Empty selects the key itself.
+	Path    []uint32
+	Kind    Kind
+	Content []byte
+	// Chain is a CAIP-2 ID, such as "eip155:1". It is empty for content that belongs to no chain.
+	Chain string
+}
+
+// Signed is a signing result (SignResponse in signing.proto).
+type Signed struct {
+	RequestID string
+	// Rule is the rule that permitted the request.
+	Rule string
+	// Signature is r and s for ECDSA, with 32 bytes each. It is empty for a PSBT or a Solana transaction.
+	Signature []byte
+	// RecoveryID is 0 or 1. It is set only for ECDSA over secp256k1.
+	RecoveryID byte
+	// Payload is the content with the signatures added, for a transaction and for a Bitcoin or Solana message.
+	Payload []byte
+	// FinalTransaction is a Bitcoin or Solana transaction that has all its signatures, and otherwise empty.
+	FinalTransaction []byte
+}
+
+// Sign requests a signature on any kind of content. Prefer the calls for each kind, which supply the check.
+//
+// The check must verify that the result is the pinned key's signature over exactly this content. A malicious node can
+// return anything, and the request ID may already have been used for other content.
+func (c *Client) Sign(ctx context.Context, p SignParams, check func(*Signed) bool, opts ...Option) (*Signed, error) {
+	o, id, err := resolve(opts)
+	if err != nil {
+		return nil, err
+	}
+	if check == nil {
+		return nil, usage("Sign needs a function that checks the result")
+	}
+	if len(p.Content) > contentMaxBytes {
+		return nil, usage("the content exceeds 16 MiB")
+	}
+	var signed *Signed
+	mismatch := wrongAnswer("", "the result is not a signature over this request by the pinned key %s", p.Key)
+	response, err := c.send(ctx, p.intent(), id, o, 0)
+	switch refused := refusalIn(err); {
+	case err == nil:
+		signed = decodeSigned(id, response)
+	case refused.Reason == "REQUEST_ID_CONFLICT":
+		// A call from another process has new timestamps, so the nodes see a different intent with the same ID.
+		mismatch = err
+		signed, err = c.awaitSignature(ctx, id, p.Key, o.wait, mismatch)
+	case refused.class == classApproval && o.wait > 0:
+		signed, err = c.awaitSignature(ctx, id, p.Key, o.wait, mismatch)
+	}
+	if err == nil && !check(signed) {
+		err = mismatch
+	}
+	if err != nil {
+		return nil, annotate(ctx, err, id.String())
+	}
+	return signed, nil
+}
+
+func signRPC(key string) rpc {
+	return rpc{service: "SigningService", method: "Sign", timeouts: signTimeouts, key: key}
+}
+
+func (p SignParams) intent() intent {
+	body := contract.Fields{"action": actionSign, "path": p.Path, "kind": p.Kind, "chain": p.Chain}
+	switch p.Kind {
+	case KindMessage, KindPersonalMessage:
+		body["purpose"] = purposeMessage
+	case KindRawDigest:
+		body["purpose"] = purposeRaw
+	default:
+		body["purpose"] = purposeTransaction
+	}
+	r := signRPC(p.Key)
+	if len(p.Content) > inlineMaxBytes && (p.Kind == KindPSBT || p.Kind == KindBankPayments) {
+		digest := sha256.Sum256(p.Content)
+		body["content_sha256"], body["content_size"], r.upload = digest[:], len(p.Content), p.Content
+	} else {
+		body["content"] = p.Content
+	}
+	return intent{r, func(stamp) (_, _ contract.Fields) { return body, nil }}
+}
+
+// awaitSignature polls a request, which the nodes sign on their own once it is approved.
+func (c *Client) awaitSignature(
+	ctx context.Context, id requestID, key string, wait time.Duration, mismatch error,
+) (*Signed, error) {
+	deadline := time.Now().Add(wait)
+	var last error
+	for {
+		request, err := c.findRequest(ctx, id)
+		switch {
+		case err != nil && refusalIn(err).class != classUnavailable:
+			return nil, err
+		case err != nil:
+			// A poll that the context has cut short says nothing about the request.
+			if last == nil || contextError(ctx) == nil {
+				last = err
+			}
+		case request.Key != key || request.Action != "sign":
+			return nil, mismatch
+		case request.signed != nil:
+			return request.signed, nil
+		case request.State == StateCompleted:
+			const text = "A request with this ID was completed, but no node returns its signature. Fetch its proof."
+			return nil, refusal("ALREADY_SIGNED", text, nil)
+		case request.State == StateRefused:
+			return nil, refusal(request.Reason, "The request has ended without a signature.", nil)
+		case request.State == StateWaiting:
+			asked := map[string]string{"asked": strings.Join(request.Approvers, ", ")}
+			last = refusal("APPROVALS_REQUIRED", "The request is pending approval.", asked)
+		default:
+			inDoubt := refusal("IN_DOUBT", "The request has no result yet. Ask again, or cancel it and use a new ID.", nil)
+			inDoubt.class, last = classUnavailable, inDoubt
+		}
+		if !pause(ctx, deadline) {
+			return nil, last
+		}
+	}
+}
+
+func decodeSigned(id requestID, response contract.Message) *Signed {
+	signature := response.Message("signature")
+	return &Signed{
+		RequestID:        id.String(),
+		Rule:             response.Text("rule"),
+		Signature:        signature.Bytes("bytes"),
+		RecoveryID:       byte(signature.Uint("recovery_id")),
+		Payload:          response.Bytes("signed_payload"),
+		FinalTransaction: response.Bytes("final_transaction"),
+	}
+}
+
+// SignMessage signs a message with a key of the purpose message. Ed25519 signs the message itself, and ECDSA and RSA
+// sign its SHA-256. A threshold secp256k1 key signs under the EIP-191 prefix instead: use the package ethereum for it.
+func (c *Client) SignMessage(ctx context.Context, key Key, message []byte, opts ...Option) (*Signed, error) {
+	pin, err := key.pin()
+	if err != nil {
+		return nil, err
+	}
+	params := SignParams{Key: key.Name, Path: key.Path, Kind: KindMessage, Content: message}
+	return c.Sign(ctx, params, pin.check(pin.signingInput(message)), opts...)
+}
+
+// SignDigest signs a digest with a key of the purpose raw. The digest has 32 bytes. A key of the scheme rsa-3072-pkcs1
+// also signs SHA-384 and SHA-512 digests.
+func (c *Client) SignDigest(ctx context.Context, key Key, digest []byte, opts ...Option) (*Signed, error) {
+	pin, err := key.pin()
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Contains(pin.hashes(), hashOfSize(len(digest))) {
+		return nil, usage("the digest has %d bytes, but the key %s signs only %v", len(digest), key.Name, pin.hashes())
+	}
+	params := SignParams{Key: key.Name, Path: key.Path, Kind: KindRawDigest, Content: digest}
+	return c.Sign(ctx, params, pin.check(digest), opts...)
+}
