@@ -63,9 +63,6 @@ impl Csr {
                 self.subject
             ))
         })?;
-        if subject.is_empty() && self.san.is_empty() {
-            return Err(UsageError("a certificate request with an empty subject needs --san".into()).into());
-        }
         let details = client.key_details(&self.name).await?;
         let (key, public) = (&details.key, signing_key(&details)?);
         let info = CertReqInfo {
