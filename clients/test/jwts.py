@@ -2,7 +2,9 @@
 
 import base64
 import json
+import secrets
 import unittest
+from contextlib import suppress
 from typing import Any
 
 import cluster
@@ -12,9 +14,9 @@ PAGE = "docs/integrate/jwt.md"
 RULES = (
     cluster.code_blocks(PAGE, "cedar")[0].replace("service-tokens", "jwt-es256")
     + """
-@id("jwt-rsa")
+@id("jwt-any")
 permit (principal, action == Action::"sign_jwt", resource)
-when { resource == Key::"jwt-rs256" || resource == Key::"jwt-ps256" };
+when { [Key::"jwt-limited", Key::"jwt-rs256", Key::"jwt-ps256"].contains(resource) };
 
 @id("jwt-admins") @approvals("2 of treasury")
 permit (principal, action == Action::"sign_jwt", resource == Key::"jwt-es256")
@@ -24,44 +26,63 @@ when { context.jwt.sub == "admin" };
 LIMITS = """
 [[limit]]
 id = "jwt-count"
-key = "jwt-ps256"
+key = "jwt-limited"
 action = "sign_jwt"
 count = 1
 per = "1d"
 """
 CLAIMS = json.loads(cluster.code_blocks(PAGE, "json")[0])
-SCHEMES = {"ES256": "ecdsa-p256", "RS256": "rsa-3072-pkcs1", "PS256": "rsa-3072"}
 DENIED, NEEDS_APPROVAL = 3, 4
 
 
-class Jwts(unittest.TestCase):
-    cluster: cluster.Cluster
-
-    @classmethod
-    def setUpClass(cls) -> None:
-        cls.cluster = cluster.shared()
-        for algorithm, scheme in SCHEMES.items():
-            cls.cluster.tally(f"key create jwt-{algorithm.lower()} --backing hsm --scheme {scheme} --purpose jwt")
+class JwtCase(unittest.TestCase):
+    @property
+    def cluster(self) -> cluster.Cluster:
+        return cluster.shared()
 
     def sign(self, arguments: str, code: int = 0, command: str = "sign", **claims: object) -> Any:
         (self.cluster.directory / "claims.json").write_text(json.dumps(CLAIMS | claims))
         return self.cluster.tally(f"{command} {arguments} --jwt claims.json", codes=[code])
 
-    def verify(self, token: str, algorithm: str = "ES256") -> Any:
-        keys = jwt.PyJWKSet.from_json(self.cluster.run(f"key export jwt-{algorithm.lower()} --format jwks"))
-        key = keys[jwt.get_unverified_header(token)["kid"]]
-        return jwt.decode(token, key, algorithms=[algorithm], audience=CLAIMS["aud"], issuer=CLAIMS["iss"])
+    def verify(self, token: str, key: str, algorithm: str) -> Any:
+        keys = jwt.PyJWKSet.from_json(self.cluster.run(f"key export {key} --format jwks"))
+        public_key = keys[jwt.get_unverified_header(token)["kid"]]
+        return jwt.decode(token, public_key, algorithms=[algorithm], audience=CLAIMS["aud"], issuer=CLAIMS["iss"])
 
-    def test_every_algorithm_verifies_and_a_retry_is_not_counted(self) -> None:
-        for number, algorithm in enumerate(SCHEMES):
-            request_id = f"{number:02x}" + "7a" * 15
-            arguments = f"jwt-{algorithm.lower()} --lifetime 15m --request-id {request_id}"
-            token = self.sign(f"{arguments} --proof jwt-{algorithm}.proof")["token"]
-            claims = self.verify(token, algorithm)
-            self.assertEqual((claims["exp"] - claims["iat"], claims["scope"]), (900, CLAIMS["scope"]))
-            self.assertEqual(self.sign(arguments)["token"], token)
-        self.assertEqual(self.cluster.signatures("jwt-ps256"), [request_id])
-        self.assertEqual(self.sign("jwt-ps256", DENIED)["reason"], "VELOCITY_LIMIT")
+    def check_new_key(self, key: str, scheme: str, algorithm: str) -> None:
+        """Checks that a token verifies, has a proof, and is signed once although it is requested twice."""
+        create_key(key, scheme)
+        request_id = secrets.token_hex(16)
+        arguments = f"{key} --lifetime 15m --request-id {request_id}"
+        token = self.sign(f"{arguments} --proof {key}.proof")["token"]
+        claims = self.verify(token, key, algorithm)
+        self.assertEqual((claims["exp"] - claims["iat"], claims["scope"]), (900, CLAIMS["scope"]))
+        self.assertEqual(self.sign(arguments)["token"], token)
+        self.assertEqual(self.cluster.signatures(key), [request_id])
+        self.assertIn("subject svc-billing", self.cluster.run(f"audit proof {key}.proof --bundle policy.bundle"))
+
+
+def create_key(key: str, scheme: str) -> None:
+    cluster.shared().tally(f"key create {key} --backing hsm --scheme {scheme} --purpose jwt")
+
+
+@cluster.long_run
+class RsaJwts(JwtCase):
+    def test_both_paddings(self) -> None:
+        self.check_new_key("jwt-rs256", "rsa-3072-pkcs1", "RS256")
+        self.check_new_key("jwt-ps256", "rsa-3072", "PS256")
+
+
+class Jwts(JwtCase):
+    @classmethod
+    def setUpClass(cls) -> None:
+        create_key("jwt-es256", "ecdsa-p256")
+
+    def test_limit_counts_a_token_once(self) -> None:
+        self.check_new_key("jwt-limited", "ecdsa-p256", "ES256")
+        self.assertEqual(self.sign("jwt-limited", DENIED)["reason"], "VELOCITY_LIMIT")
+        requests = [event for event in self.cluster.events("request.asked") if event["action"] == "sign"]
+        self.assertEqual({event["content"] for event in requests if event["key"] == "jwt-limited"}, {"jwt"})
 
     def test_rules_freezes_and_the_purpose_apply(self) -> None:
         self.assertEqual(self.sign("jwt-es256", command="policy simulate")["verdict"], "permit")
@@ -80,15 +101,19 @@ class Jwts(unittest.TestCase):
         self.cluster.approve(request_id)
         self.assertNotIn(request_id, self.cluster.signatures("jwt-es256"))
         token = self.sign(f"{options} --request-id {request_id}", sub="admin", scope=secret)["token"]
-        claims = self.verify(token)
+        claims = self.verify(token, "jwt-es256", "ES256")
         self.assertEqual(claims["sub"], "admin")
 
-        self.cluster.run("audit export jwt-logs")
-        self.cluster.run("audit verify jwt-logs")
+        self.cluster.run("audit export --out jwt-logs")
+        self.cluster.run("audit verify jwt-logs --bundle policy.bundle")
         _, payload, signature = token.split(".")
-        # These are the stores and output of the nodes, the exported logs and the client's stored intents.
-        files = [path for path in self.cluster.directory.rglob("*") if path.is_file() and path.name != "claims.json"]
-        contents = {path: path.read_bytes() for path in files}
+        # These are the files of the nodes, the exported logs and the client's stored intents.
+        contents = {}
+        for path in self.cluster.directory.rglob("*"):
+            # A running node may remove a temporary file at any time.
+            with suppress(FileNotFoundError):
+                if path.is_file() and path.name != "claims.json":
+                    contents[path] = path.read_bytes()
         logged = base64.urlsafe_b64decode(signature + "==")
         self.assertTrue(any(logged in content for content in contents.values()), "the search does not find the log")
         for text in (claims["jti"], payload, secret):
