@@ -67,6 +67,8 @@ class Cluster:
         digest = self.tally(f"policy sign policy {ADMIN_KEYS} --out policy.bundle")["bundle"]["digest"]
         for config in self.directory.glob("node-*/node.toml"):
             text = re.sub(r"sha256:\w+", f"sha256:{digest}", config.read_text())
+            # SoftHSM takes a random time to find RSA primes, and answers no other call meanwhile.
+            text = text.replace("[hsm]\n", '[hsm]\ntimeout = "60s"\n')
             config.write_text(text + "[signing]\npresignatures = 0\n")
 
     def __enter__(self) -> Self:
