@@ -15,8 +15,8 @@ setup: ## Install the system packages that the tests need (apt-get; sudo when no
 	@xtask/scripts/setup
 	@xtask/scripts/cache restore
 
-build: ## Build tallyd, hsmd, tally, tally-collect and tally-recover, optimised
-	cargo build --locked --release -p tallyd -p hsmd -p tally -p tally-collect -p tally-recover
+build: ## Build tallyd, hsmd, tally, tally-collect, tally-recover and the PKCS#11 module, optimised
+	cargo build --locked --release -p tallyd -p hsmd -p tally -p tally-collect -p tally-recover -p tally-pkcs11
 
 package: ## Build the Debian package, the SDKs and an SBOM, in target/package; SIGN=KEY signs their checksums
 	python3 deploy/package.py $(if $(SIGN),--sign "$$SIGN")

@@ -64,11 +64,12 @@ def build_signed_packages() -> None:
 def check_debian_package() -> None:
     build_signed_packages()
     names = {item["name"] for item in json.loads(next(OUT.glob("*.cdx.json")).read_text())["components"]}
-    assert {"dkls23-core", "rustls", "tallyd"} <= names and "proptest" not in names
+    assert {"dkls23-core", "rustls", "tallyd", "tally-pkcs11"} <= names and "proptest" not in names
     run("dpkg-deb", "--extract", next(OUT.glob("*.deb")), SYSTEM)
     run("sha256sum", "--check", OUT / "PROGRAMS.sha256", cwd=SYSTEM / "usr/bin")
     pages = (
         "1/tally-sign.1",
+        "1/tally-agent.1",
         "1/tallyd.1",
         "1/hsmd.1",
         "1/tally-collect.1",
@@ -77,12 +78,13 @@ def check_debian_package() -> None:
     )
     for name in (*(f"man/man{page}.gz" for page in pages), "bash-completion/completions/tally"):
         assert (SYSTEM / "usr/share" / name).stat().st_size > 0
+    assert "/v1/keys/{key}" in json.loads((SYSTEM / "usr/share/tigertally/openapi.json").read_text())["paths"]
     for target in Path("/lib/systemd/system").glob("*.target"):
         shutil.copy(target, SYSTEM / "usr/lib/systemd/system")
     (SYSTEM / "bin").mkdir()
     shutil.copy("/bin/kill", SYSTEM / "bin")
     # Check the output, because the exit code is 0 even for a misspelt key.
-    for unit, exposure in (("tallyd.service", 16), ("tally-collect.service", 17)):
+    for unit, exposure in (("tallyd.service", 16), ("tally-collect.service", 17), ("tally-agent@ca.service", 16)):
         assert run("systemd-analyze", "verify", "--man=no", f"--root={SYSTEM}", unit) == ""
         run("systemd-analyze", "security", "--offline=true", f"--threshold={exposure}", f"--root={SYSTEM}", unit)
 
