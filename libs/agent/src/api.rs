@@ -134,6 +134,17 @@ async fn submit(agent: &Agent, name: &str, operation: Operation, request: &Reque
     Ok(result)
 }
 
+#[cfg(feature = "testing")]
+pub(crate) fn read_call(path: &str, body: &[u8]) -> Result<(), Problem> {
+    let mut body = Body::parse(body)?;
+    if let Some(Route::Intent(name, Operation::Sign(content))) = Route::find(path)
+        && let Ok(key) = KeyName::parse(name)
+    {
+        sign::Draft::read(key, content, &mut body)?;
+    }
+    body.finish()
+}
+
 fn render(outcome: Outcome) -> Response {
     outcome.map_or_else(Problem::into_response, |result| json(StatusCode::OK, &result))
 }

@@ -74,7 +74,13 @@ impl Agent {
     async fn reports(&self, name: &KeyName) -> Result<(KeyDetails, Vec<KeyDetails>), ClientError> {
         let mut calls = FuturesUnordered::new();
         for node in (0..).map_while(|index| self.client.pinned(index)) {
-            calls.push(async move { node.key_details(name).await });
+            calls.push(async move {
+                // A node that is down is not waited for, but a slow one is.
+                match node.key_details(name).await {
+                    Err(ClientError::Deadline { .. }) => node.key_details(name).await,
+                    outcome => outcome,
+                }
+            });
         }
         let (mut reports, mut errors) = (Vec::new(), Vec::new());
         while reports.len() < REPORTS_WANTED

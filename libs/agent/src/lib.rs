@@ -17,6 +17,8 @@ mod router;
 mod secrets;
 mod server;
 mod socket;
+#[cfg(feature = "testing")]
+pub mod testing;
 mod transit;
 mod verify;
 

@@ -15,7 +15,8 @@ use tally_tokenization::scrub::scrub;
 const RETRY_AFTER_SECONDS: u64 = 2;
 
 /// The metadata that says why a request was denied, in the order in which `detail` repeats it.
-const EXPLANATION: [&str; 7] = ["rule", "condition", "missing_1", "limit", "rejected_by", "field", "detail"];
+const EXPLANATION: [&str; 9] =
+    ["rule", "condition", "opaque", "missing_1", "limit", "rule_error", "rejected_by", "field", "detail"];
 
 /// Why a call has no result. A pending approval is a problem with status 202.
 #[derive(Debug, Clone)]

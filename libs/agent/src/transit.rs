@@ -52,6 +52,11 @@ pub(crate) async fn respond(agent: &Arc<Agent>, request: Request) -> Response {
     }
 }
 
+#[cfg(feature = "testing")]
+pub(crate) fn read_call(path: &str, body: &[u8]) -> Result<(), Problem> {
+    Call::parse("POST", path, "", body).map(drop)
+}
+
 async fn run(agent: &Agent, request: &Request) -> Result<Reply, Problem> {
     let data = match Call::parse(request.method.as_str(), &request.path, &request.query, &request.body)? {
         Call::Sign(key, call) => return sign::sign(agent, &key, &call).await,

@@ -3,7 +3,7 @@
 use crate::keys::child_key;
 use crate::problem::Problem;
 use tally_cli_support::crosscheck;
-use tally_client::{KeyBacking, KeyDetails, Signed};
+use tally_client::{KeyBacking, KeyDetails, KeyInfo, Signed};
 use tally_domain::{ContentKind, DerivationPath, HsmScheme, Intent, KeyName, Scheme, WrappedKey};
 
 /// The signed bytes of a Taproot input with scripts: its digest and the scripts' Merkle root.
@@ -11,18 +11,29 @@ const SCRIPT_INPUT_BYTES: usize = 64;
 
 /// Checks that the response has valid signatures over the intent's content, and that `key` has made all of them.
 pub(crate) fn signature(key: &KeyDetails, intent: &Intent, signed: &Signed) -> Result<(), Problem> {
+    signer_and_content(&key.key, intent, signed)?;
+    // The response does not name an RSA key's padding, so that check accepts both.
+    match key.hsm_public_key().filter(|key| key.key().scheme() == HsmScheme::Rsa3072) {
+        Some(rsa) if rsa.verify(&signed.signed_bytes, &signed.signature).is_err() => {
+            Err(Problem::wrong_answer("the signature does not have the key's padding"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn signer_and_content(key: &KeyInfo, intent: &Intent, signed: &Signed) -> Result<(), Problem> {
     let other_key = || Problem::wrong_answer(format_args!("the signature is not by key {}", intent.key));
-    let is_threshold = matches!(key.key.backing, KeyBacking::Threshold { .. });
+    let is_threshold = matches!(key.backing, KeyBacking::Threshold { .. });
     if signed.home.is_none() != is_threshold {
         return Err(other_key());
     }
     crosscheck::verify(intent, signed).map_err(|error| Problem::wrong_answer(format_args!("{error:#}")))?;
-    let is_taproot = matches!(key.key.backing, KeyBacking::Threshold { scheme: Scheme::Taproot, .. });
+    let is_taproot = matches!(key.backing, KeyBacking::Threshold { scheme: Scheme::Taproot, .. });
     let is_own = |path: &DerivationPath, public_key: &[u8], signed_bytes: &[u8]| {
         // The scripts change the output key. The check above has matched it with the coin in the caller's PSBT.
         let has_scripts = is_taproot && intent.kind == ContentKind::Psbt && signed_bytes.len() == SCRIPT_INPUT_BYTES;
         path.steps().starts_with(intent.path.steps())
-            && (has_scripts || child_key(&key.key, path).is_ok_and(|child| child == public_key))
+            && (has_scripts || child_key(key, path).is_ok_and(|child| child == public_key))
     };
     let first_path = signed.signatures.first().map_or(&intent.path, |first| &first.path);
     if !is_own(first_path, &signed.public_key, &signed.signed_bytes)
@@ -30,13 +41,7 @@ pub(crate) fn signature(key: &KeyDetails, intent: &Intent, signed: &Signed) -> R
     {
         return Err(other_key());
     }
-    // The response does not name an RSA key's padding, so the check above accepts both.
-    match key.hsm_public_key().filter(|key| key.key().scheme() == HsmScheme::Rsa3072) {
-        Some(rsa) if rsa.verify(&signed.signed_bytes, &signed.signature).is_err() => {
-            Err(Problem::wrong_answer("the signature does not have the key's padding"))
-        }
-        _ => Ok(()),
-    }
+    Ok(())
 }
 
 /// Checks the header of wrapped data. Only the HSM can check the ciphertext.
@@ -46,5 +51,76 @@ pub(crate) fn wrapped(kek: &KeyName, blob: &[u8], plaintext_len: usize) -> Resul
         Ok(())
     } else {
         Err(Problem::wrong_answer("the wrapped data names another KEK or another length"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tally_domain::dsse::{SigningKey, VerifyingKey};
+    use tally_domain::{Action, PublicKey, Purpose, RequestId, UnixMillis};
+
+    fn public_key(seed: u8) -> PublicKey {
+        let VerifyingKey::Ed25519(key) = SigningKey::ed25519(&[seed; 32]).verifying_key() else { panic!() };
+        PublicKey::Ed25519(key)
+    }
+
+    fn intent(content: &[u8]) -> Intent {
+        Intent {
+            request_id: RequestId([1; 16]),
+            tenant: "acme".parse().unwrap(),
+            client: "payouts".parse().unwrap(),
+            cluster: "dev".parse().unwrap(),
+            action: Action::Sign,
+            key: "notes".parse().unwrap(),
+            path: DerivationPath::default(),
+            kind: ContentKind::Message,
+            chain: String::new(),
+            content: content.into(),
+            detached: None,
+            purpose: Purpose::Message,
+            not_before: UnixMillis(0),
+            expires_at: UnixMillis(1),
+            min_bundle_version: 0,
+            note: String::new(),
+            statements: Vec::new(),
+        }
+    }
+
+    /// A response that is consistent in itself.
+    fn signed(seed: u8, content: &[u8]) -> Signed {
+        Signed {
+            signature: SigningKey::ed25519(&[seed; 32]).sign(content),
+            recovery_id: 0,
+            signed_payload: Vec::new(),
+            public_key: public_key(seed).to_spki(),
+            rule: "notes".into(),
+            home: "node-1".parse().ok(),
+            certificate: Default::default(),
+            signed_bytes: content.into(),
+            signatures: Vec::new(),
+            format: None,
+            final_transaction: Vec::new(),
+            transaction_id: None,
+        }
+    }
+
+    #[test]
+    fn valid_signature_by_another_key_or_over_other_content_is_refused() {
+        let key = KeyInfo {
+            name: "notes".parse().unwrap(),
+            backing: KeyBacking::Hsm { public_key: public_key(1), home: "node-1".parse().unwrap() },
+            purpose: Purpose::Message,
+            state: "active".into(),
+            public_key: public_key(1).to_spki(),
+            evm_address: None,
+            not_backed_up_at: None,
+            network: None,
+        };
+        let reason = |signed| signer_and_content(&key, &intent(b"pay 1"), &signed).err().map(|problem| problem.reason);
+        assert_eq!(reason(signed(1, b"pay 1")), None);
+        for wrong in [signed(2, b"pay 1"), signed(1, b"pay 2"), Signed { home: None, ..signed(1, b"pay 1") }] {
+            assert_eq!(reason(wrong).as_deref(), Some("WRONG_ANSWER"));
+        }
     }
 }

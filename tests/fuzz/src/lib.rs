@@ -15,6 +15,7 @@
     reason = "a fuzz target is a test: a violated property must panic"
 )]
 
+mod agent;
 mod archive;
 mod backups;
 mod bodies;

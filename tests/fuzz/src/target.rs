@@ -1,9 +1,9 @@
 //! The targets by name.
 
 use crate::{
-    archive, backups, bodies, bundle, callers, cards, certificates, config, ecdsa_rounds, ecdsa_sessions, evm, frames,
-    intent, jwts, late_rounds, log, payment, proofs, responses, rounds, routes, rows, rpc, sealed, sessions, signed,
-    strings, typed_data, wallets, witness,
+    agent, archive, backups, bodies, bundle, callers, cards, certificates, config, ecdsa_rounds, ecdsa_sessions, evm,
+    frames, intent, jwts, late_rounds, log, payment, proofs, responses, rounds, routes, rows, rpc, sealed, sessions,
+    signed, strings, typed_data, wallets, witness,
 };
 use std::fmt::Debug;
 
@@ -85,7 +85,7 @@ fn strip_values(text: &str, quote: char) -> String {
 /// - `word`: short strings, such as names and durations, and public keys.
 /// - `leaf`: an audit log entry.
 /// - `frame`, `frame-body`: messages between a node and its PKCS#11 module process.
-pub const TARGETS: [Target; 54] = [
+pub const TARGETS: [Target; 56] = [
     Target {
         name: "ceremony-source",
         run: crate::ceremonies::source,
@@ -196,6 +196,7 @@ pub const TARGETS: [Target; 54] = [
         dictionary: typed_data::DICTIONARY,
     },
     Target { name: "payment", run: payment::file, examples: payment::files, dictionary: payment::DICTIONARY },
+    Target { name: "agent", run: agent::call, examples: agent::calls, dictionary: agent::DICTIONARY },
     Target { name: "jwt", run: jwts::token, examples: jwts::tokens, dictionary: jwts::DICTIONARY },
     Target { name: "psbt", run: wallets::psbt, examples: wallets::psbts, dictionary: &[] },
     Target { name: "solana", run: wallets::transaction, examples: wallets::transactions, dictionary: &[] },

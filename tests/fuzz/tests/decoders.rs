@@ -43,6 +43,7 @@ const MESSAGES: Group = &[
     ("frame", 20_000),
     ("frame-body", 400_000),
     ("json-rpc", 5_000),
+    ("agent", 3_000),
 ];
 
 const STORED_DATA: Group = &[

@@ -147,6 +147,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 43] = [
             "key-file",
             "ceremony",
             "sim",
+            "agent",
             "proto",
             "client",
             "hsm-adapter",

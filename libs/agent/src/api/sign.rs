@@ -65,7 +65,7 @@ pub(super) async fn sign(call: &Call<'_>, content: Content, mut body: Body) -> O
 }
 
 /// A request that may still depend on its key.
-enum Draft {
+pub(super) enum Draft {
     Ready(RequestParams),
     Evm(evm_tx::Payload),
     Psbt(Option<Network>, Vec<u8>),
@@ -73,7 +73,7 @@ enum Draft {
 }
 
 impl Draft {
-    fn read(key: KeyName, content: Content, body: &mut Body) -> Result<Self, Problem> {
+    pub(super) fn read(key: KeyName, content: Content, body: &mut Body) -> Result<Self, Problem> {
         Ok(match content {
             Content::Message => Self::Ready(RequestParams::sign_message(key, message(body)?)),
             Content::PersonalMessage => Self::Ready(RequestParams::sign_personal_message(key, message(body)?)),
