@@ -1,13 +1,16 @@
 """entry_points.py PROGRAMS EMPTY_FOLDER: tests the agent, the PKCS#11 module and their kinds of key on one cluster."""
 
 import agent_api
+import agent_guards
+import agent_openapi
 import cluster
+import jwks
 import jwts
 import keys
 import pkcs11
 import transit
 
-MODULES = (keys, jwts, agent_api, transit, pkcs11)
+MODULES = (keys, jwts, agent_api, agent_guards, agent_openapi, transit, jwks, pkcs11)
 
 if __name__ == "__main__":
     rules, limits = ("\n".join(getattr(module, name, "") for module in MODULES) for name in ("RULES", "LIMITS"))

@@ -71,7 +71,7 @@ TYPED_DATA = {
 
 def create(cluster: Cluster) -> dict[str, Any]:
     """Creates the keys, and returns every value by its name. A key's value extends the result of `key create`."""
-    values: dict[str, Any] = {name: _threshold_key(cluster, name, *spec) for name, spec in THRESHOLD_KEYS.items()}
+    values: dict[str, Any] = {name: threshold_key(cluster, name, *spec) for name, spec in THRESHOLD_KEYS.items()}
     # The profile lists node-1 first, so the SDKs have to follow a redirection to the home node.
     for name, (scheme, purpose) in HSM_KEYS.items():
         key = cluster.tally(f"key create {name} --backing hsm --scheme {scheme} --purpose {purpose} --home node-2")
@@ -81,22 +81,22 @@ def create(cluster: Cluster) -> dict[str, Any]:
     cluster.tally("domain create cards --home node-1 --reuse per-subject")
     values["digests"] = {name: hashlib.new(name, b"release").hexdigest() for name in ("sha256", "sha512")}
     values["payments"] = {
-        "small": _usdc(VENDOR, 10, nonce=100),
-        "second": _usdc(VENDOR, 11, nonce=101),
-        "large": _usdc(VENDOR, 2_000, nonce=102),
-        "stranger": _usdc("11" * 20, 10, nonce=103),
+        "small": usdc(VENDOR, 10, nonce=100),
+        "second": usdc(VENDOR, 11, nonce=101),
+        "large": usdc(VENDOR, 2_000, nonce=102),
+        "stranger": usdc("11" * 20, 10, nonce=103),
         "typed_data": TYPED_DATA,
-        "solana": _solana_transfer(values["sol"]["address"]),
+        "solana": solana_transfer(values["sol"]["address"]),
     }
     values["psbts"] = {
-        "segwit": _psbt(values["btc"], other_outputs=0),
-        "large": _psbt(values["btc"], other_outputs=2_500),
-        "taproot": _psbt(values["btc-regtest"], other_outputs=0),
+        "segwit": psbt(values["btc"], other_outputs=0),
+        "large": psbt(values["btc"], other_outputs=2_500),
+        "taproot": psbt(values["btc-regtest"], other_outputs=0),
     }
     return values
 
 
-def _threshold_key(cluster: Cluster, name: str, scheme: str, purpose: str, chain: str | None) -> Any:
+def threshold_key(cluster: Cluster, name: str, scheme: str, purpose: str, chain: str | None) -> Any:
     key = cluster.tally(f"key create {name} --scheme {scheme} --threshold 2 --purpose {purpose}")
     key |= {"address": key["evm_address"], "chain": key["network"], "spki": ED25519_SPKI_PREFIX + key["public_key"]}
     if chain:
@@ -107,12 +107,12 @@ def _threshold_key(cluster: Cluster, name: str, scheme: str, purpose: str, chain
     return key
 
 
-def _usdc(payee: str, whole: int, nonce: int) -> str:
+def usdc(payee: str, whole: int, nonce: int) -> str:
     data = bytes.fromhex(f"a9059cbb{payee:0>64}{whole * 10**6:064x}")
     return "02" + bytes(rlp.encode([1, nonce, 1, 10**10, 90_000, bytes.fromhex(USDC), 0, data, []])).hex()
 
 
-def _solana_transfer(address: str) -> str:
+def solana_transfer(address: str) -> str:
     payer = Pubkey.from_string(address)
     instruction = transfer({"from_pubkey": payer, "to_pubkey": SOLANA_VENDOR, "lamports": 1_000_000})
     message = Message.new_with_blockhash([instruction], payer, Hash(bytes([7] * 32)))
@@ -142,7 +142,7 @@ def coin_script(address: str) -> bytes:
     return bytes(ScriptPubKey.from_address(address).script)
 
 
-def _psbt(key: Any, other_outputs: int) -> str:
+def psbt(key: Any, other_outputs: int) -> str:
     """Pays one coin of m/0/7 to the vendor. `other_outputs` enlarges the transaction that created the coin."""
     coin = _output(COIN_SATOSHIS, coin_script(key["child_address"]))
     previous = _transaction(bytes([1] * 32), [coin] + [_output(1_000, BITCOIN_VENDOR)] * other_outputs)

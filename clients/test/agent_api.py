@@ -1,0 +1,363 @@
+"""The agent's JSON API: its calls, retries, approvals and errors, and the programs in its manual."""
+
+import base64
+import functools
+import hashlib
+import json
+import re
+import socket
+import subprocess
+import time
+import unittest
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import cluster
+import fixtures
+import jwt
+from agents import Agent, Reply
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, utils
+from eth_account import Account
+from eth_account.messages import encode_defunct, encode_typed_data
+from eth_keys.datatypes import PublicKey
+from solders.transaction import Transaction
+
+PAGE = "docs/integrate/agent.md"
+RULES = """
+@id("agent-messages") permit (principal, action == Action::"sign_message", resource)
+when { [Key::"agent-notes", Key::"agent-personal", Key::"agent-limited"].contains(resource) };
+@id("agent-digests") permit (principal, action == Action::"sign_raw", resource == Key::"agent-raw");
+@id("agent-mail") permit (principal, action == Action::"sign_typed_data", resource == Key::"agent-mail");
+@id("agent-jwts") permit (principal, action == Action::"sign_jwt", resource == Key::"agent-jwt")
+when { context.jwt.aud == ["ledger"] };
+@id("agent-treasury-jwts") @approvals("2 of treasury")
+permit (principal, action == Action::"sign_jwt", resource == Key::"agent-jwt") when { context.jwt.aud == ["treasury"] };
+"""
+LIMITS = '[[limit]]\nid = "agent-count"\nkey = "agent-limited"\naction = "sign_message"\ncount = 1\nper = "1d"\n'
+THRESHOLD_KEYS = {
+    "hot": ("ecdsa-secp256k1", "transaction", "evm"),
+    "sol": ("ed25519", "transaction", "solana"),
+    "btc-regtest": ("schnorr-secp256k1-taproot", "transaction", "bitcoin-regtest"),
+    "agent-mail": ("ecdsa-secp256k1", "transaction", None),
+    "agent-notes": ("ed25519", "message", None),
+    "agent-limited": ("ed25519", "message", None),
+}
+HSM_KEYS = {
+    "agent-raw": ("ecdsa-p256", "raw"),
+    "agent-jwt": ("ecdsa-p256", "jwt"),
+    "agent-personal": ("ecdsa-secp256k1", "message"),
+}
+PAY, NOTES, JWT = "keys/hot/sign/evm-transaction", "keys/agent-notes/sign/message", "keys/agent-jwt/sign/jwt"
+CARD, CONTEXT = "4242424242424242", {"app": "demo"}
+
+
+@functools.cache
+def keys() -> dict[str, Any]:
+    shared = cluster.shared()
+    created = {name: fixtures.threshold_key(shared, name, *spec) for name, spec in THRESHOLD_KEYS.items()}
+    for name, (scheme, purpose) in HSM_KEYS.items():
+        created[name] = shared.tally(f"key create {name} --backing hsm --scheme {scheme} --purpose {purpose}")
+    shared.tally("wrap create vault")
+    shared.tally("domain create cards --home node-1")
+    return created
+
+
+def new_agent(settings: str | None = None, profile: Path | None = None) -> Agent:
+    """By default the agent serves everything. Three keys are pinned, each in another way."""
+    pins = {
+        "hot": f'address = "{keys()["hot"]["address"].lower()}"',
+        "btc-regtest": f'public_key = "{cluster.shared().tally("key show btc-regtest")["xpub"]}"',
+        "agent-raw": f'public_key = "{keys()["agent-raw"]["public_key"]}"',
+    }
+    everything = "".join(f"[keys.{name}]\n{pins.get(name, '')}\n" for name in (*keys(), "vault"))
+    everything += "[domains.cards]\ntokenize = true\nreveal = true\nforward = true\n"
+    shared = cluster.shared()
+    return Agent(shared.programs, profile or shared.profile, shared.folder, settings or everything)
+
+
+def profile_with(endpoints: list[str]) -> Path:
+    original = cluster.shared().profile
+    path = original.with_name(f"{uuid.uuid4()}.toml")
+    path.write_text(re.sub(r"endpoints = \[[^]]*]", f"endpoints = {json.dumps(endpoints)}", original.read_text()))
+    return path
+
+
+def payment(whole_usdc: int, nonce: int, payee: str = fixtures.VENDOR) -> dict[str, Any]:
+    return {"transaction": "0x" + fixtures.usdc(payee, whole_usdc, nonce)}
+
+
+def public_key(name: str) -> Any:
+    return serialization.load_der_public_key(bytes.fromhex(keys()[name]["public_key"]))
+
+
+def wait_for_next_second() -> None:
+    """An intent that is built from now on differs from all earlier ones."""
+    now = int(time.time())
+    cluster.wait_for("the next second", lambda: int(time.time()) > now)
+
+
+class AgentTest(unittest.TestCase):
+    agent: Agent
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.agent = cls.enterClassContext(new_agent())
+
+    def post(self, path: str, body: Any, key: str | None = None, status: int = 200) -> Reply:
+        reply = self.agent.call("POST", f"/v1/{path}", body, {"Idempotency-Key": key})
+        self.assertEqual(reply.status, status, reply.body)
+        return reply
+
+    def get(self, path: str) -> Any:
+        reply = self.agent.call("GET", path)
+        self.assertEqual(reply.status, 200, reply.body)
+        return reply.json
+
+    def problem(self, path: str, body: Any, status: int, reason: str, key: str | None = None) -> Reply:
+        reply = self.post(path, body, key, status)
+        self.assertEqual(reply.headers["Content-Type"], "application/problem+json")
+        self.assertEqual((reply.json["status"], reply.json["reason"]), (status, reason))
+        self.assertIn(f"status={status} reason={reason} request={reply.json['request_id'] or 'none'}", self.agent.log())
+        return reply
+
+
+class Calls(AgentTest):
+    def test_the_programs_of_the_manual_run(self) -> None:
+        agent = new_agent()
+        config = cluster.code_blocks(PAGE, "toml")[0].replace(":8200", ":0")
+        agent.config.write_text(config.replace("client/profile.toml", str(cluster.shared().profile)))
+        self.assertIn("is valid", cluster.shared().run(f"agent --config {agent.config} --check"))
+        with agent:
+            pay, data_key = (
+                ["bash", "-euo", "pipefail", "-c", program.replace("http://127.0.0.1:8200", agent.url)]
+                for program in cluster.code_blocks(PAGE, "sh")
+            )
+            first, again, unwrapped = (
+                subprocess.check_output(program, cwd=agent.folder, text=True) for program in (pay, pay, data_key)
+            )
+        self.assertEqual(Account.recover_transaction(first.strip()), keys()["hot"]["address"])
+        self.assertEqual((again, unwrapped), (first, "unwrapped 32 bytes\n"))
+
+    def test_evm_content_is_signed(self) -> None:
+        child = self.get("/v1/keys/hot?path=m%2F0%2F7")["addresses"]["evm"]
+        self.assertEqual(child, keys()["hot"]["child_address"])
+        signed = self.post(PAY, payment(10, nonce=1) | {"path": "m/0/7"}).json
+        self.assertEqual(Account.recover_transaction(signed["signed_transaction"]), child)
+        self.assertEqual(signed["rule"], "payouts-small")
+        signed = self.post("keys/agent-mail/sign/typed-data", {"typed_data": fixtures.TYPED_DATA}).json
+        typed_data = encode_typed_data(full_message=fixtures.TYPED_DATA)
+        signer = Account.recover_message(typed_data, signature=signed["ethereum_signature"])
+        self.assertEqual(signer, keys()["agent-mail"]["address"])
+        signed = self.post("keys/agent-personal/sign/personal-message", {"message": "Grüße"}).json
+        signer = Account.recover_message(encode_defunct(text="Grüße"), signature=signed["ethereum_signature"])
+        point = public_key("agent-personal").public_numbers()
+        self.assertEqual(signer, PublicKey(point.x.to_bytes(32) + point.y.to_bytes(32)).to_checksum_address())
+
+    def test_bitcoin_and_solana_transactions_are_signed(self) -> None:
+        addresses = self.get("/v1/keys/btc-regtest?path=m/0/7")["addresses"]
+        self.assertEqual(addresses, {"p2tr": keys()["btc-regtest"]["child_address"]})
+        psbt = base64.b64encode(bytes.fromhex(fixtures.psbt(keys()["btc-regtest"], other_outputs=0))).decode()
+        signed = self.post("keys/btc-regtest/sign/psbt", {"psbt": psbt}).json
+        self.assertIn(fixtures.BITCOIN_VENDOR.hex(), signed["signed_transaction"])
+        self.assertEqual(self.get("/v1/keys/sol")["addresses"], {"solana": keys()["sol"]["address"]})
+        unsigned = base64.b64encode(bytes.fromhex(fixtures.solana_transfer(keys()["sol"]["address"]))).decode()
+        signed = self.post("keys/sol/sign/solana-transaction", {"transaction": unsigned}).json
+        transaction = Transaction.from_bytes(base64.b64decode(signed["signed_transaction"]))
+        self.assertEqual(transaction.verify_with_results(), [True])
+        self.assertEqual(str(transaction.signatures[0]), signed["transaction_id"])
+
+    def test_messages_digests_and_jwts_are_signed(self) -> None:
+        signed = self.post(NOTES, {"message_base64": "AP8=", "note": None}).json
+        notes = ed25519.Ed25519PublicKey.from_public_bytes(bytes.fromhex(keys()["agent-notes"]["public_key"]))
+        notes.verify(bytes.fromhex(signed["signature"]), b"\0\xff")
+        signed = self.post("keys/agent-raw/sign/digest", {"digest": hashlib.sha256(b"app").hexdigest()}).json
+        der = utils.encode_dss_signature(int(signed["signature"][:64], 16), int(signed["signature"][64:], 16))
+        public_key("agent-raw").verify(der, b"app", ec.ECDSA(hashes.SHA256()))
+        signed = self.post(JWT, {"claims": {"aud": "ledger", "sub": "billing"}, "lifetime_seconds": 900}).json
+        claims = jwt.decode(signed["token"], public_key("agent-jwt"), ["ES256"], audience="ledger")
+        self.assertEqual((claims["sub"], claims["exp"] - claims["iat"]), ("billing", 900))
+        self.assertEqual(claims["exp"], signed["expires_at"])
+
+    def test_wrapped_data_needs_its_context(self) -> None:
+        wrapped = self.post("keys/vault/wrap", {"plaintext": "c2VjcmV0", "context": CONTEXT}).json["wrapped"]
+        unwrapped = self.post("keys/vault/unwrap", {"wrapped": wrapped, "context": CONTEXT}).json
+        self.assertEqual(unwrapped["plaintext"], "c2VjcmV0")
+        self.problem("keys/vault/unwrap", {"wrapped": wrapped, "context": CONTEXT | {"a": "b"}}, 400, "BLOB_TAMPERED")
+        self.assertIsNone(
+            self.post("keys/vault/data-key", {"context": CONTEXT, "with_plaintext": False}).json["plaintext"]
+        )
+
+    def test_cards_are_tokenized_and_revealed(self) -> None:
+        card = {"number": "5555 5555 5555 4444", "expiry": "04/30", "holder": "A. Holder"}
+        first, again = (self.post("domains/cards/tokenize", card, "card-1").json for _ in range(2))
+        self.assertEqual((first, first["created"]), (again, True))
+        masked = self.post("domains/cards/reveal", {"token": first["token"], "purpose": "support"}).json
+        self.assertEqual((masked["number"], masked["holder"]), ("************4444", None))
+        full = {"token": first["token"], "form": "full"}
+        revealed = self.post("domains/cards/reveal", full | {"purpose": "refund"}).json
+        self.assertEqual((revealed["number"], revealed["expiry"]), ("5555555555554444", "2030-04"))
+        self.problem("domains/cards/reveal", full | {"purpose": "support"}, 403, "POLICY_DENIED")
+
+
+class Refusals(AgentTest):
+    def test_a_denial_names_its_rule_and_condition(self) -> None:
+        denial = self.problem(PAY, payment(10, nonce=2, payee="11" * 20), 403, "POLICY_DENIED", "stranger").json
+        self.assertEqual(denial["metadata"]["rule"], "payouts-small")
+        self.assertIn('context.tx.to in List::"vendors"', denial["detail"])
+        request = self.get(f"/v1/requests/{uuid.UUID(denial['request_id'])}")
+        self.assertEqual((request["state"], request["reason"], request["result"]), ("refused", "POLICY_DENIED", None))
+
+    def test_a_freeze_stops_a_request_until_it_is_lifted(self) -> None:
+        with cluster.shared().frozen("agent-raw"):
+            frozen = self.problem("keys/agent-raw/sign/digest", {"digest": "ab" * 32}, 403, "FROZEN", "frozen").json
+            self.assertEqual(self.get("/v1/keys/agent-raw")["state"], "frozen")
+        signed = self.post("keys/agent-raw/sign/digest", {"digest": "ab" * 32}, "frozen").json
+        self.assertEqual(signed["request_id"], frozen["request_id"])
+
+    def test_a_limit_refuses_a_new_request_but_not_a_retry_at_another_node(self) -> None:
+        path, body = "keys/agent-limited/sign/message", {"message": "once a day"}
+        first = self.post(path, body, "limited").json
+        self.assertGreater(int(self.problem(path, body, 429, "VELOCITY_LIMIT").headers["Retry-After"]), 0)
+        wait_for_next_second()
+        endpoints = re.findall(r'"(https://[^"]+)"', cluster.shared().profile.read_text())
+        with new_agent(profile=profile_with(endpoints[::-1])) as other:
+            self.assertEqual(other.call("POST", f"/v1/{path}", body, {"Idempotency-Key": "limited"}).json, first)
+
+    def test_invalid_input_is_explained_without_repeating_a_card_number(self) -> None:
+        sender = {
+            "from": "0x" + "11" * 20,
+            "to": "0x" + "11" * 20,
+            "chainId": 1,
+            "nonce": 0,
+            "gas": 21_000,
+            "gasPrice": 1,
+        }
+        for path, body, cause in [
+            (NOTES, b"{'message': 1}", "double quotes"),
+            (NOTES, b'{"message": "a", "message": "b"}', "duplicate member"),
+            (NOTES, {"message": "a", "paht": "m/1"}, 'no member "paht"'),
+            (NOTES, {"message": "a", "note": f"card {CARD}"}, "card number"),
+            (f"{NOTES}?path=m/1", {"message": "a"}, "no query string"),
+            (PAY, {"transaction": sender}, keys()["hot"]["address"]),
+            (JWT, {"claims": {"n": 10**30}, "lifetime_seconds": 1}, "as a string"),
+            (JWT, {"claims": {"exp": 1}, "lifetime_seconds": 1}, "lifetime instead"),
+            ("keys/vault/wrap", {"plaintext": "A" * 8_000}, "4096 bytes"),
+            ("domains/cards/tokenize", {"number": int(CARD)}, "`number` must be a string"),
+            ("domains/cards/tokenize", {"number": CARD, CARD: 1}, "no member"),
+            ("domains/cards/forward", {"token": "t", "route": f"{CARD}!"}, "`route`"),
+            ("domains/cards/forward", {"token": "t", "route": "pay"}, "needs an Idempotency-Key"),
+        ]:
+            with self.subTest(cause):
+                detail = self.problem(path, body, 400, "INVALID_REQUEST").json["detail"]
+                self.assertIn(cause, detail)
+                self.assertNotIn(CARD, detail + self.agent.log())
+
+    def test_only_listed_keys_enabled_calls_and_pinned_values_are_served(self) -> None:
+        request = self.post(NOTES, {"message": "of another agent"}).json["request_id"]
+        with new_agent(f'[keys.hot]\naddress = "0x{fixtures.VENDOR}"\n[domains.cards]\nforward = true\n') as self.agent:
+            self.problem(NOTES, {"message": "a"}, 404, "NOT_SERVED")
+            self.problem("domains/cards/tokenize", {"number": CARD}, 404, "NOT_SERVED")
+            self.problem("domains/cards/reveal", {}, 404, "NOT_SERVED")
+            self.problem(f"requests/{request}/cancel", None, 404, "REQUEST_NOT_FOUND")
+            self.problem(PAY, payment(10, nonce=3), 502, "PIN_MISMATCH")
+            check = subprocess.run([*self.agent.command, "--check"], capture_output=True, text=True, check=False)
+        self.assertEqual(check.returncode, 1)
+        self.assertIn("[keys.hot]: PIN_MISMATCH", check.stderr)
+
+    def test_one_node_cannot_vouch_for_an_unpinned_key(self) -> None:
+        node = re.findall(r'"(https://[^"]+)"', cluster.shared().profile.read_text())[0]
+        with socket.socket() as closed:
+            closed.bind(("127.0.0.1", 0))
+            with new_agent(profile=profile_with([node, f"https://127.0.0.1:{closed.getsockname()[1]}"])) as self.agent:
+                unavailable = self.problem(NOTES, {"message": "a"}, 503, "NODES_UNAVAILABLE")
+                self.assertGreater(int(unavailable.headers["Retry-After"]), 0)
+                statuses = [self.agent.call("GET", f"/v1/keys/{key}?path=m/0").status for key in ("hot", "btc-regtest")]
+                self.assertEqual(statuses, [503, 200], "only an xpub pins the child keys")
+                self.post(PAY, payment(10, nonce=4))
+
+
+class Retries(AgentTest):
+    def restart(self) -> None:
+        self.agent.kill()
+        wait_for_next_second()
+        self.agent.start()
+
+    def test_concurrent_duplicates_are_one_request(self) -> None:
+        before = cluster.shared().signatures("agent-notes")
+        with ThreadPoolExecutor(8) as pool:
+            first, *others = pool.map(lambda _: self.post(NOTES, {"message": "once"}, "once").json, range(8))
+        self.assertEqual(others, [first] * 7)
+        self.assertEqual(self.post(NOTES, {"message": "once"}, '"once"').json, first)
+        self.problem(NOTES, {"message": "twice"}, 422, "IDEMPOTENCY_KEY_REUSED", "once")
+        self.assertCountEqual(cluster.shared().signatures("agent-notes"), [*before, first["request_id"]])
+
+    def test_a_call_without_a_key_can_be_repeated_with_the_generated_one(self) -> None:
+        first, second = (self.post(NOTES, {"message": "no key"}) for _ in range(2))
+        self.assertNotEqual(first.json["request_id"], second.json["request_id"])
+        self.assertEqual(self.post(NOTES, {"message": "no key"}, first.headers["Idempotency-Key"]).json, first.json)
+
+    def test_an_overlong_validity_can_be_corrected_under_the_same_key(self) -> None:
+        self.problem(NOTES, {"message": "long", "valid_for_seconds": 3_600}, 400, "VALIDITY_TOO_LONG", "long")
+        self.post(NOTES, {"message": "long"}, "long")
+
+    def test_every_call_returns_its_first_result_after_a_crash(self) -> None:
+        token = self.post("domains/cards/tokenize", {"number": CARD}, "card-2").json["token"]
+        charge = {"token": token, "route": "pay", "amount_minor": 1250, "currency": "EUR"}
+        calls = {
+            PAY: payment(10, nonce=5),
+            JWT: {"claims": {"aud": "ledger"}, "lifetime_seconds": 900},
+            "keys/vault/data-key": {"context": CONTEXT},
+            "keys/vault/wrap": {"plaintext": "c2VjcmV0", "context": CONTEXT},
+            "domains/cards/reveal": {"token": token, "purpose": "support"},
+            "domains/cards/forward": charge | {"values": {"reference": "agent-order"}},
+        }
+        before = cluster.shared().signatures("hot")
+        results = {path: self.post(path, body, path).json for path, body in calls.items()}
+        self.restart()
+        self.problem(PAY, payment(11, nonce=5), 422, "IDEMPOTENCY_KEY_REUSED", PAY)
+        self.assertEqual({path: self.post(path, body, path).json for path, body in calls.items()}, results)
+        self.problem("domains/cards/tokenize", {"number": CARD}, 422, "IDEMPOTENCY_KEY_REUSED", "card-2")
+        self.assertCountEqual(cluster.shared().signatures("hot"), [*before, results[PAY]["request_id"]])
+        charges = [sent for sent in cluster.shared().processor.charges if sent["reference"] == "agent-order"]
+        self.assertEqual([(sent["amount"], sent["card"]) for sent in charges], [(1250, CARD)])
+        self.assertEqual(results["domains/cards/forward"]["status"], 200)
+
+    def test_a_pending_payment_survives_a_crash_and_is_signed_when_approved(self) -> None:
+        body = payment(2_000, nonce=6) | {"valid_for_seconds": 3_600}
+        pending = self.post(PAY, body, "large", 202)
+        self.assertEqual(pending.json["metadata"]["missing_1"], "payouts-large: 2 of treasury")
+        self.restart()
+        location = self.post(PAY, body, "large", 202).headers["Location"]
+        self.assertEqual(location, pending.headers["Location"])
+        self.assertEqual(self.get(location)["state"], "awaiting_approval")
+        self.assertIn("alice", self.get(location)["approvers"])
+        cluster.shared().approve(pending.json["request_id"])
+        signed = cluster.wait_for("the signature", lambda: self.get(location)["result"])
+        self.assertEqual(Account.recover_transaction(signed["signed_transaction"]), keys()["hot"]["address"])
+        self.assertEqual(self.post(PAY, body, "large").json, signed)
+        self.problem(f"requests/{signed['request_id']}/cancel", None, 409, "ALREADY_SIGNED")
+
+    def test_an_approved_jwt_is_signed_when_its_call_is_repeated(self) -> None:
+        body = {"claims": {"aud": "treasury"}, "lifetime_seconds": 900}
+        pending = self.post(JWT, body, "treasury", 202)
+        cluster.shared().approve(pending.json["request_id"])
+
+        def token() -> Any:
+            return self.agent.call("POST", f"/v1/{JWT}", body, {"Idempotency-Key": "treasury"}).json.get("token")
+
+        claims = jwt.decode(cluster.wait_for("the JWT", token), public_key("agent-jwt"), ["ES256"], audience="treasury")
+        self.assertEqual(claims["aud"], "treasury")
+        self.assertIsNone(self.get(pending.headers["Location"])["result"])
+
+    def test_a_cancelled_request_is_never_signed(self) -> None:
+        pending = self.post(PAY, payment(2_000, nonce=7), "cancelled", 202).json
+        cancelled = self.post(f"requests/{pending['request_id']}/cancel", None).json
+        self.assertEqual((cancelled["state"], cancelled["reason"]), ("refused", "CANCELLED"))
+        self.problem(PAY, payment(2_000, nonce=7), 409, "CANCELLED", "cancelled")
+
+
+if __name__ == "__main__":
+    cluster.main(RULES, LIMITS)
