@@ -14,9 +14,8 @@ from unittest import mock
 
 import driver
 import grpc
-from google.rpc import error_details_pb2, status_pb2
-
 import tigertally as tally
+from google.rpc import error_details_pb2, status_pb2
 from tigertally._contract import message, path_of
 
 FIXTURE = json.loads(os.environ["FIXTURE"])

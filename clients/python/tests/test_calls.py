@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import grpc
+import tigertally as tally
 from support import (
     CLUSTER,
     FIXTURE,
@@ -30,8 +31,6 @@ from support import (
     refusing,
     start_node,
 )
-
-import tigertally as tally
 from tigertally._contract import message
 from tigertally.intent import seal, sign_intent
 

@@ -13,16 +13,15 @@ import unittest
 import uuid
 from pathlib import Path
 
+import tigertally as tally
 from btclib_wallet import bip322
 from eth_account import Account as Local
 from eth_account.messages import encode_defunct, encode_typed_data
 from solders.pubkey import Pubkey
 from solders.signature import Signature
 from support import CLUSTER, FIXTURE, PROFILE, closed_port, start_node
-from web3 import Web3
-
-import tigertally as tally
 from tigertally.evm import Account
+from web3 import Web3
 
 KEYS = FIXTURE["keys"]
 VENDOR, USDC = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8", "0xA0b86991c6218b36c1d19D4a2e9Eb0cE3606eB48"

@@ -5,9 +5,8 @@ import unittest
 from typing import Any
 
 import driver
-from support import FIXTURE, PROFILE, Scripted, answering, closed_port, load_tests, refusing  # noqa: F401
-
 import tigertally as tally
+from support import FIXTURE, PROFILE, Scripted, answering, closed_port, load_tests, refusing  # noqa: F401
 from tigertally import _public_keys, _requests, cards, jwt, wrapping
 from tigertally._chains import solana_content
 from tigertally._contract import message

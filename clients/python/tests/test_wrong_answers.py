@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 import jwt as pyjwt
+import tigertally as tally
 from btclib.script.taproot import output_prvkey_from_merkle_root, output_pubkey_from_merkle_root_var
 from btclib.tx import OutPoint, Tx, TxIn, TxOut
 from btclib_wallet import bip32
@@ -24,8 +25,6 @@ from solders.signature import Signature
 from solders.system_program import transfer
 from solders.transaction import Transaction
 from support import FIXTURE, Scripted, answering, closed_port, load_tests, refusing  # noqa: F401
-
-import tigertally as tally
 from tigertally._contract import encode_numbered
 
 ID = "07" * 16
