@@ -30,6 +30,8 @@ def _settings() -> dict[str, str]:
         "GOTOOLCHAIN": "local",
         "GOWORK": "off",
         "CGO_ENABLED": "0",
+        # The index of the module cache would keep the imports of an earlier copy of the SDK with the same version.
+        "GODEBUG": "goindex=0",
         "GOFLAGS": "-trimpath -modcacherw -buildvcs=false",
         "GOCACHE": str(CACHE / "build"),
         "GOMODCACHE": str(CACHE / "modules"),
