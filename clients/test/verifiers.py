@@ -91,13 +91,12 @@ def charge(cluster: Cluster, call: Any, result: Any) -> None:
 
 
 def outcome(cluster: Cluster, call: Any, _: Any) -> None:
-    def details() -> Any:
-        requests = cluster.tally("request list --limit 5")["requests"]
-        return next(one["details"] for one in requests if one["request_id"] == call["request_id"].replace("-", ""))
+    def reports() -> list[Any]:
+        request_id = call["request_id"].replace("-", "")
+        return [event for event in cluster.events("request.reported") if event["request"] == request_id]
 
-    # A background task updates the search index.
-    wait_for("the outcome", lambda: (details() or {}).get("state") == call["outcome"])
-    assert details()["transaction"] == call["reference"]
+    for report in wait_for("the outcome", reports):
+        assert (report["progress"], report["transaction_id"]) == (call["outcome"], call["reference"])
 
 
 def event(_: Cluster, call: Any, result: Any) -> None:
