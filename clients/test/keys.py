@@ -28,6 +28,7 @@ KEYS = {
     "keys-p256": ("ecdsa-p256", "raw"),
     "keys-text": ("ecdsa-p256", "message"),
     "keys-issuer": ("ecdsa-p256", "jwt"),
+    "keys-next": ("rsa-3072-pkcs1", "jwt"),
     "keys-pss": ("rsa-3072", "message"),
     "keys-rs256": ("rsa-3072-pkcs1", "message"),
 }
@@ -113,13 +114,16 @@ class Keys(unittest.TestCase):
         self.assertIn("signs for the recorded public key", shared.run(f"backup verify {files[0]} {shares}"))
 
     def test_a_jwk_set_names_each_key_by_its_thumbprint(self) -> None:
-        keys = cluster.shared().tally("key export keys-issuer keys-rs256 keys-pss --format jwks")["keys"]
-        self.assertEqual([key["alg"] for key in keys], ["ES256", "RS256", "PS256"])
+        keys = cluster.shared().tally("key export keys-issuer keys-next --format jwks")["keys"]
+        self.assertEqual([key["alg"] for key in keys], ["ES256", "RS256"])
         for key in keys:
             required = {name: key[name] for name in key.keys() - {"alg", "kid", "use"}}
             digest = hashlib.sha256(json.dumps(required, sort_keys=True, separators=(",", ":")).encode()).digest()
             self.assertEqual(key["kid"], base64.urlsafe_b64encode(digest).decode().rstrip("="))
         self.assertEqual(cluster.shared().tally("key export keys-issuer --format jwk"), keys[0])
+        self.assertEqual(cluster.shared().tally("key export keys-rs256 --format jwk")["alg"], "RS256")
+        refusal = cluster.shared().run("--json key export keys-issuer keys-rs256 --format jwks", ANY_FAILURE)
+        self.assertIn("only keys with the purpose `jwt`", refusal)
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ pub enum Format {
     Pem,
     /// A JSON Web Key.
     Jwk,
-    /// A JWK Set of HSM keys, as `tally agent` serves it. Each `kid` is the key's thumbprint (RFC 7638).
+    /// A JWK Set of keys with the purpose `jwt`, as `tally agent` serves it. Each `kid` is a thumbprint (RFC 7638).
     Jwks,
 }
 
@@ -48,8 +48,9 @@ fn public_key(details: &KeyDetails, format: Format) -> Result<ExactPublicKey, Us
             "an x-only public key cannot be exported as PEM or JWK; `tally key show` prints it in hex, with the xpub"
                 .into()
         }
-        (KeyBacking::Threshold { .. }, Format::Jwks) => {
-            format!("a JWK Set lists only HSM keys, and {} is a threshold key: use --format jwk", key.name)
+        // A client of any other key could sign a token that verifiers accept, without the rules for `sign_jwt`.
+        (_, Format::Jwks) if details.exact_purpose != ExactPurpose::Jwt.as_str() => {
+            format!("a JWK Set lists only keys with the purpose `jwt`, which {} lacks: use --format jwk", key.name)
         }
         (KeyBacking::Threshold { .. }, _) => {
             let unreadable = || UsageError(format!("cannot parse the public key of {}", key.name));
