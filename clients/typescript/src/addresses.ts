@@ -7,7 +7,7 @@ import { base58, bech32, bech32m } from "@scure/base";
 import { holds, Refused, Unavailable, UsageError, WrongAnswer } from "./errors.js";
 import type { DeriveKeyResponse } from "./gen/tally/v1/key_pb.js";
 import { checkPath } from "./intent.js";
-import { type Nodes, READ_MS } from "./nodes.js";
+import { ATTEMPT_MS, type Nodes } from "./nodes.js";
 import { parsePublicKey, pointOf } from "./verify.js";
 import { equal, hex, sha256 } from "./wire.js";
 import { childrenOf, outputKey } from "./xpub.js";
@@ -76,7 +76,7 @@ export async function deriveAddress(nodes: Nodes, name: string, params: AddressP
   const links = [...new Map(nodes.links.map((link) => [link.endpoint, link])).values()];
   for (const link of links) {
     try {
-      const response = await nodes.once(link, (service, call) => service.deriveKey({ name, path }, call), READ_MS);
+      const response = await nodes.once(link, (service, call) => service.deriveKey({ name, path }, call), ATTEMPT_MS);
       if (answers.push({ address: checkedAddress(response, params, child), publicKey: response.publicKey }) === wanted)
         break;
     } catch (error) {

@@ -25,7 +25,7 @@ const [BACKOFF_MS, BACKOFF_MAX_MS] = [150, 2_000];
 /** Upper bound on a retry delay that a node requests. */
 const RETRY_AFTER_MAX_MS = 10_000;
 /** Long enough for the leader to time out a session with an unresponsive signer. */
-const ATTEMPT_MS = 20_000;
+export const ATTEMPT_MS = 20_000;
 /** Interval and timeout of liveness probes. They are needed because a suspended node keeps its connections open. */
 const PROBE_MS = 1_000;
 /** One node that cannot reach a quorum may be partitioned. After a second such error, stop retrying. */

@@ -6,7 +6,7 @@ import { OutcomeBodySchema } from "./gen/tally/v1/activity_pb.js";
 import { CancellationBodySchema, type Request as ProtoRequest, type SignResponse } from "./gen/tally/v1/signing_pb.js";
 import { IntentAction } from "./gen/tally/v1/types_pb.js";
 import { envelope, idBytes } from "./intent.js";
-import { CALL_MS, type Nodes, READ_MS } from "./nodes.js";
+import { ATTEMPT_MS, CALL_MS, type Nodes, READ_MS } from "./nodes.js";
 import { hex } from "./wire.js";
 
 /** Indexed by `RequestState`. */
@@ -121,7 +121,9 @@ export async function reportOutcome(nodes: Nodes, id: string, name: Outcome, ref
   const outcome = envelope(nodes.profile, "outcome", body);
   // Nodes do not pass outcomes on to each other.
   const results = await Promise.allSettled(
-    nodes.links.map((link) => nodes.once(link, (service, call) => service.reportOutcome({ outcome }, call), READ_MS)),
+    nodes.links.map((link) =>
+      nodes.once(link, (service, call) => service.reportOutcome({ outcome }, call), ATTEMPT_MS),
+    ),
   );
   const errors = results.flatMap((result) => (result.status === "rejected" ? [result.reason] : []));
   if (errors.length === results.length) throw errors.find((error) => error instanceof Unavailable) ?? errors[0];

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { create, toBinary } from "@bufbuild/protobuf";
 import type { CallOptions } from "@connectrpc/connect";
 import { NeedsApproval, NotSent, Refused, Unavailable, withRequestId } from "./errors.js";
-import { type Envelope, IntentBodySchema } from "./gen/tally/v1/types_pb.js";
+import { type Envelope, IntentAction, IntentBodySchema } from "./gen/tally/v1/types_pb.js";
 import {
   DEFAULT_VALIDITY_MS,
   DEFAULT_WINDOW_MS,
@@ -25,6 +25,9 @@ const KEPT_MAX = 1024;
 
 /** The size of a commitment's salt, which nodes require. */
 export const SALT_BYTES = 32;
+
+/** No rule can require approval for the other actions that this library sends. */
+const APPROVABLE = [IntentAction.SIGN, IntentAction.CREATE_KEY, IntentAction.CREATE_HSM_KEY, IntentAction.REVEAL];
 
 /** What would otherwise differ between two calls with the same arguments. */
 export interface Seed {
@@ -137,6 +140,7 @@ export class Sender {
     const { intent } = signFields(this.nodes.profile, fields, options);
     if ((options.validForMs ?? options.waitMs ?? 0) <= DEFAULT_VALIDITY_MS) return intent;
     const short = this.#signShort(fields, options);
+    if (!APPROVABLE.some((action) => action === fields.action)) return short;
     return this.nodes
       .call(fields.key, (service, call) => service.simulate({ intent: short.payload }, call), READ_MS)
       .then(

@@ -1,7 +1,7 @@
 // Results that a malicious node could return, arguments that are never sent, and secrets. Run by ../../test/sdks.py.
 
 import assert from "node:assert/strict";
-import { createHash, createPublicKey, randomUUID, verify } from "node:crypto";
+import { constants, createHash, createPublicKey, generateKeyPairSync, randomUUID, sign, verify } from "node:crypto";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import * as tally from "@tigertally/client";
@@ -69,13 +69,19 @@ test("a JWT verifies with jose, is repeated exactly, and is hidden", async () =>
   assert.equal(await sign(JWT.claims), first);
 });
 
-test("a PKCS #1 v1.5 signature is not returned as PS256", async () => {
-  const [key, options] = [spki("issuer-pkcs1"), { ...PATIENT, requestId: randomUUID() }];
-  const sign = (algorithm) => (node) => node.signJwt("issuer-pkcs1", key, { ...JWT, algorithm }, options);
-  const { result, rejects } = await record("sign", sign("RS256"));
-  const { protectedHeader } = await jose.jwtVerify(result.token.expose(), key);
-  assert.equal(protectedHeader.kid, await jose.calculateJwkThumbprint(await jose.exportJWK(key)));
-  await rejects("another algorithm", () => {}, sign("PS256"));
+test("a JWT must have the padding that its header names", async () => {
+  const { publicKey, privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
+  const paddings = { RS256: {}, PS256: { padding: constants.RSA_PKCS1_PSS_PADDING, saltLength: 32 } };
+  for (const [algorithm, other] of [
+    ["RS256", "PS256"],
+    ["PS256", "RS256"],
+  ]) {
+    const signature = (input) => ({ bytes: sign("sha256", input, { key: privateKey, ...paddings[algorithm] }) });
+    const node = await scripted({ sign: ({ jwtSigningInput }) => ({ signature: signature(jwtSigningInput) }) });
+    const { token } = await node.signJwt("rsa", publicKey, { ...JWT, algorithm });
+    assert.equal((await jose.jwtVerify(token.expose(), publicKey)).protectedHeader.alg, algorithm);
+    await assert.rejects(node.signJwt("rsa", publicKey, { ...JWT, algorithm: other }), tally.WrongAnswer);
+  }
 });
 
 test("wrapped data must name the KEK and the length, and plaintext is hidden", async () => {
@@ -102,7 +108,7 @@ test("wrapped data must name the KEK and the length, and plaintext is hidden", a
 });
 
 test("a repeated wrap returns the same text", async () => {
-  const options = { ...PATIENT, requestId: randomUUID() };
+  const options = { ...PATIENT, requestId: randomUUID(), waitMs: 3_600_000 };
   // UTF-16 and UTF-8 order these two names differently.
   const context = { "\u{1f600}": "a", "\uff21": "b" };
   const { wrapped } = await client.wrap("data", context, HELLO, options);

@@ -93,6 +93,7 @@ const inPsbt = (change) => (response) => {
   Object.assign(response, { signedPayload: RawPSBTV0.encode(psbt), finalTransaction: new Uint8Array() });
 };
 
+const SECP256K1_SPKI = bytes("3036301006072a8648ce3d020106052b8104000a032200");
 const COSIGNER = HDKey.fromMasterSeed(Buffer.alloc(32, 7));
 const multisig = (key) => btc.p2ms(2, [key, COSIGNER.publicKey]);
 
@@ -109,7 +110,9 @@ test("a PSBT with every type of ECDSA input is checked", async () => {
 
   assert.equal(transaction.sign(COSIGNER.privateKey), shared.length);
   const psbt = transaction.toPSBT();
-  const { result, rejects } = await record("sign", signer("btc", Buffer.from(psbt).toString("base64")));
+  const { result, replay, rejects } = await record("sign", signer("btc", Buffer.from(psbt).toString("base64")));
+  // The library encodes records in another order, which alone must not fail the cases below.
+  assert.equal(hex((await replay(inPsbt(unchanged))).psbt), hex(RawPSBTV0.encode(RawPSBTV0.decode(result.psbt))));
   assert.equal(btc.Transaction.fromRaw(result.finalTransaction).id, result.transactionId);
   for (const index of [0, 1, 2, 3, 4, 5]) {
     const ours = ({ inputs }) => inputs[index].partialSig.find(([key]) => hex(key) !== hex(COSIGNER.publicKey))[1];
@@ -142,7 +145,10 @@ test("a PSBT with every type of ECDSA input is checked", async () => {
 });
 
 test("PSBTs of version 2 and Taproot outputs with scripts are checked", async () => {
-  assert((await signer("btc", spend("btc", [btc.p2wpkh], { PSBTVersion: 2 }).toPSBT(2))(client)).finalTransaction);
+  // One public key is the pin, as for an HSM key.
+  const publicKey = Buffer.concat([SECP256K1_SPKI, HDKey.fromExtendedKey(keys.btc.xpub).derive("m/0/0").publicKey]);
+  const version2 = { chain: keys.btc.chain, psbt: spend("btc", [btc.p2wpkh], { PSBTVersion: 2 }).toPSBT(2) };
+  assert((await signPsbt(client, { key: "btc", publicKey }, version2, PATIENT)).finalTransaction);
   const tree = btc.p2tr_pk(COSIGNER.publicKey.subarray(1));
   const psbt = spend("btc-regtest", [
     (key) => btc.p2tr(key.subarray(1)),

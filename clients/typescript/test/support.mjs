@@ -86,8 +86,8 @@ export function clientOf(...nodes) {
 /** A client of scripted nodes, one for each argument. */
 export const scripted = async (...nodes) => clientOf(...(await Promise.all(nodes.map(startNode))));
 
-/** Makes a call through a node that passes it on to the cluster. Returns the call's result, and `rejects`, which
- * repeats the call against an altered copy of the cluster's response and expects `WrongAnswer`. */
+/** Makes a call through a node that passes it on to the cluster. Returns the call's result. `replay` repeats the call
+ * against an altered copy of the cluster's response, and `rejects` also expects `WrongAnswer`. */
 export async function record(method, call) {
   let [response, alter] = [undefined, () => {}];
   const custom = await scripted({
@@ -99,11 +99,12 @@ export async function record(method, call) {
     },
   });
   const result = await call(custom);
-  const rejects = (what, change, again = call) => {
+  const replay = (change, again = call) => {
     alter = change;
-    return assert.rejects(again(custom), tally.WrongAnswer, what);
+    return again(custom);
   };
-  return { result, rejects };
+  const rejects = (what, change, again) => assert.rejects(replay(change, again), tally.WrongAnswer, what);
+  return { result, replay, rejects };
 }
 
 /** Changes one bit. */
