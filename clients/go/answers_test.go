@@ -144,6 +144,12 @@ func TestTwoNodesMustAgreeOnAChildKey(t *testing.T) {
 	must(0, derive(witness, honest))
 	testnode.Fails[*tigertally.WrongAnswerError](t, "a lying node", derive(lying, honest))
 	testnode.Fails[*tigertally.UnavailableError](t, "a lying node alone", derive(lying, nil))
+
+	profile := must(tigertally.LoadProfile(testnode.Profile(t, lying, honest)))
+	profile.Endpoints = append([]string{profile.Endpoints[0] + "/"}, profile.Endpoints...)
+	client := must(tigertally.New(profile))
+	defer client.Close()
+	testnode.Fails[*tigertally.WrongAnswerError](t, "a node listed twice", errorOf(client.DeriveKey(t.Context(), "hot", nil, 2)))
 }
 
 func TestEventsResumeAtTheSameNodeWithoutGapsOrRepeats(t *testing.T) {

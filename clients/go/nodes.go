@@ -88,6 +88,10 @@ func newNodes(endpoints []string, config *tls.Config) (*nodes, error) {
 	}
 	n := &nodes{probeAfter: probeInterval}
 	for _, endpoint := range endpoints {
+		// A node that is listed twice must not count as two nodes that agree.
+		if slices.ContainsFunc(n.all, func(known node) bool { return hostAndPort(known.endpoint) == hostAndPort(endpoint) }) {
+			continue
+		}
 		// The passthrough resolver leaves name resolution to each connection attempt, so a node can change its address.
 		target := "passthrough:///" + hostAndPort(endpoint)
 		calls, callsErr := grpc.NewClient(target, options...)

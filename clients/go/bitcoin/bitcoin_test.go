@@ -164,6 +164,18 @@ func TestEveryTruncatedPSBTAndAPrivateRootAreRefusedLocally(t *testing.T) {
 	testnode.Fails[*tigertally.UsageError](t, "an xprv", testnode.Error(account.SignMessage(t.Context(), nil)))
 }
 
+// The checks index maps by input, and a node chooses the bytes. Run it with `go test -fuzz=PSBT ./bitcoin`.
+func FuzzPSBT(f *testing.F) {
+	for _, version := range []int{0, 2} {
+		f.Add(newPayment(rootOf(1), "p2wpkh").psbt(version, nil))
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		if count, inputs, outputs, err := bitcoin.CountParts(data); err == nil && count != 1+inputs+outputs {
+			t.Fatalf("%d maps for %d inputs and %d outputs", count, inputs, outputs)
+		}
+	})
+}
+
 func TestTheClusterSignsEachTypeOfCoinAndMessages(t *testing.T) {
 	client, fixture := testnode.Cluster(t)
 	for name, kinds := range map[string][]string{"btc": {"p2wpkh", "p2pkh", "p2sh-p2wpkh", "p2wsh"}, "btc-regtest": {"p2tr"}} {
