@@ -1,69 +1,71 @@
-//! Demo step: signing with an HSM key.
+//! Demo step: signing a JWT with an HSM key.
 
 use super::tour::{StepReport, Tour};
-use anyhow::{Context as _, bail, ensure};
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use anyhow::{Context as _, ensure};
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use serde_json::{Value, json};
-use std::time::{SystemTime, UNIX_EPOCH};
-use tally_cli_support::public_key;
-use tally_client::{KeyBacking, KeyInfo, RequestParams};
-use tally_domain::{HsmKeySpec, HsmScheme, KeyName, Purpose};
+use tally_client::{Client, ClientError, Jwt, RequestParams, UnsignedJwt};
+use tally_domain::{ExactHsmKeySpec, ExactHsmScheme, ExactPublicKey, ExactPurpose, KeyName, Reason};
 
-/// The lifetime of the JWT.
-const VALID_SECONDS: u64 = 300;
+/// The key, and the audience that the development policy permits for it.
+pub const KEY: &str = "service-tokens";
+pub const AUDIENCE: &str = "ledger";
 
-/// Signs a JWT with an HSM key, sending the request to a node other than the key's home node.
+/// Within the 15 minutes that the development policy permits.
+const LIFETIME_SECONDS: u64 = 300;
+
+/// Signs a JWT, sending the request to a node other than the key's home node. A rule then denies another audience.
 pub async fn run(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let home = client.node().await?.node;
-    let spec = HsmKeySpec { scheme: HsmScheme::EcdsaP256, purpose: Purpose::Message, home };
-    let intent = client.sign_intent(RequestParams::create_hsm_key(KeyName::parse("jwt")?, &spec).note("demo"))?;
+    let spec = ExactHsmKeySpec::new(ExactHsmScheme::EcdsaP256, ExactPurpose::Jwt, home.clone())?;
+    let intent = client.sign_intent(RequestParams::create_exact_hsm_key(KeyName::parse(KEY)?, &spec).note("demo"))?;
     let created = client.create_key(&intent).await?;
-    let key = created.key;
-    let KeyBacking::Hsm { home, .. } = &key.backing else {
-        bail!("this demo step needs the HSM key from an earlier step, but none was created")
-    };
-    ensure!(key.state == "active" && *home == spec.home, "the key is {} at {home}", key.state);
+    ensure!(created.key.state == "active", "the key is {}", created.key.state);
 
-    let header = json!({ "alg": "ES256", "typ": "JWT", "kid": "jwt" });
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).context("the clock is before 1970")?.as_secs();
-    let claims = json!({ "iss": "tally-demo", "sub": "invoice-7", "iat": now, "exp": now + VALID_SECONDS });
-    let input = format!("{}.{}", encode_segment(&header), encode_segment(&claims));
+    let issuer = Issuer::of(client).await?;
     // The other node redirects the client to the home node.
-    let intent = client.sign_intent(RequestParams::sign_message(key.name.clone(), input.clone().into_bytes()))?;
-    let signed = client.rotated(1).sign(&intent).await?;
-    let token = format!("{input}.{}", BASE64_URL_SAFE_NO_PAD.encode(&signed.signature));
-    ensure!(verify_jwt(&key, &token)? == claims, "the JWT's claims differ from the signed claims");
-    let modified_claims = json!({ "iss": "tally-demo", "sub": "invoice-8", "iat": now, "exp": now + VALID_SECONDS });
-    ensure!(
-        verify_jwt(&key, &token.replace(&encode_segment(&claims), &encode_segment(&modified_claims))).is_err(),
-        "a modified JWT passed verification"
-    );
+    let jwt = issuer.sign(&client.rotated(1), AUDIENCE).await?;
+    let claims = issuer.verify(jwt.expose())?;
+    ensure!(claims.get("sub") == Some(&json!("svc-demo")), "the JWT's claims differ from the signed claims");
+    let denial = issuer.sign(client, "elsewhere").await.err();
+    let reason = denial.as_ref().and_then(ClientError::refused).map(|refused| refused.reason);
+    ensure!(reason == Some(Reason::PolicyDenied), "the policy did not deny a JWT for another audience");
     Ok(vec![
-        format!("jwt: {} in the HSM of {home} by rule {}", key.backing.scheme(), created.rule),
-        format!(
-            "PERMITTED by rule {}, requested through another node; the jsonwebtoken crate verifies it",
-            signed.rule
-        ),
-        token,
+        format!("{KEY}: {} in the HSM of {home} by rule {}", spec.scheme, created.rule),
+        format!("PERMITTED by rule {}, requested through another node; the jsonwebtoken crate verifies it", jwt.rule()),
+        claims.to_string(),
+        "DENIED POLICY_DENIED for another audience".into(),
     ])
 }
 
-/// Builds a request to sign a message with the key `jwt`.
-pub fn sign_params(message: &[u8]) -> anyhow::Result<RequestParams> {
-    Ok(RequestParams::sign_message(KeyName::parse("jwt")?, message.to_vec()))
+/// The key that this step has created.
+pub struct Issuer {
+    name: KeyName,
+    public_key: ExactPublicKey,
 }
 
-/// Returns the JWT's claims if the `jsonwebtoken` crate verifies it with the exported key.
-fn verify_jwt(key: &KeyInfo, token: &str) -> anyhow::Result<Value> {
-    let public = key.to_public_key().context("cannot parse the public key")?;
-    let jwk: Jwk = serde_json::from_value(public_key::jwk(key, &public.into()))?;
-    let read = jsonwebtoken::decode::<Value>(token, &DecodingKey::from_jwk(&jwk)?, &Validation::new(Algorithm::ES256));
-    Ok(read.context("the jsonwebtoken crate rejects the JWT")?.claims)
-}
+impl Issuer {
+    pub async fn of(client: &Client) -> anyhow::Result<Self> {
+        let name = KeyName::parse(KEY)?;
+        let public_key = client.key_details(&name).await?.hsm_public_key().context("the key is not in an HSM")?;
+        Ok(Self { name, public_key })
+    }
 
-fn encode_segment(json: &Value) -> String {
-    BASE64_URL_SAFE_NO_PAD.encode(json.to_string())
+    pub async fn sign(&self, client: &Client, audience: &str) -> Result<Jwt, ClientError> {
+        let claims = json!({ "iss": "https://auth.example.com", "aud": audience, "sub": "svc-demo" });
+        let unsigned = UnsignedJwt::new(&self.public_key, &claims.to_string(), LIFETIME_SECONDS)?;
+        let intent = client.sign_intent(RequestParams::sign_jwt(self.name.clone(), &unsigned))?;
+        client.sign_jwt(&intent, &unsigned).await
+    }
+
+    /// Returns the token's claims if the `jsonwebtoken` crate verifies it with the key's JWK.
+    fn verify(&self, token: &str) -> anyhow::Result<Value> {
+        let jwk: Jwk = serde_json::from_value(self.public_key.jwk())?;
+        let mut validation = Validation::new(Algorithm::ES256);
+        validation.set_audience(&[AUDIENCE]);
+        let read = jsonwebtoken::decode::<Value>(token, &DecodingKey::from_jwk(&jwk)?, &validation);
+        Ok(read.context("the jsonwebtoken crate rejects the JWT")?.claims)
+    }
 }

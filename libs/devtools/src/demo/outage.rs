@@ -1,7 +1,8 @@
 //! Demo steps: node and HSM outages.
 
+use super::jwt::{self, Issuer};
+use super::sign;
 use super::tour::{StepReport, Tour};
-use super::{jwt, sign};
 use anyhow::{Context as _, bail, ensure};
 use std::time::{Duration, Instant};
 use tally_client::{Client, ClientError, RequestParams, RequestState};
@@ -68,27 +69,27 @@ pub async fn two_down(tour: &mut Tour) -> StepReport {
 pub async fn hsm_outage(tour: &mut Tour) -> StepReport {
     let (hsm_dir, moved_dir) = (tour.dir.join("node-1/tokens"), tour.dir.join("node-1/tokens.away"));
     let client = tour.client()?.clone();
+    let issuer = Issuer::of(&client).await?;
     std::fs::rename(&hsm_dir, &moved_dir).context("cannot remove the HSM's files")?;
-    let mut lines = vec![format!("the HSM of node-1 is disconnected: {}", jwt_refused(&client).await?)];
+    let mut lines = vec![format!("the HSM of node-1 is disconnected: {}", jwt_refused(&client, &issuer).await?)];
     lines.extend(sign::message(tour).await?);
     std::fs::rename(&moved_dir, &hsm_dir).context("cannot restore the HSM's files")?;
     let start_time = Instant::now();
-    while client.sign(&client.sign_intent(jwt::sign_params(b"back")?)?).await.is_err() {
+    while issuer.sign(&client, jwt::AUDIENCE).await.is_err() {
         ensure!(start_time.elapsed() < HSM_RECOVERY_TIMEOUT, "the HSM is back, and node-1 does not sign with it");
         tokio::time::sleep(HSM_POLL_INTERVAL).await;
     }
-    lines
-        .push(format!("the HSM is back: the key `jwt` signs again, {:.1} s later", start_time.elapsed().as_secs_f64()));
+    lines.push(format!("the HSM is back: its key signs again, {:.1} s later", start_time.elapsed().as_secs_f64()));
     Ok(lines)
 }
 
-/// Returns the error for signing with the key `jwt` while its HSM is unavailable.
-async fn jwt_refused(client: &Client) -> anyhow::Result<String> {
+/// Returns the error for signing a JWT while the key's HSM is unavailable.
+async fn jwt_refused(client: &Client, issuer: &Issuer) -> anyhow::Result<String> {
     let start_time = Instant::now();
     loop {
-        match client.sign(&client.sign_intent(jwt::sign_params(b"away")?)?).await {
+        match issuer.sign(client, jwt::AUDIENCE).await {
             Err(ClientError::Refused(refused)) if refused.reason == Reason::Hsm => {
-                return Ok(format!("UNAVAILABLE {} for the key `jwt`", refused.reason.as_str()));
+                return Ok(format!("UNAVAILABLE {} for the key `{}`", refused.reason.as_str(), jwt::KEY));
             }
             Err(other) => return Err(other).context("expected UNAVAILABLE HSM"),
             // The PKCS#11 module may use its cache for a moment.
