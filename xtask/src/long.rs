@@ -91,7 +91,8 @@ pub fn next_in_turn(root: &Path) -> anyhow::Result<()> {
 /// Runs the given long run, or all of them if `selected` is `None`.
 pub fn run(root: &Path, selected: Option<Long>) -> anyhow::Result<()> {
     if !matches!(selected, Some(Long::ConstantTime | Long::Mutants | Long::Speed)) {
-        let build = ["build", "--locked", "--workspace", "--examples", "--bins"];
+        // `--examples` selects the features of the tests, and `--lib` adds the PKCS#11 module.
+        let build = ["build", "--locked", "--workspace", "--examples", "--bins", "--lib"];
         run_step(root, "programs", cargo_with_lint_settings().args(build))?;
     }
     ROTATION
@@ -134,8 +135,6 @@ fn clients(root: &Path) -> anyhow::Result<()> {
 }
 
 fn tools(root: &Path) -> anyhow::Result<()> {
-    // The other steps build only programs, and the PKCS#11 module is a library.
-    run_step(root, "module", cargo_with_lint_settings().args(["build", "--locked", "--workspace", "--lib"]))?;
     run_step(root, "tools", end_to_end(root, "packages::standard_tools").env("TALLY_LONG_RUN", "1"))
 }
 
