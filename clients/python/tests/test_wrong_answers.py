@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 import jwt as pyjwt
+import rlp
 import tigertally as tally
 from btclib.script.taproot import output_prvkey_from_merkle_root, output_pubkey_from_merkle_root_var
 from btclib.tx import OutPoint, Tx, TxIn, TxOut
@@ -18,6 +19,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from ecc.ecc import dsa, ssa
 from eth_account import Account
 from eth_account.messages import encode_defunct
+from eth_keys.constants import SECPK1_N
 from solders.hash import Hash
 from solders.keypair import Keypair
 from solders.message import Message
@@ -60,10 +62,15 @@ class Checks(Scripted):
         payment = {"chainId": 1, "nonce": 0, "gas": 21_000, "gasPrice": 1, "to": other.address, "value": 5}
         signed = [(ours, payment), (other, payment), (ours, payment | {"value": 6}), (ours, payment | {"chainId": 5})]
         payloads = [{"signed_payload": bytes(key.sign_transaction(one).raw_transaction)} for key, one in signed]
+        # (r, n - s) with the other parity recovers to the same address.
+        *fields, v, r, s = rlp.decode(payloads[0]["signed_payload"])
+        payloads.append({"signed_payload": rlp.encode([*fields, 75 - v[0], r, SECPK1_N - int.from_bytes(s)])})
         self.accepts_only("Sign", lambda c: c.sign_evm_transaction("hot", ours.address, payment), *payloads, {})
         messages = [(ours, b"hello"), (ours, b"other"), (other, b"hello")]
         whole = [bytes(key.sign_message(encode_defunct(text)).signature) for key, text in messages]
         responses = [{"signature": {"bytes": one[:64], "recovery_id": one[64] - 27}} for one in whole]
+        twin = whole[0][:32] + (SECPK1_N - int.from_bytes(whole[0][32:64])).to_bytes(32)
+        responses.append({"signature": {"bytes": twin, "recovery_id": 28 - whole[0][64]}})
         result = self.accepts_only("Sign", lambda c: c.sign_personal_message("k", ours.address, "hello"), *responses)
         self.assertEqual(result.signature, whole[0])
 
@@ -180,7 +187,9 @@ class Checks(Scripted):
         full, hidden, mistyped = ({"value": one.encode()} for one in (number, masked, number[:-1] + "3"))
         self.accepts_only("Reveal", lambda c: c.reveal("cards", "tok_1", "refund", full=True), full, hidden, mistyped)
         self.accepts_only("Reveal", lambda c: c.reveal("cards", "tok_1", "support"), hidden, full, {})
-        self.accepts_only("Forward", lambda c: c.forward(tally.Forward("cards", "tok_1", "pay")), {"status": 402}, {})
+        forward = tally.Forward("cards", "tok_1", "pay")
+        self.accepts_only("Forward", lambda c: c.forward(forward, request_id="01" * 16), {"status": 402}, {})
+        self.assertRaisesRegex(tally.UsageError, "request_id", self.client().forward, forward)
 
     def test_keys(self) -> None:
         key = {"name": "new", "scheme": "rsa-3072", "exact_scheme": "rsa-3072-pkcs1", "purpose": "raw", "t": 1}

@@ -15,7 +15,7 @@ import {
 } from "viem";
 import type { Client } from "./client.js";
 import { parseArgument, UsageError } from "./errors.js";
-import { type Hex, isSame, json, type Key, withV } from "./evm.js";
+import { type Hex, isCanonical, isSame, json, type Key, withV } from "./evm.js";
 import { Kind, type Options, type RequestParams } from "./intent.js";
 import type { Signed } from "./requests.js";
 import { equal, hex } from "./wire.js";
@@ -62,7 +62,7 @@ function signHash(
 ): Promise<Signed> {
   const pinned = parseArgument("`address` is not valid", () => getAddress(address));
   const check = async (signed: Signed) =>
-    signed.recoveryId <= 1 &&
+    isCanonical(signed) &&
     isSame(await recoverAddress({ hash, signature: withV(signed) }), pinned) &&
     alsoHolds(signed);
   return client.sign({ ...params, key, path }, check, options);

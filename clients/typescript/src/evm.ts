@@ -1,5 +1,6 @@
 // Code shared by the Ethereum calls and by the ethers and viem accounts.
 
+import { secp256k1 } from "@noble/curves/secp256k1.js";
 import type { Client } from "./client.js";
 import { UsageError } from "./errors.js";
 import { Kind, type Options } from "./intent.js";
@@ -19,6 +20,10 @@ export interface Key {
 /** Encodes a signature as r, s, v. */
 export const withV = ({ signature, recoveryId }: Signed): Hex => `0x${hex(signature)}${(27 + recoveryId).toString(16)}`;
 
+/** Each signature has a twin with a high s. It recovers to the same address, but chains reject it. */
+export const isCanonical = ({ signature, recoveryId }: Signed): boolean =>
+  recoveryId <= 1 && !secp256k1.Signature.fromBytes(signature).hasHighS();
+
 export const isSame = (one: string, other: string): boolean => one.toLowerCase() === other.toLowerCase();
 
 /** Requests a signature and returns r, s, v if it recovers to the pinned address. Nothing else from the response is
@@ -32,7 +37,7 @@ export async function signature(
 ): Promise<Hex> {
   if (kind !== Kind.PersonalMessage && !chainId) throw new UsageError("`chainId` is missing");
   const chain = chainId ? `eip155:${BigInt(`${chainId}`)}` : "";
-  const isValid = async (signed: Signed) => isSame(await recover(withV(signed)), address);
+  const isValid = async (signed: Signed) => isCanonical(signed) && isSame(await recover(withV(signed)), address);
   return withV(await client.sign({ key, kind, content, chain, path }, isValid, options));
 }
 

@@ -53,6 +53,10 @@ test("typed data may have its numbers as text, and no type for its domain", asyn
   const { result, rejects } = await record("sign", (node) =>
     signTypedData(node, pinned("mail"), { chain: "eip155:1", typedData }, PATIENT),
   );
+  await rejects("the twin of the signature with a high s", ({ signature }) => {
+    signature.bytes.set(ethers.toBeArray(ethers.N - ethers.toBigInt(signature.bytes.subarray(32))), 32);
+    signature.recoveryId ^= 1;
+  });
   assert.equal(ethers.verifyTypedData(domain, types, message, result.signature), keys.mail.address);
   await rejects("another signature", ({ signature }) => flip(signature.bytes));
 });

@@ -19,6 +19,8 @@ from .results import Signed
 _DUMMY_KEY = bytes([1] * 32)
 # EIP-2718: a lower first byte is a transaction type. Any other starts the RLP list of a legacy transaction.
 _RLP_LIST_PREFIX = 0xC0
+# Half the order of secp256k1. Each signature has a twin with a larger s, which eth-account accepts and chains reject.
+_S_MAX = 0x7FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF5D576E7357A4501DDFE92F46681B20A0
 
 
 def checksummed(address: str, key: str) -> str:
@@ -47,7 +49,8 @@ def encode_transaction(transaction: Mapping[str, Any], address: str, key: str, c
 
 
 def is_signed_transaction(raw: bytes, unsigned: bytes, address: str) -> bool:
-    return _unsigned(raw) == unsigned and Account.recover_transaction(raw) == address
+    s = rlp.decode(raw[1:] if raw[0] < _RLP_LIST_PREFIX else raw)[-1]
+    return int.from_bytes(s) <= _S_MAX and _unsigned(raw) == unsigned and Account.recover_transaction(raw) == address
 
 
 def encode_document(document: Mapping[str, Any], chain: str) -> tuple[bytes, str, SignableMessage]:
@@ -66,8 +69,8 @@ def personal_message(content: bytes) -> SignableMessage:
 
 
 def with_v(signed: Signed) -> bytes:
-    if signed.recovery_id > 1:
-        raise ValueError("the recovery ID must be 0 or 1")
+    if signed.recovery_id > 1 or int.from_bytes(signed.signature[32:]) > _S_MAX:
+        raise ValueError("the recovery ID must be 0 or 1, and s must be low")
     return signed.signature + bytes([27 + signed.recovery_id])
 
 

@@ -122,13 +122,15 @@ def reveal(
 def forward(session: Session, /, signed: Forward | SignedForward, **options: Unpack[Options]) -> Steps[Forwarded]:
     """Has the home node send the request at most once, and returns the processor's response, even a decline.
 
-    Repeating the call returns the same response. Only the same client can repeat a `Forward`, by its `request_id`.
-    Any process can repeat a stored `SignedForward`.
+    Repeating the call returns the same response. A `Forward` therefore needs a `request_id`, and only the same client
+    can repeat it. Any process can repeat a stored `SignedForward`.
 
     After `NotSent`, nothing was charged so far. After `ForwardInDoubt`, only the processor knows. After any other
     `Unavailable`, the card may have been charged: repeat the call to find out.
     """
     if isinstance(signed, Forward):
+        if "request_id" not in options:
+            raise UsageError("a forward needs a `request_id`, because repeating it under a new ID would charge again")
         _refuse_card_numbers(options, signed.domain, signed.token, signed.route)
         answer = yield from session.submit(lambda seed: forward_draft(signed, seed.salt), options)
         request_id, response = answer.request_id, answer.response
