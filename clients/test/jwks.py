@@ -110,6 +110,12 @@ class KeySets(unittest.TestCase):
             self.assertNotEqual(checked.returncode, 0)
             self.assertIn("[jwks.services]: key jwks-missing", checked.stderr)
 
+    def test_set_lists_only_jwt_keys(self) -> None:
+        self.cluster.tally("key create jwks-raw --backing hsm --scheme ecdsa-p256 --purpose raw")
+        with self.agent(key_set("jwks-raw")) as agent:
+            self.assertEqual(self.fetch(agent).status, 503)
+            self.assertIn("only keys with the purpose `jwt`", agent.log())
+
     def test_set_needs_two_nodes_or_a_pin_and_then_survives_an_outage(self) -> None:
         relays: list[Relay] = []
 
@@ -119,6 +125,8 @@ class KeySets(unittest.TestCase):
 
         profile = self.cluster.profile.with_name("jwks-profile.toml")
         profile.write_text(re.sub(r"(https://[\w.]+):(\d+)", relayed, self.cluster.profile.read_text()))
+        # The first node is listed twice, and must still count once.
+        profile.write_text(re.sub(r'("https://[^"]+)"', r'\1", \1/"', profile.read_text(), count=1))
         relays[1].is_open = relays[2].is_open = False
         pin = self.cluster.tally("key show jwks-old")["public_key"]
         with self.agent(f'{key_set("jwks-old")}[keys.jwks-old]\npublic_key = "{pin}"\n', profile) as agent:

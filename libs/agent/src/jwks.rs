@@ -10,7 +10,7 @@ use hyper::body::Bytes;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tally_domain::{ExactPublicKey, KeyName, jwk};
+use tally_domain::{ExactPublicKey, ExactPurpose, KeyName, jwk};
 
 /// The documents of the sets that have been loaded. A key's public part never changes, so no node is asked again.
 #[derive(Default)]
@@ -83,5 +83,7 @@ async fn public_key(agent: &Agent, name: &KeyName) -> Result<ExactPublicKey, Pro
     if details.key.state == "pending" {
         return Err(Problem::invalid("Its creation is not complete."));
     }
-    details.hsm_public_key().ok_or_else(|| Problem::invalid("A key set lists only signing keys in an HSM."))
+    // Whoever may use any other key could sign tokens that no rule for `sign_jwt` has seen.
+    let key = details.hsm_public_key().filter(|_| details.exact_purpose == ExactPurpose::Jwt.as_str());
+    key.ok_or_else(|| Problem::invalid("A key set lists only keys with the purpose `jwt`."))
 }

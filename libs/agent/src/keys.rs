@@ -1,7 +1,7 @@
 //! The public parts of keys, against which results are verified.
 //!
-//! A key is fetched at its first use, and then kept. It is accepted if it matches a pin in the configuration, or else if
-//! two nodes report it. One compromised node therefore cannot substitute its own key.
+//! A key is accepted if two nodes report it, and is then kept. One node's report suffices for a single call if it
+//! matches a pin in the configuration. One compromised node therefore cannot substitute its own key.
 
 use crate::Agent;
 use crate::problem::Problem;
@@ -16,8 +16,8 @@ use tally_cli_support::{crosscheck, public_key};
 use tally_client::{ClientError, KeyBacking, KeyDetails, KeyInfo};
 use tally_domain::{DerivationPath, KeyName, Network, Purpose, Scheme};
 
-/// A single faulty node cannot supply two matching reports.
-const REPORTS_WANTED: usize = 2;
+/// The state of a key whose creation is not complete.
+const PENDING: &str = "pending";
 
 /// It holds only keys that the configuration names.
 #[derive(Default)]
@@ -46,12 +46,11 @@ impl Agent {
     }
 
     pub(crate) async fn fetch_and_compare(&self, name: &KeyName) -> Result<Fetched, Problem> {
-        let (key, others) = self.reports(name).await?;
-        if key.key.name != *name || !others.iter().all(|other| is_same_key(&key, other)) {
-            return Err(Problem::wrong_answer(format_args!("the nodes disagree about key {name}")));
+        let (key, is_confirmed) = self.agreed_report(name).await?;
+        if key.key.name != *name {
+            return Err(Problem::wrong_answer(format_args!("it describes another key than {name}")));
         }
         self.check_pins(&key.key)?;
-        let is_confirmed = !others.is_empty() || self.client.endpoints().count() == 1;
         let is_pinned =
             self.config.keys.get(name).is_some_and(|pins| pins.public_key.is_some() || pins.address.is_some());
         // A KEK has no public key that a node could substitute.
@@ -63,40 +62,35 @@ impl Agent {
             return Err(Problem::wrong_answer(format_args!("key {name} has changed since the agent started")));
         }
         let key = Arc::new(key);
-        // If a key's creation is not completed, another key can get its name.
-        if key.key.state != "pending" {
+        // If a key's creation is not completed, another key can get its name. A pin does not cover all of a report.
+        if key.key.state != PENDING && is_confirmed {
             cache.insert(name.clone(), key.clone());
         }
         Ok(Fetched { key, is_confirmed })
     }
 
-    /// Returns the first report of a key, and the second if another node has one.
-    async fn reports(&self, name: &KeyName) -> Result<(KeyDetails, Vec<KeyDetails>), ClientError> {
-        let mut calls = FuturesUnordered::new();
-        for node in (0..).map_while(|index| self.client.pinned(index)) {
-            calls.push(async move {
-                // A node that is down is not waited for, but a slow one is.
-                match node.key_details(name).await {
-                    Err(ClientError::Deadline { .. }) => node.key_details(name).await,
-                    outcome => outcome,
-                }
-            });
-        }
+    /// Returns the first report on which two nodes agree, or else the only report. Also says whether it is confirmed.
+    async fn agreed_report(&self, name: &KeyName) -> Result<(KeyDetails, bool), Problem> {
+        // A node that the profile lists twice must not agree with itself.
+        let endpoints = self.client.endpoints().map(|endpoint| endpoint.trim_end_matches('/'));
+        let nodes: BTreeMap<_, _> = endpoints.zip((0..).map_while(|index| self.client.pinned(index))).collect();
+        let mut calls: FuturesUnordered<_> = nodes.values().map(|node| node.key_details(name)).collect();
         let (mut reports, mut errors) = (Vec::new(), Vec::new());
-        while reports.len() < REPORTS_WANTED
-            && let Some(outcome) = calls.next().await
-        {
+        while let Some(outcome) = calls.next().await {
             match outcome {
-                Ok(report) => reports.push(report),
+                Ok(report) => {
+                    if let Some(report) = agreed(&mut reports, report) {
+                        return Ok((report, true));
+                    }
+                }
                 Err(error) => errors.push(error),
             }
         }
-        let mut reports = reports.into_iter();
-        if let Some(first) = reports.next() {
-            return Ok((first, reports.collect()));
+        match (reports.pop(), errors.into_iter().min_by_key(ClientError::is_transient)) {
+            (Some(report), _) if reports.is_empty() => Ok((report, nodes.len() == 1)),
+            (Some(_), _) => Err(Problem::wrong_answer(format_args!("the nodes disagree about key {name}"))),
+            (None, error) => Err(error.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }).into()),
         }
-        let error = errors.into_iter().min_by_key(ClientError::is_transient);
-        Err(error.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }))
     }
 
     fn check_pins(&self, key: &KeyInfo) -> Result<(), Problem> {
@@ -132,6 +126,21 @@ pub(crate) fn unconfirmed(name: &KeyName) -> Problem {
          `public_key` in the agent's configuration. For child keys, pin its xpub."
     );
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, "NODES_UNAVAILABLE", detail)
+}
+
+/// Returns a report if an earlier one agrees with it. Otherwise adds it to the earlier ones.
+fn agreed(earlier: &mut Vec<KeyDetails>, report: KeyDetails) -> Option<KeyDetails> {
+    // The addresses also depend on these values, of which the network can change with the bundle.
+    let uses = |KeyDetails { key, .. }: &KeyDetails| (key.purpose, key.network.clone(), key.evm_address.is_some());
+    match earlier.iter().position(|other| is_same_key(other, &report) && uses(other) == uses(&report)) {
+        // One node alone must not be able to hold a key back.
+        Some(index) if report.key.state == PENDING => Some(earlier.swap_remove(index)),
+        Some(_) => Some(report),
+        None => {
+            earlier.push(report);
+            None
+        }
+    }
 }
 
 fn is_same_key(one: &KeyDetails, other: &KeyDetails) -> bool {

@@ -21,6 +21,9 @@ const BODY_MAX_BYTES: u32 = 192 * 1024;
 /// Maximum size of the bodies of all running calls. A call holds several copies of its content.
 const BODIES_MAX_BYTES: usize = 1024 * 1024;
 
+/// Maximum number of opening brackets and braces in a body. Each can take 600 bytes when it is parsed.
+const CONTAINERS_MAX: usize = 8 * 1024;
+
 /// The time for sending a body, and also the longest wait for room among the other bodies.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -87,6 +90,10 @@ impl Router {
         };
         let late = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, "BODY_TIMEOUT", "Send the body within 10 seconds.");
         let buffer = timeout(BODY_TIMEOUT, read(body, room.num_permits())).await.map_err(late)??;
+        if buffer.iter().filter(|byte| matches!(byte, b'[' | b'{')).count() > CONTAINERS_MAX {
+            let detail = "The body has more than 8192 arrays and objects, or `[` and `{` in text. Send text in Base64.";
+            return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "BODY_TOO_LARGE", detail));
+        }
         // A chunked body has needed less than the maximum.
         Ok((Zeroizing::new(buffer.to_vec()), room.split(buffer.len())))
     }

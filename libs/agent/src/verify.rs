@@ -6,8 +6,8 @@ use tally_cli_support::crosscheck;
 use tally_client::{KeyBacking, KeyDetails, KeyInfo, Signed};
 use tally_domain::{ContentKind, DerivationPath, HsmScheme, Intent, KeyName, Scheme, WrappedKey};
 
-/// The signed bytes of a Taproot input with scripts: its digest and the scripts' Merkle root.
-const SCRIPT_INPUT_BYTES: usize = 64;
+/// The signed bytes of a Taproot input are its digest, followed by the Merkle root of its scripts if it has any.
+const DIGEST_BYTES: usize = 32;
 
 /// Checks that the response has valid signatures over the intent's content, and that `key` has made all of them.
 pub(crate) fn signature(key: &KeyDetails, intent: &Intent, signed: &Signed) -> Result<(), Problem> {
@@ -28,12 +28,16 @@ fn signer_and_content(key: &KeyInfo, intent: &Intent, signed: &Signed) -> Result
         return Err(other_key());
     }
     crosscheck::verify(intent, signed).map_err(|error| Problem::wrong_answer(format_args!("{error:#}")))?;
-    let is_taproot = matches!(key.backing, KeyBacking::Threshold { scheme: Scheme::Taproot, .. });
     let is_own = |path: &DerivationPath, public_key: &[u8], signed_bytes: &[u8]| {
-        // The scripts change the output key. The check above has matched it with the coin in the caller's PSBT.
-        let has_scripts = is_taproot && intent.kind == ContentKind::Psbt && signed_bytes.len() == SCRIPT_INPUT_BYTES;
-        path.steps().starts_with(intent.path.steps())
-            && (has_scripts || child_key(key, path).is_ok_and(|child| child == public_key))
+        let expected = match (&key.backing, signed_bytes.get(DIGEST_BYTES..)) {
+            (KeyBacking::Threshold { scheme: Scheme::Taproot, xpub: Some(xpub), .. }, Some(merkle_root))
+                if intent.kind == ContentKind::Psbt =>
+            {
+                crosscheck::taproot_output(xpub, path.steps(), merkle_root).ok()
+            }
+            _ => child_key(key, path).ok(),
+        };
+        path.steps().starts_with(intent.path.steps()) && expected.is_some_and(|expected| expected == public_key)
     };
     let first_path = signed.signatures.first().map_or(&intent.path, |first| &first.path);
     if !is_own(first_path, &signed.public_key, &signed.signed_bytes)

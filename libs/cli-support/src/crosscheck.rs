@@ -147,6 +147,10 @@ fn verify_ecdsa(key: &[u8], to_sign: &ToSign, entry: &ListedSignature) -> anyhow
     let ToSign::Digest(digest) = to_sign else { bail!("the key's scheme cannot sign this type of content") };
     let signer = recover(digest.0, &entry.signature, entry.recovery_id)?;
     ensure!(signer == key, "the signature was made by another key, not the one named in the node's answer");
+    // Each signature has a twin with a high s. It recovers to the same key, but chains reject it.
+    let mut low = secp256k1::ecdsa::Signature::from_compact(&entry.signature)?;
+    low.normalize_s();
+    ensure!(entry.signature == low.serialize_compact(), "the signature has a high s, which chains reject");
     Ok(())
 }
 
@@ -258,10 +262,15 @@ pub fn bip32_child(xpub: &str, steps: &[u32]) -> anyhow::Result<Vec<u8>> {
 
 /// Returns the Taproot output key of a child, computed by libsecp256k1 with no script commitment (BIP-86).
 pub fn taproot_child(xpub: &str, steps: &[u32]) -> anyhow::Result<Vec<u8>> {
+    taproot_output(xpub, steps, &[])
+}
+
+/// Like [`taproot_child`], for an output that commits to the scripts with this Merkle root.
+pub fn taproot_output(xpub: &str, steps: &[u32], merkle_root: &[u8]) -> anyhow::Result<Vec<u8>> {
     let child = secp256k1::PublicKey::from_slice(&bip32_child(xpub, steps)?)?;
     let (internal, _) = child.x_only_public_key();
     let tag = Sha256::digest("TapTweak");
-    let tweak = Sha256::new().chain_update(tag).chain_update(tag).chain_update(internal.serialize()).finalize();
+    let tweak = Sha256::digest([&tag[..], &tag[..], &internal.serialize(), merkle_root].concat());
     let (output, _) = internal.add_tweak(SECP256K1, &Scalar::from_be_bytes(tweak.into())?)?;
     Ok(output.serialize().to_vec())
 }

@@ -125,11 +125,18 @@ impl<'a> Call<'a> {
             if let Err(error) = &reply
                 && let Some((node, earlier)) = Box::pin(self.earlier_request(&built.intent, error)).await?
             {
-                // A retry with the right body must not be compared with this one.
-                ledger.forget(self.id);
-                built = rebuild(&earlier, &built.stamp, &sign).await.ok_or_else(key_reused)?;
-                self.remember(&built);
-                reply = Box::pin(send(&client.rotated(node), &built.intent, &built.attached)).await;
+                if let Some(rebuilt) = rebuild(&earlier, &built.stamp, &sign).await {
+                    built = rebuilt;
+                    self.remember(&built);
+                    reply = Box::pin(send(&client.rotated(node), &built.intent, &built.attached)).await;
+                } else if !has_reason(error, Reason::ApprovalsRequired) {
+                    // One node's report must not end a pending request. Otherwise the entry goes, so that a retry with
+                    // the right body is not compared with this one.
+                    ledger.forget(self.id);
+                    if has_reason(error, Reason::RequestIdConflict) {
+                        return Err(key_reused());
+                    }
+                }
             }
             // Nodes release the ID in this case, so that the caller can ask for a shorter validity.
             if reply.as_ref().is_err_and(|error| has_reason(error, Reason::ValidityTooLong)) {

@@ -23,13 +23,15 @@ pub(super) async fn key(agent: &Agent, name: &str, query: &str) -> Outcome {
     let (public_key, addresses) = (keys::child_key(key, &path)?, keys::addresses(key, &path)?);
     // Only an xpub pins the chain code, on which the child keys depend.
     let pin = agent.config.keys.get(&name).and_then(|pins| pins.public_key.as_deref());
-    if !is_confirmed && !path.is_root() && (pin.is_none() || pin != key.xpub()) {
+    let has_chain_code = is_confirmed || (pin.is_some() && pin == key.xpub());
+    if !has_chain_code && !path.is_root() {
         return Err(keys::unconfirmed(&name));
     }
     Ok(json!({
         "name": name, "backing": key.backing.kind().as_str(), "scheme": details.exact_scheme,
-        "purpose": details.exact_purpose, "state": key.state, "network": key.network, "xpub": key.xpub(),
-        "path": path.to_string(), "public_key": hex::encode(public_key), "addresses": addresses,
+        "purpose": details.exact_purpose, "state": key.state, "network": key.network,
+        "xpub": key.xpub().filter(|_| has_chain_code), "path": path.to_string(), "public_key": hex::encode(public_key),
+        "addresses": addresses,
     }))
 }
 
