@@ -369,8 +369,8 @@ impl Denial {
 
 /// Whether a condition only names the keys that its rule is for. A rule for other keys does not explain a denial.
 fn only_selects_keys(condition: &str) -> bool {
-    condition.contains("resource == ")
-        && !["context", "principal", "unless"].iter().any(|word| condition.contains(word))
+    ["resource == ", ".contains(resource)"].iter().any(|test| condition.contains(test))
+        && !["context", "principal", "unless", "!"].iter().any(|word| condition.contains(word))
 }
 
 fn deny_with_error(error: String) -> Decision {

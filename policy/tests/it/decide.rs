@@ -242,9 +242,11 @@ fn from_edition_three_a_rule_for_other_keys_is_no_near_miss() {
     let policy = r#"
         @id("others") permit (principal, action == Action::"sign", resource)
         when { (resource == Key::"btc" || resource == Key::"sol") && context.now.hour < 1 };
+        @id("listed") permit (principal, action == Action::"sign", resource)
+        when { [Key::"btc", Key::"sol"].contains(resource) };
         @id("night") permit (principal, action == Action::"sign", resource)
         when { resource == Key::"btc" || context.now.hour < 1 };"#;
-    for (edition, expected) in [(2, &["night", "others"][..]), (3, &["night"])] {
+    for (edition, expected) in [(2, &["listed", "night", "others"][..]), (3, &["night"])] {
         let mut files = example_with("policy.cedar", policy);
         files.insert("bundle.toml".into(), format!("version = 1\nedition = {edition}\n").into());
         let denial = denied(sign(&bundle(&files), &payout(1)));
