@@ -104,6 +104,19 @@ when { context.jwt.iss == "https://auth.example.com" && context.jwt.aud == ["led
        && context.jwt.sub like "svc-*" && context.jwt.lifetime_seconds <= 900
        && ["scope"].containsAll(context.jwt.claims) };
 
+// Standard tools use these keys through the agent's transit API and the PKCS#11 module.
+
+@id("release-key")
+permit (principal in Group::"payouts", action == Action::"sign_raw", resource == Key::"release-key");
+
+@id("secrets-kek")
+permit (principal in Group::"payouts",
+        action in [Action::"generate_data_key", Action::"wrap", Action::"unwrap", Action::"rewrap"],
+        resource == Key::"secrets-kek");
+
+@id("ca-signs")
+permit (principal in Group::"payouts", action == Action::"sign_raw", resource == Key::"ca");
+
 @id("operators-create-keys")
 permit (principal in Group::"operators", action == Action::"create_key", resource);
 
