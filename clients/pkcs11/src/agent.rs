@@ -78,7 +78,8 @@ impl Agent {
     fn call<T: DeserializeOwned>(&self, action: &str, target: &str, body: &str, timeout: Duration) -> Result<T> {
         let socket = self.socket.display();
         let stream = http::connect(&self.socket).map_err(|error| {
-            let advice = "Start `tally agent` as this user, or set TALLY_AGENT_SOCKET to its socket";
+            let advice = "Start `tally agent` as this user with `socket` in its configuration, and set \
+                          TALLY_AGENT_SOCKET to that path";
             Failure::new(CKR_DEVICE_ERROR, format!("cannot connect to the agent at {socket}: {error}. {advice}"))
         })?;
         let response = http::exchange(stream, target, body, timeout).map_err(|error| {

@@ -100,7 +100,7 @@ pub(crate) async fn respond(agent: &Agent, request: Request) -> Response {
         Route::Intent(name, operation) => match IdempotencyKey::of(&request.headers) {
             Err(problem) => problem.into_response(),
             Ok(key) => {
-                let mut response = render(submit(agent, name, operation, &request, &key).await);
+                let mut response = render(submit(agent, name, operation, &request, &key).await.map_err(with_advice));
                 set_header(&mut response, IDEMPOTENCY_KEY, key.as_str());
                 response
             }
@@ -132,6 +132,18 @@ async fn submit(agent: &Agent, name: &str, operation: Operation, request: &Reque
         members.insert("request_id".into(), call.id.to_string().into());
     }
     Ok(result)
+}
+
+/// Says how to continue in this API's terms, which the messages of the nodes and the SDK do not use.
+fn with_advice(problem: Problem) -> Problem {
+    let advice = if problem.status == StatusCode::SERVICE_UNAVAILABLE {
+        "Repeat the call with the same Idempotency-Key."
+    } else if problem.reason == tally_domain::Reason::ValidityTooLong.as_str() {
+        "Repeat the call with a lower `valid_for_seconds`. Without approvals, the maximum is 598."
+    } else {
+        return problem;
+    };
+    Problem { detail: format!("{}. {advice}", problem.detail.trim_end_matches('.')), ..problem }
 }
 
 #[cfg(feature = "testing")]

@@ -1,9 +1,11 @@
 //! The agent's configuration file. docs/reference/agent-configuration.md describes each setting.
 
 use anyhow::{Context as _, ensure};
-use serde::Deserialize;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tally_cli_support::input;
@@ -25,6 +27,7 @@ const JWKS_MAX_AGE_DEFAULT: Span = Span(Duration::from_secs(5 * 60));
 pub(crate) struct Config {
     pub(crate) profile: PathBuf,
     pub(crate) socket: Option<PathBuf>,
+    #[serde(default, deserialize_with = "listen_address")]
     pub(crate) listen: Option<SocketAddr>,
     pub(crate) token_file: Option<PathBuf>,
     #[serde(default)]
@@ -82,17 +85,28 @@ pub(crate) struct JwksConfig {
 }
 
 /// A duration, written like `90s` or `5m`.
-#[derive(Clone, Copy, Deserialize)]
-#[serde(try_from = "String")]
+#[derive(Clone, Copy)]
 pub(crate) struct Span(pub(crate) Duration);
 
-impl TryFrom<String> for Span {
-    type Error = &'static str;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        let seconds = parse_duration(&text).ok_or("expected a duration such as \"90s\" or \"5m\"")?;
+impl<'de> Deserialize<'de> for Span {
+    fn deserialize<D: Deserializer<'de>>(value: D) -> Result<Self, D::Error> {
+        let seconds = String::deserialize(value).ok().and_then(|text| parse_duration(&text));
+        let seconds = seconds.ok_or_else(|| D::Error::custom("expected a duration such as \"90s\" or \"5m\""))?;
         Ok(Self(Duration::from_secs(seconds.into())))
     }
+}
+
+fn listen_address<'de, D: Deserializer<'de>>(value: D) -> Result<Option<SocketAddr>, D::Error> {
+    let expected = "`listen` must be an IP address and a port, such as \"127.0.0.1:8200\"";
+    SocketAddr::deserialize(value).map(Some).map_err(|_| D::Error::custom(expected))
+}
+
+/// Whether a pin has the form of hex with one of these numbers of digits, or of Base58 or Bech32 with one of these
+/// lengths. The comparison with the nodes' key finds any other mistake.
+fn is_well_formed(pin: &str, hex_digits: RangeInclusive<usize>, characters: RangeInclusive<usize>) -> bool {
+    let digits = pin.strip_prefix("0x").unwrap_or(pin);
+    (hex_digits.contains(&digits.len()) && hex::decode(digits).is_ok())
+        || (digits == pin && characters.contains(&pin.len()) && pin.bytes().all(|byte| byte.is_ascii_alphanumeric()))
 }
 
 fn tool_wait_default() -> Span {
@@ -131,6 +145,17 @@ impl Config {
             ensure!(
                 key.tools || !is_for_tools,
                 "[keys.{name}]: `certificate` and `tool_valid_for` need `tools = true`"
+            );
+            // An EVM address has 20 bytes. The others range from the shortest in Base58 to the longest in Bech32.
+            ensure!(
+                key.address.as_ref().is_none_or(|pin| is_well_formed(pin, 40..=40, 26..=90)),
+                "[keys.{name}]: `address` is not an EVM, Bitcoin or Solana address; copy it from `tally key show {name}`"
+            );
+            // The shortest public key has 32 bytes, and every xpub has 111 characters.
+            ensure!(
+                key.public_key.as_ref().is_none_or(|pin| is_well_formed(pin, 64..=usize::MAX, 111..=111)),
+                "[keys.{name}]: `public_key` is neither a public key in hex nor an xpub; copy it from \
+                 `tally key show {name}`"
             );
         }
         for (name, set) in &config.jwks {

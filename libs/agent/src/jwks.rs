@@ -19,7 +19,7 @@ pub(crate) struct Jwks(Mutex<BTreeMap<String, Bytes>>);
 /// Answers a call, which needs no access token.
 pub(crate) async fn respond(agent: &Arc<Agent>, request: Request) -> Response {
     if request.method != Method::GET && request.method != Method::HEAD {
-        let problem = Problem::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", "Use GET.");
+        let problem = Problem::new(StatusCode::METHOD_NOT_ALLOWED, "WRONG_METHOD", "Use GET.");
         let mut refusal = problem.into_response();
         set_header(&mut refusal, ALLOW, "GET, HEAD");
         return refusal;
@@ -27,7 +27,7 @@ pub(crate) async fn respond(agent: &Arc<Agent>, request: Request) -> Response {
     let name = request.path.strip_prefix("/jwks/").unwrap_or_default();
     let Some(set) = agent.config.jwks.get(name) else {
         let detail = "The agent has no key set of this name. Its configuration defines each as a table [jwks.NAME].";
-        return Problem::new(StatusCode::NOT_FOUND, "NOT_FOUND", detail).into_response();
+        return Problem::new(StatusCode::NOT_FOUND, "PATH_NOT_FOUND", detail).into_response();
     };
     match document(agent, name, set).await {
         Ok(document) => {

@@ -182,8 +182,7 @@ impl<'a> Call<'a> {
         match best {
             Some((_, index, info)) if is_conflict || info.intent_digest != digest => Ok(Some((index, info))),
             None if is_conflict && is_incomplete => {
-                let detail = "The Idempotency-Key has been used, and the node that knows its request is unreachable. \
-                     Repeat the call with the same key.";
+                let detail = "The Idempotency-Key has been used, and the node that knows its request is unreachable.";
                 Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "NODES_UNAVAILABLE", detail))
             }
             _ => Ok(None),

@@ -16,6 +16,9 @@ use tally_domain::{ContentKind, DerivationPath, Intent, KeyName, Network, Payloa
 /// Up to the largest integer that a verifier in JavaScript reads exactly. Rules set the real limit.
 const JWT_LIFETIME_SECONDS: std::ops::RangeInclusive<u64> = 1..=(1 << 53) - 1;
 
+/// The same as in the command line and the SDKs.
+const JWT_LIFETIME_DEFAULT_SECONDS: u64 = 5 * 60;
+
 /// The age at which a Solana blockhash has certainly expired. Its 150 blocks take 60 to 90 seconds.
 const BLOCKHASH_LIFETIME_MS: u64 = 120_000;
 
@@ -181,7 +184,7 @@ fn prefixed_hex(bytes: impl AsRef<[u8]>) -> String {
 }
 
 pub(super) async fn jwt(call: &Call<'_>, mut body: Body) -> Outcome {
-    let lifetime = required(body.integer("lifetime_seconds", JWT_LIFETIME_SECONDS)?, "lifetime_seconds")?;
+    let lifetime = body.integer("lifetime_seconds", JWT_LIFETIME_SECONDS)?.unwrap_or(JWT_LIFETIME_DEFAULT_SECONDS);
     if body.has_large_number {
         return Err(invalid_member("claims", "a number is too large to be read exactly; write it as a string"));
     }

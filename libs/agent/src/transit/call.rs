@@ -27,7 +27,7 @@ impl Call {
             ("GET", ["v1", "transit", "keys", name]) => Ok(Self::ReadKey(key_name(name)?)),
             (_, ["v1", "transit", "keys", ..]) => {
                 let detail = "The agent only lists and reads keys. Manage them with `tally key` and `tally wrap`.";
-                Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", detail))
+                Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, "WRONG_METHOD", detail))
             }
             // Vault's Go client uses PUT, and hvac uses POST.
             ("PUT" | "POST", ["v1", "transit", rest @ ..]) => Self::parse_operation(rest, Params::parse(body)?),
@@ -72,5 +72,5 @@ fn key_name(text: &str) -> Result<KeyName, Problem> {
 fn unknown_path() -> Problem {
     let detail = "The agent does not have this call of Vault's API. Under /v1/transit/, it has GET keys/NAME, and PUT \
                   or POST for sign, verify, encrypt, decrypt, rewrap and datakey.";
-    Problem::new(StatusCode::NOT_FOUND, "NOT_FOUND", detail)
+    Problem::new(StatusCode::NOT_FOUND, "PATH_NOT_FOUND", detail)
 }

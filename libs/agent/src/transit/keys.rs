@@ -74,8 +74,9 @@ pub(super) async fn check_kek(agent: &Agent, name: &KeyName) -> Result<(), Probl
 async fn find(agent: &Agent, name: &KeyName) -> Result<ToolKey, Problem> {
     if !agent.config.keys.get(name).is_some_and(|key| key.tools) {
         let detail = format!(
-            "The agent does not serve the key {name} to tools. Set `tools = true` under [keys.{name}] in its \
-             configuration."
+            "The agent does not serve the key {name} to tools. If it is a key-encryption key, or a P-256 or RSA key in \
+             an HSM with the purpose raw or message, set `tools = true` under [keys.{name}] in the agent's \
+             configuration. Never list a key that holds funds."
         );
         return Err(Problem::new(StatusCode::NOT_FOUND, "KEY_NOT_SERVED", detail));
     }
