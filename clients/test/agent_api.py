@@ -128,11 +128,11 @@ class Calls(AgentTest):
     def test_the_programs_of_the_manual_run(self) -> None:
         agent = new_agent()
         config = cluster.code_blocks(PAGE, "toml")[0].replace(":8200", ":0")
-        agent.config.write_text(config.replace("client/profile.toml", str(cluster.shared().profile)))
+        agent.config.write_text(config.replace("my-cluster/client/profile.toml", str(cluster.shared().profile)))
         self.assertIn("is valid", cluster.shared().run(f"agent --config {agent.config} --check"))
         with agent:
             pay, data_key = (
-                ["bash", "-euo", "pipefail", "-c", program.replace("http://127.0.0.1:8200", agent.url)]
+                ["bash", "-c", program.replace("http://127.0.0.1:8200", agent.url)]
                 for program in cluster.code_blocks(PAGE, "sh")
             )
             first, again, unwrapped = (
@@ -140,6 +140,11 @@ class Calls(AgentTest):
             )
         self.assertEqual(Account.recover_transaction(first.strip()), keys()["hot"]["address"])
         self.assertEqual((again, unwrapped), (first, "unwrapped 32 bytes\n"))
+        agent.token_file.write_text("wrong\n")
+        for program in (pay, data_key):
+            refused = [part.replace(agent.url, self.agent.url) for part in program]
+            done = subprocess.run(refused, cwd=agent.folder, capture_output=True, text=True, check=False)
+            self.assertEqual((done.returncode, "unwrapped" in done.stdout), (22, False), done.stderr)
 
     def test_evm_content_is_signed(self) -> None:
         child = self.get("/v1/keys/hot?path=m%2F0%2F7")["addresses"]["evm"]
@@ -180,6 +185,9 @@ class Calls(AgentTest):
         claims = jwt.decode(signed["token"], public_key("agent-jwt"), ["ES256"], audience="ledger")
         self.assertEqual((claims["sub"], claims["exp"] - claims["iat"]), ("billing", 900))
         self.assertEqual(claims["exp"], signed["expires_at"])
+        token = self.post(JWT, {"claims": {"aud": "ledger"}}).json["token"]
+        claims = jwt.decode(token, public_key("agent-jwt"), ["ES256"], audience="ledger")
+        self.assertEqual(claims["exp"] - claims["iat"], 300)
 
     def test_wrapped_data_needs_its_context(self) -> None:
         wrapped = self.post("keys/vault/wrap", {"plaintext": "c2VjcmV0", "context": CONTEXT}).json["wrapped"]
@@ -274,6 +282,7 @@ class Refusals(AgentTest):
             with new_agent(profile=profile_with([node, f"https://127.0.0.1:{closed.getsockname()[1]}"])) as self.agent:
                 unavailable = self.problem(NOTES, {"message": "a"}, 503, "NODES_UNAVAILABLE")
                 self.assertGreater(int(unavailable.headers["Retry-After"]), 0)
+                self.assertIn("with the same Idempotency-Key", unavailable.json["detail"])
                 statuses = [self.agent.call("GET", f"/v1/keys/{key}?path=m/0").status for key in ("hot", "btc-regtest")]
                 self.assertEqual(statuses, [503, 200], "only an xpub pins the child keys")
                 self.post(PAY, payment(10, nonce=4))
@@ -300,8 +309,9 @@ class Retries(AgentTest):
         self.assertEqual(self.post(NOTES, {"message": "no key"}, first.headers["Idempotency-Key"]).json, first.json)
 
     def test_an_overlong_validity_can_be_corrected_under_the_same_key(self) -> None:
-        self.problem(NOTES, {"message": "long", "valid_for_seconds": 3_600}, 400, "VALIDITY_TOO_LONG", "long")
-        self.post(NOTES, {"message": "long"}, "long")
+        refusal = self.problem(NOTES, {"message": "long", "valid_for_seconds": 599}, 400, "VALIDITY_TOO_LONG", "long")
+        self.assertIn("`valid_for_seconds`. Without approvals, the maximum is 598.", refusal.json["detail"])
+        self.post(NOTES, {"message": "long", "valid_for_seconds": 598}, "long")
 
     def test_every_call_returns_its_first_result_after_a_crash(self) -> None:
         token = self.post("domains/cards/tokenize", {"number": CARD}, "card-2").json["token"]

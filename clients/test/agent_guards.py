@@ -141,6 +141,13 @@ class Configuration(unittest.TestCase):
             (good + f'token = "{agent.token}"', "line 5: unknown field `token`"),
             (good + 'hosts = ["agent.internal:8200"]', "without a scheme or a port"),
             (good + 'tool_wait = "1h"', "at most 10m"),
+            (
+                good.replace("127.0.0.1:0", "localhost:0"),
+                'line 3: `listen` must be an IP address and a port, such as "',
+            ),
+            (good + "[jwks.a]\nkeys = ['a']\nmax_age = 300", 'line 7: expected a duration such as "90s"'),
+            (good + "[keys.hot]\naddress = '0x123'", "[keys.hot]: `address` is not"),
+            (good + "[keys.hot]\npublic_key = '02ab'", "[keys.hot]: `public_key` is neither"),
             (good + "[keys.ca]\ncertificate = 'ca.pem'", "need `tools = true`"),
             (good + "[keys.ca]\naddress = \u201c0x\u201d", "typographic quote"),
         ]:

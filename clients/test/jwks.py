@@ -99,13 +99,22 @@ class KeySets(unittest.TestCase):
                 self.assertEqual(reply.body.decode(), self.cluster.run(f"key export {' '.join(keys)} --format jwks"))
                 self.assertEqual(reply.headers["Cache-Control"], "public, max-age=300")
 
+    def test_jose_verifies_a_token_that_curl_gets_from_the_agent(self) -> None:
+        self.cluster.tally("key create service-tokens --backing hsm --scheme ecdsa-p256 --purpose jwt")
+        with self.agent("".join(cluster.code_blocks(PAGE, "toml"))) as agent:
+            (agent.folder / "claims.json").write_text(CLAIMS)
+            script = cluster.code_blocks(PAGE, "sh")[0].replace("http://127.0.0.1:8200", agent.url)
+            token = subprocess.check_output(["bash", "-o", "pipefail", "-c", script], cwd=agent.folder, text=True)
+            self.assertEqual(self.verify(agent, token.strip()), json.loads(CLAIMS)["sub"])
+
     def test_set_is_served_whole_or_not_at_all(self) -> None:
         with self.agent(key_set("jwks-old", "jwks-missing")) as agent:
             reply = self.fetch(agent)
             self.assertEqual((reply.status, reply.headers["Cache-Control"]), (503, "no-store"))
             self.assertNotIn(b"jwks-missing", reply.body)
             self.assertIn("key jwks-missing: There is no key", agent.log())
-            self.assertEqual(self.fetch(agent, "other").status, 404)
+            unknown = self.fetch(agent, "other")
+            self.assertEqual((unknown.status, unknown.json["reason"]), (404, "PATH_NOT_FOUND"))
             checked = subprocess.run([*agent.command, "--check"], capture_output=True, text=True, check=False)
             self.assertNotEqual(checked.returncode, 0)
             self.assertIn("[jwks.services]: key jwks-missing", checked.stderr)

@@ -22,6 +22,7 @@ CREATE, PKCS11_TOOL, OPENSSL, SSH, JARSIGNER = cluster.code_blocks(PAGE, "sh")
 EC, RSA, PSS = "p11-ec", "p11-rsa", "p11-pss"
 DENIED, LIMITED, APPROVED, HIDDEN, MESSAGES = "p11-denied", "p11-limited", "p11-approved", "p11-hidden", "p11-messages"
 LISTED = (EC, RSA, PSS, DENIED, LIMITED, APPROVED, MESSAGES)
+CONFIGURATION = cluster.code_blocks(PAGE, "toml")[0]
 RULE = cluster.code_blocks(PAGE, "cedar")[0]
 RULES = "".join(RULE.replace('"ca', f'"{key}') for key in (EC, RSA, PSS, LIMITED, HIDDEN))
 RULES += '@approvals("2 of treasury")' + RULE.replace('"ca', f'"{APPROVED}')
@@ -68,13 +69,12 @@ def setUpModule() -> None:
     # Larger than the buffer of pkcs11-tool, which therefore signs it in parts.
     (folder() / "release.tar").write_bytes(bytes(range(250)) * 40)
     shell(f"openssl req -x509 {NEW_KEY} -keyout root.key -subj /CN=Root -out root.pem")
-    shell(f"openssl req -new {NEW_KEY} -keyout server.key -subj /CN=server -out server.csr")
     changes = {RSA: ("ecdsa-p256", "rsa-3072-pkcs1"), PSS: ("ecdsa-p256", "rsa-3072"), MESSAGES: ("raw", "message")}
     settings = 'tool_wait = "10m"\n'
     for key in (*LISTED, HIDDEN):
-        shell(CREATE.replace(*changes.get(key, ("", ""))), key)
+        shell(CREATE.replace("KEY=ca", "").replace(*changes.get(key, ("", ""))), key)
     for key in LISTED:
-        settings += cluster.code_blocks(PAGE, "toml")[0].replace("keys.ca", f"keys.{key}")
+        settings += CONFIGURATION.split("\n\n")[1].replace("keys.ca", f"keys.{key}")
         if key in (EC, RSA):
             settings += f'certificate = "{folder() / key}.chain"\n'
     for key in (EC, RSA, PSS):
@@ -116,6 +116,16 @@ class Tools(Case):
         self.assertNotIn("tally-pkcs11:", listing)
         with self.makes_requests({}):
             self.assertIn("Private key not found", shell(SIGN, HIDDEN, succeeds=False))
+            output = shell(OPENSSL, HIDDEN, succeeds=False)
+        self.assertIn("object not found", output)
+        self.assertNotIn("tally-pkcs11:", output)
+
+    def test_the_setup_needs_no_new_rule_on_a_development_cluster(self) -> None:
+        shared = cluster.shared()
+        self.assertIn(RULE, (shared.directory / "policy/policy.cedar").read_text())
+        shell(CREATE)
+        (folder() / "page.toml").write_text(CONFIGURATION.replace("my-cluster", str(shared.directory)))
+        self.assertIn("is valid", shell("tally agent --config page.toml --check"))
 
     def test_pkcs11_tool_signs_with_each_hash_and_padding(self) -> None:
         cases = {
@@ -133,7 +143,8 @@ class Tools(Case):
         with self.makes_requests({EC: 2, RSA: 2, PSS: 2}):
             for key, options in ((EC, ""), (RSA, ""), (PSS, PSS_OPTIONS)):
                 shell(OPENSSL.replace("-days", f"{options} -days"), key)
-                shell("openssl verify -check_ss_sig -CAfile ca.pem server.pem")
+                as_a_client = "-purpose sslserver -verify_hostname server.example.com"
+                shell(f"openssl verify -check_ss_sig {as_a_client} -CAfile ca.pem server.pem")
                 shell("openssl x509 -in ca.pem -noout -pubkey | cmp - $KEY.pem", key)
 
     def test_ssh_keygen_issues_a_certificate(self) -> None:
@@ -222,6 +233,27 @@ class Refusals(Case):
         for script in (SIGN, OPENSSL, 'ssh-keygen -D "$MODULE"'):
             output = shell(f"TALLY_AGENT_SOCKET=absent.sock\n{script}", EC, succeeds=False)
             self.assertIn("tally-pkcs11: cannot connect to the agent at absent.sock: No such file", output)
+            self.assertIn("with `socket` in its configuration", output)
+
+
+@cluster.long_run
+class AnotherKey(unittest.TestCase):
+    def test_its_rule_is_added_with_a_short_time_lock(self) -> None:
+        # The nodes read `delay_max` when they start, so this needs its own cluster.
+        own = cluster.Cluster(cluster.shared().programs, folder() / "own")
+        (own.folder / "my-cluster").symlink_to(own.directory)
+        (own.folder / "rule.cedar").write_text(RULE.replace('"ca', '"other'))
+        enter = f'cd own; export TALLY_PROFILE="{own.profile}" TMPDIR="$PWD"\n'
+        shorten, add = cluster.code_blocks("docs/concepts/policy.md", "sh")
+        shell(enter + shorten)
+        with own:
+            shell(enter + add)
+            cluster.wait_for(
+                "the new bundle",
+                lambda: {node["bundle_version"] for node in own.tally("node status", range(7))["nodes"]} == {2},
+            )
+            shell(enter + CREATE.replace("KEY=ca", ""), "other")
+            self.assertEqual(own.tally(f"sign other --raw-digest {'ab' * 32}")["rule"], "other-signs")
 
 
 @cluster.long_run

@@ -147,6 +147,11 @@ class Hvac(TransitCase):
         output = subprocess.check_output([sys.executable, "-c", recipe("python")], env=self.environment())
         self.assertEqual(output, b"b'hello'\n")
 
+    def test_development_policy_has_the_rules_of_the_page(self) -> None:
+        self.assertIn(
+            cluster.code_blocks(PAGE, "cedar")[0], (self.cluster.directory / "policy/policy.cedar").read_text()
+        )
+
     def test_access_token_is_checked(self) -> None:
         self.assertTrue(self.client(self.agent).is_authenticated())
         stranger = self.client(self.agent, token="0" * 64)
@@ -162,6 +167,7 @@ class Hvac(TransitCase):
         for name, status in refused.items():
             self.fails(status, "KEY_NOT_SERVED", self.transit.read_key, name)
             self.assertIsNone(self.fails(status, "KEY_NOT_SERVED", self.transit.sign_data, name, b64(MESSAGE)))
+        self.fails(404, "Never list a key that holds funds", self.transit.read_key, "hot")
         self.fails(400, "cannot sign", self.transit.sign_data, "transit-kek", b64(MESSAGE))
         self.fails(400, "cannot encrypt", self.transit.encrypt_data, "transit-p256", b64(MESSAGE))
         self.fails(405, "tally key", self.transit.rotate_key, "transit-kek")
@@ -339,6 +345,20 @@ class Programs(TransitCase):
         self.assertEqual(done.returncode, code, done.stderr)
         return done
 
+    def forbid(self, key: str) -> None:
+        """Runs the page's commands that add a rule, and waits until every node has it."""
+
+        def versions() -> set[int]:
+            return {node["bundle_version"] for node in self.cluster.tally("node status", range(7))["nodes"]}
+
+        expected = {max(versions()) + 1}
+        script = recipe("sh", "draft").replace("transit-p256", key).replace("my-cluster", "cluster")
+        variables = {"PATH": f"{self.cluster.programs}:{os.defpath}", "TMPDIR": str(self.agent.folder)}
+        subprocess.check_output(
+            ["sh", "-ec", script], cwd=self.cluster.folder, env=self.cluster.environment | variables
+        )
+        cluster.wait_for("the new bundle", lambda: versions() == expected)
+
     def test_cosign_signs_a_file_until_a_rule_denies_it(self) -> None:
         # The other tests still need their keys, so the rule forbids a new one.
         self.cluster.tally(f"key create transit-cosign {KEYS['transit-approved']}")
@@ -355,9 +375,8 @@ class Programs(TransitCase):
             self.shell("cosign", verify, 1)
         with self.cluster.frozen(name):
             self.assertIn("FROZEN", self.shell("cosign", sign, 1).stderr)
-        rule = f'@id("transit-stop") forbid (principal, action == Action::"sign_raw", resource == Key::"{name}");'
-        self.cluster.add_rules(rule)
-        self.assertRegex(self.shell("cosign", sign, 1).stderr, r"POLICY_DENIED.*transit-stop.*Request ID: \w{32}")
+        self.forbid(name)
+        self.assertRegex(self.shell("cosign", sign, 1).stderr, r"POLICY_DENIED.*no-releases.*Request ID: \w{32}")
         self.assertEqual(len(self.cluster.signatures(name)), 1)
 
     def test_sops_decrypts_a_file_unless_the_kek_is_frozen(self) -> None:
