@@ -27,8 +27,10 @@ type Client struct {
 	nodes                 *nodes
 	// These are kept apart, so that a stream of finished requests does not displace the unfinished ones.
 	unfinished, finished, forwards stamps
-	now                            func() time.Time
-	random                         func([]byte) (int, error)
+	// The signing calls that got no signature. Nodes return neither a request's content nor a denial's details later.
+	unsigned stamps
+	now      func() time.Time
+	random   func([]byte) (int, error)
 }
 
 // Open returns a client for the profile that [LoadProfile] reads from path.

@@ -41,6 +41,12 @@ func wrongAnswer(requestID, format string, arguments ...any) error {
 	return &WrongAnswerError{fmt.Sprintf(format, arguments...), requestID}
 }
 
+func wrongSignature(requestID, subject, key string) error {
+	const format = "the result is not a signature over this %s by the pinned key %s; the nodes may have signed it, " +
+		"so compare the pin with `tally key show %[2]s` before you try again"
+	return wrongAnswer(requestID, format, subject, key)
+}
+
 func aboutRequest(id string) string {
 	if id == "" {
 		return ""
@@ -167,6 +173,11 @@ func refusal(reason, description string, metadata map[string]string) *RefusedErr
 	name, isRetried := contract.Reason(reason)
 	e := &RefusedError{Reason: reason, Description: description, Metadata: metadata, isRetried: isRetried}
 	e.ExactReason, e.class = cmp.Or(metadata["exact_reason"], reason), cmp.Or(class(name), classOther)
+	if reason == "REQUEST_ID_CONFLICT" {
+		// The node advises to generate a new ID, which could pay twice.
+		e.Description = "This request ID belongs to an earlier request, which may have been carried out or may still be. " +
+			"Look it up, and cancel it if it is unfinished, before you use a new ID."
+	}
 	// These are never retried. After a further attempt that got no response, NOT_SENT would no longer be true.
 	switch e.ExactReason {
 	case "NOT_SENT":

@@ -70,6 +70,8 @@ type stamp struct {
 	random [32]byte
 	// The hash of the action's fields, by which the client recognises the same arguments.
 	arguments [sha256.Size]byte
+	// The call's error. It is set only in [Client.unsigned].
+	refused *RefusedError
 }
 
 func (i intent) argumentsHash(s stamp) [sha256.Size]byte {
@@ -139,11 +141,16 @@ func (b *stamps) put(id requestID, s stamp) {
 	}
 }
 
+func (b *stamps) get(id requestID) (stamp, bool) {
+	b.mutex.Lock()
+	defer b.mutex.Unlock()
+	s, isKnown := b.byID[id]
+	return s, isKnown
+}
+
 // find returns the stamp of an earlier call with the same ID and arguments, if it is still valid.
 func (b *stamps) find(id requestID, i intent, now time.Time) (stamp, bool) {
-	b.mutex.Lock()
-	s, isKnown := b.byID[id]
-	b.mutex.Unlock()
+	s, isKnown := b.get(id)
 	_, expires := s.period()
 	return s, isKnown && now.Before(expires) && s.arguments == i.argumentsHash(s)
 }

@@ -73,7 +73,7 @@ func (c *Client) SignJWT(
 	}
 	signature := response.Message("signature").Bytes("bytes")
 	if !pin.verify(pin.signingInput(signingInput), signature) {
-		return nil, wrongAnswer(id, "the result is not a signature over this JWT by the pinned key %s", key.Name)
+		return nil, wrongSignature(id, "JWT", key.Name)
 	}
 	return &JWT{id, response.Text("rule"), NewSecret(string(signingInput) + "." + base64URL(signature))}, nil
 }

@@ -40,7 +40,11 @@ type Profile struct {
 // LoadProfile reads the profile.toml that `tally` reads, and the files that it names. An empty path selects
 // $TALLY_PROFILE, and then client/profile.toml.
 func LoadProfile(path string) (Profile, error) {
-	path = cmp.Or(path, os.Getenv("TALLY_PROFILE"), "client/profile.toml")
+	given := cmp.Or(path, os.Getenv("TALLY_PROFILE"))
+	path = cmp.Or(given, "client/profile.toml")
+	if _, err := os.Stat(path); given == "" && err != nil {
+		return Profile{}, usage("cannot read %s; set TALLY_PROFILE to the path of the client's profile", path)
+	}
 	text, err := readFile(path, false)
 	if err != nil {
 		return Profile{}, err

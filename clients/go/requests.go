@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -45,6 +46,8 @@ type Request struct {
 	Reason string
 	// Approvers may approve a waiting request. ApprovedBy lists those who have approved it.
 	Approvers, ApprovedBy []string
+	// Metadata has the rule of a waiting request and the approvals that it lacks, as in [NeedsApprovalError].
+	Metadata map[string]string
 
 	intentDigest []byte
 	signed       *Signed
@@ -109,6 +112,18 @@ func decodeRequest(id requestID, message contract.Message) *Request {
 	ending := pending.Text("state")
 	if r.State == StateWaiting && slices.Contains([]string{"rejected", "cancelled", "expired"}, ending) {
 		r.State, r.Reason = StateRefused, strings.ToUpper(ending)
+	}
+	r.Metadata = map[string]string{}
+	for index, need := range pending.Messages("needs") {
+		if paths := need.Messages("paths"); len(paths) > 0 && r.State == StateWaiting {
+			var missing []string
+			for _, quorum := range paths[0].Messages("missing") {
+				missing = append(missing, fmt.Sprintf("%d of %s", quorum.Uint("persons"), quorum.Text("group")))
+			}
+			rule := paths[0].Text("rule")
+			r.Metadata["rule"] = cmp.Or(r.Metadata["rule"], rule)
+			r.Metadata[fmt.Sprintf("missing_%d", index+1)] = rule + ": " + strings.Join(missing, ", ")
+		}
 	}
 	for _, approver := range pending.Messages("approvers") {
 		r.Approvers = append(r.Approvers, approver.Text("person"))

@@ -3,6 +3,7 @@ package tigertally
 import (
 	"context"
 	"crypto/sha256"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -76,17 +77,19 @@ func (c *Client) Sign(ctx context.Context, p SignParams, check func(*Signed) boo
 		return nil, usage("the content exceeds 16 MiB")
 	}
 	var signed *Signed
-	mismatch := wrongAnswer("", "the result is not a signature over this request by the pinned key %s", p.Key)
+	mismatch := wrongSignature("", "request", p.Key)
 	response, err := c.send(ctx, p.intent(), id, o, 0)
-	switch refused := refusalIn(err); {
+	refused := refusalIn(err)
+	c.remember(id, p, *refused)
+	switch {
 	case err == nil:
 		signed = decodeSigned(id, response)
 	case refused.Reason == "REQUEST_ID_CONFLICT":
 		// A call from another process has new timestamps, so the nodes see a different intent with the same ID.
 		mismatch = err
-		signed, err = c.awaitSignature(ctx, id, p.Key, o.wait, mismatch)
+		signed, err = c.awaitSignature(ctx, id, p, o.wait, mismatch)
 	case refused.class == classApproval && o.wait > 0:
-		signed, err = c.awaitSignature(ctx, id, p.Key, o.wait, mismatch)
+		signed, err = c.awaitSignature(ctx, id, p, o.wait, mismatch)
 	}
 	if err == nil && !check(signed) {
 		err = mismatch
@@ -121,11 +124,31 @@ func (p SignParams) intent() intent {
 	return intent{r, func(stamp) (_, _ contract.Fields) { return body, nil }}
 }
 
+// remember keeps a call that got no signature. Only a pending approval proves that the ID is this call's, so nothing
+// else displaces other content.
+func (c *Client) remember(id requestID, p SignParams, refused RefusedError) {
+	if !slices.Contains([]class{classApproval, classDenied, classUnavailable}, refused.class) {
+		return
+	}
+	s := stamp{arguments: p.intent().argumentsHash(stamp{}), refused: &refused}
+	refused.Metadata = maps.Clone(refused.Metadata)
+	if earlier, isKnown := c.unsigned.get(id); !isKnown || earlier.arguments == s.arguments || refused.class == classApproval {
+		c.unsigned.put(id, s)
+	}
+}
+
 // awaitSignature polls a request, which the nodes sign on their own once it is approved.
 func (c *Client) awaitSignature(
-	ctx context.Context, id requestID, key string, wait time.Duration, mismatch error,
+	ctx context.Context, id requestID, p SignParams, wait time.Duration, mismatch error,
 ) (*Signed, error) {
 	deadline := time.Now().Add(wait)
+	earlier, isKnown := c.unsigned.get(id)
+	isOtherContent := isKnown && earlier.arguments != p.intent().argumentsHash(stamp{})
+	pending := "The request is pending approval."
+	if !isKnown {
+		pending = "An earlier request with this ID is pending approval. This client did not send it, and cannot compare the content. " +
+			"If you have changed the content, cancel the request."
+	}
 	var last error
 	for {
 		request, err := c.findRequest(ctx, id)
@@ -137,18 +160,23 @@ func (c *Client) awaitSignature(
 			if last == nil || contextError(ctx) == nil {
 				last = err
 			}
-		case request.Key != key || request.Action != "sign":
+		case request.Key != p.Key || request.Action != "sign":
 			return nil, mismatch
 		case request.signed != nil:
 			return request.signed, nil
 		case request.State == StateCompleted:
 			const text = "A request with this ID was completed, but no node returns its signature. Fetch its proof."
 			return nil, refusal("ALREADY_SIGNED", text, nil)
+		case isOtherContent:
+			return nil, mismatch
+		case request.State == StateRefused && isKnown && earlier.refused.Reason == request.Reason:
+			return nil, refusal(request.Reason, earlier.refused.Description, maps.Clone(earlier.refused.Metadata))
 		case request.State == StateRefused:
-			return nil, refusal(request.Reason, "The request has ended without a signature.", nil)
+			const text = "The request with this ID has ended without a signature. See `tally policy explain ID`."
+			return nil, refusal(request.Reason, text, nil)
 		case request.State == StateWaiting:
-			asked := map[string]string{"asked": strings.Join(request.Approvers, ", ")}
-			last = refusal("APPROVALS_REQUIRED", "The request is pending approval.", asked)
+			request.Metadata["asked"] = strings.Join(request.Approvers, ", ")
+			last = refusal("APPROVALS_REQUIRED", pending, request.Metadata)
 		default:
 			inDoubt := refusal("IN_DOUBT", "The request has no result yet. Ask again, or cancel it and use a new ID.", nil)
 			inDoubt.class, last = classUnavailable, inDoubt

@@ -65,6 +65,11 @@ export class ForwardInDoubt extends Refused {}
 const CLASSES: Record<string, typeof Refused> = { denied: Denied, approval: NeedsApproval, unavailable: Unavailable };
 const RETRIED = [Code.Unavailable, Code.DeadlineExceeded, Code.Aborted];
 
+/** Replaces the node's advice to generate a new ID, which could pay twice. */
+const CONFLICT =
+  "This request ID belongs to an earlier request, which may have been carried out or may still be. " +
+  "Look it up, and cancel it if it is unfinished, before you use a new ID.";
+
 export function refusal(
   reason: string,
   description: string,
@@ -75,7 +80,13 @@ export function refusal(
   if (metadata.exact_reason === "NOT_SENT") return new NotSent(reason, description, metadata, endpoint);
   if (metadata.exact_reason === "FORWARD_IN_DOUBT") return new ForwardInDoubt(reason, description, metadata, endpoint);
   const [kind, isRetried] = (Object.hasOwn(REASONS, reason) && REASONS[reason]) || ["other", false];
-  return Object.assign(new (CLASSES[kind] ?? Refused)(reason, description, metadata, endpoint), { isRetried });
+  const text = reason === "REQUEST_ID_CONFLICT" ? CONFLICT : description;
+  return Object.assign(new (CLASSES[kind] ?? Refused)(reason, text, metadata, endpoint), { isRetried });
+}
+
+export function wrongSignature(subject: string, key: string): WrongAnswer {
+  const advice = `the nodes may have signed it, so compare the pin with \`tally key show ${key}\` before you try again`;
+  return new WrongAnswer(`the result is not a signature over this ${subject} by the pinned key ${key}; ${advice}`);
 }
 
 export function unreachable(cause: string, endpoint: string): Refused {

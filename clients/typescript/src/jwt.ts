@@ -2,7 +2,7 @@
 
 import { constants, type KeyObject, verify } from "node:crypto";
 import { create, toBinary } from "@bufbuild/protobuf";
-import { holds, UsageError, WrongAnswer } from "./errors.js";
+import { holds, UsageError, wrongSignature } from "./errors.js";
 import { JwtBodySchema, type SignResponse } from "./gen/tally/v1/signing_pb.js";
 import { IntentAction, IntentKind, KeyPurpose } from "./gen/tally/v1/types_pb.js";
 import { Secret } from "./secret.js";
@@ -115,7 +115,7 @@ export function jwtCall(name: string, publicKey: PublicKey, params: JwtParams, s
     read({ signature, rule }, requestId) {
       const bytes = signature?.bytes ?? new Uint8Array();
       if (!holds(() => verify("sha256", input, { key, ...ALGORITHMS[algorithm].format }, bytes))) {
-        throw new WrongAnswer(`the result is not a signature over this JWT by the pinned key ${name}`);
+        throw wrongSignature("JWT", name);
       }
       return { requestId, rule, token: new Secret(`${input}.${base64url(bytes)}`) };
     },

@@ -1,7 +1,7 @@
 // The client's identity and node endpoints, from the same profile.toml that `tally` reads.
 
 import { createECDH, createPrivateKey, createPublicKey, type KeyObject, sign } from "node:crypto";
-import { closeSync, fstatSync, openSync, readFileSync } from "node:fs";
+import { closeSync, existsSync, fstatSync, openSync, readFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { parse, type TomlError } from "smol-toml";
 import { UsageError } from "./errors.js";
@@ -61,7 +61,11 @@ export class Profile {
   }
 
   /** Reads a profile. The path defaults to TALLY_PROFILE, then to client/profile.toml. */
-  static load(path: string = process.env.TALLY_PROFILE || "client/profile.toml"): Profile {
+  static load(given: string | undefined = process.env.TALLY_PROFILE): Profile {
+    const path = given || "client/profile.toml";
+    if (!given && !existsSync(path)) {
+      throw new UsageError(`cannot read ${path}; set TALLY_PROFILE to the path of the client's profile`);
+    }
     const source = read(path, false);
     let table: Record<string, unknown>;
     try {

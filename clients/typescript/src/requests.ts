@@ -51,6 +51,8 @@ export interface Request {
   approvers: string[];
   /** The people who have approved it. While it is pending, only those whose approvals still count. */
   approvedBy: string[];
+  /** While the request is pending, its `rule` and the approvals that it lacks, as in `NeedsApproval`. */
+  metadata?: Record<string, string>;
   signed?: Signed;
 }
 
@@ -65,6 +67,13 @@ function decodeRequest(requestId: string, proto: ProtoRequest): Request {
   const [state, approval] = [STATES[proto.state] ?? "received", proto.pending?.state ?? ""];
   const isEnded = state === "waiting" && ["rejected", "cancelled", "expired"].includes(approval);
   const approvals = (proto.pending ?? proto).said.filter(({ verdict }) => verdict === "approved");
+  const needs = state === "waiting" && !isEnded ? (proto.pending?.needs ?? []) : [];
+  const metadata: Record<string, string> = {};
+  for (const [index, { rule, missing }] of needs.flatMap(({ paths }) => paths.slice(0, 1)).entries()) {
+    const quorums = missing.map(({ persons, group }) => `${persons} of ${group}`);
+    metadata.rule ??= rule;
+    metadata[`missing_${index + 1}`] = `${rule}: ${quorums.join(", ")}`;
+  }
   return {
     requestId,
     key: proto.key,
@@ -74,6 +83,7 @@ function decodeRequest(requestId: string, proto: ProtoRequest): Request {
     reason: isEnded ? approval.toUpperCase() : proto.reason,
     approvers: proto.pending?.approvers.map(({ person }) => person) ?? [],
     approvedBy: [...new Set(approvals.map(({ person }) => person))],
+    metadata,
     signed: proto.result && decodeSigned(requestId, proto.result),
   };
 }

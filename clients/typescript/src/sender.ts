@@ -4,7 +4,7 @@ import { randomBytes, randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { create, toBinary } from "@bufbuild/protobuf";
 import type { CallOptions } from "@connectrpc/connect";
-import { NeedsApproval, NotSent, Refused, Unavailable, withRequestId } from "./errors.js";
+import { Denied, NeedsApproval, NotSent, Refused, Unavailable, withRequestId } from "./errors.js";
 import { type Envelope, IntentAction, IntentBodySchema } from "./gen/tally/v1/types_pb.js";
 import {
   DEFAULT_VALIDITY_MS,
@@ -55,7 +55,13 @@ interface Kept {
   intent: Envelope;
 }
 
-const fingerprintOf = (fields: IntentFields) =>
+/** A signing call that got no signature. Nodes return neither a request's content nor a denial's details later. */
+interface Unsigned {
+  fingerprint: string;
+  error: Refused;
+}
+
+export const fingerprintOf = (fields: IntentFields) =>
   hex(sha256(toBinary(IntentBodySchema, create(IntentBodySchema, fields))));
 
 export const hasReason = (error: unknown, reason: string): error is Refused =>
@@ -83,8 +89,18 @@ export class Sender {
   // Two maps, so that many finished requests cannot displace one that is pending approval.
   readonly #unfinished = new Map<string, Kept>();
   readonly #finished = new Map<string, Kept>();
+  readonly unsigned = new Map<string, Unsigned>();
 
   constructor(readonly nodes: Nodes) {}
+
+  /** Only a pending approval proves that the ID is this call's, so nothing else displaces other content. */
+  remember(requestId: string, fingerprint: string, error: unknown): void {
+    const isFirst = (this.unsigned.get(requestId)?.fingerprint ?? fingerprint) === fingerprint;
+    if (error instanceof NeedsApproval || (isFirst && (error instanceof Denied || error instanceof Unavailable))) {
+      this.unsigned.set(requestId, { fingerprint, error });
+      if (this.unsigned.size > KEPT_MAX) this.unsigned.delete(this.unsigned.keys().next().value ?? "");
+    }
+  }
 
   /** Sends the call that `prepare` describes. The same request ID and arguments send the same bytes again. */
   async send<Response, Result>(options: Options, prepare: (seed: Seed) => Call<Response, Result>): Promise<Result> {

@@ -2,16 +2,21 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { type CallOptions, Code, ConnectError } from "@connectrpc/connect";
-import { NeedsApproval, refusal, Unavailable, WrongAnswer, withRequestId } from "./errors.js";
-import { fittedFields, type Options, type RequestParams } from "./intent.js";
-import type { Nodes, Service } from "./nodes.js";
+import { NeedsApproval, refusal, Unavailable, withRequestId, wrongSignature } from "./errors.js";
+import { fittedFields, type IntentFields, type Options, type RequestParams } from "./intent.js";
+import type { Service } from "./nodes.js";
 import { decodeSigned, findRequest, type Request, type Signed } from "./requests.js";
-import { hasReason, POLL_MS, requestIdOf, type Sender } from "./sender.js";
+import { fingerprintOf, hasReason, POLL_MS, requestIdOf, type Sender } from "./sender.js";
 
 /** The most that one PutContent call accepts. */
 const CHUNK_BYTES = 1024 * 1024;
 
 const COMPLETED = "A request with this ID was completed, but no node returns its signature. See `tally request proof`.";
+const ENDED = "The request with this ID has ended without a signature. See `tally policy explain ID`.";
+const PENDING = "The request is pending approval.";
+const PENDING_UNKNOWN =
+  "An earlier request with this ID is pending approval. This client did not send it, and cannot compare the content. " +
+  "If you have changed the content, cancel the request.";
 
 /** Verifies that a result is the key's signature over exactly the requested content. Throwing counts as false. */
 export type Check = (signed: Signed) => boolean | Promise<boolean>;
@@ -19,12 +24,13 @@ export type Check = (signed: Signed) => boolean | Promise<boolean>;
 export async function sign(sender: Sender, params: RequestParams, check: Check, options: Options): Promise<Signed> {
   const [requestId, { waitMs = 0 }] = [requestIdOf(options), options];
   const fields = fittedFields(sender.nodes.profile, params, options);
-  let mismatch = new WrongAnswer(`the result is not a signature over this request by the pinned key ${params.key}`);
+  let mismatch = wrongSignature("request", params.key);
   const lookUp = (error: unknown) => {
+    sender.remember(requestId, fingerprintOf(fields), error);
     // A retry has new timestamps, so the nodes see a different intent with the same ID.
     if (hasReason(error, "REQUEST_ID_CONFLICT")) mismatch = error;
     else if (!(error instanceof NeedsApproval && waitMs > 0)) throw error;
-    return waitForResult(sender.nodes, requestId, waitMs);
+    return waitForResult(sender, requestId, fields, waitMs, mismatch);
   };
   return withRequestId(requestId, async () => {
     const signed = await sender
@@ -58,25 +64,32 @@ async function upload(service: Service, sha256: Uint8Array, content: Uint8Array,
   }
 }
 
-async function waitForResult(nodes: Nodes, requestId: string, ms: number): Promise<Signed> {
-  const deadline = performance.now() + ms;
+async function waitForResult(sender: Sender, requestId: string, fields: IntentFields, ms: number, mismatch: Error) {
+  const [deadline, earlier] = [performance.now() + ms, sender.unsigned.get(requestId)];
+  const isOtherContent = earlier !== undefined && earlier.fingerprint !== fingerprintOf(fields);
   for (;;) {
-    const status = await findRequest(nodes, requestId).catch((error) => {
+    const status = await findRequest(sender.nodes, requestId).catch((error) => {
       if (error instanceof Unavailable) return error;
       throw error;
     });
     if (!(status instanceof Unavailable)) {
       if (status.signed) return status.signed;
       if (status.state === "completed") throw refusal("ALREADY_SIGNED", COMPLETED);
-      if (status.state === "refused") throw refusal(status.reason, "The request has ended without a signature.");
+      if (isOtherContent || !["", fields.key].includes(status.key)) throw mismatch;
+      if (status.state === "refused") {
+        const first = earlier?.error.reason === status.reason ? earlier?.error : undefined;
+        throw refusal(status.reason, first?.description ?? ENDED, { ...first?.metadata }, first?.endpoint);
+      }
     }
     const remaining = deadline - performance.now();
-    if (!(remaining > 0)) throw status instanceof Unavailable ? status : unfinished(status);
+    if (!(remaining > 0)) {
+      throw status instanceof Unavailable ? status : unfinished(status, earlier ? PENDING : PENDING_UNKNOWN);
+    }
     await sleep(Math.min(POLL_MS, remaining));
   }
 }
 
-const unfinished = ({ state, approvers }: Request) =>
+const unfinished = ({ state, approvers, metadata }: Request, description: string) =>
   state === "waiting"
-    ? refusal("APPROVALS_REQUIRED", "The request is pending approval.", { asked: approvers.join(", ") })
+    ? refusal("APPROVALS_REQUIRED", description, { ...metadata, asked: approvers.join(", ") })
     : new Unavailable("IN_DOUBT", "The request was received but has no result. Cancel it, then use a new request ID.");

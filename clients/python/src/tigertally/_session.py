@@ -1,5 +1,6 @@
 """The state of a client, and the life of an intent: signing it, sending it, and sending it again."""
 
+import copy
 import hashlib
 import secrets
 import threading
@@ -13,7 +14,7 @@ from ._contract import decode, encode
 from ._nodes import POLL_SECONDS, READ_SECONDS, Nodes
 from ._steps import Sleep, Steps
 from ._transport import Transport
-from .errors import NeedsApproval, NotSent, Refused, TallyError, Unavailable
+from .errors import Denied, NeedsApproval, NotSent, Refused, TallyError, Unavailable
 from .intent import DEFAULT_VALIDITY_SECONDS, DEFAULT_WINDOW_SECONDS, Options, SignedIntent, id_bytes, sign_fields
 from .profile import Profile
 
@@ -67,12 +68,21 @@ class _Kept:
     is_detached: bool
 
 
+@dataclass(frozen=True)
+class Unsigned:
+    """A signing call that got no signature. Nodes return neither a request's content nor a denial's details later."""
+
+    fingerprint: bytes
+    error: Refused
+
+
 class Session:
     def __init__(self, profile: Profile, transport: Transport) -> None:
         self.profile, self.nodes = profile, Nodes(profile.endpoints, transport)
         # Separate, so that finished requests never evict one that is waiting for approvers.
         self._unfinished: dict[str, _Kept] = {}
         self._finished: dict[str, _Kept] = {}
+        self.unsigned: dict[str, Unsigned] = {}
         self._lock = threading.Lock()
 
     def submit(self, build: Callable[[Seed], Draft], options: Options, *, resend: bool = True) -> Steps[Answer]:
@@ -146,6 +156,16 @@ class Session:
         except Refused:
             return True
         return bool(response.judgement.verdict != "permit")
+
+    def remember(self, request_id: str, fingerprint: bytes, error: Refused) -> None:
+        """Only a pending approval proves that the ID is this call's, so nothing else displaces other content."""
+        with self._lock:
+            is_first = request_id not in self.unsigned or self.unsigned[request_id].fingerprint == fingerprint
+            if isinstance(error, NeedsApproval) or (is_first and isinstance(error, Denied | Unavailable)):
+                # The copy has no traceback, which would keep the content in memory.
+                self.unsigned[request_id] = Unsigned(fingerprint, copy.copy(error))
+                if len(self.unsigned) > _KEPT_MAX:
+                    del self.unsigned[next(iter(self.unsigned))]
 
     def _keep(self, request_id: str, kept: _Kept, place: dict[str, _Kept] | None) -> None:
         with self._lock:

@@ -8,13 +8,19 @@ from . import _public_keys, _requests
 from ._nodes import POLL_SECONDS
 from ._session import Draft, Session, about, with_id
 from ._steps import Sleep, Steps
-from .errors import NeedsApproval, Refused, TallyError, Unavailable, UsageError, WrongAnswer, refusal
+from .errors import NeedsApproval, Refused, TallyError, Unavailable, UsageError, refusal, wrong_signature
 from .intent import Kind, Options, RequestParams, signing_fields
 from .results import Request, Signed, decode_signed
 
 Check = Callable[[Signed], bool]
 
 _COMPLETED = "A request with this ID was completed, but no node returns its signature. See `tally request proof`."
+_ENDED = "The request with this ID has ended without a signature. See `tally policy explain ID`."
+_PENDING = "The request is pending approval."
+_PENDING_UNKNOWN = (
+    "An earlier request with this ID is pending approval. This client did not send it, and cannot compare the content. "
+    "If you have changed the content, cancel the request."
+)
 
 
 def sign(session: Session, /, order: RequestParams, check: Check, **options: Unpack[Options]) -> Steps[Signed]:
@@ -26,18 +32,19 @@ def sign(session: Session, /, order: RequestParams, check: Check, **options: Unp
     # `order` keeps its released name for callers that pass it by keyword.
     draft, options = Draft("Sign", signing_fields(order)), with_id(options)
     request_id = options["request_id"]
-    mismatch: TallyError = WrongAnswer(f"the result is not a signature over this request by the pinned key {order.key}")
+    mismatch: TallyError = wrong_signature("request", order.key)
     with about(request_id):
         try:
             answer = yield from session.submit(lambda _: draft, options, resend=False)
             signed = decode_signed(request_id, answer.response)
         except Refused as error:
+            session.remember(request_id, draft.fingerprint(), error)
             # A retry has new timestamps, so the nodes see a different intent with the same ID.
             if error.reason == "REQUEST_ID_CONFLICT":
                 mismatch = error
             elif not (isinstance(error, NeedsApproval) and options.get("wait")):
                 raise
-            signed = yield from _wait(session, request_id, options.get("wait", 0))
+            signed = yield from _wait(session, request_id, draft, options.get("wait", 0), mismatch)
         if not check(signed):
             raise mismatch
         return signed
@@ -87,8 +94,9 @@ def false_on_error(check: Check) -> Check:
     return checked
 
 
-def _wait(session: Session, request_id: str, seconds: float) -> Steps[Signed]:
-    deadline = time.monotonic() + seconds
+def _wait(session: Session, request_id: str, draft: Draft, seconds: float, mismatch: TallyError) -> Steps[Signed]:
+    deadline, earlier = time.monotonic() + seconds, session.unsigned.get(request_id)
+    is_other_content = earlier is not None and earlier.fingerprint != draft.fingerprint()
     while True:
         try:
             status = yield from _requests.request(session, request_id)
@@ -96,9 +104,13 @@ def _wait(session: Session, request_id: str, seconds: float) -> Steps[Signed]:
                 return status.signed
             if status.state == "completed":
                 raise refusal("ALREADY_SIGNED", _COMPLETED, {}, "")
+            if is_other_content or status.key not in ("", draft.intent["key"]):
+                raise mismatch
             if status.state == "refused":
-                raise refusal(status.reason, "The request has ended without a signature.", {}, "")
-            last_error = _pending_error(status)
+                if earlier and (first := earlier.error).reason == status.reason:
+                    raise refusal(first.reason, first.description, first.metadata, first.endpoint)
+                raise refusal(status.reason, _ENDED, {}, "")
+            last_error = _pending_error(status, _PENDING if earlier else _PENDING_UNKNOWN)
         except Unavailable as error:
             last_error = error
         if time.monotonic() >= deadline:
@@ -106,9 +118,7 @@ def _wait(session: Session, request_id: str, seconds: float) -> Steps[Signed]:
         yield Sleep(max(0, min(POLL_SECONDS, deadline - time.monotonic())))
 
 
-def _pending_error(status: Request) -> Refused:
+def _pending_error(status: Request, description: str) -> Refused:
     if status.state == "waiting":
-        return refusal(
-            "APPROVALS_REQUIRED", "The request is pending approval.", {"asked": ", ".join(status.approvers)}, ""
-        )
+        return refusal("APPROVALS_REQUIRED", description, {**status.metadata, "asked": ", ".join(status.approvers)}, "")
     return Unavailable("IN_DOUBT", "The request was received but has no result. Cancel it, then use a new request ID.")

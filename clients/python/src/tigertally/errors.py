@@ -10,6 +10,12 @@ from google.rpc import error_details_pb2, status_pb2
 _REASONS: dict[str, tuple[str, bool]] = json.loads((files("tigertally") / "reasons.json").read_text())
 _RETRIED = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.ABORTED}
 
+# Replaces the node's advice to generate a new ID, which could pay twice.
+_CONFLICT = (
+    "This request ID belongs to an earlier request, which may have been carried out or may still be. "
+    "Look it up, and cancel it if it is unfinished, before you use a new ID."
+)
+
 
 class TallyError(Exception):
     """Base class of this package's errors."""
@@ -84,10 +90,16 @@ def refusal(reason: str, description: str, metadata: Mapping[str, str], endpoint
     """Builds the exception for an error code."""
     if exact := _EXACT_CLASSES.get(metadata.get("exact_reason", "")):
         return exact(reason, description, metadata, endpoint)
+    description = _CONFLICT if reason == "REQUEST_ID_CONFLICT" else description
     kind, is_retried = _REASONS.get(reason, ("other", False))
     error = _CLASSES.get(kind, Refused)(reason, description, metadata, endpoint)
     error.is_retried = is_retried
     return error
+
+
+def wrong_signature(subject: str, key: str) -> WrongAnswer:
+    advice = f"the nodes may have signed it, so compare the pin with `tally key show {key}` before you try again"
+    return WrongAnswer(f"the result is not a signature over this {subject} by the pinned key {key}; {advice}")
 
 
 def unreachable(cause: str, endpoint: str) -> Refused:

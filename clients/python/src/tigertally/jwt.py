@@ -13,7 +13,7 @@ from ._contract import encode, encode_numbered
 from ._encoding import base64url
 from ._session import Draft, Seed, Session, about
 from ._steps import Steps
-from .errors import UsageError, WrongAnswer
+from .errors import UsageError, wrong_signature
 from .intent import KIND_EXACT, Action, Options, Purpose
 
 Algorithm = Literal["ES256", "RS256", "PS256"]
@@ -67,7 +67,7 @@ def sign_jwt(
     )
     with about(answer.request_id):
         if not _public_keys.verifies_digest(pinned, digest, signature, (padding,)):
-            raise WrongAnswer(f"the result is not a signature over this JWT by the pinned key {key}")
+            raise wrong_signature("JWT", key)
     return Jwt(answer.request_id, answer.response.rule, f"{signing_input.decode()}.{base64url(signature)}")
 
 

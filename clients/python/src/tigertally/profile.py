@@ -44,7 +44,10 @@ class Profile:
     @classmethod
     def load(cls, path: str | os.PathLike[str] | None = None) -> Self:
         """Reads a profile. The path defaults to TALLY_PROFILE, then to client/profile.toml."""
-        file = Path(path or os.environ.get("TALLY_PROFILE") or "client/profile.toml")
+        path = path or os.environ.get("TALLY_PROFILE")
+        file = Path(path or "client/profile.toml")
+        if not path and not os.path.exists(file):
+            raise UsageError(f"cannot read {file}; set TALLY_PROFILE to the path of the client's profile")
         try:
             table = tomllib.loads(_read(file).decode("utf-8-sig"))
         except UnicodeDecodeError:

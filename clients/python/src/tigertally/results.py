@@ -1,5 +1,6 @@
 """The results of signing, and the state of a request."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -37,6 +38,8 @@ class Request:
     """The approvers who have approved it."""
     action: str = ""
     """The name of the action, such as "sign" or "reveal"."""
+    metadata: Mapping[str, str] = field(default_factory=dict, compare=False)
+    """While the request is pending, its `rule` and the approvals that it lacks, as in `NeedsApproval`."""
 
 
 def decode_signed(request_id: str, response: Any) -> Signed:
@@ -60,6 +63,10 @@ def decode_request(proto: Any) -> Request:
     # `pending` leaves out the approvals that a new bundle has voided.
     decisions = proto.pending.said if state == "waiting" else proto.said
     approved_by = tuple(dict.fromkeys(said.person for said in decisions if said.verdict == "approved"))
-    return Request(
-        request_id, proto.key, proto.intent_digest, state, reason, approvers, signed, approved_by, proto.action
-    )
+    paths = [need.paths[0] for need in proto.pending.needs if need.paths and state == "waiting"]
+    metadata = {"rule": paths[0].rule} if paths else {}
+    for number, path in enumerate(paths, 1):
+        missing = ", ".join(f"{quorum.persons} of {quorum.group}" for quorum in path.missing)
+        metadata[f"missing_{number}"] = f"{path.rule}: {missing}"
+    digest = proto.intent_digest
+    return Request(request_id, proto.key, digest, state, reason, approvers, signed, approved_by, proto.action, metadata)

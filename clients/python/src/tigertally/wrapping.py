@@ -75,7 +75,9 @@ def wrap(
     session: Session, /, kek: str, plaintext: bytes, context: Context | None = None, **options: Unpack[Options]
 ) -> Steps[str]:
     """Wraps 1 to 4096 bytes, and returns them as one line of text."""
-    if not isinstance(plaintext, bytes | bytearray) or len(plaintext) not in _PLAINTEXT_BYTES:
+    if not isinstance(plaintext, bytes | bytearray):
+        raise UsageError(f"the plaintext must be bytes, not {type(plaintext).__name__}: wrap(kek, plaintext, context)")
+    if len(plaintext) not in _PLAINTEXT_BYTES:
         raise UsageError("the plaintext must be 1 to 4096 bytes; encrypt larger data with a data key")
     answer = yield from _submit(session, lambda seed: wrap_draft(kek, context, bytes(plaintext), seed.salt), options)
     return _wrapped(answer, kek, len(plaintext))
