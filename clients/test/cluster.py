@@ -54,7 +54,7 @@ class Cluster:
         self.directory = self.folder / "cluster"
         self.profile, self.bundle = self.directory / "client/profile.toml", self.directory / "policy.bundle"
         self.environment = os.environ | {"TALLY_PROFILE": str(self.profile), "TALLY_TEST_TIMINGS": "1"}
-        self._stack, self._version = ExitStack(), 1
+        self._stack = ExitStack()
         self.directory.mkdir(parents=True)
         self.tally("dev init --base-port 0 --witnesses 0 --dir .")
         self.processor = self._stack.enter_context(Processor(self.directory))
@@ -120,18 +120,6 @@ class Cluster:
         finally:
             self.tally(f"unfreeze --key {key}")
             self._wait_for_nodes("the end of the freeze", lambda node: key not in _frozen_keys(node))
-
-    def add_rules(self, rules: str) -> None:
-        """Activates a bundle with more `forbid` rules. Name their actions: forbidding `freeze` is time-locked."""
-        self._version += 1
-        self._append("policy/policy.cedar", rules)
-        settings = self.directory / "policy/bundle.toml"
-        settings.write_text(re.sub(r"version = \d+", f"version = {self._version}", settings.read_text()))
-        previous, self.bundle = self.bundle, self.directory / f"{self._version}.bundle"
-        self.tally(f"policy sign policy --previous {previous.name} {ADMIN_KEYS} --out {self.bundle.name}")
-        proposal = self.tally(f"policy propose {self.bundle.name}")
-        assert proposal["tightens"], proposal
-        self._wait_for_nodes("the new bundle", lambda node: node["bundle_version"] == self._version)
 
     def _wait_for_nodes(self, what: str, condition: Callable[[Any], bool]) -> None:
         # `node status` exits with an error while a key is frozen.
