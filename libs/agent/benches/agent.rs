@@ -1,5 +1,5 @@
-//! Measures the latency that the agent adds to a call of the Rust SDK, and the agent's peak memory. The two kinds of
-//! call alternate on one development cluster. The argument is the program `tally`, and defaults to the one that was
+//! Measures the latency that the agent adds to a call of the Rust SDK, and the agent's peak memory. The routes of
+//! a call alternate on one development cluster. The argument is the program `tally`, and defaults to the one that was
 //! built together with this benchmark.
 //!
 //! `python3 xtask/scripts/bench --only agent`
@@ -22,12 +22,12 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
-use tally_cli_support::evm_tx;
+use tally_cli_support::{crosscheck, evm_tx};
 use tally_client::{Client, Profile, RequestParams};
 use tally_domain::{Action, EncryptionContext};
 
-/// The pairs of calls in each row, and those before them that are not counted.
-const PAIRS: usize = 500;
+/// The calls by each route in one row, and those before them that are not counted.
+const ROUNDS: usize = 600;
 const WARM_UP: usize = 20;
 
 /// The load for the memory figure: almost all connections, and enough calls to fill the agent's ledger.
@@ -37,6 +37,18 @@ const CALLS_EACH: usize = 150;
 const TOKEN: &str = "an-access-token-for-this-benchmark";
 const CONFIG: &str = "profile = 'client/profile.toml'\nlisten = '127.0.0.1:0'\ntoken_file = 'token'\n\
     [keys.fast]\n[keys.hot]\n[keys.vault]\n";
+
+#[derive(Clone, Copy)]
+enum Route {
+    /// The Rust SDK leaves the verification of a signature to its caller.
+    Sdk,
+    SdkAndVerification,
+    Agent,
+}
+
+impl Route {
+    const ALL: [Self; 3] = [Self::Sdk, Self::SdkAndVerification, Self::Agent];
+}
 
 struct Running(Child);
 
@@ -87,30 +99,42 @@ impl Connection {
 
 async fn compare(client: &Client, url: &str, path: &str, body: Value, params: RequestParams) {
     let mut connection = Connection::open(url.into()).await;
-    let mut times = [Vec::new(), Vec::new()];
-    for pair in 0..WARM_UP + PAIRS {
-        // Each goes first equally often, because a node may still be busy with the previous call.
-        for side in [pair % 2, 1 - pair % 2] {
+    let mut times = Route::ALL.map(|_| Vec::new());
+    for round in 0..WARM_UP + ROUNDS {
+        // The order varies, because a node may still be busy with the previous call.
+        let mut order = Route::ALL;
+        order.rotate_left(round % Route::ALL.len());
+        if round % 2 == 1 {
+            order.reverse();
+        }
+        for route in order {
             let started = Instant::now();
-            if side == 0 {
-                let intent = client.sign_intent(params.clone()).unwrap();
-                match intent.intent().action {
-                    Action::Sign => drop(client.sign(&intent).await.unwrap()),
-                    _ => drop(client.generate_data_key(&intent).await.unwrap()),
-                }
-            } else {
-                connection.post(path, format!("{path}-{pair}"), &body).await;
+            match route {
+                Route::Agent => connection.post(path, format!("{path}-{round}"), &body).await,
+                Route::Sdk | Route::SdkAndVerification => call_directly(client, &params, route).await,
             }
-            times[side].extend((pair >= WARM_UP).then(|| started.elapsed().as_secs_f64() * 1e3));
+            times[route as usize].extend((round >= WARM_UP).then(|| started.elapsed().as_secs_f64() * 1e3));
         }
     }
-    let [direct, agent] = times.map(|mut times| *times.select_nth_unstable_by(PAIRS / 2, f64::total_cmp).1);
-    println!("| `{path}` | {direct:.2} | {agent:.2} | {:.2} |", agent - direct);
+    let [sdk, verified, agent] = times.map(|mut times| *times.select_nth_unstable_by(ROUNDS / 2, f64::total_cmp).1);
+    println!("| `{path}` | {sdk:.2} | {verified:.2} | {agent:.2} | {:.2} | {:.2} |", agent - sdk, agent - verified);
+}
+
+async fn call_directly(client: &Client, params: &RequestParams, route: Route) {
+    let intent = client.sign_intent(params.clone()).unwrap();
+    if intent.intent().action != Action::Sign {
+        return drop(client.generate_data_key(&intent).await.unwrap());
+    }
+    let signed = client.sign(&intent).await.unwrap();
+    if matches!(route, Route::SdkAndVerification) {
+        crosscheck::verify(intent.intent(), &signed).unwrap();
+    }
 }
 
 async fn measure(profile: &Path, url: &str, agent: &Running) {
     let client = Client::new(Profile::load(profile).unwrap()).unwrap();
-    println!("| call, 1 caller | Rust SDK, p50 ms | through the agent, p50 ms | added, ms |\n|---|---:|---:|---:|");
+    println!("| 1 caller, p50 ms | SDK | SDK and verification | agent | added to the first | added to the second |");
+    println!("|---|---:|---:|---:|---:|---:|");
     let context = EncryptionContext::from_pairs([("app".into(), "demo".into())]).unwrap();
     let data_key = json!({ "context": { "app": "demo" } });
     let params = RequestParams::generate_data_key("vault".parse().unwrap(), context, 32, true);

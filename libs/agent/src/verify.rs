@@ -35,6 +35,8 @@ fn signer_and_content(key: &KeyInfo, intent: &Intent, signed: &Signed) -> Result
             {
                 crosscheck::taproot_output(xpub, path.steps(), merkle_root).ok()
             }
+            // The root was compared with the xpub when the key was fetched.
+            _ if path.is_root() => Some(key.public_key.clone()),
             _ => child_key(key, path).ok(),
         };
         path.steps().starts_with(intent.path.steps()) && expected.is_some_and(|expected| expected == public_key)
