@@ -2,6 +2,9 @@
 //! a call alternate on one development cluster. The argument is the program `tally`, and defaults to the one that was
 //! built together with this benchmark.
 //!
+//! With `--idle-nodes`, the nodes get the lowest scheduling priority. They then never keep the agent from a processor,
+//! as if they ran on other machines.
+//!
 //! `python3 xtask/scripts/bench --only agent`
 #![allow(
     clippy::unwrap_used,
@@ -176,7 +179,12 @@ async fn main() {
     };
     let run = |arguments| assert!(tally(arguments).output().unwrap().status.success(), "tally {arguments}");
     run("dev init --base-port 0 --witnesses 0 --dir .");
-    let _nodes = Running::start(&mut tally("dev up --dir ."));
+    let mut nodes = tally("dev up --dir .");
+    if std::env::args().any(|argument| argument == "--idle-nodes") {
+        nodes = Command::new("chrt");
+        nodes.args(["--idle", "0"]).arg(&program).args(["dev", "up", "--dir", "."]).current_dir(&folder);
+    }
+    let _nodes = Running::start(&mut nodes);
     run("key create fast --scheme ed25519 --threshold 2 --purpose message");
     run("key create hot --scheme ecdsa-secp256k1 --threshold 2 --purpose transaction");
     run("wrap create vault");
