@@ -91,6 +91,8 @@ enum Long {
     Retention,
     /// Check with Valgrind that the release build of the threshold protocols runs in constant time
     ConstantTime,
+    /// Run cosign, sops, jarsigner, Java and schemathesis against the packaged agent and PKCS#11 module
+    Tools,
     /// Check that the tests of the ECDSA engine notice changes to its code, with cargo-mutants
     Mutants,
     /// Compare the speed of the last release and the current code in interleaved runs
@@ -147,6 +149,7 @@ fn run(command: &Command) -> anyhow::Result<()> {
             Some(Long::Hsm) => long::run(&root, Some(long::Long::Hsm)),
             Some(Long::Retention) => long::run(&root, Some(long::Long::Retention)),
             Some(Long::ConstantTime) => long::run(&root, Some(long::Long::ConstantTime)),
+            Some(Long::Tools) => long::run(&root, Some(long::Long::Tools)),
             Some(Long::Year) => long::run(&root, Some(long::Long::Year)),
             Some(Long::Mutants) => long::run(&root, Some(long::Long::Mutants)),
             Some(Long::Speed) => long::run(&root, Some(long::Long::Speed)),
