@@ -83,7 +83,7 @@ async fn public_key(agent: &Agent, name: &KeyName) -> Result<ExactPublicKey, Pro
     if details.key.state == "pending" {
         return Err(Problem::invalid("Its creation is not complete."));
     }
-    // Whoever may use any other key could sign tokens that no rule for `sign_jwt` has seen.
+    // A client of a raw or message key could sign tokens without passing the rules for `sign_jwt`.
     let key = details.hsm_public_key().filter(|_| details.exact_purpose == ExactPurpose::Jwt.as_str());
     key.ok_or_else(|| Problem::invalid("A key set lists only keys with the purpose `jwt`."))
 }

@@ -46,7 +46,7 @@ impl Agent {
     }
 
     pub(crate) async fn fetch_and_compare(&self, name: &KeyName) -> Result<Fetched, Problem> {
-        let (key, is_confirmed) = self.agreed_report(name).await?;
+        let Fetched { key, is_confirmed } = self.agreed_report(name).await?;
         if key.key.name != *name {
             return Err(Problem::wrong_answer(format_args!("it describes another key than {name}")));
         }
@@ -61,7 +61,6 @@ impl Agent {
         if cache.get(name).is_some_and(|known| !is_same_key(known, &key)) {
             return Err(Problem::wrong_answer(format_args!("key {name} has changed since the agent started")));
         }
-        let key = Arc::new(key);
         // If a key's creation is not completed, another key can get its name. A pin does not cover all of a report.
         if key.key.state != PENDING && is_confirmed {
             cache.insert(name.clone(), key.clone());
@@ -69,8 +68,8 @@ impl Agent {
         Ok(Fetched { key, is_confirmed })
     }
 
-    /// Returns the first report on which two nodes agree, or else the only report. Also says whether it is confirmed.
-    async fn agreed_report(&self, name: &KeyName) -> Result<(KeyDetails, bool), Problem> {
+    /// Returns the first report on which two nodes agree, or else the only report.
+    async fn agreed_report(&self, name: &KeyName) -> Result<Fetched, Problem> {
         // A node that the profile lists twice must not agree with itself.
         let endpoints = self.client.endpoints().map(|endpoint| endpoint.trim_end_matches('/'));
         let nodes: BTreeMap<_, _> = endpoints.zip((0..).map_while(|index| self.client.pinned(index))).collect();
@@ -80,14 +79,16 @@ impl Agent {
             match outcome {
                 Ok(report) => {
                     if let Some(report) = agreed(&mut reports, report) {
-                        return Ok((report, true));
+                        return Ok(Fetched { key: Arc::new(report), is_confirmed: true });
                     }
                 }
                 Err(error) => errors.push(error),
             }
         }
         match (reports.pop(), errors.into_iter().min_by_key(ClientError::is_transient)) {
-            (Some(report), _) if reports.is_empty() => Ok((report, nodes.len() == 1)),
+            (Some(report), _) if reports.is_empty() => {
+                Ok(Fetched { key: Arc::new(report), is_confirmed: nodes.len() == 1 })
+            }
             (Some(_), _) => Err(Problem::wrong_answer(format_args!("the nodes disagree about key {name}"))),
             (None, error) => Err(error.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }).into()),
         }

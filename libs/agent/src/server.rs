@@ -53,7 +53,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);
 /// The pause after `accept` has failed, as it does when file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What the connections of one listener share.
+/// The state that is shared by the connections of one listener.
 #[derive(Clone)]
 struct Listener {
     router: Rc<Router>,

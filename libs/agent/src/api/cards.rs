@@ -113,7 +113,7 @@ fn read_forward(call: &Call<'_>, mut body: Body) -> Result<Forward, Problem> {
     Ok(forward)
 }
 
-/// The parser's own error would repeat the subject, which identifies a person.
+/// Does not pass on the parser's error, because that quotes the subject, which is personal data.
 fn subject(body: &mut Body) -> Result<Option<Subject>, Problem> {
     let invalid = |_| invalid_member("subject", "expected 1 to 64 letters, digits, `.`, `_` or `-`");
     body.text("subject")?.map(|text| Subject::parse(&text).map_err(invalid)).transpose()

@@ -52,7 +52,7 @@ const BAD_AUDIENCE: BadJwt =
 const BAD_TIMES: BadJwt =
     BadJwt("`iat` and `exp` must be whole numbers of seconds since 1970, and `exp` must be later than `iat`");
 
-/// What an intent says about a JWT.
+/// The description of a JWT that an intent contains.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JwtContent {
     /// The header's `alg`, one of [`ALGORITHMS`].

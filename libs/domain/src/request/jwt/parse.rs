@@ -7,7 +7,7 @@ use crate::facts::JwtFacts;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use zeroize::Zeroizing;
 
-/// Shortest `jti`: 128 bits in Base64url. Whoever can guess the `jti` can rebuild the token from the audit log.
+/// Shortest `jti`: 128 bits in Base64url. An auditor who guesses the `jti` can rebuild the token from the log.
 const ID_MIN_BYTES: usize = 22;
 
 pub(super) const TOO_LONG: BadJwt = BadJwt("the header and the claims must have at most 16384 bytes in Base64url");
