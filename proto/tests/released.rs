@@ -96,6 +96,9 @@ fn released_contract_has_no_breaking_changes() {
 const NEW_IN_SIGNED_BODIES: &[&str] = &[
     // The content of the exact action `sign_jwt`, which needs edition 3.
     "tally.v1.JwtBody field ",
+    // The content of the exact action `sign_transaction`, which needs edition 3.
+    "tally.v1.TransactionBody field ",
+    "tally.v1.PathBody field ",
 ];
 
 #[test]

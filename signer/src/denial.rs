@@ -55,6 +55,9 @@ pub(crate) fn permitting_rule(decision: Decision) -> Result<String, Refusal> {
             if let Some(payment) = &denial.payment {
                 refusal = refusal.with("payment", payment);
             }
+            if !denial.hints.is_empty() {
+                refusal = refusal.with("hint", denial.hints.join("; "));
+            }
             if let Some(error) = denial.errors.first() {
                 refusal = refusal.with(if is_builtin_check { "detail" } else { "rule_error" }, error);
             }

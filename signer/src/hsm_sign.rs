@@ -124,8 +124,8 @@ impl Operation for HsmSignRequest {
         PolicyAction::Sign(&self.facts)
     }
 
-    fn summary(&self, _: &Intent, bundle: &Bundle) -> String {
-        tally_policy::summary(bundle, &self.facts)
+    fn summary(&self, intent: &Intent, bundle: &Bundle) -> String {
+        tally_policy::summary(bundle, &intent.key, &self.facts)
     }
 
     fn digest(&self, _: &VerifiedIntent) -> Digest {

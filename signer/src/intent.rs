@@ -7,7 +7,7 @@ pub use checks::{check_sign_times, check_window_times};
 
 use std::sync::Arc;
 use tally_domain::dsse::Envelope;
-use tally_domain::{Digest, Edition, Intent, Reason, Refusal, dsse};
+use tally_domain::{Digest, Edition, ExactReason, Intent, PayloadKind, Reason, Refusal, dsse};
 use tally_policy::Bundle;
 use tally_tokenization::plaintext::field_with_pan;
 
@@ -96,6 +96,11 @@ pub fn verify_intent(bundle: &Bundle, envelope: impl Into<Arc<Envelope>>) -> Res
     // Nodes that run the first software version cannot read an intent with attestations (`statements`).
     if bundle.edition() < Edition::Two && !intent.statements.is_empty() {
         return Err(Refusal::malformed("statements").with("detail", "the active policy bundle lists no risk provider"));
+    }
+    let detachable_since = intent.kind.payload().and_then(PayloadKind::detachable_since).unwrap_or(Edition::Three);
+    if intent.detached.is_some() && detachable_since == Edition::Three && bundle.edition() < Edition::Three {
+        let detail = "under this policy bundle, the transaction and its intent must fit into 64 KiB";
+        return Err(Refusal::from(ExactReason::EDITION_TOO_OLD).with("edition", "3").with("detail", detail));
     }
     if let Some(field) = field_with_pan(&intent) {
         return Err(Refusal::new(Reason::CardInText).with("field", field));

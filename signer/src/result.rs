@@ -11,9 +11,11 @@ use tally_audit::event::{EventBody, LoggedSignature};
 use tally_chains::{Assembled, Job, Jobs, ProducedSignature};
 use tally_domain::detached::{ContentId, ContentRef};
 use tally_domain::roster::Roster;
+use tally_domain::transaction::TransactionContent;
 use tally_domain::vote::{QuorumCertificate, VoteBody};
 use tally_domain::{
-    ContentKind, Digest, Intent, NodeName, PayloadKind, Reason, Refusal, Scheme, SignerSet, UnixMillis, WalletFormat,
+    ContentKind, Digest, ExactAction, Intent, NodeName, PayloadKind, Reason, Refusal, Scheme, SignerSet, UnixMillis,
+    WalletFormat,
 };
 use tally_mpc::{Signature, derive_output, verify};
 use tally_ports::store::{Write, WriteBatch};
@@ -73,18 +75,23 @@ pub struct ContentSource {
     sha256: Vec<u8>,
     #[prost(uint64, tag = "4")]
     size: u64,
+    /// Whether the content is that of the exact action `sign_transaction`, which encloses the transaction.
+    #[prost(bool, tag = "5")]
+    is_exact: bool,
 }
 
 impl ContentSource {
     fn from_intent(intent: &Intent) -> Self {
+        let is_exact = intent.kind == ExactAction::KIND;
         let Some((content_ref, id)) = intent.detached.zip(intent.content_id()) else {
-            return Self { content: intent.content.clone(), ..Self::default() };
+            return Self { content: intent.content.clone(), is_exact, ..Self::default() };
         };
         Self {
             content: Vec::new(),
             id: id.0.0.into(),
             sha256: content_ref.sha256().0.into(),
             size: content_ref.size() as u64,
+            is_exact,
         }
     }
 
@@ -132,8 +139,8 @@ impl SignResult {
     /// Builds a result from verified signatures, without a quorum certificate or home node yet.
     pub(crate) fn new(intent: &Intent, rule: &str, all: Vec<JobResult>) -> Result<Self, Refusal> {
         let JobResult { signature, public_key, signed_bytes, .. } = all.first().ok_or(Reason::Bug)?.clone();
-        let signed_payload = match intent.kind {
-            ContentKind::EvmTransaction => signed_transaction(&intent.content, &signature).ok_or(Reason::Bug)?,
+        let signed_payload = match intent.payload_kind() {
+            Ok(PayloadKind::EvmTransaction) => signed_transaction(intent.payload(), &signature).ok_or(Reason::Bug)?,
             _ => Vec::new(),
         };
         let wallet = intent.wallet_format();
@@ -187,6 +194,10 @@ impl SignResult {
             signature: &wire.bytes,
         });
         let kind = WalletFormat::parse(&self.format).ok_or(Reason::Bug)?;
+        let is_exact = self.source.as_ref().is_some_and(|source| source.is_exact);
+        let transaction = is_exact.then(|| TransactionContent::from_intent_content(content).ok_or(Reason::Bug));
+        let transaction = transaction.transpose()?;
+        let content = transaction.as_ref().map_or(content, TransactionContent::payload);
         Ok(tally_chains::assemble(kind, content, &signatures.collect::<Vec<_>>()).map_err(|_| Reason::Bug)?)
     }
 

@@ -28,7 +28,7 @@ pub use psbt::PSBT_MAX_BYTES;
 pub(crate) use keys::child;
 pub(crate) use proof::verify_taproot;
 
-use crate::chain::Chain;
+use crate::chain::{Chain, Context};
 use crate::{Assembled, ChainError, Decoded, ProducedSignature, ToSign, Wallet, WalletAddress};
 use bech32::{Fe32, Hrp, hrp, segwit};
 use sha2::{Digest as _, Sha256};
@@ -41,13 +41,8 @@ const MESSAGE_TAG: &str = "tally/message";
 pub(crate) struct Bitcoin;
 
 impl Chain for Bitcoin {
-    fn decode_transaction(
-        &self,
-        wallet: &Wallet,
-        network: ExactNetwork,
-        content: &[u8],
-    ) -> Result<Decoded, ChainError> {
-        spend::decode(wallet, network, content)
+    fn decode_transaction(&self, context: Context<'_>, content: &[u8]) -> Result<Decoded, ChainError> {
+        spend::decode(context.wallet, context.network, content)
     }
 
     fn decode_message(&self, wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError> {

@@ -123,6 +123,17 @@ pub enum ChainError {
         /// The path of the intent.
         account: DerivationPath,
     },
+    /// The request names a receiving path whose address the transaction does not pay.
+    #[error(
+        "the transaction pays nothing to {address}, the address of the receiving path {path}; correct the path \
+         (--to-path) or the transaction"
+    )]
+    UnpaidReceiver {
+        /// The receiving path.
+        path: DerivationPath,
+        /// Its address.
+        address: String,
+    },
     /// The intent names a chain, but messages are not tied to one.
     #[error("the intent names a chain, but its content is a message; leave the chain empty")]
     MessageForChain,
@@ -151,7 +162,7 @@ pub enum ChainError {
     #[error("Bitcoin and Solana need a policy bundle with `edition = 2`")]
     WalletNeedsEdition,
     /// Content that nodes of release 0.2.0 cannot read, under a bundle that they may be running.
-    #[error("BIP-137 messages, trial messages and JWTs need a policy bundle with `edition = 3`")]
+    #[error("Tron, receiving paths, BIP-137 messages, trial messages and JWTs need a policy bundle with `edition = 3`")]
     NeedsEditionThree,
     /// A BIP-137 message for a key that has no ECDSA address.
     #[error(
@@ -231,6 +242,7 @@ impl ChainError {
             Self::TypedData(_) => Reason::TypedDataInvalid,
             Self::TxType { .. } | Self::TxFields | Self::TxNotCanonical => Reason::TxUnparseable,
             Self::ChainMismatch { .. } | Self::Network { .. } => Reason::ChainMismatch,
+            Self::UnpaidReceiver { .. } => Reason::TxUnsafe,
             Self::Psbt(bad) => bad.reason(),
             Self::Solana(bad) => bad.reason(),
             Self::WalletScheme { .. } | Self::Bip137Scheme | Self::TrialNeedsThreshold => Reason::KeyScheme,

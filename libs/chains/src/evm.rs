@@ -106,7 +106,7 @@ fn opaque(chain: &str, parts: &CommonFields<'_>, attributed: Option<(&[u8], Stri
         nonce: parts.nonce,
         attribution: attributed.map(|(call, to)| (call.len(), to)),
     });
-    Facts::Opaque(OpaqueFacts { chain: chain.into(), to, description: why, call })
+    Facts::Opaque(OpaqueFacts { call, fee_max: fee_max(parts), ..OpaqueFacts::new(chain, to, why) })
 }
 
 fn fee_max(parts: &CommonFields<'_>) -> Amount {

@@ -33,10 +33,12 @@ mod json;
 mod jwt;
 mod message;
 mod raw;
+mod receivers;
 pub mod reserves;
 mod sender;
 pub mod solana;
 pub mod trial;
+pub mod tron;
 mod typed_data;
 mod wallet;
 

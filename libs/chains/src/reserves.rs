@@ -61,6 +61,7 @@ impl Chain {
             Self::Wallet(network) => match network.family() {
                 ChainFamily::Bitcoin => digits(),
                 ChainFamily::Solana => solana::parse_address(text).ok().map(|hash| solana::address(&hash)),
+                ChainFamily::Tron => None,
             },
         }
     }
@@ -183,6 +184,7 @@ impl Challenge {
                 Some(if is_taproot { Format::Bip322 } else { Format::Bip137 })
             }
             ChainFamily::Solana => solana::parse_address(address).ok().map(|_| Format::SolanaOffchain),
+            ChainFamily::Tron => None,
         }
     }
 

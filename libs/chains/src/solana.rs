@@ -20,20 +20,15 @@ pub use transaction::{expires, has_wire_format};
 pub(crate) use address::child;
 pub(crate) use proof::with_preamble;
 
-use crate::chain::Chain;
+use crate::chain::{Chain, Context};
 use crate::{Assembled, ChainError, Decoded, ProducedSignature, ToSign, Wallet, WalletAddress};
 use tally_domain::{ExactNetwork, Scheme};
 
 pub(crate) struct Solana;
 
 impl Chain for Solana {
-    fn decode_transaction(
-        &self,
-        wallet: &Wallet,
-        network: ExactNetwork,
-        content: &[u8],
-    ) -> Result<Decoded, ChainError> {
-        spend::decode(wallet, network, content)
+    fn decode_transaction(&self, context: Context<'_>, content: &[u8]) -> Result<Decoded, ChainError> {
+        spend::decode(context.wallet, context.network, content)
     }
 
     fn decode_message(&self, wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError> {

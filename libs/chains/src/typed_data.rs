@@ -78,6 +78,7 @@ fn read(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainE
         allowances: permits::allowances(edition, &data.domain, &data.primary_type, &encode_type, values),
         authorization,
         safe,
+        batch: None,
         on_behalf: None,
         name: data.domain.name.unwrap_or_default(),
         version: data.domain.version.unwrap_or_default(),

@@ -1,7 +1,7 @@
 //! Decodes Bitcoin and Solana content, which requires knowing which addresses belong to the signing key. Ownership of
 //! coins and accounts is derived from the root public key and chain code alone, so every node reaches the same result.
 
-use crate::chain::chain_for;
+use crate::chain::{Context, chain_for};
 use crate::excerpt::excerpt;
 use crate::{ChainError, Decoded, bitcoin, reserves, solana};
 use std::fmt::Write as _;
@@ -88,8 +88,25 @@ impl Wallet {
         chain: &str,
         content: &[u8],
     ) -> Result<Decoded, ChainError> {
-        let format: WalletFormat = format.into();
+        self.decode_with_receivers(edition, format.into(), chain, content, &[])
+    }
+
+    /// Like [`Wallet::decode`], for a request that names receiving paths: the key's own addresses that it pays.
+    ///
+    /// # Errors
+    /// [`ChainError`].
+    pub fn decode_with_receivers(
+        &self,
+        edition: Edition,
+        format: WalletFormat,
+        chain: &str,
+        content: &[u8],
+        receiving_paths: &[DerivationPath],
+    ) -> Result<Decoded, ChainError> {
         let family = format.spec().family;
+        if edition < Edition::Three && (family.spec().since == Edition::Three || !receiving_paths.is_empty()) {
+            return Err(ChainError::NeedsEditionThree);
+        }
         if edition < family.spec().since {
             return Err(ChainError::WalletNeedsEdition);
         }
@@ -110,7 +127,7 @@ impl Wallet {
         } else if content.is_empty() {
             Err(ChainError::Empty)
         } else {
-            chain_for(family).decode_transaction(self, network, content)
+            chain_for(family).decode_transaction(Context { edition, wallet: self, network, receiving_paths }, content)
         }
     }
 

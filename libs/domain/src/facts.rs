@@ -5,6 +5,7 @@ pub mod account;
 mod allowance;
 mod amount;
 mod attribution;
+mod batch;
 mod call;
 pub mod currency;
 mod jwt;
@@ -15,14 +16,17 @@ mod spend;
 pub use allowance::{Allowance, AllowanceCap, Authorization, TypedDataFacts};
 pub use amount::Amount;
 pub use attribution::split_attribution;
+pub use batch::{BATCH_PAYMENTS_MAX, Batch, BatchContract, BatchKind};
 pub use call::{PERMIT2, STANDARD_SELECTORS, UndecodedCall};
 pub use jwt::JwtFacts;
 pub use payment::{CreditTransfer, PaymentBlock, PaymentFacts, PaymentTerms};
 pub use safe::{SafeCall, SafeTransaction};
 pub use spend::{
-    AddressProof, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, DurableNonce, Payee, Payout, SelfPayment,
-    SpendFacts, SpendTerms, TRANSFER,
+    AddressProof, CLOSE_ACCOUNT, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, Delegation, DurableNonce, Expiry,
+    Payee, Payout, SPONSOR, SpendFacts, SpendTerms, TRANSFER,
 };
+
+use crate::base::path::DerivationPath;
 
 /// The facts decoded from one intent's content. Amounts are in the chain's smallest units.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,7 +45,7 @@ pub enum Facts {
     Payment(PaymentFacts),
     /// Typed data, decoded down to its allowances or to its values.
     TypedData(TypedDataFacts),
-    /// A fully decoded Bitcoin or Solana transaction.
+    /// A fully decoded Bitcoin, Solana or Tron transaction.
     Spend(SpendFacts),
     /// A message that proves control of a Bitcoin or Solana address.
     AddressProof(AddressProof),
@@ -65,6 +69,14 @@ impl Facts {
                 network.chain()
             }
             Self::Message(_) | Self::Raw(_) | Self::RawList(_) | Self::Payment(_) | Self::Trial(_) | Self::Jwt(_) => "",
+        }
+    }
+
+    /// The batch that the content would be if the bundle lists its contracts.
+    pub fn batch(&self) -> Option<&Batch> {
+        match self {
+            Self::Opaque(OpaqueFacts { batch, .. }) | Self::TypedData(TypedDataFacts { batch, .. }) => batch.as_deref(),
+            _ => None,
         }
     }
 }
@@ -103,6 +115,17 @@ pub struct Movement {
     pub from: String,
     /// Destination as the chain writes it; EVM: `0x` and 40 lower-case hex digits.
     pub to: String,
+    /// The key's own addresses among `from` and `to`.
+    pub paths: Paths,
+}
+
+/// The derivation paths at the two ends of a movement, as far as they are addresses of the signing key.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Paths {
+    /// The paying address. It is `None` on Bitcoin, where all inputs pay together, and before edition 3.
+    pub from: Option<DerivationPath>,
+    /// The receiving address, if the node has derived it.
+    pub to: Option<DerivationPath>,
 }
 
 /// An asset as the chain names it; the bundle's `assets.toml` gives it a symbol and decimals.
@@ -177,7 +200,7 @@ pub struct RawFacts {
 }
 
 /// A transaction whose effect could not be decoded.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct OpaqueFacts {
     /// CAIP-2 chain, if known.
     pub chain: String,
@@ -187,4 +210,20 @@ pub struct OpaqueFacts {
     pub description: String,
     /// The call, if its selector is not a standard one. A bundle with the contract's ABI may decode it.
     pub call: Option<UndecodedCall>,
+    /// From edition 3: the payments of the call, if the bundle lists its contracts for batches.
+    pub batch: Option<Box<Batch>>,
+    /// From edition 3: the name of each Solana instruction in order, such as `Stake.Deactivate`, or the Tron contract
+    /// type. Empty on other chains.
+    pub instructions: Vec<String>,
+    /// The most that the key pays in fees, in the chain's native smallest unit. Only edition 3 uses it.
+    pub fee_max: Amount,
+    /// When the chain stops accepting the transaction. Only edition 3 uses it.
+    pub expiry: Expiry,
+}
+
+impl OpaqueFacts {
+    /// The facts of a transaction about which nothing else is known.
+    pub fn new(chain: impl Into<String>, to: impl Into<String>, description: impl Into<String>) -> Self {
+        Self { chain: chain.into(), to: to.into(), description: description.into(), ..Self::default() }
+    }
 }

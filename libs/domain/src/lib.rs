@@ -24,7 +24,9 @@ pub use crypto::{dsse, ed25519, jwk, spki};
 pub use facts::{account, currency};
 pub use keys::{backup_image, hsm_key, hsm_object, kek, key, token, wrap};
 pub use limits::{limit, reservation};
-pub use request::{approval, cancel, detached, inherited, intent, jwt, passkey, reason, signatures, solana, source};
+pub use request::{
+    approval, cancel, detached, inherited, intent, jwt, passkey, reason, signatures, solana, source, transaction,
+};
 pub use signing::{evidence, outcome, vote};
 
 pub use account::{Account, Agent};

@@ -11,3 +11,4 @@ pub mod reason;
 pub mod signatures;
 pub mod solana;
 pub mod source;
+pub mod transaction;

@@ -121,6 +121,30 @@ pub struct SolanaSigner {
     #[prost(uint32, repeated, tag = "1")]
     pub path: ::prost::alloc::vec::Vec<u32>,
 }
+/// The content of the exact action `sign_transaction`, whose category is `sign`. It signs a Tron transaction, or a
+/// transaction of any chain that pays the key's own addresses. It must be encoded canonically, and requires bundle
+/// edition 3. The intent's whole `content` may be detached.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactionBody {
+    /// The format of `content`: evm-transaction, typed-data, psbt, solana-transaction or tron-transaction.
+    #[prost(string, tag = "1")]
+    pub format: ::prost::alloc::string::String,
+    /// The receiving paths: the full paths of the key's own addresses that the transaction pays. There are at most 500,
+    /// each named once. Nodes derive the addresses themselves.
+    #[prost(message, repeated, tag = "2")]
+    pub receiving_paths: ::prost::alloc::vec::Vec<PathBody>,
+    /// The content that an intent of that format would have: kind 1, 50, 60 or 62. For Tron, it is the transaction's
+    /// `raw_data` in protobuf encoding.
+    #[prost(bytes = "vec", tag = "3")]
+    pub content: ::prost::alloc::vec::Vec<u8>,
+}
+/// A derivation path.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PathBody {
+    /// At most 5 non-hardened BIP-32 indices. Empty selects the key itself.
+    #[prost(uint32, repeated, tag = "1")]
+    pub steps: ::prost::alloc::vec::Vec<u32>,
+}
 /// The content of an intent that creates a threshold key.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeySpecBody {

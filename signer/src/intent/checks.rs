@@ -63,7 +63,7 @@ fn check_current(intent: &Intent, now: UnixMillis) -> Result<(), Refusal> {
     if now.minus(CLOCK_TOLERANCE_MS) >= intent.expires_at {
         // Use a distinct error, because the client must not resubmit the same transaction in a new intent, as it would
         // after `EXPIRED`.
-        let is_stale = intent.wallet_format().is_some_and(|format| tally_chains::expires(format, &intent.content));
+        let is_stale = intent.wallet_format().is_some_and(|format| tally_chains::expires(format, intent.payload()));
         return Err(if is_stale { Reason::BlockhashExpired } else { Reason::Expired }.into());
     }
     Ok(())

@@ -5,7 +5,7 @@ use crate::intent::check_purpose;
 use tally_chains::{ChainError, Decoded, Wallet, decode_as, decode_hsm_as};
 use tally_domain::key::KeyRecord;
 use tally_domain::reason::ExactReason;
-use tally_domain::{Edition, HsmKeyRecord, Intent, PayloadKind, Reason, Refusal, Scheme, WalletFormat};
+use tally_domain::{DerivationPath, Edition, HsmKeyRecord, Intent, PayloadKind, Reason, Refusal, Scheme, WalletFormat};
 
 /// The payload as a threshold key signs it.
 pub(crate) fn for_threshold_key(edition: Edition, intent: &Intent, record: &KeyRecord) -> Result<Decoded, Refusal> {
@@ -19,14 +19,16 @@ pub(crate) fn for_threshold_key(edition: Edition, intent: &Intent, record: &KeyR
     if is_trial && !intent.path.is_root() {
         return Err(refusal(ChainError::Trial));
     }
+    let receiving_paths = receiving_paths(edition, intent)?;
+    let (public_key, account) = (record.public_key.clone(), intent.path.clone());
+    let wallet = Wallet { scheme: record.scheme, public_key, chain_code: Some(record.chain_code), account };
     if let PayloadKind::Wallet(kind) = kind {
-        let (public_key, account) = (record.public_key.clone(), intent.path.clone());
-        let wallet = Wallet { scheme: record.scheme, public_key, chain_code: Some(record.chain_code), account };
-        return for_wallet(edition, kind, intent, &wallet);
+        return for_wallet(edition, kind, intent, &wallet, &receiving_paths);
     }
     let decoded = decode_as(edition, kind, record.scheme, &intent.chain, intent.payload()).map_err(refusal)?;
     let decoded = Decoded { jobs: decoded.jobs.within(&intent.path).map_err(refusal)?, ..decoded };
-    Ok(decoded.with_signer_facts(edition, intent.payload(), || sender_public_key(record, intent)))
+    let decoded = decoded.with_signer_facts(edition, intent.payload(), || sender_public_key(record, intent));
+    decoded.with_receivers(edition, &wallet, &receiving_paths).map_err(refusal)
 }
 
 /// The payload as a key in an HSM signs it.
@@ -41,16 +43,35 @@ pub(crate) fn for_hsm_key(edition: Edition, intent: &Intent, record: &HsmKeyReco
     if !intent.path.is_root() {
         return Err(refusal(ChainError::HsmPath));
     }
+    let (receiving_paths, wallet) = (receiving_paths(edition, intent)?, Wallet::from_hsm_key(public_key));
     if let PayloadKind::Wallet(kind) = kind {
         let other_scheme = || refusal(ChainError::WalletScheme { main: kind.spec().family.spec().main });
-        return for_wallet(edition, kind, intent, &Wallet::from_hsm_key(public_key).ok_or_else(other_scheme)?);
+        return for_wallet(edition, kind, intent, &wallet.ok_or_else(other_scheme)?, &receiving_paths);
     }
     let decoded = decode_hsm_as(edition, kind, exact_key.scheme(), &intent.chain, intent.payload()).map_err(refusal)?;
-    Ok(decoded.with_signer_facts(edition, intent.payload(), || public_key.secp256k1_compressed()))
+    let decoded = decoded.with_signer_facts(edition, intent.payload(), || public_key.secp256k1_compressed());
+    // A key without a wallet cannot sign transactions.
+    let Some(wallet) = wallet else { return Ok(decoded) };
+    decoded.with_receivers(edition, &wallet, &receiving_paths).map_err(refusal)
 }
 
-fn for_wallet(edition: Edition, kind: WalletFormat, intent: &Intent, wallet: &Wallet) -> Result<Decoded, Refusal> {
-    let decoded = wallet.decode(edition, kind, &intent.chain, intent.payload()).map_err(refusal)?;
+/// The receiving paths of an intent. Older nodes refuse the action that carries them, even if it names none.
+fn receiving_paths(edition: Edition, intent: &Intent) -> Result<Vec<DerivationPath>, Refusal> {
+    match intent.transaction() {
+        Some(_) if edition < Edition::Three => Err(refusal(ChainError::NeedsEditionThree)),
+        transaction => Ok(transaction.map(|transaction| transaction.receiving_paths().to_vec()).unwrap_or_default()),
+    }
+}
+
+fn for_wallet(
+    edition: Edition,
+    kind: WalletFormat,
+    intent: &Intent,
+    wallet: &Wallet,
+    receiving_paths: &[DerivationPath],
+) -> Result<Decoded, Refusal> {
+    let decoded = wallet.decode_with_receivers(edition, kind, &intent.chain, intent.payload(), receiving_paths);
+    let decoded = decoded.map_err(refusal)?;
     Ok(Decoded { jobs: decoded.jobs.within(&intent.path).map_err(refusal)?, ..decoded })
 }
 

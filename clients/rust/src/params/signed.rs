@@ -28,7 +28,7 @@ impl SignedIntent {
         };
         let too_large = |want| ClientError::Order { field: "content", want };
         let mut envelope = seal(&intent);
-        if envelope.is_none() && intent.kind.payload().is_some_and(PayloadKind::may_be_detached) {
+        if envelope.is_none() && intent.payload_kind().ok().and_then(PayloadKind::detachable_since).is_some() {
             intent.detached = Some(ContentRef::of(&intent.content).ok_or(too_large("at most 16 MiB"))?);
             envelope = seal(&intent);
         }

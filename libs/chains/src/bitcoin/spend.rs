@@ -15,7 +15,7 @@ use crate::{ChainError, Decoded, Job, Jobs, Wallet};
 use bitcoin::consensus::serialize;
 use bitcoin::script::Instruction;
 use bitcoin::{Address, Script, TxOut};
-use tally_domain::facts::{AssetRef, Facts, OpaqueFacts, Payee, Payout, SelfPayment, SpendFacts, SpendTerms, TRANSFER};
+use tally_domain::facts::{AssetRef, Facts, OpaqueFacts, Paths, Payout, SpendFacts, SpendTerms};
 use tally_domain::{DerivationPath, ExactNetwork, Scheme};
 
 /// The maximum length of a DER-encoded low-s ECDSA signature, including its sighash type byte.
@@ -39,7 +39,8 @@ pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> 
         }
         jobs.extend(paths.into_iter().map(|path| Job { path, to_sign: coin.to_sign() }));
     }
-    let facts = facts(&psbt, &coins, ChangeDetector::new(keys, &inputs, &psbt.global), network)?;
+    let paths = inputs.iter().map(|input| input.path.clone()).collect();
+    let facts = facts(&psbt, &coins, paths, ChangeDetector::new(keys, &inputs, &psbt.global), network)?;
     Ok(Decoded { facts, jobs: Jobs::new(jobs)?, account_nonce: None })
 }
 
@@ -66,6 +67,7 @@ fn signing_paths(keys: &mut KeyDeriver<'_>, coin: &Coin<'_>, map: &Map<'_>) -> R
 fn facts(
     psbt: &Psbt<'_>,
     coins: &[Coin<'_>],
+    inputs: Vec<DerivationPath>,
     mut change: ChangeDetector<'_, '_, '_>,
     network: ExactNetwork,
 ) -> Result<Facts, BadPsbt> {
@@ -82,7 +84,8 @@ fn facts(
         fee,
         fee_rate: fee.div_ceil(virtual_bytes(psbt, coins)?),
         memos: Vec::new(),
-        terms: SpendTerms::Bitcoin { inputs: coins.len(), lock_time, exclusion_outpoint: anchor },
+        hints: Vec::new(),
+        terms: SpendTerms::Bitcoin { inputs, lock_time, exclusion_outpoint: anchor },
     };
     let mut opaque_output = None;
     for (index, (output, map)) in tx.output.iter().zip(&psbt.outputs).enumerate() {
@@ -92,7 +95,7 @@ fn facts(
     }
     Ok(opaque_output.map_or(Facts::Spend(facts), |index| {
         let why = format!("output {index} pays a script that has no address");
-        Facts::Opaque(OpaqueFacts { chain: network.chain().into(), to: String::new(), description: why, call: None })
+        Facts::Opaque(OpaqueFacts { fee_max: u128::from(fee).into(), ..OpaqueFacts::new(network.chain(), "", why) })
     }))
 }
 
@@ -112,13 +115,11 @@ fn add_output(
     if amount < min {
         return Err(PsbtFault::Dust { amount, min });
     }
-    if let Some(path) = change.change_path(script, map)? {
-        facts.retained.push(SelfPayment { asset, amount, path });
-        return Ok(true);
-    }
+    let change_path = change.change_path(script, map)?;
     let Ok(address) = Address::from_script(script, super::library_network(facts.network)) else { return Ok(false) };
-    let to = address.to_string();
-    facts.payouts.push(Payout { method: TRANSFER, asset, amount, to, payee: Payee::Wallet, decimals: None });
+    let list = if change_path.is_some() { &mut facts.retained } else { &mut facts.payouts };
+    let paths = Paths { from: None, to: change_path };
+    list.push(Payout { paths, ..Payout::transfer(asset, amount.into(), address.to_string()) });
     Ok(true)
 }
 

@@ -9,7 +9,7 @@ use super::unsigned::CommonFields;
 use super::{PERMIT2, allowance_cap, amount, lower_hex};
 use alloy_primitives::{Address, U256, hex};
 use alloy_sol_types::SolCall;
-use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef, Movement, STANDARD_SELECTORS};
+use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef, Movement, Paths, STANDARD_SELECTORS};
 
 /// Maximum number of calls in one `multicall`. Each is displayed and evaluated separately.
 const INNER_CALLS_MAX: usize = 32;
@@ -237,7 +237,13 @@ fn nft_asset(contract: Address, id: U256) -> AssetRef {
 }
 
 fn new_movement(asset: AssetRef, amount: Amount, from: Option<Address>, to: Address) -> Movement {
-    Movement { asset, amount, from: from.map(lower_hex).unwrap_or_default(), to: lower_hex(to) }
+    Movement {
+        asset,
+        amount,
+        from: from.map(lower_hex).unwrap_or_default(),
+        to: lower_hex(to),
+        paths: Paths::default(),
+    }
 }
 
 /// A default allowance: zero, granted by the key itself, with no expiry. Callers override the fields that differ.

@@ -13,8 +13,8 @@ use crate::wallet::memo;
 use crate::{ChainError, Decoded, Job, Jobs, ToSign, Wallet};
 use std::collections::BTreeMap;
 use tally_domain::facts::{
-    AssetRef, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, DurableNonce, Facts, OpaqueFacts, Payee, Payout, SelfPayment,
-    SpendFacts, SpendTerms, TRANSFER,
+    AssetRef, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, DurableNonce, Facts, OpaqueFacts, Paths, Payee, Payout, SpendFacts,
+    SpendTerms, TRANSFER,
 };
 use tally_domain::solana::SolanaTransaction;
 use tally_domain::{DerivationPath, ExactNetwork};
@@ -52,7 +52,7 @@ pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> 
         Err(Undecoded::Refused(bad)) => return Err(bad.into()),
         Err(Undecoded::Opaque { program, why }) => {
             let to = program.map(|program| address(&program)).unwrap_or_default();
-            Facts::Opaque(OpaqueFacts { chain: network.chain().into(), to, description: why, call: None })
+            Facts::Opaque(OpaqueFacts::new(network.chain(), to, why))
         }
     };
     let paths = message.signers.iter().filter_map(|signer| our_signers.get(signer).cloned());
@@ -132,8 +132,9 @@ impl FactsBuilder<'_> {
         };
         let fee = if fee_payer.is_some() { 0 } else { fee };
         let (payouts, self_payments, memos) = Default::default();
-        let terms = SpendTerms::Solana { fee_payer, rent: 0, nonce };
-        let mut facts = SpendFacts { network, payouts, retained: self_payments, fee, fee_rate, memos, terms };
+        let terms = SpendTerms::Solana { fee_payer, rent: 0, rent_bytes: 0, sponsored: Vec::new(), nonce };
+        let mut facts =
+            SpendFacts { network, payouts, retained: self_payments, fee, fee_rate, memos, hints: Vec::new(), terms };
         let owners = self.token_account_owners()?;
         for (index, call) in self.calls.iter().enumerate() {
             self.add_instruction(&mut facts, &owners, index, call)?;
@@ -213,13 +214,9 @@ impl FactsBuilder<'_> {
         index: usize,
         call: &Call<'_>,
     ) -> Result<(), Undecoded> {
-        let sol = |method, amount, to: &Key| Payout {
+        let sol = |method, amount: u64, to: &Key| Payout {
             method,
-            asset: AssetRef::Native,
-            amount,
-            to: address(to),
-            payee: Payee::Wallet,
-            decimals: None,
+            ..Payout::transfer(AssetRef::Native, amount.into(), address(to))
         };
         match *call {
             Call::Transfer { by, .. } | Call::CreateAccount { by, .. } | Call::TransferTokens { by, .. }
@@ -298,9 +295,7 @@ impl FactsBuilder<'_> {
     /// swept to the fee payer.
     fn record_payment(&self, facts: &mut SpendFacts, to: &Key, payout: Payout) {
         match self.own_path(to) {
-            Some(path) => {
-                facts.retained.push(SelfPayment { asset: payout.asset, amount: payout.amount, path: path.clone() })
-            }
+            Some(path) => facts.retained.push(Payout { paths: Paths { from: None, to: Some(path.clone()) }, ..payout }),
             None => facts.payouts.push(payout),
         }
     }

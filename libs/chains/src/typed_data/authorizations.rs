@@ -3,7 +3,7 @@
 use super::domain::Domain;
 use super::values::Values;
 use crate::evm::{amount, lower_hex};
-use tally_domain::facts::{AssetRef, Authorization, Movement};
+use tally_domain::facts::{AssetRef, Authorization, Movement, Paths};
 
 const TRANSFER: &str = "TransferWithAuthorization(address from,address to,uint256 value,uint256 validAfter,uint256 validBefore,bytes32 nonce)";
 /// As `TRANSFER`, but only `to` can submit it.
@@ -15,6 +15,7 @@ pub(super) fn authorization(domain: &Domain, encode_type: &str, values: Values<'
     match encode_type {
         TRANSFER | RECEIVE => {
             let movement = Movement {
+                paths: Paths::default(),
                 asset: AssetRef::Contract(domain.contract.map(lower_hex).unwrap_or_default()),
                 amount: amount(values.uint("value")?),
                 from: lower_hex(values.address("from")?),

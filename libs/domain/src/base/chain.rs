@@ -61,6 +61,13 @@ described! {
             schemes: &[Scheme::Ed25519],
             since: Edition::Two,
         },
+        Tron => FamilySpec {
+            namespace: "tron:",
+            main: ExactNetwork::Tron,
+            decimals: 6,
+            schemes: &[Scheme::EcdsaSecp256k1],
+            since: Edition::Three,
+        },
     }
 }
 
@@ -87,6 +94,9 @@ described! {
         Solana => network(ChainFamily::Solana, "solana", "solana:5eykt4UsFv8P8NJdTREpY1vzqKqZKvdp"),
         SolanaDevnet => network(ChainFamily::Solana, "solana-devnet", "solana:EtWTRABZaYq6iMfeYKouRu166VU2xqa1"),
         SolanaTestnet => network(ChainFamily::Solana, "solana-testnet", "solana:4uhcVJyU9pJkvQyS88uRDiswHXSCkY3z"),
+        Tron => network(ChainFamily::Tron, "tron", "tron:728126428"),
+        TronShasta => network(ChainFamily::Tron, "tron-shasta", "tron:2494104990"),
+        TronNile => network(ChainFamily::Tron, "tron-nile", "tron:3448148188"),
     }
 }
 
@@ -161,6 +171,7 @@ described! {
         BitcoinMessage => message(ChainFamily::Bitcoin, "bitcoin-message"),
         SolanaTransaction => transaction(ChainFamily::Solana, "solana-transaction"),
         SolanaMessage => message(ChainFamily::Solana, "solana-message"),
+        TronTransaction => transaction(ChainFamily::Tron, "tron-transaction"),
     }
 }
 

@@ -4,7 +4,7 @@
 //! In this file, a "permit" is a signed off-chain allowance such as ERC-2612, not a policy rule. A "domain" is an
 //! EIP-712 domain, and a "Safe" is the multi-owner wallet contract of that name.
 
-use super::{Amount, AssetRef, Movement, OnBehalf, SafeTransaction};
+use super::{Amount, AssetRef, Batch, Movement, OnBehalf, SafeTransaction};
 
 /// An allowance for someone to move an asset, now or later. The allowance itself moves nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +36,7 @@ pub enum AllowanceCap {
 
 /// An authorization of EIP-3009. Anyone can submit it to the token contract, which then moves value, once.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "facts hold it in a box")]
 pub enum Authorization {
     /// The authorization transfers ERC-20 tokens.
     Transfer {
@@ -73,8 +74,11 @@ pub struct TypedDataFacts {
     /// unknown.
     pub authorization: Option<Box<Authorization>>,
     /// The calls that a Safe would execute, if this is a Safe transaction. They are shown to approvers, but rules and
-    /// limits treat the effect as unknown.
+    /// limits treat the effect as unknown, unless `batch` applies.
     pub safe: Option<Box<SafeTransaction>>,
+    /// From edition 3: the payments of a Safe transaction or an ERC-4337 user operation, if the bundle lists its
+    /// contracts for batches.
+    pub batch: Option<Box<Batch>>,
     /// The account that has to sign a permit or an authorization, if it is not the signing key's own.
     pub on_behalf: Option<Box<OnBehalf>>,
     /// Every value of the message, by its path: `details.amount`, `to[0]`.

@@ -4,7 +4,7 @@ use crate::decimal;
 use ruint::aliases::U256;
 
 /// An unsigned 256-bit amount in the asset's smallest unit, big-endian.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default)]
 pub struct Amount(pub [u8; 32]);
 
 impl Amount {
@@ -14,6 +14,12 @@ impl Amount {
     /// Returns the amount if it fits in 128 bits.
     pub fn to_u128(self) -> Option<u128> {
         u128::try_from(self.to_u256()).ok()
+    }
+
+    /// Adds two amounts. A sum beyond 256 bits is [`Amount::MAX`].
+    #[must_use]
+    pub fn saturating_add(self, other: Self) -> Self {
+        Self(self.to_u256().saturating_add(other.to_u256()).to_be_bytes())
     }
 
     /// Converts units with `from` decimals to units with `to` decimals, rounding up. Returns `None` on overflow.

@@ -1,9 +1,10 @@
-//! Facts of Bitcoin and Solana transactions: payments to others, and value that returns to the key. Amounts are in the
-//! asset's smallest unit, which both chains count in 64 bits.
+//! Facts of Bitcoin, Solana and Tron transactions: payments to others, and value that returns to the key. Amounts are
+//! in the asset's smallest unit.
 
-use super::{AssetRef, MessageFacts};
+use super::{AssetRef, MessageFacts, Paths};
 use crate::base::chain::ExactNetwork;
 use crate::base::path::DerivationPath;
+use crate::base::time::UnixMillis;
 
 /// Method of a payment.
 pub const TRANSFER: &str = "transfer";
@@ -13,35 +14,45 @@ pub const CONSOLIDATE: &str = "consolidate";
 pub const CREATE_ACCOUNT: &str = "create-account";
 /// Method of the SOL payment that funds a new nonce account under the key's authority.
 pub const CREATE_NONCE_ACCOUNT: &str = "create-nonce-account";
+/// Method of closing a Solana token account. All of its SOL moves, and the transaction does not say how much that is.
+pub const CLOSE_ACCOUNT: &str = "close-account";
+/// Method of paying the fee for another party's Solana instructions.
+pub const SPONSOR: &str = "sponsor";
 
-/// A fully decoded Bitcoin or Solana transaction.
+/// A fully decoded Bitcoin, Solana or Tron transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SpendFacts {
     /// The network that the intent names. The policy checks it against the key's network.
     pub network: ExactNetwork,
-    /// Payments to others, in transaction order.
+    /// All payments that are not in `retained`, in transaction order.
     pub payouts: Vec<Payout>,
-    /// Payments to the key's own addresses.
-    pub retained: Vec<SelfPayment>,
-    /// The key's maximum additional cost: the fee, and on Solana the rent of the payees' token accounts.
+    /// Payments to those of the key's own addresses that an ordinary wallet treats as change. Each has `paths.to`. From
+    /// edition 3, the bundle may classify one as a consolidation, or as funding a deposit address.
+    pub retained: Vec<Payout>,
+    /// The key's maximum additional cost: the fee, and on Solana before edition 3 the rent of token accounts.
     pub fee: u64,
     /// Satoshis per virtual byte, rounded up, or micro-lamports per compute unit.
     pub fee_rate: u64,
     /// Memos and `OP_RETURN` data: text as it is, other bytes as `0x` and hex digits.
     pub memos: Vec<String>,
+    /// Advice for the client and the approvers, such as why an output was not recognised as change.
+    pub hints: Vec<String>,
     /// Chain-specific details.
     pub terms: SpendTerms,
 }
 
-/// One payment to somebody else.
+/// One payment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Payout {
-    /// [`TRANSFER`], [`CREATE_ACCOUNT`] or [`CREATE_NONCE_ACCOUNT`].
+    /// [`TRANSFER`], [`CREATE_ACCOUNT`], [`CREATE_NONCE_ACCOUNT`] or [`CLOSE_ACCOUNT`].
     pub method: &'static str,
-    /// The native coin, or an SPL token's mint.
+    /// The native coin, an SPL token's mint, or a TRC-20 contract.
     pub asset: AssetRef,
-    /// The amount, in the asset's smallest unit.
-    pub amount: u64,
+    /// The amount, in the asset's smallest unit. It is 0 for [`CLOSE_ACCOUNT`].
+    pub amount: u128,
+    /// From edition 3: the size of a new Solana account, including its overhead. Its rent at the bundle's price is paid
+    /// in addition to `amount`.
+    pub rent_bytes: u64,
     /// The payee's address. For an SPL token, this is the owner of the token account if ownership is proven.
     pub to: String,
     /// The kind of address in `to`.
@@ -49,6 +60,16 @@ pub struct Payout {
     /// The SPL token's decimals, if the instruction states them. The chain rejects a value that differs from the
     /// mint's.
     pub decimals: Option<u8>,
+    /// The key's own addresses among the payer and the payee.
+    pub paths: Paths,
+}
+
+impl Payout {
+    /// A transfer to an ordinary address that is not known to be the key's own.
+    pub fn transfer(asset: AssetRef, amount: u128, to: String) -> Self {
+        let (payee, paths) = (Payee::Wallet, Paths::default());
+        Self { method: TRANSFER, asset, amount, rent_bytes: 0, to, payee, decimals: None, paths }
+    }
 }
 
 /// The kind of a payee's address.
@@ -60,17 +81,9 @@ pub enum Payee {
     ProgramAddress,
     /// A token account whose owner is not known.
     TokenAccount,
-}
-
-/// Value that goes to an address of the key itself.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SelfPayment {
-    /// The native coin, or an SPL token's mint.
-    pub asset: AssetRef,
-    /// The amount, in the asset's smallest unit.
-    pub amount: u64,
-    /// The derivation path of the receiving address.
-    pub path: DerivationPath,
+    /// From edition 3: the key's own Bitcoin address at a path that ordinary wallets do not scan. The coins would go
+    /// unnoticed unless the bundle declares the path.
+    Unscanned,
 }
 
 /// The chain-specific details of a transaction.
@@ -78,8 +91,8 @@ pub struct SelfPayment {
 pub enum SpendTerms {
     /// Details of a Bitcoin transaction.
     Bitcoin {
-        /// The number of inputs.
-        inputs: usize,
+        /// The derivation path of each input.
+        inputs: Vec<DerivationPath>,
         /// The lock time, or 0 if none applies. A value below 500,000,000 is a block height, and any other is in Unix
         /// seconds.
         lock_time: u32,
@@ -90,11 +103,54 @@ pub enum SpendTerms {
     Solana {
         /// The account that pays the fee, unless it is the key's own.
         fee_payer: Option<String>,
-        /// The part of the fee that is rent for token accounts.
+        /// Before edition 3: the part of the fee that is rent for token accounts.
         rent: u64,
+        /// From edition 3: the total size of those accounts, including their overhead. Their rent at the bundle's price
+        /// is added to the fee.
+        rent_bytes: u64,
+        /// From edition 3: the other parties whose instructions the key pays the fee for.
+        sponsored: Vec<String>,
         /// The durable nonce that replaces the recent blockhash. A transaction with one does not expire.
         nonce: Option<DurableNonce>,
     },
+    /// Details of a Tron transaction.
+    Tron {
+        /// The time from which the chain refuses the transaction.
+        expires_at: UnixMillis,
+        /// The most TRX that a contract call may burn for energy, in sun. It is part of the fee.
+        fee_limit: u64,
+        /// The delegation, if the transaction is one. It then has no payments.
+        delegation: Option<Delegation>,
+    },
+}
+
+/// Lends the energy or bandwidth of staked TRX to one of the key's own addresses, or takes it back. No TRX moves.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Delegation {
+    /// `delegate` or `undelegate`.
+    pub method: &'static str,
+    /// `energy` or `bandwidth`.
+    pub resource: &'static str,
+    /// The staked TRX whose resource is lent, in sun.
+    pub amount: u64,
+    /// The address that borrows the resource.
+    pub to: String,
+    /// The paths of the lender and the borrower.
+    pub paths: Paths,
+    /// The number of blocks for which the resource cannot be taken back.
+    pub lock_blocks: u64,
+}
+
+/// When a chain stops accepting a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Expiry {
+    /// It stays valid until it or a conflicting transaction is executed.
+    #[default]
+    Never,
+    /// It expires 150 Solana blocks after its blockhash, which is too soon for approvers.
+    Blockhash,
+    /// It states its own expiry time.
+    At(UnixMillis),
 }
 
 /// A durable nonce of Solana.
@@ -108,35 +164,38 @@ pub struct DurableNonce {
 }
 
 impl SpendFacts {
-    /// The total of one asset that is paid to others.
-    pub fn total_paid(&self, asset: &AssetRef) -> u128 {
-        self.payouts.iter().filter(|payout| payout.asset == *asset).map(|payout| u128::from(payout.amount)).sum()
-    }
-
-    /// The total of one asset that is paid to the key's own addresses.
-    pub fn retained(&self, asset: &AssetRef) -> u128 {
-        self.retained
-            .iter()
-            .filter(|retained| retained.asset == *asset)
-            .map(|retained| u128::from(retained.amount))
-            .sum()
-    }
-
     /// The durable nonce, if the transaction has one.
     pub fn nonce(&self) -> Option<&DurableNonce> {
         match &self.terms {
             SpendTerms::Solana { nonce, .. } => nonce.as_ref(),
-            SpendTerms::Bitcoin { .. } => None,
+            SpendTerms::Bitcoin { .. } | SpendTerms::Tron { .. } => None,
         }
     }
 
-    /// Whether the transaction expires 150 blocks after its blockhash, a minute or two after it was built.
-    pub fn expires(&self) -> bool {
-        matches!(self.terms, SpendTerms::Solana { nonce: None, .. })
+    /// When the chain stops accepting the transaction.
+    pub fn expiry(&self) -> Expiry {
+        match self.terms {
+            SpendTerms::Solana { nonce: None, .. } => Expiry::Blockhash,
+            SpendTerms::Tron { expires_at, .. } => Expiry::At(expires_at),
+            SpendTerms::Solana { .. } | SpendTerms::Bitcoin { .. } => Expiry::Never,
+        }
     }
 
-    /// The method of the transaction if it pays nobody.
+    /// The other parties whose instructions the key pays the fee for.
+    pub fn sponsored(&self) -> &[String] {
+        if let SpendTerms::Solana { sponsored, .. } = &self.terms { sponsored } else { &[] }
+    }
+
+    /// The delegation of a Tron resource, if the transaction is one.
+    pub fn delegation(&self) -> Option<&Delegation> {
+        if let SpendTerms::Tron { delegation, .. } = &self.terms { delegation.as_ref() } else { None }
+    }
+
+    /// The method of the transaction if it pays nobody, or sponsors another party.
     pub fn method_without_payee(&self) -> &'static str {
+        if !self.sponsored().is_empty() {
+            return SPONSOR;
+        }
         if self.retained.is_empty() && self.nonce().is_some() { super::CANCEL_NONCE } else { CONSOLIDATE }
     }
 }

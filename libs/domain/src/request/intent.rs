@@ -115,8 +115,12 @@ fn detached(body: &IntentBody) -> Result<Option<ContentRef>, BadIntent> {
     if body.content_sha256.is_empty() && body.content_size == 0 {
         return Ok(None);
     }
-    let kind = ContentKind::from_number(body.kind).and_then(ContentKind::payload);
-    let detachable = body.action == Action::Sign.number() && kind.is_some_and(PayloadKind::may_be_detached);
+    // Of the exact actions only `sign_transaction` may be detached, which `Intent::attach` checks.
+    let may_be_detached = |kind: ContentKind| {
+        kind == ExactAction::KIND || kind.payload().and_then(PayloadKind::detachable_since).is_some()
+    };
+    let detachable =
+        body.action == Action::Sign.number() && ContentKind::from_number(body.kind).is_some_and(may_be_detached);
     let sha256 = Digest::from_slice(&body.content_sha256).filter(|_| detachable && body.content.is_empty());
     let sha256 = sha256.ok_or(BadIntent::Field { field: "content_sha256" })?;
     ContentRef::new(sha256, body.content_size).map(Some).ok_or(BadIntent::Field { field: "content_size" })
@@ -211,12 +215,14 @@ impl Intent {
     /// Attaches the detached content.
     ///
     /// # Errors
-    /// [`BadIntent::Field`] unless it has the hash and the size that the intent names.
+    /// [`BadIntent::Field`] unless it has the hash and the size that the intent names, and may be detached.
     pub fn attach(self, content: Vec<u8>) -> Result<Self, BadIntent> {
-        match self.detached {
-            Some(content_ref) if content_ref.matches(&content) => Ok(Self { content, ..self }),
-            _ => Err(BadIntent::Field { field: "content_sha256" }),
+        if !self.detached.is_some_and(|content_ref| content_ref.matches(&content)) {
+            return Err(BadIntent::Field { field: "content_sha256" });
         }
+        let intent = Self { content, ..self };
+        let is_other_action = intent.kind == ExactAction::KIND && intent.transaction().is_none();
+        if is_other_action { Err(BadIntent::Field { field: "content" }) } else { Ok(intent) }
     }
 
     fn from_body(b: IntentBody) -> Result<Self, BadIntent> {

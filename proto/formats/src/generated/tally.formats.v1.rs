@@ -230,6 +230,27 @@ pub struct SolanaSignerBody {
     #[prost(uint32, repeated, tag = "1")]
     pub path: ::prost::alloc::vec::Vec<u32>,
 }
+/// The content of the exact action `sign_transaction`, whose category is `sign`. The public API calls it
+/// `tally.v1.TransactionBody`.
+#[derive(Clone, PartialEq, Eq, ::prost::Message)]
+pub struct TransactionBody {
+    /// The format of `content`: evm-transaction, typed-data, psbt, solana-transaction or tron-transaction.
+    #[prost(string, tag = "1")]
+    pub format: ::prost::alloc::string::String,
+    /// The paths of the key's own addresses that the transaction pays: at most 500, each named once.
+    #[prost(message, repeated, tag = "2")]
+    pub receiving_paths: ::prost::alloc::vec::Vec<PathBody>,
+    /// The content that an intent of that format would have. For Tron, it is the transaction's `raw_data`.
+    #[prost(bytes = "vec", tag = "3")]
+    pub content: ::prost::alloc::vec::Vec<u8>,
+}
+/// A derivation path. The public API calls it `tally.v1.PathBody`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PathBody {
+    /// At most 5 non-hardened BIP-32 indices. Empty selects the key itself.
+    #[prost(uint32, repeated, tag = "1")]
+    pub steps: ::prost::alloc::vec::Vec<u32>,
+}
 /// The content of the exact action `sign_jwt`, whose category is `sign`. The public API calls it `tally.v1.JwtBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JwtBody {

@@ -59,7 +59,7 @@ fn differing_field(intent: &Intent, request: &RequestKey, completion: &Completio
         }
         // The transaction determines which child keys sign, and the audit does not decode it. Only the path prefix is
         // checked here. The signed digests are compared with the votes separately.
-        signatures if intent.wallet_format().is_some_and(|format| !format.is_message()) => {
+        signatures if may_have_several_signers(intent) => {
             signatures.iter().any(|logged| !logged.path.steps().starts_with(intent.path.steps())).then_some("path")
         }
         [only] if intent.payload_kind().is_ok_and(|kind| kind == PayloadKind::Jwt) => {
@@ -69,6 +69,13 @@ fn differing_field(intent: &Intent, request: &RequestKey, completion: &Completio
         [only] => (only.path != intent.path).then_some("path"),
         _ => Some("content"),
     }
+}
+
+/// Whether the intent is for a transaction that child keys may sign. The format of a detached `sign_transaction` is in
+/// its content, which the audit does not keep.
+fn may_have_several_signers(intent: &Intent) -> bool {
+    let is_detached_transaction = intent.kind == tally_domain::ExactAction::KIND && intent.detached.is_some();
+    is_detached_transaction || intent.wallet_format().is_some_and(|format| !format.is_message())
 }
 
 /// Whether the signatures are exactly those of the intent's list of raw digests, in its order.

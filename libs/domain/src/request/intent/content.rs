@@ -6,9 +6,11 @@
 use super::{Action, ContentKind, ExactAction, Intent};
 use crate::base::chain::WalletFormat;
 use crate::base::digest::Digest;
+use crate::base::edition::Edition;
 use crate::base::exact_scheme::ExactPurpose;
 use crate::base::scheme::Purpose;
 use crate::request::reason::Refusal;
+use crate::request::transaction::TransactionContent;
 
 /// The kind of content that a key signs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,9 +48,12 @@ impl ExactAction {
 
     /// Signs a JSON Web Token. The content is a [`crate::request::jwt::JwtContent`].
     pub const SIGN_JWT: Self = Self::new("sign_jwt", Action::Sign);
+
+    /// Signs a Tron transaction, or any transaction with receiving paths. The content is a [`TransactionContent`].
+    pub const SIGN_TRANSACTION: Self = Self::new("sign_transaction", Action::Sign);
 }
 
-/// The exact actions whose content is a payload.
+/// The exact actions whose whole content is a payload.
 const EXACT_PAYLOADS: [(ExactAction, PayloadKind); 3] = [
     (ExactAction::SIGN_BIP137, PayloadKind::Bip137Message),
     (ExactAction::SIGN_TRIAL, PayloadKind::Trial),
@@ -115,12 +120,14 @@ impl PayloadKind {
         }
     }
 
-    /// Whether this kind of payload may be detached from its intent. The other decoders are designed for at most 64
-    /// KiB.
-    pub fn may_be_detached(self) -> bool {
+    /// The first edition in which this kind of payload may be detached from its intent, if there is one. The other
+    /// decoders are designed for at most 64 KiB.
+    pub fn detachable_since(self) -> Option<Edition> {
         match self {
-            Self::Wallet(format) => format.spec().may_be_detached,
-            other => other == Self::Iso20022,
+            Self::Wallet(format) => format.spec().may_be_detached.then_some(Edition::Two),
+            Self::Iso20022 => Some(Edition::Two),
+            Self::EvmTransaction | Self::TypedData => Some(Edition::Three),
+            _ => None,
         }
     }
 
@@ -169,7 +176,14 @@ impl ContentKind {
 impl Intent {
     /// The format of the content, if it can only be decoded together with the key's own addresses.
     pub fn wallet_format(&self) -> Option<WalletFormat> {
-        if let Some(PayloadKind::Wallet(format)) = self.kind.payload() { Some(format) } else { None }
+        let kind = self.kind.payload().or_else(|| Some(self.transaction()?.kind()));
+        if let Some(PayloadKind::Wallet(format)) = kind { Some(format) } else { None }
+    }
+
+    /// The content of the exact action `sign_transaction`, if the intent asks for that.
+    pub fn transaction(&self) -> Option<TransactionContent> {
+        let may_be_transaction = self.action == Action::Sign && self.kind == ExactAction::KIND;
+        may_be_transaction.then(|| TransactionContent::from_intent_content(&self.content))?
     }
 
     /// The kind of the payload that this intent asks to sign.
@@ -183,7 +197,8 @@ impl Intent {
         self.kind.payload().or_else(|| Some(self.exact_payload()?.0)).ok_or_else(|| Refusal::malformed("kind"))
     }
 
-    /// The payload of [`Intent::payload_kind`]. It is the content, without the name of an exact action.
+    /// The payload of [`Intent::payload_kind`]. It is the content, without the name of an exact action and without
+    /// receiving paths.
     pub fn payload(&self) -> &[u8] {
         self.exact_payload().map_or(&self.content, |(_, payload)| payload)
     }
@@ -198,11 +213,11 @@ impl Intent {
         if self.kind != ExactAction::KIND {
             return None;
         }
-        EXACT_PAYLOADS.into_iter().find_map(|(action, kind)| {
-            // The action's own content is the last field of the encoding.
-            let start = self.content.len().checked_sub(self.exact_content(action).ok()?.len())?;
-            Some((kind, self.content.get(start..)?))
-        })
+        let whole = |(action, kind)| Some((kind, self.exact_content(action).ok()?.len()));
+        let transaction = self.transaction().map(|transaction| (transaction.kind(), transaction.payload().len()));
+        let (kind, length) = transaction.or_else(|| EXACT_PAYLOADS.into_iter().find_map(whole))?;
+        // The payload is the last field of the encoding.
+        Some((kind, self.content.get(self.content.len().checked_sub(length)?..)?))
     }
 
     /// Returns the encoded request parameters of `action`.

@@ -44,6 +44,11 @@ impl ExactAction {
     pub fn encode(self, content: Vec<u8>) -> Vec<u8> {
         ExactContent { action: self.name.into(), content }.encode_to_vec()
     }
+
+    /// The inverse of [`ExactAction::encode`]. Returns `None` for the content of any other action.
+    pub(crate) fn decode(self, content: &[u8]) -> Option<Vec<u8>> {
+        decode_canonical::<ExactContent>(content).ok().filter(|exact| exact.action == self.name).map(|e| e.content)
+    }
 }
 
 impl Intent {
