@@ -7,6 +7,7 @@ mod address;
 mod admins;
 pub(crate) mod aliases;
 mod assets;
+mod batches;
 mod ceremonies;
 mod console;
 mod content;
@@ -30,18 +31,20 @@ pub(crate) mod rules;
 mod signed;
 mod size;
 pub(crate) mod vocabulary;
+mod wallets;
 mod warnings;
 
 pub(crate) use abi::{ArgType, Value};
 pub(crate) use address::{address_in, address_problem, any_address, has_bad_checksum, read_any as read_address};
 pub(crate) use assets::{Asset, AssetAmount, Assets};
+pub(crate) use batches::BatchReading;
 pub(crate) use contracts::{CALLS, Call, Contracts, is_call};
 pub(crate) use durations::DAY_MS;
 pub(crate) use groups::{Approver, Groups};
 pub(crate) use keys::KeyNames;
 pub(crate) use limits::{Cap, GroupBy, Limit, Scope, exact_units, numbers as limit_numbers};
 pub(crate) use lists::{ACCOUNT_FORM, ListEntry, Lists, iban, line_entry};
-pub(crate) use networks::{KeyNetwork, Networks};
+pub(crate) use networks::{KeyNetwork, Networks, RENT_PER_BYTE_DEFAULT};
 pub(crate) use parse::{
     NAME_FORM, Source, confusable_character, confusable_in_line, is_invisible, text as file_text, toml as read_toml,
     valid_name,
@@ -50,6 +53,7 @@ pub(crate) use quorums::{missing, parse as parse_quorums};
 pub(crate) use recipients::Recipients;
 pub(crate) use risk_providers::{RiskProvider, RiskProviders};
 pub(crate) use routes::Routes;
+pub(crate) use wallets::{KeyPaths, PathRole, Wallets};
 pub(crate) use warnings::Warnings;
 
 pub use admins::Admins;
@@ -95,6 +99,7 @@ pub(crate) const LIMITS: &str = "limits.toml";
 pub(crate) const GROUPS: &str = "groups.toml";
 pub(crate) const CONTRACTS: &str = "contracts.toml";
 pub(crate) const NETWORKS: &str = "networks.toml";
+pub(crate) const WALLETS: &str = "wallets.toml";
 pub(crate) const SOURCES: &str = "sources.toml";
 pub(crate) const CONSOLE: &str = "console.toml";
 pub(crate) const ROUTES: &str = "routes.toml";
@@ -118,6 +123,7 @@ pub struct Bundle {
     pub(crate) assets: Assets,
     pub(crate) contracts: Contracts,
     pub(crate) networks: Networks,
+    pub(crate) wallets: Wallets,
     pub(crate) risk_providers: RiskProviders,
     pub(crate) routes: Routes,
     pub(crate) recipients: Recipients,

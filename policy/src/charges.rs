@@ -3,18 +3,18 @@
 //! A request is first split into *activities*. An activity is a *movement* (one transfer of one asset to one payee), an
 //! allowance, a fee, or an operation that moves no value. Each activity is matched against each limit.
 
-use crate::bundle::actions::{EXPORT, FORWARD, PROVE_RESERVES, SIGN_BIP137, SIGN_JWT, SIGN_TRIAL, UPDATE_CARD};
-use crate::bundle::{AssetAmount, Bundle, CALLS, Cap, GroupBy, Limit, ListEntry, Scope};
+mod activities;
+
+use crate::bundle::actions::{CONSOLIDATE, FEE};
+use crate::bundle::{Bundle, Cap, GroupBy, Limit, ListEntry, Scope};
 use crate::request::{DecisionRequest, PolicyAction};
+use activities::{Activity, Outflow, activities};
 use std::collections::BTreeMap;
-use tally_domain::facts::{
-    Allowance, Amount, AssetRef, Authorization, Facts, Movement, OpaqueFacts, PaymentFacts, SpendFacts, SpendTerms,
-    TransactionFacts, TypedDataFacts,
-};
+use tally_domain::facts::{Allowance, Amount, Authorization, Facts, SpendFacts, SpendTerms};
 use tally_domain::limit::NamedBucket;
 use tally_domain::reservation::{BUCKETS_MAX, authorized_payment, permit_nonce, spent_coin};
-use tally_domain::token::{CardAmount, ForwardFacts};
-use tally_domain::{Account, Action, BucketId, Charge, Digest, Edition, LimitId};
+use tally_domain::token::ForwardFacts;
+use tally_domain::{Account, BucketId, Charge, Digest, Edition, LimitId};
 
 /// Why a limit can never allow a request, regardless of its remaining budget.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -59,8 +59,9 @@ impl OverLimit {
 /// stream of cards counts as the maximum number of cards that it may contain, and so does an export. A forward is
 /// charged its amount, on the limits for its currency.
 ///
-/// On Bitcoin and Solana the fee is also charged, on amount limits that are not per payee. On EVM chains the fee is not
-/// charged, and rules bound it instead.
+/// On Bitcoin, Solana and Tron the fee of a payment is also charged, on amount limits that are not per payee. A limit
+/// for the action `fee` counts the fees of all transactions, on EVM chains too. A consolidation and its fee count only
+/// against limits that name `consolidate` or `fee`.
 ///
 /// Content that may move value without showing it (opaque transactions, calls of contracts, raw digests, typed data
 /// that is not understood, assets that `assets.toml` does not name) matches every asset, destination and list, and has
@@ -72,7 +73,7 @@ pub fn charges(bundle: &Bundle, request: &DecisionRequest<'_>) -> Result<Vec<Cha
     if bundle.limits.is_empty() {
         return Ok(Vec::new());
     }
-    let activities = activities(bundle, request.action);
+    let activities = activities(bundle, request);
     let mut buckets: BTreeMap<BucketId, Charge> = BTreeMap::new();
     for limit in &bundle.limits {
         for activity in activities.iter().filter(|activity| matches(bundle, request, limit, activity)) {
@@ -95,106 +96,6 @@ pub fn charges(bundle: &Bundle, request: &DecisionRequest<'_>) -> Result<Vec<Cha
         }
     }
     Ok(buckets.into_values().collect())
-}
-
-/// One separately charged part of a request.
-struct Activity<'a> {
-    action: &'static str,
-    outflow: Outflow<'a>,
-}
-
-enum Outflow<'a> {
-    /// Nothing of value.
-    Nothing,
-    /// This many cards of a token domain. They move no value.
-    Cards(u32),
-    /// An amount that a forward charges to a card.
-    CardCharge(CardAmount),
-    /// Something unknown, which may be of any value.
-    Unknown { to: &'a str },
-    /// An amount of an asset.
-    Asset { symbol: &'a str, decimals: u8, amount: Amount, to: &'a str },
-    /// A fee, which has no payee.
-    Fee { symbol: &'a str, decimals: u8, amount: Amount },
-}
-
-fn activities<'a>(bundle: &'a Bundle, action: PolicyAction<'a>) -> Vec<Activity<'a>> {
-    let one = |action, outflow| vec![Activity { action, outflow }];
-    match action {
-        PolicyAction::Sign(Facts::Transaction(tx)) => transaction(bundle, tx),
-        PolicyAction::Sign(Facts::Payment(payment)) => transfers(payment),
-        PolicyAction::Sign(Facts::TypedData(typed)) => typed_data(bundle, typed),
-        PolicyAction::Sign(Facts::Spend(spend)) => from_spend(bundle, spend),
-        PolicyAction::Sign(Facts::AddressProof(proof)) if proof.is_bip137 => one(SIGN_BIP137, Outflow::Nothing),
-        PolicyAction::Sign(Facts::Message(_) | Facts::AddressProof(_)) => one("sign_message", Outflow::Nothing),
-        PolicyAction::Sign(Facts::Reserves(_)) => one(PROVE_RESERVES, Outflow::Nothing),
-        PolicyAction::Sign(Facts::Trial(_)) => one(SIGN_TRIAL, Outflow::Nothing),
-        PolicyAction::Sign(Facts::Jwt(_)) => one(SIGN_JWT, Outflow::Nothing),
-        PolicyAction::Sign(Facts::Opaque(opaque)) => from_opaque(bundle, opaque),
-        PolicyAction::Sign(Facts::Raw(_)) => one("sign_raw", Outflow::Unknown { to: "" }),
-        PolicyAction::Sign(Facts::RawList(list)) => {
-            list.iter().flat_map(|_| one("sign_raw", Outflow::Unknown { to: "" })).collect()
-        }
-        PolicyAction::Wrap(facts) => one(facts.kind.as_str(), Outflow::Nothing),
-        PolicyAction::Token(facts) => match facts.action {
-            // These disclose no card number, and no limit may prevent a card token from being suspended or deleted.
-            Action::ShowToken | Action::SuspendToken | Action::ResumeToken | Action::DeleteToken => Vec::new(),
-            _ => one(facts.rule_action(), Outflow::Cards(facts.rows)),
-        },
-        PolicyAction::UpdateCard(_) => one(UPDATE_CARD, Outflow::Cards(1)),
-        PolicyAction::Forward(facts) => one(FORWARD, facts.amount.map_or(Outflow::Cards(1), Outflow::CardCharge)),
-        PolicyAction::Export(facts) => one(EXPORT, Outflow::Cards(facts.rows)),
-        // Limits bound the use of keys. Only rules govern creating, retiring, destroying or freezing a key, and a
-        // freeze must not have to wait for a window to pass.
-        PolicyAction::CreateKey(_)
-        | PolicyAction::ImportKey(..)
-        | PolicyAction::CreateHsmKey(_)
-        | PolicyAction::RetireKey(..)
-        | PolicyAction::ChangeShares(_)
-        | PolicyAction::CreateKek(_)
-        | PolicyAction::ChangeKek(..)
-        | PolicyAction::ManageDomain(..)
-        | PolicyAction::Freeze(_)
-        | PolicyAction::Unfreeze(..)
-        | PolicyAction::VetoPolicy(_) => Vec::new(),
-    }
-}
-
-/// Returns the activities of an opaque transaction. The value that a contract call moves is unknown even if its
-/// arguments are decoded. The native coin sent with the call is known.
-fn from_opaque<'a>(bundle: &'a Bundle, opaque: &'a OpaqueFacts) -> Vec<Activity<'a>> {
-    let (to, unknown) = (&opaque.to, Outflow::Unknown { to: &opaque.to });
-    let Some(Ok(call)) = bundle.contracts.decode_call(opaque) else {
-        return vec![Activity { action: "sign_opaque", outflow: unknown }];
-    };
-    let mut activities = vec![Activity { action: CALLS, outflow: unknown }];
-    if call.value != Amount::from(0) {
-        activities.push(asset_activity(
-            "sign",
-            bundle.assets.resolve(&opaque.chain, &AssetRef::Native, call.value),
-            to,
-            to,
-        ));
-    }
-    activities
-}
-
-/// Returns the outflows of a Bitcoin or Solana transaction. A transaction that pays nobody counts as one request.
-fn from_spend<'a>(bundle: &'a Bundle, spend: &'a SpendFacts) -> Vec<Activity<'a>> {
-    let resolve = |asset, units: u64| bundle.assets.resolve(spend.network.chain(), asset, u128::from(units).into());
-    let paid = spend.payouts.iter().map(|one| {
-        asset_activity("sign", resolve(&one.asset, one.amount), &one.to, one.asset.contract().unwrap_or(&one.to))
-    });
-    let fee = match resolve(&AssetRef::Native, spend.fee) {
-        Some(AssetAmount { asset, amount, .. }) => Activity {
-            action: "sign",
-            outflow: Outflow::Fee { symbol: &asset.symbol, decimals: asset.decimals, amount },
-        },
-        None => asset_activity("sign", None, "", ""),
-    };
-    paid.chain(spend.payouts.is_empty().then_some(Activity { action: "sign", outflow: Outflow::Nothing }))
-        .chain([fee])
-        .collect()
 }
 
 /// Returns a digest that identifies the content's effect, if the content itself guarantees that the effect happens at
@@ -226,59 +127,6 @@ pub fn single_use_id(bundle: &Bundle, facts: &Facts) -> Option<Digest> {
     }
 }
 
-fn typed_data<'a>(bundle: &'a Bundle, typed: &'a TypedDataFacts) -> Vec<Activity<'a>> {
-    let (action, contract) = ("sign_typed_data", typed.contract.as_str());
-    let is_token = || bundle.assets.find(&typed.chain, &AssetRef::Contract(contract.into())).is_some();
-    match typed.authorization.as_deref() {
-        Some(Authorization::Transfer { movement, .. }) => vec![from_movement(bundle, &typed.chain, movement)],
-        // Only a known ERC-20 token is certain to treat this message as a cancellation.
-        Some(Authorization::Cancelled) if is_token() => vec![Activity { action, outflow: Outflow::Nothing }],
-        _ if typed.allowances.is_empty() => vec![Activity { action, outflow: Outflow::Unknown { to: contract } }],
-        _ => typed.allowances.iter().map(|allowance| from_allowance(bundle, &typed.chain, allowance)).collect(),
-    }
-}
-
-fn from_movement<'a>(bundle: &'a Bundle, chain: &str, m: &'a Movement) -> Activity<'a> {
-    let resolved = bundle.assets.resolve(chain, &m.asset, m.amount);
-    asset_activity("sign", resolved, &m.to, m.asset.contract().unwrap_or(&m.to))
-}
-
-fn transaction<'a>(bundle: &'a Bundle, tx: &'a TransactionFacts) -> Vec<Activity<'a>> {
-    let movements = tx.movements.iter().map(|movement| from_movement(bundle, &tx.chain, movement));
-    movements.chain(tx.allowances.iter().map(|allowance| from_allowance(bundle, &tx.chain, allowance))).collect()
-}
-
-/// Returns the activity for an allowance, which counts as a payment to the spender.
-fn from_allowance<'a>(bundle: &'a Bundle, chain: &str, allowance: &'a Allowance) -> Activity<'a> {
-    let spender = &allowance.spender;
-    let contract = allowance.asset.contract().unwrap_or(spender);
-    asset_activity("sign_allowance", bundle.allowance_amount(chain, allowance), spender, contract)
-}
-
-/// A movement of an asset to `to`. If the bundle does not know the asset, the movement is opaque, and goes to the
-/// asset's contract.
-fn asset_activity<'a>(
-    action: &'static str,
-    resolved: Option<AssetAmount<'a>>,
-    to: &'a str,
-    contract: &'a str,
-) -> Activity<'a> {
-    match resolved {
-        Some(AssetAmount { asset, amount, .. }) => {
-            let outflow = Outflow::Asset { symbol: &asset.symbol, decimals: asset.decimals, amount, to };
-            Activity { action, outflow }
-        }
-        None => Activity { action: "sign_opaque", outflow: Outflow::Unknown { to: contract } },
-    }
-}
-
-fn transfers(payment: &PaymentFacts) -> Vec<Activity<'_>> {
-    let (symbol, decimals) = (payment.currency.code(), payment.currency.decimals());
-    let transfers = payment.blocks.iter().flat_map(|block| &block.transfers);
-    let outflow = transfers.map(|t| Outflow::Asset { symbol, decimals, amount: t.amount, to: t.creditor.as_str() });
-    outflow.map(|outflow| Activity { action: "sign_payment", outflow }).collect()
-}
-
 fn matches(bundle: &Bundle, request: &DecisionRequest<'_>, limit: &Limit, activity: &Activity<'_>) -> bool {
     let scope = &limit.scope;
     let field_matches = |named: &Option<String>, value: &str| named.as_ref().is_none_or(|name| name == value);
@@ -287,7 +135,7 @@ fn matches(bundle: &Bundle, request: &DecisionRequest<'_>, limit: &Limit, activi
     let in_scope = other.is_none()
         && field_matches(named, request.resource_name())
         && field_matches(&scope.client, request.client.as_str())
-        && field_matches(&scope.action, activity.action)
+        && scope.action.as_ref().map_or(![CONSOLIDATE, FEE].contains(&activity.action), |name| name == activity.action)
         && field_matches(&scope.route, forward(request).map_or("", |facts| facts.route.as_str()));
     in_scope
         && match &activity.outflow {
@@ -352,7 +200,7 @@ fn to_limit_units(amount: Amount, decimals: u8, limit_decimals: u8) -> Option<u1
 
 /// Returns the names of the limit buckets that a request counts against.
 pub fn buckets(bundle: &Bundle, request: &DecisionRequest<'_>) -> Vec<NamedBucket> {
-    let activities = activities(bundle, request.action);
+    let activities = activities(bundle, request);
     let mut buckets = BTreeMap::new();
     for limit in &bundle.limits {
         for activity in activities.iter().filter(|activity| matches(bundle, request, limit, activity)) {

@@ -5,7 +5,9 @@
 
 mod allowance;
 mod call;
+mod delegation;
 mod exact;
+mod movement;
 mod payment;
 mod pending;
 mod records;
@@ -16,19 +18,22 @@ mod wrap;
 use crate::amount::whole_units;
 use crate::approvals::{ApprovalRequirement, Approvals};
 use crate::attestations::{MissingAttestation, VerifiedAttestations};
-use crate::bundle::rules::Effect;
-use crate::bundle::{Asset, Bundle, actions};
+use crate::bundle::rules::{Effect, Rule};
+use crate::bundle::{Asset, BatchReading, Bundle, actions};
 use crate::charges::charges;
 use crate::request::{DecisionRequest, PolicyAction};
 use crate::summary::MESSAGE_DISPLAY_MAX_BYTES;
 use cedar_policy::{Context, Request, RestrictedExpression};
-use exact::ExactFields;
 use records::{bundle_record, hsm_spec_record, key_record, message_record, raw_record, scope_record, spec_record};
-use tally_domain::facts::{AddressProof, Amount, AssetRef, Facts, Movement, OpaqueFacts, TransactionFacts};
+use tally_domain::facts::{AddressProof, Amount, AssetRef, Facts, OpaqueFacts};
 use tally_domain::{ApproverName, ClientId, Edition, ExactNetwork, LimitId, Reason, UnixMillis};
 
 /// The maximum number of near misses in a denial. They go into the error's metadata, which gRPC limits to 8 KiB.
 pub const NEAR_MISSES_MAX: usize = 16;
+
+/// The only instruction name that rules see for opaque content that has none. With an empty set, a rule that lists the
+/// permitted instructions would permit such content.
+const UNKNOWN_INSTRUCTION: &str = "unknown";
 
 /// The outcome of a policy decision. There is no error case: a request that cannot be decided is denied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,8 +74,11 @@ pub struct Denial {
     /// Why a message does not count as text, if a rule may have denied it for that. The caller fills this in, because
     /// it has the message.
     pub why_not_text: Option<String>,
-    /// The payment in a Bitcoin or Solana transaction that the rules did not permit: its number (from 1) and its payee.
+    /// The payment in a batch, or in a Bitcoin, Solana or Tron transaction, that the rules did not permit: its number
+    /// (from 1) and its payee.
     pub payment: Option<String>,
+    /// Advice on what the wallet or the bundle may lack, such as why an output was not recognised as change.
+    pub hints: Vec<String>,
     /// The velocity limit that would deny the request even if its whole budget were free.
     pub limit: Option<LimitId>,
     /// The missing attestation that caused the denial, with [`Reason::StatementMissing`].
@@ -119,7 +127,7 @@ pub(crate) fn decide_ignoring_validity(
     now: UnixMillis,
 ) -> Decision {
     let by_rules = by_rules(bundle, request, approvals, now);
-    match (by_rules, charges(bundle, request)) {
+    let mut decision = match (by_rules, charges(bundle, request)) {
         (denied @ Decision::Deny(_), _) => denied,
         (_, Err(over)) => Decision::Deny(Denial {
             errors: vec![over.to_string()],
@@ -131,7 +139,11 @@ pub(crate) fn decide_ignoring_validity(
              short text with its SHA-256 instead"
         )),
         (decision, Ok(_)) => decision,
+    };
+    if let (Decision::Deny(denial), PolicyAction::Sign(facts)) = (&mut decision, request.action) {
+        denial.hints = movement::hints(bundle, request.key.as_str(), facts);
     }
+    decision
 }
 
 fn is_too_long_to_show(bundle: &Bundle, request: &DecisionRequest<'_>) -> bool {
@@ -152,6 +164,14 @@ fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approval
     {
         return Decision::Deny(*denied);
     }
+    if let PolicyAction::Sign(facts) = request.action
+        && let Some(reading) = bundle.contracts.batches.read(facts)
+    {
+        return match reading {
+            BatchReading::Decoded { calls, .. } => evaluator.batch(calls),
+            BatchReading::Opaque(opaque) => evaluator.opaque(&opaque),
+        };
+    }
     match request.action {
         PolicyAction::Sign(Facts::Transaction(tx)) => evaluator.transaction(tx),
         PolicyAction::Sign(Facts::Spend(spend)) => evaluator.spend(spend),
@@ -166,7 +186,9 @@ fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approval
         }
         PolicyAction::Sign(Facts::Trial(run)) => evaluator.evaluate(actions::SIGN_TRIAL, records::trial(run)),
         PolicyAction::Sign(Facts::Jwt(jwt)) => evaluator.evaluate(actions::SIGN_JWT, records::jwt(jwt)),
-        PolicyAction::Sign(Facts::Opaque(opaque)) => evaluator.opaque(opaque),
+        PolicyAction::Sign(Facts::Opaque(opaque)) => {
+            evaluator.before_expiry(opaque.expiry, || evaluator.opaque(opaque))
+        }
         PolicyAction::Sign(Facts::Raw(raw)) => evaluator.evaluate("sign_raw", raw_record(raw)),
         PolicyAction::Sign(Facts::RawList(list)) => {
             let each = list.iter().map(|raw| evaluator.evaluate("sign_raw", raw_record(raw)));
@@ -209,53 +231,6 @@ struct Evaluator<'a> {
 }
 
 impl Evaluator<'_> {
-    /// Each movement and each allowance is decided alone, and all must be permitted.
-    fn transaction(&self, tx: &TransactionFacts) -> Decision {
-        let movements = tx.movements.iter().map(|movement| self.movement(tx, movement));
-        let all = movements.chain(tx.allowances.iter().map(|allowance| self.transaction_allowance(tx, allowance)));
-        pending::combine(all).unwrap_or_else(|| deny_with_error("the transaction does nothing".into()))
-    }
-
-    fn movement(&self, tx: &TransactionFacts, movement: &Movement) -> Decision {
-        let Some(native) = self.native_asset(&tx.chain) else {
-            return self.opaque(&unknown_asset(&tx.chain, &movement.asset, &movement.to));
-        };
-        let same_asset = tx.movements.iter().filter(|other| other.asset.contract() == movement.asset.contract());
-        let counted = same_asset.filter_map(|other| self.bundle.assets.resolve(&tx.chain, &other.asset, other.amount));
-        let exact = ExactFields::for_evm(counted.map(|counted| counted.amount), tx.movements.len(), tx.fee_max);
-        self.decide_movement(&tx.chain, &tx.method, asset_decimal("fee", &tx.fee_max, native), movement, &exact)
-    }
-
-    /// Decides one movement, of a transaction or of typed data.
-    fn decide_movement(
-        &self,
-        chain: &str,
-        method: &str,
-        fee: Result<RestrictedExpression, String>,
-        movement: &Movement,
-        exact: &ExactFields<'_>,
-    ) -> Decision {
-        let Some(resolved) = self.bundle.assets.resolve(chain, &movement.asset, movement.amount) else {
-            return self.opaque(&unknown_asset(chain, &movement.asset, &movement.to));
-        };
-        let (amount, fee) = match (asset_decimal("amount", &resolved.amount, resolved.asset), fee) {
-            (Ok(amount), Ok(fee)) => (amount, fee),
-            (Err(too_large), _) | (_, Err(too_large)) => return deny_with_error(too_large),
-        };
-        let mut record = vec![
-            ("chain".into(), text(chain)),
-            ("method".into(), text(method)),
-            ("asset".into(), text(&resolved.asset.symbol)),
-            ("item".into(), text(&resolved.item)),
-            ("amount".into(), amount),
-            ("from".into(), self.address(&movement.from)),
-            ("to".into(), self.address(&movement.to)),
-            ("fee".into(), fee),
-        ];
-        record.extend(exact.fields(&resolved.amount));
-        self.evaluate("sign", record)
-    }
-
     fn native_asset(&self, chain: &str) -> Option<&Asset> {
         self.bundle.assets.find(chain, &AssetRef::Native)
     }
@@ -271,7 +246,13 @@ impl Evaluator<'_> {
             ),
             None => facts.description.clone(),
         };
-        let record = vec![("chain".into(), text(&facts.chain)), ("to".into(), self.address(&facts.to))];
+        let names = facts.instructions.iter().map(String::as_str);
+        let names = names.chain(facts.instructions.is_empty().then_some(UNKNOWN_INSTRUCTION));
+        let record = vec![
+            ("chain".into(), text(&facts.chain)),
+            ("to".into(), self.address(&facts.to)),
+            ("instructions".into(), RestrictedExpression::new_set(names.map(text))),
+        ];
         match self.evaluate("sign_opaque", record) {
             permitted @ (Decision::Permit { .. } | Decision::NeedsApproval(_)) => permitted,
             Decision::Deny(denied) => {
@@ -288,6 +269,11 @@ impl Evaluator<'_> {
     }
 
     fn evaluate(&self, action: &str, fields: Fields) -> Decision {
+        self.evaluate_with(action, fields, |permits| self.choose_permit(permits))
+    }
+
+    /// Evaluates the rules. If they permit the action, `choose` decides among the permits that match.
+    fn evaluate_with(&self, action: &str, fields: Fields, choose: impl FnOnce(&[&Rule]) -> Decision) -> Decision {
         let Some(request) = self.request(action, fields) else {
             return deny_with_error(format!("the facts do not fit the schema of action `{action}`"));
         };
@@ -299,7 +285,7 @@ impl Evaluator<'_> {
         let matched = result.decided_by.iter().filter(|_| !result.permitted);
         let forbids: Vec<_> = matched.chain(unattested(Effect::Forbid).map(|(rule, _)| rule)).collect();
         if result.permitted && result.errors.is_empty() && forbids.is_empty() {
-            return self.choose_permit(&result.decided_by);
+            return choose(&result.decided_by);
         }
         // Do not blame a missing attestation if a forbid matches or a rule fails to evaluate.
         let attestation_could_help = result.errors.is_empty() && (result.permitted || result.decided_by.is_empty());
@@ -360,6 +346,7 @@ impl Denial {
             why_opaque: None,
             why_not_text: None,
             payment: None,
+            hints: vec![],
             limit: None,
             attestation: None,
             rejected_by: vec![],
@@ -371,6 +358,11 @@ impl Denial {
 fn only_selects_keys(condition: &str) -> bool {
     ["resource == ", ".contains(resource)"].iter().any(|test| condition.contains(test))
         && !["context", "principal", "unless", "!"].iter().any(|word| condition.contains(word))
+}
+
+/// A denial by a built-in check, which no rule can override.
+fn builtin_denial(reason: Reason, why: String) -> Box<Denial> {
+    Box::new(Denial { errors: vec![why], ..Denial::with_reason(reason) })
 }
 
 fn deny_with_error(error: String) -> Decision {
@@ -389,7 +381,7 @@ fn unknown_asset(chain: &str, asset: &AssetRef, to: &str) -> OpaqueFacts {
         "" => format!("{what} cannot be valued, because the EIP-712 domain names no chain"),
         _ => format!("{what} is not in assets.toml"),
     };
-    OpaqueFacts { chain: chain.into(), to: to.into(), description: why, call: None }
+    OpaqueFacts::new(chain, to, why)
 }
 
 fn asset_kind(asset: &AssetRef) -> &'static str {

@@ -34,7 +34,7 @@ pub use nodes::node_change;
 pub use payees::AddressChange;
 pub use protective_rights::RevokedRight;
 
-use crate::bundle::{ASSETS, BUNDLE, Bundle, CONTRACTS, GROUPS, NETWORKS, ROSTER, SOURCES, format_duration};
+use crate::bundle::{ASSETS, BUNDLE, Bundle, CONTRACTS, GROUPS, NETWORKS, ROSTER, SOURCES, WALLETS, format_duration};
 use crate::edit::tables::PROVIDER;
 use protective_rights::ProtectiveRights;
 use std::collections::BTreeSet;
@@ -111,6 +111,7 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let changed = file_changes.into_iter().filter(|(changed, ..)| *changed);
     all.extend(changed.map(|(_, file, description)| Change::new(Direction::Permissive, file, "", description)));
     all.extend(networks(old, new));
+    all.extend(wallets(old, new));
     all.extend(ceremonies::changes(old, new));
     all.extend(risk_providers(old, new));
     all.extend(cards::changes(old, new));
@@ -173,6 +174,19 @@ fn networks(old: &Bundle, new: &Bundle) -> Vec<Change> {
         let description = format!("the network or network settings of key {key} have changed");
         (before != after).then(|| {
             Change::new(Direction::Permissive, NETWORKS, key, description).with_before_after(Some(before), Some(after))
+        })
+    };
+    keys.into_iter().filter_map(change).collect()
+}
+
+/// Every change of a path's role is permissive, because it moves payments to other rules and limits.
+fn wallets(old: &Bundle, new: &Bundle) -> Vec<Change> {
+    let keys: BTreeSet<_> = old.wallets.keys().chain(new.wallets.keys()).collect();
+    let change = |key| {
+        let [before, after] = [old, new].map(|bundle| bundle.wallets.get(key).to_string());
+        let description = format!("the treasury or deposit paths of key {key} have changed");
+        (before != after).then(|| {
+            Change::new(Direction::Permissive, WALLETS, key, description).with_before_after(Some(before), Some(after))
         })
     };
     keys.into_iter().filter_map(change).collect()

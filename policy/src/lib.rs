@@ -44,6 +44,7 @@ pub mod renewal;
 mod request;
 mod split;
 mod summary;
+mod transfers;
 mod unsatisfiable;
 
 pub use approvals::{

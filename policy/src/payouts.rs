@@ -1,8 +1,10 @@
 //! Lists a request's payments in one format for all chains and for banks. Ledgers and notifications use this; rules do
 //! not.
 
-use crate::bundle::Bundle;
+use crate::bundle::{BatchReading, Bundle};
 use crate::summary::sanitize;
+use crate::transfers::{Flow, Transfers};
+use tally_domain::KeyName;
 use tally_domain::facts::{Amount, AssetRef, Authorization, Facts};
 
 /// One payment.
@@ -24,8 +26,9 @@ pub struct Payout {
     pub payee: Option<String>,
 }
 
-/// Returns all outgoing payments of a request, excluding change, fees and allowances.
-pub fn payouts(bundle: &Bundle, facts: &Facts) -> Vec<Payout> {
+/// Returns all outgoing payments of a request, excluding change, consolidations, fees and allowances. Funding a deposit
+/// address is a payment, because its customer may be credited with it.
+pub fn payouts(bundle: &Bundle, key: &KeyName, facts: &Facts) -> Vec<Payout> {
     let payee = |to: &str| bundle.payee_name(to).map(sanitize);
     let on_chain = |asset: &AssetRef, amount: Amount, to: &str| {
         let resolved = bundle.assets.resolve(facts.chain(), asset, amount);
@@ -39,14 +42,20 @@ pub fn payouts(bundle: &Bundle, facts: &Facts) -> Vec<Payout> {
             payee: payee(to),
         }
     };
+    let paid = |transfers: Transfers<'_>| {
+        let outgoing = transfers.list.iter().filter(|one| matches!(one.flow, Flow::Payout | Flow::Funding));
+        outgoing.map(|one| on_chain(one.asset, one.amount, one.to)).collect()
+    };
+    let key = key.as_str();
+    if let Some(BatchReading::Decoded { calls, .. }) = bundle.contracts.batches.read(facts) {
+        return paid(Transfers::of_calls(bundle, key, calls));
+    }
     match facts {
-        Facts::Transaction(tx) => tx.movements.iter().map(|one| on_chain(&one.asset, one.amount, &one.to)).collect(),
-        Facts::Spend(spend) => {
-            spend.payouts.iter().map(|one| on_chain(&one.asset, u128::from(one.amount).into(), &one.to)).collect()
-        }
+        Facts::Transaction(tx) => paid(Transfers::of_calls(bundle, key, std::slice::from_ref(tx))),
+        Facts::Spend(spend) => paid(Transfers::of_spend(bundle, key, spend)),
         Facts::TypedData(typed) => match typed.authorization.as_deref() {
             Some(Authorization::Transfer { movement, .. }) => {
-                vec![on_chain(&movement.asset, movement.amount, &movement.to)]
+                paid(Transfers::of_authorization(bundle, key, &typed.chain, movement))
             }
             _ => Vec::new(),
         },

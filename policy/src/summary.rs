@@ -5,6 +5,7 @@
 
 mod administration;
 mod allowance;
+mod batch;
 mod call;
 mod cards;
 mod client_text;
@@ -16,15 +17,16 @@ mod wording;
 pub use client_text::{ClientText, MESSAGE_DISPLAY_MAX_BYTES};
 
 use crate::attestations::VerifiedAttestations;
-use crate::bundle::Bundle;
+use crate::bundle::{BatchReading, Bundle};
 use crate::request::{DecisionRequest, PolicyAction};
+use crate::transfers::{Flow, Transfer, Transfers};
 use std::fmt::Write as _;
 use tally_domain::digest::TaggedHash;
 use tally_domain::facts::{
-    AddressProof, Amount, AssetRef, CANCEL_NONCE, Facts, Movement, OnBehalf, OpaqueFacts, PaymentFacts, ReservesFacts,
+    AddressProof, Amount, AssetRef, CANCEL_NONCE, Expiry, Facts, OnBehalf, OpaqueFacts, PaymentFacts, ReservesFacts,
     TransactionFacts,
 };
-use tally_domain::{Digest, Edition, ExactNetwork, UnixMillis};
+use tally_domain::{Digest, Edition, ExactNetwork, KeyName, UnixMillis};
 use wording::wording;
 
 /// The summary that an approver sees, and the digest that the approval signs.
@@ -63,7 +65,10 @@ fn request_text(bundle: &Bundle, request: &DecisionRequest<'_>) -> String {
     let (client, key) = (request.client, request.key);
     match request.action {
         PolicyAction::Sign(facts) => {
-            format!("client {client} asks to sign with key {key}\n{}", summary(bundle, facts).replace("; ", "\n  "))
+            format!(
+                "client {client} asks to sign with key {key}\n{}",
+                summary(bundle, key, facts).replace("; ", "\n  ")
+            )
         }
         PolicyAction::CreateKey(spec) => {
             let (t, n) = (spec.threshold.t(), spec.threshold.n());
@@ -126,14 +131,26 @@ pub fn summary_digest(text: &str) -> Digest {
 
 /// Describes the facts on one line. Amounts are never rounded. They are in whole units (ETH rather than wei) if the
 /// bundle lists the asset.
-pub fn summary(bundle: &Bundle, facts: &Facts) -> String {
+pub fn summary(bundle: &Bundle, key: &KeyName, facts: &Facts) -> String {
+    match (bundle.contracts.batches.read(facts), facts) {
+        (Some(BatchReading::Decoded { batch, calls }), _) => batch::batch(bundle, key, facts, batch, calls),
+        // Approvers still see the calls and the values of typed data.
+        (Some(BatchReading::Opaque(o)), Facts::TypedData(typed)) => {
+            format!("{}; {}", opaque(bundle, &o, &o.description), allowance::typed_data(bundle, key, typed))
+        }
+        (Some(BatchReading::Opaque(o)), _) => opaque(bundle, &o, &o.description),
+        (None, _) => content(bundle, key, facts),
+    }
+}
+
+fn content(bundle: &Bundle, key: &KeyName, facts: &Facts) -> String {
     match facts {
-        Facts::Transaction(tx) => transaction(bundle, tx),
+        Facts::Transaction(tx) => transaction(bundle, key, tx),
         Facts::Message(m) => {
             let text = if m.text { "text " } else { "" };
             format!("{text}message of {} bytes{}", m.bytes, on_behalf(m.on_behalf.as_deref()))
         }
-        Facts::Spend(facts) => spend::spend(bundle, facts),
+        Facts::Spend(facts) => spend::spend(bundle, key, facts),
         Facts::AddressProof(AddressProof { network, address, message, is_bip137 }) => {
             let text = if message.text { "text " } else { "" };
             let form = if *is_bip137 { "; BIP-137, which is valid on every Bitcoin network" } else { "" };
@@ -150,38 +167,49 @@ pub fn summary(bundle: &Bundle, facts: &Facts) -> String {
         Facts::Raw(raw) => format!("raw digest of {} bytes, of {}", raw.bytes, wording(bundle).unknown_content),
         Facts::RawList(list) => format!("{} raw digests, each of {}", list.len(), wording(bundle).unknown_content),
         Facts::Payment(payment) => payment_file(bundle, payment),
-        Facts::TypedData(typed) => allowance::typed_data(bundle, typed),
+        Facts::TypedData(typed) => allowance::typed_data(bundle, key, typed),
         Facts::Opaque(o) => match bundle.contracts.decode_call(o) {
             Some(Ok(call)) => call::call(bundle, &call),
-            Some(Err(why)) => opaque(o, &why),
-            None => opaque(o, &o.description),
+            Some(Err(why)) => opaque(bundle, o, &why),
+            None => opaque(bundle, o, &o.description),
         },
     }
 }
 
-fn opaque(facts: &OpaqueFacts, why: &str) -> String {
-    match ExactNetwork::of_chain(&facts.chain) {
-        Some(network) => format!("opaque on {network}: {}", sanitize(why)),
-        None => format!("opaque on {}, to {}: {}", sanitize(&facts.chain), sanitize(&facts.to), sanitize(why)),
+fn opaque(bundle: &Bundle, facts: &OpaqueFacts, why: &str) -> String {
+    let Some(network) = ExactNetwork::of_chain(&facts.chain) else {
+        return format!("opaque on {}, to {}: {}", sanitize(&facts.chain), sanitize(&facts.to), sanitize(why));
+    };
+    let mut parts = vec![format!("opaque on {network}: {}", sanitize(why))];
+    if bundle.edition() >= Edition::Three && !facts.instructions.is_empty() {
+        parts
+            .extend(facts.instructions.iter().zip(1..).map(|(name, n)| format!("instruction {n}: {}", sanitize(name))));
+        parts.push(format!("fee at most {}", amount_text(bundle, &facts.chain, &AssetRef::Native, facts.fee_max)));
+        match facts.expiry {
+            Expiry::Never => parts.push("DOES NOT EXPIRE once signed".into()),
+            Expiry::At(time) => parts.push(format!("expires at {time}")),
+            Expiry::Blockhash => {}
+        }
     }
+    parts.join("; ")
 }
 
-fn transaction(bundle: &Bundle, tx: &TransactionFacts) -> String {
+fn transaction(bundle: &Bundle, key: &KeyName, tx: &TransactionFacts) -> String {
     if tx.method == CANCEL_NONCE {
         let (chain, nonce) = (sanitize(&tx.chain), tx.nonce);
         let fee = amount_text(bundle, &tx.chain, &AssetRef::Native, tx.fee_max);
         let other = wording(bundle).other_transaction;
         return format!("cancels {other} nonce {nonce} on {chain}, and moves nothing; fee at most {fee}");
     }
-    let (method, chain, effects) = (sanitize(&tx.method), sanitize(&tx.chain), effects(bundle, tx));
+    let (method, chain, effects) = (sanitize(&tx.method), sanitize(&tx.chain), effects(bundle, key, tx));
     let fee = amount_text(bundle, &tx.chain, &AssetRef::Native, tx.fee_max);
     format!("{method} on {chain}{effects}; fee at most {fee}{}", attribution_suffix(&tx.attribution))
 }
 
 /// Everything that a transaction moves, and that it allows others to move.
-fn effects(bundle: &Bundle, tx: &TransactionFacts) -> String {
+fn effects(bundle: &Bundle, key: &KeyName, tx: &TransactionFacts) -> String {
     let mut text = String::new();
-    for movement in &tx.movements {
+    for movement in &Transfers::of_calls(bundle, key.as_str(), std::slice::from_ref(tx)).list {
         // Writing to a string does not fail.
         let _ = write!(text, "; {}", movement_text(bundle, &tx.chain, movement));
     }
@@ -196,10 +224,21 @@ fn attribution_suffix(to: &str) -> String {
     if to.is_empty() { String::new() } else { format!("; attributed to {} (ERC-8021)", sanitize(to)) }
 }
 
-fn movement_text(bundle: &Bundle, chain: &str, movement: &Movement) -> String {
-    let from = if movement.from.is_empty() { String::new() } else { format!(" from {}", sanitize(&movement.from)) };
-    let (amount, to) = (amount_text(bundle, chain, &movement.asset, movement.amount), sanitize(&movement.to));
-    format!("{amount}{from} to {to}{}", payee_suffix(bundle, &movement.to))
+fn movement_text(bundle: &Bundle, chain: &str, movement: &Transfer<'_>) -> String {
+    let from = if movement.from.is_empty() { String::new() } else { format!(" from {}", sanitize(movement.from)) };
+    let (amount, to) = (amount_text(bundle, chain, movement.asset, movement.amount), sanitize(movement.to));
+    format!("{amount}{from} to {to}{}{}", payee_suffix(bundle, movement.to), own_address_suffix(movement))
+}
+
+/// Says that the payee is the key's own address, and what it is for. Only edition 3 knows that of a payment.
+fn own_address_suffix(movement: &Transfer<'_>) -> String {
+    let Some(path) = movement.to_path else { return String::new() };
+    let from = if movement.from_path.is_empty() { String::new() } else { format!(" from {}", movement.from_path) };
+    match movement.flow {
+        Flow::Consolidation => format!(", a consolidation{from} to this key's treasury address {path}"),
+        Flow::Funding => format!(", which FUNDS THE CUSTOMER DEPOSIT ADDRESS {path}{from}"),
+        Flow::Payout | Flow::Change => format!(", this key's own address {path}"),
+    }
 }
 
 fn amount_text(bundle: &Bundle, chain: &str, asset: &AssetRef, amount: Amount) -> String {

@@ -71,7 +71,7 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verification> 
         None
     };
     if kind == PayloadKind::EvmTransaction {
-        check_transaction(&intent.content, signed)?;
+        check_transaction(intent.payload(), signed)?;
     }
     // Threshold ECDSA keys sign every message with the EIP-191 prefix.
     let is_for_evm = is_for_evm(kind) || (kind == PayloadKind::Message && signed.home.is_none());
@@ -106,7 +106,7 @@ fn verify_assembled(kind: WalletFormat, intent: &Intent, signed: &Signed) -> any
             }
         }
     }
-    let Assembled { payload, transaction, transaction_id } = assemble(kind, &intent.content, &all_signatures)?;
+    let Assembled { payload, transaction, transaction_id } = assemble(kind, intent.payload(), &all_signatures)?;
     let payload_matches = (payload, transaction) == (signed.signed_payload.clone(), signed.final_transaction.clone());
     let id_matches = transaction_id == signed.transaction_id.clone().unwrap_or_default();
     ensure!(

@@ -6,6 +6,7 @@
 
 use super::content::LoadFor;
 use super::rules::Rules;
+use super::rules::reads_field;
 use super::vocabulary::EXACT_FIELDS;
 use crate::bundle::{Files, LIMITS, Limit, ListEntry, Lists, POLICY};
 use crate::error::{BundleError, Problem};
@@ -123,19 +124,6 @@ fn error(files: &Files, file: &str, found: &str, problem: Problem) -> BundleErro
         Some(byte) => BundleError::at(file, text, byte, problem),
         None => BundleError::in_file(file, problem),
     }
-}
-
-/// Whether a rule refers to this field of a record.
-fn reads_field(rule: &Value, record: &str, field: &str) -> bool {
-    let attr = |expression: &Value| expression.get("attr").and_then(Value::as_str).map(str::to_owned);
-    let is_match = attr(rule).as_deref() == Some(field)
-        && rule.get("left").and_then(|left| left.get(".")).and_then(attr).as_deref() == Some(record);
-    is_match
-        || match rule {
-            Value::Object(all) => all.values().any(|value| reads_field(value, record, field)),
-            Value::Array(items) => items.iter().any(|value| reads_field(value, record, field)),
-            _ => false,
-        }
 }
 
 /// The texts of all fields of this name in a rule, given as Cedar's JSON.

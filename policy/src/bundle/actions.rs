@@ -4,6 +4,9 @@
 use super::{CALLS, is_call};
 use tally_domain::Edition;
 
+pub(crate) const CONSOLIDATE: &str = "consolidate";
+pub(crate) const FUND_DEPOSIT: &str = "fund_deposit";
+pub(crate) const DELEGATE_RESOURCE: &str = "delegate_resource";
 pub(crate) const UPDATE_CARD: &str = "update_card";
 pub(crate) const PROVE_RESERVES: &str = "prove_reserves";
 pub(crate) const SIGN_BIP137: &str = "sign_bip137";
@@ -11,6 +14,9 @@ pub(crate) const SIGN_TRIAL: &str = "sign_trial";
 pub(crate) const SIGN_JWT: &str = "sign_jwt";
 pub(crate) const FORWARD: &str = "forward";
 pub(crate) const EXPORT: &str = "export";
+
+/// The `action` of a limit that counts the fees of all transactions. Rules have no such action.
+pub(crate) const FEE: &str = "fee";
 
 /// The properties of an action.
 pub(crate) struct RuleAction {
@@ -56,6 +62,9 @@ pub(crate) enum Timing {
 
 const ACTIONS: &[RuleAction] = &[
     row("sign", "tx", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
+    row(CONSOLIDATE, "tx", Class::MovesValue, Timing::MayAwaitApproval, Edition::Three),
+    row(FUND_DEPOSIT, "tx", Class::MovesValue, Timing::MayAwaitApproval, Edition::Three),
+    row(DELEGATE_RESOURCE, "delegation", Class::UsesKey, Timing::MayAwaitApproval, Edition::Three),
     row(CALLS, "tx", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
     row("sign_allowance", "allowance", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
     row("sign_typed_data", "typed", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),

@@ -37,6 +37,7 @@ fn family_address(family: ChainFamily, text: &str) -> Option<String> {
     match family {
         ChainFamily::Bitcoin => bitcoin_address(text),
         ChainFamily::Solana => solana_address(text),
+        ChainFamily::Tron => tron_address(text),
     }
 }
 
@@ -49,6 +50,7 @@ pub(crate) fn read_token(
     match family {
         ChainFamily::Bitcoin => source.value(given, "contract", "Bitcoin assets cannot have a contract", |_| None),
         ChainFamily::Solana => source.value(given, "mint", "32 bytes in Base58", solana_address),
+        ChainFamily::Tron => source.value(given, "contract", "a Tron address that begins with T", tron_address),
     }
 }
 
@@ -72,6 +74,12 @@ fn bitcoin_address(text: &str) -> Option<String> {
 pub(crate) fn solana_address(text: &str) -> Option<String> {
     let read = NON_EVM_LENGTHS.contains(&text.len()).then(|| bs58::decode(text).onto(&mut [0; 32]));
     (read? == Ok(32)).then(|| text.into())
+}
+
+/// Parses a Tron address: the byte 0x41 and 20 more, in Base58 with a checksum.
+fn tron_address(text: &str) -> Option<String> {
+    let bytes = NON_EVM_LENGTHS.contains(&text.len()).then(|| bitcoin::base58::decode_check(text).ok())??;
+    (bytes.len() == 21 && bytes.starts_with(&[0x41])).then(|| text.into())
 }
 
 /// Normalizes an EVM address to lower case, the form used in decoded requests.

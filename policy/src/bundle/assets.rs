@@ -155,6 +155,11 @@ impl Assets {
         }
     }
 
+    /// Whether the symbol names the native coin of some chain.
+    pub(crate) fn is_native_coin(&self, symbol: &str) -> bool {
+        self.0.iter().any(|((_, asset), found)| *asset == AssetRef::Native && found.symbol == symbol)
+    }
+
     pub(crate) fn has_symbol(&self, symbol: &str) -> bool {
         self.0.values().any(|a| a.symbol == symbol)
     }

@@ -9,7 +9,7 @@ use super::rules::{Definitions, Rules};
 use super::vocabulary::Vocabulary;
 use super::warnings::Warnings;
 use super::{ASSETS, BUNDLE, BUNDLE_MAX_BYTES, Bundle, CONTRACTS, FILES_MAX, Files, GROUPS, LIMITS, POLICY, ROSTER};
-use super::{CEREMONIES, case_file_name, ceremonies};
+use super::{CEREMONIES, WALLETS, Wallets, case_file_name, ceremonies};
 use super::{
     CONSOLE, NETWORKS, Networks, RECIPIENTS, ROUTES, RiskProviders, SOURCES, recipients, risk_providers, routes,
 };
@@ -86,6 +86,7 @@ pub(super) fn load(files: &Files, signed: Option<Header>, purpose: LoadFor) -> R
         warnings: &warnings,
     };
     let rules = Rules::load(POLICY, parse::text(files, POLICY)?, &vocabulary.schema, &definitions)?;
+    super::rules::check_later_fields(parse::text(files, POLICY)?, &rules, edition)?;
     let keys = definitions.keys.with_names(rules.keys());
     if files.contains_key(LIMITS) {
         limits::check_keys(LIMITS, parse::text(files, LIMITS)?, &keys, &rules, &warnings)?;
@@ -109,6 +110,7 @@ pub(super) fn load(files: &Files, signed: Option<Header>, purpose: LoadFor) -> R
         roster,
         admins,
         lists,
+        wallets: Wallets::load(files, &keys, &warnings)?,
         ceremonies: ceremonies::load(files, &keys, &warnings)?,
         payee_names: lists::load_names(files, &warnings, rules.list(), &limits)?,
         decision_entities: OnceLock::new(),
@@ -180,8 +182,12 @@ fn check_files(files: &Files) -> Result<(), BundleError> {
     let named = |path: &str| {
         lists::name_from_path(path).or_else(|| case_file_name(path)).or_else(|| abi::name_from_path(path)).is_some()
     };
-    let is_known =
-        |path: &str| fixed.contains(&path) || path == CEREMONIES || named(path) || tally_routes::is_template_path(path);
+    let is_known = |path: &str| {
+        fixed.contains(&path)
+            || [CEREMONIES, WALLETS].contains(&path)
+            || named(path)
+            || tally_routes::is_template_path(path)
+    };
     match files.keys().find(|path| !is_known(path)) {
         Some(unknown) if is_stray_file(unknown) => Err(BundleError::in_file(unknown, Problem::StrayFile)),
         Some(unknown) => Err(BundleError::in_file(unknown, Problem::UnknownFile)),

@@ -1,8 +1,10 @@
-//! `contracts.toml`: which contracts have which ABI, and which of their arguments are amounts of which asset.
+//! `contracts.toml`: which contracts have which ABI, and which of their arguments are amounts of which asset. The file
+//! also lists the contracts of [batches](super::batches).
 
 use super::abi::{Abi, Abis, ArgType, Function, Value, record_schema};
 use super::address;
 use super::assets::Assets;
+use super::batches::{BatchContracts, BatchToml};
 use super::parse::{self, NAME_FORM, Source, valid_name};
 use super::warnings::Warnings;
 use crate::error::{BundleError, Problem};
@@ -21,9 +23,13 @@ const FUNCTIONS_MAX: usize = 256;
 /// The parent action of all contract calls.
 pub(crate) const CALLS: &str = "sign_call";
 
-/// Contracts by chain and address.
+/// The contracts that the file lists.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Contracts(BTreeMap<(String, String), Contract>);
+pub(crate) struct Contracts {
+    /// Those with an ABI, by chain and address.
+    with_abi: BTreeMap<(String, String), Contract>,
+    pub(crate) batches: BatchContracts,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Contract {
@@ -51,6 +57,8 @@ pub(crate) struct Call<'a> {
 struct ContractsToml {
     #[serde(default)]
     contract: Vec<ContractToml>,
+    #[serde(default)]
+    batch: Vec<BatchToml>,
 }
 
 #[derive(serde::Deserialize)]
@@ -111,14 +119,14 @@ impl Contracts {
                 return Err(source.error(&row.address, Problem::Duplicate { what: "address", value }));
             }
         }
-        Ok(Self(contracts))
+        Ok(Self { with_abi: contracts, batches: BatchContracts::load(&source, &rows.batch, assets, warnings)? })
     }
 
     /// The call that an opaque transaction makes, or why it is not understood. `None` if it calls none of these
     /// contracts.
     pub(crate) fn decode_call<'a>(&'a self, opaque: &'a OpaqueFacts) -> Option<Result<Call<'a>, String>> {
         let call = opaque.call.as_ref()?;
-        let contract = self.0.get(&(opaque.chain.clone(), opaque.to.clone()))?;
+        let contract = self.with_abi.get(&(opaque.chain.clone(), opaque.to.clone()))?;
         let unknown = || Err(format!("{}, which the ABI of contract {} has not", opaque.description, contract.name));
         let function = match call.input.first_chunk().and_then(|selector| contract.abi.0.get(selector)) {
             None => return Some(unknown()),
@@ -146,30 +154,30 @@ impl Contracts {
 
     /// The contract of that name, and its functions: (chain, address, functions).
     pub(crate) fn by_name(&self, name: &str) -> Option<(&str, &str, impl Iterator<Item = &Function>)> {
-        let ((chain, address), contract) = self.0.iter().find(|(_, contract)| contract.name == name)?;
+        let ((chain, address), contract) = self.with_abi.iter().find(|(_, contract)| contract.name == name)?;
         Some((chain, address, contract.abi.functions()))
     }
 
     /// Whether a function of any contract has the name.
     pub(crate) fn has_method(&self, name: &str) -> bool {
-        self.0.values().flat_map(|contract| contract.abi.functions()).any(|function| function.name == name)
+        self.with_abi.values().flat_map(|contract| contract.abi.functions()).any(|function| function.name == name)
     }
 
     /// The kind of the argument at that path, for each function that has one.
     pub(crate) fn arguments(&self, path: &[&str]) -> Vec<&ArgType> {
-        let functions = self.0.values().flat_map(|contract| contract.abi.functions());
+        let functions = self.with_abi.values().flat_map(|contract| contract.abi.functions());
         functions.filter_map(|function| argument_type_at(&function.args, path)).collect()
     }
 
     /// Each contract, and the number of its functions that can be decoded.
     pub(crate) fn function_counts(&self) -> BTreeMap<String, usize> {
-        self.0.values().map(|c| (c.name.clone(), c.abi.functions().count())).collect()
+        self.with_abi.values().map(|c| (c.name.clone(), c.abi.functions().count())).collect()
     }
 
     /// Returns Cedar schema text that declares one action for each decodable contract function.
     pub(crate) fn schema(&self) -> String {
         let mut text = String::new();
-        for contract in self.0.values() {
+        for contract in self.with_abi.values() {
             for function in contract.abi.functions() {
                 let (action, args) = (action(&contract.name, function), record_schema(&function.args));
                 // Writing to a string does not fail.

@@ -9,7 +9,7 @@ mod keys;
 
 pub(super) use keys::check_keys;
 
-use super::actions::{self, RuleAction};
+use super::actions::{self, FEE, RuleAction};
 use super::address;
 use super::assets::Assets;
 use super::durations::{self, DAY_MS};
@@ -222,14 +222,16 @@ impl Reader<'_> {
         let id = self.source.value(&row.id, "limit id", NAME_FORM, |s| LimitId::parse(s).ok())?;
         self.check_edition(row)?;
         let scope = self.scope(row)?;
-        let is_limited = |name: &str| actions::built_in(name).is_some_and(RuleAction::is_limited);
+        let is_limited = |name: &str| name == FEE || actions::built_in(name).is_some_and(RuleAction::is_limited);
         if let Some(action) = row.action.as_ref().filter(|action| !is_limited(action.get_ref())) {
             let given = action.get_ref().clone();
             return Err(self
                 .source
                 .error(action, Problem::Value { what: "action for a limit", given, want: ACTION_FORM }));
         }
-        if let Some(why) = applies::why_never_applies(&scope, self.definitions) {
+        if let Some(why) =
+            applies::why_no_fee_counts(row, self.definitions).or(applies::why_never_applies(&scope, self.definitions))
+        {
             self.definitions.warnings.error_or_warn(self.source.error(&row.id, Problem::NeverApplies { why }))?;
         }
         let cap = self.cap(row)?;
@@ -281,7 +283,7 @@ impl Reader<'_> {
                 lists.contains_key(name)
             })?,
             action: known_name(&row.action, "action", "actions are defined in the schema, such as `sign`", &|name| {
-                vocabulary.has_action(name)
+                name == FEE || vocabulary.has_action(name)
             })?,
             route: known_name(&row.route, "route", "routes are defined in routes.toml", &|name| {
                 routes.keys().any(|route| route.as_str() == name)

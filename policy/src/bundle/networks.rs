@@ -16,7 +16,10 @@ use tally_domain::{Edition, ExactNetwork};
 use toml::Spanned;
 
 const NETWORK_FORM: &str = "bitcoin, bitcoin-testnet, bitcoin-testnet4, bitcoin-signet, bitcoin-regtest, solana, \
-                            solana-devnet, solana-testnet, or an EVM chain such as eip155:1";
+                            solana-devnet, solana-testnet, tron, tron-shasta, tron-nile, or an EVM chain such as eip155:1";
+
+/// The lamports that keep one byte of a Solana account exempt from rent, from edition 3 (SIMD-0437).
+pub(crate) const RENT_PER_BYTE_DEFAULT: u64 = 696;
 
 /// The settings of each key that the file names.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -27,10 +30,12 @@ pub(crate) struct Networks(BTreeMap<String, KeyNetwork>);
 pub(crate) struct KeyNetwork {
     /// The CAIP-2 chain ID.
     pub(crate) chain: String,
-    /// Overrides for the default fee caps. `max_fee` is in satoshis or lamports, and `max_fee_rate` in satoshis per
-    /// virtual byte.
+    /// Overrides for the default fee caps. `max_fee` is in satoshis, lamports or sun, and `max_fee_rate` in satoshis
+    /// per virtual byte.
     pub(crate) max_fee: Option<u64>,
     pub(crate) max_fee_rate: Option<u64>,
+    /// Overrides [`RENT_PER_BYTE_DEFAULT`].
+    pub(crate) rent_per_byte: Option<u64>,
     /// Third-party accounts that may pay a transaction's fee or be its nonce authority.
     pub(crate) sponsors: BTreeSet<String>,
     /// The program-derived addresses that may receive SPL tokens although they have no private key, such as the vault
@@ -52,6 +57,7 @@ struct KeyToml {
     network: Spanned<String>,
     max_fee: Option<u64>,
     max_fee_rate: Option<u64>,
+    rent_per_byte: Option<Spanned<u64>>,
     #[serde(default)]
     sponsors: Vec<Spanned<String>>,
     #[serde(default)]
@@ -86,6 +92,7 @@ impl Networks {
                 .into_iter()
                 .for_each(|problem| warnings.warn(source.error(&row.name, problem)));
             let settings = key(&source, row)?;
+            check_edition(&source, row, warnings.edition())?;
             if assets.find(&settings.chain, &AssetRef::Native).is_none() {
                 let why = "assets.toml does not have this network's coin, so all its transactions are opaque";
                 let given = row.network.get_ref().clone();
@@ -110,13 +117,25 @@ impl Networks {
 impl fmt::Display for KeyNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(ExactNetwork::of_chain(&self.chain).map_or(&self.chain, |network| network.name()))?;
-        for (setting, cap) in [("max_fee", self.max_fee), ("max_fee_rate", self.max_fee_rate)] {
-            cap.iter().try_for_each(|cap| write!(f, ", {setting} {cap}"))?;
+        let numbers =
+            [("max_fee", self.max_fee), ("max_fee_rate", self.max_fee_rate), ("rent_per_byte", self.rent_per_byte)];
+        for (setting, number) in numbers {
+            number.iter().try_for_each(|number| write!(f, ", {setting} {number}"))?;
         }
         for (role, all) in [("sponsor", &self.sponsors), ("program owner", &self.program_owners)] {
             all.iter().try_for_each(|address| write!(f, ", {role} {address}"))?;
         }
         Ok(())
+    }
+}
+
+fn check_edition(source: &Source<'_>, row: &KeyToml, edition: Edition) -> Result<(), BundleError> {
+    if ExactNetwork::parse(row.network.get_ref()).is_some_and(|network| edition < network.family().spec().since) {
+        return Err(source.error(&row.network, Problem::NeedsEditionThree { what: "this network" }));
+    }
+    match row.rent_per_byte.as_ref().filter(|_| edition < Edition::Three) {
+        Some(rent) => Err(source.error(rent, Problem::SettingNeedsEditionThree { field: "rent_per_byte" })),
+        None => Ok(()),
     }
 }
 
@@ -128,12 +147,13 @@ fn key(source: &Source<'_>, row: &KeyToml) -> Result<KeyNetwork, BundleError> {
     let inapplicable = [
         ("max_fee", row.max_fee.is_some() && main.is_none()),
         ("max_fee_rate", row.max_fee_rate.is_some() && main != Some(ExactNetwork::Bitcoin)),
+        ("rent_per_byte", row.rent_per_byte.is_some() && main != Some(ExactNetwork::Solana)),
         ("sponsors", !row.sponsors.is_empty() && main != Some(ExactNetwork::Solana)),
         ("program_owners", !row.program_owners.is_empty() && main != Some(ExactNetwork::Solana)),
     ];
     if let Some((field, _)) = inapplicable.into_iter().find(|(_, is_inapplicable)| *is_inapplicable) {
-        let want = "`max_fee` applies to Bitcoin and Solana, `max_fee_rate` to Bitcoin, and `sponsors` and \
-             `program_owners` to Solana";
+        let want = "`max_fee` applies to Bitcoin, Solana and Tron, `max_fee_rate` to Bitcoin, and `rent_per_byte`, \
+             `sponsors` and `program_owners` to Solana";
         return Err(
             source.error(&row.network, Problem::Value { what: "setting for this network", given: field.into(), want })
         );
@@ -143,5 +163,13 @@ fn key(source: &Source<'_>, row: &KeyToml) -> Result<KeyNetwork, BundleError> {
         each.collect::<Result<_, _>>()
     };
     let (sponsors, program_owners) = (addresses(&row.sponsors)?, addresses(&row.program_owners)?);
-    Ok(KeyNetwork { chain, max_fee: row.max_fee, max_fee_rate: row.max_fee_rate, sponsors, program_owners })
+    let rent_per_byte = row.rent_per_byte.as_ref().map(|rent| *rent.get_ref());
+    Ok(KeyNetwork {
+        chain,
+        max_fee: row.max_fee,
+        max_fee_rate: row.max_fee_rate,
+        rent_per_byte,
+        sponsors,
+        program_owners,
+    })
 }

@@ -7,6 +7,7 @@ mod comparisons;
 mod conditions;
 mod contradictions;
 mod later_actions;
+mod later_fields;
 mod literals;
 mod ranges;
 mod references;
@@ -14,6 +15,7 @@ mod risk_providers;
 mod scopes;
 mod source;
 
+pub(crate) use later_fields::{check_later_fields, reads_field};
 pub(crate) use literals::{Band, Literals};
 pub(crate) use references::Definitions;
 pub(crate) use source::{numbers as rule_numbers, rule_spans};

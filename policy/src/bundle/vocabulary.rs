@@ -11,7 +11,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::str::FromStr;
 use std::sync::{Arc, LazyLock};
 use tally_domain::Edition;
-use tally_domain::facts::{CANCEL_NONCE, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT};
+use tally_domain::facts::{CANCEL_NONCE, CLOSE_ACCOUNT, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, SPONSOR};
 use tally_domain::roster::Roster;
 
 /// The built-in Cedar schema for rules. A bundle extends it with the functions of its contracts.
@@ -48,6 +48,9 @@ pub(crate) const METHODS: &[&str] = &[
 
 /// The methods that only Bitcoin and Solana have.
 pub(crate) const SPEND_METHODS: &[&str] = &[CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT];
+
+/// The methods that Solana has from edition 3.
+pub(crate) const EDITION_THREE_METHODS: &[&str] = &[CLOSE_ACCOUNT, SPONSOR];
 
 /// The schema, read once, and its entity types.
 pub(crate) struct Vocabulary {

@@ -268,12 +268,7 @@ impl Reader<'_> {
         }
         if let Some(opaque) = &row.opaque {
             let (chain, to) = (opaque.chain.clone(), self.address(&opaque.to)?);
-            actions.push(CaseAction::Sign(Facts::Opaque(OpaqueFacts {
-                chain,
-                to,
-                description: "a case says so".into(),
-                call: None,
-            })));
+            actions.push(CaseAction::Sign(Facts::Opaque(OpaqueFacts::new(chain, to, "a case says so"))));
         }
         if let Some(spec) = &row.create_key {
             actions.push(CaseAction::CreateKey(self.key_shape(spec)?));

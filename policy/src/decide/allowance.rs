@@ -3,14 +3,12 @@
 use super::exact::ExactFields;
 use super::{Decision, Denial, Evaluator, Fields, asset_decimal, deny_with_error, pending, text, unknown_asset};
 use crate::amount::DECIMAL_MAX;
+use crate::transfers::Transfers;
 use cedar_policy::RestrictedExpression;
 use tally_domain::facts::{
     Allowance, AllowanceCap, Amount, AssetRef, Authorization, OpaqueFacts, TransactionFacts, TypedDataFacts,
 };
 use tally_domain::{Edition, UnixMillis};
-
-/// The method that rules see for an EIP-3009 payment authorization. The key pays, as with an ERC-20 `transfer`.
-const TRANSFER: &str = "transfer";
 
 /// The transaction or typed data that grants an allowance.
 struct Grant<'a> {
@@ -40,14 +38,12 @@ impl Evaluator<'_> {
     /// cancellation of an authorization, is decided under the action `sign_typed_data`.
     pub(super) fn typed_data(&self, typed: &TypedDataFacts) -> Decision {
         if let Some(Authorization::Transfer { movement, .. }) = typed.authorization.as_deref() {
-            let exact = ExactFields::for_evm([movement.amount].into_iter(), 1, 0.into());
-            return self.decide_movement(
-                &typed.chain,
-                TRANSFER,
-                Ok(RestrictedExpression::new_decimal("0.0")),
-                movement,
-                &exact,
-            );
+            let transfers = Transfers::of_authorization(self.bundle, self.key, &typed.chain, movement);
+            let (exact, no_fee) =
+                (ExactFields::for_authorization(&transfers), RestrictedExpression::new_decimal("0.0"));
+            let decide = |(action, one)| self.movement_with_fee(action, &typed.chain, Ok(no_fee.clone()), one, &exact);
+            let decision = pending::combine(transfers.decided().map(decide));
+            return decision.unwrap_or_else(|| deny_with_error("the authorization moves nothing".into()));
         }
         let decisions = typed.allowances.iter().map(|allowance| {
             let grant = Grant {

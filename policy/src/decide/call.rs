@@ -5,7 +5,7 @@ use crate::amount::DECIMAL_MAX;
 use crate::bundle::{Call, Value};
 use crate::decide::decimal;
 use cedar_policy::RestrictedExpression;
-use tally_domain::facts::{Amount, AssetRef, Movement, TransactionFacts};
+use tally_domain::facts::{Amount, AssetRef, Movement, Paths, TransactionFacts};
 
 impl Evaluator<'_> {
     /// Decides a contract call. The call is one action, and any native coin sent with it is evaluated as a transfer to
@@ -71,8 +71,13 @@ impl Evaluator<'_> {
 
 /// The movement of the coins that are sent along with the call. They stay with the contract.
 pub(crate) fn attached_value(call: &Call<'_>) -> Option<TransactionFacts> {
-    let movement =
-        Movement { asset: AssetRef::Native, amount: call.value, from: String::new(), to: call.to.to_owned() };
+    let movement = Movement {
+        asset: AssetRef::Native,
+        amount: call.value,
+        from: String::new(),
+        to: call.to.to_owned(),
+        paths: Paths::default(),
+    };
     (call.value != Amount::from(0)).then(|| TransactionFacts {
         chain: call.chain.to_owned(),
         method: call.function.name.clone(),

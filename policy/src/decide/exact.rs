@@ -5,49 +5,78 @@
 //! means that a Solana transaction uses a durable nonce, and so does not expire.
 
 use super::{Fields, text};
+use crate::bundle::Bundle;
 use crate::bundle::vocabulary::EXACT_FIELDS;
+use crate::transfers::{Flow, Transfer, Transfers};
 use cedar_policy::RestrictedExpression;
-use tally_domain::facts::Amount;
+use std::collections::BTreeMap;
+use tally_domain::facts::{Amount, SpendFacts, SpendTerms};
 
 /// Facts about the whole transaction that contains a movement.
+#[derive(Default)]
 pub(super) struct ExactFields<'a> {
-    /// The total of the movement's asset that goes to other parties.
-    pub(super) total: Amount,
-    pub(super) fee: Amount,
-    pub(super) fee_rate: u64,
-    /// The total of the movement's asset that goes to the key's own addresses.
-    pub(super) change: Amount,
-    pub(super) inputs: usize,
-    pub(super) payees: usize,
-    pub(super) lock_time: u32,
-    pub(super) memos: &'a [String],
-    pub(super) durable: bool,
+    /// The total of each flow and contract. The native coin has no contract.
+    totals: BTreeMap<(Flow, Option<&'a str>), Amount>,
+    fee: Amount,
+    rent: u128,
+    fee_rate: u64,
+    inputs: usize,
+    payees: usize,
+    lock_time: u32,
+    memo: String,
+    durable: bool,
 }
 
-impl ExactFields<'_> {
-    /// Builds the facts for an EVM chain, which has no UTXOs, memos or lock times.
-    pub(super) fn for_evm(amounts: impl Iterator<Item = Amount>, payees: usize, fee: Amount) -> Self {
-        let total = amounts.map(|amount| u128::from(units(&amount).unsigned_abs())).sum::<u128>().into();
-        Self { total, fee, fee_rate: 0, change: 0.into(), inputs: 0, payees, lock_time: 0, memos: &[], durable: false }
+impl<'a> ExactFields<'a> {
+    /// Builds the facts for EVM calls, which have no UTXOs, memos or lock times. An NFT counts as one, not as its ID.
+    pub(super) fn for_calls(bundle: &Bundle, transfers: &Transfers<'a>) -> Self {
+        let counted = |one: &Transfer<'_>| bundle.assets.resolve(transfers.chain, one.asset, one.amount);
+        Self::new(transfers, |one| counted(one).map(|counted| counted.amount).unwrap_or_default())
     }
 
-    /// The fields for a movement of this amount, in the order of [`EXACT_FIELDS`].
-    pub(super) fn fields(&self, amount: &Amount) -> Fields {
+    pub(super) fn for_authorization(transfers: &Transfers<'a>) -> Self {
+        Self::new(transfers, |one| one.amount)
+    }
+
+    pub(super) fn for_spend(spend: &SpendFacts, transfers: &Transfers<'a>) -> Self {
+        let (inputs, lock_time) = match &spend.terms {
+            SpendTerms::Bitcoin { inputs, lock_time, .. } => (inputs.len(), *lock_time),
+            SpendTerms::Solana { .. } | SpendTerms::Tron { .. } => (0, 0),
+        };
+        let (fee_rate, memo, durable) = (spend.fee_rate, spend.memos.join("\n"), spend.nonce().is_some());
+        Self { fee_rate, inputs, lock_time, memo, durable, ..Self::new(transfers, |one| one.amount) }
+    }
+
+    fn new(transfers: &Transfers<'a>, amount: impl Fn(&Transfer<'_>) -> Amount) -> Self {
+        let mut totals = BTreeMap::<_, Amount>::new();
+        for one in &transfers.list {
+            let total = totals.entry((one.flow, one.asset.contract())).or_default();
+            *total = total.saturating_add(amount(one));
+        }
+        let (fee, rent, payees) = (transfers.fee, transfers.rent, transfers.decided().count());
+        Self { totals, fee, rent, payees, ..Self::default() }
+    }
+
+    /// The fields for a movement of this amount: those of [`EXACT_FIELDS`] in their order, and the fee without rent.
+    pub(super) fn fields(&self, movement: &Transfer<'_>, amount: &Amount) -> Fields {
         let long = RestrictedExpression::new_long;
         let count = |n: usize| long(n.try_into().unwrap_or(i64::MAX));
+        let total = |flow| self.totals.get(&(flow, movement.asset.contract())).copied().unwrap_or_default();
         let values = [
             long(units(amount)),
-            long(units(&self.total)),
+            long(units(&total(movement.flow))),
             long(units(&self.fee)),
             long(self.fee_rate.try_into().unwrap_or(i64::MAX)),
-            long(units(&self.change)),
+            long(units(&total(Flow::Change).saturating_add(total(Flow::Consolidation)))),
             count(self.inputs),
             count(self.payees),
             long(self.lock_time.into()),
-            text(&self.memos.join("\n")),
+            text(&self.memo),
             RestrictedExpression::new_bool(self.durable),
         ];
-        EXACT_FIELDS.into_iter().map(String::from).zip(values).collect()
+        let network_fee = self.fee.to_u128().map_or(self.fee, |fee| fee.saturating_sub(self.rent).into());
+        let fields = EXACT_FIELDS.into_iter().zip(values).chain([("network_fee_units", long(units(&network_fee)))]);
+        fields.map(|(name, value)| (name.to_owned(), value)).collect()
     }
 }
 

@@ -1,10 +1,13 @@
-//! Decides Bitcoin and Solana transactions: first the built-in checks that no rule can override, then the rules.
+//! Decides Bitcoin, Solana and Tron transactions: first the built-in checks that no rule can override, then the rules.
 
 use super::exact::ExactFields;
-use super::{Decision, Denial, Evaluator, asset_decimal, deny_with_error, pending, unknown_asset};
+use super::movement::name_payment;
+use super::{Decision, Denial, Evaluator, builtin_denial, deny_with_error, pending};
 use crate::bundle::{KeyNetwork, ListEntry};
-use tally_domain::facts::{Amount, AssetRef, Facts, Movement, Payee, Payout, SpendFacts, SpendTerms};
-use tally_domain::{ExactNetwork, Reason};
+use crate::transfers::{Flow, Transfer, Transfers};
+use tally_domain::facts::{Amount, Expiry, Facts, Payee, Payout, SpendFacts, SpendTerms};
+use tally_domain::time::CLOCK_TOLERANCE_MS;
+use tally_domain::{Edition, ExactNetwork, Reason};
 
 /// A Bitcoin fee above this many satoshis is excessive if it also exceeds the amount sent divided by
 /// [`FEE_CAP_DIVISOR`]. This is the cost of a two-input transaction at 500 satoshis per virtual byte.
@@ -18,9 +21,18 @@ const FEE_RATE_MAX: u64 = 1_000;
 /// Highest fee of Solana without rent, 0.01 SOL: 2,000 times that of a plain transfer.
 const FEE_CAP_LAMPORTS: u64 = 10_000_000;
 
+/// Highest fee of Tron, 200 TRX. It admits TronWeb's default fee limit of 150 TRX.
+const FEE_CAP_SUN: u64 = 200_000_000;
+
+/// A transaction that expires sooner than this cannot wait for approvers. Tron's libraries give one a minute by default.
+const APPROVAL_TIME_MIN_MS: u64 = 2 * 60 * 1_000;
+
+/// Tron refuses a transaction that expires more than a day ahead. A signed one would become valid later.
+const EXPIRY_AHEAD_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
+
 impl Evaluator<'_> {
     /// Denies content for a network other than the one that `networks.toml` binds the key to. A key without an entry
-    /// may use every EVM chain, but only the main networks of Bitcoin and Solana.
+    /// may use every EVM chain, but only the main networks of Bitcoin, Solana and Tron.
     pub(super) fn check_network(&self, facts: &Facts) -> Result<(), Box<Denial>> {
         // A trial message is valid on no network, and every key must be able to sign it.
         if matches!(facts, Facts::Trial(_)) {
@@ -39,94 +51,94 @@ impl Evaluator<'_> {
         if key_chain == requested { Ok(()) } else { Err(builtin_denial(Reason::ChainMismatch, why())) }
     }
 
-    /// Decides each payout (a payment to another party) separately, and all must be permitted. A transaction without
-    /// payouts is evaluated once, with a zero amount and no payee.
+    /// Decides each movement separately, and all must be permitted. A transaction that has only change, or that
+    /// sponsors another party, is also evaluated with a zero amount and no payee.
     pub(super) fn spend(&self, spend: &SpendFacts) -> Decision {
-        let defaults = KeyNetwork::default();
-        let settings = self.bundle.networks.get(self.key).unwrap_or(&defaults);
-        let checked = check_fee(spend, settings).and_then(|()| check_sponsors(spend, settings));
-        if let Err(denied) =
-            checked.and_then(|()| spend.payouts.iter().try_for_each(|one| self.check_payee(spend, settings, one)))
-        {
+        let transfers = Transfers::of_spend(self.bundle, self.key, spend);
+        if let Err(denied) = self.check_spend(spend, &transfers) {
             return Decision::Deny(*denied);
         }
-        let empty_payout = Payout {
-            method: spend.method_without_payee(),
-            asset: AssetRef::Native,
-            amount: 0,
-            to: String::new(),
-            payee: Payee::Wallet,
-            decimals: None,
-        };
-        let payouts = if spend.payouts.is_empty() { std::slice::from_ref(&empty_payout) } else { &spend.payouts };
-        let decide = |(payout, number): (&Payout, usize)| match self.payout(spend, payout) {
-            Decision::Deny(denied) if !payout.to.is_empty() => {
-                Decision::Deny(Denial { payment: Some(format!("{number}, to {}", payout.to)), ..denied })
+        self.before_expiry(spend.expiry(), || {
+            if let Some(delegation) = spend.delegation() {
+                return self.delegation(transfers.chain, delegation);
             }
-            decision => decision,
-        };
-        match pending::combine(payouts.iter().zip(1..).map(decide)) {
-            Some(Decision::NeedsApproval(_)) if spend.expires() => {
-                let why = "the transaction needs approval, and its blockhash would expire first: build it with a \
-                     durable nonce";
-                Decision::Deny(*builtin_denial(Reason::BlockhashExpired, why.into()))
+            let exact = ExactFields::for_spend(spend, &transfers);
+            let decide = |action, one| self.movement(action, &transfers, one, &exact);
+            let payments = transfers.decided().zip(1..);
+            let payments = payments.map(|((action, one), number)| name_payment(number, one, decide(action, one)));
+            let no_payee = transfers.without_payee(spend);
+            pending::combine(payments.chain(no_payee.iter().map(|one| decide("sign", one))))
+                .unwrap_or_else(|| deny_with_error("the transaction does nothing".into()))
+        })
+    }
+
+    /// Decides a transaction unless it has expired, or would expire while it waits for approvers.
+    pub(super) fn before_expiry(&self, expiry: Expiry, decide: impl FnOnce() -> Decision) -> Decision {
+        let deny = |reason, why: String| Decision::Deny(*builtin_denial(reason, why));
+        let too_soon = match expiry {
+            Expiry::Never => None,
+            Expiry::Blockhash => Some("its blockhash would expire first: build it with a durable nonce".to_owned()),
+            Expiry::At(time) if time <= self.now => {
+                return deny(Reason::BlockhashExpired, format!("the transaction expired at {time}: build it again"));
             }
-            decision => decision.unwrap_or_else(|| deny_with_error("the transaction does nothing".into())),
+            Expiry::At(time) if time > self.now.plus(EXPIRY_AHEAD_MAX_MS + CLOCK_TOLERANCE_MS) => {
+                return deny(
+                    Reason::TxUnsafe,
+                    format!("the transaction expires at {time}, more than 24 hours from now"),
+                );
+            }
+            Expiry::At(time) => (time < self.now.plus(APPROVAL_TIME_MIN_MS))
+                .then(|| format!("it expires at {time}: build it with a later `expiration`, up to 24 hours ahead")),
+        };
+        match (decide(), too_soon) {
+            (Decision::NeedsApproval(_), Some(why)) => {
+                deny(Reason::BlockhashExpired, format!("the transaction needs approval, and {why}"))
+            }
+            (decision, _) => decision,
         }
     }
 
-    fn payout(&self, spend: &SpendFacts, payout: &Payout) -> Decision {
-        let chain = spend.network.chain();
-        let Some(native) = self.native_asset(chain) else {
-            return self.opaque(&unknown_asset(chain, &AssetRef::Native, &payout.to));
-        };
-        let (inputs, lock_time) = match spend.terms {
-            SpendTerms::Bitcoin { inputs, lock_time, .. } => (inputs, lock_time),
-            SpendTerms::Solana { .. } => (0, 0),
-        };
-        let fee = Amount::from(u128::from(spend.fee));
-        let exact = ExactFields {
-            total: spend.total_paid(&payout.asset).into(),
-            fee,
-            fee_rate: spend.fee_rate,
-            change: spend.retained(&payout.asset).into(),
-            inputs,
-            payees: spend.payouts.len(),
-            lock_time,
-            memos: &spend.memos,
-            durable: spend.nonce().is_some(),
-        };
-        let Payout { asset, amount, to, .. } = payout.clone();
-        let movement = Movement { asset, amount: u128::from(amount).into(), from: String::new(), to };
-        self.decide_movement(chain, payout.method, asset_decimal("fee", &fee, native), &movement, &exact)
+    fn check_spend(&self, spend: &SpendFacts, transfers: &Transfers<'_>) -> Result<(), Box<Denial>> {
+        let defaults = KeyNetwork::default();
+        let settings = self.bundle.networks.get(self.key).unwrap_or(&defaults);
+        check_fee(spend, transfers, settings)?;
+        check_sponsors(spend, settings)?;
+        let all = spend.payouts.iter().chain(&spend.retained).zip(&transfers.list);
+        let mut decided = all.filter(|(_, one)| one.flow != Flow::Change);
+        decided.try_for_each(|(payout, one)| self.check_payee(transfers.chain, payout, one))
     }
 
-    fn check_payee(&self, spend: &SpendFacts, settings: &KeyNetwork, payout: &Payout) -> Result<(), Box<Denial>> {
-        let (to, asset) = (&payout.to, self.bundle.assets.find(spend.network.chain(), &payout.asset));
+    fn check_payee(&self, chain: &str, payout: &Payout, one: &Transfer<'_>) -> Result<(), Box<Denial>> {
+        let (to, asset) = (&payout.to, self.bundle.assets.find(chain, &payout.asset));
         let is_listed = || self.bundle.lists.values().any(|list| list.contains(&ListEntry::Address(to.clone())));
-        let why = match (payout.payee, asset.zip(payout.decimals)) {
-            (_, Some((asset, stated))) if asset.decimals != stated => {
+        let why = match (payout.payee, asset.zip(payout.decimals), one.to_path) {
+            (_, Some((asset, stated)), _) if asset.decimals != stated => {
                 format!(
                     "the transfer says that {} has {stated} decimals, and assets.toml says {}",
                     asset.symbol, asset.decimals
                 )
             }
             // The owner is unknown, so the payment would bypass wallet block lists and per-payee limits.
-            (Payee::TokenAccount, _) if !is_listed() => format!(
+            (Payee::TokenAccount, ..) if !is_listed() => format!(
                 "the owner of token account {to} is unknown: name it as a payee of the request (--payee), let \
                  the transaction create it if it is missing, or put it into a list"
             ),
-            (Payee::ProgramAddress, _) if !settings.program_owners.contains(to) => format!(
+            // From edition 3, a rule can permit such a payee.
+            _ if self.bundle.edition() < Edition::Three && self.is_unlisted_program(one) => format!(
                 "the payee {to} has no private key: if it is a token account, the tokens would be lost; if it is a \
                  program's address, name it under `program_owners` in networks.toml"
             ),
+            (Payee::Unscanned, _, Some(path)) if one.flow == Flow::Payout => {
+                let why = self.bundle.wallets.get(self.key).why_undeclared(path);
+                format!("wallets would not find the coins that go to {to}, because {why}")
+            }
             _ => return Ok(()),
         };
         Err(builtin_denial(Reason::TxUnsafe, why))
     }
 }
 
-fn check_fee(spend: &SpendFacts, settings: &KeyNetwork) -> Result<(), Box<Denial>> {
+fn check_fee(spend: &SpendFacts, transfers: &Transfers<'_>, settings: &KeyNetwork) -> Result<(), Box<Denial>> {
     let check_cap = |what: &str, actual: u64, cap: u64, unit: &str, setting: &str| {
         let why =
             format!("the {what} is {actual} {unit}, which exceeds the maximum of {cap} (`{setting}` in networks.toml)");
@@ -134,9 +146,10 @@ fn check_fee(spend: &SpendFacts, settings: &KeyNetwork) -> Result<(), Box<Denial
     };
     match spend.terms {
         SpendTerms::Bitcoin { .. } => {
-            let coin = &AssetRef::Native;
-            let sent = if spend.payouts.is_empty() { spend.retained(coin) } else { spend.total_paid(coin) };
-            let default_cap = u64::try_from(sent / FEE_CAP_DIVISOR).unwrap_or(u64::MAX).max(MIN_FEE_CAP_SATOSHIS);
+            let pays = transfers.decided().next().is_some();
+            let sent: Amount = transfers.coins(|flow| (flow != Flow::Change) == pays);
+            let tenth = sent.to_u128().and_then(|sent| u64::try_from(sent / FEE_CAP_DIVISOR).ok());
+            let default_cap = tenth.unwrap_or(u64::MAX).max(MIN_FEE_CAP_SATOSHIS);
             check_cap("fee", spend.fee, settings.max_fee.unwrap_or(default_cap), "satoshis", "max_fee")?;
             let cap = settings.max_fee_rate.unwrap_or(FEE_RATE_MAX);
             check_cap("fee rate", spend.fee_rate, cap, "satoshis per virtual byte", "max_fee_rate")
@@ -148,6 +161,10 @@ fn check_fee(spend: &SpendFacts, settings: &KeyNetwork) -> Result<(), Box<Denial
             "lamports",
             "max_fee",
         ),
+        SpendTerms::Tron { .. } => {
+            let cap = settings.max_fee.unwrap_or(FEE_CAP_SUN);
+            check_cap("fee, with its `fee_limit`,", spend.fee, cap, "sun", "max_fee")
+        }
     }
 }
 
@@ -167,8 +184,4 @@ fn check_sponsors(spend: &SpendFacts, settings: &KeyNetwork) -> Result<(), Box<D
         }
     }
     Ok(())
-}
-
-fn builtin_denial(reason: Reason, why: String) -> Box<Denial> {
-    Box::new(Denial { errors: vec![why], ..Denial::with_reason(reason) })
 }

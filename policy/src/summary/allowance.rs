@@ -4,11 +4,12 @@
 use super::wording::{Wording, wording};
 use super::{amount_text, contract, movement_text, on_behalf, payee_suffix, safe, sanitize};
 use crate::bundle::Bundle;
+use crate::transfers::Transfers;
 use std::fmt::Write as _;
-use tally_domain::UnixMillis;
 use tally_domain::facts::{Allowance, AllowanceCap, AssetRef, Authorization, TypedDataFacts};
+use tally_domain::{KeyName, UnixMillis};
 
-pub(super) fn typed_data(bundle: &Bundle, typed: &TypedDataFacts) -> String {
+pub(super) fn typed_data(bundle: &Bundle, key: &KeyName, typed: &TypedDataFacts) -> String {
     let text_or = |text: &str, fallback: &str| if text.is_empty() { fallback.to_owned() } else { sanitize(text) };
     let mut text = format!(
         "typed data {} of {} for contract {} on {}",
@@ -26,11 +27,13 @@ pub(super) fn typed_data(bundle: &Bundle, typed: &TypedDataFacts) -> String {
         let _ = write!(text, "; {}", self::allowance(bundle, &typed.chain, allowance));
     }
     if let Some(transaction) = typed.safe.as_deref() {
-        text.push_str(&safe::transaction(bundle, &typed.contract, transaction));
+        text.push_str(&safe::transaction(bundle, key, &typed.contract, transaction));
     }
     match typed.authorization.as_deref() {
         Some(Authorization::Transfer { movement, after, before, .. }) => {
-            let _ = write!(text, "; {}", movement_text(bundle, &typed.chain, movement));
+            for movement in &Transfers::of_authorization(bundle, key.as_str(), &typed.chain, movement).list {
+                let _ = write!(text, "; {}", movement_text(bundle, &typed.chain, movement));
+            }
             text.push_str(&submission_window(wording(bundle), *after, *before));
         }
         Some(Authorization::Cancelled) => {

@@ -4,21 +4,22 @@
 use super::{call, effects, payee_suffix, sanitize, summary};
 use crate::bundle::Bundle;
 use std::fmt::Write as _;
+use tally_domain::KeyName;
 use tally_domain::facts::{Facts, SafeCall, SafeTransaction};
 
 /// Each call of the transaction of the Safe at the address `safe_address`.
-pub(super) fn transaction(bundle: &Bundle, safe_address: &str, safe: &SafeTransaction) -> String {
+pub(super) fn transaction(bundle: &Bundle, key: &KeyName, safe_address: &str, safe: &SafeTransaction) -> String {
     let mut text = String::new();
     if !safe.multisend_address.is_empty() {
         let (count, batch_contract) = (safe.calls.len(), sanitize(&safe.multisend_address));
         // Writing to a string does not fail.
         let _ = write!(text, "; a batch of {count}, by delegatecall to Safe's own MultiSend {batch_contract}");
     }
-    safe.calls.iter().for_each(|one| text.push_str(&one_call(bundle, safe_address, one)));
+    safe.calls.iter().for_each(|one| text.push_str(&one_call(bundle, key, safe_address, one)));
     text
 }
 
-fn one_call(bundle: &Bundle, safe_address: &str, call: &SafeCall) -> String {
+fn one_call(bundle: &Bundle, key: &KeyName, safe_address: &str, call: &SafeCall) -> String {
     let to = format!("{}{}", sanitize(&call.to), payee_suffix(bundle, &call.to));
     let head = match call.is_delegatecall {
         true => format!(
@@ -28,7 +29,7 @@ fn one_call(bundle: &Bundle, safe_address: &str, call: &SafeCall) -> String {
         false => format!("; the Safe calls {to}"),
     };
     match &call.effect {
-        Facts::Transaction(tx) => format!("{head}: {}{}", sanitize(&tx.method), effects(bundle, tx)),
+        Facts::Transaction(tx) => format!("{head}: {}{}", sanitize(&tx.method), effects(bundle, key, tx)),
         Facts::Opaque(opaque) => {
             let why = match bundle.contracts.decode_call(opaque) {
                 Some(Ok(decoded)) => return format!("{head}{}", call::nested_call(bundle, &decoded)),
@@ -42,6 +43,6 @@ fn one_call(bundle: &Bundle, safe_address: &str, call: &SafeCall) -> String {
             };
             format!("{head}; what this does is not known: {}{self_call_note}", sanitize(&why))
         }
-        other => format!("{head}: {}", summary(bundle, other)),
+        other => format!("{head}: {}", summary(bundle, key, other)),
     }
 }

@@ -1,36 +1,54 @@
-//! Summaries of Bitcoin and Solana transactions. Totals come first, because the audit log stores only the start of a
-//! long summary.
+//! Summaries of Bitcoin, Solana and Tron transactions. Totals come first, because the audit log stores only the start
+//! of a long summary.
 //!
-//! Approvers sign this text, so its wording can change only with a new bundle edition. In it, "change" includes any
-//! other payment to the key's own addresses.
+//! Approvers sign this text, so its wording can change only with a new bundle edition.
 
-use super::{amount_text, payee_suffix, sanitize, wording::wording};
+use super::{amount_text, own_address_suffix, payee_suffix, sanitize, wording::wording};
 use crate::bundle::Bundle;
-use tally_domain::facts::{AssetRef, CANCEL_NONCE, Payee, Payout, SpendFacts, SpendTerms, TRANSFER};
+use crate::transfers::{Flow, Transfer, Transfers, path_text};
+use tally_domain::facts::{
+    Amount, AssetRef, CANCEL_NONCE, CLOSE_ACCOUNT, Delegation, Payee, SpendFacts, SpendTerms, TRANSFER,
+};
+use tally_domain::{Edition, KeyName};
 
 /// Lock times below this are block heights, and the rest are Unix times.
 const LOCKTIME_THRESHOLD: u32 = 500_000_000;
 
-pub(super) fn spend(bundle: &Bundle, spend: &SpendFacts) -> String {
-    let (network, coin, words) = (spend.network, &AssetRef::Native, wording(bundle));
-    let amount = |asset: &AssetRef, units: u128| amount_text(bundle, network.chain(), asset, units.into());
-    let headline = match (spend.payouts.len(), spend.method_without_payee()) {
+pub(super) fn spend(bundle: &Bundle, key: &KeyName, spend: &SpendFacts) -> String {
+    let (transfers, words) = (Transfers::of_spend(bundle, key.as_str(), spend), wording(bundle));
+    let headline = match (transfers.decided().count(), spend.method_without_payee()) {
         (0, CANCEL_NONCE) => format!("cancels {} its nonce, and pays nobody", words.other_transaction),
         (0, _) => "pays nobody".into(),
+        _ if !transfers.has(Flow::Payout) && !transfers.has(Flow::Funding) => "consolidation".into(),
         (1, _) => "1 payment".into(),
         (count, _) => format!("{count} payments"),
     };
-    let (fee, total_out) =
-        (amount(coin, spend.fee.into()), amount(coin, spend.total_paid(coin) + u128::from(spend.fee)));
-    let mut parts = vec![format!("{headline} on {network}")];
+    let mut parts = vec![format!("{headline} on {}", spend.network)];
+    parts.extend(terms(bundle, spend, &transfers));
+    parts.extend(transfers.decided().map(|(_, one)| payment(bundle, transfers.chain, one)));
+    let change = transfers.list.iter().filter(|one| one.flow == Flow::Change);
+    parts.extend(
+        change.map(|one| {
+            format!("{} {}, at {}", moved(bundle, transfers.chain, one), words.change, path_text(one.to_path))
+        }),
+    );
+    parts.extend(spend.memos.iter().map(|memo| format!("memo: {}", sanitize(memo))));
+    if bundle.edition() >= Edition::Three {
+        parts.extend(spend.hints.iter().map(|hint| format!("hint: {}", sanitize(hint))));
+    }
+    parts.join("; ")
+}
+
+/// The fee, and what else is specific to the chain.
+fn terms(bundle: &Bundle, spend: &SpendFacts, transfers: &Transfers<'_>) -> Vec<String> {
+    let coins = |amount: Amount| amount_text(bundle, transfers.chain, &AssetRef::Native, amount);
+    let (fee, words, mut parts) = (coins(transfers.fee), wording(bundle), Vec::new());
     match &spend.terms {
         SpendTerms::Bitcoin { inputs, lock_time, .. } => {
-            parts.push(format!(
-                "{total_out} {}, from {inputs} {}{}",
-                words.total_spent,
-                words.input,
-                if *inputs == 1 { "" } else { "s" }
-            ));
+            let paid = transfers.coins(|flow| matches!(flow, Flow::Payout | Flow::Funding));
+            let (total, count) = (coins(paid.saturating_add(transfers.fee)), inputs.len());
+            let plural = if count == 1 { "" } else { "s" };
+            parts.push(format!("{total} {}, from {count} {}{plural}", words.total_spent, words.input));
             parts.push(format!("fee {fee}, {} sat/vB", spend.fee_rate));
             parts.extend(match *lock_time {
                 0 => None,
@@ -38,31 +56,51 @@ pub(super) fn spend(bundle: &Bundle, spend: &SpendFacts) -> String {
                 seconds => Some(format!("valid after Unix time {seconds}")),
             });
         }
-        SpendTerms::Solana { fee_payer, rent, nonce } => {
-            let with_rent =
-                (*rent > 0).then(|| format!(", with {} of rent for token accounts", amount(coin, (*rent).into())));
+        SpendTerms::Solana { fee_payer, sponsored, nonce, .. } => {
+            let rent = transfers.rent;
+            let with_rent = (rent > 0).then(|| format!(", with {} of rent for token accounts", coins(rent.into())));
             parts.push(format!("fee at most {fee}{}", with_rent.unwrap_or_default()));
             parts.extend(fee_payer.iter().map(|payer| format!("the network's fee is paid by {payer}")));
+            parts.extend(sponsored.iter().map(|party| format!("this key pays the fee for instructions of {party}")));
             parts.extend(nonce.iter().map(|nonce| {
                 let authority = nonce.authority.as_deref().unwrap_or("this key");
                 format!("DOES NOT EXPIRE once signed, until {authority} advances the nonce account {}", nonce.account)
             }));
         }
+        SpendTerms::Tron { expires_at, fee_limit, delegation } => {
+            let staked = |one: &Delegation| coins(u128::from(one.amount).into());
+            parts.extend(delegation.iter().map(|one| delegated(one, &staked(one))));
+            let limit =
+                (*fee_limit > 0).then(|| format!(", with a fee limit of {}", coins(u128::from(*fee_limit).into())));
+            parts.push(format!("fee at most {fee}{}", limit.unwrap_or_default()));
+            parts.push(format!("expires at {expires_at}"));
+        }
     }
-    parts.extend(spend.payouts.iter().map(|one| payout(bundle, one, &amount(&one.asset, one.amount.into()))));
-    let change = spend.retained.iter().map(|change| (amount(&change.asset, change.amount.into()), &change.path));
-    parts.extend(change.map(|(amount, path)| format!("{amount} {}, at {path}", words.change)));
-    parts.extend(spend.memos.iter().map(|memo| format!("memo: {}", sanitize(memo))));
-    parts.join("; ")
+    parts
 }
 
-fn payout(bundle: &Bundle, payout: &Payout, amount: &str) -> String {
-    let Payout { method, to, payee, .. } = payout;
+fn delegated(delegation: &Delegation, staked: &str) -> String {
+    let Delegation { method, resource, to, paths, lock_blocks, .. } = delegation;
+    let lock = if *lock_blocks == 0 { String::new() } else { format!(", locked for {lock_blocks} blocks") };
+    let path = path_text(paths.to.as_ref());
+    format!("{method} the {resource} of {staked} staked, for {to}, this key's own address {path}{lock}")
+}
+
+fn moved(bundle: &Bundle, chain: &str, one: &Transfer<'_>) -> String {
+    match one.method {
+        CLOSE_ACCOUNT => "all SOL of a closed token account".into(),
+        _ => amount_text(bundle, chain, one.asset, one.amount),
+    }
+}
+
+fn payment(bundle: &Bundle, chain: &str, one: &Transfer<'_>) -> String {
+    let Transfer { method, to, payee, .. } = one;
     let payee_kind = match payee {
-        Payee::Wallet => "",
+        Payee::Wallet | Payee::Unscanned => "",
         Payee::ProgramAddress => "the program's address ",
         Payee::TokenAccount => "the token account ",
     };
     let method_note = if *method == TRANSFER { String::new() } else { format!(" ({method})") };
-    format!("{amount} to {payee_kind}{to}{}{method_note}", payee_suffix(bundle, to))
+    let (amount, name, own) = (moved(bundle, chain, one), payee_suffix(bundle, to), own_address_suffix(one));
+    format!("{amount} to {payee_kind}{to}{name}{own}{method_note}")
 }

@@ -24,7 +24,7 @@ pub fn check(intent: &Intent, request: &SignedRequest) -> anyhow::Result<SignedC
     if let PayloadKind::Wallet(format) = kind {
         ensure!(signatures.iter().all(|logged| logged.path.steps().starts_with(intent.path.steps())), MISMATCH);
         let produced: Vec<_> = signatures.iter().map(produced).collect();
-        let id = assemble(format, &intent.content, &produced).context(MISMATCH)?.transaction_id;
+        let id = assemble(format, intent.payload(), &produced).context(MISMATCH)?.transaction_id;
         return Ok(SignedContent { facts: None, transaction_id: Some(id).filter(|id| !id.is_empty()) });
     }
     let first = signatures.first().context(MISMATCH)?;
@@ -44,7 +44,7 @@ pub fn check(intent: &Intent, request: &SignedRequest) -> anyhow::Result<SignedC
     let jobs = decoded.jobs.within(&intent.path)?;
     let requested = jobs.iter().map(|job| (&job.path, job.to_sign.to_bytes()));
     ensure!(requested.eq(signatures.iter().map(|logged| (&logged.path, logged.to_sign.clone()))), MISMATCH);
-    let transaction_id = (kind == PayloadKind::EvmTransaction).then(|| evm_hash(&intent.content, first)).flatten();
+    let transaction_id = (kind == PayloadKind::EvmTransaction).then(|| evm_hash(intent.payload(), first)).flatten();
     let facts = Some(decoded.facts).filter(|_| kind != PayloadKind::Bip137Message);
     Ok(SignedContent { facts, transaction_id })
 }

@@ -162,8 +162,8 @@ impl RequestContext {
         let Some(received) = find_intent(log, index, self.request.intent)? else { return Ok(None) };
         let mut details = RequestDetails { note: received.intent.note.clone(), ..RequestDetails::default() };
         if let Some((bundle, facts)) = decode_facts(log, &received)? {
-            details.summary = mask_card_numbers(&summary(&bundle, &facts));
-            details.payouts = payouts(&bundle, &facts);
+            details.summary = mask_card_numbers(&summary(&bundle, &received.intent.key, &facts));
+            details.payouts = payouts(&bundle, &received.intent.key, &facts);
             details.payouts.iter_mut().for_each(|payout| payout.to = account(&payout.to));
         }
         Ok(Some(details))
@@ -222,10 +222,13 @@ fn decode_facts(log: &mut impl Log, received: &LoggedIntent) -> Result<Option<(A
 
 fn content_fields(log: &mut impl Log, received: &LoggedIntent) -> Result<Value, Refusal> {
     let Some((bundle, facts)) = decode_facts(log, received)? else { return Ok(Value::Null) };
-    let all = payouts(&bundle, &facts);
+    let all = payouts(&bundle, &received.intent.key, &facts);
     let movements: Vec<_> = all.iter().take(MOVEMENTS_MAX).map(movement).collect();
     let chain = Some(facts.chain()).filter(|chain| !chain.is_empty());
-    Ok(json!({ "content": content_kind(&facts), "chain": chain, "movement_count": all.len(), "movements": movements }))
+    // A contract call has payments only if it is a batch that was decoded.
+    let content =
+        if matches!(facts, Facts::Opaque(_)) && !all.is_empty() { "transaction" } else { content_kind(&facts) };
+    Ok(json!({ "content": content, "chain": chain, "movement_count": all.len(), "movements": movements }))
 }
 
 /// The exact action and its facts. Events omit the card token, because some token formats show digits of the card.

@@ -1,7 +1,7 @@
 //! Finds limits against which no request can ever count. Such a limit bounds nothing, which its author cannot mean.
 
-use super::{Definitions, Scope};
-use crate::bundle::actions::{self, Class, FORWARD};
+use super::{Definitions, LimitToml, Scope};
+use crate::bundle::actions::{self, Class, FEE, FORWARD};
 use crate::bundle::{ListEntry, any_address};
 use tally_domain::{Currency, Edition};
 
@@ -38,6 +38,19 @@ pub(super) fn why_never_applies(scope: &Scope, definitions: &Definitions<'_>) ->
         }
         _ => None,
     }
+}
+
+/// Why no fee ever counts against a limit for `action = "fee"`; `None` if one can, or if the limit is for another action.
+pub(super) fn why_no_fee_counts(row: &LimitToml, definitions: &Definitions<'_>) -> Option<&'static str> {
+    row.action.as_ref().filter(|action| action.get_ref() == FEE)?;
+    let has_payee = row.to.is_some() || row.list.is_some() || row.by.iter().any(|by| by.get_ref() == "to");
+    let is_coin = row.asset.as_ref().is_some_and(|asset| definitions.assets.is_native_coin(asset.get_ref()));
+    let reasons = [
+        (row.count.is_some(), "fees are counted as an amount; set `asset` and `max` instead of `count`"),
+        (has_payee, "a fee has no payee; leave out `to` and `list`, and do not count by `to`"),
+        (!is_coin, "fees are paid in a chain's own coin; set `asset` to one, such as ETH"),
+    ];
+    reasons.into_iter().find(|(applies, _)| *applies).map(|(_, why)| why)
 }
 
 fn why_no_forward_counts(scope: &Scope, definitions: &Definitions<'_>) -> Option<&'static str> {

@@ -11,7 +11,9 @@ use tally_routes::Route;
 impl Reader<'_> {
     /// Refuses what nodes of earlier versions cannot read, unless the bundle has edition 3.
     pub(super) fn check_edition(&self, row: &LimitToml) -> Result<(), BundleError> {
-        let is_new_action = |name: &str| actions::built_in(name).is_some_and(|action| action.since >= Edition::Three);
+        let is_new_action = |name: &str| {
+            name == actions::FEE || actions::built_in(name).is_some_and(|action| action.since >= Edition::Three)
+        };
         let action = row.action.as_ref().filter(|action| is_new_action(action.get_ref()));
         let by = row.by.iter().find(|by| GroupBy::parse(by.get_ref()).is_some_and(GroupBy::is_of_forward));
         match action.or(row.route.as_ref()).or(by).filter(|_| self.definitions.warnings.edition() < Edition::Three) {
@@ -19,6 +21,9 @@ impl Reader<'_> {
                 let what = match given.get_ref().as_str() {
                     actions::SIGN_BIP137 | actions::PROVE_RESERVES | actions::SIGN_TRIAL => {
                         "a limit on `sign_bip137`, `prove_reserves` or `sign_trial`"
+                    }
+                    actions::CONSOLIDATE | actions::FUND_DEPOSIT | actions::DELEGATE_RESOURCE | actions::FEE => {
+                        "a limit on `consolidate`, `fund_deposit`, `delegate_resource` or `fee`"
                     }
                     actions::SIGN_JWT => "a limit on `sign_jwt`",
                     _ => "a limit on `forward`, `export` or `update_card`",

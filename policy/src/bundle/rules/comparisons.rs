@@ -7,7 +7,8 @@ use super::canonical;
 use super::ranges::{canonical_operator, range};
 use super::references::{Definitions, Finding, entity_ids};
 use crate::bundle::vocabulary::{
-    ALLOWANCE_METHODS, Form, METHODS, SERVICES, SPEND_METHODS, TRANSFER_METHODS, TYPES, field_form,
+    ALLOWANCE_METHODS, EDITION_THREE_METHODS, Form, METHODS, SERVICES, SPEND_METHODS, TRANSFER_METHODS, TYPES,
+    field_form,
 };
 use crate::bundle::{ArgType, ListEntry, has_bad_checksum, is_invisible};
 use crate::error::Problem;
@@ -112,7 +113,8 @@ impl Definitions<'_> {
                 Some(Finding { problem: non_canonical.unwrap_or(unknown.problem), ..unknown })
             }
             Form::Method | Form::AllowanceMethod => {
-                let is_spend_method = SPEND_METHODS.contains(&text) && self.warnings.edition() >= Edition::Two;
+                let is_spend_method = SPEND_METHODS.contains(&text) && self.warnings.edition() >= Edition::Two
+                    || EDITION_THREE_METHODS.contains(&text) && self.warnings.edition() >= Edition::Three;
                 let decoded = METHODS.contains(&text) || is_spend_method || self.contracts.has_method(text);
                 let known = "the decoded methods are `transfer`, `transferFrom`, `approve` and others (see the \
                      schema), and the functions of the contracts in contracts.toml";

@@ -111,6 +111,13 @@ impl Definitions<'_> {
                             what: "a rule for `sign_bip137`, `prove_reserves` or `sign_trial`",
                         }
                     }
+                    Edition::Three
+                        if matches!(id, actions::CONSOLIDATE | actions::FUND_DEPOSIT | actions::DELEGATE_RESOURCE) =>
+                    {
+                        Problem::NeedsEditionThree {
+                            what: "a rule for `consolidate`, `fund_deposit` or `delegate_resource`",
+                        }
+                    }
                     Edition::Three if id == actions::SIGN_JWT => {
                         Problem::NeedsEditionThree { what: "a rule for `sign_jwt`" }
                     }

@@ -96,6 +96,20 @@ const fn at_least(from: i64, range: &'static str) -> Form {
 const COUNT: Form = at_least(1, "1 or more");
 const LENGTH: Form = at_least(0, "0 or more");
 
+const DELEGATION_METHODS: Choices = Choices {
+    what: "method of a delegation",
+    all: &["delegate", "undelegate"],
+    hint: "it is `delegate` or `undelegate`",
+    since: Edition::One,
+};
+
+const RESOURCES: Choices = Choices {
+    what: "resource",
+    all: &["energy", "bandwidth"],
+    hint: "it is `energy` or `bandwidth`",
+    since: Edition::One,
+};
+
 /// Every field of every context in the schema.
 pub(crate) const FIELDS: &[(&str, Form)] = &[
     ("now.hour", Form::Number { from: 0, to: 23, range: "0 to 23, in UTC" }),
@@ -118,9 +132,21 @@ pub(crate) const FIELDS: &[(&str, Form)] = &[
     ("tx.lock_time", LENGTH),
     ("tx.memo", Form::Text),
     ("tx.durable", Form::Bool),
+    ("tx.from_path", Form::Text),
+    ("tx.to_path", Form::Text),
+    ("tx.network_fee_units", LENGTH),
+    ("tx.to_program", Form::Bool),
     ("tx.contract", Form::Address),
     ("tx.args", Form::Args),
     ("tx.value", Form::Amount),
+    ("delegation.chain", Form::DecodedChain),
+    ("delegation.method", Form::Choices(&DELEGATION_METHODS)),
+    ("delegation.resource", Form::Choices(&RESOURCES)),
+    ("delegation.amount", Form::Amount),
+    ("delegation.to", Form::Address),
+    ("delegation.from_path", Form::Text),
+    ("delegation.to_path", Form::Text),
+    ("delegation.lock_blocks", LENGTH),
     ("allowance.chain", Form::DecodedChain),
     ("allowance.method", Form::AllowanceMethod),
     ("allowance.contract", Form::Address),
@@ -168,6 +194,7 @@ pub(crate) const FIELDS: &[(&str, Form)] = &[
     ("jwt.typ", Form::Text),
     ("opaque.chain", Form::Chain),
     ("opaque.to", Form::Address),
+    ("opaque.instructions", Form::Texts),
     ("raw.bytes", COUNT),
     ("spec.backing", Form::Backing),
     ("spec.scheme", Form::Scheme),

@@ -3,7 +3,7 @@
 use super::{Reader, TIME_FORM, parse_utc};
 use crate::error::{BundleError, Problem};
 use tally_domain::facts::{
-    Allowance, AllowanceCap, Amount, AssetRef, Facts, Movement, OpaqueFacts, TransactionFacts, TypedDataFacts,
+    Allowance, AllowanceCap, Amount, AssetRef, Facts, Movement, OpaqueFacts, Paths, TransactionFacts, TypedDataFacts,
     UndecodedCall,
 };
 use tally_domain::{Edition, ExactNetwork};
@@ -104,8 +104,7 @@ impl Reader<'_> {
         let fee_max = self.fee(&chain, &row.fee)?;
         let value = row.value.as_ref().map_or(Ok(Amount::from(0)), |value| self.fee(&chain, value))?;
         let call = Some(UndecodedCall { value, input, fee_max, nonce: 0, attribution: None });
-        let why = "a call that the case makes up".into();
-        Ok(OpaqueFacts { chain: chain.into_inner(), to: to.to_owned(), description: why, call })
+        Ok(OpaqueFacts { call, fee_max, ..OpaqueFacts::new(chain.into_inner(), to, "a call that the case makes up") })
     }
 
     pub(super) fn transaction(&self, row: &TransferToml) -> Result<TransactionFacts, BundleError> {
@@ -116,11 +115,12 @@ impl Reader<'_> {
         }
         let (asset, amount) = self.asset(chain, &row.asset, row.item.as_ref(), &row.amount)?;
         let from = self.optional_address(row.from.as_ref())?;
-        let mut movements = vec![Movement { asset, amount, from, to: self.address(&row.to)? }];
+        let mut movements = vec![Movement { asset, amount, from, to: self.address(&row.to)?, paths: Paths::default() }];
         for also in &row.also {
             let times = also.times.as_ref().map_or(1, |times| *times.get_ref());
             let (asset, amount) = self.asset(chain, &also.asset, None, &also.amount)?;
-            let movement = Movement { asset, amount, from: String::new(), to: self.address(&also.to)? };
+            let movement =
+                Movement { asset, amount, from: String::new(), to: self.address(&also.to)?, paths: Paths::default() };
             movements.extend(std::iter::repeat_n(movement, times.min(TIMES_MAX)));
         }
         let method = row.method.clone().unwrap_or_else(|| "transfer".into());
@@ -173,6 +173,7 @@ impl Reader<'_> {
                 allowances,
                 authorization: None,
                 safe: None,
+                batch: None,
                 on_behalf: None,
                 fields: Vec::new(),
             }),
@@ -203,6 +204,7 @@ impl Reader<'_> {
             allowances: Vec::new(),
             authorization: None,
             safe: None,
+            batch: None,
             on_behalf: None,
             fields: row.fields.iter().map(field).collect::<Result<_, _>>()?,
         })

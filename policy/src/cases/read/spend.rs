@@ -2,7 +2,7 @@
 
 use super::Reader;
 use crate::error::{BundleError, Problem};
-use tally_domain::facts::{AssetRef, DurableNonce, Payee, Payout, SelfPayment, SpendFacts, SpendTerms, TRANSFER};
+use tally_domain::facts::{AssetRef, DurableNonce, Paths, Payout, SpendFacts, SpendTerms};
 use tally_domain::{ChainFamily, DerivationPath, ExactNetwork, Network};
 use toml::Spanned;
 
@@ -44,20 +44,25 @@ impl Reader<'_> {
         let payout = |pay: &PayToml| {
             let (asset, decimals) = self.lookup_asset(network.chain(), &pay.asset)?;
             let (amount, to) = (units(&pay.amount, decimals)?, self.address(&pay.to)?);
-            Ok(Payout { method: TRANSFER, asset, amount, to, payee: Payee::Wallet, decimals: None })
+            Ok(Payout::transfer(asset, amount.into(), to))
         };
         let change = row.change.as_ref().map(|change| units(change, network.decimals())).transpose()?;
-        let change_output =
-            change.map(|amount| SelfPayment { asset: AssetRef::Native, amount, path: DerivationPath::default() });
+        let change_output = change.map(|amount| Payout {
+            paths: Paths { from: None, to: Some(DerivationPath::default()) },
+            ..Payout::transfer(AssetRef::Native, amount.into(), String::new())
+        });
         let terms = match network.family() {
             ChainFamily::Bitcoin => SpendTerms::Bitcoin {
-                inputs: row.inputs.unwrap_or(1),
+                inputs: vec![DerivationPath::default(); row.inputs.unwrap_or(1).min(10_000)],
                 lock_time: row.lock_time,
                 exclusion_outpoint: [0; 36],
             },
             ChainFamily::Solana => {
                 let nonce = row.durable.then(|| DurableNonce { account: String::new(), authority: None });
-                SpendTerms::Solana { fee_payer: None, rent: 0, nonce }
+                SpendTerms::Solana { fee_payer: None, rent: 0, rent_bytes: 0, sponsored: Vec::new(), nonce }
+            }
+            ChainFamily::Tron => {
+                SpendTerms::Tron { expires_at: tally_domain::UnixMillis(0), fee_limit: 0, delegation: None }
             }
         };
         Ok(SpendFacts {
@@ -67,6 +72,7 @@ impl Reader<'_> {
             fee: units(&row.fee, network.decimals())?,
             fee_rate: row.fee_rate,
             memos: row.memo.iter().cloned().collect(),
+            hints: Vec::new(),
             terms,
         })
     }

@@ -51,6 +51,10 @@ fn is_tenant_visible(node: &Node, envelope: &Envelope) -> bool {
     Intent::read_unverified(envelope).is_ok_and(|intent| match intent.wallet_format() {
         Some(format) => !format.is_message(),
         None if intent.payload_kind().is_ok_and(|kind| kind == tally_domain::PayloadKind::Bip137Message) => false,
-        None => intent.kind == ContentKind::EvmTransaction || moves_value(node, &intent.key),
+        None => {
+            intent.kind == ContentKind::EvmTransaction
+                || intent.transaction().is_some()
+                || moves_value(node, &intent.key)
+        }
     })
 }

@@ -48,7 +48,7 @@ impl NodeHost {
     }
 
     fn summary(&self, permit: &Permit) -> String {
-        tally_policy::summary(&self.ctx.bundle(), permit.subject().facts())
+        tally_policy::summary(&self.ctx.bundle(), &permit.subject().intent().key, permit.subject().facts())
     }
 }
 

@@ -1,0 +1,155 @@
+//! Decides the movements of a transaction. A *movement* is one transfer of one asset to one payee. Each is decided
+//! alone, and all must be permitted.
+
+use super::exact::ExactFields;
+use super::{
+    Decision, Denial, Evaluator, asset_decimal, builtin_denial, deny_with_error, pending, text, unknown_asset,
+};
+use crate::bundle::rules::{Rule, reads_field};
+use crate::bundle::{BatchReading, Bundle, PathRole};
+use crate::transfers::{Flow, Transfer, Transfers, path_text};
+use cedar_policy::RestrictedExpression;
+use tally_domain::Reason;
+use tally_domain::facts::{AssetRef, Facts, OpaqueFacts, Payee, TransactionFacts};
+
+/// The maximum number of hints in a denial. They go into the error's metadata, which gRPC limits to 8 KiB.
+const HINTS_MAX: usize = 3;
+
+impl Evaluator<'_> {
+    pub(super) fn transaction(&self, tx: &TransactionFacts) -> Decision {
+        self.calls(std::slice::from_ref(tx), |_, _, decision| decision)
+    }
+
+    /// Decides the calls of a batch. A denial names the payment.
+    pub(super) fn batch(&self, calls: &[TransactionFacts]) -> Decision {
+        self.calls(calls, name_payment)
+    }
+
+    fn calls(&self, calls: &[TransactionFacts], explain: fn(usize, &Transfer<'_>, Decision) -> Decision) -> Decision {
+        let transfers = Transfers::of_calls(self.bundle, self.key, calls);
+        let exact = ExactFields::for_calls(self.bundle, &transfers);
+        let movements = transfers
+            .decided()
+            .zip(1..)
+            .map(|((action, one), number)| explain(number, one, self.movement(action, &transfers, one, &exact)));
+        let allowances =
+            calls.iter().flat_map(|tx| tx.allowances.iter().map(|one| self.transaction_allowance(tx, one)));
+        pending::combine(movements.chain(allowances))
+            .unwrap_or_else(|| deny_with_error("the transaction does nothing".into()))
+    }
+
+    /// Decides one movement of a transaction, whose fee is in the chain's native coin.
+    pub(super) fn movement(
+        &self,
+        action: &str,
+        transfers: &Transfers<'_>,
+        one: &Transfer<'_>,
+        exact: &ExactFields<'_>,
+    ) -> Decision {
+        let Some(native) = self.native_asset(transfers.chain) else {
+            let is_evm = tally_domain::ExactNetwork::of_chain(transfers.chain).is_none();
+            let asset = if is_evm { one.asset } else { &AssetRef::Native };
+            return self.opaque(&unknown_asset(transfers.chain, asset, one.to));
+        };
+        self.movement_with_fee(action, transfers.chain, asset_decimal("fee", &transfers.fee, native), one, exact)
+    }
+
+    /// Decides one movement, of a transaction or of typed data.
+    pub(super) fn movement_with_fee(
+        &self,
+        action: &str,
+        chain: &str,
+        fee: Result<RestrictedExpression, String>,
+        one: &Transfer<'_>,
+        exact: &ExactFields<'_>,
+    ) -> Decision {
+        let Some(resolved) = self.bundle.assets.resolve(chain, one.asset, one.amount) else {
+            return self.opaque(&unknown_asset(chain, one.asset, one.to));
+        };
+        if one.moves_unknown_amount() {
+            let why = format!(
+                "closing a token account sends all of its SOL to {}, and the amount is unknown: send it to the \
+                 account's owner, or from a deposit path to a treasury path",
+                one.to
+            );
+            return self.opaque(&OpaqueFacts::new(chain, "", why));
+        }
+        let (amount, fee) = match (asset_decimal("amount", &resolved.amount, resolved.asset), fee) {
+            (Ok(amount), Ok(fee)) => (amount, fee),
+            (Err(too_large), _) | (_, Err(too_large)) => return deny_with_error(too_large),
+        };
+        let mut record = vec![
+            ("chain".into(), text(chain)),
+            ("method".into(), text(one.method)),
+            ("asset".into(), text(&resolved.asset.symbol)),
+            ("item".into(), text(&resolved.item)),
+            ("amount".into(), amount),
+            ("from".into(), self.address(one.from)),
+            ("to".into(), self.address(one.to)),
+            ("fee".into(), fee),
+            ("from_path".into(), text(&one.from_path)),
+            ("to_path".into(), text(&path_text(one.to_path))),
+            ("to_program".into(), RestrictedExpression::new_bool(one.payee == Payee::ProgramAddress)),
+        ];
+        record.extend(exact.fields(one, &resolved.amount));
+        match self.is_unlisted_program(one) {
+            true => self.evaluate_with(action, record, |permits| self.choose_program_permit(one.to, permits)),
+            false => self.evaluate(action, record),
+        }
+    }
+
+    /// Whether the payee has no private key, and `networks.toml` does not vouch for it.
+    pub(super) fn is_unlisted_program(&self, one: &Transfer<'_>) -> bool {
+        let is_listed = || self.bundle.networks.get(self.key).is_some_and(|key| key.program_owners.contains(one.to));
+        one.payee == Payee::ProgramAddress && !is_listed()
+    }
+
+    /// Such a payee is often a token account given by mistake, and the funds are then lost. A rule for ordinary
+    /// withdrawals must therefore not permit it: the rule has to ask approvers, or consider the case itself.
+    fn choose_program_permit(&self, to: &str, permits: &[&Rule]) -> Decision {
+        let is_aware = |rule: &&Rule| !rule.approvals.is_empty() || reads_field(&rule.ast, "tx", "to_program");
+        let aware: Vec<_> = permits.iter().copied().filter(is_aware).collect();
+        if !aware.is_empty() {
+            return self.choose_permit(&aware);
+        }
+        let why = format!(
+            "the payee {to} has no private key: if it is a token account, the funds would be lost; if it is a \
+             program's address, permit the payment with a rule that has @approvals or reads `context.tx.to_program`, \
+             or name the address under `program_owners` in networks.toml"
+        );
+        Decision::Deny(*builtin_denial(Reason::TxUnsafe, why))
+    }
+}
+
+/// Adds a payment's number and payee to its denial.
+pub(super) fn name_payment(number: usize, one: &Transfer<'_>, decision: Decision) -> Decision {
+    match decision {
+        Decision::Deny(denied) => {
+            Decision::Deny(Denial { payment: Some(format!("{number}, to {}", one.to)), ..denied })
+        }
+        decision => decision,
+    }
+}
+
+/// Says what the wallet or the bundle may lack, for a request that was denied.
+pub(super) fn hints(bundle: &Bundle, key: &str, facts: &Facts) -> Vec<String> {
+    let batches = &bundle.contracts.batches;
+    let (transfers, from_decoder) = match (facts, batches.read(facts)) {
+        (_, Some(BatchReading::Decoded { calls, .. })) => (Transfers::of_calls(bundle, key, calls), &[][..]),
+        (_, Some(BatchReading::Opaque(_))) => return Vec::new(),
+        (Facts::Transaction(tx), None) => (Transfers::of_calls(bundle, key, std::slice::from_ref(tx)), &[][..]),
+        (Facts::Spend(spend), None) => (Transfers::of_spend(bundle, key, spend), spend.hints.as_slice()),
+        (_, None) => return batches.unlisted(facts).into_iter().collect(),
+    };
+    let paths = bundle.wallets.get(key);
+    // The built-in check of an unscanned address gives the same explanation itself.
+    let own_payouts = transfers.list.iter().filter(|one| one.flow == Flow::Payout && one.payee != Payee::Unscanned);
+    let explain = |path| match paths.role(path) {
+        PathRole::Treasury => format!(
+            "the payment to this key's treasury address {path} is an ordinary payment, because it does not come from a \
+             deposit path in wallets.toml"
+        ),
+        PathRole::Deposit | PathRole::Undeclared => paths.why_undeclared(path),
+    };
+    from_decoder.iter().cloned().chain(own_payouts.filter_map(|one| one.to_path).map(explain)).take(HINTS_MAX).collect()
+}
