@@ -135,10 +135,10 @@ reasons! {
     TxUnsafe = "TX_UNSAFE", PermissionDenied, "Signing this transaction could lose money, so no rule can permit it. Correct the transaction.";
     /// The fee exceeds the maximum for the key.
     FeeTooHigh = "FEE_TOO_HIGH", PermissionDenied, "The fee exceeds the maximum for this key. Check the transaction, or raise the maximum in networks.toml.";
-    /// A Solana transaction's blockhash has expired, or will expire before signing.
-    BlockhashExpired = "BLOCKHASH_EXPIRED", FailedPrecondition, "The transaction's blockhash has expired, or will \
-         expire before signing. A blockhash lasts 60 to 90 seconds. Rebuild the transaction, with a durable nonce if \
-         it needs approval.";
+    /// A Solana or Tron transaction has expired, or will expire before signing.
+    BlockhashExpired = "BLOCKHASH_EXPIRED", FailedPrecondition, "The transaction has expired, or will expire before \
+         signing. Rebuild it. A Solana blockhash lasts less than 40 seconds, so use a durable nonce if the transaction \
+         needs approval. On Tron, set a later expiration time.";
     /// The transaction is for another chain than the intent says, or the key is for another one.
     ChainMismatch = "CHAIN_MISMATCH", InvalidArgument, "The chain in the intent does not match the transaction or the key. Send a request for the correct chain.";
     /// t, n, path or another parameter out of range.
