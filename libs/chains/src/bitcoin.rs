@@ -1,8 +1,8 @@
 //! Bitcoin: PSBTs, address proofs (BIP-322, BIP-137), descriptors, and the other digests that Taproot keys sign.
 //!
-//! A PSBT is parsed in layers. `maps` reads its records, `psbt` the transaction, and `coin` verifies each input.
-//! `spend` identifies our inputs and outputs (`keys`, `change`) and produces the policy facts. `assemble` inserts the
-//! signatures.
+//! A PSBT is parsed in layers. `maps` reads its records, `psbt` the transaction, and `prevout` and `coin` verify each
+//! input. `relay` has the rules of Bitcoin nodes. `spend` identifies our inputs (`ownership`) and outputs (`change`),
+//! and produces the policy facts with their hints (`remark`). `assemble` inserts the signatures.
 //!
 //! "Our" inputs, outputs and signatures are those of the key that the request names, or of its derived child keys.
 
@@ -16,13 +16,20 @@ mod fields;
 mod keys;
 mod lock;
 mod maps;
+mod multisig;
+mod ownership;
+mod prevout;
 mod proof;
 mod psbt;
+mod receivers;
+mod relay;
+mod remark;
 mod spend;
 
 pub use account::{Account, AddressType, address, output_address};
 pub use assemble::replacing;
 pub use fault::{BadPsbt, PsbtFault, PsbtPart};
+pub use ownership::ForeignCoin;
 pub use psbt::PSBT_MAX_BYTES;
 
 pub(crate) use keys::child;
@@ -42,7 +49,7 @@ pub(crate) struct Bitcoin;
 
 impl Chain for Bitcoin {
     fn decode_transaction(&self, context: Context<'_>, content: &[u8]) -> Result<Decoded, ChainError> {
-        spend::decode(context.wallet, context.network, content)
+        spend::decode(context, content)
     }
 
     fn decode_message(&self, wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError> {

@@ -2,8 +2,8 @@
 //! fields survive and every node returns the same result.
 //!
 //! "Our" signatures are those that the cluster made for this request. A *coin* is the UTXO that an input spends. The
-//! *replacement marker* is a proprietary PSBT field. It names the outpoint (the *anchor*) by which velocity limits
-//! identified an earlier transaction, so that a fee bump is not counted as a second payment.
+//! *replacement marker* is a proprietary PSBT field. It names the outpoint by which velocity limits identified an
+//! earlier transaction, so that a fee bump is not counted as a second payment.
 
 use super::account::AddressType;
 use super::coin::{self, Coin, SIGHASH_ALL};
@@ -11,11 +11,14 @@ use super::fault::BadPsbt;
 use super::fields::{global, input};
 use super::lock::Lock;
 use super::maps::Record;
+use super::prevout::{self, spends_anchor};
 use super::psbt::Psbt;
 use crate::{Assembled, ChainError, ProducedSignature};
-use bitcoin::TxIn;
 use bitcoin::consensus::serialize;
 use bitcoin::secp256k1::{PublicKey, ecdsa};
+use bitcoin::{OutPoint, TxIn};
+use std::collections::BTreeMap;
+use tally_domain::Edition;
 
 /// The bits of `PSBT_GLOBAL_TX_MODIFIABLE` that allow further inputs and outputs (BIP-370, "Signer").
 const MODIFIABLE: u8 = 0b11;
@@ -24,13 +27,22 @@ const MODIFIABLE: u8 = 0b11;
 type KeySignature = (Vec<u8>, Vec<u8>);
 
 pub(crate) fn assemble(content: &[u8], produced: &[ProducedSignature<'_>]) -> Result<Assembled, ChainError> {
-    let psbt = Psbt::read(content)?;
-    let coins = coin::read(&psbt)?;
+    // Each edition only adds to what the earlier ones can parse.
+    let psbt = Psbt::read(Edition::NEWEST, content)?;
+    let coins = coin::read(Edition::NEWEST, &psbt, &prevout::read(Edition::NEWEST, &psbt)?)?;
+    let mut by_signed_bytes = BTreeMap::<_, Vec<_>>::new();
+    for one in produced {
+        by_signed_bytes.entry(one.signed_bytes).or_default().push(one);
+    }
     let (mut tx, mut records, mut is_final) = (psbt.tx.clone(), Vec::new(), true);
     for (coin, input) in coins.iter().zip(&mut tx.input) {
-        let to_sign = coin.to_sign().to_bytes();
-        let our_signatures =
-            produced.iter().filter(|one| one.signed_bytes == to_sign).map(|one| encode_signature(coin, one));
+        // An anchor is final with its empty script and witness.
+        let Some(coin) = coin else {
+            records.push(Vec::new());
+            continue;
+        };
+        let our_signatures = by_signed_bytes.get(coin.to_sign().to_bytes().as_slice()).map_or(&[][..], Vec::as_slice);
+        let our_signatures = our_signatures.iter().map(|one| encode_signature(coin, one));
         let our_signatures: Vec<_> = our_signatures.collect::<Option<_>>().ok_or(ChainError::StraySignature)?;
         is_final &= finalise(coin, input, &our_signatures);
         records.push(our_signatures.into_iter().map(|signed| signature_record(coin, signed)).collect::<Vec<_>>());
@@ -93,8 +105,14 @@ fn finalise(coin: &Coin<'_>, input: &mut TxIn, our_signatures: &[KeySignature]) 
 /// # Errors
 /// [`BadPsbt`] if either PSBT fails to parse, or if they do not share the coin under which the earlier one was counted.
 pub fn replacing(psbt: &[u8], earlier: &[u8]) -> Result<Vec<u8>, BadPsbt> {
-    let anchor = Psbt::read(earlier)?.anchor()?;
-    let marked = Psbt::read(psbt)?.write(&[(global::REPLACED_COIN.into(), serialize(&anchor))], &[]);
-    Psbt::read(&marked)?.anchor()?;
+    let marker = (global::REPLACED_COIN.into(), serialize(&exclusion_outpoint(earlier)?));
+    let marked = Psbt::read(Edition::NEWEST, psbt)?.write(&[marker], &[]);
+    exclusion_outpoint(&marked)?;
     Ok(marked)
+}
+
+fn exclusion_outpoint(content: &[u8]) -> Result<OutPoint, BadPsbt> {
+    let psbt = Psbt::read(Edition::NEWEST, content)?;
+    let inputs = psbt.inputs.iter().zip(&psbt.tx.input);
+    Ok(psbt.exclusion_outpoint(inputs.map(|(map, spends)| spends_anchor(map, spends.previous_output)))?)
 }

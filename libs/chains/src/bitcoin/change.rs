@@ -1,5 +1,5 @@
-//! Identifies change outputs. The PSBT's own change markers are not trusted. An output is change only if we derive
-//! exactly its script, at a path that the wallet of the inputs scans.
+//! Identifies the key's own outputs. The PSBT's change markers are not trusted. An output is the key's own only if we
+//! derive exactly its script, and is change only at a path that the wallet of the inputs scans.
 //!
 //! "Our" keys are the key that the request names and its BIP-32 children. The *account* is the child at the request's
 //! path. Wallets scan `0/i` below it for receiving addresses, and `1/i` for change. A *coin* is a UTXO.
@@ -7,13 +7,16 @@
 use super::account::AddressType;
 use super::coin::Coin;
 use super::fault::PsbtFault;
-use super::fields::{global, output};
+use super::fields::output;
 use super::keys::{KeyDeriver, hints};
-use super::lock::{COSIGNERS_MAX, Lock, Multisig, ScriptWrapping};
+use super::lock::{Lock, Multisig};
 use super::maps::Map;
+use super::multisig::InputWallet;
+use super::receivers::Receivers;
+use super::remark::Remark;
 use bitcoin::Script;
-use bitcoin::bip32::Xpub;
-use tally_domain::DerivationPath;
+use std::collections::BTreeMap;
+use tally_domain::{DerivationPath, Edition, Reason, Scheme};
 
 /// An input, with the path of our child key that signs it. If several of our keys sign it, this is the first one's
 /// path.
@@ -22,148 +25,158 @@ pub(super) struct OwnedInput<'c, 'a> {
     pub(super) path: DerivationPath,
 }
 
-/// Distinguishes change from payments.
+/// Where an output's coins go.
+pub(super) enum Destination {
+    /// To the wallet of the inputs, at a path that it scans.
+    Change(DerivationPath),
+    /// From edition 3: to the account, at a path that ordinary wallets do not scan.
+    Unscanned(DerivationPath),
+    /// Out of the wallet. From edition 3, it has a path if our key alone can spend it.
+    Payment(Option<DerivationPath>),
+}
+
+/// An output's destination, and the reason if it looks like change but is not.
+type Classified = (Destination, Option<Remark>);
+
+fn payment(remark: Option<Remark>) -> Classified {
+    (Destination::Payment(None), remark)
+}
+
+/// Distinguishes change from payments. The work for one output does not depend on the number of inputs.
 pub(super) struct ChangeDetector<'c, 'a, 'w> {
+    edition: Edition,
     keys: KeyDeriver<'w>,
-    inputs: &'c [OwnedInput<'c, 'a>],
-    /// The cosigners' extended keys, as the PSBT states them.
-    xpubs: Vec<Xpub>,
+    receivers: &'c Receivers<'w>,
+    /// The first input of each address.
+    spent_addresses: BTreeMap<&'c Script, &'c OwnedInput<'c, 'a>>,
+    /// The distinct address types of the inputs. `None` stands for multisig.
+    spent_types: Vec<Option<AddressType>>,
+    multisig: InputWallet<'c, 'a>,
 }
 
 impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
-    pub(super) fn new(keys: KeyDeriver<'w>, inputs: &'c [OwnedInput<'c, 'a>], global: &Map<'_>) -> Self {
-        // Some wallets write the version bytes of SLIP-132, which say nothing about the keys.
-        let read = |(key, _): (&[u8], _)| Xpub::decode(&[&[0x04, 0x88, 0xb2, 0x1e], key.get(4..)?].concat()).ok();
-        Self {
-            keys,
-            inputs,
-            xpubs: global.records_of_type(global::XPUB).take(COSIGNERS_MAX).filter_map(read).collect(),
+    pub(super) fn new(
+        edition: Edition,
+        keys: KeyDeriver<'w>,
+        inputs: &'c [OwnedInput<'c, 'a>],
+        receivers: &'c Receivers<'w>,
+        global: &Map<'_>,
+    ) -> Self {
+        let (mut spent_addresses, mut spent_types) = (BTreeMap::new(), Vec::new());
+        for input in inputs {
+            spent_addresses.entry(input.coin.output.script_pubkey.as_script()).or_insert(input);
+            let kind = if let Lock::Single(kind) = input.coin.lock { Some(kind) } else { None };
+            if !spent_types.contains(&kind) {
+                spent_types.push(kind);
+            }
         }
+        Self { edition, keys, receivers, spent_addresses, spent_types, multisig: InputWallet::new(inputs, global) }
     }
 
-    /// Returns the derivation path of a change output, or `None` if the output is a payment.
-    pub(super) fn change_path(&mut self, script: &Script, map: &Map<'_>) -> Result<Option<DerivationPath>, PsbtFault> {
-        let has_same_script = |input: &OwnedInput<'_, '_>| *input.coin.output.script_pubkey == *script;
-        // All inputs come from this same address, so returning funds to it adds no risk.
-        if self.inputs.iter().all(has_same_script) {
-            return Ok(self.inputs.first().map(|input| input.path.clone()));
+    pub(super) fn classify(&mut self, script: &Script, map: &Map<'_>) -> Result<Classified, PsbtFault> {
+        match self.spent_addresses.get(script) {
+            // All inputs come from this same address, so returning funds to it adds no risk.
+            Some(input) if self.spent_addresses.len() == 1 => {
+                return Ok((Destination::Change(input.path.clone()), None));
+            }
+            Some(OwnedInput { coin: Coin { lock: Lock::Single(kind), merkle_root: None, .. }, path }) => {
+                return self.single_key(path, *kind, true);
+            }
+            _ => {}
         }
-        if let Some(OwnedInput { coin: Coin { lock: Lock::Single(kind), merkle_root: None, .. }, path }) =
-            self.inputs.iter().find(|input| has_same_script(input))
-        {
-            return self.single_key_change_path(path, *kind, true);
+        if let Some((path, kind)) = self.receivers.find(script) {
+            // The client has named the path, so it does not expect change.
+            return self.single_key(path, kind, false).map(|(destination, _)| (destination, None));
         }
-        let (mut our_keys, mut is_marked_as_ours) = (Vec::new(), false);
+        let (mut our_keys, mut is_marked_as_ours, mut stated) = (Vec::new(), false, None);
         for hint in hints(map, output::BIP32_DERIVATION, output::TAP_BIP32_DERIVATION) {
             let found = self.keys.find(&hint)?;
             is_marked_as_ours |= found.is_some() || self.keys.has_our_fingerprint(&hint)?;
             our_keys.extend(found);
+            stated = stated.or(Some(hint.fingerprint));
         }
-        let types = AddressType::for_scheme(self.keys.wallet.scheme);
+        let scheme = self.keys.wallet.scheme;
         for (path, key) in &our_keys {
-            if let Some(kind) = types.iter().find(|kind| *kind.script(key) == *script) {
-                return self.single_key_change_path(path, *kind, false);
+            if let Some(kind) = AddressType::for_scheme(scheme).iter().find(|kind| *kind.script(key) == *script) {
+                return self.single_key(path, *kind, false);
             }
         }
+        let if_marked = |remark| is_marked_as_ours.then_some(remark);
         match Lock::from_scripts(script, map.get(output::REDEEM_SCRIPT), map.get(output::WITNESS_SCRIPT)) {
             Ok(Lock::Multisig(multisig)) => {
-                let our_cosigner =
-                    our_keys.into_iter().find(|(_, key)| multisig.keys.contains(&key.serialize().as_slice()));
-                let Some((path, _)) = our_cosigner.filter(|(path, _)| self.keys.wallet.is_scanned_by_wallets(path))
-                else {
-                    return Ok(None);
-                };
-                Ok(self.matches_input_wallet(&multisig, &path)?.then_some(path))
+                match our_keys.into_iter().find(|(_, key)| multisig.keys.contains(&key.serialize().as_slice())) {
+                    Some((path, _)) => self.multisig(&multisig, path),
+                    None => Ok(payment(self.spent_types.contains(&None).then_some(Remark::UnmarkedMultisig))),
+                }
             }
             // These scripts may let others spend the output even if they contain our key, so they count as payments.
-            Ok(Lock::Single(AddressType::P2tr)) if map.get(output::TAP_TREE).is_some() => Ok(None),
-            Err(PsbtFault::UnknownScript) if map.get(output::WITNESS_SCRIPT).is_some() => Ok(None),
-            _ if is_marked_as_ours => Err(PsbtFault::FalseChange),
-            _ => Ok(None),
-        }
-    }
-
-    /// Returns the path if an output that pays one of our keys is change. `is_reused` means that an input has the same
-    /// address.
-    fn single_key_change_path(
-        &self,
-        path: &DerivationPath,
-        kind: AddressType,
-        is_reused: bool,
-    ) -> Result<Option<DerivationPath>, PsbtFault> {
-        let wallet = self.keys.wallet;
-        let matches_input_type = self.inputs.iter().any(|input| input.coin.lock == Lock::Single(kind));
-        match path.steps().strip_prefix(wallet.account.steps()) {
-            // Another account of the key is a payee like any other.
-            None => Ok(None),
-            Some([]) if is_reused => Ok(Some(path.clone())),
-            Some(_) if !wallet.is_scanned_by_wallets(path) => {
-                Err(PsbtFault::LostChange { path: path.clone(), account: wallet.account.clone() })
+            Ok(Lock::Single(AddressType::P2tr)) if map.get(output::TAP_TREE).is_some() => {
+                Ok(payment(if_marked(Remark::ScriptTree)))
             }
-            Some(_) if matches_input_type => Ok(Some(path.clone())),
-            // A receiving address of another type is a deliberate choice. The funds leave this wallet, so the policy
-            // decides.
-            Some([0, _]) => Ok(None),
-            Some(_) => Err(PsbtFault::ChangeOfOtherType),
+            Err(PsbtFault::UnknownScript) if map.get(output::WITNESS_SCRIPT).is_some() => {
+                Ok(payment(if_marked(Remark::UnknownScript)))
+            }
+            _ if is_marked_as_ours => Err(PsbtFault::FalseChange { advice: false_change_advice(script, scheme) }),
+            _ => Ok(payment(stated.map(|stated| Remark::OtherKey { stated, own: self.keys.fingerprint() }))),
         }
     }
 
-    /// Whether a multisig output belongs to the same wallet as *all* inputs. If one matching input were enough, a
-    /// cosigner could add a small coin from a wallet that they constructed. The inputs authenticate the extended keys,
-    /// because finding another extended key that derives the same key at `/branch/index` is infeasible.
-    fn matches_input_wallet(&mut self, multisig: &Multisig<'_>, path: &DerivationPath) -> Result<bool, PsbtFault> {
-        let Some(wallet) = self.identify_wallet(multisig, path)? else { return Ok(false) };
-        let (mut all_sorted, mut same_order) = (multisig.keys.is_sorted(), true);
-        for OwnedInput { coin, path } in self.inputs {
-            let Lock::Multisig(spent) = &coin.lock else { return Ok(false) };
-            let Some(other) = self.identify_wallet(spent, path)?.filter(|other| other.is_same_wallet(&wallet)) else {
-                return Ok(false);
-            };
-            all_sorted &= spent.keys.is_sorted();
-            same_order &= other.cosigners == wallet.cosigners;
-        }
-        // `sortedmulti` (BIP-67), or `multi`.
-        Ok(all_sorted || same_order)
-    }
-
-    /// The wallet of a script in which our key is at `path`, if each of its other keys is at the same branch and index
-    /// below an extended key of the PSBT.
-    fn identify_wallet(
-        &mut self,
-        multisig: &Multisig<'_>,
-        path: &DerivationPath,
-    ) -> Result<Option<MultisigWallet>, PsbtFault> {
-        let (Some(steps @ [_, _]), Some(our_xpub)) =
-            (path.steps().strip_prefix(self.keys.wallet.account.steps()), self.keys.account_xpub()?)
-        else {
-            return Ok(None);
+    /// Classifies an output that pays one of our keys alone. `is_reused` means that an input has the same address.
+    fn single_key(&self, path: &DerivationPath, kind: AddressType, is_reused: bool) -> Result<Classified, PsbtFault> {
+        let (wallet, is_new_edition) = (self.keys.wallet, self.edition >= Edition::Three);
+        let (owned, account) = (|| path.clone(), || wallet.account.clone());
+        let Some(steps) = path.steps().strip_prefix(wallet.account.steps()) else {
+            let remark = Remark::OtherAccount { path: owned(), account: account() };
+            return Ok((Destination::Payment(is_new_edition.then(owned)), Some(remark)));
         };
-        let mut children = Vec::new();
-        for xpub in std::iter::once(&our_xpub).chain(&self.xpubs) {
-            children.push(self.keys.derive_from(*xpub, steps)?.map(|child| child.public_key.serialize()));
+        let is_only_key = is_new_edition && wallet.chain_code.is_none();
+        let is_scanned = wallet.is_scanned_by_wallets(path) || steps.is_empty() && (is_reused || is_only_key);
+        let spends_multisig = self.spent_types.contains(&None);
+        match (is_scanned, is_new_edition) {
+            (false, true) => Ok((Destination::Unscanned(owned()), None)),
+            (false, false) => Err(PsbtFault::LostChange { path: owned(), account: account() }),
+            _ if self.spent_types.contains(&Some(kind)) => Ok((Destination::Change(owned()), None)),
+            (_, true) if spends_multisig => {
+                Ok((Destination::Payment(Some(owned())), Some(Remark::LeavesMultisig { path: owned() })))
+            }
+            (_, true) => Ok((Destination::Change(owned()), None)),
+            // A receiving address of another type is a deliberate choice, so the policy decides.
+            _ if steps.first() == Some(&0) => Ok(payment(Some(Remark::OtherType { path: owned() }))),
+            _ => Err(PsbtFault::NeedsEditionThree {
+                what: "change of an address type that no input has",
+                reason: Reason::TxUnsafe,
+            }),
         }
-        let cosigner = |key: &&[u8]| children.iter().position(|child| child.is_some_and(|child| child == **key));
-        let cosigners = multisig.keys.iter().map(cosigner).collect::<Option<_>>();
-        Ok(cosigners.map(|cosigners| MultisigWallet { wrap: multisig.wrap, needed: multisig.needed, cosigners }))
+    }
+
+    /// Classifies a multisig output that has our key at `path`. It gets the path only if it belongs to the wallet of
+    /// the inputs. The policy would otherwise take another party's script for a treasury address.
+    fn multisig(&mut self, multisig: &Multisig<'_>, path: DerivationPath) -> Result<Classified, PsbtFault> {
+        let wallet = self.keys.wallet;
+        let is_scanned = wallet.is_scanned_by_wallets(&path);
+        let has_branch_and_index = matches!(path.steps().strip_prefix(wallet.account.steps()), Some([_, _]));
+        if !has_branch_and_index || !is_scanned && self.edition < Edition::Three {
+            return Ok(payment(Some(Remark::UnscannedMultisig { path, account: wallet.account.clone() })));
+        }
+        Ok(match self.multisig.mismatch(&mut self.keys, multisig, &path)? {
+            // More extended keys would not help a transaction that also spends single-key coins.
+            Some(_) if self.spent_types != [None] => payment(Some(Remark::OtherMultisig)),
+            Some(remark) => payment(Some(remark)),
+            None if is_scanned => (Destination::Change(path), None),
+            None => (Destination::Unscanned(path), None),
+        })
     }
 }
 
-/// A multisig wallet.
-struct MultisigWallet {
-    wrap: ScriptWrapping,
-    needed: usize,
-    /// For each public key in the script, the index of the extended key that derives it. Index 0 is our account.
-    cosigners: Vec<usize>,
-}
-
-impl MultisigWallet {
-    /// Whether both wallets have the same script type, threshold and cosigners, ignoring the cosigners' order.
-    fn is_same_wallet(&self, other: &Self) -> bool {
-        let sorted = |wallet: &Self| {
-            let mut cosigners = wallet.cosigners.clone();
-            cosigners.sort_unstable();
-            (wallet.wrap, wallet.needed, cosigners)
-        };
-        sorted(self) == sorted(other)
+/// The likely reason that an honest wallet marked this script as change.
+fn false_change_advice(script: &Script, scheme: Scheme) -> &'static str {
+    match (script.is_p2tr(), scheme == Scheme::Taproot) {
+        (true, false) => "an ECDSA key cannot spend a Taproot output, so use P2WPKH, P2SH-P2WPKH or P2PKH for change",
+        (false, true) => "a Taproot key can spend only Taproot outputs, so use P2TR for change",
+        (true, true) => "correct its `tapBip32Derivation`, and give change no script tree",
+        _ if script.is_p2wsh() || script.is_p2sh() => {
+            "correct its `bip32Derivation`, and for multisig add its `witnessScript` and any `redeemScript`"
+        }
+        _ => "correct its `bip32Derivation`, and check the wallet that built the PSBT",
     }
 }

@@ -7,14 +7,14 @@ use super::fault::{BadPsbt, PsbtFault, PsbtPart};
 use super::fields::{input, number};
 use super::lock::{Lock, Multisig};
 use super::maps::Map;
+use super::prevout::Prevout;
 use super::psbt::Psbt;
 use crate::ToSign;
-use bitcoin::consensus::deserialize;
 use bitcoin::hashes::Hash as _;
 use bitcoin::secp256k1::{Message, PublicKey, Secp256k1, ecdsa};
 use bitcoin::sighash::{Prevouts, SighashCache};
-use bitcoin::{Amount, EcdsaSighashType, OutPoint, Script, TapSighashType, Transaction, TxOut};
-use tally_domain::Digest;
+use bitcoin::{EcdsaSighashType, Script, TapSighashType, Transaction, TxOut};
+use tally_domain::{Digest, Edition};
 
 /// The `SIGHASH_ALL` byte that is appended to a signature.
 pub(super) const SIGHASH_ALL: u8 = 1;
@@ -22,13 +22,10 @@ pub(super) const SIGHASH_ALL: u8 = 1;
 /// A key, and its signature.
 type Cosignature<'a> = (&'a [u8], &'a [u8]);
 
-/// One input.
+/// One input that needs a signature.
 pub(super) struct Coin<'a> {
     pub(super) output: TxOut,
     pub(super) lock: Lock<'a>,
-    /// Whether the amount comes from a previous transaction that matches the outpoint, rather than only from the PSBT's
-    /// claim.
-    pub(super) is_amount_proven: bool,
     /// The script that a P2SH output commits to; else empty.
     pub(super) redeem: &'a [u8],
     /// The Merkle root of a Taproot output's script tree, if it has one.
@@ -55,81 +52,57 @@ impl Coin<'_> {
     }
 }
 
-/// All inputs, in order.
-pub(super) fn read<'a>(psbt: &Psbt<'a>) -> Result<Vec<Coin<'a>>, BadPsbt> {
-    let at_input = |index| move |fault: PsbtFault| fault.at(PsbtPart::Input(index));
-    let inputs = || psbt.inputs.iter().zip(&psbt.tx.input).enumerate();
-    let spent = inputs().map(|(index, (map, spends))| prevout(map, spends.previous_output).map_err(at_input(index)));
-    let spent: Vec<_> = spent.collect::<Result<_, _>>()?;
+/// All inputs, in order. An anchor has no lock and no signature, and is `None`.
+pub(super) fn read<'a>(
+    edition: Edition,
+    psbt: &Psbt<'a>,
+    prevouts: &[Prevout],
+) -> Result<Vec<Option<Coin<'a>>>, BadPsbt> {
+    let spent: Vec<_> = prevouts.iter().map(|prevout| &prevout.output).collect();
     let mut hashes = Sighashes { cache: SighashCache::new(&psbt.tx), spent: &spent };
-    let coins = inputs().zip(&spent);
-    coins.map(|((index, (map, _)), output)| hashes.coin(index, map, output).map_err(at_input(index))).collect()
+    let read_one = |(index, (map, prevout)): (usize, (&Map<'a>, &Prevout))| {
+        if prevout.is_anchor() && edition >= Edition::Three {
+            return Ok(None);
+        }
+        hashes.coin(index, map, &prevout.output).map(Some).map_err(|fault| {
+            let is_anchor = prevout.is_anchor() && fault == PsbtFault::UnknownScript;
+            if is_anchor { PsbtFault::anchor_input() } else { fault }.at(PsbtPart::Input(index))
+        })
+    };
+    psbt.inputs.iter().zip(prevouts).enumerate().map(read_one).collect()
 }
 
-/// The output that an input spends (BIP-174, "Data Signers Check For").
-fn prevout(map: &Map<'_>, outpoint: OutPoint) -> Result<TxOut, PsbtFault> {
-    if map.get(input::FINAL_SCRIPTSIG).or(map.get(input::FINAL_SCRIPTWITNESS)).is_some() {
-        return Err(PsbtFault::Final);
-    }
-    let stated = map.get(input::WITNESS_UTXO).map(deserialize::<TxOut>).transpose();
-    let stated = stated.map_err(|_| PsbtFault::Field { kind: input::WITNESS_UTXO })?;
-    let output = match (map.get(input::NON_WITNESS_UTXO), stated) {
-        (None, stated) => stated.ok_or(PsbtFault::MissingUtxo)?,
-        (Some(previous_tx), stated) => {
-            let tx: Transaction =
-                deserialize(previous_tx).map_err(|_| PsbtFault::Field { kind: input::NON_WITNESS_UTXO })?;
-            if tx.compute_txid() != outpoint.txid {
-                return Err(PsbtFault::TxidMismatch);
-            }
-            let out_of_range = PsbtFault::NoSuchOutput { index: outpoint.vout, outputs: tx.output.len() };
-            let output =
-                usize::try_from(outpoint.vout).ok().and_then(|index| tx.output.get(index)).ok_or(out_of_range)?;
-            if stated.is_some_and(|stated| stated != *output) {
-                return Err(PsbtFault::UtxoMismatch);
-            }
-            output.clone()
-        }
+/// Returns an input's lock, and whether [`SIGHASH_ALL`] is appended to its signatures.
+pub(super) fn read_lock<'a>(map: &Map<'a>, output: &TxOut) -> Result<(Lock<'a>, bool), PsbtFault> {
+    let lock =
+        Lock::from_scripts(&output.script_pubkey, map.get(input::REDEEM_SCRIPT), map.get(input::WITNESS_SCRIPT))?;
+    let has_sighash_byte = match map.get(input::SIGHASH_TYPE).and_then(number) {
+        // Bitcoin Core writes 0 for the default type, which means `SIGHASH_ALL` for non-Taproot inputs.
+        None | Some(0) => lock != Lock::Single(AddressType::P2tr),
+        Some(1) => true,
+        Some(kind) => return Err(PsbtFault::Sighash { kind }),
     };
-    // BIP-322 spends a zero-value coin. If that were allowed, a signed message could pass as a transaction that moves
-    // nothing.
-    if output.value == Amount::ZERO || output.value > Amount::MAX_MONEY { Err(PsbtFault::Amount) } else { Ok(output) }
+    Ok((lock, has_sighash_byte))
 }
 
 /// State shared by the signature hashes of one transaction.
 struct Sighashes<'t> {
     cache: SighashCache<&'t Transaction>,
-    spent: &'t [TxOut],
+    spent: &'t [&'t TxOut],
 }
 
 impl Sighashes<'_> {
     fn coin<'a>(&mut self, index: usize, map: &Map<'a>, output: &TxOut) -> Result<Coin<'a>, PsbtFault> {
-        let redeem = map.get(input::REDEEM_SCRIPT);
-        let lock = Lock::from_scripts(&output.script_pubkey, redeem, map.get(input::WITNESS_SCRIPT))?;
-        let is_amount_proven = map.get(input::NON_WITNESS_UTXO).is_some();
+        let (lock, has_sighash_byte) = read_lock(map, output)?;
         let is_taproot = lock == Lock::Single(AddressType::P2tr);
-        let has_sighash_byte = match map.get(input::SIGHASH_TYPE).and_then(number) {
-            // Bitcoin Core writes 0 for the default type, which means `SIGHASH_ALL` for non-Taproot inputs.
-            None | Some(0) => !is_taproot,
-            Some(1) => true,
-            Some(kind) => return Err(PsbtFault::Sighash { kind }),
-        };
-        let redeem = redeem.unwrap_or_default();
+        let redeem = map.get(input::REDEEM_SCRIPT).unwrap_or_default();
         let digest = self.digest(index, &lock, output, redeem, has_sighash_byte).ok_or(PsbtFault::UnknownScript)?;
         let cosignatures = match &lock {
             Lock::Multisig(multisig) => cosignatures(map, multisig, digest)?,
             Lock::Single(_) => Vec::new(),
         };
         let merkle_root = map.get(input::TAP_MERKLE_ROOT).filter(|_| is_taproot).and_then(Digest::from_slice);
-        Ok(Coin {
-            output: output.clone(),
-            lock,
-            is_amount_proven,
-            redeem,
-            merkle_root,
-            has_sighash_byte,
-            digest,
-            cosignatures,
-        })
+        Ok(Coin { output: output.clone(), lock, redeem, merkle_root, has_sighash_byte, digest, cosignatures })
     }
 
     fn digest(

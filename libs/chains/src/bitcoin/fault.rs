@@ -1,7 +1,9 @@
 //! The reasons for rejecting a PSBT. A *coin* is a UTXO, and "this key" is the key that the request names. Each message
 //! is displayed after the part that it describes, as in `PSBT: input 2: it is already finalised`.
 
-use super::psbt::{PSBT_MAX_BYTES, WEIGHT_MAX};
+use super::ownership::ForeignCoin;
+use super::psbt::{EDITION_TWO_MAX_BYTES, PSBT_MAX_BYTES, WEIGHT_MAX};
+use super::relay::BASE_BYTES_MIN;
 use crate::wallet::INDEX_MAX;
 use std::fmt;
 use tally_domain::signatures::SIGNATURES_MAX;
@@ -46,8 +48,28 @@ pub enum PsbtFault {
     #[error("the content does not begin with the bytes `psbt` and 0xff; decode Base64 or hex first")]
     Magic,
     /// Larger than [`PSBT_MAX_BYTES`].
-    #[error("the file is larger than {} MiB; spend fewer coins per transaction", PSBT_MAX_BYTES >> 20)]
+    #[error(
+        "the file is larger than {} MiB, which holds 500 inputs with previous transactions of 30 KB; spend fewer \
+         coins per transaction, or remove the witnesses from the previous transactions",
+        PSBT_MAX_BYTES >> 20
+    )]
     TooLarge,
+    /// Larger than edition 2 allows.
+    #[error(
+        "the file is larger than {} MiB; spend fewer coins per transaction, or use a policy bundle with \
+         `edition = 3`, which allows {} MiB",
+        EDITION_TWO_MAX_BYTES >> 20,
+        PSBT_MAX_BYTES >> 20
+    )]
+    TooLargeForEdition,
+    /// Something that only edition 3 signs.
+    #[error("{what} needs a policy bundle with `edition = 3`")]
+    NeedsEditionThree {
+        /// What it is.
+        what: &'static str,
+        /// The reason with which nodes of release 0.2.0 refuse it.
+        reason: Reason,
+    },
     /// More records or key paths than any wallet writes.
     #[error("the file has more records or key paths than any wallet needs; pay fewer payees per transaction")]
     TooManyRecords,
@@ -93,20 +115,63 @@ pub enum PsbtFault {
     /// No input, or no output.
     #[error("the transaction needs at least one input and one output")]
     Empty,
-    /// More inputs than one request signs.
+    /// More inputs than any standard transaction has.
     #[error(
-        "it has {count} inputs, but the maximum per request is {SIGNATURES_MAX}; split it into several transactions"
+        "it has {count} inputs, but a transaction that Bitcoin nodes relay has room for at most 1738 P2TR, 1469 \
+         P2WPKH, 1098 P2SH-P2WPKH or 675 P2PKH inputs; split it into several transactions"
     )]
     TooManyInputs {
         /// Number of inputs.
         count: usize,
     },
-    /// The transaction exceeds the weight that Bitcoin nodes relay.
+    /// More inputs than edition 2 allows.
     #[error(
-        "the signed transaction would exceed Bitcoin's relay limit of {WEIGHT_MAX} weight units; split it into \
-         several transactions"
+        "it has {count} inputs, but the maximum is {SIGNATURES_MAX}; split it into several transactions, or \
+         use a policy bundle with `edition = 3`, which signs as many as Bitcoin nodes relay"
     )]
-    TooHeavy,
+    TooManyInputsForEdition {
+        /// Number of inputs.
+        count: usize,
+    },
+    /// The transaction exceeds the weight that Bitcoin nodes relay even without signatures.
+    #[error(
+        "the transaction exceeds the {} virtual bytes that Bitcoin nodes relay, which hold about 3200 P2WPKH outputs \
+         or 1469 P2WPKH inputs; split it into several transactions",
+        WEIGHT_MAX / 4
+    )]
+    TooHeavyUnsigned,
+    /// The signed transaction would exceed the weight that Bitcoin nodes relay.
+    #[error(
+        "the signed transaction would have {virtual_bytes} virtual bytes, but Bitcoin nodes relay at most {max} for \
+         {what}: the first {fit} of its {inputs} inputs fit with these outputs; split it into several transactions"
+    )]
+    TooHeavy {
+        /// Its size with signatures of the maximum length.
+        virtual_bytes: u64,
+        /// The limit, in virtual bytes.
+        max: u64,
+        /// The kind of transaction that has this limit.
+        what: &'static str,
+        /// Number of inputs.
+        inputs: usize,
+        /// How many of the first inputs fit.
+        fit: usize,
+    },
+    /// The transaction is smaller than Bitcoin nodes relay.
+    #[error(
+        "the transaction has fewer than {BASE_BYTES_MIN} bytes without its witnesses, so Bitcoin nodes would not relay \
+         it; add an output"
+    )]
+    TooSmall,
+    /// Exactly one of the transaction and its unconfirmed parent has version 3.
+    #[error(
+        "it spends the anchor of a version {parent} transaction, and Bitcoin nodes relay the two only if both or \
+         neither have version 3; use version {parent}"
+    )]
+    ParentVersion {
+        /// The parent's version.
+        parent: i32,
+    },
     /// A transaction version that Bitcoin nodes do not relay.
     #[error("the transaction has version {version}; Bitcoin nodes relay only versions 1 to 3")]
     TransactionVersion {
@@ -120,7 +185,7 @@ pub enum PsbtFault {
     #[error("it spends a coin that an earlier input spends; remove the duplicate input")]
     DuplicateInput,
     /// An amount is out of range.
-    #[error("an amount is above 21 million bitcoins, or an input has zero value")]
+    #[error("an amount is above 21 million bitcoins, or an input has zero value and no ordinary previous transaction")]
     Amount,
     /// The outputs are worth more than the inputs.
     #[error("the outputs are worth more than the inputs")]
@@ -128,6 +193,15 @@ pub enum PsbtFault {
     /// An input is final.
     #[error("it is already finalised; send the PSBT as it was before a wallet finalised it")]
     Final,
+    /// Another party has added and signed an input.
+    #[error("input {input} is somebody else's: PayJoin is not signed; send the original payment")]
+    PayJoin {
+        /// The index of that input.
+        input: usize,
+    },
+    /// Every input is an anchor.
+    #[error("all inputs are anchors, which need no signature; add one of this key's coins to pay the fee")]
+    OnlyAnchors,
     /// The input has neither the previous transaction nor its output.
     #[error("the amount of the coin is missing; let the wallet add the previous transaction (non_witness_utxo)")]
     MissingUtxo,
@@ -152,10 +226,16 @@ pub enum PsbtFault {
     #[error("witness_utxo does not match the amount or script in the previous transaction")]
     UtxoMismatch,
     /// A redeem or witness script is missing or does not match the output.
-    #[error("its redeem script or witness script is missing, or is not the one that locks the coin")]
+    #[error(
+        "its redeem script or witness script is missing, or is not the one that locks the coin; let the wallet add \
+         the coin's `redeemScript` (P2SH) and `witnessScript` (P2WSH)"
+    )]
     ScriptMismatch,
     /// A script that is not understood.
-    #[error("its script is not P2WPKH, P2SH-P2WPKH, P2PKH, P2TR or plain multisig")]
+    #[error(
+        "its script is not P2WPKH, P2SH-P2WPKH, P2PKH, P2TR or plain multisig with compressed keys, and no other \
+         script is signed; remove the input"
+    )]
     UnknownScript,
     /// A signature hash type that leaves parts of the transaction open.
     #[error(
@@ -172,22 +252,20 @@ pub enum PsbtFault {
     )]
     CosignerSignature,
     /// The coin does not belong to this key.
-    #[error(
-        "the coin does not belong to this key: none of the input's key paths below the request's path derives its \
-         script. Build the PSBT in a wallet that has this key's descriptor, and spend only this key's coins"
-    )]
-    Foreign,
+    #[error("{0}")]
+    Foreign(ForeignCoin),
     /// An output is marked as this key's change but is not.
-    #[error(
-        "it is marked as this key's change, but pays a script that the key does not have; check the wallet that \
-         built the PSBT"
-    )]
-    FalseChange,
-    /// An output pays this key at a path that no wallet scans.
+    #[error("it is marked as this key's change, but pays a script that the key does not have; {advice}")]
+    FalseChange {
+        /// What an honest wallet would have to correct.
+        advice: &'static str,
+    },
+    /// Before edition 3: an output pays this key at a path that no wallet scans.
     #[error(
         "the output pays this key at derivation path {path}, where no wallet of account {account} would find it: \
          change goes to {account}/1/i with i up to {INDEX_MAX}. If the coins belong to another account, use that \
-         account as the request's path"
+         account as the request's path. To pay this path, use a policy bundle with `edition = 3`, and declare the \
+         path or raise `max_index` in its wallets.toml"
     )]
     LostChange {
         /// The output's path.
@@ -195,11 +273,11 @@ pub enum PsbtFault {
         /// The request's path.
         account: DerivationPath,
     },
-    /// Change uses an address type that the wallet of the inputs does not watch.
-    #[error("the change address type differs from that of the inputs, so their wallet would not find it")]
-    ChangeOfOtherType,
     /// An output is below the dust threshold of Bitcoin nodes.
-    #[error("{amount} satoshis are dust, which Bitcoin nodes do not relay; pay at least {min}")]
+    #[error(
+        "{amount} satoshis are dust, which Bitcoin nodes relay only as the one dust output of a transaction that pays \
+         no fee; pay at least {min}"
+    )]
     Dust {
         /// The amount, in satoshis.
         amount: u64,
@@ -224,6 +302,11 @@ pub enum PsbtFault {
 }
 
 impl PsbtFault {
+    /// An anchor among the inputs before edition 3.
+    pub(super) fn anchor_input() -> Self {
+        Self::NeedsEditionThree { what: "spending an anchor", reason: Reason::TxType }
+    }
+
     pub(super) fn at(self, part: PsbtPart) -> BadPsbt {
         BadPsbt { part, fault: self }
     }
@@ -246,13 +329,15 @@ impl BadPsbt {
                 Reason::TxUnparseable
             }
             F::CosignerSignature => Reason::TxUnparseable,
-            F::TooLarge | F::TooManyRecords | F::TooManyInputs { .. } | F::TooHeavy => Reason::Oversized,
+            F::NeedsEditionThree { reason, .. } => reason,
+            F::TooLarge | F::TooLargeForEdition | F::TooManyRecords | F::TooManyInputs { .. } => Reason::Oversized,
+            F::TooManyInputsForEdition { .. } | F::TooHeavyUnsigned | F::TooHeavy { .. } => Reason::Oversized,
             F::Version { .. } | F::Unsupported { .. } | F::TransactionVersion { .. } => Reason::TxType,
-            F::Final | F::UnknownScript => Reason::TxType,
+            F::Final | F::PayJoin { .. } | F::UnknownScript | F::ParentVersion { .. } | F::TooSmall => Reason::TxType,
             F::MissingUtxo | F::UnprovenAmount | F::TxidMismatch | F::NoSuchOutput { .. } => Reason::TxUnproven,
             F::UtxoMismatch | F::ScriptMismatch => Reason::TxUnproven,
-            F::Foreign => Reason::TxNotOurs,
-            F::Sighash { .. } | F::FalseChange | F::LostChange { .. } | F::ChangeOfOtherType => Reason::TxUnsafe,
+            F::Foreign(_) | F::OnlyAnchors => Reason::TxNotOurs,
+            F::Sighash { .. } | F::FalseChange { .. } | F::LostChange { .. } => Reason::TxUnsafe,
             F::Dust { .. } | F::Burn { .. } | F::NoReplacement { .. } => Reason::TxUnsafe,
         }
     }

@@ -12,14 +12,17 @@ use bitcoin::NetworkKind;
 use bitcoin::bip32::{ChainCode, ChildNumber, Fingerprint, Xpub};
 use bitcoin::secp256k1::{PublicKey, Secp256k1, VerifyOnly};
 use std::collections::BTreeMap;
-use tally_domain::DerivationPath;
+use tally_domain::{DerivationPath, Edition};
 
 /// First index of hardened steps.
 const HARDENED: u32 = 1 << 31;
 
-/// Maximum derivation steps per PSBT, at 30 µs each. This covers 100 inputs with 16 cosigners plus 3,000 of our own
-/// outputs.
-const STEPS_MAX: usize = 8_192;
+/// Maximum derivation steps per PSBT, at 30 µs each. The heaviest sweep needs about 9,000, for 500 inputs with 16
+/// cosigners. Wallets that count paths from an account can triple the steps for the key's own inputs and outputs.
+const STEPS_MAX: usize = 16_384;
+
+/// The maximum before edition 3. It covers 100 inputs with 16 cosigners plus 3,000 of our own outputs.
+const EDITION_TWO_STEPS_MAX: usize = 8_192;
 
 /// Returns the root as a BIP-32 extended key. An HSM key has no chain code, so its root must not be used for
 /// derivation.
@@ -36,7 +39,7 @@ pub(super) fn root(wallet: &Wallet) -> Option<Xpub> {
 
 /// The extended key at a path.
 pub(super) fn derive_xpub(wallet: &Wallet, path: &DerivationPath) -> Option<Xpub> {
-    KeyDeriver::new(wallet)?.derive_own(path.steps()).ok()?
+    KeyDeriver::new(wallet, Edition::NEWEST)?.derive_own(path.steps()).ok()?
 }
 
 /// The key at a path.
@@ -48,7 +51,7 @@ pub(crate) fn child(wallet: &Wallet, path: &DerivationPath) -> Option<PublicKey>
 pub(super) struct KeyOriginHint<'a> {
     /// 33 bytes, or for Taproot 32.
     key: &'a [u8],
-    fingerprint: &'a [u8],
+    pub(super) fingerprint: Fingerprint,
     /// The steps after the last hardened one. Some wallets insist on prefixing an origin such as `84h/0h/0h`.
     steps: Vec<u32>,
 }
@@ -57,11 +60,11 @@ pub(super) struct KeyOriginHint<'a> {
 pub(super) fn hints<'a>(map: &Map<'a>, ecdsa: u8, taproot: u8) -> impl Iterator<Item = KeyOriginHint<'a>> {
     let taproot_origins = map.records_of_type(taproot).filter_map(|(key, value)| Some((key, taproot_origin(value)?)));
     map.records_of_type(ecdsa).chain(taproot_origins).filter_map(|(key, origin)| {
-        let (fingerprint, path) = origin.split_at_checked(4)?;
+        let (fingerprint, path) = origin.split_first_chunk::<4>()?;
         let steps = path.as_chunks().0.iter().rev().map(|step| u32::from_le_bytes(*step));
         let mut steps: Vec<_> = steps.take_while(|step| *step < HARDENED).take(DerivationPath::MAX_DEPTH).collect();
         steps.reverse();
-        Some(KeyOriginHint { key, fingerprint, steps })
+        Some(KeyOriginHint { key, fingerprint: Fingerprint::from(*fingerprint), steps })
     })
 }
 
@@ -71,17 +74,25 @@ pub(super) struct KeyDeriver<'w> {
     secp: Secp256k1<VerifyOnly>,
     root: Xpub,
     children: BTreeMap<(Xpub, u32), Option<Xpub>>,
+    steps_max: usize,
 }
 
 impl<'w> KeyDeriver<'w> {
-    pub(super) fn new(wallet: &'w Wallet) -> Option<Self> {
-        Some(Self { wallet, secp: Secp256k1::verification_only(), root: root(wallet)?, children: BTreeMap::new() })
+    pub(super) fn new(wallet: &'w Wallet, edition: Edition) -> Option<Self> {
+        let steps_max = if edition < Edition::Three { EDITION_TWO_STEPS_MAX } else { STEPS_MAX };
+        let (secp, children) = (Secp256k1::verification_only(), BTreeMap::new());
+        Some(Self { wallet, secp, root: root(wallet)?, children, steps_max })
+    }
+
+    /// The root's fingerprint, in hex.
+    pub(super) fn fingerprint(&self) -> String {
+        self.root.fingerprint().to_string()
     }
 
     /// The child of any extended key; `None` where BIP-32 has none.
     pub(super) fn derive_from(&mut self, mut key: Xpub, steps: &[u32]) -> Result<Option<Xpub>, PsbtFault> {
         for step in steps {
-            if self.children.len() >= STEPS_MAX {
+            if self.children.len() >= self.steps_max {
                 return Err(PsbtFault::TooManyRecords);
             }
             // The `bitcoin` crate adds to the depth without a check.
@@ -92,7 +103,8 @@ impl<'w> KeyDeriver<'w> {
         Ok(Some(key))
     }
 
-    fn derive_own(&mut self, steps: &[u32]) -> Result<Option<Xpub>, PsbtFault> {
+    /// The child of our root.
+    pub(super) fn derive_own(&mut self, steps: &[u32]) -> Result<Option<Xpub>, PsbtFault> {
         if self.wallet.chain_code.is_none() && !steps.is_empty() {
             Ok(None)
         } else {
@@ -127,6 +139,6 @@ impl<'w> KeyDeriver<'w> {
     /// Whether the hint carries the fingerprint of our root or account. This does not prove that the key is ours.
     pub(super) fn has_our_fingerprint(&mut self, hint: &KeyOriginHint<'_>) -> Result<bool, PsbtFault> {
         let account = self.account_xpub()?;
-        Ok(account.into_iter().chain([self.root]).any(|key| key.fingerprint().as_bytes() == hint.fingerprint))
+        Ok(account.into_iter().chain([self.root]).any(|key| key.fingerprint() == hint.fingerprint))
     }
 }

@@ -7,8 +7,8 @@ use bitcoin::consensus::{deserialize_partial, serialize};
 
 pub(super) const MAGIC: &[u8] = b"psbt\xff";
 
-/// Maximum number of records in a file. 100 inputs with 20 cosigners, plus as many outputs as Bitcoin nodes relay, use
-/// half of it.
+/// Maximum number of records in a file. The heaviest transaction that Bitcoin nodes relay uses about half of it,
+/// whether its weight is in inputs or in outputs.
 const RECORDS_MAX: usize = 32_768;
 
 /// A key with its type in front, and its value.

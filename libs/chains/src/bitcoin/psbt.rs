@@ -9,14 +9,21 @@ use bitcoin::consensus::deserialize;
 use bitcoin::transaction::Version;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Sequence, Transaction, TxIn, TxOut};
 use std::collections::BTreeSet;
+use tally_domain::Edition;
 use tally_domain::signatures::SIGNATURES_MAX;
 
-/// Maximum PSBT size: 100 inputs, each with a previous transaction of 30 KB. Together with the final transaction, the
-/// response still fits gRPC's default limit of 4 MiB.
-pub const PSBT_MAX_BYTES: usize = 3 * 1024 * 1024;
+/// Maximum PSBT size: 500 inputs, each with a previous transaction of 30 KB, such as an exchange's batch of 950
+/// withdrawals. Together with a request's receiving paths, it fits the limit on detached content.
+pub const PSBT_MAX_BYTES: usize = 15 * 1024 * 1024;
+
+/// Maximum PSBT size before edition 3: 100 such inputs.
+pub(super) const EDITION_TWO_MAX_BYTES: usize = 3 * 1024 * 1024;
 
 /// Maximum transaction weight that Bitcoin nodes relay (Bitcoin Core, `MAX_STANDARD_TX_WEIGHT`).
 pub(super) const WEIGHT_MAX: u64 = 400_000;
+
+/// Maximum number of inputs within that weight. An input without its signature has 41 bytes of 4 weight units each.
+const INPUTS_MAX: usize = WEIGHT_MAX as usize / 164;
 
 /// Maximum number of outputs within that weight. The smallest output has 9 bytes of 4 weight units each.
 const OUTPUTS_MAX: usize = WEIGHT_MAX as usize / 36;
@@ -30,9 +37,12 @@ pub(super) struct Psbt<'a> {
 }
 
 impl<'a> Psbt<'a> {
-    pub(super) fn read(content: &'a [u8]) -> Result<Self, BadPsbt> {
+    pub(super) fn read(edition: Edition, content: &'a [u8]) -> Result<Self, BadPsbt> {
         if content.len() > PSBT_MAX_BYTES {
             return Err(PsbtFault::TooLarge.into());
+        }
+        if edition < Edition::Three && content.len() > EDITION_TWO_MAX_BYTES {
+            return Err(PsbtFault::TooLargeForEdition.into());
         }
         let mut reader = Reader::new(content)?;
         let global = reader.map()?;
@@ -42,16 +52,14 @@ impl<'a> Psbt<'a> {
             Some(version) => return Err(PsbtFault::Version { version }.into()),
         };
         fields::check(PsbtPart::Global, &global, is_v2)?;
-        let unsigned = if is_v2 { None } else { Some(unsigned(&global)?) };
+        let unsigned = if is_v2 { None } else { Some(unsigned(edition, &global)?) };
         let (inputs, outputs) = match &unsigned {
             Some(tx) => (tx.input.len(), tx.output.len()),
             None => (count(&global, global::INPUT_COUNT)?, count(&global, global::OUTPUT_COUNT)?),
         };
-        if inputs > SIGNATURES_MAX {
-            return Err(PsbtFault::TooManyInputs { count: inputs }.into());
-        }
+        check_input_count(edition, inputs)?;
         if outputs > OUTPUTS_MAX {
-            return Err(PsbtFault::TooHeavy.into());
+            return Err(PsbtFault::TooHeavyUnsigned.into());
         }
         let mut map = |part: PsbtPart| {
             let checked = reader.map().and_then(|map| fields::check(part, &map, is_v2).map(|()| map));
@@ -62,16 +70,24 @@ impl<'a> Psbt<'a> {
         reader.end()?;
         let tx = unsigned.map_or_else(|| from_v2_fields(&global, &inputs, &outputs), Ok)?;
         check(&tx)?;
+        // Version 2 has no field whose length bounds the transaction.
+        if edition >= Edition::Three && tx.weight().to_wu() > WEIGHT_MAX {
+            return Err(PsbtFault::TooHeavyUnsigned.into());
+        }
         Ok(Self { global, inputs, outputs, tx })
     }
 
     /// Returns the outpoint by which velocity limits identify the transaction. Transactions that spend the same
     /// outpoint conflict, so they count as one payment. It is the one in the `REPLACED_COIN` field if set, or else the
     /// smallest, ordered by the transaction ID's serialised bytes and then by output index.
-    pub(super) fn anchor(&self) -> Result<OutPoint, PsbtFault> {
-        let mut spent = self.tx.input.iter().map(|input| input.previous_output);
+    ///
+    /// `is_anchor` has an item for each input. Anchors are never chosen: anyone can spend one, and a replacement need
+    /// not.
+    pub(super) fn exclusion_outpoint(&self, is_anchor: impl Iterator<Item = bool>) -> Result<OutPoint, PsbtFault> {
+        let signed = self.tx.input.iter().zip(is_anchor).filter(|(_, is_anchor)| !is_anchor);
+        let mut spent = signed.map(|(input, _)| input.previous_output);
         let Some(replaced) = self.global.find(global::REPLACED_COIN) else {
-            return spent.min().ok_or(PsbtFault::Empty);
+            return spent.min().ok_or(PsbtFault::OnlyAnchors);
         };
         let replaced: OutPoint = deserialize(replaced).map_err(|_| PsbtFault::Field { kind: 0xfc })?;
         spent.find(|coin| *coin == replaced).ok_or_else(|| PsbtFault::NoReplacement { coin: replaced.to_string() })
@@ -101,10 +117,21 @@ fn count(map: &Map<'_>, kind: u8) -> Result<usize, PsbtFault> {
     compact_size(required_field(map, kind)?).map(|(count, _)| count).ok_or(PsbtFault::Field { kind })
 }
 
+fn check_input_count(edition: Edition, count: usize) -> Result<(), PsbtFault> {
+    match count {
+        _ if count > INPUTS_MAX => Err(PsbtFault::TooManyInputs { count }),
+        _ if count > SIGNATURES_MAX && edition < Edition::Three => Err(PsbtFault::TooManyInputsForEdition { count }),
+        _ => Ok(()),
+    }
+}
+
 /// Parses the unsigned transaction of a version 0 PSBT. It must have neither scripts nor witnesses in its inputs.
-fn unsigned(global: &Map<'_>) -> Result<Transaction, PsbtFault> {
-    if required_field(global, global::UNSIGNED_TX)?.len() as u64 * 4 > WEIGHT_MAX {
-        return Err(PsbtFault::TooHeavy);
+fn unsigned(edition: Edition, global: &Map<'_>) -> Result<Transaction, PsbtFault> {
+    let bytes = required_field(global, global::UNSIGNED_TX)?;
+    if bytes.len() as u64 * 4 > WEIGHT_MAX {
+        // The number of inputs follows the version.
+        check_input_count(edition, bytes.get(4..).and_then(compact_size).map_or(0, |(count, _)| count))?;
+        return Err(PsbtFault::TooHeavyUnsigned);
     }
     let tx: Transaction = parse_field(global, global::UNSIGNED_TX)?;
     let is_bare = tx.input.iter().all(|input| input.script_sig.is_empty() && input.witness.is_empty());
