@@ -35,11 +35,13 @@ mod wallets;
 mod warnings;
 
 pub(crate) use abi::{ArgType, Value};
-pub(crate) use address::{address_in, address_problem, any_address, has_bad_checksum, read_any as read_address};
+pub(crate) use address::{
+    address_in, address_problem, any_address, has_bad_checksum, network_in, read_any as read_address,
+};
 pub(crate) use assets::{Asset, AssetAmount, Assets};
-pub(crate) use batches::BatchReading;
+pub(crate) use batches::{BatchReading, KIND_FORM};
 pub(crate) use contracts::{CALLS, Call, Contracts, is_call};
-pub(crate) use durations::DAY_MS;
+pub(crate) use durations::{DAY_MS, milliseconds};
 pub(crate) use groups::{Approver, Groups};
 pub(crate) use keys::KeyNames;
 pub(crate) use limits::{Cap, GroupBy, Limit, Scope, exact_units, numbers as limit_numbers};

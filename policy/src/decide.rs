@@ -7,6 +7,7 @@ mod allowance;
 mod call;
 mod delegation;
 mod exact;
+mod hints;
 mod movement;
 mod payment;
 mod pending;
@@ -18,7 +19,7 @@ mod wrap;
 use crate::amount::whole_units;
 use crate::approvals::{ApprovalRequirement, Approvals};
 use crate::attestations::{MissingAttestation, VerifiedAttestations};
-use crate::bundle::rules::{Effect, Rule};
+use crate::bundle::rules::{Effect, Rule, is_visible};
 use crate::bundle::{Asset, BatchReading, Bundle, actions};
 use crate::charges::charges;
 use crate::request::{DecisionRequest, PolicyAction};
@@ -141,7 +142,7 @@ pub(crate) fn decide_ignoring_validity(
         (decision, Ok(_)) => decision,
     };
     if let (Decision::Deny(denial), PolicyAction::Sign(facts)) = (&mut decision, request.action) {
-        denial.hints = movement::hints(bundle, request.key.as_str(), facts);
+        denial.hints = hints::hints(bundle, request.key.as_str(), facts, denial);
     }
     decision
 }
@@ -308,8 +309,9 @@ impl Evaluator<'_> {
     }
 
     /// The request in Cedar's terms, checked against the schema.
-    fn request(&self, action: &str, fields: Fields) -> Option<Request> {
+    fn request(&self, action: &str, mut fields: Fields) -> Option<Request> {
         let (vocabulary, descriptor) = (&self.bundle.vocabulary, actions::find(action)?);
+        fields.retain(|(name, _)| is_visible(descriptor.record, name, self.bundle.edition()));
         let now = vec![
             ("hour".into(), RestrictedExpression::new_long(self.now.hour_utc().into())),
             ("weekday".into(), RestrictedExpression::new_long(self.now.weekday_utc().into())),

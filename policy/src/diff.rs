@@ -106,10 +106,11 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     all.extend(people::approvers(old, new, &rights));
     let file_changes = [
         (old.assets != new.assets, ASSETS, "assets or their decimals have changed"),
-        (old.contracts != new.contracts, CONTRACTS, "contracts or their ABIs have changed"),
+        (!old.contracts.has_same_abis(&new.contracts), CONTRACTS, "contracts or their ABIs have changed"),
     ];
     let changed = file_changes.into_iter().filter(|(changed, ..)| *changed);
     all.extend(changed.map(|(_, file, description)| Change::new(Direction::Permissive, file, "", description)));
+    all.extend(batch_contracts(old, new));
     all.extend(networks(old, new));
     all.extend(wallets(old, new));
     all.extend(ceremonies::changes(old, new));
@@ -161,6 +162,15 @@ fn ecdsa_engine(old: &Bundle, new: &Bundle) -> Option<Change> {
         (EcdsaEngine::Legacy, EcdsaEngine::Legacy) | (EcdsaEngine::Native, EcdsaEngine::Native) => return None,
     };
     Some(Change::new(Direction::Permissive, BUNDLE, "ecdsa_engine", description))
+}
+
+/// Adding an entry lets rules for payments permit its batches. Removing one lets other rules permit them, past the
+/// limits. Both are permissive.
+fn batch_contracts(old: &Bundle, new: &Bundle) -> Vec<Change> {
+    let [before, after] = [old, new].map(|bundle| bundle.contracts.batches.descriptions());
+    let removed = before.difference(&after).map(|entry| format!("batches through the {entry} are no longer decoded"));
+    let added = after.difference(&before).map(|entry| format!("batches through the {entry} are decoded as payments"));
+    removed.chain(added).map(|description| Change::new(Direction::Permissive, CONTRACTS, "", description)).collect()
 }
 
 /// Even a key's first entry is permissive, because it can move the key to a network that its rules were not written

@@ -1,8 +1,10 @@
 //! Bundle errors, each with a location, a cause and a remedy.
 
+mod coverage;
 mod problem;
 mod verify;
 
+pub use coverage::CoverageGap;
 pub use problem::Problem;
 pub use verify::BundleVerifyError;
 

@@ -3,8 +3,9 @@
 //! Does: loads a policy bundle and decides requests with [Cedar](https://www.cedarpolicy.com) in its strict,
 //! schema-checked mode ([`decide_approved`]). A bundle that contains anything this version does not enforce is
 //! rejected. The required files are `policy.cedar`, `assets.toml`, `roster.toml` and `bundle.toml`. The optional ones
-//! are `limits.toml`, `groups.toml`, `contracts.toml`, `networks.toml`, `sources.toml`, `console.toml`,
-//! `routes.toml`, `recipients.toml`, `ceremonies.toml`, `lists/*.txt`, `abi/*.json` and the templates in `routes/`.
+//! are `limits.toml`, `groups.toml`, `contracts.toml`, `networks.toml`, `wallets.toml`, `sources.toml`,
+//! `console.toml`, `routes.toml`, `recipients.toml`, `ceremonies.toml`, `lists/*.txt`, `abi/*.json` and the templates in
+//! `routes/`.
 //!
 //! The crate also verifies a bundle's signatures and predecessor ([`SignedBundle`]), and verifies approvals
 //! ([`check_approval`]). It computes a request's charge on each limit ([`charges`]) and its summary for approvers
@@ -72,7 +73,7 @@ pub use diff::{
 };
 pub use display::{ApproverSummary, Payee, lookalike_key};
 pub use edit::Edit;
-pub use error::{BundleError, BundleVerifyError, Problem, SourceLocation};
+pub use error::{BundleError, BundleVerifyError, CoverageGap, Problem, SourceLocation};
 pub use example::EXAMPLE;
 pub use limit_summary::LimitSummary;
 pub use payouts::{Payout, payouts};

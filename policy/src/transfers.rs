@@ -4,7 +4,8 @@
 use crate::bundle::actions::{CONSOLIDATE, FUND_DEPOSIT};
 use crate::bundle::{Bundle, KeyPaths, PathRole, RENT_PER_BYTE_DEFAULT};
 use tally_domain::facts::{
-    Amount, AssetRef, CLOSE_ACCOUNT, Movement, Paths, Payee, Payout, SpendFacts, SpendTerms, TransactionFacts,
+    Amount, AssetRef, CANCEL_NONCE, CLOSE_ACCOUNT, Movement, Paths, Payee, Payout, SpendFacts, SpendTerms,
+    TransactionFacts,
 };
 use tally_domain::{DerivationPath, Edition};
 
@@ -90,13 +91,8 @@ impl<'a> Transfers<'a> {
         let inputs_path = roles.and(inputs).map(common_path);
         let transfer = |(payout, is_retained): (&'a Payout, bool)| Transfer {
             flow: match (roles, inputs) {
-                (None, _) => {
-                    if is_retained {
-                        Flow::Change
-                    } else {
-                        Flow::Payout
-                    }
-                }
+                (None, _) if is_retained => Flow::Change,
+                (None, _) => Flow::Payout,
                 (Some(roles), Some(inputs)) => output_flow(roles, inputs, payout, is_retained),
                 (Some(roles), None) => account_flow(roles, payout.method, &payout.paths, is_retained),
             },
@@ -189,7 +185,10 @@ fn account_flow(roles: &KeyPaths, method: &str, paths: &Paths, is_retained: bool
     // A transfer from a deposit address to itself looks like a new deposit. The rent of a closed account does not.
     let stays = is_retained && paths.from == paths.to && (!roles.is_declared || method == CLOSE_ACCOUNT);
     match (role(&paths.from), role(&paths.to)) {
+        // It moves nothing, and keeps its action at every address.
+        _ if method == CANCEL_NONCE => Flow::Payout,
         (_, Some(PathRole::Deposit)) if !stays => Flow::Funding,
+        _ if !stays && paths.to.as_ref().is_some_and(|path| roles.is_beyond_deposits(path)) => Flow::Payout,
         (Some(PathRole::Deposit), Some(PathRole::Treasury)) => Flow::Consolidation,
         _ if is_retained => Flow::Change,
         _ => Flow::Payout,
@@ -201,9 +200,10 @@ fn output_flow(roles: &KeyPaths, inputs: &[DerivationPath], output: &Payout, is_
     let Some(path) = &output.paths.to else { return Flow::Payout };
     match roles.role(path) {
         // A wallet with a single address returns its change there. A declared key has customers, and must not.
-        PathRole::Deposit if is_retained && !roles.is_declared && inputs.contains(path) => Flow::Change,
+        _ if is_retained && !roles.is_declared && inputs.contains(path) => Flow::Change,
         PathRole::Deposit => Flow::Funding,
         PathRole::Treasury if output.payee == Payee::Unscanned => Flow::Change,
+        PathRole::Undeclared if roles.is_beyond_deposits(path) => Flow::Payout,
         PathRole::Treasury | PathRole::Undeclared if is_retained => Flow::Change,
         PathRole::Treasury | PathRole::Undeclared => Flow::Payout,
     }

@@ -6,7 +6,7 @@ use super::warnings::Warnings;
 use crate::error::{BundleError, Problem};
 use alloy_primitives::Address;
 use bitcoin::address::NetworkUnchecked;
-use tally_domain::{ChainFamily, Edition};
+use tally_domain::{ChainFamily, Edition, ExactNetwork};
 use toml::Spanned;
 
 /// The expected address format, for error messages.
@@ -16,7 +16,11 @@ pub(crate) const ADDRESS_FORM: &str = "0x and 40 hex digits";
 const ANY_ADDRESS_FORM: &str =
     "0x and 40 hex digits, a Bitcoin address with a valid checksum, or a Solana address (32 bytes in Base58)";
 
-/// The length of Bitcoin and Solana addresses, from the shortest Base58 to the longest Bech32 (BIP-173).
+/// The expected address format from edition 3 on.
+const EDITION_THREE_ADDRESS_FORM: &str = "0x and 40 hex digits, a Bitcoin address with a valid checksum, a Solana \
+     address (32 bytes in Base58), or a Tron address (in Base58 with a valid checksum, beginning with T)";
+
+/// The length of other chains' addresses, from the shortest Base58 to the longest Bech32 (BIP-173).
 const NON_EVM_LENGTHS: std::ops::RangeInclusive<usize> = 14..=90;
 
 /// Chains whose wallets put the chain's number into the checksum (EIP-1191).
@@ -31,6 +35,12 @@ pub(crate) fn any_address(text: &str) -> Option<String> {
 pub(crate) fn address_in(edition: Edition, text: &str) -> Option<String> {
     let mut families = ChainFamily::ALL.iter().filter(|family| edition >= family.spec().since);
     evm_address(text).or_else(|| families.find_map(|family| family_address(*family, text)))
+}
+
+/// Parses a network's name or CAIP-2 chain. To a bundle of edition 1 or 2, Tron's are ordinary text, as they are to the
+/// nodes that do not support Tron.
+pub(crate) fn network_in(edition: Edition, text: &str) -> Option<ExactNetwork> {
+    ExactNetwork::parse(text).filter(|network| network.family().spec().since <= edition.max(Edition::Two))
 }
 
 fn family_address(family: ChainFamily, text: &str) -> Option<String> {
@@ -58,8 +68,12 @@ pub(crate) fn read_token(
 pub(crate) fn address_problem(edition: Edition, what: &'static str, text: &str) -> Problem {
     let is_evm = text.starts_with("0x");
     match edition {
+        Edition::One | Edition::Two if tron_address(text).is_some() => {
+            Problem::NeedsEditionThree { what: "a Tron address" }
+        }
         Edition::One if any_address(text).is_some() => Problem::NeedsEditionTwo { what: "a Bitcoin or Solana address" },
-        Edition::Two | Edition::Three if !is_evm => Problem::Value { what, given: text.into(), want: ANY_ADDRESS_FORM },
+        Edition::Two if !is_evm => Problem::Value { what, given: text.into(), want: ANY_ADDRESS_FORM },
+        Edition::Three if !is_evm => Problem::Value { what, given: text.into(), want: EDITION_THREE_ADDRESS_FORM },
         Edition::One | Edition::Two | Edition::Three => Problem::Value { what, given: text.into(), want: ADDRESS_FORM },
     }
 }

@@ -160,6 +160,11 @@ impl Assets {
         self.0.iter().any(|((_, asset), found)| *asset == AssetRef::Native && found.symbol == symbol)
     }
 
+    /// Whether the symbol names an asset on some EVM chain.
+    pub(crate) fn is_on_evm(&self, symbol: &str) -> bool {
+        self.0.iter().any(|((chain, _), found)| chain.starts_with("eip155:") && found.symbol == symbol)
+    }
+
     pub(crate) fn has_symbol(&self, symbol: &str) -> bool {
         self.0.values().any(|a| a.symbol == symbol)
     }
@@ -196,20 +201,20 @@ impl Assets {
     }
 }
 
-/// Returns the Bitcoin or Solana network of a row. Edition 1 supports neither, and treats their chain IDs as plain
-/// names.
+/// Returns the Bitcoin, Solana or Tron network of a row. An edition that does not support a family treats its chain IDs
+/// as plain names.
 fn network(source: &Source<'_>, row: &AssetToml, warnings: &Warnings) -> Result<Option<ExactNetwork>, BundleError> {
     let chain = row.chain.get_ref();
     let mut families = ChainFamily::ALL.iter().map(|family| family.spec());
     if !families.any(|family| warnings.edition() >= family.since && chain.starts_with(family.namespace)) {
         return Ok(None);
     }
-    let known = "docs/integrate/bitcoin.md and docs/integrate/solana.md list the chains";
-    let unknown = Problem::UnknownName { what: "Bitcoin or Solana network", name: chain.clone(), known };
+    let known = "bitcoin.md, solana.md and tron.md in docs/integrate list the chains";
+    let unknown = Problem::UnknownName { what: "Bitcoin, Solana or Tron network", name: chain.clone(), known };
     let network = ExactNetwork::of_chain(chain).ok_or_else(|| source.error(&row.chain, unknown))?;
     let (given, want) = match &row.contract {
         None if *row.decimals.get_ref() != network.decimals() => {
-            (row.decimals.get_ref().to_string(), "8 decimals for BTC, 9 for SOL")
+            (row.decimals.get_ref().to_string(), "8 decimals for BTC, 9 for SOL, 6 for TRX")
         }
         Some(contract) if network.family() == ChainFamily::Bitcoin => {
             (contract.get_ref().clone(), "Bitcoin assets cannot have a contract")

@@ -5,7 +5,7 @@ use super::assets::Assets;
 use super::parse::Source;
 use super::warnings::Warnings;
 use crate::error::{BundleError, Problem};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::facts::{AssetRef, Batch, BatchContract, BatchKind, Facts, OpaqueFacts, TransactionFacts};
 use tally_domain::{Edition, ExactNetwork};
 use toml::Spanned;
@@ -13,7 +13,7 @@ use toml::Spanned;
 /// The maximum number of entries: a few dozen accounts on each of many chains, and still a list that admins can review.
 const BATCH_CONTRACTS_MAX: usize = 1_000;
 
-const KIND_FORM: &str = "disperse, multisend, safe, erc4337-account or erc4337-paymaster";
+pub(crate) const KIND_FORM: &str = "disperse, multisend, safe, erc4337-account or erc4337-paymaster";
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -70,6 +70,19 @@ impl BatchContracts {
     /// The purpose for which a contract is listed.
     pub(crate) fn kind(&self, chain: &str, address: &str) -> Option<BatchKind> {
         self.0.get(&(chain.to_owned(), address.to_owned())).copied()
+    }
+
+    /// The address and the purpose of each listed contract.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = (&str, BatchKind)> {
+        self.0.iter().map(|((_, address), kind)| (address.as_str(), *kind))
+    }
+
+    /// One line of text for each entry.
+    pub(crate) fn descriptions(&self) -> BTreeSet<String> {
+        self.0
+            .iter()
+            .map(|((chain, address), kind)| format!("{} contract {address} on {chain}", kind.as_str()))
+            .collect()
     }
 
     /// Reads content as a batch. Returns `None` if it is none, or if the bundle lists neither its outermost contract

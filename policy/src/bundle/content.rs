@@ -5,9 +5,9 @@ use super::console::{Console, PasskeyHolders};
 use super::header::{BundleSettings, Header, files_digest};
 use super::keys::KeyNames;
 use super::limits::{self, Limit};
-use super::rules::{Definitions, Rules};
+use super::rules::{Definitions, Rules, coverage_warnings, explain_later_field};
 use super::vocabulary::Vocabulary;
-use super::warnings::Warnings;
+use super::warnings::{WARNINGS_MAX, Warnings};
 use super::{ASSETS, BUNDLE, BUNDLE_MAX_BYTES, Bundle, CONTRACTS, FILES_MAX, Files, GROUPS, LIMITS, POLICY, ROSTER};
 use super::{CEREMONIES, WALLETS, Wallets, case_file_name, ceremonies};
 use super::{
@@ -31,6 +31,14 @@ pub(super) enum LoadFor {
 
 /// Loads and validates the files. `signed` is the header that the admins signed, or `None` for an unsigned bundle.
 pub(super) fn load(files: &Files, signed: Option<Header>, purpose: LoadFor) -> Result<Bundle, BundleError> {
+    let mut bundle = read(files, signed, purpose)?;
+    let more = coverage_warnings(&bundle, parse::text(files, POLICY)?);
+    bundle.warnings.extend(more);
+    bundle.warnings.truncate(WARNINGS_MAX);
+    Ok(bundle)
+}
+
+fn read(files: &Files, signed: Option<Header>, purpose: LoadFor) -> Result<Bundle, BundleError> {
     check_files(files)?;
     let settings = BundleSettings::load(parse::text(files, BUNDLE)?)?;
     let BundleSettings { edition, max_validity_ms, ecdsa_engine, .. } = settings;
@@ -58,7 +66,8 @@ pub(super) fn load(files: &Files, signed: Option<Header>, purpose: LoadFor) -> R
     let console = files.contains_key(CONSOLE).then(|| Console::load(parse::text(files, CONSOLE)?, holders, &warnings));
     let console = console.transpose()?;
     admins.check_keys().and(groups.check_keys())?;
-    let vocabulary = Vocabulary::new(&contracts, &providers).map_err(|p| BundleError::in_file(CONTRACTS, p))?;
+    let vocabulary =
+        Vocabulary::new(&contracts, &providers, edition).map_err(|p| BundleError::in_file(CONTRACTS, p))?;
     let (routes, recipients) = (routes::load(files, &warnings)?, recipients::load(files, edition)?);
     let definitions = limits::Definitions {
         roster: &roster,
@@ -85,8 +94,8 @@ pub(super) fn load(files: &Files, signed: Option<Header>, purpose: LoadFor) -> R
         keys: KeyNames::default().with_names(limits.iter().filter_map(|limit| limit.scope.key.as_deref())),
         warnings: &warnings,
     };
-    let rules = Rules::load(POLICY, parse::text(files, POLICY)?, &vocabulary.schema, &definitions)?;
-    super::rules::check_later_fields(parse::text(files, POLICY)?, &rules, edition)?;
+    let rules = Rules::load(POLICY, parse::text(files, POLICY)?, &vocabulary.schema, &definitions)
+        .map_err(|error| explain_later_field(error, edition))?;
     let keys = definitions.keys.with_names(rules.keys());
     if files.contains_key(LIMITS) {
         limits::check_keys(LIMITS, parse::text(files, LIMITS)?, &keys, &rules, &warnings)?;

@@ -158,6 +158,19 @@ impl Contracts {
         Some((chain, address, contract.abi.functions()))
     }
 
+    /// The functions that an action covers, each with its contract's chain and address.
+    pub(crate) fn functions_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, &'a str, &'a Function)> {
+        self.with_abi.iter().flat_map(move |((chain, address), contract)| {
+            let covered = contract.abi.functions().filter(move |f| name == CALLS || action(&contract.name, f) == name);
+            covered.map(|function| (chain.as_str(), address.as_str(), function))
+        })
+    }
+
+    /// Whether both list the same contracts with the same ABIs. Batch contracts are not compared.
+    pub(crate) fn has_same_abis(&self, other: &Self) -> bool {
+        self.with_abi == other.with_abi
+    }
+
     /// Whether a function of any contract has the name.
     pub(crate) fn has_method(&self, name: &str) -> bool {
         self.with_abi.values().flat_map(|contract| contract.abi.functions()).any(|function| function.name == name)

@@ -274,9 +274,7 @@ impl Reader<'_> {
                 &is_asset,
             )?,
             to: match &row.to {
-                Some(to) if to.get_ref().starts_with("0x") || looks_like_address(to.get_ref()) => {
-                    Some(address::read_any(&self.source, to, "address", warnings)?)
-                }
+                Some(to) if is_address(to.get_ref()) => Some(address::read_any(&self.source, to, "address", warnings)?),
                 _ => optional(&row.to, "bank account", ACCOUNT_FORM, account)?,
             },
             list: known_name(&row.list, "list", "lists are the files lists/*.txt of the bundle", &|name| {
@@ -351,6 +349,11 @@ fn thousands_warning(given: &str) -> Option<Problem> {
     let is_group = (1..=3).contains(&whole.len()) && !whole.starts_with('0') && fraction.len() == 3;
     let value = given.trim_end_matches('0').trim_end_matches('.').to_owned();
     is_group.then(|| Problem::Thousands { given: given.to_owned(), value, thousands: format!("{whole}_{fraction}") })
+}
+
+/// Whether a limit's `to` was meant as a blockchain address, and not as a bank account.
+fn is_address(to: &str) -> bool {
+    to.starts_with("0x") || looks_like_address(to) || address::any_address(to).is_some()
 }
 
 #[cfg(test)]

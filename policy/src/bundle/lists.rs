@@ -156,7 +156,8 @@ impl ListFile<'_> {
         let others = fields.iter().enumerate().filter(|(other, _)| *other != index).map(|(_, field)| *field);
         let mut others: Vec<Field<'_>> = others.collect();
         // A second payee on the line must not be taken for a name, or it would be missing from the list.
-        if let Some((byte, _)) = others.iter().find(|(_, text)| detect::count_payees(text) > 0) {
+        let is_address = |text: &str| self.warnings.edition() >= Edition::Three && any_address(text).is_some();
+        if let Some((byte, _)) = others.iter().find(|(_, text)| detect::count_payees(text) > 0 || is_address(text)) {
             return Err(self.error(*byte, Problem::TwoEntries));
         }
         // An IBAN already identifies its bank, so an accompanying BIC is ignored.
@@ -182,7 +183,7 @@ impl ListFile<'_> {
             _ if self.warnings.edition() < Edition::Two => entry(given),
             (None, 2..) => Problem::TwoEntries,
             (None, 1) if text.starts_with("0x") || detect::is_base58_or_bech32(text) => {
-                address_problem(Edition::Two, "address", text)
+                address_problem(self.warnings.edition(), "address", text)
             }
             _ => match detect::bad_iban(text) {
                 Some(why) => Problem::Iban { given, why: Box::new(why) },

@@ -47,6 +47,9 @@ const RESERVED_NAMES: [&str; 25] = [
     "freeze",
 ];
 
+/// The records of the signing actions that edition 3 adds. These names are reserved from that edition on.
+pub(super) const LATER_RECORDS: [&str; 4] = ["delegation", "jwt", "reserves", "trial"];
+
 /// The risk providers by name.
 pub(crate) type RiskProviders = BTreeMap<RiskProviderName, RiskProvider>;
 
@@ -98,7 +101,9 @@ pub(crate) fn load(
     }
     let mut providers = RiskProviders::new();
     for row in &rows {
-        let name = file.value(&row.name, "risk provider name", PROVIDER_NAME_FORM, provider_name)?;
+        let is_free = |text: &str| warnings.edition() < Edition::Three || !LATER_RECORDS.contains(&text);
+        let read = |text: &str| provider_name(text).filter(|_| is_free(text));
+        let name = file.value(&row.name, "risk provider name", PROVIDER_NAME_FORM, read)?;
         if providers.insert(name.clone(), source(&file, row, roster_keys)?).is_some() {
             return Err(file.error(&row.name, Problem::Duplicate { what: "risk provider", value: name.to_string() }));
         }

@@ -6,16 +6,21 @@ pub(crate) mod canonical;
 mod comparisons;
 mod conditions;
 mod contradictions;
+mod coverage;
+mod field_uses;
 mod later_actions;
 mod later_fields;
 mod literals;
+mod paths;
 mod ranges;
 mod references;
 mod risk_providers;
 mod scopes;
 mod source;
 
-pub(crate) use later_fields::{check_later_fields, reads_field};
+pub(crate) use coverage::coverage_warnings;
+pub(crate) use field_uses::FieldUses;
+pub(crate) use later_fields::{explain_later_field, is_visible, reads_field, without_later_fields};
 pub(crate) use literals::{Band, Literals};
 pub(crate) use references::Definitions;
 pub(crate) use source::{numbers as rule_numbers, rule_spans};
@@ -62,6 +67,7 @@ pub enum Effect {
 #[derive(Default)]
 pub(crate) struct Rules {
     pub(crate) literals: Literals,
+    pub(crate) field_uses: FieldUses,
     list: Vec<Rule>,
     scopes: Scopes,
     conditions: Conditions,
@@ -170,6 +176,7 @@ impl Rules {
         for d in &parsed_rules {
             let rule = rules.build_rule(text, d).map_err(|problem| file.error(d.start, problem))?;
             rules.literals.add(&rule.ast);
+            rules.field_uses.add(&rule.ast);
             rules.list.push(rule);
         }
         Ok(rules)

@@ -4,6 +4,8 @@ mod fields;
 
 pub(crate) use fields::{ALLOWANCE_METHODS, Form, SERVICES, TRANSFER_METHODS, TYPES, field_form};
 
+use crate::bundle::risk_providers::LATER_RECORDS;
+use crate::bundle::rules::without_later_fields;
 use crate::bundle::{Contracts, ListEntry, Lists, RiskProviders};
 use crate::error::Problem;
 use cedar_policy::{Entities, Entity, EntityId, EntityTypeName, EntityUid, Schema};
@@ -57,7 +59,7 @@ pub(crate) struct Vocabulary {
     pub(crate) schema: Arc<Schema>,
     /// The same schema with optional attestations, for validating requests. `None` if there are no risk providers.
     lenient_schema: Option<Arc<Schema>>,
-    /// The schema's text.
+    /// The schema's text, with the fields of all editions, so that rules of different editions can be compared.
     pub(crate) text: String,
     client: EntityTypeName,
     group: EntityTypeName,
@@ -70,27 +72,38 @@ pub(crate) struct Vocabulary {
 }
 
 /// Parses a bundle's schema. This is a large part of the cost of loading a bundle, so all bundles without contracts and
-/// risk providers share one parsed copy of [`SCHEMA`].
-fn parse_schema(text: &str) -> Option<Arc<Schema>> {
+/// risk providers share one parsed copy of [`SCHEMA`] for their edition.
+fn parse_schema(text: &str, edition: Edition) -> Option<Arc<Schema>> {
     fn parse(text: &str) -> Option<Arc<Schema>> {
         Schema::from_cedarschema_str(text).ok().map(|(schema, _)| Arc::new(schema))
     }
     static BUILT_IN: LazyLock<Option<Arc<Schema>>> = LazyLock::new(|| parse(SCHEMA));
-    if text == SCHEMA { BUILT_IN.clone() } else { parse(text) }
+    static BUILT_IN_OLDER: LazyLock<Option<Arc<Schema>>> = LazyLock::new(|| parse(&without_later_fields(SCHEMA)));
+    match (text == SCHEMA, edition >= Edition::Three) {
+        (true, true) => BUILT_IN.clone(),
+        (true, false) => BUILT_IN_OLDER.clone(),
+        (false, true) => parse(text),
+        (false, false) => parse(&without_later_fields(text)),
+    }
 }
 
 impl Vocabulary {
-    pub(crate) fn new(contracts: &Contracts, providers: &RiskProviders) -> Result<Self, Problem> {
+    pub(crate) fn new(contracts: &Contracts, providers: &RiskProviders, edition: Edition) -> Result<Self, Problem> {
         let internal = |what| Problem::Internal { what };
         let (signing, others) = SCHEMA.split_once(FIRST_NON_SIGNING_ACTION).ok_or(internal("schema"))?;
         let text = |optional: &str| {
-            let records =
-                providers.iter().map(|(name, provider)| format!("{name}{optional}: {}, ", provider.record_type()));
-            let fields = records.collect::<String>() + NOW;
-            let (signing, calls) = (signing.replace(NOW, &fields), contracts.schema().replace(NOW, &fields));
+            let with_attestations = |action: &str| {
+                // An older bundle may have a provider with the name of a later action's record.
+                let is_taken = |name: &str| LATER_RECORDS.contains(&name) && action.contains(&format!(" {name}: {{"));
+                let records = providers.iter().filter(|(name, _)| !is_taken(name.as_str()));
+                let records = records.map(|(name, provider)| format!("{name}{optional}: {}, ", provider.record_type()));
+                action.replace(NOW, &(records.collect::<String>() + NOW))
+            };
+            let extended = |actions: &str| actions.split_inclusive(NOW).map(with_attestations).collect::<String>();
+            let (signing, calls) = (extended(signing), extended(&contracts.schema()));
             format!("{signing}{FIRST_NON_SIGNING_ACTION}{others}{calls}")
         };
-        let read = |text: &str| parse_schema(text).ok_or(internal("schema"));
+        let read = |text: &str| parse_schema(text, edition).ok_or(internal("schema"));
         let lenient_schema = (!providers.is_empty()).then(|| read(&text("?"))).transpose()?;
         let text = text("");
         let kind = |name| EntityTypeName::from_str(name).map_err(|_| internal("entity type"));

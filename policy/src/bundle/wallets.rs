@@ -159,6 +159,17 @@ impl KeyPaths {
         std::iter::once(Pattern::Path(path.steps().into())).chain(range).find_map(role).unwrap_or(PathRole::Undeclared)
     }
 
+    /// Whether a path continues a range of deposit paths beyond `max_index`. A customer may have been given it before
+    /// the bundle was updated, so a payment to it is never change.
+    pub(crate) fn is_beyond_deposits(&self, path: &DerivationPath) -> bool {
+        let is_range = |(_, parent): (_, &[u32])| self.deposits.contains(&Pattern::ChildrenOf(parent.into()));
+        self.role(path) == PathRole::Undeclared && path.steps().split_last().is_some_and(is_range)
+    }
+
+    pub(crate) fn has_treasury(&self) -> bool {
+        !self.treasury.is_empty()
+    }
+
     /// Explains that a path is neither treasury nor deposit, and how to change that.
     pub(crate) fn why_undeclared(&self, path: &DerivationPath) -> String {
         let parent = path.steps().split_last().map(|(_, parent)| Pattern::ChildrenOf(parent.into()));

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use tally_domain::Edition;
 
 /// The maximum number of warnings collected. An author fixes a few and then checks again.
-const WARNINGS_MAX: usize = 20;
+pub(super) const WARNINGS_MAX: usize = 20;
 
 /// Collects mistakes while a bundle is read. Definite mistakes are errors only from edition 2 on, because nodes have
 /// bundles of edition 1 on their disks and must load them.

@@ -6,6 +6,8 @@ mod attestations;
 mod cards;
 mod evm;
 mod jwt;
+mod opaque;
+mod paths;
 mod shares;
 mod spend;
 mod statements;
@@ -19,7 +21,7 @@ use crate::bundle::{
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::facts::{
-    Amount, CreditTransfer, Facts, MessageFacts, OpaqueFacts, PaymentBlock, PaymentFacts, PaymentTerms, RawFacts,
+    Amount, CreditTransfer, Facts, MessageFacts, PaymentBlock, PaymentFacts, PaymentTerms, RawFacts,
 };
 use tally_domain::key::change::ShareChange;
 use tally_domain::key::end::{KeyFacts, KeyRetirement, KeyShape};
@@ -61,7 +63,7 @@ struct CaseToml {
     sign_trial: Option<statements::TrialToml>,
     sign_jwt: Option<jwt::JwtToml>,
     raw: Option<RawToml>,
-    opaque: Option<OpaqueToml>,
+    opaque: Option<opaque::OpaqueToml>,
     create_key: Option<KeyToml>,
     import_key: Option<KeyToml>,
     retire_key: Option<KeyToml>,
@@ -120,13 +122,6 @@ struct RawToml {
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-struct OpaqueToml {
-    chain: String,
-    to: Spanned<String>,
-}
-
-#[derive(serde::Deserialize)]
-#[serde(deny_unknown_fields)]
 struct KeyToml {
     backing: Spanned<String>,
     scheme: Spanned<String>,
@@ -167,14 +162,18 @@ impl Reader<'_> {
             name: row.name.get_ref().clone(),
             client: self.source.value(&row.client, "client", NAME_FORM, |s| ClientId::parse(s).ok())?,
             key: self.source.value(&row.key, "key name", NAME_FORM, |s| KeyName::parse(s).ok())?,
-            at: parse_utc(row.at.get_ref()).ok_or_else(|| {
-                let given = row.at.get_ref().to_string();
-                self.source.error(&row.at, Problem::Value { what: "time", given, want: TIME_FORM })
-            })?,
+            at: self.time(row)?,
             action: self.action(row)?,
             approvals: Approvals::assumed(self.approvers(&row.approved)?, self.approvers(&row.rejected)?),
             attestations: self.attestations(row, &self.action(row)?)?,
             expected: self.expected(row)?,
+        })
+    }
+
+    fn time(&self, row: &CaseToml) -> Result<UnixMillis, BundleError> {
+        parse_utc(row.at.get_ref()).ok_or_else(|| {
+            let given = row.at.get_ref().to_string();
+            self.source.error(&row.at, Problem::Value { what: "time", given, want: TIME_FORM })
         })
     }
 
@@ -239,10 +238,10 @@ impl Reader<'_> {
         actions.extend(row.sign_jwt.clone().map(|jwt| CaseAction::Sign(jwt.into_facts())));
         actions.extend(self.statements(row)?.into_iter().map(CaseAction::Sign));
         if let Some(transfer) = &row.transfer {
-            actions.push(CaseAction::Sign(Facts::Transaction(self.transaction(transfer)?)));
+            actions.push(CaseAction::Sign(self.transfer(transfer)?));
         }
         if let Some(spend) = &row.spend {
-            actions.push(CaseAction::Sign(Facts::Spend(self.spend(spend)?)));
+            actions.push(CaseAction::Sign(Facts::Spend(self.spend(spend, self.time(row)?)?)));
         }
         if let Some(allowance) = &row.allowance {
             actions.push(CaseAction::Sign(self.allowance(allowance)?));
@@ -267,8 +266,7 @@ impl Reader<'_> {
             actions.push(CaseAction::Sign(Facts::Raw(RawFacts { bytes: raw.bytes })));
         }
         if let Some(opaque) = &row.opaque {
-            let (chain, to) = (opaque.chain.clone(), self.address(&opaque.to)?);
-            actions.push(CaseAction::Sign(Facts::Opaque(OpaqueFacts::new(chain, to, "a case says so"))));
+            actions.push(CaseAction::Sign(Facts::Opaque(self.opaque(opaque)?)));
         }
         if let Some(spec) = &row.create_key {
             actions.push(CaseAction::CreateKey(self.key_shape(spec)?));

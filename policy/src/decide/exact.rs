@@ -81,6 +81,6 @@ impl<'a> ExactFields<'a> {
 }
 
 /// Converts an amount to a `Long`. It saturates, so an oversized amount exceeds every bound.
-fn units(amount: &Amount) -> i64 {
+pub(super) fn units(amount: &Amount) -> i64 {
     amount.to_u128().and_then(|units| i64::try_from(units).ok()).unwrap_or(i64::MAX)
 }

@@ -1,19 +1,18 @@
 //! Decides the movements of a transaction. A *movement* is one transfer of one asset to one payee. Each is decided
 //! alone, and all must be permitted.
 
+mod class;
+
 use super::exact::ExactFields;
 use super::{
     Decision, Denial, Evaluator, asset_decimal, builtin_denial, deny_with_error, pending, text, unknown_asset,
 };
 use crate::bundle::rules::{Rule, reads_field};
-use crate::bundle::{BatchReading, Bundle, PathRole};
-use crate::transfers::{Flow, Transfer, Transfers, path_text};
+use crate::transfers::{Transfer, Transfers, path_text};
 use cedar_policy::RestrictedExpression;
+use std::collections::BTreeSet;
 use tally_domain::Reason;
-use tally_domain::facts::{AssetRef, Facts, OpaqueFacts, Payee, TransactionFacts};
-
-/// The maximum number of hints in a denial. They go into the error's metadata, which gRPC limits to 8 KiB.
-const HINTS_MAX: usize = 3;
+use tally_domain::facts::{AssetRef, OpaqueFacts, Payee, TransactionFacts};
 
 impl Evaluator<'_> {
     pub(super) fn transaction(&self, tx: &TransactionFacts) -> Decision {
@@ -28,14 +27,24 @@ impl Evaluator<'_> {
     fn calls(&self, calls: &[TransactionFacts], explain: fn(usize, &Transfer<'_>, Decision) -> Decision) -> Decision {
         let transfers = Transfers::of_calls(self.bundle, self.key, calls);
         let exact = ExactFields::for_calls(self.bundle, &transfers);
-        let movements = transfers
-            .decided()
-            .zip(1..)
-            .map(|((action, one), number)| explain(number, one, self.movement(action, &transfers, one, &exact)));
+        let movements = self
+            .distinct(&transfers)
+            .map(|(number, action, one)| explain(number, one, self.movement(action, &transfers, one, &exact)));
         let allowances =
             calls.iter().flat_map(|tx| tx.allowances.iter().map(|one| self.transaction_allowance(tx, one)));
         pending::combine(movements.chain(allowances))
             .unwrap_or_else(|| deny_with_error("the transaction does nothing".into()))
+    }
+
+    /// The movements to evaluate, each with its number and action. A movement that no rule can distinguish from an
+    /// earlier one would get the same decision, and is left out.
+    pub(super) fn distinct<'t>(
+        &'t self,
+        transfers: &'t Transfers<'t>,
+    ) -> impl Iterator<Item = (usize, &'static str, &'t Transfer<'t>)> {
+        let (evaluator, mut seen): (&'t Evaluator<'t>, _) = (self, BTreeSet::new());
+        let numbered = transfers.decided().zip(1..).map(|((action, one), number)| (number, action, one));
+        numbered.filter(move |(_, _, one)| evaluator.class(transfers.chain, one).is_none_or(|class| seen.insert(class)))
     }
 
     /// Decides one movement of a transaction, whose fee is in the chain's native coin.
@@ -129,27 +138,4 @@ pub(super) fn name_payment(number: usize, one: &Transfer<'_>, decision: Decision
         }
         decision => decision,
     }
-}
-
-/// Says what the wallet or the bundle may lack, for a request that was denied.
-pub(super) fn hints(bundle: &Bundle, key: &str, facts: &Facts) -> Vec<String> {
-    let batches = &bundle.contracts.batches;
-    let (transfers, from_decoder) = match (facts, batches.read(facts)) {
-        (_, Some(BatchReading::Decoded { calls, .. })) => (Transfers::of_calls(bundle, key, calls), &[][..]),
-        (_, Some(BatchReading::Opaque(_))) => return Vec::new(),
-        (Facts::Transaction(tx), None) => (Transfers::of_calls(bundle, key, std::slice::from_ref(tx)), &[][..]),
-        (Facts::Spend(spend), None) => (Transfers::of_spend(bundle, key, spend), spend.hints.as_slice()),
-        (_, None) => return batches.unlisted(facts).into_iter().collect(),
-    };
-    let paths = bundle.wallets.get(key);
-    // The built-in check of an unscanned address gives the same explanation itself.
-    let own_payouts = transfers.list.iter().filter(|one| one.flow == Flow::Payout && one.payee != Payee::Unscanned);
-    let explain = |path| match paths.role(path) {
-        PathRole::Treasury => format!(
-            "the payment to this key's treasury address {path} is an ordinary payment, because it does not come from a \
-             deposit path in wallets.toml"
-        ),
-        PathRole::Deposit | PathRole::Undeclared => paths.why_undeclared(path),
-    };
-    from_decoder.iter().cloned().chain(own_payouts.filter_map(|one| one.to_path).map(explain)).take(HINTS_MAX).collect()
 }

@@ -3,7 +3,7 @@
 use super::exact::ExactFields;
 use super::movement::name_payment;
 use super::{Decision, Denial, Evaluator, builtin_denial, deny_with_error, pending};
-use crate::bundle::{KeyNetwork, ListEntry};
+use crate::bundle::{KeyNetwork, ListEntry, network_in};
 use crate::transfers::{Flow, Transfer, Transfers};
 use tally_domain::facts::{Amount, Expiry, Facts, Payee, Payout, SpendFacts, SpendTerms};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
@@ -39,7 +39,8 @@ impl Evaluator<'_> {
             return Ok(());
         }
         let (key, requested) = (self.key, facts.chain());
-        let key_chain = match (self.bundle.networks.get(key), ExactNetwork::of_chain(requested)) {
+        let network = network_in(self.bundle.edition(), requested).filter(|network| network.chain() == requested);
+        let key_chain = match (self.bundle.networks.get(key), network) {
             (Some(key_chain), _) => key_chain.chain.as_str(),
             (None, Some(network)) => network.main().chain(),
             (None, None) => return Ok(()),
@@ -64,8 +65,8 @@ impl Evaluator<'_> {
             }
             let exact = ExactFields::for_spend(spend, &transfers);
             let decide = |action, one| self.movement(action, &transfers, one, &exact);
-            let payments = transfers.decided().zip(1..);
-            let payments = payments.map(|((action, one), number)| name_payment(number, one, decide(action, one)));
+            let payments = self.distinct(&transfers);
+            let payments = payments.map(|(number, action, one)| name_payment(number, one, decide(action, one)));
             let no_payee = transfers.without_payee(spend);
             pending::combine(payments.chain(no_payee.iter().map(|one| decide("sign", one))))
                 .unwrap_or_else(|| deny_with_error("the transaction does nothing".into()))
@@ -84,7 +85,9 @@ impl Evaluator<'_> {
             Expiry::At(time) if time > self.now.plus(EXPIRY_AHEAD_MAX_MS + CLOCK_TOLERANCE_MS) => {
                 return deny(
                     Reason::TxUnsafe,
-                    format!("the transaction expires at {time}, more than 24 hours from now"),
+                    format!(
+                        "the transaction expires at {time}, more than 24 hours from now: set an earlier `expiration`"
+                    ),
                 );
             }
             Expiry::At(time) => (time < self.now.plus(APPROVAL_TIME_MIN_MS))

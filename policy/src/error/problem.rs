@@ -182,6 +182,14 @@ pub enum Problem {
         /// The field's possible values.
         range: &'static str,
     },
+    /// A permit that the limits or `wallets.toml` do not cover.
+    #[error("permit `{rule}` {gap}")]
+    Uncovered {
+        /// The permit.
+        rule: String,
+        /// What is not covered.
+        gap: Box<super::CoverageGap>,
+    },
     /// A value that is allowed but probably not intended.
     #[error("`{given}` may be mistyped: {why}")]
     PossibleTypo {

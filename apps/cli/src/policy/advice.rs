@@ -16,7 +16,10 @@ pub fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
         found.push("no rule permits anything: every request will be denied".into());
     }
     for ((id, effect), rule) in bundle.rules().zip(rules(&policy)) {
-        if effect == Effect::Permit && rule.contains("Action::\"sign\"") && !rule.contains("context.tx.fee") {
+        let pays =
+            ["sign", "consolidate", "fund_deposit"].iter().any(|name| rule.contains(&format!("Action::\"{name}\"")));
+        let bounds_fee = rule.contains("context.tx.fee") || rule.contains("context.tx.network_fee_units");
+        if effect == Effect::Permit && pays && !bounds_fee {
             found.push(format!(
                 "permit `{id}` does not bound the fee (context.tx.fee): unless a forbid does, the key's coins can \
                  all go to fees"

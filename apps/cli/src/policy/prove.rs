@@ -27,10 +27,11 @@ use tally_policy::{Bundle, Effect, Quorum, Rule};
 const FORBID_IMPOSSIBLE_REQUESTS: &str = r#"
 forbid (principal, action, resource)
 when { context.now.hour < 0 || context.now.hour > 23 || context.now.weekday < 1 || context.now.weekday > 7 };
-forbid (principal, action == Action::"sign", resource)
+forbid (principal, action in [Action::"sign", Action::"consolidate", Action::"fund_deposit"], resource)
 when { context.tx.amount.lessThan(decimal("0.0")) || context.tx.fee.lessThan(decimal("0.0"))
        || context.tx.units < 0 || context.tx.total_units < context.tx.units || context.tx.fee_units < 0
-       || context.tx.fee_rate < 0 || context.tx.change_units < 0 };
+       || context.tx.fee_rate < 0 || context.tx.change_units < 0
+       || context.tx.network_fee_units < 0 || context.tx.fee_units < context.tx.network_fee_units };
 forbid (principal, action == Action::"sign_payment", resource)
 when { context.payment.amount.lessThan(decimal("0.0")) || context.payment.total.lessThan(decimal("0.0"))
        || context.payment.count < 1 };

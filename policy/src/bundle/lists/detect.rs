@@ -1,9 +1,9 @@
 //! Recognizes text that was meant as an address or a bank account, mistyped or not. In place of a payee's name, such
 //! text is a second payee.
 
-use crate::bundle::any_address;
-use tally_domain::Account;
+use crate::bundle::address_in;
 use tally_domain::account::BadIban;
+use tally_domain::{Account, Edition};
 
 /// A word with at least this many characters after `0x` is taken for an address. No real name looks like that.
 const ADDRESS_MIN_CHARS: usize = 20;
@@ -57,11 +57,11 @@ fn is_address(word: &str) -> bool {
 }
 
 /// Whether a word was meant as an address of Bitcoin or Solana. A digit distinguishes a mistyped address from a long
-/// word in a payee's name.
+/// word in a payee's name. The result decides whether a list loads, so it must not change when a chain is added.
 pub(crate) fn is_base58_or_bech32(word: &str) -> bool {
     let is_long = word.len() >= BASE58_MIN_CHARS && word.bytes().all(|b| b.is_ascii_alphanumeric());
     let is_iban = has_iban_prefix(word) && word.len() <= IBAN_MAX_CHARS;
-    is_long && !is_iban && (word.contains(|c: char| c.is_ascii_digit()) || any_address(word).is_some())
+    is_long && !is_iban && (word.contains(|c: char| c.is_ascii_digit()) || address_in(Edition::Two, word).is_some())
 }
 
 /// Whether the word starts like an IBAN, with two letters and two digits.

@@ -1,7 +1,7 @@
 //! `@approval_window("7d")`: how long a signing request may wait for the approvals of a rule.
 
+use crate::bundle::actions::{self, CONSOLIDATE, DELEGATE_RESOURCE, FUND_DEPOSIT};
 use crate::bundle::durations::milliseconds;
-use crate::bundle::{CALLS, actions};
 use crate::error::Problem;
 use cedar_policy::{ActionConstraint, Policy};
 use tally_domain::Edition;
@@ -39,6 +39,10 @@ fn only_signs(policy: &Policy) -> bool {
         ActionConstraint::In(actions) => actions,
     };
     // An action that is not built in is a contract's function, or is refused by schema validation.
-    let signs = |name: &str| name.starts_with("sign") || name == CALLS || actions::built_in(name).is_none();
+    let signs = |name: &str| {
+        name.starts_with("sign")
+            || [CONSOLIDATE, FUND_DEPOSIT, DELEGATE_RESOURCE].contains(&name)
+            || actions::built_in(name).is_none()
+    };
     named.iter().all(|action| signs(action.id().unescaped()))
 }

@@ -3,14 +3,14 @@
 //! A field's *form* is the kind of value that it holds, such as an address or a currency code. Rules are inspected in
 //! Cedar's JSON representation.
 
-use super::canonical;
 use super::ranges::{canonical_operator, range};
 use super::references::{Definitions, Finding, entity_ids};
+use super::{canonical, paths};
 use crate::bundle::vocabulary::{
     ALLOWANCE_METHODS, EDITION_THREE_METHODS, Form, METHODS, SERVICES, SPEND_METHODS, TRANSFER_METHODS, TYPES,
     field_form,
 };
-use crate::bundle::{ArgType, ListEntry, has_bad_checksum, is_invisible};
+use crate::bundle::{ArgType, ListEntry, has_bad_checksum, is_invisible, network_in};
 use crate::error::Problem;
 use serde_json::Value;
 use tally_domain::{Backing, Currency, Edition, ExactHsmScheme, ExactNetwork, ExactPurpose, Purpose, Scheme};
@@ -45,6 +45,9 @@ impl Definitions<'_> {
         // With `containsAny`, the field needs to match only one of the texts.
         let alternatives: &[&str] = if operator == "containsAny" { &texts } else { &[] };
         let forms = self.forms(&path);
+        if operator == "like" && literals.is_empty() && matches!(forms.as_slice(), [Form::Path { .. }]) {
+            return paths::check_pattern(other).into_iter().collect();
+        }
         let check = |literal: &Literal<'_>| {
             let findings = forms.iter().map(|form| match literal {
                 Literal::Text(text) => self.check_string_literal(*form, text, alternatives),
@@ -151,7 +154,7 @@ impl Definitions<'_> {
             }
             Form::Chain => {
                 let want = "a CAIP-2 chain such as `eip155:1`, or an empty string";
-                let by_network = ExactNetwork::parse(text).map(|network| network.chain().to_owned());
+                let by_network = network_in(self.warnings.edition(), text).map(|network| network.chain().to_owned());
                 check_canonical(text, "chain", by_network.or_else(|| canonical::chain(text)), want).or_else(|| {
                     let known = text.is_empty() || self.assets.has_chain(text);
                     (!known).then(|| unlikely("assets.toml does not name this chain"))
@@ -161,6 +164,7 @@ impl Definitions<'_> {
             Form::Salt | Form::Hex => {
                 check_canonical(text, "byte string", canonical::hex(text), "0x and two hex digits for each byte")
             }
+            Form::Path { may_be_range } => paths::check_literal(text, may_be_range),
             Form::Bank => check_bank(text),
             Form::Banks => check_canonical(
                 text,

@@ -1,12 +1,12 @@
-//! Refuses rules that read a field of edition 3 in an older bundle, which nodes of version 0.2 could not load.
+//! The fields that edition 3 adds to the records of older actions. The rules of an older bundle are validated and
+//! evaluated without them, as on nodes of version 0.2. A rule could otherwise notice them, through `has` or by
+//! comparing a whole record.
 
-use super::Rules;
-use crate::bundle::POLICY;
 use crate::error::{BundleError, Problem};
 use serde_json::Value;
 use tally_domain::Edition;
 
-/// The fields that edition 3 adds to the records of older actions.
+/// The record and the name of each field.
 const EDITION_THREE_FIELDS: [(&str, &str); 5] = [
     ("tx", "from_path"),
     ("tx", "to_path"),
@@ -15,16 +15,29 @@ const EDITION_THREE_FIELDS: [(&str, &str); 5] = [
     ("opaque", "instructions"),
 ];
 
-/// `text` is the text of `policy.cedar`.
-pub(crate) fn check_later_fields(text: &str, rules: &Rules, edition: Edition) -> Result<(), BundleError> {
-    let is_read =
-        |(record, field): &(&str, &str)| rules.list().iter().any(|rule| reads_field(&rule.ast, record, field));
-    match (edition < Edition::Three).then(|| EDITION_THREE_FIELDS.into_iter().find(is_read)).flatten() {
-        Some((_, field)) => {
-            let byte = text.find(field).unwrap_or_default();
-            Err(BundleError::at(POLICY, text, byte, Problem::SettingNeedsEditionThree { field }))
-        }
-        None => Ok(()),
+/// The declarations of those fields in the schema.
+const DECLARATIONS: [&str; 2] = [
+    "from_path: String,\n            to_path: String,\n            network_fee_units: Long,\n            to_program: Bool,",
+    ", instructions: Set<String>",
+];
+
+/// Whether the rules of this edition see the field.
+pub(crate) fn is_visible(record: &str, field: &str, edition: Edition) -> bool {
+    edition >= Edition::Three || !EDITION_THREE_FIELDS.contains(&(record, field))
+}
+
+/// Removes the fields from a schema's text.
+pub(crate) fn without_later_fields(schema: &str) -> String {
+    DECLARATIONS.into_iter().fold(schema.to_owned(), |text, declaration| text.replacen(declaration, "", 1))
+}
+
+/// Replaces Cedar's error about an unknown field with one that names the required edition.
+pub(crate) fn explain_later_field(error: BundleError, edition: Edition) -> BundleError {
+    let Problem::Cedar { message, .. } = &error.problem else { return error };
+    let is_named = |(record, field): &(&str, &str)| message.contains(&format!("attribute `{record}.{field}`"));
+    match EDITION_THREE_FIELDS.into_iter().find(is_named).filter(|_| edition < Edition::Three) {
+        Some((_, field)) => BundleError { problem: Problem::SettingNeedsEditionThree { field }, ..error },
+        None => error,
     }
 }
 

@@ -1,5 +1,5 @@
-//! Collects the strings, field names and decimals that appear in the rules. They are used to group the transfers of a
-//! payment file that no rule can distinguish, so that Cedar evaluates each group only once.
+//! Collects the strings, field names and numbers that appear in the rules. They are used to group the transfers of a
+//! request that no rule can distinguish, so that Cedar evaluates each group only once.
 
 use crate::amount::parse_decimal;
 use serde_json::Value;
@@ -13,9 +13,10 @@ pub(crate) struct Literals {
     fields: BTreeSet<String>,
     /// The texts that read as decimals, in ten-thousandths.
     decimals: BTreeSet<i64>,
+    integers: BTreeSet<i64>,
 }
 
-/// A decimal's position among the rules' decimals: the nearest one at or below it, and the nearest at or above it.
+/// A number's position among the rules' numbers: the nearest one at or below it, and the nearest at or above it.
 pub(crate) type Band = (Option<i64>, Option<i64>);
 
 impl Literals {
@@ -32,7 +33,8 @@ impl Literals {
                 self.fields.extend(members.keys().cloned().chain(read.map(str::to_owned)));
                 members.values().for_each(|member| self.add(member));
             }
-            Value::Null | Value::Bool(_) | Value::Number(_) => {}
+            Value::Number(number) => self.integers.extend(number.as_i64()),
+            Value::Null | Value::Bool(_) => {}
         }
     }
 
@@ -48,6 +50,15 @@ impl Literals {
 
     /// Returns a decimal's band. Two decimals in the same band compare identically with every decimal in the rules.
     pub(crate) fn band(&self, decimal: i64) -> Band {
-        (self.decimals.range(..=decimal).next_back().copied(), self.decimals.range(decimal..).next().copied())
+        band(&self.decimals, decimal)
     }
+
+    /// Returns an integer's band among the integers in the rules.
+    pub(crate) fn integer_band(&self, integer: i64) -> Band {
+        band(&self.integers, integer)
+    }
+}
+
+fn band(literals: &BTreeSet<i64>, value: i64) -> Band {
+    (literals.range(..=value).next_back().copied(), literals.range(value..).next().copied())
 }

@@ -15,6 +15,8 @@ pub(crate) enum Form {
     Bool,
     /// Free text.
     Text,
+    /// A derivation path, or an empty string. The paths of several Bitcoin inputs are a range, such as `m/0/*`.
+    Path { may_be_range: bool },
     /// A set of free texts.
     Texts,
     /// An address, or an empty string.
@@ -132,8 +134,8 @@ pub(crate) const FIELDS: &[(&str, Form)] = &[
     ("tx.lock_time", LENGTH),
     ("tx.memo", Form::Text),
     ("tx.durable", Form::Bool),
-    ("tx.from_path", Form::Text),
-    ("tx.to_path", Form::Text),
+    ("tx.from_path", Form::Path { may_be_range: true }),
+    ("tx.to_path", Form::Path { may_be_range: false }),
     ("tx.network_fee_units", LENGTH),
     ("tx.to_program", Form::Bool),
     ("tx.contract", Form::Address),
@@ -144,8 +146,8 @@ pub(crate) const FIELDS: &[(&str, Form)] = &[
     ("delegation.resource", Form::Choices(&RESOURCES)),
     ("delegation.amount", Form::Amount),
     ("delegation.to", Form::Address),
-    ("delegation.from_path", Form::Text),
-    ("delegation.to_path", Form::Text),
+    ("delegation.from_path", Form::Path { may_be_range: false }),
+    ("delegation.to_path", Form::Path { may_be_range: false }),
     ("delegation.lock_blocks", LENGTH),
     ("allowance.chain", Form::DecodedChain),
     ("allowance.method", Form::AllowanceMethod),

@@ -1,16 +1,18 @@
 //! Parses policy test cases for EVM chains: transfers, allowances, typed data, and calls of contracts.
 
+use super::opaque::{BatchToml, batch};
 use super::{Reader, TIME_FORM, parse_utc};
+use crate::bundle::network_in;
 use crate::error::{BundleError, Problem};
+use tally_domain::Edition;
 use tally_domain::facts::{
-    Allowance, AllowanceCap, Amount, AssetRef, Facts, Movement, OpaqueFacts, Paths, TransactionFacts, TypedDataFacts,
-    UndecodedCall,
+    Allowance, AllowanceCap, Amount, AssetRef, BATCH_PAYMENTS_MAX, BatchKind, Facts, Movement, OpaqueFacts, Paths,
+    TransactionFacts, TypedDataFacts, UndecodedCall,
 };
-use tally_domain::{Edition, ExactNetwork};
 use toml::Spanned;
 use toml::value::Datetime;
 
-/// The maximum repeat count of one movement, which equals the maximum number of outputs in a transaction.
+/// The maximum repeat count of one movement outside a batch, which equals the maximum number of outputs in a transaction.
 const TIMES_MAX: usize = 256;
 
 #[derive(serde::Deserialize)]
@@ -22,8 +24,13 @@ pub(super) struct TransferToml {
     item: Option<Spanned<String>>,
     amount: Spanned<String>,
     from: Option<Spanned<String>>,
-    to: Spanned<String>,
+    from_path: Option<Spanned<String>>,
+    to: Option<Spanned<String>>,
+    to_path: Option<Spanned<String>>,
     fee: Spanned<String>,
+    /// The contracts that make the payments, the outermost first.
+    #[serde(default)]
+    batch: Vec<BatchToml>,
     /// Further movements of the same transaction.
     #[serde(default)]
     also: Vec<MovementToml>,
@@ -34,7 +41,8 @@ pub(super) struct TransferToml {
 struct MovementToml {
     asset: Spanned<String>,
     amount: Spanned<String>,
-    to: Spanned<String>,
+    to: Option<Spanned<String>>,
+    to_path: Option<Spanned<String>>,
     times: Option<Spanned<usize>>,
 }
 
@@ -107,32 +115,43 @@ impl Reader<'_> {
         Ok(OpaqueFacts { call, fee_max, ..OpaqueFacts::new(chain.into_inner(), to, "a call that the case makes up") })
     }
 
-    pub(super) fn transaction(&self, row: &TransferToml) -> Result<TransactionFacts, BundleError> {
+    pub(super) fn transfer(&self, row: &TransferToml) -> Result<Facts, BundleError> {
         let chain = row.chain.get_ref();
-        if ExactNetwork::parse(chain).is_some() && self.bundle.edition() >= Edition::Two {
-            let (given, want) = (chain.clone(), "an EVM chain; a case for Bitcoin or Solana uses `spend`");
+        if network_in(self.bundle.edition(), chain).is_some() && self.bundle.edition() >= Edition::Two {
+            let (given, want) = (chain.clone(), "an EVM chain; a case for Bitcoin, Solana or Tron uses `spend`");
             return Err(self.source.error(&row.chain, Problem::Value { what: "chain for a transfer", given, want }));
         }
+        let contracts = row.batch.iter().map(|one| self.batch_contract(one)).collect::<Result<Vec<_>, _>>()?;
+        // A Safe or an account pays from its own address, which has no path.
+        let account = contracts.iter().find(|one| matches!(one.kind, BatchKind::Safe | BatchKind::Account));
+        let payer = self.paying_path(row.from_path.as_ref())?.filter(|_| account.is_none());
         let (asset, amount) = self.asset(chain, &row.asset, row.item.as_ref(), &row.amount)?;
         let from = self.optional_address(row.from.as_ref())?;
-        let mut movements = vec![Movement { asset, amount, from, to: self.address(&row.to)?, paths: Paths::default() }];
+        let (to, to_path) = self.payee(&row.asset, row.to.as_ref(), row.to_path.as_ref())?;
+        let paths = Paths { from: payer.clone().filter(|_| from.is_empty() || row.from_path.is_some()), to: to_path };
+        let mut movements = vec![Movement { asset, amount, from, to, paths }];
+        let times_max = if contracts.is_empty() { TIMES_MAX } else { BATCH_PAYMENTS_MAX };
         for also in &row.also {
             let times = also.times.as_ref().map_or(1, |times| *times.get_ref());
             let (asset, amount) = self.asset(chain, &also.asset, None, &also.amount)?;
-            let movement =
-                Movement { asset, amount, from: String::new(), to: self.address(&also.to)?, paths: Paths::default() };
-            movements.extend(std::iter::repeat_n(movement, times.min(TIMES_MAX)));
+            let (to, to_path) = self.payee(&also.asset, also.to.as_ref(), also.to_path.as_ref())?;
+            let paths = Paths { from: payer.clone(), to: to_path };
+            let movement = Movement { asset, amount, from: String::new(), to, paths };
+            movements.extend(std::iter::repeat_n(movement, times.min(times_max)));
         }
-        let method = row.method.clone().unwrap_or_else(|| "transfer".into());
-        let fee_max = self.fee(&row.chain, &row.fee)?;
-        Ok(TransactionFacts {
+        let transaction = TransactionFacts {
             chain: chain.clone(),
-            method,
+            method: row.method.clone().unwrap_or_else(|| "transfer".into()),
             movements,
             allowances: Vec::new(),
-            fee_max,
+            fee_max: self.fee(&row.chain, &row.fee)?,
             nonce: 0,
             attribution: String::new(),
+        };
+        Ok(if contracts.is_empty() {
+            Facts::Transaction(transaction)
+        } else {
+            Facts::Opaque(batch(contracts, transaction))
         })
     }
 
@@ -230,13 +249,13 @@ impl Reader<'_> {
         found.ok_or_else(|| self.unknown(symbol, "asset", "a chain's assets are defined in assets.toml"))
     }
 
-    fn fee(&self, chain: &Spanned<String>, fee: &Spanned<String>) -> Result<Amount, BundleError> {
+    pub(super) fn fee(&self, chain: &Spanned<String>, fee: &Spanned<String>) -> Result<Amount, BundleError> {
         let native = self.bundle.assets.find(chain.get_ref(), &AssetRef::Native);
         let native = native.ok_or_else(|| self.unknown(chain, "chain", "chains are defined in assets.toml"))?;
         Ok(Amount::from(self.units(fee, native.decimals)?))
     }
 
-    fn optional_address(&self, address: Option<&Spanned<String>>) -> Result<String, BundleError> {
+    pub(super) fn optional_address(&self, address: Option<&Spanned<String>>) -> Result<String, BundleError> {
         address.map_or(Ok(String::new()), |address| self.address(address))
     }
 

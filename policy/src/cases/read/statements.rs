@@ -1,6 +1,7 @@
 //! Parses policy test cases that sign a BIP-137 message, a statement of reserves or a trial message.
 
 use super::{BundleError, CaseToml, Reader};
+use crate::bundle::network_in;
 use crate::bundle::rules::canonical;
 use alloy_primitives::hex;
 use tally_domain::facts::{AddressProof, Facts, MessageFacts, ReservesFacts};
@@ -34,7 +35,7 @@ impl Reader<'_> {
         let mut all = Vec::new();
         if let Some(ReservesToml { chain, challenge, block }) = &row.prove_reserves {
             let read = |text: &str| {
-                let network = ExactNetwork::parse(text).map(|network| network.chain().to_owned());
+                let network = network_in(self.bundle.edition(), text).map(|network| network.chain().to_owned());
                 network.or_else(|| canonical::chain(text).filter(|chain| !chain.is_empty()))
             };
             let chain = self.source.value(chain, "chain", "a network such as `bitcoin` or `eip155:1`", read)?;

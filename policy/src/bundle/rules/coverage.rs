@@ -1,0 +1,193 @@
+//! Warns of permits that the limits or `wallets.toml` do not cover as their author probably expects.
+//!
+//! The checks are heuristics. They take the keys and the values that a rule mentions as the only ones that it permits.
+
+use super::comparisons::{path, sides};
+use super::references::entity_ids;
+use super::{Effect, Rule, reads_field, rule_spans};
+use crate::bundle::actions::{CONSOLIDATE, FEE, FUND_DEPOSIT};
+use crate::bundle::{ArgType, Bundle, CALLS, Cap, Limit, POLICY, is_call};
+use crate::error::{BundleError, CoverageGap, Problem};
+use serde_json::Value;
+use tally_domain::facts::BatchKind;
+use tally_domain::{Edition, ExactNetwork};
+
+/// The functions that a `[[batch]]` entry decodes.
+const BATCH_FUNCTIONS: [&str; 6] =
+    ["disperseEther", "disperseToken", "disperseTokenSimple", "execTransaction", "execute", "executeBatch"];
+
+/// Returns the warnings. `text` is the text of `policy.cedar`.
+pub(crate) fn coverage_warnings(bundle: &Bundle, text: &str) -> Vec<BundleError> {
+    let permits = bundle.rules.list().iter().enumerate().filter(|(_, rule)| rule.effect == Effect::Permit);
+    let gaps: Vec<_> = permits.flat_map(|(at, rule)| gaps(bundle, rule).map(move |gap| (at, rule, gap))).collect();
+    let spans = if gaps.is_empty() { Vec::new() } else { rule_spans(text) };
+    let warning = |(at, rule, gap): (usize, &Rule, CoverageGap)| {
+        let problem = Problem::Uncovered { rule: rule.id.clone(), gap: Box::new(gap) };
+        BundleError::at(POLICY, text, spans.get(at).map_or(0, |span| span.start), problem)
+    };
+    gaps.into_iter().map(warning).collect()
+}
+
+/// Returns the first gap for each of a permit's actions.
+fn gaps<'a>(bundle: &'a Bundle, rule: &'a Rule) -> impl Iterator<Item = CoverageGap> + 'a {
+    rule.actions().into_iter().filter_map(move |action| {
+        let check: fn(&Permit<'_>) -> Option<CoverageGap> = match action {
+            FUND_DEPOSIT => |permit| permit.unlimited_funding(),
+            CONSOLIDATE => |permit| permit.incomplete_consolidation(),
+            "sign" if bundle.wallets.keys().next().is_some() => |permit| permit.outdated_sweep(),
+            "sign_typed_data" | "sign_opaque" | CALLS => |permit| permit.uncounted_batches(),
+            _ if is_call(action) => |permit| permit.uncounted_batches(),
+            _ => return None,
+        };
+        let named = entity_ids("Key", &rule.ast);
+        let keys: Vec<_> = if named.is_empty() { vec![None] } else { named.into_iter().map(Some).collect() };
+        keys.into_iter().find_map(|key| check(&Permit { bundle, rule, action, key }))
+    })
+}
+
+/// A permit, for one of its actions and one of its keys.
+struct Permit<'a> {
+    bundle: &'a Bundle,
+    rule: &'a Rule,
+    action: &'a str,
+    /// `None` if the rule is for every key.
+    key: Option<&'a str>,
+}
+
+impl<'a> Permit<'a> {
+    /// The amount limits that may apply to the key, and that name one of these actions. `None` stands for no action.
+    fn limits(&self, actions: &[Option<&str>]) -> Vec<&'a Limit> {
+        let is_relevant = |limit: &&Limit| {
+            matches!(limit.cap, Cap::Amount { .. })
+                && limit.scope.domain.is_none()
+                && limit.scope.key.as_deref().zip(self.key).is_none_or(|(limited, key)| limited == key)
+                && actions.contains(&limit.scope.action.as_deref())
+        };
+        self.bundle.limits.iter().filter(is_relevant).collect()
+    }
+
+    fn uncounted_batches(&self) -> Option<CoverageGap> {
+        let counted_as = if is_call(self.action) { CALLS } else { self.action };
+        // Any other amount limit denies content whose amount is unknown, if it applies wherever this one does.
+        let denying = self.limits(&[None, Some(counted_as)]);
+        let is_passed = |limit: &&Limit| {
+            let key = self.key.or(limit.scope.key.as_deref());
+            limit.scope.asset.as_deref().is_some_and(|asset| self.bundle.assets.is_on_evm(asset))
+                && key.and_then(|key| self.bundle.networks.get(key)).is_none_or(|network| is_evm(&network.chain))
+                && !denying.iter().any(|other| other.scope.key.as_deref().is_none_or(|other| Some(other) == key))
+        };
+        let limit = self.limits(&[Some("sign")]).into_iter().find(is_passed)?.id.clone();
+        let remedy = match (self.bundle.edition(), self.action) {
+            _ if !self.may_permit_batches() => return None,
+            (Edition::One | Edition::Two, _) => {
+                "write `edition = 3` in bundle.toml, list the batch contracts under [[batch]] in contracts.toml, and \
+                 narrow or remove this rule"
+            }
+            (Edition::Three, "sign_opaque") => {
+                "a batch that is not understood in full is opaque, so limit this rule to other chains or contracts"
+            }
+            (Edition::Three, "sign_typed_data") => {
+                "list the Safe or the account under [[batch]] in contracts.toml, or make this rule require another \
+                 `context.typed.primary`"
+            }
+            (Edition::Three, _) => "list the contract under [[batch]] in contracts.toml, and remove this rule",
+        };
+        Some(CoverageGap::Batches { limit, remedy })
+    }
+
+    fn may_permit_batches(&self) -> bool {
+        let (ast, batches) = (&self.rule.ast, &self.bundle.contracts.batches);
+        let may_be = |record, field, test: &dyn Fn(&str) -> bool| {
+            let values = compared_values(ast, record, field);
+            values.is_empty() || values.into_iter().any(test)
+        };
+        match self.action {
+            "sign_typed_data" => {
+                may_be("typed", "primary", &|name| name == "SafeTx" || name.ends_with("UserOperation"))
+                    && !batches.addresses().any(|(_, kind)| matches!(kind, BatchKind::Safe | BatchKind::Account))
+            }
+            "sign_opaque" => {
+                // From edition 3, a rule for specific contracts is a choice, unless they are listed for batches.
+                let is_batch_contract = |to: &str| match self.bundle.edition() {
+                    Edition::One | Edition::Two => to.starts_with("0x"),
+                    Edition::Three => batches.addresses().any(|(address, _)| address == to),
+                };
+                may_be("opaque", "chain", &is_evm)
+                    && may_be("opaque", "to", &is_batch_contract)
+                    && !reads_field(ast, "opaque", "instructions")
+            }
+            _ => self.bundle.contracts.functions_of(self.action).any(|(chain, address, function)| {
+                let has_many = |(_, kind): &(String, ArgType)| matches!(kind, ArgType::Set(_));
+                let is_known = BATCH_FUNCTIONS.contains(&function.name.as_str());
+                match self.bundle.edition() {
+                    Edition::One | Edition::Two => {
+                        is_known || function.name == "multiSend" || function.args.iter().any(has_many)
+                    }
+                    Edition::Three => is_known && batches.kind(chain, address).is_none(),
+                }
+            }),
+        }
+    }
+
+    /// Checks the assets that the rule names. A rule for any asset needs a limit for each one whose payouts have one.
+    fn unlimited_funding(&self) -> Option<CoverageGap> {
+        let counting = self.limits(&[None, Some(FUND_DEPOSIT)]);
+        let mut assets = compared_values(&self.rule.ast, "tx", "asset");
+        if assets.is_empty() {
+            assets.extend(self.limits(&[Some("sign")]).into_iter().filter_map(|limit| limit.scope.asset.as_deref()));
+        }
+        let is_counted = |asset: &&str| counting.iter().any(|limit| limit.scope.asset.as_deref() == Some(*asset));
+        let asset = assets.into_iter().find(|asset| !is_counted(asset)).or(counting.is_empty().then_some("any asset"));
+        asset.map(|asset| CoverageGap::Funding { asset: asset.into() })
+    }
+
+    fn incomplete_consolidation(&self) -> Option<CoverageGap> {
+        let wallets = &self.bundle.wallets;
+        let mut keys = wallets.keys().filter(|declared| self.key.is_none_or(|key| key == *declared));
+        if !keys.any(|key| wallets.get(key).has_treasury()) {
+            return Some(CoverageGap::NoTreasury);
+        }
+        self.limits(&[Some(FEE)]).is_empty().then_some(CoverageGap::Fees)
+    }
+
+    fn outdated_sweep(&self) -> Option<CoverageGap> {
+        let key = self.key.filter(|key| self.bundle.wallets.get(key).has_treasury())?;
+        let permits_sweeps = |rule: &Rule| {
+            let keys = || entity_ids("Key", &rule.ast);
+            rule.effect == Effect::Permit
+                && rule.actions().contains(&CONSOLIDATE)
+                && (keys().is_empty() || keys().contains(&key))
+        };
+        let is_outdated = compared_values(&self.rule.ast, "tx", "method").contains(&CONSOLIDATE)
+            && !self.bundle.rules.list().iter().any(permits_sweeps);
+        is_outdated.then(|| CoverageGap::SweepMethod { key: key.into() })
+    }
+}
+
+fn is_evm(chain: &str) -> bool {
+    ExactNetwork::of_chain(chain).is_none()
+}
+
+/// The texts and entity IDs that a rule's `when` clauses require a field to equal, directly or as members of a set.
+fn compared_values<'a>(expression: &'a Value, record: &str, field: &str) -> Vec<&'a str> {
+    let is_field = |side: &Value| path(side).is_some_and(|path| path == [record, field]);
+    let text = |one: &'a Value| {
+        let value = one.get("Value")?;
+        value.as_str().or_else(|| value.get("__entity")?.get("id")?.as_str())
+    };
+    let in_member = |(operator, operands): (&String, &'a Value)| match (operator.as_str(), sides(operands)) {
+        ("==" | "contains", Some((left, right))) if is_field(left) || is_field(right) => {
+            let other = if is_field(left) { right } else { left };
+            let set = other.get("Set").and_then(Value::as_array).map(Vec::as_slice);
+            set.unwrap_or(std::slice::from_ref(other)).iter().filter_map(text).collect()
+        }
+        ("!", _) => Vec::new(),
+        _ => compared_values(operands, record, field),
+    };
+    match expression {
+        Value::Object(members) if members.get("kind").is_some_and(|kind| kind == "unless") => Vec::new(),
+        Value::Object(members) => members.iter().flat_map(in_member).collect(),
+        Value::Array(items) => items.iter().flat_map(|item| compared_values(item, record, field)).collect(),
+        _ => Vec::new(),
+    }
+}

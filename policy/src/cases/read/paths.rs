@@ -1,0 +1,48 @@
+//! Parses the derivation paths with which a policy test case describes the key's own addresses.
+
+use super::Reader;
+use crate::error::{BundleError, Problem};
+use tally_domain::{DerivationPath, Edition};
+use toml::Spanned;
+
+impl Reader<'_> {
+    pub(super) fn path(&self, field: &'static str, given: &Spanned<String>) -> Result<DerivationPath, BundleError> {
+        let (given, want) = (self.since_three(field, given)?, "a path such as `m/0/7`, without hardened steps");
+        self.source.value(given, "derivation path", want, |text| DerivationPath::parse(text).ok())
+    }
+
+    /// The paying path, which is `m` by default, as in a request. Older editions do not know it.
+    pub(super) fn paying_path(&self, given: Option<&Spanned<String>>) -> Result<Option<DerivationPath>, BundleError> {
+        match given {
+            Some(path) => self.path("from_path", path).map(Some),
+            None => Ok((self.bundle.edition() >= Edition::Three).then(DerivationPath::default)),
+        }
+    }
+
+    /// A payee's address and path. A case has no key to derive an address from, so one with a path may leave the
+    /// address empty. An error about a missing payee points at `place`.
+    pub(super) fn payee(
+        &self,
+        place: &Spanned<String>,
+        to: Option<&Spanned<String>>,
+        to_path: Option<&Spanned<String>>,
+    ) -> Result<(String, Option<DerivationPath>), BundleError> {
+        if to.is_none() && to_path.is_none() {
+            let (given, want) = (place.get_ref().clone(), "it needs `to`, or `to_path` for the key's own address");
+            return Err(self.source.error(place, Problem::Value { what: "payment", given, want }));
+        }
+        Ok((self.optional_address(to)?, to_path.map(|path| self.path("to_path", path)).transpose()?))
+    }
+
+    /// Refuses a setting that describes a fact of edition 3 in an older bundle.
+    pub(super) fn since_three<'g, T>(
+        &self,
+        field: &'static str,
+        given: &'g Spanned<T>,
+    ) -> Result<&'g Spanned<T>, BundleError> {
+        match self.bundle.edition() {
+            Edition::One | Edition::Two => Err(self.source.error(given, Problem::SettingNeedsEditionThree { field })),
+            Edition::Three => Ok(given),
+        }
+    }
+}

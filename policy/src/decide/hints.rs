@@ -1,0 +1,41 @@
+//! Says what the wallet or the bundle may lack, for a request that was denied.
+
+use super::Denial;
+use crate::bundle::{BatchReading, Bundle, PathRole};
+use crate::transfers::{Flow, Transfers};
+use tally_domain::facts::{CANCEL_NONCE, CLOSE_ACCOUNT, Facts, Payee};
+
+/// The maximum number of hints in a denial. They go into the error's metadata, which gRPC limits to 8 KiB.
+const HINTS_MAX: usize = 3;
+
+const CLOSED_ACCOUNT: &str = "a closed token account may hold any amount of SOL, so it exceeds every limit on \
+                              consolidations of SOL: send its SOL to the account's owner instead";
+
+pub(super) fn hints(bundle: &Bundle, key: &str, facts: &Facts, denial: &Denial) -> Vec<String> {
+    let batches = &bundle.contracts.batches;
+    let (transfers, from_decoder) = match (facts, batches.read(facts)) {
+        (_, Some(BatchReading::Decoded { calls, .. })) => (Transfers::of_calls(bundle, key, calls), &[][..]),
+        // A denial by a limit does not say why the amount is unknown.
+        (_, Some(BatchReading::Opaque(opaque))) => {
+            return denial.why_opaque.is_none().then_some(opaque.description).into_iter().collect();
+        }
+        (Facts::Transaction(tx), None) => (Transfers::of_calls(bundle, key, std::slice::from_ref(tx)), &[][..]),
+        (Facts::Spend(spend), None) => (Transfers::of_spend(bundle, key, spend), spend.hints.as_slice()),
+        (_, None) => return batches.unlisted(facts).into_iter().collect(),
+    };
+    let paths = bundle.wallets.get(key);
+    // The built-in check of an unscanned address gives the same explanation itself.
+    let own_payouts = transfers.list.iter().filter(|one| one.flow == Flow::Payout && one.payee != Payee::Unscanned);
+    let explain = |path| match paths.role(path) {
+        PathRole::Treasury => Some(format!(
+            "the payment to this key's treasury address {path} is an ordinary payment, because it does not come from a \
+             deposit path in wallets.toml"
+        )),
+        PathRole::Undeclared => Some(paths.why_undeclared(path)),
+        PathRole::Deposit => None,
+    };
+    let about_paths = own_payouts.filter(|one| one.method != CANCEL_NONCE).filter_map(|one| explain(one.to_path?));
+    let closes = || transfers.list.iter().any(|one| one.flow == Flow::Consolidation && one.method == CLOSE_ACCOUNT);
+    let about_closing = (denial.limit.is_some() && closes()).then(|| CLOSED_ACCOUNT.to_owned());
+    from_decoder.iter().cloned().chain(about_closing).chain(about_paths).take(HINTS_MAX).collect()
+}
