@@ -174,7 +174,7 @@ function renderPolicy(summary: PolicySummary, draft: Draft | null): Child {
   const limits = summary.limits.map(({ id, max, decimals, window, scope, by }) => [
     id,
     t("per", groupDigits(formatUnits(BigInt(max), decimals)), formatDuration(window)),
-    formatList(scope.map(([, value]) => value)),
+    formatList(scope.map(([name, value]) => (name === "action" && tryTranslate(`counts ${value}`)) || value)),
     formatList(by),
   ]);
   const persons = summary.persons.map(({ name, groups, clients, passkeys }) => [
