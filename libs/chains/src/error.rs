@@ -2,11 +2,14 @@
 
 use crate::address::BadAddress;
 use crate::bitcoin::BadPsbt;
+use crate::evm::limits::{GAS_LIMIT_MAX, SIGNED_MAX_BYTES};
+use crate::evm::{EVM_TRANSACTION_MAX_BYTES, UnsupportedType};
 use crate::iso20022::BadPayment;
 use crate::solana::BadSolana;
-use crate::typed_data::BadTypedData;
+use crate::tron::BadTron;
+use crate::typed_data::{BadTypedData, DISPLAY_MAX_BYTES};
+use tally_domain::facts::BATCH_PAYMENTS_MAX;
 use tally_domain::intent::BadIntent;
-use tally_domain::signatures::SIGNATURES_MAX;
 use tally_domain::{DerivationPath, ExactNetwork, HsmScheme, Reason, Scheme};
 
 /// The reason that content cannot be signed, or that a signature cannot be inserted into it.
@@ -26,14 +29,44 @@ pub enum ChainError {
         first_byte: u8,
     },
     /// A transaction with blobs.
-    #[error("transactions with blobs (EIP-4844, type 0x03) are not signed; build an EIP-1559 transaction (type 0x02)")]
+    #[error("{}", UnsupportedType::Blob)]
     Blob,
     /// A transaction that delegates accounts.
-    #[error(
-        "transactions that delegate accounts (EIP-7702, type 0x04) are not signed: the delegated code could move all \
-         of the account's assets; build an EIP-1559 transaction (type 0x02)"
-    )]
+    #[error("{}", UnsupportedType::SetCode)]
     SetCode,
+    /// Another known type, which is not parsed.
+    #[error("{0}")]
+    OtherTxType(UnsupportedType),
+    /// An EVM transaction that no chain relays.
+    #[error(
+        "the transaction has {bytes} bytes, but chains relay at most {EVM_TRANSACTION_MAX_BYTES} before signing; split \
+         a batch: up to {BATCH_PAYMENTS_MAX} transfers of coins or ERC-20 tokens fit"
+    )]
+    TxTooLarge {
+        /// Its size.
+        bytes: usize,
+    },
+    /// Typed data that exceeds the size limit.
+    #[error(
+        "the typed data has {bytes} bytes, but the maximum is {DISPLAY_MAX_BYTES}, plus {SIGNED_MAX_BYTES} bytes of call \
+         data in a Safe transaction or a user operation; split a batch: up to {BATCH_PAYMENTS_MAX} transfers of coins \
+         or ERC-20 tokens fit"
+    )]
+    TypedDataTooLarge {
+        /// Its size.
+        bytes: usize,
+    },
+    /// A gas limit above the cap of EIP-7825.
+    #[error(
+        "the gas limit is {gas_limit}, but chain id {chain_id} accepts at most {GAS_LIMIT_MAX} (EIP-7825); use the \
+         chain's gas estimate, and split a batch that needs more"
+    )]
+    GasLimit {
+        /// The transaction's gas limit.
+        gas_limit: u64,
+        /// The transaction's chain.
+        chain_id: u64,
+    },
     /// A legacy transaction without a chain id.
     #[error(
         "a legacy transaction without EIP-155 can be replayed on every chain and is not signed; add the chain id, or \
@@ -110,8 +143,10 @@ pub enum ChainError {
         why: Box<ChainError>,
     },
     /// The request exceeds the maximum number of signatures.
-    #[error("the request asks for {count} signatures, but the maximum is {SIGNATURES_MAX}; send several requests")]
+    #[error("the request asks for {count} signatures, but the maximum is {max}; send several requests")]
     TooManySignatures {
+        /// The maximum for this kind of payload.
+        max: usize,
         /// How many it asks for.
         count: usize,
     },
@@ -158,6 +193,9 @@ pub enum ChainError {
     /// A Solana transaction or message was rejected.
     #[error("Solana: {0}")]
     Solana(#[from] BadSolana),
+    /// A Tron transaction was rejected.
+    #[error("Tron: {0}")]
+    Tron(#[from] BadTron),
     /// Bitcoin or Solana content under an edition 1 bundle, where some nodes may support neither.
     #[error("Bitcoin and Solana need a policy bundle with `edition = 2`")]
     WalletNeedsEdition,
@@ -240,11 +278,14 @@ impl ChainError {
         match self {
             Self::Blob | Self::SetCode | Self::NoReplayProtection | Self::SolanaTransaction => Reason::TxType,
             Self::TypedData(_) => Reason::TypedDataInvalid,
-            Self::TxType { .. } | Self::TxFields | Self::TxNotCanonical => Reason::TxUnparseable,
+            Self::TxType { .. } | Self::OtherTxType(_) | Self::TxFields | Self::TxNotCanonical => Reason::TxUnparseable,
+            Self::TxTooLarge { .. } | Self::TypedDataTooLarge { .. } => Reason::Oversized,
+            Self::GasLimit { .. } => Reason::ParameterRange,
             Self::ChainMismatch { .. } | Self::Network { .. } => Reason::ChainMismatch,
             Self::UnpaidReceiver { .. } => Reason::TxUnsafe,
             Self::Psbt(bad) => bad.reason(),
             Self::Solana(bad) => bad.reason(),
+            Self::Tron(bad) => bad.reason(),
             Self::WalletScheme { .. } | Self::Bip137Scheme | Self::TrialNeedsThreshold => Reason::KeyScheme,
             Self::NeedsEditionThree => Reason::BundleEdition,
             Self::Trial | Self::Jwt(_) => Reason::Malformed,

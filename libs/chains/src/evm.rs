@@ -3,15 +3,20 @@
 //! A *movement* is one transfer of one asset to one payee. An *attribution* is an ERC-8021 suffix of the call data that
 //! credits the application that built the transaction.
 
+pub(crate) mod batch;
 mod call;
 mod fields;
 mod json;
+pub(crate) mod limits;
 mod signed;
 mod unsigned;
+mod unsupported;
 
 pub use fields::{AccessListItem, Eip1559, EvmFees, EvmFields, eip1559_unsigned, erc20_transfer_input, evm_unsigned};
 pub use json::{BadTransactionRequest, TransactionRequest};
+pub use limits::EVM_TRANSACTION_MAX_BYTES;
 pub use signed::SignedEvmTransaction;
+pub use unsupported::UnsupportedType;
 
 use crate::{ChainError, Decoded, ToSign};
 use alloy_primitives::{Address, B256, Signature, U256, address, hex};
@@ -48,16 +53,19 @@ pub(crate) fn decode(edition: Edition, chain: &str, content: &[u8]) -> Result<De
         return Err(ChainError::ChainMismatch { chain_id: chain_id.to_string(), intent: chain.into() });
     }
     let to_sign = ToSign::Digest(Digest(tx.signature_hash().0));
-    Ok(Decoded {
-        facts: facts(edition, chain, &tx.common_fields()),
-        jobs: to_sign.into(),
-        account_nonce: Some(tx.common_fields().nonce),
-    })
+    let parts = tx.common_fields();
+    let mut facts = facts(edition, chain, &parts);
+    if let Facts::Opaque(opaque) = &mut facts
+        && edition >= Edition::Three
+    {
+        opaque.batch = batch::of_transaction(chain, &parts).map(Box::new);
+    }
+    Ok(Decoded { facts, jobs: to_sign.into(), account_nonce: Some(parts.nonce) })
 }
 
 /// Decodes a call made by a contract as if it were a transaction. The contract itself pays no fee.
 pub(crate) fn contract_call_facts(edition: Edition, chain: &str, to: Address, value: U256, input: &[u8]) -> Facts {
-    facts(edition, chain, &CommonFields { nonce: 0, gas_limit: 0, fee_per_gas: 0, to: Some(to), value, input })
+    facts(edition, chain, &CommonFields::of_call(to, value, input))
 }
 
 /// Returns opaque facts for a `delegatecall`, which runs the callee's code as the calling contract. Standard function
@@ -67,24 +75,13 @@ pub(crate) fn delegated_call(chain: &str, to: Address, input: &[u8]) -> Facts {
         Some(selector) => format!("delegatecall with selector {}", hex::encode_prefixed(selector)),
         None => "delegatecall without a selector".into(),
     };
-    let parts = CommonFields { nonce: 0, gas_limit: 0, fee_per_gas: 0, to: Some(to), value: U256::ZERO, input };
-    opaque(chain, &parts, None, why)
+    opaque(chain, &CommonFields::of_call(to, U256::ZERO, input), None, why)
 }
 
 /// Derives the policy facts from the same parsed value that the digest is computed from.
 fn facts(edition: Edition, chain: &str, parts: &CommonFields<'_>) -> Facts {
-    let attributed = if edition >= Edition::Two { split_attribution(parts.input) } else { None };
-    let (effects, attribution) = match (call::effects(parts), &attributed) {
-        // Without a preceding call, a contract would read the first bytes of the attribution as a function selector.
-        (Err(_), Some(([], _))) => (Err("attribution (ERC-8021) that no call comes before".into()), String::new()),
-        (Err(why), Some((input, to))) => match call::effects(&CommonFields { input, ..*parts }) {
-            Ok(effects) => (Ok(effects), to.clone()),
-            Err(_) => (Err(why), String::new()),
-        },
-        (effects, _) => (effects, String::new()),
-    };
-    match effects {
-        Ok(Effects { method, movements, allowances }) => Facts::Transaction(TransactionFacts {
+    match attributed_effects(edition, parts) {
+        Ok((Effects { method, movements, allowances }, attribution)) => Facts::Transaction(TransactionFacts {
             chain: chain.into(),
             method: method.into(),
             movements,
@@ -93,8 +90,25 @@ fn facts(edition: Edition, chain: &str, parts: &CommonFields<'_>) -> Facts {
             nonce: parts.nonce,
             attribution,
         }),
-        Err(why) => opaque(chain, parts, attributed, why),
+        Err(why) => opaque(chain, parts, attribution(edition, parts.input), why),
     }
+}
+
+/// The effects of a call and the codes of its attribution, which may be empty, or why the call is opaque.
+fn attributed_effects(edition: Edition, parts: &CommonFields<'_>) -> Result<(Effects, String), String> {
+    match (call::effects(parts), attribution(edition, parts.input)) {
+        (Ok(effects), _) => Ok((effects, String::new())),
+        // Without a preceding call, a contract would read the first bytes of the attribution as a function selector.
+        (Err(_), Some(([], _))) => Err("attribution (ERC-8021) that no call comes before".into()),
+        (Err(why), Some((input, codes))) => {
+            call::effects(&CommonFields { input, ..*parts }).map(|effects| (effects, codes)).map_err(|_| why)
+        }
+        (Err(why), None) => Err(why),
+    }
+}
+
+fn attribution(edition: Edition, input: &[u8]) -> Option<(&[u8], String)> {
+    if edition >= Edition::Two { split_attribution(input) } else { None }
 }
 
 fn opaque(chain: &str, parts: &CommonFields<'_>, attributed: Option<(&[u8], String)>, why: String) -> Facts {

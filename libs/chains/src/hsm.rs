@@ -2,7 +2,7 @@
 //! digest, or EVM content, which is treated exactly as for a threshold key. ECDSA and RSA sign the SHA-256 of a
 //! message, which is computed here and not in the HSM.
 
-use crate::{ChainError, Decoded, ToSign, evm, iso20022, raw, solana, typed_data};
+use crate::{ChainError, Decoded, ToSign, evm, iso20022, raw, solana, tron, typed_data};
 use tally_domain::facts::Facts;
 use tally_domain::{Digest, Edition, ExactHsmScheme, HsmScheme, PayloadKind, Scheme};
 
@@ -17,7 +17,7 @@ pub fn decode_hsm(
     chain: &str,
     content: &[u8],
 ) -> Result<Decoded, ChainError> {
-    decode_hsm_as(Edition::NEWEST, kind, scheme, chain, content)
+    read(Edition::NEWEST, kind, scheme.into(), chain, content).and_then(solana::reject_disguised_transaction)
 }
 
 /// Like [`decode_hsm`], but under the rules of the given edition. Nodes use this function.
@@ -31,7 +31,8 @@ pub fn decode_hsm_as(
     chain: &str,
     content: &[u8],
 ) -> Result<Decoded, ChainError> {
-    read(edition, kind, scheme.into(), chain, content).and_then(solana::reject_disguised_transaction)
+    let decoded = read(edition, kind, scheme.into(), chain, content).and_then(solana::reject_disguised_transaction)?;
+    evm::limits::check_gas_limit(edition, kind, content).map(|()| decoded)
 }
 
 fn read(
@@ -84,6 +85,10 @@ fn read(
 fn message(edition: Edition, scheme: HsmScheme, content: &[u8]) -> Result<Decoded, ChainError> {
     if content.is_empty() {
         return Err(ChainError::Empty);
+    }
+    // Tron signs the plain SHA-256 of a transaction. A payment file cannot be one: XML does not allow the byte 0x02.
+    if edition >= Edition::Three && scheme == HsmScheme::EcdsaSecp256k1 && tron::may_be_transaction(content) {
+        return Err(tron::BadTron::Disguised.into());
     }
     Ok(Decoded {
         facts: Facts::Message(crate::message::facts(edition, content)),

@@ -11,7 +11,7 @@
 //! - for Taproot BIP-340's tagged hash, SHA-256 of a file, or a digest as it is;
 //! - for other keys in an HSM SHA-256 of a message, or a digest as it is.
 //!
-//! Transactions and messages of Bitcoin and Solana are read together with the key's addresses ([`Wallet`]), and
+//! Content of Bitcoin, Solana and Tron is read together with the key's addresses ([`Wallet`]), and
 //! [`assemble`] puts their signatures in. [`reserves`] writes and verifies proofs of reserves, and [`trial`] has the
 //! trial message of a key ceremony.
 //!
@@ -46,14 +46,15 @@ pub use self::bitcoin::{BitcoinNetwork, taproot_address};
 pub use address::{BadAddress, evm_address, parse_evm_address, parse_evm_address_on};
 pub use error::ChainError;
 pub use evm::{
-    AccessListItem, BadTransactionRequest, Eip1559, EvmFees, EvmFields, SignedEvmTransaction, TransactionRequest,
-    eip1559_unsigned, erc20_transfer_input, evm_transaction_hash, evm_unsigned, signed_transaction,
+    AccessListItem, BadTransactionRequest, EVM_TRANSACTION_MAX_BYTES, Eip1559, EvmFees, EvmFields, SignedEvmTransaction,
+    TransactionRequest, UnsupportedType, eip1559_unsigned, erc20_transfer_input, evm_transaction_hash, evm_unsigned,
+    signed_transaction,
 };
 pub use hsm::{decode_hsm, decode_hsm_as};
 pub use jobs::{Job, Jobs, ToSign};
 pub use json::{NotJson, OtherDocument, read_json};
 pub use message::{NotReadable, not_readable};
-pub use typed_data::{BadTypedData, DISPLAY_MAX_BYTES, VALUES_MAX};
+pub use typed_data::{BadTypedData, DISPLAY_MAX_BYTES, TYPED_DATA_MAX_BYTES, VALUES_MAX};
 pub use wallet::{Assembled, INDEX_MAX, ProducedSignature, Wallet, WalletAddress, assemble, expires};
 
 use tally_domain::facts::Facts;
@@ -71,7 +72,7 @@ pub struct Decoded {
 }
 
 /// Decodes an intent's content into facts and signing input, both from one parsed value. This uses the newest edition,
-/// for programs without a bundle. Nodes use [`decode_as`].
+/// for programs without a bundle, but accepts any gas limit, as older editions do. Nodes use [`decode_as`].
 ///
 /// `chain` is the intent's CAIP-2 chain: the chain id of the transaction or of the typed data's domain must be the
 /// same, and it is empty for anything else.
@@ -79,7 +80,7 @@ pub struct Decoded {
 /// # Errors
 /// [`ChainError`] when the content is not of that kind, is for another chain, or cannot be signed with that scheme.
 pub fn decode(kind: PayloadKind, scheme: Scheme, chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
-    decode_as(Edition::NEWEST, kind, scheme, chain, content)
+    read(Edition::NEWEST, kind, scheme, chain, content).and_then(solana::reject_disguised_transaction)
 }
 
 /// Like [`decode`], but under the rules of the given edition. Nodes use this function.
@@ -93,7 +94,8 @@ pub fn decode_as(
     chain: &str,
     content: &[u8],
 ) -> Result<Decoded, ChainError> {
-    read(edition, kind, scheme, chain, content).and_then(solana::reject_disguised_transaction)
+    let decoded = read(edition, kind, scheme, chain, content).and_then(solana::reject_disguised_transaction)?;
+    evm::limits::check_gas_limit(edition, kind, content).map(|()| decoded)
 }
 
 fn read(

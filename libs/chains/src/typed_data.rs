@@ -8,6 +8,7 @@
 //! digest come from one walk over the parsed value.
 
 mod authorizations;
+mod batch;
 mod domain;
 mod fault;
 mod hash;
@@ -19,6 +20,7 @@ mod values;
 
 pub use fault::BadTypedData;
 
+use crate::evm::limits::SIGNED_MAX_BYTES;
 use crate::{ChainError, Decoded, OtherDocument, ToSign};
 use alloy_primitives::{U256, keccak256};
 use domain::Domain;
@@ -32,9 +34,17 @@ use values::Values;
 /// Maximum number of values in a message, because approvers must read them all.
 pub const VALUES_MAX: usize = 512;
 
-/// Maximum total size of all values and their paths, as displayed and logged. It equals what a client may send, so
-/// names repeated in paths cannot inflate the output.
+/// Maximum total size of all values and their paths, as displayed and logged. It is also the maximum size of the
+/// document, so names repeated in paths cannot inflate the output. From edition 3, neither includes the call data of a
+/// Safe transaction or a user operation.
 pub const DISPLAY_MAX_BYTES: usize = 64 * 1024;
+
+/// Maximum length of that call data in hex. It must fit into a transaction, and 500 token transfers take 128,068 bytes
+/// in the longest encoding.
+const CALL_DATA_MAX_CHARS: usize = "0x".len() + 2 * SIGNED_MAX_BYTES;
+
+/// Maximum size of a document with such call data.
+pub const TYPED_DATA_MAX_BYTES: usize = DISPLAY_MAX_BYTES + CALL_DATA_MAX_CHARS;
 
 pub(crate) fn decode(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
     read(edition, chain, content).map_err(|e| match e {
@@ -44,6 +54,10 @@ pub(crate) fn decode(edition: Edition, chain: &str, content: &[u8]) -> Result<De
 }
 
 fn read(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
+    let too_large = || ChainError::TypedDataTooLarge { bytes: content.len() };
+    if content.len() > TYPED_DATA_MAX_BYTES {
+        return Err(too_large());
+    }
     let data = TypedData::parse(edition, content)?;
     let caip2 = |id: Option<U256>| id.map_or_else(String::new, |id| format!("eip155:{id}"));
     let (by_id, by_salt) = (caip2(data.domain.chain_id), caip2(data.domain.chain_in_salt()));
@@ -54,11 +68,16 @@ fn read(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainE
         let chain_id = data.domain.chain_id.map_or_else(|| "none".to_owned(), |id| id.to_string());
         return Err(ChainError::ChainMismatch { chain_id, intent: chain.into() });
     }
-    let mut hasher = StructHasher::new(&data.types);
+    let encode_type = data.types.encode_type(&data.primary_type)?;
+    let call_data = batch::call_data(&encode_type, &data.message).filter(|_| edition >= Edition::Three);
+    let call_data_chars = call_data.map_or(0, |(_, chars)| chars);
+    if call_data_chars > CALL_DATA_MAX_CHARS || content.len() > DISPLAY_MAX_BYTES + call_data_chars {
+        return Err(too_large());
+    }
+    let mut hasher = StructHasher::new(&data.types, call_data.map(|(path, _)| path));
     let message = hasher.hash_struct(&data.primary_type, &data.message)?;
     let fields = hasher.into_fields();
     let digest = keccak256([&[0x19, 0x01], data.domain.separator().as_slice(), message.as_slice()].concat());
-    let encode_type = data.types.encode_type(&data.primary_type)?;
     let values = Values(&fields);
     let (chain, authorization) = match edition {
         Edition::One => (by_id, None),
@@ -73,12 +92,13 @@ fn read(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainE
             safe::transaction(edition, &chain, data.domain.contract, &encode_type, values).map(Box::new)
         }
     };
+    let batch = (edition >= Edition::Three).then(|| batch::batch(&chain, &data.domain, &encode_type, values));
     let facts = TypedDataFacts {
         chain,
         allowances: permits::allowances(edition, &data.domain, &data.primary_type, &encode_type, values),
         authorization,
         safe,
-        batch: None,
+        batch: batch.flatten().map(Box::new),
         on_behalf: None,
         name: data.domain.name.unwrap_or_default(),
         version: data.domain.version.unwrap_or_default(),

@@ -171,7 +171,7 @@ fn call(contract: Address, input: &[u8]) -> Result<Effects, String> {
 }
 
 /// Decodes the call, if re-encoding it reproduces the input exactly.
-fn decode_canonical<C: SolCall>(input: &[u8]) -> Option<C> {
+pub(super) fn decode_canonical<C: SolCall>(input: &[u8]) -> Option<C> {
     C::abi_decode(input).ok().filter(|call| call.abi_encode() == input)
 }
 
@@ -228,7 +228,7 @@ fn function_name<C: SolCall>() -> &'static str {
     C::SIGNATURE.split_once('(').map_or(C::SIGNATURE, |(function_name, _)| function_name)
 }
 
-fn token(contract: Address) -> AssetRef {
+pub(super) fn token(contract: Address) -> AssetRef {
     AssetRef::Contract(lower_hex(contract))
 }
 
@@ -236,7 +236,7 @@ fn nft_asset(contract: Address, id: U256) -> AssetRef {
     AssetRef::Item { contract: lower_hex(contract), id: amount(id) }
 }
 
-fn new_movement(asset: AssetRef, amount: Amount, from: Option<Address>, to: Address) -> Movement {
+pub(super) fn new_movement(asset: AssetRef, amount: Amount, from: Option<Address>, to: Address) -> Movement {
     Movement {
         asset,
         amount,

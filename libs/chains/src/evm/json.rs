@@ -8,25 +8,12 @@ mod value;
 
 pub use error::BadTransactionRequest;
 
-use super::{AccessListItem, EvmFees, EvmFields, evm_unsigned};
+use super::{AccessListItem, EvmFees, EvmFields, evm_unsigned, unsupported};
 use crate::read_json;
 use alloy_primitives::keccak256;
 use members::{Field, Members, Object};
 use serde_json::Value;
 use tally_domain::facts::Amount;
-
-/// Fields of transaction types that are never signed (EIP-4844, EIP-7702). They are listed so that the error names the
-/// unsupported type instead of an unknown field.
-const UNSUPPORTED_FIELDS: [&str; 8] = [
-    "blobVersionedHashes",
-    "maxFeePerBlobGas",
-    "blobs",
-    "commitments",
-    "proofs",
-    "sidecars",
-    "sidecar",
-    "authorizationList",
-];
 
 /// Internal fields that viem, ethers and web3.js (`defaultTransactionBuilder`) add to the object. They are not part of
 /// the transaction.
@@ -69,9 +56,9 @@ impl TransactionRequest {
         if let Some(other) = tx.other_document() {
             return Err(Bad::Other(other));
         }
-        for name in UNSUPPORTED_FIELDS {
-            if let Some(field) = tx.take(&[name], |_, _| Ok(())).name() {
-                return Err(Bad::UnsupportedField { field: field.into() });
+        for (kind, names) in unsupported::FIELDS {
+            if let Some(field) = tx.take(names, |_, _| Ok(())).name() {
+                return Err(Bad::Unsupported { field: field.into(), kind });
             }
         }
         // By default web3.js writes `mainnet` for any chain id, because it uses that chain's hard forks.

@@ -6,6 +6,7 @@
 //!
 //! The signing hash is Keccak-256 over exactly these bytes.
 
+use super::{EVM_TRANSACTION_MAX_BYTES, UnsupportedType};
 use crate::ChainError;
 use alloy_consensus::transaction::{RlpEcdsaDecodableTx, RlpEcdsaEncodableTx};
 use alloy_consensus::{SignableTransaction, TxEip1559, TxEip2930, TxLegacy};
@@ -40,22 +41,36 @@ pub(super) struct CommonFields<'a> {
     pub(super) input: &'a [u8],
 }
 
+impl<'a> CommonFields<'a> {
+    /// The fields of a call that a contract makes. It has no nonce, and pays no fee.
+    pub(super) fn of_call(to: Address, value: U256, input: &'a [u8]) -> Self {
+        Self { nonce: 0, gas_limit: 0, fee_per_gas: 0, to: Some(to), value, input }
+    }
+}
+
 impl UnsignedTransaction {
     /// Parses a transaction, and rejects it unless re-encoding produces the same bytes (S-2.2 step 9).
     pub(super) fn parse(content: &[u8]) -> Result<Self, ChainError> {
         let (&first_byte, rest) = content.split_first().ok_or(ChainError::Empty)?;
         let tx = match first_byte {
-            ACCESS_LIST_TYPE => Self::AccessList(fields(rest)?),
-            FEE_MARKET_TYPE => Self::FeeMarket(fields(rest)?),
             BLOB_TYPE => return Err(ChainError::Blob),
             SET_CODE_TYPE => return Err(ChainError::SetCode),
+            _ if content.len() > EVM_TRANSACTION_MAX_BYTES => {
+                return Err(ChainError::TxTooLarge { bytes: content.len() });
+            }
+            ACCESS_LIST_TYPE => Self::AccessList(fields(rest)?),
+            FEE_MARKET_TYPE => Self::FeeMarket(fields(rest)?),
             RLP_LIST.. => {
                 let mut rest = content;
                 // Alloy accepts any nine fields here, including a signed transaction. The comparison below admits only
                 // the canonical unsigned form.
                 Self::Legacy(alloy_rlp::Decodable::decode(&mut rest).map_err(|_| ChainError::TxFields)?)
             }
-            _ => return Err(ChainError::TxType { first_byte }),
+            _ => {
+                // Text can start with the same bytes, such as `{`, but no RLP list follows there.
+                let kind = UnsupportedType::from_number(first_byte.into()).filter(|_| rest.first() >= Some(&RLP_LIST));
+                return Err(kind.map_or(ChainError::TxType { first_byte }, ChainError::OtherTxType));
+            }
         };
         if tx.encode() == content { Ok(tx) } else { Err(ChainError::TxNotCanonical) }
     }

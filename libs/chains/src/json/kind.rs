@@ -16,6 +16,12 @@ pub enum OtherDocument {
          document that has it as `message`, with `types`, `domain` and the `primaryType` `SafeTx`"
     )]
     SafeTransaction,
+    /// An ERC-4337 user operation as bundlers take it.
+    #[error(
+        "this is an ERC-4337 user operation, which is signed as typed data for EntryPoint 0.8 and 0.9: give `tally sign \
+         --typed-data` the document with the `primaryType` `PackedUserOperation` (viem: `getUserOperationTypedData`)"
+    )]
+    UserOperation,
     /// An x402 message: a server's payment requirements or a client's response.
     #[error(
         "this is an x402 message, which is not signed itself; build the authorization that pays it \
@@ -29,6 +35,10 @@ pub enum OtherDocument {
 
 /// Members unique to a Safe transaction (`SafeTx` in `Safe.sol`).
 const SAFE_MEMBERS: [&str; 4] = ["safeTxGas", "baseGas", "gasToken", "refundReceiver"];
+
+/// Members unique to a user operation, unpacked or packed.
+const USER_OPERATION_MEMBERS: [&str; 4] =
+    ["callGasLimit", "preVerificationGas", "accountGasLimits", "paymasterAndData"];
 
 /// Messages of x402, and the requirements within them (its specification, versions 1 and 2).
 const X402_MEMBERS: [&str; 3] = ["x402Version", "accepts", "payTo"];
@@ -51,6 +61,8 @@ impl OtherDocument {
             Some(Self::TypedData)
         } else if count(&SAFE_MEMBERS) > 0 {
             Some(Self::SafeTransaction)
+        } else if count(&USER_OPERATION_MEMBERS) > 0 {
+            Some(Self::UserOperation)
         } else if count(&X402_MEMBERS) > 0 {
             Some(Self::X402)
         } else {

@@ -46,13 +46,16 @@ pub enum BadTypedData {
         path: String,
     },
     /// A member would not be covered by the signature, so displaying it could mislead approvers.
-    #[error("`{path}` is not declared in any type, so it would not be signed; remove it")]
+    #[error(
+        "`{path}` is not declared in any type, so it would not be signed; check its spelling, and remove it only if the \
+         contract does not expect it"
+    )]
     Unsigned {
         /// The member's path.
         path: String,
     },
     /// A member of the domain that its type does not have: some wallets would sign it, others not.
-    #[error("`{path}` is not declared in types.EIP712Domain; declare it there, or remove it")]
+    #[error("`{path}` is not declared in types.EIP712Domain; declare it there if the contract's domain has it")]
     Undeclared {
         /// The member's path.
         path: String,

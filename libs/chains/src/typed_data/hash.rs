@@ -59,11 +59,13 @@ pub(super) struct StructHasher<'a> {
     fields: Fields,
     /// The total displayed length of the scalar values collected so far, including their paths.
     display_bytes: usize,
+    /// The path of a batch's call data, which has its own limit.
+    call_data: Option<&'a str>,
 }
 
 impl<'a> StructHasher<'a> {
-    pub(super) fn new(types: &'a Types) -> Self {
-        Self { types, type_hashes: BTreeMap::new(), fields: Vec::new(), display_bytes: 0 }
+    pub(super) fn new(types: &'a Types, call_data: Option<&'a str>) -> Self {
+        Self { types, type_hashes: BTreeMap::new(), fields: Vec::new(), display_bytes: 0, call_data }
     }
 
     /// Hashes the message. Errors call it `message`.
@@ -120,7 +122,8 @@ impl<'a> StructHasher<'a> {
     }
 
     fn record(&mut self, path: String, scalar: Scalar) -> Result<(), BadTypedData> {
-        self.display_bytes = self.display_bytes.saturating_add(path.len()).saturating_add(scalar.to_string().len());
+        let value_bytes = if self.call_data == Some(path.as_str()) { 0 } else { scalar.to_string().len() };
+        self.display_bytes = self.display_bytes.saturating_add(path.len()).saturating_add(value_bytes);
         if self.fields.len() == VALUES_MAX {
             return Err(BadTypedData::TooLarge { what: "values", limit: VALUES_MAX });
         }

@@ -2,19 +2,18 @@
 //! call is decoded like the call of an ordinary EVM transaction.
 
 use super::values::Values;
+use crate::evm::batch::{Call, multi_send_calls, set_payer};
 use crate::evm::{contract_call_facts, delegated_call, lower_hex};
-use alloy_primitives::{Address, U256, address};
-use alloy_sol_types::SolCall as _;
+use alloy_primitives::{Address, address};
 use tally_domain::Edition;
-use tally_domain::facts::{Facts, SafeCall, SafeTransaction};
+use tally_domain::facts::{BATCH_PAYMENTS_MAX, Facts, SafeCall, SafeTransaction};
 
 /// Its hash is `SAFE_TX_TYPEHASH` in Safe's contracts from version 1.0 on.
-const SAFE_TX: &str = "SafeTx(address to,uint256 value,bytes data,uint8 operation,uint256 safeTxGas,uint256 \
+pub(super) const SAFE_TX: &str = "SafeTx(address to,uint256 value,bytes data,uint8 operation,uint256 safeTxGas,uint256 \
      baseGas,uint256 gasPrice,address gasToken,address refundReceiver,uint256 nonce)";
 
 /// Safe's `MultiSend` and `MultiSendCallOnly`, which make several calls for a Safe that delegates to them: versions
-/// 1.1.1 to
-/// 1.5.0 at every address that `safe-deployments` names. A contract at any other address is not trusted.
+/// 1.1.1 to 1.5.0 at every address that `safe-deployments` names. A contract at any other address is not trusted.
 const MULTI_SEND: [Address; 11] = [
     address!("0x8D29bE29923b68abfDD21e541b9374737B49cdAD"),
     address!("0xA238CBeb142c10Ef7Ad8442C6D1f9E89e07e7761"),
@@ -29,20 +28,8 @@ const MULTI_SEND: [Address; 11] = [
     address!("0xA83c336B20401Af773B6219BA5027174338D1836"),
 ];
 
-/// Maximum number of calls in a batch, because each is shown to approvers.
+/// Maximum number of calls in a batch before edition 3, because each is shown to approvers.
 const CALLS_MAX: usize = 256;
-
-alloy_sol_types::sol! {
-    function multiSend(bytes transactions);
-}
-
-/// One call, as Safe's contracts are given it.
-struct Call<'a> {
-    delegated: bool,
-    to: Address,
-    value: U256,
-    input: &'a [u8],
-}
 
 /// Decodes the Safe's calls. Returns `None` if the message is not a Safe transaction.
 pub(super) fn transaction(
@@ -53,60 +40,39 @@ pub(super) fn transaction(
     values: Values<'_>,
 ) -> Option<SafeTransaction> {
     let safe = safe.filter(|_| encode_type == SAFE_TX)?;
-    let call = Call {
+    let call = signed_call(values)?;
+    let calls_max = if edition >= Edition::Three { BATCH_PAYMENTS_MAX } else { CALLS_MAX };
+    let describe_all = |calls: &[Call<'_>]| {
+        // The zero address is ambiguous: it means the Safe itself only from version 1.5 on.
+        let is_clear = calls.len() <= calls_max && calls.iter().all(|call| call.to != Address::ZERO);
+        is_clear.then(|| calls.iter().map(|call| describe(edition, chain, safe, *call)).collect())
+    };
+    let is_multi_send = call.delegated && MULTI_SEND.contains(&call.to);
+    Some(match is_multi_send.then(|| multi_send_calls(call.input, describe_all)).flatten() {
+        Some(calls) => SafeTransaction { multisend_address: lower_hex(call.to), calls },
+        None => SafeTransaction { multisend_address: String::new(), calls: vec![describe(edition, chain, safe, call)] },
+    })
+}
+
+/// The one call that a `SafeTx` message names.
+pub(super) fn signed_call(values: Values<'_>) -> Option<Call<'_>> {
+    Some(Call {
         delegated: !values.uint("operation")?.is_zero(),
         to: values.address("to")?,
         value: values.uint("value")?,
         input: values.bytes("data")?,
-    };
-    let batch =
-        if call.delegated && MULTI_SEND.contains(&call.to) { multiSendCall::abi_decode(call.input).ok() } else { None };
-    let batch = batch.filter(|batch| batch.abi_encode() == call.input);
-    let (batch_contract, calls) = match batch.as_ref().and_then(|batch| unpack_calls(&batch.transactions)) {
-        Some(calls) => (lower_hex(call.to), calls),
-        None => (String::new(), vec![call]),
-    };
-    Some(SafeTransaction {
-        multisend_address: batch_contract,
-        calls: calls.iter().map(|call| call.read(edition, chain, safe)).collect(),
     })
 }
 
-/// The calls of a batch: for each a byte for the operation, the address, the value, the length of the data, and the
-/// data.
-fn unpack_calls(mut rest: &[u8]) -> Option<Vec<Call<'_>>> {
-    let mut calls = Vec::new();
-    while let Some((operation, after)) = rest.split_first() {
-        let (to, after) = after.split_first_chunk::<20>()?;
-        let (value, after) = after.split_first_chunk::<32>()?;
-        let (length, after) = after.split_first_chunk::<32>()?;
-        let length = u64::try_from(U256::from_be_bytes(*length)).ok()?;
-        let (input, after) = after.split_at_checked(usize::try_from(length).ok()?)?;
-        let to = Address::from(*to);
-        // The zero address is ambiguous: it means the Safe itself only from version 1.5 on.
-        if to == Address::ZERO || calls.len() == CALLS_MAX {
-            return None;
-        }
-        calls.push(Call { delegated: *operation != 0, to, value: U256::from_be_bytes(*value), input });
-        rest = after;
+fn describe(edition: Edition, chain: &str, safe: Address, call: Call<'_>) -> SafeCall {
+    let mut effect = match call.delegated {
+        true => delegated_call(chain, call.to, call.input),
+        false => contract_call_facts(edition, chain, call.to, call.value, call.input),
+    };
+    if let Facts::Transaction(tx) = &mut effect {
+        set_payer(tx, safe);
     }
-    (!calls.is_empty()).then_some(calls)
-}
-
-impl Call<'_> {
-    fn read(&self, edition: Edition, chain: &str, safe: Address) -> SafeCall {
-        let mut effect = match self.delegated {
-            true => delegated_call(chain, self.to, self.input),
-            false => contract_call_facts(edition, chain, self.to, self.value, self.input),
-        };
-        if let Facts::Transaction(tx) = &mut effect {
-            let payers = tx.movements.iter_mut().map(|movement| &mut movement.from);
-            let owners = tx.allowances.iter_mut().map(|allowance| &mut allowance.owner);
-            // An empty account would mean the signing key's own, but here the Safe is the sender.
-            payers.chain(owners).filter(|account| account.is_empty()).for_each(|account| *account = lower_hex(safe));
-        }
-        SafeCall { to: lower_hex(self.to), is_delegatecall: self.delegated, effect }
-    }
+    SafeCall { to: lower_hex(call.to), is_delegatecall: call.delegated, effect }
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use alloy_primitives::{Address, U256};
 #[derive(Clone, Copy)]
 pub(super) struct Values<'a>(pub(super) &'a Fields);
 
-impl Values<'_> {
-    fn scalar(&self, path: &str) -> Option<&Scalar> {
+impl<'a> Values<'a> {
+    fn scalar(&self, path: &str) -> Option<&'a Scalar> {
         self.0.iter().find(|(field_path, _)| field_path == path).map(|(_, scalar)| scalar)
     }
 
@@ -26,7 +26,7 @@ impl Values<'_> {
         if let Scalar::Bool(b) = self.scalar(path)? { Some(*b) } else { None }
     }
 
-    pub(super) fn bytes(&self, path: &str) -> Option<&[u8]> {
+    pub(super) fn bytes(&self, path: &str) -> Option<&'a [u8]> {
         if let Scalar::Bytes(bytes) = self.scalar(path)? { Some(bytes) } else { None }
     }
 

@@ -1,6 +1,6 @@
 //! Errors in a JSON transaction request. They use the field names as written in the JSON.
 
-use crate::{ChainError, NotJson, OtherDocument};
+use crate::{ChainError, NotJson, OtherDocument, UnsupportedType};
 
 /// The reason that JSON is not a signable transaction.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -21,7 +21,11 @@ pub enum BadTransactionRequest {
         field: String,
     },
     /// Fields that no transaction has.
-    #[error("{} not valid in a transaction; remove {}", list_with_verb(fields), pronoun(fields))]
+    #[error(
+        "{} not valid in a transaction of type 0, 1 or 2; check the spelling, and remove only what has no meaning for \
+         the chain",
+        list_with_verb(fields)
+    )]
     Unknown {
         /// Their names.
         fields: Vec<String>,
@@ -123,17 +127,16 @@ pub enum BadTransactionRequest {
         "`maxPriorityFeePerGas` is more than `maxFeePerGas`; the tip is part of the total fee and cannot exceed it"
     )]
     Tip,
-    /// A type that is never signed.
-    #[error("`type` must be 0, 1 or 2: blobs (EIP-4844) and delegations (EIP-7702) are not signed")]
+    /// An unknown type.
+    #[error("`type` is not a known transaction type; only 0 (legacy), 1 (EIP-2930) and 2 (EIP-1559) are signed")]
     Type,
-    /// A field of a type that is never signed.
-    #[error(
-        "`{field}` belongs to transactions with blobs (EIP-4844) or that delegate accounts (EIP-7702), which are not \
-         signed; build an EIP-1559 transaction (type 2) without it"
-    )]
-    UnsupportedField {
-        /// The field.
+    /// A type that is never signed.
+    #[error("`{field}`: {kind}")]
+    Unsupported {
+        /// The field that shows the type.
         field: String,
+        /// The type.
+        kind: UnsupportedType,
     },
     /// The field belongs to a different transaction type.
     #[error(
@@ -151,7 +154,7 @@ pub enum BadTransactionRequest {
         field: String,
     },
     /// The supplied hash does not match the transaction.
-    #[error("`{field}` is not the hash of this transaction; leave it out")]
+    #[error("`{field}` is not the hash of this transaction, so a field may have been changed; build it again")]
     Hash {
         /// The field.
         field: String,

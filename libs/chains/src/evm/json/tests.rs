@@ -334,14 +334,28 @@ fn chain_specific_eip_1191_checksum_is_accepted() {
 }
 
 #[test]
-fn blobs_and_delegations_are_rejected_with_a_hint() {
-    for kind in [json!("0x3"), json!(4), json!("eip7702")] {
-        assert_eq!(with("type", kind), Err(Bad::Type));
-    }
-    for field in UNSUPPORTED_FIELDS {
-        assert_eq!(with(field, json!([])), Err(Bad::UnsupportedField { field: field.into() }));
+fn other_transaction_types_are_refused_by_name() {
+    for (field, value, name) in [
+        ("type", json!("0x3"), "EIP-4844"),
+        ("type", json!(4), "EIP-7702"),
+        ("type", json!("eip7702"), "EIP-7702"),
+        ("type", json!("cip64"), "CIP-64"),
+        ("type", json!("0x7e"), "OP Stack deposit"),
+        ("type", json!(113), "ZKsync"),
+        ("type", json!("0x69"), "Arbitrum"),
+        ("authorizationList", json!([{ "chainId": 1, "nonce": 0 }]), "EIP-7702"),
+        ("authorization_list", json!([]), "EIP-7702"),
+        ("maxFeePerBlobGas", json!(1), "EIP-4844"),
+        ("feeCurrency", json!("0x01"), "Celo"),
+        ("paymaster", json!("0x01"), "ZKsync"),
+        ("feeToken", json!("0x01"), "Tempo"),
+        ("sourceHash", json!("0x01"), "OP Stack deposit"),
+    ] {
+        let message = with(field, value).unwrap_err().to_string();
+        assert!(message.starts_with(&format!("`{field}`: ")) && message.contains(name), "{message}");
+        assert!(["without", "remove", "leave"].iter().all(|advice| !message.contains(advice)), "{message}");
         assert!(with(field, Value::Null).is_ok(), "null counts as absent");
     }
-    let message = Bad::UnsupportedField { field: "authorizationList".into() }.to_string();
-    assert!(message.contains("EIP-7702") && message.contains("build an EIP-1559 transaction"), "{message}");
+    assert_eq!(with("type", json!(9)), Err(Bad::Type));
+    assert_eq!(with("callGasLimit", json!(1)), Err(Bad::Other(OtherDocument::UserOperation)));
 }

@@ -2,6 +2,7 @@
 //! and access lists.
 
 use super::error::BadTransactionRequest as Bad;
+use crate::UnsupportedType;
 use crate::evm::AccessListItem;
 use crate::excerpt::excerpt;
 use crate::json::{BIGINT, decimal, is_exact};
@@ -78,14 +79,17 @@ pub(super) fn uint<T: TryFrom<U256>>(field: &str, value: &Value) -> Result<T, Ba
 /// The type: its number (EIP-2718), or the name that viem and alloy have for it.
 pub(super) fn kind(field: &str, value: &Value) -> Result<u64, Bad> {
     let type_name = value.as_str().map(|name| name.to_ascii_lowercase().replace('-', ""));
+    let refusal = |kind: Option<_>| kind.map_or(Bad::Type, |kind| Bad::Unsupported { field: field.into(), kind });
     match type_name.as_deref() {
         Some("legacy") => Ok(0),
         Some("eip2930") => Ok(1),
         Some("eip1559") => Ok(2),
-        Some(name) if name.starts_with("eip") => Err(Bad::Type),
+        Some(name) if name.starts_with(|c: char| c.is_ascii_alphabetic()) => {
+            Err(refusal(UnsupportedType::from_name(name)))
+        }
         _ => match uint(field, value)? {
             kind @ 0..=2 => Ok(kind),
-            _ => Err(Bad::Type),
+            other => Err(refusal(UnsupportedType::from_number(other))),
         },
     }
 }
