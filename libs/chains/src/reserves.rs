@@ -91,6 +91,12 @@ pub enum BadChallenge {
     /// The block hash is not one of the chain.
     #[error("a block hash is 64 hex digits, or on Solana 32 bytes in Base58")]
     Block,
+    /// The chain has no form for statements.
+    #[error(
+        "proofs of reserves are not available on Tron, because nodes sign no Tron messages; show control of an \
+         address with a small transfer whose memo is the challenge"
+    )]
+    Tron,
 }
 
 /// An auditor's challenge with its chain and block hash. The statements of all addresses share these.
@@ -107,6 +113,9 @@ impl Challenge {
     /// # Errors
     /// [`BadChallenge`].
     pub fn new(chain: Chain, text: &str, block: Option<&str>) -> Result<Self, BadChallenge> {
+        if matches!(chain, Chain::Wallet(network) if network.family() == ChainFamily::Tron) {
+            return Err(BadChallenge::Tron);
+        }
         if !(1..=CHALLENGE_MAX_BYTES).contains(&text.len()) {
             return Err(BadChallenge::Length(text.len()));
         }

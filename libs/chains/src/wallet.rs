@@ -181,7 +181,8 @@ fn to_chain_key(public_key: &[u8]) -> Vec<u8> {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Assembled {
     /// The signed content. For Bitcoin, it is the PSBT in its original version, or a BIP-322 witness. For Solana, it is
-    /// the transaction with zeros for missing signatures, or a signature followed by its off-chain message.
+    /// the transaction with zeros for missing signatures, or a signature followed by its off-chain message. For
+    /// Tron, it is the protobuf `Transaction`.
     pub payload: Vec<u8>,
     /// The transaction ready to send; empty while a signature is missing, and for messages.
     pub transaction: Vec<u8>,
