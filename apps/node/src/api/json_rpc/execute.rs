@@ -11,15 +11,18 @@ use crate::features::bundle::gossip::retry_on_new_bundle;
 use crate::features::sign;
 use crate::net::caller::Caller;
 use crate::net::deadline;
+use crate::pipeline::state::contents::UploadChunk;
 use crate::randomness::fresh_rng;
 use prost::Message as _;
 use rand::Rng as _;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tally_chains::{SignedEvmTransaction, TransactionRequest, evm_unsigned, parse_evm_address};
-use tally_domain::intent::PAYLOAD_TYPE;
+use tally_domain::detached::ContentRef;
+use tally_domain::dsse::Envelope;
+use tally_domain::intent::{ENVELOPE_MAX_BYTES, PAYLOAD_TYPE};
 use tally_domain::roster::RosterClient;
-use tally_domain::{Action, ContentKind, Intent, Purpose, Reason, Refusal, RequestId};
+use tally_domain::{Action, ContentKind, Edition, Intent, Purpose, Reason, Refusal, RequestId};
 use tally_proto::v1;
 use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument as _, field};
@@ -117,6 +120,21 @@ fn find_account(endpoint: &Endpoint, address: [u8; 20]) -> Result<Account, RpcEr
     })
 }
 
+/// Signs an intent. If it is too large and its content may be detached, the content is uploaded as a client would.
+fn seal(endpoint: &Endpoint, intent: Intent) -> Result<Envelope, Refusal> {
+    let envelope = endpoint.key.seal(PAYLOAD_TYPE, intent.to_bytes());
+    let may_be_detached = matches!(intent.kind, ContentKind::EvmTransaction | ContentKind::TypedData)
+        && endpoint.node.bundle().edition() >= Edition::Three;
+    if envelope.encoded_len() <= ENVELOPE_MAX_BYTES || !may_be_detached {
+        return Ok(envelope);
+    }
+    let content = ContentRef::of(&intent.content).ok_or(Reason::Oversized)?;
+    let (id, chunk) =
+        (content.id(&intent.tenant, &intent.client), UploadChunk { content, offset: 0, bytes: &intent.content });
+    endpoint.node.contents().put(id, &intent.client, &chunk, std::time::Instant::now())?;
+    Ok(endpoint.key.seal(PAYLOAD_TYPE, Intent { detached: Some(content), ..intent }.to_bytes()))
+}
+
 /// Requests a signature as the client. Runs in a separate task, so that a caller disconnect does not interrupt the
 /// session.
 async fn signed(
@@ -156,7 +174,7 @@ async fn signed(
     };
     let slot = timeout_at(until, endpoint.node.load.take_signature_slot(caller)).await.map_err(timed_out)?;
     let slot = slot.map_err(refused)?;
-    let envelope = endpoint.key.seal(PAYLOAD_TYPE, intent.to_bytes());
+    let envelope = seal(endpoint, intent).map_err(refused)?;
     let (node, client) = (endpoint.node.clone(), client.id.clone());
     let span = tracing::info_span!("rpc", client = %client, method, request = field::Empty, otel.name = method, otel.kind = "server");
     let work = async move {

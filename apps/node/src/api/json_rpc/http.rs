@@ -21,7 +21,7 @@ use tally_domain::roster::RosterClient;
 use tally_domain::{Reason, Refusal};
 use tokio::time::{Instant, timeout};
 
-/// Maximum body size: an intent's largest content, doubled for hex encoding, and doubled again for a batch.
+/// Maximum body size. It holds the call data of 500 token transfers in hex, in any form of batch.
 const BODY_MAX_BYTES: usize = 256 * 1024;
 
 /// Timeout for reading a whole request body.
