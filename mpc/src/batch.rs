@@ -7,7 +7,7 @@
 mod offline;
 mod pairing;
 
-pub use offline::{BatchOffline, PRESIGNATURES_MAX};
+pub use offline::{BatchOffline, FROST_GROUP, PRESIGNATURES_MAX};
 pub use pairing::receive_offer;
 
 use crate::fault::{BadMessage, Fault, Misuse};

@@ -12,7 +12,7 @@ use activities::{Activity, Outflow, activities};
 use std::collections::BTreeMap;
 use tally_domain::facts::{Allowance, Amount, Authorization, Facts, SpendFacts, SpendTerms};
 use tally_domain::limit::NamedBucket;
-use tally_domain::reservation::{BUCKETS_MAX, authorized_payment, permit_nonce, spent_coin};
+use tally_domain::reservation::{authorized_payment, buckets_max, permit_nonce, spent_coin};
 use tally_domain::token::ForwardFacts;
 use tally_domain::{Account, BucketId, Charge, Digest, Edition, LimitId};
 
@@ -35,10 +35,17 @@ pub enum OverLimit {
         limit: LimitId,
     },
     /// The request counts against too many limit buckets.
-    #[error("the request takes of more than {} lines of limits at once; split it (at limit `{limit}`)", BUCKETS_MAX)]
+    #[error(
+        "the request counts against more than {max} limit buckets, the maximum under this bundle's edition; with limit \
+         `{limit}` and the others that match, {payees} payees fit into one request, so split it"
+    )]
     TooManyBuckets {
         /// The limit at which the maximum number of buckets was exceeded.
         limit: LimitId,
+        /// The maximum number of buckets.
+        max: usize,
+        /// How many of the request's payees fit, whichever they are.
+        payees: usize,
     },
 }
 
@@ -46,7 +53,7 @@ impl OverLimit {
     /// The limit.
     pub fn limit(&self) -> &LimitId {
         match self {
-            Self::Amount { limit } | Self::Unknown { limit } | Self::TooManyBuckets { limit } => limit,
+            Self::Amount { limit } | Self::Unknown { limit } | Self::TooManyBuckets { limit, .. } => limit,
         }
     }
 }
@@ -74,6 +81,7 @@ pub fn charges(bundle: &Bundle, request: &DecisionRequest<'_>) -> Result<Vec<Cha
         return Ok(Vec::new());
     }
     let activities = activities(bundle, request);
+    let max = buckets_max(bundle.edition());
     let mut buckets: BTreeMap<BucketId, Charge> = BTreeMap::new();
     for limit in &bundle.limits {
         for activity in activities.iter().filter(|activity| matches(bundle, request, limit, activity)) {
@@ -90,12 +98,25 @@ pub fn charges(bundle: &Bundle, request: &DecisionRequest<'_>) -> Result<Vec<Cha
             });
             let sum = charge.amount.checked_add(amount).filter(|sum| *sum <= charge.max);
             charge.amount = sum.ok_or_else(|| OverLimit::Amount { limit: limit.id.clone() })?;
-            if buckets.len() > BUCKETS_MAX {
-                return Err(OverLimit::TooManyBuckets { limit: limit.id.clone() });
+            if buckets.len() > max {
+                let payees = payees_that_fit(bundle, request, max);
+                return Err(OverLimit::TooManyBuckets { limit: limit.id.clone(), max, payees });
             }
         }
     }
     Ok(buckets.into_values().collect())
+}
+
+/// Returns how many of a request's payees fit into `max` limit buckets, if each needs as many as the one that needs most.
+fn payees_that_fit(bundle: &Bundle, request: &DecisionRequest<'_>, max: usize) -> usize {
+    let (mut shared, mut by_payee) = (0, BTreeMap::<String, usize>::new());
+    for named in buckets(bundle, request) {
+        match named.by.into_iter().find(|(field, _)| field == GroupBy::To.as_str()) {
+            Some((_, payee)) => *by_payee.entry(payee).or_default() += 1,
+            None => shared += 1,
+        }
+    }
+    max.saturating_sub(shared).checked_div(by_payee.into_values().max().unwrap_or(0)).unwrap_or(0)
 }
 
 /// Returns a digest that identifies the content's effect, if the content itself guarantees that the effect happens at

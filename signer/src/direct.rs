@@ -36,6 +36,7 @@ use crate::result::{self, SignResult};
 use crate::session::{SessionError, concat_batches};
 use crate::sign_permit::Permit;
 use crate::sign_session::{OwnVote, SignInputs, ballot_error, context_digest};
+use crate::size;
 use std::collections::BTreeMap;
 use tally_domain::boot::SignedMessage;
 use tally_domain::{Digest, Edition, NodeName, PartyIndex, Quorum, UnixMillis};
@@ -86,12 +87,12 @@ pub struct PartialExchange {
 /// Whether a request is eligible for direct signing. It must have no approvals, because those are written before a
 /// vote. It must have two signers, because a third would need the second one's vote.
 ///
-/// Under a velocity limit it also needs edition 3, because older nodes lack the second call. Its content must not be a
-/// large file, because the member keeps the request in memory between the calls.
+/// Under a velocity limit it also needs edition 3, because older nodes lack the second call. It must be small, also in
+/// its number of limit buckets, because the member keeps it in memory between the calls.
 pub(crate) fn is_eligible(permit: &Permit) -> bool {
     let sign_request = permit.subject();
-    let allows_two_calls =
-        || sign_request.verified().edition() >= Edition::Three && sign_request.intent().detached.is_none();
+    let is_small = || !size::is_large(sign_request.intent()) && !size::needs_large_messages(permit);
+    let allows_two_calls = || sign_request.verified().edition() >= Edition::Three && is_small();
     permit.approvals().is_empty()
         && sign_request.jobs().count() == 1
         && sign_request.record().threshold.t() == 2

@@ -43,6 +43,11 @@ pub trait Host {
     }
     /// This node's clock.
     fn now(&self) -> UnixMillis;
+    /// The time at which a peer's call arrived, before the request's content was fetched and decoded. A host that does
+    /// not record it returns the present time, so read it before any slow work.
+    fn received_at(&self) -> UnixMillis {
+        self.now()
+    }
     /// A random number generator for one use.
     fn rng(&self) -> impl Rng;
     /// Refuses with `DEADLINE` if the caller no longer waits.

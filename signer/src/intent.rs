@@ -2,7 +2,9 @@
 
 mod checks;
 
-pub(crate) use checks::{check_admin_times, check_bundle_version, check_purpose, check_short_validity, expect_action};
+pub(crate) use checks::{
+    check_admin_times, check_bundle_version, check_current, check_purpose, check_short_validity, expect_action,
+};
 pub use checks::{check_sign_times, check_window_times};
 
 use std::sync::Arc;
@@ -45,7 +47,7 @@ impl VerifiedIntent {
     /// is never signed.
     ///
     /// # Errors
-    /// `MALFORMED` unless it has the hash that the client signed.
+    /// `MALFORMED` unless it has the hash that the client signed, and is of a kind that may be detached.
     pub fn with_content(self, content: Vec<u8>) -> Result<Self, Refusal> {
         Ok(Self { intent: Arc::new(Arc::unwrap_or_clone(self.intent).attach(content)?), ..self })
     }

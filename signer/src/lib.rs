@@ -57,6 +57,7 @@ pub mod session;
 pub mod shares;
 mod sign_permit;
 pub mod sign_session;
+pub mod size;
 pub mod state_sync;
 pub mod tokens;
 pub mod tombstones;

@@ -29,7 +29,7 @@ pub fn session_max(scheme: Scheme, edition: Edition) -> usize {
         (Scheme::EcdsaSecp256k1, false) => 8,
         (Scheme::EcdsaSecp256k1, true) => 24,
         (Scheme::Ed25519 | Scheme::Taproot, false) => 64,
-        (Scheme::Ed25519 | Scheme::Taproot, true) => tally_mpc::batch::PRESIGNATURES_MAX,
+        (Scheme::Ed25519 | Scheme::Taproot, true) => tally_mpc::batch::FROST_GROUP,
     }
 }
 

@@ -6,10 +6,12 @@
 //! ```
 //!
 //! In `Hello` the members exchange fresh randomness, and in `Offline` they generate the presignatures. With a
-//! presignature from the pool, the hello messages open it, and `Offline` is skipped.
+//! presignature from the pool, the hello messages open it, and `Offline` is skipped. Under a limit, a large request
+//! has one more step before the vote, in which the leader issues its reservations again (`issue_time`).
 
 mod attempt;
 mod hello;
+mod issue_time;
 mod stage;
 mod votes;
 
@@ -17,16 +19,18 @@ use crate::freeze::unless_frozen;
 use crate::reservations::Ballot;
 use crate::result::{self, SignResult};
 use crate::session::{Action, Failure, PersistId, SessionError};
+use crate::size;
 use crate::wire::Message;
 pub(crate) use attempt::{OwnVote, context_digest, failure};
 pub use attempt::{SignInputs, abandon_batch};
 use hello::{Hello, Hellos, Source};
 use prost::Message as _;
 use rand_core::CryptoRng;
-use stage::{EarlyMessages, Stage};
+use stage::{EarlyMessages, ReadyToVote, Stage};
+use std::time::Duration;
 use tally_domain::boot::SignedMessage;
 use tally_domain::{Digest, KeyName, NodeName, PartyIndex, Refusal, UnixMillis};
-use tally_mpc::{Presignatures, Presigned, Progress};
+use tally_mpc::{Presigned, Progress};
 pub use votes::QuorumWait;
 use votes::VoterResponse;
 pub(crate) use votes::ballot_error;
@@ -136,6 +140,7 @@ impl SignSession {
         let missing: Vec<PartyIndex> = match &self.stage {
             Stage::Hello(hellos) => self.start.signers.iter().filter(|p| !hellos.nonces.contains_key(p)).collect(),
             Stage::Offline { machine, .. } => machine.missing(),
+            Stage::AwaitingIssueTime(_) => return (self.stage.name(), vec![self.start.leader.clone()]),
             Stage::Voting { ballot, .. } => return self.waiting_for_votes(ballot),
             Stage::Combining { received, .. } => self.start.signers.iter().filter(|p| !received.contains(p)).collect(),
             Stage::PersistingVote { .. }
@@ -150,7 +155,23 @@ impl SignSession {
     pub fn is_cheap(&self) -> bool {
         let presigns =
             matches!(self.stage, Stage::Hello(Hellos { source: Source::Session { .. }, .. }) | Stage::Offline { .. });
-        !presigns && self.start.reserved.permit().subject().jobs().count() == 1
+        let request = self.start.reserved.permit().subject();
+        !presigns && request.jobs().count() == 1 && !size::is_large(request.intent())
+    }
+
+    /// How much longer than usual the other nodes may need for one step.
+    pub fn extra_step_time(&self) -> Duration {
+        size::extra_step_time(self.start.reserved.permit().subject().intent())
+    }
+
+    /// How much longer than one signature the whole session may take.
+    pub fn extra_signing_time(&self) -> Duration {
+        size::extra_signing_time(self.start.reserved.permit().subject().jobs().count())
+    }
+
+    /// Whether a member's message may exceed the size of an ordinary peer message.
+    pub fn needs_large_messages(&self) -> bool {
+        size::needs_large_messages(self.start.reserved.permit())
     }
 
     /// Ends the session. Returns the write batch that must be durable before anything is sent, and the error for the
@@ -198,6 +219,7 @@ impl SignSession {
                 self.on_hello((party, from), Hello { nonce, context: Digest(about), attachment }, now, rng)
             }
             Message::Protocol { echo, bytes } => self.on_offline(party, Digest(echo), &bytes, now, rng),
+            Message::IssuedAt(issued_at) => self.on_issue_time(from, UnixMillis(issued_at), now),
             Message::Statement(bytes) => self.on_vote(from, &bytes, now),
             Message::Partial(bytes) => self.on_partial(party, from, &bytes, now),
             Message::Votes(votes) => self.on_forwarded_votes(from, &votes, now),
@@ -232,25 +254,11 @@ impl SignSession {
             Progress::Wait(out) => Ok(self.start.members.wrap_protocol_messages(&echo, out)),
             Progress::Done(out, presignatures) => {
                 let mut actions = self.start.members.wrap_protocol_messages(&echo, out);
-                actions.extend(self.cast_vote(presignatures, session.digest(), false, now));
+                let ready = ReadyToVote { presignatures, session: session.digest(), from_pool: false };
+                actions.extend(self.on_presignatures(ready, now)?);
                 Ok(actions)
             }
         }
-    }
-
-    fn cast_vote(
-        &mut self,
-        presignatures: Presignatures,
-        session: Digest,
-        from_pool: bool,
-        now: UnixMillis,
-    ) -> Vec<Action<SignResult>> {
-        let OwnVote { body, signed_vote, batch } =
-            OwnVote::new(&self.start, presignatures.binding(), session, from_pool, now);
-        // Voters are asked while the vote is being written; their answers wait until it is durable.
-        let (vote_requests, id) = (self.request_votes(&body), self.persist_id());
-        self.stage = Stage::PersistingVote { id, body, signed_vote, presignatures };
-        vote_requests.into_iter().chain([Action::Persist { id, batch }]).collect()
     }
 
     fn on_partial(

@@ -33,6 +33,8 @@ pub(crate) enum Message {
     EcdsaHello { nonce: [u8; 32], about: [u8; 32], attachment: Vec<u8> },
     /// The commitments of the native ECDSA engine, with the offer of a pairing for this receiver.
     EcdsaCommitments { about: [u8; 32], list: Vec<[u8; 32]>, offer: Vec<u8> },
+    /// The leader's time, in Unix milliseconds, at which it issues the proposed limit reservations again.
+    IssuedAt(u64),
 }
 
 impl Message {

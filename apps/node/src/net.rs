@@ -13,6 +13,7 @@ pub mod expiry;
 pub mod forwarded_caller;
 pub mod gate;
 pub mod http;
+pub mod large;
 pub mod links;
 pub mod load;
 pub mod outbound_tls;

@@ -14,7 +14,7 @@ pub struct Job {
     pub to_sign: ToSign,
 }
 
-/// The signatures of one request, in order: at least one, at most [`SIGNATURES_MAX`].
+/// The signatures of one request, in order: at least one, and at most as many as its payload may have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Jobs {
     first: Job,
@@ -29,8 +29,12 @@ impl From<ToSign> for Jobs {
 
 impl Jobs {
     pub(crate) fn new(jobs: Vec<Job>) -> Result<Self, ChainError> {
-        if jobs.len() > SIGNATURES_MAX {
-            return Err(ChainError::TooManySignatures { count: jobs.len() });
+        Self::at_most(SIGNATURES_MAX, jobs)
+    }
+
+    pub(crate) fn at_most(max: usize, jobs: Vec<Job>) -> Result<Self, ChainError> {
+        if jobs.len() > max {
+            return Err(ChainError::TooManySignatures { count: jobs.len(), max });
         }
         let mut jobs = jobs.into_iter();
         Ok(Self { first: jobs.next().ok_or(ChainError::Empty)?, rest: jobs.collect() })

@@ -12,18 +12,22 @@ use tally_domain::{PartyIndex, Scheme, SignerSet};
 use tally_ecdsa::{Handshake, Paired};
 use zeroize::Zeroizing;
 
-/// Maximum number of presignatures in a batch. A refill of a pool needs more than a request has signatures.
-pub const PRESIGNATURES_MAX: usize = 256;
+/// Maximum number of presignatures in a batch: one for each signature of the largest request.
+pub const PRESIGNATURES_MAX: usize = tally_domain::signatures::SWEEP_SIGNATURES_MAX;
 
-/// Number of ECDSA presignatures per group. In round 2, each takes up to 55 KB of [`MESSAGE_MAX_BYTES`]. FROST takes
-/// 100 bytes each, so all its presignatures form one group.
+/// Number of ECDSA presignatures per group. In round 2, each takes up to 55 KB of [`MESSAGE_MAX_BYTES`].
 const ECDSA_GROUP: usize = 4;
+
+/// Number of FROST presignatures per group. Each takes only 100 bytes, but a group is computed without a pause.
+pub const FROST_GROUP: usize = 256;
 
 /// One signer's state machine for generating `count` presignatures with exactly the signer set S.
 pub struct BatchOffline {
     session: SessionId,
     signers: SignerSet,
     count: usize,
+    /// The number of the current group, modulo 256. It only tells a group from the next one: each part is bound to its
+    /// presignature by its own session ID.
     group: u8,
     /// With the native ECDSA engine: the handshake, until there is a pairing with every peer, and then the pairings.
     handshake: Option<Handshake>,
@@ -115,7 +119,7 @@ impl BatchOffline {
 
     /// Starts the machines of the current group, and gives them the messages that have arrived early.
     fn start_group<R: CryptoRng + ?Sized>(&mut self, share: &KeyShare, rng: &mut R) -> Result<Vec<Outgoing>, Fault> {
-        let size = if share.scheme() == Scheme::EcdsaSecp256k1 { ECDSA_GROUP } else { PRESIGNATURES_MAX };
+        let size = if share.scheme() == Scheme::EcdsaSecp256k1 { ECDSA_GROUP } else { FROST_GROUP };
         let session = |index| if self.count == 1 { self.session } else { self.session.for_presignature(index) };
         let indices = (self.completed.len()..self.count).take(size);
         let started =
@@ -162,7 +166,7 @@ impl BatchOffline {
         if self.completed.len() == self.count {
             self.machines.clear();
         } else if self.completed.len() == group_end {
-            self.group += 1;
+            self.group = self.group.wrapping_add(1);
             outgoing.extend(self.start_group(share, rng)?);
         }
         Ok(outgoing)
@@ -183,7 +187,7 @@ impl BatchOffline {
             // Parts of different rounds would bring the machines out of step.
             return if wire::same_round(&parts) { Ok(Some(parts)) } else { Err(BadMessage::OutOfTurn) };
         }
-        if *group != self.group + 1 || self.completed.len() + self.machines.len() == self.count {
+        if *group != self.group.wrapping_add(1) || self.completed.len() + self.machines.len() == self.count {
             return Err(BadMessage::OutOfTurn);
         }
         self.buffer(from, bytes).map(|()| None)

@@ -9,7 +9,8 @@ use rand_core::CryptoRng;
 use tally_domain::PartyIndex;
 use tally_ecdsa::Handshake;
 
-/// First byte of a setup. The other messages of a batch begin with the version or with the number of a group.
+/// First byte of a setup. The other messages of a batch begin with the version or with the number of a group,
+/// which is 0 as long as a setup can arrive.
 const SETUP: u8 = 0xff;
 
 /// A setup is the only message of its protocol.

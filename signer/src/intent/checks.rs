@@ -56,7 +56,8 @@ pub fn check_window_times(intent: &Intent, bundle: &Bundle, now: UnixMillis) -> 
     check_current(intent, now)
 }
 
-fn check_current(intent: &Intent, now: UnixMillis) -> Result<(), Refusal> {
+/// Checks that the intent has become valid and has not expired.
+pub(crate) fn check_current(intent: &Intent, now: UnixMillis) -> Result<(), Refusal> {
     if now.plus(CLOCK_TOLERANCE_MS) < intent.not_before {
         return Err(Reason::TooEarly.into());
     }

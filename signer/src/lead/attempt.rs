@@ -9,6 +9,7 @@ use crate::result::SignResult;
 use crate::session::FailedSession;
 use crate::sign_permit::Permit;
 use crate::sign_session::SignInputs;
+use crate::size;
 use tally_audit::event::IntentSender;
 use tally_domain::{Reason, Refusal};
 use tally_ports::store::WriteBatch;
@@ -59,11 +60,14 @@ pub(super) async fn attempt_once(
         ReserveOutcome::Exhausted(exhausted) => return Err(AttemptError::BudgetExhausted(exhausted)),
         ReserveOutcome::HeldByOthers => return Err(AttemptError::Refused(Reason::Contention.into())),
     };
+    let reserved_at = host.now();
     host.log_budget_found(permit, origin).await?;
     let stage = host.begin_stage("propose");
     let AssembledSigners { mut inbox, members, signers, presigned } =
         assemble(host, permit, reservations.as_ref(), params, exclusions, budget_search).await?;
-    let reserved = attach_reservations(permit.clone(), reservations, host.now()).map_err(Refusal::from)?;
+    // Reservations that the session issues again may have aged while the members decoded the request.
+    let checked_at = if size::reissues_reservations(permit) { reserved_at } else { host.now() };
+    let reserved = attach_reservations(permit.clone(), reservations, checked_at).map_err(Refusal::from)?;
     let bundle = host.bundle();
     if presigned.is_none()
         && let Some(marker_write) =

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use tally_audit::event::IntentSender;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyRecord;
-use tally_domain::{Attempt, Digest, NodeName, PartyIndex, Reason, Refusal, Reservations, SignerSet};
+use tally_domain::{Attempt, Digest, Edition, NodeName, PartyIndex, Reason, Refusal, Reservations, SignerSet};
 use tally_mpc::Presigned;
 
 /// A leader's proposal for a request, unchecked.
@@ -84,6 +84,7 @@ pub async fn join<H: Host>(
     verified: &VerifiedIntent,
     proposal: &Proposal,
 ) -> Result<ProposalResponse<JoinedSession<H>>, Refusal> {
+    let received_at = host.received_at();
     if let Some(result) = host.stored_result(verified)? {
         return Ok(ProposalResponse::Completed(result));
     }
@@ -97,7 +98,8 @@ pub async fn join<H: Host>(
     let admitted =
         admit_locally(host, verified.clone(), host.key(&intent.key).as_ref(), &host.bundle()).and_then(|permit| {
             let (members, signers) = read_signer_set(host, &leader, permit.subject().record(), &proposal.signers)?;
-            Ok((attach_reservations(permit, read_reservations(&proposal.reservations)?, host.now())?, members, signers))
+            let reservations = read_reservations(&proposal.reservations, permit.subject().verified().edition())?;
+            Ok((attach_reservations(permit, reservations, received_at)?, members, signers))
         });
     let (reserved, members, signers) = match admitted {
         Ok(admitted) => admitted,
@@ -161,11 +163,12 @@ async fn open_session<H: Host>(
     check_still_active(host, permit).map(|()| inbox)
 }
 
-fn read_reservations(bytes: &[u8]) -> Result<Option<Reservations>, Refusal> {
+fn read_reservations(bytes: &[u8], edition: Edition) -> Result<Option<Reservations>, Refusal> {
     if bytes.is_empty() {
         return Ok(None);
     }
-    Reservations::from_bytes(bytes).map(Some).map_err(|_| Refusal::malformed("claims"))
+    let reservations = Reservations::from_bytes(bytes).ok().filter(|reservations| reservations.fit(edition));
+    reservations.map(Some).ok_or_else(|| Refusal::malformed("claims"))
 }
 
 /// Reads the signer set S. This node and the leader must belong to it, and nobody in it may be fenced or banned here.

@@ -32,7 +32,8 @@ pub struct PendingVote<H: Host> {
 /// # Errors
 /// `MALFORMED`, `PARAMETER_RANGE`; `CONTENTION` if the request is being worked on or completed here.
 pub fn begin_vote<H: Host>(host: &H, verified: &VerifiedIntent, body: &[u8]) -> Result<PendingVote<H>, Refusal> {
-    let body = VoteBody::from_bytes(body).map_err(|_| Refusal::malformed("vote"))?;
+    let fits = |body: &VoteBody| body.reservations.as_ref().is_none_or(|all| all.fit(verified.edition()));
+    let body = VoteBody::from_bytes(body).ok().filter(fits).ok_or_else(|| Refusal::malformed("vote"))?;
     check_attempt_number(body.attempt)?;
     let guard = host.try_lock(verified.intent()).ok_or(Reason::Contention)?;
     if host.stored_result(verified)?.is_some() {
@@ -55,8 +56,9 @@ pub async fn vote<H: Host>(
 ) -> Result<VoteOutcome, Refusal> {
     let PendingVote { body, _guard } = pending;
     let (intent, origin) = (verified.intent(), IntentSender::Peer(leader));
+    let received_at = host.received_at();
     let admitted = admit_locally(host, verified.clone(), key.as_ref(), &host.bundle());
-    let checked_vote = match admitted.and_then(|permit| check_vote_request(permit, body, host.name(), host.now())) {
+    let checked_vote = match admitted.and_then(|permit| check_vote_request(permit, body, host.name(), received_at)) {
         Ok(checked_vote) => checked_vote,
         Err(refusal) => return Err(host.log_refusal(verified, &origin, refusal).await),
     };

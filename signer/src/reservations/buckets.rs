@@ -2,11 +2,16 @@
 //! an exhausted bucket has budget again.
 
 use super::holds::{Hold, Holds};
+use super::voter::REPORTED_RANGES_MAX;
 use super::{BucketConflict, BucketSearch, BudgetExhausted, BudgetSearch, FreeBudget, find_conflict};
 use rand_core::Rng;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use tally_domain::reservation::{BucketLedger, Claimant, blocked_until};
+use tally_domain::reservation::{BUCKETS_MAX, BucketLedger, Claimant, blocked_until};
 use tally_domain::{BucketId, Charge, ExactReason, Interval, Refusal, Reservations, UnixMillis};
+
+/// Maximum number of reserved ranges that a voter reports for all buckets together, so that its answer stays small.
+const ALL_REPORTED_RANGES_MAX: usize = BUCKETS_MAX * REPORTED_RANGES_MAX;
 
 /// The reservations that a node has voted for, by limit bucket. Reads can fail with `STORAGE` or `TAMPERED`.
 pub trait LimitBuckets {
@@ -136,14 +141,17 @@ pub fn find_conflicts(
     reservations: Option<&Reservations>,
 ) -> Result<Vec<BucketConflict>, Refusal> {
     let Some(reservations) = reservations else { return Ok(Vec::new()) };
-    let mut conflicts = Vec::new();
+    let charges: BTreeMap<_, _> = charges.iter().map(|charge| (charge.bucket, charge)).collect();
+    let mut conflicts: Vec<BucketConflict> = Vec::new();
     for reservation in reservations.buckets() {
         conflicts.extend(buckets.with_ledger(reservation.bucket(), |ledger| {
-            if let Some(charge) = charges.iter().find(|charge| charge.bucket == reservation.bucket()) {
+            if let Some(charge) = charges.get(&reservation.bucket()) {
                 check_not_blocked(ledger, charge, reservations.issued_at())?;
             }
             find_conflict(claimant, reservation, reservations.issued_at(), ledger)
         })??);
     }
+    let ranges_max = ALL_REPORTED_RANGES_MAX / conflicts.len().max(1);
+    conflicts.iter_mut().for_each(|conflict| conflict.taken.truncate(ranges_max));
     Ok(conflicts)
 }

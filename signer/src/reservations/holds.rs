@@ -45,7 +45,7 @@ fn bucket_group(bucket: BucketId) -> u8 {
 
 fn overlap(a: &Reservations, b: &Reservations) -> bool {
     a.buckets().iter().any(|x| {
-        let mut same_bucket = b.buckets().iter().filter(|y| y.bucket() == x.bucket()).flat_map(|y| y.intervals());
+        let mut same_bucket = b.in_bucket(x.bucket()).into_iter().flat_map(|y| y.intervals());
         same_bucket.any(|j| x.intervals().iter().any(|i| i.overlaps(*j)))
     })
 }

@@ -9,6 +9,7 @@
 use crate::reservations::budget::{BucketSearch, BucketView, merged, subtract};
 use crate::reservations::voter::BucketConflict;
 use rand_core::Rng;
+use std::collections::BTreeMap;
 use tally_domain::key::KeyRecord;
 use tally_domain::reservation::{BadReservation, INTERVALS_MAX};
 use tally_domain::{
@@ -34,7 +35,9 @@ pub struct BudgetExhausted {
 /// One request's search for free budget in all its limit buckets.
 #[derive(Debug, Clone)]
 pub struct BudgetSearch {
-    buckets: Vec<BucketHints>,
+    charges: Vec<Charge>,
+    /// Ranges reserved by other requests, as reported by voters. Each charged bucket has an entry.
+    hints: BTreeMap<BucketId, Vec<Interval>>,
     partition: Partition,
     has_collided: bool,
     times_given_way: u8,
@@ -62,7 +65,7 @@ impl Partition {
     /// Whether any of the ranges that are reserved for `charges` overlaps this partition.
     pub(crate) fn overlaps(self, charges: &[Charge], reservations: &Reservations) -> bool {
         charges.iter().any(|charge| {
-            let in_bucket = reservations.buckets().iter().filter(|one| one.bucket() == charge.bucket);
+            let in_bucket = reservations.in_bucket(charge.bucket).into_iter();
             let mut ranges = in_bucket.flat_map(BucketReservation::intervals);
             self.range(charge.max).is_some_and(|partition| ranges.any(|range| range.overlaps(partition)))
         })
@@ -75,19 +78,12 @@ impl Partition {
     }
 }
 
-#[derive(Debug, Clone)]
-struct BucketHints {
-    charge: Charge,
-    /// Ranges reserved by other requests, as reported by voters.
-    hints: Vec<Interval>,
-}
-
 impl BudgetSearch {
     /// Starts a search for these charges.
     pub fn new(charges: &[Charge]) -> Self {
-        let bucket = |charge: &Charge| BucketHints { charge: charge.clone(), hints: Vec::new() };
         Self {
-            buckets: charges.iter().map(bucket).collect(),
+            charges: charges.to_vec(),
+            hints: charges.iter().map(|charge| (charge.bucket, Vec::new())).collect(),
             partition: Partition::WHOLE,
             has_collided: false,
             times_given_way: 0,
@@ -102,15 +98,15 @@ impl BudgetSearch {
 
     /// The charges that need budget.
     pub fn charges(&self) -> impl Iterator<Item = &Charge> {
-        self.buckets.iter().map(|bucket| &bucket.charge)
+        self.charges.iter()
     }
 
     /// Records the reserved ranges that a voter reported. From then on, positions are chosen at random.
     pub fn note_taken(&mut self, bucket: BucketId, taken: impl IntoIterator<Item = Interval>) {
         self.has_collided = true;
-        if let Some(bucket) = self.bucket(bucket) {
-            let left = HINTS_MAX.saturating_sub(bucket.hints.len());
-            bucket.hints.extend(taken.into_iter().take(left));
+        if let Some(hints) = self.hints.get_mut(&bucket) {
+            let left = HINTS_MAX.saturating_sub(hints.len());
+            hints.extend(taken.into_iter().take(left));
         }
     }
 
@@ -127,7 +123,7 @@ impl BudgetSearch {
 
     /// The ranges of a bucket that other requests have reserved, as reported by voters.
     pub fn reported(&self, bucket: BucketId) -> &[Interval] {
-        self.buckets.iter().find(|l| l.charge.bucket == bucket).map_or(&[], |l| &l.hints)
+        self.hints.get(&bucket).map_or(&[], Vec::as_slice)
     }
 
     /// Returns reservations for all buckets, issued at `now`, or `None` if nothing is charged. `view_bucket` returns
@@ -142,7 +138,8 @@ impl BudgetSearch {
         rng: &mut R,
     ) -> Result<Result<Option<Reservations>, BudgetExhausted>, E> {
         let mut reservations = Vec::new();
-        for BucketHints { charge, hints } in &self.buckets {
+        for charge in &self.charges {
+            let hints = self.reported(charge.bucket);
             let exhausted = BudgetExhausted { limit: charge.limit.clone() };
             let preferred_partition = if self.has_collided { None } else { self.partition.range(charge.max) };
             let view = view_bucket(&BucketSearch { charge, preferred_partition, reported_ranges: hints }, rng)?;
@@ -155,14 +152,10 @@ impl BudgetSearch {
                 Err(_) => return Ok(Err(exhausted)),
             }
         }
-        let Some(last) = self.buckets.last() else { return Ok(Ok(None)) };
+        let Some(last) = self.charges.last() else { return Ok(Ok(None)) };
         // A request that is charged to more buckets than a vote can carry cannot reserve budget at all.
-        let exhausted = |_: BadReservation| BudgetExhausted { limit: last.charge.limit.clone() };
+        let exhausted = |_: BadReservation| BudgetExhausted { limit: last.limit.clone() };
         Ok(Reservations::new(now, reservations).map(Some).map_err(exhausted))
-    }
-
-    fn bucket(&mut self, bucket: BucketId) -> Option<&mut BucketHints> {
-        self.buckets.iter_mut().find(|l| l.charge.bucket == bucket)
     }
 }
 

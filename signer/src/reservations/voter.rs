@@ -38,6 +38,12 @@ impl ReservedPermit {
     pub fn reservations(&self) -> Option<&Reservations> {
         self.reservations.as_ref()
     }
+
+    /// The same reservations with another issue time, if that agrees with this node's clock.
+    pub(crate) fn reissued(&self, issued_at: UnixMillis, now: UnixMillis) -> Result<Self, ReservationError> {
+        let reservations = self.reservations.as_ref().map(|reservations| reservations.reissued(issued_at));
+        attach_reservations(self.permit.clone(), reservations, now)
+    }
 }
 
 /// Checks a leader's reservations and attaches them to this node's own permit.
@@ -100,7 +106,7 @@ pub fn check(charges: &[Charge], reservations: Option<&Reservations>, now: UnixM
     let buckets = reservations.map(Reservations::buckets).unwrap_or_default();
     for charge in charges {
         let limit = || charge.limit.clone();
-        let reservation = buckets.iter().find(|l| l.bucket() == charge.bucket);
+        let reservation = reservations.and_then(|reservations| reservations.in_bucket(charge.bucket));
         let reservation = reservation.ok_or_else(|| ReservationError::Missing { limit: limit() })?;
         if !reservation.covers(charge) {
             return Err(ReservationError::Mismatch { limit: limit() });

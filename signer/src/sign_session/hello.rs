@@ -5,6 +5,7 @@
 //! pairings.
 
 use super::attempt::{SignInputs, context, context_digest};
+use super::stage::ReadyToVote;
 use super::{SignSession, Stage};
 use crate::pairing;
 use crate::result::SignResult;
@@ -102,7 +103,7 @@ impl SignSession {
                 // Members need not compare the hellos that they received, because only one seed and one nonce point
                 // match each commitment.
                 let presignatures = presigned.open(&hellos.nonces, &nonce_openings).map_err(SessionError::Fault)?;
-                Ok(self.cast_vote(presignatures, session.digest(), true, now))
+                self.on_presignatures(ReadyToVote { presignatures, session: session.digest(), from_pool: true }, now)
             }
             Source::Session { handshake } => {
                 let SignInputs { reserved, share, signers, members, .. } = &self.start;

@@ -14,7 +14,7 @@ use tally_domain::{Digest, PartyIndex};
 use tally_mpc::{BatchCombiner, BatchOffline, Presignatures, SessionId};
 
 /// Maximum number of early messages buffered per member. A member can be ahead by one protocol round and a vote, and
-/// the leader also by the votes that it forwards.
+/// the leader also by the issue time and the votes that it forwards.
 const EARLY_MAX: usize = 4;
 
 /// The session's current stage. Each stage holds only what it needs, and the one-time material moves between stages by
@@ -22,6 +22,7 @@ const EARLY_MAX: usize = 4;
 pub(super) enum Stage {
     Hello(Hellos),
     Offline { session: SessionId, echo: Digest, machine: BatchOffline },
+    AwaitingIssueTime(ReadyToVote),
     PersistingVote { id: PersistId, body: VoteBody, signed_vote: SignedMessage, presignatures: Presignatures },
     Voting { ballot: Ballot, presignatures: Presignatures },
     PersistingRelease { id: PersistId, unreleased: UnreleasedPartial },
@@ -30,12 +31,19 @@ pub(super) enum Stage {
     Ended,
 }
 
+/// The presignatures of a session, before a vote binds them.
+pub(super) struct ReadyToVote {
+    pub(super) presignatures: Presignatures,
+    pub(super) session: Digest,
+    pub(super) from_pool: bool,
+}
+
 impl Stage {
     pub(super) fn name(&self) -> &'static str {
         match self {
             Self::Hello(_) => "hello",
             Self::Offline { .. } => "offline",
-            Self::PersistingVote { .. } | Self::Voting { .. } => "vote",
+            Self::AwaitingIssueTime(_) | Self::PersistingVote { .. } | Self::Voting { .. } => "vote",
             Self::PersistingRelease { .. } | Self::Combining { .. } => "combine",
             Self::PersistingResult { .. } => "record",
             Self::Ended => "ended",
@@ -47,8 +55,9 @@ impl Stage {
         match self {
             Self::Hello(_) => Some(0),
             Self::Offline { .. } => Some(1),
-            Self::Voting { .. } => Some(2),
-            Self::Combining { .. } => Some(3),
+            Self::AwaitingIssueTime(_) => Some(2),
+            Self::Voting { .. } => Some(3),
+            Self::Combining { .. } => Some(4),
             Self::PersistingVote { .. }
             | Self::PersistingRelease { .. }
             | Self::PersistingResult { .. }
@@ -63,11 +72,12 @@ impl Stage {
         let position: (u8, bool) = match self {
             Self::Hello(_) => (0, true),
             Self::Offline { .. } => (1, true),
-            Self::PersistingVote { .. } => (2, false),
-            Self::Voting { .. } => (2, true),
-            Self::PersistingRelease { .. } => (3, false),
-            Self::Combining { .. } => (3, true),
-            Self::PersistingResult { .. } | Self::Ended => (4, false),
+            Self::AwaitingIssueTime(_) => (2, true),
+            Self::PersistingVote { .. } => (3, false),
+            Self::Voting { .. } => (3, true),
+            Self::PersistingRelease { .. } => (4, false),
+            Self::Combining { .. } => (4, true),
+            Self::PersistingResult { .. } | Self::Ended => (5, false),
         };
         match stage_index(message).cmp(&position.0) {
             Ordering::Equal if !position.1 => Ordering::Greater,
@@ -84,8 +94,9 @@ fn stage_index(message: &Message) -> u8 {
         | Message::EcdsaCommitments { .. }
         | Message::Stocked => 0,
         Message::Protocol { .. } => 1,
-        Message::Statement(_) | Message::Votes(_) => 2,
-        Message::Partial(_) | Message::Abort(_) => 3,
+        Message::IssuedAt(_) => 2,
+        Message::Statement(_) | Message::Votes(_) => 3,
+        Message::Partial(_) | Message::Abort(_) => 4,
     }
 }
 

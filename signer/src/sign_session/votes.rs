@@ -42,12 +42,14 @@ impl SignSession {
         bytes: &[u8],
         now: UnixMillis,
     ) -> Result<Vec<Action<SignResult>>, SessionError> {
+        // A leader that issues the reservations again can give two honest members different times.
+        let is_excusable = self.reissues_reservations() && !self.is_leader() && *from != self.start.leader;
         let Stage::Voting { ballot, .. } = &mut self.stage else { return Ok(Vec::new()) };
         let violation = |what: String| SessionError::Violation { from: from.clone(), stage: "vote", what };
         let message = SignedMessage::decode(bytes).map_err(|_| violation("malformed vote".into()))?;
         match ballot.add(from, message, self.start.bundle.roster()) {
             Ok(()) => {}
-            Err(BadVote::Differs { self_contradictory: false }) => {
+            Err(BadVote::Differs { self_contradictory }) if !self_contradictory || is_excusable => {
                 return Err(SessionError::Mismatch { stage: "vote" });
             }
             Err(bad) => return Err(violation(bad.to_string())),

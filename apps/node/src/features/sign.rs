@@ -12,6 +12,7 @@ pub mod pending_checks;
 pub mod presign;
 pub mod sessions;
 mod stalls;
+mod time_limit;
 
 use crate::features::backup::BackupContext;
 use crate::features::bans::state::Bans;
@@ -27,17 +28,15 @@ use host::NodeHost;
 use presign::RefillWaiters;
 use sessions::Sessions;
 use std::sync::Arc;
-use std::time::Duration;
 use tally_audit::event::IntentSender;
 use tally_domain::dsse::Envelope;
-use tally_domain::{ClientId, Reason, Refusal};
+use tally_domain::{ClientId, Refusal};
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::lead;
 use tally_signer::presign::Pool;
 use tally_signer::reservations::holds::Holds;
-
-/// Longest time for one call, all attempts included.
-const SIGN_DEADLINE: Duration = Duration::from_secs(20);
+use tally_signer::size;
+use time_limit::LongRequests;
 
 /// The state and handles for signing.
 pub struct SignContext {
@@ -54,6 +53,9 @@ pub struct SignContext {
     checks: OtChecks,
     /// Limit budget that this node's sessions are about to vote for.
     budget_holds: Arc<Holds>,
+    long_requests: LongRequests,
+    /// Held while the large requests that are pending approval are reviewed.
+    large_review: Arc<tokio::sync::Mutex<()>>,
 }
 
 extends!(SignContext, pipeline: Pipeline);
@@ -85,6 +87,8 @@ impl SignContext {
             refill_waiters: RefillWaiters::new(std::thread::available_parallelism().map_or(1, usize::from)),
             checks: OtChecks::load(&*pipeline.store, &pipeline.keys)?,
             budget_holds: Arc::default(),
+            long_requests: LongRequests::default(),
+            large_review: Arc::default(),
         }))
     }
 
@@ -124,14 +128,14 @@ pub async fn sign_verified(
     origin: IntentSender,
     jwt_signing_input: &[u8],
 ) -> Result<Vec<u8>, Refusal> {
-    let is_large = verified.intent().detached.is_some();
+    let (is_large, end) = (size::is_large(verified.intent()), time_limit::initial_end(verified.intent()));
+    let host = NodeHost::new(ctx);
     let work = async {
         match ctx.hsm_keys.get_for_tenant(&verified.intent().tenant, &verified.intent().key) {
-            Some(entry) => hsm::sign(ctx, verified, origin, entry, jwt_signing_input).await,
+            Some(entry) => hsm::sign(ctx, verified, origin, entry, jwt_signing_input, &host.time_limit).await,
             None => {
                 ctx.check_not_follower()?;
                 presign::wait_if_busy(ctx, &verified.intent().key).await;
-                let host = NodeHost::new(ctx);
                 loop {
                     match lead::sign(&host, &verified, &origin).await {
                         Err(refusal) if host.skipped.disable_after(&refusal) => {}
@@ -143,5 +147,5 @@ pub async fn sign_verified(
     };
     // Pinned, because the future is large, and each wrapper would copy it.
     let work = std::pin::pin!(work);
-    tokio::time::timeout(SIGN_DEADLINE, offload_if(ctx, is_large, work)).await.unwrap_or(Err(Reason::Deadline.into()))
+    host.time_limit.run(end, std::pin::pin!(offload_if(ctx, is_large, work))).await
 }

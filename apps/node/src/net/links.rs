@@ -12,6 +12,7 @@ pub use calls::Patience;
 use crate::clock::now;
 use crate::net::coalesce::CoalescingStream;
 use crate::net::deadline;
+use crate::net::large::{self, LARGE_MESSAGE_MAX_BYTES};
 use crate::net::tls::Tls;
 use crate::telemetry::traces;
 use hyper_util::rt::TokioIo;
@@ -43,7 +44,7 @@ const PING_AFTER: Duration = Duration::from_secs(3);
 /// Nodes exchange heartbeats every two seconds in each direction. A peer that is silent for longer may be hung.
 const RECENTLY_SEEN_MS: u64 = 2_500;
 
-/// Largest message between nodes, with room for its frame. A proposal carries a client's envelope (64 KiB),
+/// Largest ordinary message between nodes, with room for its frame. A proposal carries a client's envelope (64 KiB),
 /// a round of DKLs23 between two nodes some 100 KiB.
 pub const PEER_MESSAGE_MAX_BYTES: usize = 256 * 1024 + 1024;
 
@@ -68,7 +69,12 @@ fn prepare_request(mut request: tonic::Request<()>) -> Result<tonic::Request<()>
 
 /// The time that a call to a peer may take if it begins now.
 fn time_left() -> Duration {
-    deadline::remaining().unwrap_or(CALL_TIMEOUT).min(CALL_TIMEOUT)
+    let timeout = call_timeout();
+    deadline::remaining().unwrap_or(timeout).min(timeout)
+}
+
+fn call_timeout() -> Duration {
+    CALL_TIMEOUT + large::extra_time()
 }
 
 /// This node's view of a peer.
@@ -118,8 +124,8 @@ struct Link {
 impl Link {
     fn client(&self) -> PeerClient {
         PeerServiceClient::with_interceptor(self.channel.clone(), prepare_request as PeerInterceptor)
-            .max_decoding_message_size(PEER_MESSAGE_MAX_BYTES)
-            .max_encoding_message_size(PEER_MESSAGE_MAX_BYTES)
+            .max_decoding_message_size(LARGE_MESSAGE_MAX_BYTES)
+            .max_encoding_message_size(LARGE_MESSAGE_MAX_BYTES)
     }
 }
 

@@ -11,8 +11,8 @@ mod slots;
 
 use crate::net::caller::Caller;
 use crate::net::cpu_burst::BurstTiming;
-use crate::net::deadline;
 use crate::net::wire::reply;
+use crate::net::{deadline, large};
 use crate::telemetry::metrics::{Metrics, names};
 use adaptive_limit::WORK_MAX;
 use parking_lot::Mutex;
@@ -92,6 +92,11 @@ const FORWARDS_PER_CLIENT_MAX: usize = 512;
 
 /// The path prefix of calls between nodes.
 const PEER_PATH_PREFIX: &str = "/tally.v1.PeerService/";
+
+/// The name under which peer calls that are marked as large are counted, and how many of them one caller may have open.
+/// Their messages then take at most 192 MiB.
+const LARGE_PEER_CALL: &str = "/tally.v1.PeerService/ large";
+const LARGE_CALLS_PER_PEER_MAX: usize = 32;
 
 /// Counts the calls of all callers, and gives out slots for work.
 pub struct Load {
@@ -208,6 +213,7 @@ impl Load {
         let max = if path.starts_with(PEER_PATH_PREFIX) { CALLS_PER_PEER_MAX } else { CALLS_PER_CLIENT_MAX };
         let (counter, max) = match path {
             FORWARD_PATH => (self.call_counter(&format!("{caller} forwards")), FORWARDS_PER_CLIENT_MAX),
+            LARGE_PEER_CALL => (self.call_counter(&format!("{caller} large")), LARGE_CALLS_PER_PEER_MAX),
             _ if BUNDLE_METHODS.contains(&path) => {
                 (self.call_counter(&format!("{caller} bundles")), BUNDLE_CALLS_PER_CLIENT_MAX)
             }
@@ -268,7 +274,10 @@ where
         let mut inner = std::mem::replace(&mut self.inner, clone);
         let load = self.load.clone();
         let caller = request.extensions().get::<Caller>().map(|caller| caller.key().to_owned()).unwrap_or_default();
-        let path = request.uri().path().to_owned();
+        let path = match request.uri().path() {
+            path if path.starts_with(PEER_PATH_PREFIX) && large::is_marked(&request) => LARGE_PEER_CALL.to_owned(),
+            path => path.to_owned(),
+        };
         let end = Instant::now() + deadline::from_headers(request.headers());
         Box::pin(async move {
             let timed_out = || Ok(reply::status(&Reason::Deadline.into()).into_http());

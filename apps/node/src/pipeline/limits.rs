@@ -7,11 +7,12 @@ pub mod usage;
 
 use crate::clock::now;
 use crate::net::links::{Patience, rpc};
-use crate::net::wire;
+use crate::net::{large, wire};
 use crate::pipeline::state::Pipeline;
 use crate::randomness::fresh_rng;
 use crate::state::inbox::Inbound;
 use std::sync::Arc;
+use std::time::Duration;
 use tally_domain::dsse::Envelope;
 use tally_domain::reservation::{BucketLedger, Claimant};
 use tally_domain::{BucketId, Charge, Digest, Interval, NodeName, Refusal, Reservations, UnixMillis};
@@ -108,17 +109,19 @@ pub fn vote_request(ctx: &Pipeline, envelope: &Envelope, approvals: &[Envelope],
     }
 }
 
-/// Asks voters, each in a task of its own; their answers arrive in `inbox`.
+/// Asks voters, each in a task of its own; their answers arrive in `inbox`. Each gets `extra_time` beyond the usual
+/// timeout.
 pub fn request_votes(
     ctx: &Arc<Pipeline>,
     inbox: &mpsc::Sender<Inbound>,
     voters: Vec<NodeName>,
     request: &v1::VoteRequest,
+    extra_time: Duration,
 ) {
     for voter in voters {
         let (ctx, inbox, request) = (ctx.clone(), inbox.clone(), request.clone());
         tokio::spawn(async move {
-            let response = request_vote(&ctx, &voter, request).await;
+            let response = large::with_extra_time(extra_time, request_vote(&ctx, &voter, request)).await;
             // The session may have ended meanwhile, and then needs no answer.
             let _ = inbox.send(to_inbound(voter, response)).await;
         });

@@ -6,13 +6,17 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tally_domain::reservation::{BucketLedger, Claimant, Reservations};
+use tally_domain::reservation::{BATCH_BUCKETS_MAX, BucketLedger, Claimant, Reservations};
 use tally_domain::{BucketId, Charge, UnixMillis};
 use tally_ports::store::{Store, StoreError, Write, WriteBatch};
 use tally_signer::reservations::FreeBudget;
 
-/// Maximum cached buckets. A per-destination limit may have more, which are reread on demand.
-const BUCKETS_MAX: usize = 256;
+/// Maximum cached buckets: room for several of the largest batches. A limit per payee may have more, which are reread
+/// on demand.
+const BUCKETS_MAX: usize = 8 * BATCH_BUCKETS_MAX;
+
+/// A bucket with more reservations than this stays in a full cache, because it is slow to reread.
+const CHEAP_RESERVATIONS_MAX: usize = 64;
 
 /// The cached limit buckets.
 #[derive(Default)]
@@ -136,7 +140,10 @@ fn get_or_load<'a>(
     bucket: BucketId,
 ) -> Result<&'a mut CachedBucket, StoreError> {
     if buckets.len() >= BUCKETS_MAX && !buckets.contains_key(&bucket) {
-        buckets.clear();
+        buckets.retain(|_, cached| cached.state.voted().nth(CHEAP_RESERVATIONS_MAX).is_some());
+        if buckets.len() > BUCKETS_MAX / 2 {
+            buckets.clear();
+        }
     }
     Ok(match buckets.entry(bucket) {
         Entry::Occupied(cached) => cached.into_mut(),

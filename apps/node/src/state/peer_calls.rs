@@ -1,12 +1,13 @@
 //! Connects calls to peers with the log positions that accompany them.
 
 use super::Core;
-use crate::net::links::multiplexer::LogPositions;
+use crate::net::links::multiplexer::{BATCH_BYTES_MAX, LogPositions};
 use crate::net::links::{Patience, rpc};
-use crate::net::wire;
+use crate::net::{large, wire};
 use std::sync::Arc;
 use tally_domain::{NodeName, Refusal};
 use tally_proto::v1;
+use tally_signer::size::LARGE_STEP_TIME;
 
 impl LogPositions for Core {
     fn own(&self) -> Option<v1::Statement> {
@@ -37,7 +38,10 @@ impl Core {
         let Some(permit) = self.peers.announcement_permit(peer) else { return };
         let (ctx, peer, result) = (self.clone(), peer.clone(), result.clone());
         tokio::spawn(async move {
-            let _ = ctx.call_peer::<rpc::Complete>(&peer, result, Patience::UntilTimeout).await;
+            // A result that is too large for the stream has many signatures to verify.
+            let extra = if result.result.len() > BATCH_BYTES_MAX { LARGE_STEP_TIME } else { Default::default() };
+            let call = ctx.call_peer::<rpc::Complete>(&peer, result, Patience::UntilTimeout);
+            let _ = large::with_extra_time(extra, call).await;
             drop(permit);
         });
     }

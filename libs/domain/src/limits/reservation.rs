@@ -16,24 +16,38 @@ pub use ledger::{
     BucketLedger, ReservationConflict, Units, VotedReservation, blocked_until, largest_reservation, prune_cutoff,
 };
 
+use crate::base::edition::Edition;
 use crate::base::time::{CLOCK_TOLERANCE_MS, UnixMillis};
+use crate::facts::BATCH_PAYMENTS_MAX;
 use crate::limits::limit::{BucketId, Charge};
 
 /// Lifetime of a quorum certificate (V). A signer sends no partial signature under an older certificate. It allows for
 /// three calls by the leader, and is short compared with the shortest window.
 pub const CERTIFICATE_TTL_MS: u64 = 60_000;
 
-/// Maximum difference between `issued_at` and a voter's clock (D). It allows for two round trips, a session's offline
-/// rounds and queueing.
+/// Maximum difference between `issued_at` and a voter's clock (D). It allows for two round trips, the offline rounds
+/// of one signature and queueing.
 pub const ISSUED_AT_TOLERANCE_MS: u64 = 5_000;
 
 /// Maximum ranges per reservation in one bucket: enough to use a fragmented bucket, and few enough to keep a vote
 /// small.
 pub const INTERVALS_MAX: usize = 8;
 
-/// Maximum number of limit buckets that one request is charged to. With eight ranges in each, a vote takes 12 KiB, and
-/// sixteen votes fit in a peer message.
+/// Maximum number of limit buckets that one request is charged to before edition 3. With eight ranges in each, a vote
+/// takes 12 KiB, and sixteen votes fit in a peer message of every release.
 pub const BUCKETS_MAX: usize = 32;
+
+/// Maximum number of limit buckets that one request is charged to from edition 3: one for each payee of the largest
+/// batch, and those of the other limits. A vote then takes 49 KiB, or 173 KiB with eight ranges in each bucket.
+pub const BATCH_BUCKETS_MAX: usize = BATCH_PAYMENTS_MAX + BUCKETS_MAX;
+
+/// Maximum number of limit buckets that one request is charged to.
+pub const fn buckets_max(edition: Edition) -> usize {
+    match edition {
+        Edition::One | Edition::Two => BUCKETS_MAX,
+        Edition::Three => BATCH_BUCKETS_MAX,
+    }
+}
 
 /// Maximum reservations per request in one bucket. After a conflict, a leader can retry twice with other ranges. A
 /// malicious leader can reserve at most this multiple of the requested amount.
@@ -174,7 +188,7 @@ impl Reservations {
 
     fn from_sorted(issued_at: UnixMillis, buckets: Vec<BucketReservation>) -> Result<Self, BadReservation> {
         let ascending = buckets.iter().zip(buckets.iter().skip(1)).all(|(a, b)| a.bucket < b.bucket);
-        if buckets.is_empty() || buckets.len() > BUCKETS_MAX || !ascending {
+        if buckets.is_empty() || buckets.len() > BATCH_BUCKETS_MAX || !ascending {
             return Err(BadReservation::Buckets);
         }
         Ok(Self { issued_at, buckets })
@@ -189,6 +203,22 @@ impl Reservations {
     /// The reservations, sorted by bucket.
     pub fn buckets(&self) -> &[BucketReservation] {
         &self.buckets
+    }
+
+    /// The reservation in one bucket, if there is one.
+    pub fn in_bucket(&self, bucket: BucketId) -> Option<&BucketReservation> {
+        self.buckets.get(self.buckets.binary_search_by_key(&bucket, BucketReservation::bucket).ok()?)
+    }
+
+    /// The same ranges, issued at another time.
+    #[must_use]
+    pub fn reissued(&self, issued_at: UnixMillis) -> Self {
+        Self { issued_at, buckets: self.buckets.clone() }
+    }
+
+    /// Whether every node that runs under this edition can read the reservations.
+    pub fn fit(&self, edition: Edition) -> bool {
+        self.buckets.len() <= buckets_max(edition)
     }
 
     /// Whether a signer whose clock shows `now` may still release a signature under these reservations.
@@ -213,6 +243,6 @@ pub enum BadReservation {
     #[error("the reserved ranges of budget do not add up to the amount charged to the velocity limit")]
     Amount,
     /// There are no buckets, too many, or two reservations in one bucket.
-    #[error("a request must reserve budget in 1 to 32 limit buckets, once in each")]
+    #[error("a request must reserve budget in 1 to {BATCH_BUCKETS_MAX} limit buckets, once in each")]
     Buckets,
 }

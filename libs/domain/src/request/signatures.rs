@@ -1,14 +1,27 @@
 //! Requests with several signatures: the maximum count, the digest that votes cover, and lists of raw digests.
 
 use crate::base::digest::{Digest, TaggedHash};
+use crate::base::edition::Edition;
 use crate::base::path::DerivationPath;
 use crate::request::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
 use tally_formats::{RawDigestBody, RawDigestList};
 
-/// Maximum number of signatures in one request. Threshold ECDSA sends about 75 KB per signature to each other signer,
-/// and all signatures must complete within one call.
+/// Maximum number of signatures in a list of raw digests, and in any request before edition 3. Threshold ECDSA sends
+/// about 75 KB per signature to each other signer, and this many complete within one ordinary call.
 pub const SIGNATURES_MAX: usize = 100;
+
+/// Maximum number of signatures in a Bitcoin transaction from edition 3, and so in any request. A transaction of the
+/// standard weight has at most 1,738 signed inputs, if all of them spend Taproot outputs.
+pub const SWEEP_SIGNATURES_MAX: usize = 1_750;
+
+/// Maximum number of signatures in a Bitcoin transaction.
+pub const fn signatures_max(edition: Edition) -> usize {
+    match edition {
+        Edition::One | Edition::Two => SIGNATURES_MAX,
+        Edition::Three => SWEEP_SIGNATURES_MAX,
+    }
+}
 
 /// Computes the digest that votes cover for an ordered list of signatures, from the path and digest of each. For a
 /// single signature it is that signature's own digest, which matches what nodes of every software version compute.

@@ -64,9 +64,9 @@ pub fn overlapping_bucket(a: &VoteBody, b: &VoteBody) -> Option<BucketId> {
         // so use the shorter window.
         let window = x.window_ms().min(y.window_ms());
         let overlap = || x.intervals().iter().any(|i| y.intervals().iter().any(|j| i.overlaps(*j)));
-        x.bucket() == y.bucket() && gap_ms < horizon_ms(window) && overlap()
+        gap_ms < horizon_ms(window) && overlap()
     };
-    a.buckets().iter().find(|x| b.buckets().iter().any(|y| conflicts(x, y))).map(BucketReservation::bucket)
+    a.buckets().iter().find(|x| b.in_bucket(x.bucket()).is_some_and(|y| conflicts(x, y))).map(BucketReservation::bucket)
 }
 
 /// Why two votes do not prove equivocation.

@@ -6,6 +6,7 @@
 
 use super::service::service;
 use super::visibility::{tenant_for_field, visibility};
+use crate::blocking;
 use crate::clock::now;
 use crate::net::wire::reply::status;
 use crate::node::Node;
@@ -18,12 +19,15 @@ use tally_proto::v1;
 use tally_proto::v1::limit_service_server::{LimitService, LimitServiceServer};
 use tonic::{Request, Response, Status};
 
-/// Maximum number of limit buckets shown. A limit that counts by destination can have any number.
-const BUCKETS_MAX: u32 = 256;
+/// Maximum number of limit buckets shown: those of a few of the largest batches. A limit per payee can have any number.
+const BUCKETS_MAX: u32 = 2_048;
 
-/// Maximum number of reserved ranges shown per bucket. This bounds the response to a few megabytes. A bucket usually
-/// has one or two.
+/// Maximum number of reserved ranges shown per bucket. A bucket usually has one or two.
 const RANGES_MAX: usize = 512;
+
+/// After this many ranges, each further bucket shows only one. The response then stays below the 4 MiB that clients
+/// accept.
+const ALL_RANGES_MAX: usize = 64 * 1024;
 
 /// One node's service.
 pub struct LimitApi(Arc<Node>);
@@ -42,10 +46,14 @@ impl LimitApi {
         &self,
         request: Request<v1::GetLimitsRequest>,
     ) -> Result<Response<v1::GetLimitsResponse>, Status> {
-        let visibility = visibility(&self.0, &request)?;
+        blocking::run(|| self.read_limits(&request))
+    }
+
+    fn read_limits(&self, request: &Request<v1::GetLimitsRequest>) -> Result<Response<v1::GetLimitsResponse>, Status> {
+        let visibility = visibility(&self.0, request)?;
         let (node, now) = (&self.0, now());
         let named = node.store.named_buckets(BUCKETS_MAX).map_err(|e| status(&e.into()))?;
-        let mut limits = Vec::new();
+        let (mut limits, mut ranges_left) = (Vec::new(), ALL_RANGES_MAX);
         let tenant_for = |field: &str, value: &str| tenant_for_field(node, field, value);
         let all = node.bundle().limit_summaries();
         for info in all.into_iter().filter(|info| visibility.sees_limit(info, tenant_for)) {
@@ -53,7 +61,9 @@ impl LimitApi {
             let limit_buckets = named.iter().filter(|named| named.limit == info.id);
             for named in limit_buckets.filter(|named| visibility.sees_bucket(&info, &named.by, tenant_for)) {
                 let state = node.store.bucket(&named.bucket).map_err(|e| status(&e.into()))?;
-                buckets.push(bucket_to_proto(named, &state, &info, now));
+                let bucket = bucket_to_proto(named, &state, &info, ranges_left.clamp(1, RANGES_MAX), now);
+                ranges_left = ranges_left.saturating_sub(bucket.taken.len());
+                buckets.push(bucket);
             }
             limits.push(limit(info, buckets));
         }
@@ -81,10 +91,16 @@ fn limit(info: LimitSummary, buckets: Vec<v1::LimitLine>) -> v1::Limit {
     }
 }
 
-fn bucket_to_proto(named: &NamedBucket, state: &BucketLedger, info: &LimitSummary, now: UnixMillis) -> v1::LimitLine {
+fn bucket_to_proto(
+    named: &NamedBucket,
+    state: &BucketLedger,
+    info: &LimitSummary,
+    ranges_max: usize,
+    now: UnixMillis,
+) -> v1::LimitLine {
     let mut reserved_ranges = reserved_ranges(state, info.window_ms, now);
-    let is_truncated = reserved_ranges.len() > RANGES_MAX;
-    reserved_ranges.truncate(RANGES_MAX);
+    let is_truncated = reserved_ranges.len() > ranges_max;
+    reserved_ranges.truncate(ranges_max);
     let range = |(range, free_at): (Interval, UnixMillis)| v1::Taken {
         from: range.from().to_be_bytes().to_vec(),
         to: range.to().to_be_bytes().to_vec(),

@@ -5,7 +5,10 @@
 //! until it is stored.
 
 mod multiplex;
+mod server;
 mod signing;
+
+pub use server::service;
 
 use super::serve::await_response;
 use super::service::service;
@@ -18,7 +21,7 @@ use crate::pipeline::{approval, request};
 use std::sync::Arc;
 use tally_domain::NodeName;
 use tally_proto::v1;
-use tally_proto::v1::peer_service_server::{PeerService, PeerServiceServer};
+use tally_proto::v1::peer_service_server::PeerService;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::{Instrument as _, field};
 
@@ -31,12 +34,6 @@ enum Transport {
     Unary,
     /// A multiplexed stream, which sends one log position for all responses in a message.
     Stream,
-}
-
-/// `PeerService`.
-pub fn service(node: Arc<Node>, limit: usize) -> PeerServiceServer<PeerApi> {
-    let api = PeerApi(node, Transport::Unary);
-    PeerServiceServer::new(api).max_decoding_message_size(limit).max_encoding_message_size(limit)
 }
 
 fn peer<T>(node: &Node, request: &Request<T>) -> Result<NodeName, Status> {

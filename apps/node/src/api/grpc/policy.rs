@@ -137,7 +137,7 @@ impl PolicyApi {
         let (node, params) = (self.node.clone(), request.into_inner());
         let envelope = Envelope { payload: params.intent, ..Envelope::default() };
         let intent = Intent::read_unverified(&envelope).map_err(|bad| status(&bad.into()))?;
-        let is_large = intent.detached.is_some();
+        let is_large = tally_signer::size::is_large(&intent);
         let permit = if params.draft.is_empty() { None } else { self.explanations.clone().acquire_owned().await.ok() };
         let work = move || {
             let _permit = permit;

@@ -5,7 +5,7 @@
 use crate::clock::now;
 use crate::features::sign::SignContext;
 use crate::pipeline::approval::{DecodedRequest, check_open, decode_row, stored_approvals};
-use crate::pipeline::request::{decisions, offload_for_row};
+use crate::pipeline::request::{decisions, is_large_row, offload_for_row};
 use crate::pipeline::state::approvals::{RequestName, SigningFailure};
 use crate::state::disk::commit;
 use crate::timings::timings;
@@ -16,6 +16,7 @@ use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{Action, NodeName, Refusal};
 use tally_ports::store::PendingApprovalRow;
 use tally_signer::approval::ApprovalState;
+use tally_signer::size;
 use tracing::Instrument as _;
 
 /// Maintains requests that wait for approvals: ends expired ones, reviews them after a bundle change, and signs
@@ -31,7 +32,22 @@ pub async fn maintain_pending(ctx: &Arc<SignContext>) {
         }
     };
     ctx.approvals().track_only(&rows.iter().map(name).collect::<Vec<_>>());
-    for row in &rows {
+    let (large, small): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_large_row);
+    maintain(ctx, &small).await;
+    // Decoding large requests must not delay the caller, which also sends the heartbeats.
+    if !large.is_empty()
+        && let Ok(review) = ctx.large_review.clone().try_lock_owned()
+    {
+        let ctx = ctx.clone();
+        tokio::spawn(async move {
+            maintain(&ctx, &large).await;
+            drop(review);
+        });
+    }
+}
+
+async fn maintain(ctx: &Arc<SignContext>, rows: &[PendingApprovalRow]) {
+    for row in rows {
         let outcome = if now() > row.expires_at.plus(CLOCK_TOLERANCE_MS) {
             decisions::log_expired(ctx, row).await
         } else if row.bundle != ctx.bundle().digest() {
@@ -126,7 +142,8 @@ fn lead_delay(ctx: &SignContext, decoded: &DecodedRequest, origin_node: &NodeNam
             let position_among_others =
                 holders.iter().filter(|holder| *holder != origin_node).position(|holder| holder == me);
             let rank = position_among_others.map_or(0, |position| position + usize::from(origin_is_holder));
-            Some(timings().takeover.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX)))
+            let turn = timings().takeover + size::extra_signing_time(sign_request.jobs().count());
+            Some(turn.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX)))
         }
     }
 }

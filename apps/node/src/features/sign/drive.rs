@@ -6,6 +6,7 @@
 
 mod exit;
 mod machine;
+mod priority;
 
 use super::pending_checks::{self, CheckMarker, SessionWithMarker};
 use super::stalls::OnStall;
@@ -14,7 +15,8 @@ use crate::features::backup;
 use crate::features::sign::SignContext;
 use crate::features::sign::sessions::{SessionHandle, SessionKey};
 use crate::net::cpu_burst::QueuedBurst;
-use crate::net::links::{PEER_MESSAGE_MAX_BYTES, Patience, rpc};
+use crate::net::large::LARGE_MESSAGE_MAX_BYTES;
+use crate::net::links::{Patience, rpc};
 use crate::net::wire::reply;
 use crate::pipeline::limits;
 use crate::randomness;
@@ -24,10 +26,10 @@ use crate::telemetry::metrics::names;
 use crate::telemetry::stages::StageTimer;
 use exit::AbortedSession;
 pub use machine::SessionMachine;
+use priority::{LOW_PRIORITY_MAX, at_low_priority};
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::Duration;
 use tally_domain::boot::SignedMessage;
 use tally_domain::{KeyName, NodeName, Reason, Refusal};
 use tally_mpc::{KeyShare, Presigned};
@@ -193,7 +195,8 @@ impl<M: SessionMachine> Driver<M> {
                 }
                 Action::RequestVotes { voters, envelope, approvals, body } => {
                     let request = limits::vote_request(&self.ctx, &envelope, &approvals, body);
-                    limits::request_votes(&self.ctx, &self.session_handle.inbox_sender, voters, &request);
+                    let (inbox, extra_time) = (&self.session_handle.inbox_sender, self.machine.extra_step_time());
+                    limits::request_votes(&self.ctx, inbox, voters, &request, extra_time);
                 }
                 Action::Seal(request) => {
                     let sealed = back_up_and_seal(&self.ctx, *request).await.map_err(SessionError::Own)?;
@@ -214,14 +217,15 @@ impl<M: SessionMachine> Driver<M> {
     }
 
     fn receive_deadline(&mut self) -> Instant {
-        let now = Instant::now();
-        match self.machine.stage_timeout() {
+        let now = Instant::now() + self.machine.extra_step_time();
+        let deadline = match self.machine.stage_timeout() {
             Some(longest) => *self.stage_deadline.get_or_insert(now + longest),
             None => {
                 self.stage_deadline = None;
                 now + M::SILENCE_TIMEOUT
             }
-        }
+        };
+        self.machine.time_max().map_or(deadline, |longest| deadline.min(self.started_at + longest))
     }
 
     /// Waits for the next message of a member or answer of a voter, until the stage's deadline.
@@ -237,6 +241,9 @@ impl<M: SessionMachine> Driver<M> {
                 peer = self.on_stall.wait(&self.ctx, stage, &missing) => Ok(Some(Inbound::Unreachable(peer))),
             };
             match inbound {
+                Ok(Some(Inbound::Message(from, bytes))) if bytes.len() > self.machine.message_max_bytes() => {
+                    return Err(SessionError::Violation { from, stage, what: "oversized message".into() });
+                }
                 Ok(Some(Inbound::Message(from, bytes))) => return Ok(OwnedEvent::Message(from, bytes)),
                 Ok(Some(Inbound::Vote(vote))) => return Ok(OwnedEvent::Vote(vote)),
                 Ok(Some(Inbound::NoVote(voter, refusal, found))) => {
@@ -339,28 +346,6 @@ impl<M: SessionMachine> Driver<M> {
     }
 }
 
-/// Maximum time for which a session runs at low priority. On a persistently busy machine, it would otherwise exceed its
-/// peers' silence timeout.
-const LOW_PRIORITY_MAX: Duration = Duration::from_secs(10);
-
-/// Niceness added for a low-priority turn, which then gets a third of the CPU time of each signing thread (sched(7)).
-/// With a tenth, a change of shares on a busy machine misses its deadline.
-const NICE_INCREMENT: i32 = 5;
-
-/// Runs `work` at low priority on a new thread. On Linux, niceness is per thread and cannot be lowered again
-/// (setpriority(2)).
-fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> std::thread::Result<T> {
-    let work = || {
-        // Where that is refused, the work runs at the usual priority.
-        let _ = rustix::process::nice(NICE_INCREMENT);
-        work()
-    };
-    std::thread::scope(|scope| match std::thread::Builder::new().name("session".into()).spawn_scoped(scope, work) {
-        Ok(thread) => thread.join(),
-        Err(error) => Err(Box::new(error) as _),
-    })
-}
-
 /// Delivers one message of a session about `key`, unless the peer is banned for that key before delivery completes.
 ///
 /// # Errors
@@ -373,7 +358,7 @@ pub async fn deliver(
     from: u8,
     message: Vec<u8>,
 ) -> Result<(), Refusal> {
-    if message.len() > PEER_MESSAGE_MAX_BYTES {
+    if message.len() > LARGE_MESSAGE_MAX_BYTES {
         return Err(Reason::Oversized.into());
     }
     let request = v1::DeliverRequest { session: session.to_vec(), from: u32::from(from), message, leaf: None };

@@ -5,6 +5,7 @@ mod lead;
 
 use super::drive::{SessionMachine as _, report_failure};
 use super::pending_checks::{CheckMarker, SessionWithMarker};
+use super::time_limit::TimeLimit;
 use crate::clock::now;
 use crate::features::bans;
 use crate::features::sign::SignContext;
@@ -40,11 +41,14 @@ use tally_signer::sign_session::SignSession;
 pub(super) struct NodeHost {
     ctx: Arc<SignContext>,
     pub(super) skipped: Arc<super::stalls::SkippedPeer>,
+    pub(super) time_limit: TimeLimit,
+    created_at: UnixMillis,
 }
 
 impl NodeHost {
+    /// Create the host for a peer's call when the call arrives.
     pub(super) fn new(ctx: &Arc<SignContext>) -> Self {
-        Self { ctx: ctx.clone(), skipped: Arc::default() }
+        Self { ctx: ctx.clone(), skipped: Arc::default(), time_limit: TimeLimit::default(), created_at: now() }
     }
 
     fn summary(&self, permit: &Permit) -> String {
@@ -62,6 +66,10 @@ impl Host for NodeHost {
 
     fn now(&self) -> UnixMillis {
         now()
+    }
+
+    fn received_at(&self) -> UnixMillis {
+        self.created_at
     }
 
     fn rng(&self) -> impl Rng {

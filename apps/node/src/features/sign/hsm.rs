@@ -1,5 +1,6 @@
 //! Signs with a key in this node's own HSM.
 
+use super::time_limit::TimeLimit;
 use crate::clock::now;
 use crate::features::sign::SignContext;
 use crate::net::wire::reply;
@@ -20,17 +21,19 @@ use tally_signer::request::ClearedPermit;
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node's HSM has the key: this node then logs nothing.
-pub async fn sign(
+pub(super) async fn sign(
     ctx: &Arc<SignContext>,
     verified: VerifiedIntent,
     origin: IntentSender,
     entry: HsmKeyEntry,
     jwt_signing_input: &[u8],
+    time_limit: &TimeLimit,
 ) -> Result<Vec<u8>, Refusal> {
     let admit = |ctx: &SignContext, verified, _: Option<&[u8]>| {
         let key = (&*entry.record, entry.state());
         let permit =
             admit_at_home(verified, jwt_signing_input, key, ctx.name(), &ctx.freezes.ledger(), &ctx.bundle(), now())?;
+        time_limit.extend(permit.operation().jobs().count());
         Ok((permit, SignInHsm))
     };
     pipeline::run(ctx, Request { ctx: ctx.pipeline.clone(), verified, origin }, admit).await

@@ -22,6 +22,7 @@ use tally_audit::event::IntentSender;
 use tally_domain::{Attempt, Digest, Epoch, NodeName, Refusal, Reservations};
 use tally_proto::v1;
 use tally_signer::direct::PartialExchange;
+use tally_signer::host::Host as _;
 use tally_signer::member::{self, ExchangedPartial, JoinedSession, Proposal, ProposalResponse, VoteOutcome};
 use tracing::Instrument as _;
 
@@ -34,6 +35,7 @@ pub async fn propose_sign(
     leader: NodeName,
     request: v1::ProposeSignRequest,
 ) -> Result<v1::ProposeSignResponse, Refusal> {
+    let host = NodeHost::new(ctx);
     ctx.check_signer()?;
     bundle::leader_bundle::check(&ctx.bundles, &leader, &request.bundle_digest).await?;
     let attempt = Attempt(request.attempt);
@@ -53,7 +55,7 @@ pub async fn propose_sign(
         pooled_presignature: messages::presigned_from_proto(ctx, &leader, &request.presignature, request.offer)?,
     };
     let mut response = v1::ProposeSignResponse::default();
-    match offload(ctx, verified.intent(), member::join(&NodeHost::new(ctx), leader, &verified, &proposal)).await? {
+    match offload(ctx, verified.intent(), member::join(&host, leader, &verified, &proposal)).await? {
         ProposalResponse::Joined(joined) => drop(tokio::spawn(participate(ctx.clone(), joined).in_current_span())),
         ProposalResponse::Signed(reply) => {
             (response.offer, response.partial) = (Some(messages::offer_to_proto(&reply.offer)), reply.partial);
@@ -123,16 +125,16 @@ pub async fn vote(
     leader: NodeName,
     request: v1::VoteRequest,
 ) -> Result<v1::VoteResponse, Refusal> {
+    let host = NodeHost::new(ctx);
     ctx.check_same_bundle(&leader, &request.bundle_digest)?;
     let approvals = wire::envelopes_from_proto(request.approvals);
     let verified = request::verify_forwarded(ctx, request.intent, &IntentSender::Peer(leader.clone()))
         .await?
         .with_approvals(approvals);
     tracing::Span::current().record("request", verified.intent().request_id.to_string());
-    let host = NodeHost::new(ctx);
     let vote_request = member::begin_vote(&host, &verified, &request.vote)?;
     if vote_request.body.home().is_some() {
-        let vote = limits::home::vote(ctx, &leader, &verified, &vote_request.body, request.told);
+        let vote = limits::home::vote(ctx, &leader, &verified, &vote_request.body, request.told, host.received_at());
         return offload(ctx, verified.intent(), vote).await;
     }
     epochs::catch_up_if_signers_differ(&ctx.shares, &leader, &verified.intent().key, &vote_request.body.signers).await;

@@ -3,10 +3,10 @@
 
 use super::multiplexer::{LogPositions, QueuedCall, Stream};
 use super::rpc::{self, Method, PeerMessage as _};
-use super::{CALL_TIMEOUT, Link, PeerClient, Peers, time_left};
-use crate::net::deadline;
+use super::{CALL_TIMEOUT, Link, PEER_MESSAGE_MAX_BYTES, PeerClient, Peers, call_timeout, time_left};
 use crate::net::stall::{self, Delay};
 use crate::net::wire::reply;
+use crate::net::{deadline, large};
 use crate::telemetry::traces;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -95,7 +95,7 @@ impl Peers {
                 return Err(unreachable());
             }
         };
-        let caller_deadline_first = left < CALL_TIMEOUT;
+        let caller_deadline_first = left < call_timeout();
         match outcome {
             Ok(Ok(response)) => {
                 self.update_status(peer, |s| s.reachable = true);
@@ -188,5 +188,9 @@ fn unary<M: Method>(
     if let Some(leaf) = request.leaf() {
         *leaf = positions.own();
     }
-    M::unary(link.client(), stall::request(request, failover)).boxed()
+    let mut request = stall::request(request, failover);
+    if request.get_ref().encoded_len() > PEER_MESSAGE_MAX_BYTES {
+        large::mark(&mut request);
+    }
+    M::unary(link.client(), request).boxed()
 }

@@ -6,7 +6,8 @@
 //! INVARIANT: a message's log position is read after its calls were queued, so it covers the entries behind them.
 //! The position in a response is recorded before any of its replies is handed out.
 
-use super::{CALL_TIMEOUT, PEER_MESSAGE_MAX_BYTES};
+use super::CALL_TIMEOUT;
+use crate::net::large::LARGE_MESSAGE_MAX_BYTES;
 use futures_util::stream::{BoxStream, unfold};
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -27,7 +28,7 @@ pub const BATCH_CALLS_MAX: usize = 64;
 
 /// Maximum size of a message's calls or replies, unless there is only one. A larger request is sent as a unary call, so
 /// that it does not delay the small ones behind it.
-const BATCH_BYTES_MAX: usize = 64 * 1024;
+pub const BATCH_BYTES_MAX: usize = 64 * 1024;
 
 /// Maximum calls that wait to be sent. They accumulate only if the peer does not read.
 const QUEUE_MAX: usize = 1_024;
@@ -210,7 +211,7 @@ impl Stream {
             let message = stream.next_message(&*positions).await?;
             Some((message, (stream, positions)))
         });
-        let mut client = PeerServiceClient::new(channel).max_decoding_message_size(PEER_MESSAGE_MAX_BYTES);
+        let mut client = PeerServiceClient::new(channel).max_decoding_message_size(LARGE_MESSAGE_MAX_BYTES);
         let mut responses = client.multiplex(Requests(Box::pin(requests))).await?.into_inner();
         self.advance(Phase::Open);
         while let Some(v1::MultiplexResponse { replies, leaf, closing }) = responses.message().await? {

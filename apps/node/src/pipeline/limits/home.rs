@@ -24,7 +24,7 @@ use tally_domain::reason::Cause;
 use tally_domain::token::DomainState;
 use tally_domain::vote::VoteBody;
 use tally_domain::wrap::WrapKind;
-use tally_domain::{Action, Attempt, KekNumber, NodeName, Reason, Refusal};
+use tally_domain::{Action, Attempt, KekNumber, NodeName, Reason, Refusal, UnixMillis};
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::approval::unless_rejected;
@@ -34,6 +34,7 @@ use tally_signer::hsm_sign::admit_hsm_sign;
 use tally_signer::reservations::{
     BucketConflict, BudgetSearch, Clearance, HomeBallot, HomeReservation, HomeWork, Partition,
 };
+use tally_signer::size;
 use tally_signer::tokens::{self, DomainView, admit_token};
 use tally_signer::veto::while_bundle_active;
 use tally_signer::wrap::{FactsFromHome, admit_wrap_as_voter, describe};
@@ -198,7 +199,7 @@ async fn collect_votes(
     let voters = ballot.missing_voters();
     let (fenced, eligible): (Vec<_>, Vec<_>) = voters.into_iter().partition(|v| ctx.peers.status(v).fenced);
     let (sender, mut inbox) = mpsc::channel(eligible.len().max(1));
-    limits::request_votes(ctx, &sender, eligible, &request);
+    limits::request_votes(ctx, &sender, eligible, &request, size::extra_step_time(verified.intent()));
     // From here on only the asking tasks hold the channel: it closes when all voters have answered.
     drop(sender);
     let mut refused = Refusals::default();
@@ -293,10 +294,11 @@ pub async fn vote(
     verified: &VerifiedIntent,
     proposed: &VoteBody,
     home_facts: Option<v1::ToldByHome>,
+    received_at: UnixMillis,
 ) -> Result<v1::VoteResponse, Refusal> {
     let origin = IntentSender::Peer(home.clone());
     let admitted = admitted(ctx, verified, home_facts)
-        .and_then(|(work, summary)| Ok((work.check_vote_request(proposed, home, now())?, work, summary)));
+        .and_then(|(work, summary)| Ok((work.check_vote_request(proposed, home, received_at)?, work, summary)));
     let (reservation, work, summary) = match admitted {
         Ok(admitted) => admitted,
         Err(refusal) => return Err(decisions::log_refusal(ctx, verified, origin, refusal).await),

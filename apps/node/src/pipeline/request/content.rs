@@ -14,7 +14,8 @@ use std::sync::Arc;
 use tally_audit::event::{CONTENT_CHUNK_BYTES, Event, EventBody, IntentSender};
 use tally_domain::detached::{ContentId, ContentRef};
 use tally_domain::dsse::Envelope;
-use tally_domain::{ClientId, Digest, Edition, Intent, NodeName, Reason, Refusal};
+use tally_domain::transaction::TransactionContent;
+use tally_domain::{ClientId, Digest, Edition, ExactAction, Intent, NodeName, Reason, Refusal};
 use tally_ports::store::{Write, WriteBatch};
 use tally_proto::v1;
 use tally_signer::admit::{self, VerifiedIntent};
@@ -30,7 +31,7 @@ const CONCURRENT_FETCHES: usize = 8;
 /// sure that it is in the audit log.
 ///
 /// # Errors
-/// As [`admit::verify_intent`]; `CONTENT_MISSING`, `OVERSIZED`, `SIGNERS`, `STORAGE`, `TAMPERED`.
+/// As [`admit::verify_intent`]; `CONTENT_MISSING`, `MALFORMED`, `OVERSIZED`, `SIGNERS`, `STORAGE`, `TAMPERED`.
 pub async fn verify_with_content(
     ctx: &Arc<Pipeline>,
     envelope: impl Into<Arc<Envelope>>,
@@ -65,11 +66,27 @@ async fn attach(
             // told that the node has it.
             _ => {
                 let content = ctx.contents.uploaded(id).map_or_else(|| read_verified(ctx, content_ref, id), Ok)?;
+                check_detachable(verified.intent(), &content)?;
                 append_to_log(ctx, id, content).await?;
             }
         }
     }
-    verified.with_content(read(ctx, content_ref, id)?).map_err(|_| Reason::Tampered.into())
+    let attached = verified.with_content(read(ctx, content_ref, id)?);
+    // Content that has the signed hash is intact, and the client is at fault.
+    attached.or_else(|_| read_verified(ctx, content_ref, id).and_then(|_| Err(not_detachable())))
+}
+
+/// Keeps content that no key can sign out of the audit log. It has not been searched for card numbers.
+fn check_detachable(intent: &Intent, content: &[u8]) -> Result<(), Refusal> {
+    let is_other_action =
+        intent.kind == ExactAction::KIND && TransactionContent::from_intent_content(content).is_none();
+    if is_other_action { Err(not_detachable()) } else { Ok(()) }
+}
+
+fn not_detachable() -> Refusal {
+    let detail =
+        "the uploaded content is not a valid `sign_transaction`; any other exact action must fit into its intent";
+    Refusal::malformed("content").with("detail", detail)
 }
 
 /// Whether the content is in the part of the audit log that the store still has.
@@ -101,12 +118,12 @@ fn has_other_home(ctx: &Pipeline, intent: &Intent) -> bool {
 /// missing. Uses the content that `sender` uploaded, from memory or from the log.
 ///
 /// # Errors
-/// `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
+/// `CONTENT_MISSING`, `MALFORMED`, `STORAGE`, `TAMPERED`.
 pub fn intent_with_content(ctx: &Pipeline, intent: &Intent, sender: &ClientId) -> Result<Option<Intent>, Refusal> {
     let Some(content_ref) = intent.detached.filter(|_| intent.content.is_empty()) else { return Ok(None) };
     let id = content_ref.id(&intent.tenant, sender);
-    let content = ctx.contents.uploaded(id).map_or_else(|| read(ctx, content_ref, id), Ok)?;
-    intent.clone().attach(content).map(Some).map_err(|_| Reason::Tampered.into())
+    let content = ctx.contents.uploaded(id).map_or_else(|| read_verified(ctx, content_ref, id), Ok)?;
+    intent.clone().attach(content).map(Some).map_err(|_| not_detachable())
 }
 
 /// Answers a peer that fetches a content.

@@ -9,6 +9,7 @@ use std::task::Poll;
 use tally_domain::Intent;
 use tally_domain::dsse::Envelope;
 use tally_ports::store::PendingApprovalRow;
+use tally_signer::size;
 use tokio::sync::Semaphore;
 use tokio::task::block_in_place;
 
@@ -17,9 +18,9 @@ tokio::task_local! {
     static HAS_PERMIT: ();
 }
 
-/// Runs `work`, offloading it if the request has detached content.
+/// Runs `work`, offloading it if the request is large.
 pub fn offload<W: Future>(ctx: &Pipeline, intent: &Intent, work: W) -> impl Future<Output = W::Output> {
-    offload_if(ctx, intent.detached.is_some(), work)
+    offload_if(ctx, size::is_large(intent), work)
 }
 
 /// Like [`offload`], for a request that is pending approval.
@@ -28,9 +29,14 @@ pub fn offload_for_row<W: Future>(
     row: &PendingApprovalRow,
     work: W,
 ) -> impl Future<Output = W::Output> {
+    offload_if(ctx, is_large_row(row), work)
+}
+
+/// Whether a request that is pending approval is large.
+pub fn is_large_row(row: &PendingApprovalRow) -> bool {
     let intent =
         Envelope::decode(row.intent.as_slice()).ok().and_then(|envelope| Intent::read_unverified(&envelope).ok());
-    offload_if(ctx, intent.is_some_and(|intent| intent.detached.is_some()), work)
+    intent.is_some_and(|intent| size::is_large(&intent))
 }
 
 /// Runs `work`, offloading it if `is_large`.

@@ -9,6 +9,7 @@ use prost::Message as _;
 use tally_domain::{Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::result::SignResult;
+use tally_signer::size;
 
 /// Expands a stored signing result into the full response.
 ///
@@ -21,7 +22,8 @@ pub async fn full_result(ctx: &Pipeline, stored: &[u8]) -> Result<v1::SignRespon
     }
     let result = SignResult::decode(stored).map_err(|_| Reason::Tampered)?;
     let source = result.source.as_ref().ok_or(Reason::Tampered)?;
-    let assembled = offload_if(ctx, source.detached().is_some(), async {
+    let is_large = source.detached().is_some() || size::is_long(result.signatures.len());
+    let assembled = offload_if(ctx, is_large, async {
         match source.detached() {
             Some((content_ref, id)) => result.assemble(&content::read_verified(ctx, content_ref, id)?),
             None => result.assemble(&source.content),

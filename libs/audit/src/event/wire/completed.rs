@@ -4,7 +4,7 @@
 use super::fields::{parse_digest, parse_key, parse_request_id, parse_tenant};
 use crate::event::{BadLogEntry, EventBody, LoggedSignature};
 use crate::schema::{CompletedBody, SignatureBody};
-use tally_domain::signatures::SIGNATURES_MAX;
+use tally_domain::signatures::SWEEP_SIGNATURES_MAX;
 use tally_domain::{DerivationPath, Digest, KeyName, RequestId, Tenant};
 
 impl CompletedBody {
@@ -39,7 +39,7 @@ impl TryFrom<CompletedBody> for EventBody {
 
     fn try_from(body: CompletedBody) -> Result<Self, BadLogEntry> {
         let CompletedBody { path, signature, public_key, to_sign, additional, .. } = body;
-        if additional.len() >= SIGNATURES_MAX {
+        if additional.len() >= SWEEP_SIGNATURES_MAX {
             return Err(BadLogEntry::Field("signatures"));
         }
         let read = |SignatureBody { path, signature, public_key, to_sign }| {

@@ -11,9 +11,10 @@ use super::{PeerApi, Transport, peer, unfenced_peer};
 use crate::api::grpc::refused;
 use crate::lifecycle::stop_requested;
 use crate::net::caller::Caller;
+use crate::net::large::LARGE_MESSAGE_MAX_BYTES;
+use crate::net::links::CALL_TIMEOUT;
 use crate::net::links::multiplexer::{BATCH_CALLS_MAX, LogPositions as _, take_batch};
 use crate::net::links::rpc::{self, Method as _, PeerMessage};
-use crate::net::links::{CALL_TIMEOUT, PEER_MESSAGE_MAX_BYTES};
 use crate::net::wire::reply::status;
 use crate::net::{call_metrics, deadline, stall};
 use crate::node::Node;
@@ -33,7 +34,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use tracing::Instrument as _;
 
 /// Largest response to one call. The rest of a message is for the log position and the framing.
-const RESPONSE_MAX_BYTES: usize = PEER_MESSAGE_MAX_BYTES - 4 * 1024;
+const RESPONSE_MAX_BYTES: usize = LARGE_MESSAGE_MAX_BYTES - 4 * 1024;
 
 /// The responses of one stream.
 pub type Responses = BoxStream<'static, Result<v1::MultiplexResponse, Status>>;

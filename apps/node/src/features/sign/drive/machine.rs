@@ -2,6 +2,9 @@
 //!
 //! A turn is one call of `handle`. The driver, in `drive`, performs the actions that it returns.
 
+use crate::net::deadline::CALL_MAX;
+use crate::net::large::LARGE_MESSAGE_MAX_BYTES;
+use crate::net::links::PEER_MESSAGE_MAX_BYTES;
 use rand::rngs::StdRng;
 use std::time::Duration;
 use tally_domain::{NodeName, Scheme, UnixMillis};
@@ -34,6 +37,21 @@ pub trait SessionMachine: Send + 'static {
     /// Longest time for the whole present stage, however many messages arrive meanwhile; `None` if only silence counts.
     fn stage_timeout(&self) -> Option<Duration> {
         None
+    }
+
+    /// The time that is added to each timeout, because the request is large.
+    fn extra_step_time(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Longest time for the whole session; `None` if its few rounds bound it.
+    fn time_max(&self) -> Option<Duration> {
+        None
+    }
+
+    /// The largest message that the session takes, and so may keep for a later stage.
+    fn message_max_bytes(&self) -> usize {
+        PEER_MESSAGE_MAX_BYTES
     }
 
     /// Handles an event and returns the actions that follow.
@@ -69,6 +87,19 @@ impl SessionMachine for SignSession {
 
     fn is_cheap(&self) -> bool {
         Self::is_cheap(self)
+    }
+
+    fn extra_step_time(&self) -> Duration {
+        Self::extra_step_time(self)
+    }
+
+    /// No honest leader waits longer. Another one could hold the request for hours, by sending each round just in time.
+    fn time_max(&self) -> Option<Duration> {
+        Some(CALL_MAX + self.extra_signing_time())
+    }
+
+    fn message_max_bytes(&self) -> usize {
+        if self.needs_large_messages() { LARGE_MESSAGE_MAX_BYTES } else { PEER_MESSAGE_MAX_BYTES }
     }
 
     fn stage_timeout(&self) -> Option<Duration> {

@@ -9,7 +9,7 @@ use crate::features::sign::pending_checks::SessionWithMarker;
 use crate::features::sign::stalls::OnStall;
 use crate::net::links::{Patience, rpc};
 use crate::net::stall::{self, Delay};
-use crate::net::wire;
+use crate::net::{large, wire};
 use crate::pipeline::request::decisions;
 use crate::pipeline::state::inflight::InflightGuard;
 use crate::pipeline::state::last_signed::SigningRole;
@@ -35,6 +35,7 @@ use tally_signer::reservations::BudgetSearch;
 use tally_signer::result::SignResult;
 use tally_signer::session::{FailedSession, SessionError};
 use tally_signer::sign_session::{SignInputs, SignSession};
+use tally_signer::size;
 use tracing::Instrument as _;
 
 impl LeaderHost for NodeHost {
@@ -55,7 +56,9 @@ impl LeaderHost for NodeHost {
         admit: impl Fn(VerifiedIntent) -> Result<Permit, Refusal>,
     ) -> Result<Permit, Refusal> {
         match approval::decide_with_approvals(&self.ctx, verified, admit).await {
-            Ok(permit) => Ok(permit),
+            Ok(permit) => {
+                self.time_limit.admit(&self.ctx.long_requests, permit.subject().jobs().count()).map(|()| permit)
+            }
             Err(refusal) => Err(approval::queue_or_refuse(&self.ctx, verified, origin.clone(), refusal).await),
         }
     }
@@ -121,7 +124,8 @@ impl LeaderHost for NodeHost {
         join_all(peers.iter().map(|peer| async move {
             let request = v1::RecoverRequest { intent: Some(wire::envelope_to_proto(verified.envelope())), epoch };
             let request = stall::request(request, self.skipped.allows(peer));
-            let response = self.ctx.peers.call_with_probe(peer, |mut p| async move { p.recover(request).await }).await;
+            let call = self.ctx.peers.call_with_probe(peer, |mut p| async move { p.recover(request).await });
+            let response = large::with_extra_time(size::extra_step_time(verified.intent()), call).await;
             if is_stalled(&response) {
                 self.skipped.record(peer);
             }
@@ -141,7 +145,8 @@ impl LeaderHost for NodeHost {
         join_all(peers.iter().map(|peer| async move {
             let request = messages::proposal_to_proto(permit, proposal);
             let patience = Patience::probing(self.skipped.can_replace(&self.ctx, permit, peer));
-            let response = self.ctx.call_peer::<rpc::ProposeSign>(peer, request, patience).await;
+            let call = self.ctx.call_peer::<rpc::ProposeSign>(peer, request, patience);
+            let response = large::with_extra_time(size::extra_step_time(permit.subject().intent()), call).await;
             if is_stalled(&response) {
                 self.skipped.record(peer);
             }
