@@ -43,6 +43,7 @@ mod mutator;
 mod paired;
 mod payment;
 mod proofs;
+mod psbts;
 mod reserves;
 mod responses;
 mod rounds;

@@ -198,7 +198,7 @@ pub const TARGETS: [Target; 56] = [
     Target { name: "payment", run: payment::file, examples: payment::files, dictionary: payment::DICTIONARY },
     Target { name: "agent", run: agent::call, examples: agent::calls, dictionary: agent::DICTIONARY },
     Target { name: "jwt", run: jwts::token, examples: jwts::tokens, dictionary: jwts::DICTIONARY },
-    Target { name: "psbt", run: wallets::psbt, examples: wallets::psbts, dictionary: &[] },
+    Target { name: "psbt", run: crate::psbts::psbt, examples: crate::psbts::psbts, dictionary: &[] },
     Target { name: "solana", run: wallets::transaction, examples: wallets::transactions, dictionary: &[] },
     Target { name: "frame", run: frames::stream, examples: frames::streams, dictionary: &[] },
     Target { name: "frame-body", run: frames::body, examples: frames::bodies, dictionary: &[] },
