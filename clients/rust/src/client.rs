@@ -15,7 +15,7 @@ use crate::params::{RequestParams, SignedIntent};
 use crate::profile::Profile;
 use crate::response::{self, BadField, Child, CreatedKey, KeyInfo, NodeInfo, RequestInfo, RequestPage, Signed};
 use crate::retry::{ATTEMPTS_MAX, RetryPlan};
-use crate::timeouts::{CREATE_KEY, READ, SIGN, Timeouts};
+use crate::timeouts::{CREATE_KEY, READ, Timeouts};
 use crate::witnesses::Witnesses;
 use std::sync::Arc;
 use tally_domain::{DerivationPath, ExactReason, KeyName, Reason, RequestId};
@@ -164,12 +164,12 @@ impl Client {
         let request = v1::SignRequest { intent: Some(intent.to_wire()), ..Default::default() };
         let send = |c, r: v1::SignRequest| async move {
             upload(&c, intent.intent()).await?;
-            SigningServiceClient::new(c).sign(r).await
+            SigningServiceClient::new(c).max_decoding_message_size(SUMMARY_MAX_BYTES).sign(r).await
         };
         let key = &intent.intent().key;
-        let signers = self.signers();
+        let (signers, timeouts) = (self.signers(), Timeouts::for_signing(intent.intent()));
         let (signed, endpoint) =
-            signers.call_from(signers.cached_home_index(key), SIGN, request, send, response::signed).await?;
+            signers.call_from(signers.cached_home_index(key), timeouts, request, send, response::signed).await?;
         if signed.home.is_some() {
             self.homes.insert(key, &endpoint);
         }
@@ -265,7 +265,9 @@ impl Client {
     pub async fn requests(&self, limit: u32, page: Option<&str>) -> Result<RequestPage, ClientError> {
         let page_token = page.unwrap_or_default().to_owned();
         let request = v1::ListRequestsRequest { tenant: self.tenant(), page_size: limit, page_token };
-        let send = |c, r: v1::ListRequestsRequest| async move { SigningServiceClient::new(c).list_requests(r).await };
+        let send = |c, r: v1::ListRequestsRequest| async move {
+            SigningServiceClient::new(c).max_decoding_message_size(SUMMARY_MAX_BYTES).list_requests(r).await
+        };
         self.call(READ, request, send, response::page).await
     }
 

@@ -8,7 +8,7 @@ use tally_proto::v1::content_service_client::ContentServiceClient;
 use tonic::{Code, Status};
 
 /// Maximum size of a response that contains approval text. The text has a line for each transfer of a payment file,
-/// with the payee's name from both the file and the policy.
+/// with the payee's name from both the file and the policy. It also fits the largest signed PSBT.
 pub(crate) const SUMMARY_MAX_BYTES: usize = 3 * CONTENT_MAX_BYTES;
 
 /// Sends the part of the intent's detached content that the node does not have.

@@ -2,6 +2,7 @@
 
 mod draft;
 mod signed;
+mod transaction;
 
 pub use draft::Draft;
 pub use signed::SignedIntent;

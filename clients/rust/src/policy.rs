@@ -14,7 +14,7 @@ use crate::response::{
 };
 use crate::timeouts::{QUORUM_CALL, READ, SIGN, Timeouts};
 use std::time::Duration;
-use tally_domain::{RequestId, UnixMillis};
+use tally_domain::{Action, RequestId, UnixMillis};
 use tally_proto::v1;
 use tally_proto::v1::policy_service_client::PolicyServiceClient;
 use tally_proto::v1::replay_response::Part;
@@ -128,7 +128,8 @@ impl Client {
             upload(&c, intent.intent()).await?;
             service(c).max_decoding_message_size(SUMMARY_MAX_BYTES).simulate(r).await
         };
-        let timeouts = if intent.intent().detached.is_some() || !request.draft.is_empty() { SIGN } else { READ };
+        // Even content that fits into an intent can have hundreds of payments and addresses to derive.
+        let timeouts = if intent.intent().action == Action::Sign || !request.draft.is_empty() { SIGN } else { READ };
         self.call(timeouts, request, send, |r: v1::SimulateResponse| response::evaluation(r.judgement)).await
     }
 

@@ -5,7 +5,8 @@ use tally_domain::spki::ethereum_signature;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::vote::QuorumCertificate;
 use tally_domain::{
-    ClientId, DerivationPath, Digest, KeyName, NodeName, Reason, RequestId, Tenant, UnixMillis, WalletKind,
+    ClientId, DerivationPath, Digest, KeyName, NodeName, Reason, RequestId, Tenant, UnixMillis, WalletFormat,
+    WalletKind,
 };
 use tally_proto::v1;
 
@@ -39,9 +40,9 @@ pub struct Signed {
     pub signatures: Vec<ListedSignature>,
     /// The type of `signed_payload` for Bitcoin and Solana: a PSBT or transaction with this key's signatures, a BIP-322
     /// witness, or a signature followed by its off-chain message. Lists of requests omit the payload and
-    /// `final_transaction`.
+    /// `final_transaction`. It is `None` for Tron, whose format only [`Signed::exact_format`] names.
     pub format: Option<WalletKind>,
-    /// The Bitcoin or Solana transaction, ready to send. Empty while other parties still have to sign.
+    /// The Bitcoin, Solana or Tron transaction, ready to send. Empty while other parties still have to sign.
     pub final_transaction: Vec<u8>,
     /// The transaction ID, as block explorers display it.
     pub transaction_id: Option<String>,
@@ -68,7 +69,23 @@ impl Signed {
     /// [`Signed::signed_payload`] instead.
     pub fn ethereum_signature(&self) -> Option<[u8; 65]> {
         let whole = || ethereum_signature(&self.public_key, &self.signature, self.recovery_id.into());
-        (self.signed_payload.is_empty() && self.format.is_none()).then(whole).flatten()
+        (self.signed_payload.is_empty() && self.exact_format().is_none()).then(whole).flatten()
+    }
+
+    /// The name of the format of `signed_payload`, including one that [`Signed::format`] has no variant for:
+    /// `tron-transaction`. Returns `None` for an EVM transaction, and for content without a signed payload.
+    pub fn exact_format(&self) -> Option<&'static str> {
+        // This type cannot get a field for the name. Only on Tron is the transaction ID the signed digest itself.
+        let is_tron = || self.transaction_id.as_ref().is_some_and(|id| *id == hex::encode(&self.signed_bytes));
+        let tron = || is_tron().then(|| WalletFormat::TronTransaction.spec().name);
+        self.format.map(WalletKind::as_str).or_else(tron)
+    }
+
+    /// Returns the signature of a Tron transaction as r, s and v (27 or 28). Its hex form goes into the list `signature`
+    /// of the transaction's JSON. Returns `None` for any other content.
+    pub fn tron_signature(&self) -> Option<[u8; 65]> {
+        let is_tron = self.exact_format() == Some(WalletFormat::TronTransaction.spec().name);
+        is_tron.then(|| ethereum_signature(&self.public_key, &self.signature, self.recovery_id.into())).flatten()
     }
 }
 
