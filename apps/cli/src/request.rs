@@ -215,7 +215,7 @@ fn detailed_text(r: &RequestInfo, details: Option<&RequestDetails>) -> String {
     }
     if let RequestState::Completed(Some(signed)) = &r.state {
         lines.push(field("rule", &signed.rule));
-        if let Some(kind) = signed.format {
+        if let Some(kind) = crate::sign::wallet::format_of(signed) {
             lines.extend(crate::sign::wallet::lines(kind, signed, false));
             return lines.join("\n");
         }

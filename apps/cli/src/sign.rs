@@ -6,6 +6,7 @@ mod digests;
 mod encoded;
 pub mod jwt;
 mod payment;
+mod tron;
 pub mod wallet;
 
 pub use content::Content;
@@ -19,14 +20,14 @@ use std::path::{Path, PathBuf};
 use tally_chains::bitcoin::AddressType;
 use tally_cli_support::crosscheck::{self, Verification};
 use tally_cli_support::input;
-use tally_cli_support::output::{CommandOutput, field};
+use tally_cli_support::output::{CommandOutput, Progress, field};
 use tally_cli_support::profile::ProfileArg;
 use tally_cli_support::proof::{ProofFiles, ProofWait};
 use tally_cli_support::{disk, output::UsageError};
 use tally_client::{Client, RequestParams, Signed, SignedIntent};
 use tally_domain::text::strip_bom;
-use tally_domain::{ContentKind, DerivationPath, KeyName, PayloadKind, RequestId};
-use wallet::{SignInput, WalletOptions};
+use tally_domain::{DerivationPath, Intent, KeyName, PayloadKind, RequestId, WalletFormat};
+use wallet::{Form, SignInput, WalletOptions};
 
 /// `tally sign`
 #[derive(Debug, clap::Args)]
@@ -44,7 +45,7 @@ pub struct Sign {
     address_type: Option<AddressType>,
     #[command(flatten)]
     sources: RiskProviderArgs,
-    /// Write the signed PSBT or Solana transaction to this new file, in the same encoding as the input.
+    /// Write the signed PSBT, Solana transaction or Tron transaction to this new file, in the same form as the input.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// The derivation path of a child key, such as m/0/7. The path m is the key itself.
@@ -91,13 +92,14 @@ impl Sign {
         if let Some(out) = &self.out {
             let is_distinct = proof.as_ref().is_none_or(|proof| !proof.uses(out));
             anyhow::ensure!(is_distinct, UsageError("--out and --proof must name different files".into()));
-            let has_file = self.content.psbt.is_some() || self.content.solana_tx.is_some();
-            anyhow::ensure!(has_file, UsageError("--out is for --psbt and --solana-tx".into()));
+            let has_file =
+                [&self.content.psbt, &self.content.solana_tx, &self.content.tron_tx].iter().any(|file| file.is_some());
+            anyhow::ensure!(has_file, UsageError("--out is for --psbt, --solana-tx and --tron-tx".into()));
             disk::must_be_new(out)?;
         }
         let id = self.request_id.map_or_else(|| client.new_request_id(), Ok)?;
         let unsigned = self.jwt_options.read(&client, &self.key, self.content.jwt.as_deref(), (id, &store)).await?;
-        let SignInput { params, encoding, mut notes } =
+        let SignInput { params, form, mut notes } =
             self.content.to_params(&client, self.key, self.path, &self.hints, unsigned.as_ref()).await?;
         let params = self.valid_for.into_iter().fold(params, RequestParams::valid_for);
         let prepared =
@@ -109,37 +111,50 @@ impl Sign {
             let output = jwt::render(id, unsigned, &token);
             return Ok(with_proof(output, proof, &client, &prepared.intent, token.signed()).await);
         }
+        let progress = Progress::start("signing", None);
         let signed = store.finish(&prepared, client.sign(&prepared.intent).await)?;
+        drop(progress);
         let intent = prepared.intent;
         let verified = crosscheck::verify(intent.intent(), &signed)?;
-        if let Some(out) = &self.out {
-            let save_result = disk::create(out, encoding.write(&signed.signed_payload), disk::Mode::Public);
-            save_result.with_context(|| {
-                format!(
-                    "cannot save the payload, but it is signed; to retrieve it, run the \
-                 command again with --request-id {}",
-                    intent.request_id()
-                )
-            })?;
-        }
-        let kind = intent.intent().payload_kind()?;
-        notes.extend(invisible_byte_notes(kind, intent.intent().payload()).into_iter().map(String::from));
-        if (is_bip137 || intent.intent().kind == ContentKind::BitcoinMessage)
-            && intent.intent().path.is_root()
-            && signed.home.is_none()
-        {
-            notes.push(
-                "wallets do not use the root key's address; to prove control of a receiving address, pass --path m/0/0"
-                    .into(),
-            );
-        }
+        self.out.iter().try_for_each(|out| save(out, &form, &signed, id))?;
+        notes.extend(content_notes(&client, intent.intent(), &signed).await?);
         let mut output = render(&intent, &signed, &verified, &notes, self.out.as_deref())?;
+        if let Form::Tron(file) = &form {
+            output = output.with_members(json!({ "transaction": file.signed_json(&signed.final_transaction)? }));
+        }
         if is_bip137 {
             let address_type = self.address_type.unwrap_or(AddressType::P2wpkh);
             output = output.with_part("bip137", bip137::render(intent.intent(), &signed, address_type)?);
         }
         Ok(with_proof(output, proof, &client, &intent, &signed).await)
     }
+}
+
+fn save(out: &Path, form: &Form, signed: &Signed, id: RequestId) -> anyhow::Result<()> {
+    form.write(&signed.signed_payload).and_then(|content| disk::create(out, content, disk::Mode::Public)).with_context(|| {
+        format!("cannot save the payload, but it is signed; to retrieve it, run the command again with --request-id {id}")
+    })
+}
+
+/// Returns what the user should know about the signed content.
+async fn content_notes(client: &Client, intent: &Intent, signed: &Signed) -> anyhow::Result<Vec<String>> {
+    let kind = intent.payload_kind()?;
+    let mut notes: Vec<_> = invisible_byte_notes(kind, intent.payload()).into_iter().map(String::from).collect();
+    let is_address_proof =
+        matches!(kind, PayloadKind::Bip137Message | PayloadKind::Wallet(WalletFormat::BitcoinMessage));
+    if is_address_proof && intent.path.is_root() && signed.home.is_none() {
+        notes.push(
+            "wallets do not use the root key's address; to prove control of a receiving address, pass --path m/0/0"
+                .into(),
+        );
+    }
+    // The PSBT is signed by now, so a failure to fetch the key must not hide it.
+    if kind == PayloadKind::Wallet(WalletFormat::Psbt)
+        && let Ok(key) = client.key(&intent.key).await
+    {
+        notes.extend(tally_cli_support::wallet::psbt_hints(&key, intent));
+    }
+    Ok(notes)
 }
 
 async fn with_proof(
@@ -170,9 +185,8 @@ fn render(
             None => field("signers", signed.certificate.votes.len()),
         },
     ];
-    let proven_address =
-        signed.format.map(|kind| wallet::proven_address(kind, intent.intent(), signed)).transpose()?.flatten();
-    if let Some(kind) = signed.format {
+    let proven_address = wallet::proven_address(intent.intent(), signed)?;
+    if let Some(kind) = wallet::format_of(signed) {
         lines.extend(proven_address.iter().map(|address| field("address", address)));
         lines.extend(out_path.map(|file| field("saved", file.display())));
         lines.extend(wallet::lines(kind, signed, out_path.is_some()));
@@ -200,7 +214,7 @@ fn render(
 }
 
 fn is_evm_transaction(signed: &Signed) -> bool {
-    signed.format.is_none() && !signed.signed_payload.is_empty()
+    signed.exact_format().is_none() && !signed.signed_payload.is_empty()
 }
 
 /// Returns warnings about invisible bytes in a message, such as a trailing newline. These bytes are signed too, so the
@@ -259,7 +273,7 @@ pub fn to_json(signed: &Signed) -> Value {
         "raw_transaction": raw,
         "signatures": signed.signatures,
     });
-    if let (Value::Object(members), Some(kind)) = (&mut document, signed.format) {
+    if let (Value::Object(members), Some(kind)) = (&mut document, wallet::format_of(signed)) {
         members.extend(wallet::json_members(kind, signed));
     }
     document

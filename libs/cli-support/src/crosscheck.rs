@@ -5,6 +5,8 @@
 //! response carries its first signature in top-level fields (the main signature), and may also list all signatures. Its
 //! `home` field is set only for an HSM key.
 
+mod tron;
+
 use anyhow::{Context as _, bail, ensure};
 use aws_lc_rs::digest::{SHA256, SHA384, SHA512};
 use aws_lc_rs::signature::{
@@ -27,7 +29,7 @@ const SECP256K1_KEY_BYTES: usize = 33;
 
 /// The result of verifying a signature over the intent's content with the public key in the response.
 pub struct Verification {
-    /// EIP-55 address that libsecp256k1 recovers from an ECDSA signature.
+    /// The EIP-55 or Tron address that libsecp256k1 recovers from an ECDSA signature.
     pub sender: Option<String>,
 }
 
@@ -35,7 +37,7 @@ pub struct Verification {
 pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verification> {
     let kind = intent.payload_kind()?;
     if let PayloadKind::Wallet(kind) = kind {
-        return verify_assembled(kind, intent, signed).map(|()| Verification { sender: None });
+        return verify_assembled(kind, intent, signed);
     }
     let decode_threshold = |scheme| decode(kind, scheme, &intent.chain, intent.payload());
     let secp256k1_key = if signed.home.is_some() {
@@ -87,10 +89,10 @@ pub fn all_signatures(signed: &Signed) -> Vec<ProducedSignature<'_>> {
     std::iter::once(ProducedSignature { public_key, signed_bytes, signature }).chain(listed).collect()
 }
 
-/// Verifies a Bitcoin or Solana response. Reassembling the content shows that each signature covers one part of it, and
-/// was made with that part's key.
-fn verify_assembled(kind: WalletFormat, intent: &Intent, signed: &Signed) -> anyhow::Result<()> {
-    let all_signatures = all_signatures(signed);
+/// Verifies a Bitcoin, Solana or Tron response. Reassembling the content shows that each signature covers one part of
+/// it, and was made with that part's key.
+fn verify_assembled(kind: WalletFormat, intent: &Intent, signed: &Signed) -> anyhow::Result<Verification> {
+    let (all_signatures, mut sender) = (all_signatures(signed), None);
     for entry in &all_signatures {
         let (key, digest) = (entry.chain_public_key(), entry.signed_bytes.first_chunk().copied().map(Digest));
         match (kind.spec().family, digest) {
@@ -104,6 +106,7 @@ fn verify_assembled(kind: WalletFormat, intent: &Intent, signed: &Signed) -> any
             (ChainFamily::Bitcoin, None) | (ChainFamily::Solana, _) => {
                 ed25519(&key, entry.signed_bytes, entry.signature)?
             }
+            (ChainFamily::Tron, _) => sender = Some(tron::verify(intent, signed, entry)?),
         }
     }
     let Assembled { payload, transaction, transaction_id } = assemble(kind, intent.payload(), &all_signatures)?;
@@ -113,7 +116,7 @@ fn verify_assembled(kind: WalletFormat, intent: &Intent, signed: &Signed) -> any
         payload_matches && id_matches,
         "the node's answer does not match the content that was asked for, combined with the returned signatures"
     );
-    Ok(())
+    Ok(Verification { sender })
 }
 
 /// Checks the response's main signature against the first job, and its signature list against all jobs.

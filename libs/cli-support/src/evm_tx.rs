@@ -67,7 +67,7 @@ pub async fn check_sender(
     }
     let child = if path.is_root() { String::new() } else { format!(" at {path}") };
     let message = format!("`from` is 0x{}, but the address of key `{key}`{child} is {address}", hex::encode(from));
-    Err(UsageError(format!("{message}; use the key with that address, or omit `from`")).into())
+    Err(UsageError(format!("{message}; give the key and the --path that have that address")).into())
 }
 
 #[cfg(test)]

@@ -4,10 +4,13 @@ use crate::output::UsageError;
 use anyhow::Context as _;
 use std::io::Read;
 use std::path::Path;
-use tally_domain::{DerivationPath, Network, RequestId};
+use tally_domain::{DerivationPath, ExactNetwork, RequestId};
 
 /// Largest file to sign: four times 64 KiB, so that content of that size also fits when it is hex-encoded.
 pub const INPUT_MAX_BYTES: u64 = 4 * 64 * 1024;
+
+/// Largest file with an EVM transaction or typed data. It fits the largest batch as hex in UTF-16 several times over.
+pub const EVM_FILE_MAX_BYTES: u64 = 4 * 1024 * 1024;
 
 /// The name for `-` in error messages.
 const STDIN: &str = "standard input";
@@ -93,9 +96,10 @@ pub fn path(text: &str) -> Result<DerivationPath, String> {
     DerivationPath::parse(text).map_err(|e| e.to_string())
 }
 
-/// Parses the name of a Bitcoin or Solana network.
-pub fn network(text: &str) -> Result<Network, String> {
-    Network::parse(text).ok_or_else(|| format!("a network is {}", Network::NAMES))
+/// Parses the name of a Bitcoin, Solana or Tron network.
+pub fn network(text: &str) -> Result<ExactNetwork, String> {
+    let names = || ExactNetwork::ALL.iter().map(|network| network.name()).collect::<Vec<_>>().join(", ");
+    ExactNetwork::parse(text).ok_or_else(|| format!("a network is one of {}", names()))
 }
 
 /// Parses a duration such as `30m` into milliseconds.

@@ -24,4 +24,5 @@ pub mod programs;
 pub mod proof;
 pub mod public_key;
 pub mod rotation;
+pub mod wallet;
 pub mod witness;

@@ -166,8 +166,9 @@ impl CommandOutput {
     }
 }
 
-/// The error metadata that is shown first: the cause of the error, then the policy rule and its condition.
-const LEADING_METADATA: [&str; 5] = ["detail", "opaque", "rule_error", "rule", "condition"];
+/// The error metadata that is shown first: the cause of the error, the denied payment and the advice about it, then
+/// the policy rule and its condition.
+const LEADING_METADATA: [&str; 7] = ["detail", "opaque", "rule_error", "payment", "hint", "rule", "condition"];
 
 /// Returns the verdict for an exit code. It distinguishes a policy denial from a failure.
 pub fn verdict(exit: Exit) -> &'static str {

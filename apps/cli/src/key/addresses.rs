@@ -1,19 +1,20 @@
 //! `tally key address|addresses|xpub|descriptor`: a key's receiving addresses, and the data for a watch-only wallet.
 //!
 //! An account is a derivation path below the key, such as m/1. Its receiving addresses are at 0/i below that path, and
-//! its change addresses at 1/i. The bundle's `networks.toml` binds a Bitcoin or Solana key to one network.
+//! its change addresses at 1/i. The bundle's `networks.toml` binds a Bitcoin, Solana or Tron key to one network.
 
 use anyhow::{Context as _, ensure};
 use clap::ValueEnum as _;
 use serde_json::{Value, json};
 use tally_chains::bitcoin::{self, Account, AddressType};
-use tally_chains::{INDEX_MAX, evm_address, solana};
+use tally_chains::{INDEX_MAX, evm_address, solana, tron};
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, Printer, UsageError, field};
 use tally_cli_support::public_key::{ONE_ADDRESS, wallet};
+use tally_cli_support::wallet::sdk_network;
 use tally_client::{Client, KeyInfo};
 use tally_domain::key::end::RetirementState;
-use tally_domain::{DerivationPath, KeyName, Network, Purpose, Scheme};
+use tally_domain::{ChainFamily, DerivationPath, ExactNetwork, KeyName, Network, Purpose, Scheme};
 
 /// The maximum number of addresses per command. Each costs a derivation and a line of output.
 const COUNT_MAX: u32 = 100_000;
@@ -39,11 +40,17 @@ pub enum Chain {
     SolanaDevnet,
     /// Solana testnet.
     SolanaTestnet,
+    /// Tron mainnet.
+    Tron,
+    /// Tron's Shasta test network.
+    TronShasta,
+    /// Tron's Nile test network.
+    TronNile,
 }
 
 impl Chain {
-    fn network(self) -> Option<Network> {
-        Network::parse(self.to_possible_value()?.get_name())
+    fn network(self) -> Option<ExactNetwork> {
+        ExactNetwork::parse(self.to_possible_value()?.get_name())
     }
 }
 
@@ -94,8 +101,9 @@ pub struct Addresses {
 #[derive(Clone, Copy)]
 enum AddressFormat {
     Evm,
-    Bitcoin(Network, AddressType),
-    Solana(Network),
+    Bitcoin(ExactNetwork, AddressType),
+    Solana(ExactNetwork),
+    Tron(ExactNetwork),
 }
 
 impl AddressFormat {
@@ -103,26 +111,27 @@ impl AddressFormat {
     fn select(
         key: &KeyInfo,
         scheme: Scheme,
-        network: Option<Network>,
+        network: Option<ExactNetwork>,
         kind: &AddressTypeArg,
     ) -> Result<Self, UsageError> {
         let unsupported = |why: String| Err(UsageError(format!("key {} has no such address: {why}", key.name)));
-        let mainnet = network.map(Network::main);
-        let (scheme_matches, requirement) = match mainnet {
+        let mainnet = network.map(ExactNetwork::main);
+        let (scheme_matches, requirement) = match network.map(ExactNetwork::family) {
             None => (
                 scheme == Scheme::EcdsaSecp256k1,
                 "EVM chains take keys of scheme ecdsa-secp256k1; try --chain bitcoin or solana",
             ),
-            Some(Network::Solana) => (scheme == Scheme::Ed25519, "Solana takes keys of scheme ed25519"),
-            Some(_) => {
+            Some(ChainFamily::Solana) => (scheme == Scheme::Ed25519, "Solana takes keys of scheme ed25519"),
+            Some(ChainFamily::Tron) => (scheme == Scheme::EcdsaSecp256k1, "Tron takes keys of scheme ecdsa-secp256k1"),
+            Some(ChainFamily::Bitcoin) => {
                 (scheme != Scheme::Ed25519, "Bitcoin takes keys of scheme ecdsa-secp256k1 or schnorr-secp256k1-taproot")
             }
         };
         let key_network = key
             .network
             .as_deref()
-            .or(mainnet.map(Network::chain))
-            .map(|key_network| (key_network, Network::of_chain(key_network)));
+            .or(mainnet.map(ExactNetwork::chain))
+            .map(|key_network| (key_network, ExactNetwork::of_chain(key_network)));
         match (network, key_network) {
             _ if !scheme_matches => return unsupported(requirement.into()),
             (None, Some((_, Some(key_network)))) => {
@@ -145,13 +154,14 @@ impl AddressFormat {
             _ => {}
         }
         Ok(match (network, kind.kind) {
-            (Some(network), kind) if mainnet == Some(Network::Bitcoin) => {
+            (Some(network), kind) if mainnet == Some(ExactNetwork::Bitcoin) => {
                 match kind.unwrap_or(AddressType::default_for(scheme)) {
                     kind if AddressType::for_scheme(scheme).contains(&kind) => Self::Bitcoin(network, kind),
                     kind => return unsupported(format!("a key of scheme {scheme} does not spend {}", kind.as_str())),
                 }
             }
             (_, Some(_)) => return unsupported("--type is for Bitcoin".into()),
+            (Some(network), None) if mainnet == Some(ExactNetwork::Tron) => Self::Tron(network),
             (Some(network), None) => Self::Solana(network),
             (None, None) => Self::Evm,
         })
@@ -162,13 +172,14 @@ impl AddressFormat {
             Self::Evm => evm_address(public_key)?,
             Self::Bitcoin(network, kind) => bitcoin::address(public_key, kind, network)?,
             Self::Solana(_) => solana::address(public_key),
+            Self::Tron(_) => tron::address(public_key)?,
         })
     }
 
     fn chain(self) -> &'static str {
         match self {
             Self::Evm => "evm",
-            Self::Bitcoin(network, _) | Self::Solana(network) => network.name(),
+            Self::Bitcoin(network, _) | Self::Solana(network) | Self::Tron(network) => network.name(),
         }
     }
 
@@ -187,6 +198,16 @@ fn warn(key: &KeyInfo, address_format: AddressFormat, out: Printer) {
     }
     if RetirementState::parse(&key.state).is_some() {
         out.note(&format!("key {} is {}: funds sent to this address will be lost", key.name, key.state));
+    }
+}
+
+/// Warns about an index beyond the default range. The bundle's own range is not known here.
+fn warn_of_index(index: u32, out: Printer) {
+    if index > INDEX_MAX {
+        out.note(&format!(
+            "an address beyond index {INDEX_MAX} can be spent from, but it is a deposit or treasury address only if \
+             the key's `max_index` in wallets.toml covers it"
+        ));
     }
 }
 
@@ -210,6 +231,7 @@ pub async fn show_address(
     let address =
         address_format.address(&wallet.key_at(path).context("the key has no child key at this derivation path")?)?;
     warn(&key, address_format, out);
+    path.steps().last().into_iter().for_each(|index| warn_of_index(*index, out));
     let is_watched = matches!(path.steps(), [.., 0 | 1, _]) || wallet.chain_code.is_none();
     if address_format.kind().is_some() && key.purpose == Purpose::Transaction && !is_watched {
         out.note(
@@ -230,7 +252,7 @@ impl Addresses {
         let (key, account) = (client.key(&self.account.name).await?, &self.account.path);
         let wallet = wallet(&key, account)?;
         ensure!(wallet.chain_code.is_some(), UsageError(ONE_ADDRESS.into()));
-        let key_network = key.network.as_deref().map_or(Some(wallet.main_network()), Network::of_chain);
+        let key_network = key.network.as_deref().map_or(Some(wallet.main_network().into()), ExactNetwork::of_chain);
         let address_format =
             AddressFormat::select(&key, wallet.scheme, self.chain.map_or(key_network, Chain::network), &self.kind)?;
         let (mut lines, mut address_rows) = (Vec::new(), Vec::<Value>::new());
@@ -243,9 +265,7 @@ impl Addresses {
             address_rows.push(json!({ "path": path.to_string(), "address": address }));
         }
         warn(&key, address_format, out);
-        if address_format.kind().is_some() && self.from.saturating_add(self.count) > INDEX_MAX + 1 {
-            out.note(&format!("coins beyond index {INDEX_MAX} can be spent, but nodes send no change there"));
-        }
+        warn_of_index(self.from.saturating_add(self.count - 1), out);
         let json = json!({ "key": key.name.as_str(), "chain": address_format.chain(), "type": address_format.kind(), "addresses": address_rows });
         Ok(CommandOutput::success(lines.join("\n"), json))
     }
@@ -261,7 +281,7 @@ impl AccountArgs {
         let key = client.key(&self.name).await?;
         let wallet = wallet(&key, &self.path)?;
         let AddressFormat::Bitcoin(network, kind) =
-            AddressFormat::select(&key, wallet.scheme, Some(key.network_of(Network::Bitcoin)), kind)?
+            AddressFormat::select(&key, wallet.scheme, Some(key.network_of(Network::Bitcoin).into()), kind)?
         else {
             anyhow::bail!("the key has no Bitcoin addresses");
         };
@@ -274,6 +294,7 @@ impl AccountArgs {
             .into());
         }
         warn(&key, AddressFormat::Bitcoin(network, kind), out);
+        let network = sdk_network(network);
         Ok((Account::new(&wallet, network)?, network, kind))
     }
 

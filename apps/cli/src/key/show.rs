@@ -5,7 +5,7 @@ use crate::node::signers::SignerHealth;
 use serde_json::{Value, json};
 use tally_cli_support::output::{CommandOutput, field, merge};
 use tally_client::{FreezeInfo, KeyBacking, KeyDetails, KeyInfo};
-use tally_domain::Network;
+use tally_domain::ExactNetwork;
 
 /// The warning that is shown with an imported key.
 pub const IMPORTED: &str = "yes; any copy from before the import can sign without the policy";
@@ -24,7 +24,7 @@ pub fn list(details: &[KeyDetails]) -> CommandOutput {
         let imported = if *imported { "  imported" } else { "" };
         let public = match &k.backing {
             KeyBacking::Kek { check_value, .. } => format!("check value {check_value}"),
-            _ if let Some(network) = k.network.as_deref().and_then(Network::of_chain) => format!("on {network}"),
+            _ if let Some(network) = k.network.as_deref().and_then(ExactNetwork::of_chain) => format!("on {network}"),
             _ => k.evm_address.clone().unwrap_or_else(|| abbreviate(&k.public_key)),
         };
         let backup =
@@ -106,7 +106,7 @@ pub fn exact_key_text(k: &KeyInfo, scheme: &str, purpose: &str) -> String {
         [] => field("backup", "backed up"),
         nodes => field("backup", format!("not backed up at {}; see `tally recovery status`", nodes.join(", "))),
     }));
-    let network = k.network.as_deref().map(|chain| (chain, Network::of_chain(chain)));
+    let network = k.network.as_deref().map(|chain| (chain, ExactNetwork::of_chain(chain)));
     lines.extend(network.map(|(chain, parsed_network)| {
         field("network", parsed_network.map_or(chain, |parsed_network| parsed_network.name()))
     }));

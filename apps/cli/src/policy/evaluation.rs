@@ -6,7 +6,7 @@
 use tally_cli_support::formatting::{remaining_time, units};
 use tally_cli_support::output::field;
 use tally_client::{BucketUsage, EvaluationInfo, LimitChargeInfo};
-use tally_domain::{Reason, UnixMillis};
+use tally_domain::{ExactReason, Reason, UnixMillis};
 use tally_policy::format_duration;
 
 /// The point in time that limit usage refers to.
@@ -34,7 +34,11 @@ pub fn lines(evaluation: &EvaluationInfo, when: UsageTime) -> Vec<String> {
     };
     // No rule was evaluated, so show the same advice that a real request would get.
     let early_error = evaluation.reason.as_deref().filter(|_| evaluation.facts.is_empty()).and_then(Reason::parse);
-    let sentence = early_error.map(|reason| format!(": {}", reason.sentence())).unwrap_or_default();
+    let metadata = evaluation.errors.iter().filter_map(|error| error.split_once(": "));
+    let metadata = metadata.map(|(name, value)| (name.into(), value.into())).collect();
+    let sentence =
+        early_error.map(|reason| ExactReason::of(reason, &metadata).map_or(reason.sentence(), ExactReason::sentence));
+    let sentence = sentence.map(|sentence| format!(": {sentence}")).unwrap_or_default();
     let mut lines = vec![format!("WOULD {verdict}{reason}{rules}{sentence}")];
     lines.push(field("bundle", format!("version {}, {}", evaluation.bundle.version, evaluation.bundle.digest)));
     lines.extend(fact_lines(evaluation));
@@ -58,6 +62,9 @@ pub fn fact_lines(evaluation: &EvaluationInfo) -> Vec<String> {
     evaluation.facts.lines().map(|line| field("facts", line.trim())).collect()
 }
 
+/// The errors that get the same label as in the denial of a real request, each with its prefix.
+const LABELED_ERRORS: [(&str, &str); 2] = [("payment", "payment "), ("hint", "hint: ")];
+
 /// Formats the reasons for a decision, excluding limits.
 pub fn reason_lines(evaluation: &EvaluationInfo) -> Vec<String> {
     let near_miss_lines =
@@ -68,7 +75,13 @@ pub fn reason_lines(evaluation: &EvaluationInfo) -> Vec<String> {
     lines.extend((!approvers.is_empty()).then(|| field("approvers", approvers.join(", "))));
     // Undecodable content has no facts. Its error is labeled `detail`, as it is for a real signing request.
     let name = if evaluation.facts.is_empty() { "detail" } else { "error" };
-    lines.extend(evaluation.errors.iter().map(|e| field(name, e)));
+    let labeled = |error: &String| {
+        let strip = |(label, prefix)| Some(field(label, error.strip_prefix(prefix)?));
+        LABELED_ERRORS.into_iter().find_map(strip).unwrap_or_else(|| field(name, error))
+    };
+    // From edition 3, the facts include the decoder's hints.
+    let is_in_facts = |error: &String| error.starts_with("hint: ") && evaluation.facts.contains(error.as_str());
+    lines.extend(evaluation.errors.iter().filter(|error| !is_in_facts(error)).map(labeled));
     lines
 }
 

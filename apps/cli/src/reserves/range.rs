@@ -63,6 +63,7 @@ impl Range {
             (None, None) => bail!(usage("has no network; give --network, such as eip155:1 or bitcoin".into())),
         };
         let family = if let Chain::Wallet(network) = chain { Some(network.family()) } else { None };
+        ensure!(family != Some(ChainFamily::Tron), UsageError("proofs of reserves do not support Tron".into()));
         let schemes = family.map_or(&[Scheme::EcdsaSecp256k1][..], |family| family.spec().schemes);
         ensure!(schemes.contains(&wallet.scheme), usage(format!("has no address on {chain}")));
         let is_bitcoin = family == Some(ChainFamily::Bitcoin);

@@ -4,9 +4,9 @@ use super::wallet::{SignInput, WalletOptions};
 use super::{digests, payment};
 use std::path::PathBuf;
 use tally_chains::declared_chain;
-use tally_cli_support::{evm_tx, input, output::UsageError};
+use tally_cli_support::{evm_tx, input, output::UsageError, wallet::sdk_network};
 use tally_client::{Client, RequestParams, UnsignedJwt};
-use tally_domain::{DerivationPath, Digest, KeyName, Network, PayloadKind, WalletKind, text};
+use tally_domain::{DerivationPath, Digest, ExactNetwork, KeyName, PayloadKind, WalletFormat, text};
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
@@ -27,6 +27,12 @@ pub struct Content {
     /// A Solana transaction or its message, in binary, Base64, Base58 or hex. Use `-` for standard input.
     #[arg(long, value_name = "FILE")]
     pub(super) solana_tx: Option<PathBuf>,
+    /// An unsigned Tron transaction. Use `-` for standard input.
+    ///
+    /// The file has the JSON of TronWeb, TronGrid or tronpy, or the transaction's `raw_data` in hex or binary. Requires
+    /// bundle edition 3.
+    #[arg(long, value_name = "FILE")]
+    pub(super) tron_tx: Option<PathBuf>,
     /// A BIP-322 message that proves control of the Bitcoin address at --path. Use `-` for standard input.
     ///
     /// Requires a key with the purpose `transaction`.
@@ -98,18 +104,33 @@ impl Content {
         wallet_options: &WalletOptions,
         jwt: Option<&UnsignedJwt>,
     ) -> anyhow::Result<SignInput> {
+        let transactions = [&self.evm_tx, &self.typed_data, &self.psbt, &self.solana_tx, &self.tron_tx];
+        let receiving_paths = wallet_options.receiving_paths(transactions.iter().any(|file| file.is_some()))?;
+        let read = self.read(client, key, path, wallet_options, jwt).await?;
+        Ok(SignInput { params: read.params.receiving_paths(receiving_paths)?, ..read })
+    }
+
+    async fn read(
+        &self,
+        client: &Client,
+        key: KeyName,
+        path: DerivationPath,
+        wallet_options: &WalletOptions,
+        jwt: Option<&UnsignedJwt>,
+    ) -> anyhow::Result<SignInput> {
         let wallet_inputs = [
-            (WalletKind::Psbt, &self.psbt),
-            (WalletKind::SolanaTransaction, &self.solana_tx),
-            (WalletKind::BitcoinMessage, &self.bitcoin_message),
-            (WalletKind::SolanaMessage, &self.solana_message),
+            (WalletFormat::Psbt, &self.psbt),
+            (WalletFormat::SolanaTransaction, &self.solana_tx),
+            (WalletFormat::TronTransaction, &self.tron_tx),
+            (WalletFormat::BitcoinMessage, &self.bitcoin_message),
+            (WalletFormat::SolanaMessage, &self.solana_message),
         ];
         if let Some((kind, file)) = wallet_inputs.into_iter().find_map(|(kind, file)| Some((kind, file.as_ref()?))) {
             let read = wallet_options.to_params(client, key, kind, file).await?;
             return Ok(SignInput { params: read.params.path(path), ..read });
         }
         if let Some(file) = &self.bip137_message {
-            let network = wallet_options.network(client, &key, Network::Bitcoin).await?;
+            let network = sdk_network(wallet_options.network(client, &key, ExactNetwork::Bitcoin).await?);
             return Ok(RequestParams::sign_bip137(key, network, input::read(file)?).path(path).into());
         }
         wallet_options.check_unused()?;
@@ -117,7 +138,7 @@ impl Content {
             return Ok(RequestParams::sign_jwt(key, jwt).path(path).into());
         }
         if let Some(file) = &self.evm_tx {
-            let payload = evm_tx::parse(&input::read(file)?)?;
+            let payload = evm_tx::parse(&input::read_limited(file, input::EVM_FILE_MAX_BYTES)?)?;
             evm_tx::check_sender(client, &key, &path, payload.from).await?;
             return Ok(RequestParams::sign_evm(key, &payload.chain, payload.bytes).path(path).into());
         }
@@ -126,7 +147,7 @@ impl Content {
 
     fn other_params(&self, key: KeyName) -> anyhow::Result<RequestParams> {
         if let Some(file) = &self.typed_data {
-            let file_bytes = input::read(file)?;
+            let file_bytes = input::read_limited(file, input::EVM_FILE_MAX_BYTES)?;
             let json =
                 text::read(&file_bytes).map_err(|e| UsageError(format!("typed data: {e}")))?.into_owned().into_bytes();
             let chain = declared_chain(PayloadKind::TypedData, &json).map_err(|e| UsageError(e.to_string()))?;

@@ -12,7 +12,7 @@ const MISMATCH: &str = "the signatures in the entry do not cover the intent's co
 
 /// What has been signed.
 pub struct SignedContent {
-    /// The decoded content. `None` for Bitcoin and Solana, which can be decoded only with the key's root.
+    /// The decoded content. `None` for Bitcoin, Solana and Tron, which can be decoded only with the key's root.
     pub facts: Option<Facts>,
     /// The ID of a complete transaction, as the chain's explorers show it.
     pub transaction_id: Option<String>,

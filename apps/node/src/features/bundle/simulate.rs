@@ -269,7 +269,8 @@ fn public_details(denied: &Denial) -> Vec<String> {
     let payment = payment.iter().map(|payment| format!("payment {payment}"));
     let attestation = denied.attestation.iter().map(ToString::to_string);
     let content_errors = why_opaque.iter().chain(no_text).chain(builtin_errors).cloned();
-    attestation.chain(content_errors).chain(payment).chain(no_rule).chain(action).collect()
+    let hints = denied.hints.iter().map(|hint| format!("hint: {hint}"));
+    attestation.chain(content_errors).chain(payment).chain(hints).chain(no_rule).chain(action).collect()
 }
 
 /// Missing approvals: one text for each rule by which the request could be permitted.
