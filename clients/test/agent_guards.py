@@ -10,7 +10,7 @@ import cluster
 from agents import Agent
 
 OPENAPI, SIGN = "/v1/openapi.json", "/v1/keys/unknown/sign/message"
-BODY_MAX_BYTES = 192 * 1024
+BODY_MAX_BYTES = 320 * 1024
 
 
 def new_agent(settings: str = "") -> Agent:

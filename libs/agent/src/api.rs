@@ -153,6 +153,7 @@ pub(crate) fn read_call(path: &str, body: &[u8]) -> Result<(), Problem> {
         && let Ok(key) = KeyName::parse(name)
     {
         sign::Draft::read(key, content, &mut body)?;
+        sign::receiving_paths(content, &mut body)?;
     }
     body.finish()
 }

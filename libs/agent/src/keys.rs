@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tally_chains::evm_address;
 use tally_cli_support::{crosscheck, public_key};
 use tally_client::{ClientError, KeyBacking, KeyDetails, KeyInfo};
-use tally_domain::{DerivationPath, KeyName, Network, Purpose, Scheme};
+use tally_domain::{DerivationPath, ExactNetwork, KeyName, Purpose, Scheme};
 
 /// The state of a key whose creation is not complete.
 const PENDING: &str = "pending";
@@ -169,18 +169,18 @@ pub(crate) fn child_key(key: &KeyInfo, path: &DerivationPath) -> Result<Vec<u8>,
     derived.ok_or_else(|| Problem::wrong_answer("no child key can be derived from the key that it reports"))
 }
 
-/// Computes the addresses at a path, by type: `evm`, `solana`, or a Bitcoin type such as `p2wpkh`. Leaves out those
-/// from which the key could not spend.
+/// Computes the addresses at a path, by type: `evm`, `solana`, `tron`, or a Bitcoin type such as `p2wpkh`. Leaves out
+/// those from which the key could not spend.
 pub(crate) fn addresses(key: &KeyInfo, path: &DerivationPath) -> Result<BTreeMap<&'static str, String>, Problem> {
     let mut addresses = BTreeMap::new();
     let Ok(wallet) = public_key::wallet(key, path) else { return Ok(addresses) };
-    if key.evm_address.is_some() && key.network.as_deref().and_then(Network::of_chain).is_none() {
+    if key.evm_address.is_some() && key.network.as_deref().and_then(ExactNetwork::of_chain).is_none() {
         let address = wallet.key_at(path).and_then(|child| evm_address(&child).ok());
         addresses.insert("evm", address.ok_or_else(|| Problem::wrong_answer("the key has no EVM address"))?);
     }
     if key.purpose == Purpose::Transaction {
         for own in wallet.addresses(key.network.as_deref()).unwrap_or_default() {
-            addresses.insert(if own.kind.is_empty() { "solana" } else { own.kind }, own.address);
+            addresses.insert(if own.kind.is_empty() { own.network.main().name() } else { own.kind }, own.address);
         }
     }
     Ok(addresses)

@@ -15,8 +15,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
-/// Maximum size of a body: the 64 KiB of an intent in hex, with room for indentation.
-const BODY_MAX_BYTES: u32 = 192 * 1024;
+/// Maximum size of a body. The largest batch, 500 calls of an ERC-4337 account, takes 250 KiB in hex.
+const BODY_MAX_BYTES: u32 = 320 * 1024;
 
 /// Maximum size of the bodies of all running calls. A call holds several copies of its content.
 const BODIES_MAX_BYTES: usize = 1024 * 1024;
@@ -113,6 +113,6 @@ async fn read(mut body: Incoming, max_bytes: usize) -> Result<Zeroizing<Vec<u8>>
 }
 
 fn too_large() -> Problem {
-    let detail = "The body exceeds 192 KiB. Sign a digest, or use an SDK for large content.";
+    let detail = "The body exceeds 320 KiB. Sign a digest, or use an SDK for large content.";
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "BODY_TOO_LARGE", detail)
 }

@@ -4,7 +4,7 @@ use crate::keys::child_key;
 use crate::problem::Problem;
 use tally_cli_support::crosscheck;
 use tally_client::{KeyBacking, KeyDetails, KeyInfo, Signed};
-use tally_domain::{ContentKind, DerivationPath, HsmScheme, Intent, KeyName, Scheme, WrappedKey};
+use tally_domain::{DerivationPath, HsmScheme, Intent, KeyName, Scheme, WalletFormat, WrappedKey};
 
 /// The signed bytes of a Taproot input are its digest, followed by the Merkle root of its scripts if it has any.
 const DIGEST_BYTES: usize = 32;
@@ -28,11 +28,10 @@ fn signer_and_content(key: &KeyInfo, intent: &Intent, signed: &Signed) -> Result
         return Err(other_key());
     }
     crosscheck::verify(intent, signed).map_err(|error| Problem::wrong_answer(format_args!("{error:#}")))?;
+    let is_psbt = intent.wallet_format() == Some(WalletFormat::Psbt);
     let is_own = |path: &DerivationPath, public_key: &[u8], signed_bytes: &[u8]| {
         let expected = match (&key.backing, signed_bytes.get(DIGEST_BYTES..)) {
-            (KeyBacking::Threshold { scheme: Scheme::Taproot, xpub: Some(xpub), .. }, Some(merkle_root))
-                if intent.kind == ContentKind::Psbt =>
-            {
+            (KeyBacking::Threshold { scheme: Scheme::Taproot, xpub: Some(xpub), .. }, Some(merkle_root)) if is_psbt => {
                 crosscheck::taproot_output(xpub, path.steps(), merkle_root).ok()
             }
             // The root was compared with the xpub when the key was fetched.
@@ -64,7 +63,7 @@ pub(crate) fn wrapped(kek: &KeyName, blob: &[u8], plaintext_len: usize) -> Resul
 mod tests {
     use super::*;
     use tally_domain::dsse::{SigningKey, VerifyingKey};
-    use tally_domain::{Action, PublicKey, Purpose, RequestId, UnixMillis};
+    use tally_domain::{Action, ContentKind, PublicKey, Purpose, RequestId, UnixMillis};
 
     fn public_key(seed: u8) -> PublicKey {
         let VerifyingKey::Ed25519(key) = SigningKey::ed25519(&[seed; 32]).verifying_key() else { panic!() };

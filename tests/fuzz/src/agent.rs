@@ -26,6 +26,7 @@ pub fn calls() -> Vec<Vec<u8>> {
         ("keys/k/sign/message", r#"{"message_base64":"aGVsbG8="}"#),
         ("keys/k/sign/evm-transaction", transaction),
         ("keys/k/sign/solana-transaction", r#"{"transaction":"AQID","signers":["m/0/7"],"network":"solana"}"#),
+        ("keys/k/sign/psbt", r#"{"psbt":"cHNidP8=","receiving_paths":["m","m/0/7"]}"#),
         ("transit/sign/k/sha2-256", r#"{"input":"aGVsbG8=","key_version":"0"}"#),
         ("transit/encrypt/k", r#"{"plaintext":"aGVsbG8=","context":"YQ=="}"#),
     ]

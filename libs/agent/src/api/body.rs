@@ -21,7 +21,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 /// Enough of an unknown member's name to recognise a typing mistake.
 const NAME_SHOWN_CHARS: usize = 32;
 
-/// The most items in a list or object of strings. No call needs more, and each takes memory until the call ends.
+/// The most items in a list or object of strings, other than receiving paths. Each takes memory until the call ends.
 const ITEMS_MAX: usize = 64;
 
 /// The members that have not been read yet. A member whose value is `null` counts as absent.
@@ -66,11 +66,20 @@ impl Body {
         name: &str,
         parse: impl Fn(&str) -> Result<T, E>,
     ) -> Result<Vec<T>, Problem> {
-        let expected = "a list of at most 64 strings";
+        self.list_of_at_most(ITEMS_MAX, name, parse)
+    }
+
+    pub(super) fn list_of_at_most<T, E: Display>(
+        &mut self,
+        items_max: usize,
+        name: &str,
+        parse: impl Fn(&str) -> Result<T, E>,
+    ) -> Result<Vec<T>, Problem> {
+        let expected = &format!("a list of at most {items_max} strings");
         let item = |value| parse(&string(value, name, expected)?).map_err(|cause| invalid_member(name, cause));
         match self.value(name) {
             None => Ok(Vec::new()),
-            Some(Value::Array(items)) if items.len() <= ITEMS_MAX => items.into_iter().map(item).collect(),
+            Some(Value::Array(items)) if items.len() <= items_max => items.into_iter().map(item).collect(),
             Some(_) => Err(must_be(name, expected)),
         }
     }

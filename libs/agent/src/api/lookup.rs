@@ -81,11 +81,12 @@ async fn verified_result(agent: &Agent, request: &RequestInfo, signed: &Signed) 
     if (intent.request_id, &intent.key) != (request.request_id, &request.key) {
         return Err(Problem::wrong_answer("it has the intent of another request"));
     }
-    if intent.kind == ExactAction::KIND {
+    if intent.kind == ExactAction::KIND && intent.transaction().is_none() {
         return Ok(None);
     }
-    verify::signature(&*agent.key(&intent.key).await?, intent, signed)?;
-    Ok(Some(merge(sign::result(intent, signed), json!({ "request_id": intent.request_id.to_string() }))))
+    let key = agent.key(&intent.key).await?;
+    verify::signature(&key, intent, signed)?;
+    Ok(Some(merge(sign::result(&key.key, intent, signed), json!({ "request_id": intent.request_id.to_string() }))))
 }
 
 fn describe(request: &RequestInfo) -> Value {

@@ -7,20 +7,19 @@ use crate::problem::Problem;
 use crate::{keys, verify};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Map, Value, json};
+use tally_chains::tron::Unsigned;
 use tally_chains::{declared_chain, evm_transaction_hash, solana};
-use tally_cli_support::{evm_tx, input};
+use tally_cli_support::{evm_tx, input, wallet};
 use tally_client::{KeyInfo, RequestParams, Signed, UnsignedJwt};
 use tally_domain::solana::SolanaTransaction;
-use tally_domain::{ContentKind, DerivationPath, Intent, KeyName, Network, PayloadKind};
+use tally_domain::transaction::RECEIVING_PATHS_MAX;
+use tally_domain::{DerivationPath, ExactNetwork, Intent, KeyName, PayloadKind, WalletFormat};
 
 /// Up to the largest integer that a verifier in JavaScript reads exactly. Rules set the real limit.
 const JWT_LIFETIME_SECONDS: std::ops::RangeInclusive<u64> = 1..=(1 << 53) - 1;
 
 /// The same as in the command line and the SDKs.
 const JWT_LIFETIME_DEFAULT_SECONDS: u64 = 5 * 60;
-
-/// The age at which a Solana blockhash has certainly expired. Its 150 blocks take 60 to 90 seconds.
-const BLOCKHASH_LIFETIME_MS: u64 = 120_000;
 
 /// The kinds of content, other than JWTs.
 #[derive(Clone, Copy)]
@@ -32,6 +31,7 @@ pub(super) enum Content {
     TypedData,
     Psbt,
     SolanaTransaction,
+    TronTransaction,
 }
 
 impl Content {
@@ -44,6 +44,7 @@ impl Content {
             "typed-data" => Self::TypedData,
             "psbt" => Self::Psbt,
             "solana-transaction" => Self::SolanaTransaction,
+            "tron-transaction" => Self::TronTransaction,
             _ => return None,
         })
     }
@@ -53,26 +54,36 @@ pub(super) async fn sign(call: &Call<'_>, content: Content, mut body: Body) -> O
     let path = body.parsed("path", DerivationPath::parse)?.unwrap_or_default();
     // The body is read before anything is awaited, because its parsed form can be many times its size.
     let draft = Draft::read(call.name.clone(), content, &mut body)?;
+    let receiving_paths = receiving_paths(content, &mut body)?;
     body.finish()?;
     let key = call.agent.key(&call.name).await?;
-    let params = draft.complete(&key.key, &path)?.path(path);
+    let params = draft.complete(&key.key, &path)?.path(path).receiving_paths(receiving_paths)?;
     call.run(
         |_| Ok((params.clone(), ())),
         async |client, intent, ()| client.sign(intent).await,
         |intent, signed| {
             verify::signature(&key, intent.intent(), &signed)?;
-            Ok(result(intent.intent(), &signed))
+            Ok(result(&key.key, intent.intent(), &signed))
         },
     )
     .await
+}
+
+/// Reads the paths of the key's own addresses that a transaction pays. Other content has no such member.
+pub(super) fn receiving_paths(content: Content, body: &mut Body) -> Result<Vec<DerivationPath>, Problem> {
+    if matches!(content, Content::Message | Content::PersonalMessage | Content::Digest) {
+        return Ok(Vec::new());
+    }
+    body.list_of_at_most(RECEIVING_PATHS_MAX, "receiving_paths", DerivationPath::parse)
 }
 
 /// A request that may still depend on its key.
 pub(super) enum Draft {
     Ready(RequestParams),
     Evm(evm_tx::Payload),
-    Psbt(Option<Network>, Vec<u8>),
-    Solana(Option<Network>, SolanaTransaction),
+    Psbt(Option<ExactNetwork>, Vec<u8>),
+    Solana(Option<ExactNetwork>, SolanaTransaction),
+    Tron(Option<ExactNetwork>, Vec<u8>),
 }
 
 impl Draft {
@@ -107,11 +118,23 @@ impl Draft {
                 };
                 Self::Solana(body.parsed("network", input::network)?, transaction)
             }
+            Content::TronTransaction => {
+                let text = match required(body.value("transaction"), "transaction")? {
+                    Value::String(digits) => digits,
+                    object @ Value::Object(_) => object.to_string(),
+                    _ => return Err(must_be("transaction", "an object, or a string of hex digits")),
+                };
+                let unsigned = Unsigned::read(text.as_bytes()).map_err(|cause| invalid_member("transaction", cause))?;
+                Self::Tron(body.parsed("network", input::network)?, unsigned.raw_data().into())
+            }
         })
     }
 
     fn complete(self, key: &KeyInfo, path: &DerivationPath) -> Result<RequestParams, Problem> {
         let name = key.name.clone();
+        let select = |given, main| {
+            wallet::network(given, key.network.as_deref(), main).map_err(|cause| invalid_member("network", cause))
+        };
         Ok(match self {
             Self::Ready(params) => params,
             Self::Evm(evm_tx::Payload { chain, bytes, from }) => {
@@ -124,12 +147,19 @@ impl Draft {
                 RequestParams::sign_evm(name, &chain, bytes)
             }
             Self::Psbt(network, psbt) => {
-                RequestParams::sign_psbt(name, network.unwrap_or(key.network_of(Network::Bitcoin)), psbt)
+                RequestParams::sign_psbt(name, wallet::sdk_network(select(network, ExactNetwork::Bitcoin)?), psbt)
             }
             Self::Solana(network, transaction) => {
-                let network = network.unwrap_or(key.network_of(Network::Solana));
+                let network = wallet::sdk_network(select(network, ExactNetwork::Solana)?);
                 let params = RequestParams::sign_solana(name, network, &transaction);
-                if solana::expires(&transaction.to_bytes()) { params.valid_for(BLOCKHASH_LIFETIME_MS) } else { params }
+                if solana::expires(&transaction.to_bytes()) {
+                    params.valid_for(wallet::BLOCKHASH_VALIDITY_MS)
+                } else {
+                    params
+                }
+            }
+            Self::Tron(network, raw_data) => {
+                RequestParams::sign_tron(name, select(network, ExactNetwork::Tron)?.chain(), raw_data)?
             }
         })
     }
@@ -149,17 +179,22 @@ fn digest(text: &str) -> Result<Vec<u8>, &'static str> {
 }
 
 /// Formats a verified signature. The intent selects the members, because a node could add unverified ones.
-pub(super) fn result(intent: &Intent, signed: &Signed) -> Value {
+pub(super) fn result(key: &KeyInfo, intent: &Intent, signed: &Signed) -> Value {
     let mut members = Map::new();
     let mut add = |name: &str, value: String| members.insert(name.into(), value.into());
     add("rule", signed.rule.clone());
-    match intent.kind {
-        ContentKind::EvmTransaction => {
+    match intent.payload_kind() {
+        Ok(PayloadKind::EvmTransaction) => {
             add("signed_transaction", prefixed_hex(&signed.signed_payload));
             add("transaction_id", evm_transaction_hash(&signed.signed_payload));
         }
-        ContentKind::Psbt | ContentKind::SolanaTransaction => {
-            let is_psbt = intent.kind == ContentKind::Psbt;
+        Ok(PayloadKind::Wallet(WalletFormat::TronTransaction)) => {
+            add("signed_transaction", hex::encode(&signed.final_transaction));
+            add("transaction_id", hex::encode(&signed.signed_bytes));
+            add("signature", signed.tron_signature().map(hex::encode).unwrap_or_default());
+        }
+        Ok(PayloadKind::Wallet(format @ (WalletFormat::Psbt | WalletFormat::SolanaTransaction))) => {
+            let is_psbt = format == WalletFormat::Psbt;
             add(if is_psbt { "psbt" } else { "signed_transaction" }, BASE64_STANDARD.encode(&signed.signed_payload));
             if let Some(id) = &signed.transaction_id {
                 add("transaction_id", id.clone());
@@ -176,6 +211,8 @@ pub(super) fn result(intent: &Intent, signed: &Signed) -> Value {
             }
         }
     }
+    let hints = wallet::psbt_hints(key, intent);
+    members.extend((!hints.is_empty()).then(|| ("hints".into(), json!(hints))));
     Value::Object(members)
 }
 
