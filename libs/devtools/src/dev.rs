@@ -3,6 +3,7 @@
 pub mod builder;
 pub(crate) mod cluster;
 pub(crate) mod console;
+mod exchange;
 pub(crate) mod files;
 pub(crate) mod init;
 mod pids;

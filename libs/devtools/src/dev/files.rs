@@ -30,6 +30,11 @@ pub const SOLANA_VENDOR: &str = "FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z";
 /// USDC on Solana.
 pub const USDC_MINT: &str = "EPjFWdd5AufqSSqeM2qN1xzybapC8G4wEGGkZwyTDt1v";
 
+/// USDT on Tron.
+pub const TRON_USDT: &str = "TR7NHqjeKQxGTCi8q8ZY4pL8otSzgjLj6t";
+/// The Disperse contract on Ethereum, which pays many addresses in one call.
+pub const DISPERSE: &str = "0xd152f549545093347a162dce210e7293f1452150";
+
 /// One USDC in its smallest unit.
 pub const USDC_UNIT: u64 = 1_000_000;
 
@@ -65,6 +70,17 @@ contract = "EPjFWdd5AufqSSqeM2qN1xzybapC8G4wEGGkZwyTDt1v"
 decimals = 6
 
 [[asset]]
+symbol = "TRX"
+chain = "tron:728126428"
+decimals = 6
+
+[[asset]]
+symbol = "USDT"
+chain = "tron:728126428"
+contract = "TR7NHqjeKQxGTCi8q8ZY4pL8otSzgjLj6t"
+decimals = 6
+
+[[asset]]
 symbol = "regtestBTC"
 chain = "bip122:0f9188f13cb7b2c71f2a335e3a4fc328"
 decimals = 8
@@ -76,7 +92,7 @@ decimals = 9
 "#;
 
 /// `networks.toml`
-pub const NETWORKS: &str = r#"# Bitcoin and Solana transactions do not name their network, so each key belongs to one.
+pub const NETWORKS: &str = r#"# Bitcoin, Solana and Tron transactions do not name their network, so each key belongs to one.
 
 [[key]]
 name = "btc"
@@ -93,6 +109,37 @@ network = "bitcoin-regtest"
 [[key]]
 name = "sol-devnet"
 network = "solana-devnet"
+
+[[key]]
+name = "tron"
+network = "tron"
+
+[[key]]
+name = "exchange"
+network = "eip155:1"
+"#;
+
+/// `wallets.toml`
+pub const WALLETS: &str = r#"# A key's own addresses: the treasury holds the operator's funds, and each customer has a deposit address.
+
+[[key]]
+name = "exchange"
+treasury = ["m"]
+deposits = ["m/0/*"]
+
+[[key]]
+name = "tron"
+treasury = ["m"]
+deposits = ["m/0/*"]
+"#;
+
+/// `contracts.toml`
+pub const CONTRACTS: &str = r#"# Rules, limits and approvers see each payment of a batch, if its contract is listed here.
+
+[[batch]]
+kind = "disperse"
+chain = "eip155:1"
+address = "0xd152f549545093347a162dce210e7293f1452150"
 "#;
 
 /// The risk provider: its name, its model, and where its key is below the cluster's directory.
@@ -127,6 +174,53 @@ id = "btc-day"
 key = "btc"
 asset = "BTC"
 max = "1"
+per = "24h"
+
+[[limit]]
+id = "exchange-customer-day"
+key = "exchange"
+asset = "USDC"
+max = "5_000"
+per = "24h"
+by = ["to"]
+
+[[limit]]
+id = "exchange-gas-day"
+key = "exchange"
+action = "fund_deposit"
+asset = "ETH"
+max = "0.5"
+per = "24h"
+
+[[limit]]
+id = "exchange-fees-day"
+key = "exchange"
+action = "fee"
+asset = "ETH"
+max = "1"
+per = "24h"
+
+[[limit]]
+id = "tron-usdt-day"
+key = "tron"
+asset = "USDT"
+max = "5_000"
+per = "24h"
+
+[[limit]]
+id = "tron-gas-day"
+key = "tron"
+action = "fund_deposit"
+asset = "TRX"
+max = "1_000"
+per = "24h"
+
+[[limit]]
+id = "tron-fees-day"
+key = "tron"
+action = "fee"
+asset = "TRX"
+max = "2_000"
 per = "24h"
 "#;
 
@@ -261,6 +355,8 @@ mod tests {
             ("roster.toml", &roster),
             ("limits.toml", LIMITS),
             ("networks.toml", NETWORKS),
+            ("wallets.toml", WALLETS),
+            ("contracts.toml", CONTRACTS),
             ("sources.toml", &risk_providers(&key(31))),
             ("lists/vendors.txt", VENDORS),
         ];
@@ -284,6 +380,13 @@ mod tests {
             "solana-large",
             "solana-upkeep",
             "rehearsals",
+            "exchange-gas",
+            "exchange-sweeps",
+            "exchange-withdrawals",
+            "tron-gas",
+            "tron-energy",
+            "tron-sweeps",
+            "tron-withdrawals",
             "proofs-of-address",
             "proofs-of-reserves",
             "ceremony-trials",
@@ -315,7 +418,10 @@ mod tests {
         assert_eq!(summary.permits, permits);
         assert_eq!((summary.nodes, summary.clients, summary.lists["vendors"]), (3, 1, 5));
         assert!(VENDORS.contains(VENDOR) && VENDORS.contains(SECOND_VENDOR) && ASSETS.contains(USDC));
-        assert_eq!(summary.limits, ["vendor-usdc-day", "btc-day"]);
+        assert!(ASSETS.contains(TRON_USDT) && CONTRACTS.contains(DISPERSE));
+        let exchange = ["exchange-customer-day", "exchange-gas-day", "exchange-fees-day"];
+        let tron = ["tron-usdt-day", "tron-gas-day", "tron-fees-day"];
+        assert_eq!(summary.limits, [&["vendor-usdc-day", "btc-day"][..], &exchange, &tron].concat());
         assert!(LIMITS.replace('_', "").contains(&format!("max = \"{VENDOR_DAILY_LIMIT}\"")));
     }
 

@@ -231,6 +231,8 @@ fn policy(dir: &Path, roster: &str, groups: &str, sources: &str) -> anyhow::Resu
         ("assets.toml", files::ASSETS),
         ("limits.toml", files::LIMITS),
         ("networks.toml", files::NETWORKS),
+        ("wallets.toml", files::WALLETS),
+        ("contracts.toml", files::CONTRACTS),
         ("roster.toml", roster),
         ("groups.toml", groups),
         ("sources.toml", sources),

@@ -71,6 +71,40 @@ when { ["consolidate", "create-nonce-account", "cancel-nonce"].contains(context.
 permit (principal in Group::"payouts", action == Action::"sign", resource)
 when { (resource == Key::"btc-regtest" || resource == Key::"sol-devnet") && context.tx.fee_units <= 5000000 };
 
+// The keys `exchange` and `tron` give each customer a deposit address. wallets.toml declares the paths.
+
+@id("exchange-gas")
+permit (principal in Group::"payouts", action == Action::"fund_deposit", resource == Key::"exchange")
+when { context.tx.asset == "ETH" && context.tx.amount.lessThanOrEqual(decimal("0.01"))
+       && context.tx.fee.lessThanOrEqual(decimal("0.05")) };
+
+@id("exchange-sweeps")
+permit (principal in Group::"payouts", action == Action::"consolidate", resource == Key::"exchange")
+when { context.tx.fee.lessThanOrEqual(decimal("0.05")) };
+
+@id("exchange-withdrawals")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"exchange")
+when { context.tx.from_path == "m" && context.tx.asset == "USDC"
+       && context.tx.amount.lessThanOrEqual(decimal("1000"))
+       && context.tx.fee.lessThanOrEqual(decimal("0.5")) };
+
+@id("tron-gas")
+permit (principal in Group::"payouts", action == Action::"fund_deposit", resource == Key::"tron")
+when { context.tx.asset == "TRX" && context.tx.amount.lessThanOrEqual(decimal("50")) };
+
+@id("tron-energy")
+permit (principal in Group::"payouts", action == Action::"delegate_resource", resource == Key::"tron")
+when { context.delegation.lock_blocks == 0 };
+
+@id("tron-sweeps")
+permit (principal in Group::"payouts", action == Action::"consolidate", resource == Key::"tron")
+when { context.tx.fee.lessThanOrEqual(decimal("50")) };
+
+@id("tron-withdrawals")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"tron")
+when { context.tx.from_path == "m" && context.tx.amount.lessThanOrEqual(decimal("1000"))
+       && context.tx.asset == "USDT" && context.tx.fee.lessThanOrEqual(decimal("50")) };
+
 @id("proofs-of-address")
 permit (principal in Group::"payouts", action in [Action::"sign_message", Action::"sign_bip137"], resource)
 when { (resource == Key::"btc" || resource == Key::"sol") && context.message.text };

@@ -1,6 +1,7 @@
 //! Sample Bitcoin and Solana transactions for a key, built as a wallet would, from fictitious UTXOs and accounts. Used
 //! by the demo, `tally bench` and `tally dev samples`.
 
+use super::exchange;
 use super::files::{BITCOIN_VENDORS, Mode, SOLANA_VENDOR, USDC_MINT, USDC_UNIT};
 use anyhow::Context as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -8,14 +9,14 @@ use bitcoin::bip32::{ChildNumber, KeySource};
 use bitcoin::psbt::{Input, Output};
 use bitcoin::secp256k1::PublicKey;
 use bitcoin::{Address, Amount, OutPoint, Psbt, ScriptBuf, Sequence, Transaction, TxIn, TxOut, absolute, transaction};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::path::PathBuf;
 use tally_chains::bitcoin::{Account, AddressType, address};
 use tally_chains::{Wallet, solana};
 use tally_cli_support::output::CommandOutput;
 use tally_cli_support::profile::ProfileArg;
 use tally_cli_support::public_key::wallet;
-use tally_domain::{DerivationPath, Digest, KeyName, Network, Scheme};
+use tally_domain::{DerivationPath, Digest, ExactNetwork, KeyName, Network, Scheme};
 
 /// The value of each UTXO: 0.05 BTC.
 const UTXO_SATOSHIS: u64 = 5_000_000;
@@ -31,7 +32,8 @@ const UNLISTED_ADDRESS: &str = "bc1qcr8te4kr609gcawutmrza0j4xv80jy8z306fyu";
 pub struct Samples {
     /// The name of a key with the purpose `transaction`.
     ///
-    /// An ed25519 key gets Solana samples. Any other key gets Bitcoin samples.
+    /// A key that networks.toml binds to Ethereum or Tron gets samples for that chain. Otherwise, an ed25519 key gets
+    /// Solana samples, and any other key gets Bitcoin samples.
     key: KeyName,
     /// The directory to write the samples to.
     #[arg(long, value_name = "DIR", default_value = ".")]
@@ -41,21 +43,24 @@ pub struct Samples {
 impl Samples {
     /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
-        let wallet = wallet(&profile.client()?.key(&self.key).await?, &DerivationPath::default())?;
-        let files = if wallet.scheme == Scheme::Ed25519 {
-            [("usdc-250.solana", usdc_transfer(&wallet, 250)?), ("usdc-2500.solana", usdc_transfer(&wallet, 2_500)?)]
-        } else {
-            let pay = |change| psbt(&wallet, 0, 2, [1_000_000, 6_000_000], change);
-            [("vendors.psbt", pay(Change::Own)?), ("false-change.psbt", pay(Change::Elsewhere)?)]
+        let key = profile.client()?.key(&self.key).await?;
+        let wallet = wallet(&key, &DerivationPath::default())?;
+        let as_json = |all: Vec<(_, Value)>| all.into_iter().map(|(name, tx)| (name, format!("{tx:#}"))).collect();
+        let as_base64 = |all: [(_, Vec<u8>); 2]| all.map(|(name, bytes)| (name, BASE64_STANDARD.encode(bytes))).into();
+        let pay = |change| psbt(&wallet, 0, 2, [1_000_000, 6_000_000], change);
+        let files: Vec<(&str, String)> = match key.network.as_deref() {
+            Some("eip155:1") => as_json(exchange::ethereum(&wallet)?),
+            Some(chain) if chain == ExactNetwork::Tron.chain() => as_json(exchange::tron(&wallet)?),
+            _ if wallet.scheme == Scheme::Ed25519 => as_base64([
+                ("usdc-250.solana", usdc_transfer(&wallet, 250)?),
+                ("usdc-2500.solana", usdc_transfer(&wallet, 2_500)?),
+            ]),
+            _ => as_base64([("vendors.psbt", pay(Change::Own)?), ("false-change.psbt", pay(Change::Elsewhere)?)]),
         };
         std::fs::create_dir_all(&self.out).with_context(|| format!("cannot create {}", self.out.display()))?;
         let mut paths = Vec::new();
-        for (name, bytes) in files {
-            tally_cli_support::disk::create(
-                &self.out.join(name),
-                format!("{}\n", BASE64_STANDARD.encode(bytes)),
-                Mode::Public,
-            )?;
+        for (name, text) in files {
+            tally_cli_support::disk::create(&self.out.join(name), format!("{text}\n"), Mode::Public)?;
             paths.push(self.out.join(name).display().to_string());
         }
         Ok(CommandOutput::success(paths.join("\n"), json!({ "files": paths })))
