@@ -42,82 +42,10 @@ pub const USDC_UNIT: u64 = 1_000_000;
 pub const BUNDLE: &str = "version = 1\nedition = 3\necdsa_engine = \"native\"\n";
 
 /// `assets.toml`
-pub const ASSETS: &str = r#"[[asset]]
-symbol = "ETH"
-chain = "eip155:1"
-decimals = 18
-
-[[asset]]
-symbol = "USDC"
-chain = "eip155:1"
-contract = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48"
-decimals = 6
-
-[[asset]]
-symbol = "BTC"
-chain = "bip122:000000000019d6689c085ae165831e93"
-decimals = 8
-
-[[asset]]
-symbol = "SOL"
-chain = "solana:5eykt4UsFv8P8NJdTREpY1vzqKqZKvdp"
-decimals = 9
-
-[[asset]]
-symbol = "USDC"
-chain = "solana:5eykt4UsFv8P8NJdTREpY1vzqKqZKvdp"
-contract = "EPjFWdd5AufqSSqeM2qN1xzybapC8G4wEGGkZwyTDt1v"
-decimals = 6
-
-[[asset]]
-symbol = "TRX"
-chain = "tron:728126428"
-decimals = 6
-
-[[asset]]
-symbol = "USDT"
-chain = "tron:728126428"
-contract = "TR7NHqjeKQxGTCi8q8ZY4pL8otSzgjLj6t"
-decimals = 6
-
-[[asset]]
-symbol = "regtestBTC"
-chain = "bip122:0f9188f13cb7b2c71f2a335e3a4fc328"
-decimals = 8
-
-[[asset]]
-symbol = "devnetSOL"
-chain = "solana:EtWTRABZaYq6iMfeYKouRu166VU2xqa1"
-decimals = 9
-"#;
+pub const ASSETS: &str = include_str!("assets.toml");
 
 /// `networks.toml`
-pub const NETWORKS: &str = r#"# Bitcoin, Solana and Tron transactions do not name their network, so each key belongs to one.
-
-[[key]]
-name = "btc"
-network = "bitcoin"
-
-[[key]]
-name = "sol"
-network = "solana"
-
-[[key]]
-name = "btc-regtest"
-network = "bitcoin-regtest"
-
-[[key]]
-name = "sol-devnet"
-network = "solana-devnet"
-
-[[key]]
-name = "tron"
-network = "tron"
-
-[[key]]
-name = "exchange"
-network = "eip155:1"
-"#;
+pub const NETWORKS: &str = include_str!("networks.toml");
 
 /// `wallets.toml`
 pub const WALLETS: &str = r#"# A key's own addresses: the treasury holds the operator's funds, and each customer has a deposit address.
@@ -159,70 +87,7 @@ pub fn risk_providers(key: &str) -> String {
 pub const VENDOR_DAILY_LIMIT: u64 = 5_000;
 
 /// `limits.toml`
-pub const LIMITS: &str = r#"# Velocity limits. They apply regardless of the permitting rule and the signing nodes, and are counted over any 24 hours.
-
-[[limit]]
-id = "vendor-usdc-day"
-key = "hot"
-asset = "USDC"
-max = "5_000"
-per = "24h"
-by = ["to"]
-
-[[limit]]
-id = "btc-day"
-key = "btc"
-asset = "BTC"
-max = "1"
-per = "24h"
-
-[[limit]]
-id = "exchange-customer-day"
-key = "exchange"
-asset = "USDC"
-max = "5_000"
-per = "24h"
-by = ["to"]
-
-[[limit]]
-id = "exchange-gas-day"
-key = "exchange"
-action = "fund_deposit"
-asset = "ETH"
-max = "0.5"
-per = "24h"
-
-[[limit]]
-id = "exchange-fees-day"
-key = "exchange"
-action = "fee"
-asset = "ETH"
-max = "1"
-per = "24h"
-
-[[limit]]
-id = "tron-usdt-day"
-key = "tron"
-asset = "USDT"
-max = "5_000"
-per = "24h"
-
-[[limit]]
-id = "tron-gas-day"
-key = "tron"
-action = "fund_deposit"
-asset = "TRX"
-max = "1_000"
-per = "24h"
-
-[[limit]]
-id = "tron-fees-day"
-key = "tron"
-action = "fee"
-asset = "TRX"
-max = "2_000"
-per = "24h"
-"#;
+pub const LIMITS: &str = include_str!("limits.toml");
 
 /// `lists/vendors.txt`
 pub const VENDORS: &str = "\
