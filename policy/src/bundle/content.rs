@@ -46,11 +46,7 @@ fn read(files: &Files, signed: Option<Header>, purpose: LoadFor) -> Result<Bundl
     super::aliases::check(files, edition)?;
     let lists = lists::load_all(files, &warnings)?;
     let assets = Assets::load(ASSETS, parse::text(files, ASSETS)?, &warnings)?;
-    let abis = abi::load_all(files)?;
-    let contracts = match files.contains_key(CONTRACTS) {
-        true => Contracts::load(CONTRACTS, parse::text(files, CONTRACTS)?, &abis, &assets, &warnings)?,
-        false => Contracts::default(),
-    };
+    let contracts = contracts(files, &assets, &warnings)?;
     let roster::RosterFile { mut roster, groups: client_groups, mut admins, keys } =
         roster::load(ROSTER, parse::text(files, ROSTER)?)?;
     let header = header(settings, &roster.cluster, signed)?;
@@ -139,6 +135,14 @@ fn read(files: &Files, signed: Option<Header>, purpose: LoadFor) -> Result<Bundl
         entities,
         warnings: warnings.into_vec(),
     })
+}
+
+fn contracts(files: &Files, assets: &Assets, warnings: &Warnings) -> Result<Contracts, BundleError> {
+    let abis = abi::load_all(files)?;
+    match files.contains_key(CONTRACTS) {
+        true => Contracts::load(CONTRACTS, parse::text(files, CONTRACTS)?, &abis, assets, warnings),
+        false => Ok(Contracts::default()),
+    }
 }
 
 fn networks(files: &Files, keys: &KeyNames, assets: &Assets, warnings: &Warnings) -> Result<Networks, BundleError> {
