@@ -122,6 +122,14 @@ fn reservations_at(charge: &Charge, from: u128, at: UnixMillis) -> Reservations 
     Reservations::new(at, vec![BucketReservation::new(charge, vec![range]).unwrap()]).unwrap()
 }
 
+fn in_buckets(count: u8) -> Reservations {
+    let in_bucket = |n: u8| {
+        let other = Charge { bucket: BucketId(Digest([n; 32])), ..charge() };
+        BucketReservation::new(&other, vec![Interval::new(0, 1).unwrap()]).unwrap()
+    };
+    Reservations::new(now(), (0..count).map(in_bucket).collect()).unwrap()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reservation_must_match_the_voters_charge_fit_the_bucket_and_not_overlap() {
     let cluster = Cluster::start_with_limits(&format!(
@@ -154,6 +162,9 @@ async fn reservation_must_match_the_voters_charge_fit_the_bucket_and_not_overlap
         assert_eq!(requester.code_and_reason(&intent, Some(wrong)).await, violation);
     }
     assert_eq!(requester.code_and_reason(&intent, None).await, violation);
+
+    // Before edition 3, a vote has at most 32 limit buckets.
+    assert_eq!(requester.code_and_reason(&intent, Some(in_buckets(33))).await.1, Reason::Malformed);
 
     // The reservation's time differs from the voter's clock.
     for at in [now().minus(30_000), now().plus(30_000)] {

@@ -33,7 +33,7 @@ pub enum Long {
     Clients,
     /// Random faults in a cluster of real processes.
     Storm,
-    /// A large file of cards, and a large deny-list.
+    /// A large file of cards, a large deny-list, and the largest Bitcoin sweeps and batches.
     Import,
     /// Coverage-guided fuzzing of every decoder.
     Fuzz,
@@ -135,7 +135,8 @@ fn clients(root: &Path) -> anyhow::Result<()> {
 }
 
 fn tools(root: &Path) -> anyhow::Result<()> {
-    run_step(root, "tools", end_to_end(root, "packages::standard_tools").env("TALLY_LONG_RUN", "1"))
+    run_step(root, "tools", end_to_end(root, "packages::standard_tools").env("TALLY_LONG_RUN", "1"))?;
+    run_step(root, "sdks", end_to_end(root, "packages::every_sdk").env("TALLY_LONG_RUN", "1"))
 }
 
 fn storm(root: &Path) -> anyhow::Result<()> {
@@ -147,7 +148,8 @@ fn import(root: &Path) -> anyhow::Result<()> {
     let mut import = end_to_end(root, "cards_import::");
     run_step(root, "import", import.env("TALLY_IMPORT_LINES", IMPORT_LINES))?;
     let mut deny_list = end_to_end(root, "console::admins_split_drafts");
-    run_step(root, "deny-list", deny_list.env("TALLY_DENY_LIST_ADDRESSES", DENY_LIST_ADDRESSES))
+    run_step(root, "deny-list", deny_list.env("TALLY_DENY_LIST_ADDRESSES", DENY_LIST_ADDRESSES))?;
+    run_step(root, "large requests", end_to_end(root, "large_requests::").env("TALLY_LARGEST_REQUESTS", "1"))
 }
 
 fn year(root: &Path) -> anyhow::Result<()> {

@@ -6,7 +6,7 @@ use crate::signing::{reference_verify_ecdsa, reference_verify_ed25519};
 use rand::RngExt as _;
 use std::collections::BTreeSet;
 use tally_domain::Scheme;
-use tally_mpc::batch::PRESIGNATURES_MAX;
+use tally_mpc::batch::FROST_GROUP;
 use tally_mpc::fault::BadMessage;
 use tally_mpc::{Fault, MESSAGE_MAX_BYTES, SignInput, batch, partial};
 
@@ -17,7 +17,7 @@ pub fn inputs(count: usize) -> Vec<SignInput> {
 #[test]
 fn each_input_gets_its_own_signature_and_nonce_in_any_delivery_order() {
     let (ecdsa, ed25519) = (make_key(Scheme::EcdsaSecp256k1, 3, 3, 5), make_key(Scheme::Ed25519, 3, 3, 5));
-    for (seed, (key, count)) in (0..).zip([(&ecdsa, 2), (&ecdsa, 8), (&ecdsa, 13), (&ed25519, PRESIGNATURES_MAX)]) {
+    for (seed, (key, count)) in (0..).zip([(&ecdsa, 2), (&ecdsa, 8), (&ecdsa, 13), (&ed25519, 2 * FROST_GROUP + 1)]) {
         let inputs = inputs(count);
         let presignatures =
             key.presign(Batch::new(&[1, 2, 3], count, seed), |packet| assert!(packet.bytes.len() <= MESSAGE_MAX_BYTES));

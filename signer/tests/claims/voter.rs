@@ -1,7 +1,9 @@
 //! Tests the checks that a voter applies to reservations before it consults its stored ones.
 
 use super::*;
-use tally_domain::reservation::{BUCKETS_MAX, BadReservation, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS};
+use tally_domain::reservation::{
+    BATCH_BUCKETS_MAX, BUCKETS_MAX, BadReservation, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS,
+};
 use tally_signer::reservations::ReservationError;
 use tally_signer::reservations::voter::check;
 
@@ -106,21 +108,31 @@ fn reservation_encoding_is_unambiguous_and_every_changed_byte_is_detected() {
     assert_eq!(Reservations::new(NOW, twice), Err(BadReservation::Buckets));
     assert_eq!(Reservations::new(NOW, vec![]), Err(BadReservation::Buckets));
     let on = |n: usize| {
-        let on = Charge { bucket: bucket(u8::try_from(n).unwrap()), ..charge(100, HOUR, 1) };
+        let on = Charge { bucket: numbered_bucket(n), ..charge(100, HOUR, 1) };
         BucketReservation::new(&on, vec![range(0, 1)]).unwrap()
     };
-    assert_eq!(Reservations::new(NOW, (0..=BUCKETS_MAX).map(on).collect()), Err(BadReservation::Buckets));
+    let in_buckets = |count: usize| Reservations::new(NOW, (0..count).map(on).collect());
+    assert_eq!(in_buckets(BATCH_BUCKETS_MAX + 1), Err(BadReservation::Buckets));
+    let fit =
+        |count| [Edition::One, Edition::Two, Edition::Three].map(|edition| in_buckets(count).unwrap().fit(edition));
+    assert_eq!([fit(32), fit(33), fit(BATCH_BUCKETS_MAX)], [[true; 3], [false, false, true], [false, false, true]]);
+}
+
+fn numbered_bucket(n: usize) -> BucketId {
+    BucketId(Digest::of(&n.to_be_bytes()))
 }
 
 #[test]
 fn the_largest_votes_of_all_nodes_fit_a_message_between_nodes() {
     let ranges: Vec<_> = (0..8u128).map(|i| (u128::MAX - 3 * (8 - i), u128::MAX - 3 * (8 - i) + 2)).collect();
     let on = |n: usize| {
-        let on = Charge { bucket: bucket(u8::try_from(n).unwrap()), ..charge(u128::MAX, u64::MAX, 16) };
+        let on = Charge { bucket: numbered_bucket(n), ..charge(u128::MAX, u64::MAX, 16) };
         BucketReservation::new(&on, ranges.iter().map(|(a, b)| range(*a, *b)).collect()).unwrap()
     };
-    let largest = Reservations::new(NOW, (0..BUCKETS_MAX).map(on).collect()).unwrap().to_bytes();
-    // A message between nodes holds 256 KiB, and there are up to sixteen voters. A vote is about 2 KiB without its
-    // reservations.
-    assert!(16 * (largest.len() + 2_048) <= 256 * 1_024, "{} bytes", largest.len());
+    // An ordinary message between nodes holds 256 KiB. A large one holds 6 MiB, of which partial signatures may need 2.
+    for (buckets, room) in [(BUCKETS_MAX, 256 << 10), (BATCH_BUCKETS_MAX, 4 << 20)] {
+        let largest = Reservations::new(NOW, (0..buckets).map(on).collect()).unwrap().to_bytes();
+        // There are up to sixteen voters. A vote is about 2 KiB without its reservations.
+        assert!(16 * (largest.len() + 2_048) <= room, "{} bytes", largest.len());
+    }
 }

@@ -33,6 +33,7 @@ pub(crate) enum Message {
     PresignaturesStored,
     EcdsaHello { nonce: [u8; 32], about: [u8; 32], attachment: Vec<u8> },
     EcdsaCommitments { about: [u8; 32], list: Vec<[u8; 32]>, offer: Vec<u8> },
+    IssuedAt(u64),
 }
 
 const VERSION: u8 = 1;
@@ -69,6 +70,8 @@ pub enum Behaviour {
     Watch,
     /// Sends a different handshake to each member.
     EquivocateHello,
+    /// As the leader, tells the members an issue time that is wrong by this many milliseconds.
+    ShiftIssueTime(i64),
     /// Reveals a different seed from the one that it committed to.
     WrongSeed,
     /// Proposes the first presignature that it has proposed, every time.
@@ -282,6 +285,7 @@ impl MaliciousMember {
                 echo[0] ^= 1;
                 Message::Protocol { echo, bytes }
             }
+            (B::ShiftIssueTime(ms), Message::IssuedAt(time)) => Message::IssuedAt(time.saturating_add_signed(ms)),
             (B::Malformed, Message::Protocol { .. }) => return vec![vec![VERSION, 0xff, 0xff, 0xff]],
             (B::Oversized, Message::Protocol { echo, mut bytes }) => {
                 bytes.resize(tally_mpc::MESSAGE_MAX_BYTES + 1, 0);
@@ -363,7 +367,8 @@ pub(crate) fn message_round(message: &Message) -> Option<u8> {
         // Version and round begin every message of `tally-mpc`. The setup of a pairing has a marker before its version,
         // and so counts as round 1.
         Message::Protocol { bytes, .. } => bytes.get(1).copied(),
-        Message::Statement(_)
+        Message::IssuedAt(_)
+        | Message::Statement(_)
         | Message::Votes(_)
         | Message::Partial(_)
         | Message::Abort(_)
@@ -376,7 +381,7 @@ fn message_stage(message: &Message) -> Option<Stage> {
         Message::Hello { .. } | Message::Commitments { .. } => Some(Stage::Hello),
         Message::EcdsaHello { .. } | Message::EcdsaCommitments { .. } => Some(Stage::Hello),
         Message::Protocol { .. } | Message::PresignaturesStored => Some(Stage::Offline),
-        Message::Statement(_) | Message::Votes(_) => Some(Stage::Vote),
+        Message::IssuedAt(_) | Message::Statement(_) | Message::Votes(_) => Some(Stage::Vote),
         Message::Partial(_) => Some(Stage::Combine),
         Message::Abort(_) => None,
     }

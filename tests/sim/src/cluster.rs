@@ -98,6 +98,8 @@ pub struct Cluster {
     pub(crate) disabled_guard: Option<Guard>,
     partition: BTreeSet<NodeName>,
     pub(crate) skew_ms: BTreeMap<NodeName, u64>,
+    /// How far the clocks advance with each message of the offline rounds.
+    pub offline_message_ms: u64,
     next_id: u64,
     events: u32,
 }
@@ -140,6 +142,7 @@ impl Cluster {
             disabled_guard: None,
             partition: BTreeSet::new(),
             skew_ms: BTreeMap::new(),
+            offline_message_ms: 0,
             next_id: 0,
             events: 0,
         }
@@ -263,6 +266,10 @@ impl Cluster {
         }
         if self.rng.random_bool(self.faults.duplicate) {
             self.net.push(packet.clone());
+        }
+        if matches!(&packet.body, Body::Session { bytes, .. } if matches!(read(bytes), Some(Message::Protocol { .. })))
+        {
+            self.now = self.now.plus(self.offline_message_ms);
         }
         self.deliver(packet);
         true

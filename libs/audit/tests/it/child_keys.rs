@@ -6,10 +6,10 @@ use curve25519_dalek::{EdwardsPoint, Scalar};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use k256::elliptic_curve::PrimeField as _;
 use sha2::{Digest as _, Sha256, Sha512};
-use tally_audit::event::{EventBody, LoggedSignature};
+use tally_audit::event::{Event, EventBody, LoggedSignature};
 use tally_audit::verify::Problem;
 use tally_domain::key::KeyRecord;
-use tally_domain::signatures::{RawDigest, voted_digest};
+use tally_domain::signatures::{RawDigest, SWEEP_SIGNATURES_MAX, voted_digest};
 use tally_domain::*;
 
 const TAP: &str = "tap";
@@ -169,4 +169,19 @@ fn ed25519_child_keys_must_derive_from_the_certified_key() {
     for elsewhere in [&[][..], &[0], &[0, 8], &[7, 0]] {
         assert_eq!(by(elsewhere), std::slice::from_ref(&other), "{elsewhere:?}");
     }
+}
+
+#[test]
+fn a_completed_entry_holds_the_signatures_of_the_largest_sweep_and_no_more() {
+    let event = |count| {
+        let (path, to_sign) = (DerivationPath::default(), vec![3; 32]);
+        let signatures =
+            vec![LoggedSignature { path, signature: vec![1; 64], public_key: vec![2; 32], to_sign }; count];
+        let (request_id, intent_digest, key) = (request(1), Digest([4; 32]), key_name(TAP));
+        let body = EventBody::Completed { tenant: tenant(), request_id, intent_digest, key, signatures };
+        Event { node: node_name(0), incarnation: Incarnation(1), time: UnixMillis(1), body }
+    };
+    let largest = event(SWEEP_SIGNATURES_MAX);
+    assert_eq!(Event::from_entry(&largest.to_entry()), Ok(largest));
+    assert!(Event::from_entry(&event(SWEEP_SIGNATURES_MAX + 1).to_entry()).is_err());
 }

@@ -119,7 +119,7 @@ pub fn run_schedule(genesis: &Genesis, faulty: Faulty, seed: u64, counts: &mut B
     }
 }
 
-fn run_schedules(genesis: &Genesis, faulty: Faulty, runs: u64) {
+pub fn run_schedules(genesis: &Genesis, faulty: Faulty, runs: u64) {
     let mut counts = BTreeMap::new();
     for seed in seeds(runs) {
         let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {

@@ -15,6 +15,7 @@ mod forgotten_votes;
 mod freezes;
 mod guards;
 mod interrupted_checks;
+mod issue_time;
 mod limits;
 mod malicious_leader;
 mod pairings;

@@ -1,0 +1,193 @@
+//! Requests with more than 100 signatures or 32 limit buckets, under edition 3. The gate stays just above those bounds.
+//! With `TALLY_LARGEST_REQUESTS` set, the tests go up to the largest requests, and print how long each took.
+
+mod psbts;
+
+use crate::cancelled::tally_json;
+use crate::harness::approvers::{submit_approval, wait_for_signature};
+use crate::harness::cluster::{Cluster, ClusterSpec};
+use crate::harness::raw::{self, reason_and_code};
+use crate::harness::requests::*;
+use bitcoin::{Psbt, ScriptBuf};
+use std::time::Instant;
+use tally_client::{Client, RequestParams, SignedIntent};
+use tally_domain::detached::ContentRef;
+use tally_domain::{DerivationPath, ExactAction, HsmScheme, Intent, Network, Purpose, Reason, Scheme};
+use tally_proto::v1;
+use tally_proto::v1::content_service_client::ContentServiceClient;
+use tally_proto::v1::peer_service_client::PeerServiceClient;
+
+/// Payments to this address need an approval.
+const VAULT: &str = "bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4";
+
+const RULES: &str = r#"
+@id("coins")
+permit (principal in Group::"payouts", action == Action::"sign", resource)
+unless { context.tx.to in List::"vendors" };
+
+@id("vault") @approvals("1 of treasury")
+permit (principal in Group::"payouts", action == Action::"sign", resource)
+when { context.tx.to in List::"vendors" };
+
+@id("make-keys")
+permit (principal in Group::"operators", action == Action::"create_key", resource);
+"#;
+
+/// The most inputs of a standard transaction with one output.
+const P2WPKH_INPUTS_MAX: u32 = 1_469;
+const P2TR_INPUTS_MAX: u32 = 1_738;
+
+fn is_long_run() -> bool {
+    std::env::var_os("TALLY_LARGEST_REQUESTS").is_some()
+}
+
+/// The client `payouts-1` has a total limit and one per payee, and two more per payee with the key `taproot`.
+/// `payouts-2` has none.
+fn limits() -> String {
+    let limit = |id: &str, lines: &str| {
+        format!(
+            "[[limit]]\nid = \"{id}\"\nclient = \"payouts-1\"\nasset = \"BTC\"\nmax = \"900\"\nper = \"1d\"\n{lines}\n"
+        )
+    };
+    let (per_payee, for_taproot) = ("by = [\"to\"]", "by = [\"to\"]\nkey = \"taproot\"");
+    [limit("total", ""), limit("payee", per_payee), limit("second", for_taproot), limit("third", for_taproot)].concat()
+}
+
+/// Three signers with the keys `ecdsa`, `taproot` and `hsm`. All three vote on a limit.
+async fn start_cluster(engine: &str) -> Cluster {
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(&limits()) });
+    for (file, text) in [
+        ("bundle.toml", format!("version = 1\nedition = 3\necdsa_engine = \"{engine}\"\n").as_str()),
+        ("policy.cedar", RULES),
+        ("assets.toml", include_str!("../../policy/examples/wallets/assets.toml")),
+        ("lists/vendors.txt", VAULT),
+    ] {
+        std::fs::write(cluster.dir.path().join("policy").join(file), text).unwrap();
+    }
+    if is_long_run() {
+        cluster.production_timings();
+    }
+    let cluster = cluster.started().await;
+    let client = cluster.client("payouts-1");
+    create(&client, "ecdsa", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;
+    create(&client, "taproot", Scheme::Taproot, Purpose::Transaction).await;
+    create_hsm(&client, "hsm", &in_hsm_of(0, HsmScheme::EcdsaSecp256k1, Purpose::Transaction)).await.unwrap();
+    cluster
+}
+
+async fn request(client: &Client, name: &str, coins: u32, payees: Vec<ScriptBuf>) -> (Psbt, SignedIntent) {
+    let info = client.key(&key(name)).await.unwrap();
+    let wallet = tally_cli_support::public_key::wallet(&info, &DerivationPath::default()).unwrap();
+    let psbt = psbts::spend(&wallet, coins, payees);
+    let intent = client.sign_intent(RequestParams::sign_psbt(key(name), Network::Bitcoin, psbt.serialize())).unwrap();
+    (psbt, intent)
+}
+
+/// Signs a transaction. The request is sent twice, as by a client that has lost its connection.
+async fn sign_twice(cluster: &Cluster, client: &str, name: &str, coins: u32, payees: u32) -> String {
+    // On a busy machine, a client that may fail over could take a slow leader for a hung one.
+    let sender = cluster.client(client).only(0).unwrap();
+    let ((psbt, intent), started) = (request(&sender, name, coins, psbts::payees(payees)).await, Instant::now());
+    let (signed, again) = tokio::join!(sender.sign(&intent), sender.sign(&intent));
+    let (signed, took) = (signed.unwrap(), started.elapsed());
+    assert_eq!((signed.signatures.len(), &signed), (coins as usize, &again.unwrap()));
+    psbts::assert_valid(&psbt, &signed.final_transaction);
+    // The node that has not signed learns of the result too.
+    for i in (1..3).filter(|_| signed.home.is_none()) {
+        assert_eq!(wait_for_signature(cluster, i, intent.request_id()).await.signatures, signed.signatures);
+    }
+    format!("{client}, key {name}, {coins} inputs, {payees} payees: {took:.1?}")
+}
+
+async fn sign_with_approval(cluster: &Cluster, name: &str, coins: u32) {
+    let client = cluster.client("payouts-1").only(0).unwrap();
+    let (psbt, intent) = request(&client, name, coins, vec![psbts::script(VAULT)]).await;
+    assert_eq!(reason(client.sign(&intent).await), Reason::ApprovalsRequired);
+    submit_approval(&client, intent.request_id(), "alice").await.unwrap();
+    psbts::assert_valid(&psbt, &client.sign(&intent).await.unwrap().final_transaction);
+}
+
+/// Runs `tally audit verify`, and checks that no signing session was run in vain.
+fn assert_clean_logs(cluster: &Cluster) {
+    let path = |name: &str| cluster.dir.path().join(name).display().to_string();
+    assert_eq!(tally_json(cluster, &["audit", "export", "--out", &path("logs")]).0, Some(0));
+    let (code, report) = tally_json(cluster, &["audit", "verify", &path("logs"), "--bundle", &path("policy")]);
+    assert_eq!(code, Some(0), "{report}");
+    for i in 0..3 {
+        assert!(!cluster.log_of(i).contains("session failed"), "node {i}");
+        let status = cluster.proc_file(i, "status").unwrap();
+        println!("node {i}: {}", status.lines().find(|line| line.starts_with("VmHWM")).unwrap());
+    }
+}
+
+async fn sweep_each_size(cluster: &Cluster, engine: &str, name: &str, inputs_max: u32) {
+    for coins in [100, 500, inputs_max] {
+        for client in ["payouts-2", "payouts-1"] {
+            println!("{engine}: {}", sign_twice(cluster, client, name, coins, 1).await);
+        }
+    }
+}
+
+/// One cluster follows the other, so that the printed times are those of a single request.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sweeps_and_batches_are_signed_under_limits_and_audited() {
+    let cluster = start_cluster("native").await;
+    println!("{}", sign_twice(&cluster, "payouts-1", "taproot", 101, 101).await);
+    println!("{}", sign_twice(&cluster, "payouts-1", "hsm", 101, 101).await);
+
+    let client = cluster.client("payouts-1");
+    let shown = cluster.at(2).limits().await.unwrap();
+    assert_eq!(shown.limits.iter().map(|limit| limit.lines.len()).collect::<Vec<_>>(), [1, 101, 101, 101]);
+    let error = client.sign(&request(&client, "taproot", 1, psbts::payees(178)).await.1).await.unwrap_err();
+    assert!(format!("{error:?}").contains("177 payees fit"), "{error:?}");
+    assert_eq!(error.refused().unwrap().reason, Reason::VelocityLimit);
+    check_only_transactions_are_detached(&cluster).await;
+    check_only_marked_peer_calls_may_be_large(&cluster).await;
+
+    if is_long_run() {
+        for (name, inputs_max) in
+            [("ecdsa", P2WPKH_INPUTS_MAX), ("taproot", P2TR_INPUTS_MAX), ("hsm", P2WPKH_INPUTS_MAX)]
+        {
+            sweep_each_size(&cluster, "native", name, inputs_max).await;
+            sign_with_approval(&cluster, name, inputs_max).await;
+        }
+        for (name, payees) in [("ecdsa", 100), ("ecdsa", 500), ("hsm", 500), ("taproot", 177), ("ecdsa", 500)] {
+            println!("{}", sign_twice(&cluster, "payouts-1", name, 1, payees).await);
+        }
+    }
+    assert_clean_logs(&cluster);
+    drop(cluster);
+    if is_long_run() {
+        let cluster = start_cluster("legacy").await;
+        sweep_each_size(&cluster, "legacy", "ecdsa", P2WPKH_INPUTS_MAX).await;
+        assert_clean_logs(&cluster);
+    }
+}
+
+/// Uploading the content of another exact action is the client's mistake, and no sign of a damaged store.
+async fn check_only_transactions_are_detached(cluster: &Cluster) {
+    let content = ExactAction::SIGN_BIP137.encode(b"a message".to_vec());
+    let (detached, channel) = (ContentRef::of(&content).unwrap(), raw::as_client(cluster, 0).await);
+    let (sha256, size) = (detached.sha256().0.to_vec(), content.len() as u64);
+    let upload = v1::PutContentRequest { sha256, size, offset: 0, piece: content };
+    ContentServiceClient::new(channel.clone()).put_content(upload).await.unwrap();
+    let params = RequestParams::sign_psbt(key("ecdsa"), Network::Bitcoin, vec![1]);
+    let template = cluster.client("payouts-1").sign_intent(params).unwrap().intent().clone();
+    let intent = Intent { kind: ExactAction::KIND, content: Vec::new(), detached: Some(detached), ..template };
+    assert_eq!(reason_and_code(raw::sign(channel, raw::signed(cluster, &intent)).await).1, Reason::Malformed);
+}
+
+async fn check_only_marked_peer_calls_may_be_large(cluster: &Cluster) {
+    let peer = PeerServiceClient::new(raw::as_node(cluster, 0, 1).await);
+    for (bytes, is_marked, expected) in [
+        (300 << 10, false, Reason::Oversized),
+        (300 << 10, true, Reason::Malformed),
+        (7 << 20, true, Reason::Oversized),
+    ] {
+        let mut call = tonic::Request::new(v1::CheckReservationsRequest { claims: vec![0; bytes] });
+        if is_marked {
+            call.metadata_mut().insert("tally-large", "1".parse().unwrap());
+        }
+        assert_eq!(reason_and_code(peer.clone().check_reservations(call).await).1, expected, "{bytes} bytes");
+    }
+}
