@@ -106,7 +106,7 @@ fn verify_assembled(kind: WalletFormat, intent: &Intent, signed: &Signed) -> any
             (ChainFamily::Bitcoin, None) | (ChainFamily::Solana, _) => {
                 ed25519(&key, entry.signed_bytes, entry.signature)?
             }
-            (ChainFamily::Tron, _) => sender = Some(tron::verify(intent, signed, entry)?),
+            (ChainFamily::Tron, _) => sender = Some(tron::verify(intent.payload(), signed, entry)?),
         }
     }
     let Assembled { payload, transaction, transaction_id } = assemble(kind, intent.payload(), &all_signatures)?;

@@ -1,17 +1,13 @@
 //! What the command line and the agent both need to request a Bitcoin, Solana or Tron signature.
 
 use crate::public_key;
-use std::time::Duration;
 use tally_client::KeyInfo;
 use tally_domain::facts::Facts;
 use tally_domain::{Edition, ExactNetwork, Intent, Network, WalletFormat};
 
-/// How long a Solana blockhash lasts: 150 slots of 250 ms.
-pub const BLOCKHASH_LIFETIME: Duration = Duration::from_secs(38);
-
-/// The validity of a request for a transaction with a blockhash. A signature after that is worthless, and would still
-/// count against limits. It exceeds [`BLOCKHASH_LIFETIME`], because skipped slots lengthen that.
-pub const BLOCKHASH_VALIDITY_MS: u64 = 60_000;
+/// The age at which a Solana blockhash has certainly expired: its 150 slots of 250 ms take 38 seconds. A request is
+/// valid for no longer, because a later signature is worthless and would still count against limits.
+pub const BLOCKHASH_LIFETIME_MS: u64 = 45_000;
 
 /// Selects the network of a request for the chain whose main network is `main`: the given one, or else the key's own if
 /// it belongs to that chain, or else `main`.

@@ -170,6 +170,24 @@ mod tests {
     }
 
     #[test]
+    fn denied_payment_and_hints_get_their_labels_and_are_shown_once() {
+        let evaluation = EvaluationInfo {
+            verdict: "deny".into(),
+            reason: Some("POLICY_DENIED".into()),
+            bundle: BundleName { version: 3, digest: Digest([3; 32]) },
+            facts: "2 payments on bitcoin\n  hint: add the xpubs".into(),
+            rules: Vec::new(),
+            near_misses: Vec::new(),
+            missing: Vec::new(),
+            approvers: Vec::new(),
+            charges: Vec::new(),
+            errors: ["payment 2, to bc1q", "hint: add the xpubs", "hint: raise it"].map(String::from).into(),
+            uncounted: Vec::new(),
+        };
+        assert_eq!(reason_lines(&evaluation), [field("payment", "2, to bc1q"), field("hint", "raise it")]);
+    }
+
+    #[test]
     fn limit_bucket_shows_used_and_remaining_budget_and_when_budget_frees_up() {
         let now = UnixMillis(1_795_298_460_000);
         let usage = BucketUsage { taken: 999_500_000, left: 500_000, full: false, room_at: None };

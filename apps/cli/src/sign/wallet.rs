@@ -6,11 +6,12 @@ use anyhow::Context as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 use std::path::Path;
+use std::time::Duration;
 use tally_chains::bitcoin::{AddressType, address, replacing};
 use tally_chains::solana;
 use tally_cli_support::input;
 use tally_cli_support::output::{UsageError, field};
-use tally_cli_support::wallet::{self, BLOCKHASH_LIFETIME, BLOCKHASH_VALIDITY_MS, sdk_network};
+use tally_cli_support::wallet::{self, BLOCKHASH_LIFETIME_MS, sdk_network};
 use tally_client::{Client, RequestParams, RequestState, Signed};
 use tally_domain::solana::SolanaTransaction;
 use tally_domain::{DerivationPath, ExactNetwork, Intent, KeyName, Network, RequestId, WalletFormat, WalletKind};
@@ -159,7 +160,7 @@ impl WalletOptions {
                 let params = RequestParams::sign_solana(key, sdk_network(network), &content);
                 let expires = solana::expires(&content.to_bytes());
                 notes.extend(expires.then(|| blockhash_note(file)));
-                if expires { params.valid_for(BLOCKHASH_VALIDITY_MS) } else { params }
+                if expires { params.valid_for(BLOCKHASH_LIFETIME_MS) } else { params }
             }
             WalletFormat::TronTransaction => RequestParams::sign_tron(key, network.chain(), bytes)?,
         };
@@ -181,13 +182,10 @@ impl WalletOptions {
 /// Warns about blockhash expiry. Nodes cannot see the chain, but a blockhash is at least as old as its file.
 fn blockhash_note(file: &Path) -> String {
     match file.metadata().and_then(|file| file.modified()).ok().and_then(|modified_at| modified_at.elapsed().ok()) {
-        Some(age) if age > BLOCKHASH_LIFETIME => {
+        Some(age) if age > Duration::from_millis(BLOCKHASH_LIFETIME_MS) => {
             format!("ITS BLOCKHASH HAS EXPIRED: the file is {} seconds old; rebuild the transaction", age.as_secs())
         }
-        _ => format!(
-            "submit the transaction immediately: its blockhash expires about {} seconds after it was fetched",
-            BLOCKHASH_LIFETIME.as_secs()
-        ),
+        _ => "submit the transaction immediately: its blockhash expires about 40 seconds after it was fetched".into(),
     }
 }
 

@@ -8,9 +8,11 @@ use tally_client::{Profile, RequestParams};
 use tally_domain::jwt::JwtContent;
 use tally_domain::outcome::{Outcome, Progress};
 use tally_domain::solana::SolanaTransaction;
+use tally_domain::transaction::TransactionContent;
 use tally_domain::{
     DerivationPath, Digest, EncryptionContext, ExactAction, ExactHsmKeySpec, ExactHsmScheme, ExactPurpose, KeyName,
-    KeySpec, Network, NodeName, PublicKey, Purpose, RequestId, Scheme, Threshold, UnixMillis, WrapCall, WrappedKey,
+    KeySpec, Network, NodeName, PayloadKind, PublicKey, Purpose, RequestId, Scheme, Threshold, UnixMillis,
+    WalletFormat, WrapCall, WrappedKey,
 };
 use tally_proto::v1;
 use tally_tokenization::Call;
@@ -58,6 +60,18 @@ fn solana(key: KeyName, vector: &Value) -> RequestParams {
     RequestParams::sign_solana(key, Network::of_chain(text(vector, "chain")).unwrap(), &transaction)
 }
 
+fn transaction(key: KeyName, vector: &Value) -> RequestParams {
+    let kind = match text(vector, "format") {
+        "evm-transaction" => PayloadKind::EvmTransaction,
+        "typed-data" => PayloadKind::TypedData,
+        other => PayloadKind::Wallet(WalletFormat::parse(other).unwrap()),
+    };
+    let paths: Vec<Vec<u32>> = member(vector, "receiving_paths");
+    let paths = paths.into_iter().map(|steps| DerivationPath::new(steps).unwrap()).collect();
+    let content = TransactionContent::new(kind, paths, bytes(vector, "transaction")).unwrap();
+    RequestParams::exact(ExactAction::SIGN_TRANSACTION, key, Purpose::Transaction, content.to_bytes())
+}
+
 fn params(vector: &Value) -> RequestParams {
     let key = KeyName::parse(text(vector, "key")).unwrap();
     match text(vector, "call") {
@@ -87,6 +101,7 @@ fn params(vector: &Value) -> RequestParams {
             RequestParams::tokens(key, text(vector, "reveal_purpose"), call)
         }
         "sign_solana_transaction" => solana(key, vector),
+        "sign_transaction" => transaction(key, vector),
         "sign_jwt" => {
             let content = JwtContent::of_signing_input(text(vector, "signing_input").as_bytes()).unwrap();
             RequestParams::exact(ExactAction::SIGN_JWT, key, Purpose::Message, content.to_bytes())

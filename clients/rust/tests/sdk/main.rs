@@ -17,4 +17,5 @@ mod intents;
 mod newer_nodes;
 mod profiles;
 mod servers;
+mod transactions;
 mod vectors;

@@ -153,7 +153,7 @@ impl Draft {
                 let network = wallet::sdk_network(select(network, ExactNetwork::Solana)?);
                 let params = RequestParams::sign_solana(name, network, &transaction);
                 if solana::expires(&transaction.to_bytes()) {
-                    params.valid_for(wallet::BLOCKHASH_VALIDITY_MS)
+                    params.valid_for(wallet::BLOCKHASH_LIFETIME_MS)
                 } else {
                     params
                 }
