@@ -2,13 +2,20 @@
 //! signed bytes that parse as a transaction can therefore move the key's funds, even if they were submitted as a plain
 //! message.
 //!
-//! `message` parses the wire format, `call` decodes one instruction, and `spend` derives the policy facts from all
-//! instructions.
+//! `message` parses the wire format, and `call` decodes one instruction. `spend` decodes a whole transaction: `payments`
+//! derives its facts if every instruction is understood, and `opaque` describes it otherwise.
 
 mod address;
 mod call;
+mod effect;
 mod fault;
+mod fee;
 mod message;
+mod names;
+mod opaque;
+mod owners;
+mod payments;
+mod privileges;
 mod proof;
 mod spend;
 mod transaction;
@@ -28,7 +35,7 @@ pub(crate) struct Solana;
 
 impl Chain for Solana {
     fn decode_transaction(&self, context: Context<'_>, content: &[u8]) -> Result<Decoded, ChainError> {
-        spend::decode(context.wallet, context.network, content)
+        spend::decode(context, content)
     }
 
     fn decode_message(&self, wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError> {
@@ -54,8 +61,8 @@ impl Chain for Solana {
         Some(vec![WalletAddress { network, kind: "", address: address(public_key) }])
     }
 
-    fn expires(&self, transaction: &[u8]) -> bool {
-        expires(transaction)
+    fn expires(&self, content: &[u8]) -> bool {
+        transaction::may_expire(content)
     }
 }
 

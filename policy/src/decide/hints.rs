@@ -39,3 +39,15 @@ pub(super) fn hints(bundle: &Bundle, key: &str, facts: &Facts, denial: &Denial) 
     let about_closing = (denial.limit.is_some() && closes()).then(|| CLOSED_ACCOUNT.to_owned());
     from_decoder.iter().cloned().chain(about_closing).chain(about_paths).take(HINTS_MAX).collect()
 }
+
+/// Prefixes the cause of an opaque transaction with the names of its instructions, which a rule for it would list.
+pub(super) fn with_names(why: String, instructions: &[String]) -> String {
+    /// The text goes into the error's metadata, which gRPC limits to 8 KiB.
+    const NAMES_MAX: usize = 12;
+    if instructions.iter().all(|name| why.contains(name)) {
+        return why;
+    }
+    let names: Vec<_> = instructions.iter().take(NAMES_MAX).map(String::as_str).collect();
+    let more = if instructions.len() > NAMES_MAX { ", and more" } else { "" };
+    format!("the transaction has {}{more}: {why}", names.join(", "))
+}

@@ -2,6 +2,7 @@
 
 use super::fault::BadSolana;
 use super::message::Key;
+pub(super) use super::message::SYSTEM;
 use crate::Wallet;
 use crate::excerpt::excerpt;
 use curve25519_dalek::edwards::CompressedEdwardsY;
@@ -10,17 +11,39 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::{Digest as _, Sha256, Sha512};
 use tally_domain::DerivationPath;
 
-pub(super) const SYSTEM: Key = [0; 32];
-pub(super) const TOKEN: Key = program("TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA");
-pub(super) const TOKEN_2022: Key = program("TokenzQdBNbLqP5VEhdkAS6EPFLC1PHnBqCXEpPxuEb");
-pub(super) const ASSOCIATED_TOKEN: Key = program("ATokenGPvbdGVxr1b2hvZbsiqW5xWH25efTNsLJA8knL");
-pub(super) const COMPUTE_BUDGET: Key = program("ComputeBudget111111111111111111111111111111");
-pub(super) const MEMO: Key = program("MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXgDLGmfcHr");
-pub(super) const MEMO_V1: Key = program("Memo1UhkJRfHyvLMcVuJwxXeuD728EqVDDwQDxFMNo");
+pub(super) const TOKEN: Key = known("TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA");
+pub(super) const TOKEN_2022: Key = known("TokenzQdBNbLqP5VEhdkAS6EPFLC1PHnBqCXEpPxuEb");
+pub(super) const ASSOCIATED_TOKEN: Key = known("ATokenGPvbdGVxr1b2hvZbsiqW5xWH25efTNsLJA8knL");
+pub(super) const COMPUTE_BUDGET: Key = known("ComputeBudget111111111111111111111111111111");
+pub(super) const MEMO: Key = known("MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXgDLGmfcHr");
+pub(super) const MEMO_V1: Key = known("Memo1UhkJRfHyvLMcVucJwxXeuD728EqVDDwQDxFMNo");
+pub(super) const MEMO_V4: Key = known("Memo4c2pN8afCj432Lb7RMVKi9PbQnnW7ewFFaV3oAH");
+pub(super) const STAKE: Key = known("Stake11111111111111111111111111111111111111");
+pub(super) const VOTE: Key = known("Vote111111111111111111111111111111111111111");
+pub(super) const LOOKUP_TABLE: Key = known("AddressLookupTab1e1111111111111111111111111");
+pub(super) const LOADER: Key = known("BPFLoaderUpgradeab1e11111111111111111111111");
+pub(super) const CLOCK_SYSVAR: Key = known("SysvarC1ock11111111111111111111111111111111");
+pub(super) const RENT_SYSVAR: Key = known("SysvarRent111111111111111111111111111111111");
 
-/// Decodes a program's Base58 address. It panics on invalid input, so use it only in constants, where that is a compile
-/// error.
-const fn program(address: &str) -> Key {
+/// The mint of wrapped SOL. The balance of its token accounts is the SOL that they hold beyond their rent.
+pub(super) const WRAPPED_SOL: Key = known("So11111111111111111111111111111111111111112");
+
+/// The programs that verify signatures in their instruction data. The network charges for each of those signatures.
+pub(super) const PRECOMPILES: [Key; 3] = [
+    known("Ed25519SigVerify111111111111111111111111111"),
+    known("KeccakSecp256k11111111111111111111111111111"),
+    known("Secp256r1SigVerify1111111111111111111111111"),
+];
+
+/// What edition 2 takes for [`MEMO_V1`]. A letter is missing, so no program has this address. It stays because nodes of
+/// different releases must decide alike.
+pub(super) const MEMO_V1_OF_EDITION_TWO: Key =
+    bs58::decode(b"Memo1UhkJRfHyvLMcVuJwxXeuD728EqVDDwQDxFMNo".as_slice()).into_array_const_unwrap();
+
+/// Decodes a well-known Base58 address. It panics unless that has exactly 32 bytes, so use it only in constants, where
+/// that is a compile error.
+const fn known(address: &str) -> Key {
+    assert!(bs58::decode(address.as_bytes()).into_array_const::<31>().is_err(), "the address is too short");
     bs58::decode(address.as_bytes()).into_array_const_unwrap()
 }
 
@@ -46,10 +69,15 @@ pub(super) fn is_on_curve(key: &Key) -> bool {
     CompressedEdwardsY(*key).decompress().is_some()
 }
 
-/// Derives a wallet's associated token account for a mint of the Token program. It is the first hash that is not a
-/// curve point (`find_program_address`). About half of all hashes qualify.
+/// Derives a wallet's associated token account for a mint of the Token program.
 pub fn token_account(owner: &[u8; 32], mint: &[u8; 32]) -> Option<[u8; 32]> {
-    let seeds = Sha256::new().chain_update(owner).chain_update(TOKEN).chain_update(mint);
+    associated_account(owner, mint, &TOKEN)
+}
+
+/// Derives a wallet's associated token account for a mint of either token program. It is the first hash that is not a
+/// curve point (`find_program_address`). About half of all hashes qualify.
+pub(super) fn associated_account(owner: &Key, mint: &Key, program: &Key) -> Option<Key> {
+    let seeds = Sha256::new().chain_update(owner).chain_update(program).chain_update(mint);
     let hash_with_bump =
         |bump| seeds.clone().chain_update([bump]).chain_update(ASSOCIATED_TOKEN).chain_update("ProgramDerivedAddress");
     (1..=u8::MAX).rev().map(|bump| hash_with_bump(bump).finalize().into()).find(|key| !is_on_curve(key))

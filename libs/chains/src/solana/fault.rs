@@ -1,6 +1,7 @@
 //! Why a transaction or message of Solana is not signed.
 
 use super::message::TRANSACTION_MAX_BYTES;
+use crate::ChainError;
 use tally_domain::intent::BadIntent;
 use tally_domain::{DerivationPath, Reason};
 
@@ -41,7 +42,7 @@ pub enum BadSolana {
     /// The key at a requested derivation path is not a required signer of the transaction.
     #[error(
         "the key's address at {path}, {address}, is not among the transaction's signers; name the paths that \
-         sign in the request (--signer)"
+         sign with --signer, and a path that only receives with --to-path"
     )]
     NotASigner {
         /// The derivation path.
@@ -72,5 +73,29 @@ impl BadSolana {
             Self::NotASigner { .. } => Reason::TxNotOurs,
             Self::PayeeMismatch { .. } => Reason::TxUnsafe,
         }
+    }
+}
+
+/// Why a transaction has no decoded facts.
+pub(super) enum Undecoded {
+    Opaque(OpaqueCause),
+    Refused(ChainError),
+}
+
+/// Why a transaction is opaque.
+pub(super) enum OpaqueCause {
+    /// The instruction at this index is not understood.
+    Instruction(usize),
+    /// Another cause, as a sentence.
+    Other(String),
+}
+
+impl Undecoded {
+    pub(super) fn unsupported(index: usize) -> Self {
+        Self::Opaque(OpaqueCause::Instruction(index))
+    }
+
+    pub(super) fn opaque(why: impl Into<String>) -> Self {
+        Self::Opaque(OpaqueCause::Other(why.into()))
     }
 }

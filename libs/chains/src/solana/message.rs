@@ -28,6 +28,9 @@ pub(super) struct Message<'a> {
     pub(super) has_tables: bool,
 }
 
+/// The address of the System program.
+pub(super) const SYSTEM: Key = [0; KEY_BYTES];
+
 /// One call of a program.
 pub(super) struct Instruction<'a> {
     pub(super) program: &'a Key,
@@ -79,6 +82,17 @@ impl<'a> Message<'a> {
         (account_indices.all(|index| usize::from(*index) < count + looked_up) && rest.0.is_empty()).then_some(())?;
         let signers = accounts.get(..header.signers.into())?;
         Some(Self { bytes, signers, accounts, instructions, has_tables: tables > 0 })
+    }
+
+    /// The accounts of an instruction, in order. One from a lookup table is `None`, because only the chain knows it.
+    pub(super) fn accounts_of(&self, instruction: &Instruction<'_>) -> impl Iterator<Item = Option<Key>> {
+        instruction.accounts.iter().map(|index| self.accounts.get(usize::from(*index)).copied())
+    }
+
+    /// Whether validators take the blockhash for a durable nonce: the first instruction is `AdvanceNonceAccount`. They
+    /// ignore any further data and accounts of that instruction.
+    pub(super) fn has_durable_nonce(&self) -> bool {
+        self.instructions.first().is_some_and(|first| *first.program == SYSTEM && first.data.starts_with(&[4, 0, 0, 0]))
     }
 }
 

@@ -7,6 +7,7 @@ use super::fault::BadSolana;
 use super::message::{Key, Message, SIGNATURE_BYTES, is_v1};
 use crate::{Assembled, ChainError, ProducedSignature};
 use std::collections::BTreeSet;
+use tally_domain::Edition;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::solana::SolanaTransaction;
 
@@ -65,11 +66,23 @@ pub fn has_wire_format(bytes: &[u8]) -> bool {
 /// Whether the content of a request is a transaction that lasts only as long as its blockhash: its first instruction
 /// advances no nonce.
 pub fn expires(content: &[u8]) -> bool {
-    let Ok(content) = SolanaTransaction::from_bytes(content) else { return false };
-    Transaction::read(&content.transaction).is_ok_and(|Transaction { message, .. }| {
-        let first = message.instructions.first().map(|first| call::read(&message, first));
-        !matches!(first, Some(Ok(Call::AdvanceNonce { .. })))
+    holds_for_message(content, |message| !message.has_durable_nonce())
+}
+
+/// Like [`expires`], but also true if the instruction that advances the nonce is not understood. This selects the reason
+/// for refusing an expired request, on which nodes of different releases must agree.
+pub(super) fn may_expire(content: &[u8]) -> bool {
+    holds_for_message(content, |message| {
+        let first = message.instructions.first().and_then(|first| {
+            call::read(Edition::Two, first, &message.accounts_of(first).flatten().collect::<Vec<_>>())
+        });
+        !matches!(first, Some(Call::AdvanceNonce { .. }))
     })
+}
+
+fn holds_for_message(content: &[u8], predicate: impl FnOnce(&Message<'_>) -> bool) -> bool {
+    let Ok(content) = SolanaTransaction::from_bytes(content) else { return false };
+    Transaction::read(&content.transaction).is_ok_and(|transaction| predicate(&transaction.message))
 }
 
 pub(crate) fn assemble(content: &[u8], produced: &[ProducedSignature<'_>]) -> Result<Assembled, ChainError> {
