@@ -2,7 +2,7 @@
 //
 // A [Client] signs each request with its intent key, and sends it to the nodes over gRPC. It checks every signature
 // against a public key or an address that the caller pins, which means that the caller takes it from its own
-// configuration and not from a node. The packages bitcoin, solana and ethereum sign for those chains.
+// configuration and not from a node. The packages bitcoin, solana, tron and ethereum sign for those chains.
 //
 // A failed call returns a [*UsageError], a [*WrongAnswerError] or a [*RefusedError]. Use [errors.As] to tell a
 // [*DeniedError], a [*NeedsApprovalError] and an [*UnavailableError] from other refusals.

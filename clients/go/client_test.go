@@ -131,6 +131,22 @@ func TestLargeContentIsUploadedToEachNodeThatGetsTheRequest(t *testing.T) {
 	testnode.Equal(t, "the rule", signed.Rule, "uploaded")
 }
 
+func TestALargeTransactionIsRepeatedAtTheNodeThatWorksOnIt(t *testing.T) {
+	params := tigertally.SignParams{Key: "hot", Kind: tigertally.KindEVMTransaction, Content: make([]byte, 100_000)}
+	var working, other recorder
+	denial := testnode.Refusal("POLICY_DENIED", map[string]string{"hint": "add the xpubs"}, 0)
+	sign := working.failing(fields{}, refusal("DEADLINE"), refusal("DEADLINE"), denial)
+	client := scripted(t, func(c call) (fields, error) {
+		if c.Method == "PutContent" {
+			return fields{"received": len(params.Content)}, nil
+		}
+		return sign(c)
+	}, other.failing(fields{}))
+	denied := testnode.Fails[*tigertally.DeniedError](t, "the result", errorOf(client.Sign(t.Context(), params, acceptAll)))
+	testnode.Equal(t, "calls", []int{len(working.all()), distinct(working.all()), len(other.all())}, []int{3, 1, 0})
+	testnode.Equal(t, "the message has the hint", strings.Contains(denied.Error(), `hint="add the xpubs"`), true)
+}
+
 func TestAWeekFitsAnApprovalWindowOfAWeek(t *testing.T) {
 	var node recorder
 	const week = 7 * 24 * time.Hour
@@ -144,21 +160,22 @@ func TestMistakesAreNotSent(t *testing.T) {
 	ctx, client := t.Context(), scripted(t, node.failing(fields{}))
 	sign := func(option tigertally.Option) error { return errorOf(client.Sign(ctx, hello, acceptAll, option)) }
 	for name, err := range map[string]error{
-		"an empty ID":          sign(tigertally.WithRequestID("")),
-		"an invoice number":    sign(tigertally.WithRequestID("invoice-117")),
-		"a note of two lines":  sign(tigertally.WithNote("a\nb")),
-		"eight days":           sign(tigertally.WithWait(8 * 24 * time.Hour)),
-		"no check":             errorOf(client.Sign(ctx, hello, nil)),
-		"a large message":      errorOf(client.Sign(ctx, tigertally.SignParams{Content: make([]byte, 64<<10)}, acceptAll)),
-		"no pin":               errorOf(client.SignMessage(ctx, tigertally.Key{Name: "fast"}, nil)),
-		"a card as a token":    errorOf(client.Reveal(ctx, "cards", "4242 4242\u00a04242-4242", tigertally.Full, "refund")),
-		"a card as a subject":  errorOf(client.Ticket("https://pay.example.com/shops/tea", "cards", cardNumber, "")),
-		"no currency":          errorOf(client.SignForward(tigertally.ForwardParams{Amount: 1})),
-		"not wrapped data":     errorOf(client.Unwrap(ctx, "vault", nil, "tally-wrap:v1:AP8H")),
-		"another KEK":          errorOf(client.Unwrap(ctx, "other", nil, wrappedText)),
-		"a threshold RSA key":  errorOf(client.CreateKey(ctx, tigertally.KeySpec{Scheme: tigertally.RSAPSS, Threshold: 2})),
-		"an unknown outcome":   client.ReportOutcome(ctx, someID, "paid", ""),
-		"a context with a NUL": errorOf(client.GenerateDataKey(ctx, "vault", tigertally.EncryptionContext{"a": "\x00"}, 32)),
+		"an empty ID":            sign(tigertally.WithRequestID("")),
+		"an invoice number":      sign(tigertally.WithRequestID("invoice-117")),
+		"a note of two lines":    sign(tigertally.WithNote("a\nb")),
+		"a message with a payee": sign(tigertally.WithReceivingPaths(nil)),
+		"eight days":             sign(tigertally.WithWait(8 * 24 * time.Hour)),
+		"no check":               errorOf(client.Sign(ctx, hello, nil)),
+		"a large message":        errorOf(client.Sign(ctx, tigertally.SignParams{Content: make([]byte, 64<<10)}, acceptAll)),
+		"no pin":                 errorOf(client.SignMessage(ctx, tigertally.Key{Name: "fast"}, nil)),
+		"a card as a token":      errorOf(client.Reveal(ctx, "cards", "4242 4242\u00a04242-4242", tigertally.Full, "refund")),
+		"a card as a subject":    errorOf(client.Ticket("https://pay.example.com/shops/tea", "cards", cardNumber, "")),
+		"no currency":            errorOf(client.SignForward(tigertally.ForwardParams{Amount: 1})),
+		"not wrapped data":       errorOf(client.Unwrap(ctx, "vault", nil, "tally-wrap:v1:AP8H")),
+		"another KEK":            errorOf(client.Unwrap(ctx, "other", nil, wrappedText)),
+		"a threshold RSA key":    errorOf(client.CreateKey(ctx, tigertally.KeySpec{Scheme: tigertally.RSAPSS, Threshold: 2})),
+		"an unknown outcome":     client.ReportOutcome(ctx, someID, "paid", ""),
+		"a context with a NUL":   errorOf(client.GenerateDataKey(ctx, "vault", tigertally.EncryptionContext{"a": "\x00"}, 32)),
 	} {
 		if message := testnode.Fails[*tigertally.UsageError](t, name, err).Message; strings.Contains(message, "4242") {
 			t.Errorf("%s: the error shows the card: %s", name, message)

@@ -111,7 +111,7 @@ func (c *Client) seal(i intent, id requestID, s stamp) ([]byte, error) {
 		return nil, err
 	}
 	if len(envelope) > envelopeMaxBytes {
-		return nil, usage("the request exceeds 64 KiB; only a PSBT or a bank payment file can be larger")
+		return nil, usage("the request exceeds 64 KiB; only a transaction, typed data or a bank payment file can be larger")
 	}
 	request := contract.Fields{"intent": envelope}
 	maps.Copy(request, beside)

@@ -153,7 +153,7 @@ type DerivedKey struct {
 	// PublicKey has the form of [KeyInfo.PublicKey]. For Taproot, it is the output key.
 	PublicKey  []byte
 	EVMAddress string
-	// Addresses are those of a transaction key on its Bitcoin or Solana network. The usual type comes first.
+	// Addresses are those of a transaction key on its Bitcoin, Solana or Tron network. The usual type comes first.
 	Addresses []ChainAddress
 }
 

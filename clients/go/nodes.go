@@ -46,6 +46,8 @@ var (
 	signTimeouts = timeouts{20 * time.Second, 45 * time.Second}
 	// Key generation has five heavy rounds. A forward takes 10 seconds to connect, and 60 for the processor's response.
 	longTimeouts = timeouts{90 * time.Second, 120 * time.Second}
+	// A node ends a call after 120 seconds, but works on the largest sweep for up to 382. Repeating the call joins it.
+	largeTimeouts = timeouts{130 * time.Second, 420 * time.Second}
 )
 
 // rpc describes a unary call.

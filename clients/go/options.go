@@ -29,6 +29,7 @@ type options struct {
 	hasRequestID            bool
 	note                    string
 	validity, wait, timeout time.Duration
+	receivingPaths          [][]uint32
 }
 
 // WithRequestID sets the idempotency key: 32 hex digits or a UUID. Store it before the call. The nodes carry out each
@@ -48,8 +49,14 @@ func WithValidity(validity time.Duration) Option { return func(o *options) { o.v
 func WithWait(wait time.Duration) Option { return func(o *options) { o.wait = wait } }
 
 // WithTimeout sets the total time for all attempts to send the request, without the wait for approvers. The default is
-// 45 seconds, or 2 minutes to create a key or to forward. The context can only shorten it.
+// 45 seconds, and longer to create a key, to forward or to sign large content. The context can only shorten it.
 func WithTimeout(timeout time.Duration) Option { return func(o *options) { o.timeout = timeout } }
+
+// WithReceivingPaths names the key's own addresses that a transaction or typed data pays. An empty path is the key
+// itself. Nodes derive the addresses, and decide such a payment as a consolidation or as funding a deposit address.
+func WithReceivingPaths(paths ...[]uint32) Option {
+	return func(o *options) { o.receivingPaths = paths }
+}
 
 // NewRequestID returns a random request ID.
 func NewRequestID() string {

@@ -51,6 +51,9 @@ func (n *nodes) call(ctx context.Context, r rpc, request []byte) (contract.Messa
 		case refused.Reason == "HOME_NODE":
 			isHome := func(node node) bool { return address(node.endpoint) == refused.Metadata["address"] }
 			home = slices.IndexFunc(n.all, isHome)
+		case r.attempt == largeTimeouts.attempt && refused.Reason == "DEADLINE":
+			// The same node is next, because it is still working on the request.
+			first--
 		case maySkip && isDiskStalled:
 			limit, maySkip = limit+1, false
 		case refused.retryAfter > 0:

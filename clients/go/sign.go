@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -12,10 +13,12 @@ import (
 )
 
 const (
-	// A PSBT or a payment file above this size is uploaded. The rest of an envelope takes less than the difference.
+	// Content above this size is uploaded, if its kind allows that. The rest of an envelope takes less than the difference.
 	inlineMaxBytes = envelopeMaxBytes - 2*1024
 	// Nodes refuse larger content.
 	contentMaxBytes = 16 << 20
+	// Nodes allow more time for large content. A PSBT of at most this size has fewer than 100 inputs.
+	smallMaxBytes = 8 * 1024
 )
 
 // Kind is the type of the content to sign (IntentKind in types.proto).
@@ -33,7 +36,11 @@ const (
 	KindBitcoinMessage    Kind = 61
 	KindSolanaTransaction Kind = 62
 	KindSolanaMessage     Kind = 63
+	// KindTronTransaction has no number in types.proto. It is always sent as the exact action sign_transaction.
+	KindTronTransaction Kind = math.MaxUint32
 )
+
+var detachableKinds = []Kind{KindBankPayments, KindPSBT, KindEVMTransaction, KindTypedData}
 
 // SignParams is the content to sign and the key to use.
 type SignParams struct {
@@ -73,23 +80,24 @@ func (c *Client) Sign(ctx context.Context, p SignParams, check func(*Signed) boo
 	if check == nil {
 		return nil, usage("Sign needs a function that checks the result")
 	}
-	if len(p.Content) > contentMaxBytes {
-		return nil, usage("the content exceeds 16 MiB")
+	i, err := p.intent(o.receivingPaths)
+	if err != nil {
+		return nil, err
 	}
 	var signed *Signed
 	mismatch := wrongSignature("", "request", p.Key)
-	response, err := c.send(ctx, p.intent(), id, o, 0)
+	response, err := c.send(ctx, i, id, o, 0)
 	refused := refusalIn(err)
-	c.remember(id, p, *refused)
+	c.remember(id, i, *refused)
 	switch {
 	case err == nil:
 		signed = decodeSigned(id, response)
 	case refused.Reason == "REQUEST_ID_CONFLICT":
 		// A call from another process has new timestamps, so the nodes see a different intent with the same ID.
 		mismatch = err
-		signed, err = c.awaitSignature(ctx, id, p, o.wait, mismatch)
+		signed, err = c.awaitSignature(ctx, id, i, o.wait, mismatch)
 	case refused.class == classApproval && o.wait > 0:
-		signed, err = c.awaitSignature(ctx, id, p, o.wait, mismatch)
+		signed, err = c.awaitSignature(ctx, id, i, o.wait, mismatch)
 	}
 	if err == nil && !check(signed) {
 		err = mismatch
@@ -104,7 +112,7 @@ func signRPC(key string) rpc {
 	return rpc{service: "SigningService", method: "Sign", timeouts: signTimeouts, key: key}
 }
 
-func (p SignParams) intent() intent {
+func (p SignParams) intent(receivingPaths [][]uint32) (_ intent, err error) {
 	body := contract.Fields{"action": actionSign, "path": p.Path, "kind": p.Kind, "chain": p.Chain}
 	switch p.Kind {
 	case KindMessage, KindPersonalMessage:
@@ -114,23 +122,37 @@ func (p SignParams) intent() intent {
 	default:
 		body["purpose"] = purposeTransaction
 	}
-	r := signRPC(p.Key)
-	if len(p.Content) > inlineMaxBytes && (p.Kind == KindPSBT || p.Kind == KindBankPayments) {
-		digest := sha256.Sum256(p.Content)
-		body["content_sha256"], body["content_size"], r.upload = digest[:], len(p.Content), p.Content
-	} else {
-		body["content"] = p.Content
+	r, content := signRPC(p.Key), p.Content
+	isDetachable := slices.Contains(detachableKinds, p.Kind)
+	if isDetachable && len(content) > smallMaxBytes {
+		r.timeouts = largeTimeouts
 	}
-	return intent{r, func(stamp) (_, _ contract.Fields) { return body, nil }}
+	// Nodes of earlier releases do not know the exact action, so only the requests that need it use it.
+	if len(receivingPaths) > 0 || p.Kind == KindTronTransaction {
+		body["kind"] = kindExact
+		if content, err = transactionContent(p, receivingPaths); err != nil {
+			return intent{}, err
+		}
+	}
+	if len(content) > contentMaxBytes {
+		return intent{}, usage("the content exceeds 16 MiB")
+	}
+	if len(content) > inlineMaxBytes && isDetachable {
+		digest := sha256.Sum256(content)
+		body["content_sha256"], body["content_size"], r.upload = digest[:], len(content), content
+	} else {
+		body["content"] = content
+	}
+	return intent{r, func(stamp) (_, _ contract.Fields) { return body, nil }}, nil
 }
 
 // remember keeps a call that got no signature. Only a pending approval proves that the ID is this call's, so nothing
 // else displaces other content.
-func (c *Client) remember(id requestID, p SignParams, refused RefusedError) {
+func (c *Client) remember(id requestID, i intent, refused RefusedError) {
 	if !slices.Contains([]class{classApproval, classDenied, classUnavailable}, refused.class) {
 		return
 	}
-	s := stamp{arguments: p.intent().argumentsHash(stamp{}), refused: &refused}
+	s := stamp{arguments: i.argumentsHash(stamp{}), refused: &refused}
 	refused.Metadata = maps.Clone(refused.Metadata)
 	if earlier, isKnown := c.unsigned.get(id); !isKnown || earlier.arguments == s.arguments || refused.class == classApproval {
 		c.unsigned.put(id, s)
@@ -139,11 +161,11 @@ func (c *Client) remember(id requestID, p SignParams, refused RefusedError) {
 
 // awaitSignature polls a request, which the nodes sign on their own once it is approved.
 func (c *Client) awaitSignature(
-	ctx context.Context, id requestID, p SignParams, wait time.Duration, mismatch error,
+	ctx context.Context, id requestID, i intent, wait time.Duration, mismatch error,
 ) (*Signed, error) {
 	deadline := time.Now().Add(wait)
 	earlier, isKnown := c.unsigned.get(id)
-	isOtherContent := isKnown && earlier.arguments != p.intent().argumentsHash(stamp{})
+	isOtherContent := isKnown && earlier.arguments != i.argumentsHash(stamp{})
 	pending := "The request is pending approval."
 	if !isKnown {
 		pending = "An earlier request with this ID is pending approval. This client did not send it, and cannot compare the content. " +
@@ -160,7 +182,7 @@ func (c *Client) awaitSignature(
 			if last == nil || contextError(ctx) == nil {
 				last = err
 			}
-		case request.Key != p.Key || request.Action != "sign":
+		case request.Key != i.rpc.key || request.Action != "sign" && request.Action != signTransaction:
 			return nil, mismatch
 		case request.signed != nil:
 			return request.signed, nil

@@ -23,7 +23,7 @@ import (
 // vector has the members of every sort of vector.
 type vector struct {
 	Call, Key, Chain, Note, Name, Ends, Card, Subject, Token, Route, Currency string
-	Wrapped, Scheme, Home, Outcome, Reference, Thumbprint                     string
+	Wrapped, Scheme, Home, Outcome, Reference, Thumbprint, Format             string
 	Content, Envelope, Salt, Plaintext, Transaction, Body                     hexText
 	Action, Kind, Purpose, Amount                                             uint64
 	Size, Threshold                                                           int
@@ -37,16 +37,17 @@ type vector struct {
 	// A count for a new key, and paths for Solana.
 	Signers json.RawMessage
 
-	RequestID     string  `json:"request_id"`
-	KeyPurpose    string  `json:"key_purpose"`
-	RevealPurpose string  `json:"reveal_purpose"`
-	SigningInput  string  `json:"signing_input"`
-	ValidForMS    int64   `json:"valid_for_ms"`
-	NowMS         int64   `json:"now_ms"`
-	AtMS          int64   `json:"at_ms"`
-	RetryAfterMS  int64   `json:"retry_after_ms"`
-	IntentDigest  hexText `json:"intent_digest"`
-	PublicKey     hexText `json:"public_key"`
+	ReceivingPaths [][]uint32 `json:"receiving_paths"`
+	RequestID      string     `json:"request_id"`
+	KeyPurpose     string     `json:"key_purpose"`
+	RevealPurpose  string     `json:"reveal_purpose"`
+	SigningInput   string     `json:"signing_input"`
+	ValidForMS     int64      `json:"valid_for_ms"`
+	NowMS          int64      `json:"now_ms"`
+	AtMS           int64      `json:"at_ms"`
+	RetryAfterMS   int64      `json:"retry_after_ms"`
+	IntentDigest   hexText    `json:"intent_digest"`
+	PublicKey      hexText    `json:"public_key"`
 }
 
 func vectors(t *testing.T, file, member string) (list []vector) {
@@ -165,6 +166,13 @@ func (v vector) send(t *testing.T, client *tigertally.Client) error {
 		must(0, json.Unmarshal(v.Signers, &tx.Signers))
 		account := solana.Account{Client: client, Key: v.Key, Chain: v.Chain, Address: strings.Repeat("1", 32)}
 		return errorOf(account.SignTransaction(ctx, tx))
+	case "sign_transaction":
+		kind := map[string]tigertally.Kind{
+			"evm-transaction": tigertally.KindEVMTransaction, "typed-data": tigertally.KindTypedData, "psbt": tigertally.KindPSBT,
+			"solana-transaction": tigertally.KindSolanaTransaction, "tron-transaction": tigertally.KindTronTransaction,
+		}[v.Format]
+		params := tigertally.SignParams{Key: v.Key, Kind: kind, Content: v.Transaction, Chain: v.Chain}
+		return errorOf(client.Sign(ctx, params, acceptAll, tigertally.WithReceivingPaths(v.ReceivingPaths...)))
 	case "sign_jwt":
 		thumbprints := vectors(t, "action-vectors.json", "thumbprints")
 		index := slices.IndexFunc(thumbprints, func(key vector) bool { return key.Thumbprint == v.Header["kid"] })

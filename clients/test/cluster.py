@@ -44,12 +44,12 @@ def code_blocks(page: str, language: str) -> list[str]:
 
 
 class Cluster:
-    """Three nodes with the development policy, followed by `rules` and `limits`.
+    """Three nodes with the development policy, followed by `rules`, `limits` and `contracts`.
 
     node-1 is connected to `processor`. The route `pay` sends it the cards of the token domain `cards`.
     """
 
-    def __init__(self, programs: Path, folder: Path, rules: str = "", limits: str = "") -> None:
+    def __init__(self, programs: Path, folder: Path, rules: str = "", limits: str = "", contracts: str = "") -> None:
         self.programs, self.folder = Path(programs).resolve(), Path(folder).resolve()
         self.directory = self.folder / "cluster"
         self.profile, self.bundle = self.directory / "client/profile.toml", self.directory / "policy.bundle"
@@ -60,6 +60,7 @@ class Cluster:
         self.processor = self._stack.enter_context(Processor(self.directory))
         self._append("policy/policy.cedar", rules)
         self._append("policy/limits.toml", limits)
+        self._append("policy/contracts.toml", contracts)
         # Several test files pay the same vendor.
         limits_file = self.directory / "policy/limits.toml"
         limits_file.write_text(limits_file.read_text().replace('"5_000"', '"500_000"', 1))
@@ -159,12 +160,12 @@ def long_run(case: type[unittest.TestCase]) -> type[unittest.TestCase]:
     return unittest.skipUnless(os.environ.get("TALLY_LONG_RUN"), "part of the long run `tools`")(case)
 
 
-def main(rules: str = "", limits: str = "", modules: Sequence[ModuleType] = ()) -> None:
+def main(rules: str = "", limits: str = "", modules: Sequence[ModuleType] = (), contracts: str = "") -> None:
     """Starts the shared cluster, and runs the tests of `modules`, or else those of the script."""
     programs, folder, *names = sys.argv[1:]
     loader, suite = unittest.TestLoader(), unittest.TestSuite()
     loader.testNamePatterns = [f"*{name}*" for name in names] or None
-    with Cluster(Path(programs), Path(folder), rules, limits) as cluster:
+    with Cluster(Path(programs), Path(folder), rules, limits, contracts) as cluster:
         _shared.append(cluster)
         for module in modules or [sys.modules["__main__"]]:
             suite.addTests(loader.loadTestsFromModule(module))

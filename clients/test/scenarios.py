@@ -11,10 +11,12 @@ A step of a scenario is either a `call` with its arguments, or something that th
 - `as`: a name for the result.
 
 The value "$NAME.MEMBER" refers to a named result, or to a value of fixtures.py. "$id" is new in each scenario.
+A scenario with `long` runs only if TALLY_LONG_RUN is set, as in `make long RUN=tools`.
 """
 
 import argparse
 import json
+import os
 import shlex
 import subprocess
 import sys
@@ -79,7 +81,7 @@ class Scenario:
         assert self.driver.stdin and self.driver.stdout
         print(json.dumps(call), file=self.driver.stdin, flush=True)
         reply = json.loads(self.driver.stdout.readline())
-        context = f"{step['call']}: {reply}"
+        context = f"{step['call']}: {reply}"[:1200]
         if expected := dict(step.get("error", {})):
             assert "error" in reply, context
             assert expected.pop("mentions", "") in json.dumps(reply["error"]), context
@@ -96,6 +98,7 @@ class Scenario:
 def run(cluster: Cluster, values: Mapping[str, Any], name: str, command: Sequence[str | Path], only: str = "") -> int:
     """Runs the scenarios whose names contain `only` through one driver, and returns how many failed."""
     scenarios = json.loads((ROOT / "clients/scenarios.json").read_text())["scenarios"]
+    scenarios = [one for one in scenarios if os.environ.get("TALLY_LONG_RUN") or not one.get("long")]
     failures, pipe = 0, subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, env=cluster.environment) as driver:
         for scenario in (scenario for scenario in scenarios if only in scenario["name"]):
@@ -115,7 +118,7 @@ def main() -> None:
     parser.add_argument("--driver", action="append", required=True, metavar="NAME=COMMAND")
     parser.add_argument("--only", default="", metavar="TEXT", help="run the scenarios whose names contain TEXT")
     options = parser.parse_args()
-    with Cluster(options.programs, options.folder, fixtures.RULES) as cluster:
+    with Cluster(options.programs, options.folder, fixtures.RULES, contracts=fixtures.CONTRACTS) as cluster:
         values = fixtures.create(cluster)
         drivers = [driver.split("=", 1) for driver in options.driver]
         failures = sum(run(cluster, values, name, shlex.split(command), options.only) for name, command in drivers)

@@ -84,8 +84,8 @@ def run_own_tests(cluster: Cluster, keys: Any, chain: str) -> None:
     fixture = {"tally": str(PROGRAMS / "tally"), "cluster": str(cluster.directory), "chain": chain, "keys": keys}
     for vectors in ("vectors.json", "card-vectors.json", "action-vectors.json"):
         fixture |= json.loads((ROOT / "clients" / vectors).read_text())
-    # The environment cannot hold the large PSBT.
-    fixture["keys"] = {name: key for name, key in keys.items() if name != "psbts"}
+    # The environment cannot hold the large PSBTs and batches.
+    fixture["keys"] = {name: key for name, key in keys.items() if name not in ("psbts", "batches")}
     os.environ["FIXTURE"] = json.dumps(fixture)
     for file in sorted((ROOT / "clients/python/tests").glob("test_*.py")):
         print(run(sys.executable, "-B", file, "-v"))
@@ -122,7 +122,7 @@ def main() -> None:
         "Go": golang.install(FOLDER / "go", PACKAGES, REPOSITORY),
     }
     os.environ["PYTHONPATH"] = str(FOLDER / "python")
-    with Cluster(PROGRAMS, FOLDER, fixtures.RULES) as cluster, anvil() as chain:
+    with Cluster(PROGRAMS, FOLDER, fixtures.RULES, contracts=fixtures.CONTRACTS) as cluster, anvil() as chain:
         os.environ["TALLY_PROFILE"] = str(cluster.profile)
         values = fixtures.create(cluster)
         run_own_tests(cluster, values, chain)

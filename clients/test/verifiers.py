@@ -1,18 +1,22 @@
 """Checks the results of scenarios with other libraries, the command line and the processor's records."""
 
+import hashlib
 from typing import Any
 
 import jwt as pyjwt
 import rlp
+from btclib import base58
 from btclib.script.engine import verify_transaction
-from btclib.tx import Tx, TxOut
+from btclib.tx import Tx
+from btclib_wallet.psbt import Psbt, prevouts
 from cluster import Cluster, wait_for
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, utils
 from cryptography.hazmat.primitives.serialization import load_der_public_key
 from eth_account import Account
 from eth_account.messages import encode_defunct, encode_typed_data
-from fixtures import BITCOIN_VENDOR, COIN_SATOSHIS, coin_script
+from eth_keys.datatypes import Signature
+from fixtures import protobuf
 from solders.transaction import Transaction
 
 
@@ -32,12 +36,19 @@ def personal_message(_: Cluster, call: Any, result: Any) -> None:
     assert Account.recover_message(message, signature=bytes.fromhex(result["signature"])) == call["address"]
 
 
-def psbt(cluster: Cluster, call: Any, result: Any) -> None:
-    chain = "bitcoin" if call["key"] == "btc" else "bitcoin-regtest"
-    address = cluster.tally(f"key address {call['key']} --chain {chain} --path m/0/7")["address"]
-    final = Tx.parse(bytes.fromhex(result["final_transaction"]))
-    verify_transaction([TxOut(COIN_SATOSHIS, coin_script(address))], final)
-    assert [output.script_pub_key.script for output in final.vout] == [BITCOIN_VENDOR]
+def psbt(_: Cluster, call: Any, result: Any) -> None:
+    asked, final = Psbt.parse(bytes.fromhex(call["psbt"])), Tx.parse(bytes.fromhex(result["final_transaction"]))
+    verify_transaction(prevouts(asked), final)
+    assert final.id == asked.tx.id
+
+
+def tron_transaction(_: Cluster, call: Any, result: Any) -> None:
+    raw_data, signature = bytes.fromhex(call["transaction"]), bytes.fromhex(result["signature"])
+    digest = hashlib.sha256(raw_data).digest()
+    signer = Signature(signature[:64] + bytes([signature[64] - 27])).recover_public_key_from_msg_hash(digest)
+    assert base58.decode(call["address"]) == b"\x41" + signer.to_canonical_address()
+    assert result["transaction_id"] == digest.hex()
+    assert result["signed_transaction"] == protobuf({1: raw_data, 2: signature}).hex()
 
 
 def solana_transaction(_: Cluster, call: Any, result: Any) -> None:

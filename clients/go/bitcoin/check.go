@@ -23,6 +23,8 @@ const (
 	fingerprintBytes = 4
 	// The bits of PSBT_GLOBAL_TX_MODIFIABLE that a signer clears (BIP-370).
 	modifiableBits = 0b11
+	// Anybody can spend a pay-to-anchor output, with an empty witness.
+	anchorScript = "\x51\x02\x4e\x73"
 )
 
 // checker checks a signing result. It computes every signature hash from the caller's own PSBT.
@@ -172,6 +174,10 @@ func spends(tx *wire.MsgTx, coins txscript.PrevOutputFetcher) bool {
 	hashes := txscript.NewTxSigHashes(tx, coins)
 	for index, input := range tx.TxIn {
 		coin := coins.FetchPrevOutput(input.PreviousOutPoint)
+		// This version of btcd does not know anchors.
+		if string(coin.PkScript) == anchorScript && len(input.SignatureScript) == 0 && len(input.Witness) == 0 {
+			continue
+		}
 		engine, err := txscript.NewEngine(coin.PkScript, tx, index, txscript.StandardVerifyFlags, nil, hashes, coin.Value, coins)
 		if err != nil || engine.Execute() != nil {
 			return false

@@ -26,8 +26,12 @@ const (
 	// A signed transaction ends with three fields: v, r and s.
 	signatureFields = 3
 	// Wallets and contracts add this to the recovery ID.
-	vOffset = 27
+	vOffset       = 27
+	selectorBytes = 4
 )
+
+// The number of arguments of transfer and transferFrom, by selector. The payee is the one before the last.
+var transfers = map[string]int{"\xa9\x05\x9c\xbb": 2, "\x23\xb8\x72\xdd": 3}
 
 // Account is a key whose signatures are all verified against Address.
 //
@@ -39,6 +43,9 @@ type Account struct {
 	Path []uint32
 	// Address is the address at that path. Take it from your own configuration (`tally key show`).
 	Address common.Address
+	// OwnPath is optional, and returns the path of one of the key's addresses. If [Account.SignTransaction] signs a
+	// plain payment or a token transfer to such an address, it names that path as the receiving path.
+	OwnPath func(common.Address) (path []uint32, isOwn bool)
 }
 
 // SignedTransaction is a transaction that is ready to send.
@@ -92,11 +99,31 @@ func (a Account) SignTransaction(
 	if err != nil {
 		return nil, usage("the transaction is not valid on chain %v: %v", chainID, err)
 	}
+	if to := payee(tx); to != nil && a.OwnPath != nil {
+		if path, isOwn := a.OwnPath(*to); isOwn {
+			// The caller's own option comes later, and so takes precedence.
+			opts = append([]tigertally.Option{tigertally.WithReceivingPaths(path)}, opts...)
+		}
+	}
 	signed, err := a.SignEncoded(ctx, chainID, unsigned, opts...)
 	if err == nil && tx.BlobTxSidecar() != nil {
 		signed.Transaction = signed.Transaction.WithBlobTxSidecar(tx.BlobTxSidecar())
 	}
 	return signed, err
+}
+
+// payee returns the address that a plain payment or a token transfer pays, and otherwise nil.
+func payee(tx *types.Transaction) *common.Address {
+	data := tx.Data()
+	if len(data) == 0 {
+		return tx.To()
+	}
+	arguments := transfers[string(data[:min(selectorBytes, len(data))])]
+	if arguments == 0 || len(data) != selectorBytes+arguments*common.HashLength {
+		return nil
+	}
+	to := common.BytesToAddress(data[:len(data)-common.HashLength])
+	return &to
 }
 
 // SignEncoded is like [Account.SignTransaction] for an encoded unsigned transaction, such as 0x02 and an RLP list.

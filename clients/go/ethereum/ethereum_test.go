@@ -2,6 +2,7 @@ package ethereum_test
 
 import (
 	"math/big"
+	"slices"
 	"strings"
 	"testing"
 
@@ -80,6 +81,25 @@ func TestTheClusterPaysThroughBind(t *testing.T) {
 	options.GasLimit = 90_000
 	tx := must(bind.NewBoundContract(usdc, token, chain, chain, chain).Transact(options, "transfer", vendor, big.NewInt(5_000_000)))
 	testnode.Equal(t, "the status", must(bind.WaitMined(t.Context(), chain, tx.Hash())).Status, types.ReceiptStatusSuccessful)
+}
+
+func TestOwnAddressesBecomeReceivingPaths(t *testing.T) {
+	client, fixture := testnode.Cluster(t)
+	key := fixture.Keys["exchange"]
+	treasury, deposit := common.HexToAddress(key.Address), common.HexToAddress(key.ChildAddress)
+	paths := map[common.Address][]uint32{treasury: {}, deposit: {0, 7}}
+	transfer := slices.Concat(common.FromHex("a9059cbb"), common.LeftPadBytes(treasury[:], 32), common.BigToHash(one).Bytes())
+	for rule, payment := range map[string]struct {
+		from common.Address
+		tx   types.DynamicFeeTx
+	}{
+		"exchange-gas":    {treasury, types.DynamicFeeTx{Gas: 90_000, GasFeeCap: one, To: &deposit, Value: one}},
+		"exchange-sweeps": {deposit, types.DynamicFeeTx{Gas: 90_000, GasFeeCap: one, To: &usdc, Data: transfer}},
+	} {
+		account := ethereum.Account{Client: client, Key: "exchange", Path: paths[payment.from], Address: payment.from}
+		account.OwnPath = func(address common.Address) ([]uint32, bool) { return paths[address], paths[address] != nil }
+		testnode.Equal(t, "the rule", must(account.SignTransaction(t.Context(), one, types.NewTx(&payment.tx))).Rule, rule)
+	}
 }
 
 func TestTheClusterSignsTypedDataWithGoValues(t *testing.T) {

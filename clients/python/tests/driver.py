@@ -51,13 +51,15 @@ CLIENTS: dict[str, Callable[[tally.Profile], Any]] = {"blocking": tally.Client, 
 
 def sign_for_chain(client: Any, call: Any, options: Any) -> dict[str, Any]:
     method, key = getattr(client, call["call"]), call["key"]
-    options |= {name: call[name] for name in ("path", "chain", "signers", "payees", "mints") if name in call}
+    options |= {
+        name: call[name] for name in ("path", "receiving_paths", "chain", "signers", "payees", "mints") if name in call
+    }
     if "psbt" in call:
         signed = method(key, call["xpub"], bytes.fromhex(call["psbt"]), **options)
         result = {"psbt": signed.signed_payload, "final_transaction": signed.final_transaction}
     elif "transaction" in call:
         signed = method(key, call["address"], bytes.fromhex(call["transaction"]), **options)
-        result = {"signed_transaction": signed.signed_payload}
+        result = vars(signed) | {"signed_transaction": signed.signed_payload}
     else:
         signed = method(key, call["address"], call.get("typed_data") or bytes.fromhex(call["message"]), **options)
         result = {"signature": signed.signature}

@@ -113,6 +113,29 @@ class Retries(Scripted):
         self.assertTrue(received == [content] * 2)
         self.assertRaises(tally.UsageError, client.sign, dataclasses.replace(HELLO, content=content), accept)
 
+    def test_a_large_transaction_is_detached_and_repeated_at_the_node_that_works_on_it(self) -> None:
+        seen, skipped, size = [], [], 100_000
+        working = self.node(PutContent=answering(received=size), Sign=refusing(["DEADLINE"] * 2, seen))
+        client = self.client(working, self.node(PutContent=refusing([], skipped)))
+        client.sign(tally.RequestParams("hot", tally.Kind.EVM_TRANSACTION, bytes(size)), accept)
+        body = message("IntentBody").FromString(message("SignRequest").FromString(seen[0]).intent.payload)
+        self.assertEqual((body.content_size, seen, skipped), (size, [seen[0]] * 3, []))
+
+    def test_wrong_receiving_paths_are_not_sent(self) -> None:
+        for kind, paths, advice in [
+            (tally.Kind.PSBT, [0, 7], "list of paths"),
+            (tally.Kind.PSBT, ["m/0/7"], "list of paths"),
+            (tally.Kind.PSBT, [[2**31]], "below 2"),
+            (tally.Kind.PSBT, [[0, index] for index in range(501)], "at most 500"),
+            (tally.Kind.MESSAGE, [[]], "only a transaction"),
+        ]:
+            params = tally.RequestParams("hot", kind, b"content", receiving_paths=paths)
+            self.assertRaisesRegex(tally.UsageError, advice, self.client().sign, params, accept)
+
+    def test_a_hint_is_in_the_message(self) -> None:
+        client = self.client(Sign=lambda _, context: refuse(context, "POLICY_DENIED", hint="add the xpubs"))
+        self.assertRaisesRegex(tally.Denied, "hint: add the xpubs", client.sign, HELLO, accept)
+
     def test_an_archived_signature_is_not_reported_as_refused(self) -> None:
         states = [stored(state=2, reason="EXPIRED"), stored(state=3)]
         client = self.client(*(self.node(Sign=refusing(["REQUEST_ID_CONFLICT"], []), GetRequest=s) for s in states))

@@ -29,8 +29,8 @@ VENDOR, USDC = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8", "0xA0b86991c6218b36
 LONG_TIMEOUT = {"timeout": 180.0}
 
 
-def usdc(whole, nonce):
-    data = f"0xa9059cbb{VENDOR[2:]:0>64}{whole * 10**6:064x}"
+def usdc(whole, nonce, payee=VENDOR):
+    data = f"0xa9059cbb{payee[2:]:0>64}{whole * 10**6:064x}"
     fees = {"maxFeePerGas": 10**10, "maxPriorityFeePerGas": 1}
     return {"chainId": 1, "nonce": nonce, "gas": 90_000, "to": USDC, "data": data, "value": 0, **fees}
 
@@ -48,9 +48,36 @@ class Cluster(unittest.TestCase):
             Account(self.client, key, KEYS[key]["evm_address"]) for key in ("hot", "personal", "mail")
         )
 
-    def test_chain_accepts_each_transaction_type_from_web3(self):
+    def web3(self, account):
         w3 = Web3(Web3.HTTPProvider(FIXTURE["chain"]))
-        w3.provider.make_request("anvil_setBalance", [self.hot.address, hex(10**20)])
+        w3.provider.make_request("anvil_setBalance", [account.address, hex(10**20)])
+        return w3
+
+    def test_the_middleware_gets_the_gas_margin_and_the_gas_price_strategy_of_web3(self):
+        w3, payment = self.web3(self.hot), {"from": self.hot.address, "to": VENDOR, "value": 10**15}
+        w3.middleware_onion.inject(self.hot.middleware(**LONG_TIMEOUT), layer=0)
+        w3.eth.set_gas_price_strategy(lambda *_: 12_345_678_901)
+        estimate, sent = w3.eth.estimate_gas(payment), w3.eth.send_transaction(payment)
+        self.assertEqual(w3.eth.wait_for_transaction_receipt(sent)["status"], 1)
+        mined = w3.eth.get_transaction(sent)
+        self.assertEqual((mined["gas"], mined["gasPrice"]), (estimate + 100_000, 12_345_678_901))
+
+    def test_own_addresses_become_receiving_paths(self):
+        treasury, deposit = KEYS["exchange"]["address"], KEYS["exchange"]["child_address"]
+        own = {treasury: [], deposit.lower(): [0, 7]}
+        account = Account(self.client, "exchange", treasury, own_addresses=own)
+        w3 = self.web3(account)
+        w3.middleware_onion.inject(account.middleware(**LONG_TIMEOUT), layer=0)
+        sent = w3.eth.send_transaction({"from": treasury, "to": deposit, "value": 10**15})
+        self.assertEqual(w3.eth.wait_for_transaction_receipt(sent)["status"], 1)
+        # The policy permits only consolidations from a deposit address.
+        sweeper, sweep = Account(self.client, "exchange", deposit, [0, 7], own), usdc(5, 0, treasury)
+        self.assertEqual(Local.recover_transaction(sweeper.sign_transaction(sweep, **LONG_TIMEOUT)), deposit)
+        self.assertRaises(tally.Denied, sweeper.sign_transaction, usdc(5, 0), **LONG_TIMEOUT)
+
+    def test_chain_accepts_each_transaction_type_from_web3(self):
+        w3 = self.web3(self.hot)
+        # Programs for earlier releases install the middleware in the outermost layer.
         w3.middleware_onion.add(self.hot.middleware(**LONG_TIMEOUT))
         for kind, more in enumerate([{"gasPrice": 10**10}, {"gasPrice": 10**10, "accessList": []}, {}]):
             sent = w3.eth.send_transaction({"from": self.hot.address, "to": VENDOR, "value": 10**15, **more})

@@ -77,6 +77,10 @@ class Calls(Scripted):
                 content = solana_content(bytes.fromhex(vector["transaction"]), *hints)
                 params = tally.RequestParams(key, tally.Kind.SOLANA_TRANSACTION, content, vector["chain"])
                 return self.sent("Sign", lambda client: client.sign(params, lambda _: True))
+            case "sign_transaction":
+                kind, content = tally.Kind[vector["format"].upper().replace("-", "_")], vector["transaction"]
+                params = tally.RequestParams(key, kind, bytes.fromhex(content), "", (), vector["receiving_paths"])
+                return self.sent("Sign", lambda client: client.sign(params, lambda _: True))
             case "generate_data_key":
                 context, size = vector["context"], vector["size"]
                 return self.sent("GenerateDataKey", lambda client: client.generate_data_key(key, context, size=size))

@@ -10,7 +10,9 @@ from typing import Any
 import jwt as pyjwt
 import rlp
 import tigertally as tally
+from btclib import base58
 from btclib.script.taproot import output_prvkey_from_merkle_root, output_pubkey_from_merkle_root_var
+from btclib.script.witness import Witness
 from btclib.tx import OutPoint, Tx, TxIn, TxOut
 from btclib_wallet import bip32
 from btclib_wallet.psbt import Psbt, ecdsa_sig_hash, extract_tx, finalize, taproot_sig_hash
@@ -143,6 +145,38 @@ class Checks(Scripted):
             response(path=[0, 8]),
         )
 
+    def test_an_anchor_has_no_witness(self) -> None:
+        private, public = child(ROOT, [0, 7])
+        psbt = unsigned_psbt(b"\x51\x20" + output_pubkey_from_merkle_root_var(public[1:])[0], spends_anchor=True)
+        asked, final = psbt.serialize(), psbt.tx
+        signature = ssa.sign_(taproot_sig_hash(psbt, 0), output_prvkey_from_merkle_root(private)).serialize()
+        psbt.inputs[0].taproot_key_spend_signature, final.vin[0].script_witness = signature, Witness([signature])
+        right = {"signed_payload": psbt.serialize(), "signatures": [{"path": [0, 7]}]}
+        right["final_transaction"] = final.serialize(include_witness=True)
+        final.vin[1].script_witness = Witness([b"padding"])
+        padded = right | {"final_transaction": final.serialize(include_witness=True)}
+        psbt.inputs[1].unknown[b"\xfc\x01x\x00"] = b"added"
+        changed = right | {"signed_payload": psbt.serialize()}
+        self.accepts_only("Sign", lambda c: c.sign_psbt("vault", XPUB, asked, chain=BITCOIN), right, padded, changed)
+
+    def test_tron(self) -> None:
+        ours, other = (Account.from_key(bytes([seed] * 32)) for seed in (2, 3))
+        address = base58.encode(b"\x41" + bytes.fromhex(ours.address[2:])).decode()
+
+        def sign(key: Any, raw_data: bytes) -> bytes:
+            return bytes(key.unsafe_sign_hash(hashlib.sha256(raw_data).digest()).signature)
+
+        right = sign(ours, b"asked")
+        twin = right[:32] + (SECPK1_N - int.from_bytes(right[32:64])).to_bytes(32) + bytes([55 - right[64]])
+        parts = [(b"asked", one) for one in (right, sign(other, b"asked"), twin, b"")]
+        parts += [(b"other", right), (b"other", sign(ours, b"other"))]
+        result = self.accepts_only(
+            "Sign",
+            lambda client: client.sign_tron_transaction("tron", address, b"asked".hex(), chain="tron:728126428"),
+            *({"signed_payload": encode_numbered(*pair)} for pair in parts),
+        )
+        self.assertEqual((result.transaction_id, result.signature), (hashlib.sha256(b"asked").hexdigest(), right))
+
     def test_solana(self) -> None:
         ours, cosigner = Keypair.from_seed(bytes([1] * 32)), Keypair.from_seed(bytes([2] * 32))
 
@@ -230,10 +264,13 @@ class Checks(Scripted):
         )
 
 
-def unsigned_psbt(script: bytes, amount: int = 9_000, coin: int = 10_000) -> Psbt:
+def unsigned_psbt(script: bytes, amount: int = 9_000, coin: int = 10_000, spends_anchor: bool = False) -> Psbt:
     """Spends one coin that is locked with this script."""
-    psbt = Psbt.from_tx(Tx(2, 0, [TxIn(OutPoint(bytes([1] * 32), 0))], [TxOut(amount, b"\x00\x14" + bytes(20))]))
-    psbt.inputs[0].witness_utxo = TxOut(coin, script)
+    coins = [TxOut(coin, script)] + [TxOut(0, bytes.fromhex("51024e73"))] * spends_anchor
+    inputs = [TxIn(OutPoint(bytes([1] * 32), index)) for index in range(len(coins))]
+    psbt = Psbt.from_tx(Tx(3 if spends_anchor else 2, 0, inputs, [TxOut(amount, b"\x00\x14" + bytes(20))]))
+    for spend, spent in zip(psbt.inputs, coins, strict=True):
+        spend.witness_utxo = spent
     return psbt
 
 

@@ -3,7 +3,7 @@
 import { secp256k1 } from "@noble/curves/secp256k1.js";
 import { ripemd160 } from "@noble/hashes/legacy.js";
 import { keccak_256 } from "@noble/hashes/sha3.js";
-import { base58, bech32, bech32m } from "@scure/base";
+import { base58, bech32, bech32m, createBase58check } from "@scure/base";
 import { holds, Refused, Unavailable, UsageError, WrongAnswer } from "./errors.js";
 import type { DeriveKeyResponse } from "./gen/tally/v1/key_pb.js";
 import { checkPath } from "./intent.js";
@@ -15,8 +15,15 @@ import { childrenOf, outputKey } from "./xpub.js";
 /** The sizes of an Ed25519 or Taproot key, and of a compressed point. Anything longer is an HSM key's DER. */
 const [X_ONLY_BYTES, COMPRESSED_BYTES] = [32, 33];
 
+/** The start of each family's CAIP-2 IDs. */
+const NAMESPACES = { evm: "eip155:", bitcoin: "bip122:", solana: "solana:", tron: "tron:" };
+
+/** A Tron address is this byte and the 20 bytes of the key's EVM address, in Base58Check. */
+export const TRON_PREFIX = 0x41;
+export const base58check = createBase58check(sha256);
+
 export interface AddressParams {
-  chain: "evm" | "bitcoin" | "solana";
+  chain: "evm" | "bitcoin" | "solana" | "tron";
   path?: number[];
   /** The key's root, from your own configuration (`tally key xpub`). Solana keys and HSM keys have none. */
   xpub?: string;
@@ -34,9 +41,16 @@ export function bech32Prefix(chain: string): string {
   return chain === "bip122:0f9188f13cb7b2c71f2a335e3a4fc328" ? "bcrt" : "tb";
 }
 
-/** The address with its EIP-55 checksum. */
-function evmAddress(key: Uint8Array): string {
-  const digits = hex(keccak_256(secp256k1.Point.fromBytes(key).toBytes(false).subarray(1)).subarray(-20));
+const accountOf = (key: Uint8Array) =>
+  keccak_256(secp256k1.Point.fromBytes(key).toBytes(false).subarray(1)).subarray(-20);
+
+const evmAddress = (key: Uint8Array) => withChecksum(hex(accountOf(key)));
+
+export const tronAddress = (key: Uint8Array): string =>
+  base58check.encode(Uint8Array.of(TRON_PREFIX, ...accountOf(key)));
+
+/** Makes an EVM address with its EIP-55 checksum from 40 lower-case hex digits. */
+export function withChecksum(digits: string): string {
   const checksum = hex(keccak_256(Buffer.from(digits)));
   return `0x${digits.replace(/[a-f]/g, (digit, at) => (checksum.charAt(at) >= "8" ? digit.toUpperCase() : digit))}`;
 }
@@ -49,13 +63,14 @@ function bitcoinAddress(key: Uint8Array, prefix: string): string {
 
 /** Returns the node's address on the chain, or "" if it has none. The address must follow from the public key. */
 function checkedAddress(response: DeriveKeyResponse, { chain }: AddressParams, child?: Uint8Array): string {
-  const listed = response.addresses.find((one) => one.chain.startsWith(chain === "bitcoin" ? "bip122:" : "solana:"));
+  const listed = response.addresses.find((one) => one.chain.startsWith(NAMESPACES[chain]));
   const address = chain === "evm" ? response.evmAddress : (listed?.address ?? "");
   const isDerived = () => {
     const { publicKey } = response;
     const key = publicKey.length > COMPRESSED_BYTES ? pointOf(parsePublicKey(publicKey)) : publicKey;
     if (child && !equal(key, key.length === X_ONLY_BYTES ? outputKey(child) : child)) return false;
     if (chain === "solana") return key.length === X_ONLY_BYTES && address === base58.encode(key);
+    if (chain === "tron") return address === tronAddress(key);
     return address === (chain === "evm" ? evmAddress(key) : bitcoinAddress(key, bech32Prefix(listed?.chain ?? "")));
   };
   if (address && !holds(isDerived)) {
@@ -66,12 +81,11 @@ function checkedAddress(response: DeriveKeyResponse, { chain }: AddressParams, c
 
 export async function deriveAddress(nodes: Nodes, name: string, params: AddressParams): Promise<Address> {
   const [{ chain, xpub }, path] = [params, checkPath(params.path)];
-  if (!["evm", "bitcoin", "solana"].includes(chain))
-    throw new UsageError('`chain` must be "evm", "bitcoin" or "solana"');
+  if (!Object.hasOwn(NAMESPACES, chain)) throw new UsageError('`chain` must be "evm", "bitcoin", "solana" or "tron"');
   if (chain === "solana" && xpub !== undefined) throw new UsageError("a Solana key has no xpub");
   const child = xpub === undefined ? undefined : childrenOf(xpub)(path);
   // An xpub names neither the Bitcoin address type nor the network.
-  const wanted = child && chain === "evm" ? 1 : 2;
+  const wanted = child && chain !== "bitcoin" ? 1 : 2;
   const [answers, errors] = [[] as Address[], [] as Refused[]];
   const links = [...new Map(nodes.links.map((link) => [link.endpoint, link])).values()];
   for (const link of links) {

@@ -1,12 +1,13 @@
 // Signs Bitcoin transactions and BIP-322 messages. Needs the package `@scure/btc-signer`.
 
+import { setImmediate } from "node:timers/promises";
 import { schnorr, secp256k1 } from "@noble/curves/secp256k1.js";
 import { Address, NETWORK, OutScript, RawTx, RawWitness, Script, SigHash, Transaction } from "@scure/btc-signer";
 import { hash160, sha256x2 } from "@scure/btc-signer/utils.js";
 import { bech32Prefix } from "./addresses.js";
 import type { Client } from "./client.js";
 import { parseArgument, UsageError } from "./errors.js";
-import { Kind, type Options } from "./intent.js";
+import { Kind, type Options, type TransactionOptions } from "./intent.js";
 import { isEcdsaSignature, LENIENT, Psbt } from "./psbt.js";
 import type { Signed } from "./requests.js";
 import { type PublicKey, parsePublicKey, pointOf } from "./verify.js";
@@ -14,10 +15,10 @@ import { equal } from "./wire.js";
 import { childrenOf } from "./xpub.js";
 
 /** Nodes refuse a larger PSBT. */
-const PSBT_MAX_BYTES = 3 * 1024 * 1024;
+const PSBT_MAX_BYTES = 15 * 1024 * 1024;
 
-/** A PSBT has at most 100 inputs, each with at most 16 keys. The bound limits the work that a node can cause. */
-const SIGNATURES_MAX = 1600;
+/** An input has at most 16 keys. The bound limits the derivations that a node can cause. */
+const KEYS_PER_INPUT_MAX = 16;
 
 /** The key that signs, with its pin from your own configuration: the root as `tally key xpub` prints it, or the public
  * key of an HSM key. With `path`, only coins below that path are spent. */
@@ -54,17 +55,20 @@ export async function signPsbt(
   client: Client,
   key: BitcoinKey,
   { chain, psbt }: { chain: string; psbt: Uint8Array | string },
-  options: Options = {},
+  options: TransactionOptions = {},
 ): Promise<SignedPsbt> {
   const [content, { path = [] }] = [typeof psbt === "string" ? Buffer.from(psbt.trim(), "base64") : psbt, key];
-  if (content.length > PSBT_MAX_BYTES) throw new UsageError("the PSBT exceeds 3 MiB; spend fewer coins at once");
+  if (content.length > PSBT_MAX_BYTES) throw new UsageError("the PSBT exceeds 15 MiB; spend fewer coins at once");
   const [keyAt, asked] = [pinnedKeys(key), parseArgument("`psbt` is not a valid PSBT", () => new Psbt(content))];
   let final: { transaction: Uint8Array; id: string } | undefined;
-  const check = ({ signedPayload, finalTransaction, paths = [] }: Signed) => {
+  const check = async ({ signedPayload, finalTransaction, paths = [] }: Signed) => {
     // The node's paths are only hints: each key is derived from the pin.
-    const below = paths.slice(0, SIGNATURES_MAX).filter((steps) => path.every((step, index) => steps[index] === step));
-    const signed = new Psbt(signedPayload);
-    if (!asked.isSignedIn(signed, [path, ...below].map(keyAt))) return false;
+    const below = paths
+      .slice(0, KEYS_PER_INPUT_MAX * asked.inputCount)
+      .filter((steps) => path.every((step, index) => steps[index] === step));
+    const [signed, keys] = [new Psbt(signedPayload), [keyAt(path)]];
+    for (const steps of below) keys.push(await setImmediate(keyAt(steps)));
+    if (!(await asked.isSignedIn(signed, keys))) return false;
     final = finalTransaction.length > 0 ? signed.final() : undefined;
     return !final || equal(final.transaction, finalTransaction);
   };

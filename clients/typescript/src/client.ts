@@ -19,7 +19,7 @@ import {
   sendForward,
   signForward,
 } from "./forward.js";
-import { Kind, type Options, type RequestParams } from "./intent.js";
+import { Kind, type Options, type RequestParams, type TransactionOptions } from "./intent.js";
 import { type Jwt, type JwtParams, jwtCall } from "./jwt.js";
 import { type CreatedKey, createKey, getKey, type HsmKeySpec, type KeyInfo, type ThresholdKeySpec } from "./keys.js";
 import { Nodes } from "./nodes.js";
@@ -65,7 +65,7 @@ export class Client {
 
   /** Requests a signature. `check` must verify the result: a malicious node can return anything, and the request ID
    * may already have been used for other content. */
-  sign(params: RequestParams, check: Check, options: Options = {}): Promise<Signed> {
+  sign(params: RequestParams, check: Check, options: TransactionOptions = {}): Promise<Signed> {
     return sign(this.#sender, params, check, options);
   }
 

@@ -34,7 +34,7 @@ export class Refused extends TallyError {
     readonly metadata: Record<string, string> = {},
     readonly endpoint = "",
   ) {
-    super(`${reason}: ${description}`);
+    super(`${reason}: ${description}${metadata.hint ? ` Hint: ${metadata.hint}` : ""}`);
     this.sentence = description;
   }
 

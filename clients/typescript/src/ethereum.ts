@@ -16,7 +16,7 @@ import {
 import type { Client } from "./client.js";
 import { parseArgument, UsageError } from "./errors.js";
 import { type Hex, isCanonical, isSame, json, type Key, withV } from "./evm.js";
-import { Kind, type Options, type RequestParams } from "./intent.js";
+import { Kind, type Options, type RequestParams, type TransactionOptions } from "./intent.js";
 import type { Signed } from "./requests.js";
 import { equal, hex } from "./wire.js";
 
@@ -57,7 +57,7 @@ function signHash(
   { key, address, path }: Key,
   params: Omit<RequestParams, "key" | "path">,
   hash: Hex,
-  options: Options,
+  options: TransactionOptions,
   alsoHolds = (_: Signed) => true,
 ): Promise<Signed> {
   const pinned = parseArgument("`address` is not valid", () => getAddress(address));
@@ -92,7 +92,7 @@ export async function signEvmTransaction(
   client: Client,
   key: Key,
   { chain, transaction }: { chain: string; transaction: Uint8Array | string },
-  options: Options = {},
+  options: TransactionOptions = {},
 ): Promise<SignedTransaction> {
   if (!(transaction instanceof Uint8Array || /^0x(?:[0-9a-f]{2})+$/i.test(transaction))) {
     throw new UsageError("`transaction` must be a serialized, unsigned transaction: bytes, or hex with 0x");
@@ -109,7 +109,7 @@ export async function signTypedData(
   client: Client,
   key: Key,
   { chain, typedData }: { chain: string; typedData: TypedData },
-  options: Options = {},
+  options: TransactionOptions = {},
 ): Promise<SignedData> {
   const [content, hash] = parseArgument("`typedData` is not valid", () => {
     const { domain: given, primaryType, message } = typedData;

@@ -20,24 +20,24 @@ import {
 } from "ethers";
 import type { Client } from "./client.js";
 import { UsageError } from "./errors.js";
-import { type Hex, isSame, json, type Key, signature } from "./evm.js";
-import { Kind, type Options } from "./intent.js";
+import { type AccountKey, type Hex, isSame, json, signature, withPayeePath } from "./evm.js";
+import { Kind, type TransactionOptions } from "./intent.js";
 
 export class TallySigner extends AbstractSigner {
   readonly address: string;
 
   constructor(
     readonly client: Client,
-    readonly key: Key,
+    readonly key: AccountKey,
     provider: Provider | null = null,
-    readonly options: Options = {},
+    readonly options: TransactionOptions = {},
   ) {
     super(provider);
     this.address = getAddress(key.address);
   }
 
-  /** Returns a copy of this signer with extra options, such as the request ID and note of one payment. */
-  with(options: Options): TallySigner {
+  /** Returns a copy of this signer with extra options, such as the request ID or receiving paths of one payment. */
+  with(options: TransactionOptions): TallySigner {
     return new TallySigner(this.client, this.key, this.provider, { ...this.options, ...options });
   }
 
@@ -57,7 +57,7 @@ export class TallySigner extends AbstractSigner {
     const tx = Transaction.from({ ...rest, to: to && (await resolveAddress(to, this.provider)) } as TransactionLike);
     const params = { kind: Kind.EvmTransaction, content: getBytes(tx.unsignedSerialized), chainId: tx.chainId };
     const recover = (signed: Hex) => recoverAddress(tx.unsignedHash, signed);
-    tx.signature = await signature(this.client, this.key, params, recover, this.options);
+    tx.signature = await signature(this.client, this.key, params, recover, withPayeePath(this.key, tx, this.options));
     return tx.serialized;
   }
 

@@ -1,9 +1,10 @@
 // Code shared by the Ethereum calls and by the ethers and viem accounts.
 
 import { secp256k1 } from "@noble/curves/secp256k1.js";
+import { withChecksum } from "./addresses.js";
 import type { Client } from "./client.js";
 import { UsageError } from "./errors.js";
-import { Kind, type Options } from "./intent.js";
+import { Kind, type TransactionOptions } from "./intent.js";
 import type { Signed } from "./requests.js";
 import { hex } from "./wire.js";
 
@@ -15,6 +16,28 @@ export interface Key {
   key: string;
   address: string;
   path?: number[];
+}
+
+/** The key of an ethers signer or a viem account. */
+export interface AccountKey extends Key {
+  /** The paths of the key's other addresses, which are checksummed or in lower case. It can be a `Map`. A plain payment
+   * or a token transfer to one of them gets its path as the receiving path. */
+  ownAddresses?: { get(address: string): number[] | undefined };
+}
+
+/** The data of `transfer` and `transferFrom`, whose payee is the argument before the last. */
+const TRANSFER = /^0x(?:a9059cbb|23b872dd[0-9a-f]{64})0{24}([0-9a-f]{40})[0-9a-f]{64}$/i;
+
+/** Adds the receiving path of a transaction's payee, unless the options already name some. */
+export function withPayeePath(
+  { ownAddresses }: AccountKey,
+  { to, data }: { to?: string | null; data?: string },
+  options: TransactionOptions,
+): TransactionOptions {
+  const digits = (data && data !== "0x" ? TRANSFER.exec(data)?.[1] : to?.slice(2))?.toLowerCase();
+  if (!ownAddresses || !digits || options.receivingPaths?.length) return options;
+  const path = ownAddresses.get(withChecksum(digits)) ?? ownAddresses.get(`0x${digits}`);
+  return path ? { ...options, receivingPaths: [path] } : options;
 }
 
 /** Encodes a signature as r, s, v. */
@@ -33,7 +56,7 @@ export async function signature(
   { key, address, path }: Key,
   { kind, content, chainId }: { kind: Kind; content: Uint8Array; chainId?: unknown },
   recover: (signature: Hex) => string | Promise<string>,
-  options: Options,
+  options: TransactionOptions,
 ): Promise<Hex> {
   if (kind !== Kind.PersonalMessage && !chainId) throw new UsageError("`chainId` is missing");
   const chain = chainId ? `eip155:${BigInt(`${chainId}`)}` : "";

@@ -1,5 +1,5 @@
-// Tigertally client. The calls for chains are in "@tigertally/client/ethereum", "/bitcoin" and "/solana". Accounts for
-// Ethereum libraries are in "@tigertally/client/ethers" and "/viem".
+// Tigertally client. The calls for chains are in "@tigertally/client/ethereum", "/bitcoin", "/solana" and "/tron".
+// Accounts for Ethereum libraries are in "@tigertally/client/ethers" and "/viem".
 
 export type { Address, AddressParams } from "./addresses.js";
 export type { Card, Revealed, RevealParams, Tokenized } from "./cards.js";
@@ -18,7 +18,15 @@ export {
 } from "./errors.js";
 export type { EventOptions, TallyEvent } from "./events.js";
 export type { Forward, Forwarded, SignedForward, StoredForward } from "./forward.js";
-export { Kind, type Options, type Order, type RequestParams, seal, signIntent } from "./intent.js";
+export {
+  Kind,
+  type Options,
+  type Order,
+  type RequestParams,
+  seal,
+  signIntent,
+  type TransactionOptions,
+} from "./intent.js";
 export type { Jwt, JwtParams } from "./jwt.js";
 export type { CreatedKey, HsmKeySpec, KeyInfo, ThresholdKeySpec } from "./keys.js";
 export { Profile } from "./profile.js";

@@ -3,9 +3,16 @@
 import { randomUUID } from "node:crypto";
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { UsageError } from "./errors.js";
-import { type Envelope, EnvelopeSchema, IntentAction, IntentBodySchema, KeyPurpose } from "./gen/tally/v1/types_pb.js";
+import {
+  type Envelope,
+  EnvelopeSchema,
+  IntentAction,
+  IntentBodySchema,
+  KeyPurpose,
+  TransactionBodySchema,
+} from "./gen/tally/v1/types_pb.js";
 import type { Profile } from "./profile.js";
-import { hex, sha256 } from "./wire.js";
+import { encodeFields, hex, sha256 } from "./wire.js";
 
 /** Default validity period of a request. */
 export const DEFAULT_VALIDITY_MS = 300_000;
@@ -19,12 +26,18 @@ const ENVELOPE_MAX_BYTES = 64 * 1024;
 const NOTE_MAX_BYTES = 256;
 const [SHORT_MAX_MS, LONG_MAX_MS] = [10 * 60_000, DEFAULT_WINDOW_MS];
 
-/** The size limit of a PSBT or payment file that is uploaded beside its intent. */
+/** The size limit of content that is uploaded beside its intent. */
 const CONTENT_MAX_BYTES = 16 * 1024 * 1024;
 
 /** A derivation path has at most five steps, and none of them is hardened. */
 const PATH_MAX_STEPS = 5;
 export const HARDENED = 2 ** 31;
+
+/** One receiving path for each payee of the largest batch. */
+const RECEIVING_PATHS_MAX = 500;
+
+/** The kind of content that names its own action (`ExactContent` in request.proto). */
+const KIND_EXACT = 22;
 
 /** The validity period is backdated to tolerate a client clock that runs ahead. */
 const [BACKDATE_MIN_MS, BACKDATE_MAX_MS] = [2_000, 299_000];
@@ -41,7 +54,26 @@ export enum Kind {
   BitcoinMessage = 61,
   SolanaTransaction = 62,
   SolanaMessage = 63,
+  /** Has no number in types.proto. It is always sent as the exact action `sign_transaction`. */
+  TronTransaction = -1,
 }
+
+/** `TransactionBody.format` in types.proto. */
+const FORMATS: Partial<Record<Kind, string>> = {
+  [Kind.EvmTransaction]: "evm-transaction",
+  [Kind.TypedData]: "typed-data",
+  [Kind.Psbt]: "psbt",
+  [Kind.SolanaTransaction]: "solana-transaction",
+  [Kind.TronTransaction]: "tron-transaction",
+};
+
+const DETACHABLE = [Kind.BankPayments, Kind.Psbt, Kind.EvmTransaction, Kind.TypedData];
+
+/** Nodes allow more time for large content. A PSBT of at most this size has fewer than 100 inputs. */
+const SMALL_MAX_BYTES = 8 * 1024;
+
+export const isLarge = ({ kind, content }: RequestParams): boolean =>
+  DETACHABLE.includes(kind) && content.length > SMALL_MAX_BYTES;
 
 const PURPOSES: Partial<Record<Kind, KeyPurpose>> = {
   [Kind.Message]: KeyPurpose.MESSAGE,
@@ -73,8 +105,14 @@ export interface Options {
   validForMs?: number;
   /** How long to wait for approval before throwing `NeedsApproval`. */
   waitMs?: number;
-  /** The total timeout across all attempts. Defaults to 45 seconds. */
+  /** The total timeout across all attempts. Defaults to 45 seconds, and is longer for new keys, forwards and large content. */
   timeoutMs?: number;
+}
+
+/** Options for calls that sign a transaction or typed data. */
+export interface TransactionOptions extends Options {
+  /** The paths of the key's own addresses that the transaction pays. `[[], [0, 7]]` is m and m/0/7. */
+  receivingPaths?: number[][];
 }
 
 export function idBytes(requestId: string): Uint8Array {
@@ -105,32 +143,57 @@ export function envelope(
   return create(EnvelopeSchema, { payload, payloadType, signatures });
 }
 
-function signingFields({ key, path, kind, chain, content }: RequestParams): IntentFields {
-  const purpose = PURPOSES[kind] ?? KeyPurpose.TRANSACTION;
-  return { action: IntentAction.SIGN, key, path: checkPath(path ?? []), kind, chain, content, purpose };
+function transactionContent({ kind, content }: RequestParams, given: number[][]): Uint8Array {
+  const format = FORMATS[kind];
+  if (!format) throw new UsageError("only a transaction or typed data can have `receivingPaths`");
+  if (!Array.isArray(given) || !given.every(Array.isArray)) {
+    throw new UsageError("`receivingPaths` is a list of paths, such as [[]] for m or [[0, 7]] for m/0/7");
+  }
+  // A batch may pay one address twice, but nodes refuse a repeated path.
+  const receivingPaths = [...new Map(given.map((path) => [`${path}`, { steps: checkPath(path) }])).values()];
+  if (receivingPaths.length > RECEIVING_PATHS_MAX) {
+    throw new UsageError(`a request can have at most ${RECEIVING_PATHS_MAX} receiving paths; split the transaction`);
+  }
+  const body = create(TransactionBodySchema, { format, receivingPaths, content });
+  return encodeFields("sign_transaction", toBinary(TransactionBodySchema, body));
 }
 
-/** The fields of a signing request. They name a PSBT or payment file by its hash if it does not fit the intent. */
-export function fittedFields(profile: Profile, params: RequestParams, options: Options): IntentFields {
-  const [fields, { kind, content }] = [signingFields(params), params];
-  if (kind !== Kind.Psbt && kind !== Kind.BankPayments) return fields;
-  if (content.length > CONTENT_MAX_BYTES) throw new UsageError("the file exceeds 16 MiB; split it");
+function signingFields(params: RequestParams, { receivingPaths = [] }: TransactionOptions) {
+  const { key, path, kind, chain, content } = params;
+  const purpose = PURPOSES[kind] ?? KeyPurpose.TRANSACTION;
+  const fields = { action: IntentAction.SIGN, key, path: checkPath(path ?? []), kind, chain, content, purpose };
+  // Nodes of earlier releases do not know the exact action, so only the requests that need it use it.
+  if (receivingPaths.length === 0 && kind !== Kind.TronTransaction) return fields;
+  return { ...fields, kind: KIND_EXACT, content: transactionContent(params, receivingPaths) };
+}
+
+/** The fields of a signing request. Content that does not fit the intent is `detached`, and named by its hash. */
+export function fittedFields(
+  profile: Profile,
+  params: RequestParams,
+  options: TransactionOptions,
+): { fields: IntentFields; detached?: Uint8Array } {
+  const fields = signingFields(params, options);
+  const { content } = fields;
+  if (!DETACHABLE.includes(params.kind)) return { fields };
+  if (content.length > CONTENT_MAX_BYTES) throw new UsageError("the content exceeds 16 MiB; split it");
   const fits =
     content.length < ENVELOPE_MAX_BYTES && build(profile, fields, options).bytes.length <= ENVELOPE_MAX_BYTES;
-  if (fits) return fields;
-  return { ...fields, content: undefined, contentSha256: sha256(content), contentSize: BigInt(content.length) };
+  if (fits) return { fields };
+  const reference = { content: undefined, contentSha256: sha256(content), contentSize: BigInt(content.length) };
+  return { fields: { ...fields, ...reference }, detached: content };
 }
 
 /** Builds and signs the intent of a signing request. Generates a request ID if `options` has none. */
-export function signIntent(profile: Profile, params: RequestParams, options: Options, nowMs = Date.now()) {
-  return signFields(profile, signingFields(params), options, nowMs);
+export function signIntent(profile: Profile, params: RequestParams, options: TransactionOptions, nowMs = Date.now()) {
+  return signFields(profile, signingFields(params, options), options, nowMs);
 }
 
 /** Builds and signs an intent of any action. */
 export function signFields(profile: Profile, fields: IntentFields, options: Options, nowMs = Date.now()) {
   const signed = build(profile, fields, options, nowMs);
   if (signed.bytes.length > ENVELOPE_MAX_BYTES) {
-    throw new UsageError("the request exceeds 64 KiB; only PSBTs and payment files may be larger");
+    throw new UsageError("the request exceeds 64 KiB; only transactions, typed data and payment files may be larger");
   }
   return signed;
 }

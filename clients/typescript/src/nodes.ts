@@ -26,6 +26,8 @@ const [BACKOFF_MS, BACKOFF_MAX_MS] = [150, 2_000];
 const RETRY_AFTER_MAX_MS = 10_000;
 /** Long enough for the leader to time out a session with an unresponsive signer. */
 export const ATTEMPT_MS = 20_000;
+/** A node ends a call after 120 seconds, but works on the largest sweep for up to 382. Repeating the call joins it. */
+export const [LARGE_ATTEMPT_MS, LARGE_CALL_MS] = [130_000, 420_000];
 /** Interval and timeout of liveness probes. They are needed because a suspended node keeps its connections open. */
 const PROBE_MS = 1_000;
 /** One node that cannot reach a quorum may be partitioned. After a second such error, stop retrying. */
@@ -127,7 +129,8 @@ export class Nodes {
 
   /** Retries until the outcome is final, starting with the node that last succeeded for the key. */
   async call<T>(key: string, send: Send<T>, ms: number, attemptMs = ATTEMPT_MS): Promise<T> {
-    const [deadline, count, first] = [performance.now() + ms, this.links.length, this.#preferredNode.get(key) ?? 0];
+    const [deadline, count] = [performance.now() + ms, this.links.length];
+    let first = this.#preferredNode.get(key) ?? 0;
     let bestError = unreachable("timed out", "the cluster");
     let [attemptsMax, quorumErrors, retryAfter, home] = [ATTEMPTS_MAX, 0, 0, -1];
     // A call skips at most one stalled disk and then waits, because all disks may be slow together.
@@ -153,6 +156,9 @@ export class Nodes {
         quorumErrors += Number(error.reason === "VOTERS");
         if (error.reason === "HOME_NODE") {
           home = this.links.findIndex(({ endpoint }) => endpoint === `https://${error.metadata.address}`);
+        } else if (attemptMs === LARGE_ATTEMPT_MS && error.reason === "DEADLINE") {
+          // The same node is next, because it is still working on the request.
+          first -= 1;
         } else if (maySkip && error.metadata.disk !== undefined) {
           [attemptsMax, maySkip] = [attemptsMax + 1, false];
         } else if (error.retryAfterMs !== undefined) {

@@ -46,6 +46,8 @@ export interface Call<Response, Result> {
   isCompletedByNodes?: boolean;
   /** The timeout of one attempt, if the usual one is too short. */
   attemptMs?: number;
+  /** The default timeout of all attempts, if one long attempt is not enough. */
+  totalMs?: number;
 }
 
 /** Holds no secret argument: a repeated call supplies it again, and its commitment shows that it is the same. */
@@ -141,7 +143,7 @@ export class Sender {
   }
 
   #deliver<Response>(call: Call<Response, unknown>, intent: Envelope, options: Options): Promise<Response> {
-    const { waitMs = 0, timeoutMs = CALL_MS + (call.attemptMs ?? 0) } = options;
+    const { waitMs = 0, timeoutMs = call.totalMs ?? CALL_MS + (call.attemptMs ?? 0) } = options;
     const send = (service: Service, callOptions: CallOptions) => call.send(service, intent, callOptions);
     const attempt = () => this.nodes.call(call.fields.key, send, timeoutMs, call.attemptMs);
     return untilApproved(call.isCompletedByNodes ? 0 : waitMs, attempt);

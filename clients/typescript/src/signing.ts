@@ -3,8 +3,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type CallOptions, Code, ConnectError } from "@connectrpc/connect";
 import { NeedsApproval, refusal, Unavailable, withRequestId, wrongSignature } from "./errors.js";
-import { fittedFields, type IntentFields, type Options, type RequestParams } from "./intent.js";
-import type { Service } from "./nodes.js";
+import { fittedFields, type IntentFields, isLarge, type RequestParams, type TransactionOptions } from "./intent.js";
+import { LARGE_ATTEMPT_MS, LARGE_CALL_MS, type Service } from "./nodes.js";
 import { decodeSigned, findRequest, type Request, type Signed } from "./requests.js";
 import { fingerprintOf, hasReason, POLL_MS, requestIdOf, type Sender } from "./sender.js";
 
@@ -21,9 +21,14 @@ const PENDING_UNKNOWN =
 /** Verifies that a result is the key's signature over exactly the requested content. Throwing counts as false. */
 export type Check = (signed: Signed) => boolean | Promise<boolean>;
 
-export async function sign(sender: Sender, params: RequestParams, check: Check, options: Options): Promise<Signed> {
+export async function sign(
+  sender: Sender,
+  params: RequestParams,
+  check: Check,
+  options: TransactionOptions,
+): Promise<Signed> {
   const [requestId, { waitMs = 0 }] = [requestIdOf(options), options];
-  const fields = fittedFields(sender.nodes.profile, params, options);
+  const { fields, detached } = fittedFields(sender.nodes.profile, params, options);
   let mismatch = wrongSignature("request", params.key);
   const lookUp = (error: unknown) => {
     sender.remember(requestId, fingerprintOf(fields), error);
@@ -37,8 +42,9 @@ export async function sign(sender: Sender, params: RequestParams, check: Check, 
       .send({ ...options, requestId }, () => ({
         fields,
         isCompletedByNodes: true,
+        ...(isLarge(params) && { attemptMs: LARGE_ATTEMPT_MS, totalMs: LARGE_CALL_MS }),
         async send(service, intent, call) {
-          if (fields.contentSha256) await upload(service, fields.contentSha256, params.content, call);
+          if (detached && fields.contentSha256) await upload(service, fields.contentSha256, detached, call);
           return decodeSigned(requestId, await service.sign({ intent }, call));
         },
         read: (signed: Signed) => signed,

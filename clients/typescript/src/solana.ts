@@ -5,7 +5,7 @@ import { base58 } from "@scure/base";
 import type { Client } from "./client.js";
 import { holds, UsageError } from "./errors.js";
 import { SolanaTransactionSchema } from "./gen/tally/v1/types_pb.js";
-import { checkPath, Kind, type Options } from "./intent.js";
+import { checkPath, Kind, type Options, type TransactionOptions } from "./intent.js";
 import type { Signed } from "./requests.js";
 import { ed25519Verifier } from "./verify.js";
 import { equal } from "./wire.js";
@@ -97,7 +97,7 @@ export async function signSolanaTransaction(
   client: Client,
   { key, address, path }: SolanaKey,
   { chain, transaction, signers = [], payees, mints }: SolanaParams,
-  options: Options = {},
+  options: TransactionOptions = {},
 ): Promise<SignedSolanaTransaction> {
   if (!(transaction instanceof Uint8Array))
     throw new UsageError("`transaction` must be the serialized transaction's bytes");

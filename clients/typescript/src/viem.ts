@@ -18,14 +18,14 @@ import {
 import { toAccount } from "viem/accounts";
 import type { Client } from "./client.js";
 import { TallyError } from "./errors.js";
-import { type Hex, json, type Key, signature } from "./evm.js";
-import { Kind, type Options } from "./intent.js";
+import { type AccountKey, type Hex, json, signature, withPayeePath } from "./evm.js";
+import { Kind, type TransactionOptions } from "./intent.js";
 
 /** Creates an account. Errors are wrapped in viem's `BaseError`: use `error.walk((e) => e instanceof Denied)`. */
-export function tallyAccount(client: Client, key: Key, options: Options = {}): LocalAccount {
-  const sign = (kind: Kind, content: Uint8Array, hash: Hex, chainId?: unknown) => {
+export function tallyAccount(client: Client, key: AccountKey, options: TransactionOptions = {}): LocalAccount {
+  const sign = (kind: Kind, content: Uint8Array, hash: Hex, chainId?: unknown, callOptions = options) => {
     const recover = (signed: Hex) => recoverAddress({ hash, signature: signed });
-    return signature(client, key, { kind, content, chainId }, recover, options).catch((cause: unknown) => {
+    return signature(client, key, { kind, content, chainId }, recover, callOptions).catch((cause: unknown) => {
       throw cause instanceof TallyError ? new BaseError(cause.message, { cause }) : cause;
     });
   };
@@ -37,7 +37,8 @@ export function tallyAccount(client: Client, key: Key, options: Options = {}): L
     },
     async signTransaction(transaction, { serializer = serializeTransaction } = {}) {
       const unsigned = await serializer(transaction);
-      const signed = await sign(Kind.EvmTransaction, toBytes(unsigned), keccak256(unsigned), transaction.chainId);
+      const [hash, paying] = [keccak256(unsigned), withPayeePath(key, transaction, options)];
+      const signed = await sign(Kind.EvmTransaction, toBytes(unsigned), hash, transaction.chainId, paying);
       return await serializer(transaction, parseSignature(signed));
     },
     signTypedData(given) {

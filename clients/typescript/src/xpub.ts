@@ -17,7 +17,14 @@ export function childrenOf(xpub: string): (path: number[]) => Uint8Array {
     HDKey.fromExtendedKey(text, text[0] === "t" ? TPUB : undefined),
   );
   if (root.depth !== 0) throw new UsageError("`xpub` must be the key's root: run `tally key xpub NAME` without --path");
-  return (path) => checkPath(path).reduce((key, index) => key.deriveChild(index), root).publicKey ?? new Uint8Array();
+  // The inputs of a sweep share their parent keys.
+  const known = new Map([["", root]]);
+  const child = (path: number[]): HDKey => {
+    const key = known.get(`${path}`) ?? child(path.slice(0, -1)).deriveChild(path.at(-1) ?? 0);
+    known.set(`${path}`, key);
+    return key;
+  };
+  return (path) => child(checkPath(path)).publicKey ?? new Uint8Array();
 }
 
 /** The Taproot output key for a compressed internal key (BIP-341). */

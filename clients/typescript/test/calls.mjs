@@ -235,6 +235,8 @@ test("a proof of another request is not returned", async () => {
 test("invalid arguments are not sent, and their errors quote no card number", async () => {
   const [node, p256] = [await scripted({}), spki("issuer-p256")];
   const { wrapped } = await client.wrap("data", CONTEXT, HELLO, PATIENT);
+  const receiving = (kind, receivingPaths) =>
+    node.sign({ key: "k", kind, content: HELLO }, () => true, { receivingPaths });
   const cases = [
     [() => node.unwrap("vault", CONTEXT, wrapped), /KEK "data", not by vault/],
     [() => node.unwrap("data", CONTEXT, `${wrapped}!`), /one complete line/],
@@ -255,6 +257,17 @@ test("invalid arguments are not sent, and their errors quote no card number", as
     [() => node.signMessage("k", bytes(keys.personal.public_key), HELLO), /signPersonalMessage/],
     [() => node.signMessage("k", p256, HELLO, { path: [2 ** 31] }), /not hardened/],
     [() => node.signMessage("k", p256, Buffer.alloc(65_536)), /64 KiB/],
+    [() => receiving(tally.Kind.Psbt, [0, 7]), /list of paths/],
+    [() => receiving(tally.Kind.Psbt, [[2 ** 31]]), /not hardened/],
+    [
+      () =>
+        receiving(
+          tally.Kind.Psbt,
+          Array.from({ length: 501 }, (_, index) => [index]),
+        ),
+      /at most 500/,
+    ],
+    [() => receiving(tally.Kind.Message, [[]]), /only a transaction/],
     [() => node.createKey("k", { scheme: "ecdsa-p256", purpose: "raw", threshold: 2 }), /ecdsa-secp256k1, ed25519/],
     [() => node.reportOutcome(randomUUID(), "paid"), /"sent", "final" or "failed"/],
   ];

@@ -10,7 +10,10 @@ import { RawPSBTV0 } from "@scure/btc-signer/psbt.js";
 import * as tally from "@tigertally/client";
 import { signBitcoinMessage, signPsbt } from "@tigertally/client/bitcoin";
 import { signEvmTransaction, signTypedData } from "@tigertally/client/ethereum";
+import { TallySigner } from "@tigertally/client/ethers";
 import { signSolanaMessage, signSolanaTransaction } from "@tigertally/client/solana";
+import { signTronTransaction } from "@tigertally/client/tron";
+import { tallyAccount } from "@tigertally/client/viem";
 import * as ethers from "ethers";
 import { bytes, client, fixture, flip, hex, PATIENT, record, refusal, scripted } from "./support.mjs";
 
@@ -41,6 +44,52 @@ test("EVM transactions of each type are checked", async () => {
     await rejects("another transaction beside a valid signature", ({ signedPayload }) => flip(signedPayload, 20));
     await rejects("another signature", ({ signature }) => flip(signature.bytes));
   }
+});
+
+test("both adapters name the receiving path of a payment to an own address", async () => {
+  const { address: treasury, child_address: deposit } = keys.exchange;
+  const ownAddresses = new Map([
+    [treasury, []],
+    [deposit.toLowerCase(), [0, 7]],
+  ]);
+  const fees = { chainId: 1, nonce: 0, maxFeePerGas: 10n ** 10n, maxPriorityFeePerGas: 1n };
+  // Without a receiving path, the policy permits neither of these transactions.
+  const account = tallyAccount(client, { ...pinned("exchange"), ownAddresses }, PATIENT);
+  const funding = await account.signTransaction({ ...fees, gas: 90_000n, to: deposit, value: 10n ** 15n });
+  assert.equal(ethers.Transaction.from(funding).from, treasury);
+  const { to, data } = ethers.Transaction.from(`0x${keys.payments.sweep}`);
+  const sweep = { ...fees, gasLimit: 90_000, to, data };
+  const signed = await new TallySigner(client, { ...child("exchange"), ownAddresses }, null, PATIENT).signTransaction(
+    sweep,
+  );
+  assert.equal(ethers.Transaction.from(signed).from, deposit);
+  await assert.rejects(new TallySigner(client, child("exchange"), null, PATIENT).signTransaction(sweep), tally.Denied);
+});
+
+test("Tron transactions are checked", async () => {
+  const sign = (rawData) => (node) =>
+    signTronTransaction(node, pinned("tron"), { chain: keys.tron.chain, rawData }, PATIENT);
+  const { rejects } = await record("sign", sign(keys.payments.tron_payout));
+  await rejects("another transaction beside a valid signature", ({ signedPayload }) => flip(signedPayload, 20));
+  await rejects("another signature", ({ signedPayload }) => flip(signedPayload, -2));
+  await rejects("another request", unchanged, sign(keys.payments.tron_sweep));
+  await rejects("the twin of the signature with a high s", ({ signedPayload }) => {
+    const s = signedPayload.subarray(-33, -1);
+    s.set(ethers.toBeArray(ethers.N - ethers.toBigInt(s)));
+    signedPayload[signedPayload.length - 1] = 55 - signedPayload.at(-1);
+  });
+});
+
+test("a large transaction is repeated at the node that works on it, and a denial shows its hint", async () => {
+  const [content, failures] = [Buffer.alloc(100_000), [refusal("DEADLINE"), refusal("DEADLINE")]];
+  failures.push(refusal("POLICY_DENIED", { hint: "add the xpubs" }));
+  const putContent = ({ size }) => ({ received: size });
+  const node = await scripted(
+    { putContent, sign: () => Promise.reject(failures.shift()) },
+    { putContent, sign: () => ({}) },
+  );
+  const signing = node.sign({ key: "hot", kind: tally.Kind.EvmTransaction, content }, () => true);
+  await assert.rejects(signing, /POLICY_DENIED: scripted Hint: add the xpubs/);
 });
 
 test("typed data may have its numbers as text, and no type for its domain", async () => {

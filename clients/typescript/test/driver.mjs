@@ -5,6 +5,7 @@ import * as tally from "@tigertally/client";
 import { signPsbt } from "@tigertally/client/bitcoin";
 import { signEvmTransaction, signPersonalMessage, signTypedData } from "@tigertally/client/ethereum";
 import { signSolanaTransaction } from "@tigertally/client/solana";
+import { signTronTransaction } from "@tigertally/client/tron";
 
 /** The machine may be busy. */
 const TIMEOUT_MS = 180_000;
@@ -41,6 +42,8 @@ const calls = {
   },
   sign_solana_transaction: (call, options) =>
     signSolanaTransaction(client, pinned(call), { ...call, transaction: bytes(call.transaction) }, options),
+  sign_tron_transaction: (call, options) =>
+    signTronTransaction(client, pinned(call), { chain: call.chain, rawData: call.transaction }, options),
   sign_message: ({ key, path, public_key, message }, options) =>
     client.signMessage(key, bytes(public_key), bytes(message), { ...options, path }),
   sign_digest: ({ key, public_key, digest }, options) =>
@@ -77,7 +80,8 @@ function encode(result) {
   const member = ([name, given]) => {
     const value = given instanceof tally.Secret ? given.expose() : given;
     const isHex = typeof value === "string" && ["signature", "signedTransaction"].includes(name);
-    const encoded = value instanceof Uint8Array ? Buffer.from(value).toString("hex") : isHex ? value.slice(2) : value;
+    const encoded =
+      value instanceof Uint8Array ? Buffer.from(value).toString("hex") : isHex ? value.replace(/^0x/, "") : value;
     return [name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`), encoded];
   };
   return Object.fromEntries(Object.entries(result).map(member));
@@ -101,8 +105,9 @@ function describe(error) {
 for await (const line of createInterface({ input: process.stdin })) {
   const call = JSON.parse(line);
   const { request_id: requestId, note, wait = 0 } = call.options ?? {};
+  const options = { requestId, note, waitMs: 1000 * wait, timeoutMs: TIMEOUT_MS };
   try {
-    const result = await calls[call.call](call, { requestId, note, waitMs: 1000 * wait, timeoutMs: TIMEOUT_MS });
+    const result = await calls[call.call](call, { ...options, receivingPaths: call.receiving_paths });
     console.log(JSON.stringify({ ok: encode(result) }));
   } catch (error) {
     console.log(JSON.stringify({ error: describe(error) }));

@@ -5,6 +5,7 @@ import crypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
 import { test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
+import { Kind } from "@tigertally/client";
 import { signSolanaTransaction } from "@tigertally/client/solana";
 import { bytes, fixture, hex, internal, refusal, scripted } from "./support.mjs";
 
@@ -68,6 +69,10 @@ const ACTION_CALLS = {
       { key, address: fixture.keys.sol.address },
       { ...vector, transaction: bytes(transaction) },
     ),
+  sign_transaction(node, { key, format, transaction, receiving_paths: receivingPaths }) {
+    const kind = Kind[format.replace(/(?:^|-)(.)/g, (_, letter) => letter.toUpperCase())];
+    return node.sign({ key, kind, content: bytes(transaction) }, () => true, { receivingPaths });
+  },
   sign_jwt(node, { key, header, payload: { exp, ...claims } }) {
     const { public_key } = fixture.thumbprints.find(({ thumbprint }) => thumbprint === header.kid);
     return node.signJwt(key, bytes(public_key), { algorithm: header.alg, claims, lifetimeSeconds: exp - claims.iat });

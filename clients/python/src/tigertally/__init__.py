@@ -21,7 +21,7 @@ from .jwt import Jwt
 from .keys import Address, Key
 from .profile import Profile
 from .proof import Proof
-from .results import Request, Signed
+from .results import Request, Signed, SignedTronTransaction
 from .wrapping import DataKey
 
 __all__ = [
@@ -52,6 +52,7 @@ __all__ = [
     "Signed",
     "SignedForward",
     "SignedIntent",
+    "SignedTronTransaction",
     "TallyError",
     "Unavailable",
     "Unreachable",

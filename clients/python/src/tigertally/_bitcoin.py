@@ -1,25 +1,24 @@
 """Verifies Bitcoin results, and derives keys and addresses. Needs `tigertally[bitcoin]`."""
 
+import functools
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 
 from btclib import b32
 from btclib.exceptions import BTClibException
 from btclib.key import PubKeyData
-from btclib.script.engine import verify_transaction
-from btclib.script.taproot import output_pubkey_from_merkle_root_var
 from btclib.script.witness import Witness
-from btclib.tx import Tx
 from btclib_wallet import bip322
 from btclib_wallet.bip32 import BIP32KeyData, derive_
-from btclib_wallet.psbt import Psbt, PsbtIn, assert_signatures_only, prevouts
+from btclib_wallet.psbt import Psbt
 
+from ._psbt import Spend
 from ._public_keys import compressed, secp256k1_point
 from .errors import UsageError
+from .intent import checked_path
 from .results import Signed
 
-_SIGHASH_ALL = b"\x01"
-_SCHNORR_BYTES = 64
+# An input has at most 16 keys. The bound limits the derivations that a node can cause.
+_KEYS_PER_INPUT_MAX = 16
 _OUTPUT_KEY_BYTES = 32
 _PSBT_MAGIC = b"psbt\xff"
 
@@ -47,12 +46,13 @@ def root(pinned: str | bytes) -> Root:
         raise UsageError("`xpub` is not an extended public key; see `tally key xpub`") from None
     if xpub.depth or xpub.is_private:
         raise UsageError("`xpub` must be the key's root, which `tally key xpub` prints without `--path`")
-    return lambda path: derive_(xpub, list(path)).key
 
+    # The inputs of a sweep share their parent keys.
+    @functools.cache
+    def child(path: tuple[int, ...]) -> BIP32KeyData:
+        return derive_(child(path[:-1]), [path[-1]]) if path else xpub
 
-def output_key(internal_key: bytes, merkle_root: bytes = b"") -> bytes:
-    """The Taproot output key (BIP-341) of a compressed public key."""
-    return output_pubkey_from_merkle_root_var(internal_key[1:], merkle_root)[0]
+    return lambda path: child(tuple(checked_path(path))).key
 
 
 def address_of(public_key: bytes, chain: str) -> str:
@@ -71,47 +71,13 @@ def psbt_check(psbt: bytes, pinned: str | bytes, account: Sequence[int]) -> Call
         raise UsageError(f"the PSBT is not valid: {error}") from None
 
     def check(signed: Signed) -> bool:
-        returned = Psbt.parse(signed.signed_payload)
-        # Raises unless the transaction and the amounts are unchanged, and every new signature verifies.
-        assert_signatures_only(asked, returned)
         # The paths are only hints: a key counts if the pinned root derives it, below the requested account.
-        ours = {derive(path) for path in set(signed.paths) if path[: len(account)] == tuple(account)}
-        inputs = zip(asked.inputs, returned.inputs, strict=True)
-        if returned.inputs == asked.inputs:
-            return False
-        if not all(_adds_only_ours(asked, index, before, after, ours) for index, (before, after) in enumerate(inputs)):
-            return False
-        return not signed.final_transaction or _is_final_form(signed.final_transaction, asked)
+        paths = set(signed.paths[: _KEYS_PER_INPUT_MAX * len(asked.inputs)])
+        spend = Spend(asked, {derive(path) for path in paths if path[: len(account)] == tuple(account)})
+        final = signed.final_transaction
+        return spend.is_signed_in(signed.signed_payload) and (not final or spend.is_completed_by(final))
 
     return check
-
-
-def _adds_only_ours(asked: Psbt, index: int, before: PsbtIn, after: PsbtIn, ours: set[bytes]) -> bool:
-    """Whether an input's new signatures are by the given keys, and cover the whole transaction."""
-    for key in after.partial_sigs.keys() - before.partial_sigs.keys():
-        if key not in ours or not after.partial_sigs[key].endswith(_SIGHASH_ALL):
-            return False
-    if (signature := after.taproot_key_spend_signature) != before.taproot_key_spend_signature:
-        spent = before.witness_utxo or prevouts(asked)[index]
-        # A Taproot script is OP_1 and a push of the output key.
-        spent_key, merkle_root = spent.script_pub_key.script[2:], before.taproot_merkle_root
-        if signature[_SCHNORR_BYTES:] not in (b"", _SIGHASH_ALL):
-            return False
-        if not any(output_key(key, merkle_root) == spent_key for key in ours):
-            return False
-    signatures = {
-        "partial_sigs": before.partial_sigs,
-        "taproot_key_spend_signature": before.taproot_key_spend_signature,
-    }
-    return replace(after, **signatures) == before  # type: ignore[arg-type]
-
-
-def _is_final_form(raw: bytes, asked: Psbt) -> bool:
-    final = Tx.parse(raw)
-    verify_transaction(prevouts(asked), final)
-    for spend in final.vin:
-        spend.script_sig, spend.script_witness = b"", Witness()
-    return final.serialize(include_witness=False) == asked.tx.serialize(include_witness=False)
 
 
 def message_check(message: bytes, address: str) -> Callable[[Signed], bool]:

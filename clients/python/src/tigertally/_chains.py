@@ -1,4 +1,7 @@
-"""Signs for EVM chains, Bitcoin and Solana. Each chain's libraries are imported on first use, from its extra."""
+"""Signs for EVM chains, Bitcoin, Solana and Tron. Each chain's libraries are imported on first use, from its extra.
+
+`receiving_paths` names the key's own addresses that a transaction pays, such as `[[]]` for a sweep to m.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -10,8 +13,8 @@ from ._session import Session
 from ._signing import false_on_error, sign
 from ._steps import Steps
 from .errors import UsageError
-from .intent import Kind, Options, RequestParams
-from .results import Signed
+from .intent import Kind, Options, Paths, RequestParams
+from .results import Signed, SignedTronTransaction
 
 
 @contextmanager
@@ -32,6 +35,7 @@ def sign_evm_transaction(
     *,
     chain: str = "",
     path: Sequence[int] = (),
+    receiving_paths: Paths = (),
     **options: Unpack[Options],
 ) -> Steps[Signed]:
     """Signs a transaction whose sender is `address`. The result's `signed_payload` is ready to send.
@@ -49,7 +53,8 @@ def sign_evm_transaction(
     else:
         raise UsageError('the bytes of a transaction need `chain`, such as "eip155:1"')
     check = false_on_error(lambda signed: _evm.is_signed_transaction(signed.signed_payload, unsigned, address))
-    return sign(session, RequestParams(key, Kind.EVM_TRANSACTION, unsigned, chain, path), check, **options)
+    params = RequestParams(key, Kind.EVM_TRANSACTION, unsigned, chain, path, receiving_paths)
+    return sign(session, params, check, **options)
 
 
 def sign_typed_data(
@@ -61,6 +66,7 @@ def sign_typed_data(
     *,
     chain: str = "",
     path: Sequence[int] = (),
+    receiving_paths: Paths = (),
     **options: Unpack[Options],
 ) -> Steps[Signed]:
     """Signs EIP-712 `{types, primaryType, domain, message}`. The result's `signature` is r, s and v (27 or 28).
@@ -70,9 +76,8 @@ def sign_typed_data(
     with extra("evm"):
         from . import _evm
     content, chain, signable = _evm.encode_document(typed_data, chain)
-    return _sign_recoverable(
-        session, RequestParams(key, Kind.TYPED_DATA, content, chain, path), signable, address, options
-    )
+    params = RequestParams(key, Kind.TYPED_DATA, content, chain, path, receiving_paths)
+    return _sign_recoverable(session, params, signable, address, options)
 
 
 def sign_personal_message(
@@ -112,6 +117,7 @@ def sign_psbt(
     *,
     chain: str,
     path: Sequence[int] = (),
+    receiving_paths: Paths = (),
     **options: Unpack[Options],
 ) -> Steps[Signed]:
     """Signs the key's inputs of a binary PSBT. `chain` is the network's chain ID, which starts with "bip122:".
@@ -122,7 +128,7 @@ def sign_psbt(
     with extra("bitcoin"):
         from . import _bitcoin
     check = false_on_error(_bitcoin.psbt_check(psbt, xpub, path))
-    return sign(session, RequestParams(key, Kind.PSBT, psbt, chain, path), check, **options)
+    return sign(session, RequestParams(key, Kind.PSBT, psbt, chain, path, receiving_paths), check, **options)
 
 
 def sign_bitcoin_message(
@@ -152,6 +158,7 @@ def sign_solana_transaction(
     *,
     chain: str,
     path: Sequence[int] = (),
+    receiving_paths: Paths = (),
     signers: Sequence[Sequence[int]] = (),
     payees: Sequence[str] = (),
     mints: Sequence[str] = (),
@@ -164,9 +171,8 @@ def sign_solana_transaction(
     with extra("solana"):
         from . import _solana
     check = false_on_error(_solana.transaction_check(transaction, address))
-    params = RequestParams(
-        key, Kind.SOLANA_TRANSACTION, solana_content(transaction, signers, payees, mints), chain, path
-    )
+    content = solana_content(transaction, signers, payees, mints)
+    params = RequestParams(key, Kind.SOLANA_TRANSACTION, content, chain, path, receiving_paths)
     return sign(session, params, check, **options)
 
 
@@ -195,6 +201,30 @@ def sign_solana_message(
         from . import _solana
     params = RequestParams(key, Kind.SOLANA_MESSAGE, _bytes(message), chain, path)
     return sign(session, params, false_on_error(_solana.message_check(params.content, address)), **options)
+
+
+def sign_tron_transaction(
+    session: Session,
+    /,
+    key: str,
+    address: str,
+    raw_data: bytes | str,
+    *,
+    chain: str,
+    path: Sequence[int] = (),
+    receiving_paths: Paths = (),
+    **options: Unpack[Options],
+) -> Steps[SignedTronTransaction]:
+    """Signs a transaction whose owner is `address`. `raw_data` is in protobuf encoding, as bytes or as `raw_data_hex`.
+
+    `chain` is the network's chain ID, such as "tron:728126428".
+    """
+    with extra("tron"):
+        from . import _tron
+    content = _tron.raw_data_bytes(raw_data)
+    params = RequestParams(key, Kind.TRON_TRANSACTION, content, chain, path, receiving_paths)
+    signed = yield from sign(session, params, false_on_error(_tron.transaction_check(content, address)), **options)
+    return _tron.result(content, signed)
 
 
 def _bytes(message: bytes | str) -> bytes:

@@ -10,6 +10,7 @@ from eth_account.messages import SignableMessage, encode_defunct, encode_typed_d
 from eth_utils.address import is_address, to_checksum_address
 from eth_utils.crypto import keccak
 from eth_utils.exceptions import ValidationError
+from hexbytes import HexBytes
 
 from ._public_keys import secp256k1_point
 from .errors import UsageError
@@ -21,6 +22,9 @@ _DUMMY_KEY = bytes([1] * 32)
 _RLP_LIST_PREFIX = 0xC0
 # Half the order of secp256k1. Each signature has a twin with a larger s, which eth-account accepts and chains reject.
 _S_MAX = 0x7FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF5D576E7357A4501DDFE92F46681B20A0
+# The number of arguments of `transfer` and `transferFrom`, by selector. The payee is the one before the last.
+_TRANSFERS = {bytes.fromhex("a9059cbb"): 2, bytes.fromhex("23b872dd"): 3}
+_SELECTOR_BYTES, _WORD_BYTES, _ADDRESS_BYTES = 4, 32, 20
 
 
 def checksummed(address: str, key: str) -> str:
@@ -46,6 +50,20 @@ def encode_transaction(transaction: Mapping[str, Any], address: str, key: str, c
         return unsigned, chain or _chain(fields["chainId"])
     except (TypeError, ValueError) as error:
         raise UsageError(f"the transaction is not valid: {error}") from None
+
+
+def payee(transaction: Mapping[str, Any]) -> str | None:
+    """The address that a plain payment or a token transfer pays."""
+    try:
+        data = bytes(HexBytes(transaction.get("data") or b""))
+        if not data:
+            return to_checksum_address(transaction["to"])
+    except (KeyError, TypeError, ValueError):
+        return None
+    arguments = _TRANSFERS.get(data[:_SELECTOR_BYTES])
+    if not arguments or len(data) != _SELECTOR_BYTES + arguments * _WORD_BYTES:
+        return None
+    return to_checksum_address(data[:-_WORD_BYTES][-_ADDRESS_BYTES:])
 
 
 def is_signed_transaction(raw: bytes, unsigned: bytes, address: str) -> bool:

@@ -27,6 +27,8 @@ _RETRY_AFTER_MAX = 10.0
 _DEFAULT_SECONDS = (20.0, 45.0)
 # A forward takes up to 10 seconds to connect, and 60 for the processor's response. Key generation is as slow.
 _METHOD_SECONDS = {"Forward": (90.0, 120.0), "CreateKey": (90.0, 120.0)}
+# A node ends a call after 120 seconds, but works on the largest sweep for up to 382. Repeating the call joins that work.
+_LARGE_SECONDS = (130.0, 420.0)
 # Interval and timeout of liveness probes. They are needed because a suspended node keeps its connections open.
 _PROBE_SECONDS = 1.0
 # One node that cannot reach a quorum may be partitioned. After a second such error, stop retrying.
@@ -86,10 +88,16 @@ class Nodes:
             offset, chunk = received, content[received : received + _CHUNK_BYTES]
 
     def call(
-        self, key: str, method: str, request: bytes, seconds: float | None = None, detached: bytes = b""
+        self,
+        key: str,
+        method: str,
+        request: bytes,
+        seconds: float | None = None,
+        detached: bytes = b"",
+        is_large: bool = False,
     ) -> Steps[Any]:
         """Retries until the outcome is final, starting with the node that last succeeded for the key."""
-        attempt_seconds, total_seconds = _METHOD_SECONDS.get(method, _DEFAULT_SECONDS)
+        attempt_seconds, total_seconds = _LARGE_SECONDS if is_large else _METHOD_SECONDS.get(method, _DEFAULT_SECONDS)
         deadline = time.monotonic() + (total_seconds if seconds is None else seconds)
         count, first = len(self.endpoints), self._preferred_node.get(key, 0)
         best_error, home = unreachable("timed out", "the cluster"), None
@@ -118,6 +126,9 @@ class Nodes:
                 if error.reason == "HOME_NODE":
                     named = f"https://{error.metadata.get('address')}"
                     home = self.endpoints.index(named) if named in self.endpoints else None
+                elif is_large and error.reason == "DEADLINE":
+                    # The same node is next, because it is still working on the request.
+                    first -= 1
                 elif may_skip and "disk" in error.metadata:
                     attempts_max, may_skip = attempts_max + 1, False
                 elif error.retry_after is not None:

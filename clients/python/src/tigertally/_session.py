@@ -43,6 +43,8 @@ class Draft:
     """The fields of the method's request other than `intent`. They may be secret."""
     identity: bytes = b""
     """What a later call must match to resume this one, if that is not `intent`."""
+    is_large: bool = False
+    """Whether the nodes may take minutes."""
 
     def fingerprint(self) -> bytes:
         return hashlib.sha256(self.identity or encode("IntentBody", **self.intent)).digest()
@@ -112,7 +114,9 @@ class Session:
             with about(request_id):
                 wait, key = options.get("wait", 0) if resend else 0, str(draft.intent["key"])
                 request, timeout = draft.encode(intent), options.get("timeout")
-                response = yield from self.send(key, draft.method, request, wait, timeout, intent.detached)
+                response = yield from self.send(
+                    key, draft.method, request, wait, timeout, intent.detached, draft.is_large
+                )
             keeps = is_finished = True
             return Answer(request_id, draft, response)
         except Refused as error:
@@ -135,13 +139,20 @@ class Session:
         return (yield from self.submit(build, options | {"valid_for": DEFAULT_VALIDITY_SECONDS}, resend=resend))
 
     def send(
-        self, key: str, method: str, request: bytes, wait: float, timeout: float | None, detached: bytes = b""
+        self,
+        key: str,
+        method: str,
+        request: bytes,
+        wait: float,
+        timeout: float | None,
+        detached: bytes = b"",
+        is_large: bool = False,
     ) -> Steps[Any]:
         """Sends a request, and repeats it while it is pending approval, for at most `wait` seconds."""
         deadline, was_pending = time.monotonic() + wait, False
         while True:
             try:
-                return (yield from self.nodes.call(key, method, request, timeout, detached))
+                return (yield from self.nodes.call(key, method, request, timeout, detached, is_large))
             except (NeedsApproval, Unavailable) as error:
                 was_pending |= isinstance(error, NeedsApproval)
                 if not was_pending or isinstance(error, NotSent) or time.monotonic() >= deadline:

@@ -9,7 +9,7 @@ from ._nodes import POLL_SECONDS
 from ._session import Draft, Session, about, with_id
 from ._steps import Sleep, Steps
 from .errors import NeedsApproval, Refused, TallyError, Unavailable, UsageError, refusal, wrong_signature
-from .intent import Kind, Options, RequestParams, signing_fields
+from .intent import Kind, Options, RequestParams, is_large, signing_fields
 from .results import Request, Signed, decode_signed
 
 Check = Callable[[Signed], bool]
@@ -30,7 +30,7 @@ def sign(session: Session, /, order: RequestParams, check: Check, **options: Unp
     return anything, and the request ID may already have been used for other content.
     """
     # `order` keeps its released name for callers that pass it by keyword.
-    draft, options = Draft("Sign", signing_fields(order)), with_id(options)
+    draft, options = Draft("Sign", signing_fields(order), is_large=is_large(order)), with_id(options)
     request_id = options["request_id"]
     mismatch: TallyError = wrong_signature("request", order.key)
     with about(request_id):

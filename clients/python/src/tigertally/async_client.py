@@ -58,6 +58,7 @@ class AsyncClient(BaseClient):
     sign_bitcoin_message = _awaitable(_chains.sign_bitcoin_message)
     sign_solana_transaction = _awaitable(_chains.sign_solana_transaction)
     sign_solana_message = _awaitable(_chains.sign_solana_message)
+    sign_tron_transaction = _awaitable(_chains.sign_tron_transaction)
 
     create_key = _awaitable(keys.create_key)
     get_key = _awaitable(keys.get_key)

@@ -58,6 +58,7 @@ class Client(BaseClient):
     sign_bitcoin_message = _blocking(_chains.sign_bitcoin_message)
     sign_solana_transaction = _blocking(_chains.sign_solana_transaction)
     sign_solana_message = _blocking(_chains.sign_solana_message)
+    sign_tron_transaction = _blocking(_chains.sign_tron_transaction)
 
     create_key = _blocking(keys.create_key)
     get_key = _blocking(keys.get_key)

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any, TypedDict
 
-from ._contract import encode
+from ._contract import encode, encode_numbered
 from .errors import UsageError
 from .profile import Profile
 
@@ -33,6 +33,12 @@ _SHORT_MAX_MS, _LONG_MAX_MS = 10 * 60_000, 24 * 60 * 60_000
 # A derivation path has at most five steps, and no hardened one.
 _PATH_MAX_STEPS, _HARDENED = 5, 2**31
 
+# Nodes allow more time for large content. A PSBT of at most this size has fewer than 100 inputs.
+_SMALL_MAX_BYTES = 8 * 1024
+
+# One receiving path for each payee of the largest batch.
+_RECEIVING_PATHS_MAX = 500
+
 # The longest `@approval_window` that a rule can have.
 _WINDOW_MAX_MS = 7 * _LONG_MAX_MS
 
@@ -53,6 +59,8 @@ class Kind(IntEnum):
     BITCOIN_MESSAGE = 61
     SOLANA_TRANSACTION = 62
     SOLANA_MESSAGE = 63
+    TRON_TRANSACTION = -1
+    """Has no number in types.proto. It is always sent as the exact action `sign_transaction`."""
 
 
 class Action(IntEnum):
@@ -80,7 +88,19 @@ class Purpose(IntEnum):
 
 
 _PURPOSES = {Kind.MESSAGE: Purpose.MESSAGE, Kind.PERSONAL_MESSAGE: Purpose.MESSAGE, Kind.RAW_DIGEST: Purpose.RAW}
-_DETACHABLE = (Kind.BANK_PAYMENTS, Kind.PSBT)
+_DETACHABLE = (Kind.BANK_PAYMENTS, Kind.PSBT, Kind.EVM_TRANSACTION, Kind.TYPED_DATA)
+# `TransactionBody.format` in types.proto.
+_FORMATS = {
+    Kind.EVM_TRANSACTION: "evm-transaction",
+    Kind.TYPED_DATA: "typed-data",
+    Kind.PSBT: "psbt",
+    Kind.SOLANA_TRANSACTION: "solana-transaction",
+    Kind.TRON_TRANSACTION: "tron-transaction",
+}
+_SIGN_TRANSACTION = b"sign_transaction"
+
+Paths = Sequence[Sequence[int]]
+"""Derivation paths. `[[], [0, 7]]` is m and m/0/7."""
 
 
 @dataclass(frozen=True)
@@ -92,6 +112,8 @@ class RequestParams:
     content: bytes
     chain: str = ""
     path: Sequence[int] = ()
+    receiving_paths: Paths = ()
+    """The paths of the key's own addresses that a transaction pays."""
 
 
 class Options(TypedDict, total=False):
@@ -107,7 +129,7 @@ class Options(TypedDict, total=False):
     wait: float
     """How long to wait for approval before raising `NeedsApproval`."""
     timeout: float
-    """The total timeout across all attempts. Defaults to 45, or to 120 for `create_key` and `forward`."""
+    """The total timeout across all attempts. Defaults to 45, and is longer for new keys, forwards and large content."""
 
 
 @dataclass(frozen=True)
@@ -154,16 +176,36 @@ def sign_intent(profile: Profile, params: RequestParams, options: Options, now_m
     return sign_fields(profile, signing_fields(params), options, now_ms)
 
 
+def is_large(params: RequestParams) -> bool:
+    return params.kind in _DETACHABLE and len(params.content) > _SMALL_MAX_BYTES
+
+
 def signing_fields(params: RequestParams) -> dict[str, object]:
+    # Nodes of earlier releases do not know the exact action, so only the requests that need it use it.
+    is_exact = bool(params.receiving_paths) or params.kind == Kind.TRON_TRANSACTION
     return {
         "action": Action.SIGN,
         "key": params.key,
         "path": checked_path(params.path),
-        "kind": params.kind,
+        "kind": KIND_EXACT if is_exact else params.kind,
         "chain": params.chain,
-        "content": params.content,
+        "content": _transaction_content(params) if is_exact else params.content,
         "purpose": _PURPOSES.get(params.kind, Purpose.TRANSACTION),
     }
+
+
+def _transaction_content(params: RequestParams) -> bytes:
+    if params.kind not in _FORMATS:
+        raise UsageError("only a transaction or typed data can have `receiving_paths`")
+    if not all(isinstance(path, Sequence) and not isinstance(path, str) for path in params.receiving_paths):
+        raise UsageError("`receiving_paths` is a list of paths, such as [[]] for m or [[0, 7]] for m/0/7")
+    # A batch may pay one address twice, but nodes refuse a repeated path.
+    paths = dict.fromkeys(tuple(checked_path(path)) for path in params.receiving_paths)
+    if len(paths) > _RECEIVING_PATHS_MAX:
+        raise UsageError(f"a request can have at most {_RECEIVING_PATHS_MAX} receiving paths; split the transaction")
+    steps = [{"steps": path} for path in paths]
+    body = encode("TransactionBody", format=_FORMATS[params.kind], receiving_paths=steps, content=params.content)
+    return encode_numbered(_SIGN_TRANSACTION, body)
 
 
 def sign_fields(
@@ -200,8 +242,9 @@ def sign_fields(
         encoded = envelope(profile, INTENT_TYPE, encode("IntentBody", **body))
         if len(encoded) <= _ENVELOPE_MAX_BYTES:
             return SignedIntent(request_id.hex(), encoded)
-    if fields.get("kind") not in _DETACHABLE or len(content) > _DETACHED_MAX_BYTES:
-        raise UsageError("the request exceeds 64 KiB, or 16 MiB for a PSBT or a bank payment file")
+    is_transaction = fields.get("kind") == KIND_EXACT and content.startswith(encode_numbered(_SIGN_TRANSACTION))
+    if not (fields.get("kind") in _DETACHABLE or is_transaction) or len(content) > _DETACHED_MAX_BYTES:
+        raise UsageError("the request exceeds 64 KiB, or 16 MiB for a transaction, typed data or a bank payment file")
     body |= {"content": b"", "content_sha256": hashlib.sha256(content).digest(), "content_size": len(content)}
     return SignedIntent(request_id.hex(), envelope(profile, INTENT_TYPE, encode("IntentBody", **body)), content)
 

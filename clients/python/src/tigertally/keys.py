@@ -13,7 +13,7 @@ from ._steps import Steps
 from .errors import Refused, Unavailable, UsageError, WrongAnswer
 from .intent import Action, Options, Purpose, checked_path
 
-Chain = Literal["evm", "bitcoin", "solana"]
+Chain = Literal["evm", "bitcoin", "solana", "tron"]
 
 # The numbers of `KeySpecBody` and `HsmKeySpecBody` (types.proto).
 _KIND_KEY_SPEC, _KIND_HSM_KEY_SPEC = 3, 6
@@ -21,7 +21,7 @@ _THRESHOLD_SCHEMES = {"ecdsa-secp256k1": 1, "ed25519": 2, "schnorr-secp256k1-tap
 _HSM_SCHEMES = {"ecdsa-p256": 1, "ecdsa-secp256k1": 2, "ed25519": 3, "rsa-3072": 4, "rsa-3072-pkcs1": 5}
 _PURPOSES = {"transaction": 1, "message": 2, "raw": 3, "jwt": 6}
 
-_CHAIN_PREFIXES = {"bitcoin": "bip122:", "solana": "solana:"}
+_CHAIN_PREFIXES = {"bitcoin": "bip122:", "solana": "solana:", "tron": "tron:"}
 # One malicious node cannot give a false address if this many must agree.
 _AGREEING_NODES = 2
 
@@ -142,16 +142,16 @@ def derive_address(
     """Returns the address of a child key, such as a customer's deposit address.
 
     With `xpub`, the pinned root, the public key is also derived locally. Two nodes must agree on the address, unless
-    the chain is "evm" and `xpub` is given. An xpub says nothing about a Bitcoin address's type or network.
+    the chain is "evm" or "tron" and `xpub` is given. An xpub says nothing about a Bitcoin address's type or network.
     """
     if chain not in ("evm", *_CHAIN_PREFIXES) or (xpub and chain == "solana"):
-        raise UsageError('`chain` must be "evm", "bitcoin" or "solana", and Solana keys have no xpub')
+        raise UsageError('`chain` must be "evm", "bitcoin", "solana" or "tron", and Solana keys have no xpub')
     request, pinned = encode("DeriveKeyRequest", name=key, path=checked_path(path)), b""
     if xpub:
         with extra("bitcoin"):
             from . import _bitcoin
         pinned = _bitcoin.root(xpub)(path)
-    if pinned and chain == "evm":
+    if pinned and chain in ("evm", "tron"):
         response = yield from session.nodes.call(key, "DeriveKey", request)
     else:
         response = yield from _agreed_child(session, request, chain)
@@ -195,21 +195,21 @@ def _agreed_child(session: Session, request: bytes, chain: str) -> Steps[Any]:
 def _belongs_to(address: str, public_key: bytes, chain: str, network: str) -> bool:
     with extra(chain):
         if chain == "evm":
-            from ._evm import address_of as evm_address
-        elif chain == "bitcoin":
-            from ._bitcoin import address_of as bitcoin_address
+            from ._evm import address_of
+        elif chain == "tron":
+            from ._tron import address_of
+        elif chain == "solana":
+            from ._solana import address_of
         else:
-            from ._solana import address_of as solana_address
+            from ._bitcoin import address_of as bitcoin_address
     try:
-        if chain == "evm":
-            return evm_address(public_key) == address
-        return (bitcoin_address(public_key, network) if chain == "bitcoin" else solana_address(public_key)) == address
+        return (bitcoin_address(public_key, network) if chain == "bitcoin" else address_of(public_key)) == address
     except (KeyError, ValueError, UsageError):
         return False
 
 
 def _is_pinned(public_key: bytes, pinned: bytes) -> bool:
-    from ._bitcoin import output_key
+    from ._psbt import output_key
 
     return (
         public_key == output_key(pinned)

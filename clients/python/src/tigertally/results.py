@@ -23,6 +23,18 @@ class Signed:
 
 
 @dataclass(frozen=True)
+class SignedTronTransaction:
+    request_id: str
+    rule: str
+    transaction_id: str
+    """The `txID`, in hex."""
+    signature: bytes = field(repr=False)
+    """r, s and v, which is 27 or 28."""
+    signed_payload: bytes = field(repr=False)
+    """The signed transaction in protobuf encoding. Its hex is ready for `/wallet/broadcasthex`."""
+
+
+@dataclass(frozen=True)
 class Request:
     """The most advanced status that any node reports. `state` is received, waiting, completed or refused."""
 

@@ -14,6 +14,7 @@ import (
 	"tigertally.example/tigertally/bitcoin"
 	"tigertally.example/tigertally/ethereum"
 	"tigertally.example/tigertally/solana"
+	"tigertally.example/tigertally/tron"
 )
 
 var calls = map[string]func(*call) (result, error){
@@ -33,6 +34,7 @@ var calls = map[string]func(*call) (result, error){
 		tx := solana.Transaction{Bytes: c.Transaction, Signers: c.Signers, Payees: c.Payees, Mints: c.Mints}
 		return signed(account.SignTransaction(c.ctx, tx, c.options()...))
 	},
+	"sign_tron_transaction": signTronTransaction,
 	"sign_message": func(c *call) (result, error) {
 		return signed(c.client.SignMessage(c.ctx, c.key(), c.Message, c.options()...))
 	},
@@ -84,11 +86,23 @@ func signEVMTransaction(c *call) (result, error) {
 	return result{"request_id": s.RequestID, "rule": s.Rule, "signed_transaction": hexBytes(raw)}, err
 }
 
+func signTronTransaction(c *call) (result, error) {
+	account := tron.Account{Client: c.client, Key: c.Key, Path: c.Path, Chain: c.Chain, Address: c.Address}
+	s, err := account.SignTransaction(c.ctx, c.Transaction, c.options()...)
+	if err != nil {
+		return nil, err
+	}
+	return result{
+		"request_id": s.RequestID, "rule": s.Rule, "transaction_id": s.ID, "signature": hexBytes(s.Signature),
+		"signed_transaction": hexBytes(s.Bytes),
+	}, nil
+}
+
 func evmSignature(s *ethereum.Signature, err error) (result, error) {
 	if err != nil {
 		return nil, err
 	}
-	return result{"request_id": s.RequestID, "signature": hexBytes(s.Bytes)}, nil
+	return result{"request_id": s.RequestID, "rule": s.Rule, "signature": hexBytes(s.Bytes)}, nil
 }
 
 func signed(s *tigertally.Signed, err error) (result, error) {
@@ -137,6 +151,8 @@ func deriveAddress(c *call) (result, error) {
 		address, publicKey, err = bitcoin.DeriveAddress(c.ctx, c.client, c.Key, c.Path, c.XPub)
 	case "solana":
 		address, publicKey, err = solana.DeriveAddress(c.ctx, c.client, c.Key, c.Path)
+	case "tron":
+		address, publicKey, err = tron.DeriveAddress(c.ctx, c.client, c.Key, c.Path, c.XPub)
 	default:
 		var evm common.Address
 		evm, publicKey, err = ethereum.DeriveAddress(c.ctx, c.client, c.Key, c.Path, c.XPub)

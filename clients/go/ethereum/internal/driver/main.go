@@ -42,10 +42,11 @@ type call struct {
 	Claims                                                                  json.RawMessage
 	Expiry                                                                  *struct{ Month, Year int }
 
-	RequestID string             `json:"request_id"`
-	PublicKey hexBytes           `json:"public_key"`
-	TypedData apitypes.TypedData `json:"typed_data"`
-	Options   struct {
+	ReceivingPaths [][]uint32         `json:"receiving_paths"`
+	RequestID      string             `json:"request_id"`
+	PublicKey      hexBytes           `json:"public_key"`
+	TypedData      apitypes.TypedData `json:"typed_data"`
+	Options        struct {
 		RequestID string `json:"request_id"`
 		Note      string
 		Wait      float64
@@ -60,6 +61,7 @@ type result = map[string]any
 func (c *call) options() []tigertally.Option {
 	wait := time.Duration(c.Options.Wait * float64(time.Second))
 	options := []tigertally.Option{tigertally.WithNote(c.Options.Note), tigertally.WithWait(wait)}
+	options = append(options, tigertally.WithReceivingPaths(c.ReceivingPaths...))
 	if c.Options.RequestID != "" {
 		options = append(options, tigertally.WithRequestID(c.Options.RequestID))
 	}
