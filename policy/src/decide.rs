@@ -260,7 +260,8 @@ impl Evaluator<'_> {
                 let denials = (denied.forbidden_by.len(), denied.errors.len(), denied.rejected_by.len());
                 let only_lacks_permit = denials == (0, 0, 0) && denied.attestation.is_none();
                 let reason = if only_lacks_permit { Reason::TxOpaque } else { denied.reason };
-                Decision::Deny(Denial { reason, why_opaque: Some(hints::with_names(why, &facts.instructions)), ..denied })
+                let why_opaque = Some(hints::with_names(why, &facts.instructions));
+                Decision::Deny(Denial { reason, why_opaque, ..denied })
             }
         }
     }
