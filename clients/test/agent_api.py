@@ -41,6 +41,8 @@ THRESHOLD_KEYS = {
     "hot": ("ecdsa-secp256k1", "transaction", "evm"),
     "sol": ("ed25519", "transaction", "solana"),
     "btc-regtest": ("schnorr-secp256k1-taproot", "transaction", "bitcoin-regtest"),
+    "exchange": ("ecdsa-secp256k1", "transaction", "evm"),
+    "tron": ("ecdsa-secp256k1", "transaction", "tron"),
     "agent-mail": ("ecdsa-secp256k1", "transaction", None),
     "agent-notes": ("ed25519", "message", None),
     "agent-limited": ("ed25519", "message", None),

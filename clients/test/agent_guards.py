@@ -74,6 +74,8 @@ class Guards(unittest.TestCase):
             self.assertEqual(chunked.getresponse().status, status)
         for count, status in ((8_191, 400), (8_192, 413)):
             self.assertEqual(self.agent.call("POST", SIGN, b"[" + b"{}," * count + b"0]").status, status)
+        for count, status in ((65_535, 400), (65_536, 413)):
+            self.assertEqual(self.agent.call("POST", SIGN, b"[" + b"0," * count + b"0]").status, status)
         # The body is never sent, so only its declared length can cause the refusal.
         self.assertEqual(self.agent.call("POST", SIGN, b"", {"Content-Length": str(10**12)}).status, 413)
         self.assertEqual(self.agent.call("GET", OPENAPI, headers={"Cookie": "a" * 40_000}).status, 431)

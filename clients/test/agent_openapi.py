@@ -24,6 +24,7 @@ class Contract(agent_api.AgentTest):
             "hot": ["getKey", "signEvmTransaction"],
             "btc-regtest": ["signPsbt"],
             "sol": ["signSolanaTransaction"],
+            "tron": ["signTronTransaction"],
             "vault": ["generateDataKey", "wrap", "unwrap"],
         }
         settings = 'headers = { Authorization = "Bearer ${AGENT_TOKEN}" }\n[parameters]\n"path.domain" = "cards"\n'
@@ -41,7 +42,7 @@ class Contract(agent_api.AgentTest):
             command, cwd=self.agent.folder, env=environment, capture_output=True, text=True, check=False
         )
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
-        self.assertRegex(done.stdout, r"Tested: 17\b")
+        self.assertRegex(done.stdout, r"Tested: 18\b")
 
 
 if __name__ == "__main__":

@@ -3,15 +3,18 @@
 import agent_api
 import agent_guards
 import agent_openapi
+import agent_wallets
+import batches
 import cluster
+import exchange
 import jwks
 import jwts
 import keys
 import pkcs11
 import transit
 
-MODULES = (keys, jwts, agent_api, agent_guards, agent_openapi, transit, jwks, pkcs11)
+MODULES = (keys, jwts, agent_api, agent_guards, agent_openapi, agent_wallets, exchange, batches, transit, jwks, pkcs11)
 
 if __name__ == "__main__":
     rules, limits = ("\n".join(getattr(module, name, "") for module in MODULES) for name in ("RULES", "LIMITS"))
-    cluster.main(rules, limits, MODULES)
+    cluster.main(rules, limits, MODULES, batches.CONTRACTS)
