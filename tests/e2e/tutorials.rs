@@ -8,9 +8,10 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
-const PAGES: [&str; 3] = [
+const PAGES: [&str; 4] = [
     include_str!("../../docs/start/first-signature.md"),
     include_str!("../../docs/start/first-policy.md"),
+    include_str!("../../docs/start/exchange.md"),
     include_str!("../../docs/start/first-card-token.md"),
 ];
 const WILDCARD: &str = "...";

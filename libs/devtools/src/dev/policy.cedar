@@ -90,7 +90,8 @@ when { context.tx.from_path == "m" && context.tx.asset == "USDC"
 
 @id("tron-gas")
 permit (principal in Group::"payouts", action == Action::"fund_deposit", resource == Key::"tron")
-when { context.tx.asset == "TRX" && context.tx.amount.lessThanOrEqual(decimal("50")) };
+when { context.tx.asset == "TRX" && context.tx.amount.lessThanOrEqual(decimal("50"))
+       && context.tx.fee.lessThanOrEqual(decimal("5")) };
 
 @id("tron-energy")
 permit (principal in Group::"payouts", action == Action::"delegate_resource", resource == Key::"tron")
