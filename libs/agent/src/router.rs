@@ -24,6 +24,9 @@ const BODIES_MAX_BYTES: usize = 1024 * 1024;
 /// Maximum number of opening brackets and braces in a body. Each can take 600 bytes when it is parsed.
 const CONTAINERS_MAX: usize = 8 * 1024;
 
+/// Maximum number of commas in a body, which bounds its values. A value of one byte takes 32 when it is parsed.
+const COMMAS_MAX: usize = 64 * 1024 - 1;
+
 /// The time for sending a body, and also the longest wait for room among the other bodies.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -90,8 +93,10 @@ impl Router {
         };
         let late = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, "BODY_TIMEOUT", "Send the body within 10 seconds.");
         let buffer = timeout(BODY_TIMEOUT, read(body, room.num_permits())).await.map_err(late)??;
-        if buffer.iter().filter(|byte| matches!(byte, b'[' | b'{')).count() > CONTAINERS_MAX {
-            let detail = "The body has more than 8192 arrays and objects, or `[` and `{` in text. Send text in Base64.";
+        let count = |bytes: &[u8]| buffer.iter().filter(|byte| bytes.contains(byte)).count();
+        if count(b"[{") > CONTAINERS_MAX || count(b",") > COMMAS_MAX {
+            let detail = "The body has more than 8192 arrays and objects, or 65536 values. Brackets, braces and commas \
+                          in text count too, so send such text in Base64.";
             return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "BODY_TOO_LARGE", detail));
         }
         // A chunked body has needed less than the maximum.
