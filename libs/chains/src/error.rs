@@ -48,9 +48,9 @@ pub enum ChainError {
     },
     /// Typed data that exceeds the size limit.
     #[error(
-        "the typed data has {bytes} bytes, but the maximum is {DISPLAY_MAX_BYTES}, plus {SIGNED_MAX_BYTES} bytes of call \
-         data in a Safe transaction or a user operation; split a batch: up to {BATCH_PAYMENTS_MAX} transfers of coins \
-         or ERC-20 tokens fit"
+        "the typed data has {bytes} bytes, but the maximum is {DISPLAY_MAX_BYTES}, plus {SIGNED_MAX_BYTES} bytes of \
+         call data in a Safe transaction or a user operation; split a batch: up to {BATCH_PAYMENTS_MAX} transfers of \
+         coins or ERC-20 tokens fit"
     )]
     TypedDataTooLarge {
         /// Its size.

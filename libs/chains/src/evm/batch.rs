@@ -2,7 +2,7 @@
 //!
 //! The *payer* of a call is the account whose assets it moves: the key itself, a Safe or an ERC-4337 account. Nesting
 //! has a fixed depth. A Safe or an account may call Disperse or MultiSend, and those two only make payments. The error
-//! strings say why a batch is opaque.
+//! strings say why a batch is opaque. They have no semicolon, which separates the parts of an approval text.
 
 mod account;
 mod disperse;
@@ -176,7 +176,7 @@ fn check_totals(calls: &[Effects]) -> Result<(), String> {
 
 fn check_count(count: usize, noun: &str) -> Result<(), String> {
     if count > BATCH_PAYMENTS_MAX {
-        return Err(format!("it has {count} {noun}, but at most {BATCH_PAYMENTS_MAX} fit in a batch; split it"));
+        return Err(format!("it has {count} {noun}, but at most {BATCH_PAYMENTS_MAX} fit in a batch, so split it"));
     }
     Ok(())
 }

@@ -19,7 +19,8 @@ pub enum UnsupportedType {
     /// The message that an account signs to be delegated.
     #[error(
         "authorizations that delegate an account (EIP-7702, prefix 0x05) are not signed: the delegated code could \
-         move all of the account's assets; to make several payments at once, use Disperse, a Safe or an ERC-4337 account"
+         move all of the account's assets; to make several payments at once, use Disperse, a Safe or an ERC-4337 \
+         account"
     )]
     Authorization,
     /// The types that Arbitrum's own software creates.

@@ -47,8 +47,7 @@ pub enum BadTypedData {
     },
     /// A member would not be covered by the signature, so displaying it could mislead approvers.
     #[error(
-        "`{path}` is not declared in any type, so it would not be signed; check its spelling, and remove it only if the \
-         contract does not expect it"
+        "`{path}` is not declared in any type, so it would not be signed; correct its name, or remove it if unneeded"
     )]
     Unsigned {
         /// The member's path.

@@ -71,7 +71,7 @@ impl Reader<'_> {
             return Err(format!("{} is not EntryPoint 0.8 or 0.9", lower_hex(operation.entry_point)));
         }
         if !operation.init_code.is_empty() {
-            return Err("its initCode runs other code first; deploy the account in a separate transaction".into());
+            return Err("its initCode runs other code first, so deploy the account in a separate transaction".into());
         }
         if !operation.paymaster_and_data.is_empty() {
             let (paymaster, _) = operation.paymaster().ok_or("its paymasterAndData is truncated")?;
