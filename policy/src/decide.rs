@@ -187,9 +187,7 @@ fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approval
         }
         PolicyAction::Sign(Facts::Trial(run)) => evaluator.evaluate(actions::SIGN_TRIAL, records::trial(run)),
         PolicyAction::Sign(Facts::Jwt(jwt)) => evaluator.evaluate(actions::SIGN_JWT, records::jwt(jwt)),
-        PolicyAction::Sign(Facts::Opaque(opaque)) => {
-            evaluator.before_expiry(opaque.expiry, || evaluator.opaque(opaque))
-        }
+        PolicyAction::Sign(Facts::Opaque(opaque)) => evaluator.opaque_transaction(opaque),
         PolicyAction::Sign(Facts::Raw(raw)) => evaluator.evaluate("sign_raw", raw_record(raw)),
         PolicyAction::Sign(Facts::RawList(list)) => {
             let each = list.iter().map(|raw| evaluator.evaluate("sign_raw", raw_record(raw)));

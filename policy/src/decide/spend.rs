@@ -5,7 +5,7 @@ use super::movement::name_payment;
 use super::{Decision, Denial, Evaluator, builtin_denial, deny_with_error, pending};
 use crate::bundle::{KeyNetwork, ListEntry, network_in};
 use crate::transfers::{Flow, Transfer, Transfers};
-use tally_domain::facts::{Amount, Expiry, Facts, Payee, Payout, SpendFacts, SpendTerms};
+use tally_domain::facts::{Amount, Expiry, Facts, OpaqueFacts, Payee, Payout, SpendFacts, SpendTerms};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{Edition, ExactNetwork, Reason};
 
@@ -71,6 +71,20 @@ impl Evaluator<'_> {
             pending::combine(payments.chain(no_payee.iter().map(|one| decide("sign", one))))
                 .unwrap_or_else(|| deny_with_error("the transaction does nothing".into()))
         })
+    }
+
+    /// Rules do not see the fee of an opaque transaction. On Solana, a rule for harmless instructions could therefore
+    /// give the whole balance away as a priority fee, so from edition 3 the fee cap applies.
+    pub(super) fn opaque_transaction(&self, opaque: &OpaqueFacts) -> Decision {
+        let is_solana = ExactNetwork::of_chain(&opaque.chain).map(ExactNetwork::main) == Some(ExactNetwork::Solana);
+        if is_solana && self.bundle.edition() >= Edition::Three {
+            let cap = self.bundle.networks.get(self.key).and_then(|settings| settings.max_fee);
+            let fee = opaque.fee_max.to_u128().and_then(|fee| u64::try_from(fee).ok()).unwrap_or(u64::MAX);
+            if let Err(denied) = check_cap("fee", fee, cap.unwrap_or(FEE_CAP_LAMPORTS), "lamports", "max_fee") {
+                return Decision::Deny(*denied);
+            }
+        }
+        self.before_expiry(opaque.expiry, || self.opaque(opaque))
     }
 
     /// Decides a transaction unless it has expired, or would expire while it waits for approvers.
@@ -141,12 +155,13 @@ impl Evaluator<'_> {
     }
 }
 
+fn check_cap(what: &str, actual: u64, cap: u64, unit: &str, setting: &str) -> Result<(), Box<Denial>> {
+    let why =
+        format!("the {what} is {actual} {unit}, which exceeds the maximum of {cap} (`{setting}` in networks.toml)");
+    if actual > cap { Err(builtin_denial(Reason::FeeTooHigh, why)) } else { Ok(()) }
+}
+
 fn check_fee(spend: &SpendFacts, transfers: &Transfers<'_>, settings: &KeyNetwork) -> Result<(), Box<Denial>> {
-    let check_cap = |what: &str, actual: u64, cap: u64, unit: &str, setting: &str| {
-        let why =
-            format!("the {what} is {actual} {unit}, which exceeds the maximum of {cap} (`{setting}` in networks.toml)");
-        if actual > cap { Err(builtin_denial(Reason::FeeTooHigh, why)) } else { Ok(()) }
-    };
     match spend.terms {
         SpendTerms::Bitcoin { .. } => {
             let pays = transfers.decided().next().is_some();

@@ -101,7 +101,10 @@ impl Reader<'_> {
     fn token(&self, name: &str) -> Reading {
         let first_argument = self.arguments.first().copied();
         let units = |verb: &str, mint: Option<usize>, to: usize| {
-            let mint = mint.map(|position| format!(" of the mint {}", self.show(self.account(position))));
+            let mint = mint.map(|position| match self.account(position) {
+                Some(mint) => format!(" of the mint {}", address(&mint)),
+                None => " of an unknown mint".into(),
+            });
             Some(format!(
                 "{verb} {} units{} to {}",
                 self.number(0)?,
