@@ -129,8 +129,8 @@ reasons! {
     TxUnproven = "TX_UNPROVEN", InvalidArgument, "The PSBT does not prove the amount or the locking script of a \
          coin. Have the wallet add or correct that data.";
     /// An input or a signer does not belong to the key.
-    TxNotOurs = "TX_NOT_OURS", InvalidArgument, "The transaction spends from an address that does not belong to this \
-         key. Check the key and the derivation path.";
+    TxNotOurs = "TX_NOT_OURS", InvalidArgument, "The transaction spends from an address that is not known to belong to \
+         this key. Check the key and the derivation path.";
     /// The transaction could lose money in a way that no rule sees.
     TxUnsafe = "TX_UNSAFE", PermissionDenied, "Signing this transaction could lose money, so no rule can permit it. Correct the transaction.";
     /// The fee exceeds the maximum for the key.
