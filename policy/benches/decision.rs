@@ -1,8 +1,11 @@
 //! Benchmarks a policy decision with 100 rules and lists of 10,000 entries. Measures rule evaluation alone, and a
 //! node's full path with signature verification, decoding and limit charges. The target is a median of 300
-//! microseconds. Also compares a deny-list of 100,000 addresses with one of 10.
+//! microseconds. Also compares a deny-list of 100,000 addresses with one of 10, and measures batches of up to 500
+//! payments, whose target is 50 milliseconds.
 #![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, reason = "a bench fails loudly")]
 
+use alloy_dyn_abi::{DynSolValue, JsonAbiExt as _};
+use alloy_primitives::{U256, hex};
 use criterion::{Criterion, criterion_group, criterion_main};
 use std::fmt::Write as _;
 use std::hint::black_box;
@@ -12,8 +15,8 @@ use tally_domain::dsse::{Envelope, SigningKey, content_digest};
 use tally_domain::facts::{Amount, Facts};
 use tally_domain::intent::PAYLOAD_TYPE;
 use tally_domain::{
-    Action, ApproverName, ClientId, ClusterId, ContentKind, DerivationPath, Digest, Intent, KeyName, Purpose,
-    RequestId, Scheme, Tenant, UnixMillis,
+    Action, ApproverName, ClientId, ClusterId, ContentKind, DerivationPath, Digest, Edition, Intent, KeyName,
+    PayloadKind, Purpose, RequestId, Scheme, Tenant, UnixMillis,
 };
 use tally_policy::{
     ApprovalTarget, Approvals, Bundle, Decision, DecisionRequest, EXAMPLE, Files, PolicyAction, approval_text, charges,
@@ -24,6 +27,9 @@ const RULES: usize = 100;
 const ENTRIES: usize = 10_000;
 const NOON: UnixMillis = UnixMillis(12 * 3_600_000);
 const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
+const DISPERSE: &str = "0xd152f549545093347a162dce210e7293f1452150";
+const MULTISEND: &str = "0x9641d764fc13c8b624c04430c7356c1c7c8102e2";
+const SAFE: &str = "0x5afe5afe5afe5afe5afe5afe5afe5afe5afe5afe";
 const CHAIN: &str = "eip155:1";
 
 fn address(i: usize) -> String {
@@ -78,19 +84,22 @@ fn client() -> SigningKey {
     SigningKey::ed25519(&[9; 32])
 }
 
-fn incoming(units: u128) -> Incoming {
-    let amount = Amount::from(units * 1_000_000);
-    let to = parse_evm_address(&address(ENTRIES / 2)).unwrap();
-    let transaction = Eip1559 {
+fn transaction(contract: &str, input: Vec<u8>) -> Vec<u8> {
+    eip1559_unsigned(&Eip1559 {
         chain_id: 1,
         nonce: 7,
         max_priority_fee_per_gas: 1,
         max_fee_per_gas: 10u128.pow(10),
         gas_limit: 100_000,
-        to: Some(parse_evm_address(USDC).unwrap()),
+        to: Some(parse_evm_address(contract).unwrap()),
         value: Amount::from(0),
-        input: erc20_transfer_input(to, amount),
-    };
+        input,
+    })
+}
+
+fn incoming(units: u128) -> Incoming {
+    let amount = Amount::from(units * 1_000_000);
+    let to = parse_evm_address(&address(ENTRIES / 2)).unwrap();
     let intent = Intent {
         request_id: RequestId([7; 16]),
         tenant: Tenant::parse("acme").unwrap(),
@@ -100,7 +109,7 @@ fn incoming(units: u128) -> Incoming {
         path: DerivationPath::new(vec![]).unwrap(),
         kind: ContentKind::EvmTransaction,
         chain: CHAIN.into(),
-        content: eip1559_unsigned(&transaction),
+        content: transaction(USDC, erc20_transfer_input(to, amount)),
         purpose: Purpose::Transaction,
         not_before: UnixMillis(0),
         expires_at: NOON.plus(60_000),
@@ -227,5 +236,77 @@ fn deny_list(c: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, decision, deny_list);
+/// Payments to distinct vendors, of distinct amounts between 1 and 1,000 USDC.
+fn payments(count: usize) -> impl Iterator<Item = ([u8; 20], u128)> {
+    (1..=count).map(|i| (parse_evm_address(&address(i * 19)).unwrap(), 1_000_000 + i as u128 * 1_990_001))
+}
+
+fn encode(signature: &str, arguments: &[DynSolValue]) -> Vec<u8> {
+    alloy_json_abi::Function::parse(signature).unwrap().abi_encode_input(arguments).unwrap()
+}
+
+fn disperse(count: usize) -> Vec<u8> {
+    let address = |bytes: [u8; 20]| DynSolValue::Address(bytes.into());
+    let (payees, amounts) =
+        payments(count).map(|(to, units)| (address(to), DynSolValue::from(U256::from(units)))).unzip();
+    let arguments =
+        [address(parse_evm_address(USDC).unwrap()), DynSolValue::Array(payees), DynSolValue::Array(amounts)];
+    transaction(DISPERSE, encode("disperseToken(address,address[],uint256[])", &arguments))
+}
+
+fn safe_multi_send(count: usize) -> Vec<u8> {
+    let call = |(to, units): ([u8; 20], u128)| {
+        let input = erc20_transfer_input(to, units.into());
+        let length = U256::from(input.len()).to_be_bytes::<32>();
+        [&[0][..], &parse_evm_address(USDC).unwrap(), &[0; 32], &length, &input].concat()
+    };
+    let data = encode("multiSend(bytes)", &[DynSolValue::Bytes(payments(count).flat_map(call).collect())]);
+    let members = |list: &str| {
+        let pairs = list.split(',').filter_map(|member| member.split_once(' '));
+        pairs.map(|(kind, name)| serde_json::json!({ "name": name, "type": kind })).collect::<Vec<_>>()
+    };
+    let safe_tx = "address to,uint256 value,bytes data,uint8 operation,uint256 safeTxGas,uint256 baseGas,\
+                   uint256 gasPrice,address gasToken,address refundReceiver,uint256 nonce";
+    let typed = serde_json::json!({
+        "types": { "EIP712Domain": members("uint256 chainId,address verifyingContract"), "SafeTx": members(safe_tx) },
+        "primaryType": "SafeTx",
+        "domain": { "chainId": 1, "verifyingContract": SAFE },
+        "message": {
+            "to": MULTISEND, "value": 0, "data": hex::encode_prefixed(data), "operation": 1, "safeTxGas": 0,
+            "baseGas": 0, "gasPrice": 0, "gasToken": address(0), "refundReceiver": address(0), "nonce": 7,
+        },
+    });
+    typed.to_string().into_bytes()
+}
+
+/// Decodes, decides and charges a batch. One ordinary payment is the baseline.
+fn batches(c: &mut Criterion) {
+    let mut files = files(ENTRIES);
+    let entry = |(kind, address)| format!("[[batch]]\nkind = '{kind}'\nchain = '{CHAIN}'\naddress = '{address}'\n");
+    let entries = [("disperse", DISPERSE), ("safe", SAFE), ("multisend", MULTISEND)].map(entry);
+    files.insert("contracts.toml".into(), entries.concat().into_bytes());
+    let bundle = Bundle::load(&files).unwrap();
+    let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("hot").unwrap());
+    let run = |kind, content: &[u8]| {
+        let facts =
+            tally_chains::decode_as(Edition::Three, kind, Scheme::EcdsaSecp256k1, CHAIN, content).unwrap().facts;
+        let (action, attestations) = (PolicyAction::Sign(&facts), tally_policy::Attestations::None);
+        let request = DecisionRequest { client: &client, key: &key, action, attestations };
+        (decide_approved(&bundle, &request, &Approvals::none(), NOON), charges(&bundle, &request).unwrap().len())
+    };
+    let single = payments(1).map(|(to, units)| transaction(USDC, erc20_transfer_input(to, units.into())));
+    let single = single.map(|content| ("one payment", 1, PayloadKind::EvmTransaction, content));
+    let counts = [100, 250, 500];
+    let dispersed = counts.map(|count| ("Disperse", count, PayloadKind::EvmTransaction, disperse(count)));
+    let from_safe = counts.map(|count| ("Safe", count, PayloadKind::TypedData, safe_multi_send(count)));
+    let mut group = c.benchmark_group("batch");
+    for (name, count, kind, content) in single.chain(dispersed).chain(from_safe) {
+        // One limit has a bucket for each payee, and the other has one for the key.
+        assert_eq!(run(kind, &content), (Decision::Permit { rule: "rule-99".into() }, count + 1));
+        group.sample_size(30).bench_function(format!("{name}, {count}"), |b| b.iter(|| run(kind, black_box(&content))));
+    }
+    group.finish();
+}
+
+criterion_group!(benches, decision, deny_list, batches);
 criterion_main!(benches);

@@ -8,9 +8,7 @@ use tally_domain::facts::{
     TransactionFacts, TypedDataFacts,
 };
 use tally_domain::{ClientId, Edition, KeyName, LimitId, Reason, UnixMillis};
-use tally_policy::{
-    Bundle, Decision, DecisionRequest, OverLimit, PolicyAction, buckets, charges, single_use_id, summary,
-};
+use tally_policy::{Bundle, Decision, DecisionRequest, OverLimit, PolicyAction, buckets, charges, single_use_id};
 
 const DEED: &str = "0x00000000000000000000000000000000000deed5";
 /// Thirteen hours before the example's rules for the night.
@@ -49,6 +47,7 @@ fn typed(allowances: Vec<Allowance>) -> TypedDataFacts {
         allowances,
         authorization: None,
         safe: None,
+        batch: None,
         on_behalf: None,
         fields: vec![("purpose".into(), "invoices".into()), ("to[0]".into(), "a; b".into())],
     }
@@ -99,6 +98,7 @@ fn sign_rules_never_permit_allowances_and_vice_versa() {
         amount: amount(1),
         from: String::new(),
         to: USDC.into(),
+        paths: Default::default(),
     };
     let both = Facts::Transaction(TransactionFacts { allowances: vec![usdc_allowance(1)], ..transfer(vec![eth]) });
     assert!(matches!(decision_for(&signs, &both), Decision::Deny(_)));
@@ -178,6 +178,7 @@ fn allowance_needs_the_approvers_that_its_rule_requires() {
         amount: amount(1),
         from: String::new(),
         to: USDC.into(),
+        paths: Default::default(),
     };
     let given = vec![usdc_allowance(1)];
     let both = Facts::Transaction(TransactionFacts { allowances: given.clone(), ..transfer(vec![eth]) });
@@ -219,8 +220,13 @@ fn same_argument_is_an_erc20_amount_or_an_nft_id_depending_on_the_contract() {
         permit("piece")
     );
     let moved = |asset, n| {
-        let movement =
-            tally_domain::facts::Movement { asset, amount: amount(n), from: VENDOR.into(), to: VENDOR.into() };
+        let movement = tally_domain::facts::Movement {
+            asset,
+            amount: amount(n),
+            from: VENDOR.into(),
+            to: VENDOR.into(),
+            paths: Default::default(),
+        };
         Facts::Transaction(transfer(vec![movement]))
     };
     assert_eq!(decision_for(&b, &moved(deed(), 7)), permit("moved"));

@@ -11,8 +11,7 @@ use tally_domain::facts::{Facts, MessageFacts};
 use tally_domain::{ApproverName, ClusterId, Digest, Reason, RequestId, Tenant, UnixMillis};
 use tally_policy::{
     APPROVAL_VALIDITY_MAX_MS, APPROVALS_MAX, ApprovalRequirement, Approvals, ClientText, Decision, InvalidApproval,
-    MESSAGE_DISPLAY_MAX_BYTES, approval_text, approval_text_with, check_approval, decide_approved, summary,
-    summary_digest,
+    MESSAGE_DISPLAY_MAX_BYTES, approval_text, approval_text_with, check_approval, decide_approved, summary_digest,
 };
 
 fn large() -> Facts {

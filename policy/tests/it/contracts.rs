@@ -5,8 +5,7 @@ use crate::common::bundle::*;
 use tally_domain::facts::{Facts, OpaqueFacts, SafeCall, SafeTransaction, TypedDataFacts, UndecodedCall};
 use tally_domain::{ClientId, KeyName, Reason};
 use tally_policy::{
-    Bundle, Case, Decision, DecisionRequest, Direction, OverLimit, PolicyAction, changes, charges, summary,
-    untested_thresholds,
+    Bundle, Case, Decision, DecisionRequest, Direction, OverLimit, PolicyAction, changes, charges, untested_thresholds,
 };
 
 const CONTRACT: &str = "0x0000000000000000000000000000000000004626";
@@ -60,7 +59,13 @@ fn call_of(to: &str, value: u128, input: &[u8]) -> Facts {
     let fee_max = amount(1_000_000_000_000_000);
     let call = UndecodedCall { value: amount(value), input: input.to_vec(), fee_max, nonce: 0, attribution: None };
     let why = "contract call with a selector".into();
-    Facts::Opaque(OpaqueFacts { chain: "eip155:1".into(), to: to.into(), description: why, call: Some(call) })
+    Facts::Opaque(OpaqueFacts {
+        chain: "eip155:1".into(),
+        to: to.into(),
+        description: why,
+        call: Some(call),
+        ..OpaqueFacts::default()
+    })
 }
 
 fn call(input: &[u8]) -> Facts {
@@ -245,6 +250,7 @@ fn safe_calls_are_displayed_like_transaction_calls() {
                 allowances: vec![],
                 authorization: None,
                 safe: Some(Box::new(safe)),
+                batch: None,
                 on_behalf: None,
                 fields: vec![("nonce".into(), "7".into())],
             }),

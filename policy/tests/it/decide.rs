@@ -58,8 +58,13 @@ fn a_denial_names_the_first_condition_that_does_not_hold() {
     let d = denied(sign(&b, &stranger));
     assert_eq!(near_misses(&d)[0], ("payouts-small", r#"context.tx.to in List::"vendors""#));
 
-    let mut gas =
-        transfer(vec![Movement { asset: AssetRef::Native, amount: amount(1), from: String::new(), to: VENDOR.into() }]);
+    let mut gas = transfer(vec![Movement {
+        asset: AssetRef::Native,
+        amount: amount(1),
+        from: String::new(),
+        to: VENDOR.into(),
+        paths: Default::default(),
+    }]);
     assert_eq!(sign(&b, &Facts::Transaction(gas.clone())), permit("payouts-gas"));
     gas.fee_max = amount(10_000_000_000_000_001);
     let d = denied(sign(&b, &Facts::Transaction(gas)));
@@ -133,7 +138,13 @@ fn amount_that_overflows_a_decimal_is_denied() {
 #[test]
 fn every_movement_must_be_permitted() {
     let b = bundle(&example());
-    let gas = |wei| Movement { asset: AssetRef::Native, amount: amount(wei), from: String::new(), to: VENDOR.into() };
+    let gas = |wei| Movement {
+        asset: AssetRef::Native,
+        amount: amount(wei),
+        from: String::new(),
+        to: VENDOR.into(),
+        paths: Default::default(),
+    };
     let both = Facts::Transaction(transfer(vec![gas(1), usdc(1, VENDOR), gas(2)]));
     assert_eq!(sign(&b, &both), permit("payouts-gas,payouts-small"));
     for movements in [
@@ -162,6 +173,7 @@ fn denial_for_an_unknown_contract_explains_how_to_add_it() {
         to: STRANGER.into(),
         description: "contract call with selector 0x690e7c09".into(),
         call: Some(call),
+        ..OpaqueFacts::default()
     });
     let why = denied(sign(&bundle(&example()), &facts)).why_opaque.unwrap();
     let part =
@@ -177,12 +189,14 @@ fn opaque_transactions_need_a_rule_of_their_own() {
         to: STRANGER.into(),
         description: "contract call with selector 0xdeadbeef".into(),
         call: None,
+        ..OpaqueFacts::default()
     });
     let token = Movement {
         asset: AssetRef::Contract(STRANGER.into()),
         amount: amount(0),
         from: String::new(),
         to: VENDOR.into(),
+        paths: Default::default(),
     };
     let unknown_token = Facts::Transaction(transfer(vec![token]));
     let unknown_chain =
@@ -354,13 +368,14 @@ fn any_movement() -> impl Strategy<Value = Movement> {
             amount: if vendor { amount(narrow >> 64) } else { Amount(wide) },
             from: String::new(),
             to: if vendor { VENDOR.into() } else { other },
+            paths: Default::default(),
         }
     })
 }
 
 fn allowances() -> impl Strategy<Value = Vec<Allowance>> {
     let one = (any_movement(), any::<bool>(), any::<Option<u64>>(), any::<Option<u64>>()).prop_map(
-        |(Movement { asset, amount, from, to }, unlimited, use_by, ends)| {
+        |(Movement { asset, amount, from, to, .. }, unlimited, use_by, ends)| {
             let most = if unlimited { AllowanceCap::Unlimited } else { AllowanceCap::UpTo(amount) };
             Allowance {
                 asset,
@@ -416,6 +431,7 @@ fn any_facts() -> impl Strategy<Value = Facts> {
                     allowances,
                     authorization,
                     safe: None,
+                    batch: None,
                     on_behalf: None,
                     fields,
                 })
@@ -431,7 +447,8 @@ fn any_facts() -> impl Strategy<Value = Facts> {
             chain,
             to,
             description: why,
-            call: None
+            call: None,
+            ..OpaqueFacts::default()
         })),
         (any::<[u8; 32]>(), ".*", ".*").prop_map(|(n, code, to)| payment(Amount(n), code, to)),
     ]

@@ -74,7 +74,13 @@ fn every_limit_that_matches_is_charged_exactly() {
     );
     // Other keys and assets do not match. A zero amount uses no amount budget, but still counts as a movement.
     assert_eq!(amounts(charge_as(&files, "payout-service", "cold", &payout(1))), [pair("vendor-hour", 1)]);
-    let eth = Movement { asset: AssetRef::Native, amount: amount(5), from: String::new(), to: STRANGER.into() };
+    let eth = Movement {
+        asset: AssetRef::Native,
+        amount: amount(5),
+        from: String::new(),
+        to: STRANGER.into(),
+        paths: Default::default(),
+    };
     assert_eq!(amounts(charge(&files, &transaction(vec![eth]))), []);
     assert_eq!(amounts(charge(&files, &payout(0))), [pair("vendor-hour", 1)]);
 }
@@ -112,12 +118,14 @@ fn unknown_amount_counts_as_unlimited() {
         to: STRANGER.into(),
         description: "a call".into(),
         call: None,
+        ..OpaqueFacts::default()
     });
     let token = Movement {
         asset: AssetRef::Contract(STRANGER.into()),
         amount: amount(0),
         from: String::new(),
         to: VENDOR.into(),
+        paths: Default::default(),
     };
     for facts in [opaque, transaction(vec![token]), Facts::Raw(RawFacts { bytes: 32 })] {
         let over = OverLimit::Unknown { limit: limit_id("hot-usdc-day") };
@@ -247,7 +255,25 @@ fn limit_buckets_per_request_are_bounded() {
     let files = limits("[[limit]]\nid = \"l\"\ncount = 9\nper = \"1d\"\nby = [\"to\"]\n");
     let to = |n: usize| transaction((0..n).map(|i| usdc(1, &format!("0x{i:040x}"))).collect());
     assert_eq!(charge(&files, &to(BUCKETS_MAX)).unwrap().len(), BUCKETS_MAX);
-    assert_eq!(charge(&files, &to(BUCKETS_MAX + 1)), Err(OverLimit::TooManyBuckets { limit: limit_id("l") }));
+    assert_eq!(
+        charge(&files, &to(BUCKETS_MAX + 1)),
+        Err(OverLimit::TooManyBuckets { limit: limit_id("l"), max: BUCKETS_MAX, payees: BUCKETS_MAX })
+    );
+}
+
+#[test]
+fn edition_three_has_buckets_for_a_whole_batch_and_its_refusal_says_how_many_payees_fit() {
+    let to = |n: usize| transaction((0..n).map(|i| usdc(1, &format!("0x{i:040x}"))).collect());
+    for (per_payee, fit) in [(1, 531), (2, 265), (3, 177)] {
+        let by_payee = |n| format!("[[limit]]\nid = \"payee-{n}\"\ncount = 9\nper = \"1d\"\nby = [\"to\"]\n");
+        let total = "[[limit]]\nid = \"total\"\ncount = 999\nper = \"1d\"\n".to_owned();
+        let mut files = limits(&(0..per_payee).map(by_payee).fold(total, |text, limit| text + &limit));
+        files.insert("bundle.toml".into(), b"version = 1\nedition = 3\n".to_vec());
+        assert_eq!(charge(&files, &to(fit)).unwrap().len(), 1 + per_payee * fit);
+        let refusal = charge(&files, &to(fit + 1)).unwrap_err().to_string();
+        assert!(refusal.contains("than 532 limit buckets"), "{refusal}");
+        assert!(refusal.contains(&format!(" {fit} payees fit")), "{refusal}");
+    }
 }
 
 #[test]

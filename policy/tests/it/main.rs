@@ -10,17 +10,20 @@
 
 mod common {
     pub mod bundle;
+    pub mod exchange;
     pub mod treasury;
 }
 
 mod allowances;
 mod approvals;
+mod batches;
 mod bundles;
 mod cards;
 mod cases;
 mod ceremonies;
 mod console;
 mod contracts;
+mod coverage;
 mod decide;
 mod diff;
 mod dual_control;
@@ -33,8 +36,10 @@ mod limits;
 mod load;
 mod mutated;
 mod nodes;
+mod own_addresses;
 mod passkey_changes;
 mod payments;
+mod psbts;
 mod reference;
 mod renewals;
 mod rights;
@@ -42,4 +47,5 @@ mod risk_providers;
 mod spends;
 mod split;
 mod tokens;
+mod tron;
 mod wrap;

@@ -152,8 +152,13 @@ fn only_rules_for_payments_permit_payments() {
     let payments = r#"@id("all") permit (principal, action == Action::"sign_payment", resource);"#;
     let b = bundle(&files(payments));
     assert_eq!(pay(&b, payment()), permit("all"));
-    let opaque =
-        Facts::Opaque(OpaqueFacts { chain: String::new(), to: String::new(), description: String::new(), call: None });
+    let opaque = Facts::Opaque(OpaqueFacts {
+        chain: String::new(),
+        to: String::new(),
+        description: String::new(),
+        call: None,
+        ..OpaqueFacts::default()
+    });
     for facts in [payout(1), opaque] {
         assert!(matches!(sign(&b, &facts), Decision::Deny(_)), "{facts:?}");
     }

@@ -5,7 +5,7 @@
 //! bundle.
 
 mod evaluate;
-mod generate;
+pub mod generate;
 mod model;
 
 use evaluate::{Verdict, evaluate};
@@ -107,7 +107,13 @@ fn facts(input: &Request) -> Facts {
         }
         model::Content::Opaque { to } => {
             let to = model::ADDRESSES[*to].to_owned();
-            Facts::Opaque(OpaqueFacts { chain: model::CHAIN.into(), to, description: "why".into(), call: None })
+            Facts::Opaque(OpaqueFacts {
+                chain: model::CHAIN.into(),
+                to,
+                description: "why".into(),
+                call: None,
+                ..OpaqueFacts::default()
+            })
         }
         model::Content::Transfer { moves, fee } => {
             let movement = |m: &model::Move| Movement {
@@ -119,6 +125,7 @@ fn facts(input: &Request) -> Facts {
                 amount: m.amount.map_or(Amount([0xff; 32]), Amount::from),
                 from: String::new(),
                 to: model::ADDRESSES[m.to].into(),
+                paths: Default::default(),
             };
             Facts::Transaction(TransactionFacts {
                 chain: model::CHAIN.into(),

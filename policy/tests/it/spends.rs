@@ -2,11 +2,9 @@
 
 use crate::common::bundle::*;
 use crate::common::treasury::change;
-use tally_domain::facts::{AssetRef, DurableNonce, Facts, Payee, Payout, SelfPayment, SpendFacts, SpendTerms};
+use tally_domain::facts::{AssetRef, DurableNonce, Facts, Paths, Payee, Payout, SpendFacts, SpendTerms};
 use tally_domain::{ClientId, DerivationPath, ExactNetwork, KeyName, Reason};
-use tally_policy::{
-    Case, Decision, DecisionRequest, Direction, PolicyAction, changes, charges, single_use_id, summary,
-};
+use tally_policy::{Case, Decision, DecisionRequest, Direction, PolicyAction, changes, charges, single_use_id};
 
 const PAPER: &str = "bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4";
 const FREIGHT: &str = "FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z";
@@ -35,28 +33,36 @@ fn changed(path: &str, from: &str, to: &str) -> Files {
 }
 
 fn payout(asset: AssetRef, amount: u64, to: &str) -> Payout {
-    Payout { method: "transfer", asset, amount, to: to.into(), payee: Payee::Wallet, decimals: None }
+    Payout::transfer(asset, amount.into(), to.into())
+}
+
+fn two_inputs(outpoint: u8) -> SpendTerms {
+    SpendTerms::Bitcoin { inputs: vec![DerivationPath::default(); 2], lock_time: 0, exclusion_outpoint: [outpoint; 36] }
+}
+
+fn solana_terms(fee_payer: Option<String>, nonce: Option<DurableNonce>) -> SpendTerms {
+    SpendTerms::Solana { fee_payer, rent: 0, rent_bytes: 0, sponsored: Vec::new(), nonce }
 }
 
 fn btc(amount: u64, fee: u64) -> SpendFacts {
     SpendFacts {
         network: ExactNetwork::Bitcoin,
         payouts: vec![payout(AssetRef::Native, amount, PAPER)],
-        retained: vec![SelfPayment {
-            asset: AssetRef::Native,
-            amount: 1,
-            path: DerivationPath::parse("m/1/3").unwrap(),
+        retained: vec![Payout {
+            paths: Paths { from: None, to: DerivationPath::parse("m/1/3").ok() },
+            ..payout(AssetRef::Native, 1, "")
         }],
         fee,
         fee_rate: 10,
         memos: Vec::new(),
-        terms: SpendTerms::Bitcoin { inputs: 2, lock_time: 0, exclusion_outpoint: [1; 36] },
+        hints: Vec::new(),
+        terms: two_inputs(1),
     }
 }
 
 fn usdc(to: &str, payee: Payee) -> SpendFacts {
     let payouts = vec![Payout { payee, decimals: Some(6), ..payout(AssetRef::Contract(MINT.into()), 1, to) }];
-    let terms = SpendTerms::Solana { fee_payer: None, rent: 0, nonce: None };
+    let terms = solana_terms(None, None);
     SpendFacts { network: ExactNetwork::Solana, payouts, retained: Vec::new(), terms, ..btc(0, 5_000) }
 }
 
@@ -123,10 +129,7 @@ fn solana_sponsors_and_non_wallet_payees_must_be_listed_in_the_bundle() {
     let naming =
         |list: &str, who: &str| changed("networks.toml", "\"solana\"", &format!("\"solana\"\n{list} = [\"{who}\"]"));
     let nonce = Some(DurableNonce { account: MINT.into(), authority: Some(OTHER.into()) });
-    for terms in [
-        SpendTerms::Solana { fee_payer: Some(OTHER.into()), rent: 0, nonce: None },
-        SpendTerms::Solana { fee_payer: None, rent: 0, nonce },
-    ] {
+    for terms in [solana_terms(Some(OTHER.into()), None), solana_terms(None, nonce)] {
         let spend = SpendFacts { terms, ..usdc(FREIGHT, Payee::Wallet) };
         assert_eq!(
             [&wallets(), &naming("sponsors", OTHER)].map(|files| verdict(files, "sol", &spend)),
@@ -179,7 +182,7 @@ fn fee_counts_towards_amount_limits_not_grouped_by_payee() {
     );
 
     let once = |spend| single_use_id(&bundle(&wallets()), &Facts::Spend(spend));
-    let other_coin = SpendTerms::Bitcoin { inputs: 2, lock_time: 0, exclusion_outpoint: [2; 36] };
+    let other_coin = two_inputs(2);
     assert_eq!(once(btc(1_001, 7)).unwrap(), once(btc(1_001, 700)).unwrap());
     assert_ne!(once(btc(1_001, 7)), once(SpendFacts { terms: other_coin, ..btc(1_001, 7) }));
     assert_eq!(once(usdc(FREIGHT, Payee::Wallet)), None);
@@ -197,8 +200,7 @@ fn approvers_see_exact_satoshi_amounts_and_that_a_nonce_does_not_expire() {
         )
     );
     let nonce = Some(DurableNonce { account: OTHER.into(), authority: None });
-    let durable =
-        SpendFacts { terms: SpendTerms::Solana { fee_payer: None, rent: 0, nonce }, ..usdc(FREIGHT, Payee::Wallet) };
+    let durable = SpendFacts { terms: solana_terms(None, nonce), ..usdc(FREIGHT, Payee::Wallet) };
     assert!(
         render(durable)
             .contains(&format!("DOES NOT EXPIRE once signed, until this key advances the nonce account {OTHER}"))
@@ -222,7 +224,7 @@ fn addresses_and_settings_are_validated_wherever_they_appear() {
         ("limits.toml", "by = [\"to\"]", &format!("to = \"{mistyped}\""), "with a valid checksum"),
         ("assets.toml", MINT, short, "32 bytes in Base58"),
         ("assets.toml", "decimals = 8", "decimals = 18", "8 decimals for BTC"),
-        ("assets.toml", "19d6", "19d7", "no Bitcoin or Solana network"),
+        ("assets.toml", "19d6", "19d7", "no Bitcoin, Solana or Tron network"),
         ("networks.toml", "\"bitcoin-signet\"", "\"signet\"", "bitcoin-signet"),
         ("networks.toml", "\"btc\"", "\"BTC\"", "btc"),
         ("networks.toml", "\"rehearsal\"", "\"btc\"", "twice"),

@@ -27,6 +27,9 @@ pub const DICTIONARY: &[&str] = &[
     "[[limit]]",
     "[[node]]",
     "[[asset]]",
+    "[[batch]]",
+    "to_path = ",
+    "/*",
     "[group.",
     "per = ",
     "max = ",
@@ -81,6 +84,8 @@ pub fn archives() -> Vec<Vec<u8>> {
 const SOURCES: &str = "sources.toml";
 const CONSOLE: &str = "console.toml";
 const CEREMONIES: &str = "ceremonies.toml";
+const WALLETS: &str = "wallets.toml";
+const EXCHANGE_CASES: &str = "tests/exchange.case.toml";
 
 /// The file that takes longest to read.
 const RULES: &str = "policy.cedar";
@@ -104,6 +109,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
     let path = String::from_utf8_lossy(path).into_owned();
     let mut files = match path.as_str() {
         RULES => example(),
+        WALLETS | EXCHANGE_CASES => exchange(),
         vault_path if VAULT.iter().any(|(seen, _)| *seen == vault_path) => vault(),
         SOURCES | CONSOLE => {
             let mut files = vault();
@@ -119,6 +125,9 @@ pub fn file(bytes: &[u8]) -> Verdict {
         test_path if test_path.starts_with("tests/") => example(),
         _ => one_rule_bundle(),
     };
+    if path == "contracts.toml" && text.windows(5).any(|word| word == b"batch") {
+        files.insert("bundle.toml".into(), b"version = 1\nedition = 3\n".into());
+    }
     files.insert(path.clone(), text.to_vec());
     let read = Bundle::load(&files);
     match &read {
@@ -169,6 +178,28 @@ fn vault() -> Files {
     VAULT.into_iter().chain(others).map(|(path, text)| (path.to_owned(), text.as_bytes().to_vec())).collect()
 }
 
+/// The files of the exchange example that no other example has.
+const EXCHANGE: [(&str, &str); 2] = [
+    (WALLETS, include_str!("../../../policy/examples/exchange/wallets.toml")),
+    (EXCHANGE_CASES, include_str!("../../../policy/examples/exchange/tests/exchange.case.toml")),
+];
+const BATCHES: &str = include_str!("../../../policy/examples/exchange/contracts.toml");
+
+fn exchange() -> Files {
+    let others = [
+        ("contracts.toml", BATCHES),
+        ("policy.cedar", include_str!("../../../policy/examples/exchange/policy.cedar")),
+        ("assets.toml", include_str!("../../../policy/examples/exchange/assets.toml")),
+        ("roster.toml", include_str!("../../../policy/examples/exchange/roster.toml")),
+        ("groups.toml", include_str!("../../../policy/examples/exchange/groups.toml")),
+        ("bundle.toml", include_str!("../../../policy/examples/exchange/bundle.toml")),
+        ("limits.toml", include_str!("../../../policy/examples/exchange/limits.toml")),
+        ("networks.toml", include_str!("../../../policy/examples/exchange/networks.toml")),
+        ("lists/blocked.txt", include_str!("../../../policy/examples/exchange/lists/blocked.txt")),
+    ];
+    EXCHANGE.into_iter().chain(others).map(|(path, text)| (path.to_owned(), text.as_bytes().to_vec())).collect()
+}
+
 /// Functions of Solidity's documentation ("Contract ABI Specification"), and one with a tuple.
 const ABI: &str = r#"[
     {"inputs":[{"name":"x","type":"uint32"},{"name":"y","type":"bool"}],"name":"baz","outputs":[],
@@ -208,12 +239,7 @@ pub fn contract_call(input: &[u8]) -> Verdict {
         attribution: None,
     };
     let why = "contract call with a selector".to_owned();
-    let facts = Facts::Opaque(OpaqueFacts {
-        chain: "eip155:1".into(),
-        to: CONTRACT.into(),
-        description: why,
-        call: Some(call),
-    });
+    let facts = Facts::Opaque(OpaqueFacts { call: Some(call), ..OpaqueFacts::new("eip155:1", CONTRACT, why) });
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("hot").unwrap());
     let request = DecisionRequest {
         client: &client,
@@ -222,7 +248,7 @@ pub fn contract_call(input: &[u8]) -> Verdict {
         attestations: tally_policy::Attestations::None,
     };
     let decision = decide(&WITH_ABI, &request, NOW);
-    let text = summary(&WITH_ABI, &facts);
+    let text = summary(&WITH_ABI, &key, &facts);
     match decision {
         Decision::Permit { .. } => {
             SUMMARIES.with_borrow_mut(|seen| {
@@ -263,7 +289,9 @@ pub fn files() -> Vec<Vec<u8>> {
                    key = \"MCowBQYDK2VwAyEAJ3R-2jQuCxkvPvfTq83U8PuUG9YARtCZVcRbTODPrLo\"\n";
     let ceremonies =
         "[[key]]\nname = 'cold'\nscript = 'X'\ntranscript = 'X'\nidentity = 'X'\n".replace('X', &"ab".repeat(32));
-    let more = [(SOURCES, sources.as_str()), (CONSOLE, console), (CEREMONIES, &ceremonies)];
-    let all = EXAMPLE.into_iter().chain(VAULT).chain(more);
+    let batches = [VAULT[0].1, BATCHES].join("\n");
+    let more =
+        [(SOURCES, sources.as_str()), (CONSOLE, console), (CEREMONIES, &ceremonies), ("contracts.toml", &batches)];
+    let all = EXAMPLE.into_iter().chain(VAULT).chain(EXCHANGE).chain(more);
     all.map(|(path, text)| [path.as_bytes(), &[0], text.as_bytes()].concat()).collect()
 }

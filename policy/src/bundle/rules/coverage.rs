@@ -3,7 +3,6 @@
 //! The checks are heuristics. They take the keys and the values that a rule mentions as the only ones that it permits.
 
 use super::comparisons::{path, sides};
-use super::references::entity_ids;
 use super::{Effect, Rule, reads_field, rule_spans};
 use crate::bundle::actions::{CONSOLIDATE, FEE, FUND_DEPOSIT};
 use crate::bundle::{ArgType, Bundle, CALLS, Cap, Limit, POLICY, is_call};
@@ -39,7 +38,7 @@ fn gaps<'a>(bundle: &'a Bundle, rule: &'a Rule) -> impl Iterator<Item = Coverage
             _ if is_call(action) => |permit| permit.uncounted_batches(),
             _ => return None,
         };
-        let named = entity_ids("Key", &rule.ast);
+        let named = named_keys(rule);
         let keys: Vec<_> = if named.is_empty() { vec![None] } else { named.into_iter().map(Some).collect() };
         keys.into_iter().find_map(|key| check(&Permit { bundle, rule, action, key }))
     })
@@ -153,7 +152,7 @@ impl<'a> Permit<'a> {
     fn outdated_sweep(&self) -> Option<CoverageGap> {
         let key = self.key.filter(|key| self.bundle.wallets.get(key).has_treasury())?;
         let permits_sweeps = |rule: &Rule| {
-            let keys = || entity_ids("Key", &rule.ast);
+            let keys = || named_keys(rule);
             rule.effect == Effect::Permit
                 && rule.actions().contains(&CONSOLIDATE)
                 && (keys().is_empty() || keys().contains(&key))
@@ -169,8 +168,17 @@ fn is_evm(chain: &str) -> bool {
 }
 
 /// The texts and entity IDs that a rule's `when` clauses require a field to equal, directly or as members of a set.
-fn compared_values<'a>(expression: &'a Value, record: &str, field: &str) -> Vec<&'a str> {
-    let is_field = |side: &Value| path(side).is_some_and(|path| path == [record, field]);
+fn compared_values<'a>(rule: &'a Value, record: &str, field: &str) -> Vec<&'a str> {
+    required_values(rule, &|side| path(side).is_some_and(|path| path == [record, field]))
+}
+
+/// The keys that a rule is for, by its scope or its conditions. Empty if it is for every key.
+fn named_keys(rule: &Rule) -> Vec<&str> {
+    let in_conditions = required_values(&rule.ast, &|side| side.get("Var").is_some_and(|name| name == "resource"));
+    [rule.names_in("resource"), in_conditions].concat()
+}
+
+fn required_values<'a>(expression: &'a Value, is_field: &dyn Fn(&Value) -> bool) -> Vec<&'a str> {
     let text = |one: &'a Value| {
         let value = one.get("Value")?;
         value.as_str().or_else(|| value.get("__entity")?.get("id")?.as_str())
@@ -181,13 +189,13 @@ fn compared_values<'a>(expression: &'a Value, record: &str, field: &str) -> Vec<
             let set = other.get("Set").and_then(Value::as_array).map(Vec::as_slice);
             set.unwrap_or(std::slice::from_ref(other)).iter().filter_map(text).collect()
         }
-        ("!", _) => Vec::new(),
-        _ => compared_values(operands, record, field),
+        ("!" | "if-then-else", _) => Vec::new(),
+        _ => required_values(operands, is_field),
     };
     match expression {
         Value::Object(members) if members.get("kind").is_some_and(|kind| kind == "unless") => Vec::new(),
         Value::Object(members) => members.iter().flat_map(in_member).collect(),
-        Value::Array(items) => items.iter().flat_map(|item| compared_values(item, record, field)).collect(),
+        Value::Array(items) => items.iter().flat_map(|item| required_values(item, is_field)).collect(),
         _ => Vec::new(),
     }
 }

@@ -6,8 +6,8 @@ use crate::bundle::network_in;
 use crate::error::{BundleError, Problem};
 use tally_domain::Edition;
 use tally_domain::facts::{
-    Allowance, AllowanceCap, Amount, AssetRef, BATCH_PAYMENTS_MAX, BatchKind, Facts, Movement, OpaqueFacts, Paths,
-    TransactionFacts, TypedDataFacts, UndecodedCall,
+    Allowance, AllowanceCap, Amount, AssetRef, BATCH_PAYMENTS_MAX, BatchKind, CANCEL_NONCE, Facts, Movement,
+    OpaqueFacts, Paths, TransactionFacts, TypedDataFacts, UndecodedCall,
 };
 use toml::Spanned;
 use toml::value::Datetime;
@@ -124,9 +124,12 @@ impl Reader<'_> {
         let contracts = row.batch.iter().map(|one| self.batch_contract(one)).collect::<Result<Vec<_>, _>>()?;
         // A Safe or an account pays from its own address, which has no path.
         let account = contracts.iter().find(|one| matches!(one.kind, BatchKind::Safe | BatchKind::Account));
-        let payer = self.paying_path(row.from_path.as_ref())?.filter(|_| account.is_none());
+        // The decoder gives a cancellation no paths.
+        let is_cancellation = row.method.as_deref() == Some(CANCEL_NONCE);
+        let payer = self.paying_path(row.from_path.as_ref())?.filter(|_| account.is_none() && !is_cancellation);
+        let account = account.map(|one| one.address.clone()).unwrap_or_default();
         let (asset, amount) = self.asset(chain, &row.asset, row.item.as_ref(), &row.amount)?;
-        let from = self.optional_address(row.from.as_ref())?;
+        let from = row.from.as_ref().map_or(Ok(account.clone()), |from| self.address(from))?;
         let (to, to_path) = self.payee(&row.asset, row.to.as_ref(), row.to_path.as_ref())?;
         let paths = Paths { from: payer.clone().filter(|_| from.is_empty() || row.from_path.is_some()), to: to_path };
         let mut movements = vec![Movement { asset, amount, from, to, paths }];
@@ -136,7 +139,7 @@ impl Reader<'_> {
             let (asset, amount) = self.asset(chain, &also.asset, None, &also.amount)?;
             let (to, to_path) = self.payee(&also.asset, also.to.as_ref(), also.to_path.as_ref())?;
             let paths = Paths { from: payer.clone(), to: to_path };
-            let movement = Movement { asset, amount, from: String::new(), to, paths };
+            let movement = Movement { asset, amount, from: account.clone(), to, paths };
             movements.extend(std::iter::repeat_n(movement, times.min(times_max)));
         }
         let transaction = TransactionFacts {

@@ -82,7 +82,8 @@ impl Reader<'_> {
         let all = row.pay.iter().map(|pay| self.payout(network, pay, from.clone())).collect::<Result<Vec<_>, _>>()?;
         let is_retained = |one: &Payout| match network.family() {
             ChainFamily::Bitcoin => one.paths.to.is_some() && one.payee != Payee::Unscanned,
-            ChainFamily::Solana | ChainFamily::Tron => one.paths.to.is_some() && one.paths.to == from,
+            ChainFamily::Solana => one.paths.to.is_some() && one.paths.to == from,
+            ChainFamily::Tron => false,
         };
         let (mut retained, payouts): (Vec<_>, Vec<_>) = all.into_iter().partition(is_retained);
         if let Some(change) = &row.change {

@@ -56,7 +56,13 @@ pub fn amount(n: u128) -> Amount {
 }
 
 pub fn usdc(units: u128, to: &str) -> Movement {
-    Movement { asset: AssetRef::Contract(USDC.into()), amount: amount(units), from: String::new(), to: to.into() }
+    Movement {
+        asset: AssetRef::Contract(USDC.into()),
+        amount: amount(units),
+        from: String::new(),
+        to: to.into(),
+        paths: Default::default(),
+    }
 }
 
 pub fn transfer(movements: Vec<Movement>) -> TransactionFacts {
@@ -92,6 +98,11 @@ pub fn decide_action(bundle: &Bundle, client: &str, key: &str, action: PolicyAct
         &DecisionRequest { client: &client, key: &key, action, attestations: tally_policy::Attestations::None },
         now,
     )
+}
+
+/// The summary of a request for the key `hot`.
+pub fn summary(bundle: &Bundle, facts: &Facts) -> String {
+    tally_policy::summary(bundle, &KeyName::parse("hot").unwrap(), facts)
 }
 
 pub fn permit(rule: &str) -> Decision {

@@ -1,7 +1,6 @@
 //! Limits that can never apply, and a native coin that can also be moved through a contract.
 
 use super::*;
-use tally_policy::summary;
 
 fn limit(fields: &str) -> Files {
     limits(&format!("[[limit]]\nid = \"l\"\nper = \"1h\"\n{fields}\n"))
@@ -60,7 +59,13 @@ fn native_coin_with_an_erc20_interface_is_counted_in_one_unit() {
 
     let files = with_assets(&row(&format!("also = \"{ERC20_INTERFACE}\"\nalso_decimals = 6")));
     let on_arc = |asset: AssetRef, units: u128| {
-        let movement = Movement { asset, amount: amount(units), from: String::new(), to: VENDOR.into() };
+        let movement = Movement {
+            asset,
+            amount: amount(units),
+            from: String::new(),
+            to: VENDOR.into(),
+            paths: Default::default(),
+        };
         let mut transaction = transfer(vec![movement]);
         transaction.chain = "eip155:5042".into();
         Facts::Transaction(transaction)

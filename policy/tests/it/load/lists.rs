@@ -2,7 +2,7 @@
 
 use crate::common::bundle::*;
 use tally_domain::facts::{Allowance, AllowanceCap, AssetRef, Facts, TransactionFacts};
-use tally_policy::{Bundle, Direction, Problem, changes, is_restrictive, summary};
+use tally_policy::{Bundle, Direction, Problem, changes, is_restrictive};
 
 const CHECKSUMMED: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
 const IBAN: &str = "DE89370400440532013000";
