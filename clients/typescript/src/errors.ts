@@ -21,6 +21,10 @@ export class UsageError extends TallyError {}
 /** A node's response does not match the request. Do not use it, and notify the operators. */
 export class WrongAnswer extends TallyError {}
 
+/** The metadata that names the cause of a refusal, and the way out. */
+const explanation = ({ detail, hint }: Record<string, string>) =>
+  (detail ? ` Detail: ${detail}` : "") + (hint ? ` Hint: ${hint}` : "");
+
 /** A node refused the call. `reason` is a code from docs/reference/errors.md, and `metadata` has the details. */
 export class Refused extends TallyError {
   isRetried = false;
@@ -34,7 +38,7 @@ export class Refused extends TallyError {
     readonly metadata: Record<string, string> = {},
     readonly endpoint = "",
   ) {
-    super(`${reason}: ${description}${metadata.hint ? ` Hint: ${metadata.hint}` : ""}`);
+    super(`${reason}: ${description}${explanation(metadata)}`);
     this.sentence = description;
   }
 
