@@ -15,6 +15,7 @@ fn run_script(name: &str, arguments: &[&Path]) {
     python.env_remove("TALLY_PROFILE").env("NODE_MODULES", stock::typescript_sdk().join("node_modules"));
     if std::env::var_os(LONG_RUN).is_some() {
         python.env("SCHEMATHESIS", stock::schemathesis());
+        python.env("ANVIL", stock::anvil()).env("BATCH_PACKAGES", stock::batch_contracts());
     }
     let output = python.output().unwrap();
     println!("{}", stock::output_text(&output));

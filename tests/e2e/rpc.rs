@@ -107,8 +107,10 @@ async fn libraries_sign_with_the_client_identity_of_the_rpc_endpoint() {
     assert_eq!(caller.call("eth_accounts", json!([])).await.unwrap(), json!([hot, child, reported, house]));
     assert_eq!(caller.call("eth_chainId", json!([])).await.unwrap(), "0x1");
 
-    for account in [hot, child] {
-        let tx = endpoint.transfer(account, 5_000_000);
+    // The second transaction has 100 KB, so the endpoint detaches it from its intent.
+    for (account, storage_keys) in [(hot, 0), (child, 3_100)] {
+        let mut tx = endpoint.transfer(account, 5_000_000);
+        tx["accessList"] = json!([{ "address": USDC, "storageKeys": vec![format!("0x{:064x}", 7); storage_keys] }]);
         let raw = caller.call("eth_signTransaction", json!([tx])).await.unwrap();
         let raw = hex::decode(raw.as_str().unwrap().strip_prefix("0x").unwrap()).unwrap();
         let unsigned = evm_unsigned(&TransactionRequest::from_value(tx, None).unwrap().fields);

@@ -21,6 +21,8 @@ fn packages_of_other_languages_install() {
         python,
         web3py,
         wallets,
+        tronpy,
+        tronweb,
         events,
         for_packages,
         kubernetes,
@@ -70,6 +72,16 @@ pub fn wallets() -> PathBuf {
     venv("wallets", root().join("tests/e2e/wallets/requirements.txt"))
 }
 
+/// A Python with tronpy.
+pub fn tronpy() -> PathBuf {
+    venv("tronpy", root().join("tests/e2e/tron/requirements.txt"))
+}
+
+/// A directory with TronWeb, and with `tronweb.mjs`, which uses it.
+pub fn tronweb() -> PathBuf {
+    npm("tronweb", &root().join("tests/e2e/tron"), &["package.json", "package-lock.json", "tronweb.mjs"], |_| ())
+}
+
 /// A Python with the libraries of Standard Webhooks, CloudEvents and JSON Schema.
 pub fn events() -> PathBuf {
     venv("events", example("events/requirements.txt"))
@@ -83,6 +95,12 @@ pub fn for_packages() -> PathBuf {
 /// The program schemathesis, which tests an API against its OpenAPI file. Only a long run installs it.
 pub fn schemathesis() -> PathBuf {
     venv("schemathesis", root().join("clients/test/tools-requirements.txt")).with_file_name("schemathesis")
+}
+
+/// `clients/test/batches` with viem, and the contracts of Safe and ERC-4337. Only a long run installs them.
+pub fn batch_contracts() -> PathBuf {
+    let sources = ["package.json", "package-lock.json", "biome.json", "vectors.mjs"];
+    npm("batches", &root().join("clients/test/batches"), &sources, |_| ())
 }
 
 /// The dependencies of the TypeScript SDK and of its tests, in `node_modules`.

@@ -5,8 +5,8 @@ use alloy_consensus::transaction::RlpEcdsaDecodableTx;
 use alloy_consensus::{Transaction, TxEip1559, TxEip2930, TxLegacy};
 use serde_json::Value;
 use tally_chains::{
-    Decoded, Eip1559, ToSign, TransactionRequest, declared_chain, decode, eip1559_unsigned, evm_unsigned,
-    signed_transaction,
+    Decoded, EVM_TRANSACTION_MAX_BYTES, Eip1559, ToSign, TransactionRequest, declared_chain, decode, eip1559_unsigned,
+    evm_unsigned, signed_transaction,
 };
 use tally_domain::facts::{AssetRef, Facts};
 use tally_domain::{PayloadKind, Scheme};
@@ -133,6 +133,9 @@ fn calls() -> Vec<Vec<u8>> {
 /// Checks that a transaction built from a JSON request decodes to the requested fields.
 pub fn assert_consistent(request: &TransactionRequest) {
     let unsigned = evm_unsigned(&request.fields);
+    if unsigned.len() > EVM_TRANSACTION_MAX_BYTES {
+        return assert!(decode_checked(PayloadKind::EvmTransaction, &unsigned).is_err());
+    }
     let read = decode_checked(PayloadKind::EvmTransaction, &unsigned).unwrap();
     assert_eq!(digest(&read), alloy_primitives::keccak256(&unsigned).0);
     let alloy_fields = decode_with_alloy(&signed_transaction(&unsigned, [1; 32], [2; 32], 0).unwrap());

@@ -18,6 +18,7 @@
 mod agent;
 mod archive;
 mod backups;
+mod batches;
 mod bodies;
 mod bundle;
 mod callers;
@@ -57,6 +58,7 @@ mod signing_files;
 mod state;
 mod strings;
 mod target;
+mod tron;
 mod typed_data;
 mod wallets;
 mod witness;

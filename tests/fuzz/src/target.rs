@@ -1,9 +1,9 @@
 //! The targets by name.
 
 use crate::{
-    agent, archive, backups, bodies, bundle, callers, cards, certificates, config, ecdsa_rounds, ecdsa_sessions, evm,
-    frames, intent, jwts, late_rounds, log, payment, proofs, responses, rounds, routes, rows, rpc, sealed, sessions,
-    signed, strings, typed_data, wallets, witness,
+    agent, archive, backups, batches, bodies, bundle, callers, cards, certificates, config, ecdsa_rounds,
+    ecdsa_sessions, evm, frames, intent, jwts, late_rounds, log, payment, proofs, responses, rounds, routes, rows, rpc,
+    sealed, sessions, signed, strings, typed_data, wallets, witness,
 };
 use std::fmt::Debug;
 
@@ -85,7 +85,7 @@ fn strip_values(text: &str, quote: char) -> String {
 /// - `word`: short strings, such as names and durations, and public keys.
 /// - `leaf`: an audit log entry.
 /// - `frame`, `frame-body`: messages between a node and its PKCS#11 module process.
-pub const TARGETS: [Target; 56] = [
+pub const TARGETS: [Target; 59] = [
     Target {
         name: "ceremony-source",
         run: crate::ceremonies::source,
@@ -188,6 +188,7 @@ pub const TARGETS: [Target; 56] = [
     Target { name: "bundle-file", run: bundle::file, examples: bundle::files, dictionary: bundle::DICTIONARY },
     Target { name: "contract-call", run: bundle::contract_call, examples: bundle::contract_calls, dictionary: &[] },
     Target { name: "evm", run: evm::transaction, examples: evm::transactions, dictionary: &[] },
+    Target { name: "evm-batch", run: batches::batch, examples: batches::examples, dictionary: &[] },
     Target { name: "tx-request", run: evm::request, examples: evm::requests, dictionary: rpc::DICTIONARY },
     Target {
         name: "typed-data",
@@ -200,6 +201,13 @@ pub const TARGETS: [Target; 56] = [
     Target { name: "jwt", run: jwts::token, examples: jwts::tokens, dictionary: jwts::DICTIONARY },
     Target { name: "psbt", run: crate::psbts::psbt, examples: crate::psbts::psbts, dictionary: &[] },
     Target { name: "solana", run: wallets::transaction, examples: wallets::transactions, dictionary: &[] },
+    Target { name: "tron", run: crate::tron::transaction, examples: crate::tron::transactions, dictionary: &[] },
+    Target {
+        name: "tron-file",
+        run: crate::tron::file,
+        examples: crate::tron::files,
+        dictionary: crate::tron::DICTIONARY,
+    },
     Target { name: "frame", run: frames::stream, examples: frames::streams, dictionary: &[] },
     Target { name: "frame-body", run: frames::body, examples: frames::bodies, dictionary: &[] },
     Target { name: "json-rpc", run: rpc::call, examples: rpc::calls, dictionary: rpc::DICTIONARY },

@@ -6,7 +6,7 @@ use tally_chains::{
     ChainError, Decoded, Eip1559, ToSign, decode, eip1559_unsigned, erc20_transfer_input, evm_address,
     parse_evm_address, signed_transaction,
 };
-use tally_domain::facts::{Amount, AssetRef, Facts, Movement, TransactionFacts};
+use tally_domain::facts::{Amount, AssetRef, Facts, Movement, Paths, TransactionFacts};
 use tally_domain::{Digest, PayloadKind, Reason, Scheme};
 
 const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
@@ -231,8 +231,13 @@ fn addresses_have_the_checksum_of_eip_55() {
 #[test]
 fn transfers_are_decoded_to_their_movements() {
     let native = transaction(evm("eip155:1", &eip1559_unsigned(&transfer_of_one_ether())).unwrap());
-    let ether =
-        Movement { asset: AssetRef::Native, amount: amount(10u128.pow(18)), from: String::new(), to: VENDOR.into() };
+    let ether = Movement {
+        asset: AssetRef::Native,
+        amount: amount(10u128.pow(18)),
+        from: String::new(),
+        to: VENDOR.into(),
+        paths: Paths::default(),
+    };
     assert_eq!(
         (native.chain.as_str(), native.method.as_str(), native.movements),
         ("eip155:1", "transfer", vec![ether])
@@ -244,13 +249,20 @@ fn transfers_are_decoded_to_their_movements() {
         amount: amount(999),
         from: String::new(),
         to: VENDOR.into(),
+        paths: Paths::default(),
     };
     let token = transaction(evm("eip155:1", &eip1559_unsigned(&token_transfer(999))).unwrap());
     assert_eq!(token.movements, vec![usdc.clone()]);
 
     let both = Eip1559 { value: amount(5), ..token_transfer(999) };
     let both = transaction(evm("eip155:1", &eip1559_unsigned(&both)).unwrap());
-    let sent_along = Movement { asset: AssetRef::Native, amount: amount(5), from: String::new(), to: USDC.into() };
+    let sent_along = Movement {
+        asset: AssetRef::Native,
+        amount: amount(5),
+        from: String::new(),
+        to: USDC.into(),
+        paths: Paths::default(),
+    };
     assert_eq!(both.movements, vec![sent_along, usdc]);
 
     let zero = Eip1559 { value: amount(0), ..transfer_of_one_ether() };
@@ -296,7 +308,7 @@ fn other_types_chains_schemes_and_encodings_are_refused() {
         (0x01, Reason::TxUnparseable, ChainError::TxFields),
         (0x03, Reason::TxType, ChainError::Blob),
         (0x04, Reason::TxType, ChainError::SetCode),
-        (0x05, Reason::TxUnparseable, ChainError::TxType { first_byte: 0x05 }),
+        (0x06, Reason::TxUnparseable, ChainError::TxType { first_byte: 0x06 }),
         (0x7f, Reason::TxUnparseable, ChainError::TxType { first_byte: 0x7f }),
         (0xbf, Reason::TxUnparseable, ChainError::TxType { first_byte: 0xbf }),
         (0xc0, Reason::TxUnparseable, ChainError::TxFields),

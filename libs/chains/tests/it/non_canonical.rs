@@ -375,7 +375,7 @@ fn blobs_and_delegations_are_rejected_with_a_hint() {
             let e = evm(&content).unwrap_err();
             assert_eq!((e.reason(), &e), (Reason::TxType, &error));
             assert!(
-                e.to_string().contains("are not signed") && e.to_string().contains("EIP-1559 transaction (type 0x02)"),
+                e.to_string().contains("are not signed") && e.to_string().contains(&format!("type 0x0{}", content[0])),
                 "{e}"
             );
         }

@@ -3,7 +3,7 @@
 use crate::common::typed::*;
 use serde_json::{Value, json};
 use tally_chains::{decode_as, erc20_transfer_input, parse_evm_address};
-use tally_domain::facts::{Amount, AssetRef, Facts, Movement, SafeCall, SafeTransaction};
+use tally_domain::facts::{Amount, AssetRef, Facts, Movement, Paths, SafeCall, SafeTransaction};
 use tally_domain::{Edition, PayloadKind, Scheme};
 
 const SAFE: &str = "0x00000000000000000000000000000000000005af";
@@ -42,7 +42,8 @@ fn transfer(units: u128) -> Vec<u8> {
 fn assert_pays(call: &SafeCall, units: u128) {
     let Facts::Transaction(tx) = &call.effect else { panic!("{call:?}") };
     let asset = AssetRef::Contract(USDC.into());
-    let paid = Movement { asset, amount: Amount::from(units), from: SAFE.into(), to: ALICE.into() };
+    let paid =
+        Movement { asset, amount: Amount::from(units), from: SAFE.into(), to: ALICE.into(), paths: Paths::default() };
     assert_eq!((call.is_delegatecall, tx.movements.as_slice()), (false, [paid].as_slice()));
 }
 

@@ -3,7 +3,7 @@
 use alloy_primitives::{Address, Bytes, U256, address, keccak256};
 use alloy_sol_types::SolValue;
 use tally_chains::{Decoded, EvmFees, EvmFields, decode_as, evm_address, evm_unsigned, parse_evm_address};
-use tally_domain::facts::{self, Allowance, AllowanceCap, Amount, AssetRef, Facts, Movement, TransactionFacts};
+use tally_domain::facts::{self, Allowance, AllowanceCap, Amount, AssetRef, Facts, Movement, Paths, TransactionFacts};
 use tally_domain::{Edition, PayloadKind, Scheme};
 
 // As the EIPs write them.
@@ -87,7 +87,13 @@ fn n(n: u64) -> U256 {
 }
 
 fn movement(asset: AssetRef, amount: u128, from: Option<Address>, to: Address) -> Movement {
-    Movement { asset, amount: Amount::from(amount), from: from.map(lower).unwrap_or_default(), to: lower(to) }
+    Movement {
+        asset,
+        amount: Amount::from(amount),
+        from: from.map(lower).unwrap_or_default(),
+        to: lower(to),
+        paths: Paths::default(),
+    }
 }
 
 fn token() -> AssetRef {

@@ -4,7 +4,9 @@ use crate::common::typed::*;
 use alloy_primitives::{B256, U256, b256, keccak256};
 use serde_json::{Value, json};
 use tally_chains::{ChainError, Decoded, ToSign, declared_chain, decode, decode_as, decode_hsm, evm_address};
-use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef, Authorization, Facts, Movement, TypedDataFacts};
+use tally_domain::facts::{
+    Allowance, AllowanceCap, Amount, AssetRef, Authorization, Facts, Movement, Paths, TypedDataFacts,
+};
 use tally_domain::{Edition, HsmScheme, PayloadKind, Reason, Scheme};
 
 const BOB: &str = "0x3c44cdddb6a900fa2b585dd299e03d12fa4293bc";
@@ -438,7 +440,13 @@ fn eip_3009_authorization_matches_the_contract_digest_and_is_a_transfer() {
     let words =
         [address_word(ALICE), address_word(BOB), word(710_000_000), word(0), word(1_800_000_000), B256::from(nonce)];
     let asset = AssetRef::Contract(USDC.into());
-    let movement = Movement { asset, amount: Amount::from(710_000_000), from: ALICE.into(), to: BOB.into() };
+    let movement = Movement {
+        asset,
+        amount: Amount::from(710_000_000),
+        from: ALICE.into(),
+        to: BOB.into(),
+        paths: Paths::default(),
+    };
     for (primary, type_hash) in [
         ("TransferWithAuthorization", b256!("7c7c6cdb67a18743f49ec6fa9b35f50d52ed05cbed4cc592e13b44501c1a2267")),
         ("ReceiveWithAuthorization", b256!("d099cc98ef71107a616c4f0f941f04c322d8e254fe26b3c6668db87aae413de8")),

@@ -203,7 +203,8 @@ fn domain_with_a_non_standard_type_is_rejected() {
     );
     assert_eq!(
         error_text(members(&[("uint256", "chainId")]), contract.clone()),
-        "`domain.verifyingContract` is not declared in types.EIP712Domain; declare it there, or remove it"
+        "`domain.verifyingContract` is not declared in types.EIP712Domain; declare it there if the contract's domain \
+         has it"
     );
     assert_eq!(
         error_text(members(&[("uint8", "chainId")]), json!({ "chainId": 137_000 })),
