@@ -1,8 +1,12 @@
 //! Decodes PSBTs built with the `bitcoin` crate, and checks that Bitcoin Core's interpreter accepts the signed
 //! transactions.
 
+mod anchors;
 mod change;
+mod explained;
+mod own_addresses;
 mod refused;
+mod sweeps;
 mod vectors;
 pub mod wallet;
 
@@ -10,9 +14,13 @@ use bitcoin::consensus::deserialize;
 use bitcoin::psbt::raw;
 use bitcoin::{Psbt, TapNodeHash, TapSighashType, Transaction, hashes::Hash as _};
 use tally_chains::bitcoin::{Account, AddressType, PsbtFault, replacing};
-use tally_domain::facts::{Facts, SpendTerms};
+use tally_domain::facts::{Facts, SpendFacts, SpendTerms};
 use tally_domain::{Edition, Network, Reason, Scheme, WalletKind};
 use wallet::*;
+
+fn change_path(facts: &SpendFacts) -> String {
+    facts.retained[0].paths.to.as_ref().unwrap().to_string()
+}
 
 #[test]
 fn spend_of_each_address_type_passes_consensus_in_both_psbt_versions() {
@@ -23,10 +31,10 @@ fn spend_of_each_address_type_passes_consensus_in_both_psbt_versions() {
         let facts = owner.facts(&psbt);
         assert_eq!(
             (facts.payouts[0].to.as_str(), facts.payouts[0].amount, facts.fee),
-            (VENDOR, PAID, FEE),
+            (VENDOR, PAID.into(), FEE),
             "{kinds:?}"
         );
-        assert_eq!((facts.retained.len(), facts.retained[0].path.to_string()), (1, "m/1/3".into()));
+        assert_eq!((facts.retained.len(), change_path(&facts)), (1, "m/1/3".into()));
         let signed = owner.sign(&psbt.serialize());
         assert_valid(&psbt, &signed.transaction);
         let tx: Transaction = deserialize(&signed.transaction).unwrap();
@@ -71,7 +79,7 @@ fn taproot_needs_no_previous_transactions_and_spends_outputs_with_scripts() {
     psbt.inputs.iter_mut().for_each(|input| input.non_witness_utxo = None);
     psbt.inputs[0].sighash_type = Some(TapSighashType::All.into());
     psbt.inputs[1].witness_utxo.as_mut().unwrap().script_pubkey = locked;
-    assert_eq!(owner.fault(&psbt.serialize()), PsbtFault::Foreign, "without the root of its scripts");
+    assert_says(&owner.refusal(&psbt), &["TX_NOT_OURS PSBT: input 1", "add `tapMerkleRoot`"]);
     psbt.inputs[1].tap_merkle_root = Some(scripts);
     let signed = owner.sign(&psbt.serialize());
     assert_valid(&psbt, &signed.transaction);
@@ -91,7 +99,7 @@ fn multisig_signature_is_added_and_the_last_one_finalises() {
         let mut stale = Psbt::deserialize(&first.payload).unwrap();
         stale.unsigned_tx.output[0].value += bitcoin::Amount::ONE_SAT;
         assert_eq!(signers[0].fault(&stale.serialize()), PsbtFault::CosignerSignature);
-        assert_eq!(Owner::seeded(4).fault(&psbt.serialize()), PsbtFault::Foreign);
+        assert_says(&Owner::seeded(4).refusal(&psbt), &["TX_NOT_OURS", "belongs to another key"]);
     }
 }
 
@@ -102,32 +110,30 @@ fn key_paths_are_found_in_any_wallet_convention_and_unknown_fields_are_preserved
     for origin in [vec![44, 7], vec![], vec![hardened(84), hardened(0), hardened(0)], vec![0]] {
         let mut psbt = Owner { origin: Some(origin), ..owner.clone() }.payment(&[AddressType::P2wpkh; 2]);
         psbt.inputs[1].unknown.insert(raw::Key { type_value: 0xf0, key: vec![1] }, vec![2]);
-        assert_eq!(owner.facts(&psbt).retained[0].path.to_string(), "m/44/7/1/3");
+        assert_eq!(change_path(&owner.facts(&psbt)), "m/44/7/1/3");
         let signed = owner.sign(&psbt.serialize());
         assert_valid(&psbt, &signed.transaction);
         assert_eq!(Psbt::deserialize(&signed.payload).unwrap().inputs[1].unknown, psbt.inputs[1].unknown);
     }
     let other_account = Owner { account: vec![44, 8], ..owner.clone() };
-    assert_eq!(other_account.fault(&owner.payment(&[AddressType::P2wpkh]).serialize()), PsbtFault::Foreign);
+    let refusal = other_account.refusal(&owner.payment(&[AddressType::P2wpkh]));
+    assert_says(&refusal, &["TX_NOT_OURS", "path m/44/7/0/0, which is outside the request's path m/44/8"]);
 }
 
 #[test]
-fn a_hundred_inputs_are_signed_and_one_more_is_refused() {
+fn edition_two_signs_a_hundred_inputs_and_refuses_one_more() {
     let owner = Owner::of(AddressType::P2wpkh);
     let psbt = owner.payment(&[AddressType::P2wpkh; 100]);
     assert_valid(&psbt, &owner.sign(&psbt.serialize()).transaction);
-    let fault = owner.fault(&owner.payment(&[AddressType::P2wpkh; 101]).serialize());
-    assert_eq!(fault, PsbtFault::TooManyInputs { count: 101 });
+    let refusal = owner.refusal(&owner.payment(&[AddressType::P2wpkh; 101]));
+    assert_says(&refusal, &["OVERSIZED", "101 inputs, but the maximum is 100", "`edition = 3`"]);
 }
 
 #[test]
 fn replacement_is_anchored_to_a_coin_that_both_transactions_spend() {
     let owner = Owner::of(AddressType::P2wpkh);
     let anchor = |psbt: &[u8]| match owner.decode(psbt).unwrap().facts {
-        Facts::Spend(tally_domain::facts::SpendFacts {
-            terms: SpendTerms::Bitcoin { exclusion_outpoint: anchor, .. },
-            ..
-        }) => anchor,
+        Facts::Spend(SpendFacts { terms: SpendTerms::Bitcoin { exclusion_outpoint: anchor, .. }, .. }) => anchor,
         other => panic!("{other:?}"),
     };
     let [first, more, most] = [1, 9, 12].map(|coins| owner.payment(&vec![AddressType::P2wpkh; coins]).serialize());
@@ -177,10 +183,10 @@ fn hsm_key_has_a_single_address() {
     let mut psbt = owner.payment(&[AddressType::P2wpkh; 2]);
     psbt.inputs.iter_mut().for_each(|input| input.bip32_derivation.clear());
     psbt.outputs[1].bip32_derivation.clear();
-    assert_eq!(owner.facts(&psbt).retained[0].path.to_string(), "m");
+    assert_eq!(change_path(&owner.facts(&psbt)), "m");
     assert_valid(&psbt, &owner.sign(&psbt.serialize()).transaction);
     let account = Account::new(&owner.wallet(), Network::Bitcoin).unwrap();
     assert!(account.xpub().is_none() && !account.descriptor(AddressType::P2wpkh, "0").contains('*'));
     let below = Owner { has_children: true, ..owner.clone() }.payment(&[AddressType::P2wpkh]);
-    assert_eq!(owner.fault(&below.serialize()), PsbtFault::Foreign);
+    assert_says(&owner.refusal(&below), &["TX_NOT_OURS", "a key in an HSM has no child keys"]);
 }

@@ -1,4 +1,4 @@
-//! Classification of outputs as change, payment or invalid.
+//! Classification of outputs as change, payment or invalid under edition 2.
 
 use super::wallet::*;
 use bitcoin::ScriptBuf;
@@ -6,15 +6,19 @@ use bitcoin::psbt::Output;
 use tally_chains::ChainError;
 use tally_chains::bitcoin::{AddressType, PsbtFault};
 use tally_domain::Reason;
-use tally_domain::facts::Facts;
+use tally_domain::facts::{Facts, Payee};
 
 /// Returns the classification of a PSBT's second output.
 fn verdict(owner: &Owner, psbt: &bitcoin::Psbt) -> String {
     match owner.decode(&psbt.serialize()).map(|decoded| decoded.facts) {
-        Ok(Facts::Spend(facts)) => facts.retained.first().map_or("paid".into(), |kept| kept.path.to_string()),
+        Ok(Facts::Spend(facts)) => {
+            facts.retained.first().map_or("paid".into(), |kept| kept.paths.to.as_ref().unwrap().to_string())
+        }
         Err(error) if error.reason() != Reason::TxUnsafe => panic!("{error}"),
         Err(ChainError::Psbt(bad)) => match bad.fault {
             PsbtFault::LostChange { .. } => "lost".into(),
+            PsbtFault::FalseChange { .. } => "FalseChange".into(),
+            PsbtFault::NeedsEditionThree { .. } => "needs edition 3".into(),
             other => format!("{other:?}"),
         },
         other => panic!("{other:?}"),
@@ -59,7 +63,7 @@ fn change_of_another_type_or_account_does_not_pass_for_change() {
     let owner = Owner { account: vec![1], ..Owner::of(P2wpkh) };
     let sibling = Owner { account: vec![2], ..owner.clone() };
     for (change, expected) in [
-        (owner.address(P2pkh, &[1, 3]), "ChangeOfOtherType"),
+        (owner.address(P2pkh, &[1, 3]), "needs edition 3"),
         (owner.address(P2tr, &[1, 3]), "FalseChange"),
         (owner.address(P2pkh, &[0, 3]), "paid"),
         (sibling.address(P2wpkh, &[1, 3]), "paid"),
@@ -102,5 +106,11 @@ fn multisig_output_is_change_only_if_it_matches_the_wallet_of_all_inputs() {
         (with((of_thieves.0, honest.outputs[1].clone())), "FalseChange"),
     ] {
         assert_eq!(verdict(&signers[0], &psbt), expected);
+        if expected == "paid" {
+            let newer = signers[0].newer().facts(&psbt).payouts.remove(1);
+            assert_eq!(newer.paths.to.is_some(), newer.payee == Payee::Unscanned, "a path only in the same wallet");
+        } else {
+            assert_eq!(verdict(&signers[0].newer(), &psbt), expected);
+        }
     }
 }

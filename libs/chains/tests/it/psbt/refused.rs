@@ -3,7 +3,7 @@
 use super::wallet::*;
 use bitcoin::psbt::{Output, PsbtSighashType};
 use bitcoin::{Amount, Psbt, ScriptBuf, Witness, transaction};
-use tally_chains::bitcoin::{AddressType, PSBT_MAX_BYTES, PsbtFault as F};
+use tally_chains::bitcoin::{AddressType, ForeignCoin, PSBT_MAX_BYTES, PsbtFault as F};
 use tally_domain::Reason::{self, *};
 use tally_domain::facts::{Facts, SpendTerms};
 
@@ -13,17 +13,14 @@ fn two_coins() -> (Owner, Psbt) {
     (owner, psbt)
 }
 
-fn add_output(psbt: &mut Psbt, satoshis: u64, script: ScriptBuf) {
-    psbt.unsigned_tx.output.push(pay(satoshis, script));
-    psbt.outputs.push(Output::default());
-}
-
 #[track_caller]
 fn refused(change: impl FnOnce(&mut Psbt), fault: F, reason: Reason) {
     let (owner, mut psbt) = two_coins();
     change(&mut psbt);
     for bytes in [psbt.serialize(), version_two(&psbt, 0)] {
-        assert_eq!((owner.fault(&bytes), owner.decode(&bytes).unwrap_err().reason()), (fault.clone(), reason));
+        for owner in [&owner, &owner.newer()] {
+            assert_eq!((owner.fault(&bytes), owner.decode(&bytes).unwrap_err().reason()), (fault.clone(), reason));
+        }
     }
 }
 
@@ -63,13 +60,16 @@ fn psbts_that_could_lose_funds_are_rejected() {
         p.inputs.push(of_others.inputs[0].clone());
         p.unsigned_tx.input.push(of_others.unsigned_tx.input[0].clone());
     };
-    refused(foreign, F::Foreign, TxNotOurs);
+    let [stated, own] = [9, 1].map(|seed| Owner::seeded(seed).xpub().fingerprint().to_string());
+    refused(foreign, F::Foreign(ForeignCoin::OtherKey { stated, own }), TxNotOurs);
     let with_our_hint = |p: &mut Psbt| {
         foreign(p);
         p.inputs[2].bip32_derivation = p.inputs[0].bip32_derivation.clone();
     };
-    refused(with_our_hint, F::Foreign, TxNotOurs);
-    refused(|p| p.inputs[0].bip32_derivation.clear(), F::Foreign, TxNotOurs);
+    let path = tally_domain::DerivationPath::parse("m/0/0").unwrap();
+    refused(with_our_hint, F::Foreign(ForeignCoin::OtherScript { path }), TxNotOurs);
+    let no_path = ForeignCoin::NoKeyPath { field: "bip32Derivation" };
+    refused(|p| p.inputs[0].bip32_derivation.clear(), F::Foreign(no_path), TxNotOurs);
 }
 
 #[test]
@@ -81,7 +81,8 @@ fn unrelayable_transactions_are_rejected_in_both_psbt_versions() {
     refused(|p| add_output(p, FEE + 1, vendor()), F::Overspent, TxUnparseable);
     refused(|p| add_output(p, u64::MAX, vendor()), F::Amount, TxUnparseable);
     refused(|p| (p.unsigned_tx.output, p.outputs) = Default::default(), F::Empty, TxUnparseable);
-    refused(|p| add_output(p, 0, [vec![0x6a], vec![0; 99_800]].concat().into()), F::TooHeavy, Oversized);
+    let too_heavy = F::TooHeavy { virtual_bytes: 100_046, max: 100_000, what: "a transaction", inputs: 2, fit: 1 };
+    refused(|p| add_output(p, 0, [vec![0x6a], vec![0; 99_800]].concat().into()), too_heavy, Oversized);
 }
 
 #[test]
@@ -104,6 +105,7 @@ fn truncated_files_and_trailing_bytes_are_rejected() {
         assert!(matches!(with(map, &[kind], &[]), F::Unsupported { .. }), "{kind}");
     }
     assert_eq!(with(1, &[0xf0], &vec![0; PSBT_MAX_BYTES]), F::TooLarge);
+    assert_eq!(with(1, &[0xf0], &vec![0; 3 << 20]), F::TooLargeForEdition);
     assert_eq!(owner.fault(b"cHNidP8BAH"), F::Magic);
 
     // No allocation is sized by a number read from the file.

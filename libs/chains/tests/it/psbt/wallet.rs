@@ -29,6 +29,8 @@ pub struct Owner {
     pub account: Vec<u32>,
     /// The path that the wallet writes before the branch and index, if it differs from the account.
     pub origin: Option<Vec<u32>>,
+    pub edition: Edition,
+    pub receiving_paths: Vec<DerivationPath>,
 }
 
 pub fn vendor() -> ScriptBuf {
@@ -61,10 +63,34 @@ pub fn spending(coins: Vec<(ScriptBuf, Input)>, change: (ScriptBuf, Output)) -> 
     Psbt { inputs, outputs: vec![Output::default(), change.1], ..unsigned }
 }
 
+pub fn add_output(psbt: &mut Psbt, satoshis: u64, script: ScriptBuf) {
+    psbt.unsigned_tx.output.push(pay(satoshis, script));
+    psbt.outputs.push(Output::default());
+}
+
+/// Asserts that a text contains each of the parts.
+#[track_caller]
+pub fn assert_says(text: &str, parts: &[&str]) {
+    assert!(parts.iter().all(|part| text.contains(part)), "{text}");
+}
+
 impl Owner {
     pub fn seeded(seed: u8) -> Self {
         let root = Xpriv::new_master(NetworkKind::Main, &[seed; 32]).unwrap();
-        Self { root, scheme: Scheme::EcdsaSecp256k1, has_children: true, account: Vec::new(), origin: None }
+        let (account, origin, receiving_paths) = Default::default();
+        let (scheme, edition) = (Scheme::EcdsaSecp256k1, Edition::Two);
+        Self { root, scheme, has_children: true, account, origin, edition, receiving_paths }
+    }
+
+    /// The same wallet under edition 3.
+    pub fn newer(&self) -> Self {
+        Self { edition: Edition::Three, ..self.clone() }
+    }
+
+    /// The same wallet under edition 3, with a request that names receiving paths.
+    pub fn paying(&self, paths: &[&str]) -> Self {
+        let receiving_paths = paths.iter().map(|path| DerivationPath::parse(path).unwrap()).collect();
+        Self { receiving_paths, ..self.newer() }
     }
 
     pub fn of(kind: AddressType) -> Self {
@@ -120,7 +146,18 @@ impl Owner {
     }
 
     pub fn decode(&self, psbt: &[u8]) -> Result<Decoded, ChainError> {
-        self.wallet().decode(Edition::Two, WalletKind::Psbt, Network::Bitcoin.chain(), psbt)
+        self.decode_as(WalletKind::Psbt, psbt)
+    }
+
+    fn decode_as(&self, kind: WalletKind, content: &[u8]) -> Result<Decoded, ChainError> {
+        let chain = Network::Bitcoin.chain();
+        self.wallet().decode_with_receivers(self.edition, kind.into(), chain, content, &self.receiving_paths)
+    }
+
+    /// The reason and the message of a refusal.
+    pub fn refusal(&self, psbt: &Psbt) -> String {
+        let error = self.decode(&psbt.serialize()).unwrap_err();
+        format!("{} {error}", error.reason().as_str())
     }
 
     pub fn facts(&self, psbt: &Psbt) -> SpendFacts {
@@ -143,7 +180,7 @@ impl Owner {
 
     pub fn sign_as(&self, kind: WalletKind, content: &[u8]) -> Assembled {
         let wallet = self.wallet();
-        let jobs = wallet.decode(Edition::Two, kind, Network::Bitcoin.chain(), content).unwrap().jobs;
+        let jobs = self.decode_as(kind, content).unwrap().jobs;
         let signed: Vec<_> = jobs.within(&wallet.account).unwrap().iter().map(|job| self.signature(job)).collect();
         let produced = signed.iter().map(|[public_key, signed_bytes, signature]| ProducedSignature {
             public_key,
@@ -214,6 +251,11 @@ pub fn multisig_payment(signers: &[Owner], wrap: Wrap) -> Psbt {
 
 /// Whether Bitcoin Core's interpreter takes every input.
 pub fn is_valid(psbt: &Psbt, transaction: &[u8]) -> bool {
+    are_inputs_valid(psbt, transaction, 0..psbt.inputs.len())
+}
+
+/// Whether Bitcoin Core's interpreter takes the inputs with these indices.
+pub fn are_inputs_valid(psbt: &Psbt, transaction: &[u8], indices: impl IntoIterator<Item = usize>) -> bool {
     let spent: Vec<_> = psbt.inputs.iter().map(|input| input.witness_utxo.clone().unwrap()).collect();
     let utxo = |TxOut { value, script_pubkey }: &TxOut| bitcoinconsensus::Utxo {
         script_pubkey: script_pubkey.as_bytes().as_ptr(),
@@ -224,7 +266,8 @@ pub fn is_valid(psbt: &Psbt, transaction: &[u8]) -> bool {
         spent.iter().map(utxo).collect::<Vec<_>>(),
         bitcoinconsensus::VERIFY_ALL_PRE_TAPROOT | bitcoinconsensus::VERIFY_TAPROOT,
     );
-    spent.iter().enumerate().all(|(index, TxOut { value, script_pubkey })| {
+    indices.into_iter().all(|index| {
+        let TxOut { value, script_pubkey } = &spent[index];
         bitcoinconsensus::verify_with_flags(
             script_pubkey.as_bytes(),
             value.to_sat(),
