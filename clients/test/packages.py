@@ -27,6 +27,8 @@ def lint_sources() -> None:
         files = [python, ROOT / "clients/test", ROOT / "deploy/package.py", ROOT / "xtask/scripts/bench"]
         files += [ROOT / "tests/e2e/s3", ROOT / "tests/e2e/processors", ROOT / "clients/examples/shop"]
         files += [ROOT / "tests/e2e/wallets" / name for name in ("old_wallets.py", "spend_imported.py")]
+        files += [ROOT / "tests/e2e/wallets" / name for name in ("solana_exchange.py", "svm.py", "with_litesvm.py")]
+        files += [ROOT / "tests/e2e/tron"]
         run(sys.executable, "-m", "ruff", *check, "--no-cache", "--config", python / "pyproject.toml", *files)
         run(sys.executable, "-m", "ruff", *check, "--no-cache", ".", cwd=reference)
     # Most of mypy's work is on the installed libraries, so its cache lives as long as their environment.

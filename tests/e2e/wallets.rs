@@ -2,6 +2,7 @@
 //! interpreter validates the transactions. Solana's runtime (LiteSVM) executes transactions built by its own library.
 
 mod import;
+mod solana_exchange;
 
 use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::*;
@@ -45,6 +46,11 @@ sponsors = ["J2xccRtuG43drESLYznHhLhQkLTdfepcKYbiQ9BsJVaf"]
 "#;
 
 async fn start_cluster() -> Cluster {
+    start_cluster_with(&[]).await
+}
+
+/// `files` are written to the policy last, and replace those with the same name.
+async fn start_cluster_with(files: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(LIMITS) }).native();
     let dir = cluster.dir.path();
     for (file, text) in [
@@ -52,7 +58,10 @@ async fn start_cluster() -> Cluster {
         ("assets.toml", include_str!("../../policy/examples/wallets/assets.toml")),
         ("lists/vendors.txt", VENDORS),
         ("networks.toml", NETWORKS),
-    ] {
+    ]
+    .iter()
+    .chain(files)
+    {
         std::fs::write(dir.join("policy").join(file), text).unwrap();
     }
     for approver in ["alice", "bob"] {

@@ -1,89 +1,34 @@
 """Solana's own library builds transactions, we sign them, and Solana's runtime executes them."""
 
-import base64
-import struct
-from collections.abc import Sequence
-
-from command import Answer, approved, refused, saved, tally
+from command import approved, refused, saved, tally
 from solders import system_program as system
-from solders.account import Account
 from solders.address_lookup_table_account import AddressLookupTableAccount
 from solders.compute_budget import set_compute_unit_limit, set_compute_unit_price
 from solders.hash import Hash
-from solders.instruction import AccountMeta, Instruction
-from solders.keypair import Keypair
-from solders.litesvm import LiteSVM
+from solders.instruction import Instruction
 from solders.message import Message, MessageV0, to_bytes_versioned
 from solders.pubkey import Pubkey
 from solders.signature import Signature
-from solders.token import ID as TOKEN
-from solders.token.associated import get_associated_token_address
-from solders.token.state import Mint, TokenAccount, TokenAccountState
 from solders.transaction import VersionedTransaction
-from solders.transaction_metadata import TransactionMetadata
-
-VENDOR = Pubkey.from_string("FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z")
-USDC = Pubkey.from_string("EPjFWdd5AufqSSqeM2qN1xzybapC8G4wEGGkZwyTDt1v")
-ASSOCIATED = Pubkey.from_string("ATokenGPvbdGVxr1b2hvZbsiqW5xWH25efTNsLJA8knL")
-TOKEN_2022 = Pubkey.from_string("TokenzQdBNbLqP5VEhdkAS6EPFLC1PHnBqCXEpPxuEb")
-MEMO = Pubkey.from_string("MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXgDLGmfcHr")
-SPONSOR, STRANGER = Keypair.from_seed(bytes([9] * 32)), Keypair.from_seed(bytes([8] * 32)).pubkey()
-SOL = 1_000_000_000
-
-chain = LiteSVM()
-hot = Pubkey.from_string(tally("key", "address", "solana", "--chain", "solana")["address"])
-deposit = Pubkey.from_string(tally("key", "addresses", "solana", "--from", "7", "--count", "1")["addresses"][0]["address"])
-
-
-def tokens_of(owner: Pubkey) -> Pubkey:
-    """The associated account, by the official derivation."""
-    return get_associated_token_address(owner, USDC)
-
-
-def balance(owner: Pubkey) -> int:
-    """Whole USDC."""
-    account = chain.get_account(tokens_of(owner))
-    return TokenAccount.from_bytes(account.data).amount // 10**6 if account else 0
-
-
-def lamports(owner: Pubkey) -> int:
-    """SOL in its smallest unit."""
-    return chain.get_balance(owner) or 0
-
-
-def sol(source: Pubkey, amount: int) -> Instruction:
-    """Pays the vendor."""
-    return system.transfer({"from_pubkey": source, "to_pubkey": VENDOR, "lamports": amount})
-
-
-def usdc(source: Pubkey, owner: Pubkey, whole: int, program: Pubkey = TOKEN) -> Instruction:
-    """TransferChecked."""
-    accounts = [(tokens_of(source), False, True), (USDC, False, False), (tokens_of(owner), False, True), (source, True, False)]
-    return Instruction(program, struct.pack("<BQB", 12, whole * 10**6, 6), [AccountMeta(*account) for account in accounts])
-
-
-def create(owner: Pubkey) -> Instruction:
-    """CreateIdempotent."""
-    read = [AccountMeta(account, False, False) for account in (owner, USDC, system.ID, TOKEN)]
-    return Instruction(ASSOCIATED, b"\x01", [AccountMeta(hot, True, True), AccountMeta(tokens_of(owner), False, True), *read])
-
-
-def built(instructions: Sequence[Instruction], payer: Pubkey = hot, blockhash: Hash | None = None) -> Message:
-    """A legacy message."""
-    return Message.new_with_blockhash(instructions, payer, blockhash or chain.latest_blockhash())
-
-
-def sign(message: Message | MessageV0, *more: str, code: int = 0, key: str = "solana") -> Answer:
-    """Asks for our signatures, with the transaction as wallets hand it over."""
-    unsigned = VersionedTransaction.populate(message, [Signature.default()] * message.header.num_required_signatures)
-    return tally("sign", key, "--solana-tx", saved(base64.b64encode(bytes(unsigned))), *more, code=code)
-
-
-def send(signed: Answer) -> None:
-    """Executes it."""
-    outcome = chain.send_transaction(VersionedTransaction.from_bytes(base64.b64decode(signed["transaction"])))
-    assert isinstance(outcome, TransactionMetadata), outcome
-    assert signed["complete"] and str(outcome.signature()) == signed["transaction_id"]
+from svm import (
+    MEMO,
+    SOL,
+    SPONSOR,
+    STRANGER,
+    VENDOR,
+    balance,
+    built,
+    chain,
+    create,
+    deposit,
+    fund,
+    hot,
+    lamports,
+    send,
+    sign,
+    sol,
+    usdc,
+)
 
 
 def paid_as_shown(message: Message | MessageV0, sent: int) -> None:
@@ -135,10 +80,19 @@ def refusals_and_proofs() -> None:
     table = AddressLookupTableAccount(STRANGER, [VENDOR])
     assign = system.assign({"pubkey": hot, "owner": STRANGER})
     cases: list[tuple[Message | MessageV0, list[str], str, str]] = [
-        (built([sol(hot, 1), assign]), [], "TX_OPAQUE", "instruction 1 of the System program"),
-        (MessageV0.try_compile(hot, [sol(hot, 1)], [table], chain.latest_blockhash()), [], "TX_OPAQUE", "look-up table"),
-        (built([usdc(hot, VENDOR, 1, TOKEN_2022)]), [], "TX_OPAQUE", "Token-2022"),
-        (built([usdc(hot, STRANGER, 1)]), ["--payee", str(VENDOR)], "TX_UNSAFE", "associated token account of the payee"),
+        (built([sol(hot, 1), assign]), [], "TX_OPAQUE", "System.Assign"),
+        (
+            MessageV0.try_compile(hot, [sol(hot, 1)], [table], chain.latest_blockhash()),
+            [],
+            "TX_OPAQUE",
+            "look-up table",
+        ),
+        (
+            built([usdc(hot, STRANGER, 1)]),
+            ["--payee", str(VENDOR)],
+            "TX_UNSAFE",
+            "associated token account of the payee",
+        ),
         (built([usdc(hot, VENDOR, 1)]), [], "TX_UNSAFE", "the owner of token account"),
         (built([sol(hot, 1)], STRANGER), [], "TX_UNSAFE", f"fee payer {STRANGER}"),
         (built([set_compute_unit_price(10**12), sol(hot, 1)]), [], "FEE_TOO_HIGH", "lamports"),
@@ -151,17 +105,25 @@ def refusals_and_proofs() -> None:
     logged = tally("request", "proof", proof["request_id"], "--proof-wait", "2m")["file"]
     assert "content" in tally("audit", "proof", logged, "--bundle", "policy")["proven"]
     # The key moves value, but the signature of a message can be a credential.
-    tally("--profile", "reader/profile.toml", "request", "proof", proof["request_id"], "--out", "denied", "--proof-wait", "2m", code=3)
+    tally(
+        "--profile",
+        "reader/profile.toml",
+        "request",
+        "proof",
+        proof["request_id"],
+        "--out",
+        "denied",
+        "--proof-wait",
+        "2m",
+        code=3,
+    )
     signed = bytes.fromhex(proof["signed_bytes"])
-    assert signed.startswith(b"\xffsolana offchain") and Signature.from_string(proof["signature_base58"]).verify(deposit, signed)
+    assert signed.startswith(b"\xffsolana offchain") and Signature.from_string(proof["signature_base58"]).verify(
+        deposit, signed
+    )
 
 
-chain.set_account(USDC, Account(SOL, bytes(Mint(None, 10**12, 6, True, None)), TOKEN))
-for holder in (hot, deposit):
-    held = TokenAccount(USDC, holder, 10_000 * 10**6, None, TokenAccountState.Initialized, None, 0, None)
-    chain.set_account(tokens_of(holder), Account(2_039_280, bytes(held), TOKEN))
-for funded in (hot, SPONSOR.pubkey()):
-    chain.airdrop(funded, 10 * SOL)
+fund(hot, deposit)
 payments()
 waiting()
 refusals_and_proofs()

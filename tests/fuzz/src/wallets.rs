@@ -1,54 +1,93 @@
 //! Fuzzes Solana transactions. For accepted input, only the decoded content may be signed.
 
 use crate::target::Verdict;
-use tally_chains::{ChainError, Wallet, assemble, decode, solana};
-use tally_domain::facts::{Expiry, Facts};
+use tally_chains::{ChainError, Decoded, Wallet, assemble, decode, solana};
+use tally_domain::facts::{Expiry, Facts, SpendFacts, TRANSFER};
 use tally_domain::solana::SolanaTransaction;
-use tally_domain::{DerivationPath, Digest, Edition, Network, PayloadKind, Scheme, WalletKind};
+use tally_domain::{DerivationPath, Digest, Edition, Network, PayloadKind, Scheme, WalletFormat};
 
 /// The generator of Ed25519.
 const ED25519_KEY: &str = "5866666666666666666666666666666666666666666666666666666666666666";
 
-fn wallet(scheme: Scheme) -> Wallet {
-    let public_key = hex::decode(ED25519_KEY).unwrap();
+fn wallet() -> Wallet {
+    let (scheme, public_key) = (Scheme::Ed25519, hex::decode(ED25519_KEY).unwrap());
     Wallet { scheme, public_key, chain_code: Some(Digest([1; 32])), account: DerivationPath::default() }
 }
 
-/// Reads a transaction of Solana, or its message.
-pub fn transaction(bytes: &[u8]) -> Verdict {
-    let content = SolanaTransaction { transaction: bytes.into(), ..SolanaTransaction::default() }.to_bytes();
-    let read =
-        wallet(Scheme::Ed25519).decode(Edition::Two, WalletKind::SolanaTransaction, Network::Solana.chain(), &content);
-    let Ok(decoded) = read else { return Verdict::refused(&read) };
-    let message = decoded.jobs.first().to_sign.message();
-    assert!(
-        bytes.ends_with(message)
-            && assemble(WalletKind::SolanaTransaction, &content, &[]).unwrap().payload.ends_with(message)
-    );
-    assert_eq!(decode(PayloadKind::Message, Scheme::Ed25519, "", message), Err(ChainError::SolanaTransaction));
-    let Facts::Spend(facts) = decoded.facts else { return Verdict::Accepted("opaque".into()) };
-    assert_eq!(facts.expiry() == Expiry::Blockhash, solana::expires(&content));
-    Verdict::Accepted(format!(
-        "{:?}",
-        facts.payouts.iter().map(|one| (one.method, one.payee)).take(3).collect::<Vec<_>>()
-    ))
+fn deposit_path() -> DerivationPath {
+    DerivationPath::parse("m/0/7").unwrap()
 }
 
-/// A legacy message, a whole transaction, and a message of version 0, each with every instruction that is understood.
+/// Reads a transaction of Solana, or its message, under editions 2 and 3. One of odd length names a receiving path.
+pub fn transaction(bytes: &[u8]) -> Verdict {
+    let content = SolanaTransaction { transaction: bytes.into(), ..SolanaTransaction::default() }.to_bytes();
+    let (wallet, format) = (wallet(), WalletFormat::SolanaTransaction);
+    let read =
+        |edition, paths: &[_]| wallet.decode_with_receivers(edition, format, Network::Solana.chain(), &content, paths);
+    let receiving_paths: Vec<_> = (bytes.len() % 2 == 1).then(deposit_path).into_iter().collect();
+    let decoded = match read(Edition::Three, &receiving_paths) {
+        Ok(decoded) => decoded,
+        refused => return Verdict::refused(&refused),
+    };
+    let message = decoded.jobs.first().to_sign.message();
+    assert!(bytes.ends_with(message) && assemble(format, &content, &[]).unwrap().payload.ends_with(message));
+    assert_eq!(decode(PayloadKind::Message, Scheme::Ed25519, "", message), Err(ChainError::SolanaTransaction));
+    let facts = match decoded.facts {
+        Facts::Spend(facts) => facts,
+        Facts::Opaque(opaque) => {
+            assert_eq!(opaque.expiry == Expiry::Blockhash, solana::expires(&content));
+            // The approval text would replace a semicolon.
+            assert!(opaque.description.is_ascii() && !opaque.description.contains(';'));
+            return Verdict::Accepted(format!("opaque {}", opaque.instructions.len().min(3)));
+        }
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(facts.expiry() == Expiry::Blockhash, solana::expires(&content));
+    check_paths(&wallet, &facts, &receiving_paths);
+    if let Ok(Decoded { facts: Facts::Spend(older), jobs, .. }) = read(Edition::Two, &[]) {
+        assert_eq!((transferred(&older), jobs), (transferred(&facts), decoded.jobs));
+    }
+    let kinds: Vec<_> = facts.payouts.iter().map(|one| (one.method, one.payee)).take(3).collect();
+    Verdict::Accepted(format!("{} {kinds:?}", facts.sponsored().len()))
+}
+
+/// Only the signer pays, and a payment has a path only if it goes to the address that the path derives.
+fn check_paths(wallet: &Wallet, facts: &SpendFacts, receiving_paths: &[DerivationPath]) {
+    for payment in facts.payouts.iter().chain(&facts.retained) {
+        assert_eq!(payment.paths.from.as_ref(), Some(&wallet.account));
+        if let Some(path) = &payment.paths.to {
+            assert!(path.is_root() || receiving_paths.contains(path));
+            assert_eq!(payment.to, solana::address(&wallet.key_at(path).unwrap()));
+        }
+    }
+    assert!(facts.retained.iter().all(|one| one.paths.to.as_ref() == Some(&wallet.account)));
+}
+
+/// The total of all transfers, which no edition may change.
+fn transferred(facts: &SpendFacts) -> u128 {
+    facts.payouts.iter().chain(&facts.retained).filter(|one| one.method == TRANSFER).map(|one| one.amount).sum()
+}
+
+/// Messages with the instructions of each edition, and with staking. Each is also a whole transaction, and has version 0.
 pub fn transactions() -> Vec<Vec<u8>> {
-    let (payer, payee, mint): ([u8; 32], _, _) =
-        (hex::decode(ED25519_KEY).unwrap().try_into().unwrap(), [3; 32], [4; 32]);
-    let programs = [
+    let own = |path: DerivationPath| <[u8; 32]>::try_from(wallet().key_at(&path).unwrap()).unwrap();
+    let (payer, payee, mint, customer) = (own(DerivationPath::default()), own(deposit_path()), [4; 32], [3; 32]);
+    let known = [
         "TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA",
         "ATokenGPvbdGVxr1b2hvZbsiqW5xWH25efTNsLJA8knL",
         "ComputeBudget111111111111111111111111111111",
         "MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXgDLGmfcHr",
-    ];
-    let [source, destination] = [payer, payee].map(|owner| solana::token_account(&owner, &mint).unwrap());
-    let mut accounts = vec![payer, payee, mint, source, destination, [0; 32]];
-    accounts.extend(programs.map(|program| solana::parse_address(program).unwrap()));
-    let instructions: [&[u8]; 8] = [
-        &[5, 3, 1, 2, 0, 4, 4, 0, 0, 0],
+        "TokenzQdBNbLqP5VEhdkAS6EPFLC1PHnBqCXEpPxuEb",
+        "Stake11111111111111111111111111111111111111",
+        "So11111111111111111111111111111111111111112",
+    ]
+    .map(|address| solana::parse_address(address).unwrap());
+    let [source, destination, wrapped] = [(payer, mint), (payee, mint), (payee, known[6])]
+        .map(|(owner, mint)| solana::token_account(&owner, &mint).unwrap());
+    let accounts = [&[payer, payee, mint, source, destination, [0; 32]][..], &known, &[wrapped, customer]].concat();
+    let advance_nonce: &[u8] = &[5, 3, 1, 2, 0, 4, 4, 0, 0, 0];
+    let of_edition_two: &[&[u8]] = &[
+        advance_nonce,
         &[8, 0, 5, 2, 0, 1, 0, 0],
         &[8, 0, 9, 3, 1, 0, 0, 0, 0, 0, 0, 0],
         &[5, 2, 0, 1, 12, 2, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0],
@@ -57,6 +96,21 @@ pub fn transactions() -> Vec<Vec<u8>> {
         &[6, 3, 3, 4, 0, 9, 3, 7, 0, 0, 0, 0, 0, 0, 0],
         &[9, 0, 2, b'h', b'i'],
     ];
-    let message = [&[1, 0, 5, 10][..], accounts.as_flattened(), &[9; 32], &[8], &instructions.concat()].concat();
-    vec![[&[1][..], &[0; 64], &message].concat(), [&[0x80][..], &message, &[0]].concat(), message]
+    let of_edition_three: &[&[u8]] = &[
+        &[7, 6, 0, 4, 1, 2, 5, 6, 1, 1],
+        &[5, 2, 0, 13, 12, 2, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0],
+        &[6, 1, 13, 1, 17],
+        &[10, 4, 3, 2, 4, 0, 19, 26, 1, 7, 0, 0, 0, 0, 0, 0, 0, 6, 1, 0, 0, 0, 0, 0, 0, 0],
+        &[6, 3, 3, 0, 0, 1, 9],
+        &[5, 2, 14, 0, 12, 2, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0],
+    ];
+    let authorize = [&[11, 3, 2, 3, 0, 40, 1, 0, 0, 0][..], &customer, &[1, 0, 0, 0]].concat();
+    let staking: &[&[u8]] = &[advance_nonce, &authorize, &[11, 2, 2, 1, 12, 4, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0]];
+    let in_each_form = |instructions: &[&[u8]]| {
+        let count = u8::try_from(instructions.len()).unwrap();
+        let message =
+            [&[1, 0, 5, 15][..], accounts.as_flattened(), &[9; 32], &[count], &instructions.concat()].concat();
+        [[&[1][..], &[0; 64], &message].concat(), [&[0x80][..], &message, &[0]].concat(), message]
+    };
+    [of_edition_two, of_edition_three, staking].into_iter().flat_map(in_each_form).collect()
 }

@@ -1,11 +1,17 @@
 //! Transactions of Solana, compiled by hand. `tests/e2e/wallets` has those of Solana's own library, and runs them.
+//! The tests in this file decode under edition 2.
+
+mod editions;
+mod opaque;
+mod payments;
+mod sponsoring;
 
 use tally_chains::solana::{BadSolana, address, expires, parse_address, token_account};
 use tally_chains::{ChainError, Decoded, ProducedSignature, Wallet, assemble};
 use tally_domain::dsse::SigningKey;
-use tally_domain::facts::{AssetRef, Facts, Payee, SpendFacts, SpendTerms};
+use tally_domain::facts::{AssetRef, Expiry, Facts, OpaqueFacts, Payee, SpendFacts, SpendTerms};
 use tally_domain::solana::SolanaTransaction;
-use tally_domain::{DerivationPath, Digest, Edition, Network, Reason, Scheme, WalletKind};
+use tally_domain::{DerivationPath, Digest, Edition, Network, Reason, Scheme, WalletFormat, WalletKind};
 
 type Key = [u8; 32];
 type Instruction = (Key, Vec<Key>, Vec<u8>);
@@ -16,6 +22,8 @@ const VENDOR: &str = "FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z";
 const TOKEN: &str = "TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA";
 const TOKEN_2022: &str = "TokenzQdBNbLqP5VEhdkAS6EPFLC1PHnBqCXEpPxuEb";
 const RENT: u64 = 2_039_280;
+const TOKEN_ACCOUNT_BYTES: u64 = 293;
+const STAKE: &str = "Stake11111111111111111111111111111111111111";
 
 fn key(text: &str) -> Key {
     parse_address(text).unwrap()
@@ -79,6 +87,14 @@ fn create(account: Key, owner: Key) -> Instruction {
     (program, vec![own("m"), account, owner, MINT, SYSTEM, key(TOKEN)], vec![1])
 }
 
+fn close(account: Key, to: Key, by: Key) -> Instruction {
+    (key(TOKEN), vec![account, to, by], vec![9])
+}
+
+fn advance(authority: Key) -> Instruction {
+    system(4, &[[8; 32], [3; 32], authority], &[])
+}
+
 fn budget(kind: u8, value: &[u8]) -> Instruction {
     (key("ComputeBudget111111111111111111111111111111"), vec![], [&[kind], value].concat())
 }
@@ -108,8 +124,61 @@ fn opaque(content: &SolanaTransaction) -> String {
 }
 
 /// Each payout as its method, amount and payee.
-fn paid(content: &SolanaTransaction) -> Vec<(&'static str, u64, String, Payee)> {
+fn paid(content: &SolanaTransaction) -> Vec<(&'static str, u128, String, Payee)> {
     facts(content).payouts.into_iter().map(|one| (one.method, one.amount, one.to, one.payee)).collect()
+}
+
+/// A request under edition 3. Its first signer pays the fee.
+struct Request {
+    content: SolanaTransaction,
+    receiving_paths: Vec<DerivationPath>,
+}
+
+impl Request {
+    fn new(instructions: &[Instruction]) -> Self {
+        Self::signed_by(&["m"], &[], instructions)
+    }
+
+    fn signed_by(signing_paths: &[&str], third_parties: &[Key], instructions: &[Instruction]) -> Self {
+        let signers: Vec<_> = signing_paths.iter().map(|at| own(at)).chain(third_parties.iter().copied()).collect();
+        let content = SolanaTransaction {
+            transaction: message(&signers, instructions),
+            signers: signing_paths.iter().map(|at| path(at)).collect(),
+            ..SolanaTransaction::default()
+        };
+        Self { content, receiving_paths: Vec::new() }
+    }
+
+    fn paying(mut self, receiving_path: &str) -> Self {
+        self.receiving_paths.push(path(receiving_path));
+        self
+    }
+
+    fn with_payee(mut self, payee: Key) -> Self {
+        self.content.payees.push(address(&payee));
+        self
+    }
+
+    fn decode(&self) -> Result<Decoded, ChainError> {
+        let (format, content) = (WalletFormat::SolanaTransaction, self.content.to_bytes());
+        wallet().decode_with_receivers(Edition::Three, format, Network::Solana.chain(), &content, &self.receiving_paths)
+    }
+
+    #[track_caller]
+    fn facts(&self) -> SpendFacts {
+        match self.decode().unwrap().facts {
+            Facts::Spend(facts) => facts,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[track_caller]
+    fn opaque(&self) -> OpaqueFacts {
+        match self.decode().unwrap().facts {
+            Facts::Opaque(facts) => facts,
+            other => panic!("{other:?}"),
+        }
+    }
 }
 
 #[test]
@@ -120,8 +189,8 @@ fn a_transfer_has_its_payee_memo_and_priority_fee_in_both_versions() {
     let read = facts(&legacy);
     assert_eq!(paid(&legacy), [("transfer", 1, VENDOR.into(), Payee::Wallet)]);
     assert_eq!(
-        (read.fee, read.fee_rate, &read.memos[..], read.expires()),
-        (17_346, 1_234_567, &["invoice 7".into()][..], true)
+        (read.fee, read.fee_rate, &read.memos[..], read.expiry()),
+        (17_346, 1_234_567, &["invoice 7".into()][..], Expiry::Blockhash)
     );
     let with = |bytes: &[&[u8]]| SolanaTransaction { transaction: bytes.concat(), ..legacy.clone() };
     assert_eq!(facts(&with(&[&[0x80], &legacy.transaction, &[0]])), read);
@@ -163,7 +232,7 @@ fn the_owner_of_a_token_account_is_proven_by_derivation() {
     }
     // An account that nothing is paid to is a gift of its rent.
     let gift = plain(&[create(tokens_of(vendor), vendor), to_thief]);
-    assert_eq!(paid(&gift)[0], ("create-account", RENT, VENDOR.into(), Payee::Wallet));
+    assert_eq!(paid(&gift)[0], ("create-account", RENT.into(), VENDOR.into(), Payee::Wallet));
     let (mistaken, below) = (tokens_of(vendor), tokens_of(tokens_of(vendor)));
     assert_eq!(paid(&plain(&[create(below, mistaken), tokens(me, below)]))[0].3, Payee::ProgramAddress);
 
@@ -230,10 +299,9 @@ fn a_nonce_is_made_used_and_cancelled() {
         [&me[..], &1_u64.to_le_bytes(), b"0", &1_447_680_u64.to_le_bytes(), &80_u64.to_le_bytes(), &SYSTEM].concat();
     let made = plain(&[system(3, &[me, nonce], &funded), system(6, &[nonce], &me)]);
     assert_eq!(paid(&made), [("create-nonce-account", 1_447_680, address(&nonce), Payee::Wallet)]);
-    let advance = |authority| system(4, &[nonce, [3; 32], authority], &[]);
     let durable = plain(&[advance(me), sol(me, key(VENDOR), 1)]);
     assert!(
-        !facts(&durable).expires()
+        facts(&durable).expiry() == Expiry::Never
             && !expires(&durable.to_bytes())
             && facts(&durable).nonce().unwrap().authority.is_none()
     );
