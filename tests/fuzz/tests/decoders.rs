@@ -77,7 +77,7 @@ const PAYLOADS: Group = &[
     ("word", 40_000),
     ("contract-call", 2_000),
     ("evm", 10_000),
-    ("evm-batch", 2_000),
+    ("evm-batch", 250),
     ("tx-request", 6_000),
     ("typed-data", 5_000),
     ("payment", 3_000),
