@@ -191,7 +191,7 @@ def tron_usdt(owner: str, payee: str) -> str:
     return protobuf({1: b"\1\2", 4: bytes([7] * 8), 8: expiration, 11: contract, 14: now_ms, 18: fee_limit}).hex()
 
 
-def solana_transfer(address: str, payee: Pubkey) -> str:
+def solana_transfer(address: str, payee: Pubkey = SOLANA_VENDOR) -> str:
     payer = Pubkey.from_string(address)
     instruction = transfer({"from_pubkey": payer, "to_pubkey": payee, "lamports": 1_000_000})
     message = Message.new_with_blockhash([instruction], payer, Hash(bytes([7] * 32)))
