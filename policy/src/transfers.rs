@@ -190,7 +190,8 @@ fn account_flow(roles: &KeyPaths, method: &str, paths: &Paths, is_retained: bool
         (_, Some(PathRole::Deposit)) if !stays => Flow::Funding,
         _ if !stays && paths.to.as_ref().is_some_and(|path| roles.is_beyond_deposits(path)) => Flow::Payout,
         (Some(PathRole::Deposit), Some(PathRole::Treasury)) => Flow::Consolidation,
-        _ if is_retained => Flow::Change,
+        // Between two addresses of a declared key nothing is change, or a sweep could avoid its rule by a detour.
+        _ if is_retained && (!roles.is_declared || paths.from == paths.to) => Flow::Change,
         _ => Flow::Payout,
     }
 }
@@ -200,7 +201,7 @@ fn output_flow(roles: &KeyPaths, inputs: &[DerivationPath], output: &Payout, is_
     let Some(path) = &output.paths.to else { return Flow::Payout };
     match roles.role(path) {
         // A wallet with a single address returns its change there. A declared key has customers, and must not.
-        _ if is_retained && !roles.is_declared && inputs.contains(path) => Flow::Change,
+        _ if is_retained && !roles.is_declared && inputs.iter().all(|input| input == path) => Flow::Change,
         PathRole::Deposit => Flow::Funding,
         PathRole::Treasury if output.payee == Payee::Unscanned => Flow::Change,
         PathRole::Undeclared if roles.is_beyond_deposits(path) => Flow::Payout,

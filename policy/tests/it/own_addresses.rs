@@ -101,6 +101,18 @@ fn a_key_without_an_entry_has_deposit_paths_and_no_treasury() {
     // A wallet with a single address returns its change there, unless the key is declared to have customers.
     let reused = bitcoin(&["m/0/0"], vec![coins(7, "", "")], vec![coins(90, "", "m/0/0")]);
     assert_eq!(["other", "btc"].map(|key| verdict(&bundle, key, &reused)), ["sign", "sign,fund_deposit"]);
+    // A small coin of the thief's own must not turn a payment to their deposit address into change.
+    let seeded = bitcoin(&["m/0/7", "m/1/3"], vec![], vec![coins(90, "", "m/0/7")]);
+    assert_eq!(verdict(&bundle, "other", &seeded), "fund_deposit");
+}
+
+#[test]
+fn a_detour_between_the_signers_of_a_declared_key_is_a_payment() {
+    let per_payee = "asset = 'SOL'\nmax = '1'\nby = ['to']";
+    for (from, to) in [("m/0/5", "m/1/9"), ("m/1/9", "m")] {
+        assert_eq!(charged(per_payee, "sol", &solana(vec![], vec![coins(7, from, to)])), Ok(vec![7]));
+    }
+    assert_eq!(charged(per_payee, "sol", &solana(vec![], vec![coins(7, "m", "m")])), Ok(vec![]));
 }
 
 #[test]
