@@ -14,7 +14,7 @@ use tally_audit::witness::{Quorum, WitnessPolicy};
 use tally_client::SignedIntent;
 use tally_domain::detached::CONTENT_MAX_BYTES;
 use tally_domain::roster::Roster;
-use tally_domain::{Intent, RequestId};
+use tally_domain::{ExactAction, Intent, RequestId};
 use tally_policy::{BUNDLE_MAX_BYTES, Bundle, read_roster};
 
 /// `tally audit proof`
@@ -182,13 +182,17 @@ fn check_content(
     request: &SignedRequest,
 ) -> anyhow::Result<Option<SignedContent>> {
     const DIFFERS: &str = "the file given with --content differs from the intent's content";
+    const NEEDS_INTENT: &str = "the request names receiving paths, so the transaction alone is not its whole content; \
+                                give the saved intent file instead of --content";
     match given {
-        Some(given) if intent.detached.is_some() => {
-            content::check(&intent.clone().attach(given).ok().context(DIFFERS)?, request).map(Some)
+        Some(given) if intent.detached.is_some() && intent.content.is_empty() => {
+            // The signed hash also covers the receiving paths, which the transaction's own file lacks.
+            let why = if intent.kind == ExactAction::KIND { NEEDS_INTENT } else { DIFFERS };
+            content::check(&intent.clone().attach(given).ok().context(why)?, request).map(Some)
         }
         None if intent.detached.is_some() && intent.content.is_empty() => Ok(None),
         given => {
-            ensure!(given.is_none_or(|given| given == intent.content), DIFFERS);
+            ensure!(given.is_none_or(|given| given == intent.content || given == intent.payload()), DIFFERS);
             content::check(intent, request).map(Some)
         }
     }
