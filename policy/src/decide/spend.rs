@@ -73,18 +73,25 @@ impl Evaluator<'_> {
         })
     }
 
-    /// Rules do not see the fee of an opaque transaction. On Solana, a rule for harmless instructions could therefore
-    /// give the whole balance away as a priority fee, so from edition 3 the fee cap applies.
+    /// Rules do not see the fee of an opaque transaction. A rule for harmless instructions could therefore spend the
+    /// balance on Solana's priority fee or on Tron's energy, so from edition 3 the fee cap applies.
     pub(super) fn opaque_transaction(&self, opaque: &OpaqueFacts) -> Decision {
-        let is_solana = ExactNetwork::of_chain(&opaque.chain).map(ExactNetwork::main) == Some(ExactNetwork::Solana);
-        if is_solana && self.bundle.edition() >= Edition::Three {
+        let default = match ExactNetwork::of_chain(&opaque.chain).map(ExactNetwork::main) {
+            Some(ExactNetwork::Solana) => Some((FEE_CAP_LAMPORTS, "lamports")),
+            Some(ExactNetwork::Tron) => Some((FEE_CAP_SUN, "sun")),
+            _ => None,
+        };
+        let decision = self.before_expiry(opaque.expiry, || self.opaque(opaque));
+        // A denial says that the transaction is opaque, which a lower fee would not change.
+        let applies = self.bundle.edition() >= Edition::Three && !matches!(decision, Decision::Deny(_));
+        if let Some((default, unit)) = default.filter(|_| applies) {
             let cap = self.bundle.networks.get(self.key).and_then(|settings| settings.max_fee);
             let fee = opaque.fee_max.to_u128().and_then(|fee| u64::try_from(fee).ok()).unwrap_or(u64::MAX);
-            if let Err(denied) = check_cap("fee", fee, cap.unwrap_or(FEE_CAP_LAMPORTS), "lamports", "max_fee") {
+            if let Err(denied) = check_cap("fee", fee, cap.unwrap_or(default), unit, "max_fee") {
                 return Decision::Deny(*denied);
             }
         }
-        self.before_expiry(opaque.expiry, || self.opaque(opaque))
+        decision
     }
 
     /// Decides a transaction unless it has expired, or would expire while it waits for approvers.

@@ -85,6 +85,9 @@ fn fee_above_200_trx_needs_a_setting() {
     assert_eq!(with_fee(&files(3, &[]), 200 * TRX), "small");
     assert_eq!(with_fee(&files(3, &[]), 200 * TRX + 1), "FEE_TOO_HIGH");
     assert_eq!(with_fee(&raised, 200 * TRX + 1), "small");
+    let call = OpaqueFacts::new(ExactNetwork::Tron.chain(), VENDOR, "a call");
+    let call = Facts::Opaque(OpaqueFacts { fee_max: u128::from(200 * TRX + 1).into(), ..call });
+    assert_eq!([&files(3, &[]), &raised].map(|files| verdict(&bundle(files), &call)), ["FEE_TOO_HIGH", "waits"]);
     let on_nile = files(3, &[("networks.toml", "[[key]]\nname = \"hot\"\nnetwork = \"tron-nile\"\n")]);
     assert_eq!(with_fee(&on_nile, TRX), "CHAIN_MISMATCH");
 }
