@@ -1,5 +1,5 @@
 //! Requests with more than 100 signatures or 32 limit buckets, under edition 3. The gate stays just above those bounds.
-//! With `TALLY_LARGEST_REQUESTS` set, the tests go up to the largest requests, and print how long each took.
+//! `TALLY_LARGEST_REQUESTS` selects one of the long variants, which print how long each request took.
 
 mod psbts;
 
@@ -37,10 +37,6 @@ permit (principal in Group::"operators", action == Action::"create_key", resourc
 const P2WPKH_INPUTS_MAX: u32 = 1_469;
 const P2TR_INPUTS_MAX: u32 = 1_738;
 
-fn is_long_run() -> bool {
-    std::env::var_os("TALLY_LARGEST_REQUESTS").is_some()
-}
-
 /// The client `payouts-1` has a total limit and one per payee, and two more per payee with the key `taproot`.
 /// `payouts-2` has none.
 fn limits() -> String {
@@ -53,9 +49,9 @@ fn limits() -> String {
     [limit("total", ""), limit("payee", per_payee), limit("second", for_taproot), limit("third", for_taproot)].concat()
 }
 
-/// Three signers with the keys `ecdsa`, `taproot` and `hsm`. All three vote on a limit.
-async fn start_cluster(engine: &str) -> Cluster {
-    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(&limits()) });
+/// Three signers, which all vote on a limit.
+fn prepare(engine: &str) -> Cluster {
+    let cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(&limits()) });
     for (file, text) in [
         ("bundle.toml", format!("version = 1\nedition = 3\necdsa_engine = \"{engine}\"\n").as_str()),
         ("policy.cedar", RULES),
@@ -64,9 +60,17 @@ async fn start_cluster(engine: &str) -> Cluster {
     ] {
         std::fs::write(cluster.dir.path().join("policy").join(file), text).unwrap();
     }
-    if is_long_run() {
-        cluster.production_timings();
-    }
+    cluster
+}
+
+fn prepare_for_measuring(engine: &str) -> Cluster {
+    let mut cluster = prepare(engine);
+    cluster.production_timings();
+    cluster
+}
+
+/// Starts the nodes, and creates the keys `ecdsa`, `taproot` and `hsm`.
+async fn start_cluster(cluster: Cluster) -> Cluster {
     let cluster = cluster.started().await;
     let client = cluster.client("payouts-1");
     create(&client, "ecdsa", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;
@@ -120,18 +124,27 @@ fn assert_clean_logs(cluster: &Cluster) {
     }
 }
 
-async fn sweep_each_size(cluster: &Cluster, engine: &str, name: &str, inputs_max: u32) {
+async fn sweep_each_size(cluster: &Cluster, name: &str, inputs_max: u32) {
     for coins in [100, 500, inputs_max] {
         for client in ["payouts-2", "payouts-1"] {
-            println!("{engine}: {}", sign_twice(cluster, client, name, coins, 1).await);
+            println!("{}", sign_twice(cluster, client, name, coins, 1).await);
         }
     }
 }
 
-/// One cluster follows the other, so that the printed times are those of a single request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sweeps_and_batches_are_signed_under_limits_and_audited() {
-    let cluster = start_cluster("native").await;
+    match std::env::var("TALLY_LARGEST_REQUESTS").as_deref() {
+        Err(_) => just_above_the_bounds_of_edition_two().await,
+        Ok("sweeps") => largest_sweeps_with_each_kind_of_key().await,
+        Ok("legacy") => largest_sweeps_with_the_legacy_engine().await,
+        Ok("batches") => largest_batches_under_limits_per_payee().await,
+        Ok(other) => panic!("TALLY_LARGEST_REQUESTS is {other}, but must be sweeps, legacy or batches"),
+    }
+}
+
+async fn just_above_the_bounds_of_edition_two() {
+    let cluster = start_cluster(prepare("native")).await;
     println!("{}", sign_twice(&cluster, "payouts-1", "taproot", 101, 101).await);
     println!("{}", sign_twice(&cluster, "payouts-1", "hsm", 101, 101).await);
 
@@ -144,24 +157,31 @@ async fn sweeps_and_batches_are_signed_under_limits_and_audited() {
     check_only_transactions_are_detached(&cluster).await;
     check_only_marked_peer_calls_may_be_large(&cluster).await;
 
-    if is_long_run() {
-        for (name, inputs_max) in
-            [("ecdsa", P2WPKH_INPUTS_MAX), ("taproot", P2TR_INPUTS_MAX), ("hsm", P2WPKH_INPUTS_MAX)]
-        {
-            sweep_each_size(&cluster, "native", name, inputs_max).await;
-            sign_with_approval(&cluster, name, inputs_max).await;
-        }
-        for (name, payees) in [("ecdsa", 100), ("ecdsa", 500), ("hsm", 500), ("taproot", 177), ("ecdsa", 500)] {
-            println!("{}", sign_twice(&cluster, "payouts-1", name, 1, payees).await);
-        }
+    assert_clean_logs(&cluster);
+}
+
+async fn largest_sweeps_with_each_kind_of_key() {
+    let cluster = start_cluster(prepare_for_measuring("native")).await;
+    for (name, inputs_max) in [("ecdsa", P2WPKH_INPUTS_MAX), ("taproot", P2TR_INPUTS_MAX), ("hsm", P2WPKH_INPUTS_MAX)] {
+        sweep_each_size(&cluster, name, inputs_max).await;
+        sign_with_approval(&cluster, name, inputs_max).await;
     }
     assert_clean_logs(&cluster);
-    drop(cluster);
-    if is_long_run() {
-        let cluster = start_cluster("legacy").await;
-        sweep_each_size(&cluster, "legacy", "ecdsa", P2WPKH_INPUTS_MAX).await;
-        assert_clean_logs(&cluster);
+}
+
+async fn largest_sweeps_with_the_legacy_engine() {
+    let cluster = start_cluster(prepare_for_measuring("legacy")).await;
+    sweep_each_size(&cluster, "ecdsa", P2WPKH_INPUTS_MAX).await;
+    assert_clean_logs(&cluster);
+}
+
+async fn largest_batches_under_limits_per_payee() {
+    let cluster = start_cluster(prepare_for_measuring("native")).await;
+    // Each batch finds the reservations of the earlier ones in its buckets.
+    for (name, payees) in [("ecdsa", 100), ("ecdsa", 500), ("ecdsa", 531), ("hsm", 531), ("taproot", 177)] {
+        println!("{}", sign_twice(&cluster, "payouts-1", name, 1, payees).await);
     }
+    assert_clean_logs(&cluster);
 }
 
 /// Uploading the content of another exact action is the client's mistake, and no sign of a damaged store.

@@ -149,7 +149,9 @@ fn import(root: &Path) -> anyhow::Result<()> {
     run_step(root, "import", import.env("TALLY_IMPORT_LINES", IMPORT_LINES))?;
     let mut deny_list = end_to_end(root, "console::admins_split_drafts");
     run_step(root, "deny-list", deny_list.env("TALLY_DENY_LIST_ADDRESSES", DENY_LIST_ADDRESSES))?;
-    run_step(root, "large requests", end_to_end(root, "large_requests::").env("TALLY_LARGEST_REQUESTS", "1"))
+    ["sweeps", "legacy", "batches"].into_iter().try_for_each(|variant| {
+        run_step(root, variant, end_to_end(root, "large_requests::").env("TALLY_LARGEST_REQUESTS", variant))
+    })
 }
 
 fn year(root: &Path) -> anyhow::Result<()> {

@@ -12,7 +12,8 @@ use tally_chains::bitcoin::{Account, AddressType, address};
 use tally_domain::{DerivationPath, Network};
 
 const COIN_SATOSHIS: u64 = 1_000_000;
-const FEE_PER_ITEM: u64 = 500;
+const FEE_PER_INPUT: u64 = 500;
+const FEE_PER_OUTPUT: u64 = 100;
 
 /// The interpreter parses the whole transaction for each input, so only about this many inputs are checked.
 const CHECKED_INPUTS: usize = 16;
@@ -54,7 +55,7 @@ pub fn spend(wallet: &Wallet, coins: u32, payees: Vec<ScriptBuf>) -> Psbt {
     };
     let (tx_inputs, inputs) = (0..coins).map(coin).unzip();
     let value =
-        Amount::from_sat(u64::from(coins) * (COIN_SATOSHIS - FEE_PER_ITEM) / payees.len() as u64 - FEE_PER_ITEM);
+        Amount::from_sat(u64::from(coins) * (COIN_SATOSHIS - FEE_PER_INPUT) / payees.len() as u64 - FEE_PER_OUTPUT);
     let outputs = payees.into_iter().map(|script_pubkey| TxOut { value, script_pubkey }).collect();
     Psbt { inputs, ..Psbt::from_unsigned_tx(transaction(tx_inputs, outputs)).unwrap() }
 }
