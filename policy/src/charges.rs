@@ -77,6 +77,14 @@ impl OverLimit {
 /// # Errors
 /// [`OverLimit`] when a limit would never allow it.
 pub fn charges(bundle: &Bundle, request: &DecisionRequest<'_>) -> Result<Vec<Charge>, OverLimit> {
+    charges_or_bucket(bundle, request).map_err(|(over, _)| over)
+}
+
+/// Like [`charges`]. If the request alone exceeds one bucket's budget, the error also has that bucket.
+pub(crate) fn charges_or_bucket(
+    bundle: &Bundle,
+    request: &DecisionRequest<'_>,
+) -> Result<Vec<Charge>, (OverLimit, Option<BucketId>)> {
     if bundle.limits.is_empty() {
         return Ok(Vec::new());
     }
@@ -85,7 +93,7 @@ pub fn charges(bundle: &Bundle, request: &DecisionRequest<'_>) -> Result<Vec<Cha
     let mut buckets: BTreeMap<BucketId, Charge> = BTreeMap::new();
     for limit in &bundle.limits {
         for activity in activities.iter().filter(|activity| matches(bundle, request, limit, activity)) {
-            let amount = charge_amount(limit, activity)?;
+            let amount = charge_amount(limit, activity).map_err(|over| (over, None))?;
             if amount == 0 {
                 continue;
             }
@@ -97,14 +105,26 @@ pub fn charges(bundle: &Bundle, request: &DecisionRequest<'_>) -> Result<Vec<Cha
                 amount: 0,
             });
             let sum = charge.amount.checked_add(amount).filter(|sum| *sum <= charge.max);
-            charge.amount = sum.ok_or_else(|| OverLimit::Amount { limit: limit.id.clone() })?;
+            charge.amount = sum.ok_or_else(|| (OverLimit::Amount { limit: limit.id.clone() }, Some(charge.bucket)))?;
             if buckets.len() > max {
                 let payees = payees_that_fit(bundle, request, max);
-                return Err(OverLimit::TooManyBuckets { limit: limit.id.clone(), max, payees });
+                return Err((OverLimit::TooManyBuckets { limit: limit.id.clone(), max, payees }, None));
             }
         }
     }
     Ok(buckets.into_values().collect())
+}
+
+/// Says which payments count against a bucket of a limit per payee, as `to ADDRESS`, so that a client can take them out
+/// of a batch. Returns `None` if that is the request's only bucket of the limit.
+pub fn payments_in_bucket(bundle: &Bundle, request: &DecisionRequest<'_>, bucket: BucketId) -> Option<String> {
+    let all = buckets(bundle, request);
+    let named = all.iter().find(|named| named.bucket == bucket)?;
+    let (_, payee) = named.by.iter().find(|(field, _)| field == GroupBy::To.as_str())?;
+    // A bank account without an IBAN may be a card number, which must stay out of errors.
+    let is_address = crate::bundle::any_address(payee).is_some();
+    let has_others = all.iter().any(|other| other.limit == named.limit && other.bucket != bucket);
+    (is_address && has_others).then(|| format!("to {payee}"))
 }
 
 /// Returns how many of a request's payees fit into `max` limit buckets, if each needs as many as the one that needs most.

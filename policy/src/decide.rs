@@ -21,7 +21,7 @@ use crate::approvals::{ApprovalRequirement, Approvals};
 use crate::attestations::{MissingAttestation, VerifiedAttestations};
 use crate::bundle::rules::{Effect, Rule, is_visible};
 use crate::bundle::{Asset, BatchReading, Bundle, actions};
-use crate::charges::charges;
+use crate::charges::{charges_or_bucket, payments_in_bucket};
 use crate::request::{DecisionRequest, PolicyAction};
 use crate::summary::MESSAGE_DISPLAY_MAX_BYTES;
 use cedar_policy::{Context, Request, RestrictedExpression};
@@ -103,7 +103,7 @@ pub fn decide(bundle: &Bundle, request: &DecisionRequest<'_>, now: UnixMillis) -
 }
 
 /// Decides a request. Checks the bundle's validity period, then rules and approvals, then whether the limits could ever
-/// allow it. The remaining budget is not known here; [`charges`] returns the amounts to reserve.
+/// allow it. The remaining budget is not known here; [`crate::charges()`] returns the amounts to reserve.
 ///
 /// Freezes and vetoes are decided even after the bundle has expired. Otherwise nobody could veto a bundle that is
 /// proposed just before the active one expires.
@@ -128,9 +128,10 @@ pub(crate) fn decide_ignoring_validity(
     now: UnixMillis,
 ) -> Decision {
     let by_rules = by_rules(bundle, request, approvals, now);
-    let mut decision = match (by_rules, charges(bundle, request)) {
+    let mut decision = match (by_rules, charges_or_bucket(bundle, request)) {
         (denied @ Decision::Deny(_), _) => denied,
-        (_, Err(over)) => Decision::Deny(Denial {
+        (_, Err((over, bucket))) => Decision::Deny(Denial {
+            payment: bucket.and_then(|bucket| payments_in_bucket(bundle, request, bucket)),
             errors: vec![over.to_string()],
             limit: Some(over.limit().clone()),
             ..Denial::with_reason(Reason::VelocityLimit)
@@ -238,6 +239,8 @@ impl Evaluator<'_> {
         let why = match self.bundle.contracts.decode_call(facts) {
             Some(Ok(call)) => return self.call(&call),
             Some(Err(why)) => why,
+            // The denial's hint names the `[[batch]]` entry that a valid batch lacks.
+            None if facts.batch.as_ref().is_some_and(|batch| batch.calls.is_ok()) => facts.description.clone(),
             None if facts.call.is_some() => format!(
                 "{}, and contracts.toml does not name {} on {}: add the contract there with its ABI, which has this \
                  function, and a rule for the call",

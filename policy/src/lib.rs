@@ -65,7 +65,7 @@ pub use bundle::{
 pub use bundle::{Ceremony, CeremonyState, ClosedCeremony};
 pub use bundle::{Console, EnrolledPasskey, Recipient, Screen, UserAccess, View};
 pub use cases::{Case, CaseReport, UntestedThreshold, untested_thresholds};
-pub use charges::{OverLimit, buckets, charges, single_use_id};
+pub use charges::{OverLimit, buckets, charges, payments_in_bucket, single_use_id};
 pub use decide::{Decision, Denial, NEAR_MISSES_MAX, NearMiss, decide, decide_approved};
 pub use diff::{
     AddressChange, Change, Direction, RevokedRight, changes, is_restrictive, node_change, revokes_only_from,

@@ -14,9 +14,9 @@ use tally_domain::dsse::Envelope;
 use tally_domain::facts::Facts;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::reservation::Claimant;
-use tally_domain::{Action, Charge, Digest, Intent, Reason, Refusal, UnixMillis};
+use tally_domain::{Action, BucketId, Charge, Digest, Intent, Reason, Refusal, UnixMillis};
 use tally_mpc::derive;
-use tally_policy::Bundle;
+use tally_policy::{Bundle, DecisionRequest, PolicyAction};
 
 /// A signing request as this node decodes it: the key, the facts and the data to sign. The policy has not been
 /// evaluated yet.
@@ -149,6 +149,12 @@ impl Permit {
     /// Id of the charged effect, if it can happen only once, whichever request asks for it.
     pub fn exclusion_key(&self) -> Option<Digest> {
         self.subject.exclusion_key
+    }
+
+    /// Says which of several payments count against a bucket of a limit per payee.
+    pub(crate) fn payments_in_bucket(&self, bundle: &Bundle, bucket: BucketId) -> Option<String> {
+        let request = DecisionRequest::of(self.subject.intent(), PolicyAction::Sign(&self.subject.facts));
+        tally_policy::payments_in_bucket(bundle, &request, bucket)
     }
 
     /// The claimant under which this request's limit reservations are recorded.

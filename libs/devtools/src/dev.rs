@@ -30,7 +30,7 @@ pub enum Dev {
     ///
     /// The command deletes the old node's directory and software HSM.
     Replace(replace::Replace),
-    /// Write sample Bitcoin or Solana transactions for a key.
+    /// Write sample EVM, Bitcoin, Solana or Tron transactions for a key.
     ///
     /// The transactions spend coins that do not exist. Use them to try `tally sign` without a wallet.
     Samples(samples::Samples),

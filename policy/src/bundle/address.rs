@@ -43,6 +43,11 @@ pub(crate) fn network_in(edition: Edition, text: &str) -> Option<ExactNetwork> {
     ExactNetwork::parse(text).filter(|network| network.family().spec().since <= edition.max(Edition::Two))
 }
 
+/// Whether the text is an address of a chain that only edition 3 supports, and the bundle is older.
+pub(crate) fn is_of_later_edition(edition: Edition, text: &str) -> bool {
+    edition < Edition::Three && tron_address(text).is_some()
+}
+
 fn family_address(family: ChainFamily, text: &str) -> Option<String> {
     match family {
         ChainFamily::Bitcoin => bitcoin_address(text),

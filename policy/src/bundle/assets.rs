@@ -81,6 +81,9 @@ impl Assets {
                 (Some(network), Some(token)) => {
                     AssetRef::Contract(address::read_token(&source, network.family(), token)?)
                 }
+                (None, Some(c)) if address::is_of_later_edition(warnings.edition(), c.get_ref()) => {
+                    return Err(source.error(c, Problem::NeedsEditionThree { what: "a Tron asset" }));
+                }
                 (None, Some(c)) => AssetRef::Contract(address::read(&source, c, "contract", warnings)?),
             };
             let decimals = parse_decimals(&source, &row.decimals)?;

@@ -56,7 +56,8 @@ impl BatchContracts {
             let evm = |chain: &str| ExactNetwork::parse(chain).is_none().then(|| chain.to_owned());
             let chain = source.value(&row.chain, "chain for batches", "an EVM chain such as `eip155:1`", evm)?;
             if assets.find(&chain, &AssetRef::Native).is_none() {
-                return Err(source.error(&row.chain, Problem::NoNativeCoin { chain }));
+                let known = "write a chain ID such as `eip155:1`, and list that chain's coin in assets.toml";
+                return Err(source.error(&row.chain, Problem::UnknownName { what: "chain", name: chain, known }));
             }
             let address = address::read(source, &row.address, "contract", warnings)?;
             if contracts.insert((chain, address), kind).is_some() {

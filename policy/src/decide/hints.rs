@@ -1,9 +1,10 @@
 //! Says what the wallet or the bundle may lack, for a request that was denied.
 
 use super::Denial;
-use crate::bundle::{BatchReading, Bundle, PathRole};
-use crate::transfers::{Flow, Transfers};
-use tally_domain::facts::{CANCEL_NONCE, CLOSE_ACCOUNT, Facts, Payee};
+use crate::bundle::{BatchReading, Bundle, KeyPaths, PathRole};
+use crate::transfers::{Flow, Transfer, Transfers};
+use tally_domain::DerivationPath;
+use tally_domain::facts::{CANCEL_NONCE, CLOSE_ACCOUNT, Facts, Payee, SpendFacts, SpendTerms};
 
 /// The maximum number of hints in a denial. They go into the error's metadata, which gRPC limits to 8 KiB.
 const HINTS_MAX: usize = 3;
@@ -26,18 +27,37 @@ pub(super) fn hints(bundle: &Bundle, key: &str, facts: &Facts, denial: &Denial) 
     let paths = bundle.wallets.get(key);
     // The built-in check of an unscanned address gives the same explanation itself.
     let own_payouts = transfers.list.iter().filter(|one| one.flow == Flow::Payout && one.payee != Payee::Unscanned);
-    let explain = |path| match paths.role(path) {
-        PathRole::Treasury => Some(format!(
-            "the payment to this key's treasury address {path} is an ordinary payment, because it does not come from a \
-             deposit path in wallets.toml"
-        )),
-        PathRole::Undeclared => Some(paths.why_undeclared(path)),
-        PathRole::Deposit => None,
-    };
-    let about_paths = own_payouts.filter(|one| one.method != CANCEL_NONCE).filter_map(|one| explain(one.to_path?));
+    let about_paths = own_payouts.filter(|one| one.method != CANCEL_NONCE).filter_map(|one| explain(paths, one));
+    // A Bitcoin wallet pays from deposits all the time, and its decoder finds unmarked outputs by itself.
+    let is_bitcoin = matches!(facts, Facts::Spend(SpendFacts { terms: SpendTerms::Bitcoin { .. }, .. }));
+    let about_sweep = transfers.list.iter().filter(|_| !is_bitcoin).find_map(|one| unnamed_treasury(paths, one));
     let closes = || transfers.list.iter().any(|one| one.flow == Flow::Consolidation && one.method == CLOSE_ACCOUNT);
     let about_closing = (denial.limit.is_some() && closes()).then(|| CLOSED_ACCOUNT.to_owned());
-    from_decoder.iter().cloned().chain(about_closing).chain(about_paths).take(HINTS_MAX).collect()
+    from_decoder.iter().cloned().chain(about_closing).chain(about_paths).chain(about_sweep).take(HINTS_MAX).collect()
+}
+
+/// Says why a payment to one of the key's own addresses is an ordinary payment.
+fn explain(paths: &KeyPaths, one: &Transfer<'_>) -> Option<String> {
+    let to = one.to_path?;
+    match (paths.role(to), DerivationPath::parse(&one.from_path)) {
+        (PathRole::Treasury, Ok(from)) if paths.is_beyond_deposits(&from) => Some(paths.why_undeclared(&from)),
+        (PathRole::Treasury, _) => Some(format!(
+            "the payment to this key's treasury address {to} is an ordinary payment, because it does not come from a \
+             deposit path in wallets.toml"
+        )),
+        (PathRole::Undeclared, _) => Some(paths.why_undeclared(to)),
+        (PathRole::Deposit, _) => None,
+    }
+}
+
+/// A payment from a deposit address to an unknown one is usually a sweep whose request lacks the receiving path.
+fn unnamed_treasury(paths: &KeyPaths, one: &Transfer<'_>) -> Option<String> {
+    let from = DerivationPath::parse(&one.from_path).ok().filter(|from| paths.role(from) == PathRole::Deposit)?;
+    (one.to_path.is_none() && paths.has_treasury()).then(|| {
+        format!(
+            "if this is a sweep of the deposit address {from}, name the treasury's path as a receiving path (--to-path)"
+        )
+    })
 }
 
 /// Prefixes the cause of an opaque transaction with the names of its instructions, which a rule for it would list.

@@ -317,6 +317,24 @@ fn a_denial_says_why_an_own_address_is_an_ordinary_payee() {
 }
 
 #[test]
+fn a_denied_sweep_says_what_its_request_or_the_range_lacks() {
+    let bundle = bundle(&exchange_with(&[("policy.cedar", ""), ("limits.toml", "")]));
+    let hints = |facts| denied(decision(&bundle, "hot", &facts)).hints.join("; ");
+    assert!(hints(ether("m/0/7", "")).contains("sweep of the deposit address m/0/7"));
+    assert!(hints(ether("m/0/2000001", "m")).contains("raise `max_index`"));
+    assert_eq!(hints(ether("m", "")), "");
+}
+
+#[test]
+fn a_limit_per_payee_names_the_payee_who_exceeds_it() {
+    let per_payee = limit("each", "asset = 'ETH'\nmax = '0.000000000000000009'\nby = ['to']");
+    let bundle = bundle(&exchange_with(&[("policy.cedar", ANY_MOVEMENT), ("limits.toml", &per_payee)]));
+    let other = format!("0x{}", "12".repeat(20));
+    let payments = [VENDOR, &other, &other].map(|to| wei(5, to, paths("m", "")));
+    assert_eq!(denied(decision(&bundle, "hot", &evm(payments.into()))).payment, Some(format!("to {other}")));
+}
+
+#[test]
 fn under_edition_two_every_output_to_the_key_is_change() {
     let rule = "@id(\"sign\") permit (principal, action == Action::\"sign\", resource);";
     let bundle = bundle(&second_edition_with(&[("policy.cedar", rule)]));

@@ -193,13 +193,12 @@ impl<H: LeaderHost> Attempts<'_, H> {
             AttemptError::Completed(bytes) => recover::adopt(host, permit.subject(), bytes).await.map(State::Done),
             AttemptError::CheckEarlierAttempts => Ok(State::Recover),
             AttemptError::VotersUnreachable(refusal) => Err(refusal),
-            AttemptError::BudgetExhausted(exhausted) => Err(buckets::exhausted_refusal(
-                host.buckets(),
-                &permit.claimant(),
-                permit.charges(),
-                exhausted,
-                host.now(),
-            )?),
+            AttemptError::BudgetExhausted(exhausted) => {
+                let payments = permit.payments_in_bucket(&host.bundle(), exhausted.bucket);
+                let (claimant, charges) = (permit.claimant(), permit.charges());
+                let refusal = buckets::exhausted_refusal(host.buckets(), &claimant, charges, exhausted, host.now())?;
+                Err(payments.into_iter().fold(refusal, |refusal, payments| refusal.with("payment", payments)))
+            }
             AttemptError::ReservationConflict => {
                 self.last_failure = Some(Reason::Contention.into());
                 Ok(State::Recover)

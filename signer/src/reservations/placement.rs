@@ -30,6 +30,8 @@ const GIVE_WAY_MAX: u8 = 5;
 pub struct BudgetExhausted {
     /// The limit.
     pub limit: LimitId,
+    /// The bucket.
+    pub bucket: BucketId,
 }
 
 /// One request's search for free budget in all its limit buckets.
@@ -140,7 +142,7 @@ impl BudgetSearch {
         let mut reservations = Vec::new();
         for charge in &self.charges {
             let hints = self.reported(charge.bucket);
-            let exhausted = BudgetExhausted { limit: charge.limit.clone() };
+            let exhausted = BudgetExhausted { limit: charge.limit.clone(), bucket: charge.bucket };
             let preferred_partition = if self.has_collided { None } else { self.partition.range(charge.max) };
             let view = view_bucket(&BucketSearch { charge, preferred_partition, reported_ranges: hints }, rng)?;
             let reservation = match ranges_in(charge, &view, preferred_partition, rng) {
@@ -154,7 +156,7 @@ impl BudgetSearch {
         }
         let Some(last) = self.charges.last() else { return Ok(Ok(None)) };
         // A request that is charged to more buckets than a vote can carry cannot reserve budget at all.
-        let exhausted = |_: BadReservation| BudgetExhausted { limit: last.limit.clone() };
+        let exhausted = |_: BadReservation| BudgetExhausted { limit: last.limit.clone(), bucket: last.bucket };
         Ok(Reservations::new(now, reservations).map(Some).map_err(exhausted))
     }
 }
