@@ -81,17 +81,16 @@ impl Evaluator<'_> {
             Some(ExactNetwork::Tron) => Some((FEE_CAP_SUN, "sun")),
             _ => None,
         };
-        let decision = self.before_expiry(opaque.expiry, || self.opaque(opaque));
-        // A denial says that the transaction is opaque, which a lower fee would not change.
-        let applies = self.bundle.edition() >= Edition::Three && !matches!(decision, Decision::Deny(_));
-        if let Some((default, unit)) = default.filter(|_| applies) {
+        let checked = default.filter(|_| self.bundle.edition() >= Edition::Three).map_or(Ok(()), |(default, unit)| {
             let cap = self.bundle.networks.get(self.key).and_then(|settings| settings.max_fee);
             let fee = opaque.fee_max.to_u128().and_then(|fee| u64::try_from(fee).ok()).unwrap_or(u64::MAX);
-            if let Err(denied) = check_cap("fee", fee, cap.unwrap_or(default), unit, "max_fee") {
-                return Decision::Deny(*denied);
-            }
-        }
-        decision
+            check_cap("fee", fee, cap.unwrap_or(default), unit, "max_fee")
+        });
+        self.before_expiry(opaque.expiry, || match (self.opaque(opaque), checked) {
+            // A denial by the rules says that the transaction is opaque, which a lower fee would not change.
+            (decision @ Decision::Deny(_), _) | (decision, Ok(())) => decision,
+            (_, Err(too_high)) => Decision::Deny(*too_high),
+        })
     }
 
     /// Decides a transaction unless it has expired, or would expire while it waits for approvers.
