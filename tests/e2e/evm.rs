@@ -193,7 +193,8 @@ async fn check_refusals(client: &Client) {
     }
     // The error tells the user what to send instead.
     let refused = sign(client, tx(vec![4, 0xc0])).await.unwrap_err();
-    assert!(refused.refused().unwrap().metadata["detail"].contains("EIP-1559"), "{refused:?}");
+    let detail = &refused.refused().unwrap().metadata["detail"];
+    assert!(detail.contains("EIP-7702") && detail.contains("use Disperse"), "{refused:?}");
     let refused = sign(client, typed_data("hot", "eip155:1", &narrow)).await.unwrap_err();
     assert!(refused.refused().unwrap().metadata["detail"].contains("`uint`"), "{refused:?}");
 }

@@ -46,9 +46,9 @@ pub use self::bitcoin::{BitcoinNetwork, taproot_address};
 pub use address::{BadAddress, evm_address, parse_evm_address, parse_evm_address_on};
 pub use error::ChainError;
 pub use evm::{
-    AccessListItem, BadTransactionRequest, EVM_TRANSACTION_MAX_BYTES, Eip1559, EvmFees, EvmFields, SignedEvmTransaction,
-    TransactionRequest, UnsupportedType, eip1559_unsigned, erc20_transfer_input, evm_transaction_hash, evm_unsigned,
-    signed_transaction,
+    AccessListItem, BadTransactionRequest, EVM_TRANSACTION_MAX_BYTES, Eip1559, EvmFees, EvmFields,
+    SignedEvmTransaction, TransactionRequest, UnsupportedType, eip1559_unsigned, erc20_transfer_input,
+    evm_transaction_hash, evm_unsigned, signed_transaction,
 };
 pub use hsm::{decode_hsm, decode_hsm_as};
 pub use jobs::{Job, Jobs, ToSign};

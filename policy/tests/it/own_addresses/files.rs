@@ -54,7 +54,7 @@ fn mistakes_in_the_new_files_are_refused() {
         ("wallets.toml", "\"btc\"", "\"BTC\"", "btc"),
         ("wallets.toml", "max_index =", "max_deposit =", "unknown field `max_deposit`"),
         ("contracts.toml", "\"disperse\"", "\"Disperse\"", "disperse, multisend, safe"),
-        ("contracts.toml", "eip155:1", "eip155:2", "native coin"),
+        ("contracts.toml", "eip155:1", "eip155:2", "list that chain's coin in assets.toml"),
         ("contracts.toml", "[[batch]]", twice.as_str(), "appears twice"),
         ("limits.toml", "action = \"fee\"\nasset = \"ETH\"", "action = \"fee\"\nasset = \"USDC\"", "chain's own coin"),
         ("limits.toml", "action = \"fee\"", "action = \"fee\"\nby = [\"to\"]", "a fee has no payee"),
