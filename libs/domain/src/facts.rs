@@ -212,8 +212,8 @@ pub struct OpaqueFacts {
     pub call: Option<UndecodedCall>,
     /// From edition 3: the payments of the call, if the bundle lists its contracts for batches.
     pub batch: Option<Box<Batch>>,
-    /// From edition 3: the name of each Solana instruction in order, such as `Stake.Deactivate`, or the Tron contract
-    /// type. Empty on other chains.
+    /// The name of each Solana instruction in order, such as `Stake.Deactivate`, or the Tron contract type. Empty on
+    /// other chains. Rules and approvers see them from edition 3.
     pub instructions: Vec<String>,
     /// The most that the key pays in fees, in the chain's native smallest unit. Only edition 3 uses it.
     pub fee_max: Amount,
