@@ -52,7 +52,7 @@ pub(crate) struct Transfer<'a> {
 }
 
 impl Transfer<'_> {
-    /// Whether the movement takes an amount that the transaction does not state away from the treasury's control.
+    /// Whether this closes a token account to a payee or a deposit address. Its balance is not in the transaction.
     pub(crate) fn moves_unknown_amount(&self) -> bool {
         self.method == CLOSE_ACCOUNT && matches!(self.flow, Flow::Payout | Flow::Funding)
     }

@@ -1,6 +1,6 @@
 //! `networks.toml`: binds a key to one blockchain network, and sets its fee caps and trusted third-party accounts
-//! there. A key that the file does not name signs for the main networks of Bitcoin and Solana, and for any EVM chain,
-//! whose transactions name their chain.
+//! there. A key that the file does not name signs for the main networks of Bitcoin, Solana and Tron, and for any EVM
+//! chain, whose transactions name their chain.
 
 use super::address::solana_address;
 use super::assets::Assets;

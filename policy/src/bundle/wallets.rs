@@ -22,7 +22,7 @@ const PATTERNS_MAX: usize = 64;
 
 const PATTERN_FORM: &str = "a path such as `m` or `m/2/0`, or a range such as `m/0/*`, without hardened steps";
 
-/// What one of a key's addresses is for.
+/// The purpose of one of a key's addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PathRole {
     /// It holds the operator's own funds.

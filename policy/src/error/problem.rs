@@ -187,7 +187,7 @@ pub enum Problem {
     Uncovered {
         /// The permit.
         rule: String,
-        /// What is not covered.
+        /// The limit or treasury path that the permit lacks.
         gap: Box<super::CoverageGap>,
     },
     /// A value that is allowed but probably not intended.

@@ -44,7 +44,8 @@ pub struct IntentBody {
     /// An IntentKind, which says how nodes decode `content`.
     #[prost(uint32, tag = "7")]
     pub kind: u32,
-    /// The CAIP-2 chain ID, such as "eip155:1". Set for transactions, typed data, and all Bitcoin and Solana content.
+    /// The CAIP-2 chain ID, such as "eip155:1". Set for transactions, typed data, and all Bitcoin, Solana and Tron
+    /// content.
     #[prost(string, tag = "8")]
     pub chain: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "9")]
@@ -67,7 +68,8 @@ pub struct IntentBody {
     #[prost(string, tag = "15")]
     pub cluster: ::prost::alloc::string::String,
     /// The SHA-256 of a bank payment file or PSBT that was uploaded to ContentService. `content_size` is its length, at
-    /// most 16 MiB. The two fields replace `content`. Requires edition 2 or later.
+    /// most 16 MiB. The two fields replace `content`. Requires edition 2 or later. From edition 3, the content may also be
+    /// an EVM transaction, typed data, or that of the exact action `sign_transaction`.
     #[prost(bytes = "vec", tag = "16")]
     pub content_sha256: ::prost::alloc::vec::Vec<u8>,
     #[prost(uint64, tag = "17")]
@@ -1352,14 +1354,16 @@ pub struct SignResponse {
     /// ECDSA over secp256k1. Empty for a transaction, whose signature is in `signed_payload`.
     #[prost(bytes = "vec", tag = "8")]
     pub ethereum_signature: ::prost::alloc::vec::Vec<u8>,
-    /// All signatures in request order, for a list of digests or for a Bitcoin or Solana transaction. Otherwise empty.
+    /// All signatures in request order, for a list of digests or for a Bitcoin, Solana or Tron transaction. Otherwise
+    /// empty.
     #[prost(message, repeated, tag = "9")]
     pub signatures: ::prost::alloc::vec::Vec<ListedSignature>,
     /// The format of `signed_payload` for Bitcoin and Solana. "psbt" is the binary PSBT in its original version, with the
     /// new signatures added, and not finalised. "bitcoin-message" is the BIP-322 witness, whose text form is "smp"
     /// followed by its Base64. "solana-transaction" is the transaction, with zeros for signatures that others have yet to
     /// add. "solana-message" is the byte 1, the signature and the off-chain message. "bip137" has no payload: the client
-    /// puts the header byte for its address type before the signature.
+    /// puts the header byte for its address type before the signature. For Tron, "tron-transaction" is the signed
+    /// protobuf `Transaction`.
     ///
     /// Lists and streams of requests omit `signed_payload` and `final_transaction`. Call GetRequest to get them.
     #[prost(string, tag = "10")]
@@ -5676,7 +5680,7 @@ pub struct DeriveKeyResponse {
     /// The EIP-55 address. Set for secp256k1 keys only.
     #[prost(string, tag = "2")]
     pub evm_address: ::prost::alloc::string::String,
-    /// The addresses of a transaction key on its Bitcoin or Solana network. The usual address type comes first.
+    /// The addresses of a transaction key on its Bitcoin, Solana or Tron network. The usual address type comes first.
     #[prost(message, repeated, tag = "3")]
     pub addresses: ::prost::alloc::vec::Vec<ChainAddress>,
 }

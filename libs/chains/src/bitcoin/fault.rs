@@ -65,7 +65,7 @@ pub enum PsbtFault {
     /// Something that only edition 3 signs.
     #[error("{what} needs a policy bundle with `edition = 3`")]
     NeedsEditionThree {
-        /// What it is.
+        /// The feature that the transaction uses.
         what: &'static str,
         /// The reason with which nodes of release 0.2.0 refuse it.
         reason: Reason,

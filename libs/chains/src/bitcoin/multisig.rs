@@ -21,7 +21,7 @@ pub(super) struct InputWallet<'c, 'a> {
     agreement: Option<Agreement>,
 }
 
-/// What all inputs have in common with the first.
+/// How far the multisig scripts of all inputs agree with that of the first.
 #[derive(Clone, Copy)]
 enum Agreement {
     /// They are not all of one wallet.

@@ -65,7 +65,7 @@ pub(super) struct TokenTransfer {
     pub(super) by: Key,
     pub(super) source: Key,
     pub(super) destination: Key,
-    /// What leaves the source.
+    /// The units taken from the source account, including any transfer fee.
     pub(super) amount: u64,
     /// The mint and its decimals. A plain `Transfer` states neither.
     pub(super) checked: Option<(Key, u8)>,

@@ -10,7 +10,7 @@ use super::message::{Instruction, Key, Message};
 use super::names::{self, Named, STAKE_AUTHORITIES, TOKEN_AUTHORITIES, UNKNOWN, VOTE_AUTHORITIES, nth};
 use super::owners::OwnAddresses;
 
-/// What rules and approvers are told about an instruction.
+/// An instruction's name for rules, and its description for approvers.
 pub(super) struct Effect {
     /// `Program.Instruction` with any variant, or the address of an unknown program.
     pub(super) name: String,

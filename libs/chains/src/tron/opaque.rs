@@ -14,7 +14,7 @@ const APPROVE_SELECTOR: [u8; 4] = [0x09, 0x5e, 0xa7, 0xb3];
 const FUNCTIONS: [([u8; 4], &str); 3] =
     [(TRANSFER_SELECTOR, "transfer"), (APPROVE_SELECTOR, "approve"), ([0x23, 0xb8, 0x72, 0xdd], "transferFrom")];
 
-/// What rules and approvers learn about an opaque contract.
+/// The facts about an opaque contract that rules and approvers see.
 pub(super) struct Opaque {
     /// The type or function, followed by one name for each field that adds to its effect.
     pub(super) names: Vec<String>,

@@ -807,7 +807,8 @@ pub struct IntentBody {
     #[prost(string, tag = "15")]
     pub cluster: ::prost::alloc::string::String,
     /// The SHA-256 of a bank payment file or PSBT that was uploaded to ContentService. `content_size` is its length, at
-    /// most 16 MiB. The two fields replace `content`. Requires edition 2 or later.
+    /// most 16 MiB. The two fields replace `content`. Requires edition 2 or later. From edition 3, the content may also be
+    /// an EVM transaction, typed data, or that of the exact action `sign_transaction`.
     #[prost(bytes = "vec", tag = "16")]
     pub content_sha256: ::prost::alloc::vec::Vec<u8>,
     /// The length of the detached content in bytes, or 0 if the content is in `content`.
