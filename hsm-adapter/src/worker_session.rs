@@ -196,7 +196,13 @@ impl WorkerSession {
     /// Returns the handle of a key, if the HSM has it. Fails if the key's attributes are wrong. The caller must hold
     /// the exclusive object lock.
     pub fn find(&self, key: Key) -> Result<Option<ObjectHandle>, Fault> {
-        keys::find(self.session()?, key, self.rules())
+        let login_mark = self.shared.token.login_mark();
+        let found = keys::find(self.session()?, key, self.rules())?;
+        // A logged-out session finds no objects and reports no error, and another worker may have logged in since.
+        if found.is_none() && !(self.is_logged_in()? && self.shared.token.has_same_login(login_mark)) {
+            return Err(Fault::session_lost("C_FindObjects", "CKR_USER_NOT_LOGGED_IN"));
+        }
+        Ok(found)
     }
 
     /// Returns the public identity key, after checking that it verifies a signature by the private key.
@@ -370,30 +376,25 @@ impl WorkerSession {
     /// Rejects an HSM without the identity key. It no longer belongs to this node, and a key created on it would be
     /// lost.
     fn require_identity_key(&self, key: Key) -> Result<(), Fault> {
-        self.require_login()?;
         if key != Key::Identity && self.find(Key::Identity)?.is_none() {
             return Err(empty_hsm_fault());
         }
         Ok(())
     }
 
-    /// Determines why a key was not found: it does not exist, the login is lost, or the HSM is empty. The caller must
-    /// hold the exclusive object lock.
+    /// Determines why a key was not found: it does not exist, or the HSM is empty. The caller must hold the exclusive
+    /// object lock.
     fn missing_key_fault(&self, key: Key) -> Fault {
-        let identity = self.require_login().and_then(|()| self.find(Key::Identity));
-        match identity {
+        match self.find(Key::Identity) {
             Err(e) => e,
+            Ok(Some(_)) if key == Key::Identity => Fault::session_lost("C_FindObjects", "two different results"),
             Ok(None) if key != Key::Identity || self.shared.identity.get().is_some() => empty_hsm_fault(),
             Ok(_) => HsmError::KeyNotFound { detail: key.name() }.into(),
         }
     }
 
-    /// Refuses a logged-out session: it finds no objects and reports no error.
-    fn require_login(&self) -> Result<(), Fault> {
-        match self.session()?.get_session_info()?.session_state() {
-            SessionState::RwUser => Ok(()),
-            _ => Err(Fault::session_lost("C_FindObjects", "CKR_USER_NOT_LOGGED_IN")),
-        }
+    fn is_logged_in(&self) -> Result<bool, Fault> {
+        Ok(self.session()?.get_session_info()?.session_state() == SessionState::RwUser)
     }
 }
 

@@ -44,6 +44,8 @@ pub struct Pkcs11Token {
     slot: Mutex<Slot>,
     login_state: Mutex<LoginState>,
     login_state_returned: Condvar,
+    /// Incremented before and after each renewal of the login, so it is odd during one.
+    login_changes: AtomicU64,
     handles: Mutex<Handles>,
 }
 
@@ -72,6 +74,10 @@ struct LoginStateGuard {
     token: &'static Pkcs11Token,
     login_state: LoginState,
 }
+
+/// A point in time, for [`Pkcs11Token::has_same_login`].
+#[derive(Clone, Copy)]
+pub struct LoginMark(u64);
 
 /// One use of the login; dropping the last one logs out.
 pub struct LoginGuard(&'static Pkcs11Token);
@@ -146,6 +152,7 @@ impl Pkcs11Token {
             slot: Mutex::new(slot),
             login_state: Mutex::new(LoginState::LoggedOut),
             login_state_returned: Condvar::new(),
+            login_changes: AtomicU64::new(0),
             handles: Mutex::default(),
         }
     }
@@ -203,16 +210,33 @@ impl Pkcs11Token {
         let state = session.get(self.module).map(|s| s.get_session_info().map(|i| i.session_state()));
         let outcome = match state {
             Some(Ok(SessionState::RwUser)) => return Ok(()),
-            Some(Ok(_)) => try_pin(self.module, &session.session, pin),
+            Some(Ok(_)) => self.log_in_again(&session.session, pin),
             Some(Err(_)) | None => {
                 let new_session = self.open_session()?;
-                let outcome = try_pin(self.module, &new_session.session, pin);
+                let outcome = self.log_in_again(&new_session.session, pin);
                 std::mem::replace(session, new_session).close(self.module);
                 outcome
             }
         };
         self.hints.note_new_login();
         outcome.inspect_err(|e| remember_pin_refusal(&mut guard.login_state, ref_count, e))
+    }
+
+    fn log_in_again(&self, session: &Session, pin: &SecretBytes) -> Result<(), Fault> {
+        self.login_changes.fetch_add(1, Ordering::SeqCst);
+        let outcome = try_pin(self.module, session, pin);
+        self.login_changes.fetch_add(1, Ordering::SeqCst);
+        outcome
+    }
+
+    pub fn login_mark(&self) -> LoginMark {
+        LoginMark(self.login_changes.load(Ordering::SeqCst))
+    }
+
+    /// Whether no renewal of the login has been running at any time since `mark`. A session that is logged in now has
+    /// then been logged in all that time.
+    pub fn has_same_login(&self, mark: LoginMark) -> bool {
+        mark.0.is_multiple_of(2) && self.login_changes.load(Ordering::SeqCst) == mark.0
     }
 
     /// A new session of this process's login.
