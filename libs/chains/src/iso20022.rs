@@ -48,6 +48,7 @@ mod terms;
 mod value;
 mod xml;
 
+pub use encoding::read as read_text;
 pub use fault::{BadPayment, Fault};
 pub use pain001::TRANSFERS_MAX;
 pub use xml::{DEPTH_MAX, ELEMENTS_MAX, FILE_MAX_BYTES};

@@ -60,8 +60,11 @@ impl SingleByte {
     }
 }
 
-/// Reads the text of a file.
-pub(super) fn read(content: &[u8]) -> Result<Cow<'_, str>, BadPayment> {
+/// Reads the text of an ISO 20022 file, in the encoding that it declares.
+///
+/// # Errors
+/// [`BadPayment`] if the encoding is unknown, or the bytes do not match it.
+pub fn read(content: &[u8]) -> Result<Cow<'_, str>, BadPayment> {
     let has_bom =
         content.starts_with(&[0xff, 0xfe]) || content.starts_with(&[0xfe, 0xff]) || content.starts_with(&[0, 0]);
     let declared = declared(text::strip_bom(content)).filter(|_| !has_bom);
