@@ -122,7 +122,8 @@ pub struct Bundle {
     pub(crate) lists: Lists,
     /// The names that the lists give their payees.
     pub(crate) payee_names: lists::PayeeNames,
-    pub(crate) assets: Assets,
+    /// The contents of `assets.toml`.
+    pub assets: Assets,
     pub(crate) contracts: Contracts,
     pub(crate) networks: Networks,
     pub(crate) wallets: Wallets,

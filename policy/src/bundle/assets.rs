@@ -13,11 +13,13 @@ use toml::Spanned;
 
 /// An asset as rules know it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Asset {
-    pub(crate) symbol: String,
-    pub(crate) decimals: u8,
+pub struct Asset {
+    /// Its name, such as `USDC`.
+    pub symbol: String,
+    /// The number of decimal places of one whole unit.
+    pub decimals: u8,
     /// Whether the asset is an NFT collection (ERC-721, ERC-1155), counted in whole items.
-    pub(crate) is_nft: bool,
+    pub is_nft: bool,
 }
 
 /// An amount of an asset, as the bundle counts it.
@@ -31,7 +33,7 @@ pub(crate) struct AssetAmount<'a> {
 
 /// Assets by chain and on-chain identifier.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Assets(BTreeMap<(String, AssetRef), Asset>);
+pub struct Assets(pub BTreeMap<(String, AssetRef), Asset>);
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
