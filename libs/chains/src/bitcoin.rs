@@ -30,7 +30,8 @@ pub use account::{Account, AddressType, address, output_address};
 pub use assemble::replacing;
 pub use fault::{BadPsbt, PsbtFault, PsbtPart};
 pub use ownership::ForeignCoin;
-pub use psbt::PSBT_MAX_BYTES;
+pub use prevout::{Prevout, read as prevouts};
+pub use psbt::{PSBT_MAX_BYTES, Psbt};
 
 pub(crate) use keys::child;
 pub(crate) use proof::verify_taproot;
@@ -104,7 +105,7 @@ pub fn taproot_address(output_key: &[u8], network: BitcoinNetwork) -> Result<Str
 }
 
 /// The network as the `bitcoin` crate names it.
-fn library_network(network: impl Into<ExactNetwork>) -> bitcoin::Network {
+pub fn library_network(network: impl Into<ExactNetwork>) -> bitcoin::Network {
     match network.into() {
         ExactNetwork::BitcoinTestnet => bitcoin::Network::Testnet,
         ExactNetwork::BitcoinTestnet4 => bitcoin::Network::Testnet4,

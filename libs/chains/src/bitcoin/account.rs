@@ -53,7 +53,7 @@ impl AddressType {
     }
 
     /// Returns the output script that pays `key`. For Taproot, `key` is the internal key, with no script tree (BIP-86).
-    pub(super) fn script(self, key: &PublicKey) -> ScriptBuf {
+    pub fn script(self, key: &PublicKey) -> ScriptBuf {
         self.script_with(key, None)
     }
 

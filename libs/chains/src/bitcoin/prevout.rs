@@ -13,15 +13,17 @@ use bitcoin::{Amount, OutPoint, Script, ScriptBuf, Transaction, TxOut};
 use tally_domain::{Edition, Reason};
 
 /// The output that an input spends.
-pub(super) struct Prevout {
-    pub(super) output: TxOut,
+pub struct Prevout {
+    /// Its amount and script.
+    pub output: TxOut,
     /// The version of the previous transaction, if the PSBT includes it. Without that transaction, the amount is only
     /// the PSBT's claim.
     pub(super) parent_version: Option<Version>,
 }
 
 impl Prevout {
-    pub(super) fn is_anchor(&self) -> bool {
+    /// Whether it is a pay-to-anchor output, which anyone can spend.
+    pub fn is_anchor(&self) -> bool {
         is_anchor(&self.output.script_pubkey)
     }
 
@@ -45,7 +47,10 @@ pub(super) fn spends_anchor(map: &Map<'_>, outpoint: OutPoint) -> bool {
 }
 
 /// The outputs that all inputs spend, in order.
-pub(super) fn read(edition: Edition, psbt: &Psbt<'_>) -> Result<Vec<Prevout>, BadPsbt> {
+///
+/// # Errors
+/// [`BadPsbt`].
+pub fn read(edition: Edition, psbt: &Psbt<'_>) -> Result<Vec<Prevout>, BadPsbt> {
     let inputs = psbt.inputs.iter().zip(&psbt.tx.input).enumerate();
     inputs
         .map(|(index, (map, spends))| {

@@ -29,15 +29,20 @@ const INPUTS_MAX: usize = WEIGHT_MAX as usize / 164;
 const OUTPUTS_MAX: usize = WEIGHT_MAX as usize / 36;
 
 /// A PSBT with well-formed fields and one map per input and output.
-pub(super) struct Psbt<'a> {
+pub struct Psbt<'a> {
     pub(super) global: Map<'a>,
     pub(super) inputs: Vec<Map<'a>>,
     pub(super) outputs: Vec<Map<'a>>,
-    pub(super) tx: Transaction,
+    /// The unsigned transaction.
+    pub tx: Transaction,
 }
 
 impl<'a> Psbt<'a> {
-    pub(super) fn read(edition: Edition, content: &'a [u8]) -> Result<Self, BadPsbt> {
+    /// Parses a PSBT under the rules of an edition.
+    ///
+    /// # Errors
+    /// [`BadPsbt`].
+    pub fn read(edition: Edition, content: &'a [u8]) -> Result<Self, BadPsbt> {
         if content.len() > PSBT_MAX_BYTES {
             return Err(PsbtFault::TooLarge.into());
         }
