@@ -233,4 +233,4 @@ class OnAnvil(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    cluster.main(RULES, LIMITS, contracts=CONTRACTS)
+    cluster.main(RULES, LIMITS, files={"contracts.toml": CONTRACTS})

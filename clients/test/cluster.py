@@ -8,11 +8,12 @@ import json
 import os
 import re
 import shlex
+import signal
 import subprocess
 import sys
 import time
 import unittest
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from types import ModuleType
@@ -44,23 +45,29 @@ def code_blocks(page: str, language: str) -> list[str]:
 
 
 class Cluster:
-    """Three nodes with the development policy, followed by `rules`, `limits` and `contracts`.
+    """Three nodes with the development policy, followed by `rules` and `limits`.
+
+    `files` maps the names of other policy files, such as "assets.toml", to the text that is appended to them.
 
     node-1 is connected to `processor`. The route `pay` sends it the cards of the token domain `cards`.
     """
 
-    def __init__(self, programs: Path, folder: Path, rules: str = "", limits: str = "", contracts: str = "") -> None:
+    def __init__(
+        self, programs: Path, folder: Path, rules: str = "", limits: str = "", files: Mapping[str, str] | None = None
+    ) -> None:
         self.programs, self.folder = Path(programs).resolve(), Path(folder).resolve()
         self.directory = self.folder / "cluster"
         self.profile, self.bundle = self.directory / "client/profile.toml", self.directory / "policy.bundle"
         self.environment = os.environ | {"TALLY_PROFILE": str(self.profile), "TALLY_TEST_TIMINGS": "1"}
         self._stack = ExitStack()
+        self._restarted: dict[str, subprocess.Popen[bytes]] = {}
         self.directory.mkdir(parents=True)
         self.tally("dev init --base-port 0 --witnesses 0 --dir .")
         self.processor = self._stack.enter_context(Processor(self.directory))
         self._append("policy/policy.cedar", rules)
         self._append("policy/limits.toml", limits)
-        self._append("policy/contracts.toml", contracts)
+        for name, text in (files or {}).items():
+            self._append(f"policy/{name}", text)
         # Several test files pay the same vendor.
         limits_file = self.directory / "policy/limits.toml"
         limits_file.write_text(limits_file.read_text().replace('"5_000"', '"500_000"', 1))
@@ -84,6 +91,42 @@ class Cluster:
 
     def __exit__(self, *_: object) -> None:
         self._stack.close()
+
+    def kill(self, node: str) -> None:
+        """Ends a node with SIGKILL."""
+        if started := self._restarted.pop(node, None):
+            started.kill()
+            started.wait()
+            return
+        pids = self.directory / "pids"
+        os.kill(int(dict(line.split() for line in pids.read_text().splitlines())[node]), signal.SIGKILL)
+        wait_for(f"the end of {node}", lambda: not pids.exists() or node not in pids.read_text())
+
+    def restart(self, node: str, **variables: str) -> subprocess.Popen[bytes]:
+        """Starts a node that is not running, with further environment variables. See also `wait_until_ready`."""
+        command = [self.programs / "tallyd", "--config", self.directory / node / "node.toml"]
+        with (self.directory / node / "tallyd.log").open("a") as log:
+            process = subprocess.Popen(command, stdout=log, stderr=log, env=self.environment | variables)
+        self._stack.enter_context(process)
+        self._stack.callback(process.kill)
+        self._restarted[node] = process
+        return process
+
+    def wait_until_ready(self) -> None:
+        """Waits until every node serves requests and reaches the others."""
+        self._wait_for_nodes("all nodes", _is_ready)
+
+    @contextmanager
+    def down(self, *nodes: str) -> Iterator[None]:
+        """Kills nodes, and restarts them after the block."""
+        for node in nodes:
+            self.kill(node)
+        try:
+            yield
+        finally:
+            for node in nodes:
+                self.restart(node)
+            self.wait_until_ready()
 
     def _append(self, name: str, text: str) -> None:
         with (self.directory / name).open("a") as file:
@@ -143,6 +186,12 @@ class Cluster:
         return list(dict.fromkeys(event["request"] for event in self.events(kind) if event.get("key") == key))
 
 
+def _is_ready(node: Any) -> bool:
+    if not node["up"] or node["recovering"] or node["learning"]:
+        return False
+    return all(peer["reachable"] and not peer["learning"] for peer in node["peers"])
+
+
 def _frozen_keys(node: Any) -> list[str]:
     return [freeze["key"] for freeze in node["freezes"]]
 
@@ -160,12 +209,14 @@ def long_run(case: type[unittest.TestCase]) -> type[unittest.TestCase]:
     return unittest.skipUnless(os.environ.get("TALLY_LONG_RUN"), "part of the long run `tools`")(case)
 
 
-def main(rules: str = "", limits: str = "", modules: Sequence[ModuleType] = (), contracts: str = "") -> None:
+def main(
+    rules: str = "", limits: str = "", modules: Sequence[ModuleType] = (), files: Mapping[str, str] | None = None
+) -> None:
     """Starts the shared cluster, and runs the tests of `modules`, or else those of the script."""
     programs, folder, *names = sys.argv[1:]
     loader, suite = unittest.TestLoader(), unittest.TestSuite()
     loader.testNamePatterns = [f"*{name}*" for name in names] or None
-    with Cluster(Path(programs), Path(folder), rules, limits, contracts) as cluster:
+    with Cluster(Path(programs), Path(folder), rules, limits, files) as cluster:
         _shared.append(cluster)
         for module in modules or [sys.modules["__main__"]]:
             suite.addTests(loader.loadTestsFromModule(module))

@@ -17,4 +17,4 @@ MODULES = (keys, jwts, agent_api, agent_guards, agent_openapi, agent_wallets, ex
 
 if __name__ == "__main__":
     rules, limits = ("\n".join(getattr(module, name, "") for module in MODULES) for name in ("RULES", "LIMITS"))
-    cluster.main(rules, limits, MODULES, batches.CONTRACTS)
+    cluster.main(rules, limits, MODULES, {"contracts.toml": batches.CONTRACTS})

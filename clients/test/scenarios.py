@@ -118,7 +118,9 @@ def main() -> None:
     parser.add_argument("--driver", action="append", required=True, metavar="NAME=COMMAND")
     parser.add_argument("--only", default="", metavar="TEXT", help="run the scenarios whose names contain TEXT")
     options = parser.parse_args()
-    with Cluster(options.programs, options.folder, fixtures.RULES, contracts=fixtures.CONTRACTS) as cluster:
+    with Cluster(
+        options.programs, options.folder, fixtures.RULES, files={"contracts.toml": fixtures.CONTRACTS}
+    ) as cluster:
         values = fixtures.create(cluster)
         drivers = [driver.split("=", 1) for driver in options.driver]
         failures = sum(run(cluster, values, name, shlex.split(command), options.only) for name, command in drivers)

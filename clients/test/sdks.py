@@ -122,7 +122,10 @@ def main() -> None:
         "Go": golang.install(FOLDER / "go", PACKAGES, REPOSITORY),
     }
     os.environ["PYTHONPATH"] = str(FOLDER / "python")
-    with Cluster(PROGRAMS, FOLDER, fixtures.RULES, contracts=fixtures.CONTRACTS) as cluster, anvil() as chain:
+    with (
+        Cluster(PROGRAMS, FOLDER, fixtures.RULES, files={"contracts.toml": fixtures.CONTRACTS}) as cluster,
+        anvil() as chain,
+    ):
         os.environ["TALLY_PROFILE"] = str(cluster.profile)
         values = fixtures.create(cluster)
         run_own_tests(cluster, values, chain)

@@ -130,6 +130,7 @@ mod rollback;
 mod rpc;
 mod s3;
 mod sdk_release;
+mod settlement;
 mod shares;
 mod signing;
 mod standby;
