@@ -13,8 +13,12 @@ pub use tally_cli_support::disk::Mode;
 pub const CLUSTER: &str = "dev";
 /// The client's tenant.
 pub const TENANT: &str = "acme";
-/// The one client.
+/// The client that signs and operates the cluster.
 pub const CLIENT: &str = "payouts-1";
+/// The client of `tally reconcile`. It reads the audit logs and may freeze keys, but cannot sign or unfreeze.
+pub const RECONCILER: &str = "reconciler";
+/// Its groups, as a TOML array.
+pub const RECONCILER_GROUPS: &str = r#"["reconcilers", "auditors"]"#;
 /// A payee in `lists/vendors.txt`: the second account of every local EVM node (Anvil, Hardhat).
 pub const VENDOR: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
 /// A second vendor on the list.
@@ -210,7 +214,8 @@ mod tests {
         };
         let nodes = [node(1, NodeRole::Signer), node(2, NodeRole::Signer), node(3, NodeRole::Witness)];
         let admins = [key(11), key(12), key(13)];
-        let roster = roster(&nodes, &key(9), &format!("{:064x}", 9), &admins);
+        let roster = roster(&nodes, &key(9), &format!("{:064x}", 9), &admins)
+            + &builder::client_entry(RECONCILER, TENANT, &key(8), &format!("{:064x}", 8), RECONCILER_GROUPS);
         let groups = groups(&[key(21), key(22), key(23)]);
         let files = [
             ("groups.toml", groups.as_str()),
@@ -279,9 +284,10 @@ mod tests {
             "operators-freeze",
             "operators-unfreeze",
             "operators-veto",
+            "reconcilers-freeze",
         ];
         assert_eq!(summary.permits, permits);
-        assert_eq!((summary.nodes, summary.clients, summary.lists["vendors"]), (3, 1, 5));
+        assert_eq!((summary.nodes, summary.clients, summary.lists["vendors"]), (3, 2, 5));
         assert!(VENDORS.contains(VENDOR) && VENDORS.contains(SECOND_VENDOR) && ASSETS.contains(USDC));
         assert!(ASSETS.contains(TRON_USDT) && CONTRACTS.contains(DISPERSE));
         let exchange = ["exchange-customer-day", "exchange-gas-day", "exchange-fees-day"];

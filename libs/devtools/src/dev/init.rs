@@ -104,7 +104,8 @@ impl Init {
         }
         let admins = create_keys(&dir.join("client/admins"), &files::ADMINS)?;
         let groups = files::groups(&public_keys(&create_keys(&dir.join("client/people"), &files::APPROVERS)?));
-        let roster = files::roster(&nodes, &intent_key, &client_spki, &public_keys(&admins));
+        let mut roster = files::roster(&nodes, &intent_key, &client_spki, &public_keys(&admins));
+        roster.push_str(&create_reconciler(&dir, &authority, &addresses)?);
         let risk = keyfile::create(&dir.join(files::RISK_KEY), Scheme::Ed25519)?.verifying_key();
         policy(&dir.join("policy"), &roster, &groups, &files::risk_providers(&risk.to_string()))?;
         files::write(&dir.join("policy/console.toml"), &console::configure(&dir, &consoles)?, Mode::Public)?;
@@ -159,6 +160,13 @@ pub(crate) fn create_client(
     let intent_key = keyfile::create(&dir.join("intent.key"), Scheme::Ed25519)?;
     files::write(&dir.join("profile.toml"), &files::profile(id, addresses), Mode::Public)?;
     Ok((intent_key.verifying_key().to_string(), spki_sha256))
+}
+
+/// Creates the files of the reconciler's client. Returns its entry for the roster.
+fn create_reconciler(dir: &Path, authority: &Authority, addresses: &[String]) -> anyhow::Result<String> {
+    let id = files::RECONCILER;
+    let (intent_key, spki) = create_client(&dir.join(id), id, authority, addresses)?;
+    Ok(format!("\n{}", builder::client_entry(id, files::TENANT, &intent_key, &spki, files::RECONCILER_GROUPS)))
 }
 
 /// Creates a TLS key in `STEM.key` and its certificate in `STEM.pem`. Returns the hash of the key.

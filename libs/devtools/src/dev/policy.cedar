@@ -210,3 +210,9 @@ when { ["key", "all"].contains(context.freeze.scope) };
 
 @id("operators-veto")
 permit (principal in Group::"operators", action == Action::"veto_policy", resource == Key::"*");
+
+// `tally reconcile` freezes a key that was used outside the cluster. It must never be able to unfreeze.
+
+@id("reconcilers-freeze")
+permit (principal in Group::"reconcilers", action == Action::"freeze", resource)
+when { context.freeze.scope == "key" };
