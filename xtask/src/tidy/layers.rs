@@ -10,7 +10,7 @@ use super::purity::PURE;
 use super::tree::{Member, short_name};
 
 /// Each crate, with the crates that it may depend on. ARCHITECTURE.md has the same table.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 43] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 47] = [
     ("formats", &[]),
     ("ports", &["domain"]),
     ("domain", &["formats"]),
@@ -84,7 +84,14 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 43] = [
         "cli-support",
         &["ceremony", "client", "domain", "policy", "chains", "audit", "auditor", "archive", "tokenization"],
     ),
-    ("agent", &["cli-support", "client", "domain", "chains", "tokenization"]),
+    ("chain-rpc", &["domain"]),
+    ("settlement", &["domain", "chains"]),
+    (
+        "reconciler",
+        &["cli-support", "client", "domain", "policy", "chains", "audit", "auditor", "settlement", "chain-rpc"],
+    ),
+    ("sender", &["cli-support", "client", "domain", "policy", "chains", "chain-rpc"]),
+    ("agent", &["cli-support", "client", "domain", "chains", "tokenization", "sender"]),
     ("card-import", &["cli-support", "client", "domain", "tokenization"]),
     (
         "devtools",
@@ -107,6 +114,8 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 43] = [
             "ports",
             "cli-support",
             "agent",
+            "reconciler",
+            "sender",
             "card-import",
             "ceremony",
             "devtools",
@@ -146,6 +155,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 43] = [
             "outbound",
             "key-file",
             "ceremony",
+            "settlement",
             "sim",
             "agent",
             "proto",

@@ -7,7 +7,8 @@ use super::lexer::Token;
 use super::tree::SourceFile;
 
 /// The crates without I/O, clock, system randomness or `unsafe`.
-pub const PURE: [&str; 16] = [
+pub const PURE: [&str; 17] = [
+    "settlement",
     "ceremony",
     "routes",
     "openpgp",

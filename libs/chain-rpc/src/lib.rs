@@ -1,0 +1,1 @@
+//! JSON-RPC calls to EVM nodes and Bitcoin Core.

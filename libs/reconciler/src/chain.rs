@@ -1,0 +1,91 @@
+//! The interface of a chain. A pass calls the methods in their order here.
+//!
+//! The logs are read after `read_heads`, so that they name every path that the cluster has used up to those heads.
+//! They are read again after `scan`, so that they contain every legitimate signature that the scan has seen.
+//!
+//! Each chain has its own thread and database connection. It must not keep a transaction open during a network call,
+//! because that would block the other chains.
+
+use crate::model::{Doubt, WatchedKey};
+use rusqlite::Connection;
+use tally_domain::balances::Balance;
+use tally_domain::{DerivationPath, KeyName, UnixMillis};
+use tally_policy::Bundle;
+
+/// What a chain reads in one pass. It writes its results with the functions of [`crate::state`].
+pub(crate) struct Pass<'a> {
+    pub(crate) db: &'a Connection,
+    /// The watched keys whose records the logs contain.
+    pub(crate) keys: &'a [WatchedKey],
+    /// The newest bundle that the logs have activated, for its assets.
+    pub(crate) bundle: &'a Bundle,
+}
+
+/// One chain, with its endpoints. An error makes the chain's result unknown for this pass, and loses nothing.
+pub(crate) trait Chain {
+    /// The chain's CAIP-2 name.
+    fn id(&self) -> &str;
+
+    /// Checks which chain each endpoint serves, and reads its head.
+    fn read_heads(&mut self) -> anyhow::Result<()>;
+
+    /// Rewinds after a reorganisation, and scans a bounded number of blocks towards the heads. Records sightings.
+    fn scan(&mut self, pass: &Pass<'_>) -> anyhow::Result<Scanned>;
+
+    /// Records the settlements and findings that the scanned blocks and the logs now justify. `has_all_logs` says
+    /// whether a key's logs are complete. Without them, a missing log entry justifies no finding.
+    fn settle(&mut self, pass: &Pass<'_>, has_all_logs: &dyn Fn(&KeyName) -> bool) -> anyhow::Result<()>;
+
+    /// The totals for each key and asset. `each` receives every address and asset with a balance above zero.
+    ///
+    /// This may be slow, so it is called on a second instance in another thread, after `read_heads` only.
+    fn balances(&mut self, pass: &Pass<'_>, each: &mut dyn FnMut(AddressBalance)) -> anyhow::Result<Vec<Balance>>;
+
+    /// What has been scanned. It makes no call, so it also works after an error.
+    fn coverage(&self, pass: &Pass<'_>) -> anyhow::Result<Coverage>;
+}
+
+/// Whether a scan has reached the heads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scanned {
+    All,
+    Part { blocks_left: u64 },
+}
+
+/// The balance of one asset on one address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct AddressBalance {
+    pub(crate) key: KeyName,
+    pub(crate) path: DerivationPath,
+    pub(crate) address: String,
+    pub(crate) asset: String,
+    /// In whole units.
+    pub(crate) amount: String,
+}
+
+/// The addresses and blocks that a chain's results cover.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Coverage {
+    pub(crate) keys: Vec<KeyCoverage>,
+    /// The number and hash of the last scanned block.
+    pub(crate) last_block: Option<(u64, String)>,
+    /// The last scanned block that all endpoints agree is final.
+    pub(crate) final_block: Option<u64>,
+    /// The names of the endpoints that answered.
+    pub(crate) endpoints: Vec<String>,
+    /// Empty unless an endpoint is missing, lags or disagrees.
+    pub(crate) doubts: Vec<Doubt>,
+}
+
+/// The addresses of one key that are watched.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct KeyCoverage {
+    pub(crate) key: KeyName,
+    /// Blocks after this one are covered.
+    pub(crate) starting_block: u64,
+    /// The time of the starting block, or zero until it has been read.
+    pub(crate) start_time: UnixMillis,
+    pub(crate) configured_addresses: u64,
+    /// Addresses outside the configured ranges that the logs name.
+    pub(crate) logged_addresses: u64,
+}

@@ -1,0 +1,231 @@
+//! The reconciler's configuration file. docs/reference/reconciler-configuration.md describes each setting.
+
+mod paths;
+mod triggers;
+
+pub(crate) use paths::PathRange;
+pub(crate) use triggers::{Action, Denials, Triggers};
+
+use anyhow::{Context as _, bail, ensure};
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tally_chain_rpc::EndpointConfig;
+use tally_chains::reserves::Chain;
+use tally_cli_support::input;
+use tally_cli_support::output::UsageError;
+use tally_domain::{ChainFamily, KeyName};
+
+/// The largest file. It has room for thousands of keys.
+const FILE_MAX_BYTES: u64 = 1 << 20;
+
+/// The most configured addresses on one chain. Each is derived and stored, so a mistyped range must be refused.
+const ADDRESSES_MAX: u64 = 1_000_000;
+
+/// The longest window of the trigger `denials`. All denials within it are read in each pass.
+const DENIALS_WINDOW_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+const INTERVAL_DEFAULT: Duration = Duration::from_secs(5);
+
+/// A checked configuration. Its paths are resolved.
+pub(crate) struct Config {
+    pub(crate) state: PathBuf,
+    pub(crate) bundle: PathBuf,
+    pub(crate) auditor: PathBuf,
+    pub(crate) profiles: Vec<PathBuf>,
+    pub(crate) interval: Duration,
+    /// A program and its arguments, or empty.
+    pub(crate) on_alert: Vec<String>,
+    pub(crate) chains: Vec<ChainConfig>,
+    /// Every watched key, with its configured paths.
+    pub(crate) keys: BTreeMap<KeyName, Vec<PathRange>>,
+    pub(crate) triggers: Triggers,
+}
+
+/// One `[[chain]]`, with the keys that have a starting block on it.
+pub(crate) struct ChainConfig {
+    /// The CAIP-2 name.
+    pub(crate) id: String,
+    pub(crate) endpoints: Vec<EndpointConfig>,
+    /// A block is final with this many confirmations. The default is the tag `finalized` on EVM chains, 6 on Bitcoin.
+    pub(crate) confirmations: Option<u64>,
+    /// A head block that is older counts as stale. Each family has its own default.
+    pub(crate) max_head_age: Option<Duration>,
+    pub(crate) keys: Vec<KeyOnChain>,
+}
+
+/// What to watch of one key on one chain.
+pub(crate) struct KeyOnChain {
+    pub(crate) name: KeyName,
+    /// The key's history up to and including this block is not examined.
+    pub(crate) starting_block: u64,
+    /// No two of them overlap.
+    pub(crate) paths: Vec<PathRange>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    state: PathBuf,
+    bundle: PathBuf,
+    auditor: PathBuf,
+    profiles: Vec<PathBuf>,
+    #[serde(default, deserialize_with = "some_duration")]
+    interval: Option<Duration>,
+    #[serde(default)]
+    on_alert: Vec<String>,
+    #[serde(default)]
+    chain: Vec<ChainSection>,
+    #[serde(default)]
+    key: Vec<KeySection>,
+    #[serde(default)]
+    triggers: Triggers,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ChainSection {
+    id: String,
+    rpc: Vec<EndpointConfig>,
+    confirmations: Option<u64>,
+    #[serde(default, deserialize_with = "some_duration")]
+    max_head_age: Option<Duration>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct KeySection {
+    name: KeyName,
+    paths: Option<Vec<PathRange>>,
+    #[serde(default)]
+    starting_block: BTreeMap<String, u64>,
+}
+
+fn duration<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
+    input::span(&String::deserialize(deserializer)?).map(Duration::from_millis).map_err(serde::de::Error::custom)
+}
+
+fn some_duration<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
+    duration(deserializer).map(Some)
+}
+
+impl Config {
+    /// Reads and checks the file.
+    pub(crate) fn load(path: &Path) -> anyhow::Result<Self> {
+        let text = input::as_text(&input::file(path, FILE_MAX_BYTES)?, path)?;
+        let absolute = std::path::absolute(path)?;
+        let parsed = Self::parse(&text, absolute.parent().unwrap_or(&absolute));
+        Ok(parsed.map_err(|error| UsageError(format!("{}: {error:#}", path.display())))?)
+    }
+
+    fn parse(text: &str, dir: &Path) -> anyhow::Result<Self> {
+        let mut file: File = toml::from_str(text).map_err(|error| syntax_error(text, &error))?;
+        ensure!(!file.profiles.is_empty(), "`profiles` is empty; list a client's profile for each tenant");
+        ensure!(!file.key.is_empty(), "no key is watched; add a [[key]] section");
+        let Denials { count, window, .. } = file.triggers.denials;
+        ensure!(count > 0, "the `count` of `denials` must be at least 1");
+        ensure!(window <= DENIALS_WINDOW_MAX, "the `window` of `denials` must be at most 1d");
+        let mut chains = file.chain.into_iter().map(|chain| chain.check(dir)).collect::<anyhow::Result<Vec<_>>>()?;
+        if let Some(id) = repeated(chains.iter().map(|chain| &chain.id)) {
+            bail!("chain {id} has two [[chain]] sections; list all its endpoints in one");
+        }
+        let mut keys = BTreeMap::new();
+        for key in file.key {
+            let name = key.name.clone();
+            ensure!(!keys.contains_key(&name), "key {name} has two [[key]] sections; merge them");
+            keys.insert(name.clone(), key.add_to(&mut chains).with_context(|| format!("key {name}"))?);
+        }
+        for ChainConfig { id, keys, .. } in &chains {
+            ensure!(!keys.is_empty(), "no key is watched on chain {id}; give a key a `starting_block` on it");
+            let addresses: u64 = keys.iter().flat_map(|key| &key.paths).map(PathRange::count).sum();
+            ensure!(
+                addresses <= ADDRESSES_MAX,
+                "chain {id} has {addresses} addresses, and the limit is {ADDRESSES_MAX}; narrow the `paths`, or \
+                 divide them between several reconcilers"
+            );
+        }
+        // A name without a slash is looked up in PATH.
+        if let Some(program) = file.on_alert.first_mut().filter(|program| program.contains('/')) {
+            *program = dir.join(&program).to_string_lossy().into_owned();
+        }
+        Ok(Self {
+            state: dir.join(file.state),
+            bundle: dir.join(file.bundle),
+            auditor: dir.join(file.auditor),
+            profiles: file.profiles.iter().map(|profile| dir.join(profile)).collect(),
+            interval: file.interval.unwrap_or(INTERVAL_DEFAULT),
+            on_alert: file.on_alert,
+            chains,
+            keys,
+            triggers: file.triggers,
+        })
+    }
+}
+
+impl ChainSection {
+    fn check(mut self, dir: &Path) -> anyhow::Result<ChainConfig> {
+        let id = chain_id(&self.id)?;
+        ensure!(!self.rpc.is_empty(), "chain {id} has no endpoint; add one to `rpc`");
+        ensure!(self.confirmations != Some(0), "chain {id}: `confirmations` must be at least 1");
+        if let Some(name) = repeated(self.rpc.iter().map(|endpoint| &endpoint.name)) {
+            bail!("chain {id} has two endpoints named {name}; rename one");
+        }
+        self.rpc.iter_mut().for_each(|endpoint| endpoint.resolve(dir));
+        let Self { rpc: endpoints, confirmations, max_head_age, .. } = self;
+        Ok(ChainConfig { id, endpoints, confirmations, max_head_age, keys: Vec::new() })
+    }
+}
+
+impl KeySection {
+    /// Adds the key to the chains on which it has a starting block, and returns its paths.
+    fn add_to(self, chains: &mut [ChainConfig]) -> anyhow::Result<Vec<PathRange>> {
+        ensure!(
+            self.paths.is_none() || !self.starting_block.is_empty(),
+            "it has `paths`, but is watched on no chain; add `starting_block`"
+        );
+        let paths = self.paths.unwrap_or_else(|| vec![PathRange::One(tally_domain::DerivationPath::default())]);
+        ensure!(!paths.is_empty(), "`paths` is empty; omit it to watch the key's own address, m");
+        let mut sorted: Vec<_> = paths.iter().collect();
+        sorted.sort_by_key(|range| range.bounds());
+        for (earlier, later) in sorted.iter().zip(sorted.iter().skip(1)) {
+            let overlaps = later.paths().next().is_some_and(|first| earlier.contains(&first));
+            ensure!(!overlaps, "the paths {earlier} and {later} overlap; list each path once");
+        }
+        for (chain, starting_block) in self.starting_block {
+            let id = chain_id(&chain)?;
+            let Some(chain) = chains.iter_mut().find(|chain| chain.id == id) else {
+                bail!("it has a starting block on {chain}, which has no [[chain]] section; add one");
+            };
+            ensure!(chain.keys.iter().all(|key| key.name != self.name), "it has two starting blocks on {id}; keep one");
+            chain.keys.push(KeyOnChain { name: self.name.clone(), starting_block, paths: paths.clone() });
+        }
+        Ok(paths)
+    }
+}
+
+/// The CAIP-2 name of a chain that can be reconciled.
+fn chain_id(text: &str) -> anyhow::Result<String> {
+    match Chain::parse(text) {
+        Some(Chain::Wallet(network)) if network.family() != ChainFamily::Bitcoin => {
+            bail!("chain {text}: Solana and Tron are not reconciled yet; remove it")
+        }
+        Some(chain) => Ok(chain.caip2()),
+        None => bail!("`{text}` is not a chain; write eip155:ID for an EVM chain, or a network such as bitcoin"),
+    }
+}
+
+fn repeated<T: Ord + Copy>(mut items: impl Iterator<Item = T>) -> Option<T> {
+    let mut seen = BTreeSet::new();
+    items.find(|item| !seen.insert(*item))
+}
+
+/// Describes an error without quoting its line or any URL, which may contain an API key.
+fn syntax_error(text: &str, error: &toml::de::Error) -> anyhow::Error {
+    let words = error.message().split(' ').map(|word| if word.contains("://") { "(a URL)" } else { word });
+    let message = words.collect::<Vec<_>>().join(" ");
+    match error.span().filter(|span| span.end > 0).and_then(|span| text.get(..span.start)) {
+        Some(before) => anyhow::anyhow!("line {}: {message}", before.matches('\n').count() + 1),
+        None => anyhow::anyhow!(message),
+    }
+}

@@ -1,0 +1,73 @@
+//! The derivation paths of a key that are watched.
+
+use serde::Deserialize;
+use std::fmt;
+use std::ops::RangeInclusive;
+use tally_domain::DerivationPath;
+
+/// One path such as `m/1/7`, or consecutive children of one parent such as `m/0/0-99999`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) enum PathRange {
+    One(DerivationPath),
+    Children { parent: DerivationPath, indices: RangeInclusive<u32> },
+}
+
+impl PathRange {
+    /// The number of paths.
+    pub(crate) fn count(&self) -> u64 {
+        self.bounds().map_or(1, |(_, first, last)| u64::from(last - first) + 1)
+    }
+
+    /// The parent's steps, and the first and last index. `None` for the root.
+    pub(super) fn bounds(&self) -> Option<(&[u32], u32, u32)> {
+        match self {
+            Self::One(path) => path.steps().split_last().map(|(index, parent)| (parent, *index, *index)),
+            Self::Children { parent, indices } => Some((parent.steps(), *indices.start(), *indices.end())),
+        }
+    }
+
+    /// Whether `path` is in the range.
+    pub(crate) fn contains(&self, path: &DerivationPath) -> bool {
+        match (self, path.steps().split_last()) {
+            (Self::One(only), _) => only == path,
+            (Self::Children { parent, indices }, Some((index, steps))) => {
+                parent.steps() == steps && indices.contains(index)
+            }
+            (Self::Children { .. }, None) => false,
+        }
+    }
+
+    /// Every path, in ascending order.
+    pub(crate) fn paths(&self) -> Box<dyn Iterator<Item = DerivationPath> + '_> {
+        match self {
+            Self::One(path) => Box::new(std::iter::once(path.clone())),
+            Self::Children { parent, indices } => Box::new(
+                indices.clone().filter_map(|index| DerivationPath::new([parent.steps(), &[index]].concat()).ok()),
+            ),
+        }
+    }
+}
+
+impl TryFrom<String> for PathRange {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let parse = |path: &str| DerivationPath::parse(path).map_err(|error| format!("path `{text}`: {error}"));
+        let Some((first, last)) = text.split_once('-') else { return parse(&text).map(Self::One) };
+        let malformed = || format!("path `{text}`: a range is the last step, in ascending order, as in m/0/0-999");
+        let (parent, _) = first.rsplit_once('/').filter(|_| !last.contains('/')).ok_or_else(malformed)?;
+        let index = |path: &str| parse(path)?.steps().last().copied().ok_or_else(malformed);
+        let indices = index(first)?..=index(&format!("{parent}/{last}"))?;
+        if indices.is_empty() { Err(malformed()) } else { Ok(Self::Children { parent: parse(parent)?, indices }) }
+    }
+}
+
+impl fmt::Display for PathRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::One(path) => path.fmt(f),
+            Self::Children { parent, indices } => write!(f, "{parent}/{}-{}", indices.start(), indices.end()),
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! The values that the log follower, the chains, the bank statements and the triggers exchange.
+
+use tally_chains::Wallet;
+use tally_domain::digest::TaggedHash;
+use tally_domain::{DerivationPath, Digest, Intent, KeyName, Tenant, UnixMillis};
+
+/// A key that the configuration names, with its record from the logs.
+#[derive(Debug, Clone)]
+pub(crate) struct WatchedKey {
+    pub(crate) name: KeyName,
+    pub(crate) tenant: Tenant,
+    /// The root public key, from which addresses are derived. `None` for a key that no chain can use.
+    pub(crate) wallet: Option<Wallet>,
+}
+
+/// The row of a request in the table `requests`. Later rows have higher numbers, so a reader can keep its position.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RequestRow(pub(crate) i64);
+
+/// A request that the logs prove to be signed, or that a node has released a partial signature for.
+#[derive(Debug, Clone)]
+pub(crate) struct SignedRequest {
+    pub(crate) row: RequestRow,
+    /// The client's intent, with any detached content attached.
+    pub(crate) intent: Intent,
+    pub(crate) signed_at: UnixMillis,
+    /// Each digest that was signed, with the path of the child key that signed it.
+    pub(crate) digests: Vec<(DerivationPath, Digest)>,
+}
+
+/// What a chain or a bank shows about a signed request. A request without one is outstanding.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Settlement {
+    pub(crate) status: Status,
+    /// The transaction's hash, or the bank's reference. For a replaced request, that of its replacement.
+    pub(crate) transaction: String,
+    pub(crate) block: Option<u64>,
+    /// The cause of a failure or of a doubt, in words. Otherwise empty.
+    pub(crate) detail: String,
+}
+
+/// The state of a signed request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Status {
+    /// It is in a block that is not final, or it is a payment file of which only a part is booked.
+    Pending,
+    /// It is final and has succeeded.
+    Paid,
+    /// It has reverted, or another transaction has used its nonce or coin, and that is final.
+    Failed,
+    /// The evidence is ambiguous or contradictory.
+    Unknown,
+    /// It was settled at or before the key's starting block, or it moves nothing.
+    NotCovered,
+}
+
+impl Status {
+    const ALL: [Self; 5] = [Self::Pending, Self::Paid, Self::Failed, Self::Unknown, Self::NotCovered];
+
+    /// The name in the state file.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Paid => "paid",
+            Self::Failed => "failed",
+            Self::Unknown => "unknown",
+            Self::NotCovered => "not_covered",
+        }
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|status| status.as_str() == name)
+    }
+}
+
+/// A signature by a watched key that a chain shows after the key's starting block. It has been verified over a digest
+/// that was recomputed from the transaction. It remains evidence after a reorganisation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Sighting {
+    pub(crate) key: KeyName,
+    pub(crate) chain: String,
+    pub(crate) digest: Digest,
+    pub(crate) address: String,
+    pub(crate) transaction: String,
+    pub(crate) block: u64,
+    /// The time of the key's starting block. Every set of holders since then must have complete logs.
+    pub(crate) start_time: UnixMillis,
+    /// What the transaction does, in words.
+    pub(crate) detail: String,
+}
+
+/// Whether the logs that were just read must contain every signature that the cluster has made with a key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Completeness {
+    Complete,
+    /// The reason names the nodes whose logs are missing.
+    Incomplete { reason: String },
+}
+
+/// Something that a person must look at.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Finding {
+    pub(crate) kind: FindingKind,
+    /// Identifies the finding within its kind. It must be the same after a restart, a reorganisation or a rebuild.
+    pub(crate) subject: String,
+    /// The keys that a freeze would stop.
+    pub(crate) keys: Vec<KeyName>,
+    /// The chain, or empty.
+    pub(crate) chain: String,
+    /// The transaction's hash or the bank's reference, or empty.
+    pub(crate) transaction: String,
+    pub(crate) detail: String,
+}
+
+/// The length of a finding's ID, in letters. With 96 bits, a thief cannot make a transaction that has the ID of an
+/// accepted finding.
+const FINDING_ID_LETTERS: usize = 24;
+
+impl Finding {
+    /// The finding's ID. It has only letters, so that a node never mistakes it for a card number.
+    pub(crate) fn id(&self) -> String {
+        let hash = TaggedHash::new("tally/v1/finding").field(self.kind.as_str().as_bytes());
+        let nibbles = hash.field(self.subject.as_bytes()).finish().0.into_iter().flat_map(|byte| [byte >> 4, byte & 15]);
+        nibbles.take(FINDING_ID_LETTERS).map(|nibble| char::from(b'k' + nibble)).collect()
+    }
+}
+
+/// The kinds of finding. The first four are triggers, which the configuration can set to freeze.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FindingKind {
+    /// A sighting that is missing from complete logs. Only the judge of sightings creates it.
+    UnexplainedTransaction,
+    /// A listed token left a watched address, and nothing that the cluster signed explains it.
+    TokenOutflow,
+    /// A log fails a check.
+    Audit,
+    /// One client was denied too often within the window.
+    Denials,
+    /// A nonce, a coin or an allowance was used or changed, but no signature by the key could be verified.
+    UnverifiedActivity,
+    /// A statement has a debit that is in no log, a payment that was booked twice, or a return.
+    Bank,
+}
+
+impl FindingKind {
+    const ALL: [Self; 6] =
+        [Self::UnexplainedTransaction, Self::TokenOutflow, Self::Audit, Self::Denials, Self::UnverifiedActivity, Self::Bank];
+
+    /// The name in the configuration, the report and the state file.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::UnexplainedTransaction => "unexplained_transaction",
+            Self::TokenOutflow => "token_outflow",
+            Self::Audit => "audit_finding",
+            Self::Denials => "denials",
+            Self::UnverifiedActivity => "unverified_activity",
+            Self::Bank => "bank",
+        }
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.as_str() == name)
+    }
+}
+
+/// A reason why a part of the result is unknown in this pass, such as an endpoint that lags.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Doubt {
+    /// The chain, node or account. It stays the same while the cause lasts, so that one alert is sent.
+    pub(crate) subject: String,
+    pub(crate) detail: String,
+}
