@@ -1,1 +1,24 @@
 //! JSON-RPC calls to EVM nodes and Bitcoin Core.
+//!
+//! Does: calls one [`Endpoint`], retries within bounds, obeys its rate limits, learns its limits on batches and log
+//! queries, and tells the [`Kind`]s of failure apart. docs/reference/rpc-endpoints.md lists the behaviours.
+//!
+//! Does not: verify results, compare endpoints, follow redirects, or take a proxy from the environment. No error
+//! contains a URL or a credential.
+
+mod classify;
+mod config;
+mod endpoint;
+mod error;
+pub mod evm;
+mod http;
+mod numbers;
+mod pace;
+mod redact;
+mod reply;
+
+pub use config::{ConfigError, EndpointConfig};
+pub use endpoint::Endpoint;
+pub use error::{Kind, RpcError};
+pub use numbers::Satoshis;
+pub use pace::Clock;

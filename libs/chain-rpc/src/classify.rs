@@ -1,0 +1,92 @@
+//! Decides what an endpoint's error means.
+//!
+//! Codes alone do not tell: -32005 is a rate limit or too many logs at Infura, and also a transaction's gas limit in
+//! Besu. The text therefore decides. A wrong guess changes only whether we retry or divide a call, never a result.
+
+use crate::Kind;
+
+/// The first row with a matching phrase decides.
+const PHRASES: &[(Kind, &[&str])] = &[
+    // A contract chooses the text that follows, and fee errors also speak of limits.
+    (Kind::Refused, &["revert", "gas", "nonce", "underpriced", "insufficient funds"]),
+    (
+        Kind::RateLimited,
+        &[
+            "rate limit",
+            "rate-limit",
+            "ratelimit",
+            "rate exceeded",
+            "too many requests",
+            "request limit reached",
+            "request count exceeded",
+            "per second",
+            "compute units",
+            "capacity",
+            "credits",
+            "quota",
+        ],
+    ),
+    (
+        Kind::Pruned,
+        &["pruned", "missing trie node", "historical state", "state is not available", "no state available"],
+    ),
+    (
+        Kind::Behind,
+        &[
+            "header not found",
+            "block not found",
+            "unknown block",
+            "beyond current head",
+            "blockoutofrange",
+            "block height out of range",
+            "indexing is in progress",
+        ],
+    ),
+    (
+        Kind::TooLarge,
+        &[
+            "too large",
+            "too big",
+            "too many",
+            "batch",
+            "block range",
+            "range limit",
+            "response size",
+            "returned more than",
+            "exceeds limit",
+            "exceed max",
+            "exceeds max",
+            "limited to",
+            "query timeout",
+        ],
+    ),
+    (
+        Kind::Unavailable,
+        &["timed out", "timeout", "busy", "try again", "internal error", "sync is still", "no backend"],
+    ),
+];
+
+/// The meaning of an HTTP status together with the error in the body, if there is one.
+pub(crate) fn classify(status: u16, code: Option<i64>, message: &str) -> Kind {
+    let message = message.to_ascii_lowercase();
+    let by_text = PHRASES.iter().find(|(_, phrases)| phrases.iter().any(|phrase| message.contains(phrase)));
+    match (status, code, by_text.map(|(kind, _)| *kind)) {
+        (402 | 429, ..) | (_, Some(429), _) => Kind::RateLimited,
+        (401, ..) => Kind::Unauthorized,
+        (413, ..) => Kind::TooLarge,
+        (_, Some(3), _) => Kind::Refused,
+        (_, Some(-32601 | -32604), _) => Kind::Unsupported,
+        // Bitcoin Core is starting, or still downloads the chain.
+        (_, Some(-28 | -10), _) => Kind::Unavailable,
+        // EIP-4444: the node has dropped old blocks.
+        (_, Some(4444), _) => Kind::Pruned,
+        // Without a code, the text comes from a web server or a gateway, which knows only about limits.
+        (_, Some(_), Some(kind)) | (_, None, Some(kind @ (Kind::RateLimited | Kind::TooLarge))) => kind,
+        (403, ..) => Kind::Unauthorized,
+        // EIP-1474: "limit exceeded".
+        (_, Some(-32005), _) => Kind::RateLimited,
+        // Bitcoin Core sends its errors with the statuses 400 and 500.
+        (200..300 | 400 | 500, Some(_), _) => Kind::Refused,
+        _ => Kind::Unavailable,
+    }
+}
