@@ -99,6 +99,9 @@ const NEW_IN_SIGNED_BODIES: &[&str] = &[
     // The content of the exact action `sign_transaction`, which needs edition 3.
     "tally.v1.TransactionBody field ",
     "tally.v1.PathBody field ",
+    // A summary of balances, which needs edition 3.
+    "tally.v1.BalancesBody field ",
+    "tally.v1.BalanceBody field ",
 ];
 
 #[test]

@@ -19,6 +19,7 @@ mod backups;
 mod bad_approvals;
 mod bad_freezes;
 mod bad_input;
+mod balances;
 mod bans;
 mod blocked_io;
 mod bundles;

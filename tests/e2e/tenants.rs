@@ -57,7 +57,7 @@ const NO_NAME: Expected = NotFound(Reason::PolicyDenied);
 
 /// Each method, with the expected response for another tenant's client, a same-tenant client in no group, and another
 /// tenant's auditor.
-const TABLE: [(&str, [Expected; 3]); 103] = [
+const TABLE: [(&str, [Expected; 3]); 105] = [
     ("SigningService/Sign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/BatchSign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/GetRequest", [NO_REQUEST, AcmeData, NO_REQUEST]),
@@ -72,6 +72,9 @@ const TABLE: [(&str, [Expected; 3]); 103] = [
     ("ActivityService/ExportRequests", [NoAcmeData, AcmeData, NoAcmeData]),
     ("ActivityService/GetReport", [NoAcmeData, AcmeData, NoAcmeData]),
     ("ActivityService/ReportOutcome", [NO_REQUEST; 3]),
+    // `balances` tests these with real summaries, under edition 3.
+    ("ActivityService/ReportBalances", [OLD_EDITION; 3]),
+    ("ActivityService/GetBalances", [NoAcmeData; 3]),
     ("KeyService/CreateKey", [NAME_TAKEN, NO_NAME, NO_NAME]),
     // `key_import` tests these with real imports, under edition 3.
     ("KeyService/PrepareImport", [OLD_EDITION; 3]),

@@ -1,10 +1,12 @@
-//! Searches, exports and reports, and reporting the outcome of a signed payment.
+//! Searches, exports and reports, and reporting outcomes and balances.
 
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::liveness::ProbeTimeouts;
 use crate::response::{self, BadField, RequestInfo};
 use crate::timeouts::{READ, Timeouts};
+use tally_domain::balances::{Balance, Balances};
+use tally_domain::dsse::Envelope;
 use tally_domain::outcome::{Outcome, Progress};
 use tally_domain::{RequestId, UnixMillis};
 use tally_proto::v1;
@@ -168,11 +170,64 @@ impl Client {
             v1::ReportOutcomeRequest { outcome: Some(crate::params::to_wire(&outcome.sign(profile.intent_key()?))) };
         let send =
             |c, r: v1::ReportOutcomeRequest| async move { ActivityServiceClient::new(c).report_outcome(r).await };
-        let mut failures = Vec::new();
-        for (endpoint, one) in self.endpoints().zip((0..).map_while(|index| self.only(index))) {
-            let result = one.once().call(READ, request.clone(), send, |_| Ok(())).await;
-            failures.extend(result.err().map(|error| (endpoint.to_owned(), error)));
+        self.tell_all(|one| {
+            let request = request.clone();
+            async move { one.call(READ, request, send, |_| Ok(())).await }
+        })
+        .await
+    }
+
+    /// Hands every node a summary of what the tenant's keys hold, for display. It replaces this client's earlier
+    /// summary. Returns the endpoints that did not accept it, with their errors. Requires bundle edition 3.
+    ///
+    /// # Errors
+    /// [`ClientError`] if no node accepted the summary.
+    pub async fn report_balances(
+        &self,
+        mut balances: Vec<Balance>,
+        at: UnixMillis,
+    ) -> Result<Vec<(String, ClientError)>, ClientError> {
+        balances.sort_by(|a, b| a.subject().cmp(&b.subject()));
+        let profile = self.profile();
+        let (cluster, tenant, client) = (profile.cluster.clone(), profile.tenant.clone(), profile.client.clone());
+        let envelope = Balances { cluster, tenant, client, at, balances }.sign(profile.intent_key()?);
+        if Balances::read_unverified(&envelope).is_none() {
+            let want = "it must list up to 4,096 decimal amounts, one for each key, chain and asset";
+            return Err(ClientError::Order { field: "balances", want });
         }
+        let request = v1::ReportBalancesRequest { balances: Some(crate::params::to_wire(&envelope)) };
+        let send =
+            |c, r: v1::ReportBalancesRequest| async move { ActivityServiceClient::new(c).report_balances(r).await };
+        self.tell_all(|one| {
+            let request = request.clone();
+            async move { one.call(READ, request, send, |_| Ok(())).await }
+        })
+        .await
+    }
+
+    /// The latest summary of balances from each client of the tenant, newest first, at the first node that answers.
+    /// That node has verified their signatures.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn balances(&self) -> Result<Vec<Balances>, ClientError> {
+        let request = v1::GetBalancesRequest { tenant: self.tenant_filter(Tenants::Own) };
+        let send = |c, r: v1::GetBalancesRequest| async move { ActivityServiceClient::new(c).get_balances(r).await };
+        let summary = |v1::Envelope { payload, payload_type, .. }| {
+            let envelope = Envelope { payload, payload_type, signatures: Vec::new() };
+            Balances::read_unverified(&envelope).ok_or(BadField("summaries"))
+        };
+        self.call(READ, request, send, |r| r.summaries.into_iter().map(summary).collect()).await
+    }
+
+    /// Makes one call to each endpoint, concurrently. Fails only if all of them fail.
+    async fn tell_all<F: Future<Output = Result<(), ClientError>>>(
+        &self,
+        tell: impl Fn(Self) -> F,
+    ) -> Result<Vec<(String, ClientError)>, ClientError> {
+        let calls = (0..).map_while(|index| self.only(index)).map(|one| tell(one.once()));
+        let results = self.endpoints().zip(futures_util::future::join_all(calls).await);
+        let failures: Vec<_> = results.filter_map(|(endpoint, result)| Some((endpoint.into(), result.err()?))).collect();
         if failures.len() < self.endpoints().count() {
             Ok(failures)
         } else {

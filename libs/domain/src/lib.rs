@@ -27,7 +27,7 @@ pub use limits::{limit, reservation};
 pub use request::{
     approval, cancel, detached, inherited, intent, jwt, passkey, reason, signatures, solana, source, transaction,
 };
-pub use signing::{evidence, outcome, vote};
+pub use signing::{balances, evidence, outcome, vote};
 
 pub use account::{Account, Agent};
 pub use approval::Approval;

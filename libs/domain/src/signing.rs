@@ -1,5 +1,6 @@
-//! Votes on signing requests, evidence of conflicting votes, and reported outcomes.
+//! Votes on signing requests, evidence of conflicting votes, and reported outcomes and balances.
 
+pub mod balances;
 pub mod evidence;
 pub mod outcome;
 pub mod vote;

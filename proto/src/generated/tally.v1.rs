@@ -2427,6 +2427,70 @@ pub struct OutcomeBody {
     #[prost(uint64, tag = "8")]
     pub at_ms: u64,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportBalancesRequest {
+    /// An envelope around a BalancesBody, of type application/vnd.tally.balances.v1+protobuf. It is signed with the
+    /// caller's intent key.
+    #[prost(message, optional, tag = "1")]
+    pub balances: ::core::option::Option<Envelope>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportBalancesResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetBalancesRequest {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetBalancesResponse {
+    /// The envelopes, as their clients signed them.
+    #[prost(message, repeated, tag = "1")]
+    pub summaries: ::prost::alloc::vec::Vec<Envelope>,
+}
+/// A reconciler's summary of the balances of its tenant's keys. It must be encoded canonically.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BalancesBody {
+    /// The name of the cluster.
+    #[prost(string, tag = "1")]
+    pub cluster: ::prost::alloc::string::String,
+    /// The tenant of the keys.
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    /// The client that signs this message.
+    #[prost(string, tag = "3")]
+    pub client: ::prost::alloc::string::String,
+    /// The time of the summary, by the client's clock. A node keeps the latest summary of each client.
+    #[prost(uint64, tag = "4")]
+    pub at_ms: u64,
+    /// Up to 4,096 balances, in ascending order of key, chain and asset.
+    #[prost(message, repeated, tag = "5")]
+    pub balances: ::prost::alloc::vec::Vec<BalanceBody>,
+}
+/// The total of one asset on the watched addresses of one key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BalanceBody {
+    /// The name of the key.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// The chain, in CAIP-2 form.
+    #[prost(string, tag = "2")]
+    pub chain: ::prost::alloc::string::String,
+    /// The name of the asset, such as "USDC".
+    #[prost(string, tag = "3")]
+    pub asset: ::prost::alloc::string::String,
+    /// The exact amount in whole units, such as "2500" or "0.05". Empty if the balance is unknown.
+    #[prost(string, tag = "4")]
+    pub amount: ::prost::alloc::string::String,
+    /// The number of the block at which the balance was read.
+    #[prost(uint64, tag = "5")]
+    pub block: u64,
+    /// The time of that block, in Unix milliseconds.
+    #[prost(uint64, tag = "6")]
+    pub block_time_ms: u64,
+    /// The number of addresses that the amount covers.
+    #[prost(uint64, tag = "7")]
+    pub addresses: u64,
+}
 /// Generated client implementations.
 pub mod activity_service_client {
     #![allow(
@@ -2622,6 +2686,57 @@ pub mod activity_service_client {
                 .insert(GrpcMethod::new("tally.v1.ActivityService", "ReportOutcome"));
             self.inner.unary(req, path, codec).await
         }
+        /// Hands the node a summary of balances, for display only. It replaces the caller's earlier summary. The node does not
+        /// log or forward it, so send it to every node. Requires edition 3 or later.
+        pub async fn report_balances(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportBalancesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportBalancesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ActivityService/ReportBalances",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ActivityService", "ReportBalances"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the latest summary of balances from each client of the tenant.
+        pub async fn get_balances(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetBalancesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetBalancesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ActivityService/GetBalances",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ActivityService", "GetBalances"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2669,6 +2784,23 @@ pub mod activity_service_server {
             request: tonic::Request<super::ReportOutcomeRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReportOutcomeResponse>,
+            tonic::Status,
+        >;
+        /// Hands the node a summary of balances, for display only. It replaces the caller's earlier summary. The node does not
+        /// log or forward it, so send it to every node. Requires edition 3 or later.
+        async fn report_balances(
+            &self,
+            request: tonic::Request<super::ReportBalancesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportBalancesResponse>,
+            tonic::Status,
+        >;
+        /// Returns the latest summary of balances from each client of the tenant.
+        async fn get_balances(
+            &self,
+            request: tonic::Request<super::GetBalancesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetBalancesResponse>,
             tonic::Status,
         >;
     }
@@ -2918,6 +3050,97 @@ pub mod activity_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReportOutcomeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.ActivityService/ReportBalances" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportBalancesSvc<T: ActivityService>(pub Arc<T>);
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::ReportBalancesRequest>
+                    for ReportBalancesSvc<T> {
+                        type Response = super::ReportBalancesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportBalancesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ActivityService>::report_balances(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportBalancesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.ActivityService/GetBalances" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetBalancesSvc<T: ActivityService>(pub Arc<T>);
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::GetBalancesRequest>
+                    for GetBalancesSvc<T> {
+                        type Response = super::GetBalancesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetBalancesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ActivityService>::get_balances(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetBalancesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -165,6 +165,8 @@ impl Caller {
                 v1::ReportOutcomeRequest { outcome: Some(raw::to_proto(outcome.sign(&self.intent_key))) }
                     .encode_to_vec()
             }
+            "ReportBalances" => v1::ReportBalancesRequest { balances: Some(Default::default()) }.encode_to_vec(),
+            "GetBalances" => v1::GetBalancesRequest { tenant }.encode_to_vec(),
             "SubmitApproval" => {
                 let tenant = self.client.profile().tenant.clone();
                 let shown = PendingInfo { tenant, request_id: objects.pending_request, ..objects.pending_info.clone() };

@@ -5,6 +5,7 @@ use crate::world::{self, NOW};
 use std::collections::BTreeSet;
 use tally_domain::activation::{BundleName, BundleVeto, BundleVote};
 use tally_domain::approval::{self, Approval};
+use tally_domain::balances::{Balance, Balances};
 use tally_domain::cancel::Cancellation;
 use tally_domain::dsse::{Envelope, VerifyingKey};
 use tally_domain::freeze::{Freeze, Unfreeze};
@@ -28,7 +29,7 @@ pub const DICTIONARY: &[&str] = &["node-1", "node-2", "acme", "test", "*", "\u{0
 type Reader = fn(&[u8]) -> Option<Vec<u8>>;
 
 /// Append new parsers at the end, because the last release's examples refer to them by index.
-const READERS: [(&str, Reader); 10] = [
+const READERS: [(&str, Reader); 11] = [
     ("vote", |b| VoteBody::from_bytes(b).ok().map(|vote| vote.to_bytes())),
     ("claims", |b| Reservations::from_bytes(b).ok().map(|claims| check_and_encode(&claims))),
     ("record", |b| KeyRecord::from_bytes(b).ok().map(|record| record.to_bytes())),
@@ -48,6 +49,10 @@ const READERS: [(&str, Reader); 10] = [
         Outcome::read_unverified(&envelope).map(|outcome| outcome.to_bytes())
     }),
     ("tombstone", |b| tombstones::decode(b).as_ref().map(tombstones::encode)),
+    ("balances", |b| {
+        let envelope = Envelope { payload: b.to_vec(), payload_type: String::new(), signatures: vec![] };
+        Balances::read_unverified(&envelope).map(|summary| summary.to_bytes())
+    }),
 ];
 
 /// Checks that parsed reservations have disjoint ranges within their limit buckets, and sums that do not overflow.
@@ -191,6 +196,20 @@ fn outcome() -> Outcome {
     Outcome { cluster, tenant, client, request_id, intent_digest, progress, transaction, at: NOW }
 }
 
+fn balances() -> Balances {
+    let Cancellation { cluster, tenant, client, key, .. } = cancellation();
+    let balance = |asset: &str, amount: Option<&str>| Balance {
+        key: key.clone(),
+        chain: "eip155:1".into(),
+        asset: asset.into(),
+        amount: amount.map(Into::into),
+        block: 7,
+        block_time: NOW,
+        addresses: 3,
+    };
+    Balances { cluster, tenant, client, at: NOW, balances: vec![balance("ETH", Some("0.05")), balance("USDC", None)] }
+}
+
 fn cancellation() -> Cancellation {
     Cancellation {
         cluster: world::cluster(),
@@ -261,6 +280,7 @@ pub fn examples() -> Vec<Vec<u8>> {
         (7, acceptance().to_bytes()),
         (8, outcome().to_bytes()),
         (9, tombstones::encode(&tombstone())),
+        (10, balances().to_bytes()),
     ];
     all.into_iter().map(|(selector, bytes)| [&[selector], bytes.as_slice()].concat()).collect()
 }

@@ -4,6 +4,8 @@
 //! The index is updated only for four days after each query, so it costs nothing on a node that is never searched. On
 //! a node that drops old entries, an existing index is always updated, so that the retention applies to it too.
 
+pub mod balances;
+
 use crate::clock::now;
 use crate::features::events::{EventsContext, NodeLog, reader};
 use crate::features::log::{LogContext, checkpoint};

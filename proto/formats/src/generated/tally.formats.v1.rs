@@ -920,6 +920,50 @@ pub struct OutcomeBody {
     #[prost(uint64, tag = "8")]
     pub at_ms: u64,
 }
+/// A reconciler's summary of the balances of its tenant's keys. The public API calls it `tally.v1.BalancesBody`.
+#[derive(Clone, PartialEq, Eq, ::prost::Message)]
+pub struct BalancesBody {
+    /// The name of the cluster.
+    #[prost(string, tag = "1")]
+    pub cluster: ::prost::alloc::string::String,
+    /// The tenant of the keys.
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    /// The client that signs this message.
+    #[prost(string, tag = "3")]
+    pub client: ::prost::alloc::string::String,
+    /// The time of the summary, by the client's clock. A node keeps the latest summary of each client.
+    #[prost(uint64, tag = "4")]
+    pub at_ms: u64,
+    /// Up to 4,096 balances, in ascending order of key, chain and asset.
+    #[prost(message, repeated, tag = "5")]
+    pub balances: ::prost::alloc::vec::Vec<BalanceBody>,
+}
+/// The total of one asset on the watched addresses of one key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BalanceBody {
+    /// The name of the key.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// The chain, in CAIP-2 form.
+    #[prost(string, tag = "2")]
+    pub chain: ::prost::alloc::string::String,
+    /// The name of the asset, such as "USDC".
+    #[prost(string, tag = "3")]
+    pub asset: ::prost::alloc::string::String,
+    /// The exact amount in whole units, such as "2500" or "0.05". Empty if the balance is unknown.
+    #[prost(string, tag = "4")]
+    pub amount: ::prost::alloc::string::String,
+    /// The number of the block at which the balance was read.
+    #[prost(uint64, tag = "5")]
+    pub block: u64,
+    /// The time of that block, in Unix milliseconds.
+    #[prost(uint64, tag = "6")]
+    pub block_time_ms: u64,
+    /// The number of addresses that the amount covers.
+    #[prost(uint64, tag = "7")]
+    pub addresses: u64,
+}
 /// A risk provider's assessment of a request. The public API calls it `tally.v1.SourceStatementBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttestationBody {

@@ -1,15 +1,17 @@
-//! Client RPCs for search, export, reports, and reporting what happened to a transaction after it was signed.
+//! Client RPCs for search, export, reports, and the outcomes and balances that clients report.
 
 use super::serve::{RunMode, serve, span};
 use super::service::service;
 use super::{check_same_tenant, client, refused, requests};
 use crate::clock::now;
-use crate::features::activity::{self, QueryResult};
+use crate::features::activity::{self, QueryResult, balances};
+use crate::net::wire::envelope_to_proto;
 use crate::net::wire::reply::status;
 use crate::node::Node;
 use crate::pipeline::request::auditors::is_auditor;
 use std::sync::Arc;
 use tally_activity::{Entry, Filter, Language, Payment, Period, Scope};
+use tally_domain::balances::BALANCES_MAX_BYTES;
 use tally_domain::roster::RosterClient;
 use tally_domain::{Reason, Refusal, RequestId, Tenant, UnixMillis};
 use tally_proto::v1;
@@ -22,9 +24,9 @@ const PAYMENTS_LISTED: u32 = 10;
 /// One node's service.
 pub struct ActivityApi(Arc<Node>);
 
-/// `ActivityService`.
+/// `ActivityService`. A summary of balances is larger than an ordinary message, whose maximum size is `limit`.
 pub fn service(node: Arc<Node>, limit: usize) -> ActivityServiceServer<ActivityApi> {
-    ActivityServiceServer::new(ActivityApi(node)).max_decoding_message_size(limit)
+    ActivityServiceServer::new(ActivityApi(node)).max_decoding_message_size(limit + BALANCES_MAX_BYTES)
 }
 
 service!(ActivityService for ActivityApi {
@@ -32,6 +34,8 @@ service!(ActivityService for ActivityApi {
     export_requests(v1::ExportRequestsRequest) -> v1::ExportRequestsResponse;
     get_report(v1::GetReportRequest) -> v1::GetReportResponse;
     report_outcome(v1::ReportOutcomeRequest) -> v1::ReportOutcomeResponse;
+    report_balances(v1::ReportBalancesRequest) -> v1::ReportBalancesResponse;
+    get_balances(v1::GetBalancesRequest) -> v1::GetBalancesResponse;
 });
 
 impl ActivityApi {
@@ -100,6 +104,30 @@ impl ActivityApi {
     ) -> Result<Response<v1::ReportOutcomeResponse>, Status> {
         let work = |call, _| async { activity::record_outcome(call).await.map(|()| v1::ReportOutcomeResponse {}) };
         serve(&self.0, request, span!("outcome"), RunMode::ToCompletion, work).await
+    }
+
+    async fn report_balances(
+        &self,
+        request: Request<v1::ReportBalancesRequest>,
+    ) -> Result<Response<v1::ReportBalancesResponse>, Status> {
+        let work = |call, _| async { balances::record(call).await.map(|()| v1::ReportBalancesResponse {}) };
+        serve(&self.0, request, span!("balances"), RunMode::ToCompletion, work).await
+    }
+
+    async fn get_balances(
+        &self,
+        request: Request<v1::GetBalancesRequest>,
+    ) -> Result<Response<v1::GetBalancesResponse>, Status> {
+        let client = client(&self.0, &request)?;
+        check_same_tenant(&client, &tenant(&request.get_ref().tenant)?)?;
+        let mut bytes = 0;
+        let fits = |envelope: &v1::Envelope| {
+            bytes += prost::Message::encoded_len(envelope);
+            bytes <= requests::PAGE_MAX_BYTES
+        };
+        let latest = balances::latest(&self.0.pipeline, |tenant| *tenant == client.tenant);
+        let summaries = latest.iter().map(|signed| envelope_to_proto(&signed.envelope)).take_while(fits).collect();
+        Ok(Response::new(v1::GetBalancesResponse { summaries }))
     }
 }
 

@@ -50,6 +50,7 @@ signed!(intent: ForwardRequest);
 signed!(intent: ChangeSharesRequest, ImportKeyRequest);
 signed!(approval: SubmitApprovalRequest);
 signed!(outcome: ReportOutcomeRequest);
+signed!(balances: ReportBalancesRequest);
 signed!(cancellation: CancelRequestRequest);
 
 /// Makes a call's span for [`serve`]. A macro, because the name of a span must be a constant.
