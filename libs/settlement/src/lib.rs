@@ -4,3 +4,6 @@
 //! statements, and matches their entries against signed payment files.
 //!
 //! Does not: do I/O, or keep state. `tally-reconciler` does both.
+
+pub mod camt;
+pub mod evm;

@@ -1,0 +1,115 @@
+//! Stores the statements of a file. Whatever is already stored is left as it is.
+
+use super::{create_tables, json, rows};
+use anyhow::{Context as _, bail};
+use rusqlite::{Connection, params};
+use std::io::Read as _;
+use std::path::Path;
+use tally_settlement::camt::{self, BadStatement, FILE_MAX_BYTES, Key, Page, Statement};
+
+/// The most pages of one account that can wait for the rest of their statements. Each new page is compared with them.
+const WAITING_PAGES_MAX: u32 = 1_000;
+
+/// Imports a camt.053 file. After an error, nothing of the file is stored.
+pub(crate) fn import(db: &Connection, path: &Path) -> anyhow::Result<()> {
+    let import = || {
+        let pages = camt::read(&read_file(path)?)?;
+        create_tables(db)?;
+        let transaction = db.unchecked_transaction()?;
+        pages.into_iter().try_for_each(|page| add_page(&transaction, page))?;
+        anyhow::Ok(transaction.commit()?)
+    };
+    import().with_context(|| format!("cannot import the statement {}", path.display()))
+}
+
+fn read_file(path: &Path) -> anyhow::Result<Vec<u8>> {
+    let file = std::fs::File::open(path)?;
+    let limit = u64::try_from(FILE_MAX_BYTES)?;
+    if file.metadata()?.len() > limit {
+        return Err(BadStatement::TooLarge.into());
+    }
+    // A pipe has no length.
+    let mut content = Vec::new();
+    file.take(limit + 1).read_to_end(&mut content)?;
+    Ok(content)
+}
+
+fn add_page(db: &Connection, page: Page) -> anyhow::Result<()> {
+    let (name, digest) = (page.name(), page.digest());
+    let query = "SELECT digest, adds_up FROM bank_pages WHERE name = ?";
+    let namesakes: Vec<(String, Option<bool>)> = rows(db, query, [&name], |row| row.try_into())?;
+    if namesakes.iter().any(|(stored, _)| *stored == digest) {
+        return Ok(());
+    }
+    // A statement that does not add up is a doubt until a complete one is imported, so that one must be accepted.
+    if namesakes.iter().any(|(_, adds_up)| *adds_up != Some(false)) {
+        bail!(
+            "statement `{}` of account {} was imported before, with other entries or balances; if this file is the \
+             bank's correction, move the state file away and import all statements again, without the earlier version",
+            page.id,
+            page.account
+        );
+    }
+    let (account, currency) = (page.account.clone(), page.currency.clone());
+    let (id, sequence) = (page.id.clone(), page.sequence.map(|number| number.to_string()));
+    db.execute(
+        "INSERT INTO bank_accounts VALUES (?, ?, '0', NULL) ON CONFLICT DO UPDATE SET summary = NULL",
+        [&account, &currency],
+    )?;
+    db.execute(
+        "INSERT INTO bank_pages VALUES (?, ?, ?, ?, ?, ?, ?, NULL, NULL)",
+        params![digest, name, account, currency, id, sequence, page.number],
+    )?;
+    let mut pages = vec![page];
+    let mut statement = Statement::assemble(&pages);
+    if statement.is_none() {
+        wait(db, &digest, &serde_json::to_string(&pages.first())?, &account, &currency)?;
+        // The pages of a statement share its ID or, at some banks, only its sequence number.
+        let query = "SELECT waiting FROM bank_pages
+            WHERE account = ? AND currency = ? AND waiting IS NOT NULL AND (id = ? OR sequence = ?)";
+        pages = rows(db, query, params![account, currency, id, sequence], |row| json(row, 0))?;
+        statement = Statement::assemble(&pages);
+    }
+    let Some(statement) = statement else { return Ok(()) };
+    for page in &pages {
+        let update = "UPDATE bank_pages SET waiting = NULL, adds_up = ? WHERE digest = ?";
+        db.execute(update, params![statement.span.adds_up(), page.digest()])?;
+    }
+    add_statement(db, &account, &currency, &statement)
+}
+
+fn wait(db: &Connection, digest: &str, page: &str, account: &str, currency: &str) -> anyhow::Result<()> {
+    let query = "SELECT count(*) FROM bank_pages WHERE account = ? AND currency = ? AND waiting IS NOT NULL";
+    if db.query_row(query, [account, currency], |row| row.get::<_, u32>(0))? >= WAITING_PAGES_MAX {
+        bail!(
+            "account {account} has {WAITING_PAGES_MAX} pages of incomplete statements; move the state file away, and \
+             import each statement with all of its pages"
+        );
+    }
+    db.execute("UPDATE bank_pages SET waiting = ? WHERE digest = ?", [page, digest])?;
+    Ok(())
+}
+
+fn add_statement(db: &Connection, account: &str, currency: &str, statement: &Statement) -> anyhow::Result<()> {
+    let span = serde_json::to_string(&statement.span)?;
+    db.execute("INSERT INTO bank_statements VALUES (?, ?, ?)", [account, currency, &span])?;
+    let query = "SELECT total FROM bank_accounts WHERE account = ? AND currency = ?";
+    let mut total: i128 = db.query_row(query, [account, currency], |row| json(row, 0))?;
+    let mut add_entry = db.prepare("INSERT OR IGNORE INTO bank_entries VALUES (?)")?;
+    let mut add_booking = db.prepare("INSERT INTO bank_bookings VALUES (?, ?)")?;
+    let mut mark_key = db.prepare("INSERT OR IGNORE INTO bank_changed_keys VALUES (?)")?;
+    for (entry, bookings) in &statement.entries {
+        if add_entry.execute([&entry.id])? == 0 {
+            continue;
+        }
+        total += entry.amount.units;
+        for booking in bookings {
+            let Some(Key(key)) = Key::of(booking) else { continue };
+            add_booking.execute([&key, &serde_json::to_string(&(entry, booking))?])?;
+            mark_key.execute([&key])?;
+        }
+    }
+    let update = "UPDATE bank_accounts SET total = ? WHERE account = ? AND currency = ?";
+    db.execute(update, [&total.to_string(), account, currency])?;
+    Ok(())
+}

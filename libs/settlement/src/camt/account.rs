@@ -1,0 +1,55 @@
+//! Names of accounts. A statement may give a bare account number, which a payment file may not.
+
+use super::value::printable;
+use super::xml::Element;
+use tally_domain::{Account, Agent};
+
+/// The fewest characters of a bare account number that are compared with the end of an IBAN.
+const NUMBER_MIN_CHARS: usize = 5;
+
+/// Reads an account: its canonical name if it has an IBAN or names its bank, and otherwise its number.
+pub(super) fn read(account: &Element) -> Option<String> {
+    let given = printable(account.text_at("Id/IBAN").or_else(|| account.text_at("Id/Othr/Id"))?);
+    let at_bank = || Account::other(&servicer(account.at("Svcr/FinInstnId")?)?, &given.replace(' ', ""));
+    let named = Account::registered_iban(&plain(&given)).ok().or_else(at_bank);
+    Some(named.map_or_else(|| given.clone(), |account| account.canonical().to_string()))
+}
+
+fn servicer(bank: &Element) -> Option<Agent> {
+    // The element is `BIC` in version 02, and `BICFI` from version 03 on.
+    let bic = bank.text_at("BICFI").or_else(|| bank.text_at("BIC")).and_then(Agent::bic);
+    let system = bank.text_at("ClrSysMmbId/ClrSysId/Cd");
+    let member = bank.text_at("ClrSysMmbId/MmbId");
+    let clearing = member.and_then(|member| Agent::normalized_clearing(system, bic.as_ref(), member).ok());
+    match (bic, clearing) {
+        (Some(bic), Some(clearing)) => Some(Agent::with_bic_and_clearing(&bic, &clearing)),
+        (bic, clearing) => bic.or(clearing),
+    }
+}
+
+/// Whether two names may belong to one account.
+pub(super) fn may_match(a: &str, b: &str) -> bool {
+    if a == b {
+        return true;
+    }
+    if let (Some(a), Some(b)) = (Account::parse(a), Account::parse(b)) {
+        return a.may_match(&b);
+    }
+    let ends = |iban: &str, number: &str| is_iban(iban) && number.len() >= NUMBER_MIN_CHARS && iban.ends_with(number);
+    let (a_number, b_number) = (number(a), number(b));
+    (!a_number.is_empty() && a_number == b_number) || ends(a, &b_number) || ends(b, &a_number)
+}
+
+pub(super) fn is_iban(name: &str) -> bool {
+    Account::iban(name).is_some()
+}
+
+/// The account number without its bank, separators and leading zeros.
+fn number(name: &str) -> String {
+    let number = name.strip_prefix("other:").and_then(|rest| rest.split_once('/')).map_or(name, |(_, number)| number);
+    plain(number).trim_start_matches('0').into()
+}
+
+fn plain(text: &str) -> String {
+    text.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_uppercase()).collect()
+}
