@@ -7,8 +7,8 @@ use crate::Kind;
 
 /// The first row with a matching phrase decides.
 const PHRASES: &[(Kind, &[&str])] = &[
-    // A contract chooses the text that follows, and fee errors also speak of limits.
-    (Kind::Refused, &["revert", "gas", "nonce", "underpriced", "insufficient funds"]),
+    // A contract chooses the text that follows this word.
+    (Kind::Refused, &["revert"]),
     (
         Kind::RateLimited,
         &[
@@ -26,6 +26,8 @@ const PHRASES: &[(Kind, &[&str])] = &[
             "quota",
         ],
     ),
+    // Errors about a transaction also speak of limits.
+    (Kind::Refused, &["gas", "nonce", "underpriced", "insufficient funds"]),
     (
         Kind::Pruned,
         &["pruned", "missing trie node", "historical state", "state is not available", "no state available"],
@@ -40,6 +42,7 @@ const PHRASES: &[(Kind, &[&str])] = &[
             "blockoutofrange",
             "block height out of range",
             "indexing is in progress",
+            "not fully downloaded",
         ],
     ),
     (

@@ -79,7 +79,7 @@ fn collect<T: DeserializeOwned>(endpoint: &Endpoint, whole: Query) -> Result<Vec
         while let Some(rest) = query.split_list(limits.alternatives.get()) {
             open.push(rest);
         }
-        match fetch::<T>(endpoint, &query, &attempts) {
+        match fetch::<T>(endpoint, &mut query, &attempts) {
             Ok(found) if !found.is_empty() && found.len().is_multiple_of(ROUND_COUNT) && query.blocks() > 1 => {
                 open.extend(query.split_blocks(query.blocks() / 2));
             }
@@ -106,28 +106,37 @@ fn collect<T: DeserializeOwned>(endpoint: &Endpoint, whole: Query) -> Result<Vec
 
 /// Many nodes return no logs, and no error, for blocks beyond their head. The head is therefore read first, and if
 /// possible in the same batch, which a load balancer normally gives to one backend.
-fn fetch<T: DeserializeOwned>(endpoint: &Endpoint, query: &Query, attempts: &Attempts<'_>) -> Result<Vec<T>, Failure> {
+fn fetch<T: DeserializeOwned>(
+    endpoint: &Endpoint,
+    query: &mut Query,
+    attempts: &Attempts<'_>,
+) -> Result<Vec<T>, Failure> {
     let (get_head, get_logs) = (("eth_blockNumber", json!([])), (GET_LOGS, query.params()));
-    let check = |Quantity(head)| match head >= query.last {
-        true => Ok(()),
-        false => Err(Failure::new(Kind::Behind, format!("its head is block {head}, before block {}", query.last))),
-    };
+    if query.skips_head {
+        return endpoint.exchange_one(&get_logs, attempts);
+    }
     let has_batches = endpoint.batch_calls.get() > 1;
-    if has_batches {
-        match endpoint.exchange(&[&get_head, &get_logs], attempts).map(<[_; 2]>::try_from) {
-            Ok(Ok([Some(Ok(Answer::Head(head))), Some(Ok(Answer::Logs(logs)))])) => return check(head).map(|()| logs),
-            Ok(Ok([Some(Ok(Answer::Head(head))), Some(Err(failure))])) => return check(head).and(Err(failure)),
-            Ok(Ok([Some(Err(failure)), _])) | Err(failure) if failure.kind.is_transient() => return Err(failure),
-            _ => {}
+    let batch = has_batches.then(|| endpoint.exchange(&[&get_head, &get_logs], attempts).map(<[_; 2]>::try_from));
+    let (Quantity(head), logs) = match batch {
+        Some(Ok(Ok([Some(Ok(Answer::Head(head))), Some(Ok(Answer::Logs(logs)))]))) => (head, Ok(logs)),
+        Some(Ok(Ok([Some(Ok(Answer::Head(head))), Some(Err(failure))]))) => (head, Err(failure)),
+        Some(Ok(Ok([Some(Err(failure)), _])) | Err(failure)) if failure.kind.is_transient() => return Err(failure),
+        _ => {
+            let head = endpoint.exchange_one(&get_head, attempts)?;
+            let logs = endpoint.exchange_one(&get_logs, attempts);
+            match (&logs, has_batches) {
+                (Ok(_), true) => endpoint.batch_calls.refused(2, None),
+                (Ok(_), false) => endpoint.batch_calls.accepted(1),
+                (Err(_), _) => {}
+            }
+            (head, logs)
         }
+    };
+    if head < query.last {
+        return Err(Failure::new(Kind::Behind, format!("its head is block {head}, before block {}", query.last)));
     }
-    check(endpoint.exchange_one(&get_head, attempts)?)?;
-    let logs = endpoint.exchange_one(&get_logs, attempts)?;
-    match has_batches {
-        true => endpoint.batch_calls.refused(2, None),
-        false => endpoint.batch_calls.accepted(1),
-    }
-    Ok(logs)
+    query.skips_head = logs.as_ref().is_err_and(|failure| failure.kind == Kind::RateLimited);
+    logs
 }
 
 /// The size of a range such as `[0x10, 0x1f]`, which Infura and Alchemy suggest in their errors.
@@ -142,6 +151,8 @@ struct Query {
     filter: Value,
     first: u64,
     last: u64,
+    /// The head is known to cover the range, and reading it again could use up the rate limit each time.
+    skips_head: bool,
 }
 
 impl Query {
@@ -154,7 +165,7 @@ impl Query {
                 list.retain(|item| seen.insert(item.as_str().map(str::to_ascii_lowercase)));
             }
         }
-        Self { filter, first: *blocks.start(), last: *blocks.end() }
+        Self { filter, first: *blocks.start(), last: *blocks.end(), skips_head: false }
     }
 
     fn params(&self) -> Value {
@@ -180,7 +191,7 @@ impl Query {
     /// Keeps the first `max` blocks, and returns a query for the others.
     fn split_blocks(&mut self, max: usize) -> Option<Self> {
         (self.blocks() > max).then(|| {
-            let rest = Self { filter: self.filter.clone(), first: self.first + max as u64, last: self.last };
+            let rest = Self { filter: self.filter.clone(), first: self.first + max as u64, ..*self };
             self.last = rest.first - 1;
             rest
         })

@@ -22,3 +22,4 @@ pub use endpoint::Endpoint;
 pub use error::{Kind, RpcError};
 pub use numbers::Satoshis;
 pub use pace::Clock;
+pub use reply::read_response;

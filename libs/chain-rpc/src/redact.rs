@@ -24,6 +24,7 @@ impl Secrets {
         let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
         if let Some((credentials, _)) = authority.rsplit_once('@') {
             self.add_credentials(credentials);
+            self.add_credentials(&percent_decoded(credentials));
         }
         let parts = rest.split(['/', '?', '&', '=', '@', ':']);
         let words = rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_');
@@ -70,6 +71,19 @@ impl Secrets {
         }
         shown
     }
+}
+
+/// The HTTP client decodes a URL's credentials before it sends them.
+fn percent_decoded(text: &str) -> Zeroizing<String> {
+    let mut parts = text.split('%');
+    let mut bytes = Zeroizing::new(parts.next().unwrap_or_default().as_bytes().to_vec());
+    for part in parts {
+        match part.split_at_checked(2).and_then(|(digits, rest)| Some((u8::from_str_radix(digits, 16).ok()?, rest))) {
+            Some((byte, rest)) => bytes.extend([byte].into_iter().chain(rest.bytes())),
+            None => bytes.extend([b'%'].into_iter().chain(part.bytes())),
+        }
+    }
+    Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 fn printable(text: &str) -> String {

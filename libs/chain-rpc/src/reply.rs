@@ -5,7 +5,7 @@
 use crate::classify::classify;
 use crate::error::{Failure, Kind};
 use crate::http::Response;
-use crate::redact::bounded;
+use crate::redact::{Secrets, bounded};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use std::fmt;
@@ -57,6 +57,16 @@ pub(crate) fn read<T: DeserializeOwned>(
         Some(failure) if answers.iter().all(Option::is_none) => Err(failure),
         _ => Ok(answers),
     }
+}
+
+/// For the fuzz target: the answers in a response from `url` to the calls with the IDs 1 to `count`.
+#[doc(hidden)]
+pub fn read_response<T: DeserializeOwned>(url: &str, status: u16, body: &[u8], count: usize) -> Vec<Result<T, String>> {
+    let mut secrets = Secrets::default();
+    secrets.add_url(url);
+    let response = Response { status, retry_after: None, body: body.to_vec(), secrets };
+    let answers = read(&response, 1, count).unwrap_or_else(|failure| vec![Some(Err(failure))]).into_iter();
+    answers.map(|answer| answer.map_or(Err(String::new()), |answer| answer.map_err(|f| f.message))).collect()
 }
 
 fn answer<T: DeserializeOwned>(reply: Reply<T>, response: &Response) -> Result<T, Failure> {
