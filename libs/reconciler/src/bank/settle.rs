@@ -10,8 +10,8 @@ use tally_domain::{ContentKind, Digest};
 use tally_settlement::camt::{self, Day, Direction, FileState, Key, Tally};
 use tally_tokenization::plaintext::contains_pan;
 
-/// Requests that are read at once. Each can hold a payment file of several MiB.
-const REQUESTS_PER_READ: usize = 8;
+/// Requests that are read at once. Fewer are returned if their files are large.
+const REQUESTS_PER_READ: usize = 256;
 
 /// Settles the payment files that new statements or new log entries concern. Findings wait until `has_all_logs`,
 /// because a missing log could hold the file that explains a debit.

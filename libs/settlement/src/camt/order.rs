@@ -4,8 +4,7 @@ use super::entry::{Booking, Direction};
 use super::value::{Money, fingerprint, printable, reference};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
-use tally_domain::Amount;
-use tally_domain::facts::PaymentFacts;
+use tally_domain::facts::{Amount, PaymentFacts};
 
 /// What a booking and the orders that it can match have in common.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

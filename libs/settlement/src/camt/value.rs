@@ -5,7 +5,8 @@ use super::xml::Element;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use tally_domain::account::HiddenChar;
-use tally_domain::{Amount, Currency, Digest, UnixMillis};
+use tally_domain::facts::Amount;
+use tally_domain::{Currency, Digest, UnixMillis};
 use time::{Date, Month, OffsetDateTime};
 
 /// The most decimals that an ISO 20022 amount has.
