@@ -1,0 +1,226 @@
+//! Reads blocks, one at a time, and stores what they show about the watched scripts and coins.
+
+use super::node::{Block, Head, Node};
+use super::settle::Progress;
+use super::{BitcoinChain, STEP_TIME};
+use crate::logs;
+use crate::state::select;
+use anyhow::ensure;
+use rusqlite::{Connection, params};
+use std::collections::BTreeMap;
+use std::time::Instant;
+use tally_domain::{DerivationPath, Digest, KeyName};
+use tally_settlement::bitcoin::{Input, KeyUse, Transaction, address};
+
+/// A block at one endpoint.
+struct Source<'a> {
+    node: &'a Node,
+    block: &'a Block,
+}
+
+/// The child key that a watched script belongs to.
+struct Owner {
+    key: KeyName,
+    path: DerivationPath,
+}
+
+impl BitcoinChain {
+    /// Scans towards each endpoint's head for a bounded time. An endpoint that fails does not stop the others.
+    pub(super) fn scan_blocks(&mut self, db: &Connection) -> anyhow::Result<()> {
+        let scan = |(rank, node): (usize, &Node)| {
+            node.head.as_ref().map_or(Ok(()), |head| self.scan_endpoint(db, node, head, rank == 0))
+        };
+        let results: Vec<_> = self.nodes.iter().enumerate().map(scan).collect();
+        for (node, result) in self.nodes.iter_mut().zip(results) {
+            result.unwrap_or_else(|error| node.fail(&error));
+        }
+        let (before, endpoints) = (self.agreed(db)?, i64::try_from(self.nodes.len())?);
+        let mut agreed = before;
+        while self.versions(db, agreed + 1).map(|block| block.endpoints == endpoints && block.distinct == 1)? {
+            agreed += 1;
+        }
+        if agreed == before { Ok(()) } else { self.set_agreed(db, agreed) }
+    }
+
+    /// The most blocks that remain to be read from an endpoint that answers.
+    pub(super) fn blocks_left(&self, db: &Connection) -> anyhow::Result<u64> {
+        let mut most = 0;
+        for node in &self.nodes {
+            if let Some(head) = &node.head {
+                most = most.max(head.height + 1 - self.next(db, node)?);
+            }
+        }
+        Ok(most.cast_unsigned())
+    }
+
+    fn scan_endpoint(&self, db: &Connection, node: &Node, head: &Head, is_first: bool) -> anyhow::Result<()> {
+        self.rewind(db, node, head)?;
+        let deadline = Instant::now() + STEP_TIME;
+        for height in self.next(db, node)?..=head.height {
+            let block = node.block(height)?;
+            let fits = self.top(db, node, height)?.is_none_or(|(stored, hash)| match height - stored {
+                0 => hash == block.hash,
+                1 => Some(hash) == block.parent,
+                _ => true,
+            });
+            ensure!(fits, "endpoint `{}` changed its chain while block {height} was read; run again", node.name());
+            let transaction = db.unchecked_transaction()?;
+            self.store_block(db, &Source { node, block: &block }, head, is_first)?;
+            transaction.commit()?;
+            if Instant::now() > deadline {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Forgets the blocks that are no longer in the endpoint's chain.
+    fn rewind(&self, db: &Connection, node: &Node, head: &Head) -> anyhow::Result<()> {
+        let (mut limit, mut first_lost) = (i64::MAX, None);
+        while let Some((height, hash)) = self.top(db, node, limit)? {
+            let is_current = match height.cmp(&head.height) {
+                std::cmp::Ordering::Less => node.block_hash(height)? == hash,
+                std::cmp::Ordering::Equal => head.hash == hash,
+                std::cmp::Ordering::Greater => false,
+            };
+            if is_current {
+                break;
+            }
+            (limit, first_lost) = (height - 1, Some(height));
+        }
+        let Some(from) = first_lost else { return Ok(()) };
+        let transaction = db.unchecked_transaction()?;
+        self.forget_blocks(db, node.name(), from)?;
+        Ok(transaction.commit()?)
+    }
+
+    /// Removes an endpoint's blocks from a height upwards. Their signatures remain evidence.
+    pub(super) fn forget_blocks(&self, db: &Connection, endpoint: &str, from: i64) -> anyhow::Result<()> {
+        let reopen = "UPDATE bitcoin_requests SET state = ?4 WHERE net = ?1 AND request IN (
+                          SELECT request FROM bitcoin_spends JOIN bitcoin_items USING (net, item)
+                          WHERE net = ?1 AND endpoint = ?2 AND height >= ?3)";
+        db.execute(reopen, params![self.net(), endpoint, from, Progress::Changing])?;
+        for statement in [
+            "DELETE FROM bitcoin_blocks WHERE net = ?1 AND endpoint = ?2 AND height >= ?3",
+            "DELETE FROM bitcoin_spends WHERE net = ?1 AND endpoint = ?2 AND height >= ?3",
+            "DELETE FROM bitcoin_unverified WHERE net = ?1 AND endpoint = ?2 AND height >= ?3",
+            "DELETE FROM bitcoin_movements WHERE net = ?1 AND height >= ?3
+                 AND ?2 IN (SELECT endpoint FROM bitcoin_endpoints WHERE net = ?1 AND rank = 0)",
+            "UPDATE bitcoin_endpoints SET next = min(next, ?3) WHERE net = ?1 AND endpoint = ?2",
+        ] {
+            db.execute(statement, params![self.net(), endpoint, from])?;
+        }
+        self.set_agreed(db, self.agreed(db)?.min(from - 1))
+    }
+
+    /// Storing a block again only adds the rows of scripts and coins that were not watched before.
+    fn store_block(&self, db: &Connection, source: &Source<'_>, head: &Head, is_first: bool) -> anyhow::Result<()> {
+        let (net, endpoint, block) = (self.net(), source.node.name(), source.block);
+        let mut content = format!("{} {}", block.hash, block.time.0).into_bytes();
+        for transaction in &block.transactions {
+            content.extend(transaction.fingerprint().0);
+            self.store_transaction(db, source, transaction)?;
+        }
+        let content = Digest::of(&content).0;
+        let [time_ms, seen_ms] = [block.time, head.read_at].map(|time| time.0.cast_signed());
+        let upsert = "INSERT INTO bitcoin_blocks VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+                      ON CONFLICT DO UPDATE SET content = ?5 WHERE content = ?5";
+        let values = params![net, block.height, endpoint, block.hash, content, time_ms, seen_ms];
+        let is_unchanged = db.prepare_cached(upsert)?.execute(values)? == 1;
+        ensure!(is_unchanged, "endpoint `{endpoint}` has changed the content of block {}; replace it", block.height);
+        if is_first {
+            self.store_movements(db, block)?;
+        }
+        let update = "UPDATE bitcoin_endpoints SET next = ? WHERE net = ? AND endpoint = ?";
+        db.prepare_cached(update)?.execute(params![block.height + 1, net, endpoint])?;
+        Ok(())
+    }
+
+    fn owners(&self, db: &Connection, script: &[u8]) -> anyhow::Result<Vec<Owner>> {
+        let query = "SELECT key, path FROM bitcoin_scripts WHERE net = ? AND script = ?";
+        select(db, query, params![self.net(), script], |row| {
+            let (key, path): (String, String) = row.try_into()?;
+            Ok(Owner { key: KeyName::parse(&key)?, path: DerivationPath::parse(&path)? })
+        })
+    }
+
+    fn store_movements(&self, db: &Connection, block: &Block) -> anyhow::Result<()> {
+        let mut sums = BTreeMap::<_, i64>::new();
+        for (script, satoshis) in block.transactions.iter().flat_map(Transaction::movements) {
+            if !self.owners(db, script)?.is_empty() {
+                let sum = sums.entry(script).or_default();
+                *sum = sum.saturating_add(satoshis);
+            }
+        }
+        let mut insert = db.prepare_cached("INSERT OR IGNORE INTO bitcoin_movements VALUES (?, ?, ?, ?)")?;
+        for (script, satoshis) in sums {
+            insert.execute(params![self.net(), script, block.height, satoshis])?;
+        }
+        Ok(())
+    }
+
+    fn store_transaction(&self, db: &Connection, source: &Source<'_>, transaction: &Transaction) -> anyhow::Result<()> {
+        let mut is_requested = db.prepare_cached("SELECT 1 FROM bitcoin_items WHERE net = ? AND item = ?")?;
+        let (mut items, mut id) = (Vec::new(), None);
+        for input in transaction.inputs(|script| self.owners(db, script))? {
+            let coin = input.coin.to_bytes();
+            if input.keys.is_empty() && !is_requested.exists(params![self.net(), coin])? {
+                continue;
+            }
+            items.push(coin);
+            let id = id.get_or_insert_with(|| transaction.id());
+            for (owner, used) in &input.keys {
+                if let KeyUse::Signed(digest) = used {
+                    items.push(digest.0.to_vec());
+                }
+                if source.block.height > self.starting_block(&owner.key) {
+                    self.store_key_use(db, source, (id, transaction), &input, (owner, *used))?;
+                }
+            }
+        }
+        let Some(id) = id else { return Ok(()) };
+        let unsigned = transaction.unsigned_digest().0;
+        let mut insert = db.prepare_cached("INSERT OR IGNORE INTO bitcoin_spends VALUES (?, ?, ?, ?, ?, ?)")?;
+        let mut wake = db.prepare_cached(
+            "UPDATE bitcoin_requests SET state = ?3 WHERE net = ?1 AND state != ?4
+                 AND request IN (SELECT request FROM bitcoin_items WHERE net = ?1 AND item = ?2)",
+        )?;
+        for item in items {
+            insert.execute(params![self.net(), item, source.node.name(), source.block.height, id, unsigned])?;
+            wake.execute(params![self.net(), item, Progress::Changing, Progress::Final])?;
+        }
+        Ok(())
+    }
+
+    fn store_key_use(
+        &self,
+        db: &Connection,
+        Source { node, block }: &Source<'_>,
+        (id, transaction): (&str, &Transaction),
+        input: &Input<'_, Owner>,
+        (Owner { key, path }, used): (&Owner, KeyUse),
+    ) -> anyhow::Result<()> {
+        let (net, name, address) = (self.net(), key.as_str(), address(input.script, self.network).unwrap_or_default());
+        match used {
+            KeyUse::Signed(digest) if logs::signed(db, key, path, &digest)?.is_empty() => {
+                let insert = "INSERT OR REPLACE INTO bitcoin_signatures VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 1)";
+                let (coin, detail) = (input.coin.to_bytes(), transaction.describe(self.network));
+                let (path, endpoint, Block { height, hash, .. }) = (path.to_string(), node.name(), block);
+                let row = params![net, name, digest.0, path, endpoint, height, hash, coin, address, id, detail];
+                db.prepare_cached(insert)?.execute(row)?;
+            }
+            KeyUse::Unverified => {
+                let detail = format!(
+                    "a coin at {address} was spent in block {} without a verifiable signature by the key, for example \
+                     through a Taproot script path; the transaction {}",
+                    block.height,
+                    transaction.describe(self.network)
+                );
+                let insert = "INSERT OR IGNORE INTO bitcoin_unverified VALUES (?, ?, ?, ?, ?, ?)";
+                db.prepare_cached(insert)?.execute(params![net, name, id, node.name(), block.height, detail])?;
+            }
+            KeyUse::Signed(_) | KeyUse::NotNeeded => {}
+        }
+        Ok(())
+    }
+}
