@@ -26,6 +26,7 @@ use follower::{Follower, Progress};
 use rusqlite::Connection;
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_cli_support::clock::now;
 use tally_client::Client;
@@ -130,8 +131,8 @@ impl Logs {
     }
 
     /// The newest bundle that is known to have been active.
-    pub(crate) fn bundle(&self) -> Option<&Bundle> {
-        Some(self.follower.bundles.newest())
+    pub(crate) fn bundle(&self) -> Option<Arc<Bundle>> {
+        Some(Arc::clone(self.follower.bundles.newest()))
     }
 
     /// Whether the logs must contain every signature that the cluster made with `key` between `since` and the beginning

@@ -38,7 +38,7 @@ impl Bundles {
         self.is_signed
     }
 
-    pub(super) fn newest(&self) -> &Bundle {
+    pub(super) fn newest(&self) -> &Arc<Bundle> {
         &self.newest
     }
 

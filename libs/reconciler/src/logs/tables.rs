@@ -23,7 +23,7 @@ const SCHEMA: &str = "
     CREATE TABLE IF NOT EXISTS log_digests (
         row INTEGER NOT NULL, position INTEGER NOT NULL, path TEXT NOT NULL, digest BLOB NOT NULL,
         PRIMARY KEY (row, position)) WITHOUT ROWID;
-    CREATE INDEX IF NOT EXISTS log_digests_by_digest ON log_digests (digest);
+    CREATE INDEX IF NOT EXISTS log_digests_by_digest ON log_digests (digest, path);
     -- logged_ms is null once the request is signed, and the intent is then kept.
     CREATE TABLE IF NOT EXISTS log_intents (
         digest BLOB PRIMARY KEY, is_verified INTEGER NOT NULL, logged_ms INTEGER, payload BLOB NOT NULL);
@@ -85,14 +85,19 @@ pub(crate) fn request(db: &Connection, row: RequestRow) -> anyhow::Result<Signed
     Ok(SignedRequest { row, intent, signed_at: UnixMillis(signed_ms.cast_unsigned()), digests })
 }
 
-/// The requests in which any child of `key` has signed `digest`.
-pub(crate) fn signed(db: &Connection, key: &KeyName, digest: &Digest) -> anyhow::Result<Vec<RequestRow>> {
+/// The requests in which the child of `key` at `path` has signed `digest`.
+pub(crate) fn signed(
+    db: &Connection,
+    key: &KeyName,
+    path: &DerivationPath,
+    digest: &Digest,
+) -> anyhow::Result<Vec<RequestRow>> {
     let mut select = db.prepare_cached(
-        "SELECT DISTINCT row FROM log_digests JOIN requests USING (row) WHERE digest = ? AND key = ? ORDER BY row",
+        "SELECT DISTINCT row FROM log_digests JOIN requests USING (row)
+         WHERE digest = ? AND path = ? AND key = ? ORDER BY row",
     )?;
-    Ok(select
-        .query_map(params![digest.0, key.as_str()], |row| row.get(0).map(RequestRow))?
-        .collect::<Result<_, _>>()?)
+    let rows = select.query_map(params![digest.0, path.to_string(), key.as_str()], |row| row.get(0).map(RequestRow))?;
+    Ok(rows.collect::<Result<_, _>>()?)
 }
 
 /// Whether a node has frozen `key` at the request of `client`, with `marker` in the note. It may have been lifted.
