@@ -79,8 +79,16 @@ enum Command {
     Sign(Box<sign::Sign>),
     /// Sign many EVM transactions over one stream.
     Batch(batch::Batch),
+    /// Send EVM payments, each at most once: assign nonces, sign, broadcast and raise fees.
+    Send(Box<tally_sender::SendCommand>),
     /// Verify a Bitcoin message (BIP-137) offline.
     VerifyMessage(sign::bip137::VerifyMessage),
+    /// Match the audit logs against chains and bank statements, and freeze a key that has signed outside the cluster.
+    ///
+    /// Each signed request is reported as paid, failed or outstanding. The exit code is 0 if everything is reconciled,
+    /// 1 if there are findings, and 5 if logs or endpoints are missing or disagree. EVM chains and Bitcoin are
+    /// supported. The profiles come from the configuration file, not from --profile.
+    Reconcile(tally_reconciler::Reconcile),
     /// Prove control of addresses to an auditor, or verify such a proof.
     #[command(subcommand)]
     Reserves(reserves::Reserves),
@@ -184,7 +192,9 @@ async fn run(command: Command, profile: &profile::ProfileArg, out: Printer) -> a
         Command::Unfreeze(unfreeze) => unfreeze.run(profile).await,
         Command::Sign(sign) => sign.run(profile).await,
         Command::Batch(batch) => batch.run(profile, out).await,
+        Command::Send(send) => Box::pin(send.run(out)).await,
         Command::VerifyMessage(verify) => verify.run(),
+        Command::Reconcile(reconcile) => reconcile.run(out).await,
         Command::Reserves(reserves) => reserves.run(profile, out).await,
         Command::RiskProvider(provider) => provider.run(),
         Command::Wrap(wrap) => wrap.run(profile, out).await,

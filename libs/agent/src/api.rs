@@ -5,6 +5,7 @@ mod call;
 mod cards;
 mod ledger;
 mod lookup;
+mod payments;
 mod sign;
 mod wrap;
 
@@ -32,6 +33,9 @@ enum Route<'a> {
     Key(&'a str),
     Request(&'a str),
     Cancel(&'a str),
+    AddPayment,
+    Payment(&'a str),
+    CancelPayment(&'a str),
     /// A call that sends an intent for a key or a token domain.
     Intent(&'a str, Operation),
 }
@@ -55,6 +59,9 @@ impl<'a> Route<'a> {
             ["openapi.json"] => Self::OpenApi,
             ["requests", id] => Self::Request(id),
             ["requests", id, "cancel"] => Self::Cancel(id),
+            ["payments"] => Self::AddPayment,
+            ["payments", id] => Self::Payment(id),
+            ["payments", id, "cancel"] => Self::CancelPayment(id),
             ["keys", key] => Self::Key(key),
             ["keys", key, "sign", "jwt"] => Self::Intent(key, Operation::SignJwt),
             ["keys", key, "sign", content] => Self::Intent(key, Operation::Sign(Content::named(content)?)),
@@ -70,8 +77,8 @@ impl<'a> Route<'a> {
 
     fn method(&self) -> Method {
         match self {
-            Self::OpenApi | Self::Key(_) | Self::Request(_) => Method::GET,
-            Self::Cancel(_) | Self::Intent(..) => Method::POST,
+            Self::OpenApi | Self::Key(_) | Self::Request(_) | Self::Payment(_) => Method::GET,
+            Self::Cancel(_) | Self::AddPayment | Self::CancelPayment(_) | Self::Intent(..) => Method::POST,
         }
     }
 }
@@ -97,6 +104,9 @@ pub(crate) async fn respond(agent: &Agent, request: Request) -> Response {
         Route::Key(name) => render(Box::pin(lookup::key(agent, name, &request.query)).await),
         Route::Request(id) => render(Box::pin(lookup::request(agent, id)).await),
         Route::Cancel(id) => render(Box::pin(lookup::cancel(agent, id)).await),
+        Route::AddPayment => render(Box::pin(payments::add(agent, &request.body)).await),
+        Route::Payment(id) => render(Box::pin(payments::get(agent, id)).await),
+        Route::CancelPayment(id) => render(Box::pin(payments::cancel(agent, id)).await),
         Route::Intent(name, operation) => match IdempotencyKey::of(&request.headers) {
             Err(problem) => problem.into_response(),
             Ok(key) => {
@@ -154,6 +164,8 @@ pub(crate) fn read_call(path: &str, body: &[u8]) -> Result<(), Problem> {
     {
         sign::Draft::read(key, content, &mut body)?;
         sign::receiving_paths(content, &mut body)?;
+    } else if let Some(Route::AddPayment) = Route::find(path) {
+        payments::read_order(&mut body)?;
     }
     body.finish()
 }

@@ -42,6 +42,15 @@ pub(crate) struct Config {
     pub(crate) domains: BTreeMap<KeyName, DomainConfig>,
     #[serde(default)]
     pub(crate) jwks: BTreeMap<String, JwksConfig>,
+    pub(crate) send: Option<SendConfig>,
+}
+
+/// Enables the calls for payments.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SendConfig {
+    /// The configuration file of `tally send`, so that its commands work on the same outbox.
+    pub(crate) config: PathBuf,
 }
 
 #[derive(Deserialize)]
@@ -126,7 +135,8 @@ impl Config {
         let tls = config.tls.iter_mut().flat_map(|tls| [&mut tls.cert, &mut tls.key]);
         let certificates = config.keys.values_mut().filter_map(|key| key.certificate.as_mut());
         let others = [&mut config.profile].into_iter().chain(&mut config.socket).chain(&mut config.token_file);
-        tls.chain(certificates).chain(others).for_each(|file| *file = folder.join(&*file));
+        let send = config.send.iter_mut().map(|send| &mut send.config);
+        tls.chain(certificates).chain(others).chain(send).for_each(|file| *file = folder.join(&*file));
         Ok(config)
     }
 

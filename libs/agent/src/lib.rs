@@ -1,9 +1,10 @@
 //! `tally agent`: a sidecar that holds one client profile, and turns HTTP calls into signed intents.
 //!
 //! Does: serves a JSON API, part of Vault's transit API, and JSON Web Key Sets. Verifies each result before it returns
-//! it.
+//! it. If the configuration has a `[send]` table, it also sends payments with `tally-sender`.
 //!
-//! Does not: make decisions, offer administration, or store anything on disk. To the nodes it is an ordinary client.
+//! Does not: make decisions, offer administration, or store anything on disk except the outbox of those payments. To the
+//! nodes it is an ordinary client.
 
 mod api;
 mod config;
@@ -26,8 +27,13 @@ use anyhow::Context as _;
 use config::Config;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use tally_client::{Client, ClientError, Profile};
+use tally_sender::Sender;
 use tokio::task::LocalSet;
+
+/// The pause before the sender starts again after a fault, such as a full disk, that an operator has to repair.
+const SENDER_RESTART_PAUSE: Duration = Duration::from_secs(10);
 
 /// The state that all calls share.
 pub(crate) struct Agent {
@@ -38,6 +44,7 @@ pub(crate) struct Agent {
     ledger: api::Ledger,
     transit: transit::Transit,
     jwks: jwks::Jwks,
+    sender: Option<Sender>,
 }
 
 impl Agent {
@@ -52,6 +59,7 @@ impl Agent {
             ledger: api::Ledger::default(),
             transit: transit::Transit::new(&config)?,
             jwks: jwks::Jwks::default(),
+            sender: config.send.as_ref().map(|send| Sender::open(&send.config)).transpose()?,
             config,
         };
         Ok((agent, tls))
@@ -73,8 +81,22 @@ pub fn serve(config: &Path) -> anyhow::Result<()> {
         }
         let agent = Arc::new(agent);
         tokio::task::spawn_local(load_key_sets(agent.clone()));
+        tokio::task::spawn_local(send_payments(agent.clone()));
         server::run(agent, tls).await
     })
+}
+
+/// Keeps the sender's thread running. It ends with the process, which is safe at any step.
+async fn send_payments(agent: Arc<Agent>) {
+    let Some(sender) = &agent.sender else { return };
+    loop {
+        let error = match sender.start(|problem| log::line(format_args!("[send]: {problem}"))) {
+            Ok(mut running) => running.failure().await,
+            Err(error) => error.into(),
+        };
+        log::line(format_args!("[send]: {error:#}"));
+        tokio::time::sleep(SENDER_RESTART_PAUSE).await;
+    }
 }
 
 /// Fetches the published keys early, so that they can be served through an outage of the nodes.

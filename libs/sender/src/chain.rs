@@ -1,0 +1,174 @@
+//! Reads the chain and broadcasts to it.
+//!
+//! One endpoint's *view* is enough to choose nonces and fees, because a wrong one can only delay a payment. A final
+//! state needs all endpoints; see [`finality`].
+
+mod finality;
+
+pub(crate) use finality::Searches;
+
+use crate::config::Config;
+use crate::fees::Market;
+use crate::payment::{Call, Transfer};
+use crate::slot::{Inclusion, Slot};
+use crate::text::Text;
+use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
+use anyhow::{Context as _, anyhow};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
+use std::sync::atomic::{AtomicBool, Ordering};
+use tally_chain_rpc::evm::{Hex, Quantity};
+use tally_chain_rpc::{Endpoint, Kind, RpcError};
+use tally_cli_support::output::UsageError;
+
+/// The selector of ERC-20's `balanceOf(address)`.
+const BALANCE_OF: [u8; 4] = [0x70, 0xa0, 0x82, 0x31];
+
+pub(crate) struct Chain {
+    id: u64,
+    confirmations: Option<u64>,
+    /// Each with whether it has been seen to serve this chain.
+    endpoints: Vec<(Endpoint, AtomicBool)>,
+}
+
+/// The chain as the endpoint with the highest block sees it.
+pub(crate) struct View<'a> {
+    endpoint: &'a Endpoint,
+    pub(crate) final_block: u64,
+    pub(crate) market: Market,
+}
+
+/// The transaction counts of an address.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Counts {
+    pub(crate) mined: u64,
+    /// Includes the transactions that follow without a gap in the endpoint's pool.
+    pub(crate) pooled: u64,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Header {
+    number: Quantity,
+    hash: Text<B256>,
+    base_fee_per_gas: Option<Hex<u128>>,
+}
+
+impl Chain {
+    pub(crate) fn new(config: &Config) -> Result<Self, UsageError> {
+        let endpoints = Endpoint::all(&config.rpc).map_err(|error| UsageError(format!("`rpc`: {error}")))?;
+        let endpoints = endpoints.into_iter().map(|endpoint| (endpoint, AtomicBool::new(false))).collect();
+        Ok(Self { id: config.chain_id, confirmations: config.confirmations, endpoints })
+    }
+
+    pub(crate) fn view(&self) -> anyhow::Result<View<'_>> {
+        let (mut heads, mut failure) = (Vec::new(), anyhow!("`rpc` lists no endpoint"));
+        for (endpoint, is_checked) in &self.endpoints {
+            match self.head(endpoint, is_checked) {
+                Ok(head) => heads.push((endpoint, head)),
+                Err(error) if error.is::<UsageError>() => return Err(error),
+                Err(error) => failure = error,
+            }
+        }
+        heads.sort_by_key(|(_, head)| std::cmp::Reverse(head.number.0));
+        for (endpoint, head) in heads {
+            let view = self
+                .final_block(endpoint, &head)
+                .and_then(|final_block| Ok(View { endpoint, final_block, market: market(endpoint, &head)? }));
+            match view {
+                Ok(view) => return Ok(view),
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    fn head(&self, endpoint: &Endpoint, is_checked: &AtomicBool) -> anyhow::Result<Header> {
+        if !is_checked.load(Ordering::Relaxed) {
+            let Quantity(served) = endpoint.call("eth_chainId", json!([]))?;
+            if served != self.id {
+                let (name, id) = (endpoint.name(), self.id);
+                let cause = format!("endpoint {name} serves eip155:{served}, and not eip155:{id}");
+                return Err(UsageError(format!("{cause}; correct `rpc` or `chain` in the configuration")).into());
+            }
+            is_checked.store(true, Ordering::Relaxed);
+        }
+        Ok(endpoint.call("eth_getBlockByNumber", json!(["latest", false]))?)
+    }
+
+    fn final_block(&self, endpoint: &Endpoint, head: &Header) -> anyhow::Result<u64> {
+        if let Some(confirmations) = self.confirmations {
+            return Ok(head.number.0.saturating_sub(confirmations.saturating_sub(1)));
+        }
+        let block: Header = endpoint
+            .call("eth_getBlockByNumber", json!(["finalized", false]))
+            .context("cannot read the block `finalized`; if the chain has none, set `confirmations`")?;
+        Ok(block.number.0)
+    }
+
+    /// Offers a transaction to every endpoint. It fails only if none of them has the transaction afterwards.
+    pub(crate) fn broadcast(&self, raw: &Bytes) -> Result<(), String> {
+        let (mut is_accepted, mut refusals) = (false, Vec::new());
+        for (endpoint, _) in self.endpoints.iter().filter(|(_, is_checked)| is_checked.load(Ordering::Relaxed)) {
+            // Each implementation has its own words for a transaction that it already has.
+            let has_it = || {
+                let found = endpoint.call_once("eth_getTransactionByHash", json!([Text(keccak256(raw))]));
+                matches!(found, Ok(Some(IgnoredAny)))
+            };
+            match endpoint.call_once::<IgnoredAny>("eth_sendRawTransaction", json!([Text(raw)])) {
+                Err(error) if !is_accepted && !has_it() => refusals.push(error.to_string()),
+                _ => is_accepted = true,
+            }
+        }
+        if is_accepted { Ok(()) } else { Err(refusals.join("; ")) }
+    }
+}
+
+fn market(endpoint: &Endpoint, head: &Header) -> Result<Market, RpcError> {
+    let price = |method| endpoint.call::<Hex<u128>>(method, json!([])).map(|Hex(price)| price);
+    let Some(Hex(base)) = head.base_fee_per_gas else { return Ok(Market::Legacy { price: price("eth_gasPrice")? }) };
+    let tip = match price("eth_maxPriorityFeePerGas") {
+        Err(error) if !error.is_unavailable() => price("eth_gasPrice")?.saturating_sub(base),
+        tip => tip?,
+    };
+    Ok(Market::Eip1559 { base, tip })
+}
+
+fn count(endpoint: &Endpoint, from: Address, block: Value) -> Result<u64, RpcError> {
+    endpoint.call("eth_getTransactionCount", json!([Text(from), block])).map(|Quantity(count)| count)
+}
+
+impl View<'_> {
+    pub(crate) fn counts(&self, from: Address) -> Result<Counts, RpcError> {
+        let mined = count(self.endpoint, from, json!("latest"))?;
+        Ok(Counts { mined, pooled: count(self.endpoint, from, json!("pending"))?.max(mined) })
+    }
+
+    /// The balance in the native coin or in a token. Returns `None` if the token's contract does not give one.
+    pub(crate) fn balance(&self, from: Address, token: Option<Text<Address>>) -> Result<Option<U256>, RpcError> {
+        let Some(token) = token else {
+            return self.endpoint.call("eth_getBalance", json!([Text(from), "latest"])).map(|Hex(wei)| Some(wei));
+        };
+        let data = Bytes::from([BALANCE_OF.as_slice(), from.into_word().as_slice()].concat());
+        let Text::<Bytes>(word) =
+            self.endpoint.call("eth_call", json!([{ "to": token, "data": Text(data) }, "latest"]))?;
+        Ok(word.first_chunk::<32>().map(|word| U256::from_be_bytes(*word)))
+    }
+
+    /// Estimates the gas. The inner error is the endpoint's reason why the transaction would fail.
+    pub(crate) fn estimate(&self, from: Address, transfer: &Transfer) -> Result<Result<u64, String>, RpcError> {
+        let Call { to, value, input } = transfer.call();
+        let call = json!({ "from": Text(from), "to": Text(to), "value": Hex(value), "data": Hex(input) });
+        match self.endpoint.call("eth_estimateGas", json!([call])) {
+            Ok(Quantity(gas)) => Ok(Ok(gas)),
+            Err(error) if matches!(error.kind, Kind::Refused) => Ok(Err(error.message)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The block that has one of the slot's signed versions now.
+    pub(crate) fn inclusion(&self, slot: &Slot) -> Result<Option<Inclusion>, RpcError> {
+        Ok(finality::own_receipt(self.endpoint, slot)?.map(|receipt| receipt.inclusion()))
+    }
+}

@@ -1,0 +1,198 @@
+//! Finds the transaction that has used a nonce in a final block.
+//!
+//! A missing receipt proves nothing, because an endpoint may lag or have dropped its index. Only the receipt of the
+//! transaction that has the nonce settles a slot.
+
+use super::{Chain, Header, count};
+use crate::payment::{Call, Transfer};
+use crate::slot::{Executed, Inclusion, Slot, Usage, Version};
+use crate::text::Text;
+use alloy_primitives::{Address, B256, Bytes, U256, b256};
+use anyhow::{Context as _, ensure};
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::HashMap;
+use tally_chain_rpc::evm::{Hex, Quantity};
+use tally_chain_rpc::{Endpoint, RpcError};
+
+/// The topic of `Transfer(address,address,uint256)`.
+const TRANSFER: B256 = b256!("0xddf252ad1be2c89b69c2b068fc378daa952ba7f163c4a11628f55a4df523b3ef");
+
+/// The most whole blocks that one search reads in a pass, so that other payments keep moving.
+const BLOCKS_PER_PASS: usize = 32;
+
+/// For each slot, the last block that a search has ruled out at each endpoint.
+pub(crate) type Searches = HashMap<(Address, u64), HashMap<String, u64>>;
+
+/// Every endpoint, with its last final block.
+pub(crate) struct FinalBlocks<'a>(Vec<(&'a Endpoint, u64)>);
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Receipt {
+    transaction_hash: Text<B256>,
+    block_number: Quantity,
+    block_hash: Text<B256>,
+    status: Quantity,
+    logs: Vec<Log>,
+}
+
+#[derive(Deserialize)]
+struct Log {
+    address: Text<Address>,
+    topics: Vec<Text<B256>>,
+    data: Text<Bytes>,
+}
+
+#[derive(Deserialize)]
+struct Block {
+    transactions: Vec<Transaction>,
+}
+
+/// The system transactions of some chains lack the optional fields.
+#[derive(Deserialize)]
+struct Transaction {
+    hash: Text<B256>,
+    from: Option<Text<Address>>,
+    nonce: Option<Hex<U256>>,
+    to: Option<Text<Address>>,
+    value: Option<Hex<U256>>,
+    input: Option<Text<Bytes>>,
+}
+
+enum Search {
+    Found(Box<Transaction>),
+    Unfinished,
+    Absent,
+}
+
+impl Chain {
+    pub(crate) fn final_blocks(&self) -> anyhow::Result<FinalBlocks<'_>> {
+        let blocks = self.endpoints.iter().map(|(endpoint, is_checked)| {
+            Ok((endpoint, self.final_block(endpoint, &self.head(endpoint, is_checked)?)?))
+        });
+        let blocks = blocks.collect::<anyhow::Result<_>>();
+        blocks.map(FinalBlocks).context("no payment becomes final until every endpoint in `rpc` answers")
+    }
+}
+
+impl FinalBlocks<'_> {
+    /// Returns how the slot's nonce was used, once every endpoint shows the same use as final.
+    pub(crate) fn usage(&self, slot: &Slot, searches: &mut Searches) -> anyhow::Result<Option<Usage>> {
+        let mut agreed: Option<(&str, Usage)> = None;
+        for (endpoint, final_block) in &self.0 {
+            let searched = searches.entry(slot.key()).or_default().entry(endpoint.name().into());
+            let Some(usage) = usage(endpoint, *final_block, slot, searched.or_insert(slot.unused_at))? else {
+                return Ok(None);
+            };
+            if let Some((other, earlier)) = &agreed {
+                let (name, (from, nonce)) = (endpoint.name(), slot.key());
+                ensure!(
+                    *earlier == usage,
+                    "endpoints {other} and {name} disagree about nonce {nonce} of {from}; remove the faulty one from `rpc`"
+                );
+            }
+            agreed = Some((endpoint.name(), usage));
+        }
+        Ok(agreed.map(|(_, usage)| usage))
+    }
+}
+
+fn usage(endpoint: &Endpoint, final_block: u64, slot: &Slot, searched: &mut u64) -> anyhow::Result<Option<Usage>> {
+    let (from, nonce) = slot.key();
+    if let Some(receipt) = own_receipt(endpoint, slot)?
+        && let Some(usage) = receipt.if_final(endpoint, final_block, from, None)?
+    {
+        return Ok(Some(usage));
+    }
+    if count(endpoint, from, json!(Quantity(final_block)))? <= nonce {
+        return Ok(None);
+    }
+    let transaction = match search(endpoint, (from, nonce), searched, final_block)? {
+        Search::Found(transaction) => transaction,
+        Search::Unfinished => return Ok(None),
+        Search::Absent => return Ok(Some(Usage::Untraced)),
+    };
+    let receipt = receipt(endpoint, transaction.hash.0)?.with_context(|| {
+        let (name, hash) = (endpoint.name(), transaction.hash.0);
+        format!("endpoint {name} has no receipt of the final transaction {hash}; wait for it, or replace it in `rpc`")
+    })?;
+    let is_own = slot.signed().any(|version| version.hash() == Some(transaction.hash.0));
+    Ok(receipt.if_final(endpoint, final_block, from, transaction.call().filter(|_| !is_own))?)
+}
+
+/// Looks for a transaction in the blocks after `searched`, up to `last`.
+fn search(endpoint: &Endpoint, key: (Address, u64), searched: &mut u64, last: u64) -> Result<Search, RpcError> {
+    let (from, nonce) = key;
+    // Counts narrow the range as far as the endpoint has kept old states.
+    let mut used_at = last;
+    while used_at.saturating_sub(*searched) > 1 {
+        let middle = searched.midpoint(used_at);
+        match count(endpoint, from, json!(Quantity(middle))) {
+            Ok(count) if count > nonce => used_at = middle,
+            Ok(_) => *searched = middle,
+            Err(error) if error.is_unavailable() => return Err(error),
+            Err(_) => break,
+        }
+    }
+    let is_wanted = |transaction: &Transaction| {
+        transaction.from == Some(Text(from)) && transaction.nonce.as_ref().is_some_and(|n| n.0 == U256::from(nonce))
+    };
+    for number in (searched.saturating_add(1)..=used_at).take(BLOCKS_PER_PASS) {
+        let block: Block = endpoint.call("eth_getBlockByNumber", json!([Quantity(number), true]))?;
+        if let Some(transaction) = block.transactions.into_iter().find(is_wanted) {
+            return Ok(Search::Found(Box::new(transaction)));
+        }
+        *searched = number;
+    }
+    Ok(if *searched >= used_at { Search::Absent } else { Search::Unfinished })
+}
+
+/// The receipt of any signed version, because an older one may have been mined.
+pub(super) fn own_receipt(endpoint: &Endpoint, slot: &Slot) -> Result<Option<Receipt>, RpcError> {
+    slot.signed().filter_map(Version::hash).find_map(|hash| receipt(endpoint, hash).transpose()).transpose()
+}
+
+fn receipt(endpoint: &Endpoint, hash: B256) -> Result<Option<Receipt>, RpcError> {
+    let receipt: Option<Receipt> = endpoint.call("eth_getTransactionReceipt", json!([Text(hash)]))?;
+    Ok(receipt.filter(|receipt| receipt.transaction_hash.0 == hash))
+}
+
+impl Receipt {
+    pub(super) fn inclusion(&self) -> Inclusion {
+        Inclusion { hash: self.transaction_hash, block: self.block_number.0 }
+    }
+
+    fn if_final(
+        &self,
+        endpoint: &Endpoint,
+        final_block: u64,
+        from: Address,
+        call: Option<Call>,
+    ) -> Result<Option<Usage>, RpcError> {
+        if self.block_number.0 > final_block {
+            return Ok(None);
+        }
+        // An endpoint may still serve the receipt from a block that a reorganisation has replaced.
+        let block: Header = endpoint.call("eth_getBlockByNumber", json!([self.block_number, false]))?;
+        let transfers = self.logs.iter().filter_map(|log| log.transfer_from(from)).collect();
+        let executed = Executed { inclusion: self.inclusion(), call, has_succeeded: self.status.0 == 1, transfers };
+        Ok((block.hash == self.block_hash).then_some(Usage::Transaction(executed)))
+    }
+}
+
+impl Log {
+    fn transfer_from(&self, sender: Address) -> Option<Transfer> {
+        let &[Text(topic), Text(from), Text(to)] = self.topics.as_slice() else { return None };
+        let units = U256::try_from_be_slice(&self.data.0)?.saturating_to();
+        let transfer = Transfer { token: Some(self.address), units, to: Text(Address::from_word(to)) };
+        (topic == TRANSFER && from == sender.into_word()).then_some(transfer)
+    }
+}
+
+impl Transaction {
+    fn call(&self) -> Option<Call> {
+        let value = u128::try_from(self.value.as_ref()?.0).ok()?;
+        Some(Call { to: self.to?.0, value, input: self.input.as_ref()?.0.to_vec() })
+    }
+}

@@ -1,0 +1,232 @@
+//! The sender's calls to the nodes, and what their answers mean for a transaction.
+
+use crate::config::Config;
+use crate::payment::{Notice, Payment};
+use crate::slot::{Draft, Place, Signature, Version};
+use alloy_primitives::{Address, Bytes};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tally_cli_support::clock::now;
+use tally_cli_support::crosscheck;
+use tally_cli_support::output::UsageError;
+use tally_client::{Client, ClientError, Code, RequestParams, RequestState, Signed, SignedIntent};
+use tally_domain::digest::TaggedHash;
+use tally_domain::{DerivationPath, Reason, RequestId};
+
+/// The reasons that refuse one transaction. Any other error, such as a freeze or an expired certificate, says nothing
+/// about the payment, which therefore waits.
+const DENIALS: [Reason; 9] = [
+    Reason::PolicyDenied,
+    Reason::TxOpaque,
+    Reason::StatementMissing,
+    Reason::VelocityLimit,
+    Reason::ValidityTooLong,
+    Reason::Rejected,
+    Reason::Cancelled,
+    Reason::RequestIdConflict,
+    Reason::KeyRetired,
+];
+
+pub(crate) struct Cluster {
+    pub(crate) client: Client,
+    pub(crate) config: Arc<Config>,
+}
+
+/// The simulated decision on a transaction.
+pub(crate) enum Verdict {
+    Permit,
+    NeedsApproval,
+    Deny(Notice),
+    Wait(Notice),
+}
+
+/// The outcome of a request for a signature.
+pub(crate) enum Answer {
+    /// The raw transaction, which has been verified.
+    Signed(Bytes),
+    Pending,
+    Denied(Notice),
+    /// The intent is no longer valid, and a new one is needed.
+    Lapsed,
+    Wait(Notice),
+}
+
+/// The request ID for a payment's next intent.
+pub(crate) enum NextRequest {
+    Index(u64),
+    /// The cluster has a request for the payment that the outbox has not made.
+    Foreign(RequestId),
+}
+
+/// Returns the first answer that two nodes give, or the answer of the profile's only node.
+pub(crate) async fn agreed<T: PartialEq>(
+    client: &Client,
+    subject: &str,
+    ask: impl AsyncFn(Client) -> Result<T, ClientError>,
+) -> Result<T, ClientError> {
+    // A node that the profile lists twice must not agree with itself.
+    let endpoints = client.endpoints().map(|endpoint| endpoint.trim_end_matches('/'));
+    let nodes: BTreeMap<_, _> = endpoints.zip((0..).map_while(|index| client.pinned(index))).collect();
+    let mut calls: FuturesUnordered<_> = nodes.values().map(|node| ask(node.clone())).collect();
+    let (mut answers, mut errors) = (Vec::new(), Vec::new());
+    while let Some(answer) = calls.next().await {
+        match answer {
+            Ok(answer) if nodes.len() == 1 || answers.contains(&answer) => return Ok(answer),
+            Ok(answer) => answers.push(answer),
+            Err(error) => errors.push(error),
+        }
+    }
+    Err(errors.into_iter().min_by_key(ClientError::is_transient).unwrap_or_else(|| ClientError::Status {
+        endpoint: "the cluster".into(),
+        code: Code::Unavailable,
+        message: format!("no two nodes agree on {subject}; try again, and check `tally node status`"),
+    }))
+}
+
+impl Cluster {
+    pub(crate) async fn address(&self, path: &str) -> anyhow::Result<Address> {
+        let (key, steps) = (&self.config.key, DerivationPath::parse(path)?);
+        let derive = async |node: Client| Ok(node.derive(key, &steps).await?.evm_address);
+        let address = match agreed(&self.client, "the sending address", derive).await {
+            Err(error) if error.refused().is_some_and(|refused| refused.reason == Reason::KeyNotFound) => None,
+            // An HSM key has an address, and no children to derive.
+            Err(error) if steps.is_root() && !error.is_transient() => {
+                let root = async |node: Client| Ok(node.key(key).await?.evm_address);
+                agreed(&self.client, "the sending address", root).await?
+            }
+            address => address?,
+        };
+        let advice = || format!("the cluster has no key {key} with an EVM address at {path}; check `tally key list`");
+        Ok(address.and_then(|address| address.parse().ok()).ok_or_else(|| UsageError(advice()))?)
+    }
+
+    /// A payment's request IDs form a series. The client is not part of it, so that it survives a change of profile.
+    pub(crate) fn request_id(&self, payment: &Payment, index: u64) -> RequestId {
+        let hash = TaggedHash::new("tally/v1/send-request-id")
+            .field(self.config.key.as_str().as_bytes())
+            .number(self.config.chain_id)
+            .field(payment.terms.id.as_bytes())
+            .number(index);
+        RequestId(hash.finish().0.first_chunk().copied().unwrap_or_default())
+    }
+
+    /// Finds the first ID of the series that the cluster does not know. An ID that never reached a node is used again,
+    /// so that the series has no hole behind which a new outbox would miss a request.
+    pub(crate) async fn next_request(&self, payment: &Payment) -> Result<NextRequest, ClientError> {
+        let own = &payment.progress.intents;
+        let mut index = own.last().map_or(0, |intent| intent.index);
+        loop {
+            let id = self.request_id(payment, index);
+            match self.client.find_request(id).await {
+                Ok(known) if own.iter().any(|o| (o.index, o.digest.0.0) == (index, known.intent_digest.0)) => {
+                    index += 1
+                }
+                Ok(_) => return Ok(NextRequest::Foreign(id)),
+                Err(error) if reason(&error) == Some(Reason::RequestNotFound) => return Ok(NextRequest::Index(index)),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Builds the intent of a transaction, and simulates the decision on it. A filler needs no `request`.
+    pub(crate) async fn prepare(
+        &self,
+        place: &Place,
+        draft: &Draft,
+        request: Option<(RequestId, &str)>,
+    ) -> anyhow::Result<(SignedIntent, Verdict)> {
+        let Config { key, chain_id, approval_time, .. } = &*self.config;
+        let params = RequestParams::sign_evm(key.clone(), &self.config.chain(), draft.unsigned(*chain_id, place.nonce));
+        let params = params.path(DerivationPath::parse(&place.path)?);
+        let params = request.into_iter().fold(params, |params, (id, note)| params.request_id(id).note(note));
+        let intent = self.client.sign_intent(params.clone())?;
+        Ok(match self.simulate(&intent).await? {
+            // Nodes accept a long validity only for a request that needs approval.
+            Verdict::NeedsApproval => {
+                let params = params.valid_for(approval_time.as_secs() * 1_000);
+                (self.client.sign_intent(params)?, Verdict::NeedsApproval)
+            }
+            verdict => (intent, verdict),
+        })
+    }
+
+    async fn simulate(&self, intent: &SignedIntent) -> Result<Verdict, ClientError> {
+        let decision = self.client.simulate(intent, None).await?;
+        let code = decision.reason.unwrap_or_default();
+        let reason = Reason::parse(&code);
+        let parts = reason.map(|reason| reason.sentence().to_owned()).into_iter().chain(decision.errors);
+        let notice = Notice::new(&code, parts.collect::<Vec<_>>().join(" "));
+        Ok(match decision.verdict.as_str() {
+            "permit" => Verdict::Permit,
+            "needs-approval" => Verdict::NeedsApproval,
+            _ if reason.is_some_and(|reason| DENIALS.contains(&reason)) => Verdict::Deny(notice),
+            _ => Verdict::Wait(notice),
+        })
+    }
+
+    /// Asks for a version's signature. Nodes log every refused request, so a retry first checks whether it can succeed.
+    pub(crate) async fn sign(&self, from: Address, version: &Version, is_retry: bool) -> Answer {
+        // Another profile has made the intent, and nodes accept it only from that client.
+        let Ok(intent) = SignedIntent::from_bytes(&version.intent.0, self.client.profile()) else {
+            return Answer::Lapsed;
+        };
+        let (is_pending, has_expired) =
+            (version.signature == Signature::AwaitingApproval, intent.intent().expires_at < now());
+        if is_pending && is_undecided(&self.client, intent.request_id(), &["waiting", "approved"]).await {
+            return Answer::Pending;
+        }
+        if is_retry
+            && !has_expired
+            && let Ok(Verdict::Wait(notice)) = self.simulate(&intent).await
+        {
+            return Answer::Wait(notice);
+        }
+        let error = match self.client.sign(&intent).await {
+            Ok(signed) => return verified(&intent, from, signed),
+            Err(error) => error,
+        };
+        let notice = match error.refused() {
+            Some(refused) => {
+                let causes = ["rule", "condition", "limit", "rejected_by", "detail", "clock"].into_iter();
+                let causes = causes.filter_map(|name| Some(format!(" ({name}: {})", refused.metadata.get(name)?)));
+                Notice::new(refused.reason.as_str(), refused.sentence().to_owned() + &causes.collect::<String>())
+            }
+            None => Notice::new("NODES_UNAVAILABLE", error.to_string()),
+        };
+        match reason(&error) {
+            Some(Reason::ApprovalsRequired) => Answer::Pending,
+            Some(Reason::AlreadySigned) => Answer::Lapsed,
+            Some(Reason::Expired) if is_pending => Answer::Denied(notice),
+            // Nodes sign an approved request as soon as there is budget.
+            Some(Reason::VelocityLimit) if is_pending && !has_expired => Answer::Wait(notice),
+            Some(reason) if DENIALS.contains(&reason) => Answer::Denied(notice),
+            // An outage must not discard approvals.
+            _ if has_expired && !is_pending => Answer::Lapsed,
+            _ => Answer::Wait(notice),
+        }
+    }
+}
+
+/// Whether a request that needs approval is in one of these states.
+pub(crate) async fn is_undecided(client: &Client, id: RequestId, states: &[&str]) -> bool {
+    let state = client.find_request(id).await.map(|request| request.state);
+    matches!(state, Ok(RequestState::AwaitingApproval(Some(pending))) if states.contains(&pending.state.as_str()))
+}
+
+fn verified(intent: &SignedIntent, from: Address, signed: Signed) -> Answer {
+    let cause = match crosscheck::verify(intent.intent(), &signed) {
+        Ok(verified) if verified.sender == Some(from.to_string()) => {
+            return Answer::Signed(signed.signed_payload.into());
+        }
+        Ok(_) => format!("the signature is not by {from}"),
+        Err(error) => format!("{error:#}"),
+    };
+    let detail = format!("The sender has discarded a node's response: {cause}. Tell the cluster's operators.");
+    Answer::Wait(Notice::new("WRONG_ANSWER", detail))
+}
+
+fn reason(error: &ClientError) -> Option<Reason> {
+    error.refused().map(|refused| refused.reason)
+}

@@ -1,0 +1,279 @@
+//! The command line of `tally send`.
+
+use crate::cluster::{Verdict, is_undecided};
+use crate::config::NATIVE_DECIMALS;
+use crate::driver::Plan;
+use crate::payment::{Order, Rejection, State, Status};
+use crate::sender::Sender;
+use anyhow::Context as _;
+use serde_json::{Value, json};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, Printer, UsageError, field};
+use tally_client::Exit;
+use tally_domain::RequestId;
+use tally_domain::decimal::format_trimmed;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// How often a waiting command reads the outbox.
+const POLL: Duration = Duration::from_millis(100);
+
+/// The members of a payment that its text shows below the first line.
+const FIELDS: [&str; 10] =
+    ["note", "reason", "detail", "from", "path", "nonce", "request_id", "transaction", "block", "sender_problem"];
+
+/// `tally send`
+#[derive(Debug, clap::Args)]
+pub struct SendCommand {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Args)]
+struct ConfigArg {
+    /// The configuration file. It names the profile, so --profile has no effect.
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Add a payment to the outbox, and wait until it is final or needs approval.
+    ///
+    /// Repeating the command with the same ID and content continues the same payment.
+    Pay(Pay),
+    /// Send the outbox's payments until SIGTERM.
+    Run {
+        #[command(flatten)]
+        config: ConfigArg,
+        /// Exit as soon as all payments are final.
+        #[arg(long)]
+        until_idle: bool,
+    },
+    /// Show a payment.
+    Status {
+        #[command(flatten)]
+        config: ConfigArg,
+        /// The payment's ID.
+        id: String,
+    },
+    /// List payments, newest first.
+    List {
+        #[command(flatten)]
+        config: ConfigArg,
+        /// Only payments in this state.
+        #[arg(long)]
+        state: Option<State>,
+        /// The most payments to list.
+        #[arg(long, value_name = "N", default_value_t = 100)]
+        limit: u32,
+    },
+    /// Ask the sender to stop a payment. A transaction that was already sent may still be mined first.
+    Cancel {
+        #[command(flatten)]
+        config: ConfigArg,
+        /// The payment's ID.
+        id: String,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Pay {
+    #[command(flatten)]
+    config: ConfigArg,
+    #[command(flatten)]
+    order: Order,
+    /// Show the sending address, the maximum fee and the policy's decision, and add nothing.
+    #[arg(long, conflicts_with_all = ["no_wait", "timeout"])]
+    dry_run: bool,
+    /// Only add the payment. `tally send run` sends it.
+    #[arg(long, conflicts_with = "timeout")]
+    no_wait: bool,
+    /// Stop waiting after this long, such as 90s or 30m. The payment stays in the outbox.
+    #[arg(long, value_name = "DURATION", value_parser = input::span)]
+    timeout: Option<u64>,
+}
+
+impl SendCommand {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// If the configuration or the order is invalid, or the outbox cannot be used.
+    pub async fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
+        self.action.run(out).await.map_err(|error| match error.downcast::<Rejection>() {
+            Ok(rejection) => UsageError(rejection.to_string()).into(),
+            Err(error) => error,
+        })
+    }
+}
+
+impl Action {
+    async fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
+        match self {
+            Self::Pay(pay) => pay.run(out).await,
+            Self::Run { config, until_idle } => {
+                let sender = Sender::open(&config.config)?;
+                let is_idle = async || Ok(until_idle && sender.with_outbox(|outbox| outbox.is_finished(None)).await?);
+                let is_cut_short = !drive_until(&sender, out, is_idle).await? && until_idle;
+                Ok(CommandOutput::empty(if is_cut_short { Exit::Unavailable } else { Exit::Done }))
+            }
+            Self::Status { config, id } => Ok(show(&Sender::open(&config.config)?.status(&id).await?)),
+            Self::List { config, state, limit } => list(&Sender::open(&config.config)?, state, limit).await,
+            Self::Cancel { config, id } => {
+                let status = Sender::open(&config.config)?.cancel(&id).await?;
+                Ok(match status.payment.progress.state {
+                    State::Cancelled | State::Refused | State::Failed => show(&status),
+                    State::Paid | State::Unknown => {
+                        show(&status).append_if_success("It is too late to cancel.").exit_with(Exit::Other)
+                    }
+                    _ => show(&status).append_if_success(
+                        "A running sender now tries to stop the payment. It can be paid until its state is final.",
+                    ),
+                })
+            }
+        }
+    }
+}
+
+impl Pay {
+    async fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
+        let sender = Sender::open(&self.config.config)?;
+        if self.dry_run {
+            return Ok(sender.preview(self.order).await?.map_or_else(|status| outcome(&status), preview));
+        }
+        let status = sender.add(self.order).await?;
+        let (row, id, state) = (status.payment.row, &status.payment.terms.id, status.payment.progress.state);
+        if self.no_wait {
+            let advice = "The payment proceeds while `tally send run` is running.";
+            return Ok(if state.is_final() { outcome(&status) } else { show(&status).append_if_success(advice) });
+        }
+        let (started, mut shown) = (Instant::now(), None);
+        let is_over = async || {
+            let progress = sender.status(id).await?.payment.progress;
+            let step = Some((progress.state, progress.notice.clone()));
+            let is_new = std::mem::replace(&mut shown, step.clone()) != step;
+            if is_new && !progress.state.is_final() && !out.is_json() {
+                let detail = progress.notice.map(|notice| format!(": {}", notice.detail)).unwrap_or_default();
+                out.note(&format!("{id} is {}{detail}", progress.state.name()).replace(char::is_control, " "));
+            }
+            // The outbox may not know yet that the approvers have decided.
+            let pending = progress.request_id.filter(|_| is_new && progress.state == State::AwaitingApproval);
+            if let Some(request) = pending.and_then(|request| RequestId::from_hex(&request))
+                && is_undecided(&sender.client, request, &["waiting"]).await
+            {
+                return Ok(true);
+            }
+            Ok(self.timeout.is_some_and(|ms| started.elapsed() >= Duration::from_millis(ms))
+                || (progress.state.is_final()
+                    && sender.with_outbox(move |outbox| outbox.is_finished(Some(row))).await?))
+        };
+        let advice = || format!("payment {id} stays in the outbox; repeat the command with the same ID");
+        drive_until(&sender, out, is_over).await.with_context(advice)?;
+        Ok(outcome(&sender.status(id).await?))
+    }
+}
+
+/// Drives the outbox, or lets another process do so, until a condition holds. Returns `false` after a signal.
+async fn drive_until(
+    sender: &Sender,
+    out: Printer,
+    mut is_over: impl AsyncFnMut() -> anyhow::Result<bool>,
+) -> anyhow::Result<bool> {
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    if is_over().await? {
+        return Ok(true);
+    }
+    let mut running = sender.start(move |problem| out.note(problem))?;
+    let is_met = loop {
+        tokio::select! {
+            error = running.failure() => return Err(error),
+            _ = terminate.recv() => break false,
+            _ = interrupt.recv() => break false,
+            () = tokio::time::sleep(POLL) => (),
+        }
+        if is_over().await? {
+            break true;
+        }
+    };
+    running.stop().await;
+    Ok(is_met)
+}
+
+fn headline(Status { payment, .. }: &Status) -> String {
+    let terms = &payment.terms;
+    format!("{} {}: {} {} to {}", terms.id, payment.progress.state.name(), terms.amount, terms.asset, terms.to.0)
+}
+
+/// The first line, followed by those of the named members that have a value.
+fn text(first: String, document: &Value, names: &[&str]) -> String {
+    let line = |name: &&str| {
+        let value = document.get(*name).filter(|value| !value.is_null() && *value != "")?;
+        Some(field(&name.replace('_', " "), value.as_str().map_or_else(|| value.to_string(), String::from)))
+    };
+    std::iter::once(first).chain(names.iter().filter_map(line)).collect::<Vec<_>>().join("\n")
+}
+
+fn show(status: &Status) -> CommandOutput {
+    let document = status.to_json();
+    CommandOutput::success(text(headline(status), &document, &FIELDS), document)
+}
+
+/// Shows a payment, with an exit code that says whether it is paid.
+fn outcome(status: &Status) -> CommandOutput {
+    let progress = &status.payment.progress;
+    let advice = match (progress.state, &progress.request_id) {
+        (State::AwaitingApproval, Some(id)) => format!("Approvers run `tally approve {id}`. Then repeat this command."),
+        _ => "The payment is not final. Repeat this command, or keep `tally send run` running.".into(),
+    };
+    let shown = if progress.state.is_final() { show(status) } else { show(status).append_if_success(&advice) };
+    shown.exit_with(exit(progress.state))
+}
+
+fn exit(state: State) -> Exit {
+    match state {
+        State::Paid => Exit::Done,
+        State::Refused => Exit::Denied,
+        State::Cancelled | State::Failed | State::Unknown => Exit::Other,
+        State::AwaitingApproval => Exit::NeedsApproval,
+        State::Queued | State::Signing | State::Sent | State::Mined | State::Withdrawing => Exit::Unavailable,
+    }
+}
+
+fn preview(plan: Plan) -> CommandOutput {
+    let (exit, verdict, notice, offer) = match plan {
+        Plan::Send(offer) if matches!(offer.verdict, Verdict::Permit) => (Exit::Done, "permit", None, Some(offer)),
+        Plan::Send(offer) => (Exit::NeedsApproval, "needs-approval", None, Some(offer)),
+        Plan::Full => (Exit::Unavailable, "wait", None, None),
+        Plan::Wait(notice) => (Exit::Unavailable, "wait", Some(notice), None),
+        Plan::End(ending) => (exit(ending.state), "deny", ending.notice, None),
+    };
+    let (notice, offer) = (notice.as_ref(), offer.as_ref());
+    let document = json!({
+        "dry_run": true, "verdict": verdict,
+        "reason": notice.map(|notice| &notice.reason), "detail": notice.map(|notice| &notice.detail),
+        "from": offer.map(|offer| offer.place.from), "path": offer.map(|offer| &offer.place.path),
+        "max_fee": offer.map(|offer| format_trimmed(offer.draft.max_fee(), NATIVE_DECIMALS.into())),
+    });
+    let names = ["verdict", "reason", "detail", "from", "path", "max_fee"];
+    CommandOutput::with_exit(exit, text("dry run: nothing was added".into(), &document, &names), document)
+}
+
+async fn list(sender: &Sender, state: Option<State>, limit: u32) -> anyhow::Result<CommandOutput> {
+    let (payments, problem) =
+        sender.with_outbox(move |outbox| Ok((outbox.list(state, limit)?, outbox.problem()?))).await?;
+    let payments: Vec<_> =
+        payments.into_iter().map(|payment| Status { payment, sender_problem: problem.clone() }).collect();
+    let line = |status: &Status| {
+        let progress = &status.payment.progress;
+        let nonce = progress.place.as_ref().map(|place| format!(", nonce {} at {}", place.nonce, place.path));
+        let reason = progress.notice.as_ref().map(|notice| format!(" ({})", notice.reason.escape_debug()));
+        headline(status) + &nonce.unwrap_or_default() + &reason.unwrap_or_default()
+    };
+    let text = if payments.is_empty() {
+        "no payments".into()
+    } else {
+        payments.iter().map(line).collect::<Vec<_>>().join("\n")
+    };
+    Ok(CommandOutput::success(text, json!({ "payments": payments.iter().map(Status::to_json).collect::<Vec<_>>() })))
+}

@@ -1,0 +1,258 @@
+//! The *driver* moves the outbox's payments forward, in a series of passes on a thread of its own.
+//!
+//! Every step of a pass starts from what is on disk, so the process can be killed at any point.
+
+mod admit;
+mod broadcast;
+mod replace;
+mod settle;
+mod sign;
+
+pub(crate) use admit::Plan;
+
+use crate::chain::{Chain, Counts, Searches, View};
+use crate::cluster::Cluster;
+use crate::config::Config;
+use crate::outbox::Outbox;
+use crate::payment::{Ending, Payment};
+use crate::slot::{Signature, Slot, Version};
+use alloy_primitives::Address;
+use anyhow::Context as _;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tally_cli_support::output::{UsageError, error_chain};
+use tally_client::{Client, ClientError, Profile};
+use tally_domain::RequestId;
+use tokio::runtime::Runtime;
+use tokio::sync::{oneshot, watch};
+
+/// The most calls to the cluster that run at once. More would only queue at the nodes.
+const CALLS_MAX: usize = 16;
+
+/// The most transactions of an address that are not mined. geth keeps 64 for an account behind a missing nonce.
+const UNMINED_MAX: u64 = 64;
+
+/// How often a waiting process tries to become the driver.
+const LOCK_POLL: Duration = Duration::from_millis(200);
+
+/// How long a process waits for the last pass before it exits. Cutting a pass short is safe.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A slot's address and nonce.
+type Key = (Address, u64);
+
+/// A thread that drives the outbox whenever no other process does. Dropping this stops it after its current pass.
+pub struct Running {
+    stop: watch::Sender<()>,
+    ended: oneshot::Receiver<anyhow::Result<()>>,
+}
+
+impl Running {
+    /// `log` receives each change of the problem that holds up all payments.
+    pub(crate) fn start(
+        config: Arc<Config>,
+        chain: Arc<Chain>,
+        log: impl Fn(&str) + Send + 'static,
+    ) -> std::io::Result<Self> {
+        let ((stop, stopping), (end, ended)) = (watch::channel(()), oneshot::channel());
+        let drive = move || drop(end.send(drive(config, &chain, stopping, log)));
+        std::thread::Builder::new().name("sender".into()).spawn(drive)?;
+        Ok(Self { stop, ended })
+    }
+
+    /// Completes if the thread meets a fault that waiting cannot repair, such as a full disk.
+    pub async fn failure(&mut self) -> anyhow::Error {
+        let error = (&mut self.ended).await.ok().and_then(Result::err);
+        error.unwrap_or_else(|| anyhow::anyhow!("the sender has stopped unexpectedly; start it again"))
+    }
+
+    pub(crate) async fn stop(self) {
+        drop(self.stop);
+        drop(tokio::time::timeout(STOP_TIMEOUT, self.ended).await);
+    }
+}
+
+fn drive(config: Arc<Config>, chain: &Chain, mut stop: watch::Receiver<()>, log: impl Fn(&str)) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut is_stopped_within =
+        |pause| runtime.block_on(async { tokio::time::timeout(pause, stop.changed()).await.is_ok() });
+    let _lock = loop {
+        match Outbox::try_lock(&config.state)? {
+            Some(lock) => break lock,
+            None if is_stopped_within(LOCK_POLL) => return Ok(()),
+            None => (),
+        }
+    };
+    let mut driver = Driver::open(config.clone(), chain, &runtime)?;
+    let mut logged = None;
+    loop {
+        let problem = driver.pass()?;
+        if problem != driver.outbox.problem()? {
+            driver.outbox.write("problem", |write| write.problem(problem.as_deref()))?;
+        }
+        if problem != logged {
+            log(problem.as_deref().unwrap_or("the sender works again"));
+            logged = problem;
+        }
+        if is_stopped_within(if driver.has_advanced { Duration::ZERO } else { config.interval }) {
+            return Ok(());
+        }
+    }
+}
+
+pub(crate) struct Driver<'a> {
+    config: Arc<Config>,
+    chain: &'a Chain,
+    runtime: &'a Runtime,
+    cluster: Cluster,
+    outbox: Outbox,
+    /// The open slots, as they are on disk.
+    slots: BTreeMap<Key, Slot>,
+    addresses: HashMap<String, Address>,
+    /// The counts that this pass has read.
+    counts: BTreeMap<Address, Counts>,
+    searches: Searches,
+    /// When each queued payment last had to wait.
+    postponed: HashMap<i64, Instant>,
+    /// For each address, a nonce that nobody seems to use, and since when.
+    gaps: HashMap<Address, (u64, Instant)>,
+    /// Whether this pass may have made more work possible, so that the next one starts immediately.
+    has_advanced: bool,
+}
+
+impl<'a> Driver<'a> {
+    pub(crate) fn open(config: Arc<Config>, chain: &'a Chain, runtime: &'a Runtime) -> anyhow::Result<Self> {
+        let profile = Profile::load(&config.profile).map_err(ClientError::from)?;
+        let outbox = Outbox::open(&config.state, &config.identity(&profile))?;
+        let client = runtime.block_on(async { Client::new(profile) })?;
+        Ok(Self {
+            slots: outbox.open_slots()?.into_iter().map(|slot| (slot.key(), slot)).collect(),
+            cluster: Cluster { client, config: config.clone() },
+            config,
+            chain,
+            runtime,
+            outbox,
+            addresses: HashMap::new(),
+            counts: BTreeMap::new(),
+            searches: Searches::new(),
+            postponed: HashMap::new(),
+            gaps: HashMap::new(),
+            has_advanced: false,
+        })
+    }
+
+    /// Runs each step once, and returns the first problem that may pass. A step's problem does not stop the others.
+    fn pass(&mut self) -> anyhow::Result<Option<String>> {
+        self.has_advanced = false;
+        self.counts.clear();
+        let mut problem = None;
+        let mut tolerate = |result: anyhow::Result<()>| match result {
+            Err(error) if error.is::<rusqlite::Error>() || error.is::<UsageError>() => Err(error),
+            result => {
+                problem = problem.take().or(result.err().map(|error| error_chain(&error)));
+                Ok(())
+            }
+        };
+        if !self.slots.is_empty() || !self.outbox.queue()?.is_empty() {
+            let chain = self.chain;
+            match chain.view().and_then(|view| self.observe(&view).map(|()| view)) {
+                Ok(view) => {
+                    tolerate(self.settle(&view))?;
+                    tolerate(self.withdraw_cancelled())?;
+                    tolerate(self.replace(&view))?;
+                    tolerate(self.admit(&view))?;
+                    tolerate(self.sign())?;
+                    tolerate(self.repair_gaps(&view))?;
+                    tolerate(self.broadcast())?;
+                    self.describe()?;
+                }
+                Err(error) => tolerate(Err(error))?,
+            }
+        }
+        tolerate(self.report())?;
+        Ok(problem)
+    }
+
+    fn counts(&mut self, view: &View, from: Address) -> anyhow::Result<Counts> {
+        let counts = self.counts.get(&from).map_or_else(|| view.counts(from), |counts| Ok(*counts))?;
+        self.counts.insert(from, counts);
+        Ok(counts)
+    }
+
+    /// The slots whose nonce is in no block, in the order of their nonces.
+    fn unmined(&self) -> impl Iterator<Item = &Slot> {
+        self.slots.values().filter(|slot| !self.is_mined(slot))
+    }
+
+    fn is_mined(&self, slot: &Slot) -> bool {
+        self.counts.get(&slot.place.from.0).is_some_and(|counts| slot.place.nonce < counts.mined)
+    }
+
+    /// Stores a slot together with the payment that changes with it.
+    fn save(&mut self, failpoint: &str, slot: Slot, mut payment: Option<Payment>) -> anyhow::Result<()> {
+        payment.iter_mut().for_each(|payment| slot.describe(payment));
+        self.outbox.write(failpoint, |write| {
+            payment.iter().try_for_each(|payment| write.payment(payment))?;
+            write.slot(&slot)
+        })?;
+        self.slots.insert(slot.key(), slot);
+        Ok(())
+    }
+
+    /// Stops trying to land the slot's owner, which keeps the nonce until the slot is settled. A payment without an
+    /// ending then starts again at an approval address.
+    fn withdraw(&mut self, mut slot: Slot, ending: Option<Ending>) -> anyhow::Result<()> {
+        let mut payment = self.outbox.payment(slot.owner.take().context("the slot has no payment")?)?;
+        payment.progress.needs_approval |= ending.is_none();
+        payment.progress.ending = ending;
+        (slot.pace.notice, slot.pace.replace_at, slot.pace.sign_at) = (None, None, None);
+        self.has_advanced = true;
+        self.abandon(slot, Some(payment))
+    }
+
+    /// Stops asking for the signature of the slot's open version.
+    fn abandon(&mut self, mut slot: Slot, payment: Option<Payment>) -> anyhow::Result<()> {
+        let request = slot.open_version().map(Version::request_id);
+        slot.set_signature(Signature::Abandoned);
+        self.save("abandon", slot, payment)?;
+        self.cancel_request(request);
+        Ok(())
+    }
+
+    /// Takes a request off the approvers' list. Safety does not depend on it, so a failure is ignored.
+    fn cancel_request(&self, request: Option<RequestId>) {
+        if let Some(request) = request {
+            drop(self.runtime.block_on(self.cluster.client.cancel_request(request)));
+        }
+    }
+
+    fn withdraw_cancelled(&mut self) -> anyhow::Result<()> {
+        for payment in self.outbox.cancelled()? {
+            let slot = self.unmined().find(|slot| slot.owner == Some(payment.row)).cloned();
+            slot.map_or(Ok(()), |slot| self.withdraw(slot, Some(Ending::CANCELLED)))?;
+        }
+        Ok(())
+    }
+
+    /// Stores what callers see of the payments that hold a nonce.
+    fn describe(&self) -> anyhow::Result<()> {
+        let mut changed = Vec::new();
+        for slot in self.slots.values() {
+            for row in slot.payments() {
+                let mut payment = self.outbox.payment(row)?;
+                let before = payment.progress.clone();
+                slot.describe(&mut payment);
+                changed.extend((payment.progress != before).then_some(payment));
+            }
+        }
+        if changed.is_empty() {
+            return Ok(());
+        }
+        self.outbox.write("describe", |write| changed.iter().try_for_each(|payment| write.payment(payment)))
+    }
+}
+
+fn is_due(time: Option<Instant>) -> bool {
+    time.is_none_or(|time| time <= Instant::now())
+}

@@ -1,0 +1,257 @@
+//! Gives queued payments a nonce, after every check that is possible without one.
+
+use super::{CALLS_MAX, Driver, UNMINED_MAX};
+use crate::chain::View;
+use crate::cluster::{NextRequest, Verdict};
+use crate::config::NATIVE_DECIMALS;
+use crate::fees::{gas_limit, price_cap};
+use crate::payment::{Ending, Notice, OwnIntent, Payment, State};
+use crate::slot::{Draft, Place, Signature, Slot, Version};
+use crate::text::Text;
+use alloy_primitives::U256;
+use futures_util::future::join_all;
+use std::time::Instant;
+use tally_client::SignedIntent;
+use tally_domain::RequestId;
+use tally_domain::decimal::format_trimmed;
+
+/// Stands in for an estimate that has failed, so that the policy can still say which address must pay.
+const TYPICAL_GAS: u64 = 65_000;
+
+/// What to do with a queued payment.
+pub(crate) enum Plan {
+    Send(Box<Offer>),
+    /// The main address has too many transactions that are not mined.
+    Full,
+    Wait(Notice),
+    End(Ending),
+}
+
+/// A payment's transaction from one address.
+pub(crate) struct Offer {
+    pub(crate) place: Place,
+    pub(crate) draft: Draft,
+    pub(crate) verdict: Verdict,
+    intent: SignedIntent,
+    /// The position of its request ID in the payment's series.
+    index: u64,
+    /// Why the chain would not execute it now.
+    obstacle: Option<Plan>,
+}
+
+impl Offer {
+    fn into_plan(mut self) -> Plan {
+        match self.verdict {
+            Verdict::Deny(notice) => Plan::End(notice.ending(State::Refused)),
+            Verdict::Wait(notice) => Plan::Wait(notice),
+            Verdict::Permit | Verdict::NeedsApproval => {
+                self.obstacle.take().unwrap_or_else(|| Plan::Send(Box::new(self)))
+            }
+        }
+    }
+}
+
+pub(super) fn already_requested(request: RequestId) -> Notice {
+    let detail = format!(
+        "The cluster has request {request} for this payment ID, and this outbox did not make it. The payment may have \
+         been made. Check `tally request show {request}` and the chain before you pay under a new ID."
+    );
+    Notice::new("ALREADY_REQUESTED", detail)
+}
+
+impl Driver<'_> {
+    pub(super) fn admit(&mut self, view: &View) -> anyhow::Result<()> {
+        let mut queue = self.outbox.queue()?;
+        if queue.iter().any(|(_, is_for_main)| *is_for_main) && self.place(view, &self.config.path.clone())?.is_none() {
+            queue.retain(|(_, is_for_main)| !is_for_main);
+        }
+        // Payments that have had to wait take turns behind the new ones.
+        queue.sort_by_key(|(row, _)| (self.postponed.get(row).copied(), *row));
+        let payments = queue.iter().take(CALLS_MAX).map(|(row, _)| self.outbox.payment(*row));
+        let payments = payments.collect::<anyhow::Result<Vec<_>>>()?;
+        let requests = self.runtime.block_on(join_all(payments.iter().map(|p| self.cluster.next_request(p))));
+        for (mut payment, request) in payments.into_iter().zip(requests) {
+            let (row, before) = (payment.row, payment.progress.clone());
+            // This comes first, so that a payment whose check keeps failing does not hold up the others.
+            let was_postponed = self.postponed.insert(row, Instant::now()).is_some();
+            match self.plan(view, &mut payment, request?)? {
+                Plan::Send(offer) => {
+                    let Offer { place, draft, intent, index, .. } = *offer;
+                    let vacant = self.slots.get(&(place.from.0, place.nonce)).cloned();
+                    let slot = vacant.unwrap_or_else(|| Slot::new(place, view.final_block));
+                    let slot = Slot { owner: Some(row), pace: Default::default(), ..slot };
+                    self.request(slot, Some((payment, index)), draft, &intent)?;
+                }
+                Plan::End(ending) => {
+                    payment.progress.end(ending);
+                    self.outbox.write("end", |write| write.payment(&payment))?;
+                }
+                Plan::Wait(notice) => {
+                    payment.progress.notice = Some(notice);
+                    if payment.progress != before {
+                        self.outbox.write("describe", |write| write.payment(&payment))?;
+                    }
+                    self.has_advanced |= !was_postponed;
+                    continue;
+                }
+                Plan::Full => (),
+            }
+            self.postponed.remove(&row);
+            self.has_advanced = true;
+        }
+        Ok(())
+    }
+
+    /// Adds a version to a slot. The payment, the nonce and the intent reach the disk together.
+    pub(super) fn request(
+        &mut self,
+        mut slot: Slot,
+        payment: Option<(Payment, u64)>,
+        draft: Draft,
+        intent: &SignedIntent,
+    ) -> anyhow::Result<()> {
+        let payment = payment.map(|(mut payment, index)| {
+            payment.progress.holds_nonce = true;
+            payment.progress.intents.push(OwnIntent { index, digest: Text(intent.intent().digest().0.into()) });
+            payment
+        });
+        slot.versions.push(Version {
+            payment: slot.owner,
+            draft,
+            request: Text(intent.request_id().0.into()),
+            intent: Text(intent.to_bytes().into()),
+            signature: Signature::Requested,
+        });
+        self.save("request", slot, payment)
+    }
+
+    /// Plans a payment that is not in the outbox, and changes nothing.
+    pub(crate) fn preview(&mut self, payment: &mut Payment) -> anyhow::Result<Plan> {
+        let (chain, request) = (self.chain, self.runtime.block_on(self.cluster.next_request(payment))?);
+        self.plan(&chain.view()?, payment, request)
+    }
+
+    fn plan(&mut self, view: &View, payment: &mut Payment, request: NextRequest) -> anyhow::Result<Plan> {
+        // No payment may be called unpaid while the cluster has a request for it that the outbox lacks.
+        let index = match request {
+            NextRequest::Index(index) => index,
+            NextRequest::Foreign(request) => {
+                payment.progress.request_id = Some(request.to_string());
+                return Ok(Plan::End(already_requested(request).ending(State::Unknown)));
+            }
+        };
+        if let Some(ending) = payment.progress.ending.clone().or(payment.is_cancelled.then_some(Ending::CANCELLED)) {
+            return Ok(Plan::End(ending));
+        }
+        let config = self.config.clone();
+        if !payment.progress.needs_approval {
+            let Some(offer) = self.offer(view, payment, index, &config.path)? else { return Ok(Plan::Full) };
+            if !self.needs_approval(&offer)? {
+                return Ok(offer.into_plan());
+            }
+            payment.progress.needs_approval = true;
+        }
+        let (mut wait, mut end) = (None, None);
+        for path in &config.approval_paths {
+            match self.offer(view, payment, index, path)?.map_or(Plan::Full, Offer::into_plan) {
+                Plan::Send(offer) => return Ok(Plan::Send(offer)),
+                Plan::Full => {
+                    let detail = "The payment needs approval, and waits for an approval address that has no pending \
+                         payment. Have the pending ones decided, or add to `approval_paths`.";
+                    wait = wait.or(Some(Notice::new("APPROVAL_PATHS_BUSY", detail)));
+                }
+                Plan::Wait(notice) => wait = Some(notice),
+                Plan::End(ending) => end = end.or(Some(ending)),
+            }
+        }
+        let detail = "The payment needs approval, which would block all later payments from its address. Set \
+             `approval_paths`, fund those addresses, and pay under a new ID.";
+        let end = end.unwrap_or_else(|| Notice::new("NO_APPROVAL_PATH", detail).ending(State::Refused));
+        Ok(wait.map_or(Plan::End(end), Plan::Wait))
+    }
+
+    /// A rule may permit approved payments only from an approval address, and so deny the offer from the main one.
+    fn needs_approval(&self, offer: &Offer) -> anyhow::Result<bool> {
+        let (Verdict::Deny(_), Some(path)) = (&offer.verdict, self.config.approval_paths.first()) else {
+            return Ok(matches!(offer.verdict, Verdict::NeedsApproval));
+        };
+        let place = Place { path: path.clone(), ..offer.place.clone() };
+        let (_, verdict) = self.runtime.block_on(self.cluster.prepare(&place, &offer.draft, None))?;
+        Ok(matches!(verdict, Verdict::NeedsApproval))
+    }
+
+    /// The next nonce of the address at a path, unless the address cannot take another payment now.
+    fn place(&mut self, view: &View, path: &str) -> anyhow::Result<Option<Place>> {
+        let known = self.addresses.get(path).copied();
+        let from = known.map_or_else(|| self.runtime.block_on(self.cluster.address(path)), Ok)?;
+        self.addresses.insert(path.into(), from);
+        let counts = self.counts(view, from)?;
+        let unmined = || self.unmined().filter(|slot| slot.place.from.0 == from);
+        let nonce = match unmined().find(|slot| slot.is_vacant()) {
+            Some(vacant) => vacant.place.nonce,
+            None if path != self.config.path && unmined().any(|slot| slot.signed().next().is_none()) => {
+                return Ok(None);
+            }
+            None => self.outbox.next_nonce(from)?.max(counts.pooled),
+        };
+        let has_room = nonce.saturating_sub(counts.mined) < UNMINED_MAX;
+        Ok(has_room.then(|| Place { path: path.into(), from: Text(from), nonce }))
+    }
+
+    fn offer(&mut self, view: &View, payment: &Payment, index: u64, path: &str) -> anyhow::Result<Option<Offer>> {
+        let Some(place) = self.place(view, path)? else { return Ok(None) };
+        let (transfer, estimate) = (payment.transfer, view.estimate(place.from.0, &payment.transfer)?);
+        let gas = estimate.as_ref().map_or(TYPICAL_GAS, |estimate| gas_limit(&transfer, *estimate));
+        let cap = price_cap(self.config.max_fee, gas);
+        let fees = if path == self.config.path { view.market.offer(cap) } else { view.market.generous_offer(cap) };
+        let draft = Draft { transfer, gas, fees };
+        let obstacle = match (self.check_funds(view, payment, &place, &draft)?, estimate) {
+            (Some(shortage), _) => Some(shortage),
+            (None, Err(cause)) => {
+                let detail = format!("The gas estimate has failed: {cause}. Remove the cause, and pay under a new ID.");
+                Some(Plan::End(Notice::new("WOULD_REVERT", detail).ending(State::Refused)))
+            }
+            (None, Ok(_)) => (!view.market.accepts(fees)).then(|| Plan::Wait(Notice::fee_cap())),
+        };
+        let request = (self.cluster.request_id(payment, index), payment.terms.note.as_str());
+        let (intent, verdict) = self.runtime.block_on(self.cluster.prepare(&place, &draft, Some(request)))?;
+        Ok(Some(Offer { place, draft, verdict, intent, index, obstacle }))
+    }
+
+    /// Checks that the address can pay for the draft after all of its transactions that are not mined.
+    fn check_funds(
+        &self,
+        view: &View,
+        payment: &Payment,
+        place: &Place,
+        draft: &Draft,
+    ) -> anyhow::Result<Option<Plan>> {
+        let (from, mut plan) = (place.from.0, None);
+        for token in draft.transfer.token.map(Some).into_iter().chain([None]) {
+            let Some(balance) = view.balance(from, token)? else {
+                let detail = "The token's contract does not exist on this chain. Correct the bundle's assets.toml.";
+                return Ok(Some(Plan::End(Notice::new("WOULD_REVERT", detail).ending(State::Refused))));
+            };
+            let cost = draft.cost(token);
+            if balance < cost {
+                let needed = match token {
+                    Some(_) => format!("{} {}", payment.terms.amount, payment.terms.asset),
+                    None => format!(
+                        "{} of the native coin, including the fee",
+                        format_trimmed(cost, NATIVE_DECIMALS.into())
+                    ),
+                };
+                let detail =
+                    format!("{from} at {} has less than {needed}. Fund it, and pay under a new ID.", place.path);
+                return Ok(Some(Plan::End(Notice::new("INSUFFICIENT_FUNDS", detail).ending(State::Refused))));
+            }
+            let in_flight = self.unmined().filter(|slot| slot.place.from == place.from).map(|slot| slot.cost(token));
+            if balance < in_flight.fold(cost, U256::saturating_add) {
+                let detail =
+                    format!("Payments that are not mined yet hold the funds of {from}. This one waits for them.");
+                plan = Some(Plan::Wait(Notice::new("INSUFFICIENT_FUNDS", detail)));
+            }
+        }
+        Ok(plan)
+    }
+}

@@ -1,0 +1,104 @@
+//! Follows slots into blocks, closes those that are final, and reports the outcomes to the cluster.
+
+use super::{CALLS_MAX, Driver, UNMINED_MAX};
+use crate::chain::View;
+use crate::payment::State;
+use crate::slot::{Pace, Signature, Slot, Usage, Version};
+use futures_util::future::join_all;
+use std::collections::BTreeSet;
+use tally_cli_support::clock::now;
+use tally_client::{ClientError, Exit};
+use tally_domain::outcome::Progress as Outcome;
+
+/// The pause before a report is repeated for a node that was unavailable.
+const REPORT_PAUSE_MS: u64 = 60_000;
+
+impl Driver<'_> {
+    /// Notes which versions have entered a block, and which a reorganisation has removed from one.
+    pub(super) fn observe(&mut self, view: &View) -> anyhow::Result<()> {
+        for from in self.slots.keys().map(|(from, _)| *from).collect::<BTreeSet<_>>() {
+            self.counts(view, from)?;
+        }
+        let stale: Vec<_> = self.slots.values().filter(|s| self.is_mined(s) != s.mined.is_some()).cloned().collect();
+        for slot in stale {
+            let mined = if self.is_mined(&slot) { view.inclusion(&slot)? } else { None };
+            if mined != slot.mined {
+                self.save("mined", Slot { mined, pace: Pace::default(), ..slot }, None)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn settle(&mut self, view: &View) -> anyhow::Result<()> {
+        let may_be_final =
+            |slot: &&Slot| self.is_mined(slot) && slot.mined.is_none_or(|mined| mined.block <= view.final_block);
+        let candidates: Vec<_> = self.slots.values().filter(may_be_final).map(Slot::key).collect();
+        if candidates.is_empty() {
+            return Ok(());
+        }
+        let chain = self.chain;
+        let (blocks, mut waiting, mut closed) = (chain.final_blocks()?, None, 0);
+        for key @ (from, _) in candidates {
+            // A nonce is not final before the ones below it.
+            let Some(slot) = self.slots.get(&key).filter(|_| waiting != Some(from) && closed < UNMINED_MAX) else {
+                continue;
+            };
+            match blocks.usage(slot, &mut self.searches)? {
+                Some(usage) => {
+                    self.close(slot.clone(), &usage)?;
+                    closed += 1;
+                }
+                None => waiting = Some(from),
+            }
+        }
+        Ok(())
+    }
+
+    fn close(&mut self, mut slot: Slot, usage: &Usage) -> anyhow::Result<()> {
+        let request = slot.open_version().map(Version::request_id);
+        slot.set_signature(Signature::Abandoned);
+        let mut payments =
+            slot.payments().into_iter().map(|row| self.outbox.payment(row)).collect::<Result<Vec<_>, _>>()?;
+        payments.iter_mut().for_each(|payment| slot.settle(payment, usage));
+        let mut outcomes = Vec::new();
+        if let Usage::Transaction(executed) = usage {
+            slot.mined = Some(executed.inclusion);
+            for (version, hash) in slot.signed().filter_map(|version| Some((version, version.hash()?))) {
+                let is_executed = hash == executed.inclusion.hash.0;
+                match is_executed.then(|| executed.ending(&version.draft.transfer).state) {
+                    Some(State::Paid) => outcomes.push((version, Outcome::Final, hash)),
+                    Some(State::Unknown) => (),
+                    _ => outcomes.push((version, Outcome::Failed, hash)),
+                }
+            }
+        }
+        self.outbox.write("settle", |write| {
+            payments.iter().try_for_each(|payment| write.payment(payment))?;
+            outcomes.iter().try_for_each(|(version, outcome, hash)| write.report(version, *outcome, *hash))?;
+            write.close(&slot)
+        })?;
+        self.slots.remove(&slot.key());
+        self.searches.remove(&slot.key());
+        self.has_advanced = true;
+        self.cancel_request(request);
+        Ok(())
+    }
+
+    pub(super) fn report(&mut self) -> anyhow::Result<()> {
+        let reports = self.outbox.due_reports(CALLS_MAX as u32)?;
+        if reports.is_empty() {
+            return Ok(());
+        }
+        let calls = reports.iter().map(|r| self.cluster.client.report_outcome(r.request, r.outcome, &r.hash, r.at));
+        let results = self.runtime.block_on(join_all(calls));
+        // A node that refuses a report, for example because it has missed the request, will always refuse it.
+        let may_pass = |error: &ClientError| error.exit() != Exit::Other;
+        self.has_advanced |= results.iter().any(Result::is_ok);
+        self.outbox.write("report", |write| {
+            reports.iter().zip(&results).try_for_each(|(report, result)| {
+                let repeats = result.as_ref().map_or_else(may_pass, |failed| failed.iter().any(|(_, e)| may_pass(e)));
+                write.reported(report.request, repeats.then(|| now().plus(REPORT_PAUSE_MS)))
+            })
+        })
+    }
+}

@@ -1,0 +1,83 @@
+//! Chooses gas limits and fees. Prices are in wei for a unit of gas.
+
+use crate::payment::Transfer;
+use serde::{Deserialize, Serialize};
+
+/// The gas of a transaction that runs no code.
+const PLAIN_GAS: u64 = 21_000;
+
+/// A token transfer costs 17,100 more if the payee's balance has fallen to zero since the estimate.
+const EMPTY_BALANCE_GAS: u64 = 20_000;
+
+/// The current prices.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Market {
+    Eip1559 { base: u128, tip: u128 },
+    Legacy { price: u128 },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Fees {
+    pub(crate) max: u128,
+    /// `None` in a legacy transaction, which pays all of `max`.
+    pub(crate) tip: Option<u128>,
+}
+
+impl Market {
+    /// The usual offer, which stays valid while the base fee doubles.
+    pub(crate) fn offer(self, cap: u128) -> Fees {
+        match self {
+            Self::Eip1559 { base, tip } => Fees { max: base.saturating_mul(2).saturating_add(tip), tip: Some(tip) },
+            Self::Legacy { price } => Fees { max: price, tip: None },
+        }
+        .capped(cap)
+    }
+
+    /// The offer of a transaction that cannot be replaced, because approvers sign its fees.
+    pub(crate) fn generous_offer(self, cap: u128) -> Fees {
+        match self {
+            Self::Eip1559 { tip, .. } => Fees { max: cap, tip: Some(tip.saturating_mul(2)) },
+            Self::Legacy { price } => Fees { max: price.saturating_mul(2), tip: None },
+        }
+        .capped(cap)
+    }
+
+    /// The offer that replaces an earlier one in the endpoints' pools, unless it would exceed the cap.
+    pub(crate) fn replacement(self, earlier: Fees, cap: u128) -> Option<Fees> {
+        let (max, tip) = (raised(earlier.max), raised(earlier.tip.unwrap_or(earlier.max)));
+        let usual = self.offer(cap);
+        (max <= cap).then(|| Fees { max: usual.max.max(max), tip: usual.tip.map(|usual| usual.max(tip)) })
+    }
+
+    /// Whether a block could include a transaction with these fees now.
+    pub(crate) fn accepts(self, fees: Fees) -> bool {
+        let (Self::Eip1559 { base: least, .. } | Self::Legacy { price: least }) = self;
+        fees.max >= least
+    }
+}
+
+impl Fees {
+    fn capped(self, cap: u128) -> Self {
+        let max = self.max.min(cap);
+        Self { max, tip: self.tip.map(|tip| tip.min(max)) }
+    }
+}
+
+/// geth replaces a transaction if both fields are higher, and at least 110 % rounded down. This rounds up.
+fn raised(price: u128) -> u128 {
+    price.saturating_add(price.div_ceil(10).max(1))
+}
+
+/// The highest price at which `gas` costs no more than `max_fee`.
+pub(crate) fn price_cap(max_fee: u128, gas: u64) -> u128 {
+    max_fee / u128::from(gas.max(1))
+}
+
+/// Adds a margin to an estimate. Even a plain payment gets one, so that a filler, which needs less gas, can outbid it
+/// within `max_fee`.
+pub(crate) fn gas_limit(transfer: &Transfer, estimate: u64) -> u64 {
+    if transfer.units == 0 && estimate <= PLAIN_GAS {
+        return PLAIN_GAS;
+    }
+    estimate.saturating_add(estimate / 4).saturating_add(if transfer.token.is_some() { EMPTY_BALANCE_GAS } else { 0 })
+}

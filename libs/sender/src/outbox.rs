@@ -1,0 +1,287 @@
+//! The SQLite file. Any process adds and cancels payments. Only the holder of the lock changes anything else.
+
+use crate::failpoint;
+use crate::payment::{Payment, Progress, State, Terms, Transfer};
+use crate::slot::{Slot, Version};
+use alloy_primitives::{Address, B256};
+use anyhow::Context as _;
+use rusqlite::types::Type;
+use rusqlite::{Connection, ErrorCode, OptionalExtension as _, Params, Row, Transaction, TransactionBehavior, params};
+use serde::de::DeserializeOwned;
+use serde_json::to_string;
+use std::fs::{File, TryLockError};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use tally_cli_support::clock::now;
+use tally_cli_support::disk;
+use tally_cli_support::output::UsageError;
+use tally_domain::outcome::Progress as Outcome;
+use tally_domain::{RequestId, UnixMillis};
+
+/// Marks the file as an outbox of this format: "TSO1".
+const APPLICATION_ID: i32 = 0x5453_4f31;
+
+/// Hundreds of processes may queue for one write each.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The pause before another try to set up a new file. SQLite does not wait for that lock by itself.
+const SETUP_PAUSE: Duration = Duration::from_millis(20);
+
+const SCHEMA: &str = "
+    CREATE TABLE sender (identity TEXT NOT NULL, problem TEXT);
+    CREATE TABLE payments (
+        row INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, terms TEXT NOT NULL, transfer TEXT NOT NULL,
+        is_cancelled INTEGER NOT NULL DEFAULT 0, stage TEXT NOT NULL, state TEXT NOT NULL, progress TEXT NOT NULL);
+    CREATE INDEX payments_by_stage ON payments (stage, is_cancelled);
+    CREATE TABLE slots (
+        address TEXT NOT NULL, nonce INTEGER NOT NULL, is_open INTEGER NOT NULL, slot TEXT NOT NULL,
+        PRIMARY KEY (address, nonce));
+    CREATE INDEX open_slots ON slots (address) WHERE is_open;
+    CREATE TABLE reports (
+        request TEXT PRIMARY KEY, payment INTEGER, outcome TEXT NOT NULL, hash TEXT NOT NULL,
+        at_ms INTEGER NOT NULL, due_ms INTEGER NOT NULL);";
+
+pub(crate) struct Outbox(Connection);
+
+/// One durable transaction.
+pub(crate) struct Write<'a>(Transaction<'a>);
+
+/// An outcome that not every node has received yet.
+pub(crate) struct Report {
+    pub(crate) request: RequestId,
+    pub(crate) outcome: Outcome,
+    pub(crate) hash: String,
+    pub(crate) at: UnixMillis,
+}
+
+impl Outbox {
+    /// Opens or creates the file. `identity` names the cluster, the key and the chain, which can never change.
+    pub(crate) fn open(path: &Path, identity: &str) -> anyhow::Result<Self> {
+        // Whoever reads a signed transaction can broadcast it. SQLite reports any other reason for a failure here.
+        if File::options().write(true).create_new(true).mode(0o600).open(path).is_ok() {
+            disk::sync_parent_dir(path)?;
+        }
+        let started = Instant::now();
+        let opened = loop {
+            match Self::set_up(path, identity) {
+                Err(e)
+                    if e.sqlite_error_code() == Some(ErrorCode::DatabaseBusy) && started.elapsed() < BUSY_TIMEOUT =>
+                {
+                    std::thread::sleep(SETUP_PAUSE);
+                }
+                opened => break opened,
+            }
+        };
+        let unusable = |cause: String| UsageError(format!("cannot use {} as the outbox: {cause}", path.display()));
+        let outbox = opened.map_err(|error| unusable(format!("{error}; check `state` in the configuration")))?;
+        let outbox = outbox.ok_or_else(|| unusable("another program or version has written it".into()))?;
+        let owner: String = outbox.0.query_row("SELECT identity FROM sender", [], |row| row.get(0))?;
+        if owner != identity {
+            return Err(unusable(format!("it belongs to {owner}; give {identity} a `state` of its own")).into());
+        }
+        Ok(outbox)
+    }
+
+    fn set_up(path: &Path, identity: &str) -> rusqlite::Result<Option<Self>> {
+        let db = Connection::open(path)?;
+        db.busy_timeout(BUSY_TIMEOUT)?;
+        db.pragma_update(None, "synchronous", "FULL")?;
+        let is_empty = || db.query_row("SELECT count(*) = 0 FROM sqlite_schema", [], |row| row.get::<_, bool>(0));
+        if is_empty()? {
+            db.pragma_update(None, "journal_mode", "WAL")?;
+            let transaction = Transaction::new_unchecked(&db, TransactionBehavior::Immediate)?;
+            if is_empty()? {
+                db.execute_batch(SCHEMA)?;
+                db.execute("INSERT INTO sender (identity) VALUES (?)", [identity])?;
+                db.pragma_update(None, "application_id", APPLICATION_ID)?;
+            }
+            transaction.commit()?;
+        }
+        let application: i32 = db.pragma_query_value(None, "application_id", |row| row.get(0))?;
+        Ok((application == APPLICATION_ID).then_some(Self(db)))
+    }
+
+    /// Takes the lock that elects the driver, unless another process has it. Dropping the file releases it.
+    pub(crate) fn try_lock(path: &Path) -> anyhow::Result<Option<File>> {
+        let lock = || {
+            // Two names of one outbox must lead to one lock.
+            let path = disk::with_suffix(&path.canonicalize()?, ".lock");
+            let file = File::options().append(true).create(true).mode(0o600).open(path)?;
+            match file.try_lock() {
+                Ok(()) => Ok(Some(file)),
+                Err(TryLockError::WouldBlock) => Ok(None),
+                Err(TryLockError::Error(error)) => Err(error),
+            }
+        };
+        lock().with_context(|| format!("cannot lock the outbox {}", path.display()))
+    }
+
+    /// Makes changes that are on disk together, or not at all. `name` is their failpoint.
+    pub(crate) fn write(&self, name: &str, change: impl FnOnce(&Write) -> anyhow::Result<()>) -> anyhow::Result<()> {
+        let advice = "cannot write to the outbox; check its disk";
+        let write = Write(Transaction::new_unchecked(&self.0, TransactionBehavior::Immediate).context(advice)?);
+        change(&write).context(advice)?;
+        failpoint::crash_if_set(name, "before");
+        write.0.commit().context(advice)?;
+        failpoint::crash_if_set(name, "after");
+        Ok(())
+    }
+
+    pub(crate) fn find(&self, id: &str) -> anyhow::Result<Option<Payment>> {
+        Ok(self.payments("id = ?", [id])?.pop())
+    }
+
+    pub(crate) fn payment(&self, row: i64) -> anyhow::Result<Payment> {
+        Ok(self.payments("row = ?", [row])?.pop().ok_or(rusqlite::Error::QueryReturnedNoRows)?)
+    }
+
+    /// The newest payments.
+    pub(crate) fn list(&self, state: Option<State>, limit: u32) -> anyhow::Result<Vec<Payment>> {
+        self.payments("?1 IS NULL OR state = ?1 ORDER BY row DESC LIMIT ?2", params![state.map(State::name), limit])
+    }
+
+    /// The cancelled payments that hold a nonce.
+    pub(crate) fn cancelled(&self) -> anyhow::Result<Vec<Payment>> {
+        self.payments("stage = 'nonce' AND is_cancelled", [])
+    }
+
+    /// The rows of the open payments without a nonce, each with whether it waits for the main sending address.
+    pub(crate) fn queue(&self) -> anyhow::Result<Vec<(i64, bool)>> {
+        let sql = "SELECT row, stage = 'main' AND NOT is_cancelled FROM payments WHERE stage IN ('main', 'aside')";
+        self.rows(sql, [], |row| Ok((row.get(0)?, row.get(1)?)))
+    }
+
+    /// Whether one payment, or every payment, is final, and a report of each outcome has been attempted.
+    pub(crate) fn is_finished(&self, payment: Option<i64>) -> anyhow::Result<bool> {
+        let sql = "SELECT NOT EXISTS (
+                SELECT 1 FROM payments WHERE stage IN ('main', 'aside', 'nonce') AND (?1 IS NULL OR row = ?1)
+            ) AND NOT EXISTS (SELECT 1 FROM reports WHERE due_ms = 0 AND (?1 IS NULL OR payment = ?1))";
+        Ok(self.0.query_row(sql, [payment], |row| row.get(0))?)
+    }
+
+    pub(crate) fn open_slots(&self) -> anyhow::Result<Vec<Slot>> {
+        self.rows("SELECT slot FROM slots WHERE is_open", [], |row| document(row, 0))
+    }
+
+    pub(crate) fn slot(&self, from: Address, nonce: u64) -> anyhow::Result<Option<Slot>> {
+        let (sql, key) = ("SELECT slot FROM slots WHERE address = ? AND nonce = ?", from.to_string());
+        Ok(self.0.query_row(sql, params![key, nonce.cast_signed()], |row| document(row, 0)).optional()?)
+    }
+
+    /// The nonce after the highest one that the outbox has ever assigned.
+    pub(crate) fn next_nonce(&self, from: Address) -> anyhow::Result<u64> {
+        let sql = "SELECT max(nonce) FROM slots WHERE address = ?";
+        let highest: Option<i64> = self.0.query_row(sql, [from.to_string()], |row| row.get(0))?;
+        Ok(highest.map_or(0, |nonce| nonce.cast_unsigned().saturating_add(1)))
+    }
+
+    pub(crate) fn due_reports(&self, limit: u32) -> anyhow::Result<Vec<Report>> {
+        let sql = "SELECT request, outcome, hash, at_ms FROM reports WHERE due_ms <= ? ORDER BY due_ms LIMIT ?";
+        self.rows(sql, params![now().0.cast_signed(), limit], |row| {
+            let invalid = |column| rusqlite::Error::InvalidColumnType(column, "reports".into(), Type::Text);
+            Ok(Report {
+                request: RequestId::from_hex(&row.get::<_, String>(0)?).ok_or_else(|| invalid(0))?,
+                outcome: Outcome::parse(&row.get::<_, String>(1)?).ok_or_else(|| invalid(1))?,
+                hash: row.get(2)?,
+                at: UnixMillis(row.get::<_, i64>(3)?.cast_unsigned()),
+            })
+        })
+    }
+
+    /// What has held up the driver's last pass.
+    pub(crate) fn problem(&self) -> anyhow::Result<Option<String>> {
+        Ok(self.0.query_row("SELECT problem FROM sender", [], |row| row.get(0))?)
+    }
+
+    fn payments(&self, filter: &str, values: impl Params) -> anyhow::Result<Vec<Payment>> {
+        let sql = format!("SELECT row, terms, transfer, is_cancelled, progress FROM payments WHERE {filter}");
+        self.rows(&sql, values, |row| {
+            let (terms, transfer, progress) = (document(row, 1)?, document(row, 2)?, document(row, 4)?);
+            Ok(Payment { row: row.get(0)?, terms, transfer, is_cancelled: row.get(3)?, progress })
+        })
+    }
+
+    fn rows<T>(
+        &self,
+        sql: &str,
+        values: impl Params,
+        read: impl FnMut(&Row) -> rusqlite::Result<T>,
+    ) -> anyhow::Result<Vec<T>> {
+        let rows = self.0.prepare(sql).and_then(|mut statement| statement.query_map(values, read)?.collect());
+        rows.context("cannot read the outbox; check its disk")
+    }
+}
+
+impl Write<'_> {
+    /// Adds a payment, unless its ID exists.
+    pub(crate) fn add(&self, terms: &Terms, transfer: &Transfer) -> anyhow::Result<()> {
+        let progress = Progress::default();
+        self.execute(
+            "INSERT INTO payments (id, terms, transfer, stage, state, progress) VALUES (?, ?, ?, 'main', 'queued', ?)
+             ON CONFLICT (id) DO NOTHING",
+            params![terms.id, to_string(terms)?, to_string(transfer)?, to_string(&progress)?],
+        )
+    }
+
+    pub(crate) fn cancel(&self, id: &str) -> anyhow::Result<()> {
+        self.execute("UPDATE payments SET is_cancelled = 1 WHERE id = ? AND stage != 'final'", [id])
+    }
+
+    pub(crate) fn payment(&self, Payment { row, progress, .. }: &Payment) -> anyhow::Result<()> {
+        let stage = match progress {
+            Progress { holds_nonce: true, .. } => "nonce",
+            _ if progress.state.is_final() => "final",
+            Progress { needs_approval: false, ending: None, .. } => "main",
+            _ => "aside",
+        };
+        let sql = "UPDATE payments SET stage = ?, state = ?, progress = ? WHERE row = ?";
+        self.execute(sql, params![stage, progress.state.name(), to_string(progress)?, row])
+    }
+
+    pub(crate) fn slot(&self, slot: &Slot) -> anyhow::Result<()> {
+        let (from, nonce) = slot.key();
+        let sql = "INSERT OR REPLACE INTO slots VALUES (?, ?, 1, ?)";
+        self.execute(sql, params![from.to_string(), nonce.cast_signed(), to_string(slot)?])
+    }
+
+    /// Stores a slot whose nonce is used for good.
+    pub(crate) fn close(&self, slot: &Slot) -> anyhow::Result<()> {
+        self.slot(slot)?;
+        let (from, nonce) = slot.key();
+        let sql = "UPDATE slots SET is_open = 0 WHERE address = ? AND nonce = ?";
+        self.execute(sql, params![from.to_string(), nonce.cast_signed()])
+    }
+
+    /// Queues a report, in place of an earlier one for the same request.
+    pub(crate) fn report(&self, version: &Version, outcome: Outcome, hash: B256) -> anyhow::Result<()> {
+        let (request, at) = (version.request_id().to_string(), now().0.cast_signed());
+        let sql = "INSERT OR REPLACE INTO reports VALUES (?, ?, ?, ?, ?, 0)";
+        self.execute(sql, params![request, version.payment, outcome.as_str(), hash.to_string(), at])
+    }
+
+    /// Removes a report, or postpones it.
+    pub(crate) fn reported(&self, request: RequestId, again_at: Option<UnixMillis>) -> anyhow::Result<()> {
+        let request = request.to_string();
+        match again_at {
+            None => self.execute("DELETE FROM reports WHERE request = ?", [request]),
+            Some(at) => {
+                self.execute("UPDATE reports SET due_ms = ? WHERE request = ?", params![at.0.cast_signed(), request])
+            }
+        }
+    }
+
+    pub(crate) fn problem(&self, problem: Option<&str>) -> anyhow::Result<()> {
+        self.execute("UPDATE sender SET problem = ?", [problem])
+    }
+
+    fn execute(&self, sql: &str, values: impl Params) -> anyhow::Result<()> {
+        self.0.execute(sql, values)?;
+        Ok(())
+    }
+}
+
+fn document<T: DeserializeOwned>(row: &Row, column: usize) -> rusqlite::Result<T> {
+    serde_json::from_str(&row.get::<_, String>(column)?)
+        .map_err(|error| rusqlite::Error::FromSqlConversionFailure(column, Type::Text, error.into()))
+}

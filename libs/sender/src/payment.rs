@@ -1,0 +1,280 @@
+//! A payment: what the caller has ordered, and how far it has got.
+
+use crate::slot::Place;
+use crate::text::Text;
+use alloy_primitives::{Address, B256};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tally_chains::{erc20_transfer_input, parse_evm_address_on};
+use tally_domain::decimal::parse_units;
+
+/// Long enough for a UUID or a hash with a prefix.
+const ID_MAX_BYTES: usize = 128;
+
+/// Several times the 39 digits of the largest amount, to allow for leading and trailing zeros.
+const AMOUNT_MAX_BYTES: usize = 128;
+
+/// A payment as the caller gives it.
+#[derive(Debug, Clone, clap::Args)]
+pub struct Order {
+    /// Your name for the payment, and its idempotency key: up to 128 letters, digits, `.`, `_` or `-`.
+    #[arg(long)]
+    pub id: String,
+    /// The asset's symbol in the active bundle, such as USDC.
+    #[arg(long, value_name = "SYMBOL")]
+    pub asset: String,
+    /// The amount in the asset's main unit, such as 12.5.
+    #[arg(long)]
+    pub amount: String,
+    /// The payee's address.
+    #[arg(long, value_name = "ADDRESS")]
+    pub to: String,
+    /// A note for approvers and the audit log.
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    pub note: String,
+}
+
+/// A mistake of the caller.
+#[derive(Debug, thiserror::Error)]
+pub enum Rejection {
+    /// A part of the order is not valid.
+    #[error("{0}")]
+    Invalid(String),
+    /// The payment ID has been used with other content.
+    #[error("this ID belongs to a payment with another {0}; look that payment up before you use a new ID")]
+    IdReused(&'static str),
+    /// No payment has the ID.
+    #[error("the outbox has no payment with this ID; `tally send list` shows its payments")]
+    NotFound,
+}
+
+/// An order in its canonical spelling.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Terms {
+    pub(crate) id: String,
+    pub(crate) asset: String,
+    pub(crate) amount: String,
+    pub(crate) to: Text<Address>,
+    pub(crate) note: String,
+}
+
+impl Terms {
+    pub(crate) fn of(order: Order, chain_id: u64) -> Result<Self, Rejection> {
+        let Order { id, asset, amount, to, note } = order;
+        let is_id = id.len() <= ID_MAX_BYTES
+            && id.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+        if !is_id {
+            let form = "1 to 128 letters, digits, `.`, `_` or `-`, and start with a letter or digit";
+            return Err(Rejection::Invalid(format!("`id` must have {form}")));
+        }
+        let to =
+            parse_evm_address_on(&[chain_id], &to).map_err(|cause| Rejection::Invalid(format!("`to`: {cause}")))?;
+        if to == [0; 20] {
+            return Err(Rejection::Invalid("`to` is the zero address, from which nobody can spend".into()));
+        }
+        let amount = match digits(&amount).map_err(|cause| Rejection::Invalid(format!("`amount` {cause}")))? {
+            (whole, "") => whole.to_owned(),
+            (whole, fraction) => format!("{whole}.{fraction}"),
+        };
+        Ok(Self { id, asset, amount, to: Text(to.into()), note })
+    }
+
+    /// Fails unless these terms repeat the earlier ones.
+    pub(crate) fn check_repeats(&self, earlier: &Self) -> Result<(), Rejection> {
+        let parts = [
+            ("asset", self.asset.eq_ignore_ascii_case(&earlier.asset)),
+            ("amount", self.amount == earlier.amount),
+            ("payee", self.to == earlier.to),
+            ("note", self.note == earlier.note),
+        ];
+        parts.into_iter().find(|(_, is_same)| !is_same).map_or(Ok(()), |(part, _)| Err(Rejection::IdReused(part)))
+    }
+}
+
+/// Splits a positive amount at its point, and removes needless zeros.
+fn digits(amount: &str) -> Result<(&str, &str), String> {
+    let (whole, fraction) = amount.split_once('.').unwrap_or((amount, "0"));
+    let is_number = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    if amount.len() > AMOUNT_MAX_BYTES || !is_number(whole) || !is_number(fraction) {
+        return Err("must be a number such as 1250.75, without a sign, a unit or separators".into());
+    }
+    match (whole.trim_start_matches('0'), fraction.trim_end_matches('0')) {
+        ("", "") => Err("must be more than zero".into()),
+        ("", fraction) => Ok(("0", fraction)),
+        parts => Ok(parts),
+    }
+}
+
+/// Converts an amount to the asset's smallest units. The error completes a sentence about the amount.
+pub(crate) fn parse_amount(amount: &str, decimals: u8) -> Result<u128, String> {
+    let (whole, fraction) = digits(amount)?;
+    if fraction.len() > decimals.into() {
+        return Err(format!("has more than the asset's {decimals} decimal places; round it"));
+    }
+    parse_units(whole, fraction, decimals.into()).ok_or_else(|| "is too large".into())
+}
+
+/// What a transaction moves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Transfer {
+    /// `None` is the native coin.
+    pub(crate) token: Option<Text<Address>>,
+    pub(crate) units: u128,
+    pub(crate) to: Text<Address>,
+}
+
+/// The fields of a transaction that determine its effect.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Call {
+    pub(crate) to: Address,
+    pub(crate) value: u128,
+    pub(crate) input: Vec<u8>,
+}
+
+impl Transfer {
+    /// The *filler*: an empty transaction to the sender itself, which only uses up a nonce.
+    pub(crate) fn filler(from: Address) -> Self {
+        Self { token: None, units: 0, to: Text(from) }
+    }
+
+    pub(crate) fn call(&self) -> Call {
+        match self.token {
+            None => Call { to: self.to.0, value: self.units, input: Vec::new() },
+            Some(Text(to)) => {
+                Call { to, value: 0, input: erc20_transfer_input(self.to.0.into_array(), self.units.into()) }
+            }
+        }
+    }
+}
+
+/// The states of docs/integrate/sending.md.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "snake_case")]
+#[value(rename_all = "snake_case")]
+pub(crate) enum State {
+    #[default]
+    Queued,
+    Signing,
+    AwaitingApproval,
+    Sent,
+    Mined,
+    Withdrawing,
+    Paid,
+    Refused,
+    Cancelled,
+    Failed,
+    Unknown,
+}
+
+impl State {
+    pub(crate) fn is_final(self) -> bool {
+        matches!(self, Self::Paid | Self::Refused | Self::Cancelled | Self::Failed | Self::Unknown)
+    }
+
+    pub(crate) fn name(self) -> String {
+        json!(self).as_str().unwrap_or_default().into()
+    }
+}
+
+/// Why a payment waits or has ended: a code for programs, and advice for people.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Notice {
+    pub(crate) reason: String,
+    pub(crate) detail: String,
+}
+
+impl Notice {
+    pub(crate) fn new(reason: &str, detail: impl Into<String>) -> Self {
+        Self { reason: reason.into(), detail: detail.into() }
+    }
+
+    pub(crate) fn fee_cap() -> Self {
+        let detail = "The transaction needs a higher fee than `max_fee` allows. Wait for fees to fall, or raise \
+             `max_fee` and restart the sender.";
+        Self::new("FEE_CAP", detail)
+    }
+
+    pub(crate) fn ending(self, state: State) -> Ending {
+        Ending { state, notice: Some(self) }
+    }
+}
+
+/// A final state, with its cause.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Ending {
+    pub(crate) state: State,
+    pub(crate) notice: Option<Notice>,
+}
+
+impl Ending {
+    pub(crate) const PAID: Self = Self { state: State::Paid, notice: None };
+    pub(crate) const CANCELLED: Self = Self { state: State::Cancelled, notice: None };
+}
+
+/// An intent that this outbox has made for a payment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OwnIntent {
+    /// The position of its request ID in the payment's series.
+    pub(crate) index: u64,
+    pub(crate) digest: Text<B256>,
+}
+
+/// The part of a payment that the driver changes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    pub(crate) state: State,
+    pub(crate) notice: Option<Notice>,
+    /// While this is set, the payment gets no other nonce and no final state.
+    pub(crate) holds_nonce: bool,
+    /// How the payment ends if another transaction takes its nonce. Without one, it is queued again.
+    pub(crate) ending: Option<Ending>,
+    pub(crate) needs_approval: bool,
+    pub(crate) intents: Vec<OwnIntent>,
+    pub(crate) place: Option<Place>,
+    pub(crate) request_id: Option<String>,
+    pub(crate) transaction: Option<Text<B256>>,
+    pub(crate) block: Option<u64>,
+}
+
+impl Progress {
+    pub(crate) fn end(&mut self, Ending { state, notice }: Ending) {
+        (self.state, self.notice, self.holds_nonce) = (state, notice, false);
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Payment {
+    /// Its row in the outbox.
+    pub(crate) row: i64,
+    pub(crate) terms: Terms,
+    /// It is fixed when the payment is added, so that a later bundle cannot change the token or the amount.
+    pub(crate) transfer: Transfer,
+    /// Whether the caller has asked to stop it.
+    pub(crate) is_cancelled: bool,
+    pub(crate) progress: Progress,
+}
+
+/// A payment as callers see it.
+#[derive(Debug)]
+pub struct Status {
+    pub(crate) payment: Payment,
+    pub(crate) sender_problem: Option<String>,
+}
+
+impl Status {
+    /// The document that the command line and the agent return.
+    pub fn to_json(&self) -> Value {
+        let Payment { terms, progress, .. } = &self.payment;
+        let (notice, place) = (progress.notice.as_ref(), progress.place.as_ref());
+        json!({
+            "id": terms.id, "asset": terms.asset, "amount": terms.amount, "to": terms.to, "note": terms.note,
+            "state": progress.state, "final": progress.state.is_final(),
+            "reason": notice.map(|notice| &notice.reason), "detail": notice.map(|notice| &notice.detail),
+            "from": place.map(|place| place.from), "path": place.map(|place| &place.path),
+            "nonce": place.map(|place| place.nonce), "request_id": progress.request_id,
+            "transaction": progress.transaction, "block": progress.block,
+            "sender_problem": self.sender_problem.as_ref().filter(|_| !progress.state.is_final()),
+        })
+    }
+}

@@ -1,0 +1,136 @@
+//! The calls of the command line and of the agent: add, look up and cancel payments.
+
+use crate::assets::{Assets, active_bundle};
+use crate::chain::Chain;
+use crate::config::Config;
+use crate::driver::{Driver, Plan, Running};
+use crate::outbox::Outbox;
+use crate::payment::{Order, Payment, Progress, Rejection, Status, Terms, Transfer};
+use parking_lot::Mutex;
+use std::path::Path;
+use std::sync::Arc;
+use tally_client::{Client, ClientError, Profile, RequestParams};
+use tally_domain::Digest;
+
+/// An open outbox. The errors of its calls include [`Rejection`] and [`ClientError`].
+pub struct Sender {
+    config: Arc<Config>,
+    chain: Arc<Chain>,
+    pub(crate) client: Client,
+    outbox: Arc<Mutex<Outbox>>,
+    /// The assets of the bundle that was last seen active.
+    assets: tokio::sync::Mutex<Option<(Digest, Assets)>>,
+}
+
+impl Sender {
+    /// Reads the configuration and opens the outbox, without contacting anyone. It needs a Tokio runtime.
+    ///
+    /// # Errors
+    /// If the configuration or one of its files is invalid.
+    pub fn open(config: &Path) -> anyhow::Result<Self> {
+        let config = Config::load(config)?;
+        let profile = Profile::load(&config.profile).map_err(ClientError::from)?;
+        Ok(Self {
+            chain: Arc::new(Chain::new(&config)?),
+            outbox: Arc::new(Mutex::new(Outbox::open(&config.state, &config.identity(&profile))?)),
+            client: Client::new(profile)?,
+            config: Arc::new(config),
+            assets: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// Starts to send the outbox's payments. `log` receives each change of the problem that holds them up.
+    ///
+    /// # Errors
+    /// If no thread can be started.
+    pub fn start(&self, log: impl Fn(&str) + Send + 'static) -> std::io::Result<Running> {
+        Running::start(self.config.clone(), self.chain.clone(), log)
+    }
+
+    /// Adds a payment durably, or returns the one that has the same ID and content.
+    ///
+    /// # Errors
+    /// If the order is invalid, its ID has other content, or the nodes cannot say what its asset is.
+    pub async fn add(&self, order: Order) -> anyhow::Result<Status> {
+        let terms = Terms::of(order, self.config.chain_id)?;
+        if let Some(status) = self.repeated(&terms).await? {
+            return Ok(status);
+        }
+        let (transfer, new) = (self.transfer(&terms).await?, terms.clone());
+        self.with_outbox(move |outbox| outbox.write("add", |write| write.add(&new, &transfer))).await?;
+        // Another process may have added the ID first.
+        Ok(self.repeated(&terms).await?.ok_or(Rejection::NotFound)?)
+    }
+
+    /// Looks up a payment.
+    ///
+    /// # Errors
+    /// [`Rejection::NotFound`].
+    pub async fn status(&self, id: &str) -> anyhow::Result<Status> {
+        Ok(self.find(id).await?.ok_or(Rejection::NotFound)?)
+    }
+
+    /// Asks the driver to stop a payment. The payment's final state shows whether that was in time.
+    ///
+    /// # Errors
+    /// [`Rejection::NotFound`].
+    pub async fn cancel(&self, id: &str) -> anyhow::Result<Status> {
+        let owned = id.to_owned();
+        self.with_outbox(move |outbox| outbox.write("cancel", |write| write.cancel(&owned))).await?;
+        self.status(id).await
+    }
+
+    /// Plans a payment without adding it. The inner error is the payment that already has this ID and content.
+    pub(crate) async fn preview(&self, order: Order) -> anyhow::Result<Result<Plan, Status>> {
+        let terms = Terms::of(order, self.config.chain_id)?;
+        if let Some(status) = self.repeated(&terms).await? {
+            return Ok(Err(status));
+        }
+        let transfer = self.transfer(&terms).await?;
+        let mut payment = Payment { row: 0, terms, transfer, is_cancelled: false, progress: Progress::default() };
+        let (config, chain) = (self.config.clone(), self.chain.clone());
+        let plan = move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            Driver::open(config, &chain, &runtime)?.preview(&mut payment)
+        };
+        tokio::task::spawn_blocking(plan).await?.map(Ok)
+    }
+
+    /// Keeps waits for the disk off the runtime's threads.
+    pub(crate) async fn with_outbox<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Outbox) -> anyhow::Result<T> + Send + 'static,
+    ) -> anyhow::Result<T> {
+        let outbox = self.outbox.clone();
+        tokio::task::spawn_blocking(move || work(&outbox.lock())).await?
+    }
+
+    async fn find(&self, id: &str) -> anyhow::Result<Option<Status>> {
+        let id = id.to_owned();
+        self.with_outbox(move |outbox| {
+            let sender_problem = outbox.problem()?;
+            Ok(outbox.find(&id)?.map(|payment| Status { payment, sender_problem }))
+        })
+        .await
+    }
+
+    async fn repeated(&self, terms: &Terms) -> anyhow::Result<Option<Status>> {
+        let earlier = self.find(&terms.id).await?;
+        earlier.iter().try_for_each(|earlier| terms.check_repeats(&earlier.payment.terms))?;
+        Ok(earlier)
+    }
+
+    async fn transfer(&self, terms: &Terms) -> anyhow::Result<Transfer> {
+        let chain = self.config.chain();
+        // The SDK checks the note now, so that it cannot fail when the payment is sent.
+        self.client
+            .sign_intent(RequestParams::sign_evm(self.config.key.clone(), &chain, Vec::new()).note(&terms.note))?;
+        let digest = active_bundle(&self.client).await?;
+        let mut cache = self.assets.lock().await;
+        let (_, assets) = match cache.take().filter(|(cached, _)| *cached == digest) {
+            Some(cached) => cache.insert(cached),
+            None => cache.insert((digest, Assets::fetch(&self.client, digest).await?)),
+        };
+        Ok(assets.transfer(&chain, terms)?)
+    }
+}

@@ -1,0 +1,268 @@
+//! A *slot* is one nonce of one address, with every transaction that the sender has requested for it. These are its
+//! *versions*. The chain executes at most one of them.
+
+use crate::fees::Fees;
+use crate::payment::{Call, Ending, Notice, Payment, State, Transfer};
+use crate::text::Text;
+use alloy_primitives::{Address, B128, B256, Bytes, U256, keccak256};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::time::Instant;
+use tally_chains::{EvmFees, EvmFields, evm_unsigned};
+use tally_domain::RequestId;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Place {
+    pub(crate) path: String,
+    pub(crate) from: Text<Address>,
+    pub(crate) nonce: u64,
+}
+
+/// A transaction, without its place.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Draft {
+    pub(crate) transfer: Transfer,
+    pub(crate) gas: u64,
+    pub(crate) fees: Fees,
+}
+
+impl Draft {
+    pub(crate) fn unsigned(&self, chain_id: u64, nonce: u64) -> Vec<u8> {
+        let (Call { to, value, input }, Fees { max, tip }) = (self.transfer.call(), self.fees);
+        let fees = tip.map_or(EvmFees::Legacy { gas_price: max }, |tip| EvmFees::FeeMarket {
+            max_priority_fee_per_gas: tip,
+            max_fee_per_gas: max,
+            access_list: Vec::new(),
+        });
+        let (to, value) = (Some(to.into_array()), value.into());
+        evm_unsigned(&EvmFields { chain_id, nonce, fees, gas_limit: self.gas, to, value, input })
+    }
+
+    pub(crate) fn max_fee(&self) -> u128 {
+        self.fees.max.saturating_mul(self.gas.into())
+    }
+
+    /// The most that it takes from the balance of a token, or of the native coin.
+    pub(crate) fn cost(&self, token: Option<Text<Address>>) -> U256 {
+        let amount = if self.transfer.token == token { self.transfer.units } else { 0 };
+        U256::from(amount) + U256::from(if token.is_none() { self.max_fee() } else { 0 })
+    }
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Version {
+    /// The payment's row. A filler has none.
+    pub(crate) payment: Option<i64>,
+    pub(crate) draft: Draft,
+    pub(crate) request: Text<B128>,
+    /// The envelope, which is sent unchanged until its outcome is known.
+    pub(crate) intent: Text<Bytes>,
+    pub(crate) signature: Signature,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Signature {
+    Requested,
+    AwaitingApproval,
+    Signed {
+        raw: Text<Bytes>,
+        at_ms: u64,
+        is_sent: bool,
+    },
+    /// The sender no longer asks for it. It may exist all the same.
+    Abandoned,
+}
+
+impl Version {
+    pub(crate) fn request_id(&self) -> RequestId {
+        RequestId(self.request.0.0)
+    }
+
+    pub(crate) fn raw(&self) -> Option<&Bytes> {
+        if let Signature::Signed { raw, .. } = &self.signature { Some(&raw.0) } else { None }
+    }
+
+    pub(crate) fn hash(&self) -> Option<B256> {
+        self.raw().map(keccak256)
+    }
+
+    fn is_open(&self) -> bool {
+        matches!(self.signature, Signature::Requested | Signature::AwaitingApproval)
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Inclusion {
+    pub(crate) hash: Text<B256>,
+    pub(crate) block: u64,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Slot {
+    pub(crate) place: Place,
+    /// A final block in which the nonce was not used yet. The search for its transaction starts after it.
+    pub(crate) unused_at: u64,
+    /// The payment that the sender tries to land here. Without one, it tries a filler.
+    pub(crate) owner: Option<i64>,
+    /// Only the last one can be open. Each signed one outbids those before it.
+    pub(crate) versions: Vec<Version>,
+    pub(crate) mined: Option<Inclusion>,
+    #[serde(skip)]
+    pub(crate) pace: Pace,
+}
+
+/// What the driver remembers about a slot between passes. Losing it only repeats a step early.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Pace {
+    pub(crate) replace_at: Option<Instant>,
+    pub(crate) sign_at: Option<Instant>,
+    pub(crate) last_broadcast: Option<Instant>,
+    /// Why there is no newer signed version.
+    pub(crate) notice: Option<Notice>,
+    pub(crate) broadcast_notice: Option<Notice>,
+    /// The earlier nonce that holds this one up.
+    pub(crate) waits_for: Option<u64>,
+}
+
+/// How a nonce was used in a final block.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Usage {
+    Transaction(Executed),
+    /// The account's count has passed the nonce without a transaction, as it does with an EIP-7702 authorization.
+    Untraced,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Executed {
+    pub(crate) inclusion: Inclusion,
+    /// It is given if the hash is not that of a signed version.
+    pub(crate) call: Option<Call>,
+    pub(crate) has_succeeded: bool,
+    /// The token transfers from the sending address that it has logged.
+    pub(crate) transfers: Vec<Transfer>,
+}
+
+impl Slot {
+    pub(crate) fn new(place: Place, unused_at: u64) -> Self {
+        Self { place, unused_at, owner: None, versions: Vec::new(), mined: None, pace: Pace::default() }
+    }
+
+    pub(crate) fn key(&self) -> (Address, u64) {
+        (self.place.from.0, self.place.nonce)
+    }
+
+    /// The version whose signature is being requested.
+    pub(crate) fn open_version(&self) -> Option<&Version> {
+        self.versions.last().filter(|version| version.is_open())
+    }
+
+    /// Records the outcome of the open version, if there is one.
+    pub(crate) fn set_signature(&mut self, signature: Signature) {
+        if let Some(version) = self.versions.last_mut().filter(|version| version.is_open()) {
+            version.signature = signature;
+        }
+    }
+
+    /// The signed versions, newest first.
+    pub(crate) fn signed(&self) -> impl Iterator<Item = &Version> {
+        self.versions.iter().rev().filter(|version| version.raw().is_some())
+    }
+
+    /// Whether another payment may take the nonce.
+    pub(crate) fn is_vacant(&self) -> bool {
+        self.owner.is_none() && self.versions.iter().all(|version| version.signature == Signature::Abandoned)
+    }
+
+    /// The payments that hold the nonce.
+    pub(crate) fn payments(&self) -> BTreeSet<i64> {
+        self.versions.iter().filter_map(|version| version.payment).collect()
+    }
+
+    /// The most that the slot takes from the balance of a token, or of the native coin.
+    pub(crate) fn cost(&self, token: Option<Text<Address>>) -> U256 {
+        let wanted = self.versions.iter().filter(|version| version.signature != Signature::Abandoned);
+        wanted.map(|version| version.draft.cost(token)).max().unwrap_or_default()
+    }
+
+    /// Updates what callers see of a payment that holds the nonce.
+    pub(crate) fn describe(&self, payment: &mut Payment) {
+        let is_own = |version: &&Version| version.payment == Some(payment.row);
+        let mined = self.mined.and_then(|at| self.signed().filter(is_own).find(|v| v.hash() == Some(at.hash.0)));
+        let shown = mined.or_else(|| self.signed().find(is_own)).or_else(|| self.versions.iter().rfind(is_own));
+        let progress = &mut payment.progress;
+        progress.state = match shown.map(|version| &version.signature) {
+            _ if mined.is_some() => State::Mined,
+            _ if self.owner != Some(payment.row) => State::Withdrawing,
+            Some(Signature::Signed { .. }) => State::Sent,
+            Some(Signature::AwaitingApproval) => State::AwaitingApproval,
+            _ => State::Signing,
+        };
+        let earlier = self.pace.waits_for.map(|nonce| {
+            let detail =
+                format!("Nonce {nonce} of the address must be mined first. `tally send list` shows the nonces.");
+            Notice::new("EARLIER_NONCE", detail)
+        });
+        let obstacle = self.pace.broadcast_notice.clone().or_else(|| self.pace.notice.clone()).or(earlier);
+        let cause = progress.ending.as_ref().and_then(|ending| ending.notice.clone());
+        progress.notice = obstacle.filter(|_| self.mined.is_none()).or(cause).filter(|_| mined.is_none());
+        progress.place = Some(self.place.clone());
+        progress.request_id = shown.map(|version| version.request_id().to_string());
+        progress.transaction = shown.and_then(Version::hash).map(Text);
+        progress.block = mined.and(self.mined).map(|at| at.block);
+    }
+
+    /// The version that a transaction has carried out. One with an unknown hash counts if it has a version's effect: it
+    /// may be a signature that never reached the sender, or a copy with a higher fee that a person has signed.
+    pub(crate) fn executed_version(&self, executed: &Executed) -> Option<&Version> {
+        let by_hash = self.signed().find(|version| version.hash() == Some(executed.inclusion.hash.0));
+        by_hash.or_else(|| self.versions.iter().rfind(|v| Some(v.draft.transfer.call()) == executed.call))
+    }
+
+    /// Ends a payment, or lets go of it, once its nonce is used for good.
+    pub(crate) fn settle(&self, payment: &mut Payment, usage: &Usage) {
+        let progress = &mut payment.progress;
+        let Usage::Transaction(executed) = usage else {
+            let detail = "The nonce was used, and no block shows a transaction with it. Run `tally reconcile`, and \
+                 check whether the address has been delegated (EIP-7702).";
+            return progress.end(Notice::new("NONCE_UNTRACED", detail).ending(State::Unknown));
+        };
+        let Inclusion { hash, block } = executed.inclusion;
+        if let Some(version) = self.executed_version(executed).filter(|version| version.payment == Some(payment.row)) {
+            progress.request_id = Some(version.request_id().to_string());
+            (progress.transaction, progress.block) = (Some(hash), Some(block));
+            return progress.end(executed.ending(&payment.transfer));
+        }
+        if self.owner == Some(payment.row) {
+            let detail = format!(
+                "Transaction {}, which this outbox did not make, has used the nonce. Find out who sends from this \
+                 address, and then pay under a new ID.",
+                hash.0
+            );
+            progress.ending = Some(Notice::new("NONCE_TAKEN", detail).ending(State::Failed));
+        }
+        // The ending waits for one more check of the cluster's requests, in case the outbox is an old copy.
+        progress.state = if progress.ending.is_some() { State::Withdrawing } else { State::Queued };
+        (progress.holds_nonce, progress.transaction, progress.block) = (false, None, None);
+    }
+}
+
+impl Executed {
+    /// Whether the transaction has made the transfer that it was meant to make.
+    pub(crate) fn ending(&self, transfer: &Transfer) -> Ending {
+        if !self.has_succeeded {
+            let detail = "The transaction has reverted. Find the cause, and then pay under a new ID.";
+            Notice::new("REVERTED", detail).ending(State::Failed)
+        } else if transfer.token.is_none() || self.transfers.contains(transfer) {
+            Ending::PAID
+        } else if self.transfers.iter().any(|logged| logged.units > 0) {
+            let detail = "The token has logged another transfer than the requested one, perhaps after a fee. Look up \
+                 the transaction to see what the payee has received.";
+            Notice::new("AMOUNT_DIFFERS", detail).ending(State::Unknown)
+        } else {
+            let detail = "The token has logged no transfer, although the transaction did not revert. Check the token \
+                 and the balances, and then pay under a new ID.";
+            Notice::new("NO_TRANSFER", detail).ending(State::Failed)
+        }
+    }
+}
