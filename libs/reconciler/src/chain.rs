@@ -41,6 +41,11 @@ pub(crate) trait Chain {
     /// This may be slow, so it is called on a second instance in another thread, after `read_heads` only.
     fn balances(&mut self, pass: &Pass<'_>, each: &mut dyn FnMut(AddressBalance)) -> anyhow::Result<Vec<Balance>>;
 
+    /// Whether `balances` has done only a part of its work, and must be called again.
+    fn has_balances_to_read(&self) -> bool {
+        false
+    }
+
     /// What has been scanned. It makes no call, so it also works after an error.
     fn coverage(&self, pass: &Pass<'_>) -> anyhow::Result<Coverage>;
 }

@@ -38,6 +38,8 @@ pub(crate) struct Config {
     /// A program and its arguments, or empty.
     pub(crate) on_alert: Vec<String>,
     pub(crate) chains: Vec<ChainConfig>,
+    /// A second copy of `chains`. Endpoints contain secrets, so they cannot be cloned.
+    pub(crate) chains_for_balances: Vec<ChainConfig>,
     /// Every watched key, with its configured paths.
     pub(crate) keys: BTreeMap<KeyName, Vec<PathRange>>,
     pub(crate) triggers: Triggers,
@@ -103,7 +105,10 @@ struct KeySection {
 }
 
 fn duration<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-    input::span(&String::deserialize(deserializer)?).map(Duration::from_millis).map_err(serde::de::Error::custom)
+    let text = String::deserialize(deserializer)?;
+    let milliseconds = text.strip_suffix("ms").and_then(|digits| digits.parse::<u32>().ok()).filter(|ms| *ms > 0);
+    let milliseconds = milliseconds.map_or_else(|| input::span(&text), |ms| Ok(ms.into()));
+    milliseconds.map(Duration::from_millis).map_err(serde::de::Error::custom)
 }
 
 fn some_duration<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
@@ -115,7 +120,8 @@ impl Config {
     pub(crate) fn load(path: &Path) -> anyhow::Result<Self> {
         let text = input::as_text(&input::file(path, FILE_MAX_BYTES)?, path)?;
         let absolute = std::path::absolute(path)?;
-        let parsed = Self::parse(&text, absolute.parent().unwrap_or(&absolute));
+        let parse = || Self::parse(&text, absolute.parent().unwrap_or(&absolute));
+        let parsed = parse().and_then(|config| Ok(Self { chains_for_balances: parse()?.chains, ..config }));
         Ok(parsed.map_err(|error| UsageError(format!("{}: {error:#}", path.display())))?)
     }
 
@@ -157,6 +163,7 @@ impl Config {
             interval: file.interval.unwrap_or(INTERVAL_DEFAULT),
             on_alert: file.on_alert,
             chains,
+            chains_for_balances: Vec::new(),
             keys,
             triggers: file.triggers,
         })
@@ -229,3 +236,6 @@ fn syntax_error(text: &str, error: &toml::de::Error) -> anyhow::Error {
         None => anyhow::anyhow!(message),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -5,12 +5,30 @@
 //! balances as a client of the tenant, and keeps its progress in one SQLite file that can be rebuilt.
 //!
 //! Does not: run in a node, sign payments, or unfreeze.
+//!
+//! Each chain has a thread (`watcher`), so that a slow chain delays no other. The threads share the `guard`, which reads
+//! the logs, judges what the chains show and freezes. The main thread (`run`) does everything that is not urgent:
+//! alerts, bank statements, outcomes and the report.
 
+mod alerts;
+mod balances;
 mod bank;
 mod bitcoin;
 mod chain;
+mod command;
 mod config;
 mod evm;
+mod freeze;
+mod guard;
+mod judge;
 mod logs;
 mod model;
+mod outcomes;
+mod report;
+mod run;
 mod state;
+mod tenants;
+mod triggers;
+mod watcher;
+
+pub use command::Reconcile;

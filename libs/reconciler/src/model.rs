@@ -78,6 +78,8 @@ impl Status {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Sighting {
     pub(crate) key: KeyName,
+    /// The child that signed. An EVM digest does not name its sender, so another child could sign the same one.
+    pub(crate) path: DerivationPath,
     pub(crate) chain: String,
     pub(crate) digest: Digest,
     pub(crate) address: String,
@@ -94,7 +96,9 @@ pub(crate) struct Sighting {
 pub(crate) enum Completeness {
     Complete,
     /// The reason names the nodes whose logs are missing.
-    Incomplete { reason: String },
+    Incomplete {
+        reason: String,
+    },
 }
 
 /// Something that a person must look at.
@@ -120,7 +124,8 @@ impl Finding {
     /// The finding's ID. It has only letters, so that a node never mistakes it for a card number.
     pub(crate) fn id(&self) -> String {
         let hash = TaggedHash::new("tally/v1/finding").field(self.kind.as_str().as_bytes());
-        let nibbles = hash.field(self.subject.as_bytes()).finish().0.into_iter().flat_map(|byte| [byte >> 4, byte & 15]);
+        let nibbles =
+            hash.field(self.subject.as_bytes()).finish().0.into_iter().flat_map(|byte| [byte >> 4, byte & 15]);
         nibbles.take(FINDING_ID_LETTERS).map(|nibble| char::from(b'k' + nibble)).collect()
     }
 }
@@ -143,8 +148,14 @@ pub(crate) enum FindingKind {
 }
 
 impl FindingKind {
-    const ALL: [Self; 6] =
-        [Self::UnexplainedTransaction, Self::TokenOutflow, Self::Audit, Self::Denials, Self::UnverifiedActivity, Self::Bank];
+    const ALL: [Self; 6] = [
+        Self::UnexplainedTransaction,
+        Self::TokenOutflow,
+        Self::Audit,
+        Self::Denials,
+        Self::UnverifiedActivity,
+        Self::Bank,
+    ];
 
     /// The name in the configuration, the report and the state file.
     pub(crate) fn as_str(self) -> &'static str {

@@ -11,7 +11,7 @@ use crate::model::{Finding, FindingKind, RequestRow, Settlement, Sighting, Statu
 use anyhow::Context as _;
 use rusqlite::{Connection, Row, params};
 use tally_cli_support::clock::now;
-use tally_domain::{Digest, KeyName, UnixMillis};
+use tally_domain::{DerivationPath, Digest, KeyName, UnixMillis};
 
 const TABLES: &str = "
     -- `change` numbers the changes of status or transaction. A row is never deleted, so no number is used twice.
@@ -19,11 +19,13 @@ const TABLES: &str = "
         request INTEGER PRIMARY KEY, status TEXT, tx TEXT NOT NULL, block INTEGER, detail TEXT NOT NULL,
         change INTEGER NOT NULL UNIQUE, changed_ms INTEGER NOT NULL);
     CREATE INDEX IF NOT EXISTS settlements_by_status ON settlements (status);
-    -- The sightings that have not been judged yet.
+    -- A sighting is deleted if the logs explain it. If it becomes a finding it stays, so that a replay is ignored.
     CREATE TABLE IF NOT EXISTS sightings (
-        row INTEGER PRIMARY KEY AUTOINCREMENT, key TEXT NOT NULL, chain TEXT NOT NULL, digest BLOB NOT NULL,
-        address TEXT NOT NULL, tx TEXT NOT NULL, block INTEGER NOT NULL, start_ms INTEGER NOT NULL,
-        detail TEXT NOT NULL, UNIQUE (key, chain, digest));
+        row INTEGER PRIMARY KEY AUTOINCREMENT, key TEXT NOT NULL, path TEXT NOT NULL, chain TEXT NOT NULL,
+        digest BLOB NOT NULL, address TEXT NOT NULL, tx TEXT NOT NULL, block INTEGER NOT NULL,
+        start_ms INTEGER NOT NULL, detail TEXT NOT NULL, is_finding INTEGER NOT NULL,
+        UNIQUE (key, path, chain, digest));
+    CREATE INDEX IF NOT EXISTS sightings_open ON sightings (row) WHERE is_finding = 0;
     -- `action` is set once, when the triggers first see the finding.
     CREATE TABLE IF NOT EXISTS findings (
         id TEXT PRIMARY KEY, kind TEXT NOT NULL, subject TEXT NOT NULL, keys TEXT NOT NULL, chain TEXT NOT NULL,
@@ -84,11 +86,12 @@ pub(crate) fn read_settlement(row: &Row<'_>) -> anyhow::Result<Option<Settlement
 
 /// Records a signature that a chain shows. One that the logs contain is ignored, and so is a repetition.
 pub(crate) fn record_sighting(db: &Connection, sighting: &Sighting) -> anyhow::Result<()> {
-    let Sighting { key, chain, digest, address, transaction, block, start_time, detail } = sighting;
-    if logs::signed(db, key, digest)?.is_empty() {
+    let Sighting { key, path, chain, digest, address, transaction, block, start_time, detail } = sighting;
+    if logs::signed(db, key, path, digest)?.is_empty() {
         let (block, start_ms) = (i64::try_from(*block)?, i64::try_from(start_time.0)?);
-        db.prepare_cached("INSERT OR IGNORE INTO sightings VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?)")?
-            .execute(params![key.as_str(), chain, digest.0, address, transaction, block, start_ms, detail])?;
+        db.prepare_cached("INSERT OR IGNORE INTO sightings VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, 0)")?.execute(
+            params![key.as_str(), path.to_string(), chain, digest.0, address, transaction, block, start_ms, detail],
+        )?;
     }
     Ok(())
 }
@@ -96,6 +99,7 @@ pub(crate) fn record_sighting(db: &Connection, sighting: &Sighting) -> anyhow::R
 /// Reads a row of the table `sightings`.
 pub(crate) fn read_sighting(row: &Row<'_>) -> anyhow::Result<Sighting> {
     Ok(Sighting {
+        path: DerivationPath::parse(&row.get::<_, String>("path")?)?,
         key: KeyName::parse(&row.get::<_, String>("key")?)?,
         chain: row.get("chain")?,
         digest: Digest(row.get("digest")?),
@@ -179,4 +183,15 @@ pub(crate) fn sightings(db: &Connection) -> Vec<Sighting> {
 #[cfg(test)]
 pub(crate) fn findings(db: &Connection) -> Vec<StoredFinding> {
     select(db, "SELECT * FROM findings ORDER BY rowid", [], read_finding).unwrap()
+}
+
+/// Adds a request of tenant `acme` for which key `hot` has signed `digest` at the path m, one second after 1970.
+#[cfg(test)]
+pub(crate) fn add_request(db: &Connection, digest: Digest, chain: &str, kind: &str) -> RequestRow {
+    let insert = "INSERT INTO requests (tenant, request_id, intent_digest, key, chain, kind, signed_ms)
+                  VALUES ('acme', ?, ?, 'hot', ?, ?, 1000)";
+    db.execute(insert, params![hex::encode(&digest.0[..16]), digest.0, chain, kind]).unwrap();
+    let row = db.last_insert_rowid();
+    db.execute("INSERT INTO log_digests VALUES (?, 0, 'm', ?)", params![row, digest.0]).unwrap();
+    RequestRow(row)
 }

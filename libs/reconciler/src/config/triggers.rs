@@ -33,7 +33,11 @@ pub(crate) struct Triggers {
 
 /// The trigger for `count` denials of one client within `window`.
 #[derive(Debug, Clone, Copy, Deserialize)]
-#[serde(deny_unknown_fields, default, expecting = "a table such as { action = \"alert\", count = 20, window = \"5m\" }")]
+#[serde(
+    deny_unknown_fields,
+    default,
+    expecting = "a table such as { action = \"alert\", count = 20, window = \"5m\" }"
+)]
 pub(crate) struct Denials {
     pub(crate) action: Action,
     pub(crate) count: usize,

@@ -78,7 +78,8 @@ pub(crate) fn connect(path: &Path) -> anyhow::Result<Connection> {
 }
 
 fn open(path: &Path) -> anyhow::Result<Connection> {
-    let mut db = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX)?;
+    let mut db =
+        Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX)?;
     db.busy_timeout(BUSY_TIMEOUT)?;
     db.set_prepared_statement_cache_capacity(STATEMENTS_CACHED);
     // A transaction that began as a reader would fail, without waiting, if another connection wrote first.
@@ -97,4 +98,42 @@ fn check_version(db: &Connection) -> anyhow::Result<()> {
          `state` to a new file, which is then rebuilt"
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt as _;
+
+    fn open_error(path: &Path, cluster: &str) -> Option<String> {
+        StateFile::open(path, &ClusterId::parse(cluster).unwrap()).err().map(|error| format!("{error:#}"))
+    }
+
+    #[test]
+    fn the_file_is_private_and_has_one_process_cluster_and_version() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("state.db");
+        let first = StateFile::open(&path, &ClusterId::parse("prod").unwrap()).unwrap();
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        assert!(open_error(&path, "prod").unwrap().contains("another `tally reconcile`"));
+        let db = connect(&path).unwrap();
+        drop(first);
+        assert_eq!(open_error(&path, "prod"), None);
+        assert!(open_error(&path, "test").unwrap().contains("belongs to cluster prod"));
+        db.pragma_update(None, "user_version", VERSION + 1).unwrap();
+        assert!(open_error(&path, "prod").unwrap().contains("it has version 2"));
+    }
+
+    #[test]
+    fn other_files_are_refused_and_left_unchanged() {
+        let dir = tempfile::tempdir().unwrap();
+        let (text, database) = (dir.path().join("text"), dir.path().join("database"));
+        std::fs::write(&text, "state = 1\n".repeat(100)).unwrap();
+        Connection::open(&database).unwrap().execute_batch("CREATE TABLE payments (id)").unwrap();
+        for path in [text, database] {
+            let before = std::fs::read(&path).unwrap();
+            assert!(open_error(&path, "prod").unwrap().contains("is not a reconciler's state"));
+            assert_eq!(std::fs::read(&path).unwrap(), before);
+        }
+    }
 }

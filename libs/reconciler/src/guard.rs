@@ -1,0 +1,156 @@
+//! The urgent part of a pass, which all chains share: reads the logs, judges the sightings, and freezes.
+
+use crate::config::Triggers;
+use crate::freeze::Freezer;
+use crate::judge::{self, Horizon};
+use crate::logs::{self, Logs, Position};
+use crate::model::{Completeness, Doubt, WatchedKey};
+use crate::triggers;
+use rusqlite::Connection;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tally_cli_support::clock::now;
+use tally_cli_support::output::error_chain;
+use tally_domain::{KeyName, UnixMillis};
+use tally_policy::Bundle;
+
+/// How long freezes wait at the start for the last log, once the others are complete. Only the log of the node that
+/// imposed a freeze may have its note, and a rebuilt state file needs that note.
+const LAST_LOG_WAIT: Duration = Duration::from_secs(60);
+
+/// The log follower, with everything that acts on its results.
+pub(crate) struct Guard {
+    db: Connection,
+    logs: Logs,
+    triggers: Triggers,
+    freezer: Freezer,
+    watched: Vec<KeyName>,
+    /// See [`triggers::arm_denials`].
+    denials_armed_since: UnixMillis,
+    last_read: Option<Read>,
+    /// `None` until enough of the logs has been read.
+    may_freeze_from: Option<Instant>,
+}
+
+/// A read of the logs whose sightings have been judged.
+struct Read {
+    began: Instant,
+    error: Option<String>,
+    /// The doubts about sightings.
+    doubts: Vec<Doubt>,
+}
+
+/// What the logs showed in the last read.
+pub(crate) struct View {
+    pub(crate) keys: Vec<WatchedKey>,
+    pub(crate) bundle: Option<Arc<Bundle>>,
+    /// Whether every reachable log was read to its end.
+    pub(crate) is_caught_up: bool,
+    /// See [`Guard::is_catching_up`].
+    pub(crate) is_catching_up: bool,
+    /// The keys, out of those asked for, whose logs are incomplete, with the reason.
+    pub(crate) incomplete: BTreeMap<KeyName, String>,
+    pub(crate) doubts: Vec<Doubt>,
+    pub(crate) positions: Vec<Position>,
+}
+
+impl Guard {
+    pub(crate) fn new(
+        db: Connection,
+        logs: Logs,
+        triggers: Triggers,
+        freezer: Freezer,
+        watched: Vec<KeyName>,
+        denials_armed_since: UnixMillis,
+    ) -> Self {
+        Self { db, logs, triggers, freezer, watched, denials_armed_since, last_read: None, may_freeze_from: None }
+    }
+
+    /// Reads the logs, unless another thread's read began after `after`. Then acts on all new findings. `starts` has
+    /// the time from which each key's logs are needed.
+    pub(crate) fn refresh(&mut self, after: Instant, starts: &BTreeMap<KeyName, UnixMillis>) -> anyhow::Result<View> {
+        if self.last_read.as_ref().is_none_or(|read| read.began <= after) || !self.is_caught_up() {
+            self.read()?;
+        }
+        self.act()?;
+        let incomplete = starts.iter().filter_map(|(key, since)| match self.completeness(key, *since) {
+            Completeness::Complete => None,
+            Completeness::Incomplete { reason } => Some((key.clone(), reason)),
+        });
+        let mut doubts = self.logs.doubts();
+        if let Some(read) = &self.last_read {
+            doubts.extend(read.error.clone().map(|detail| Doubt { subject: "audit logs".into(), detail }));
+            doubts.extend(read.doubts.iter().cloned());
+        }
+        Ok(View {
+            keys: self.logs.keys(),
+            bundle: self.logs.bundle(),
+            is_caught_up: self.is_caught_up(),
+            is_catching_up: self.is_catching_up(),
+            incomplete: incomplete.collect(),
+            doubts,
+            positions: self.logs.positions(),
+        })
+    }
+
+    /// Alerts and freezes for the findings that have been recorded.
+    pub(crate) fn act(&mut self) -> anyhow::Result<()> {
+        triggers::fire(&self.db, &self.triggers, &self.watched)?;
+        if self.is_caught_up() {
+            self.may_freeze_from = Some(Instant::now());
+        } else if !self.is_catching_up() {
+            self.may_freeze_from.get_or_insert_with(|| Instant::now() + LAST_LOG_WAIT);
+        }
+        if self.may_freeze_from.is_some_and(|from| from <= Instant::now()) {
+            self.freezer.run(&self.db, &self.logs.keys())?;
+        }
+        Ok(())
+    }
+
+    fn read(&mut self) -> anyhow::Result<()> {
+        self.last_read = None;
+        let (began, horizon) = (Instant::now(), Horizon::now(&self.db)?);
+        let error = self.logs.read(&self.db).err().map(|error| error_chain(&error));
+        let doubts = judge::judge(&self.db, horizon, |sighting| match &error {
+            Some(reason) => Completeness::Incomplete { reason: reason.clone() },
+            None => self.logs.completeness(&sighting.key, sighting.start_time),
+        })?;
+        self.last_read = Some(Read { began, error, doubts });
+        if !self.is_catching_up() {
+            let trigger = self.triggers.denials;
+            triggers::find_bursts(
+                &self.db,
+                &logs::denials(&self.db, UnixMillis(0))?,
+                trigger,
+                self.denials_armed_since,
+            )?;
+            // The second window allows for the nodes' clocks, and for a log that is read late.
+            logs::prune_denials(&self.db, now().minus(2 * u64::try_from(trigger.window.as_millis())?))?;
+        }
+        Ok(())
+    }
+
+    fn completeness(&self, key: &KeyName, since: UnixMillis) -> Completeness {
+        if self.has_failed() {
+            return Completeness::Incomplete { reason: "the logs could not be read".into() };
+        }
+        self.logs.completeness(key, since)
+    }
+
+    /// Whether more entries must be read first. One node with an endless log must not delay everything, so this is
+    /// false as soon as the other logs are complete.
+    fn is_catching_up(&self) -> bool {
+        let is_complete = |key| self.completeness(key, now()) == Completeness::Complete;
+        !(self.is_caught_up() || self.watched.iter().all(is_complete))
+    }
+
+    /// Whether another read at once would be of no use.
+    fn is_caught_up(&self) -> bool {
+        self.logs.is_caught_up() || self.has_failed()
+    }
+
+    fn has_failed(&self) -> bool {
+        self.last_read.as_ref().is_none_or(|read| read.error.is_some())
+    }
+}

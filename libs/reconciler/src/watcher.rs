@@ -1,0 +1,247 @@
+//! The thread of one chain: repeats the pass, and publishes the chain's status.
+
+use crate::balances::{self, Holdings};
+use crate::bitcoin::BitcoinChain;
+use crate::chain::{Chain, Coverage, Pass, Scanned};
+use crate::config::ChainConfig;
+use crate::evm::EvmChain;
+use crate::guard::{Guard, View};
+use crate::model::Doubt;
+use crate::state;
+use anyhow::{Context as _, anyhow};
+use parking_lot::Mutex;
+use rusqlite::Connection;
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
+use std::time::{Duration, Instant};
+use tally_cli_support::output::error_chain;
+use tally_domain::KeyName;
+
+/// A chain that is behind its head for this long alerts, because a theft would be seen late.
+const BEHIND_MAX: Duration = Duration::from_secs(300);
+
+/// Balances are read once in this many intervals: once a minute by default.
+const BALANCES_INTERVALS: u32 = 12;
+
+/// After reading balances, the pause is at least this many times as long, so that the endpoints mostly serve the scan.
+const BALANCES_PAUSE_FACTOR: u32 = 4;
+
+/// What the threads share.
+pub(crate) struct Shared {
+    pub(crate) guard: Mutex<Guard>,
+    pub(crate) state: PathBuf,
+    pub(crate) interval: Duration,
+    pub(crate) follows: bool,
+    /// Wakes the main thread.
+    pub(crate) wake: SyncSender<()>,
+}
+
+/// The result of a chain's last pass.
+#[derive(Clone)]
+pub(crate) struct ChainStatus {
+    pub(crate) id: String,
+    pub(crate) keys: Vec<KeyName>,
+    pub(crate) coverage: Coverage,
+    pub(crate) progress: Progress,
+    /// When the scan last reached the head or failed.
+    pub(crate) updated: Instant,
+    /// `None` until the balances have been read, or have failed.
+    pub(crate) holdings: Option<Arc<Holdings>>,
+}
+
+/// How far a chain has got.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum Progress {
+    /// The first pass has not ended, or the logs are still being read.
+    Starting,
+    CatchingUp {
+        blocks_left: u64,
+    },
+    Current,
+    Failed(String),
+}
+
+impl ChainStatus {
+    /// The doubts that deserve an alert. A short catch-up does not.
+    pub(crate) fn doubts(&self, interval: Duration) -> Vec<Doubt> {
+        let detail = match &self.progress {
+            _ if self.updated.elapsed() > interval + BEHIND_MAX => {
+                Some("it has been behind the head for 5 minutes; unless it is catching up, check the endpoints")
+            }
+            Progress::Failed(error) => Some(error.as_str()),
+            _ => None,
+        };
+        let own = detail.map(|detail| Doubt { subject: format!("scan of {}", self.id), detail: detail.into() });
+        own.into_iter().chain(self.coverage.doubts.iter().cloned()).collect()
+    }
+}
+
+/// One instance of a chain, with its own connection to the state file.
+struct Instance {
+    db: Connection,
+    chain: Box<dyn Chain>,
+}
+
+impl Instance {
+    fn open(shared: &Shared, config: ChainConfig) -> anyhow::Result<Self> {
+        let db = state::connect(&shared.state)?;
+        let chain: Box<dyn Chain> = if config.id.starts_with("eip155:") {
+            Box::new(EvmChain::new(&db, config)?)
+        } else {
+            Box::new(BitcoinChain::new(&db, config)?)
+        };
+        Ok(Self { db, chain })
+    }
+}
+
+/// The handle through which a chain's threads publish their results.
+#[derive(Clone)]
+struct Watcher {
+    shared: Arc<Shared>,
+    status: Arc<Mutex<ChainStatus>>,
+}
+
+/// Starts the thread of a chain, and returns once it has accepted its configuration. `for_balances` is a second copy of
+/// that. Without `--follow`, the thread ends when it has read the balances.
+pub(crate) fn start(
+    shared: &Arc<Shared>,
+    config: ChainConfig,
+    for_balances: ChainConfig,
+) -> anyhow::Result<Arc<Mutex<ChainStatus>>> {
+    let id = config.id.clone();
+    let status = Arc::new(Mutex::new(ChainStatus {
+        id: id.clone(),
+        keys: config.keys.iter().map(|key| key.name.clone()).collect(),
+        coverage: Coverage::default(),
+        progress: Progress::Starting,
+        updated: Instant::now(),
+        holdings: None,
+    }));
+    let watcher = Watcher { shared: shared.clone(), status: status.clone() };
+    let (opened, result) = std::sync::mpsc::sync_channel(1);
+    std::thread::Builder::new().name(id.clone()).spawn(move || match Instance::open(&watcher.shared, config) {
+        Ok(instance) => {
+            drop(opened.send(Ok(())));
+            watcher.watch(instance, for_balances);
+        }
+        Err(error) => drop(opened.send(Err(error))),
+    })?;
+    result.recv()?.with_context(|| format!("chain {id}"))?;
+    Ok(status)
+}
+
+impl Watcher {
+    fn watch(self, mut instance: Instance, for_balances: ChainConfig) {
+        let view = self.catch_up(&mut instance);
+        if !self.shared.follows {
+            drop(instance);
+            return self.watch_balances(for_balances, view);
+        }
+        let second = self.clone();
+        std::thread::spawn(move || second.watch_balances(for_balances, view));
+        loop {
+            std::thread::sleep(self.shared.interval);
+            self.catch_up(&mut instance);
+        }
+    }
+
+    /// Runs passes until the chain is current, or one fails. Returns the last view of the logs.
+    fn catch_up(&self, instance: &mut Instance) -> Option<View> {
+        loop {
+            let mut view = None;
+            let result = without_panic(|| self.pass(instance, &mut view));
+            let coverage = view.as_ref().map(|view| without_panic(|| coverage(instance, view))).transpose();
+            let (progress, coverage) = match (result, coverage) {
+                (Ok(progress), Ok(coverage)) => (progress, coverage),
+                (Err(error), Ok(coverage)) => (Progress::Failed(error_chain(&error)), coverage),
+                (Err(error), Err(_)) | (Ok(_), Err(error)) => (Progress::Failed(error_chain(&error)), None),
+            };
+            let is_done = matches!(progress, Progress::Current | Progress::Failed(_));
+            self.publish(|status| {
+                status.progress = progress;
+                if is_done {
+                    status.updated = Instant::now();
+                }
+                if let Some(coverage) = coverage {
+                    status.coverage = coverage;
+                }
+            });
+            if is_done {
+                return view;
+            }
+        }
+    }
+
+    fn pass(&self, instance: &mut Instance, view: &mut Option<View>) -> anyhow::Result<Progress> {
+        let heads = instance.chain.read_heads();
+        let view = view.insert(self.read_logs(&Coverage::default())?);
+        heads?;
+        if view.is_catching_up {
+            return Ok(Progress::Starting);
+        }
+        let scanned = instance.chain.scan(&pass(&instance.db, view)?);
+        // A scan that failed may still have recorded sightings, so they are judged first.
+        *view = self.read_logs(&coverage(instance, view).unwrap_or_default())?;
+        let scanned = scanned?;
+        let keys = coverage(instance, view)?.keys;
+        let has_all_logs = |key: &KeyName| keys.iter().any(|k| k.key == *key) && !view.incomplete.contains_key(key);
+        instance.chain.settle(&pass(&instance.db, view)?, &has_all_logs)?;
+        self.shared.guard.lock().act()?;
+        Ok(match scanned {
+            Scanned::All => Progress::Current,
+            Scanned::Part { blocks_left } => Progress::CatchingUp { blocks_left },
+        })
+    }
+
+    /// Returns a view from a read of the logs that began after this call.
+    fn read_logs(&self, coverage: &Coverage) -> anyhow::Result<View> {
+        let starts = coverage.keys.iter().map(|key| (key.key.clone(), key.start_time)).collect();
+        let called = Instant::now();
+        self.shared.guard.lock().refresh(called, &starts)
+    }
+
+    fn watch_balances(&self, config: ChainConfig, mut view: Option<View>) {
+        let mut instance = without_panic(|| Instance::open(&self.shared, config));
+        loop {
+            let (began, status) = (Instant::now(), self.status.lock().clone());
+            let read = without_panic(|| {
+                let Instance { db, chain } = instance.as_mut().map_err(|error| anyhow!(error_chain(error)))?;
+                let view = view.as_ref().context("the logs could not be read")?;
+                balances::read(chain.as_mut(), &pass(db, view)?, &self.shared.state)
+            });
+            let bundle = view.as_ref().and_then(|view| view.bundle.as_deref());
+            let holdings = read.unwrap_or_else(|error| Holdings::unknown(&status, bundle, &error));
+            self.publish(|status| status.holdings = Some(Arc::new(holdings)));
+            if !self.shared.follows {
+                return;
+            }
+            std::thread::sleep(
+                (self.shared.interval * BALANCES_INTERVALS).max(began.elapsed() * BALANCES_PAUSE_FACTOR),
+            );
+            view = without_panic(|| self.shared.guard.lock().refresh(began, &BTreeMap::new())).ok();
+        }
+    }
+
+    fn publish(&self, change: impl FnOnce(&mut ChainStatus)) {
+        change(&mut self.status.lock());
+        // If the channel is full, the main thread is about to wake anyway.
+        self.shared.wake.try_send(()).unwrap_or_default();
+    }
+}
+
+fn pass<'a>(db: &'a Connection, view: &'a View) -> anyhow::Result<Pass<'a>> {
+    let bundle = view.bundle.as_deref().context("no policy bundle has been read from the logs; check the nodes")?;
+    Ok(Pass { db, keys: &view.keys, bundle })
+}
+
+fn coverage(instance: &Instance, view: &View) -> anyhow::Result<Coverage> {
+    instance.chain.coverage(&pass(&instance.db, view)?)
+}
+
+/// Turns a panic into an error. A chain's data is untrusted, and a thread that died would leave its chain unwatched.
+fn without_panic<T>(work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(anyhow!("internal error; report it as a bug")))
+}
