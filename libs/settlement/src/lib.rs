@@ -5,5 +5,6 @@
 //!
 //! Does not: do I/O, or keep state. `tally-reconciler` does both.
 
+pub mod bitcoin;
 pub mod camt;
 pub mod evm;

@@ -1,0 +1,181 @@
+//! Compares the blocks of the endpoints, and applies those that are the same and final at all of them.
+
+use super::Scan;
+use super::heads::TIP_BLOCKS;
+use super::lanes::{Lane, Position, StoredBlock, read_block};
+use super::records::{Records, UseKind};
+use super::store::{AGREED, Int, json};
+use crate::model::FindingKind;
+use anyhow::Context as _;
+use rusqlite::params;
+
+/// The most blocks that are applied in one transaction. It bounds the memory after an endpoint's outage.
+const APPLIED_BLOCKS_MAX: u64 = 4_096;
+
+/// The hashes of this many recent final blocks are kept, and of one in this many older ones. A reorganisation of final
+/// blocks is therefore undone exactly if it is short, and with up to this many blocks too many otherwise.
+const KEPT_BLOCKS: u64 = 1_024;
+
+#[derive(Default)]
+pub(super) struct Agreement {
+    /// The last block up to which all endpoints have shown the same.
+    pub(super) common: Option<u64>,
+    pub(super) blocks_left: u64,
+}
+
+/// The first block that differs between the endpoints.
+struct Difference {
+    number: u64,
+    is_other_block: bool,
+}
+
+impl Scan<'_> {
+    pub(super) fn agree(&self, lane: Lane, position: Position) -> anyhow::Result<Agreement> {
+        let mut scanned = position.last;
+        let mut forked = Vec::new();
+        let agreed = self.store.block(lane, AGREED, position.agreed)?;
+        for source in self.sources {
+            let Some(last) = self.store.last_block(lane, source.name())? else { return Ok(Agreement::default()) };
+            scanned = scanned.min(last.number);
+            let own = self.store.block(lane, source.name(), position.agreed)?;
+            if own.is_none_or(|own| agreed.is_some_and(|agreed| agreed.hash != own.hash)) {
+                forked.push(source);
+            }
+        }
+        if forked.len() == self.sources.len() {
+            self.store.atomically(|| self.undo(lane, position))?;
+            return Ok(Agreement { common: None, blocks_left: 1 });
+        }
+        for source in &forked {
+            let (name, number) = (source.name(), position.agreed);
+            let detail =
+                format!("endpoint `{name}` disagrees: it no longer has the final block {number}; check its node");
+            source.doubt(self.store.chain, self.doubts, detail);
+        }
+        if !forked.is_empty() || !self.is_every_endpoint_working() {
+            return Ok(Agreement::default());
+        }
+        let final_at_all = self.sources.iter().map(|source| source.final_block).min().unwrap_or_default();
+        let finalized = if lane == Lane::Past { position.last } else { final_at_all };
+        let (common, is_resolved) = self.compare(lane, position.agreed, scanned, finalized)?;
+        let goal = common.min(finalized);
+        let next = goal.min(position.agreed + APPLIED_BLOCKS_MAX);
+        if next > position.agreed {
+            self.store.atomically(|| self.apply(lane, position, next))?;
+        }
+        Ok(Agreement { common: Some(common), blocks_left: goal - next + u64::from(is_resolved) })
+    }
+
+    /// Returns the last block that is the same at all endpoints, and whether the next one has just become the same.
+    fn compare(&self, lane: Lane, agreed: u64, scanned: u64, finalized: u64) -> anyhow::Result<(u64, bool)> {
+        let Some(Difference { number, is_other_block }) = self.first_difference(lane, agreed, scanned)? else {
+            return Ok((scanned, false));
+        };
+        if is_other_block && number > finalized && scanned - number < TIP_BLOCKS {
+            return Ok((number - 1, false));
+        }
+        self.read_again(lane, number)?;
+        let is_resolved = self.first_difference(lane, number - 1, number)?.is_none();
+        if !is_resolved {
+            let names: Vec<_> = self.sources.iter().map(|source| format!("`{}`", source.name())).collect();
+            let what = if is_other_block { "its hash" } else { "what it contains for the watched addresses" };
+            let detail = format!(
+                "the endpoints {} disagree about block {number}, in {what}; compare them with a block explorer, and \
+                 replace the one that is wrong",
+                names.join(", ")
+            );
+            self.doubts.add(self.store.chain, "endpoints disagree", detail);
+        }
+        Ok((number - 1, is_resolved))
+    }
+
+    fn first_difference(&self, lane: Lane, after: u64, last: u64) -> anyhow::Result<Option<Difference>> {
+        let query = "SELECT number, min(hash) != max(hash) AS is_other FROM evm_blocks
+                     WHERE chain = ?1 AND lane = ?2 AND number > ?3 AND number <= ?4 GROUP BY number
+                     HAVING is_other OR min(records) != max(records) OR min(time_ms) != max(time_ms)
+                     ORDER BY number LIMIT 1";
+        let found = self.store.rows(query, params![lane, Int(after), Int(last)], |row| {
+            Ok(Difference { number: row.get::<_, Int>(0)?.0, is_other_block: row.get(1)? })
+        });
+        Ok(found?.pop())
+    }
+
+    /// Asks every endpoint for one block again, so that a wrong answer does not block the scan for ever.
+    fn read_again(&self, lane: Lane, number: u64) -> anyhow::Result<()> {
+        for source in self.sources {
+            let parent = self.store.block(lane, source.name(), number - 1)?.map(|block| block.hash);
+            let read = self.examine(source, number..=number).and_then(|blocks| {
+                self.record_sightings(source, &blocks)?;
+                Ok((self.records(source, &blocks)?.pop(), blocks.first().map(|one| one.block.header)))
+            });
+            match read {
+                Ok((Some(records), Some(header))) if Some(header.parent) == parent => {
+                    self.store.atomically(|| self.store.put_block(lane, source.name(), header.into(), &records))?;
+                }
+                Ok(_) => {}
+                Err(error) => source.fail(self.store.chain, self.doubts, &error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the blocks up to `next` final.
+    fn apply(&self, lane: Lane, position: Position, next: u64) -> anyhow::Result<()> {
+        let first = self.sources.first().context("the chain has no endpoint")?.name();
+        let range = params![lane, first, Int(position.agreed), Int(next)];
+        let query = "SELECT * FROM evm_blocks WHERE chain = ?1 AND lane = ?2 AND source = ?3
+                     AND number > ?4 AND number <= ?5 AND records != '' ORDER BY number";
+        for (block, records) in self.store.rows(query, range, |row| Ok((read_block(row)?, json(row, "records")?)))? {
+            self.apply_records(block, &records)?;
+        }
+        self.store.run(
+            "INSERT OR REPLACE INTO evm_blocks SELECT chain, lane, '', number, hash, time_ms, '' FROM evm_blocks
+             WHERE chain = ?1 AND lane = ?2 AND source = ?3 AND number >= ?4 AND number <= ?5",
+            range,
+        )?;
+        self.store.run(
+            "DELETE FROM evm_blocks WHERE chain = ?1 AND lane = ?2 AND source = ''
+             AND number >= ?3 - ?5 AND number < ?4 - ?5 AND number % ?5 != 0",
+            params![lane, Int(position.agreed), Int(next), Int(KEPT_BLOCKS)],
+        )?;
+        for source in self.sources {
+            let blocks = "DELETE FROM evm_blocks WHERE chain = ?1 AND lane = ?2 AND source = ?3 AND number < ?4";
+            self.store.run(blocks, params![lane, source.name(), Int(next)])?;
+            let uses = "DELETE FROM evm_uses WHERE chain = ?1 AND source = ?2 AND block <= ?3";
+            self.store.run(uses, params![source.name(), Int(next)])?;
+        }
+        self.store.set_lane(lane, Position { agreed: next, ..position })
+    }
+
+    fn apply_records(&self, block: StoredBlock, records: &Records) -> anyhow::Result<()> {
+        for one in &records.uses {
+            self.store.put_use(AGREED, block.number, one)?;
+            self.store.ask_for_nonce_check(one.address)?;
+            if let UseKind::Unverified { reason } = &one.kind {
+                let (address, number, tx) = (one.address, block.number, one.transaction);
+                let detail = format!("block {number} has a transaction from {address}, but {reason}");
+                self.report(FindingKind::UnverifiedActivity, address, &tx.to_string(), Some(tx), detail)?;
+            }
+        }
+        records.tokens.iter().zip(0..).try_for_each(|(activity, position)| self.add_activity(block, position, activity))
+    }
+
+    /// Every endpoint has dropped a block that was final. Goes back to the first block that one of them has kept.
+    fn undo(&self, lane: Lane, position: Position) -> anyhow::Result<()> {
+        let query = "SELECT number, hash, time_ms FROM evm_blocks WHERE chain = ?1 AND lane = ?2 AND source != ''
+                     ORDER BY number LIMIT 1";
+        let kept = self.store.rows(query, params![lane], read_block)?.pop().context("the state file has no block")?;
+        self.store.forget_all_after(lane, kept.number)?;
+        self.store.run("DELETE FROM evm_blocks WHERE chain = ?1 AND lane = ?2 AND source != ''", params![lane])?;
+        self.store.put_block(lane, AGREED, kept, &Records::default())?;
+        self.store.set_lane(lane, Position { agreed: kept.number, ..position })?;
+        if lane == Lane::Tip {
+            self.store.undo_nonce_checks_after(kept.number)?;
+            self.store.undo_activity_after(kept.number)?;
+            if let Some(past) = self.store.lane(Lane::Past)? {
+                self.store.set_lane(Lane::Past, Position { last: past.last.min(kept.number), ..past })?;
+            }
+        }
+        Ok(())
+    }
+}

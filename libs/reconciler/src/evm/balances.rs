@@ -1,0 +1,225 @@
+//! Reads the balances of the watched addresses, each asset at one block that all endpoints agree on.
+
+use super::heads::{Source, TIP_BLOCKS};
+use super::store::{Store, address};
+use super::watch::{self, Unit};
+use crate::chain::AddressBalance;
+use alloy_primitives::{Address, Bytes, U256, hex};
+use anyhow::{Context as _, ensure};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::{Duration, Instant};
+use tally_chain_rpc::evm::{self, Hex, Quantity};
+use tally_domain::balances::Balance;
+use tally_domain::facts::Amount;
+use tally_domain::{DerivationPath, KeyName};
+use tally_policy::Bundle;
+use tally_settlement::evm::{BalanceCall, Header, Log, MULTICALL, TRANSFER_TOPIC, TokenEvent};
+
+/// The addresses in one request. Through Multicall3 they take about 5 million gas; Geth allows a call 50 million.
+/// Up to this many addresses are also read anew every time.
+const ADDRESSES_AT_ONCE: usize = 500;
+
+/// How often more addresses than that are read anew. Coins can arrive through an internal call, which no block or log
+/// shows. A token's logs show every change, unless the token rebases.
+const COIN_INTERVAL: Duration = Duration::from_secs(15 * 60);
+const TOKEN_INTERVAL: Duration = Duration::from_secs(6 * 60 * 60);
+
+/// The number of blocks whose `Transfer` logs are held in memory at once.
+const LOG_BLOCKS: u64 = 32;
+
+/// The last balances of each asset: a token, or the native coin.
+#[derive(Default)]
+pub(super) struct Snapshots(HashMap<Option<Address>, Snapshot>);
+
+struct Snapshot {
+    block: Header,
+    /// When all addresses were last read.
+    read_at: Instant,
+    /// Every address that has been read. Balances of zero are included.
+    amounts: HashMap<Address, U256>,
+}
+
+struct Owner {
+    address: Address,
+    key: KeyName,
+    path: DerivationPath,
+}
+
+impl Snapshots {
+    pub(super) fn read(
+        &mut self,
+        store: Store<'_>,
+        sources: &[Source],
+        bundle: &Bundle,
+        each: &mut dyn FnMut(AddressBalance),
+    ) -> anyhow::Result<Vec<Balance>> {
+        // The join omits a key whose addresses are still being derived.
+        let query = "SELECT address, key, path FROM evm_addresses JOIN evm_keys USING (chain, key) WHERE chain = ?1";
+        let owners = store.rows(query, &[], |row| {
+            let (key, path) = (row.get_ref("key")?.as_str()?, row.get_ref("path")?.as_str()?);
+            Ok(Owner {
+                address: address(row, "address")?,
+                key: KeyName::parse(key)?,
+                path: DerivationPath::parse(path)?,
+            })
+        })?;
+        if let Some(source) = sources.iter().find(|source| source.head().is_none()) {
+            anyhow::bail!("endpoint `{}` is not available", source.name());
+        }
+        let mut symbols = BTreeSet::new();
+        let mut totals = Vec::new();
+        // A coin that also has an ERC-20 interface is listed twice under one symbol.
+        for (token, unit) in watch::assets(bundle, store.chain).filter(|(_, unit)| symbols.insert(unit.symbol.clone()))
+        {
+            let snapshot = refresh(self.0.remove(&token), sources, token, &owners);
+            let snapshot = snapshot.with_context(|| format!("cannot read the balances of {}", unit.symbol))?;
+            totals.extend(snapshot.totals(store.chain, &unit, &owners, each));
+            self.0.insert(token, snapshot);
+        }
+        Ok(totals)
+    }
+}
+
+impl Snapshot {
+    fn totals(&self, chain: &str, unit: &Unit, owners: &[Owner], each: &mut dyn FnMut(AddressBalance)) -> Vec<Balance> {
+        let format = |amount: U256| Amount(amount.to_be_bytes()).format(unit.decimals);
+        let mut sums = BTreeMap::<&KeyName, (Option<U256>, u64)>::new();
+        for Owner { address, key, path } in owners {
+            let amount = self.amounts.get(address).copied().unwrap_or_default();
+            let (sum, count) = sums.entry(key).or_insert((Some(U256::ZERO), 0));
+            (*sum, *count) = (sum.and_then(|sum| sum.checked_add(amount)), *count + 1);
+            if !amount.is_zero() {
+                let (address, asset, amount) = (address.to_string(), unit.symbol.clone(), format(amount));
+                each(AddressBalance { key: key.clone(), path: path.clone(), address, asset, amount });
+            }
+        }
+        let total = |(key, (sum, addresses)): (&KeyName, (Option<U256>, u64))| Balance {
+            key: key.clone(),
+            chain: chain.into(),
+            asset: unit.symbol.clone(),
+            amount: sum.map(format),
+            block: self.block.number,
+            block_time: self.block.time,
+            addresses,
+        };
+        sums.into_iter().map(total).collect()
+    }
+}
+
+fn refresh(
+    previous: Option<Snapshot>,
+    sources: &[Source],
+    token: Option<Address>,
+    owners: &[Owner],
+) -> anyhow::Result<Snapshot> {
+    let interval = if token.is_some() { TOKEN_INTERVAL } else { COIN_INTERVAL };
+    let mut previous = previous.filter(|old| owners.len() > ADDRESSES_AT_ONCE && old.read_at.elapsed() < interval);
+    if let Some(old) = &previous
+        && common_header(sources, old.block.number)? != Some(old.block)
+    {
+        previous = None;
+    }
+    let is_complete = |old: &mut Snapshot| owners.iter().all(|owner| old.amounts.contains_key(&owner.address));
+    if let Some(old) = previous.take_if(|old| token.is_none() && is_complete(old)) {
+        return Ok(old);
+    }
+    let block = newest_common_block(sources)?;
+    let mut snapshot = match (previous, token) {
+        (Some(mut old), Some(token)) if old.block.number <= block.number => {
+            forget_touched(&mut old, sources, token, block.number)?;
+            Snapshot { block, ..old }
+        }
+        _ => Snapshot { block, read_at: Instant::now(), amounts: HashMap::new() },
+    };
+    let unread = owners.iter().map(|owner| owner.address).filter(|address| !snapshot.amounts.contains_key(address));
+    let unread: Vec<_> = unread.collect();
+    let readers = sources.iter().map(|source| Reader::new(source, token, block.number));
+    let readers = readers.collect::<anyhow::Result<Vec<_>>>()?;
+    for part in unread.chunks(ADDRESSES_AT_ONCE) {
+        let answers = readers.iter().map(|reader| reader.read(part)).collect::<anyhow::Result<Vec<_>>>()?;
+        let amounts = the_same(answers).with_context(|| format!("the endpoints disagree at block {}", block.number))?;
+        snapshot.amounts.extend(part.iter().copied().zip(amounts));
+    }
+    let is_unchanged = common_header(sources, block.number)? == Some(block);
+    ensure!(is_unchanged, "block {} was replaced while they were read", block.number);
+    Ok(snapshot)
+}
+
+/// Removes the addresses that any endpoint shows in a transfer after the snapshot's block.
+fn forget_touched(snapshot: &mut Snapshot, sources: &[Source], token: Address, last: u64) -> anyhow::Result<()> {
+    let filter = json!({ "address": [format!("{token:#x}")], "topics": [TRANSFER_TOPIC.to_string()] });
+    for source in sources {
+        for first in (snapshot.block.number + 1..=last).step_by(LOG_BLOCKS as usize) {
+            for log in evm::logs::<Log>(&source.endpoint, &filter, first..=last.min(first + LOG_BLOCKS - 1))? {
+                if let Some((from, TokenEvent::Transfer { to, .. })) = log.token_event() {
+                    snapshot.amounts.remove(&from);
+                    snapshot.amounts.remove(&to);
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn the_same<T: PartialEq>(mut answers: Vec<T>) -> Option<T> {
+    answers.pop().filter(|last| answers.iter().all(|other| other == last))
+}
+
+/// A block, if every endpoint has the same one.
+fn common_header(sources: &[Source], number: u64) -> anyhow::Result<Option<Header>> {
+    Ok(the_same(sources.iter().map(|source| source.header(number)).collect::<anyhow::Result<_>>()?))
+}
+
+/// The heads are read again for each asset, because nodes discard the state of a block after some minutes.
+fn newest_common_block(sources: &[Source]) -> anyhow::Result<Header> {
+    let mut lowest = u64::MAX;
+    for source in sources {
+        lowest = lowest.min(source.endpoint.call::<Quantity>("eth_blockNumber", json!([]))?.0);
+    }
+    for number in (lowest.saturating_sub(TIP_BLOCKS)..=lowest).rev() {
+        if let Some(header) = common_header(sources, number)? {
+            return Ok(header);
+        }
+    }
+    anyhow::bail!("the endpoints disagree about the blocks up to {lowest}")
+}
+
+/// Reads one asset from one endpoint, at one block.
+struct Reader<'a> {
+    source: &'a Source,
+    call: BalanceCall,
+    block: Quantity,
+    has_multicall: bool,
+}
+
+impl<'a> Reader<'a> {
+    fn new(source: &'a Source, token: Option<Address>, block: u64) -> anyhow::Result<Self> {
+        let block = Quantity(block);
+        let Hex::<Bytes>(code) = source.endpoint.call("eth_getCode", json!([format!("{MULTICALL:#x}"), block]))?;
+        Ok(Self { source, call: BalanceCall(token), block, has_multicall: !code.is_empty() })
+    }
+
+    fn read(&self, owners: &[Address]) -> anyhow::Result<Vec<U256>> {
+        let endpoint = &self.source.endpoint;
+        let malformed = || format!("endpoint `{}` returned something other than a balance", endpoint.name());
+        if self.has_multicall {
+            let Hex::<Bytes>(result) =
+                endpoint.call("eth_call", self.params((MULTICALL, self.call.aggregate(owners))))?;
+            BalanceCall::read_aggregate(&result, owners.len()).with_context(malformed)
+        } else if self.call.0.is_some() {
+            let calls: Vec<_> =
+                owners.iter().map(|owner| ("eth_call", self.params(self.call.single(*owner)))).collect();
+            let results = endpoint.batch::<Hex<Bytes>>(&calls)?.into_iter();
+            results.map(|result| BalanceCall::read_single(&result?.0).with_context(malformed)).collect()
+        } else {
+            let call = |owner: &Address| ("eth_getBalance", json!([format!("{owner:#x}"), self.block]));
+            let results = endpoint.batch::<Hex<U256>>(&owners.iter().map(call).collect::<Vec<_>>())?;
+            results.into_iter().map(|result| Ok(result?.0)).collect()
+        }
+    }
+
+    fn params(&self, (contract, data): (Address, Vec<u8>)) -> Value {
+        json!([{ "to": format!("{contract:#x}"), "data": hex::encode_prefixed(data) }, self.block])
+    }
+}

@@ -1,0 +1,153 @@
+//! Records the signatures that an endpoint shows and that the logs lack.
+//!
+//! An endpoint cannot forge a signature, but it can show a genuine one in the wrong place: from before the starting
+//! block, or from another chain. Such a signature must not freeze a key.
+
+use super::Scan;
+use super::heads::Source;
+use super::records::Examined;
+use super::store::Int;
+use super::watch::Key;
+use crate::model::{FindingKind, Sighting};
+use crate::state;
+use anyhow::Context as _;
+use rusqlite::params;
+use serde_json::json;
+use tally_domain::{Digest, UnixMillis};
+use tally_settlement::evm::{Receipt, Shown, Signed};
+
+/// The evidence that a signature was not used in the block that shows it.
+enum Objection {
+    /// Its nonce was used before the starting block, as the showing endpoint itself says or has said.
+    Old,
+    /// Another endpoint contradicts it, for this reason. Either of the two may be lying.
+    Contested(String),
+}
+
+impl Scan<'_> {
+    /// Returns whether a sighting is new.
+    pub(super) fn record_sightings(&self, source: &Source, blocks: &[Examined]) -> anyhow::Result<bool> {
+        let mut is_any_new = false;
+        for Examined { block, shown } in blocks {
+            for one in shown {
+                let (Shown::Transaction(signed) | Shown::Authorization(signed)) = one else { continue };
+                let Some(key) = self.watch.key_of(&signed.signer) else { continue };
+                if self.is_known(key, signed)? {
+                    continue;
+                }
+                let (number, is_transaction) = (block.header.number, matches!(one, Shown::Transaction(_)));
+                let reason = match self.objection(source, key, signed, number)? {
+                    None => {
+                        self.record_sighting(source, key, signed, number)?;
+                        is_any_new = true;
+                        continue;
+                    }
+                    // Anybody can put an old authorization into a real block, where it has no effect.
+                    Some(Objection::Old) if !is_transaction => continue,
+                    Some(Objection::Old) => "that nonce was used before the starting block".into(),
+                    Some(Objection::Contested(reason)) => reason,
+                };
+                let Signed { signer, description, transaction, digest, .. } = signed;
+                let detail = format!(
+                    "endpoint `{}` shows in block {number} {description}. It is signed by {signer} and is in no log, \
+                     but {reason}. Look it up in a block explorer, and freeze the key if it is real",
+                    source.name()
+                );
+                self.report(FindingKind::UnverifiedActivity, *signer, &digest.to_string(), Some(*transaction), detail)?;
+            }
+        }
+        Ok(is_any_new)
+    }
+
+    /// Whether the logs have the signature, or it has already been sighted. A digest does not cover its sender, so a
+    /// thief can sign the digest of a logged request with another address.
+    fn is_known(&self, key: &Key, signed: &Signed) -> anyhow::Result<bool> {
+        let query = "SELECT 1 FROM sightings WHERE chain = ?1 AND key = ?2 AND digest = ?3 AND address = ?4";
+        let params = params![key.name.as_str(), signed.digest.0, signed.signer.to_string()];
+        Ok(self.store.is_logged(signed.signer, signed.digest)? || self.store.value::<bool>(query, params)?.is_some())
+    }
+
+    fn objection(&self, source: &Source, key: &Key, signed: &Signed, block: u64) -> anyhow::Result<Option<Objection>> {
+        let query = "SELECT min(first_nonce) FROM evm_addresses WHERE chain = ?1 AND address = ?2";
+        let working = || self.sources.iter().filter(|other| other.head().is_some());
+        let is_source = |other: &Source| other.name() == source.name();
+        match self.store.value(query, params![signed.signer.as_slice()])? {
+            Some(Int(first_nonce)) if signed.nonce < first_nonce => return Ok(Some(Objection::Old)),
+            // The stored nonce rests on all endpoints, so one of them cannot overrule it now to hide a theft.
+            Some(_) => {}
+            None if is_before_start(source, key, signed) => return Ok(Some(Objection::Old)),
+            None => {
+                if let Some(other) = working().find(|other| !is_source(other) && is_before_start(other, key, signed)) {
+                    let reason = format!("endpoint `{}` says that it is older than the starting block", other.name());
+                    return Ok(Some(Objection::Contested(reason)));
+                }
+            }
+        }
+        let mut witnesses = working().filter(|other| self.sources.len() == 1 || !is_source(other));
+        let is_unconfirmed = signed.chain_id.is_none() && !witnesses.any(|other| confirms_use(other, signed, block));
+        let reason = "it names no chain, and no second source confirms that it was used on this one";
+        Ok(is_unconfirmed.then(|| Objection::Contested(reason.into())))
+    }
+
+    fn record_sighting(&self, source: &Source, key: &Key, signed: &Signed, block: u64) -> anyhow::Result<()> {
+        let start_time = match self.store.start_time(&key.name)? {
+            Some(time) => time,
+            // Time zero asks for the most complete logs.
+            None => source.header(key.start).map_or(UnixMillis(0), |header| header.time),
+        };
+        let owner = self.store.owners(signed.signer)?.into_iter().find(|(name, _)| *name == key.name);
+        let sighting = Sighting {
+            key: key.name.clone(),
+            path: owner.map(|(_, path)| path).context("the state file lacks a watched address")?,
+            chain: self.store.chain.into(),
+            digest: Digest(signed.digest.0),
+            address: signed.signer.to_string(),
+            transaction: signed.transaction.to_string(),
+            block,
+            start_time,
+            detail: signed.description.clone(),
+        };
+        state::record_sighting(self.store.db, &sighting)
+    }
+
+    /// Stores the time of each key's starting block. Of different answers, the earliest asks for the most logs.
+    pub(super) fn read_start_times(&self) -> anyhow::Result<()> {
+        for key in &self.watch.keys {
+            let has_block = |source: &Source| source.head().is_some_and(|head| head.number >= key.start);
+            if self.store.start_time(&key.name)?.is_some() || !self.sources.iter().all(has_block) {
+                continue;
+            }
+            let times = self.sources.iter().map(|source| Ok(source.header(key.start)?.time));
+            match times.collect::<anyhow::Result<Vec<_>>>() {
+                Ok(times) => {
+                    let time = times.into_iter().min().map(|time| Int(time.0));
+                    let update = "UPDATE evm_keys SET start_ms = ?3 WHERE chain = ?1 AND key = ?2";
+                    self.store.run(update, params![key.name.as_str(), time])?;
+                }
+                Err(error) => self.doubts.add(self.store.chain, "starting block", format!("{error:#}")),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether an endpoint says that the nonce was used by the starting block. A node that has discarded the state of that
+/// block may still have the receipt.
+fn is_before_start(source: &Source, key: &Key, signed: &Signed) -> bool {
+    match source.count(signed.signer, key.start) {
+        Ok(count) => signed.nonce < count,
+        Err(_) => {
+            let params = json!([signed.transaction.to_string()]);
+            let receipt = source.endpoint.call_once::<Option<Receipt>>("eth_getTransactionReceipt", params);
+            receipt.is_ok_and(|receipt| receipt.is_some_and(|receipt| receipt.block <= key.start))
+        }
+    }
+}
+
+/// Whether an endpoint says that the nonce was used in this block, or, without that block's state, at all.
+fn confirms_use(source: &Source, signed: &Signed, block: u64) -> bool {
+    let Some(head) = source.head().filter(|head| head.number >= block) else { return false };
+    let count = |block| source.count(signed.signer, block);
+    let after = count(block).or_else(|_| count(head.number)).unwrap_or_default();
+    (count(block - 1).unwrap_or_default()..after).contains(&signed.nonce)
+}

@@ -1,0 +1,140 @@
+//! Receipts and the logs of ERC-20 tokens.
+
+use super::json::{self, Malformed, bytes, number, text};
+use super::tokens::TokenEvent;
+use alloy_primitives::{Address, B256, Bytes, U256};
+use alloy_sol_types::SolEvent as _;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+mod events {
+    alloy_sol_types::sol! {
+        event Transfer(address indexed from, address indexed to, uint256 amount);
+        event Approval(address indexed owner, address indexed spender, uint256 amount);
+        // EIP-3009.
+        event AuthorizationUsed(address indexed owner, bytes32 indexed nonce);
+        // A Safe can report a failed call with this event instead of reverting.
+        event ExecutionFailure(bytes32 transaction, uint256 payment);
+    }
+}
+
+/// The first topic of a `Transfer` log.
+pub const TRANSFER_TOPIC: B256 = events::Transfer::SIGNATURE_HASH;
+
+/// The first topics of the logs that [`Log::token_event`] reads.
+pub const TOKEN_TOPICS: [B256; 3] =
+    [TRANSFER_TOPIC, events::Approval::SIGNATURE_HASH, events::AuthorizationUsed::SIGNATURE_HASH];
+
+/// One log of a contract.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "Value")]
+pub struct Log {
+    /// The contract that emitted it.
+    pub contract: Address,
+    /// The hash of its block.
+    pub block_hash: B256,
+    /// The hash of its transaction.
+    pub transaction: B256,
+    /// Its position in the block.
+    pub index: u32,
+    topics: Vec<B256>,
+    data: Bytes,
+}
+
+/// The receipt of a transaction.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "Value")]
+pub struct Receipt {
+    /// The number of its block.
+    pub block: u64,
+    /// The hash of its block.
+    pub block_hash: B256,
+    /// What the transaction did.
+    pub execution: Execution,
+}
+
+/// What a transaction did.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Execution {
+    /// It reverted.
+    Reverted,
+    /// It called a Safe, which reported that its own call had failed.
+    SafeCallFailed,
+    /// It succeeded, with these `Transfer` logs.
+    Succeeded(Vec<Transfer>),
+}
+
+/// A payment of an ERC-20 token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transfer {
+    /// The token's contract.
+    #[serde(with = "text")]
+    pub token: Address,
+    /// The payee.
+    #[serde(with = "text")]
+    pub to: Address,
+    /// The amount, in the token's smallest unit.
+    #[serde(with = "text")]
+    pub amount: U256,
+}
+
+impl TryFrom<Value> for Log {
+    type Error = Malformed;
+
+    fn try_from(log: Value) -> Result<Self, Malformed> {
+        Self::read(&log)
+    }
+}
+
+impl Log {
+    fn read(log: &Value) -> Result<Self, Malformed> {
+        Ok(Self {
+            contract: bytes(log, "address")?,
+            block_hash: bytes(log, "blockHash")?,
+            transaction: bytes(log, "transactionHash")?,
+            index: number(log, "logIndex")?,
+            topics: json::list(log, "topics", json::parse)?,
+            data: bytes(log, "data")?,
+        })
+    }
+
+    /// Reads a log of an ERC-20 token, and returns it with the owner of the tokens. Logs of NFTs have a fourth topic.
+    pub fn token_event(&self) -> Option<(Address, TokenEvent)> {
+        let [name, owner, other] = *self.topics.as_slice() else { return None };
+        let amount = self.data.first_chunk::<32>().copied().map(U256::from_be_bytes);
+        let event = match name {
+            TRANSFER_TOPIC => TokenEvent::Transfer { to: Address::from_word(other), amount: amount? },
+            events::Approval::SIGNATURE_HASH => {
+                TokenEvent::Approval { spender: Address::from_word(other), amount: amount? }
+            }
+            events::AuthorizationUsed::SIGNATURE_HASH => TokenEvent::AuthorizationUsed { nonce: other },
+            _ => return None,
+        };
+        Some((Address::from_word(owner), event))
+    }
+}
+
+impl TryFrom<Value> for Receipt {
+    type Error = Malformed;
+
+    fn try_from(receipt: Value) -> Result<Self, Malformed> {
+        // Without its logs, a successful payment would look like one that the token refused.
+        let logs = receipt.get("logs").and_then(Value::as_array).ok_or(Malformed("logs"))?;
+        let logs = logs.iter().map(Log::read).collect::<Result<Vec<_>, _>>()?;
+        let callee = bytes(&receipt, "to").ok();
+        let is_safe_failure = |log: &Log| {
+            Some(log.contract) == callee && log.topics.first() == Some(&events::ExecutionFailure::SIGNATURE_HASH)
+        };
+        let transfer = |log: &Log| match log.token_event()? {
+            (_, TokenEvent::Transfer { to, amount }) => Some(Transfer { token: log.contract, to, amount }),
+            _ => None,
+        };
+        let execution = match number::<u8>(&receipt, "status")? {
+            0 => Execution::Reverted,
+            1 if logs.iter().any(is_safe_failure) => Execution::SafeCallFailed,
+            1 => Execution::Succeeded(logs.iter().filter_map(transfer).collect()),
+            _ => return Err(Malformed("status")),
+        };
+        Ok(Self { block: number(&receipt, "blockNumber")?, block_hash: bytes(&receipt, "blockHash")?, execution })
+    }
+}
