@@ -2,10 +2,12 @@
 //!
 //! A *coin* is a transaction output, named by its outpoint. A *script* is an output's locking script.
 
+mod header;
 mod request;
 mod signatures;
 mod transaction;
 
+pub use header::HeaderFields;
 pub use request::{Payment, tree_scripts};
 pub use signatures::{Input, KeyUse};
 pub use transaction::{BadTransaction, Coin, Output, Transaction};

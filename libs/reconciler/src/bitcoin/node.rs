@@ -8,7 +8,7 @@ use std::time::Duration;
 use tally_chain_rpc::{Endpoint, Kind, RpcError, Satoshis};
 use tally_cli_support::clock::now;
 use tally_domain::{ExactNetwork, UnixMillis};
-use tally_settlement::bitcoin::{Coin, Output, Transaction};
+use tally_settlement::bitcoin::{Coin, HeaderFields, Output, Transaction};
 
 /// Bitcoin Core's `RPC_INVALID_ADDRESS_OR_KEY`, with which `getmempoolentry` says that it has no such transaction.
 const NOT_FOUND: i64 = -5;
@@ -95,8 +95,11 @@ struct Header {
 #[derive(Deserialize)]
 struct RawBlock {
     height: u32,
+    version: i32,
     previousblockhash: Option<Hash>,
     time: u32,
+    bits: String,
+    nonce: u32,
     // btcd names this field `rawtx`.
     #[serde(alias = "rawtx")]
     tx: Vec<RawTransaction>,
@@ -176,6 +179,10 @@ impl Node {
         Ok(self.rpc.call::<Hash>("getblockhash", json!([height]))?.0)
     }
 
+    pub(super) fn height(&self) -> Result<u64, RpcError> {
+        self.rpc.call("getblockcount", json!([]))
+    }
+
     pub(super) fn best_hash(&self) -> anyhow::Result<String> {
         Ok(self.rpc.call::<Hash>("getbestblockhash", json!([]))?.0)
     }
@@ -202,8 +209,14 @@ impl Node {
             Transaction::parse(&transaction.hex.0, spent)
                 .with_context(|| format!("replace endpoint `{name}`, which shows a bad transaction in block {height}"))
         };
-        let transactions = block.tx.into_iter().map(convert).collect::<anyhow::Result<_>>()?;
+        let transactions: Vec<_> = block.tx.into_iter().map(convert).collect::<anyhow::Result<_>>()?;
         let (parent, time) = (block.previousblockhash.map(|hash| hash.0), UnixMillis(u64::from(block.time) * 1000));
+        let RawBlock { version, nonce, .. } = block;
+        let header = HeaderFields { version, parent: parent.as_deref(), time: block.time, bits: &block.bits, nonce };
+        ensure!(
+            header.block_hash(&transactions).as_ref() == Some(&hash),
+            "endpoint `{name}` shows transactions that do not match the hash of block {height}; replace it"
+        );
         Ok(Block { height, hash, parent, time, transactions })
     }
 

@@ -1,16 +1,18 @@
 //! Turns a verified signature that is in no log into a sighting, unless another endpoint contradicts it.
 //!
 //! A Bitcoin signature names neither a network nor a time. An endpoint could therefore invent a block with a genuine
-//! spend from before the starting block, or from a test network. The coin of such a spend is not in the UTXO set of an
-//! honest endpoint, and none of that endpoint's scanned blocks has the signature. That is a *dispute*. It is also what
-//! an endpoint that hides a theft would show, so a dispute alerts and does not freeze.
+//! spend from before the starting block, or from a test network. An honest endpoint then has neither that block, nor the
+//! signature in another block, nor the coin in its UTXO set. That is a *dispute*. An endpoint that hides a theft can
+//! claim the same, so a dispute alerts and does not freeze.
 
 use super::BitcoinChain;
+use super::node::Node;
 use crate::logs;
 use crate::model::{Finding, FindingKind, Sighting};
 use crate::state::{self, select};
 use anyhow::Context as _;
 use rusqlite::{Connection, Row};
+use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::{Digest, KeyName};
 use tally_settlement::bitcoin::Coin;
 
@@ -20,6 +22,7 @@ struct Shown {
     sighting: Sighting,
     coin: Coin,
     endpoint: String,
+    block_hash: String,
     /// Whether another endpoint has shown it too.
     is_repeated: bool,
     /// Whether its block is still in the chain of a configured endpoint.
@@ -79,24 +82,23 @@ impl BitcoinChain {
         state::record_finding(db, &Finding { kind, subject, keys, chain, transaction: id.into(), detail })
     }
 
-    /// Whether each signature is disputed: another endpoint denies that its coin is unspent, and none confirms it. An
+    /// Whether each signature is disputed: another endpoint denies its block and its coin, and none confirms either. An
     /// endpoint that is missing, stale or not yet at the starting block has no say, so it cannot delay a freeze.
     fn disputed(&self, all: &[Shown]) -> Vec<bool> {
-        let mut is_unspent = vec![None::<bool>; all.len()];
+        let mut is_confirmed = vec![None::<bool>; all.len()];
         for node in &self.nodes {
             let Some(head) = node.head.as_ref().filter(|head| !head.is_stale) else { continue };
             let is_asked = |shown: &Shown| {
                 let is_past_start = head.height >= self.starting_block(&shown.sighting.key);
                 is_past_start && !shown.is_repeated && shown.endpoint != node.name()
             };
-            let (coins, results): (Vec<_>, Vec<_>) = (all.iter().zip(&mut is_unspent))
-                .filter_map(|(shown, result)| is_asked(shown).then_some((shown.coin, result)))
-                .unzip();
-            for (result, answer) in results.into_iter().zip(node.are_unspent(&coins).unwrap_or_default()) {
+            let (asked, results): (Vec<_>, Vec<_>) =
+                all.iter().zip(&mut is_confirmed).filter(|(shown, _)| is_asked(shown)).unzip();
+            for (result, answer) in results.into_iter().zip(confirms(node, &asked).unwrap_or_default()) {
                 *result = (*result).max(Some(answer));
             }
         }
-        is_unspent.into_iter().map(|result| result == Some(false)).collect()
+        is_confirmed.into_iter().map(|result| result == Some(false)).collect()
     }
 
     fn read_shown(&self, db: &Connection, row: &Row<'_>) -> anyhow::Result<Shown> {
@@ -114,14 +116,38 @@ impl BitcoinChain {
         };
         let coin = Coin::from_bytes(&row.get::<_, Vec<u8>>("coin")?).context("the state file has an invalid coin")?;
         let (is_repeated, is_in_chain) = (row.get("is_repeated")?, row.get("is_in_chain")?);
-        Ok(Shown { row: row.get("rowid")?, sighting, coin, endpoint: row.get("endpoint")?, is_repeated, is_in_chain })
+        Ok(Shown {
+            row: row.get("rowid")?,
+            sighting,
+            coin,
+            endpoint: row.get("endpoint")?,
+            block_hash: row.get("hash")?,
+            is_repeated,
+            is_in_chain,
+        })
     }
+}
+
+/// Whether an endpoint has each signature's coin unspent, or else has its block. The coins are looked up first, so that
+/// a block that arrives meanwhile cannot make both answers negative.
+fn confirms(node: &Node, asked: &[&Shown]) -> anyhow::Result<Vec<bool>> {
+    if asked.is_empty() {
+        return Ok(Vec::new());
+    }
+    let are_unspent = node.are_unspent(&asked.iter().map(|shown| shown.coin).collect::<Vec<_>>())?;
+    let (last, mut hashes) = (node.height()?, BTreeMap::new());
+    let heights: BTreeSet<_> = asked.iter().map(|shown| shown.sighting.block).collect();
+    for height in heights.range(..=last) {
+        hashes.insert(height, node.block_hash(height.cast_signed())?);
+    }
+    let has_block = |shown: &Shown| hashes.get(&shown.sighting.block) == Some(&shown.block_hash);
+    Ok(asked.iter().zip(are_unspent).map(|(shown, is_unspent)| is_unspent || has_block(shown)).collect())
 }
 
 fn dispute(endpoint: &str, key: &str, id: &str) -> String {
     format!(
         "endpoint `{endpoint}` has shown transaction {id}, with a signature by `{key}` that is in no log, but another \
-         endpoint has neither that transaction nor its coin. Look it up at a third source now, and freeze the key if \
+         endpoint has neither that block nor its coin. Look it up at a third source now, and freeze the key if \
          it was mined after the starting block"
     )
 }
