@@ -120,7 +120,7 @@ async fn deliver(client: &Client, report: &Report) -> Result<(), ClientError> {
 }
 
 fn changes_after(db: &Connection, tenant: &str, position: i64) -> anyhow::Result<Vec<Change>> {
-    let query = "SELECT settlements.*, tenant, request_id, signed_ms FROM settlements
+    let query = "SELECT settlements.*, tenant, request_id, kind, signed_ms FROM settlements
                  JOIN requests ON requests.row = request WHERE change > ? ORDER BY change LIMIT ?";
     state::select(db, query, [position, ROUND_MAX], |row| {
         let report = if row.get::<_, String>("tenant")? == tenant { read_report(row)? } else { None };
@@ -135,6 +135,8 @@ fn read_report(row: &Row<'_>) -> anyhow::Result<Option<Report>> {
     let signed_at = state::read_time(row, "signed_ms")?;
     let settled_at = state::read_time(row, "changed_ms")?.max(signed_at.plus(1));
     let (progress, at) = match settlement.status {
+        // A payment file that was paid becomes pending again when a part of it is returned.
+        Status::Pending if row.get::<_, String>("kind")? == "iso20022" => (Progress::Sent, settled_at),
         Status::Pending => (Progress::Sent, signed_at),
         Status::Paid => (Progress::Final, settled_at),
         Status::Failed => (Progress::Failed, settled_at),
