@@ -44,11 +44,11 @@ const TABLES: &str = "
     CREATE INDEX IF NOT EXISTS bank_orders_by_key ON bank_orders (key);
     CREATE INDEX IF NOT EXISTS bank_orders_by_file ON bank_orders (file);
     CREATE TABLE IF NOT EXISTS bank_changed_keys (key TEXT PRIMARY KEY) WITHOUT ROWID;
+    CREATE TABLE IF NOT EXISTS bank_changed_files (file INTEGER PRIMARY KEY);
     -- Findings that wait for complete logs. `source` is the key or the file that withdraws them when it changes.
     CREATE TABLE IF NOT EXISTS bank_alerts (
         source TEXT NOT NULL, subject TEXT NOT NULL, reference TEXT NOT NULL, detail TEXT NOT NULL);
     CREATE INDEX IF NOT EXISTS bank_alerts_by_source ON bank_alerts (source);
-    CREATE TABLE IF NOT EXISTS bank_position (one INTEGER PRIMARY KEY CHECK (one = 1), request INTEGER NOT NULL);
 ";
 
 fn create_tables(db: &Connection) -> rusqlite::Result<()> {
@@ -68,5 +68,5 @@ fn rows<T>(
     parameters: impl rusqlite::Params,
     read: impl FnMut(&Row<'_>) -> rusqlite::Result<T>,
 ) -> rusqlite::Result<Vec<T>> {
-    db.prepare(query)?.query_map(parameters, read)?.collect()
+    db.prepare_cached(query)?.query_map(parameters, read)?.collect()
 }

@@ -3,15 +3,15 @@
 use super::{create_tables, json, rows};
 use crate::model::{Finding, FindingKind, RequestRow, Settlement, SignedRequest, Status};
 use crate::{logs, state};
-use rusqlite::{Connection, OptionalExtension as _, params};
-use std::collections::BTreeSet;
+use rusqlite::{Connection, params};
+use tally_domain::Digest;
+use tally_domain::facts::PaymentFacts;
 use tally_domain::outcome::Outcome;
-use tally_domain::{ContentKind, Digest};
 use tally_settlement::camt::{self, Day, Direction, FileState, Key, Tally};
 use tally_tokenization::plaintext::contains_pan;
 
-/// Requests that are read at once. Fewer are returned if their files are large.
-const REQUESTS_PER_READ: usize = 256;
+/// The name of the mark that holds the last request that has been filed.
+const POSITION: &str = "bank requests";
 
 /// Settles the payment files that new statements or new log entries concern. Findings wait until `has_all_logs`,
 /// because a missing log could hold the file that explains a debit.
@@ -21,55 +21,54 @@ pub(crate) fn settle(db: &Connection, has_all_logs: bool) -> anyhow::Result<()> 
     if !db.prepare("SELECT 1 FROM bank_accounts")?.exists([])? {
         return Ok(());
     }
+    file_new_requests(db)?;
     let transaction = db.unchecked_transaction()?;
-    let mut files = file_new_requests(db)?;
     for key in rows(db, "DELETE FROM bank_changed_keys RETURNING key", [], |row| row.get::<_, String>(0))? {
-        match_key(db, &key, &mut files)?;
+        match_key(db, &key)?;
     }
-    files.into_iter().try_for_each(|file| settle_file(db, file))?;
+    for file in rows(db, "DELETE FROM bank_changed_files RETURNING file", [], |row| row.get(0))? {
+        settle_file(db, file)?;
+    }
     if has_all_logs {
         record_findings(db)?;
     }
     Ok(transaction.commit()?)
 }
 
-/// Returns the files that the new requests have signed.
-fn file_new_requests(db: &Connection) -> anyhow::Result<BTreeSet<i64>> {
-    let position = db.query_row("SELECT request FROM bank_position", [], |row| row.get(0)).optional()?;
-    let mut position = RequestRow(position.unwrap_or_default());
-    let mut files = BTreeSet::new();
-    loop {
-        let requests = logs::requests_after(db, position, REQUESTS_PER_READ)?;
-        let Some(last) = requests.last() else { return Ok(files) };
-        position = last.row;
-        for request in requests.iter().filter(|request| request.intent.kind == ContentKind::Iso20022) {
-            files.extend(file_request(db, request)?);
+/// Each request has its own transaction, so that a long history does not keep the chains from recording a theft.
+fn file_new_requests(db: &Connection) -> anyhow::Result<()> {
+    let position = state::mark(db, POSITION)?.unwrap_or(0);
+    let end: i64 = db.query_row("SELECT coalesce(max(row), 0) FROM requests", [], |row| row.get(0))?;
+    let query = "SELECT row FROM requests WHERE row > ? AND row <= ? AND kind = 'iso20022' ORDER BY row";
+    for row in rows(db, query, [position, end], |row| row.get(0))? {
+        let request = logs::request(db, RequestRow(row))?;
+        let facts = tally_chains::iso20022::payment(&request.intent.content);
+        let transaction = db.unchecked_transaction()?;
+        match facts {
+            Ok(facts) => file_request(db, &request, &facts)?,
+            Err(e) => {
+                let detail = format!("the signed payment file cannot be read, so check it by hand: {e}");
+                let unknown = Settlement { status: Status::Unknown, transaction: String::new(), block: None, detail };
+                state::settle(db, request.row, Some(&unknown))?;
+            }
         }
-        db.execute("INSERT OR REPLACE INTO bank_position VALUES (1, ?)", [position.0])?;
+        state::set_mark(db, POSITION, row)?;
+        transaction.commit()?;
     }
+    if end > position { state::set_mark(db, POSITION, end) } else { Ok(()) }
 }
 
-fn file_request(db: &Connection, request: &SignedRequest) -> anyhow::Result<Option<i64>> {
-    let content = &request.intent.content;
-    let facts = match tally_chains::iso20022::payment(content) {
-        Ok(facts) => facts,
-        Err(e) => {
-            let detail = format!("the signed payment file cannot be read, so check it by hand: {e}");
-            let unknown = Settlement { status: Status::Unknown, transaction: String::new(), block: None, detail };
-            state::settle(db, request.row, Some(&unknown))?;
-            return Ok(None);
-        }
-    };
+fn file_request(db: &Connection, request: &SignedRequest, facts: &PaymentFacts) -> anyhow::Result<()> {
     let file: i64 = db.query_row(
         "INSERT INTO bank_files (digest, message_id, signed_day) VALUES (?, ?, ?)
          ON CONFLICT DO UPDATE SET signed_day = min(signed_day, excluded.signed_day) RETURNING row",
-        params![Digest::of(content).to_string(), facts.message_id, Day::of(request.signed_at).0],
+        params![Digest::of(&request.intent.content).to_string(), facts.message_id, Day::of(request.signed_at).0],
         |row| row.get(0),
     )?;
     if !db.prepare("SELECT 1 FROM bank_orders WHERE file = ?")?.exists([file])? {
         let mut insert = db.prepare("INSERT INTO bank_orders (file, key, content, tally) VALUES (?, ?, ?, ?)")?;
         let tally = serde_json::to_string(&Tally::default())?;
-        for (Key(key), order) in camt::orders(&facts) {
+        for (Key(key), order) in camt::orders(facts) {
             insert.execute(params![file, key, serde_json::to_string(&order)?, tally])?;
         }
     }
@@ -79,11 +78,16 @@ fn file_request(db: &Connection, request: &SignedRequest) -> anyhow::Result<Opti
          WHERE file = ? AND EXISTS (SELECT 1 FROM bank_bookings WHERE bank_bookings.key = bank_orders.key)",
         [file],
     )?;
-    Ok(Some(file))
+    mark_file(db, file)
 }
 
-/// Matches one key again, and adds the files whose tallies have changed.
-fn match_key(db: &Connection, key: &str, files: &mut BTreeSet<i64>) -> anyhow::Result<()> {
+fn mark_file(db: &Connection, file: i64) -> anyhow::Result<()> {
+    db.prepare_cached("INSERT OR IGNORE INTO bank_changed_files VALUES (?)")?.execute([file])?;
+    Ok(())
+}
+
+/// Matches one key again, and marks the files whose tallies have changed.
+fn match_key(db: &Connection, key: &str) -> anyhow::Result<()> {
     let bookings = rows(db, "SELECT booking FROM bank_bookings WHERE key = ?", [key], |row| json(row, 0))?;
     // The order of rows depends on the order in which logs were read. That of digests does not.
     let query = "SELECT o.row, o.tally, o.file, f.signed_day, o.content
@@ -96,11 +100,12 @@ fn match_key(db: &Connection, key: &str, files: &mut BTreeSet<i64>) -> anyhow::R
     let matched = camt::match_bookings(&orders, &bookings);
     for (((row, before), (file, ..)), tally) in before.iter().zip(&orders).zip(&matched.tallies) {
         if before != tally {
-            db.execute("UPDATE bank_orders SET tally = ? WHERE row = ?", params![serde_json::to_string(tally)?, row])?;
-            files.insert(*file);
+            let mut update = db.prepare_cached("UPDATE bank_orders SET tally = ? WHERE row = ?")?;
+            update.execute(params![serde_json::to_string(tally)?, row])?;
+            mark_file(db, *file)?;
         }
     }
-    db.execute("DELETE FROM bank_alerts WHERE source = ?", [key])?;
+    db.prepare_cached("DELETE FROM bank_alerts WHERE source = ?")?.execute([key])?;
     for (entry, direction, detail) in matched.alerts {
         let subject = format!("{}:{}", if direction == Direction::Debit { "debit" } else { "return" }, entry.id);
         let reference = transaction_id(entry.day, &entry.reference);
