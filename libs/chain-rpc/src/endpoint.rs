@@ -86,11 +86,6 @@ impl Endpoint {
         self.single((method, params), Patience::Retry)
     }
 
-    /// The same as [`Self::call`].
-    pub fn call_found<T: DeserializeOwned>(&self, method: &str, params: Value) -> Result<T, RpcError> {
-        self.call(method, params)
-    }
-
     /// Calls a method without retries, and waits 5 seconds at most.
     pub fn call_once<T: DeserializeOwned>(&self, method: &str, params: Value) -> Result<T, RpcError> {
         self.single((method, params), Patience::Once)
@@ -108,11 +103,6 @@ impl Endpoint {
         let answers = self.run(calls, Patience::Retry).map_err(|failure| self.error(first_method, failure))?;
         let answers = answers.into_iter().zip(calls);
         Ok(answers.map(|(answer, (method, _))| answer.map_err(|failure| self.error(method, failure))).collect())
-    }
-
-    /// Like [`Self::batch`], but fails if any call fails.
-    pub fn batch_found<T: DeserializeOwned>(&self, calls: &[(&str, Value)]) -> Result<Vec<T>, RpcError> {
-        self.batch(calls)?.into_iter().collect()
     }
 
     fn single<T: DeserializeOwned>(&self, call: Call<'_>, patience: Patience) -> Result<T, RpcError> {
