@@ -227,7 +227,8 @@ impl Client {
     ) -> Result<Vec<(String, ClientError)>, ClientError> {
         let calls = (0..).map_while(|index| self.only(index)).map(|one| tell(one.once()));
         let results = self.endpoints().zip(futures_util::future::join_all(calls).await);
-        let failures: Vec<_> = results.filter_map(|(endpoint, result)| Some((endpoint.into(), result.err()?))).collect();
+        let failures: Vec<_> =
+            results.filter_map(|(endpoint, result)| Some((endpoint.into(), result.err()?))).collect();
         if failures.len() < self.endpoints().count() {
             Ok(failures)
         } else {
