@@ -22,6 +22,8 @@ mod outbox;
 mod payment;
 mod sender;
 mod slot;
+#[cfg(test)]
+mod tests;
 mod text;
 
 pub use command::SendCommand;

@@ -27,6 +27,10 @@ pub fn calls() -> Vec<Vec<u8>> {
         ("keys/k/sign/evm-transaction", transaction),
         ("keys/k/sign/solana-transaction", r#"{"transaction":"AQID","signers":["m/0/7"],"network":"solana"}"#),
         ("keys/k/sign/psbt", r#"{"psbt":"cHNidP8=","receiving_paths":["m","m/0/7"]}"#),
+        (
+            "payments",
+            r#"{"id":"p-1","asset":"USDC","amount":"12.5","to":"0x70997970C51812dc3A010C7d01b50e0d17dc79C8"}"#,
+        ),
         ("transit/sign/k/sha2-256", r#"{"input":"aGVsbG8=","key_version":"0"}"#),
         ("transit/encrypt/k", r#"{"plaintext":"aGVsbG8=","context":"YQ=="}"#),
     ]
