@@ -16,7 +16,7 @@ const MAX_SECRET_FILE_BYTES: u64 = 16 * 1024;
 
 /// One entry of `rpc = [...]`. docs/reference/rpc-endpoints.md describes each setting.
 #[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table such as { name = \"own\", url = \"http://127.0.0.1:8545\" }")]
+#[serde(deny_unknown_fields, expecting = "a table with `name` and `url` or `url_file`")]
 pub struct EndpointConfig {
     /// What messages and reports call the endpoint.
     pub name: String,
