@@ -153,6 +153,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 47] = [
             "domain",
             "policy",
             "chains",
+            "chain-rpc",
             "mpc",
             "audit",
             "tokenization",
