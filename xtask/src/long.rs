@@ -51,6 +51,8 @@ pub enum Long {
     ConstantTime,
     /// Standard tools that are slow to install or to run, through the agent and the PKCS#11 module.
     Tools,
+    /// Reconciliation against Bitcoin Core, which is built first, and the slow tests of sending and reconciling.
+    Settlement,
     /// Mutation testing of the ECDSA engine.
     Mutants,
     /// Interleaved benchmarks of the last release and the current code.
@@ -63,7 +65,7 @@ const FUZZ_TIME_PER_TARGET: Duration = Duration::from_secs(15);
 /// The runs that continuous integration rotates through. [`Long::Speed`] is left out: it cannot fail a commit, and its
 /// two optimised builds would not fit into 90 minutes on 2 cores. [`Long::Mutants`] is left out too: with its
 /// installation it needs about 20 minutes of processor time.
-const ROTATION: [Long; 10] = [
+const ROTATION: [Long; 11] = [
     Long::Clients,
     Long::Storm,
     Long::Import,
@@ -74,6 +76,7 @@ const ROTATION: [Long; 10] = [
     Long::Retention,
     Long::ConstantTime,
     Long::Tools,
+    Long::Settlement,
 ];
 
 /// Runs the next long run of the rotation. The number of commits selects it, so a commit gets the same verdict each
@@ -109,6 +112,7 @@ pub fn run(root: &Path, selected: Option<Long>) -> anyhow::Result<()> {
             Long::Retention => retention(root),
             Long::ConstantTime => constant_time(root),
             Long::Tools => tools(root),
+            Long::Settlement => settlement(root),
             Long::Mutants => mutants(root),
             Long::Speed => speed::run(root),
             Long::Fuzz => fuzz::run(root, None, FUZZ_TIME_PER_TARGET),
@@ -137,6 +141,13 @@ fn clients(root: &Path) -> anyhow::Result<()> {
 fn tools(root: &Path) -> anyhow::Result<()> {
     run_step(root, "tools", end_to_end(root, "packages::standard_tools").env("TALLY_LONG_RUN", "1"))?;
     run_step(root, "sdks", end_to_end(root, "packages::every_sdk").env("TALLY_LONG_RUN", "1"))
+}
+
+/// Builds Bitcoin Core in a step of its own, so that the tests find it in the cache and its time is reported.
+fn settlement(root: &Path) -> anyhow::Result<()> {
+    let mut bitcoind = Command::new(root.join("xtask/scripts/bitcoind"));
+    run_step(root, "bitcoind", bitcoind.env(cache::VARIABLE, cache::directory(root)))?;
+    run_step(root, "settlement", end_to_end(root, "settlement::").env("TALLY_LONG_RUN", "1"))
 }
 
 fn storm(root: &Path) -> anyhow::Result<()> {

@@ -93,6 +93,8 @@ enum Long {
     ConstantTime,
     /// Run cosign, sops, jarsigner, Java and schemathesis against the packaged agent and PKCS#11 module
     Tools,
+    /// Reconcile against Bitcoin Core, which is built first, and run the slow tests of sending and reconciling
+    Settlement,
     /// Check that the tests of the ECDSA engine notice changes to its code, with cargo-mutants
     Mutants,
     /// Compare the speed of the last release and the current code in interleaved runs
@@ -150,6 +152,7 @@ fn run(command: &Command) -> anyhow::Result<()> {
             Some(Long::Retention) => long::run(&root, Some(long::Long::Retention)),
             Some(Long::ConstantTime) => long::run(&root, Some(long::Long::ConstantTime)),
             Some(Long::Tools) => long::run(&root, Some(long::Long::Tools)),
+            Some(Long::Settlement) => long::run(&root, Some(long::Long::Settlement)),
             Some(Long::Year) => long::run(&root, Some(long::Long::Year)),
             Some(Long::Mutants) => long::run(&root, Some(long::Long::Mutants)),
             Some(Long::Speed) => long::run(&root, Some(long::Long::Speed)),
