@@ -221,7 +221,7 @@ fn a_former_machines_log_counts_if_it_was_read_to_its_end_for_that_key() {
     let mut cluster = Cluster::new();
     cluster.create_key("cold");
     cluster.read(ALL);
-    cluster.replace(2);
+    drop(cluster.replace(2));
     assert_eq!(cluster.incomplete("hot", &[0, 2], EVER), None);
     cluster.watched.push(name("cold"));
     assert_says(cluster.incomplete("cold", &[0, 2], EVER), "node-3: a former machine left");

@@ -144,6 +144,7 @@ pub(super) fn pack(nodes: &[&Node], previous: Option<&Bundle>, extra: &str) -> S
         ("bundle.toml", format!("version = {version}\nedition = 2\n")),
         ("roster.toml", roster + extra),
         ("policy.cedar", String::new()),
+        ("assets.toml", String::new()),
     ];
     let files: Files = files.into_iter().map(|(name, text)| (name.to_owned(), text.into_bytes())).collect();
     let validity = Validity { not_before: UnixMillis(1), not_after: UnixMillis(HOUR_MS) };
