@@ -178,7 +178,7 @@ impl Scan<'_> {
             self.report(FindingKind::UnverifiedActivity, address, &format!("nonce {first}"), None, detail)?;
         }
         self.store.run(
-            "UPDATE evm_addresses SET sample = NULL, is_late = 0, first_nonce = ?3, used_below = ?4
+            "UPDATE evm_addresses SET sample = NULL, first_nonce = ?3, used_below = ?4
              WHERE chain = ?1 AND address = ?2",
             params![address.as_slice(), Int(first_nonce), Int(count.max(from))],
         )?;

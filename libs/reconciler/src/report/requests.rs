@@ -111,7 +111,8 @@ fn standing(
         (Some(Status::Unknown), _) => return (Standing::Unknown, None),
         (Some(Status::NotCovered), _) => return (Standing::NotCovered, None),
         _ if kind == BANK_KIND => !report.bank_doubts.is_empty(),
-        (_, Some(watching)) if status.is_some() || TRANSACTION_KINDS.contains(&kind) => {
+        // The chain has marked all typed data that it cannot settle as not covered.
+        (_, Some(watching)) if status.is_some() || TRANSACTION_KINDS.contains(&kind) || kind == "typed_data" => {
             watching.progress != Progress::Current || !watching.doubts(report.interval).is_empty()
         }
         // A transaction that was signed as a raw digest names no chain.
