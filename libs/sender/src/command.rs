@@ -168,7 +168,8 @@ impl Pay {
                 || (progress.state.is_final()
                     && sender.with_outbox(move |outbox| outbox.is_finished(Some(row))).await?))
         };
-        let advice = || format!("payment {id} stays in the outbox; repeat the command with the same ID");
+        let advice =
+            || format!("payment {id} stays in the outbox and continues under the same ID, but the sender has stopped");
         drive_until(&sender, out, is_over).await.with_context(advice)?;
         Ok(outcome(&sender.status(id).await?))
     }

@@ -83,7 +83,7 @@ impl Terms {
     /// Fails unless these terms repeat the earlier ones.
     pub(crate) fn check_repeats(&self, earlier: &Self) -> Result<(), Rejection> {
         let parts = [
-            ("asset", self.asset.eq_ignore_ascii_case(&earlier.asset)),
+            ("asset", self.asset == earlier.asset),
             ("amount", self.amount == earlier.amount),
             ("payee", self.to == earlier.to),
             ("note", self.note == earlier.note),
