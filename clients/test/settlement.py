@@ -231,6 +231,10 @@ class Key:
         """The key's current freezes on all reachable nodes. Each is listed once."""
         return [freeze for freeze in freezes() if freeze["key"] == self.name]
 
+    def is_frozen_everywhere(self) -> bool:
+        nodes = cluster.shared().tally("node status", codes=range(7))["nodes"]
+        return all(any(freeze["key"] == self.name for freeze in node["freezes"]) for node in nodes)
+
     def unfreeze(self) -> None:
         cluster.shared().tally(f"unfreeze --key {self.name}")
         cluster.wait_for("the end of the freeze", lambda: not self.freezes())
@@ -289,6 +293,11 @@ class Reconciler:
             for key in self.config["key"]:
                 key |= {"paths": list(paths), "starting_block": {CHAIN: chain.head()}}
         self.config |= settings
+
+    def use(self, text: str) -> None:
+        """Replaces the configuration."""
+        self.config = tomlkit.parse(text)
+        self.file.write_text(text)
 
     def arguments(self, options: str = "") -> str:
         """Writes the configuration, and returns the arguments of `tally`."""
