@@ -85,7 +85,7 @@ fn strip_values(text: &str, quote: char) -> String {
 /// - `word`: short strings, such as names and durations, and public keys.
 /// - `leaf`: an audit log entry.
 /// - `frame`, `frame-body`: messages between a node and its PKCS#11 module process.
-pub const TARGETS: [Target; 59] = [
+pub const TARGETS: [Target; 63] = [
     Target {
         name: "ceremony-source",
         run: crate::ceremonies::source,
@@ -197,6 +197,12 @@ pub const TARGETS: [Target; 59] = [
         dictionary: typed_data::DICTIONARY,
     },
     Target { name: "payment", run: payment::file, examples: payment::files, dictionary: payment::DICTIONARY },
+    Target {
+        name: "bank-statement",
+        run: crate::bank_statements::file,
+        examples: crate::bank_statements::files,
+        dictionary: crate::bank_statements::DICTIONARY,
+    },
     Target { name: "agent", run: agent::call, examples: agent::calls, dictionary: agent::DICTIONARY },
     Target { name: "jwt", run: jwts::token, examples: jwts::tokens, dictionary: jwts::DICTIONARY },
     Target { name: "psbt", run: crate::psbts::psbt, examples: crate::psbts::psbts, dictionary: &[] },
@@ -211,6 +217,24 @@ pub const TARGETS: [Target; 59] = [
     Target { name: "frame", run: frames::stream, examples: frames::streams, dictionary: &[] },
     Target { name: "frame-body", run: frames::body, examples: frames::bodies, dictionary: &[] },
     Target { name: "json-rpc", run: rpc::call, examples: rpc::calls, dictionary: rpc::DICTIONARY },
+    Target {
+        name: "rpc-response",
+        run: crate::chain_rpc::response,
+        examples: crate::chain_rpc::responses,
+        dictionary: crate::chain_rpc::DICTIONARY,
+    },
+    Target {
+        name: "mined-bitcoin",
+        run: crate::mined_bitcoin::transaction,
+        examples: crate::mined_bitcoin::transactions,
+        dictionary: &[],
+    },
+    Target {
+        name: "mined-evm",
+        run: crate::mined_evm::answer,
+        examples: crate::mined_evm::answers,
+        dictionary: crate::mined_evm::DICTIONARY,
+    },
     Target { name: "card", run: cards::card, examples: cards::cards, dictionary: cards::DICTIONARY },
     Target { name: "card-content", run: cards::content, examples: cards::contents, dictionary: cards::DICTIONARY },
     Target { name: "route", run: routes::route, examples: routes::routes, dictionary: routes::DICTIONARY },

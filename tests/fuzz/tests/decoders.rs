@@ -43,6 +43,7 @@ const MESSAGES: Group = &[
     ("frame", 20_000),
     ("frame-body", 400_000),
     ("json-rpc", 5_000),
+    ("rpc-response", 5_000),
     ("agent", 3_000),
 ];
 
@@ -81,8 +82,11 @@ const PAYLOADS: Group = &[
     ("tx-request", 6_000),
     ("typed-data", 5_000),
     ("payment", 3_000),
+    ("bank-statement", 1_500),
     ("jwt", 5_000),
     ("psbt", 10_000),
+    ("mined-bitcoin", 1_500),
+    ("mined-evm", 1_500),
     ("solana", 20_000),
     ("tron", 10_000),
     ("tron-file", 2_000),

@@ -9,6 +9,7 @@ use alloy_consensus::{SignableTransaction, TxEip1559, TxEip2930, TxEip4844, TxEi
 use alloy_eips::eip2930::{AccessList, AccessListItem};
 use alloy_eips::eip7702::{Authorization, SignedAuthorization};
 use alloy_primitives::{Address, B256, Bytes, Signature, TxKind, U256};
+use alloy_sol_types::SolCall as _;
 use k256::ecdsa::{RecoveryId, VerifyingKey};
 use serde_json::Value;
 
@@ -16,6 +17,10 @@ use serde_json::Value;
 const V_EVEN: u128 = 27;
 const V_ODD: u128 = 28;
 const V_WITH_CHAIN: u128 = 35;
+
+alloy_sol_types::sol! {
+    function transfer(address to, uint256 amount);
+}
 
 /// A signature that has been verified over a recomputed digest.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -165,14 +170,19 @@ fn recover<T: SignableTransaction<Signature> + RlpEcdsaEncodableTx>(
     let signature = Signature::new(number(tx, "r")?, number(tx, "s")?, is_odd).normalized_s();
     let (digest, nonce) = (fields.signature_hash(), fields.nonce());
     let target = fields.to().map_or_else(|| "a new contract".into(), |to| to.to_string());
-    let (value, data) = (fields.value(), fields.input().len());
+    let effect = match transferCall::abi_decode(fields.input()) {
+        Ok(transferCall { to, amount }) if fields.value().is_zero() => {
+            format!("{amount} units of the token {target} to {to}")
+        }
+        _ => format!("{} wei and {} bytes to {target}", fields.value(), fields.input().len()),
+    };
     Ok(Signed {
         signer: signer(digest, &signature).ok_or(Unverifiable::Signature)?,
         digest,
         nonce,
         chain_id: fields.chain_id().map(U256::from),
         transaction: fields.tx_hash(&signature),
-        description: format!("a transaction with nonce {nonce} that sends {value} wei and {data} bytes to {target}"),
+        description: format!("a transaction with nonce {nonce} that sends {effect}"),
     })
 }
 

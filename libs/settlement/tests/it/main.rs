@@ -1,0 +1,7 @@
+//! The tests of this crate, as one program.
+#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests fail loudly")]
+
+mod bitcoin;
+mod camt;
+mod evm;
+mod evm_tokens;
