@@ -232,7 +232,13 @@ fn syntax_error(text: &str, error: &toml::de::Error) -> anyhow::Error {
     let words = error.message().split(' ').map(|word| if word.contains("://") { "(a URL)" } else { word });
     let message = words.collect::<Vec<_>>().join(" ");
     match error.span().filter(|span| span.end > 0).and_then(|span| text.get(..span.start)) {
-        Some(before) => anyhow::anyhow!("line {}: {message}", before.matches('\n').count() + 1),
+        Some(before) => {
+            let index = before.matches('\n').count();
+            let odd =
+                text.lines().nth(index).and_then(|line| line.chars().find(|c| c.is_whitespace() && !c.is_ascii()));
+            let hint = odd.map(|c| format!("; replace the character U+{:04X} with an ordinary space", u32::from(c)));
+            anyhow::anyhow!("line {}: {message}{}", index + 1, hint.unwrap_or_default())
+        }
         None => anyhow::anyhow!(message),
     }
 }

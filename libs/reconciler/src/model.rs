@@ -35,7 +35,8 @@ pub(crate) struct Settlement {
     /// The transaction's hash, or the bank's reference. For a replaced request, that of its replacement.
     pub(crate) transaction: String,
     pub(crate) block: Option<u64>,
-    /// The cause of a failure or of a doubt, in words. Otherwise empty.
+    /// The cause of a failure or of a doubt, in words. On a chain, a pending request has one only if `transaction` is
+    /// about to replace it.
     pub(crate) detail: String,
 }
 

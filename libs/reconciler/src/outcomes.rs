@@ -137,6 +137,8 @@ fn read_report(row: &Row<'_>) -> anyhow::Result<Option<Report>> {
     let (progress, at) = match settlement.status {
         // A payment file that was paid becomes pending again when a part of it is returned.
         Status::Pending if row.get::<_, String>("kind")? == "iso20022" => (Progress::Sent, settled_at),
+        // The block has another transaction with its nonce, so this one may never have been sent.
+        Status::Pending if !settlement.detail.is_empty() => return Ok(None),
         Status::Pending => (Progress::Sent, signed_at),
         Status::Paid => (Progress::Final, settled_at),
         Status::Failed => (Progress::Failed, settled_at),

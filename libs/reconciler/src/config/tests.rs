@@ -23,6 +23,7 @@ fn the_example_of_the_manual_is_valid() {
 fn each_mistake_is_named() {
     for (good, bad, message) in [
         ("state =", "stat =", "line 1: unknown field `stat`"),
+        ("state =", "state =\u{a0}", "U+00A0"),
         ("count = 20", "count = 0", "must be at least 1"),
         ("\"5m\"", "\"5 minutes\"", "expected a duration"),
         ("\"alert\"", "\"stop\"", "expected `alert` or `freeze`"),

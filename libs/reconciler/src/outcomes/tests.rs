@@ -24,6 +24,7 @@ fn each_change_is_reported_once_and_a_node_that_was_down_gets_only_the_last() {
     let sent = change(Some(settlement(Status::Pending, 7))).unwrap();
     assert_eq!(change(Some(settlement(Status::Pending, 8))), None);
     assert_eq!(change(None), None);
+    assert_eq!(change(Some(Settlement { detail: "replaced".into(), ..settlement(Status::Pending, 8) })), None);
     let paid = change(Some(settlement(Status::Paid, 9))).unwrap();
     let returned = change(Some(settlement(Status::Failed, 9))).unwrap();
     assert_eq!([sent.progress, paid.progress, returned.progress], [Progress::Sent, Progress::Final, Progress::Failed]);
