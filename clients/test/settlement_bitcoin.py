@@ -34,6 +34,11 @@ class Key(settlement.Key):
         file.write_text(psbt)
         return cluster.shared().tally(f"sign {self.name} --psbt {file}")
 
+    def unfreeze(self) -> None:
+        # A node that learns of the freeze later would not have lifted it.
+        cluster.wait_for("the freeze on every node", self.is_frozen_everywhere)
+        super().unfreeze()
+
     def stolen(self, coin: Coin) -> str:
         """The coin's descriptor with the private key, as the backups of two nodes give it."""
         (steps,) = re.findall(rf"{self.xpub}([/\d]*)", coin.descriptor)
@@ -65,6 +70,10 @@ def watch(node: Bitcoind, *keys: Key, paths: Sequence[str] = RANGES, rpc: Sequen
 
 def doubts(report: Any) -> str:
     return "\n".join(doubt["detail"] for doubt in report["doubts"])
+
+
+def freeze_states(report: Any) -> list[str]:
+    return [freeze["state"] for finding in report["findings"] for freeze in finding["freezes"]]
 
 
 class Case(unittest.TestCase):
@@ -199,7 +208,8 @@ class Thefts(Case):
         with reconciler.follow():
             reconciler.wait_for_report("the first pass", lambda report: report["verdict"] == "reconciled")
             (txid,) = self.node.mine(self.theft(coin))
-            reconciler.program.wait_for("the freeze", self.key.freezes)
+            reconciler.wait_for_report("the freeze", lambda report: freeze_states(report) == ["frozen"])
+        self.assertTrue(self.key.freezes())
         self.key.unfreeze()
         self.node.invalidate(self.node.height())
         self.node.mine(blocks=2)
