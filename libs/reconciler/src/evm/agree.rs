@@ -16,6 +16,9 @@ const APPLIED_BLOCKS_MAX: u64 = 4_096;
 /// blocks is therefore undone exactly if it is short, and with up to this many blocks too many otherwise.
 const KEPT_BLOCKS: u64 = 1_024;
 
+/// The longest that a block may wait to be called final. Ethereum needs 15 minutes, and the large rollups under an hour.
+const FINALITY_WAIT_MAX_HOURS: u64 = 2;
+
 #[derive(Default)]
 pub(super) struct Agreement {
     /// The last block up to which all endpoints have shown the same.
@@ -59,11 +62,33 @@ impl Scan<'_> {
         let finalized = if lane == Lane::Past { position.last } else { final_at_all };
         let (common, is_resolved) = self.compare(lane, position.agreed, scanned, finalized)?;
         let goal = common.min(finalized);
+        self.check_finality(lane, goal.max(position.agreed) + 1, common)?;
         let next = goal.min(position.agreed + APPLIED_BLOCKS_MAX);
         if next > position.agreed {
             self.store.atomically(|| self.apply(lane, position, next))?;
         }
         Ok(Agreement { common: Some(common), blocks_left: goal - next + u64::from(is_resolved) })
+    }
+
+    /// Nothing is judged or settled from block `waiting` on. The times are those that all endpoints have shown, because
+    /// one endpoint can state any time for its own final block.
+    fn check_finality(&self, lane: Lane, waiting: u64, common: u64) -> anyhow::Result<()> {
+        let slowest = self.sources.iter().filter(|one| one.is_final_by_tag).min_by_key(|one| one.final_block);
+        let Some(source) = slowest.filter(|_| waiting < common) else { return Ok(()) };
+        let name = source.name();
+        let time = |number| anyhow::Ok(self.store.block(lane, name, number)?.map(|block| block.time));
+        if time(waiting)?
+            .zip(time(common)?)
+            .is_some_and(|(old, new)| old.plus(FINALITY_WAIT_MAX_HOURS * 3_600_000) < new)
+        {
+            let detail = format!(
+                "endpoint `{name}` has not finalized block {waiting} for over {FINALITY_WAIT_MAX_HOURS} hours, so \
+                 later token logs and payments are not judged; check its node, or set `confirmations` if the chain \
+                 finalizes that slowly"
+            );
+            self.doubts.add(self.store.chain, "finality", detail);
+        }
+        Ok(())
     }
 
     /// Returns the last block that is the same at all endpoints, and whether the next one has just become the same.

@@ -37,6 +37,8 @@ pub(super) struct Source {
     head: Cell<Option<Header>>,
     /// The highest block that it calls final, or zero.
     pub(super) final_block: u64,
+    /// Whether that block is the one with the tag `finalized`, and not a configured distance from the head.
+    pub(super) is_final_by_tag: bool,
     /// The number of blocks to ask for in the next batch.
     pub(super) batch_blocks: Cell<u64>,
     /// The question for its head, until it is answered.
@@ -54,7 +56,7 @@ struct Heads {
 impl Source {
     pub(super) fn new(endpoint: Endpoint) -> Self {
         let (endpoint, head, batch_blocks) = (Arc::new(endpoint), Cell::new(None), Cell::new(1));
-        Self { endpoint, head, final_block: 0, batch_blocks, asked: None, failure: None }
+        Self { endpoint, head, final_block: 0, is_final_by_tag: false, batch_blocks, asked: None, failure: None }
     }
 
     pub(super) fn name(&self) -> &str {
@@ -108,7 +110,7 @@ impl Source {
     /// head, because it can still show a theft.
     fn receive(&mut self, patience: Duration, confirmations: Option<u64>) -> anyhow::Result<Option<Header>> {
         self.head.set(None);
-        self.final_block = 0;
+        (self.final_block, self.is_final_by_tag) = (0, confirmations.is_none());
         let Some(answer) = self.asked.as_ref().and_then(|asked| asked.recv_timeout(patience).ok()) else {
             let silent = format!("endpoint `{}` does not answer in time; check its node", self.name());
             bail!("{}", self.failure.get_or_insert(silent));

@@ -9,6 +9,7 @@ use super::lanes::Lane;
 use super::store::{Int, Store, address, number, optional_number};
 use crate::model::FindingKind;
 use alloy_primitives::Address;
+use anyhow::ensure;
 use rusqlite::params;
 use serde_json::json;
 use tally_chain_rpc::evm::Quantity;
@@ -131,8 +132,8 @@ impl Scan<'_> {
         })
     }
 
-    /// The count at the starting block. If no endpoint has that state, it is taken from what the scan has seen. The
-    /// lowest answer counts, so that no endpoint can declare a later transaction old.
+    /// The count at the starting block. If no endpoint has that state, it is taken from what the scan has seen.
+    /// Answers that differ are an error: a high one would make a theft look old, and a low one an old transaction new.
     fn first_nonce(&self, sample: &Sample) -> anyhow::Result<u64> {
         if let Some(known) = sample.first_nonce.or((sample.count == 0).then_some(0)) {
             return Ok(known);
@@ -153,7 +154,36 @@ impl Scan<'_> {
                      ORDER BY nonce LIMIT 1";
         let seen =
             self.store.value(query, params![sample.address.as_slice(), Int(sample.start)])?.map(|Int(nonce)| nonce);
-        Ok(stated.into_iter().chain(seen).fold(sample.count, u64::min))
+        let highest = seen.unwrap_or(u64::MAX).min(sample.count);
+        let lowest = stated.iter().copied().fold(highest, u64::min);
+        ensure!(
+            stated.iter().all(|count| highest.min(*count) == lowest),
+            "the endpoints disagree about the transaction count of {} at the starting block {}; compare them with a \
+             block explorer, and replace the one that is wrong",
+            sample.address,
+            sample.start
+        );
+        if lowest > 0 {
+            self.check_code(sample.address)?;
+        }
+        Ok(lowest)
+    }
+
+    /// An address that was used before the starting block may have been delegated then, which no scanned block shows.
+    fn check_code(&self, address: Address) -> anyhow::Result<()> {
+        for source in self.sources {
+            let code: String = source.endpoint.call("eth_getCode", json!([format!("{address:#x}"), "latest"]))?;
+            if code != "0x" {
+                let detail = format!(
+                    "endpoint `{}` shows that {address} is delegated to a contract (EIP-7702), which can move its \
+                     funds unnoticed; look the address up in a block explorer, and move the funds or revoke the \
+                     delegation",
+                    source.name()
+                );
+                return self.report(FindingKind::UnverifiedActivity, address, "delegation", None, detail);
+            }
+        }
+        Ok(())
     }
 
     /// Returns false, and changes nothing, if a late address has used nonces that were not seen.

@@ -9,6 +9,7 @@ use rusqlite::params;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::ops::RangeInclusive;
+use tally_chain_rpc::Kind;
 use tally_chain_rpc::evm::{self, Quantity};
 use tally_settlement::evm::{Block, Execution, Log, Receipt, Shown, TOKEN_TOPICS, TokenActivity, TokenEvent, text};
 
@@ -83,13 +84,7 @@ impl Scan<'_> {
 
     /// Adds the receipts and the token logs of consecutive blocks.
     pub(super) fn records(&self, source: &Source, blocks: &[Examined]) -> anyhow::Result<Vec<Records>> {
-        let changed = || {
-            let name = source.name();
-            format!(
-                "endpoint `{name}` returned a receipt or a log that is not of its own block; this is \
-                 temporary if the chain was being reorganised"
-            )
-        };
+        let changed = || changed(source);
         let calls = blocks.iter().flat_map(|block| &block.shown).filter_map(|shown| match shown {
             Shown::Transaction(signed) => Some(("eth_getTransactionReceipt", json!([signed.transaction.to_string()]))),
             _ => None,
@@ -136,7 +131,15 @@ impl Scan<'_> {
         let tokens: Vec<_> = self.watch.tokens.keys().map(|token| format!("{token:#x}")).collect();
         let filter = json!({ "address": tokens, "topics": [TOKEN_TOPICS.map(|topic| topic.to_string())] });
         let numbers = first.block.header.number..=last.block.header.number;
-        let mut logs = evm::logs::<Log>(&source.endpoint, &filter, numbers)?;
+        let mut logs = match evm::logs::<Log>(&source.endpoint, &filter, numbers) {
+            // Anybody can fill one block with more logs of a token than an endpoint returns at once.
+            Err(error) if error.kind == Kind::TooLarge && blocks.len() == 1 => logs_of_receipts(source, &first.block)?,
+            Err(error) if error.kind == Kind::TooLarge => {
+                let each = blocks.chunks(1).map(|block| self.token_logs(source, block));
+                each.collect::<anyhow::Result<Vec<_>>>()?.concat()
+            }
+            logs => logs?,
+        };
         logs.sort_by_key(|log| log.index);
         Ok(logs)
     }
@@ -158,4 +161,31 @@ impl Scan<'_> {
             }
         }
     }
+}
+
+/// All logs of a block, from the receipts of its transactions.
+fn logs_of_receipts(source: &Source, block: &Block) -> anyhow::Result<Vec<Log>> {
+    #[derive(Deserialize)]
+    struct Logs {
+        #[serde(rename = "blockHash", with = "text")]
+        block_hash: B256,
+        logs: Vec<Log>,
+    }
+    let call = |hash: B256| ("eth_getTransactionReceipt", json!([hash.to_string()]));
+    let calls: Vec<_> = block.transaction_hashes()?.into_iter().map(call).collect();
+    let mut all = Vec::new();
+    for receipt in source.endpoint.batch::<Logs>(&calls)? {
+        let Logs { block_hash, logs } = receipt?;
+        ensure!(block_hash == block.header.hash, changed(source));
+        all.extend(logs);
+    }
+    Ok(all)
+}
+
+fn changed(source: &Source) -> String {
+    format!(
+        "endpoint `{}` returned a receipt or a log that is not of its own block; this is temporary if the chain was \
+         being reorganised",
+        source.name()
+    )
 }

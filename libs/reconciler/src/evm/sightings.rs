@@ -13,6 +13,7 @@ use crate::state;
 use anyhow::Context as _;
 use rusqlite::params;
 use serde_json::json;
+use tally_domain::facts::Amount;
 use tally_domain::{Digest, UnixMillis};
 use tally_settlement::evm::{Receipt, Shown, Signed};
 
@@ -36,7 +37,7 @@ impl Scan<'_> {
                     continue;
                 }
                 let (number, is_transaction) = (block.header.number, matches!(one, Shown::Transaction(_)));
-                let reason = match self.objection(source, key, signed, number)? {
+                let reason = match self.objection(source, key, signed, number, is_transaction)? {
                     None => {
                         self.record_sighting(source, key, signed, number)?;
                         is_any_new = true;
@@ -67,20 +68,38 @@ impl Scan<'_> {
         Ok(self.store.is_logged(signed.signer, signed.digest)? || self.store.value::<bool>(query, params)?.is_some())
     }
 
-    fn objection(&self, source: &Source, key: &Key, signed: &Signed, block: u64) -> anyhow::Result<Option<Objection>> {
-        let query = "SELECT min(first_nonce) FROM evm_addresses WHERE chain = ?1 AND address = ?2";
+    fn objection(
+        &self,
+        source: &Source,
+        key: &Key,
+        signed: &Signed,
+        block: u64,
+        is_transaction: bool,
+    ) -> anyhow::Result<Option<Objection>> {
+        let stored = |query| anyhow::Ok(self.store.value(query, params![signed.signer.as_slice()])?.map(|Int(n)| n));
+        let first_nonce = stored("SELECT min(first_nonce) FROM evm_addresses WHERE chain = ?1 AND address = ?2")?;
+        let agreed_count =
+            stored("SELECT max(coalesce(used_below, sample)) FROM evm_addresses WHERE chain = ?1 AND address = ?2")?;
         let working = || self.sources.iter().filter(|other| other.head().is_some());
         let is_source = |other: &Source| other.name() == source.name();
-        match self.store.value(query, params![signed.signer.as_slice()])? {
-            Some(Int(first_nonce)) if signed.nonce < first_nonce => return Ok(Some(Objection::Old)),
-            // The stored nonce rests on all endpoints, so one of them cannot overrule it now to hide a theft.
-            Some(_) => {}
-            None if is_before_start(source, key, signed) => return Ok(Some(Objection::Old)),
-            None => {
-                if let Some(other) = working().find(|other| !is_source(other) && is_before_start(other, key, signed)) {
-                    let reason = format!("endpoint `{}` says that it is older than the starting block", other.name());
-                    return Ok(Some(Objection::Contested(reason)));
-                }
+        if first_nonce.is_some_and(|first_nonce| signed.nonce < first_nonce) {
+            return Ok(Some(Objection::Old));
+        }
+        // All endpoints have said that later nonces were unused, so one of them cannot call those old to hide a theft.
+        if agreed_count.is_none_or(|count| signed.nonce < count) {
+            if first_nonce.is_none() && is_before_start(source, key, signed) {
+                return Ok(Some(Objection::Old));
+            }
+            if let Some(other) = working().find(|other| !is_source(other) && is_before_start(other, key, signed)) {
+                let reason = format!("endpoint `{}` says that it is older than the starting block", other.name());
+                return Ok(Some(Objection::Contested(reason)));
+            }
+            // A receipt says nothing about the age of an authorization, which anybody can copy into a new transaction.
+            if !is_transaction && let Some(other) = working().find(|other| !confirms_unused(other, key, signed, block))
+            {
+                let reason =
+                    format!("endpoint `{}` cannot confirm that it is newer than the starting block", other.name());
+                return Ok(Some(Objection::Contested(reason)));
             }
         }
         let mut witnesses = working().filter(|other| self.sources.len() == 1 || !is_source(other));
@@ -96,6 +115,10 @@ impl Scan<'_> {
             None => source.header(key.start).map_or(UnixMillis(0), |header| header.time),
         };
         let owner = self.store.owners(signed.signer)?.into_iter().find(|(name, _)| *name == key.name);
+        let amount = signed.transfer.and_then(|transfer| {
+            let unit = self.watch.tokens.get(&transfer.token)?;
+            Some(format!(" ({} {})", Amount(transfer.amount.to_be_bytes()).format(unit.decimals), unit.symbol))
+        });
         let sighting = Sighting {
             key: key.name.clone(),
             path: owner.map(|(_, path)| path).context("the state file lacks a watched address")?,
@@ -105,7 +128,7 @@ impl Scan<'_> {
             transaction: signed.transaction.to_string(),
             block,
             start_time,
-            detail: signed.description.clone(),
+            detail: format!("{}{}", signed.description, amount.unwrap_or_default()),
         };
         state::record_sighting(self.store.db, &sighting)
     }
@@ -142,6 +165,13 @@ fn is_before_start(source: &Source, key: &Key, signed: &Signed) -> bool {
             receipt.is_ok_and(|receipt| receipt.is_some_and(|receipt| receipt.block <= key.start))
         }
     }
+}
+
+/// Whether an endpoint says that the nonce was unused at the starting block, or, without that state, before this block.
+fn confirms_unused(source: &Source, key: &Key, signed: &Signed, block: u64) -> bool {
+    let before = source.head().map_or(0, |head| head.number).min(block - 1).max(key.start);
+    let count = |block| source.count(signed.signer, block);
+    count(key.start).or_else(|_| count(before)).is_ok_and(|count| count <= signed.nonce)
 }
 
 /// Whether an endpoint says that the nonce was used in this block, or, without that block's state, at all.

@@ -9,7 +9,7 @@ use alloy_primitives::{Address, U256};
 use rusqlite::params;
 use tally_domain::facts::Amount;
 use tally_domain::{KeyName, UnixMillis};
-use tally_settlement::evm::{Grant, GrantKind, Origin, TokenActivity, TokenLedger, Unexplained};
+use tally_settlement::evm::{Grant, GrantKind, Origin, TokenActivity, TokenEvent, TokenLedger, Unexplained};
 
 /// The number of activities in one transaction, during which other chains cannot write.
 const ACTIVITIES_AT_ONCE: u64 = 200;
@@ -124,7 +124,15 @@ impl Scan<'_> {
         let open: Vec<_> = open.into_iter().filter(|(_, (grant, _))| !grant.has_expired(time)).collect();
         let grants = open.iter().map(|(_, grant)| *grant).collect();
         let mut ledger = TokenLedger { allowances: allowances.unwrap_or_default(), grants };
-        let unexplained = ledger.apply(activity, self.origin(block, activity)?, time);
+        let (before, origin) = (ledger.clone(), self.origin(block, activity)?);
+        let unexplained = ledger.apply(activity, origin, time);
+        // Anybody can make some tokens log an approval of zero, so keeping those would let a stranger fill the disk.
+        let is_zero = |event: &TokenEvent| matches!(event, TokenEvent::Approval { amount, .. } if amount.is_zero());
+        if origin == Origin::Other && activity.events.iter().all(is_zero) && ledger == before {
+            let delete =
+                "DELETE FROM evm_activity WHERE chain = ?1 AND token = ?2 AND owner = ?3 AND block = ?4 AND tx = ?5";
+            return self.store.run(delete, params![token, owner, Int(block), tx]).map(drop);
+        }
         for ((id, (_, before)), (grant, taken)) in open.iter().zip(&ledger.grants) {
             if taken != before {
                 self.store.run(

@@ -83,6 +83,11 @@ impl TryFrom<Value> for Block {
 }
 
 impl Block {
+    /// The stated hashes of its transactions.
+    pub fn transaction_hashes(&self) -> Result<Vec<B256>, Malformed> {
+        self.transactions.iter().map(|tx| bytes(tx, "hash")).collect()
+    }
+
     /// The number of its transactions.
     pub fn transaction_count(&self) -> usize {
         self.transactions.len()

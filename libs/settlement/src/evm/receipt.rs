@@ -60,6 +60,8 @@ pub enum Execution {
     Reverted,
     /// It called a Safe, which reported that its own call had failed.
     SafeCallFailed,
+    /// It succeeded, but the contract that it called logged nothing, and no other logged a `Transfer`.
+    Silent,
     /// It succeeded, with these `Transfer` logs.
     Succeeded(Vec<Transfer>),
 }
@@ -129,9 +131,14 @@ impl TryFrom<Value> for Receipt {
             (_, TokenEvent::Transfer { to, amount }) => Some(Transfer { token: log.contract, to, amount }),
             _ => None,
         };
+        // Some tokens log a transfer in a form of their own.
+        let may_be_payment = |log: &Log| {
+            callee.is_none_or(|callee| callee == log.contract) || log.topics.first() == Some(&TRANSFER_TOPIC)
+        };
         let execution = match number::<u8>(&receipt, "status")? {
             0 => Execution::Reverted,
             1 if logs.iter().any(is_safe_failure) => Execution::SafeCallFailed,
+            1 if !logs.iter().any(may_be_payment) => Execution::Silent,
             1 => Execution::Succeeded(logs.iter().filter_map(transfer).collect()),
             _ => return Err(Malformed("status")),
         };

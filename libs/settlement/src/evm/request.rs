@@ -145,12 +145,12 @@ impl Expected {
 
     /// Compares the payments of listed tokens with what the transaction did.
     pub fn outcome(&self, execution: &Execution, is_listed: impl Fn(&Address) -> bool) -> Outcome {
-        let logged = match execution {
+        let mut unmatched = match execution {
             Execution::Reverted => return Outcome::Failed("the transaction reverted"),
             Execution::SafeCallFailed => return Outcome::Failed("the Safe reported that its call failed"),
-            Execution::Succeeded(logged) => logged,
+            Execution::Silent => Vec::new(),
+            Execution::Succeeded(logged) => logged.clone(),
         };
-        let mut unmatched = logged.clone();
         let mut is_missing = |expected: &&Transfer| {
             let position = unmatched.iter().position(|one| one == *expected);
             position.map(|position| unmatched.swap_remove(position)).is_none()
@@ -158,7 +158,7 @@ impl Expected {
         match self.transfers.iter().filter(|one| is_listed(&one.token)).find(&mut is_missing) {
             None => Outcome::Paid,
             // A failed payment may be sent again, so it must be certain that nothing has moved.
-            Some(_) if self.is_only_effect && logged.is_empty() => {
+            Some(_) if self.is_only_effect && *execution == Execution::Silent => {
                 Outcome::Failed("the transaction succeeded, but the token transferred nothing")
             }
             Some(Transfer { token, to, amount }) => Outcome::Unclear(format!(

@@ -4,6 +4,7 @@
 //! digest, so only a digest that was computed from the fields proves that the key was used.
 
 use super::json::{self, Malformed, bytes, has, number};
+use super::receipt::Transfer;
 use alloy_consensus::transaction::RlpEcdsaEncodableTx;
 use alloy_consensus::{SignableTransaction, TxEip1559, TxEip2930, TxEip4844, TxEip7702, TxLegacy};
 use alloy_eips::eip2930::{AccessList, AccessListItem};
@@ -37,6 +38,8 @@ pub struct Signed {
     pub transaction: B256,
     /// What it does, in words.
     pub description: String,
+    /// The payment, if it calls `transfer` of a token.
+    pub transfer: Option<Transfer>,
 }
 
 /// The reason why no signer can be recovered.
@@ -99,6 +102,7 @@ pub(super) fn authorization(item: &Value, transaction: B256) -> Option<Signed> {
         chain_id: Some(chain_id).filter(|id| !id.is_zero()),
         transaction,
         description: format!("an EIP-7702 authorization with nonce {nonce} that delegates the account to {address}"),
+        transfer: None,
     })
 }
 
@@ -170,11 +174,11 @@ fn recover<T: SignableTransaction<Signature> + RlpEcdsaEncodableTx>(
     let signature = Signature::new(number(tx, "r")?, number(tx, "s")?, is_odd).normalized_s();
     let (digest, nonce) = (fields.signature_hash(), fields.nonce());
     let target = fields.to().map_or_else(|| "a new contract".into(), |to| to.to_string());
-    let effect = match transferCall::abi_decode(fields.input()) {
-        Ok(transferCall { to, amount }) if fields.value().is_zero() => {
-            format!("{amount} units of the token {target} to {to}")
-        }
-        _ => format!("{} wei and {} bytes to {target}", fields.value(), fields.input().len()),
+    let call = transferCall::abi_decode(fields.input()).ok().filter(|_| fields.value().is_zero());
+    let transfer = call.zip(fields.to()).map(|(transferCall { to, amount }, token)| Transfer { token, to, amount });
+    let effect = match transfer {
+        Some(Transfer { token, to, amount }) => format!("{amount} units of the token {token} to {to}"),
+        None => format!("{} wei and {} bytes to {target}", fields.value(), fields.input().len()),
     };
     Ok(Signed {
         signer: signer(digest, &signature).ok_or(Unverifiable::Signature)?,
@@ -183,6 +187,7 @@ fn recover<T: SignableTransaction<Signature> + RlpEcdsaEncodableTx>(
         chain_id: fields.chain_id().map(U256::from),
         transaction: fields.tx_hash(&signature),
         description: format!("a transaction with nonce {nonce} that sends {effect}"),
+        transfer,
     })
 }
 

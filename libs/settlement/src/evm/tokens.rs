@@ -143,7 +143,7 @@ pub enum Unexplained {
 }
 
 /// The allowances and the unused grants of one owner for one token.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TokenLedger {
     /// The allowances above zero.
     pub allowances: Vec<Allowance>,
@@ -178,6 +178,10 @@ impl TokenLedger {
                 }
                 TokenEvent::Transfer { .. } => {}
             }
+        }
+        // A thief's permit can lower a signed allowance, which looks the same as its use.
+        if evidence.is_suspect && origin == Origin::Other {
+            evidence.drawn = U256::ZERO;
         }
         let mut outflows = Vec::new();
         for event in &activity.events {

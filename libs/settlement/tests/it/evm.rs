@@ -4,7 +4,9 @@ use alloy_primitives::{Address, B256, U256, address, b256, hex, uint};
 use serde_json::{Value, json};
 use tally_chains::{Eip1559, Wallet, eip1559_unsigned, erc20_transfer_input, evm_address};
 use tally_domain::{DerivationPath, Digest, PayloadKind, Scheme};
-use tally_settlement::evm::{Block, Execution, Outcome, Parent, Request, RequestKind, Shown, Transfer};
+use tally_settlement::evm::{
+    Block, Execution, Outcome, Parent, Receipt, Request, RequestKind, Shown, TRANSFER_TOPIC, Transfer,
+};
 
 /// The account that has signed the three authorizations of the last sample.
 const AUTHORITY: Address = address!("0xb595B18c88b1f651cA387489067f855b5C8E6720");
@@ -139,7 +141,22 @@ fn a_token_payment_has_failed_only_if_nothing_has_moved() {
     };
     assert_eq!(expected.outcome(&moved(&[100]), |_| true), Outcome::Paid);
     assert_eq!(expected.outcome(&moved(&[]), |_| false), Outcome::Paid, "an unlisted token is not examined");
-    assert!(matches!(expected.outcome(&moved(&[]), |_| true), Outcome::Failed(_)));
+    let with_logs_of = |contracts: &[Address]| {
+        let hash = B256::ZERO.to_string();
+        // The token logs a `Transfer` whose arguments are not indexed.
+        let log = |contract: &Address| {
+            let topic = if *contract == token { TRANSFER_TOPIC } else { B256::ZERO };
+            json!({ "address": contract.to_string(), "blockHash": hash, "transactionHash": hash, "logIndex": "0x0",
+                "topics": [topic.to_string()], "data": hex::encode_prefixed([1; 96]) })
+        };
+        let logs: Vec<_> = contracts.iter().map(log).collect();
+        let receipt =
+            json!({ "blockNumber": "0x1", "blockHash": hash, "status": "0x1", "to": token.to_string(), "logs": logs });
+        expected.outcome(&serde_json::from_value::<Receipt>(receipt).unwrap().execution, |_| true)
+    };
+    assert!(matches!(with_logs_of(&[]), Outcome::Failed(_)));
+    assert!(matches!(with_logs_of(&[Address::repeat_byte(3)]), Outcome::Failed(_)), "the chain logged its fee");
+    assert!(matches!(with_logs_of(&[token]), Outcome::Unclear(_)), "the token has a log of its own form");
     assert!(matches!(expected.outcome(&Execution::Reverted, |_| true), Outcome::Failed(_)));
     assert!(matches!(expected.outcome(&moved(&[99]), |_| true), Outcome::Unclear(_)), "the token took a fee");
 }

@@ -78,6 +78,12 @@ fn the_allowance_of_another_spender_does_not_hide_a_theft() {
 }
 
 #[test]
+fn a_permit_that_lowers_an_allowance_does_not_hide_a_theft() {
+    let events = [approval(SPENDER, 92), TokenEvent::AuthorizationUsed { nonce: B256::ZERO }, transfer(8)];
+    assert_eq!(apply(&mut with_allowance(100), (THIEF, ROUTER), &events), outflow(8));
+}
+
+#[test]
 fn a_stranger_cannot_cause_an_alert_with_a_transfer_of_zero() {
     let mut ledger = with_allowance(100);
     assert_eq!(apply(&mut ledger, (THIEF, TOKEN), &[approval(THIEF, 0), transfer(0)]), []);
