@@ -1,7 +1,7 @@
 //! Reads the chain and broadcasts to it.
 //!
-//! One endpoint's *view* is enough to choose nonces and fees, because a wrong one can only delay a payment. A final
-//! state needs all endpoints; see [`finality`].
+//! One endpoint's *view* is enough to choose fees, because a wrong one can only delay a payment. Skipping nonces needs
+//! all endpoints that answer, and a final state needs all endpoints; see [`finality`].
 
 mod finality;
 
@@ -13,7 +13,7 @@ use crate::payment::{Call, Transfer};
 use crate::slot::{Inclusion, Slot};
 use crate::text::Text;
 use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, bail};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -105,6 +105,21 @@ impl Chain {
             .call("eth_getBlockByNumber", json!(["finalized", false]))
             .context("cannot read the block `finalized`; if the chain has none, set `confirmations`")?;
         Ok(block.number.0)
+    }
+
+    /// Checks that every endpoint that answers has seen `claimed` transactions of the address. The lowest count is no
+    /// substitute, because it may be that of an endpoint that lags.
+    pub(crate) fn confirm_count(&self, from: Address, claimed: u64) -> anyhow::Result<()> {
+        for (endpoint, _) in self.endpoints.iter().filter(|(_, is_checked)| is_checked.load(Ordering::Relaxed)) {
+            if let Some(seen) = count(endpoint, from, json!("pending")).ok().filter(|seen| *seen < claimed) {
+                bail!(
+                    "the endpoints disagree about the next nonce of {from}: {} says {seen}, and the one with the \
+                     highest block says {claimed}; if this lasts, remove the faulty one from `rpc`",
+                    endpoint.name()
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Offers a transaction to every endpoint. It fails only if none of them has the transaction afterwards.

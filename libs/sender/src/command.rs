@@ -3,6 +3,7 @@
 use crate::cluster::{Verdict, is_undecided};
 use crate::config::NATIVE_DECIMALS;
 use crate::driver::Plan;
+use crate::outbox::Outbox;
 use crate::payment::{Order, Rejection, State, Status};
 use crate::sender::Sender;
 use anyhow::Context as _;
@@ -116,7 +117,7 @@ impl Action {
                 let sender = Sender::open(&config.config)?;
                 let is_idle = async || Ok(until_idle && sender.with_outbox(|outbox| outbox.is_finished(None)).await?);
                 let is_cut_short = !drive_until(&sender, out, is_idle).await? && until_idle;
-                Ok(CommandOutput::empty(if is_cut_short { Exit::Unavailable } else { Exit::Done }))
+                Ok(summary(&sender).await?.exit_with(if is_cut_short { Exit::Unavailable } else { Exit::Done }))
             }
             Self::Status { config, id } => Ok(show(&Sender::open(&config.config)?.status(&id).await?)),
             Self::List { config, state, limit } => list(&Sender::open(&config.config)?, state, limit).await,
@@ -258,6 +259,13 @@ fn preview(plan: Plan) -> CommandOutput {
     });
     let names = ["verdict", "reason", "detail", "from", "path", "max_fee"];
     CommandOutput::with_exit(exit, text("dry run: nothing was added".into(), &document, &names), document)
+}
+
+async fn summary(sender: &Sender) -> anyhow::Result<CommandOutput> {
+    let counts = sender.with_outbox(Outbox::count_by_state).await?;
+    let parts: Vec<_> = counts.iter().map(|(state, count)| format!("{count} {state}")).collect();
+    let text = if parts.is_empty() { "no payments".into() } else { parts.join(", ") };
+    Ok(CommandOutput::success(text, json!({ "states": counts })))
 }
 
 async fn list(sender: &Sender, state: Option<State>, limit: u32) -> anyhow::Result<CommandOutput> {

@@ -9,6 +9,10 @@ const PLAIN_GAS: u64 = 21_000;
 /// A token transfer costs 17,100 more if the payee's balance has fallen to zero since the estimate.
 const EMPTY_BALANCE_GAS: u64 = 20_000;
 
+/// The highest gas limit of a payment. A transaction that no pool accepts would hold up all later nonces, and EIP-7825
+/// caps one at 16,777,216. This leaves room for rollups such as Arbitrum, which count their data fee as gas.
+pub(crate) const GAS_MAX: u64 = 10_000_000;
+
 /// The current prices.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Market {

@@ -9,6 +9,7 @@ use rusqlite::types::Type;
 use rusqlite::{Connection, ErrorCode, OptionalExtension as _, Params, Row, Transaction, TransactionBehavior, params};
 use serde::de::DeserializeOwned;
 use serde_json::to_string;
+use std::collections::BTreeMap;
 use std::fs::{File, TryLockError};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
@@ -42,7 +43,10 @@ const SCHEMA: &str = "
         request TEXT PRIMARY KEY, payment INTEGER, outcome TEXT NOT NULL, hash TEXT NOT NULL,
         at_ms INTEGER NOT NULL, due_ms INTEGER NOT NULL);";
 
-pub(crate) struct Outbox(Connection);
+pub(crate) struct Outbox {
+    db: Connection,
+    identity: String,
+}
 
 /// One durable transaction.
 pub(crate) struct Write<'a>(Transaction<'a>);
@@ -56,7 +60,8 @@ pub(crate) struct Report {
 }
 
 impl Outbox {
-    /// Opens or creates the file. `identity` names the cluster, the key and the chain, which can never change.
+    /// Opens or creates the file. `identity` names the cluster, the key and the chain, which must be those of the
+    /// file unless it is [unused](Self::is_unused).
     pub(crate) fn open(path: &Path, identity: &str) -> anyhow::Result<Self> {
         // Whoever reads a signed transaction can broadcast it. SQLite reports any other reason for a failure here.
         if File::options().write(true).create_new(true).mode(0o600).open(path).is_ok() {
@@ -76,11 +81,24 @@ impl Outbox {
         let unusable = |cause: String| UsageError(format!("cannot use {} as the outbox: {cause}", path.display()));
         let outbox = opened.map_err(|error| unusable(format!("{error}; check `state` in the configuration")))?;
         let outbox = outbox.ok_or_else(|| unusable("another program or version has written it".into()))?;
-        let owner: String = outbox.0.query_row("SELECT identity FROM sender", [], |row| row.get(0))?;
-        if owner != identity {
-            return Err(unusable(format!("it belongs to {owner}; give {identity} a `state` of its own")).into());
-        }
+        outbox.check_owner()?;
         Ok(outbox)
+    }
+
+    /// Whether the outbox has never held a nonce, and has no open payment. Nothing then ties it to a key or a chain.
+    pub(crate) fn is_unused(&self) -> anyhow::Result<bool> {
+        let sql =
+            "SELECT NOT EXISTS (SELECT 1 FROM slots) AND NOT EXISTS (SELECT 1 FROM payments WHERE stage != 'final')";
+        Ok(self.db.query_row(sql, [], |row| row.get(0))?)
+    }
+
+    fn check_owner(&self) -> anyhow::Result<()> {
+        let owner: String = self.db.query_row("SELECT identity FROM sender", [], |row| row.get(0))?;
+        if owner == self.identity || self.is_unused()? {
+            return Ok(());
+        }
+        let (path, identity) = (self.db.path().unwrap_or_default(), &self.identity);
+        Err(UsageError(format!("the outbox {path} belongs to {owner}; give {identity} a `state` of its own")).into())
     }
 
     fn set_up(path: &Path, identity: &str) -> rusqlite::Result<Option<Self>> {
@@ -99,7 +117,7 @@ impl Outbox {
             transaction.commit()?;
         }
         let application: i32 = db.pragma_query_value(None, "application_id", |row| row.get(0))?;
-        Ok((application == APPLICATION_ID).then_some(Self(db)))
+        Ok((application == APPLICATION_ID).then(|| Self { db, identity: identity.into() }))
     }
 
     /// Takes the lock that elects the driver, unless another process has it. Dropping the file releases it.
@@ -120,7 +138,10 @@ impl Outbox {
     /// Makes changes that are on disk together, or not at all. `name` is their failpoint.
     pub(crate) fn write(&self, name: &str, change: impl FnOnce(&Write) -> anyhow::Result<()>) -> anyhow::Result<()> {
         let advice = "cannot write to the outbox; check its disk";
-        let write = Write(Transaction::new_unchecked(&self.0, TransactionBehavior::Immediate).context(advice)?);
+        let write = Write(Transaction::new_unchecked(&self.db, TransactionBehavior::Immediate).context(advice)?);
+        // Another process may have taken an unused outbox since it was opened.
+        self.check_owner()?;
+        write.execute("UPDATE sender SET identity = ?1 WHERE identity != ?1", [&self.identity]).context(advice)?;
         change(&write).context(advice)?;
         failpoint::crash_if_set(name, "before");
         write.0.commit().context(advice)?;
@@ -141,6 +162,12 @@ impl Outbox {
         self.payments("?1 IS NULL OR state = ?1 ORDER BY row DESC LIMIT ?2", params![state.map(State::name), limit])
     }
 
+    /// The number of payments in each state that has any.
+    pub(crate) fn count_by_state(&self) -> anyhow::Result<BTreeMap<String, i64>> {
+        let sql = "SELECT state, count(*) FROM payments GROUP BY state";
+        Ok(self.rows(sql, [], |row| Ok((row.get(0)?, row.get(1)?)))?.into_iter().collect())
+    }
+
     /// The cancelled payments that hold a nonce.
     pub(crate) fn cancelled(&self) -> anyhow::Result<Vec<Payment>> {
         self.payments("stage = 'nonce' AND is_cancelled", [])
@@ -157,7 +184,7 @@ impl Outbox {
         let sql = "SELECT NOT EXISTS (
                 SELECT 1 FROM payments WHERE stage IN ('main', 'aside', 'nonce') AND (?1 IS NULL OR row = ?1)
             ) AND NOT EXISTS (SELECT 1 FROM reports WHERE due_ms = 0 AND (?1 IS NULL OR payment = ?1))";
-        Ok(self.0.query_row(sql, [payment], |row| row.get(0))?)
+        Ok(self.db.query_row(sql, [payment], |row| row.get(0))?)
     }
 
     pub(crate) fn open_slots(&self) -> anyhow::Result<Vec<Slot>> {
@@ -166,13 +193,13 @@ impl Outbox {
 
     pub(crate) fn slot(&self, from: Address, nonce: u64) -> anyhow::Result<Option<Slot>> {
         let (sql, key) = ("SELECT slot FROM slots WHERE address = ? AND nonce = ?", from.to_string());
-        Ok(self.0.query_row(sql, params![key, nonce.cast_signed()], |row| document(row, 0)).optional()?)
+        Ok(self.db.query_row(sql, params![key, nonce.cast_signed()], |row| document(row, 0)).optional()?)
     }
 
     /// The nonce after the highest one that the outbox has ever assigned.
     pub(crate) fn next_nonce(&self, from: Address) -> anyhow::Result<u64> {
         let sql = "SELECT max(nonce) FROM slots WHERE address = ?";
-        let highest: Option<i64> = self.0.query_row(sql, [from.to_string()], |row| row.get(0))?;
+        let highest: Option<i64> = self.db.query_row(sql, [from.to_string()], |row| row.get(0))?;
         Ok(highest.map_or(0, |nonce| nonce.cast_unsigned().saturating_add(1)))
     }
 
@@ -191,7 +218,7 @@ impl Outbox {
 
     /// What has held up the driver's last pass.
     pub(crate) fn problem(&self) -> anyhow::Result<Option<String>> {
-        Ok(self.0.query_row("SELECT problem FROM sender", [], |row| row.get(0))?)
+        Ok(self.db.query_row("SELECT problem FROM sender", [], |row| row.get(0))?)
     }
 
     fn payments(&self, filter: &str, values: impl Params) -> anyhow::Result<Vec<Payment>> {
@@ -208,7 +235,7 @@ impl Outbox {
         values: impl Params,
         read: impl FnMut(&Row) -> rusqlite::Result<T>,
     ) -> anyhow::Result<Vec<T>> {
-        let rows = self.0.prepare(sql).and_then(|mut statement| statement.query_map(values, read)?.collect());
+        let rows = self.db.prepare(sql).and_then(|mut statement| statement.query_map(values, read)?.collect());
         rows.context("cannot read the outbox; check its disk")
     }
 }

@@ -20,6 +20,8 @@ pub struct Sender {
     outbox: Arc<Mutex<Outbox>>,
     /// The assets of the bundle that was last seen active.
     assets: tokio::sync::Mutex<Option<(Digest, Assets)>>,
+    /// Set once [`Self::check_first_use`] has passed.
+    checked: tokio::sync::OnceCell<()>,
 }
 
 impl Sender {
@@ -36,6 +38,7 @@ impl Sender {
             client: Client::new(profile)?,
             config: Arc::new(config),
             assets: tokio::sync::Mutex::default(),
+            checked: tokio::sync::OnceCell::new(),
         })
     }
 
@@ -57,6 +60,7 @@ impl Sender {
             return Ok(status);
         }
         let (transfer, new) = (self.transfer(&terms).await?, terms.clone());
+        self.checked.get_or_try_init(|| self.check_first_use()).await?;
         self.with_outbox(move |outbox| outbox.write("add", |write| write.add(&new, &transfer))).await?;
         // Another process may have added the ID first.
         Ok(self.repeated(&terms).await?.ok_or(Rejection::NotFound)?)
@@ -88,12 +92,28 @@ impl Sender {
         }
         let transfer = self.transfer(&terms).await?;
         let mut payment = Payment { row: 0, terms, transfer, is_cancelled: false, progress: Progress::default() };
+        self.with_driver(move |driver| driver.preview(&mut payment)).await.map(Ok)
+    }
+
+    /// An open payment ties the outbox to the key and the chain, so a mistyped one must be found before the first.
+    async fn check_first_use(&self) -> anyhow::Result<()> {
+        if self.with_outbox(Outbox::is_unused).await? {
+            self.with_driver(|driver| driver.check_key_and_chain()).await?;
+        }
+        Ok(())
+    }
+
+    /// Lends a driver that does not hold the lock, and so must change nothing.
+    async fn with_driver<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Driver) -> anyhow::Result<T> + Send + 'static,
+    ) -> anyhow::Result<T> {
         let (config, chain) = (self.config.clone(), self.chain.clone());
-        let plan = move || {
+        let run = move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            Driver::open(config, &chain, &runtime)?.preview(&mut payment)
+            work(&mut Driver::open(config, &chain, &runtime)?)
         };
-        tokio::task::spawn_blocking(plan).await?.map(Ok)
+        tokio::task::spawn_blocking(run).await?
     }
 
     /// Keeps waits for the disk off the runtime's threads.

@@ -141,6 +141,8 @@ pub(crate) struct Executed {
     pub(crate) has_succeeded: bool,
     /// The token transfers from the sending address that it has logged.
     pub(crate) transfers: Vec<Transfer>,
+    /// The contracts that have logged anything in it.
+    pub(crate) emitters: BTreeSet<Address>,
 }
 
 impl Slot {
@@ -259,8 +261,13 @@ impl Executed {
             let detail = "The token has logged another transfer than the requested one, perhaps after a fee. Look up \
                  the transaction to see what the payee has received.";
             Notice::new("AMOUNT_DIFFERS", detail).ending(State::Unknown)
+        } else if transfer.token.is_some_and(|token| self.emitters.contains(&token.0)) {
+            // A failed payment is sent again, so it must be certain that nothing has moved.
+            let detail = "The token has logged events, but not the standard one for this transfer. Look up the \
+                 transaction to see what the payee has received.";
+            Notice::new("TRANSFER_UNCLEAR", detail).ending(State::Unknown)
         } else {
-            let detail = "The token has logged no transfer, although the transaction did not revert. Check the token \
+            let detail = "The token has logged nothing, although the transaction did not revert. Check the token \
                  and the balances, and then pay under a new ID.";
             Notice::new("NO_TRANSFER", detail).ending(State::Failed)
         }

@@ -53,7 +53,13 @@ fn slot(owner: Option<i64>, versions: &[(Option<i64>, Option<u8>)]) -> Slot {
 /// A successful transaction that has made the transfer of payment 1.
 fn executed(raw: u8) -> Executed {
     let inclusion = Inclusion { hash: Text(keccak256([raw])), block: 5 };
-    Executed { inclusion, call: None, has_succeeded: true, transfers: vec![payment(1).transfer] }
+    Executed {
+        inclusion,
+        call: None,
+        has_succeeded: true,
+        transfers: vec![payment(1).transfer],
+        emitters: [FROM].into(),
+    }
 }
 
 fn settled(slot: &Slot, mut payment: Payment, executed: Executed) -> Progress {
@@ -104,6 +110,23 @@ fn token_payment_needs_its_exact_transfer_log() {
     assert_eq!(state(true, vec![]), State::Failed);
     assert_eq!(state(true, vec![Transfer { units: 4, ..transfer }]), State::Unknown);
     assert_eq!(state(true, vec![Transfer { token: Some(Text(FROM)), ..transfer }]), State::Unknown);
+    let unreadable = Executed { transfers: vec![], emitters: [transfer.token.unwrap().0].into(), ..executed(1) };
+    assert_eq!(unreadable.ending(&transfer).state, State::Unknown);
+}
+
+#[test]
+fn outbox_is_tied_to_a_key_only_by_an_open_payment_or_a_nonce() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("send.db");
+    let (typo, hot) = (Outbox::open(&path, "hto").unwrap(), Outbox::open(&path, "hot").unwrap());
+    let mut first = Payment { progress: Progress::default(), ..payment(1) };
+    typo.write("add", |write| write.add(&first.terms, &first.transfer)).unwrap();
+    let take_nonce = || hot.write("request", |write| write.close(&slot(None, &[])));
+    assert!(take_nonce().unwrap_err().to_string().contains("belongs to hto"));
+    first.progress.end(Ending::CANCELLED);
+    typo.write("end", |write| write.payment(&first)).unwrap();
+    take_nonce().unwrap();
+    assert!(Outbox::open(&path, "hto").err().unwrap().to_string().contains("belongs to hot"));
 }
 
 #[test]

@@ -176,7 +176,8 @@ impl Receipt {
         // An endpoint may still serve the receipt from a block that a reorganisation has replaced.
         let block: Header = endpoint.call("eth_getBlockByNumber", json!([self.block_number, false]))?;
         let transfers = self.logs.iter().filter_map(|log| log.transfer_from(from)).collect();
-        let executed = Executed { inclusion: self.inclusion(), call, has_succeeded: self.status.0 == 1, transfers };
+        let (has_succeeded, emitters) = (self.status.0 == 1, self.logs.iter().map(|log| log.address.0).collect());
+        let executed = Executed { inclusion: self.inclusion(), call, has_succeeded, transfers, emitters };
         Ok((block.hash == self.block_hash).then_some(Usage::Transaction(executed)))
     }
 }

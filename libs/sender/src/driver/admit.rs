@@ -4,13 +4,14 @@ use super::{CALLS_MAX, Driver, UNMINED_MAX};
 use crate::chain::View;
 use crate::cluster::{NextRequest, Verdict};
 use crate::config::NATIVE_DECIMALS;
-use crate::fees::{gas_limit, price_cap};
+use crate::fees::{GAS_MAX, gas_limit, price_cap};
 use crate::payment::{Ending, Notice, OwnIntent, Payment, State};
 use crate::slot::{Draft, Place, Signature, Slot, Version};
 use crate::text::Text;
 use alloy_primitives::U256;
 use futures_util::future::join_all;
 use std::time::Instant;
+use tally_cli_support::output::UsageError;
 use tally_client::SignedIntent;
 use tally_domain::RequestId;
 use tally_domain::decimal::format_trimmed;
@@ -125,6 +126,12 @@ impl Driver<'_> {
         self.save("request", slot, payment)
     }
 
+    /// Fails if the cluster lacks the key, or an endpoint serves another chain. An outage is no reason to fail.
+    pub(crate) fn check_key_and_chain(&self) -> anyhow::Result<()> {
+        let errors = [self.runtime.block_on(self.cluster.address(&self.config.path)).err(), self.chain.view().err()];
+        errors.into_iter().flatten().find(anyhow::Error::is::<UsageError>).map_or(Ok(()), Err)
+    }
+
     /// Plans a payment that is not in the outbox, and changes nothing.
     pub(crate) fn preview(&mut self, payment: &mut Payment) -> anyhow::Result<Plan> {
         let (chain, request) = (self.chain, self.runtime.block_on(self.cluster.next_request(payment))?);
@@ -192,7 +199,14 @@ impl Driver<'_> {
             None if path != self.config.path && unmined().any(|slot| slot.signed().next().is_none()) => {
                 return Ok(None);
             }
-            None => self.outbox.next_nonce(from)?.max(counts.pooled),
+            None => {
+                let next = self.outbox.next_nonce(from)?;
+                // The outbox never goes back to a lower nonce, so one endpoint must not make it skip any.
+                if counts.pooled > next {
+                    self.chain.confirm_count(from, counts.pooled)?;
+                }
+                next.max(counts.pooled)
+            }
         };
         let has_room = nonce.saturating_sub(counts.mined) < UNMINED_MAX;
         Ok(has_room.then(|| Place { path: path.into(), from: Text(from), nonce }))
@@ -206,6 +220,13 @@ impl Driver<'_> {
         let fees = if path == self.config.path { view.market.offer(cap) } else { view.market.generous_offer(cap) };
         let draft = Draft { transfer, gas, fees };
         let obstacle = match (self.check_funds(view, payment, &place, &draft)?, estimate) {
+            _ if gas > GAS_MAX => {
+                let detail = format!(
+                    "The payment needs a gas limit of {gas}, and the sender allows {GAS_MAX}. Check the payee and the \
+                     token, and pay under a new ID."
+                );
+                Some(Plan::End(Notice::new("GAS_TOO_HIGH", detail).ending(State::Refused)))
+            }
             (Some(shortage), _) => Some(shortage),
             (None, Err(cause)) => {
                 let detail = format!("The gas estimate has failed: {cause}. Remove the cause, and pay under a new ID.");

@@ -74,6 +74,12 @@ impl Driver<'_> {
         self.gaps.insert(from, (nonce, since));
         let later = self.slots.range((from, nonce)..=(from, u64::MAX)).next().map(|(_, slot)| slot.place.clone());
         match later.filter(|_| since.elapsed() >= self.config.bump_after) {
+            // No nonce is assigned this far ahead of a true count, and each filler would cost a fee.
+            Some(place) if place.nonce - nonce >= UNMINED_MAX => anyhow::bail!(
+                "a payment from {from} has nonce {}, but the chain is at nonce {nonce}; remove the endpoint with the \
+                 wrong count from `rpc`, and if this lasts, continue with a new `path` and a new `state`",
+                place.nonce
+            ),
             Some(place) => self.save("gap", Slot::new(Place { nonce, ..place }, view.final_block), None),
             None => Ok(()),
         }
