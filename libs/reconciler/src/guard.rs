@@ -19,6 +19,24 @@ use tally_policy::Bundle;
 /// imposed a freeze may have its note, and a rebuilt state file needs that note.
 const LAST_LOG_WAIT: Duration = Duration::from_secs(60);
 
+/// How long scans wait at the start for the logs of the other keys, once those of one key are complete. A scan that is
+/// ahead of the logs alerts about transactions that they have yet to explain.
+const OTHER_KEYS_WAIT: Duration = Duration::from_secs(30);
+
+/// When the logs of any key were first complete. Before that, no scan could lead to a freeze.
+#[derive(Default)]
+struct FirstComplete(Option<Instant>);
+
+impl FirstComplete {
+    fn note(&mut self, at: Instant) {
+        self.0.get_or_insert(at);
+    }
+
+    fn has_waited(&self, at: Instant) -> bool {
+        self.0.is_some_and(|first| at >= first + OTHER_KEYS_WAIT)
+    }
+}
+
 /// The log follower, with everything that acts on its results.
 pub(crate) struct Guard {
     db: Connection,
@@ -29,6 +47,7 @@ pub(crate) struct Guard {
     /// See [`triggers::arm_denials`].
     denials_armed_since: UnixMillis,
     last_read: Option<Read>,
+    first_complete: FirstComplete,
     /// `None` until enough of the logs has been read.
     may_freeze_from: Option<Instant>,
 }
@@ -64,7 +83,17 @@ impl Guard {
         watched: Vec<KeyName>,
         denials_armed_since: UnixMillis,
     ) -> Self {
-        Self { db, logs, triggers, freezer, watched, denials_armed_since, last_read: None, may_freeze_from: None }
+        Self {
+            db,
+            logs,
+            triggers,
+            freezer,
+            watched,
+            denials_armed_since,
+            last_read: None,
+            first_complete: FirstComplete::default(),
+            may_freeze_from: None,
+        }
     }
 
     /// Reads the logs, unless another thread's read began after `after`. Then acts on all new findings. `starts` has
@@ -117,7 +146,12 @@ impl Guard {
             None => self.logs.completeness(&sighting.key, sighting.start_time),
         })?;
         self.last_read = Some(Read { began, error, doubts });
-        if !self.is_catching_up() {
+        let has_complete_key = self.watched.iter().any(|key| self.is_complete(key));
+        if has_complete_key {
+            self.first_complete.note(Instant::now());
+        }
+        // During a catch-up, pruning would discard the beginning of a burst.
+        if !self.is_catching_up() && (has_complete_key || self.is_caught_up()) {
             let trigger = self.triggers.denials;
             triggers::find_bursts(
                 &self.db,
@@ -138,11 +172,16 @@ impl Guard {
         self.logs.completeness(key, since)
     }
 
-    /// Whether more entries must be read first. One node with an endless log must not delay everything, so this is
-    /// false as soon as the other logs are complete.
+    fn is_complete(&self, key: &KeyName) -> bool {
+        self.completeness(key, now()) == Completeness::Complete
+    }
+
+    /// Whether more entries must be read first. Neither an endless log nor a key whose logs stay incomplete may delay
+    /// the other keys, so this holds only at the start. Each sighting is judged by the logs of its own key.
     fn is_catching_up(&self) -> bool {
-        let is_complete = |key| self.completeness(key, now()) == Completeness::Complete;
-        !(self.is_caught_up() || self.watched.iter().all(is_complete))
+        !(self.is_caught_up()
+            || self.first_complete.has_waited(Instant::now())
+            || self.watched.iter().all(|key| self.is_complete(key)))
     }
 
     /// Whether another read at once would be of no use.
@@ -152,5 +191,20 @@ impl Guard {
 
     fn has_failed(&self) -> bool {
         self.last_read.as_ref().is_none_or(|read| read.error.is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wait_for_other_keys_begins_with_the_first_complete_one_and_is_never_renewed() {
+        let (mut first, after_long_read) = (FirstComplete::default(), Instant::now() + 100 * OTHER_KEYS_WAIT);
+        assert!(!first.has_waited(after_long_read));
+        first.note(after_long_read);
+        assert!(!first.has_waited(after_long_read));
+        first.note(after_long_read + OTHER_KEYS_WAIT);
+        assert!(first.has_waited(after_long_read + OTHER_KEYS_WAIT));
     }
 }

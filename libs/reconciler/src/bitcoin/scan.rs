@@ -6,7 +6,7 @@ use super::{BitcoinChain, STEP_TIME};
 use crate::logs;
 use crate::state::select;
 use anyhow::ensure;
-use rusqlite::{Connection, params};
+use rusqlite::{Connection, TransactionBehavior, params};
 use std::collections::BTreeMap;
 use std::time::Instant;
 use tally_domain::{DerivationPath, Digest, KeyName};
@@ -64,14 +64,23 @@ impl BitcoinChain {
                 _ => true,
             });
             ensure!(fits, "endpoint `{}` changed its chain while block {height} was read; run again", node.name());
+            let inputs = self.verify_inputs(db, &block)?;
             let transaction = db.unchecked_transaction()?;
-            self.store_block(db, &Source { node, block: &block }, head, is_first)?;
+            self.store_block(db, &Source { node, block: &block }, inputs, head, is_first)?;
             transaction.commit()?;
             if Instant::now() > deadline {
                 break;
             }
         }
         Ok(())
+    }
+
+    /// The inputs of each transaction. Anyone can make this slow with decoy signatures, so it must not hold the write
+    /// lock, which freezes need.
+    fn verify_inputs<'b>(&self, db: &Connection, block: &'b Block) -> anyhow::Result<Vec<Vec<Input<'b, Owner>>>> {
+        // This saves a read lock for each lookup.
+        let _snapshot = rusqlite::Transaction::new_unchecked(db, TransactionBehavior::Deferred)?;
+        block.transactions.iter().map(|transaction| transaction.inputs(|script| self.owners(db, script))).collect()
     }
 
     /// Forgets the blocks that are no longer in the endpoint's chain.
@@ -114,12 +123,19 @@ impl BitcoinChain {
     }
 
     /// Storing a block again only adds the rows of scripts and coins that were not watched before.
-    fn store_block(&self, db: &Connection, source: &Source<'_>, head: &Head, is_first: bool) -> anyhow::Result<()> {
+    fn store_block(
+        &self,
+        db: &Connection,
+        source: &Source<'_>,
+        inputs: Vec<Vec<Input<'_, Owner>>>,
+        head: &Head,
+        is_first: bool,
+    ) -> anyhow::Result<()> {
         let (net, endpoint, block) = (self.net(), source.node.name(), source.block);
         let mut content = format!("{} {}", block.hash, block.time.0).into_bytes();
-        for transaction in &block.transactions {
+        for (transaction, inputs) in block.transactions.iter().zip(inputs) {
             content.extend(transaction.fingerprint().0);
-            self.store_transaction(db, source, transaction)?;
+            self.store_transaction(db, source, transaction, inputs)?;
         }
         let content = Digest::of(&content).0;
         let [time_ms, seen_ms] = [block.time, head.read_at].map(|time| time.0.cast_signed());
@@ -159,10 +175,16 @@ impl BitcoinChain {
         Ok(())
     }
 
-    fn store_transaction(&self, db: &Connection, source: &Source<'_>, transaction: &Transaction) -> anyhow::Result<()> {
+    fn store_transaction(
+        &self,
+        db: &Connection,
+        source: &Source<'_>,
+        transaction: &Transaction,
+        inputs: Vec<Input<'_, Owner>>,
+    ) -> anyhow::Result<()> {
         let mut is_requested = db.prepare_cached("SELECT 1 FROM bitcoin_items WHERE net = ? AND item = ?")?;
         let (mut items, mut id) = (Vec::new(), None);
-        for input in transaction.inputs(|script| self.owners(db, script))? {
+        for input in inputs {
             let coin = input.coin.to_bytes();
             if input.keys.is_empty() && !is_requested.exists(params![self.net(), coin])? {
                 continue;

@@ -9,6 +9,7 @@ use bitcoin::hashes::{Hash as _, sha256d};
 use bitcoin::secp256k1::{Message, PublicKey, Secp256k1, VerifyOnly, XOnlyPublicKey, ecdsa, schnorr};
 use bitcoin::sighash::{Annex, Prevouts, SighashCache};
 use bitcoin::{Amount, EcdsaSighashType, Script, TapSighashType, TxIn, TxOut};
+use std::collections::BTreeSet;
 use tally_chains::bitcoin::AddressType;
 use tally_domain::{Digest, Scheme};
 
@@ -60,7 +61,9 @@ impl Transaction {
                 );
             } else if let (true, Some(inner)) = (script.is_p2sh() || script.is_p2wsh(), spend.stack.last()) {
                 let inner = Script::from_bytes(inner);
-                for public_key in pushes(inner).filter_map(compressed_key).take(CANDIDATES_MAX) {
+                // A key that the script repeats is verified once.
+                let distinct: BTreeSet<_> = pushes(inner).filter_map(compressed_key).take(CANDIDATES_MAX).collect();
+                for public_key in distinct {
                     for key in owners(AddressType::P2wpkh.script(&public_key).as_bytes())? {
                         let digest = verifier.ecdsa(&spend, inner, &public_key);
                         keys.push((key, digest.map_or(KeyUse::NotNeeded, KeyUse::Signed)));

@@ -191,6 +191,17 @@ fn multisig_spend_counts_only_with_our_signature() {
 }
 
 #[test]
+fn key_that_a_script_repeats_is_examined_once() {
+    let script = pushes(&vec![public(OURS).serialize().to_vec(); 20]);
+    let mut spend = Spend::new(script.to_p2wsh(), 2);
+    let digest = spend.digest(&script, true, 1);
+    for (signer, expected) in [(2, KeyUse::NotNeeded), (OURS, KeyUse::Signed(digest))] {
+        spend.unlock(&[encode(sign(signer, digest), 1), script.to_bytes()], true, None);
+        assert_eq!(spend.uses(&AddressType::P2wpkh.script(&public(OURS))), [expected]);
+    }
+}
+
+#[test]
 fn taproot_key_path_with_every_hash_type_an_annex_and_a_tree() {
     let secp = Secp256k1::new();
     let trees = [None, Some(TapNodeHash::from_byte_array([5; 32]))];
