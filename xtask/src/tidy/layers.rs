@@ -88,18 +88,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 47] = [
     ("settlement", &["domain", "chains"]),
     (
         "reconciler",
-        &[
-            "cli-support",
-            "client",
-            "domain",
-            "policy",
-            "chains",
-            "audit",
-            "auditor",
-            "settlement",
-            "chain-rpc",
-            "tokenization",
-        ],
+        &["cli-support", "client", "domain", "policy", "chains", "audit", "settlement", "chain-rpc", "tokenization"],
     ),
     ("sender", &["cli-support", "client", "domain", "policy", "chains", "chain-rpc"]),
     ("agent", &["cli-support", "client", "domain", "chains", "tokenization", "sender"]),
@@ -184,7 +173,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 47] = [
 /// Each family of libraries (a name, alone or followed by a hyphen), with the only crates that may depend on it.
 const RESTRICTED_LIBRARIES: [(&str, &[&str]); 4] = [
     ("cryptoki", &["hsm-adapter", "p11fault", "pkcs11", "softhsm-tests"]),
-    ("rusqlite", &["store", "activity", "auditor"]),
+    ("rusqlite", &["store", "activity", "auditor", "reconciler", "sender"]),
     ("tokio-postgres", &["replica"]),
     ("tonic", &["proto", "node", "client", "cli"]),
 ];
