@@ -186,7 +186,7 @@ class Reports(ChainTest):
         report = reconciler.run(f"--report {reconciler.report_file}")
         self.assertEqual(json.loads(reconciler.report_file.read_text())["requests"], report["requests"])
         self.assertEqual((report["verdict"], report["counts"]["paid"]), ("reconciled", 1))
-        self.assertIn("rests on one endpoint", str(report["warnings"]))
+        self.assertIn("depends on one endpoint", str(report["warnings"]))
 
         # A node that took no part in the signature may have no result, and then refuses outcomes.
         histories = [reported(node, paid) for node in cluster.NODES]

@@ -89,6 +89,12 @@ impl Request {
                 let request = client.find_request(id).await?;
                 let details = list::details_of(client, &request).await;
                 let document = merge(to_json(&request), json!({ "details": details.as_ref().map(list::details_json) }));
+                let document = match details.as_ref().and_then(|details| list::reported_outcome(&request, details)) {
+                    Some((outcome, transaction)) => {
+                        merge(document, json!({ "outcome": outcome, "transaction": transaction }))
+                    }
+                    None => document,
+                };
                 Ok(CommandOutput::success(detailed_text(&request, details.as_ref()), document))
             }
             Self::Cancel { id, dry_run: true } => {
@@ -192,6 +198,10 @@ fn detailed_text(r: &RequestInfo, details: Option<&RequestDetails>) -> String {
     let mut lines = vec![format!("request {}", r.request_id), field("state", state_text(r))];
     lines.extend(explain_state(&r.state).map(|sentence| field("reason", sentence)));
     lines.extend(list::forward_outcome_line(r, details));
+    if let Some((outcome, transaction)) = details.and_then(|details| list::reported_outcome(r, details)) {
+        lines.push(field("outcome", format!("{outcome}, as reported by a client")));
+        lines.extend(transaction.map(|id| field("transaction", id.replace(char::is_control, " "))));
+    }
     lines.extend([
         field("action", &r.action),
         field("key", &r.key),
@@ -307,6 +317,18 @@ mod tests {
         ] {
             assert!(output.contains(part), "{part}: {output}");
         }
+    }
+
+    #[test]
+    fn reported_outcome_is_shown() {
+        let request = request(RequestState::Completed(None));
+        let text = |state: &str| {
+            let details = RequestDetails { state: state.into(), transaction: "0xabc".into(), ..Default::default() };
+            detailed_text(&request, Some(&details))
+        };
+        assert!(text("unpaid").contains(&field("outcome", "unpaid, as reported by a client")));
+        assert!(text("final").contains(&field("transaction", "0xabc")));
+        assert!(!text("signed").contains("outcome") && !request_text(&request).contains("outcome"));
     }
 
     #[test]

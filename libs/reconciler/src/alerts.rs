@@ -120,7 +120,8 @@ impl Courier {
         match self.printer {
             Some(printer) if printer.is_json() => printer.json_line(document),
             Some(printer) => printer.print_line(&line),
-            // The report has the same facts.
+            // The report has the same facts. Only what is urgent is printed ahead of it.
+            None if text("alert").starts_with("doubt") => (),
             None => drop(writeln!(std::io::stderr(), "{line}")),
         }
     }

@@ -22,7 +22,6 @@ use anyhow::Context as _;
 use node::Node;
 use rusqlite::Connection;
 use std::time::Duration;
-use tally_chain_rpc::Endpoint;
 use tally_domain::balances::Balance;
 use tally_domain::{ExactNetwork, KeyName};
 
@@ -54,7 +53,7 @@ impl BitcoinChain {
         db.execute_batch(tables::SCHEMA)?;
         Ok(Self {
             network: ExactNetwork::of_chain(&config.id).with_context(|| format!("unknown network `{}`", config.id))?,
-            nodes: Endpoint::all(&config.endpoints)?.into_iter().map(Node::new).collect(),
+            nodes: config.open_endpoints()?.into_iter().map(Node::new).collect(),
             keys: config.keys,
             confirmations: config.confirmations.unwrap_or(DEFAULT_CONFIRMATIONS).max(1).try_into()?,
             max_head_age: config.max_head_age.unwrap_or(DEFAULT_MAX_HEAD_AGE),

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tally_chain_rpc::EndpointConfig;
+use tally_chain_rpc::{Endpoint, EndpointConfig};
 use tally_chains::reserves::Chain;
 use tally_cli_support::input;
 use tally_cli_support::output::UsageError;
@@ -57,6 +57,13 @@ pub(crate) struct ChainConfig {
     pub(crate) keys: Vec<KeyOnChain>,
 }
 
+impl ChainConfig {
+    /// Checks the endpoints' settings and reads their files. A mistake must not get the exit code of a finding.
+    pub(crate) fn open_endpoints(&self) -> Result<Vec<Endpoint>, UsageError> {
+        Endpoint::all(&self.endpoints).map_err(|error| UsageError(error.to_string()))
+    }
+}
+
 /// What to watch of one key on one chain.
 pub(crate) struct KeyOnChain {
     pub(crate) name: KeyName,
@@ -100,8 +107,13 @@ struct ChainSection {
 struct KeySection {
     name: KeyName,
     paths: Option<Vec<PathRange>>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "starting_blocks")]
     starting_block: BTreeMap<String, u64>,
+}
+
+fn starting_blocks<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, u64>, D::Error> {
+    let advice = "`starting_block` needs a block number for each chain, as in { \"eip155:1\" = 19000000 }";
+    BTreeMap::deserialize(deserializer).map_err(|_| serde::de::Error::custom(advice))
 }
 
 fn duration<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {

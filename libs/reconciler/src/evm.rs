@@ -29,7 +29,6 @@ use rusqlite::Connection;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use store::Store;
-use tally_chain_rpc::Endpoint;
 use tally_domain::KeyName;
 use tally_domain::balances::Balance;
 use watch::Watch;
@@ -65,7 +64,7 @@ impl EvmChain {
         let chain_id = config.id.strip_prefix("eip155:").and_then(|id| id.parse().ok());
         Ok(Self {
             chain_id: chain_id.with_context(|| format!("`{}` is not an EVM chain such as eip155:1", config.id))?,
-            sources: Endpoint::all(&config.endpoints)?.into_iter().map(Source::new).collect(),
+            sources: config.open_endpoints()?.into_iter().map(Source::new).collect(),
             config,
             previous_head: None,
             watch: None,

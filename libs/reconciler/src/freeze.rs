@@ -5,7 +5,7 @@
 
 use crate::alerts::{self, Kind};
 use crate::logs;
-use crate::model::WatchedKey;
+use crate::model::{FindingKind, WatchedKey};
 use crate::state::{self, StoredFinding};
 use crate::tenants::{Retry, Tenants};
 use anyhow::Context as _;
@@ -182,14 +182,16 @@ fn finish(
     message: &str,
 ) -> anyhow::Result<()> {
     let transaction = db.unchecked_transaction()?;
-    for StoredFinding { id, .. } in findings {
+    for StoredFinding { id, finding, .. } in findings {
+        let is_theft = matches!(finding.kind, FindingKind::UnexplainedTransaction | FindingKind::TokenOutflow);
+        let runbook = if is_theft { "docs/runbooks/rescue-funds.md" } else { "docs/runbooks/freezes.md" };
         let update = "UPDATE freezes SET state = ?, intent_digest = ?, error = NULL WHERE finding = ? AND key = ?";
         db.execute(update, params![state.as_str(), intent.map(|digest| digest.0), id, key.as_str()])?;
         if state != State::WouldFreeze {
             alerts::raise(
                 db,
                 Kind::Frozen,
-                &format!("{message} (finding {id})"),
+                &format!("{message} (finding {id}); follow {runbook}"),
                 json!({ "finding": id, "key": key }),
             )?;
         }

@@ -122,9 +122,15 @@ impl Report {
     }
 }
 
+/// Keeps the first doubt of each subject. The subject `key NAME` means that no log has the key, which makes every later
+/// doubt about that key redundant.
 fn distinct(doubts: impl Iterator<Item = Doubt>) -> Vec<Doubt> {
-    let mut subjects = BTreeSet::new();
-    doubts.filter(|doubt| subjects.insert(doubt.subject.clone())).collect()
+    let mut subjects = BTreeSet::<String>::new();
+    let is_new = |Doubt { subject, .. }: &Doubt| {
+        let key = subject.rfind("key ").and_then(|start| subject.get(start..));
+        !key.is_some_and(|key| subjects.contains(key)) && subjects.insert(subject.clone())
+    };
+    doubts.filter(is_new).collect()
 }
 
 /// A consistent view of the state file that does not block its writers.

@@ -228,7 +228,8 @@ impl Run {
         }
         for ChainStatus { id, coverage, progress, holdings, .. } in &report.chains {
             if let ([only], Progress::Current) = (coverage.endpoints.as_slice(), progress) {
-                warnings.push(format!("the result for {id} rests on one endpoint ({only}), which could hide a theft"));
+                warnings
+                    .push(format!("the result for {id} depends on one endpoint ({only}), which could hide a theft"));
             }
             let error = holdings.as_ref().and_then(|holdings| holdings.error.as_ref());
             warnings.extend(error.map(|error| format!("the balances on {id} are unknown: {error}")));

@@ -1,7 +1,7 @@
 //! The sender's calls to the nodes, and what their answers mean for a transaction.
 
 use crate::config::Config;
-use crate::payment::{Notice, Payment};
+use crate::payment::{Notice, Payment, Terms};
 use crate::slot::{Draft, Place, Signature, Version};
 use alloy_primitives::{Address, Bytes};
 use futures_util::StreamExt as _;
@@ -130,17 +130,23 @@ impl Cluster {
         }
     }
 
-    /// Builds the intent of a transaction, and simulates the decision on it. A filler needs no `request`.
+    /// Builds the intent of a transaction, and simulates the decision on it. `request` is the payment and the position
+    /// in its series of request IDs, or `None` for a filler.
     pub(crate) async fn prepare(
         &self,
         place: &Place,
         draft: &Draft,
-        request: Option<(RequestId, &str)>,
+        request: Option<(&Payment, u64)>,
     ) -> anyhow::Result<(SignedIntent, Verdict)> {
         let Config { key, chain_id, approval_time, .. } = &*self.config;
         let params = RequestParams::sign_evm(key.clone(), &self.config.chain(), draft.unsigned(*chain_id, place.nonce));
         let params = params.path(DerivationPath::parse(&place.path)?);
-        let params = request.into_iter().fold(params, |params, (id, note)| params.request_id(id).note(note));
+        let params = match request {
+            None => params.note(&format!("filler for nonce {}", place.nonce)),
+            Some((payment, index)) => {
+                self.with_note(params.request_id(self.request_id(payment, index)), &payment.terms)
+            }
+        };
         let intent = self.client.sign_intent(params.clone())?;
         Ok(match self.simulate(&intent).await? {
             // Nodes accept a long validity only for a request that needs approval.
@@ -152,6 +158,16 @@ impl Cluster {
         })
     }
 
+    /// Without a note of the caller's, the payment ID lets people match the request to the payment.
+    fn with_note(&self, params: RequestParams, terms: &Terms) -> RequestParams {
+        if !terms.note.is_empty() {
+            return params.note(&terms.note);
+        }
+        // A note must not contain anything like a card number, but a payment ID may.
+        let named = params.clone().note(&format!("payment {}", terms.id));
+        if self.client.sign_intent(named.clone()).is_ok() { named } else { params }
+    }
+
     async fn simulate(&self, intent: &SignedIntent) -> Result<Verdict, ClientError> {
         let decision = self.client.simulate(intent, None).await?;
         let code = decision.reason.unwrap_or_default();
@@ -161,6 +177,7 @@ impl Cluster {
         Ok(match decision.verdict.as_str() {
             "permit" => Verdict::Permit,
             "needs-approval" => Verdict::NeedsApproval,
+            _ if reason == Some(Reason::Frozen) => Verdict::Wait(Notice::frozen()),
             _ if reason.is_some_and(|reason| DENIALS.contains(&reason)) => Verdict::Deny(notice),
             _ => Verdict::Wait(notice),
         })
@@ -204,6 +221,7 @@ impl Cluster {
             Some(reason) if DENIALS.contains(&reason) => Answer::Denied(notice),
             // An outage must not discard approvals.
             _ if has_expired && !is_pending => Answer::Lapsed,
+            Some(Reason::Frozen) => Answer::Wait(Notice::frozen()),
             _ => Answer::Wait(notice),
         }
     }

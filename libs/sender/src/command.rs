@@ -156,7 +156,8 @@ impl Pay {
             let is_new = std::mem::replace(&mut shown, step.clone()) != step;
             if is_new && !progress.state.is_final() && !out.is_json() {
                 let detail = progress.notice.map(|notice| format!(": {}", notice.detail)).unwrap_or_default();
-                out.note(&format!("{id} is {}{detail}", progress.state.name()).replace(char::is_control, " "));
+                let state = progress.state.name().replace('_', " ");
+                out.note(&format!("{id} is {state}{detail}").replace(char::is_control, " "));
             }
             // The outbox may not know yet that the approvers have decided.
             let pending = progress.request_id.filter(|_| is_new && progress.state == State::AwaitingApproval);
@@ -203,8 +204,9 @@ async fn drive_until(
 }
 
 fn headline(Status { payment, .. }: &Status) -> String {
-    let terms = &payment.terms;
-    format!("{} {}: {} {} to {}", terms.id, payment.progress.state.name(), terms.amount, terms.asset, terms.to.0)
+    let (terms, state) = (&payment.terms, payment.progress.state);
+    let request = if payment.is_cancelled && !state.is_final() { " (cancellation requested)" } else { "" };
+    format!("{} {}{request}: {} {} to {}", terms.id, state.name(), terms.amount, terms.asset, terms.to.0)
 }
 
 /// The first line, followed by those of the named members that have a value.
@@ -225,7 +227,9 @@ fn show(status: &Status) -> CommandOutput {
 fn outcome(status: &Status) -> CommandOutput {
     let progress = &status.payment.progress;
     let advice = match (progress.state, &progress.request_id) {
-        (State::AwaitingApproval, Some(id)) => format!("Approvers run `tally approve {id}`. Then repeat this command."),
+        (State::AwaitingApproval, Some(id)) => {
+            format!("Approvers run `tally approve {id} --key FILE`. Then repeat this command.")
+        }
         _ => "The payment is not final. Repeat this command, or keep `tally send run` running.".into(),
     };
     let shown = if progress.state.is_final() { show(status) } else { show(status).append_if_success(&advice) };
@@ -238,7 +242,7 @@ fn exit(state: State) -> Exit {
         State::Refused => Exit::Denied,
         State::Cancelled | State::Failed | State::Unknown => Exit::Other,
         State::AwaitingApproval => Exit::NeedsApproval,
-        State::Queued | State::Signing | State::Sent | State::Mined | State::Withdrawing => Exit::Unavailable,
+        State::Queued | State::Signing | State::Sent | State::Mined | State::Stopping => Exit::Unavailable,
     }
 }
 
@@ -258,7 +262,9 @@ fn preview(plan: Plan) -> CommandOutput {
         "max_fee": offer.map(|offer| format_trimmed(offer.draft.max_fee(), NATIVE_DECIMALS.into())),
     });
     let names = ["verdict", "reason", "detail", "from", "path", "max_fee"];
-    CommandOutput::with_exit(exit, text("dry run: nothing was added".into(), &document, &names), document)
+    // The fee is the last line.
+    let unit = if offer.is_some() { " of the native coin" } else { "" };
+    CommandOutput::with_exit(exit, text("dry run: nothing was added".into(), &document, &names) + unit, document)
 }
 
 async fn summary(sender: &Sender) -> anyhow::Result<CommandOutput> {

@@ -6,6 +6,7 @@ use alloy_primitives::{Address, B256};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tally_chains::{erc20_transfer_input, parse_evm_address_on};
+use tally_domain::Reason;
 use tally_domain::decimal::parse_units;
 
 /// Long enough for a UUID or a hash with a prefix.
@@ -29,7 +30,7 @@ pub struct Order {
     /// The payee's address.
     #[arg(long, value_name = "ADDRESS")]
     pub to: String,
-    /// A note for approvers and the audit log.
+    /// A note for approvers and the audit log. Without one, they see the payment ID.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub note: String,
 }
@@ -159,7 +160,7 @@ pub(crate) enum State {
     AwaitingApproval,
     Sent,
     Mined,
-    Withdrawing,
+    Stopping,
     Paid,
     Refused,
     Cancelled,
@@ -193,6 +194,13 @@ impl Notice {
         let detail = "The transaction needs a higher fee than `max_fee` allows. Wait for fees to fall, or raise \
              `max_fee` and restart the sender.";
         Self::new("FEE_CAP", detail)
+    }
+
+    /// The nodes' own text advises an unfreeze, but the freeze may be the response to a theft.
+    pub(crate) fn frozen() -> Self {
+        let detail = "The key is frozen, and the payment waits. Find out why before anyone unfreezes it: `tally key \
+             show` names who has frozen it. See docs/runbooks/freezes.md.";
+        Self::new(Reason::Frozen.as_str(), detail)
     }
 
     pub(crate) fn ending(self, state: State) -> Ending {
@@ -265,11 +273,11 @@ pub struct Status {
 impl Status {
     /// The document that the command line and the agent return.
     pub fn to_json(&self) -> Value {
-        let Payment { terms, progress, .. } = &self.payment;
+        let Payment { terms, progress, is_cancelled, .. } = &self.payment;
         let (notice, place) = (progress.notice.as_ref(), progress.place.as_ref());
         json!({
             "id": terms.id, "asset": terms.asset, "amount": terms.amount, "to": terms.to, "note": terms.note,
-            "state": progress.state, "final": progress.state.is_final(),
+            "state": progress.state, "final": progress.state.is_final(), "cancel_requested": is_cancelled,
             "reason": notice.map(|notice| &notice.reason), "detail": notice.map(|notice| &notice.detail),
             "from": place.map(|place| place.from), "path": place.map(|place| &place.path),
             "nonce": place.map(|place| place.nonce), "request_id": progress.request_id,

@@ -195,7 +195,7 @@ impl Slot {
         let progress = &mut payment.progress;
         progress.state = match shown.map(|version| &version.signature) {
             _ if mined.is_some() => State::Mined,
-            _ if self.owner != Some(payment.row) => State::Withdrawing,
+            _ if self.owner != Some(payment.row) => State::Stopping,
             Some(Signature::Signed { .. }) => State::Sent,
             Some(Signature::AwaitingApproval) => State::AwaitingApproval,
             _ => State::Signing,
@@ -244,7 +244,7 @@ impl Slot {
             progress.ending = Some(Notice::new("NONCE_TAKEN", detail).ending(State::Failed));
         }
         // The ending waits for one more check of the cluster's requests, in case the outbox is an old copy.
-        progress.state = if progress.ending.is_some() { State::Withdrawing } else { State::Queued };
+        progress.state = if progress.ending.is_some() { State::Stopping } else { State::Queued };
         (progress.holds_nonce, progress.transaction, progress.block) = (false, None, None);
     }
 }

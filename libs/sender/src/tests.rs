@@ -78,7 +78,7 @@ fn any_version_pays_even_after_a_cancellation() {
         assert_eq!((progress.state, progress.transaction), (State::Paid, Some(Text(keccak256([raw])))));
     }
     let progress = settled(&slot, cancelled, executed(3));
-    assert_eq!((progress.state, progress.ending), (State::Withdrawing, Some(Ending::CANCELLED)));
+    assert_eq!((progress.state, progress.ending), (State::Stopping, Some(Ending::CANCELLED)));
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn nonce_is_vacant_only_if_nothing_is_signed_or_wanted() {
 #[test]
 fn mined_filler_does_not_show_the_payment_as_mined() {
     let mut slot = slot(None, &[(Some(1), Some(1)), (None, Some(3))]);
-    for (raw, state) in [(3, State::Withdrawing), (1, State::Mined)] {
+    for (raw, state) in [(3, State::Stopping), (1, State::Mined)] {
         slot.mined = Some(Inclusion { hash: Text::<B256>(keccak256([raw])), block: 5 });
         let mut payment = payment(1);
         slot.describe(&mut payment);

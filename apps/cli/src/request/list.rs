@@ -214,6 +214,16 @@ pub(super) fn forward_outcome_line(request: &RequestInfo, details: Option<&Reque
         .then(|| field("outcome", outcome.unwrap_or("unknown to the node that answered; repeat the intent to get it")))
 }
 
+/// The outcome that a client has reported for a signature, and the transaction if it is known.
+pub(super) fn reported_outcome<'a>(
+    request: &RequestInfo,
+    details: &'a RequestDetails,
+) -> Option<(&'a str, Option<&'a str>)> {
+    let (state, transaction) = (details.state.as_str(), details.transaction.as_str());
+    (request.action == Action::Sign.as_str() && matches!(state, "sent" | "final" | "unpaid"))
+        .then(|| (state, Some(transaction).filter(|id| !id.is_empty())))
+}
+
 /// Formats a request's payments and note for `tally request show`.
 pub(super) fn payment_lines(details: &RequestDetails) -> Vec<String> {
     let mut lines: Vec<_> = details.payments.iter().map(|payment| field("payment", payment_text(payment))).collect();

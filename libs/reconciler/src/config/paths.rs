@@ -53,6 +53,9 @@ impl TryFrom<String> for PathRange {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
+        if text.contains('*') {
+            return Err(format!("path `{text}`: wildcards are not supported; give a range, as in m/0/0-999"));
+        }
         let parse = |path: &str| DerivationPath::parse(path).map_err(|error| format!("path `{text}`: {error}"));
         let Some((first, last)) = text.split_once('-') else { return parse(&text).map(Self::One) };
         let malformed = || format!("path `{text}`: a range is the last step, in ascending order, as in m/0/0-999");

@@ -44,6 +44,8 @@ fn each_mistake_is_named() {
         ),
         ("starting_block", "# starting_block", "is watched on no chain"),
         ("0-99999", "0-999999", "1000001 addresses"),
+        ("starting_block", "starting_block = 0 #", "as in { \"eip155:1\" = 19000000 }"),
+        ("0-99999", "*", "give a range, as in m/0/0-999"),
         ("0-99999", "9-1", "ascending order"),
         ("m/0/0-99999", "m/0-9/1", "a range is the last step"),
         ("0-99999", "0-2147483648", "below 2^31"),

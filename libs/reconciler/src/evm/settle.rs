@@ -105,7 +105,7 @@ impl Scan<'_> {
                 let (one, is_own, _) = best?;
                 one.settlement(
                     Status::Pending,
-                    if is_own { "" } else { "another transaction is about to use its nonce" },
+                    if is_own { "" } else { "another transaction with its nonce is mined, but not final" },
                 )
             }),
         })

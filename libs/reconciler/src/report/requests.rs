@@ -125,8 +125,10 @@ fn standing(
         }
         _ => return (Standing::NotCovered, Some("it is not a transaction or a payment file")),
     };
-    if is_in_doubt {
-        (Standing::Unknown, Some("it is not known to be final, and its chain or bank is in doubt"))
+    if is_in_doubt && kind == BANK_KIND {
+        (Standing::Unknown, Some("it is not known to be final, and the bank statements are in doubt"))
+    } else if is_in_doubt {
+        (Standing::Unknown, Some("it is not known to be final, and the scan of its chain is in doubt"))
     } else if report.view.incomplete.contains_key(key) {
         (Standing::Unknown, Some("it is not known to be final, and the logs are incomplete"))
     } else {

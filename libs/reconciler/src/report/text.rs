@@ -82,7 +82,9 @@ pub(super) fn render(report: &Report, db: &Connection) -> anyhow::Result<String>
 fn finding(db: &Connection, StoredFinding { id, finding, .. }: &StoredFinding) -> anyhow::Result<String> {
     let freezes = freeze::records(db, id)?.into_iter().map(|FreezeRecord { key, state, error }| {
         let error = error.map(|error| format!(", NOT FROZEN: {error}")).unwrap_or_default();
-        format!(" [key {key}: {}{error}]", state.replace('_', " "))
+        // The record says what the reconciler has done. The key may have been unfrozen since.
+        let verb = if state.ends_with("frozen") { "was " } else { "" };
+        format!(" [key {key}: {verb}{}{error}]", state.replace('_', " "))
     });
     Ok(format!("{id} {}{}: {}", finding.kind.as_str(), freezes.collect::<String>(), finding.detail))
 }

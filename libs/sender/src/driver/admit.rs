@@ -153,7 +153,7 @@ impl Driver<'_> {
         let config = self.config.clone();
         if !payment.progress.needs_approval {
             let Some(offer) = self.offer(view, payment, index, &config.path)? else { return Ok(Plan::Full) };
-            if !self.needs_approval(&offer)? {
+            if !self.needs_approval(payment, &offer)? {
                 return Ok(offer.into_plan());
             }
             payment.progress.needs_approval = true;
@@ -178,12 +178,13 @@ impl Driver<'_> {
     }
 
     /// A rule may permit approved payments only from an approval address, and so deny the offer from the main one.
-    fn needs_approval(&self, offer: &Offer) -> anyhow::Result<bool> {
+    fn needs_approval(&self, payment: &Payment, offer: &Offer) -> anyhow::Result<bool> {
         let (Verdict::Deny(_), Some(path)) = (&offer.verdict, self.config.approval_paths.first()) else {
             return Ok(matches!(offer.verdict, Verdict::NeedsApproval));
         };
         let place = Place { path: path.clone(), ..offer.place.clone() };
-        let (_, verdict) = self.runtime.block_on(self.cluster.prepare(&place, &offer.draft, None))?;
+        let request = Some((payment, offer.index));
+        let (_, verdict) = self.runtime.block_on(self.cluster.prepare(&place, &offer.draft, request))?;
         Ok(matches!(verdict, Verdict::NeedsApproval))
     }
 
@@ -234,8 +235,7 @@ impl Driver<'_> {
             }
             (None, Ok(_)) => (!view.market.accepts(fees)).then(|| Plan::Wait(Notice::fee_cap())),
         };
-        let request = (self.cluster.request_id(payment, index), payment.terms.note.as_str());
-        let (intent, verdict) = self.runtime.block_on(self.cluster.prepare(&place, &draft, Some(request)))?;
+        let (intent, verdict) = self.runtime.block_on(self.cluster.prepare(&place, &draft, Some((payment, index))))?;
         Ok(Some(Offer { place, draft, verdict, intent, index, obstacle }))
     }
 

@@ -67,7 +67,7 @@ impl Driver<'_> {
                 NextRequest::Foreign(request) => return Ok(Some(already_requested(request))),
             },
         };
-        let request = payment.as_ref().map(|(p, index)| (self.cluster.request_id(p, *index), p.terms.note.as_str()));
+        let request = payment.as_ref().map(|(payment, index)| (payment, *index));
         let (intent, verdict) = self.runtime.block_on(self.cluster.prepare(&slot.place, &draft, request))?;
         match verdict {
             Verdict::Wait(notice) => Ok(Some(notice)),

@@ -26,8 +26,13 @@ pub fn continuity(spans: &[Span], total: i128) -> Option<Continuity> {
     spans.sort_by_key(|span| (span.from, Reverse(span.to), span.sequence, &span.created, &span.id));
     let first = *spans.first()?;
     let (mut end, mut periods, mut doubts) = (first, vec![(first.from, first.to)], Vec::new());
+    // Statements that share a day may overlap, so a break between them counts only if the total is wrong too.
+    let mut same_day_break = None;
     for span in spans.iter().skip(1) {
         let follows = span.opening == end.closing;
+        if !follows && span.from == end.to && span.opening != end.opening && span.closing != end.closing {
+            same_day_break.get_or_insert_with(|| balance_break(end, span));
+        }
         if span.to < end.to || (span.to == end.to && !follows) {
             continue;
         }
@@ -55,11 +60,11 @@ pub fn continuity(spans: &[Span], total: i128) -> Option<Continuity> {
     }
     if doubts.is_empty() && !is_whole {
         let reached = Money { units: first.opening.units + total, ..end.closing.clone() };
-        doubts.push(format!(
+        doubts.push(same_day_break.unwrap_or_else(|| format!(
             "the entries of all statements lead to {reached}, but the closing balance on {} is {}; import the missing \
              statement or, if overlapping statements disagree, rebuild the state file from one series of statements",
             end.to, end.closing
-        ));
+        )));
     }
     Some(Continuity { periods, closing: end.closing.clone(), closing_day: end.to, doubts })
 }
@@ -67,13 +72,7 @@ pub fn continuity(spans: &[Span], total: i128) -> Option<Continuity> {
 /// Describes what is missing between a statement and the next one.
 fn gap(before: &Span, after: &Span) -> Option<String> {
     if after.opening != before.closing {
-        return (after.from > before.to).then(|| {
-            format!(
-                "statement `{}` closes on {} with {}, but statement `{}` opens on {} with {}; import the missing \
-                 statements between them",
-                before.id, before.to, before.closing, after.id, after.from, after.opening
-            )
-        });
+        return (after.from > before.to).then(|| balance_break(before, after));
     }
     // Entries that cancel out leave the balance unchanged, so only the numbers show that their statement is missing.
     let is_long = |span: &Span| span.to.0 - span.from.0 > DAILY_MAX_DAYS;
@@ -86,6 +85,14 @@ fn gap(before: &Span, after: &Span) -> Option<String> {
             before.id, before.to, after.id, after.to
         )
     })
+}
+
+fn balance_break(before: &Span, after: &Span) -> String {
+    format!(
+        "statement `{}` closes on {} with {}, but statement `{}` opens on {} with {}; import the missing statements \
+         between them",
+        before.id, before.to, before.closing, after.id, after.from, after.opening
+    )
 }
 
 /// How many sequence numbers lie between two statements. Many banks restart them each year.

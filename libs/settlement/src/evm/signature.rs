@@ -13,6 +13,10 @@ use alloy_primitives::{Address, B256, Bytes, Signature, TxKind, U256};
 use alloy_sol_types::SolCall as _;
 use k256::ecdsa::{RecoveryId, VerifyingKey};
 use serde_json::Value;
+use tally_domain::decimal::format_trimmed;
+
+/// A whole native coin is 10^18 wei.
+const NATIVE_DECIMALS: usize = 18;
 
 /// The values of `v` for even and odd parity without a chain ID, and the lowest value with one (EIP-155).
 const V_EVEN: u128 = 27;
@@ -178,7 +182,11 @@ fn recover<T: SignableTransaction<Signature> + RlpEcdsaEncodableTx>(
     let transfer = call.zip(fields.to()).map(|(transferCall { to, amount }, token)| Transfer { token, to, amount });
     let effect = match transfer {
         Some(Transfer { token, to, amount }) => format!("{amount} units of the token {token} to {to}"),
-        None => format!("{} wei and {} bytes to {target}", fields.value(), fields.input().len()),
+        None => {
+            let (coins, bytes) = (format_trimmed(fields.value(), NATIVE_DECIMALS), fields.input().len());
+            let data = if bytes == 0 { String::new() } else { format!(" and {bytes} bytes of data") };
+            format!("{coins} of the native coin{data} to {target}")
+        }
     };
     Ok(Signed {
         signer: signer(digest, &signature).ok_or(Unverifiable::Signature)?,
