@@ -115,7 +115,7 @@ class Signatures(ChainTest):
         self.assertEqual(findings(report), sorted(("unexplained_transaction", theft) for theft in thefts), report)
         self.assertEqual((statuses(report, replaced), report["doubts"]), (["failed"], []))
         self.assertTrue(self.key.freezes())
-        self.assertIn(f"5 units of the token {QUIRKY} to {FAUCET}", json.dumps(report["findings"]))
+        self.assertIn(f"5 units of the token {QUIRKY} to {FAUCET} (0.000005 QRK)", json.dumps(report["findings"]))
 
     @settlement.long_run
     def test_an_old_authorization_in_a_new_block_is_ignored(self) -> None:

@@ -1,15 +1,18 @@
 """Reconciliation on an EVM chain with endpoints that lie, lag or have no old state."""
 
 import json
+import sqlite3
 import sys
 import threading
+from contextlib import closing
 from typing import Any
 
 import settlement
 from eth_abi import decode, encode
+from eth_account import Account
 from eth_utils import keccak
 from rpc_proxy import RpcError, RpcProxy
-from settlement import FAUCET, GWEI, QUIRKY, TOKEN, VENDOR, Reconciler, transfer
+from settlement import FAUCET, GWEI, QUIRKY, TOKEN, VENDOR, Reconciler, call_data, transfer
 from settlement_evm import ChainTest, findings, statuses
 
 MULTICALL = "0xca11bde05977b3631167028862be2a173976ca11"
@@ -89,6 +92,120 @@ class Lies(EndpointTest):
         self.chain.finalise()
         report = reconciler.run()
         self.assertEqual((findings(report), statuses(report, payment)), ([("unverified_activity", "")], ["unknown"]))
+
+
+@settlement.long_run
+class History(EndpointTest):
+    """What happened before the starting block."""
+
+    def delegate(self, authorization: Any) -> str:
+        """Has a stranger put an authorization into a final block."""
+        self.chain.fund((stranger := Account.create()).address)
+        transaction = self.mined(self.chain.spend(stranger, to=FAUCET, authorizationList=[authorization]))
+        self.chain.finalise()
+        return transaction
+
+    def replay_after_a_low_count(self, reconciler: Reconciler, old: str) -> Any:
+        """The proxy denies an old transaction, and then shows it in a new block. Returns the report in between."""
+        start = reconciler.config["key"][0]["starting_block"][settlement.CHAIN]
+        self.proxy.rewrite["eth_getTransactionCount"] = lambda params, n: "0x0" if params[1] == hex(start) else n
+        self.chain.mine(3)
+        between = reconciler.run()
+        self.show_in_block(self.chain.head() + 1, self.chain.rpc("eth_getTransactionByHash", old))
+        self.chain.mine(3)
+        report = reconciler.run()
+        self.assertIn(("unverified_activity", old), findings(report))
+        self.assertEqual(self.key.freezes(), [])
+        return between
+
+    def test_a_false_count_at_the_starting_block_neither_causes_nor_prevents_a_freeze(self) -> None:
+        old = self.spend(thief := self.key.steal())
+        self.chain.finalise()
+        report = self.replay_after_a_low_count(reconciler := self.watch(), old)
+        self.assertIn("at the starting block", json.dumps(report["doubts"]))
+        self.proxy.rewrite = {"eth_getTransactionCount": lambda *_: "0x99"}
+        self.proxy.hidden.add(theft := self.spend(thief))
+        self.assertIn(("unexplained_transaction", theft), findings(reconciler.run()))
+
+    def test_a_false_count_causes_no_freeze_if_the_other_endpoint_has_no_old_state(self) -> None:
+        old = self.spend(self.key.steal())
+        self.chain.finalise()
+        reconciler, pruned = self.watch(), self.enterContext(RpcProxy(self.chain.url))
+        reconciler.config["chain"][0]["rpc"][1]["url"] = pruned.url
+        self.discard_present_state(pruned)
+        self.replay_after_a_low_count(reconciler, old)
+
+    def discard_present_state(self, proxy: RpcProxy) -> None:
+        def refuse(params: list[Any]) -> None:
+            if int(params[1], 16) <= last:
+                raise RpcError(-32000, "missing trie node")
+
+        last, proxy.before["eth_getTransactionCount"] = self.chain.head(), refuse
+
+    def test_without_old_state_only_a_new_authorization_freezes(self) -> None:
+        thief = self.key.steal()
+        old, new = (thief.sign_authorization({"chainId": 1, "address": "0x" + "00" * 20, "nonce": n}) for n in (0, 1))
+        self.delegate(old)
+        reconciler = self.watch(alone=True)
+        self.discard_present_state(self.proxy)
+        copy = self.delegate(old)
+        self.assertEqual((findings(reconciler.run()), self.key.freezes()), ([("unverified_activity", copy)], []))
+        reconciler.delete_state()
+        theft = self.delegate(new)
+        self.assertIn(("unexplained_transaction", theft), findings(reconciler.run()))
+
+    def test_an_earlier_delegation_is_a_finding(self) -> None:
+        self.delegate(self.key.steal().sign_authorization({"chainId": 1, "address": QUIRKY, "nonce": 0}))
+        reconciler = self.watch()
+        self.chain.mine(3)
+        report = reconciler.run()
+        self.assertEqual((findings(report), self.key.freezes()), ([("unverified_activity", "")], []), report)
+        self.assertIn("is delegated", report["findings"][0]["detail"])
+
+
+@settlement.long_run
+class Stalls(EndpointTest):
+    def test_finality_that_stalls_is_a_doubt(self) -> None:
+        def stall(params: list[Any], block: Any) -> Any:
+            return block | {"number": hex(start)} if params[0] == "finalized" else block
+
+        reconciler, start = self.watch(), self.chain.head()
+        self.proxy.rewrite["eth_getBlockByNumber"] = stall
+        self.chain.mine(3)
+        self.reconciled(reconciler)
+        self.chain.rpc("evm_increaseTime", 3 * 3600)
+        self.chain.mine(3)
+        report = reconciler.run()
+        self.assertEqual(report["verdict"], "unknown")
+        self.assertIn(f"`proxy` has not finalized block {start + 1}", json.dumps(report["doubts"]))
+        self.proxy.rewrite.clear()
+        self.reconciled(reconciler)
+
+    def test_a_block_with_too_many_logs_is_read_from_its_receipts(self) -> None:
+        reconciler, self.proxy.max_log_results = self.watch(), 2
+        self.chain.mine(3)
+        self.chain.automine(False)
+        calls = [call_data("seize(address,address,uint256)", self.address, VENDOR, units) for units in (0, 0, 0, 5)]
+        sent = [self.chain.rpc("eth_sendTransaction", {"from": FAUCET, "to": QUIRKY, "data": data}) for data in calls]
+        self.chain.mine(3)
+        report = reconciler.run()
+        self.assertEqual((findings(report), report["doubts"]), ([("token_outflow", sent[-1])], []), report)
+        self.assertTrue(self.proxy.refusals["max_log_results"])
+
+    def test_an_approval_of_zero_is_kept_only_if_it_ends_an_allowance(self) -> None:
+        def log_approval(_: list[Any], logs: list[Any]) -> list[Any]:
+            """Turns each transfer of zero into the approval that some tokens log with it."""
+            topic = "0x" + keccak(text="Approval(address,address,uint256)").hex()
+            return [log if int(log["data"], 16) else log | {"topics": [topic, *log["topics"][1:]]} for log in logs]
+
+        reconciler, self.proxy.rewrite["eth_getLogs"] = self.watch(alone=True), log_approval
+        approval = self.pay(to=QUIRKY, data=call_data("approve(address,uint256)", FAUCET, 5))["transaction_hash"]
+        take = call_data("transferFrom(address,address,uint256)", self.address, FAUCET, 0)
+        ending, *_ = [self.chain.transact(to=QUIRKY, data=take)["transactionHash"] for _ in range(3)]
+        self.reconciled(reconciler)
+        with closing(sqlite3.connect(reconciler.folder / "reconcile.db")) as state:
+            kept = ["0x" + row[0].hex() for row in state.execute("SELECT tx FROM evm_activity ORDER BY block")]
+        self.assertEqual(kept, [approval, ending])
 
 
 @settlement.long_run
