@@ -1,6 +1,5 @@
 """Runs the commands and rules of the pages on reconciliation and on rescuing funds."""
 
-import json
 import os
 import subprocess
 import sys
@@ -48,14 +47,14 @@ class Manual(unittest.TestCase):
 
     def test_after_a_theft_the_runbook_brings_the_funds_to_the_rescue_address(self) -> None:
         chain, key, reconciler, address = self.chain, self.key, self.reconciler, self.key.address()
-        simulate, forbid, unfreeze, sweep_token, sweep_coin, accept = code_blocks(RUNBOOK, "sh")
-        sweep = {"RPC": chain.url, "RESCUE": RESCUE, "TOKEN": USDC}
+        simulate, forbid, unfreeze, functions, sweep_token, sweep_coin, accept = code_blocks(RUNBOOK, "sh")
+        sweep = {"RPC": chain.url, "RESCUE": RESCUE, "ADDRESS": address, "TOKEN": USDC}
         # The balance is far above the daily limit.
         chain.fund(address, 1_000_000 * TOKEN)
         key.pay(chain)
         self.follow_the_setup()
-        write_sweep = sweep_token.partition("raw=")[0]
-        self.assertIn("WOULD PERMIT", self.shell(write_sweep + simulate, **sweep, NONCE=1, UNITS=999_999 * TOKEN))
+        write_sweep = sweep_token.removesuffix("sweep\n")
+        self.assertIn("WOULD PERMIT", self.shell(functions + write_sweep + simulate, **sweep))
 
         reconciler.config["interval"] = "1s"
         with reconciler.follow() as program:
@@ -71,11 +70,9 @@ class Manual(unittest.TestCase):
             cluster.wait_for("the end of the freeze", lambda: not key.freezes())
             self.assertEqual(key.sign(chain, codes=[3], **settlement.transfer(VENDOR, 1))["reason"], "POLICY_DENIED")
 
-            answer = self.shell(sweep_token, **sweep, NONCE=chain.nonce(address), UNITS=chain.balance(address, USDC))
-            chain.receipt(json.loads(answer)["result"])
+            chain.receipt(self.shell(functions + sweep_token, **sweep).strip())
             wei = chain.balance(address) - 21_000 * 200 * GWEI
-            answer = self.shell(sweep_coin, **sweep, NONCE=chain.nonce(address), WEI=wei)
-            chain.receipt(json.loads(answer)["result"])
+            chain.receipt(self.shell(functions + sweep_coin, **sweep).strip())
             chain.finalise()
 
             report = reconciler.wait_for_report("the sweeps", lambda report: report["counts"]["paid"] == 3)

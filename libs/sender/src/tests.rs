@@ -231,7 +231,7 @@ fn configuration_errors_name_the_cause_and_no_url() {
         (example.replace("eip155:1", "eip155:01"), "`chain`"),
         (example.replace("rpc = [", "rpc = [\"https://example.com/secret\", "), "line 5"),
         (format!("{example}approval_paths = [\"m\"]"), "must not include `path`"),
-        (format!("{example}confirmations = 0"), "at least 1"),
+        (example.replace("confirmations = 1", "confirmations = 0"), "at least 1"),
         (format!("{example}interval = \"0s\""), "`interval`"),
     ] {
         let error = format!("{:#}", Config::parse(&text).err().unwrap());
