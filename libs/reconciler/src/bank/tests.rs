@@ -83,7 +83,8 @@ fn document(head: &str, entries: &[Entry]) -> String {
         format!("<Ntry>{amount}<Sts><Cd>BOOK</Cd></Sts><BookgDt><Dt>2030-03-{day:02}</Dt></BookgDt>{rest}</Ntry>")
     };
     format!(
-        "<Document><BkToCstmrStmt><Stmt>{head}<Acct><Id><IBAN>{OURS}</IBAN></Id></Acct>{}</Stmt></BkToCstmrStmt></Document>",
+        "<Document><BkToCstmrStmt><Stmt>{head}<Acct><Id><IBAN>{OURS}</IBAN></Id></Acct>{}</Stmt>
+         </BkToCstmrStmt></Document>",
         entries.iter().map(entry).collect::<String>()
     )
 }
