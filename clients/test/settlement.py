@@ -236,6 +236,13 @@ class Key:
         return all(any(freeze["key"] == self.name for freeze in node["freezes"]) for node in nodes)
 
     def unfreeze(self) -> None:
+        def have_spread() -> bool:
+            nodes = cluster.shared().tally("node status", codes=range(7))["nodes"]
+            lists = (node["freezes"] for node in nodes if node.get("freezes") is not None)
+            return len({frozenset(one["id"] for one in listed if one["key"] == self.name) for listed in lists}) == 1
+
+        # A node that learns of a freeze later would not have lifted it.
+        cluster.wait_for("the same freezes on every running node", have_spread)
         cluster.shared().tally(f"unfreeze --key {self.name}")
         cluster.wait_for("the end of the freeze", lambda: not self.freezes())
 

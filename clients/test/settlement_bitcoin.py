@@ -34,11 +34,6 @@ class Key(settlement.Key):
         file.write_text(psbt)
         return cluster.shared().tally(f"sign {self.name} --psbt {file}")
 
-    def unfreeze(self) -> None:
-        # A node that learns of the freeze later would not have lifted it.
-        cluster.wait_for("the freeze on every node", self.is_frozen_everywhere)
-        super().unfreeze()
-
     def stolen(self, coin: Coin) -> str:
         """The coin's descriptor with the private key, as the backups of two nodes give it."""
         (steps,) = re.findall(rf"{self.xpub}([/\d]*)", coin.descriptor)

@@ -122,6 +122,9 @@ class SendTest(unittest.TestCase):
     def wait_until_pooled(self, count: int) -> None:
         cluster.wait_for(f"{count} transactions", lambda: self.chain.nonce(self.address, "pending") >= count)
 
+    def wait_for_problem(self, program: Program, payment: str, words: str) -> None:
+        program.wait_for(words, lambda: words in (self.sender.payments()[payment]["sender_problem"] or ""))
+
     def outcomes(self, request_id: str) -> set[str]:
         events = cluster.shared().events("request.reported")
         return {event["progress"] for event in events if event["request"] == request_id}

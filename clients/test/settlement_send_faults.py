@@ -126,10 +126,10 @@ class Nonces(SendTest):
         self.use_key("send-strict", bump_after="1ms")
         cancelled, later = new_id(), new_id()
         self.sender.crash(pay(cancelled), "request.after")
-        self.sender.tally(f"cancel {cancelled}")
+        self.assertTrue(self.sender.tally(f"cancel {cancelled}")["cancel_requested"])
         self.chain.automine(False)
         with self.sender.start() as program:
-            self.sender.wait_for(program, cancelled, state="withdrawing", reason="FILLER_DENIED")
+            self.sender.wait_for(program, cancelled, state="stopping", reason="FILLER_DENIED")
             self.sender.add(later, amount="2")
             self.sender.wait_for(program, later, state="sent", nonce=0, reason="BUMP_DENIED")
             self.chain.mine()
@@ -211,6 +211,38 @@ class Nonces(SendTest):
             expired = self.sender.wait_for(program, payment, state="refused", reason="EXPIRED")
         self.assertEqual(self.chain.nonce(expired["from"]), 1)
 
+    def test_one_endpoint_cannot_make_the_outbox_skip_nonces(self) -> None:
+        proxy, payment = self.proxy(), new_id()
+        self.sender.configure(rpc=[{"name": "proxy", "url": proxy.url}, {"name": "anvil", "url": self.chain.url}])
+        proxy.rewrite["eth_getTransactionCount"] = lambda *_: hex(1_000_000)
+        self.sender.add(payment)
+        with self.sender.start() as program:
+            self.wait_for_problem(program, payment, "disagree about the next nonce")
+            self.assertIsNone(self.sender.payments()[payment]["nonce"])
+        del proxy.rewrite["eth_getTransactionCount"]
+        self.assertEqual(self.sender.tally("run --until-idle"), {"states": {"paid": 1}})
+        self.assertEqual(self.sender.payments()[payment]["nonce"], 0)
+
+    def test_a_nonce_far_ahead_of_the_chain_costs_no_fillers(self) -> None:
+        proxy, stranded = self.proxy(), new_id()
+        proxy.rewrite["eth_getTransactionCount"] = lambda *_: hex(1_000_000)
+        self.sender.crash(pay(stranded), "signed.after")
+        del proxy.rewrite["eth_getTransactionCount"]
+        self.sender.configure(bump_after="1ms")
+        with self.sender.start() as program:
+            self.wait_for_problem(program, stranded, "a new `path` and a new `state`")
+        self.assertEqual(self.chain.nonce(self.address), 0)
+        self.chain.fund(self.key.address("m/1"))
+        self.sender.configure(path="m/1", state="new.db", bump_after="1h")
+        self.assert_ends(pay(new_id()), 0, "paid")
+        self.assert_received(1)
+
+    def test_a_payee_that_needs_too_much_gas_gets_no_nonce(self) -> None:
+        payee = "0x" + "c0" * 20
+        # The code fails unless more than 12,000,000 gas is left.
+        self.chain.rpc("anvil_setCode", payee, "0x5a62b71b0010600a57fe5b")
+        self.assertIsNone(self.assert_ends(pay(new_id(), to=payee, asset="ETH"), 3, "refused", "GAS_TOO_HIGH")["nonce"])
+
     def test_funds_in_flight_are_counted(self) -> None:
         first, second, third = new_id(), new_id(), new_id()
         self.chain.automine(False)
@@ -252,25 +284,42 @@ class Chains(SendTest):
             failed = self.assert_ends(arguments, 1, "failed", reason)
             self.assertEqual(self.outcomes(failed["request_id"]) - {"sent"}, {"failed"})
 
+    def test_a_transfer_event_without_indexed_arguments_is_not_a_failure(self) -> None:
+        def unindex(_: list[Any], receipt: Any) -> Any:
+            for log in receipt["logs"] if receipt else []:
+                words = [*log["topics"][1:], log["data"]]
+                log |= {"topics": log["topics"][:1], "data": "0x" + "".join(word[2:] for word in words)}
+            return receipt
+
+        self.proxy().rewrite["eth_getTransactionReceipt"] = unindex
+        self.assert_ends(pay(new_id()), 1, "unknown", "TRANSFER_UNCLEAR")
+        self.assert_received(1)
+
+    def test_a_mistyped_key_or_chain_does_not_tie_up_the_outbox(self) -> None:
+        arguments = pay(new_id(), asset="ETH")
+        for settings, cause in (({"key": "sned"}, "no key sned"), ({"chain": "eip155:10"}, "eip155:10")):
+            self.sender.configure(**settings)
+            self.assertIn(cause, self.sender.tally(arguments, 2)["error"]["message"])
+            self.sender.configure(key=self.key.name, chain=settlement.CHAIN)
+        self.assert_ends(arguments, 0, "paid")
+        self.sender.configure(key="sned")
+        self.assertIn("belongs to key send", self.sender.tally(arguments, 2)["error"]["message"])
+
     def test_no_payment_ends_while_an_endpoint_is_down_lags_lacks_the_receipt_or_disagrees(self) -> None:
         proxy, payment = self.proxy(), new_id()
         self.sender.configure(rpc=[{"name": "proxy", "url": proxy.url}, {"name": "anvil", "url": self.chain.url}])
         proxy.down = True
         self.sender.add(payment)
         with self.sender.start() as program:
-
-            def wait_for_problem(words: str) -> None:
-                program.wait_for(words, lambda: words in (self.sender.payments()[payment]["sender_problem"] or ""))
-
             self.sender.wait_for(program, payment, state="mined")
-            wait_for_problem("until every endpoint")
+            self.wait_for_problem(program, payment, "until every endpoint")
             proxy.lag, proxy.down = 1, False
             program.wait_for("three passes", lambda: proxy.calls["eth_getTransactionReceipt"] > 3)
             proxy.rewrite["eth_getTransactionReceipt"] = lambda *_: None
             proxy.lag = 0
-            wait_for_problem("has no receipt")
+            self.wait_for_problem(program, payment, "has no receipt")
             proxy.rewrite["eth_getTransactionReceipt"] = lambda _, receipt: receipt | {"status": "0x0"}
-            wait_for_problem("disagree")
+            self.wait_for_problem(program, payment, "disagree")
             del proxy.rewrite["eth_getTransactionReceipt"]
             self.sender.wait_for(program, payment, state="paid")
         self.assert_received(1)
