@@ -1,16 +1,16 @@
 // Selects a screen from the URL fragment and renders it.
 
-import { activity } from "./activity.js";
+import { activity } from "./activity/list.js";
 import { call, fetchNodeInfo, type NodeInfo, type Session } from "./api.js";
-import { ceremony } from "./ceremony.js";
+import { ceremony } from "./ceremony/screen.js";
 import { type Child, fill, h, redraw, StatusArea } from "./dom.js";
 import { formatError, formatTime, language, locale, t } from "./i18n.js";
 import { enrol, login } from "./login.js";
-import { nodes } from "./nodes.js";
-import { reports } from "./reports.js";
-import { request } from "./request.js";
-import { rules } from "./rules.js";
-import { confirm, waiting } from "./waiting.js";
+import { nodes } from "./operations/screen.js";
+import { reports } from "./activity/reports.js";
+import { request } from "./activity/request.js";
+import { rules } from "./policy/screen.js";
+import { confirm, waiting } from "./approvals/list.js";
 
 const SCREENS = [
   "waiting",

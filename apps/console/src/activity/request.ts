@@ -8,14 +8,14 @@ import {
   type PendingRequest,
   type RequestDetails,
   type Session,
-} from "./api.js";
-import { utf8 } from "./bytes.js";
-import { type Child, code, collapsible, definitionList, field, h, redraw, StatusArea, table, userText } from "./dom.js";
-import { formatTime, groupDigits, t, tryTranslate } from "./i18n.js";
-import { send, sign } from "./passkey.js";
-import { APPROVAL, CANCELLATION, cancellation, encodeVerdict } from "./payloads.js";
-import { payee, renderPending } from "./payment.js";
-import { approve } from "./waiting.js";
+} from "../api.js";
+import { utf8 } from "../bytes.js";
+import { type Child, code, collapsible, definitionList, field, h, redraw, StatusArea, table, userText } from "../dom.js";
+import { formatTime, groupDigits, t, tryTranslate } from "../i18n.js";
+import { send, sign } from "../passkey.js";
+import { APPROVAL, CANCELLATION, cancellation, encodeVerdict } from "../payloads.js";
+import { payee, renderPending } from "../approvals/payment.js";
+import { approve } from "../approvals/list.js";
 
 /** `REASON_MAX_BYTES` of libs/domain/src/request/approval.rs. */
 const REASON_MAX_BYTES = 256;

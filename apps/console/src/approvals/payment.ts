@@ -1,9 +1,9 @@
 // Renders a request for an approver. Amounts, payees, requester and note are parsed from the signed approval text
 // (policy/src/summary.rs), so the displayed values cannot differ from it.
 
-import type { PendingRequest, Quorum } from "./api.js";
-import { type Child, code, collapsible, definitionList, h, pre, table, userText } from "./dom.js";
-import { formatList, formatTime, formatUnits, groupDigits, t, tryTranslate } from "./i18n.js";
+import type { PendingRequest, Quorum } from "../api.js";
+import { type Child, code, collapsible, definitionList, h, pre, table, userText } from "../dom.js";
+import { formatList, formatTime, formatUnits, groupDigits, t, tryTranslate } from "../i18n.js";
 
 interface Payment {
   amount: string;

@@ -1,8 +1,8 @@
 // The "Reports" screen: tables and bar charts for a period. The node supplies the translated text.
 
-import { callWhenIndexed, now } from "./api.js";
-import { type Child, download, field, fill, h, StatusArea, table } from "./dom.js";
-import { language, t } from "./i18n.js";
+import { callWhenIndexed, now } from "../api.js";
+import { type Child, download, field, fill, h, StatusArea, table } from "../dom.js";
+import { language, t } from "../i18n.js";
 
 interface Table {
   title: string;

@@ -1,9 +1,9 @@
 // Displays a ceremony's opening record, exception or closing record.
 
-import { type Bytes, sha256, toHex } from "./bytes.js";
-import { bulletList, type Child, code, collapsible, definitionList, h, pre, table, userText } from "./dom.js";
-import { spkiOf, wordsOf } from "./fingerprint.js";
-import { formatList, formatTime, t } from "./i18n.js";
+import { type Bytes, sha256, toHex } from "../bytes.js";
+import { bulletList, type Child, code, collapsible, definitionList, h, pre, table, userText } from "../dom.js";
+import { spkiOf, wordsOf } from "../fingerprint.js";
+import { formatList, formatTime, t } from "../i18n.js";
 import type { Closing, Exception, OpenedFile, Opening, Person, Seat } from "./signing-file.js";
 
 const roleOf = ({ role, node }: Seat): string => (node ? t("roleOfNode", role, node) : role);

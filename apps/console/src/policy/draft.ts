@@ -1,7 +1,7 @@
 // A draft of the next bundle, with its diff, test cases, replay and admin signatures.
 
-import { call, type ErrorBody, type Session } from "./api.js";
-import { fromBase64 } from "./bytes.js";
+import { call, type ErrorBody, type Session } from "../api.js";
+import { fromBase64 } from "../bytes.js";
 import {
   bulletList,
   type Child,
@@ -17,11 +17,11 @@ import {
   StatusArea,
   table,
   userText,
-} from "./dom.js";
-import { formatApiError, formatDuration, formatList, formatTime, t } from "./i18n.js";
-import { renderChanges } from "./nodes.js";
-import { sign } from "./passkey.js";
-import { BUNDLE, bundle, type Files, type Header } from "./payloads.js";
+} from "../dom.js";
+import { formatApiError, formatDuration, formatList, formatTime, t } from "../i18n.js";
+import { renderChanges } from "../operations/screen.js";
+import { sign } from "../passkey.js";
+import { BUNDLE, bundle, type Files, type Header } from "../payloads.js";
 import { addressWarnings, betweenBundles, type DraftChange, delayedChanges, remainingChanges } from "./split.js";
 
 export interface ActiveBundle {

@@ -1,11 +1,11 @@
 // The "Waiting for me" screen, and approval of one request or a batch in one or more consoles.
 
-import { call, type ErrorBody, type PendingRequest, type RequestDetails, type Session } from "./api.js";
-import { fromBase64, toBase64, utf8 } from "./bytes.js";
-import { type Child, checkbox, checkboxField, fill, h, redraw, StatusArea } from "./dom.js";
-import { formatApiError, formatList, t } from "./i18n.js";
-import { BATCH_MAX, challengeOf, type PasskeyProof, parseClientData, send, sign } from "./passkey.js";
-import { APPROVAL, encodeVerdict } from "./payloads.js";
+import { call, type ErrorBody, type PendingRequest, type RequestDetails, type Session } from "../api.js";
+import { fromBase64, toBase64, utf8 } from "../bytes.js";
+import { type Child, checkbox, checkboxField, fill, h, redraw, StatusArea } from "../dom.js";
+import { formatApiError, formatList, t } from "../i18n.js";
+import { BATCH_MAX, challengeOf, type PasskeyProof, parseClientData, send, sign } from "../passkey.js";
+import { APPROVAL, encodeVerdict } from "../payloads.js";
 import { formatTotal, renderPending } from "./payment.js";
 
 /** The data passed to the next console in a URL fragment. It is not secret and approves nothing by itself. */

@@ -1,11 +1,11 @@
 // The card that renews the active bundle, now or from a later date.
 
-import { call, type Session } from "./api.js";
-import { type Child, field, h, redraw, StatusArea } from "./dom.js";
+import { call, type Session } from "../api.js";
+import { type Child, field, h, redraw, StatusArea } from "../dom.js";
 import type { ActiveBundle } from "./draft.js";
-import { formatTime, t } from "./i18n.js";
-import { sign } from "./passkey.js";
-import { BUNDLE, bundle, type Header } from "./payloads.js";
+import { formatTime, t } from "../i18n.js";
+import { sign } from "../passkey.js";
+import { BUNDLE, bundle, type Header } from "../payloads.js";
 
 type Prepared = { pending: number } | (Omit<Header, "previous"> & { file: string });
 

@@ -1,11 +1,11 @@
 // The "Nodes" screen: cluster health, upcoming expiries, freezes and vetoes.
 
-import { type Change, type Client, call, type Proposal, type Session } from "./api.js";
-import type { Bytes } from "./bytes.js";
-import { bulletList, type Child, dropdown, field, h, redraw, StatusArea, table } from "./dom.js";
-import { formatList, formatTime, t, tryTranslate } from "./i18n.js";
-import { send, sign } from "./passkey.js";
-import { freeze, INTENT, veto } from "./payloads.js";
+import { type Change, type Client, call, type Proposal, type Session } from "../api.js";
+import type { Bytes } from "../bytes.js";
+import { bulletList, type Child, dropdown, field, h, redraw, StatusArea, table } from "../dom.js";
+import { formatList, formatTime, t, tryTranslate } from "../i18n.js";
+import { send, sign } from "../passkey.js";
+import { freeze, INTENT, veto } from "../payloads.js";
 
 /** A condition that needs attention. `text` is absent if it would name something that the user may not see. */
 interface Finding {

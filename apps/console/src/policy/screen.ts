@@ -1,7 +1,7 @@
 // The "Rules" screen: a summary of the active bundle, and forms for common changes.
 
-import { call, type Proposal, type Quorum, type Session } from "./api.js";
-import { toBase64 } from "./bytes.js";
+import { call, type Proposal, type Quorum, type Session } from "../api.js";
+import { toBase64 } from "../bytes.js";
 import {
   bulletList,
   type Child,
@@ -15,7 +15,7 @@ import {
   h,
   table,
   userText,
-} from "./dom.js";
+} from "../dom.js";
 import { type ActiveBundle, Draft } from "./draft.js";
 import {
   formatDuration,
@@ -26,9 +26,9 @@ import {
   type MessageKey,
   t,
   tryTranslate,
-} from "./i18n.js";
-import { renderProposals } from "./nodes.js";
-import { payee, quorums } from "./payment.js";
+} from "../i18n.js";
+import { renderProposals } from "../operations/screen.js";
+import { payee, quorums } from "../approvals/payment.js";
 import { renewalCard } from "./renewal.js";
 
 interface Rule {

@@ -1,9 +1,9 @@
 // Reads the file that carries a ceremony's record to the console (libs/ceremony/src/carried.rs).
 // The record types are those of libs/ceremony/src/record.rs.
 
-import { type Bytes, contentDigest, fromBase64, sha256, toBase64, toHex, utf8 } from "./bytes.js";
-import { t } from "./i18n.js";
-import { type Assertion, parseClientData } from "./passkey.js";
+import { type Bytes, contentDigest, fromBase64, sha256, toBase64, toHex, utf8 } from "../bytes.js";
+import { t } from "../i18n.js";
+import { type Assertion, parseClientData } from "../passkey.js";
 
 export interface Person {
   name: string;

@@ -1,8 +1,8 @@
 // The notes on a draft that changes a payee's address, or that has both restrictive and permissive changes.
 
-import type { Change } from "./api.js";
-import { bulletList, type Child, code, definitionList, h, userText } from "./dom.js";
-import { t } from "./i18n.js";
+import type { Change } from "../api.js";
+import { bulletList, type Child, code, definitionList, h, userText } from "../dom.js";
+import { t } from "../i18n.js";
 
 export interface DraftChange extends Change {
   /** Set if a known payee gets another address. `from` is empty if the payee keeps the old one too. */
