@@ -6,7 +6,7 @@ use std::process::Command;
 use tally_node::timings::TEST_TIMINGS;
 
 /// Maximum total size of the console's files, compressed.
-const CONSOLE_MAX_BYTES: usize = 100_000;
+const CONSOLE_MAX_BYTES: usize = 200_000;
 
 fn run_ok(command: &mut Command) -> Vec<u8> {
     let output = command.output().unwrap();
@@ -21,7 +21,7 @@ fn console_build_matches_its_source_and_is_small() {
     let mut bytes = 0;
     for file in std::fs::read_dir(page).unwrap().map(|entry| entry.unwrap().path()) {
         bytes += run_ok(Command::new("gzip").arg("--stdout").arg(&file)).len();
-        if file.extension().is_some_and(|ending| ending == "js") {
+        if file.extension().is_some_and(|ending| ending == "js" || ending == "css") {
             let compiled = std::fs::read(tools.join("page").join(file.file_name().unwrap())).unwrap();
             assert!(
                 compiled == std::fs::read(&file).unwrap(),

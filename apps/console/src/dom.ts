@@ -29,6 +29,13 @@ export function h<K extends keyof HTMLElementTagNameMap>(
   return fill(element, ...children);
 }
 
+/** Like `h`, for the elements of an SVG image. */
+export function svg(tag: string, attributes: Record<string, string | number>, ...children: Child[]): SVGElement {
+  const element = document.createElementNS("http://www.w3.org/2000/svg", tag);
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, String(value));
+  return fill(element, ...children);
+}
+
 /** Isolates untrusted text so that it cannot change the direction of the surrounding text. */
 export const userText = (text: string): HTMLElement => h("bdi", "", text);
 
@@ -56,29 +63,19 @@ export const definitionList = (rows: [string, Child][]): HTMLElement =>
       .map(([name, value]) => [h("dt", "", name), h("dd", "", value)]),
   );
 
-/** On narrow screens, each cell is labelled with its column heading unless `omitLabels` is set. */
-export function table(headings: string[], rows: Child[][], omitLabels = false): HTMLElement {
-  const cell = (content: Child, column: number) =>
-    h("td", { role: "cell", ...(omitLabels ? {} : { "data-name": headings[column] ?? "" }) }, content);
-  const head = h(
-    "thead",
-    "",
-    h(
-      "tr",
-      "",
-      headings.map((heading) => h("th", { scope: "col" }, heading)),
-    ),
-  );
-  return h(
-    "table",
-    "",
-    head,
-    h(
-      "tbody",
-      "",
-      rows.map((row) => h("tr", { role: "row" }, row.map(cell))),
-    ),
-  );
+/** A column's heading, alone or with the class of its cells: `number` aligns them to the right, `nowrap` keeps one line. */
+export type Column = string | [heading: string, style: string];
+
+/** On narrow screens a row becomes a block, and each cell is labelled with its heading unless `omitLabels` is set. */
+export function table(columns: Column[], rows: Child[][], omitLabels = false): HTMLElement {
+  const all = columns.map((column): [string, string] => (typeof column === "string" ? [column, ""] : column));
+  const cell = (content: Child, index: number) => {
+    const [heading, style] = all[index] ?? ["", ""];
+    return h("td", { role: "cell", class: style, ...(omitLabels ? {} : { "data-name": heading }) }, content);
+  };
+  const headings = all.map(([heading, style]) => h("th", { scope: "col", class: style }, heading));
+  const body = rows.map((row) => h("tr", { role: "row" }, row.map(cell)));
+  return h("table", "", h("thead", "", h("tr", "", headings)), h("tbody", "", body));
 }
 
 export const field = (label: string, input: HTMLElement, style = ""): HTMLElement => h("label", style, label, input);

@@ -1,10 +1,34 @@
 // Translation, and formatting of times, numbers and errors.
 
-import { ApiError, type ErrorBody } from "./api.js";
-import { en } from "./en.js";
-import { zh } from "./zh.js";
+import { ApiError, type ErrorBody, now } from "./api.js";
+import { activity } from "./text/activity.js";
+import { approvals } from "./text/approvals.js";
+import { cards } from "./text/cards.js";
+import { ceremony } from "./text/ceremony.js";
+import { common } from "./text/common.js";
+import { errors } from "./text/errors.js";
+import { keys } from "./text/keys.js";
+import { operations } from "./text/operations.js";
+import { overview } from "./text/overview.js";
+import { policy } from "./text/policy.js";
 
-export type MessageKey = keyof typeof en;
+/** Each text in English and in Chinese. Keys with a space or a dot are built from API values or field names. */
+export type Texts = Record<string, [english: string, chinese: string]>;
+
+const TEXTS = {
+  ...common,
+  ...errors,
+  ...overview,
+  ...approvals,
+  ...activity,
+  ...keys,
+  ...cards,
+  ...policy,
+  ...operations,
+  ...ceremony,
+};
+
+export type MessageKey = keyof typeof TEXTS;
 
 export const language: "en" | "zh" = (localStorage.getItem("language") ?? navigator.language).startsWith("zh")
   ? "zh"
@@ -14,26 +38,47 @@ export const locale = language === "zh" ? "zh-Hans" : "en";
 
 /** Returns a translated message, substituting `values` for {0}, {1} and so on. */
 export function t(key: MessageKey, ...values: (string | number)[]): string {
-  return (language === "zh" ? zh : en)[key].replace(/\{(\d)\}/g, (_, index) => String(values[Number(index)]));
+  return TEXTS[key][language === "zh" ? 1 : 0].replace(/\{(\d)\}/g, (_, index) => String(values[Number(index)]));
 }
 
 /** Translates a value from the node, or returns undefined if it has no translation. */
 export function tryTranslate(key: string, ...values: (string | number)[]): string | undefined {
-  return Object.hasOwn(en, key) ? t(key as MessageKey, ...values) : undefined;
+  return Object.hasOwn(TEXTS, key) ? t(key as MessageKey, ...values) : undefined;
 }
 
-export const formatTime = (ms: number): string =>
-  new Date(ms).toLocaleString(locale, {
-    year: "numeric",
-    month: "short",
-    day: "numeric",
-    hour: "2-digit",
-    minute: "2-digit",
-    hourCycle: "h23",
-  });
+const DAY = { year: "numeric", month: "short", day: "numeric" } as const;
+const DATE_FORMAT = new Intl.DateTimeFormat(locale, DAY);
+const TIME_FORMAT = new Intl.DateTimeFormat(locale, {
+  ...DAY,
+  hour: "2-digit",
+  minute: "2-digit",
+  hourCycle: "h23",
+  timeZoneName: "short",
+});
+const RELATIVE_FORMAT = new Intl.RelativeTimeFormat(locale, { numeric: "always" });
+const [MINUTE_MS, HOUR_MS, DAY_MS] = [60_000, 3_600_000, 86_400_000];
 
-export const formatDuration = (ms: number): string =>
-  ms % 3_600_000 ? t("minutes", Math.round(ms / 60_000)) : t("hours", ms / 3_600_000);
+/** A time in the device's zone, with that zone's name. */
+export const formatTime = (ms: number): string => TIME_FORMAT.format(ms);
+
+export const formatDate = (ms: number): string => DATE_FORMAT.format(ms);
+
+/** The distance from now, such as "in 3 days" or "5 minutes ago". */
+export function formatRelative(ms: number): string {
+  const distance = ms - now();
+  const size = Math.abs(distance);
+  if (size < MINUTE_MS) return t(distance > 0 ? "withinMinute" : "justNow");
+  if (size < 2 * HOUR_MS) return RELATIVE_FORMAT.format(Math.trunc(distance / MINUTE_MS), "minute");
+  if (size < 2 * DAY_MS) return RELATIVE_FORMAT.format(Math.trunc(distance / HOUR_MS), "hour");
+  return RELATIVE_FORMAT.format(Math.trunc(distance / DAY_MS), "day");
+}
+
+/** An exact duration, in the largest unit that divides it. One day is written as 24 hours. */
+export function formatDuration(ms: number): string {
+  if (ms > DAY_MS && ms % DAY_MS === 0) return t("days", ms / DAY_MS);
+  if (ms % HOUR_MS === 0) return t("hours", ms / HOUR_MS);
+  return ms % MINUTE_MS === 0 ? t("minutes", ms / MINUTE_MS) : t("seconds", ms / 1_000);
+}
 
 export const formatList = (names: string[]): string => names.join(t("comma"));
 

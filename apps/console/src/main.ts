@@ -1,87 +1,38 @@
 // Selects a screen from the URL fragment and renders it.
 
 import { activity } from "./activity/list.js";
-import { call, fetchNodeInfo, type NodeInfo, type Session } from "./api.js";
-import { ceremony } from "./ceremony/screen.js";
-import { type Child, fill, h, redraw, StatusArea } from "./dom.js";
-import { formatError, formatTime, language, locale, t } from "./i18n.js";
-import { enrol, login } from "./login.js";
-import { nodes } from "./operations/screen.js";
 import { reports } from "./activity/reports.js";
 import { request } from "./activity/request.js";
-import { rules } from "./policy/screen.js";
+import { fetchNodeInfo, type NodeInfo, type Session } from "./api.js";
 import { confirm, waiting } from "./approvals/list.js";
+import { cards } from "./cards/screen.js";
+import { ceremony } from "./ceremony/screen.js";
+import { type Child, fill, h, StatusArea } from "./dom.js";
+import { formatError, locale, t } from "./i18n.js";
+import { keys } from "./keys/screen.js";
+import { enrol, login } from "./login.js";
+import { nodes } from "./operations/screen.js";
+import { overview } from "./overview/screen.js";
+import { rules } from "./policy/screen.js";
+import { expiryBanner, header, MENU } from "./shell.js";
+import { loading } from "./ui.js";
 
-const SCREENS = [
-  "waiting",
-  "activity",
-  "reports",
-  "rules",
-  "nodes",
-  "request",
-  "confirm",
-  "enrol",
-  "ceremony",
-] as const;
+const SCREENS = [...MENU, "request", "confirm", "enrol", "ceremony"] as const;
 
 type Screen = (typeof SCREENS)[number] | "login";
 
 const WITHOUT_LOGIN: Screen[] = ["enrol", "ceremony"];
 
 /** The screens that refresh automatically, and the refresh interval. */
-const AUTO_REFRESHED: Screen[] = ["waiting", "request", "nodes"];
+const AUTO_REFRESHED: Screen[] = ["overview", "waiting", "request", "nodes"];
 const REFRESH_MS = 3_000;
+
+/** A screen that loads sooner replaces the previous one directly, without a flash of the placeholder. */
+const PLACEHOLDER_AFTER_MS = 300;
 
 const [head, main] = ["head", "main"].map((id) => document.getElementById(id)) as [HTMLElement, HTMLElement];
 
-let [latestRender, timer, renderedText] = [0, 0, ""];
-
-function header(nodeInfo: NodeInfo, screen: Screen): Child {
-  const { me } = nodeInfo;
-  const statusArea = new StatusArea();
-  const tabs = SCREENS.slice(0, 5).filter((name) => me && (name === "rules" || name === "nodes" ? me[name] : true));
-  const languageButton = statusArea.button(language === "zh" ? "English" : "中文", "small", async () => {
-    localStorage.setItem("language", language === "zh" ? "en" : "zh");
-    location.reload();
-  });
-  languageButton.lang = language === "zh" ? "en" : "zh-Hans";
-  const logoutButton = statusArea.button(t("logout"), "small", () => call("logout").then(() => redraw()));
-  return [
-    h(
-      "div",
-      "",
-      h("img", { src: "/icon.svg", alt: "" }),
-      h("strong", "", "Tigertally"),
-      h("span", "soft", ` ${nodeInfo.cluster} · ${nodeInfo.node}`),
-    ),
-    me &&
-      h(
-        "nav",
-        "",
-        tabs.map((name) =>
-          h("a", { href: `#${name}`, ...(name === screen ? { "aria-current": "page" } : {}) }, t(name)),
-        ),
-      ),
-    h(
-      "div",
-      "row",
-      me?.person,
-      me?.trial && h("span", "badge warn", t("trial")),
-      languageButton,
-      me && logoutButton,
-      statusArea.element,
-    ),
-  ];
-}
-
-/** The banner that every screen shows in the policy bundle's last days, and after it has expired. */
-function expiryBanner({ expiry, renews_at, time }: NodeInfo): Child {
-  if (!expiry) return null;
-  const end = formatTime(expiry.date_ms);
-  if (expiry.severity === "critical") return h("p", "bad", t("bundleExpired", end));
-  const isScheduled = renews_at !== null && time < renews_at && renews_at <= expiry.date_ms;
-  return h("p", "warn", isScheduled ? t("bundleRenews", end, formatTime(renews_at)) : t("bundleExpires", end));
-}
+let [latestRender, timer, renderedText, renderedHash] = [0, 0, "", "never"];
 
 function content(
   screen: Screen,
@@ -94,14 +45,23 @@ function content(
     login: () => login(nodeInfo),
     enrol: () => enrol(nodeInfo),
     ceremony: () => ceremony(nodeInfo),
+    overview: () => overview(session, idle),
     waiting: () => waiting(session, main, idle),
     confirm: () => confirm(session, first),
     request: () => request(session, first, second, idle),
     activity: () => activity(first),
     reports,
+    keys: () => keys(session, first),
+    cards: () => cards(session),
     rules: () => rules(session),
     nodes: () => nodes(session, idle),
   }[screen]();
+}
+
+function failure(error: unknown): Child {
+  const message = h("div", { class: "notice bad", role: "alert" }, h("strong", "", t("loadFailed")));
+  message.append(h("div", "", formatError(error)));
+  return [message, new StatusArea().button(t("tryAgain"), "", () => render(false))];
 }
 
 /** Refreshes pause during interaction, so that another request's button cannot move under the user's pointer. */
@@ -114,9 +74,12 @@ function isInUse(): boolean {
 async function render(idle: boolean, notice?: string): Promise<void> {
   const renderId = ++latestRender;
   clearTimeout(timer);
-  const [name, ...rest] = location.hash.slice(1).split("/");
-  const requested = SCREENS.find((item) => item === name) ?? "waiting";
+  const { hash } = location;
+  const [name, ...rest] = hash.slice(1).split("/");
+  const requested = SCREENS.find((item) => item === name) ?? "overview";
   let [screen, body, top, expiry]: [Screen, Child, Child, Child] = [requested, null, null, null];
+  const showPlaceholder = () => renderId === latestRender && hash !== renderedHash && fill(main, loading());
+  const placeholder = setTimeout(showPlaceholder, PLACEHOLDER_AFTER_MS);
   try {
     const nodeInfo = await fetchNodeInfo(idle);
     screen = nodeInfo.me || WITHOUT_LOGIN.includes(requested) ? requested : "login";
@@ -124,8 +87,9 @@ async function render(idle: boolean, notice?: string): Promise<void> {
     expiry = expiryBanner(nodeInfo);
     body = await content(screen, nodeInfo, rest, idle);
   } catch (error) {
-    body = h("p", { class: "bad", role: "alert" }, formatError(error));
+    body = failure(error);
   }
+  clearTimeout(placeholder);
   if (renderId !== latestRender) return;
   const refresh = () => (document.hidden || isInUse() ? scheduleRefresh() : void render(true, notice));
   const scheduleRefresh = () => {
@@ -133,8 +97,7 @@ async function render(idle: boolean, notice?: string): Promise<void> {
   };
   if (AUTO_REFRESHED.includes(screen)) scheduleRefresh();
   const banner = notice && screen !== "login" && h("p", { class: "good done", role: "status" }, notice);
-  const width = screen === "login" || screen === "enrol" ? "narrow" : "";
-  const view = h("div", width, expiry, h("h1", "", t(screen)), banner, body);
+  const view = h("div", `screen ${screen}-screen`, expiry, h("h1", "", t(screen)), banner, body);
   // A non-empty list of pending requests changes only when the user refreshes it.
   const wouldMove = screen === "waiting" && main.querySelector("article") !== null;
   if (idle && (view.textContent === renderedText || isInUse())) return;
@@ -142,10 +105,11 @@ async function render(idle: boolean, notice?: string): Promise<void> {
     main.querySelector("h1")?.after(new StatusArea().button(t("listChanged"), "news", () => render(false)));
     return clearTimeout(timer);
   }
-  renderedText = view.textContent ?? "";
+  [renderedText, renderedHash] = [view.textContent ?? "", hash];
   document.title = `${t(screen)} · Tigertally`;
   main.removeAttribute("data-in-use");
-  if (top) fill(head, top);
+  // Replacing the header in the background would close its menu, and take the keyboard's focus from it.
+  if (top && (!idle || screen === "login")) fill(head, top);
   fill(main, view);
   if (idle) return;
   main.focus({ preventScroll: true });

@@ -29,6 +29,10 @@ export class User {
       viewport: { width: 1100, height: 760 },
     });
     context.setDefaultTimeout(120_000);
+    // Tries a new build of the page without compiling the node that embeds it.
+    const build = process.env.TALLY_CONSOLE_PAGE;
+    for (const file of build ? ["app.js", "style.css"] : [])
+      await context.route(`**/${file}`, (route) => route.fulfill({ path: join(build, file) }));
     user.page = await context.newPage();
     user.errors = [];
     user.page.on("pageerror", (error) => user.errors.push(error));

@@ -1,5 +1,5 @@
 //! The *signing file*, which carries a record to the console and its passkey signature back
-//! (`apps/console/src/signing-file.ts`).
+//! (`apps/console/src/ceremony/signing-file.ts`).
 //!
 //! The file holds no text for display. The console derives what it shows from the record, and from the opening record
 //! whose digest the record contains.

@@ -190,7 +190,7 @@ pub fn ethers() -> PathBuf {
 /// A copy of `apps/console/` with its packages, and its page compiled anew.
 pub fn console() -> PathBuf {
     let from = root().join("apps/console");
-    let below = ["src", "test"].into_iter().flat_map(|dir| files(&from.join(dir)));
+    let below = ["src", "test"].into_iter().flat_map(|dir| files_below(&from.join(dir)));
     let below: Vec<_> = below.map(|file| file.strip_prefix(&from).unwrap().to_str().unwrap().to_owned()).collect();
     let top = ["package.json", "package-lock.json", "tsconfig.json", "biome.json"];
     let sources: Vec<_> = top.into_iter().chain(below.iter().map(String::as_str)).collect();
@@ -276,6 +276,10 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     let mut files: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     files
+}
+
+fn files_below(path: &Path) -> Vec<PathBuf> {
+    if path.is_dir() { files(path).iter().flat_map(|entry| files_below(entry)).collect() } else { vec![path.into()] }
 }
 
 fn require_program(program: &str) {

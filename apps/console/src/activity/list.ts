@@ -1,11 +1,11 @@
 // The "Activity" screen: searches requests and exports them as CSV.
 
 import { type ActivityEntry, callWhenIndexed } from "../api.js";
+import { linkTo } from "../approvals/list.js";
+import { payee } from "../approvals/payment.js";
 import { type Child, download, dropdown, field, fill, h, StatusArea, table, userText } from "../dom.js";
 import { formatTime, language, t } from "../i18n.js";
-import { payee } from "../approvals/payment.js";
 import { badge, requestTitle } from "./request.js";
-import { linkTo } from "../approvals/list.js";
 
 const STATES = [
   "waiting",

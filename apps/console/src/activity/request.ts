@@ -9,13 +9,24 @@ import {
   type RequestDetails,
   type Session,
 } from "../api.js";
+import { approve } from "../approvals/list.js";
+import { payee, renderPending } from "../approvals/payment.js";
 import { utf8 } from "../bytes.js";
-import { type Child, code, collapsible, definitionList, field, h, redraw, StatusArea, table, userText } from "../dom.js";
+import {
+  type Child,
+  code,
+  collapsible,
+  definitionList,
+  field,
+  h,
+  redraw,
+  StatusArea,
+  table,
+  userText,
+} from "../dom.js";
 import { formatTime, groupDigits, t, tryTranslate } from "../i18n.js";
 import { send, sign } from "../passkey.js";
 import { APPROVAL, CANCELLATION, cancellation, encodeVerdict } from "../payloads.js";
-import { payee, renderPending } from "../approvals/payment.js";
-import { approve } from "../approvals/list.js";
 
 /** `REASON_MAX_BYTES` of libs/domain/src/request/approval.rs. */
 const REASON_MAX_BYTES = 256;

@@ -2,11 +2,11 @@
 
 import { call, type NodeInfo } from "../api.js";
 import { fromBase64, sha256, toHex } from "../bytes.js";
-import { renderRecord } from "./record.js";
 import { type Child, code, download, field, fill, h, pre, StatusArea, userText } from "../dom.js";
 import { isMadeBy, PASSKEY_PREFIX, spkiOf, wordsOf } from "../fingerprint.js";
 import { t } from "../i18n.js";
 import { create, getAssertion, parseClientData } from "../passkey.js";
+import { renderRecord } from "./record.js";
 import { type OpenedFile, openSigningFile, type Person, peopleOf, Refusal, type SigningFile } from "./signing-file.js";
 
 function newPasskey(nodeInfo: NodeInfo): Child {

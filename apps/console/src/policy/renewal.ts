@@ -2,10 +2,10 @@
 
 import { call, type Session } from "../api.js";
 import { type Child, field, h, redraw, StatusArea } from "../dom.js";
-import type { ActiveBundle } from "./draft.js";
 import { formatTime, t } from "../i18n.js";
 import { sign } from "../passkey.js";
 import { BUNDLE, bundle, type Header } from "../payloads.js";
+import type { ActiveBundle } from "./draft.js";
 
 type Prepared = { pending: number } | (Omit<Header, "previous"> & { file: string });
 

@@ -1,6 +1,7 @@
 // The "Rules" screen: a summary of the active bundle, and forms for common changes.
 
 import { call, type Proposal, type Quorum, type Session } from "../api.js";
+import { payee, quorums } from "../approvals/payment.js";
 import { toBase64 } from "../bytes.js";
 import {
   bulletList,
@@ -16,7 +17,6 @@ import {
   table,
   userText,
 } from "../dom.js";
-import { type ActiveBundle, Draft } from "./draft.js";
 import {
   formatDuration,
   formatList,
@@ -28,7 +28,7 @@ import {
   tryTranslate,
 } from "../i18n.js";
 import { renderProposals } from "../operations/screen.js";
-import { payee, quorums } from "../approvals/payment.js";
+import { type ActiveBundle, Draft } from "./draft.js";
 import { renewalCard } from "./renewal.js";
 
 interface Rule {

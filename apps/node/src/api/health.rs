@@ -87,10 +87,10 @@ mod tests {
     #[test]
     fn every_kind_of_finding_is_in_the_manual_and_in_the_console() {
         let manual = include_str!("../../../../docs/operate/monitoring.md");
-        let console = include_str!("../../../console/src/en.ts");
+        let console = include_str!("../../../console/src/text/operations.ts");
         for name in FindingKind::ALL.iter().map(|kind| kind.as_str()) {
             assert!(manual.contains(&format!("| `{name}` |")), "monitoring.md lacks {name}");
-            assert!(console.contains(&format!("\"finding {name}\":")), "en.ts lacks {name}");
+            assert!(console.contains(&format!("\"finding {name}\":")), "the console lacks {name}");
         }
     }
 }

@@ -6,37 +6,7 @@ macro_rules! page {
     };
 }
 
-const FILES: &[(&str, &str)] = &page![
-    "index.html",
-    "style.css",
-    "icon.svg",
-    "activity.js",
-    "api.js",
-    "bytes.js",
-    "ceremony.js",
-    "ceremony-en.js",
-    "ceremony-record.js",
-    "ceremony-zh.js",
-    "dom.js",
-    "draft.js",
-    "en.js",
-    "fingerprint.js",
-    "i18n.js",
-    "login.js",
-    "main.js",
-    "nodes.js",
-    "passkey.js",
-    "payloads.js",
-    "payment.js",
-    "renewal.js",
-    "reports.js",
-    "request.js",
-    "rules.js",
-    "signing-file.js",
-    "split.js",
-    "waiting.js",
-    "zh.js"
-];
+const FILES: &[(&str, &str)] = &page!["index.html", "style.css", "icon.svg", "app.js", "licences.txt"];
 
 /// The word list of fingerprints. The ceremony screen computes them itself, because it sends no record to the node.
 const WORDS: (&str, &str) = ("/words.txt", include_str!("../../../../../libs/domain/src/request/passkey/english.txt"));
