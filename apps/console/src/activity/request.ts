@@ -1,35 +1,10 @@
 // The screen for one request: its details, available actions and history.
 
-import {
-  type ActivityEntry,
-  ApiError,
-  call,
-  type ErrorBody,
-  type PendingRequest,
-  type RequestDetails,
-  type Session,
-} from "../api.js";
-import { approve } from "../approvals/list.js";
-import { payee, renderPending } from "../approvals/payment.js";
-import { utf8 } from "../bytes.js";
-import {
-  type Child,
-  code,
-  collapsible,
-  definitionList,
-  field,
-  h,
-  redraw,
-  StatusArea,
-  table,
-  userText,
-} from "../dom.js";
+import { type ActivityEntry, call, type RequestDetails, type Session } from "../api.js";
+import { pendingDetail } from "../approvals/detail.js";
+import { payee } from "../approvals/payment.js";
+import { type Child, code, definitionList, h, table, userText } from "../dom.js";
 import { formatTime, groupDigits, t, tryTranslate } from "../i18n.js";
-import { send, sign } from "../passkey.js";
-import { APPROVAL, CANCELLATION, cancellation, encodeVerdict } from "../payloads.js";
-
-/** `REASON_MAX_BYTES` of libs/domain/src/request/approval.rs. */
-const REASON_MAX_BYTES = 256;
 
 const STYLES: Record<string, string> = {
   signed: "plain",
@@ -51,49 +26,6 @@ export function badge({ state, action, payment_count }: ActivityEntry): HTMLElem
 export function requestTitle({ payments: [first], payment_count, summary, action }: ActivityEntry): string {
   if (!first) return summary || action;
   return payment_count > 1 ? t("payments", payment_count) : `${groupDigits(first.amount)} ${first.asset}`;
-}
-
-function actions(session: Session, request: PendingRequest): Child {
-  const [statusArea, reason] = [new StatusArea(), h("input", { required: "" })];
-  const reject = async () => {
-    if (utf8(reason.value).length > REASON_MAX_BYTES) throw new Error(t("reasonTooLong"));
-    const payloads = [await encodeVerdict(session, request, reason.value)];
-    const { faults } = await send<{ faults: (ErrorBody | null)[] }>(
-      "say",
-      payloads,
-      await sign(session, APPROVAL, payloads),
-    );
-    if (faults[0]) throw new ApiError(faults[0]);
-    redraw(t("youRejected"));
-  };
-  const cancel = async () => {
-    const payloads = [cancellation(session, request)];
-    await send("cancel", payloads, await sign(session, CANCELLATION, payloads));
-    redraw(t("youCancelled"));
-  };
-  const { person, clients } = session.me;
-  const [isApprover, operates] = [request.asked.includes(person), clients.some(({ id }) => id === request.client)];
-  const canApprove = isApprover && request.state === "waiting" && !request.approved.includes(person);
-  return [
-    request.state === "approved" &&
-      h("p", "warn", t("approvedNotSigned"), " ", tryTranslate(request.reason) ?? request.reason),
-    canApprove &&
-      h(
-        "div",
-        "row",
-        statusArea.button(t("approve"), "primary", () => approve(session, [request], statusArea)),
-      ),
-    !isApprover && h("p", "soft", t(operates ? "youOperate" : "notApprover")),
-    isApprover &&
-      collapsible(
-        t("reject"),
-        h("p", "", t("rejectIsFinal")),
-        statusArea.form([field(t("reason"), reason)], t("rejectNow"), "danger", reject),
-      ),
-    operates &&
-      collapsible(t("cancel"), h("p", "", t("cancelIsFinal")), statusArea.button(t("cancelNow"), "danger", cancel)),
-    statusArea.element,
-  ];
 }
 
 function renderEntry(entry: ActivityEntry): Child {
@@ -135,11 +67,7 @@ export async function request(session: Session, tenant: string, id: string, idle
   };
   const isClosed = entry && pending && ["rejected", "cancelled", "expired"].includes(pending.state);
   return [
-    h(
-      "article",
-      "card",
-      pending && !isClosed ? [renderPending(pending), actions(session, pending)] : entry && renderEntry(entry),
-    ),
+    pending && !isClosed ? pendingDetail(session, pending) : h("article", "card", entry && renderEntry(entry)),
     story.length > 0 && [
       h("h2", "", t("history")),
       table([t("time"), t("event"), t("logEntry")], story.map(historyRow)),
