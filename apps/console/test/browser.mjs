@@ -6,6 +6,14 @@ import { delimiter, join } from "node:path";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
 
+/** Widths and colour schemes. The first two cover each width and each scheme once, and so do the last two. */
+export const LAYOUTS = [
+  [390, "dark"],
+  [1280, "light"],
+  [390, "light"],
+  [1280, "dark"],
+];
+
 export function launch() {
   const candidates = ["chromium", "chromium-browser"].flatMap((name) =>
     process.env.PATH.split(delimiter).map((dir) => join(dir, name)),
@@ -26,7 +34,7 @@ export class User {
     const context = await browser.newContext({
       locale: "en-GB",
       timezoneId: "UTC",
-      viewport: { width: 1100, height: 760 },
+      viewport: { width: 1280, height: 800 },
     });
     context.setDefaultTimeout(120_000);
     // Tries a new build of the page without compiling the node that embeds it.
@@ -37,6 +45,10 @@ export class User {
     user.errors = [];
     user.page.on("pageerror", (error) => user.errors.push(error));
     user.page.on("console", (line) => /Content Security|Trusted/.test(line.text()) && user.errors.push(line.text()));
+    context.on("request", (request) => {
+      const { protocol, hostname } = new URL(request.url());
+      if (protocol.startsWith("http") && hostname !== "localhost") user.errors.push(`a request to ${request.url()}`);
+    });
     user.cdp = await context.newCDPSession(user.page);
     await user.cdp.send("WebAuthn.enable");
     const options = {
@@ -60,6 +72,12 @@ export class User {
   expand = (title) => this.page.locator("summary", { hasText: title }).click();
   text = () => this.page.locator("main").innerText();
 
+  /** Presses a button that saves a file, and returns the file's path. */
+  async download(button) {
+    const [file] = await Promise.all([this.page.waitForEvent("download"), this.press(button)]);
+    return file.path();
+  }
+
   /** Waits for text to appear. Fails immediately if the console shows an error instead. */
   async expectText(text) {
     const expected = this.page.locator("main").getByText(text).locator("visible=true");
@@ -70,13 +88,13 @@ export class User {
   async open(address) {
     await this.page.goto("about:blank");
     await this.page.goto(address);
-    await this.page.locator("h1").waitFor();
+    await this.page.locator("main:not(:has(.loading)) h1").waitFor();
   }
 
   /** Logs in to the open console with the passkey, or as the given trial user. */
   async logIn(trial) {
     await this.press(trial ? `Try as ${trial}` : "Log in with a passkey");
-    await this.page.locator("nav").waitFor();
+    await this.page.locator("#head nav").waitFor({ state: "attached" });
   }
 
   /** Calls the API from the page. Returns the HTTP status and the response's members. */
@@ -92,29 +110,24 @@ export class User {
     return this.page.evaluate(post, [name, body]);
   }
 
-  /** Runs axe and checks for horizontal overflow in two layouts. Saves screenshots in TALLY_SCREENSHOTS, if set. */
-  async checkAccessibility(name) {
+  /** Runs axe and checks for horizontal overflow in each layout. Saves screenshots in TALLY_SCREENSHOTS, if set. */
+  async checkAccessibility(name, layouts = LAYOUTS.slice(0, 2)) {
+    const before = this.page.viewportSize();
     await this.cdp.send("Runtime.evaluate", { expression: axe.source });
-    for (const [width, colorScheme] of [
-      [375, "dark"],
-      [1100, "light"],
-    ]) {
-      await this.page.setViewportSize({ width, height: 760 });
-      await this.page.emulateMedia({ colorScheme });
+    for (const [width, colorScheme] of layouts) {
+      await this.page.setViewportSize({ width, height: before.height });
+      await this.page.emulateMedia({ colorScheme, reducedMotion: "reduce" });
+      const folder = process.env.TALLY_SCREENSHOTS;
+      if (folder)
+        await this.page.screenshot({ path: join(folder, `${name}-${width}-${colorScheme}.png`), fullPage: true });
       const { violations } = await this.page.evaluate(() =>
         axe.run({ preload: false, resultTypes: ["violations"], rules: { "target-size": { enabled: true } } }),
       );
-      assert.deepEqual(
-        violations.map(({ id, nodes }) => `${id}: ${nodes[0].html}`),
-        [],
-        `${name} at ${width}`,
-      );
-      assert(
-        await this.page.evaluate(() => document.documentElement.scrollWidth <= innerWidth),
-        `${name} is wider than ${width}`,
-      );
-      const folder = process.env.TALLY_SCREENSHOTS;
-      if (folder) await this.page.screenshot({ path: join(folder, `${name}-${width}.png`), fullPage: true });
+      const faults = violations.map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`);
+      if (await this.page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) faults.push("overflows");
+      assert.deepEqual(faults, [], `${name} at ${width}, ${colorScheme}: ${faults.join("\n")}`);
     }
+    await this.page.setViewportSize(before);
+    await this.page.emulateMedia({ colorScheme: "light" });
   }
 }

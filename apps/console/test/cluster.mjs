@@ -29,7 +29,7 @@ transfer = { chain = "eip155:1", asset = "USDC", amount = "900", to = "${VENDOR}
 expect = "permit"
 `;
 
-const transfer = (name, iban, amount) => `<CdtTrfTxInf><PmtId><EndToEndId>${name}</EndToEndId></PmtId>
+export const transfer = (name, iban, amount) => `<CdtTrfTxInf><PmtId><EndToEndId>${name}</EndToEndId></PmtId>
   <Amt><InstdAmt Ccy="EUR">${amount}</InstdAmt></Amt><Cdtr><Nm>${name}</Nm></Cdtr>
   <CdtrAcct><Id><IBAN>${iban}</IBAN></Id></CdtrAcct></CdtTrfTxInf>`;
 
@@ -51,14 +51,17 @@ export async function until(description, poll) {
 }
 
 export class Cluster {
-  #nonce = 0;
+  /** The nonce of the next EVM transaction. */
+  nonce = 0;
 
   constructor(program, dir) {
     Object.assign(this, { program, dir });
   }
 
   /** Runs a command and returns its JSON output and exit code, even if it fails. */
-  tryTally(command, ...extra) {
+  tryTally = (command, ...extra) => this.pipeToTally("", command, ...extra);
+
+  pipeToTally(input, command, ...extra) {
     return new Promise((resolve) => {
       const onExit = (error, out, stderr) => resolve({ ...JSON.parse(out || "{}"), exit: error?.code ?? 0, stderr });
       execFile(
@@ -66,7 +69,7 @@ export class Cluster {
         ["--json", ...command.split(" "), ...extra],
         { cwd: this.dir, env: { ...process.env, TALLY_PROFILE: undefined } },
         onExit,
-      );
+      ).stdin.end(input || undefined);
     });
   }
 
@@ -78,6 +81,8 @@ export class Cluster {
   }
 
   read = (path) => readFileSync(join(this.dir, path), "utf8");
+  write = (path, text, options) => writeFileSync(join(this.dir, path), text, options);
+  append = (path, text) => appendFileSync(join(this.dir, path), text);
   editFile = (path, edit) => writeFileSync(join(this.dir, path), edit(this.read(path)));
 
   /** `prepare` may edit the policy before it is signed. */
@@ -94,7 +99,7 @@ export class Cluster {
     mkdirSync(join(this.dir, "policy/tests"));
     writeFileSync(join(this.dir, "policy/tests/small.case.toml"), CASE);
     writeFileSync(join(this.dir, "payroll.xml"), PAYROLL);
-    prepare();
+    await prepare();
     rmSync(join(this.dir, "policy.bundle"));
     const { bundle } = await this.tally(
       "policy sign policy --key client/admins/alice.key --key client/admins/bob.key --out policy.bundle",
@@ -141,7 +146,7 @@ export class Cluster {
   async pay(whole, note, to = VENDOR) {
     const tx = JSON.parse(this.read("examples/usdc-250.json"));
     const input = `0xa9059cbb${to.slice(2).padStart(64, "0")}${(whole * 1e6).toString(16).padStart(64, "0")}`;
-    writeFileSync(join(this.dir, "tx.json"), JSON.stringify({ ...tx, input, nonce: this.#nonce++ }));
+    writeFileSync(join(this.dir, "tx.json"), JSON.stringify({ ...tx, input, nonce: this.nonce++ }));
     return this.request(
       `sign hot --evm-tx tx.json${whole > 1000 || to !== VENDOR ? " --valid-for 2h" : ""}`,
       `--note=${note}`,

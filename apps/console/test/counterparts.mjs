@@ -1,0 +1,50 @@
+// The systems outside the cluster that the test data needs: an EVM chain and a card processor, both on loopback.
+
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { createServer } from "node:https";
+import { createInterface } from "node:readline";
+
+/** Runs `use` with the URL of an anvil chain on which `balances` has each address's wei and units of `token`. */
+export async function withChain(token, balances, use) {
+  const options = ["--chain-id", "1", "--port", "0", "--accounts", "1"];
+  const anvil = spawn(process.env.ANVIL ?? "anvil", options, { stdio: ["ignore", "pipe", "inherit"] });
+  await once(anvil, "spawn");
+  try {
+    const url = await new Promise((resolve, reject) => {
+      anvil.on("exit", () => reject(new Error("anvil has exited")));
+      createInterface(anvil.stdout).on("line", (line) => {
+        if (line.startsWith("Listening on ")) resolve(`http://${line.split(" ").at(-1)}`);
+      });
+    });
+    const rpc = async (method, ...params) => {
+      const body = JSON.stringify({ jsonrpc: "2.0", id: 1, method, params });
+      const response = await fetch(url, { method: "POST", headers: { "content-type": "application/json" }, body });
+      const { error } = await response.json();
+      if (error) throw new Error(`${method}: ${error.message}`);
+    };
+    const word = (value) => `0x${BigInt(value).toString(16).padStart(64, "0")}`;
+    // A token that only implements balanceOf: it returns the storage slot that its argument names.
+    await rpc("anvil_setCode", token, "0x6004355460005260206000f3");
+    for (const [address, [wei, units]] of Object.entries(balances)) {
+      await rpc("anvil_setBalance", address, `0x${wei.toString(16)}`);
+      await rpc("anvil_setStorageAt", token, word(address), word(units));
+    }
+    await rpc("anvil_mine", 3);
+    return await use(url);
+  } finally {
+    anvil.kill();
+  }
+}
+
+/** Starts a card processor that approves every charge. It does not keep the process alive. Returns its port. */
+export async function startProcessor(cert, key) {
+  const server = createServer({ cert, key }, (request, response) => {
+    request.resume().on("end", () => {
+      response.writeHead(200, { "content-type": "application/json", connection: "close" });
+      response.end('{"id": "ch_1", "status": "succeeded"}');
+    });
+  });
+  await once(server.unref().listen(0, "127.0.0.1"), "listening");
+  return server.address().port;
+}
