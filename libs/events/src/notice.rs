@@ -102,7 +102,9 @@ fn reminder_lines(event: &Value) -> [String; 3] {
         _ => format!("Version {version} expires at {until}. The nodes then stop signing, unwrapping and revealing."),
     };
     let next_step = match text(event, "/data/renewal_start") {
-        "" => "The admins renew it on the console's Rules page, or with: tally policy renew --key YOUR_KEY_FILE".into(),
+        "" => {
+            "The admins renew it on the console's Policy screen, or with: tally policy renew --key YOUR_KEY_FILE".into()
+        }
         start => format!("A renewal is scheduled for {start}. It needs a quorum of nodes at that time."),
     };
     [state, next_step, format!("Reported by {}.", text(event, "/source").trim_start_matches("/tally/"))]
