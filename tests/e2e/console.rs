@@ -14,6 +14,14 @@ fn run_ok(command: &mut Command) -> Vec<u8> {
     output.stdout
 }
 
+/// Runs a script of `apps/console/test`, which starts its own cluster.
+fn run_script(name: &str, configure: impl FnOnce(&mut Command) -> &mut Command) {
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Command::new("node");
+    node.arg(stock::console().join("test").join(name)).arg(programs::path("tally")).arg(folder.path());
+    run_ok(configure(node.env(TEST_TIMINGS, "1")));
+}
+
 #[test]
 fn console_build_matches_its_source_and_is_small() {
     let (tools, page) = (stock::console(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../../apps/console/page"));
@@ -35,32 +43,26 @@ fn console_build_matches_its_source_and_is_small() {
 
 #[test]
 fn console_users_enrol_approve_search_and_change_rules_in_chromium() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut node = Command::new("node");
-    node.arg(stock::console().join("test/tour.mjs")).arg(programs::path("tally")).arg(folder.path());
-    run_ok(node.env(TEST_TIMINGS, "1"));
+    run_script("tour.mjs", |node| node);
+}
+
+#[test]
+fn users_of_two_tenants_work_on_every_screen_in_chromium() {
+    let calls = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../apps/node/src/api/console.rs");
+    run_script("tasks.mjs", |node| node.env("ANVIL", stock::anvil()).env("TALLY_CONSOLE_CALLS", calls));
 }
 
 #[test]
 fn admins_split_drafts_and_add_a_large_deny_list_in_chromium_and_with_the_cli() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut node = Command::new("node");
-    node.arg(stock::console().join("test/split.mjs")).arg(programs::path("tally")).arg(folder.path());
-    run_ok(node.env(TEST_TIMINGS, "1"));
+    run_script("split.mjs", |node| node);
 }
 
 #[test]
 fn admins_renew_the_policy_in_chromium() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut node = Command::new("node");
-    node.arg(stock::console().join("test/renewal.mjs")).arg(programs::path("tally")).arg(folder.path());
-    run_ok(node.env(TEST_TIMINGS, "1"));
+    run_script("renewal.mjs", |node| node);
 }
 
 #[test]
 fn witnesses_sign_a_ceremony_with_passkeys_in_chromium() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut node = Command::new("node");
-    node.arg(stock::console().join("test/ceremony.mjs")).arg(programs::path("tally")).arg(folder.path());
-    run_ok(node.env(TEST_TIMINGS, "1"));
+    run_script("ceremony.mjs", |node| node);
 }

@@ -140,6 +140,7 @@ fn clients(root: &Path) -> anyhow::Result<()> {
 
 fn tools(root: &Path) -> anyhow::Result<()> {
     run_step(root, "tools", end_to_end(root, "packages::standard_tools").env("TALLY_LONG_RUN", "1"))?;
+    run_step(root, "console", end_to_end(root, "console::users_of_two_tenants").env("TALLY_LONG_RUN", "1"))?;
     run_step(root, "sdks", end_to_end(root, "packages::every_sdk").env("TALLY_LONG_RUN", "1"))
 }
 

@@ -111,8 +111,8 @@ export class User {
   }
 
   /** Runs axe and checks for horizontal overflow in each layout. Saves screenshots in TALLY_SCREENSHOTS, if set. */
-  async checkAccessibility(name, layouts = LAYOUTS.slice(0, 2)) {
-    const before = this.page.viewportSize();
+  async accessibilityFaults(name, layouts) {
+    const [before, all] = [this.page.viewportSize(), []];
     await this.cdp.send("Runtime.evaluate", { expression: axe.source });
     for (const [width, colorScheme] of layouts) {
       await this.page.setViewportSize({ width, height: before.height });
@@ -125,9 +125,15 @@ export class User {
       );
       const faults = violations.map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`);
       if (await this.page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) faults.push("overflows");
-      assert.deepEqual(faults, [], `${name} at ${width}, ${colorScheme}: ${faults.join("\n")}`);
+      all.push(...faults.map((fault) => `at ${width}, ${colorScheme}: ${fault}`));
     }
     await this.page.setViewportSize(before);
     await this.page.emulateMedia({ colorScheme: "light" });
+    return all;
+  }
+
+  async checkAccessibility(name) {
+    const faults = await this.accessibilityFaults(name, LAYOUTS.slice(0, 2));
+    assert(faults.length === 0, `${name} ${faults.join("\n")}`);
   }
 }

@@ -37,11 +37,17 @@ export async function withChain(token, balances, use) {
   }
 }
 
-/** Starts a card processor that approves every charge. It does not keep the process alive. Returns its port. */
+/**
+ * Starts a card processor that approves every charge. On other paths it is unavailable, and so stands in for an event
+ * sink that fails. It does not keep the process alive. Returns its port.
+ */
 export async function startProcessor(cert, key) {
   const server = createServer({ cert, key }, (request, response) => {
     request.resume().on("end", () => {
-      response.writeHead(200, { "content-type": "application/json", connection: "close" });
+      response.writeHead(request.url === "/payments" ? 200 : 503, {
+        "content-type": "application/json",
+        connection: "close",
+      });
       response.end('{"id": "ch_1", "status": "succeeded"}');
     });
   });

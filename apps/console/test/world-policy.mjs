@@ -13,6 +13,9 @@ export const SECOND_VENDOR = "0x3c44cdddb6a900fa2b585dd299e03d12fa4293bc";
 /** The only address that the tenant globex pays. */
 export const GLOBEX_PAYEE = "0x90f79bf6eb2c4f870365e785982e1f101e93b906";
 
+/** The secret part of the URL of node-1's event sink. */
+export const SINK_PATH = "c0nf1dent1al";
+
 /** The USDC contracts, by chain ID. */
 export const USDC = {
   1: "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48",
@@ -20,12 +23,24 @@ export const USDC = {
 };
 
 /** The users with passkeys, and the clients that each operates. */
-const PERSONS = { dana: [], oscar: ["payouts-1"], ada: [], victor: [], gina: ["globex-1"] };
+const PERSONS = {
+  dana: [],
+  oscar: ["payouts-1"],
+  fred: ["reconciler"],
+  ada: [],
+  victor: [],
+  nora: [],
+  gina: ["globex-1"],
+};
 
 const GROUPS = `
 [[group]]
 name = "accounting"
 persons = ["victor"]
+
+[[group]]
+name = "reconciliation"
+persons = ["fred"]
 
 [[group]]
 name = "globex-staff"
@@ -37,6 +52,10 @@ const VIEWS = `
 group = "accounting"
 tenants = ["acme"]
 screens = ["rules", "nodes"]
+
+[[view]]
+group = "reconciliation"
+tenants = ["acme"]
 
 [[view]]
 group = "globex-staff"
@@ -64,6 +83,9 @@ when { context.tx.asset == "USDC" && context.tx.amount.lessThanOrEqual(decimal("
 @id("globex-large") @approvals("1 of hr")
 permit (principal == Client::"globex-1", action == Action::"sign", resource == Key::"globex-wallet")
 when { context.tx.asset == "USDC" };
+
+@id("guarded-unfreeze") @approvals("1 of treasury")
+permit (principal in Group::"operators", action == Action::"unfreeze", resource == Key::"guarded");
 
 @id("card-charges")
 permit (principal in Group::"payouts", action == Action::"forward", resource == Domain::"cards");
@@ -106,7 +128,21 @@ response = { id = "/id", status = "/status" }
 
 const TEMPLATE = '{ "amount": "{{amount}}", "currency": "{{currency}}", "number": "{{card.number}}" }\n';
 
-const processor = (port) => `
+const outboundConfig = (port) => `
+[archive]
+dir = "../archive"
+recipients = ["../custodians/node-1/recovery-key.pem"]
+retention = "365d"
+
+[[sink]]
+name = "ledger"
+kind = "webhook"
+url = "https://127.0.0.1:${port}/events/${SINK_PATH}"
+allow = ["127.0.0.1"]
+ca = "../ca.pem"
+secret_file = "ledger.secret"
+tenants = ["acme"]
+
 [[processor]]
 name = "acquirer"
 host = "127.0.0.1"
@@ -147,6 +183,9 @@ export function writePolicy(cluster, processorPort) {
   cluster.editFile("policy/lists/vendors.txt", (text) =>
     text.replace(new RegExp(SECOND_VENDOR, "i"), (address) => `${address} = ${MARKUP}`),
   );
+  cluster.editFile("policy/policy.cedar", (text) =>
+    text.replace(/@id\("operators-unfreeze"\).*? \}/s, '$& unless { resource == Key::"guarded" }'),
+  );
   cluster.append("policy/roster.toml", '\n[[admin]]\nname = "ada"\nkeys = []\n');
   cluster.append("policy/groups.toml", GROUPS);
   cluster.append("policy/console.toml", VIEWS);
@@ -157,6 +196,8 @@ export function writePolicy(cluster, processorPort) {
   mkdirSync(join(cluster.dir, "policy/routes"));
   cluster.write("policy/routes/charge.json", TEMPLATE);
   cluster.write("node-1/processor.secret", randomBytes(16).toString("hex"), { mode: 0o400 });
-  cluster.append("node-1/node.toml", processor(processorPort));
+  cluster.write("node-1/ledger.secret", `whsec_${randomBytes(32).toString("base64")}`, { mode: 0o400 });
+  mkdirSync(join(cluster.dir, "archive"));
+  cluster.append("node-1/node.toml", outboundConfig(processorPort));
   return Object.fromEntries(Object.keys(PERSONS).map((person) => [person, enrol(cluster, person)]));
 }

@@ -64,6 +64,7 @@ export class World {
       `hot ${ECDSA}`,
       `btc ${ECDSA}`,
       "spare --scheme ed25519 --threshold 2 --purpose transaction",
+      "guarded --scheme ed25519 --threshold 2 --purpose transaction",
       "bank --scheme ecdsa-p256 --backing hsm --home node-1 --purpose transaction",
       `globex-wallet ${ECDSA}${GLOBEX}`,
       `salaries --scheme ed25519 --threshold 2 --purpose transaction${GLOBEX}`,

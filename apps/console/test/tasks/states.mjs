@@ -1,0 +1,41 @@
+// Every screen while it loads, when its node does not respond, and for a user who has nothing to see.
+
+import assert from "node:assert/strict";
+
+const isDataCall = (url) => url.pathname.startsWith("/api/") && url.pathname !== "/api/hello";
+
+async function loadsFailsAndRecovers(user, screen) {
+  const { page } = user;
+  let fail;
+  const failure = new Promise((resolve) => {
+    fail = resolve;
+  });
+  await page.route(isDataCall, (route) => failure.then(() => route.abort()));
+  await page.evaluate((screen) => history.replaceState(null, "", `#${screen}`), screen);
+  await page.reload();
+  await page.locator("main .loading").first().waitFor();
+  if (screen === "overview") await user.checkAccessibility("loading");
+  fail();
+  const alert = page.locator("main [role=alert]").first();
+  await alert.waitFor();
+  // Otherwise a screen that refreshes by itself could recover before the button is pressed.
+  await page.locator("main").evaluate((main) => main.setAttribute("data-in-use", ""));
+  assert.match(await alert.innerText(), /node (is|does|did) not/, screen);
+  if (screen === "overview") await user.checkAccessibility("error");
+  await page.unroute(isDataCall);
+  await user.press("Try again");
+  await page.locator("main:not(:has([role=alert], .loading)) h1").waitFor();
+}
+
+export default async function (world) {
+  const dana = await world.open("dana", "enrol");
+  const menu = await dana.page.locator("#head nav a").evaluateAll((all) => all.map((link) => link.hash.slice(1)));
+  for (const screen of [...menu, "keys/hot", `request/acme/${world.ids.paid}`])
+    await loadsFailsAndRecovers(dana, screen);
+
+  for (const screen of ["overview", "waiting", "activity", "keys", "cards"]) {
+    const nora = await world.open("nora", screen);
+    assert((await nora.page.locator("main .empty").count()) > 0, `${screen} has no empty state: ${await nora.text()}`);
+    await nora.checkAccessibility(`empty-${screen}`);
+  }
+}

@@ -1,0 +1,181 @@
+// Two tenants see nothing of each other, and nobody sees a card number: in no page, file, response or error.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { checkScreens } from "../screens.mjs";
+import { CARD_NUMBERS, GLOBEX, GLOBEX_PAYEE, SECOND_VENDOR, VENDOR } from "../world.mjs";
+import { SINK_PATH } from "../world-policy.mjs";
+
+const DAY_MS = 86_400_000;
+
+/** The node's table of calls. */
+const CALLS_SOURCE = process.env.TALLY_CONSOLE_CALLS ?? new URL("../../../node/src/api/console.rs", import.meta.url);
+
+/** These show the whole bundle, which every client can fetch too. They need the screen `rules`. */
+const WHOLE_BUNDLE = {
+  rules: {},
+  policy_files: {},
+  payees: { text: "0x" },
+  draft: { files: [{}, []] },
+  renewal: {},
+  replay: { file: "AA" },
+};
+
+/** These carry a passkey's signature, which nodes check like that of any other key, or they return nothing. */
+const ACTIONS = ["say", "cancel", "sign", "stop", "unfreeze", "logout"];
+
+/** The calls that name no object, with the widest parameters. */
+function listingCalls() {
+  const [search, tomorrow] = [{ filter: {}, after: "", language: "en" }, Math.ceil(Date.now() / DAY_MS) * DAY_MS];
+  return {
+    ...Object.fromEntries(["overview", "limit_use", "waiting", "choices", "proposals"].map((name) => [name, {}])),
+    ...Object.fromEntries(["nodes", "operations", "keys", "cards"].map((name) => [name, {}])),
+    outflow: { boundaries: [tomorrow - 2 * DAY_MS, tomorrow] },
+    search,
+    csv: search,
+    report: { since: 0, until: tomorrow, language: "en" },
+    freezable: { text: "" },
+  };
+}
+
+/** The calls that name a request, a key or a token domain. */
+const namingCalls = ({ tenant, id, key, domain }) => [
+  ...["request", "denial", "proof_offer", "proof"].map((name) => [name, { tenant, id }]),
+  ["key", { name: key }],
+  ["derive", { name: key, path: "m/0/1" }],
+  ["freezers", { key }],
+  ["freezable", { text: key }],
+  ["keys", { search: key }],
+  ["cards", { search: domain }],
+  ["forwards", { tenant, domain }],
+  ["search", { filter: { key }, after: "", language: "en" }],
+  ["search", { filter: { text: id }, after: "", language: "en" }],
+];
+
+const NOTHING = { tenant: "nobody", id: "0".repeat(32), key: "no-key", domain: "no-domain" };
+
+/** What each tenant owns, and the words and amounts that occur only in its data. */
+function tenantsOf({ ids, addresses }) {
+  const { globexPaid, globexPending, payroll, ...acmeIds } = ids;
+  const acme = {
+    objects: Object.values(acmeIds).map((id) => ({ tenant: "acme", id, key: "hot", domain: "cards" })),
+    marks: [
+      "acme",
+      "payouts-1",
+      "hot",
+      "spare",
+      "guarded",
+      "Hosting vendor",
+      "Invoice",
+      "Landlord",
+      "184250.75",
+      "480.25",
+    ],
+    addresses: [addresses.hot, VENDOR, SECOND_VENDOR, "BE68539007547034"],
+  };
+  const globex = {
+    objects: [globexPaid, globexPending, payroll].map((id) => ({
+      tenant: "globex",
+      id,
+      key: "globex-wallet",
+      domain: "globex-vault",
+    })),
+    marks: ["globex", "salaries", "975310", "642.31", "7531.86", "86420"],
+    addresses: [addresses["globex-wallet"], GLOBEX_PAYEE, "DE89370400440532013000"],
+  };
+  return { acme, globex };
+}
+
+/** Matches amounts also in millionths, and names only as whole words, so that random digits cannot match. */
+function patternOf({ objects, marks, addresses }) {
+  const words = marks.flatMap((mark) => (Number(mark) ? [mark, Math.round(Number(mark) * 1e6)] : [mark]));
+  const unique = [...objects.map(({ id }) => id), ...addresses.map((address) => address.replace(/^0x/, ""))];
+  const all = [`(?<![\\w+/])(${words.join("|")})(?![\\w+])`, ...unique, ...CARD_NUMBERS, SINK_PATH];
+  return new RegExp(`.{0,80}(${all.join("|").replaceAll(".", "\\.")}).{0,40}`, "i");
+}
+
+function leaks(pattern, place, text) {
+  const found = pattern.exec(text.replaceAll("\u202f", ""));
+  return found ? [`${place} has ${found[0]}`] : [];
+}
+
+function everyCallIsListed() {
+  const served = [...readFileSync(CALLS_SOURCE, "utf8").matchAll(/^ +"(\w+)" =>/gm)].map(([, name]) => name);
+  const named = namingCalls(NOTHING).map(([name]) => name);
+  const listed = new Set([...Object.keys({ ...WHOLE_BUNDLE, ...listingCalls() }), ...ACTIONS, ...named]);
+  assert.deepEqual(served.sort(), [...listed].sort());
+}
+
+async function callFaults(user, person, other) {
+  const [pattern, faults] = [patternOf(other), []];
+  for (const [name, body] of Object.entries({ hello: {}, ...listingCalls() })) {
+    const response = await user.call(name, body);
+    if (response.status !== 200 && response.reason !== "ACL") faults.push(`${name} fails: ${JSON.stringify(response)}`);
+    faults.push(...leaks(pattern, name, JSON.stringify(response)));
+  }
+  // Another tenant's object must be indistinguishable from one that does not exist.
+  const answers = async (object) => {
+    const all = [];
+    for (const [name, body] of namingCalls(object)) {
+      const { behind, ...response } = await user.call(name, body);
+      all.push(
+        `${name}: ${Object.values(object).reduce((text, word) => text.replaceAll(`"${word}"`, '"?"'), JSON.stringify(response))}`,
+      );
+    }
+    return all;
+  };
+  const expected = await answers(NOTHING);
+  for (const object of other.objects.slice(0, 3))
+    faults.push(...(await answers(object)).filter((answer, index) => answer !== expected[index]));
+  if (!(await user.call("hello")).me.rules)
+    for (const [name, body] of Object.entries(WHOLE_BUNDLE))
+      if ((await user.call(name, body)).reason !== "ACL") faults.push(`${name} is not refused`);
+  return faults.map((fault) => `${person}, ${fault}`);
+}
+
+/** The same calls do show a tenant its own data, so they are well formed and the patterns can match. */
+async function ownDataIsShown(user, own) {
+  for (const name of ["waiting", "search", "csv", "report", "keys", "choices", "limit_use"])
+    assert.match(JSON.stringify(await user.call(name, listingCalls()[name])), patternOf(own), name);
+  for (const [name, body] of namingCalls(own.objects[0]).filter(([name]) =>
+    ["request", "key", "derive", "forwards"].includes(name),
+  ))
+    assert.equal((await user.call(name, body)).status, 200, name);
+}
+
+async function replayListsOnlyVisibleRequests(dana, { acme, globex }) {
+  const { files } = await dana.call("policy_files");
+  const denyAll = `${files["policy.cedar"]}\n@id("nothing") forbid (principal, action == Action::"sign", resource);`;
+  const { file } = await dana.call("draft", { files: [{ ...files, "policy.cedar": denyAll }, []] });
+  const replay = JSON.stringify(await dana.call("replay", { file }));
+  assert.match(replay, patternOf(acme));
+  assert.doesNotMatch(replay, patternOf(globex));
+}
+
+export default async function (world) {
+  everyCallIsListed();
+  const [tenants, faults] = [tenantsOf(world), []];
+  const frozen = ["--key spare", `--key salaries${GLOBEX}`];
+  for (const scope of frozen) await world.cluster.tally(`freeze ${scope}`);
+  const { acme, globex } = tenants;
+  for (const [person, own, other, extra] of [
+    ["gina", globex, acme, ["keys/globex-wallet", `request/globex/${world.ids.globexPending}`]],
+    ["dana", acme, globex, ["keys/hot", `request/acme/${world.ids.forward}`]],
+  ]) {
+    const check = async (user, name) =>
+      name.startsWith("rules") ? [] : leaks(patternOf(other), "the page", await user.page.content());
+    faults.push(...(await checkScreens(world, person, { extra }, check)));
+    await ownDataIsShown(await world.user(person), own);
+  }
+  for (const [person, other] of [
+    ["gina", acme],
+    ["dana", globex],
+    ["oscar", globex],
+    ["nora", acme],
+    ["nora", globex],
+  ])
+    faults.push(...(await callFaults(await world.open(person, "enrol"), person, other)));
+  await replayListsOnlyVisibleRequests(await world.user("dana"), tenants);
+  for (const scope of frozen) await world.cluster.tally(`unfreeze ${scope}`);
+  assert(faults.length === 0, faults.join("\n"));
+}
