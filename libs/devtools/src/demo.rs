@@ -128,7 +128,8 @@ fn any_node_ran(dir: &Path) -> bool {
 fn keep_running_hints(dir: &Path, client: &tally_client::Client) -> String {
     format!(
         "{}\nThe nodes keep running. Stop them: tally dev down --dir {}\n\n\
-         A payment is pending your approval. Open the console, choose \"Try as alice\", and approve it:\n  {}",
+         In the console, carol can freeze and unfreeze keys. A payment is pending alice's approval.\n\
+         Open the console, choose \"Try as alice\", and approve it:\n  {}",
         hints(dir, client, Keys::FromDemo),
         shell_quote(dir),
         crate::dev::console::first_url(dir).unwrap_or_default()

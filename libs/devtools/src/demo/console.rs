@@ -3,12 +3,21 @@
 use super::tour::{StepReport, Tour};
 use super::{approve, sign};
 use crate::dev::console::first_url;
+use crate::dev::files::{SECOND_VENDOR, VENDORS};
 use anyhow::{Context as _, ensure};
+use std::path::Path;
 use tally_cli_support::approve::decide;
 use tally_client::{APPROVAL_TIME_MAX_MS, RequestParams};
 use tally_domain::approval::Verdict;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+
+/// Names the vendor whose limit the demo uses up, so that the console shows a name beside its address.
+pub fn name_second_vendor(dir: &Path) -> anyhow::Result<()> {
+    let list = dir.join("policy/lists/vendors.txt");
+    let named = VENDORS.replace(SECOND_VENDOR, &format!("{SECOND_VENDOR} = Support vendor"));
+    std::fs::write(&list, named).with_context(|| format!("cannot write {}", list.display()))
+}
 
 /// Leaves a 1200 USDC transfer pending with bob's approval, so that one more approval gets it signed.
 pub async fn leave_pending(tour: &Tour) -> StepReport {

@@ -249,7 +249,10 @@ impl Tour {
             tallyd: self.tallyd.clone(),
         };
         let processor = self.processor.insert(TestProcessor::start(Tls::Modern)?);
-        let addresses = init.create_with(|dir, addresses| checkout::prepare(dir, addresses, processor))?;
+        let addresses = init.create_with(|dir, addresses| {
+            console::name_second_vendor(dir)?;
+            checkout::prepare(dir, addresses, processor)
+        })?;
         let collector = Collector::start().await?;
         search::enable_telemetry(&self.dir, &collector)?;
         self.collector = Some(collector);
