@@ -17,7 +17,7 @@ use crate::state::keys::ShareError;
 use crate::state::{Core, extends};
 use crate::timings::{Task, timings};
 use changes::Epochs;
-pub use signers::{KeyHealth, count_by_health, key_signers};
+pub use signers::{KeyHealth, count_by_health, key_signers, signers};
 use state::{PeerShares, ShareHealth};
 
 use std::collections::HashMap;

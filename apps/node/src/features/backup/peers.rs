@@ -47,18 +47,30 @@ pub fn add_page(report: &mut PeerBackups, page: &v1::FetchSharesResponse) {
     }
 }
 
-/// The holders of a key whose backup coverage is not known to be at least `wanted`.
-pub(super) fn holders_lacking_backup(ctx: &BackupContext, record: &KeyRecord, wanted: BackupCoverage) -> Vec<String> {
+/// The backup coverage of each holder of a key. It is `None` for a peer that has not reported since this node started.
+pub fn coverage_by_holder<'a>(
+    ctx: &BackupContext,
+    record: &'a KeyRecord,
+) -> Vec<(&'a NodeName, Option<BackupCoverage>)> {
     let (own_coverage, key) = (local_coverage(ctx, record), (record.name.to_string(), record.epoch.0));
     let backup_inventory = ctx.backups.inventory();
     let coverage_of = |holder: &NodeName| match backup_inventory.peers.get(holder) {
-        _ if holder == ctx.name() => own_coverage,
+        _ if holder == ctx.name() => Some(own_coverage),
         // A key missing from the report was created after the report was fetched. Its share is backed up, because a
         // node with a recovery key writes the backup before it signs the record.
-        Some(peer) if peer.recovery_key.is_some() => peer.keys.get(&key).copied().unwrap_or(BackupCoverage::Share),
-        _ => BackupCoverage::Nothing,
+        Some(peer) if peer.recovery_key.is_some() => {
+            Some(peer.keys.get(&key).copied().unwrap_or(BackupCoverage::Share))
+        }
+        Some(_) => Some(BackupCoverage::Nothing),
+        None => None,
     };
-    record.participants.iter().filter(|holder| coverage_of(holder) < wanted).map(ToString::to_string).collect()
+    record.participants.iter().map(|holder| (holder, coverage_of(holder))).collect()
+}
+
+/// The holders of a key whose backup coverage is not known to be at least `wanted`.
+pub(super) fn holders_lacking_backup(ctx: &BackupContext, record: &KeyRecord, wanted: BackupCoverage) -> Vec<String> {
+    let lacking = coverage_by_holder(ctx, record).into_iter().filter(|(_, coverage)| *coverage < Some(wanted));
+    lacking.map(|(holder, _)| holder.to_string()).collect()
 }
 
 /// The peers that use the same recovery key as this node.

@@ -54,7 +54,8 @@ impl KeyHealth {
     }
 }
 
-fn signers(ctx: &SharesContext, entry: &KeyEntry) -> Vec<v1::KeySigner> {
+/// The state of each holder's share, and the reason why this node does not sign with that holder.
+pub fn signers(ctx: &SharesContext, entry: &KeyEntry) -> Vec<v1::KeySigner> {
     let signer = |name: &NodeName| {
         let key = &entry.record.name;
         let share = if name == ctx.name() { ctx.health.own(key) } else { ctx.health.peer_share_state(name, key) };
