@@ -68,15 +68,15 @@ pub use cases::{Case, CaseReport, UntestedThreshold, untested_thresholds};
 pub use charges::{OverLimit, buckets, charges, payments_in_bucket, single_use_id};
 pub use decide::{Decision, Denial, NEAR_MISSES_MAX, NearMiss, decide, decide_approved};
 pub use diff::{
-    AddressChange, Change, Direction, RevokedRight, changes, is_restrictive, node_change, revokes_only_from,
-    was_restrictive_in_0_1,
+    AddressChange, Change, Direction, RevokedRight, changes, is_restrictive, node_change, returning_payees,
+    revokes_only_from, was_restrictive_in_0_1,
 };
-pub use display::{ApproverSummary, Payee, lookalike_key};
+pub use display::{ApproverSummary, AssetSummary, ListMatches, Payee, lookalike_key};
 pub use edit::Edit;
 pub use error::{BundleError, BundleVerifyError, CoverageGap, Problem, SourceLocation};
 pub use example::EXAMPLE;
 pub use limit_summary::LimitSummary;
-pub use payouts::{Payout, payouts};
+pub use payouts::{Payout, SideEffects, payouts, side_effects};
 pub use request::{DecisionRequest, DomainDetail, PolicyAction};
 pub use split::{BundlePair, BundleSource, DeferredChange, Split, deferred_changes, interruptions, split};
 pub use summary::{

@@ -4,8 +4,11 @@
 use crate::bundle::{BatchReading, Bundle};
 use crate::summary::sanitize;
 use crate::transfers::{Flow, Transfers};
-use tally_domain::KeyName;
-use tally_domain::facts::{Amount, AssetRef, Authorization, Facts};
+use tally_domain::facts::{
+    Allowance, AllowanceCap, Amount, AssetRef, Authorization, Facts, PaymentFacts, SpendTerms, TransactionFacts,
+    TypedDataFacts,
+};
+use tally_domain::{DerivationPath, Digest, KeyName};
 
 /// One payment.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,53 +29,128 @@ pub struct Payout {
     pub payee: Option<String>,
 }
 
+/// What a request does apart from its payments.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SideEffects {
+    /// Movements between the key's own addresses: consolidations, or the outputs of a transaction that has only change.
+    pub consolidations: Vec<Payout>,
+    /// The allowances that it grants, each to its spender. An unlimited one has [`Amount::MAX`] units.
+    pub allowances: Vec<Payout>,
+    /// The maximum fee, if the key pays one. It has no payee.
+    pub fee: Option<Payout>,
+    /// The nonce or coin that the transaction uses up. A chain executes at most one of a key's transactions with the
+    /// same value. `None` if the facts name no such thing.
+    pub exclusion: Option<String>,
+}
+
 /// Returns all outgoing payments of a request, excluding change, consolidations, fees and allowances. Funding a deposit
 /// address is a payment, because its customer may be credited with it.
 pub fn payouts(bundle: &Bundle, key: &KeyName, facts: &Facts) -> Vec<Payout> {
-    let payee = |to: &str| bundle.payee_name(to).map(sanitize);
-    let on_chain = |asset: &AssetRef, amount: Amount, to: &str| {
-        let resolved = bundle.assets.resolve(facts.chain(), asset, amount);
-        Payout {
-            asset: resolved.as_ref().map(|resolved| resolved.asset.symbol.clone()),
-            amount: resolved.as_ref().map(|resolved| resolved.amount.format(resolved.asset.decimals)),
-            contract: asset.contract().map(str::to_owned),
-            item: resolved.as_ref().map(|resolved| resolved.item.clone()).filter(|item| !item.is_empty()),
-            units: resolved.map_or(amount, |resolved| resolved.amount),
-            to: to.into(),
-            payee: payee(to),
+    if let Facts::Payment(file) = facts {
+        return bank_payouts(bundle, file);
+    }
+    let list = transfers(bundle, key, facts).map(|transfers| transfers.list).unwrap_or_default();
+    let outgoing = list.iter().filter(|one| matches!(one.flow, Flow::Payout | Flow::Funding));
+    outgoing.map(|one| on_chain(bundle, facts, one.asset, one.amount, one.to)).collect()
+}
+
+/// Returns what [`payouts`] leaves out. `path` is the derivation path of the signing account.
+pub fn side_effects(bundle: &Bundle, key: &KeyName, path: &DerivationPath, facts: &Facts) -> SideEffects {
+    let transfers = transfers(bundle, key, facts);
+    let list = transfers.as_ref().map(|transfers| transfers.list.as_slice()).unwrap_or_default();
+    let has_only_change = list.iter().all(|one| one.flow == Flow::Change);
+    let internal = list.iter().filter(|one| has_only_change || one.flow == Flow::Consolidation);
+    let fee = match (facts, facts.batch()) {
+        (_, Some(batch)) => batch.fee_max,
+        (Facts::Opaque(opaque), None) => opaque.call.as_ref().map_or(opaque.fee_max, |call| call.fee_max),
+        _ => transfers.as_ref().map(|transfers| transfers.fee).unwrap_or_default(),
+    };
+    let allowances: Vec<&Allowance> = match (calls(bundle, facts), facts) {
+        (Some(calls), _) => calls.iter().flat_map(|call| &call.allowances).collect(),
+        (None, Facts::TypedData(typed)) => typed.allowances.iter().collect(),
+        (None, _) => Vec::new(),
+    };
+    let granted = |allowance: &Allowance| {
+        let cap = if let AllowanceCap::UpTo(cap) = allowance.cap { cap } else { Amount::MAX };
+        on_chain(bundle, facts, &allowance.asset, cap, &allowance.spender)
+    };
+    SideEffects {
+        consolidations: internal.map(|one| on_chain(bundle, facts, one.asset, one.amount, one.to)).collect(),
+        allowances: allowances.into_iter().map(granted).collect(),
+        fee: (fee != Amount::default()).then(|| on_chain(bundle, facts, &AssetRef::Native, fee, "")),
+        exclusion: exclusion(bundle, path, facts),
+    }
+}
+
+fn exclusion(bundle: &Bundle, path: &DerivationPath, facts: &Facts) -> Option<String> {
+    let nonce = match facts {
+        Facts::Spend(spend) => {
+            let SpendTerms::Bitcoin { exclusion_outpoint, .. } = &spend.terms else { return None };
+            return Some(Digest::of(exclusion_outpoint).to_string());
         }
+        Facts::TypedData(typed) => return contract_nonce(typed).map(|nonce| format!("{path} {nonce}")),
+        Facts::Opaque(opaque) => opaque.call.as_ref().map(|call| call.nonce),
+        _ => None,
     };
-    let paid = |transfers: Transfers<'_>| {
-        let outgoing = transfers.list.iter().filter(|one| matches!(one.flow, Flow::Payout | Flow::Funding));
-        outgoing.map(|one| on_chain(one.asset, one.amount, one.to)).collect()
+    let nonce = nonce.or_else(|| Some(calls(bundle, facts)?.first()?.nonce))?;
+    Some(format!("{path} {nonce}"))
+}
+
+/// The nonce that a contract keeps for a payment authorization, a Safe transaction or a user operation.
+fn contract_nonce(typed: &TypedDataFacts) -> Option<String> {
+    let field = |name: &str| typed.fields.iter().find(|(path, _)| path == name).map(|(_, value)| value.as_str());
+    let nonce = match typed.authorization.as_deref() {
+        Some(Authorization::Transfer { nonce, .. }) => Digest(*nonce).to_string(),
+        _ => field("nonce").filter(|_| typed.batch.is_some())?.to_owned(),
     };
+    Some(format!("{} {} {nonce}", typed.contract, field("sender").unwrap_or_default()))
+}
+
+/// An EVM transaction, or the calls of a batch that the bundle lets the node decode.
+fn calls<'a>(bundle: &'a Bundle, facts: &'a Facts) -> Option<&'a [TransactionFacts]> {
+    match (bundle.contracts.batches.read(facts), facts) {
+        (Some(BatchReading::Decoded { calls, .. }), _) => Some(calls),
+        (_, Facts::Transaction(tx)) => Some(std::slice::from_ref(tx)),
+        _ => None,
+    }
+}
+
+fn transfers<'a>(bundle: &'a Bundle, key: &KeyName, facts: &'a Facts) -> Option<Transfers<'a>> {
     let key = key.as_str();
-    if let Some(BatchReading::Decoded { calls, .. }) = bundle.contracts.batches.read(facts) {
-        return paid(Transfers::of_calls(bundle, key, calls));
-    }
-    match facts {
-        Facts::Transaction(tx) => paid(Transfers::of_calls(bundle, key, std::slice::from_ref(tx))),
-        Facts::Spend(spend) => paid(Transfers::of_spend(bundle, key, spend)),
-        Facts::TypedData(typed) => match typed.authorization.as_deref() {
-            Some(Authorization::Transfer { movement, .. }) => {
-                paid(Transfers::of_authorization(bundle, key, &typed.chain, movement))
-            }
-            _ => Vec::new(),
-        },
-        Facts::Payment(file) => {
-            let transfers = file.blocks.iter().flat_map(|block| &block.transfers);
-            let each = transfers.map(|one| Payout {
-                asset: Some(file.currency.code().into()),
-                amount: Some(file.currency.format_amount(&one.amount)),
-                contract: None,
-                item: None,
-                units: one.amount,
-                to: one.creditor.to_string(),
-                payee: payee(one.creditor.as_str()),
-            });
-            each.collect()
+    match (calls(bundle, facts), facts) {
+        (Some(calls), _) => Some(Transfers::of_calls(bundle, key, calls)),
+        (None, Facts::Spend(spend)) => Some(Transfers::of_spend(bundle, key, spend)),
+        (None, Facts::TypedData(typed)) => {
+            let Authorization::Transfer { movement, .. } = typed.authorization.as_deref()? else { return None };
+            Some(Transfers::of_authorization(bundle, key, &typed.chain, movement))
         }
-        Facts::Message(_) | Facts::AddressProof(_) | Facts::Raw(_) | Facts::RawList(_) | Facts::Opaque(_) => Vec::new(),
-        Facts::Reserves(_) | Facts::Trial(_) | Facts::Jwt(_) => Vec::new(),
+        (None, _) => None,
     }
+}
+
+fn on_chain(bundle: &Bundle, facts: &Facts, asset: &AssetRef, amount: Amount, to: &str) -> Payout {
+    let resolved = bundle.assets.resolve(facts.chain(), asset, amount);
+    Payout {
+        asset: resolved.as_ref().map(|resolved| resolved.asset.symbol.clone()),
+        amount: resolved.as_ref().map(|resolved| resolved.amount.format(resolved.asset.decimals)),
+        contract: asset.contract().map(str::to_owned),
+        item: resolved.as_ref().map(|resolved| resolved.item.clone()).filter(|item| !item.is_empty()),
+        units: resolved.map_or(amount, |resolved| resolved.amount),
+        to: to.into(),
+        payee: bundle.payee_name(to).map(sanitize),
+    }
+}
+
+fn bank_payouts(bundle: &Bundle, file: &PaymentFacts) -> Vec<Payout> {
+    let transfers = file.blocks.iter().flat_map(|block| &block.transfers);
+    let each = transfers.map(|one| Payout {
+        asset: Some(file.currency.code().into()),
+        amount: Some(file.currency.format_amount(&one.amount)),
+        contract: None,
+        item: None,
+        units: one.amount,
+        to: one.creditor.to_string(),
+        payee: bundle.payee_name(one.creditor.as_str()).map(sanitize),
+    });
+    each.collect()
 }

@@ -31,4 +31,4 @@ pub use filter::Filter;
 pub use kind::Kind;
 pub use position::{Position, Since};
 pub use reader::{Log, PAGE_ENTRIES, Page, Reader};
-pub use request::RequestDetails;
+pub use request::{RequestDetails, RequestKind};

@@ -5,10 +5,11 @@
 //! events, and an event's slot is its number within that entry.
 
 mod context;
+mod details;
 mod limits;
 
 pub(crate) use context::ContextCache;
-pub use context::RequestDetails;
+pub use details::{RequestDetails, RequestKind};
 
 use crate::event::{Audience, CloudEvent, EventDraft};
 use crate::kind::Kind;

@@ -32,8 +32,9 @@ impl Index {
     /// # Errors
     /// [`ActivityError`].
     pub fn warnings(&self, entry: &Entry, bundle: &Bundle) -> Result<PayeeWarnings, ActivityError> {
-        let mut query =
-            self.connection.prepare_cached("SELECT DISTINCT address, likeness FROM payment WHERE seq = ?1")?;
+        let mut query = self
+            .connection
+            .prepare_cached("SELECT DISTINCT address, likeness FROM payment WHERE seq = ?1 AND flow = 'out'")?;
         let payees: Vec<(String, String)> =
             query.query_map([entry.place], |row| row.try_into())?.collect::<Result<_, _>>()?;
         let listed_lookalikes =

@@ -2,6 +2,8 @@
 
 use crate::error::ActivityError;
 use ruint::aliases::U768;
+use rusqlite::types::{FromSql, FromSqlError, FromSqlResult, ToSql, ToSqlOutput, ValueRef};
+use std::sync::LazyLock;
 use tally_domain::decimal;
 
 /// Maximum digits before and after the decimal point. 2^256 has 78 digits, and summing requests adds fewer than 20.
@@ -23,10 +25,35 @@ pub(crate) fn sortable(text: &str) -> Option<String> {
 }
 
 /// A sum in units of the last decimal place. Its 177 digits need 588 bits.
-#[derive(Clone, Default)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Sum(U768);
 
+impl FromSql for Sum {
+    fn column_result(value: ValueRef<'_>) -> FromSqlResult<Self> {
+        U768::try_from_be_slice(value.as_blob()?).map(Self).ok_or(FromSqlError::InvalidType)
+    }
+}
+
+impl ToSql for Sum {
+    fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
+        Ok(self.0.to_be_bytes::<{ U768::BYTES }>().into_iter().skip_while(|byte| *byte == 0).collect::<Vec<_>>().into())
+    }
+}
+
 impl Sum {
+    pub(crate) fn of(amounts: &[String]) -> Result<Self, ActivityError> {
+        let mut sum = Self::default();
+        amounts.iter().try_for_each(|amount| sum.add(amount)).map(|()| sum)
+    }
+
+    pub(crate) fn plus(self, other: Self) -> Self {
+        Self(self.0.saturating_add(other.0))
+    }
+
+    pub(crate) fn minus(self, other: Self) -> Self {
+        Self(self.0.saturating_sub(other.0))
+    }
+
     /// Fails if the amount is not a decimal number, because skipping it would make the total wrong.
     pub(crate) fn add(&mut self, amount: &str) -> Result<(), ActivityError> {
         let (whole, fraction) = parts(amount).ok_or(ActivityError::InvalidAmount)?;
@@ -36,7 +63,8 @@ impl Sum {
     }
 
     pub(crate) fn text(&self) -> String {
-        let modulus = U768::from(10_u8).pow(U768::from(WHOLE_DIGITS + FRACTION_DIGITS));
-        decimal::format_trimmed(self.0 % modulus, FRACTION_DIGITS)
+        static MODULUS: LazyLock<U768> =
+            LazyLock::new(|| U768::from(10_u8).pow(U768::from(WHOLE_DIGITS + FRACTION_DIGITS)));
+        decimal::format_trimmed(self.0 % *MODULUS, FRACTION_DIGITS)
     }
 }

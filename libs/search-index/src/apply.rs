@@ -1,17 +1,17 @@
 //! Applies one event to the index.
-//!
-//! The tables are defined in `index.rs`. `seq` is the log entry of a request's first indexed event. The
-//! `likeness` column holds the first and last characters of an address, so that lookalike addresses have the same
-//! value.
 
 use crate::amount::sortable;
 use crate::error::ActivityError;
 use crate::event::IndexEvent;
+use crate::particulars::{Flow, Particulars, amount, asset};
+use crate::schema::REQUEST_TABLES;
 use crate::state::{State, Transition};
+use crate::{class, forwards, outflow};
 use rusqlite::{Connection, OptionalExtension as _, params};
 use tally_domain::Reason;
+use tally_domain::facts::Amount;
 use tally_events::{Kind, RequestDetails};
-use tally_policy::lookalike_key;
+use tally_policy::{Payout, lookalike_key};
 
 /// Maximum length of a request summary shown in a list.
 const SUMMARY_MAX_CHARS: usize = 300;
@@ -30,13 +30,31 @@ pub(crate) fn apply(
         "node" => return Ok(()),
         _ => None,
     };
+    if matches!(event.kind, Kind::KekChanged | Kind::DomainChanged) {
+        let mut update = c.prepare_cached("UPDATE detail SET subject = ?3 WHERE id = ?1 AND tenant = ?2")?;
+        update.execute(["request", "tenant", "change"].map(|field| event.text(field)))?;
+    }
     let (actor, detail) = event.actor_and_detail();
     let [tenant, key] =
         ["tenant", "key"].map(|field| Some(event.text(field)).filter(|name| seq.is_none() && !name.is_empty()));
-    let (entry, time, kind) = (event.entry.cast_signed(), event.time.0.cast_signed(), event.kind.word());
+    let (entry, time, kind) = (event.entry.cast_signed(), event.time.0.cast_signed(), stored_kind(c, event)?);
     let mut insert = c.prepare_cached("INSERT INTO event VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)")?;
     insert.execute(params![entry, time, kind, seq, tenant, key, actor, detail])?;
     Ok(())
+}
+
+/// The event's type. A refresh and a repair also give a key new shares, and only their request tells them apart.
+fn stored_kind(c: &Connection, event: &IndexEvent) -> rusqlite::Result<&'static str> {
+    if event.kind != Kind::KeyReshared {
+        return Ok(event.kind.word());
+    }
+    let mut find = c.prepare_cached("SELECT action FROM detail WHERE id = ?1 AND tenant = ?2")?;
+    let action = find.query_one([event.text("request"), event.text("tenant")], |row| row.get::<_, String>(0));
+    Ok(match action.optional()?.as_deref() {
+        Some("refresh_key") => "key.refreshed",
+        Some("repair_key") => "key.repaired",
+        _ => event.kind.word(),
+    })
 }
 
 /// Returns the request's sequence number, inserting the request if it is new. Returns `None` if the event names no
@@ -54,7 +72,7 @@ fn find_or_insert_request(
         Some((seq, existing, _)) if existing == intent => return Ok(Some(seq)),
         // This is the only error that leaves a request ID free for reuse.
         Some((seq, _, reason)) if reason == Reason::ValidityTooLong.as_str() => {
-            for table in ["request", "detail", "payment", "event"] {
+            for table in REQUEST_TABLES {
                 c.execute(&format!("DELETE FROM {table} WHERE seq = ?1"), [seq])?;
             }
         }
@@ -63,42 +81,89 @@ fn find_or_insert_request(
         None if event.kind == Kind::Reported => return Ok(None),
         None => {}
     }
-    let RequestDetails { note, summary, payouts } = details()?;
-    let amount = |payout: &tally_policy::Payout| payout.amount.clone().unwrap_or_else(|| payout.units.to_string());
-    let sortable_amounts = || payouts.iter().filter_map(|payout| sortable(&amount(payout)));
-    let payees =
-        payouts.iter().map(|payout| format!("{} {}\n", payout.to, payout.payee.as_deref().unwrap_or_default()));
-    let (time, payees) = (event.time.0.cast_signed(), payees.collect::<String>().to_lowercase());
-    let mut insert = c.prepare_cached("INSERT INTO request VALUES (?9, ?1, ?2, ?3, ?8, '', ?4, ?5, ?6, ?7)")?;
-    let seq = insert.insert(params![
-        time,
-        tenant,
-        event.text("key"),
-        sortable_amounts().min(),
-        sortable_amounts().max(),
-        note.to_lowercase(),
-        payees,
-        State::Submitted.as_str(),
-        event.entry.cast_signed()
-    ])?;
-    let sql = "INSERT INTO detail (seq, tenant, id, intent, client, action, note, summary, payments)
-               VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)";
-    let summary: String = summary.chars().take(SUMMARY_MAX_CHARS).collect();
-    let (client, action, count) = (event.text("client"), event.text("action"), payouts.len().cast_signed());
-    c.prepare_cached(sql)?.execute(params![seq, tenant, id, intent, client, action, note, summary, count])?;
-    let mut insert = c.prepare_cached("INSERT INTO payment VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)")?;
-    for (position, payout) in (0_i64..).zip(&payouts) {
-        let unknown_asset = || format!("units of {}", payout.contract.as_deref().unwrap_or("the native coin"));
-        let (asset, amount) = (payout.asset.clone().unwrap_or_else(unknown_asset), amount(payout));
-        let [sortable, payee, likeness] =
-            [sortable(&amount), payout.payee.clone(), lookalike_key(&payout.to)].map(Option::unwrap_or_default);
-        insert.execute(params![seq, position, asset, amount, sortable, payout.to, payee, likeness])?;
+    let seq = event.entry.cast_signed();
+    insert_request(c, seq, event, &details()?).map(|()| Some(seq))
+}
+
+fn insert_request(c: &Connection, seq: i64, event: &IndexEvent, details: &RequestDetails) -> Result<(), ActivityError> {
+    let RequestDetails { note, summary, payouts, side_effects, .. } = details;
+    let [tenant, key, id, intent, client, action] =
+        ["tenant", "key", "request", "intent", "client", "action"].map(|field| event.text(field));
+    let particulars = Particulars::new(event, details)?;
+    let flows = [
+        (Flow::Out, payouts),
+        (Flow::Internal, &side_effects.consolidations),
+        (Flow::Allowance, &side_effects.allowances),
+    ];
+    let mut amounts = Vec::from_iter(sortable(event.text("amount")));
+    for (flow, list) in flows {
+        for (place, payout) in (0..).zip(list) {
+            amounts.extend(insert_movement(c, seq, flow, place, payout)?);
+        }
     }
-    Ok(Some(seq))
+    let movements = || flows.iter().flat_map(|(_, list)| list.iter());
+    let currency = Some(event.text("currency")).filter(|code| !code.is_empty());
+    let assets = movements().filter_map(|payout| payout.asset.as_deref()).chain(currency).collect();
+    let payees = movements().map(|payout| format!("{} {}\n", payout.to, payout.payee.as_deref().unwrap_or_default()));
+    c.prepare_cached("INSERT INTO request VALUES (?1, ?2, ?3, ?4, ?5, ?6, '', ?7, ?8, ?9, ?10)")?.execute(params![
+        seq,
+        class::of_new_request(c, [tenant, key], &particulars, &assets)?,
+        event.time.0.cast_signed(),
+        tenant,
+        key,
+        State::Submitted.as_str(),
+        amounts.iter().min(),
+        amounts.iter().max(),
+        note.to_lowercase(),
+        payees.collect::<String>().to_lowercase(),
+    ])?;
+    let sql = "INSERT INTO detail
+                   (seq, tenant, id, intent, client, action, note, summary, payments, particulars, subject, exclusion)
+               VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12)";
+    c.prepare_cached(sql)?.execute(params![
+        seq,
+        tenant,
+        id,
+        intent,
+        client,
+        action,
+        note,
+        summary.chars().take(SUMMARY_MAX_CHARS).collect::<String>(),
+        payouts.len().cast_signed(),
+        serde_json::json!(particulars).to_string(),
+        [event.text("route"), event.text("recipient")].concat(),
+        side_effects.exclusion,
+    ])?;
+    Ok(())
+}
+
+/// Returns the movement's amount in sortable form. An unlimited allowance has no amount.
+fn insert_movement(
+    c: &Connection,
+    seq: i64,
+    flow: Flow,
+    place: u32,
+    payout: &Payout,
+) -> rusqlite::Result<Option<String>> {
+    let amount = if flow == Flow::Allowance && payout.units == Amount::MAX { String::new() } else { amount(payout) };
+    let sortable = sortable(&amount);
+    c.prepare_cached("INSERT INTO payment VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)")?.execute(params![
+        seq,
+        flow.as_str(),
+        place,
+        asset(payout),
+        amount,
+        sortable.as_deref().unwrap_or_default(),
+        payout.to,
+        payout.payee.as_deref().unwrap_or_default(),
+        lookalike_key(&payout.to).unwrap_or_default(),
+    ])?;
+    Ok(sortable)
 }
 
 fn update_state(c: &Connection, seq: i64, event: &IndexEvent) -> Result<(), ActivityError> {
     let Some(transition) = Transition::from_event(event) else { return Ok(()) };
+    forwards::record(c, seq, event)?;
     let sql = "SELECT state, groups, reported FROM request JOIN detail USING (seq) WHERE seq = ?1";
     let (old_state, mut groups, reported): (State, String, String) =
         c.prepare_cached(sql)?.query_one([seq], |row| row.try_into())?;
@@ -108,15 +173,14 @@ fn update_state(c: &Connection, seq: i64, event: &IndexEvent) -> Result<(), Acti
     for group in &transition.groups {
         if !groups.contains(&format!(",{group},")) {
             groups.extend([",", group, ","]);
+            class::set_groups(c, seq, &groups)?;
         }
     }
-    c.prepare_cached("UPDATE request SET state = ?2, groups = ?3 WHERE seq = ?1")?.execute(params![
-        seq,
-        transition.state.as_str(),
-        groups
-    ])?;
+    c.prepare_cached("UPDATE request SET state = ?2 WHERE seq = ?1")?
+        .execute(params![seq, transition.state.as_str()])?;
     // A transaction ID that the node computed from the signed transaction overrides any that a client reports.
-    let sql = "UPDATE detail SET rule = iif(?2 = '', rule, ?2), reason = ?3, reported = ?5, transaction_id = coalesce(
+    let sql = "UPDATE detail SET rule = iif(?2 = '', rule, ?2), reason = ?3, reported = ?5, condition = ?6,
+               reported_by = ?7, transaction_id = coalesce(
                    (SELECT detail FROM event WHERE seq = ?1 AND kind = 'request.signed' AND detail NOT IN ('', 'null')),
                    nullif(?4, ''), transaction_id)
                WHERE seq = ?1";
@@ -125,11 +189,17 @@ fn update_state(c: &Connection, seq: i64, event: &IndexEvent) -> Result<(), Acti
         transition.rule,
         transition.reason,
         transition.transaction_id,
-        transition.reported_at
+        transition.reported_at,
+        event.text("condition"),
+        if event.kind == Kind::Reported { event.text("by") } else { "" },
     ])?;
+    if matches!(event.kind, Kind::Signed | Kind::Reported) {
+        outflow::update(c, seq, transition.state, event.time)?;
+    }
     if transition.state == State::Signed {
         let sql = "INSERT OR IGNORE INTO paid
-                   SELECT tenant, key, likeness, address FROM request JOIN payment USING (seq) WHERE seq = ?1";
+                   SELECT tenant, key, likeness, address FROM request JOIN payment USING (seq)
+                   WHERE seq = ?1 AND flow = 'out'";
         c.prepare_cached(sql)?.execute([seq])?;
     }
     Ok(())

@@ -1,16 +1,21 @@
-//! Requests as CSV (RFC 4180) for spreadsheets: one row for each payment.
+//! Requests as CSV (RFC 4180) for spreadsheets: one row for each payment or consolidation.
+//!
+//! Every column of amounts can be summed. A consolidation has its amount in a column of its own, and a fee appears only
+//! in the first row of its request.
 
+use crate::chains;
 use crate::error::ActivityError;
 use crate::index::Index;
 use crate::language::Language;
-use crate::search::{Filter, Payment, Scope};
+use crate::particulars::{Fee, Flow, Particulars};
+use crate::search::{Entry, Filter, Payment, Scope};
 use tally_domain::UnixMillis;
 
 /// Number of requests read per chunk, and the size at which a chunk ends after the current request.
 const CHUNK_REQUESTS: u32 = 200;
 const CHUNK_BYTES: usize = 256 * 1024;
 
-const HEADINGS: [&str; 16] = [
+const HEADINGS: [&str; 24] = [
     "Time (UTC)",
     "Tenant",
     "Request",
@@ -27,6 +32,14 @@ const HEADINGS: [&str; 16] = [
     "Reason",
     "Approved by",
     "Transaction",
+    "Kind",
+    "Exact action",
+    "Chain",
+    "Chain ID",
+    "Maximum fee",
+    "Fee asset",
+    "Internal amount",
+    "Replaced",
 ];
 
 impl Index {
@@ -47,40 +60,37 @@ impl Index {
             || format!("\u{feff}{}\r\n", HEADINGS.map(|heading| cell(&language.translate(heading))).join(","));
         let (mut text, mut next) = (if after.is_empty() { headings() } else { String::new() }, String::new());
         for entry in self.search(scope, filter, after, CHUNK_REQUESTS, 0)? {
-            let history = self.history(&entry)?;
-            let mut approvers: Vec<_> = history
-                .iter()
-                .filter(|event| event.kind == "request.approved")
-                .map(|event| event.who.as_str())
-                .collect();
-            approvers.sort_unstable();
-            approvers.dedup();
-            let head =
-                [&entry.tenant, &entry.id, &entry.client, &entry.action, &entry.key, &language.translate(&entry.state)];
-            let head = format!("{},{}", timestamp(entry.time), head.map(|text| cell(text)).join(","));
-            let tail = [&entry.note, &entry.rule, &entry.reason, &approvers.join(" "), &entry.transaction]
-                .map(|text| cell(text))
-                .join(",");
-            let mut payments = self.payments(&entry, u32::MAX)?;
-            payments.resize_with(payments.len().max(1), Payment::default);
-            for Payment { asset, amount, address, payee } in payments {
-                text.extend([
-                    &head,
-                    ",",
-                    &amount,
-                    ",",
-                    &[asset, address, payee].map(|text| cell(&text)).join(","),
-                    ",",
-                    &tail,
-                    "\r\n",
-                ]);
-            }
+            text += &self.csv_rows(&entry, language)?;
             next = entry.page_token();
             if text.len() >= CHUNK_BYTES {
                 break;
             }
         }
         Ok((text, next))
+    }
+
+    fn csv_rows(&self, entry: &Entry, language: Language) -> Result<String, ActivityError> {
+        let cells = |texts: &[&String]| texts.iter().map(|text| cell(text)).collect::<Vec<_>>().join(",");
+        let Particulars { kind, operation, chain, fee, .. } = &entry.particulars;
+        let (time, state) = (timestamp(entry.time), language.translate(&entry.state));
+        let head = cells(&[&entry.tenant, &entry.id, &entry.client, &entry.action, &entry.key, &state]);
+        let decision =
+            cells(&[&entry.note, &entry.rule, &entry.reason, &entry.approvers.join(" "), &entry.transaction]);
+        let what = cells(&[&language.translate(kind), operation, &chains::name(chain, language), chain]);
+        let replaced = cell(&language.translate(if entry.replaced { "yes" } else { "" }));
+        let mut movements = Vec::new();
+        for flow in [Flow::Out, Flow::Internal] {
+            movements.extend(self.movements(entry, flow, u32::MAX)?.into_iter().map(|one| (flow, one)));
+        }
+        movements.resize_with(movements.len().max(1), || (Flow::Out, Payment::default()));
+        let mut fee = fee.clone();
+        let row = |(flow, Payment { asset, amount, address, payee })| {
+            let (paid, internal) = if flow == Flow::Out { (amount, String::new()) } else { (String::new(), amount) };
+            let Fee { amount: fee, asset: fee_asset } = fee.take().unwrap_or_default();
+            let (target, fee_asset) = (cells(&[&asset, &address, &payee]), cell(&fee_asset));
+            format!("{time},{head},{paid},{target},{decision},{what},{fee},{fee_asset},{internal},{replaced}\r\n")
+        };
+        Ok(movements.into_iter().map(row).collect())
     }
 }
 

@@ -1,12 +1,9 @@
 //! Opens the index file and keeps it up to date with the audit log.
-//!
-//! In the tables, `leaf` is the index of an audit log entry, `words` is the client's note, and `place` is a payment's
-//! position in its request. `paid` lists the addresses to which each key has signed a payment. The `likeness` column
-//! holds the first and last characters of an address, so that lookalike addresses have the same value.
 
 use crate::apply::apply;
 use crate::error::ActivityError;
 use crate::event::IndexEvent;
+use crate::schema::{SCHEMA, SCHEMA_VERSION, TABLES};
 use rusqlite::{Connection, ErrorCode, OptionalExtension as _, params};
 use std::fs::OpenOptions;
 use std::ops::Range;
@@ -15,52 +12,6 @@ use std::path::Path;
 use tally_domain::{Digest, RequestId, Tenant, UnixMillis};
 use tally_events::{CloudEvent, Kind, Log, Position, Reader};
 
-/// Schema version. A file with a different version is rebuilt, never migrated.
-const SCHEMA_VERSION: u32 = 2;
-
-/// `request` holds everything that a search reads in one narrow row, so the worst case is a single table scan. `groups`
-/// lists the groups asked for approval, each enclosed in commas. `low` and `high` are the smallest and largest payment
-/// in sortable form. `payees` and `words` are in lower case. `retention.rs` explains `gap` and the totals.
-const SCHEMA: &str = "
-    CREATE TABLE position (next INTEGER NOT NULL, hash BLOB) STRICT;
-    CREATE TABLE gap (end_leaf INTEGER PRIMARY KEY, end_time INTEGER NOT NULL, next INTEGER NOT NULL, hash BLOB) STRICT;
-    CREATE TABLE event_total (
-        time INTEGER, tenant TEXT, key TEXT, groups TEXT, kind TEXT, who TEXT, detail TEXT, count INTEGER NOT NULL,
-        PRIMARY KEY (time, tenant, key, groups, kind, who, detail)
-    ) STRICT, WITHOUT ROWID;
-    CREATE TABLE payment_total (
-        time INTEGER, tenant TEXT, key TEXT, groups TEXT, asset TEXT, state TEXT, count INTEGER NOT NULL,
-        amount TEXT NOT NULL, PRIMARY KEY (time, tenant, key, groups, asset, state)
-    ) STRICT, WITHOUT ROWID;
-    CREATE TABLE request (
-        seq INTEGER PRIMARY KEY, time INTEGER NOT NULL, tenant TEXT NOT NULL, key TEXT NOT NULL, state TEXT NOT NULL,
-        groups TEXT NOT NULL, low TEXT, high TEXT, words TEXT NOT NULL, payees TEXT NOT NULL
-    ) STRICT;
-    CREATE TABLE detail (
-        seq INTEGER PRIMARY KEY, tenant TEXT NOT NULL, id TEXT NOT NULL, intent TEXT NOT NULL, client TEXT NOT NULL,
-        action TEXT NOT NULL, note TEXT NOT NULL, summary TEXT NOT NULL, payments INTEGER NOT NULL,
-        rule TEXT NOT NULL DEFAULT '', reason TEXT NOT NULL DEFAULT '', transaction_id TEXT NOT NULL DEFAULT '',
-        reported TEXT NOT NULL DEFAULT '', UNIQUE (id, tenant)
-    ) STRICT;
-    CREATE INDEX detail_by_transaction ON detail (lower(transaction_id)) WHERE transaction_id <> '';
-    CREATE TABLE payment (
-        seq INTEGER NOT NULL, place INTEGER NOT NULL, asset TEXT NOT NULL, amount TEXT NOT NULL, sortable TEXT NOT NULL,
-        address TEXT NOT NULL, payee TEXT NOT NULL, likeness TEXT NOT NULL, PRIMARY KEY (seq, place)
-    ) STRICT, WITHOUT ROWID;
-    CREATE TABLE paid (
-        tenant TEXT NOT NULL, key TEXT NOT NULL, likeness TEXT NOT NULL, address TEXT NOT NULL,
-        PRIMARY KEY (tenant, key, likeness, address)
-    ) STRICT, WITHOUT ROWID;
-    CREATE TABLE event (
-        leaf INTEGER NOT NULL, time INTEGER NOT NULL, kind TEXT NOT NULL, seq INTEGER, tenant TEXT, key TEXT,
-        who TEXT NOT NULL, detail TEXT NOT NULL
-    ) STRICT;
-    CREATE INDEX event_by_request ON event (seq) WHERE seq IS NOT NULL;
-    CREATE INDEX event_by_time ON event (time);";
-
-const TABLES: [&str; 9] =
-    ["position", "gap", "event_total", "payment_total", "request", "detail", "payment", "paid", "event"];
-
 /// The index of one log.
 pub struct Index {
     pub(crate) connection: Connection,
@@ -68,6 +19,8 @@ pub struct Index {
     pub(crate) complete_since: Option<UnixMillis>,
     /// The ranges of entries in which the last pruning left nothing to do.
     pub(crate) pruned: Vec<Range<u64>>,
+    /// The day for which old outflow was last deleted.
+    pub(crate) outflow_pruned: Option<UnixMillis>,
 }
 
 /// Where indexing continues.
@@ -127,7 +80,7 @@ impl Index {
         // The index contains clients' notes, so it must be as private as the store.
         OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
         let connection = Connection::open(path)?;
-        connection.set_prepared_statement_cache_capacity(64);
+        connection.set_prepared_statement_cache_capacity(128);
         connection.pragma_update_and_check(None, "journal_mode", "WAL", |_| Ok(()))?;
         // A power failure may lose the last commits. Their entries are then read from the log again.
         connection.pragma_update(None, "synchronous", "NORMAL")?;
@@ -138,7 +91,7 @@ impl Index {
             SCHEMA_VERSION => {}
             _ => return Ok(None),
         }
-        Ok(Some(Self { connection, complete_since: None, pruned: Vec::new() }))
+        Ok(Some(Self { connection, complete_since: None, pruned: Vec::new(), outflow_pruned: None }))
     }
 
     /// Indexes the next page of audit log entries before `end`, and returns the entry at which it stopped. Empties the
@@ -161,6 +114,9 @@ impl Index {
 
     /// Inserts synthetic events in one transaction, for tests and benchmarks.
     ///
+    /// Entries from 2^63 on sort before all real ones and do not move the index's position. A node therefore keeps
+    /// their requests in its index, and goes on indexing its own log.
+    ///
     /// # Errors
     /// [`ActivityError`].
     pub fn insert_synthetic_events(
@@ -168,12 +124,14 @@ impl Index {
         all: impl Iterator<Item = (IndexEvent, tally_events::RequestDetails)>,
     ) -> Result<(), ActivityError> {
         let transaction = self.connection.transaction()?;
-        let mut next = 0;
+        let mut cursor = Cursor::load(&transaction)?;
         for (indexed, details) in all {
             apply(&transaction, &indexed, || Ok(details))?;
-            next = indexed.entry + 1;
+            if indexed.entry.cast_signed() >= 0 {
+                cursor = Cursor { next: indexed.entry + 1, last_hash: None };
+            }
         }
-        Cursor { next, last_hash: None }.store(&transaction)?;
+        cursor.store(&transaction)?;
         Ok(transaction.commit()?)
     }
 }

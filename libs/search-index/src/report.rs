@@ -3,12 +3,13 @@
 mod html;
 
 use crate::amount::Sum;
+use crate::conditions::Conditions;
 use crate::csv::timestamp;
 use crate::error::ActivityError;
 use crate::index::Index;
 use crate::language::Language;
 use crate::retention::DAY_MS;
-use crate::search::{Conditions, Scope};
+use crate::search::Scope;
 use rusqlite::params_from_iter;
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
@@ -54,6 +55,8 @@ pub struct Table {
     pub columns: Vec<String>,
     /// Its rows.
     pub rows: Vec<Vec<String>>,
+    /// The same rows, with codes such as `final` or `key.refreshed` in place of translated labels.
+    pub codes: Vec<Vec<String>>,
     /// The column whose whole numbers are drawn as bars.
     pub bars: Option<usize>,
     /// A remark shown below the table. May be empty.
@@ -124,7 +127,7 @@ impl Event {
 }
 
 impl Counts {
-    fn add(&mut self, Event { entry, time, kind, key, actor, detail, count }: Event, language: Language) {
+    fn add(&mut self, Event { entry, time, kind, key, actor, detail, count }: Event) {
         let list = match kind.split_once('.').unwrap_or_default() {
             ("bundle", _) => Some(&mut self.policy_changes),
             ("backup", _) => Some(&mut self.backups),
@@ -135,7 +138,7 @@ impl Counts {
             let description = [detail.as_str(), actor.as_str()].join(" ").trim().to_owned();
             rows.push_back(vec![
                 timestamp(time),
-                language.translate(&kind.replace('.', " ")),
+                kind.clone(),
                 key.unwrap_or_default(),
                 description,
                 entry.to_string(),
@@ -192,17 +195,17 @@ impl Index {
              UNION ALL SELECT 0, time, kind, NULL, who, detail, count FROM event_total {totals}"
         ))?;
         for event in query.query_map(params_from_iter(&conditions.values), Event::read)? {
-            counts.add(event?, language);
+            counts.add(event?);
         }
         let mut sums: BTreeMap<[String; 4], (u64, Sum)> = BTreeMap::new();
         let mut query = self.connection.prepare(&format!(
             "SELECT tenant, key, asset, state, amount, 1 FROM request JOIN payment USING (seq)
-             WHERE seq IN (SELECT seq FROM {events} AND kind = 'request.signed')
+             WHERE flow = 'out' AND seq IN (SELECT seq FROM {events} AND kind = 'request.signed')
              UNION ALL SELECT tenant, key, asset, state, amount, count FROM payment_total {totals}"
         ))?;
         for payment in query.query_map(params_from_iter(&conditions.values), |row| row.try_into())? {
             let (tenant, key, asset, state, amount, payments): (_, _, _, String, String, i64) = payment?;
-            let (count, sum) = sums.entry([tenant, key, asset, language.translate(&state)]).or_default();
+            let (count, sum) = sums.entry([tenant, key, asset, state]).or_default();
             *count += payments.cast_unsigned();
             sum.add(&amount)?;
         }
@@ -221,13 +224,24 @@ impl Index {
     }
 }
 
+/// Translates the label in a row of the table `id`.
+fn translated(id: &str, row: &[String], language: Language) -> Vec<String> {
+    let cell = |(column, text): (usize, &String)| match (id, column) {
+        ("summary" | "roots", 0) | ("payments", 3) => language.translate(text),
+        ("rules" | "keys" | "backups", 1) => language.translate(&text.replace('.', " ")),
+        _ => text.clone(),
+    };
+    row.iter().enumerate().map(cell).collect()
+}
+
 fn tables(counts: Counts, payment_rows: Vec<Vec<String>>, root: &LogRoot, language: Language) -> Vec<Table> {
     let table = |id, title, columns: &[&str], rows: Vec<Vec<String>>, bars| Table {
         id,
         title: language.translate(title),
         columns: columns.iter().map(|column| language.translate(column)).collect(),
         remark: if rows.is_empty() { language.translate("Nothing in this period.") } else { String::new() },
-        rows,
+        rows: rows.iter().map(|row| translated(id, row, language)).collect(),
+        codes: rows,
         bars,
     };
     let Counts { kinds, days, refusals, approvers, limits, policy_changes, key_changes, backups } = counts;
@@ -238,8 +252,8 @@ fn tables(counts: Counts, payment_rows: Vec<Vec<String>>, root: &LogRoot, langua
         ("Approvals", "approved"),
         ("Rejections", "rejected"),
     ];
-    let total = |(label, kind)| {
-        vec![language.translate(label), kinds.get(&format!("request.{kind}")).unwrap_or(&0).to_string()]
+    let total = |(label, kind): (&str, &str)| {
+        vec![label.to_owned(), kinds.get(&format!("request.{kind}")).unwrap_or(&0).to_string()]
     };
     let days = days.into_iter().map(|(day, count)| vec![day, count.to_string()]);
     let refusals = refusals.into_iter().map(|((reason, rule), count)| {
@@ -297,7 +311,7 @@ fn tables(counts: Counts, payment_rows: Vec<Vec<String>>, root: &LogRoot, langua
         "roots",
         "How to check this report",
         &["What", "Detail"],
-        rows.map(|(label, text)| vec![language.translate(label), text]).collect(),
+        rows.map(|(label, text)| vec![label.to_owned(), text]).collect(),
         None,
     ));
     all

@@ -7,6 +7,8 @@
 use crate::amount::Sum;
 use crate::error::ActivityError;
 use crate::index::{Cursor, Index, clear, index_page};
+use crate::outflow;
+use crate::schema::REQUEST_TABLES;
 use rusqlite::{Connection, OptionalExtension as _, params};
 use std::ops::Range;
 use tally_domain::UnixMillis;
@@ -101,6 +103,12 @@ impl Index {
             has_more |= requests.len() == PRUNE_REQUESTS;
             requests.into_iter().try_for_each(|seq| move_to_totals(&transaction, seq))?;
         }
+        // This reads both outflow tables, so it runs at most once for each day that the node drops.
+        let day = self.complete_since.map(|time| UnixMillis(time.0 - time.0 % DAY_MS));
+        if let Some(day) = day.filter(|_| !has_more && day != self.outflow_pruned) {
+            outflow::prune(&transaction, day)?;
+            self.outflow_pruned = Some(day);
+        }
         transaction.commit()?;
         if !has_more {
             self.pruned = due;
@@ -129,7 +137,7 @@ fn move_to_totals(c: &Connection, seq: i64) -> Result<(), ActivityError> {
     let mut payments = c.prepare_cached(
         "SELECT day, tenant, key, groups, asset, state, amount FROM request JOIN payment USING (seq),
              (SELECT time / ?2 * ?2 AS day FROM event WHERE seq = ?1 AND kind = 'request.signed' LIMIT 1)
-         WHERE seq = ?1",
+         WHERE seq = ?1 AND flow = 'out'",
     )?;
     let mut find = c.prepare_cached(
         "SELECT amount FROM payment_total WHERE (time, tenant, key, groups, asset, state) = (?1, ?2, ?3, ?4, ?5, ?6)",
@@ -146,7 +154,7 @@ fn move_to_totals(c: &Connection, seq: i64) -> Result<(), ActivityError> {
         total.optional()?.into_iter().chain([amount]).try_for_each(|amount| sum.add(&amount))?;
         add.execute(params![day, tenant, key, groups, asset, state, sum.text()])?;
     }
-    for table in ["request", "detail", "payment", "event"] {
+    for table in REQUEST_TABLES {
         c.prepare_cached(&format!("DELETE FROM {table} WHERE seq = ?1"))?.execute([seq])?;
     }
     Ok(())

@@ -1,23 +1,22 @@
 //! Request search and request histories.
-//!
-//! A view is a set of tenants and keys that the bundle lets a console user see. In the SQL, `words` is the client's
-//! note, and `low` and `high` are a request's smallest and largest payment.
 
-use crate::amount::sortable;
+use crate::conditions::Conditions;
 use crate::error::ActivityError;
 use crate::index::Index;
-use crate::state::State;
+use crate::outflow::is_replaced;
+use crate::particulars::{Flow, Particulars};
 use rusqlite::types::Value;
 use rusqlite::{Row, params, params_from_iter};
 use serde::{Deserialize, Serialize};
-use tally_domain::{RequestId, Tenant};
-use tally_policy::UserAccess;
-
-/// Maximum length of a search text. It equals the maximum length of a note.
-const TEXT_MAX_BYTES: usize = 256;
+use tally_domain::{Reason, RequestId, Tenant};
+use tally_policy::{Screen, UserAccess};
 
 /// Maximum number of events in a request's history. Repeated denials could otherwise make it arbitrarily long.
 const HISTORY_MAX: u32 = 200;
+
+/// If the matching classes have more requests than this, a search that tests each request scans the table. Looking up
+/// a row through an index costs about ten times as much as scanning it.
+const LOOKUPS_MAX: i64 = 50_000;
 
 /// The requests that a caller may see.
 #[derive(Debug, Clone)]
@@ -42,11 +41,17 @@ pub struct Filter {
     pub state: String,
     /// The key's name.
     pub key: String,
+    /// `payment`, `admin` or `other`.
+    pub kind: String,
+    /// A chain's CAIP-2 ID.
+    pub chain: String,
+    /// An asset's symbol, or a currency's code.
+    pub asset: String,
     /// Text in a payee's address or name.
     pub payee: String,
     /// Text in the note.
     pub note: String,
-    /// Text in a payee or the note, or a complete request ID or transaction ID.
+    /// Text in a payee, the note or the key's name, or a complete asset symbol, request ID or transaction ID.
     pub text: String,
     /// Minimum amount, in the asset's display unit (ETH rather than wei), that one of the request's payments must have.
     pub least: String,
@@ -99,6 +104,25 @@ pub struct Entry {
     pub payment_count: i64,
     /// The first payments, up to the number that the caller asked for.
     pub payments: Vec<Payment>,
+    /// The first movements between the key's own addresses, up to the same number.
+    pub consolidations: Vec<Payment>,
+    /// The first allowances, up to the same number. The address is the spender, and an empty amount is unlimited.
+    pub allowances: Vec<Payment>,
+    /// Its kind, chain, fee and totals.
+    #[serde(flatten)]
+    pub particulars: Particulars,
+    /// The route of a forward, the recipient of an export, or the change made to a KEK or token domain.
+    pub subject: String,
+    /// The condition of `rule` that a refused request failed. A console user gets it only with access to the rules.
+    pub condition: String,
+    /// The velocity limit that refused it.
+    pub limit: String,
+    /// The client that reported its state.
+    pub reported_by: String,
+    /// The approvers who have approved it, in alphabetical order.
+    pub approvers: Vec<String>,
+    /// Whether another signed request with the same nonce or coin counts as outflow instead of this one.
+    pub replaced: bool,
 }
 
 impl Entry {
@@ -123,163 +147,37 @@ pub struct HistoryEvent {
     pub detail: String,
 }
 
-/// Conditions of a query on `request`, with their bound values. User input is never interpolated into the SQL.
-#[derive(Default)]
-pub(crate) struct Conditions {
-    clauses: Vec<String>,
-    pub(crate) values: Vec<Value>,
-}
+const COLUMNS: &str = "seq, time, request.tenant AS tenant, id, intent, client, action, key, state, rule, reason, note,
+                       summary, transaction_id, payments, particulars, subject, condition, reported_by";
 
-impl Conditions {
-    /// Binds a value and returns its placeholder.
-    pub(crate) fn bind(&mut self, value: impl Into<Value>) -> String {
-        self.values.push(value.into());
-        format!("?{}", self.values.len())
-    }
-
-    /// Adds a condition in which `$` stands for the value.
-    fn add(&mut self, sql: &str, value: impl Into<Value>) {
-        let placeholder = self.bind(value);
-        self.clauses.push(sql.replace('$', &placeholder));
-    }
-
-    fn one_of<T: ToString>(&mut self, column: &str, names: Option<impl IntoIterator<Item = T>>) -> String {
-        let Some(names) = names else { return "1".into() };
-        let placeholder: Vec<_> = names.into_iter().map(|name| self.bind(name.to_string())).collect();
-        format!("{column} IN ({})", placeholder.join(", "))
-    }
-
-    /// Returns the SQL condition that restricts a table with `tenant` and `key` columns to `scope`. On `request`, it
-    /// also admits requests that asked one of the console user's groups for approval.
-    pub(crate) fn visibility(&mut self, scope: &Scope, table: &str) -> String {
-        let [tenant, key] = ["tenant", "key"].map(|column| format!("{table}.{column}"));
-        let access = match scope {
-            Scope::All => return "1".into(),
-            Scope::Tenant(client_tenant) => return self.one_of(&tenant, Some([client_tenant])),
-            Scope::ConsoleUser(access) => access,
-        };
-        let mut alternatives = vec!["0".to_owned()];
-        for view in &access.views {
-            alternatives.push(format!(
-                "{} AND {}",
-                self.one_of(&tenant, view.tenants.as_ref()),
-                self.one_of(&key, view.keys.as_ref())
-            ));
-        }
-        for group in access.groups.iter().filter(|_| table == "request") {
-            alternatives.push(format!("instr(groups, {})", self.bind(format!(",{group},"))));
-        }
-        format!("({})", alternatives.join(" OR "))
-    }
-
-    fn for_search(scope: &Scope, filter: &Filter) -> Result<Self, ActivityError> {
-        let mut conditions = Self::default();
-        let visibility = conditions.visibility(scope, "request");
-        conditions.clauses.push(visibility);
-        if filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until) {
-            return Err(ActivityError::Filter { field: "until", expected: "later than `since`" });
-        }
-        for (sql, time) in [("time >= $", filter.since), ("time < $", filter.until)] {
-            time.into_iter().for_each(|time| conditions.add(sql, i64::try_from(time).unwrap_or(i64::MAX)));
-        }
-        match filter.state.as_str() {
-            "" => {}
-            "signed" => conditions.clauses.push("state IN ('signed', 'sent', 'final', 'unpaid')".into()),
-            state if State::parse(state).is_some() => conditions.add("state = $", state.to_owned()),
-            _ => {
-                let expected = "asked, permitted, waiting, refused, failed, rejected, cancelled, expired, signed, \
-                     sent, final or unpaid";
-                return Err(ActivityError::Filter { field: "state", expected });
-            }
-        }
-        if !filter.key.is_empty() {
-            conditions.add("key = $", filter.key.clone());
-        }
-        // A request ID may be written as a UUID.
-        let any_field_sql = "(instr(words, $) OR instr(payees, $) OR seq IN (
-                         SELECT seq FROM detail WHERE id = replace($, '-', '') UNION ALL
-                         SELECT seq FROM detail WHERE lower(transaction_id) = $ AND transaction_id <> ''))";
-        let texts = [
-            ("payee", "instr(payees, $)", &filter.payee),
-            ("note", "instr(words, $)", &filter.note),
-            ("text", any_field_sql, &filter.text),
-        ];
-        for (field, sql, text) in texts.into_iter().filter(|(.., text)| !text.trim().is_empty()) {
-            if text.len() > TEXT_MAX_BYTES {
-                return Err(ActivityError::Filter { field, expected: "at most 256 bytes" });
-            }
-            conditions.add(sql, normalised(text));
-        }
-        conditions.add_amount_range(filter).map(|()| conditions)
-    }
-
-    fn add_amount_range(&mut self, filter: &Filter) -> Result<(), ActivityError> {
-        let expected = "a number such as 2500 or 0.05, with a decimal point and no thousands separators";
-        let read = |field, text: &str, default_bound: &str| match text.trim() {
-            "" => Ok(default_bound.to_owned()),
-            text => sortable(text).ok_or(ActivityError::Filter { field, expected }),
-        };
-        if filter.least.trim().is_empty() && filter.most.trim().is_empty() {
-            return Ok(());
-        }
-        let (least, most) = (read("amount", &filter.least, "")?, read("amount", &filter.most, "a")?);
-        if least > most {
-            return Err(ActivityError::Filter { field: "amount", expected: "a range with the smaller number first" });
-        }
-        let (least, most) = (self.bind(least), self.bind(most));
-        self.clauses.push(format!(
-            "high >= {least} AND low <= {most} AND (low = high OR EXISTS
-                 (SELECT 1 FROM payment WHERE payment.seq = request.seq AND sortable BETWEEN {least} AND {most}))"
-        ));
-        Ok(())
-    }
-}
-
-/// Normalises a search text to match the index: lower case, and without spaces if it is an IBAN.
-fn normalised(text: &str) -> String {
-    let iban = tally_domain::Account::iban(&text.split_whitespace().collect::<String>().to_uppercase());
-    iban.map_or_else(|| text.trim().to_lowercase(), |iban| iban.as_str().to_lowercase())
-}
-
-const COLUMNS: &str = "seq, time, request.tenant, id, intent, client, action, key, state, rule, reason, note, summary,
-                       transaction_id, payments";
-
+/// Reads the [`COLUMNS`]. The other fields are empty.
 fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
-    let (
-        place,
-        time,
-        tenant,
-        id,
-        intent,
-        client,
-        action,
-        key,
-        state,
-        rule,
-        reason,
-        note,
-        summary,
-        transaction,
-        payment_count,
-    ) = row.try_into()?;
-    let payments = Vec::new();
     Ok(Entry {
-        place,
-        time,
-        tenant,
-        id,
-        intent,
-        client,
-        action,
-        key,
-        state,
-        rule,
-        reason,
-        note,
-        summary,
-        transaction,
-        payment_count,
-        payments,
+        place: row.get("seq")?,
+        time: row.get("time")?,
+        tenant: row.get("tenant")?,
+        id: row.get("id")?,
+        intent: row.get("intent")?,
+        client: row.get("client")?,
+        action: row.get("action")?,
+        key: row.get("key")?,
+        state: row.get("state")?,
+        rule: row.get("rule")?,
+        reason: row.get("reason")?,
+        note: row.get("note")?,
+        summary: row.get("summary")?,
+        transaction: row.get("transaction_id")?,
+        payment_count: row.get("payments")?,
+        particulars: row.get("particulars")?,
+        subject: row.get("subject")?,
+        condition: row.get("condition")?,
+        reported_by: row.get("reported_by")?,
+        payments: Vec::new(),
+        consolidations: Vec::new(),
+        allowances: Vec::new(),
+        limit: String::new(),
+        approvers: Vec::new(),
+        replaced: false,
     })
 }
 
@@ -297,7 +195,15 @@ impl Index {
         limit: u32,
         payments: u32,
     ) -> Result<Vec<Entry>, ActivityError> {
-        let mut conditions = Conditions::for_search(scope, filter)?;
+        let mut conditions = Conditions::on_classes(scope, filter)?;
+        let classes = format!("FROM class WHERE {}", conditions.take());
+        let mut count = self.connection.prepare_cached(&format!("SELECT coalesce(sum(requests), 0) {classes}"))?;
+        let candidates: i64 = count.query_one(params_from_iter(&conditions.values), |row| row.get(0))?;
+        conditions.add_on_requests(filter)?;
+        // Without further tests, SQLite reads at most one page of each class from the index.
+        let use_index = conditions.clauses.is_empty() || candidates <= LOOKUPS_MAX;
+        let access_path = if use_index { "INDEXED BY request_by_class" } else { "NOT INDEXED" };
+        conditions.clauses.push(format!("class IN (SELECT id {classes})"));
         if !after.is_empty() {
             let name =
                 after.split_once('/').and_then(|(tenant, id)| Tenant::parse(tenant).ok().zip(RequestId::from_hex(id)));
@@ -306,10 +212,10 @@ impl Index {
             conditions.add("seq < $", last.ok_or(ActivityError::Filter { field: "page_token", expected })?.place);
         }
         let found = format!(
-            "SELECT seq FROM request WHERE {} ORDER BY seq DESC LIMIT {limit}",
-            conditions.clauses.join(" AND ")
+            "SELECT seq FROM request {access_path} WHERE {} ORDER BY seq DESC LIMIT {limit}",
+            conditions.take()
         );
-        self.entries(&format!("seq IN ({found})"), conditions.values, payments)
+        self.entries(scope, &format!("seq IN ({found})"), conditions.values, payments)
     }
 
     /// Returns one request, if it is visible in `scope`.
@@ -323,31 +229,57 @@ impl Index {
         id: RequestId,
         payments: u32,
     ) -> Result<Option<Entry>, ActivityError> {
-        let mut conditions = Conditions::for_search(scope, &Filter::default())?;
+        let mut conditions = Conditions::default();
+        let visibility = conditions.visibility(scope, "request");
+        conditions.clauses.push(visibility);
         conditions.add("id = $", id.to_string());
         conditions.add("detail.tenant = $", tenant.to_string());
-        Ok(self.entries(&conditions.clauses.join(" AND "), conditions.values, payments)?.pop())
+        Ok(self.entries(scope, &conditions.take(), conditions.values, payments)?.pop())
     }
 
-    fn entries(&self, condition: &str, values: Vec<Value>, payments: u32) -> Result<Vec<Entry>, ActivityError> {
+    fn entries(
+        &self,
+        scope: &Scope,
+        condition: &str,
+        values: Vec<Value>,
+        payments: u32,
+    ) -> Result<Vec<Entry>, ActivityError> {
         let sql = format!("SELECT {COLUMNS} FROM request JOIN detail USING (seq) WHERE {condition} ORDER BY seq DESC");
         let mut query = self.connection.prepare_cached(&sql)?;
         let mut entries = query.query_map(params_from_iter(values), entry)?.collect::<Result<Vec<_>, _>>()?;
         for entry in &mut entries {
-            entry.payments = self.payments(entry, payments)?;
+            entry.payments = self.movements(entry, Flow::Out, payments)?;
+            entry.consolidations = self.movements(entry, Flow::Internal, payments)?;
+            entry.allowances = self.movements(entry, Flow::Allowance, payments)?;
+            entry.replaced = is_replaced(&self.connection, entry.place)?;
+            entry.approvers = self.actors(entry, "request.approved")?;
+            entry.approvers.sort_unstable();
+            if entry.reason == Reason::VelocityLimit.as_str() {
+                entry.limit = self.actors(entry, "limit.reached")?.pop().unwrap_or_default();
+            }
+            if matches!(scope, Scope::ConsoleUser(access) if !access.can_open(Screen::Rules)) {
+                entry.condition.clear();
+            }
         }
         Ok(entries)
     }
 
-    pub(crate) fn payments(&self, entry: &Entry, limit: u32) -> Result<Vec<Payment>, ActivityError> {
-        let sql = "SELECT asset, amount, address, payee FROM payment WHERE seq = ?1 AND place < ?2 ORDER BY place";
+    /// The distinct actors of a request's events of one type. The most recent comes last.
+    fn actors(&self, entry: &Entry, kind: &str) -> rusqlite::Result<Vec<String>> {
+        let sql = "SELECT who FROM event WHERE seq = ?1 AND kind = ?2 GROUP BY who ORDER BY max(leaf)";
+        self.connection.prepare_cached(sql)?.query_map(params![entry.place, kind], |row| row.get(0))?.collect()
+    }
+
+    pub(crate) fn movements(&self, entry: &Entry, flow: Flow, limit: u32) -> Result<Vec<Payment>, ActivityError> {
+        let sql = "SELECT asset, amount, address, payee FROM payment WHERE seq = ?1 AND flow = ?3 AND place < ?2
+                   ORDER BY place";
         let payment = |row: &Row<'_>| {
             row.try_into().map(|(asset, amount, address, payee)| Payment { asset, amount, address, payee })
         };
         Ok(self
             .connection
             .prepare_cached(sql)?
-            .query_map(params![entry.place, limit], payment)?
+            .query_map(params![entry.place, limit, flow.as_str()], payment)?
             .collect::<Result<_, _>>()?)
     }
 

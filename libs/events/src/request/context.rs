@@ -3,6 +3,7 @@
 //!
 //! A movement is one payment of a request: an amount of an asset to one payee.
 
+use super::details::RequestDetails;
 use crate::event::{Audience, EventDraft, members};
 use crate::kind::Kind;
 use crate::reader::{Log, parse_entry};
@@ -13,7 +14,7 @@ use tally_audit::event::{EventBody, IntentSender};
 use tally_domain::facts::Facts;
 use tally_domain::key::import::ImportParams;
 use tally_domain::{Action, ContentKind, Digest, ExactReason, Intent, Refusal, RequestId, Tenant, UnixMillis};
-use tally_policy::{Bundle, Payout, payouts, summary};
+use tally_policy::{Bundle, Payout, payouts, side_effects, summary};
 use tally_tokenization::actions::CardAction;
 use tally_tokenization::scrub::scrub;
 
@@ -58,17 +59,6 @@ pub(super) struct RequestContext {
     /// Whether the request wraps or unwraps with a KEK, or uses card tokens other than in a forward or an export.
     pub(super) is_high_volume: bool,
     data: Arc<Map<String, Value>>,
-}
-
-/// The request details that events omit.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RequestDetails {
-    /// The client's note.
-    pub note: String,
-    /// A description of the content to sign; empty for other kinds of request.
-    pub summary: String,
-    /// All of the request's payments.
-    pub payouts: Vec<Payout>,
 }
 
 /// A cache of recently reported requests.
@@ -160,11 +150,13 @@ impl RequestContext {
     pub(super) fn details(&self, log: &mut impl Log) -> Result<Option<RequestDetails>, Refusal> {
         let Some(index) = self.intent_entry else { return Ok(None) };
         let Some(received) = find_intent(log, index, self.request.intent)? else { return Ok(None) };
-        let mut details = RequestDetails { note: received.intent.note.clone(), ..RequestDetails::default() };
+        let mut details = RequestDetails::of(&received.intent);
         if let Some((bundle, facts)) = decode_facts(log, &received)? {
             details.summary = mask_card_numbers(&summary(&bundle, &received.intent.key, &facts));
             details.payouts = payouts(&bundle, &received.intent.key, &facts);
             details.payouts.iter_mut().for_each(|payout| payout.to = account(&payout.to));
+            details.side_effects = side_effects(&bundle, &received.intent.key, &received.intent.path, &facts);
+            details.refine(&facts);
         }
         Ok(Some(details))
     }

@@ -10,7 +10,7 @@ use crate::node::Node;
 use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
-use tally_activity::{Entry, Filter, Language, Period, Scope};
+use tally_activity::{Choices, Entry, Filter, Language, Period, Scope};
 use tally_domain::UnixMillis;
 
 /// The number of requests per page, and of payments shown per request.
@@ -46,6 +46,13 @@ pub async fn search(
     let next =
         found.last().filter(|_| u32::try_from(found.len()) == Ok(PAGE_SIZE)).map(Entry::page_token).unwrap_or_default();
     Ok(json!({ "entries": found, "next": next, "behind": behind, "complete_since": complete_since_ms }))
+}
+
+/// The values that the filters offer.
+pub async fn choices(node: &Arc<Node>, user: ConsoleUser) -> ApiResult {
+    let query = activity::query(&node.activity, move |index, _| index.choices(&Scope::ConsoleUser(user.access)));
+    let QueryResult { found: Choices { keys, chains, assets }, unindexed_entries: behind, .. } = query.await?;
+    Ok(json!({ "keys": keys, "chains": chains, "assets": assets, "behind": behind }))
 }
 
 pub async fn csv(

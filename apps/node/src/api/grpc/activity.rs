@@ -202,7 +202,7 @@ fn filter_from_proto(filter: Option<v1::RequestFilter>) -> Filter {
     let v1::RequestFilter { since_ms, until_ms, state, key, payee, note, text, least, most } =
         filter.unwrap_or_default();
     let [since, until] = [since_ms, until_ms].map(|time| Some(time).filter(|time| *time > 0));
-    Filter { since, until, state, key, payee, note, text, least, most }
+    Filter { since, until, state, key, payee, note, text, least, most, ..Filter::default() }
 }
 
 fn tenant(name: &str) -> Result<Tenant, Status> {

@@ -1,0 +1,125 @@
+//! The tables of the index.
+//!
+//! `leaf` is the index of an audit log entry, and `seq` is the entry of a request's first indexed event. `groups` lists
+//! the groups asked for approval, each enclosed in commas.
+//!
+//! - `request` holds everything that a search reads in one narrow row, so the worst case is a single table scan. `low`
+//!   and `high` are the smallest and largest amount in sortable form. `payees` and `words` (the client's note) are in
+//!   lower case.
+//! - `detail` holds the rest of a request. `particulars` is the JSON of `Particulars`.
+//! - `payment` holds a request's movements. `flow` says whether one is a payment, a consolidation or an allowance, and
+//!   `place` is its position among those.
+//! - `paid` lists the addresses to which each key has signed a payment. `likeness` holds the first and last characters
+//!   of an address, so that lookalike addresses have the same value.
+//! - `class.rs`, `outflow.rs`, `forwards.rs` and `retention.rs` explain the other tables.
+
+/// Schema version. A file with a different version is rebuilt, never migrated.
+pub(crate) const SCHEMA_VERSION: u32 = 3;
+
+pub(crate) const SCHEMA: &str = "
+    CREATE TABLE position (next INTEGER NOT NULL, hash BLOB) STRICT;
+    CREATE TABLE gap (end_leaf INTEGER PRIMARY KEY, end_time INTEGER NOT NULL, next INTEGER NOT NULL, hash BLOB) STRICT;
+    CREATE TABLE event_total (
+        time INTEGER, tenant TEXT, key TEXT, groups TEXT, kind TEXT, who TEXT, detail TEXT, count INTEGER NOT NULL,
+        PRIMARY KEY (time, tenant, key, groups, kind, who, detail)
+    ) STRICT, WITHOUT ROWID;
+    CREATE TABLE payment_total (
+        time INTEGER, tenant TEXT, key TEXT, groups TEXT, asset TEXT, state TEXT, count INTEGER NOT NULL,
+        amount TEXT NOT NULL, PRIMARY KEY (time, tenant, key, groups, asset, state)
+    ) STRICT, WITHOUT ROWID;
+
+    CREATE TABLE class (
+        id INTEGER PRIMARY KEY, tenant TEXT NOT NULL, key TEXT NOT NULL, groups TEXT NOT NULL, kind TEXT NOT NULL,
+        chain TEXT NOT NULL, assets TEXT NOT NULL, whole_cluster INTEGER NOT NULL, requests INTEGER NOT NULL DEFAULT 0,
+        UNIQUE (tenant, key, groups, kind, chain, assets, whole_cluster)
+    ) STRICT;
+    CREATE TABLE request (
+        seq INTEGER PRIMARY KEY, class INTEGER NOT NULL, time INTEGER NOT NULL, tenant TEXT NOT NULL, key TEXT NOT NULL,
+        state TEXT NOT NULL, groups TEXT NOT NULL, low TEXT, high TEXT, words TEXT NOT NULL, payees TEXT NOT NULL
+    ) STRICT;
+    CREATE INDEX request_by_class ON request (class);
+    CREATE TRIGGER request_added AFTER INSERT ON request BEGIN
+        UPDATE class SET requests = requests + 1 WHERE id = new.class;
+    END;
+    CREATE TRIGGER request_moved AFTER UPDATE OF class ON request BEGIN
+        UPDATE class SET requests = requests + 1 WHERE id = new.class;
+        UPDATE class SET requests = requests - 1 WHERE id = old.class;
+        DELETE FROM class WHERE id = old.class AND requests = 0;
+    END;
+    CREATE TRIGGER request_removed AFTER DELETE ON request BEGIN
+        UPDATE class SET requests = requests - 1 WHERE id = old.class;
+        DELETE FROM class WHERE id = old.class AND requests = 0;
+    END;
+    CREATE TABLE detail (
+        seq INTEGER PRIMARY KEY, tenant TEXT NOT NULL, id TEXT NOT NULL, intent TEXT NOT NULL, client TEXT NOT NULL,
+        action TEXT NOT NULL, note TEXT NOT NULL, summary TEXT NOT NULL, payments INTEGER NOT NULL,
+        particulars TEXT NOT NULL, subject TEXT NOT NULL, exclusion TEXT, rule TEXT NOT NULL DEFAULT '',
+        reason TEXT NOT NULL DEFAULT '', condition TEXT NOT NULL DEFAULT '', transaction_id TEXT NOT NULL DEFAULT '',
+        reported TEXT NOT NULL DEFAULT '', reported_by TEXT NOT NULL DEFAULT '', UNIQUE (id, tenant)
+    ) STRICT;
+    CREATE INDEX detail_by_transaction ON detail (lower(transaction_id)) WHERE transaction_id <> '';
+    CREATE TABLE payment (
+        seq INTEGER NOT NULL, flow TEXT NOT NULL, place INTEGER NOT NULL, asset TEXT NOT NULL, amount TEXT NOT NULL,
+        sortable TEXT NOT NULL, address TEXT NOT NULL, payee TEXT NOT NULL, likeness TEXT NOT NULL,
+        PRIMARY KEY (seq, flow, place)
+    ) STRICT, WITHOUT ROWID;
+    CREATE TABLE paid (
+        tenant TEXT NOT NULL, key TEXT NOT NULL, likeness TEXT NOT NULL, address TEXT NOT NULL,
+        PRIMARY KEY (tenant, key, likeness, address)
+    ) STRICT, WITHOUT ROWID;
+    CREATE TABLE event (
+        leaf INTEGER NOT NULL, time INTEGER NOT NULL, kind TEXT NOT NULL, seq INTEGER, tenant TEXT, key TEXT,
+        who TEXT NOT NULL, detail TEXT NOT NULL
+    ) STRICT;
+    CREATE INDEX event_by_request ON event (seq) WHERE seq IS NOT NULL;
+    CREATE INDEX event_by_time ON event (time);
+
+    CREATE TABLE spend (
+        seq INTEGER PRIMARY KEY, slot TEXT NOT NULL, standing TEXT NOT NULL, time INTEGER NOT NULL, tenant TEXT NOT NULL,
+        key TEXT NOT NULL, chain TEXT NOT NULL, totals TEXT NOT NULL
+    ) STRICT;
+    CREATE INDEX spend_by_slot ON spend (slot, standing);
+    CREATE TABLE outflow (
+        tenant TEXT, key TEXT, time INTEGER, chain TEXT, asset TEXT, confirmed BLOB NOT NULL, unconfirmed BLOB NOT NULL,
+        count INTEGER NOT NULL, PRIMARY KEY (tenant, key, time, chain, asset)
+    ) STRICT, WITHOUT ROWID;
+
+    CREATE TABLE forward (
+        seq INTEGER PRIMARY KEY, tenant TEXT NOT NULL, key TEXT NOT NULL, route TEXT NOT NULL, time INTEGER NOT NULL,
+        result TEXT NOT NULL, status INTEGER NOT NULL
+    ) STRICT;
+    CREATE INDEX forward_by_route ON forward (tenant, key, route);
+    CREATE INDEX forward_in_doubt ON forward (tenant, key, route) WHERE result = 'in_doubt';
+    CREATE TABLE forward_total (
+        tenant TEXT, key TEXT, route TEXT, result TEXT, status INTEGER, count INTEGER NOT NULL,
+        PRIMARY KEY (tenant, key, route, result, status)
+    ) STRICT, WITHOUT ROWID;
+    CREATE TRIGGER forward_added AFTER INSERT ON forward BEGIN
+        INSERT INTO forward_total VALUES (new.tenant, new.key, new.route, new.result, new.status, 1)
+        ON CONFLICT DO UPDATE SET count = count + 1;
+    END;
+    CREATE TRIGGER forward_removed AFTER DELETE ON forward BEGIN
+        UPDATE forward_total SET count = count - 1
+        WHERE (tenant, key, route, result, status) = (old.tenant, old.key, old.route, old.result, old.status);
+    END;";
+
+/// Every table. Those that triggers maintain come first, so that emptying the others has nothing to update.
+pub(crate) const TABLES: [&str; 14] = [
+    "class",
+    "forward_total",
+    "position",
+    "gap",
+    "event_total",
+    "payment_total",
+    "request",
+    "detail",
+    "payment",
+    "paid",
+    "event",
+    "spend",
+    "outflow",
+    "forward",
+];
+
+/// The tables whose rows are deleted together with a request.
+pub(crate) const REQUEST_TABLES: [&str; 5] = ["request", "detail", "payment", "event", "forward"];
