@@ -1,5 +1,91 @@
-// Texts of the cards screens.
+// Texts of the cards screen. A part between backticks is shown as code.
 
 import type { Texts } from "../i18n.js";
 
-export const cards = {} satisfies Texts;
+export const cards = {
+  cardsIntro: [
+    "A token domain stores card numbers, and gives applications card tokens in their place. The console shows neither.",
+    "令牌域保存卡号，并向应用程序提供令牌作为替代。控制台既不显示卡号，也不显示令牌。",
+  ],
+  cardsSearch: ["Search by token domain or tenant", "按令牌域或租户搜索"],
+  cardsNone: ["No token domains to show", "没有可显示的令牌域"],
+  cardsNoneAdvice: [
+    "A token domain stores card numbers. Operators create one with `tally domain create`. To see existing ones, ask an admin for a view of their tenant.",
+    "令牌域用于保存卡号。运维人员可用 `tally domain create` 创建。如需查看已有的令牌域，请让管理员授予该租户的查看权限。",
+  ],
+  cardsNoMatch: ["No token domain matches", "没有匹配的令牌域"],
+  "cardState pending": ["Being created", "创建中"],
+  "cardState active": ["Active", "使用中"],
+  "cardState suspended": ["Suspended", "已暂停"],
+  "cardState deleted": ["Deleted", "已删除"],
+  cardsStored: ["Cards stored", "已保存的卡"],
+  cardsNotCounted: ["Not counted", "不统计"],
+  "cardReuse random": ["A new token for each request", "每次请求生成新令牌"],
+  "cardReuse per-domain": ["One token for each card", "每张卡一个令牌"],
+  "cardReuse per-subject": ["One token for each card and customer", "每张卡对每位客户一个令牌"],
+  cardsMode: ["Mode", "模式"],
+  "cardMode strict": ["Strict", "严格"],
+  "cardMode hybrid": ["Hybrid", "混合"],
+  "cardMode one-way": ["One-way", "单向"],
+  "cardModeHelp strict": ["Encrypted inside the HSM", "在 HSM 内加密"],
+  "cardModeHelp hybrid": ["Encrypted by the node, with a key that the HSM protects", "由节点加密，密钥受 HSM 保护"],
+  "cardModeHelp one-way": ["Stores only fingerprints of card numbers", "只保存卡号的指纹"],
+  cardsHome: ["Home node", "归属节点"],
+  cardsOfTenant: ["Serves tenant {0}", "服务于租户 {0}"],
+  cardsElsewhere: [
+    "This token domain is served by its home node, {0}. Only that node knows its counts, keys, backup and forwards.",
+    "此令牌域由归属节点 {0} 提供服务。只有该节点知道它的数量、密钥、备份和转发情况。",
+  ],
+  cardsHomeAway: [
+    "This node cannot reach {0}. The token domain is unavailable while its home node is down.",
+    "本节点无法连接 {0}。归属节点停机期间，此令牌域不可用。",
+  ],
+
+  cardsKeys: ["Keys and rotation", "密钥与轮换"],
+  "cardKey data": ["Data key", "数据密钥"],
+  "cardKey index": ["Index key", "索引密钥"],
+  "cardKey kek": ["KEK", "密钥加密密钥"],
+  "cardKeyHelp data": ["Encrypts card numbers", "加密卡号"],
+  "cardKeyHelp index": ["Recognises a stored card", "识别已保存的卡"],
+  "cardKeyHelp kek": ["Encrypts the data key", "加密数据密钥"],
+  cardsInUse: ["In use", "当前版本"],
+  cardsPrevious: ["Version {0} is not retired yet", "版本 {0} 尚未退役"],
+  cardsPreviousInUse: ["Cards still under version {0}: {1}", "仍使用版本 {0} 的卡：{1} 张"],
+  cardsRotation: ["Rotation", "轮换"],
+  cardsNeverRotated: ["Never rotated", "从未轮换"],
+  cardsRotated: ["Finished", "已完成"],
+  cardsRotating: ["Rotating to version {0}", "正在轮换至版本 {0}"],
+  cardsRotationPaused: ["Rotation to version {0} paused", "轮换至版本 {0} 已暂停"],
+  cardsProgress: ["Cards done: {0} of {1}", "已处理 {0} 张，共 {1} 张"],
+
+  cardsRoutes: ["Routes to processors", "支付处理方路由"],
+  cardsRoute: ["Route", "路由"],
+  cardsProcessor: ["Processor", "支付处理方"],
+  cardsSends: ["Sends", "发送内容"],
+  cardsSendsCard: ["Card, without CVV", "卡信息，不含 CVV"],
+  cardsSendsCvv: ["Card and CVV", "卡信息和 CVV"],
+  cardsRouteRemoved: ["No longer in the policy", "已从策略中移除"],
+  cardsNoRoutes: ["No routes", "没有路由"],
+  cardsNoRoutesAdvice: [
+    "A route in the policy's `routes.toml` lets the node forward a stored card to a payment processor.",
+    "在策略的 `routes.toml` 中添加路由后，节点即可将已保存的卡转发给支付处理方。",
+  ],
+  cardsForwards: ["Forwards", "转发次数"],
+  cardsNoneYet: ["None yet", "暂无"],
+  cardsLatest: ["Latest forwards", "最近的转发"],
+  cardsResult: ["Result", "结果"],
+  cardsAnswered: ["Answered, HTTP {0}", "已响应，HTTP {0}"],
+  "cardForward in_doubt": ["In doubt", "结果不明"],
+  "cardForward no_response": ["No response yet", "尚无响应"],
+  cardsInDoubt: ["Forwards in doubt: {0}.", "结果不明的转发：{0} 笔。"],
+  cardsInDoubtAdvice: [
+    "The card may have been charged. Ask the processor before you charge it again, as `docs/runbooks/forward-in-doubt.md` describes.",
+    "该卡可能已被扣款。再次扣款前，请先向支付处理方核实，步骤见 `docs/runbooks/forward-in-doubt.md`。",
+  ],
+  cardsListInDoubt: ["Latest forwards in doubt", "最近结果不明的转发"],
+  cardsIndexing: [
+    "The node is still indexing its audit log, so the latest forwards may be missing. Reload in a moment.",
+    "节点仍在为审计日志建立索引，最近的转发可能尚未显示。请稍后刷新。",
+  ],
+  cardsForwardsFailed: ["The forwards could not be loaded: {0}", "无法加载转发记录：{0}"],
+} satisfies Texts;
