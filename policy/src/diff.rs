@@ -31,7 +31,7 @@ pub(crate) use lists::{difference, dropped_payees};
 pub(crate) use step::Step;
 
 pub use nodes::node_change;
-pub use payees::AddressChange;
+pub use payees::{AddressChange, returning_payees};
 pub use protective_rights::RevokedRight;
 
 use crate::bundle::{ASSETS, BUNDLE, Bundle, CONTRACTS, GROUPS, NETWORKS, ROSTER, SOURCES, WALLETS, format_duration};

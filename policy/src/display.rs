@@ -17,6 +17,34 @@ pub struct Payee {
     pub name: Option<String>,
 }
 
+/// An entry of `assets.toml`. A native coin that a contract can also move has two.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+pub struct AssetSummary {
+    /// The name that rules and limits use.
+    pub symbol: String,
+    /// The CAIP-2 chain.
+    pub chain: String,
+    /// The number of decimal places of one whole unit.
+    pub decimals: u8,
+    /// Whether it is the chain's native coin, in which fees are paid.
+    pub native: bool,
+}
+
+/// The entries of one list that a search has found.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListMatches {
+    /// The list's name.
+    pub name: String,
+    /// Whether only `forbid` rules use the list.
+    pub is_deny_list: bool,
+    /// The number of entries in the list.
+    pub len: usize,
+    /// The first entries that match.
+    pub payees: Vec<Payee>,
+    /// Whether further entries match.
+    pub more: bool,
+}
+
 /// An approver or console user from `groups.toml`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApproverSummary {
@@ -44,6 +72,35 @@ impl Bundle {
         self.lists
             .iter()
             .map(move |(name, entries)| (name.as_str(), entries.iter().map(move |entry| self.payee(entry))))
+    }
+
+    /// Returns, for each list, up to `max` entries whose address or name contains `text`. ASCII case is ignored.
+    pub fn search_lists(&self, text: &str, max: usize) -> Vec<ListMatches> {
+        let text = text.to_ascii_lowercase();
+        let contains = |field: &str| field.to_ascii_lowercase().contains(&text);
+        let names = self.payee_names.iter().filter(|(_, name)| !text.is_empty() && contains(name));
+        let named: Vec<_> = names.map(|(entry, _)| entry).collect();
+        let search = |(name, entries): (&String, &BTreeSet<ListEntry>)| {
+            let mut found =
+                entries.iter().filter(|entry| contains(entry.as_str()) || named.binary_search(entry).is_ok());
+            let payees = found.by_ref().take(max).map(|entry| self.payee(entry)).collect();
+            let (is_deny_list, more) = (self.is_deny_list(name), found.next().is_some());
+            ListMatches { name: name.clone(), is_deny_list, len: entries.len(), payees, more }
+        };
+        self.lists.iter().map(search).collect()
+    }
+
+    /// All assets, sorted by chain.
+    pub fn asset_summaries(&self) -> Vec<AssetSummary> {
+        let assets = self.assets.0.iter();
+        assets
+            .map(|((chain, reference), asset)| AssetSummary {
+                symbol: asset.symbol.clone(),
+                chain: chain.clone(),
+                decimals: asset.decimals,
+                native: reference.contract().is_none(),
+            })
+            .collect()
     }
 
     /// Returns the entries of all lists whose [`lookalike_key`] is in `lookalike_keys`.

@@ -112,6 +112,18 @@ impl Wallets {
     }
 }
 
+impl super::Bundle {
+    /// A key's treasury paths, such as `m/1/0`, and ranges, such as `m/1/*`.
+    pub fn treasury_paths(&self, key: &tally_domain::KeyName) -> Vec<String> {
+        self.wallets.get(key.as_str()).treasury.iter().map(Pattern::to_string).collect()
+    }
+
+    /// Whether a path is a customer's deposit address.
+    pub fn is_deposit_path(&self, key: &tally_domain::KeyName, path: &DerivationPath) -> bool {
+        self.wallets.get(key.as_str()).role(path) == PathRole::Deposit
+    }
+}
+
 /// A key that the file does not name has no treasury. Its deposit addresses are those that `tally key addresses` lists.
 impl Default for KeyPaths {
     fn default() -> Self {

@@ -2,7 +2,7 @@
 
 use super::{Change, Direction, join_first};
 use crate::bundle::{Bundle, ListEntry};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::Edition;
 
 /// The path under which changes to payee names are reported. A payee's name applies to all lists, not to one file.
@@ -51,6 +51,17 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     }
     all.extend((unreported > 0).then(|| change(format!("{unreported} more payees get another address"))));
     all
+}
+
+/// Finds the payees that an `earlier` bundle knew, that `old` no longer names, and that return in `new` with another
+/// address. The second bundle of a split draft changes an address in this way.
+pub fn returning_payees(earlier: &Bundle, old: &Bundle, new: &Bundle) -> Vec<AddressChange> {
+    let known: BTreeSet<_> = old.payee_names.values().map(|name| name_key(name)).collect();
+    let is_new = |(payee, name): &(&ListEntry, &String)| {
+        old.payee_names.get(*payee) != Some(*name) && !known.contains(&name_key(name))
+    };
+    let named: Vec<_> = new.payee_names.iter().filter(is_new).collect();
+    address_changes(earlier, new, &named).into_iter().take(ADDRESS_CHANGES_MAX).collect()
 }
 
 /// Finds the newly `named` entries whose name the old bundle gave to other entries.

@@ -46,8 +46,8 @@ static CHECKING: Mutex<()> = Mutex::const_new(());
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
-    /// Files from the browser, with an optional edit from a form.
-    Files(FileTexts, Option<Edit>),
+    /// Files from the browser, with the edits from a form.
+    Files(FileTexts, Vec<Edit>),
     /// A signed draft stored at this node, identified by its digest.
     Kept(String),
     /// The contents of an uploaded bundle file.
@@ -140,11 +140,11 @@ pub async fn check(node: &Arc<Node>, user: ConsoleUser, source: Source) -> ApiRe
                 let first = LoadedDraft::new(pack(&pair.first_files, active).map_err(refusal)?, active)?;
                 review::pair(&node, active, &first, pack(&pair.second_files, &first.bundle).map_err(refusal)?)
             }
-            Source::Files(before, edit) => {
+            Source::Files(before, edits) => {
                 let version = Edit::Version { version: bundle::next_version(&node.bundles)? };
                 let files: Files =
                     before.iter().map(|(path, text)| (path.clone(), text.clone().into_bytes())).collect();
-                let files = edit.iter().chain([&version]).try_fold(files, |files, edit| edit.apply(files));
+                let files = edits.iter().chain([&version]).try_fold(files, |files, edit| edit.apply(files));
                 match files.map_err(Into::into).and_then(|files| pack(&files, active)) {
                     Ok(signed) => review::single(&node, active, signed),
                     Err(problem) => Ok(json!({ "files": before, "problem": problem.to_string() })),

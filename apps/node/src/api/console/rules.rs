@@ -1,17 +1,24 @@
 //! The console's view of the active bundle and its proposed successors.
 
+pub(super) mod changes;
+
 use super::drafts;
 use super::response::{ApiError, ApiResult, to_base64};
 use super::sessions::ConsoleUser;
+use crate::blocking;
 use crate::features::bundle;
 use crate::node::Node;
+use changes::Detail;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use tally_domain::Reason;
-use tally_policy::{Bundle, Effect, Screen, SignedBundle};
+use tally_domain::{KeyName, Reason};
+use tally_policy::{Bundle, Effect, LimitSummary, ListMatches, Rule, Screen, SignedBundle};
 
-/// Maximum list entries in the readable summary. The list's file has all of them.
-const PAYEES_SHOWN: usize = 500;
+/// The most entries of one list in a reply. A search finds the others.
+const PAYEES_SHOWN: usize = 50;
+
+/// The longest search text, which is longer than any address or payee name.
+const SEARCH_MAX_BYTES: usize = 512;
 
 /// Bundle files as the browser handles them: text by path.
 pub type FileTexts = BTreeMap<String, String>;
@@ -25,57 +32,120 @@ pub fn file_texts(signed: &SignedBundle) -> Result<FileTexts, ApiError> {
     signed.files().map_err(ApiError::invalid_parameter)?.into_iter().map(text).collect()
 }
 
+/// Describes the active bundle. Its files are left out, because long lists make them many megabytes.
 pub fn active_bundle(node: &Node, user: &ConsoleUser) -> ApiResult {
     user.check_access(Screen::Rules)?;
-    crate::blocking::run(|| describe(node, &user.bundle))
+    let bundle = &user.bundle;
+    blocking::run(|| {
+        Ok(json!({
+            "version": bundle.version(), "digest": bundle.digest().to_string(),
+            "until": bundle.header().validity.map(|valid| valid.not_after.0), "time_lock": bundle.header().time_lock_ms,
+            "words": readable_summary(bundle), "vocabulary": vocabulary(bundle),
+            "proposals": describe_proposals(node, Detail::Full)?, "drafts": drafts::list(node, bundle),
+        }))
+    })
 }
 
-fn describe(node: &Node, bundle: &Bundle) -> ApiResult {
-    let validity = bundle.header().validity;
-    // A development bundle loaded from a directory cannot have a successor.
-    let bytes = validity.map(|_| bundle::bytes(&node.bundles, &bundle.digest())).transpose()?;
-    let signed = bytes.map(|bytes| SignedBundle::from_bytes(&bytes).map_err(|_| Reason::Tampered)).transpose()?;
-    Ok(json!({
-        "version": bundle.version(), "digest": bundle.digest().to_string(), "until": validity.map(|valid| valid.not_after.0),
-        "files": signed.map(|signed| file_texts(&signed)).transpose()?, "words": readable_summary(bundle),
-        "proposals": proposals(node)?, "drafts": drafts::list(node, bundle),
-    }))
+/// The files of the active bundle, from which a draft starts.
+pub fn active_files(node: &Node, user: &ConsoleUser) -> ApiResult {
+    user.check_access(Screen::Rules)?;
+    blocking::run(|| {
+        let signed = SignedBundle::from_bytes(&bundle::bytes(&node.bundles, &user.bundle.digest())?);
+        Ok(json!({ "files": file_texts(&signed.map_err(|_| Reason::Tampered)?)? }))
+    })
 }
 
-/// The bundles that can still be vetoed.
+/// A search of the lists.
+#[derive(serde::Deserialize)]
+pub struct PayeeSearch {
+    text: String,
+}
+
+/// Finds list entries by a part of their address or name.
+pub fn search_payees(user: &ConsoleUser, PayeeSearch { text }: PayeeSearch) -> ApiResult {
+    user.check_access(Screen::Rules)?;
+    if text.len() > SEARCH_MAX_BYTES {
+        return Err(ApiError::invalid_parameter(format!("the search text is longer than {SEARCH_MAX_BYTES} bytes")));
+    }
+    Ok(json!({ "lists": blocking::run(|| lists_json(&user.bundle, text.trim())) }))
+}
+
+/// The proposals alone, for a user who may veto but may not read the policy.
+pub fn vetoable(node: &Node, user: &ConsoleUser) -> ApiResult {
+    if user.access.clients.is_empty() {
+        return Err(Reason::Acl.into());
+    }
+    Ok(json!({ "proposals": proposals(node)? }))
+}
+
+/// The bundles that can still be vetoed, without the content of rules and limits.
 pub fn proposals(node: &Node) -> Result<Vec<Value>, ApiError> {
-    let to_json = |known: &bundle::KnownBundle| {
-        let proposal = bundle::encode::proposal_to_proto(&node.bundles, known);
-        let changes = proposal
-            .changes
-            .iter()
-            .map(|c| json!({ "looser": c.direction == "looser", "file": c.file, "item": c.item, "words": c.words }));
-        json!({ "version": proposal.version, "digest": hex::encode(&proposal.digest), "due": proposal.due_ms, "changes": changes.collect::<Vec<_>>() })
+    blocking::run(|| describe_proposals(node, Detail::Brief))
+}
+
+fn describe_proposals(node: &Node, detail: Detail) -> Result<Vec<Value>, ApiError> {
+    let to_json = |known: &bundle::KnownBundle| -> ApiResult {
+        let row = &known.row;
+        Ok(json!({
+            "version": row.bundle.version, "digest": row.bundle.digest.to_string(), "due": row.vote_due_at.0,
+            "state": known.state.as_str(), "vetoes": known.vetoes.len(),
+            "changes": changes::of_proposal(node, row.bundle.digest, detail)?,
+        }))
     };
-    Ok(bundle::all(&node.bundles)?.iter().filter(|known| known.state.is_open()).map(to_json).collect())
+    bundle::all(&node.bundles)?.iter().filter(|known| known.state.is_open()).map(to_json).collect()
+}
+
+/// What the page needs to give the amounts in rules their units.
+pub fn vocabulary(bundle: &Bundle) -> Value {
+    json!({ "assets": bundle.asset_summaries() })
+}
+
+/// The rule with this name, with Cedar's JSON form of it.
+pub fn rule_json(bundle: &Bundle, id: &str) -> Option<Value> {
+    bundle.full_rules().iter().find(|rule| rule.id == id).map(|rule| describe_rule(bundle, rule))
+}
+
+fn describe_rule(bundle: &Bundle, rule: &Rule) -> Value {
+    let approvals: Vec<_> = rule.approvals.iter().map(|q| json!({ "group": q.group, "persons": q.needed })).collect();
+    let key = rule.names_in("resource").first().and_then(|name| KeyName::parse(name).ok());
+    let mut ast = rule.ast.clone();
+    quote_numbers(&mut ast);
+    json!({
+        "id": rule.id, "forbids": rule.effect == Effect::Forbid, "description": rule.description, "source": rule.text,
+        "ast": ast, "conditions": bundle.condition_texts(rule), "key_chain": key.and_then(|key| bundle.key_chain(&key)),
+        "approvals": approvals, "approval_window": rule.approval_window_ms,
+    })
+}
+
+/// Replaces each number with `{"long": DIGITS}`, because JavaScript rounds numbers above 2^53.
+fn quote_numbers(value: &mut Value) {
+    match value {
+        Value::Number(number) => *value = json!({ "long": number.to_string() }),
+        Value::Array(items) => items.iter_mut().for_each(quote_numbers),
+        Value::Object(members) => members.values_mut().for_each(quote_numbers),
+        Value::Null | Value::Bool(_) | Value::String(_) => {}
+    }
+}
+
+fn limit_json(limit: &LimitSummary) -> Value {
+    json!({
+        "id": limit.id.as_str(), "max": limit.max.to_string(), "decimals": limit.decimals, "window": limit.window_ms,
+        "scope": limit.scope, "by": limit.by,
+    })
+}
+
+fn lists_json(bundle: &Bundle, text: &str) -> Vec<Value> {
+    let to_json = |list: ListMatches| {
+        let payees: Vec<_> =
+            list.payees.iter().map(|one| json!({ "address": one.address, "name": one.name })).collect();
+        json!({ "name": list.name, "denies": list.is_deny_list, "count": list.len, "payees": payees, "more": list.more })
+    };
+    bundle.search_lists(text, PAYEES_SHOWN).into_iter().map(to_json).collect()
 }
 
 fn readable_summary(bundle: &Bundle) -> Value {
-    let rules = bundle.full_rules().iter().map(|rule| {
-        let approvals: Vec<_> = rule.approvals.iter().map(|q| json!({ "group": q.group, "persons": q.needed })).collect();
-        json!({
-            "id": rule.id, "forbids": rule.effect == Effect::Forbid, "description": rule.description, "who": rule.names_in("principal"),
-            "actions": rule.names_in("action"), "keys": rule.names_in("resource"), "conditions": bundle.condition_texts(rule),
-            "approvals": approvals, "approval_window": rule.approval_window_ms,
-        })
-    });
-    let limits = bundle.limit_summaries().into_iter().map(|limit| {
-        json!({
-            "id": limit.id.as_str(), "max": limit.max.to_string(), "decimals": limit.decimals, "window": limit.window_ms,
-            "scope": limit.scope, "by": limit.by,
-        })
-    });
-    let lists = bundle.payee_lists().map(|(name, payees)| {
-        let count = payees.len();
-        let payees: Vec<_> =
-            payees.take(PAYEES_SHOWN).map(|one| json!({ "address": one.address, "name": one.name })).collect();
-        json!({ "name": name, "count": count, "payees": payees })
-    });
+    let rules = bundle.full_rules().iter().map(|rule| describe_rule(bundle, rule));
+    let limits: Vec<_> = bundle.limit_summaries().iter().map(limit_json).collect();
     let approvers = bundle.approver_summaries().into_iter().map(|approver| {
         let user_passkeys =
             bundle.console().into_iter().flat_map(|console| &console.passkeys).filter(|one| one.user == approver.name);
@@ -88,7 +158,7 @@ fn readable_summary(bundle: &Bundle) -> Value {
     });
     let summary = bundle.summary();
     json!({
-        "rules": rules.collect::<Vec<_>>(), "limits": limits.collect::<Vec<_>>(), "lists": lists.collect::<Vec<_>>(),
+        "rules": rules.collect::<Vec<_>>(), "limits": limits, "lists": lists_json(bundle, ""),
         "persons": approvers.collect::<Vec<_>>(), "groups": summary.groups.keys().collect::<Vec<_>>(), "admins": summary.admins,
         "admins_needed": bundle.admins().needed(),
     })

@@ -1,15 +1,15 @@
 //! Describes a draft, or the two bundles of a split draft, for the admins who review it.
 
 use crate::api::console::response::{ApiError, ApiResult, to_base64};
-use crate::api::console::rules::file_texts;
+use crate::api::console::rules::{self, file_texts};
 use crate::clock::now;
 use crate::features::bundle::{self, editions, propose};
 use crate::node::Node;
 use serde_json::{Value, json};
 use tally_domain::{Reason, Refusal};
 use tally_policy::{
-    Bundle, BundleSource, Case, Change, DeferredChange, Direction, Files, SignedBundle, Split, Trust, changes,
-    deferred_changes, interruptions, is_restrictive, split,
+    Bundle, BundleSource, Case, DeferredChange, Files, SignedBundle, Split, Trust, changes, deferred_changes,
+    interruptions, is_restrictive, split,
 };
 
 /// A draft that has been loaded as the successor of another bundle.
@@ -57,7 +57,7 @@ impl LoadedDraft {
         let gone = bundle::consents::declared_gone(&node.bundles, active.roster());
         let edition_error = editions::check(&node.bundles, active, draft, &gone).err();
         // A split draft shows all changes of the second bundle, because a payee's old address is gone after the first.
-        let all_changes: Vec<_> = changes(active, draft).iter().map(change_json).collect();
+        let all_changes = rules::changes::describe(node, active, draft);
         let checked = json!({
             "file": to_base64(&self.signed.to_bytes()), "version": header.version,
             "previous": previous.digest().to_string(), "delay": header.time_lock_ms,
@@ -100,10 +100,4 @@ pub fn with(mut object: Value, name: &str, value: Value) -> Value {
 
 fn texts(deferred: &[DeferredChange]) -> Value {
     deferred.iter().map(ToString::to_string).collect()
-}
-
-fn change_json(change: &Change) -> Value {
-    let Change { direction, file, item, description, payee, .. } = change;
-    let looser = *direction == Direction::Permissive;
-    json!({ "looser": looser, "file": file, "item": item, "words": description, "payee": payee })
 }
