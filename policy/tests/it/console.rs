@@ -9,7 +9,9 @@ use tally_domain::cancel::{CANCELLATION_TYPE, Cancellation};
 use tally_domain::dsse::{Envelope, Signature, content_digest};
 use tally_domain::passkey::{Assertion, Passkey, PasskeySignature, RelyingParty};
 use tally_domain::*;
-use tally_policy::{Direction, Edit, EnrolledPasskey, InvalidApproval, Screen, changes, check_approval, lookalike_key};
+use tally_policy::{
+    Bundle, Direction, Edit, EnrolledPasskey, InvalidApproval, Screen, changes, check_approval, lookalike_key,
+};
 
 const CONSOLE_URLS: [&str; 2] = ["https://one.tally.example", "https://two.tally.example:8443"];
 
@@ -113,18 +115,15 @@ fn admin_counts_after_the_passkey_signs_at_two_consoles() {
     assert_eq!(by(101, &CONSOLE_URLS), None, "bob's passkey is not for bundles");
 }
 
-#[test]
-fn operator_can_take_only_stop_actions_on_behalf_of_the_client() {
-    let bundle = bundle(&files());
+/// Whether the client accepts an intent that a passkey has signed at these consoles.
+fn accepts_intent(bundle: &Bundle, seed: u8, action: Action, urls: &[&str]) -> bool {
     let client = bundle.roster().client(&"payout-service".parse().unwrap()).unwrap();
-    let (cluster, tenant, key) =
-        (bundle.roster().cluster.clone(), client.tenant.clone(), KeyName::parse("hot").unwrap());
-    let intent = |action| Intent {
+    let intent = Intent {
         request_id: RequestId([1; 16]),
-        tenant: tenant.clone(),
+        tenant: client.tenant.clone(),
         client: client.id.clone(),
         action,
-        key: key.clone(),
+        key: KeyName::parse("hot").unwrap(),
         path: DerivationPath::default(),
         kind: ContentKind::FreezeSpec,
         chain: String::new(),
@@ -135,14 +134,33 @@ fn operator_can_take_only_stop_actions_on_behalf_of_the_client() {
         expires_at: EVENING,
         min_bundle_version: 0,
         note: String::new(),
-        cluster: cluster.clone(),
+        cluster: bundle.roster().cluster.clone(),
         statements: Vec::new(),
     };
-    let verifies = |seed, action| {
-        client
-            .verify_intent(&passkey_envelope(seed, intent::PAYLOAD_TYPE, intent(action).to_bytes(), &CONSOLE_URLS[..1]))
-            .is_ok()
-    };
+    client.verify_intent(&passkey_envelope(seed, intent::PAYLOAD_TYPE, intent.to_bytes(), urls)).is_ok()
+}
+
+#[test]
+fn operator_can_unfreeze_only_under_edition_three_and_at_enough_consoles() {
+    let (second, third) = (bundle(&files()), bundle(&edited("bundle.toml", "edition = 2", "edition = 3")));
+    assert!(accepts_intent(&third, 102, Action::Unfreeze, &CONSOLE_URLS));
+    assert!(!accepts_intent(&second, 102, Action::Unfreeze, &CONSOLE_URLS));
+    assert!(!accepts_intent(&third, 102, Action::Unfreeze, &CONSOLE_URLS[..1]));
+    assert!(!accepts_intent(&third, 102, Action::Unfreeze, &[CONSOLE_URLS[0]; 2]));
+    assert!(!accepts_intent(&third, 101, Action::Unfreeze, &CONSOLE_URLS), "bob does not operate the client");
+    assert!(accepts_intent(&third, 102, Action::Freeze, &CONSOLE_URLS[..1]));
+    for action in [Action::Sign, Action::CreateKey, Action::DestroyKey, Action::Reveal] {
+        assert!(!accepts_intent(&third, 102, action, &CONSOLE_URLS), "{action:?}");
+    }
+}
+
+#[test]
+fn operator_can_take_only_stop_actions_on_behalf_of_the_client() {
+    let bundle = bundle(&files());
+    let client = bundle.roster().client(&"payout-service".parse().unwrap()).unwrap();
+    let (cluster, tenant, key) =
+        (bundle.roster().cluster.clone(), client.tenant.clone(), KeyName::parse("hot").unwrap());
+    let verifies = |seed, action| accepts_intent(&bundle, seed, action, &CONSOLE_URLS[..1]);
     assert!(verifies(102, Action::Freeze) && verifies(102, Action::VetoPolicy));
     assert!(!verifies(102, Action::Sign) && !verifies(102, Action::Unfreeze) && !verifies(101, Action::Freeze));
     let (request_id, intent_digest) = (RequestId([1; 16]), Digest([2; 32]));

@@ -7,7 +7,7 @@ use crate::cluster::quorum::{Quorum, Tolerance};
 use crate::crypto::dsse::{Envelope, VerifyingKey};
 use crate::request::cancel::{BadCancellation, CANCELLATION_TYPE, Cancellation};
 use crate::request::intent::{self, Action, BadIntent, Intent};
-use crate::request::passkey::Passkey;
+use crate::request::passkey::{Passkey, SignatureWeight};
 
 /// Group whose clients may read logs, which show every tenant's requests, and see rules.
 pub const AUDITORS: &str = "auditors";
@@ -116,7 +116,8 @@ pub struct RosterClient {
     pub tls_spki_sha256: Vec<String>,
     /// Its groups, for policy.
     pub groups: Vec<String>,
-    /// The passkeys of the console users who operate this client. They can freeze, veto and cancel on its behalf.
+    /// The passkeys of the console users who operate this client. They can freeze, veto and cancel on its behalf, and
+    /// from edition 3 also unfreeze.
     pub operators: Vec<Passkey>,
 }
 
@@ -126,17 +127,19 @@ impl RosterClient {
     /// # Errors
     /// As [`Intent::open`].
     pub fn verify_intent(&self, envelope: &Envelope) -> Result<Intent, BadIntent> {
-        if !self.is_signed_by_console_user(envelope, intent::PAYLOAD_TYPE) {
+        let Some((passkey, weight)) = self.signing_operator(envelope, intent::PAYLOAD_TYPE) else {
             return Intent::open(envelope, &self.intent_key);
-        }
-        // A console can make a passkey sign anything, so only freezes and vetoes are accepted.
+        };
         Intent::claimed_client(envelope)?;
         let intent = Intent::read_unverified(envelope)?;
-        if matches!(intent.action, Action::Freeze | Action::VetoPolicy) {
-            Ok(intent)
-        } else {
-            Err(BadIntent::Signature)
-        }
+        // A console can make a passkey sign anything, so one console is enough only for an action that stops something.
+        // An unfreeze is permissive, and needs as many consoles as an approval (`docs/adr/0051`).
+        let is_accepted = match intent.action {
+            Action::Freeze | Action::VetoPolicy => true,
+            Action::Unfreeze => passkey.rules.allows_unfreeze() && weight == SignatureWeight::Full,
+            _ => false,
+        };
+        if is_accepted { Ok(intent) } else { Err(BadIntent::Signature) }
     }
 
     /// Verifies and decodes a cancellation of this client.
@@ -144,14 +147,14 @@ impl RosterClient {
     /// # Errors
     /// As [`Cancellation::verify`].
     pub fn verify_cancellation(&self, envelope: &Envelope) -> Result<Cancellation, BadCancellation> {
-        match self.is_signed_by_console_user(envelope, CANCELLATION_TYPE) {
-            true => Cancellation::read_unverified(envelope),
-            false => Cancellation::verify(envelope, &self.intent_key),
+        match self.signing_operator(envelope, CANCELLATION_TYPE) {
+            Some(_) => Cancellation::read_unverified(envelope),
+            None => Cancellation::verify(envelope, &self.intent_key),
         }
     }
 
-    fn is_signed_by_console_user(&self, envelope: &Envelope, payload_type: &str) -> bool {
-        self.operators.iter().any(|passkey| passkey.has_signed(envelope, payload_type))
+    fn signing_operator(&self, envelope: &Envelope, payload_type: &str) -> Option<(&Passkey, SignatureWeight)> {
+        self.operators.iter().find_map(|passkey| Some((passkey, passkey.verify_sole(envelope, payload_type)?)))
     }
 }
 

@@ -58,7 +58,8 @@ pub struct RelyingParty {
     pub id: String,
     /// The origin of each node's console. All are distinct.
     pub consoles: BTreeMap<NodeName, String>,
-    /// The number of consoles at which an approver must sign an approval, or an admin a bundle.
+    /// The number of consoles at which an approver must sign an approval, an admin a bundle, or an operator an
+    /// unfreeze.
     pub consoles_needed: usize,
 }
 
@@ -96,6 +97,14 @@ impl AssertionRules {
             Edition::One | Edition::Two => Self::EditionTwo,
             Edition::Three if is_device_bound => Self::DeviceBound,
             Edition::Three => Self::AnyDevice,
+        }
+    }
+
+    /// Whether the passkey can sign an unfreeze for a client that its user operates. It can from edition 3.
+    pub fn allows_unfreeze(self) -> bool {
+        match self {
+            Self::EditionTwo => false,
+            Self::AnyDevice | Self::DeviceBound => true,
         }
     }
 }
@@ -234,15 +243,19 @@ impl Passkey {
         }
     }
 
-    /// Whether this passkey made the envelope's only signature, at any console. One console is enough for a freeze, a
-    /// veto or a cancellation, which can only block operations.
-    pub fn has_signed(&self, envelope: &Envelope, payload_type: &str) -> bool {
-        let [sole_signature] = envelope.signatures.as_slice() else { return false };
+    /// Returns the weight of the envelope's only signature, or `None` if this passkey did not make it.
+    pub fn verify_sole(&self, envelope: &Envelope, payload_type: &str) -> Option<SignatureWeight> {
+        let [sole_signature] = envelope.signatures.as_slice() else { return None };
         let claimed_fingerprint =
             sole_signature.key_id.strip_prefix(PREFIX).filter(|_| envelope.payload_type == payload_type);
         let fingerprint_matches = claimed_fingerprint
             .is_some_and(|claimed_fingerprint| claimed_fingerprint == self.key.fingerprint().to_string());
-        fingerprint_matches && self.verify(envelope, &sole_signature.signature).is_ok()
+        if fingerprint_matches { self.weigh(envelope, &sole_signature.signature) } else { None }
+    }
+
+    fn weigh(&self, envelope: &Envelope, signature: &[u8]) -> Option<SignatureWeight> {
+        let is_enough = self.verify(envelope, signature).ok()? >= self.relying_party.consoles_needed;
+        Some(if is_enough { SignatureWeight::Full } else { SignatureWeight::TooFewConsoles })
     }
 }
 
@@ -322,10 +335,7 @@ impl ApproverKey {
                 let signed = crate::crypto::dsse::pae(&envelope.payload_type, &envelope.payload);
                 key.verify(&signed, signature).ok().map(|()| SignatureWeight::Full)
             }
-            Self::Passkey(key) => {
-                let is_enough = key.verify(envelope, signature).ok()? >= key.relying_party.consoles_needed;
-                Some(if is_enough { SignatureWeight::Full } else { SignatureWeight::TooFewConsoles })
-            }
+            Self::Passkey(key) => key.weigh(envelope, signature),
         }
     }
 }
