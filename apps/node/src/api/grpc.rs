@@ -32,7 +32,7 @@ mod wrap;
 pub use activity::service as activity;
 pub use approval::service as approval;
 pub use audit::service as audit;
-pub use clients::{full_status, key, node, signing};
+pub use clients::{key, node, signing};
 pub use content::service as content;
 pub use events::sinks;
 pub use export::service as export;
@@ -41,7 +41,8 @@ pub use freeze::service as freeze;
 pub use limits::service as limits;
 pub use peer::service as peer;
 pub use policy::service as policy;
-pub use replica::service as replica;
+pub(super) use proofs::is_tenant_visible;
+pub use replica::{replicas, service as replica};
 pub use token::service as token;
 #[cfg(feature = "testing")]
 pub use watch::parse_cursor;

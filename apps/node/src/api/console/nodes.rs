@@ -1,134 +1,137 @@
-//! Cluster status as this node sees it, and the two emergency stops: freeze and veto.
+//! The Operations screen: the cluster as this node sees it, and the calls that freeze, unfreeze and veto.
+
+mod actions;
+mod authority;
+mod findings;
+mod freezes;
+mod machine;
+mod origin;
+
+pub use actions::{freeze_or_veto, unfreeze};
+pub use authority::{find_keys, to_freeze};
 
 use super::response::ApiResult;
 use super::rules::proposals;
 use super::sessions::ConsoleUser;
-use super::webauthn::SignedPayloads;
-use crate::api::grpc;
-use crate::api::health;
+use crate::api::health::{self, certificates, refresh};
 use crate::api::visibility::Visibility;
+use crate::blocking;
+use crate::clock::now;
+use crate::features::backup;
 use crate::features::backup::health::DRILL_INTERVAL_MS;
-use crate::features::{backup, bundle, freeze};
+use crate::net::links::PeerStatus;
 use crate::node::Node;
-use crate::pipeline::Call;
-use crate::pipeline::request::tenants::key_tenant;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use tally_domain::health::{Finding, Outage};
-use tally_domain::intent::PAYLOAD_TYPE;
-use tally_domain::{Action, Intent, KeyName, Refusal, Tenant};
-use tally_policy::Screen;
-use tally_proto::v1;
-
-const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+use tally_domain::health::{FindingKind, Outage};
+use tally_domain::roster::RosterNode;
+use tally_domain::{NodeName, Tenant};
+use tally_policy::{Screen, View};
 
 /// How far ahead expiry and due dates are shown.
-const MONTH_MS: u64 = 31 * DAY_MS;
+const MONTH_MS: u64 = 31 * 24 * 60 * 60 * 1_000;
 
-pub async fn status(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
+/// Answers with [`summary`].
+pub fn status(node: &Node, user: &ConsoleUser) -> ApiResult {
     user.check_access(Screen::Nodes)?;
-    let (status, backups) = (grpc::full_status(node).await, backup::status::report(&node.backup, |_| true));
-    let operates_client_of = |tenant: &Tenant| {
-        user.access
-            .clients
-            .iter()
-            .filter_map(|id| user.bundle.roster().client(id))
-            .any(|client| client.tenant == *tenant)
-    };
-    // Returns a key's tenant, if the user may see the key's name.
-    let visible_tenant = |name: &str| {
-        let key = KeyName::parse(name).ok()?;
-        key_tenant(node, &key).filter(|tenant| operates_client_of(tenant) || user.access.views(tenant, &key))
-    };
-    let keys = status
-        .key_uses
-        .iter()
-        .filter(|key| key.state == "active")
-        .filter_map(|key| Some(json!({ "name": key.name, "tenant": visible_tenant(&key.name)? })));
-    let freezes = status.freezes.iter().filter(|freeze| freeze.key.is_empty() || visible_tenant(&freeze.key).is_some());
-    let freezes = freezes.map(
-        |freeze| json!({ "key": freeze.key, "at": freeze.time_ms, "by": freeze.name.as_ref().map(|name| &name.node) }),
-    );
-    let this_node = json!({ "name": status.node, "role": status.role, "state": own_state(node, &status) });
-    let peers = status
-        .peers
-        .iter()
-        .map(|peer| json!({ "name": peer.node, "role": peer.role, "state": peer_state(peer, &status) }));
-    let is_visible = |expiry: &&v1::CertificateEnd| {
-        expiry.whose != "client" || user.access.clients.iter().any(|id| id.as_str() == expiry.name)
-    };
-    let certificates = status
-        .certificates
-        .iter()
-        .filter(is_visible)
-        .map(|expiry| (expiry.not_after_ms, expiry.whose.as_str(), expiry.name.as_str()));
-    let drill = (backups.drill_passed_ms > 0).then_some((backups.drill_passed_ms + DRILL_INTERVAL_MS, "drill", ""));
-    let mut expiries: Vec<_> = certificates.chain([(status.bundle_not_after_ms, "bundle", "")]).chain(drill).collect();
-    expiries.retain(|(at, ..)| (1..status.time_ms + MONTH_MS).contains(at));
-    expiries.sort_unstable();
-    Ok(json!({
-        "nodes": std::iter::once(this_node).chain(peers).collect::<Vec<_>>(), "keys": keys.collect::<Vec<_>>(),
-        "freezes": freezes.collect::<Vec<_>>(),
-        "findings": findings(node),
-        "ends": expiries.iter().map(|(at, kind, name)| json!({ "at": at, "what": kind, "name": name })).collect::<Vec<_>>(),
+    Ok(blocking::run(|| summary(node, user)))
+}
+
+/// The nodes, findings, freezes and expiry dates. Reads only memory. The caller checks the user's access.
+pub fn summary(node: &Node, user: &ConsoleUser) -> Value {
+    let nodes: Vec<_> = user.bundle.roster().nodes.iter().map(|one| node_json(node, user, one)).collect();
+    let freezes: Vec<_> = freezes::visible(node, user).iter().map(freezes::freeze_json).collect();
+    json!({
+        "nodes": nodes, "findings": findings::visible(node, user), "freezes": freezes, "ends": expiries(node, user),
+    })
+}
+
+/// Everything that the screen shows. Probes the HSM, and reads the store unless it has failed.
+pub async fn operations(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
+    user.check_access(Screen::Nodes)?;
+    let hsm = refresh::for_status(node).await;
+    let has_store = health::outage(node) != Some(Outage::Store);
+    let pending = if has_store { freezes::pending_unfreezes(node, user).await? } else { Vec::new() };
+    blocking::run(|| {
         // A user who may veto must be able to see the proposals.
-        "proposals": if user.access.clients.is_empty() { Vec::<Value>::new() } else { proposals(node)? },
-    }))
+        let may_veto = has_store && !user.access.clients.is_empty();
+        let proposals = if may_veto { proposals(node)? } else { Vec::new() };
+        Ok(json!({
+            "health": summary(node, user), "frozen": freezes::by_scope(node, user, has_store), "unfreezes": pending,
+            "hsms": machine::hsms(hsm), "replicas": machine::replicas(node), "backups": machine::backups(node, user),
+            "archive": machine::archive(node, has_store), "sinks": machine::sinks(node, user), "proposals": proposals,
+        }))
+    })
 }
 
-/// Every finding, with its text only if that names nothing that belongs to a tenant or to the node's machine.
-fn findings(node: &Node) -> Vec<Value> {
-    let public = health::evaluate(node, &Visibility::NO_TENANT);
-    let to_json = |finding: &Finding| {
-        let text = public.iter().find(|one| (one.kind, &one.subject) == (finding.kind, &finding.subject));
-        json!({
-            "kind": finding.kind.as_str(), "severity": finding.severity.as_str(),
-            "date_ms": finding.date.map(|date| date.0), "text": text.map(ToString::to_string),
-        })
-    };
-    let mut all: Vec<_> = health::evaluate(node, &Visibility::UNRESTRICTED).iter().map(to_json).collect();
-    all.dedup();
-    all
+/// Whether the user may see everything of a tenant, and not only some of its keys.
+fn sees_whole_tenant(user: &ConsoleUser, tenant: &Tenant) -> bool {
+    let mut operated = user.access.clients.iter().filter_map(|id| user.bundle.roster().client(id));
+    let covers = |view: &View| view.keys.is_none() && view.tenants.as_ref().is_none_or(|all| all.contains(tenant));
+    operated.any(|client| client.tenant == *tenant) || user.access.views.iter().any(covers)
 }
 
-fn own_state(node: &Node, status: &v1::GetStatusResponse) -> &'static str {
-    match status {
-        _ if health::outage(node) == Some(Outage::Store) => "store",
-        _ if status.recovering => "fenced",
-        _ if status.learning.is_some() => "learning",
-        _ if !status.hsm.as_ref().is_some_and(|hsm| hsm.ok) => "token",
+/// Whether the user may see everything of the tenant to which the client with this ID belongs.
+fn sees_client(user: &ConsoleUser, id: &str) -> bool {
+    let mut clients = user.bundle.roster().clients.iter();
+    clients.any(|client| client.id.as_str() == id && sees_whole_tenant(user, &client.tenant))
+}
+
+fn node_json(node: &Node, user: &ConsoleUser, RosterNode { name, role, .. }: &RosterNode) -> Value {
+    if name == node.name() {
+        return json!({
+            "name": name, "role": role.as_str(), "state": own_state(node), "version": env!("CARGO_PKG_VERSION"),
+            "bundle": user.bundle.version(), "started": node.started_at.0,
+        });
+    }
+    let status = node.peers.status(name);
+    let has_same_bundle = status.bundle_digest == user.bundle.digest().0;
+    json!({
+        "name": name, "role": role.as_str(), "state": peer_state(&status, has_same_bundle),
+        // Heartbeats carry the newest edition that a peer supports, but not its program's version.
+        "edition": status.edition, "bundle": has_same_bundle.then(|| user.bundle.version()),
+        "heard": status.last_seen.map(|at| at.0), "clock_ms": status.incarnation.map(|_| status.clock_offset_ms),
+    })
+}
+
+fn own_state(node: &Node) -> &'static str {
+    let lacks_hsm = node.health.measurements().hsm.as_ref().is_some_and(|finding| finding.kind == FindingKind::Hsm);
+    match health::outage(node) {
+        Some(Outage::Store) => "store",
+        _ if node.check_not_fenced().is_err() => "fenced",
+        _ if node.state_sync.in_progress() => "learning",
+        _ if lacks_hsm => "token",
         _ => "well",
     }
 }
 
-fn peer_state(peer: &v1::Peer, local_status: &v1::GetStatusResponse) -> &'static str {
+fn peer_state(peer: &PeerStatus, has_same_bundle: bool) -> &'static str {
     match peer {
         _ if !peer.reachable => "away",
         _ if peer.fenced => "fenced",
-        _ if peer.learning => "learning",
-        _ if peer.bundle_digest != local_status.bundle_digest => "behind",
+        _ if peer.syncing => "learning",
+        _ if !has_same_bundle => "behind",
         _ => "well",
     }
 }
 
-/// Freezes or vetoes on behalf of a client that the user operates, subject to that client's rules.
-pub async fn freeze_or_veto(node: &Arc<Node>, user: &ConsoleUser, signed: SignedPayloads) -> ApiResult {
-    let envelope = signed.envelope(user, PAYLOAD_TYPE)?;
-    let Intent { client, action, .. } = Intent::read_unverified(&envelope).map_err(Refusal::from)?;
-    let call = Call { ctx: node.pipeline.clone(), client, envelope };
-    let acks = match action {
-        Action::VetoPolicy => {
-            bundle::gossip::retry_on_new_bundle(&node.bundles, || {
-                bundle::veto::veto(node.bundles.clone(), call.clone())
-            })
-            .await?
-            .told
-        }
-        _ => {
-            bundle::gossip::retry_on_new_bundle(&node.bundles, || freeze::freeze(node.freeze.clone(), call.clone()))
-                .await?
-                .told
-        }
-    };
-    Ok(json!({ "not_told": acks.map(|acks| acks.waiting).unwrap_or_default() }))
+fn is_node(user: &ConsoleUser, name: &str) -> bool {
+    NodeName::parse(name).is_ok_and(|name| user.bundle.roster().node(&name).is_some())
+}
+
+/// What expires or is due within a month, earliest first.
+fn expiries(node: &Node, user: &ConsoleUser) -> Vec<Value> {
+    let certificates = certificates::expiries(node, &Visibility::UNRESTRICTED);
+    let certificates = certificates
+        .iter()
+        .filter(|expiry| expiry.whose != "client" || sees_client(user, &expiry.name))
+        .map(|expiry| (expiry.not_after_ms, expiry.whose.as_str(), expiry.name.as_str()));
+    let bundle = user.bundle.header().validity.map(|validity| (validity.not_after.0, "bundle", ""));
+    let drill_passed_ms = backup::status::report(&node.backup, |_| false).drill_passed_ms;
+    let drill = (drill_passed_ms > 0).then_some((drill_passed_ms + DRILL_INTERVAL_MS, "drill", ""));
+    let horizon = now().plus(MONTH_MS).0;
+    let mut all: Vec<_> =
+        certificates.chain(bundle).chain(drill).filter(|(at, ..)| (1..horizon).contains(at)).collect();
+    all.sort_unstable();
+    all.iter().map(|(at, kind, name)| json!({ "at": at, "what": kind, "name": name })).collect()
 }

@@ -311,11 +311,6 @@ impl ClientApi {
     }
 }
 
-/// The node's status as an auditor sees it.
-pub async fn full_status(node: &Arc<Node>) -> v1::GetStatusResponse {
-    node_status(node, &Visibility::UNRESTRICTED).await
-}
-
 async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> v1::GetStatusResponse {
     let silent_hsm = || v1::HsmStatus { error: "the HSM does not respond".into(), ..v1::HsmStatus::default() };
     let hsm = load::hsm_status(refresh::for_status(node).await.map_or_else(silent_hsm, wire::hsm_to_proto), visibility);
