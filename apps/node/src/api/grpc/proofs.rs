@@ -46,8 +46,8 @@ pub async fn get(
     })
 }
 
-/// The rule of [`super::requests::view_for`], applied to the intent because a tombstone has no result.
-fn is_tenant_visible(node: &Node, envelope: &Envelope) -> bool {
+/// The rule of `requests::view_for`, applied to the intent because a tombstone has no result.
+pub fn is_tenant_visible(node: &Node, envelope: &Envelope) -> bool {
     Intent::read_unverified(envelope).is_ok_and(|intent| match intent.wallet_format() {
         Some(format) => !format.is_message(),
         None if intent.payload_kind().is_ok_and(|kind| kind == tally_domain::PayloadKind::Bip137Message) => false,
