@@ -1,6 +1,7 @@
 //! Accepts browser connections. Browsers have no client certificates, so they have a separate connection limit and
 //! cannot crowd out nodes or clients.
 
+use super::inbox::Inbox;
 use super::sessions::Sessions;
 use super::{Console, http};
 use crate::config;
@@ -50,7 +51,8 @@ pub async fn serve(node: &Arc<Node>) -> anyhow::Result<()> {
     let listener = TcpListener::bind(config.listen).await;
     let listener = listener.with_context(|| format!("cannot listen on {} for `[console]`", config.listen))?;
     tracing::info!(address = %config.listen, "serving the console");
-    let router = http::router(Arc::new(Console { node: node.clone(), sessions: Sessions::new() }));
+    let router =
+        http::router(Arc::new(Console { node: node.clone(), sessions: Sessions::new(), inbox: Inbox::default() }));
     crate::lifecycle::spawn(
         "console",
         accept(listener, LIMITS, move |stream| {

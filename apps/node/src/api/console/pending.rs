@@ -4,6 +4,7 @@
 //! the policy decision.
 
 use super::drafts;
+use super::inbox::{Asked, Inbox, approved_by};
 use super::response::{ApiError, ApiResult};
 use super::sessions::ConsoleUser;
 use super::webauthn::SignedPayloads;
@@ -25,9 +26,14 @@ use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant}
 use tally_ports::store::PendingApprovalRow;
 use tally_proto::v1;
 
-/// Maximum size of an approval text that the list shows in full. Only requests shown in full can be approved in bulk.
-/// The size fits about twenty payments.
-const LISTED_MAX_BYTES: usize = 4 * 1024;
+/// Maximum requests in one page of the list. Each is decoded and evaluated for every call.
+const PAGE_MAX: usize = 50;
+
+/// An approval text of this size, about twenty payments, is never truncated in the list.
+const SHORT_TEXT_BYTES: usize = 4 * 1024;
+
+/// Maximum total size of the longer texts in one page, about 4,000 payments. The rest are truncated to two lines.
+const LONG_TEXTS_MAX_BYTES: usize = 512 * 1024;
 
 /// Maximum payments shown with a request's history. The CSV export has all of them.
 const PAYMENTS_SHOWN: u32 = 200;
@@ -39,21 +45,36 @@ pub struct RequestRef {
     id: String,
 }
 
-/// Lists the undecided requests for which the user is an approver, earliest expiry first.
-pub async fn list(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
-    let mut all = Vec::new();
-    for row in node.store.pending_approvals().map_err(Refusal::from)? {
-        let Ok(row) = approval::find_pending(node, &row.tenant, row.request) else { continue };
+/// Selects a page of the list.
+#[derive(Deserialize)]
+pub struct Page {
+    #[serde(default)]
+    offset: usize,
+    limit: Option<usize>,
+}
+
+/// Lists the undecided requests for which the user is an approver: first those that the user has not approved, then the
+/// others, each by earliest expiry.
+pub async fn list(node: &Arc<Node>, inbox: &Inbox, user: &ConsoleUser, Page { offset, limit }: Page) -> ApiResult {
+    let Asked { mine, others } = inbox.asked(node, user).await?;
+    let (mine_count, others_count) = (mine.len(), others.len());
+    let (mut all, mut long_text_budget) = (Vec::new(), LONG_TEXTS_MAX_BYTES);
+    for row in mine.into_iter().chain(others).skip(offset).take(limit.unwrap_or(PAGE_MAX).min(PAGE_MAX)) {
         if let Ok(mut pending) = approval::view(node, &row).await
             && is_approver(&pending, user)
             && pending.state == "waiting"
         {
-            if pending.summary.len() > LISTED_MAX_BYTES {
-                pending.summary = pending.summary.lines().take(2).collect::<Vec<_>>().join("\n");
-                pending.summary_digest.clear();
+            if pending.summary.len() > SHORT_TEXT_BYTES {
+                if let Some(left) = long_text_budget.checked_sub(pending.summary.len()) {
+                    long_text_budget = left;
+                } else {
+                    pending.summary = pending.summary.lines().take(2).collect::<Vec<_>>().join("\n");
+                    pending.summary_digest.clear();
+                }
             }
             all.push((row, pending));
         }
+        tokio::task::yield_now().await;
     }
     let (names, bundle): (Vec<_>, _) =
         (all.iter().map(|(row, _)| (row.tenant.clone(), row.request)).collect(), user.bundle.clone());
@@ -69,9 +90,10 @@ pub async fn list(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     for (row, pending) in all {
         let advice = json!(advice.next().flatten());
         requests.push(pending_json(node, user, &row, pending, advice).await);
+        tokio::task::yield_now().await;
     }
     let drafts = if user.access.admin { drafts::list(node, &user.bundle) } else { Vec::new() };
-    Ok(json!({ "requests": requests, "drafts": drafts }))
+    Ok(json!({ "requests": requests, "mine": mine_count, "others": others_count, "drafts": drafts }))
 }
 
 /// Returns a request with its history and, while it is pending, everything needed to decide on it. A request that the
@@ -125,18 +147,21 @@ async fn pending_json(
     let evaluation = intent
         .as_ref()
         .and_then(|intent| simulate(&node.bundles, intent, &user.bundle, simulate::DetailLevel::Rules, |_| true).ok());
-    let charge = |c: &v1::LimitCharge| json!({ "limit": c.limit, "amount": c.amount, "max": c.max, "left": c.left, "decimals": c.decimals });
+    let limits = user.bundle.limit_summaries();
+    let charge = |c: &v1::LimitCharge| {
+        let mut scope = limits.iter().filter(|limit| limit.id.as_str() == c.limit).flat_map(|limit| &limit.scope);
+        let asset = scope.find(|(field, _)| *field == "asset").map(|(_, asset)| asset);
+        json!({
+            "limit": c.limit, "amount": c.amount, "max": c.max, "left": c.left, "decimals": c.decimals,
+            "asset": asset, "window_ms": c.window_ms,
+        })
+    };
     let quorums = |all: &[v1::GroupQuorum]| {
         all.iter().map(|q| json!({ "group": q.group, "persons": q.persons })).collect::<Vec<_>>()
     };
     let path = |path: &v1::ApprovalPath| json!({ "rule": path.rule, "needed": quorums(&path.needed), "missing": quorums(&path.missing) });
     let needs: Vec<Vec<_>> = pending.needs.iter().map(|need| need.paths.iter().map(path).collect()).collect();
-    let approved: Vec<_> = pending
-        .said
-        .iter()
-        .filter(|decision| decision.verdict == "approved")
-        .map(|decision| decision.person.as_str())
-        .collect();
+    let approved = approved_by(&pending);
     let stored = approval::stored_approvals(node, &row.tenant, row.request).unwrap_or_default();
     let had_approved = stored.iter().any(|row| row.approver == user.user_name && row.verdict == Verdict::Approve);
     json!({
@@ -147,7 +172,7 @@ async fn pending_json(
         "words": Digest::from_slice(&pending.summary_digest).map(|digest| mnemonic(&digest)),
         "state": pending.state, "reason": pending.reason, "needs": needs, "approved": approved,
         "asked": pending.approvers.iter().map(|approver| &approver.person).collect::<Vec<_>>(),
-        "again": had_approved && !approved.contains(&user.user_name.as_str()),
+        "again": had_approved && !approved.contains(&user.user_name.to_string()),
         "limits": evaluation.iter().flat_map(|evaluation| &evaluation.charges).map(charge).collect::<Vec<_>>(),
         "stopped": evaluation.as_ref().filter(|evaluation| evaluation.verdict == "deny").map(|evaluation| &evaluation.reason),
         "advice": advice, "approval_expires": approval_expiry.0,
