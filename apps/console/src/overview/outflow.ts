@@ -1,0 +1,125 @@
+// The outflow per asset: this week's headline figure, and the card with the totals and the chart.
+
+import { call, type Session } from "../api.js";
+import { type Child, fill, h, userText } from "../dom.js";
+import { chainName, formatAmount } from "../format.js";
+import { formatDate, formatList, groupDigits, t } from "../i18n.js";
+import { amount, card, empty, hint, notice, stat } from "../ui.js";
+import { chart } from "./chart.js";
+import { failure, type Part, Recent, settle } from "./parts.js";
+import {
+  type AssetTotals,
+  activityLink,
+  formatDays,
+  midnights,
+  type Series,
+  totalsByAsset,
+  zoneName,
+} from "./totals.js";
+
+interface Reply {
+  has_view: boolean;
+  behind: number;
+  /** Null while the index lags. `incomplete_before` is set while archived payments are still being indexed. */
+  outflow: { series: Series[]; incomplete_before: number | null } | null;
+}
+
+/** A reply, with the starts of the days that were asked for. */
+type Outflow = Part<Reply> & { days: number[] };
+
+const WEEK_DAYS = 7;
+const PERIODS = [WEEK_DAYS, 30, 90];
+
+/** The user's choice, which outlives the screen's refreshes. */
+const choice = { days: WEEK_DAYS, asset: "" };
+
+const recent = new Recent<Reply>();
+
+export async function fetchOutflow({ me }: Session, idle: boolean): Promise<Outflow> {
+  const boundaries = midnights(choice.days);
+  const ask = () => call<Reply>("outflow", { boundaries }, idle);
+  const reply = recent.get(`${me.person} ${boundaries}`, idle, ask, ({ behind }) => behind === 0);
+  return { ...(await settle(reply)), days: boundaries.slice(0, -1) };
+}
+
+/** Returns no totals if they could be too low. */
+function completeTotals(reply: Reply | undefined, days: number[]): AssetTotals[] | undefined {
+  const isComplete = (reply?.outflow?.incomplete_before ?? 0) <= (days[0] ?? 0);
+  return reply?.outflow && isComplete ? totalsByAsset(reply.outflow.series, days) : undefined;
+}
+
+export function weekStat({ value, days }: Outflow): Child {
+  if (value?.has_view === false) return null;
+  const week = days.slice(-WEEK_DAYS);
+  const [totals, label, dates] = [completeTotals(value, week), t("overviewWeek"), formatDays(week)];
+  if (!totals) return stat(activityLink(week), label, t(value ? "overviewCounting" : "overviewUnknown"), dates);
+  const [first, ...others] = totals;
+  if (!first) return stat(activityLink(week), label, t("overviewNoOutflow"), dates);
+  const more = others.length > 2 ? t("overviewOtherAssets", others.length) : formatList(others.map((one) => one.asset));
+  const detail = [dates, more && [" · ", userText(t("overviewAlso", more))]];
+  return stat(activityLink(week, first.asset), label, amount(first.total.amount, first.asset), detail);
+}
+
+/** Draws the card again after a choice. `focus` names the button that keeps the keyboard's focus. */
+type Choose = (change: Partial<typeof choice>, focus: string | null) => void;
+
+function option(change: Partial<typeof choice>, isChosen: boolean, choose: Choose, ...content: Child[]): HTMLElement {
+  const name = JSON.stringify(change);
+  const button = h("button", { type: "button", name, "aria-pressed": String(isChosen) }, content);
+  // After a click the focus is not restored, because a focused button pauses the refreshes.
+  button.onclick = (event) => choose(change, event.detail === 0 ? name : null);
+  return button;
+}
+
+function assetSummary({ asset, total, chains }: AssetTotals): Child {
+  const chain = ({ chain, total }: AssetTotals["chains"][number]) =>
+    h(
+      "span",
+      "split soft hint",
+      h("span", "", chain ? chainName(chain) : t("bank")),
+      " ",
+      chains.length > 1 && h("span", "number", groupDigits(total.amount)),
+    );
+  return [h("strong", "number", userText(formatAmount(total.amount, asset))), " ", chains.map(chain)];
+}
+
+function content({ value, error, days }: Outflow, choose: Choose): Child {
+  if (!value) return failure(error);
+  if (!value.outflow) return notice("info", t("overviewIndexing", groupDigits(String(value.behind))));
+  const totals = completeTotals(value, days);
+  if (!totals) return notice("info", t("overviewArchive", formatDate(value.outflow.incomplete_before ?? 0)));
+  const shown = totals.find(({ asset }) => asset === choice.asset) ?? totals[0];
+  if (!shown) return empty(t("overviewNoPayments", formatDays(days)), t("overviewNoPaymentsHelp"));
+  const assets = totals.map((one) => option({ asset: one.asset }, one === shown, choose, assetSummary(one)));
+  const link = h("a", { href: activityLink(days, shown.asset) }, userText(t("overviewShowPayments", shown.asset)));
+  return [
+    h(
+      "div",
+      "outflow",
+      h("div", { class: "assets", role: "group", "aria-label": t("overviewAsset") }, assets),
+      h("div", "chart", chart(shown, formatDays(days))),
+    ),
+    h("div", "split foot", hint(t("overviewOutflowHelp", zoneName())), link),
+  ];
+}
+
+export function outflowCard(session: Session, first: Outflow): Child {
+  if (first.value?.has_view === false) return card(t("overviewOutflow"), hint(t("overviewNoView")));
+  const holder = h("div", "slot");
+  let shown = first;
+  const choose: Choose = async (change, focus) => {
+    Object.assign(choice, change);
+    const outflow = change.days ? await fetchOutflow(session, false) : shown;
+    // The user has chosen another period meanwhile.
+    if (outflow.days.length !== choice.days) return;
+    shown = outflow;
+    draw();
+    [...holder.querySelectorAll("button")].find(({ name }) => name === focus)?.focus();
+  };
+  const draw = () => {
+    const periods = PERIODS.map((days) => option({ days }, days === shown.days.length, choose, t("days", days)));
+    const group = h("div", { class: "periods", role: "group", "aria-label": t("overviewPeriod") }, periods);
+    return fill(holder, card([t("overviewOutflow"), group], content(shown, choose)));
+  };
+  return draw();
+}
