@@ -53,6 +53,12 @@ fn users_of_two_tenants_work_on_every_screen_in_chromium() {
 }
 
 #[test]
+fn console_reads_and_translates_every_line_of_an_approval_text() {
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    run_ok(Command::new("node").arg(stock::console().join("test/approval-texts.mjs")).arg(repository));
+}
+
+#[test]
 fn admins_split_drafts_and_add_a_large_deny_list_in_chromium_and_with_the_cli() {
     run_script("split.mjs", |node| node);
 }

@@ -1,5 +1,7 @@
 // The HTTP API of the node that serves this console (apps/node/src/api/console), and its response types.
 
+import type { Content } from "./policy/model.js";
+
 export interface ErrorBody {
   reason: string;
   sentence: string;
@@ -72,25 +74,57 @@ export interface PendingRequest {
   again: boolean;
   /** The expiry time that this user's approval must have. It is before `expires` for the final approval. */
   approval_expires: number;
-  limits: { limit: string; amount: string; max: string; left: string | null; decimals: number | null }[];
+  limits: {
+    limit: string;
+    amount: string;
+    max: string;
+    left: string | null;
+    decimals: number | null;
+    asset: string | null;
+  }[];
   advice: { first_count: number; first: string[]; alike: [string, string][] } | null;
 }
 
+export interface IndexedPayment {
+  asset: string;
+  /** Empty for an unlimited allowance. */
+  amount: string;
+  address: string;
+  payee: string;
+}
+
+/** A request in the search index (`Entry` of libs/search-index). Absent texts are empty. */
 export interface ActivityEntry {
   time: number;
   tenant: string;
   id: string;
   client: string;
-  action: string;
+  kind: "payment" | "admin" | "other";
+  /** The exact action, such as `sign_message` or `freeze`. */
+  operation: string;
+  content: string;
   key: string;
+  whole_cluster: boolean;
+  /** A change that was made to a KEK or token domain, the route of a forward, or the recipient of an export. */
+  subject: string;
   state: string;
   rule: string;
   reason: string;
+  limit: string;
   note: string;
   summary: string;
+  chain: string;
   transaction: string;
+  fee: { amount: string; asset: string } | null;
+  totals: { flow: "out" | "internal" | "card"; asset: string; amount: string; count: number }[];
   payment_count: number;
-  payments: { asset: string; amount: string; address: string; payee: string }[];
+  payments: IndexedPayment[];
+  consolidations: IndexedPayment[];
+  allowances: IndexedPayment[];
+  approvers: string[];
+  reported_by: string;
+  /** Whether another signature with the same nonce counts instead. */
+  replaced: boolean;
 }
 
 export interface RequestDetails {
@@ -104,9 +138,15 @@ export interface Change {
   file: string;
   item: string;
   words: string;
+  /** Set if a known payee gets another address. `from` is empty if the payee keeps the old one too. */
+  payee: { name: string; from: string; to: string } | null;
+  /** The rule or limit before and after the change. Only users who may read the policy get these. */
+  was?: Content | null;
+  is?: Content | null;
 }
 
 export interface Proposal {
+  state: string;
   version: number;
   digest: string;
   due: number;

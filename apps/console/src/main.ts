@@ -4,7 +4,8 @@ import { activity } from "./activity/list.js";
 import { reports } from "./activity/reports.js";
 import { request } from "./activity/request.js";
 import { fetchNodeInfo, type NodeInfo, type Session } from "./api.js";
-import { confirm, waiting } from "./approvals/list.js";
+import { confirm } from "./approvals/approve.js";
+import { waiting } from "./approvals/list.js";
 import { cards } from "./cards/screen.js";
 import { ceremony } from "./ceremony/screen.js";
 import { type Child, fill, h, StatusArea } from "./dom.js";
@@ -46,15 +47,15 @@ function content(
     enrol: () => enrol(nodeInfo),
     ceremony: () => ceremony(nodeInfo),
     overview: () => overview(session, idle),
-    waiting: () => waiting(session, main, idle),
+    waiting: () => waiting(session, main, first, idle),
     confirm: () => confirm(session, first),
     request: () => request(session, first, second, idle),
     activity: () => activity(first),
     reports,
     keys: () => keys(session, first),
     cards: () => cards(session),
-    rules: () => rules(session),
-    nodes: () => nodes(session, idle),
+    rules: () => rules(session, first),
+    nodes: () => nodes(session, first, idle),
   }[screen]();
 }
 

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { verifyAuthenticationResponse } from "@simplewebauthn/server";
 import { isoCBOR } from "@simplewebauthn/server/helpers";
 import { launch, User } from "./browser.mjs";
-import { Cluster, LOOKALIKE, VENDOR } from "./cluster.mjs";
+import { Cluster, LOOKALIKE } from "./cluster.mjs";
 
 const MARKUP = '=1+1 <img src=x onerror="alert(1)">';
 const TLS = 'cert = "node.pem"\nkey = "node.key"\n';
@@ -53,7 +53,7 @@ async function start() {
 }
 
 async function usersEnrolAndAdminsSign() {
-  await logInAs("alice", 1, "rules");
+  await logInAs("alice", 1, "rules/change");
   await trialUser.expand("Add a user");
   for (const [name, user] of Object.entries({ dana, erin })) {
     await user.open(url(1, "enrol"));
@@ -124,17 +124,18 @@ async function verifyIndependently(
 
 async function twoUsersApproveAtTwoNodes() {
   ids.first = await cluster.pay(2500, "Invoice 2026-117, servers in December");
-  await dana.open(url(1));
+  await dana.open(url(1, "waiting"));
   await dana.logIn();
   for (const text of [
     "2\u202f500 USDC",
     "Hosting vendor",
-    VENDOR,
+    "0x70997970C51812dc3A010C7d01b50e0d17dc79C8",
+    "Transfer on Ethereum",
     "payouts-1 (tenant acme)",
     "Invoice 2026-117",
     "payouts-large",
     "2 of treasury (alice, bob, dana, erin)",
-    "47\u202f500 of 50\u202f000",
+    "47\u202f500 USDC of 50\u202f000 USDC",
     "never paid this payee",
   ]) {
     assert((await dana.text()).includes(text), `${text}: ${await dana.text()}`);
@@ -148,28 +149,27 @@ async function twoUsersApproveAtTwoNodes() {
     });
     await route.fulfill({ response, body: (await response.text()).replace("2500 USDC", "250 USDC") });
   });
-  await dana.open(url(1));
+  await dana.open(url(1, "waiting"));
   await dana.expectText("250 USDC");
   await dana.press("Approve");
   await dana.expectText("The request shown here does not match the node's copy");
   await dana.page.unrouteAll();
 
-  await dana.open(url(1));
+  await dana.open(url(1, "waiting"));
   await dana.cdp.send("WebAuthn.setResponseOverrideBits", { ...dana.device, isBadUV: true });
   await dana.press("Approve");
   await dana.expectText("the device did not verify its user");
   await dana.cdp.send("WebAuthn.setResponseOverrideBits", dana.device);
 
   // Approve using only the keyboard. Enter approves only when the button has focus.
-  await dana.open(url(1));
-  for (const key of ["j", "Enter"]) await dana.page.keyboard.press(key);
+  await dana.open(url(1, `request/acme/${ids.first}`));
   await dana.expectText("Request history");
   const approvalCall = dana.page.waitForRequest("**/api/say");
-  for (const key of ["Enter", "Tab", "Tab", "Enter"]) await dana.page.keyboard.press(key);
+  for (const key of ["Enter", "Tab", "Tab", "Tab", "Enter"]) await dana.page.keyboard.press(key);
   await dana.expectText("You approved this request");
   await verifyIndependently((await approvalCall).postDataJSON().touch, cluster.consoleUrls[0]);
 
-  await erin.open(url(2));
+  await erin.open(url(2, "waiting"));
   await erin.logIn();
   await erin.expectText("1 of treasury (alice, bob, erin)");
   await erin.press("Approve");
@@ -181,21 +181,24 @@ async function twoUsersApproveAtTwoNodes() {
 async function batchApprovalRejectionAndCancellation() {
   const both = [await cluster.pay(1100, MARKUP), await cluster.pay(1200, "second")];
   [ids.lookalike, ids.unwanted] = [await cluster.pay(77, "urgent", LOOKALIKE), await cluster.pay(1300, "unwanted")];
-  await dana.open(url(1));
-  const card = (text) => dana.page.locator("article", { hasText: text });
-  assert.match(await card("urgent").innerText(), /resembles another known address/);
-  assert.doesNotMatch(await card("second").innerText(), /never paid/);
+  await dana.open(url(1, "waiting"));
+  const card = (text) => dana.page.locator("tr", { hasText: text });
+  assert.match(await card("urgent").innerText(), /Warning/);
+  assert.doesNotMatch(await card("second").innerText(), /Warning|Needs attention/);
   assert.equal(await dana.page.locator("main img").count(), 0);
   for (const note of [MARKUP, "second"]) await card(note).getByLabel("Select for batch approval").check();
   await dana.checkAccessibility("list");
-  await dana.press("Approve 2 selected 2\u202f300 USDC");
+  await dana.press("Review 2 selected");
+  await dana.press("Approve 2 selected: 2\u202f300 USDC");
   await dana.expectText("You approved 2 of 2");
   for (const id of both) {
     await cluster.tally(`approve ${id} --key client/people/alice.key --yes`);
     await cluster.waitForState(id, "completed");
   }
-  await dana.open(url(1, `request/acme/${ids.lookalike}`));
-  await dana.expand("Reject");
+  await dana.open(url(1, "waiting"));
+  for (const key of ["j", "Enter"]) await dana.page.keyboard.press(key);
+  await dana.expectText("resembles another known address");
+  await dana.press("Reject…");
   await dana.fillField("Reason", "地址不对");
   await dana.checkAccessibility("request");
   await dana.press("Confirm rejection");
@@ -233,7 +236,7 @@ async function usersSeeOnlyPermittedRequests() {
     assert.equal((await dana.call("request", { tenant: "globex", id })).reason, "REQUEST_NOT_FOUND");
   };
   await assertHidden();
-  await logInAs("bob", 1, "");
+  await logInAs("bob", 1, "waiting");
   await trialUser.expectText("8\u202f100.50 EUR");
   await trialUser.checkAccessibility("payroll");
   await trialUser.press("Approve");
@@ -249,12 +252,12 @@ async function activityAndReports() {
   await cluster.tally(`request outcome ${ids.first} final --transaction 0xfeed`);
   assert.equal((await cluster.tryTally(`request outcome ${ids.lookalike} sent`)).reason, "PARAMETER_RANGE");
   await dana.open(url(1, "activity"));
-  await dana.expectText("Paid");
+  await dana.expectText(/^Confirmed$/);
   await dana.checkAccessibility("activity");
   await dana.page.keyboard.press("/");
   await dana.page.keyboard.type("HOSTING");
-  await dana.fillField("Minimum amount", "1000");
-  await dana.fillField("Maximum amount", "1250");
+  await dana.fillField("Min. amount", "1000");
+  await dana.fillField("Max. amount", "1250");
   await dana.press("Search");
   await dana.expectText("Found: 2");
   const csv = readFileSync(await download(dana, "Download CSV"), "utf8");
@@ -284,7 +287,7 @@ async function activityAndReports() {
 }
 
 async function rulesChangeByFormAndAsText() {
-  await logInAs("alice", 1, "rules");
+  await logInAs("alice", 1, "rules/change");
   await trialUser.expand("Change a limit");
   await trialUser.fillField("New maximum", "800");
   await trialUser.press("Add to the draft");
@@ -318,7 +321,7 @@ async function rulesChangeByFormAndAsText() {
 
 async function approvalRequiresTwoConsoles() {
   const id = await cluster.pay(3000, "large");
-  await dana.open(url(1));
+  await dana.open(url(1, "waiting"));
   await dana.press("Approve");
   const link = await dana.page.getByRole("link", { name: "Confirm at node-2" }).getAttribute("href");
   assert.deepEqual((await cluster.tally(`request show ${id}`)).said, []);
@@ -395,12 +398,12 @@ async function operatorVetoesAndFreezes() {
   await cluster.down();
   cluster.configure((text) => text.replace('delay_max = "1s"\n', "").replace(`[console]\n${TLS}`, "[console]\n"));
   await cluster.up();
-  await logInAs("alice", 1, "rules");
+  await logInAs("alice", 1, "rules/change");
   await trialUser.expand("Add a payee");
   await trialUser.fillField("Address or IBAN", LOOKALIKE);
   await trialUser.fillField("Name", "New <b>vendor</b>");
   await trialUser.press("Add to the draft");
-  await trialUser.expectText("it is time-locked for 24 h");
+  await trialUser.expectText("it is time-locked for 24 hours");
   // Each admin must now sign in two consoles, carrying the draft between them as a file.
   for (const [admin, node, expected] of [
     [null, 1, "does not count yet"],
@@ -410,7 +413,7 @@ async function operatorVetoesAndFreezes() {
   ]) {
     if (admin) {
       const file = await download(trialUser, "Save as a file");
-      await logInAs(admin, node, "rules");
+      await logInAs(admin, node, "rules/change");
       await trialUser.expand("Open a draft from a file");
       await trialUser.page.getByLabel("Bundle file saved by").setInputFiles(file);
     }
@@ -419,13 +422,40 @@ async function operatorVetoesAndFreezes() {
   }
   await logInAs("carol", 1, "nodes");
   await trialUser.expectText("The cluster is healthy");
-  await trialUser.expectText("the policy bundle (admins must renew it)");
+  await trialUser.expectText("The policy bundle (admins must renew it)");
   await trialUser.checkAccessibility("nodes");
   await trialUser.press("Veto");
   await trialUser.expectText("You vetoed the policy change");
-  await trialUser.press("Freeze");
-  await trialUser.expectText("Frozen: hot, by node-1");
+  await trialUser.press("Freeze…");
+  await trialUser.press(/^hot/);
+  await trialUser.press("Freeze key hot");
+  await trialUser.expectText("Frozen: key hot");
   assert.equal((await cluster.tryTally("sign hot --evm-tx examples/usdc-250.json")).reason, "FROZEN");
+}
+
+async function unfreezeNeedsTwoConsoles() {
+  const card = trialUser.page.locator(".frozen", { hasText: "Whole cluster" });
+  await trialUser.press("Freeze…");
+  await trialUser.press("Whole cluster");
+  await trialUser.press("Freeze the whole cluster");
+  await trialUser.press("Unfreeze…", card);
+  await trialUser.press("Unfreeze the whole cluster");
+  const link = await trialUser.page.getByRole("link", { name: "Confirm at node-2" }).getAttribute("href");
+  const [address, handover] = [url(2, "nodes"), JSON.parse(Buffer.from(link.split("/").at(-1), "base64url"))];
+  // The second console detects that the first one obtained a signature for a different intent.
+  const forged = { ...handover, order: { ...handover.order, note: "Something else" } };
+  await logInAs("carol", 2, "nodes");
+  await trialUser.open(`${address}/${Buffer.from(JSON.stringify(forged)).toString("base64url")}`);
+  assert.match(await trialUser.text(), /It may be compromised/);
+  await trialUser.open(link);
+  await trialUser.page.getByLabel("I know the cause of each freeze").check();
+  await trialUser.press("Unfreeze the whole cluster");
+  await trialUser.expectText("The freezes were lifted");
+  const { freezes } = await trialUser.call("nodes");
+  assert.deepEqual(
+    freezes.map(({ key }) => key),
+    ["hot"],
+  );
 }
 
 async function screensRenderInChinese() {
@@ -436,7 +466,7 @@ async function screensRenderInChinese() {
   await trialUser.expectText("待我批准");
   const screens = {
     waiting: "仍需批准",
-    activity: "已支付",
+    activity: "已确认",
     reports: "如何核验本报告",
     rules: "收款方在名单",
     nodes: "已冻结",
@@ -494,6 +524,7 @@ const STEPS = [
   approvalRequiresTwoConsoles,
   apiRejectsCrossOriginCallsAndReplays,
   operatorVetoesAndFreezes,
+  unfreezeNeedsTwoConsoles,
   screensRenderInChinese,
   offlineAuditIdentifiesApprovers,
   everyScreenShowsTheBundlesExpiry,

@@ -6,54 +6,81 @@ import { type Child, collapsible, field, h, redraw, StatusArea } from "../dom.js
 import { t, tryTranslate } from "../i18n.js";
 import { send, sign } from "../passkey.js";
 import { APPROVAL, CANCELLATION, cancellation, encodeVerdict } from "../payloads.js";
-import { approve } from "./list.js";
+import { notice } from "../ui.js";
+import { approve } from "./approve.js";
 import { renderPending } from "./payment.js";
+import { linkTo } from "./summary.js";
 
 /** `REASON_MAX_BYTES` of libs/domain/src/request/approval.rs. */
 const REASON_MAX_BYTES = 256;
 
-function actions(session: Session, request: PendingRequest): Child {
-  const [statusArea, reason] = [new StatusArea(), h("input", { required: "" })];
-  const reject = async () => {
-    if (utf8(reason.value).length > REASON_MAX_BYTES) throw new Error(t("reasonTooLong"));
-    const payloads = [await encodeVerdict(session, request, reason.value)];
-    const { faults } = await send<{ faults: (ErrorBody | null)[] }>(
-      "say",
-      payloads,
-      await sign(session, APPROVAL, payloads),
-    );
-    if (faults[0]) throw new ApiError(faults[0]);
-    redraw(t("youRejected"));
+async function reject(session: Session, request: PendingRequest, reason: string): Promise<void> {
+  if (utf8(reason).length > REASON_MAX_BYTES) throw new Error(t("approvalReasonTooLong"));
+  const payloads = [await encodeVerdict(session, request, reason)];
+  const proof = await sign(session, APPROVAL, payloads);
+  const { faults } = await send<{ faults: (ErrorBody | null)[] }>("say", payloads, proof);
+  if (faults[0]) throw new ApiError(faults[0]);
+  history.pushState(null, "", linkTo(request));
+  redraw(t("approvalRejected"));
+}
+
+/** Approve and Reject. Reject replaces both with a form that asks for the reason. */
+function decision(session: Session, request: PendingRequest): Child {
+  const [approval, rejection, reason] = [new StatusArea(), new StatusArea(), h("input", { required: "" })];
+  const canApprove = request.state === "waiting" && !request.approved.includes(session.me.person);
+  const open = h("button", { type: "button", class: "danger" }, t("approvalReject"));
+  const back = h("button", { type: "button" }, t("approvalBack"));
+  const approveButton = approval.button(t("approve"), "primary", () => approve(session, [request], approval));
+  const bar = h(
+    "div",
+    canApprove ? "decision" : "",
+    h("div", "row", canApprove && approveButton, open),
+    approval.element,
+  );
+  const form = rejection.form([field(t("approvalReason"), reason, "wide")], t("approvalRejectNow"), "danger", () =>
+    reject(session, request, reason.value),
+  );
+  form.append(back);
+  const panel = h("div", { hidden: "" }, notice("bad", t("approvalRejectIsFinal")), form, rejection.element);
+  const setRejecting = (isRejecting: boolean) => {
+    [bar.hidden, panel.hidden] = [isRejecting, !isRejecting];
+    // A refresh would discard the reason.
+    panel.closest("main")?.toggleAttribute("data-in-use", isRejecting);
+    (isRejecting ? reason : open).focus();
+    if (isRejecting) panel.scrollIntoView({ block: "nearest" });
   };
+  open.onclick = () => setRejecting(true);
+  back.onclick = () => setRejecting(false);
+  return [bar, panel];
+}
+
+function cancelForm(session: Session, request: PendingRequest): Child {
+  const statusArea = new StatusArea();
   const cancel = async () => {
     const payloads = [cancellation(session, request)];
     await send("cancel", payloads, await sign(session, CANCELLATION, payloads));
-    redraw(t("youCancelled"));
+    redraw(t("approvalCancelled"));
   };
-  const { person, clients } = session.me;
-  const [isApprover, operates] = [request.asked.includes(person), clients.some(({ id }) => id === request.client)];
-  const canApprove = isApprover && request.state === "waiting" && !request.approved.includes(person);
-  return [
-    request.state === "approved" &&
-      h("p", "warn", t("approvedNotSigned"), " ", tryTranslate(request.reason) ?? request.reason),
-    canApprove &&
-      h(
-        "div",
-        "row",
-        statusArea.button(t("approve"), "primary", () => approve(session, [request], statusArea)),
-      ),
-    !isApprover && h("p", "soft", t(operates ? "youOperate" : "notApprover")),
-    isApprover &&
-      collapsible(
-        t("reject"),
-        h("p", "", t("rejectIsFinal")),
-        statusArea.form([field(t("reason"), reason)], t("rejectNow"), "danger", reject),
-      ),
-    operates &&
-      collapsible(t("cancel"), h("p", "", t("cancelIsFinal")), statusArea.button(t("cancelNow"), "danger", cancel)),
+  return collapsible(
+    t("approvalCancel"),
+    h("p", "", t("approvalCancelIsFinal")),
+    statusArea.button(t("approvalCancelNow"), "danger", cancel),
     statusArea.element,
-  ];
+  );
 }
 
-export const pendingDetail = (session: Session, request: PendingRequest): HTMLElement =>
-  h("article", "card", renderPending(request), actions(session, request));
+/** `request.text` must be complete. */
+export function pendingDetail(session: Session, request: PendingRequest): HTMLElement {
+  const { person, clients } = session.me;
+  const [isApprover, operates] = [request.asked.includes(person), clients.some(({ id }) => id === request.client)];
+  return h(
+    "article",
+    "card pending",
+    renderPending(request),
+    request.state === "approved" &&
+      notice("warn", t("approvalNotSigned"), " ", tryTranslate(request.reason) ?? request.reason),
+    !isApprover && h("p", "soft", t(operates ? "approvalYouOperate" : "approvalNotApprover")),
+    operates && cancelForm(session, request),
+    isApprover && decision(session, request),
+  );
+}

@@ -1,141 +1,146 @@
-// The "Waiting for me" screen, and approval of one request or a batch in one or more consoles.
+// The Approvals screen: a list of the pending requests, and the review of a batch selected from it.
 
-import { call, type ErrorBody, type PendingRequest, type RequestDetails, type Session } from "../api.js";
-import { fromBase64, toBase64, utf8 } from "../bytes.js";
-import { type Child, checkbox, checkboxField, fill, h, redraw, StatusArea } from "../dom.js";
-import { formatApiError, formatList, t } from "../i18n.js";
-import { BATCH_MAX, challengeOf, type PasskeyProof, parseClientData, send, sign } from "../passkey.js";
-import { APPROVAL, encodeVerdict } from "../payloads.js";
-import { formatTotal, renderPending } from "./payment.js";
+import type { PendingRequest, Session } from "../api.js";
+import { type Child, type Column, code, fill, h, StatusArea, table, userText } from "../dom.js";
+import { checksummed } from "../format.js";
+import { formatList, t } from "../i18n.js";
+import { BATCH_MAX } from "../passkey.js";
+import { badge, empty, hint, notice, time } from "../ui.js";
+import { approve } from "./approve.js";
+import { pendingDetail } from "./detail.js";
+import { find } from "./grammar.js";
+import { type ApprovalText, parseApprovalText, textOf } from "./parse.js";
+import { payeeName, renderPending, stillNeeded } from "./payment.js";
+import { lineText } from "./phrase.js";
+import { fetchWaiting, formatTotals, linkTo, payeeCount, severity, summarize, title, type Waiting } from "./summary.js";
 
-/** The data passed to the next console in a URL fragment. It is not secret and approves nothing by itself. */
-interface PartialApproval {
-  /** The tenant, the request ID, and the expiry time that was signed. A console of version 0.2 omits the time. */
-  requests: [string, string, number?][];
-  touch: PasskeyProof;
+/** A whole page can be approved with one passkey signature. It is also `PAGE_MAX` in the node's pending.rs. */
+const PAGE_SIZE = BATCH_MAX;
+
+/** A longer text, of more than about twenty payments, is approved on its own. */
+const BATCHED_TEXT_MAX = 4 * 1024;
+
+/** Where a table does not fit, as in style/base.css. */
+const PHONE = "(max-width: 40rem)";
+
+/** The payee of a request's payments, or else the spender of its first allowance. */
+function counterparty({ payments, lines }: ApprovalText): Child {
+  const [first] = payments;
+  if (payeeCount(payments) > 1) return t("approvalPayees", payments.length, payeeCount(payments));
+  if (first) return [payeeName(first), code(checksummed(first.address))];
+  const allowance = lines.find(({ kind }) => kind === "allowance" || kind === "unlimitedAllowance");
+  const spender = allowance && "slots" in allowance ? allowance.slots[0] : null;
+  if (!allowance || spender?.kind !== "address") return null;
+  return [h("div", "", h("strong", "", userText(textOf(allowance, "policyName")))), code(checksummed(spender.text))];
 }
 
-/** How far the clocks of two consoles may differ. Nodes leave this margin in a final approval's expiry time. */
-const CLOCK_MARGIN_MS = 5 * 60_000;
+function row(request: PendingRequest, box: Child): Child[] {
+  const text = parseApprovalText(request.text);
+  const [tone, [chain]] = [severity(request, text), find(text.headline, "chain")];
+  const link = h("a", { href: linkTo(request), "data-step": "" }, userText(title(text)));
+  const place = chain && text.payments.length > 0 ? [lineText(chain), request.key] : [request.key];
+  const mark = tone && badge(tone, t(tone === "bad" ? "approvalWarning" : "approvalCheck"));
+  const note = textOf(text.lines.find(({ kind }) => kind === "note") ?? null, "text");
+  return [
+    h("div", "lead", box, h("div", "", link, hint(place.filter(Boolean).join(" · ")), mark)),
+    request.words ? counterparty(text) : h("span", "soft", t("approvalTruncated")),
+    note && h("div", "clamped", userText(note)),
+    [formatList(request.approved) || t("approvalNoneYet"), hint(t("approvalNeeds", stillNeeded(request)))],
+    time(request.expires),
+  ];
+}
 
-export const linkTo = ({ tenant, id }: { tenant: string; id: string }): string => `#request/${tenant}/${id}`;
+function queue(heading: string, rows: Child[][], ...footer: Child[]): HTMLElement {
+  const columns: Column[] = [t("request"), t("to"), t("note"), t("approvedBy"), t("until")];
+  return h("article", "card queue", h("h2", "", heading), table(columns, rows), footer);
+}
 
-/** Approves with one passkey signature. If more consoles must confirm, shows links to them instead of submitting. */
-export async function approve(
-  session: Session,
-  requests: PendingRequest[],
-  statusArea: StatusArea,
-  earlierProof?: PasskeyProof,
-): Promise<void> {
-  const payloads = await Promise.all(requests.map((request) => encodeVerdict(session, request)));
-  const proof = await sign(session, APPROVAL, payloads, earlierProof && [earlierProof.credential]);
-  proof.assertions.unshift(...(earlierProof?.assertions ?? []));
-  if (proof.assertions.length < session.me.pages_needed) {
-    const partial: PartialApproval = {
-      requests: requests.map(({ tenant, id, approval_expires }) => [tenant, id, approval_expires]),
-      touch: proof,
+/** The only place where a batch is approved. Its button follows the last request, so that all are passed on the way. */
+function review(session: Session, requests: PendingRequest[], goBack: () => void): Child {
+  const statusArea = new StatusArea();
+  const total = formatTotals(requests.flatMap(({ text }) => parseApprovalText(text).payments));
+  const back = h("button", { type: "button" }, t("approvalBackToList"));
+  back.onclick = goBack;
+  const label = total ? t("approveSelectedTotal", requests.length, total) : t("approveSelected", requests.length);
+  const approveButton = statusArea.button(label, "primary", () => approve(session, requests, statusArea));
+  return [
+    notice("info", t("approvalReviewHelp", requests.length)),
+    requests.map((request) => h("article", "card pending", renderPending(request))),
+    h("div", "row", approveButton, back),
+    statusArea.element,
+  ];
+}
+
+/** The requests that need the user's approval, each with a box that selects it for a batch. */
+function selectable(requests: PendingRequest[], count: number, main: HTMLElement, onReview: Review): HTMLElement {
+  const [selected, bar] = [new Set<PendingRequest>(), h("div", { class: "decision", hidden: "" })];
+  const reviewButton = h("button", { type: "button", class: "primary" });
+  reviewButton.onclick = () => onReview(requests.filter((request) => selected.has(request)));
+  const box = (request: PendingRequest) => {
+    if (!request.words || request.text.length > BATCHED_TEXT_MAX) return h("span", "no-box");
+    const input = h("input", { type: "checkbox", "aria-label": t("selectForBatch", summarize(request)) });
+    input.onchange = () => {
+      if (input.checked) selected.add(request);
+      else selected.delete(request);
+      main.toggleAttribute("data-in-use", selected.size > 0);
+      bar.hidden = selected.size === 0;
+      fill(reviewButton, t("approvalReviewSelected", selected.size));
+      input.scrollIntoView({ block: "nearest" });
     };
-    const remainingConsoles = Object.entries(session.me.pages).filter(
-      ([, origin]) => !proof.assertions.some((item) => parseClientData(item).origin === origin),
-    );
-    const link = ([node, origin]: [string, string]) =>
-      h(
-        "a",
-        { class: "button", href: `${origin}/#confirm/${toBase64(utf8(JSON.stringify(partial)))}` },
-        t("confirmAt", node),
-      );
-    return statusArea.show("warn", t("confirmElsewhere"), h("div", "row", remainingConsoles.map(link)));
-  }
-  const { faults } = await send<{ faults: (ErrorBody | null)[] }>("say", payloads, proof);
-  const failures = requests.flatMap((request, index) =>
-    faults[index] ? [[formatTotal([request]), formatApiError(faults[index])].join(" ")] : [],
-  );
-  if (failures.length > 0)
-    return statusArea.show(
-      "bad",
-      t("approvedOf", requests.length - failures.length, requests.length),
-      failures.map((message) => h("p", "", message)),
-    );
-  const [only] = requests.length === 1 ? requests : [];
-  history.pushState(null, "", only ? linkTo(only) : "#waiting");
-  redraw(only ? t("youApproved") : t("approvedOf", requests.length, requests.length));
+    return input;
+  };
+  const rows = requests.map((request) => row(request, box(request)));
+  return queue(t("approvalYours", count), rows, fill(bar, h("div", "row", reviewButton)));
 }
 
-export async function waiting(session: Session, main: HTMLElement, idle: boolean): Promise<Child> {
-  type PendingResponse = { requests: PendingRequest[]; drafts: { version: number; signed_by: string[] }[] };
-  const { requests, drafts } = await call<PendingResponse>("waiting", {}, idle);
-  const unsigned = drafts
-    .filter(({ signed_by }) => !signed_by.includes(session.me.person))
+type Review = (requests: PendingRequest[]) => void;
+
+function pages({ mine, others }: Waiting, offset: number): Child {
+  const link = (to: number, label: string) => h("a", { class: "button", href: `#waiting/${to}` }, label);
+  const previous = offset > 0 && link(Math.max(0, offset - PAGE_SIZE), t("approvalPrevious"));
+  const next = offset + PAGE_SIZE < mine + others && link(offset + PAGE_SIZE, t("approvalNext"));
+  return (previous || next) && h("div", "row", previous, next);
+}
+
+/** `position` is the number of requests to skip. */
+export async function waiting(session: Session, main: HTMLElement, position: string, idle: boolean): Promise<Child> {
+  const offset = /^\d{1,6}$/.test(position) ? Number(position) : 0;
+  const page = await fetchWaiting(idle, PAGE_SIZE, offset);
+  const { person } = session.me;
+  const drafts = page.drafts
+    .filter(({ signed_by }) => !signed_by.includes(person))
     .map(({ version, signed_by }) =>
       h("p", "card", h("a", { href: "#rules" }, t("storedDraft", version, formatList(signed_by) || "–"))),
     );
-  const [mine, others] = [true, false].map((open) =>
-    requests.filter(({ approved }) => approved.includes(session.me.person) !== open),
-  );
-  const selected = new Set<PendingRequest>();
-  const [statusArea, bar] = [new StatusArea(), h("div", "row")];
-  const setSelected = (request: PendingRequest, isSelected: boolean) => {
-    if (isSelected) selected.add(request);
-    else selected.delete(request);
-    main.toggleAttribute("data-in-use", selected.size > 0);
-    const approveButton = statusArea.button(
-      t("approveSelected", selected.size, formatTotal([...selected])),
-      "primary",
-      () => approve(session, [...selected], statusArea),
-    );
-    fill(
-      bar,
-      selected.size > BATCH_MAX ? h("p", "warn", t("batchMax", BATCH_MAX)) : selected.size > 0 && approveButton,
-    );
+  const mine = page.requests.filter(({ approved }) => !approved.includes(person));
+  const others = page.requests.filter(({ approved }) => approved.includes(person));
+  const [list, batch] = [h("div", ""), h("div", "")];
+  const onReview: Review = (requests) => {
+    const showList = (isList: boolean) => {
+      list.hidden = !isList;
+      fill(batch, !isList && review(session, requests, () => showList(true)));
+      main.focus({ preventScroll: true });
+      scrollTo(0, 0);
+    };
+    showList(false);
   };
-  const card = (request: PendingRequest) => {
-    const [cardStatus, box] = [new StatusArea(), checkbox()];
-    box.onchange = () => setSelected(request, box.checked);
-    const actions = request.words
-      ? [
-          cardStatus.button(t("approve"), "primary", () => approve(session, [request], cardStatus)),
-          h("a", { class: "button", href: linkTo(request) }, t("rejectOrMore")),
-          requests.length > 1 && checkboxField(t("selectForBatch"), box),
-        ]
-      : h("a", { class: "button", href: linkTo(request) }, t("reviewInFull"));
-    return h("article", "card", renderPending(request, linkTo(request)), h("div", "row", actions), cardStatus.element);
-  };
-  const nothing = t(session.expiry?.severity === "critical" ? "nothingWhileExpired" : "nothingPending");
-  return [
-    unsigned,
-    mine?.length ? mine.map(card) : unsigned.length === 0 && h("p", "card", nothing),
-    bar,
-    statusArea.element,
-    others?.length
-      ? [
-          h("h2", "", t("waitsForOthers")),
-          others.map((request) => h("article", "card", renderPending(request, linkTo(request)))),
-        ]
-      : null,
-  ];
-}
-
-/** Confirms an approval begun in another console. Request contents come from this node, never from the link. */
-export async function confirm(session: Session, fragment: string): Promise<Child> {
-  const { requests: names, touch }: PartialApproval = JSON.parse(new TextDecoder().decode(fromBase64(fragment)));
-  const requests: PendingRequest[] = [];
-  for (const [tenant, id, expires] of names.slice(0, BATCH_MAX)) {
-    const { pending } = await call<RequestDetails>("request", { tenant, id });
-    if (!pending) return h("p", "warn", t("NOT_WAITING"));
-    // A final approval's expiry depends on when it was begun. The link cannot make it later than this node allows.
-    if (expires !== undefined && pending.approval_expires < pending.expires)
-      pending.approval_expires = Math.min(expires, pending.approval_expires + CLOCK_MARGIN_MS);
-    requests.push(pending);
-  }
-  const challenge = toBase64(
-    await challengeOf(APPROVAL, await Promise.all(requests.map((request) => encodeVerdict(session, request)))),
+  // A single request needs no list. A phone shows the most urgent one in full, so that it can be approved at once.
+  const [first] = mine;
+  const isOpen = first?.words && offset === 0 && (page.mine === 1 || matchMedia(PHONE).matches);
+  const nothing = session.expiry?.severity === "critical" ? "nothingWhileExpired" : "nothingPending";
+  fill(
+    list,
+    isOpen && page.mine > 1 && hint(t("approvalFirstOf", page.mine)),
+    isOpen && pendingDetail(session, first),
+    drafts,
+    mine.length > (isOpen ? 1 : 0) && selectable(mine, page.mine, main, onReview),
+    page.mine + drafts.length === 0 && h("div", "card", empty(t(nothing), t("approvalEmptyHelp"))),
+    others.length > 0 &&
+      queue(
+        t("waitsForOthers", page.others),
+        others.map((request) => row(request, null)),
+      ),
+    pages(page, offset),
   );
-  const isSame = touch.assertions.every((item) => parseClientData(item).challenge === challenge);
-  const statusArea = new StatusArea();
-  return [
-    h("p", isSame ? "warn" : "bad", t(isSame ? "readAgain" : "consolesDiffer")),
-    requests.map((request) => h("article", "card", renderPending(request))),
-    isSame && statusArea.button(t("approve"), "primary", () => approve(session, requests, statusArea, touch)),
-    statusArea.element,
-  ];
+  return [list, batch];
 }

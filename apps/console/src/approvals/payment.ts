@@ -1,126 +1,136 @@
-// Renders a request for an approver. Amounts, payees, requester and note are parsed from the signed approval text
-// (policy/src/summary.rs), so the displayed values cannot differ from it.
+// Renders a pending request in full. Everything about what it does comes from the text that the approver signs.
 
 import type { PendingRequest, Quorum } from "../api.js";
 import { type Child, code, collapsible, definitionList, h, pre, table, userText } from "../dom.js";
+import { checksummed, formatAmount } from "../format.js";
 import { formatList, formatTime, formatUnits, groupDigits, t, tryTranslate } from "../i18n.js";
+import { address, hint, notice, time } from "../ui.js";
+import { type ApprovalText, type Line, type Payment, parseApprovalText, readAmount, textOf } from "./parse.js";
+import { lineText, renderLine } from "./phrase.js";
+import { fundsCustomer, payeeCount, remainingAfter, title, warningLines } from "./summary.js";
 
-interface Payment {
-  amount: string;
-  asset: string;
-  address: string;
-  name: string;
-}
+/** The payments that are shown at first. The rest are one click away, and are built only then: there may be thousands. */
+const OPEN_ROWS_MAX = 5;
 
-/** The maximum number of payments in the table. The approval text below the table lists all of them. */
-const TABLE_ROWS_MAX = 200;
+/** The kinds of line that have a place of their own. All others are listed as details. */
+const PLACED = ["note", "fee", "field", "quote", "allowance"];
 
-const REQUESTER = /^client (\S+) asks to sign with key (\S+)$/;
-const NOTE = "note of the client: ";
-const PAYEE_NAME = "(?:, which the policy calls (.+))?$";
-const ON_CHAIN = new RegExp(`^  ([\\d.]+) ([\\w.-]+)(?: \\(\\w+\\))? to (\\w+)${PAYEE_NAME}`);
-const BANK_TRANSFER = /^ {2}([\d.]+) on \S+ from \S+ to (\S+) (\(.*)$/;
-const FILE = /^payment file .* of \d+ transfers, ([\d.]+) (\w+) in all$/;
-
-/** Parses approval text. Unrecognised lines are returned in `others`, so no line is dropped. */
-function parseApprovalText(text: string) {
-  const lines = text.split("\n");
-  const requester = REQUESTER.exec(lines[0] ?? "");
-  const file = FILE.exec(lines[1] ?? "");
-  const payments: Payment[] = [];
-  const others: string[] = [];
-  let note = "";
-  for (const line of lines.slice(requester ? 1 : 0)) {
-    const [chain, bank] = [ON_CHAIN.exec(line), file && BANK_TRANSFER.exec(line)];
-    // Creditor names come from the payment file rather than the policy, so they keep their parentheses.
-    if (bank)
-      payments.push({ amount: bank[1] ?? "", asset: file?.[2] ?? "", address: bank[2] ?? "", name: bank[3] ?? "" });
-    else if (chain)
-      payments.push({ amount: chain[1] ?? "", asset: chain[2] ?? "", address: chain[3] ?? "", name: chain[4] ?? "" });
-    else if (line.startsWith(NOTE)) note = line.slice(NOTE.length);
-    else others.push(line.trim());
-  }
-  return { requester, payments, others, note };
-}
-
-function totals(payments: Payment[]): string {
-  const byAsset = new Map<string, string[][]>();
-  for (const { amount, asset } of payments) {
-    const amounts = byAsset.get(asset) ?? [];
-    amounts.push(amount.split("."));
-    byAsset.set(asset, amounts);
-  }
-  return Array.from(byAsset, ([asset, amounts]) => {
-    // Preserve the number of decimal places: 8100.50 EUR, not 8100.5.
-    const places = amounts.reduce((max, [, part = ""]) => Math.max(max, part.length), 0);
-    const sum = amounts.reduce((sum, [whole, part = ""]) => sum + BigInt(whole + part.padEnd(places, "0")), 0n);
-    const digits = sum.toString().padStart(places + 1, "0");
-    return `${groupDigits(places > 0 ? `${digits.slice(0, -places)}.${digits.slice(-places)}` : digits)} ${asset}`;
-  }).join(" + ");
-}
-
-/** Formats the total of several requests, per asset. */
-export const formatTotal = (requests: PendingRequest[]): string =>
-  totals(requests.flatMap((request) => parseApprovalText(request.text).payments));
-
-export const payee = (name: string, address: string): Child => [
+export const payee = (name: string, to: string): Child => [
   name && [h("strong", "", userText(name)), h("br", "")],
-  code(address),
+  address(to),
 ];
 
 export const quorums = (all: Quorum[]): string =>
   formatList(all.map(({ persons, group }) => t("quorum", persons, group)));
 
-function warnings({ advice, again, stopped }: PendingRequest, payments: number): Child {
-  const first =
-    advice &&
-    (payments === 1
-      ? t("firstPayment")
-      : [t("firstPayments", advice.first_count), " ", code(formatList(advice.first))]);
-  return [
-    advice?.alike.map(([address, other]) =>
-      h("p", "bad", h("strong", "", t("similarAddress")), h("br", ""), code(address), h("br", ""), code(other)),
-    ),
-    advice ? advice.first_count > 0 && h("p", "warn", first) : h("p", "warn", t("payeeUnchecked")),
-    again && h("p", "warn", t("approveAgain")),
-    stopped && h("p", "warn", t("blocked", tryTranslate(stopped) ?? stopped)),
-  ];
+export const stillNeeded = ({ needs }: PendingRequest): string =>
+  formatList(needs.map((paths) => paths.map((path) => quorums(path.missing)).join(t("or"))));
+
+/** A name from the policy is bold. A name that the client chose is labelled, so that it cannot pass for one. */
+export function payeeName({ name, claimedName, isOwnAddress }: Payment): Child {
+  const fromFile = claimedName && h("div", "", h("span", "soft", t("approvalNameInFile")), userText(claimedName));
+  if (name) return [h("div", "", h("strong", "", userText(name))), fromFile];
+  return fromFile || h("div", "soft", t(isOwnAddress ? "approvalOwnAddress" : "unnamed"));
 }
 
-function limit({ limit, amount, max, left, decimals }: PendingRequest["limits"][number]): Child {
-  const after = BigInt(left ?? max) - BigInt(amount);
-  const format = (number: bigint) => groupDigits(formatUnits(number, decimals));
-  return after < 0n
-    ? h("div", "warn", t("budgetExceeded", limit, format(BigInt(left ?? 0))))
-    : h("div", "", t("budgetRemaining", format(after), format(BigInt(max)), limit));
-}
+const remarks = (payment: Payment): Child => payment.remarks.map((remark) => hint(renderLine(remark)));
 
-/** Renders a pending request in full. The heading is a link if `href` is given. */
-export function renderPending(request: PendingRequest, href?: string): Child {
-  const { requester, payments, others, note } = parseApprovalText(request.text);
-  const [only] = payments.length === 1 ? payments : [];
-  const title = payments.length > 0 ? totals(payments) : (others.shift() ?? "");
-  const rows = payments
-    .slice(0, TABLE_ROWS_MAX)
-    .map((item) => [`${groupDigits(item.amount)} ${item.asset}`, payee(item.name, item.address)]);
-  const missing = request.needs.map((paths) => paths.map((path) => quorums(path.missing)).join(t("or")));
-  const remainingApprovers = request.asked.filter((person) => !request.approved.includes(person));
-  return [
-    h("h2", payments.length > 0 ? "amount" : "", href ? h("a", { href, "data-step": "" }, title) : title),
-    payments.length > 1 && table([t("amount"), t("to")], rows, true),
-    payments.length > TABLE_ROWS_MAX && h("p", "warn", t("morePayments", payments.length - TABLE_ROWS_MAX)),
-    definitionList([
-      [t("to"), only && payee(only.name || t("unnamed"), only.address)],
-      [t("requestedBy"), requester && t("withKey", requester[1] ?? "", request.tenant, requester[2] ?? "")],
-      [t("note"), note && userText(note)],
-      [t("terms"), others.map((line) => h("div", "", userText(line)))],
-      [t("rule"), formatList([...new Set(request.needs.flat().map((path) => path.rule))])],
-      [t("approvedBy"), formatList(request.approved)],
-      [t("missing"), missing.length > 0 && `${formatList(missing)} (${formatList(remainingApprovers)})`],
-      [t("until"), formatTime(request.expires)],
-      [t("limit"), request.limits.map(limit)],
+const paymentTable = (payments: Payment[]): HTMLElement =>
+  table(
+    [t("to"), [t("amount"), "number"]],
+    payments.map((payment) => [
+      [payeeName(payment), code(checksummed(payment.address)), remarks(payment)],
+      renderLine(readAmount(payment.amount)),
     ]),
-    warnings(request, payments.length),
+    true,
+  );
+
+function paymentList(payments: Payment[]): Child {
+  const rest = payments.slice(OPEN_ROWS_MAX);
+  const more = collapsible(t("approvalMorePayments", groupDigits(String(rest.length))));
+  more.addEventListener("toggle", () => more.append(paymentTable(rest)), { once: true });
+  return h("div", "payments", paymentTable(payments.slice(0, OPEN_ROWS_MAX)), rest.length > 0 && more);
+}
+
+const each = (lines: Line[]): Child => lines.map((line) => h("div", "", renderLine(line)));
+
+function redWarnings({ advice }: PendingRequest, text: ApprovalText): Child {
+  const labelled = (label: string, one: string) => h("div", "", label, code(checksummed(one)));
+  const pairs = (advice?.alike ?? []).map(([one, known]) =>
+    h("div", "lookalike", labelled(t("approvalThisAddress"), one), labelled(t("approvalKnownAddress"), known)),
+  );
+  const lines = warningLines(text, "bad");
+  return (
+    pairs.length + lines.length > 0 &&
+    notice("bad", each(lines), pairs.length > 0 && [h("strong", "", t("similarAddress")), pairs])
+  );
+}
+
+function amberWarnings({ advice, again, stopped, limits }: PendingRequest, text: ApprovalText): Child {
+  const isSingle = payeeCount(text.payments) === 1;
+  const messages = [
+    text.headline.kind === "undecoded" && t("approvalUndecoded"),
+    fundsCustomer(text) && t("approvalFundsCustomer"),
+    !advice && text.payments.length > 0 && t("payeeUnchecked"),
+    advice && advice.first_count > 0 && (isSingle ? t("firstPayment") : t("firstPayments", advice.first_count)),
+    again && t("approveAgain"),
+    stopped && t("blocked", tryTranslate(stopped) ?? stopped),
+    ...limits.map((limit) => remainingAfter(limit) < 0n && t("budgetExceeded", limit.limit, units(limit, limit.left))),
+  ].flatMap((message) => (message ? [h("div", "", message)] : []));
+  const lines = warningLines(text, "warn");
+  return messages.length + lines.length > 0 && notice("warn", each(lines), messages);
+}
+
+function units({ decimals, asset }: PendingRequest["limits"][number], value: string | bigint | null): string {
+  const number = formatUnits(BigInt(value ?? 0), decimals);
+  return asset && decimals !== null ? formatAmount(number, asset) : groupDigits(number);
+}
+
+function facts(request: PendingRequest, text: ApprovalText): Child {
+  const { client, key, payments, lines } = text;
+  const ofKind = (kind: string) => lines.filter((line) => line.kind === kind);
+  const warnings = new Set([...warningLines(text, "bad"), ...warningLines(text, "warn")]);
+  const tokens = new Map(payments.flatMap(({ token }) => (token ? [[token.contract, token.symbol]] : [])));
+  const approvers = formatList(request.asked.filter((person) => !request.approved.includes(person)));
+  const limits = request.limits.filter((limit) => remainingAfter(limit) >= 0n);
+  const budget = (limit: (typeof limits)[number]) =>
+    t("budgetRemaining", units(limit, remainingAfter(limit)), units(limit, limit.max), limit.limit);
+  const newPayees = payeeCount(payments) === 1 ? [] : (request.advice?.first ?? []);
+  const requester = key ? t("withKey", client, request.tenant, key) : t("approvalClient", client, request.tenant);
+  return definitionList([
+    [t("note"), each(ofKind("note"))],
+    [t("requestedBy"), client && requester],
+    [t("approvalFee"), each(ofKind("fee"))],
+    [t("approvalToken"), Array.from(tokens, ([at, symbol]) => h("div", "", `${symbol} `, code(checksummed(at))))],
+    [t("terms"), each(lines.filter((line) => !PLACED.includes(line.kind) && !warnings.has(line)))],
+    [t("approvalValues"), each(ofKind("field"))],
+    [t("approvalNewPayees"), newPayees.map((one) => h("div", "", code(checksummed(one))))],
+    [t("rule"), formatList([...new Set(request.needs.flat().map((path) => path.rule))])],
+    [t("approvedBy"), formatList(request.approved)],
+    [t("missing"), request.needs.length > 0 && t("approvalNeededFrom", stillNeeded(request), approvers)],
+    [t("until"), time(request.expires)],
+    [t("limit"), limits.map((limit) => h("div", "", budget(limit)))],
+  ]);
+}
+
+/** The order is that of a phone's first screen: the amount, the payee, and the red warnings. */
+export function renderPending(request: PendingRequest): Child {
+  const text = parseApprovalText(request.text);
+  const { headline, payments, lines } = text;
+  const [only] = payments.length === 1 ? payments : [];
+  const heading = title(text);
+  const isAmount = heading !== lineText(headline);
+  const quoted = lines.filter(({ kind }) => kind === "quote").map((line) => textOf(line, "text"));
+  return [
+    h("h2", isAmount ? "amount" : "verdict", isAmount ? heading : renderLine(headline)),
+    isAmount && h("div", "soft", renderLine(headline)),
+    only && h("div", "payee", payeeName(only), address(only.address), remarks(only)),
+    redWarnings(request, text),
+    amberWarnings(request, text),
+    lines.filter(({ kind }) => kind === "allowance").map((line) => h("p", "", renderLine(line))),
+    quoted.length > 0 && pre(quoted.join("\n")),
+    payments.length > 1 && paymentList(payments),
+    facts(request, text),
     request.approval_expires < request.expires && h("p", "", t("finalApproval", formatTime(request.approval_expires))),
     request.words &&
       collapsible(
