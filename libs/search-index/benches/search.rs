@@ -1,32 +1,18 @@
-//! Searches a million synthetic requests, with a plain read of the index file as the baseline. Prints the rows of
-//! docs/reference/benchmarks.md.
+//! Queries a million synthetic requests, with a plain read of the index file as the baseline. Prints the rows of
+//! docs/reference/benchmarks.md. A number as argument replaces the million.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a measurement fails loudly, and prints")]
+
+#[path = "support/synthetic.rs"]
+mod synthetic;
 
 use serde_json::json;
 use std::time::Instant;
-use tally_activity::{Filter, Index, IndexEvent, Scope};
-use tally_domain::{Digest, UnixMillis};
-use tally_events::{Kind, RequestDetails};
-use tally_policy::{Payout, UserAccess};
+use synthetic::{DAY_MS, DAYS};
+use tally_activity::{Filter, Index, Scope};
+use tally_policy::{UserAccess, View};
 
 const REQUESTS: u64 = 1_000_000;
-const PAYEES: u64 = 20_000;
 const RUNS: usize = 5;
-
-fn hex(n: u64, digits: usize) -> String {
-    Digest::of(&n.to_be_bytes()).to_string().chars().take(digits).collect()
-}
-
-fn events(n: u64) -> [(IndexEvent, RequestDetails); 2] {
-    let data = json!({ "tenant": "acme", "key": "hot", "request": hex(n, 32), "intent": hex(n, 64), "action": "sign" });
-    let event =
-        |kind| IndexEvent { kind, entry: n, time: UnixMillis(n * 30_000), data: data.clone(), reason: String::new() };
-    let (asset, amount) = (Some("USDC".into()), Some(format!("{}.{:02}", n * 7_919 % 100_000, n % 100)));
-    let (to, payee) = (format!("0x{}", hex(n % PAYEES, 40)), Some(format!("Vendor {} Ltd", n % PAYEES)));
-    let payouts = vec![Payout { asset, amount, contract: None, item: None, units: 0.into(), to, payee }];
-    let details = RequestDetails { note: format!("Invoice 2026-{n:07} for services"), summary: String::new(), payouts };
-    [(event(Kind::Submitted), details), (event(Kind::Signed), RequestDetails::default())]
-}
 
 fn timed(name: &str, mut work: impl FnMut() -> usize) {
     let mut runs: Vec<_> =
@@ -35,26 +21,43 @@ fn timed(name: &str, mut work: impl FnMut() -> usize) {
     runs.get(RUNS / 2).into_iter().for_each(|(time, found)| println!("| {name} | {found} | {} |", time.as_millis()));
 }
 
+/// A console user whose view names this many keys.
+fn viewer(keys: u32) -> Scope {
+    let keys = Some((0..keys).map(|n| format!("key-{n}").parse().unwrap()).collect());
+    let views = vec![View { group: "hr".into(), tenants: None, keys, screens: [].into() }];
+    Scope::ConsoleUser(UserAccess { groups: ["hr".into()].into(), views, ..UserAccess::default() })
+}
+
 fn main() {
+    let count = std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(REQUESTS);
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("index");
-    Index::open(&path).unwrap().insert_synthetic_events((0..REQUESTS).flat_map(events)).unwrap();
-    let (index, hr) = (
-        Index::open(&path).unwrap(),
-        Scope::ConsoleUser(UserAccess { groups: ["hr".into()].into(), ..UserAccess::default() }),
-    );
-    println!("| search | found, of a page of 50 | ms |");
+    Index::open(&path).unwrap().insert_synthetic_events(synthetic::requests("acme", count, DAYS * DAY_MS)).unwrap();
+    let index = Index::open(&path).unwrap();
+    println!("| query | results | ms |");
     for (name, scope, filter) in [
-        ("the newest", &Scope::All, json!({})),
-        ("a payee", &Scope::All, json!({ "payee": "vendor 777 ltd" })),
-        ("one note, anywhere", &Scope::All, json!({ "text": "2026-0000042" })),
-        ("one amount", &Scope::All, json!({ "least": "7919.01", "most": "7919.01" })),
-        ("the first day", &Scope::All, json!({ "until": 86_400_000 })),
-        ("a state that none has", &Scope::All, json!({ "state": "rejected" })),
-        ("a person who may see none", &hr, json!({})),
+        ("the newest requests", Scope::All, json!({})),
+        ("the newest payments", Scope::All, json!({ "kind": "payment" })),
+        ("administration, which is rare", Scope::All, json!({ "kind": "admin" })),
+        ("other use, which is rare", Scope::All, json!({ "kind": "other" })),
+        ("one asset on one chain", Scope::All, json!({ "asset": "USDC", "chain": "eip155:8453" })),
+        ("the payments of a user who sees one key", viewer(1), json!({ "kind": "payment" })),
+        ("a search by a user who may see no request", viewer(0), json!({})),
+        ("one payee", Scope::All, json!({ "payee": "vendor 777 ltd" })),
+        ("free text that occurs in one note", Scope::All, json!({ "text": "2026-0000042" })),
+        ("one amount", Scope::All, json!({ "least": "7919.01", "most": "7919.01" })),
+        ("the first day", Scope::All, json!({ "until": DAY_MS })),
+        ("a state that no request has", Scope::All, json!({ "state": "rejected" })),
     ] {
         let filter: Filter = serde_json::from_value(filter).unwrap();
-        timed(name, || index.search(scope, &filter, "", 50, 1).unwrap().len());
+        timed(name, || index.search(&scope, &filter, "", 50, 1).unwrap().len());
     }
-    timed("floor: reading the file, MiB", || std::fs::read(&path).unwrap().len() >> 20);
+    timed("the filter choices (keys)", || index.choices(&Scope::All).unwrap().keys.len());
+    let midnights: Vec<_> = (0..=DAYS).map(|day| day * DAY_MS).collect();
+    for (name, scope) in [("a tenant", Scope::All), ("one key", viewer(1)), ("100 named keys", viewer(100))] {
+        let name = format!("90 days of outflow of {name} (series)");
+        timed(&name, || index.outflow(&scope, &midnights).unwrap().series.len());
+    }
+    timed("card forwards (routes)", || index.forwards(&Scope::All).unwrap().len());
+    timed("for comparison: reading the whole index file (MiB)", || std::fs::read(&path).unwrap().len() >> 20);
 }

@@ -1,6 +1,9 @@
 //! Tests the index with synthetic events: search, visibility, advice, CSV and reports.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
+#[path = "it/screens.rs"]
+mod screens;
+
 use serde_json::{Value, json};
 use tally_activity::{Filter, Index, IndexEvent, Language, LogRoot, Period, Scope};
 use tally_domain::{Digest, RequestId, UnixMillis};
@@ -64,7 +67,10 @@ fn fixture() -> Fixture {
                 data,
                 reason: String::new(),
             };
-            all.push((event, RequestDetails { note: note.into(), summary: String::new(), payouts: payouts.clone() }));
+            all.push((
+                event,
+                RequestDetails { note: note.into(), payouts: payouts.clone(), ..RequestDetails::default() },
+            ));
         }
     }
     let data = json!({ "tenant": "other", "key": "cold" });
@@ -84,17 +90,17 @@ fn found(index: &Index, scope: &Scope, filter: Value) -> Vec<u8> {
 }
 
 fn console_user(group: &str, key: Option<&str>) -> Scope {
+    Scope::ConsoleUser(user_access(group, key))
+}
+
+fn user_access(group: &str, key: Option<&str>) -> UserAccess {
     let view = |key: &str| View {
         group: group.into(),
         tenants: Some(["acme".parse().unwrap()].into()),
         keys: Some([key.parse().unwrap()].into()),
         screens: [].into(),
     };
-    Scope::ConsoleUser(UserAccess {
-        groups: [group.into()].into(),
-        views: key.map(view).into_iter().collect(),
-        ..UserAccess::default()
-    })
+    UserAccess { groups: [group.into()].into(), views: key.map(view).into_iter().collect(), ..UserAccess::default() }
 }
 
 #[test]
