@@ -4,6 +4,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:https";
 import { createInterface } from "node:readline";
+import { text } from "node:stream/consumers";
 
 /** Runs `use` with the URL of an anvil chain on which `balances` has each address's wei and units of `token`. */
 export async function withChain(token, balances, use) {
@@ -38,18 +39,18 @@ export async function withChain(token, balances, use) {
 }
 
 /**
- * Starts a card processor that approves every charge. On other paths it is unavailable, and so stands in for an event
- * sink that fails. It does not keep the process alive. Returns its port.
+ * Starts a card processor, and returns its port. It approves every charge, but hangs up on an amount that begins with
+ * 13. On other paths it is unavailable, and so stands in for an event sink that fails. It keeps no process alive.
  */
 export async function startProcessor(cert, key) {
-  const server = createServer({ cert, key }, (request, response) => {
-    request.resume().on("end", () => {
-      response.writeHead(request.url === "/payments" ? 200 : 503, {
-        "content-type": "application/json",
-        connection: "close",
-      });
-      response.end('{"id": "ch_1", "status": "succeeded"}');
+  const server = createServer({ cert, key }, async (request, response) => {
+    const body = await text(request).catch(() => null);
+    if (body === null || /"amount": "13/.test(body)) return request.socket.destroy();
+    response.writeHead(request.url === "/payments" ? 200 : 503, {
+      "content-type": "application/json",
+      connection: "close",
     });
+    response.end('{"id": "ch_1", "status": "succeeded"}');
   });
   await once(server.unref().listen(0, "127.0.0.1"), "listening");
   return server.address().port;

@@ -192,6 +192,7 @@ export function writePolicy(cluster, processorPort) {
   cluster.append("policy/assets.toml", ASSETS);
   cluster.append("policy/policy.cedar", RULES);
   cluster.append("policy/limits.toml", LIMITS);
+  cluster.append("policy/ceremonies.toml", `[[key]]\nname = "reserve"\nscript = "${"5c".repeat(32)}"\n`);
   cluster.append("policy/routes.toml", route(processorPort));
   mkdirSync(join(cluster.dir, "policy/routes"));
   cluster.write("policy/routes/charge.json", TEMPLATE);
