@@ -100,7 +100,8 @@ fn approver(
     if !added.is_empty() {
         let description = format!("now operates {}, and cannot approve their requests", join_names(added.iter()));
         all.push(if edition >= Edition::Three {
-            change(Permissive, format!("{description}, but can freeze, veto and cancel as them")).may_restrict(true)
+            let description = format!("{description}, but can freeze, unfreeze, veto and cancel as them");
+            change(Permissive, description).may_restrict(true)
         } else {
             let clients = added.iter().map(ToString::to_string).collect();
             change(Restrictive, description).made_by(Step::Add(APPROVER, "clients", clients))

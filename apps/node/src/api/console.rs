@@ -3,8 +3,8 @@
 //! A login grants only read access. Every change is a message that the browser builds and a passkey signs. Each node
 //! verifies it like a message signed by any other key.
 
-mod denial;
 mod cards;
+mod denial;
 mod drafts;
 mod files;
 mod http;
