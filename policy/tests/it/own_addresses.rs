@@ -9,7 +9,7 @@ use tally_domain::facts::{
     SpendTerms, TransactionFacts,
 };
 use tally_domain::{DerivationPath, ExactNetwork, KeyName, Reason};
-use tally_policy::{Bundle, OverLimit, payouts};
+use tally_policy::{Bundle, OverLimit, payouts, side_effects};
 
 const SOLANA: &str = "solana:5eykt4UsFv8P8NJdTREpY1vzqKqZKvdp";
 /// The fee of [`transfer`], in wei.
@@ -52,6 +52,17 @@ fn tron(payouts: Vec<Payout>, delegation: Option<Delegation>) -> Facts {
 
 fn ether(from: &str, to: &str) -> Facts {
     evm(vec![wei(7, VENDOR, paths(from, to))])
+}
+
+#[test]
+fn side_effects_name_consolidations_the_fee_and_the_accounts_nonce() {
+    let (bundle, key) = (permissive(), KeyName::parse("hot").unwrap());
+    let effects = |from: &str, to| side_effects(&bundle, &key, &DerivationPath::parse(from).unwrap(), &ether(from, to));
+    let [sweep, payment, other_payment] = [effects("m/0/7", "m"), effects("m", ""), effects("m", "m/0/7")];
+    assert_eq!([&sweep, &payment, &other_payment].map(|one| one.consolidations.len()), [1, 0, 0]);
+    assert_eq!(payment.fee.unwrap().amount.unwrap(), "0.001");
+    assert_eq!(payment.exclusion, other_payment.exclusion);
+    assert_ne!(payment.exclusion, sweep.exclusion, "each account has its own nonces");
 }
 
 #[test]
