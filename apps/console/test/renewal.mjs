@@ -14,7 +14,7 @@ const admin = await User.create(browser);
 
 async function logInAs(name) {
   await admin.page.context().clearCookies();
-  await admin.open(`${cluster.consoleUrls[0]}/#rules`);
+  await admin.open(`${cluster.consoleUrls[0]}/#rules/change`);
   await admin.logIn(name);
 }
 

@@ -17,25 +17,25 @@ const cluster = new Cluster(...process.argv.slice(2));
 const browser = await launch();
 const admin = await User.create(browser);
 
-async function logInAs(name, node) {
+async function logInAs(name, node, tab = "change") {
   await admin.page.context().clearCookies();
-  await admin.open(`${cluster.consoleUrls[node - 1]}/#rules`);
+  await admin.open(`${cluster.consoleUrls[node - 1]}/#rules/${tab}`);
   await admin.logIn(name);
 }
 
 async function replaceAddressInTheConsole() {
-  await logInAs("alice", 1);
-  await admin.expand("vendors (");
-  await admin.press(`Remove ${VENDOR}`);
+  await logInAs("alice", 1, "payees");
+  await admin.press(new RegExp(`^Remove ${VENDOR}$`, "i"));
   await admin.expectText("This change takes effect immediately");
   await admin.expand("Add a payee");
   await admin.page.getByLabel(/^List/).selectOption("vendors");
   await admin.fillField("Address or IBAN", NEW_ADDRESS);
   await admin.fillField("Name", "Hosting vendor");
   await admin.press("Add to the draft");
-  await admin.expectText("The address of this payee changes: Hosting vendor");
+  await admin.expectText("Hosting vendor gets another address");
   await admin.press("Split into two bundles");
   await admin.expectText(`do not permit ${NEW_ADDRESS} (Hosting vendor) yet`);
+  assert.equal(await admin.page.getByText("Hosting vendor gets another address").count(), 2, "one in each bundle");
   await admin.checkAccessibility("split");
   await admin.press("Sign both bundles");
   await admin.expectText("You signed the draft");
@@ -52,10 +52,13 @@ async function replaceAddressInTheConsole() {
   await logInAs("bob", 1);
   await admin.expectText("Versions 2 and 3 need admin signatures. Signed by: alice");
   await admin.press("Open");
-  await admin.expectText("The address of this payee changes: Hosting vendor");
+  await admin.expectText("Hosting vendor gets another address");
   await admin.press("Sign both bundles");
   await admin.expectText("Version 2 is active. Version 3 was proposed");
   await cluster.waitForVersion(2);
+  // The active bundle no longer has the old address, but whoever may veto must still see it.
+  const warning = admin.page.locator(".card", { hasText: "Version 3 becomes active" }).locator(".notice");
+  assert.match(await warning.innerText(), new RegExp(`gets another address.*${VENDOR}.*${NEW_ADDRESS}`, "is"));
   await cluster.tally("policy fetch next");
   assert.doesNotMatch(cluster.read("next/lists/vendors.txt"), new RegExp(`${VENDOR}|${NEW_ADDRESS}`, "i"));
   const [, first, second] = (await cluster.tally("policy history")).bundles;
@@ -78,8 +81,12 @@ async function addDenyListWithTheCli() {
   await cluster.waitForVersion(4);
   await cluster.tally("policy fetch large");
   assert.equal(cluster.read("large/lists/blocked.txt").length, lines.join("").length);
-  await logInAs("alice", 3);
-  await admin.expectText(`blocked (${DENIED_COUNT})`);
+  await logInAs("alice", 3, "payees");
+  await admin.expectText(`blocked (${DENIED_COUNT.toLocaleString("en").replaceAll(",", "\u202f")})`);
+  await admin.fillField("Name, address or account", lines.at(-1));
+  await admin.press("Search");
+  await admin.expectText(lines.at(-1).trim());
+  await admin.page.getByRole("link", { name: "Make changes" }).click();
   await admin.expand("Change a limit");
   await admin.fillField("New maximum", "800");
   await admin.press("Add to the draft");

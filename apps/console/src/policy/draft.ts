@@ -1,6 +1,6 @@
 // A draft of the next bundle, with its diff, test cases, replay and admin signatures.
 
-import { call, type ErrorBody, type Session } from "../api.js";
+import { type Change, call, type ErrorBody, type Session } from "../api.js";
 import { fromBase64 } from "../bytes.js";
 import {
   bulletList,
@@ -18,21 +18,23 @@ import {
   table,
   userText,
 } from "../dom.js";
-import { formatApiError, formatDuration, formatList, formatTime, t } from "../i18n.js";
-import { renderChanges } from "../operations/screen.js";
+import { formatApiError, formatList, formatTime, t } from "../i18n.js";
 import { sign } from "../passkey.js";
 import { BUNDLE, bundle, type Files, type Header } from "../payloads.js";
-import { addressWarnings, betweenBundles, type DraftChange, delayedChanges, remainingChanges } from "./split.js";
+import { card, hint, notice } from "../ui.js";
+import { addressWarnings, nodeWords, renderChanges } from "./changes.js";
+import { betweenBundles, delayedChanges, remainingChanges } from "./split.js";
+import { duration } from "./words.js";
 
-export interface ActiveBundle {
-  digest: string;
-  files: Files;
-}
+/** The files of the active bundle. They are fetched only when they are needed, because lists can be very long. */
+export const fetchActiveFiles = async (): Promise<Files> => (await call<{ files: Files }>("policy_files")).files;
+
+const english = (text: string | null): Child => text && h("bdi", { lang: "en" }, text);
 
 interface CheckedDraft extends Header {
   file: string;
   wait: number | null;
-  changes: DraftChange[];
+  changes: Change[];
   doubts: string[];
   too_old: ErrorBody | null;
   signed_by: string[];
@@ -87,33 +89,57 @@ export class Draft {
   readonly statusArea = new StatusArea();
   readonly element = h("div", "");
   readonly editor = h("div", "");
-  private files: Files;
+  private activeFiles: Files = {};
+  private files: Files = {};
+  private loading: Promise<void> | undefined;
   /** The draft's key in `sessionStorage`, where it survives a reload or an expired session. */
   private readonly storageKey: string;
 
+  /** `reveal` brings the draft's elements onto the screen. */
   constructor(
     private readonly session: Session,
-    private readonly active: ActiveBundle,
+    activeDigest: string,
+    private readonly reveal: () => void,
   ) {
-    this.storageKey = `draft ${session.me.person} ${active.digest}`;
-    const saved = sessionStorage.getItem(this.storageKey);
-    const texts: Record<string, string | null> = saved ? JSON.parse(saved) : active.files;
-    this.files = Object.fromEntries(Object.keys(texts).map((path) => [path, texts[path] ?? active.files[path] ?? ""]));
-    this.renderEditor("policy.cedar");
-    if (saved) void this.statusArea.run(() => this.edit(null));
+    this.storageKey = `draft ${session.me.person} ${activeDigest}`;
+    if (sessionStorage.getItem(this.storageKey)) void this.statusArea.run(() => this.recheck());
   }
 
-  edit(edit: object | null): Promise<void> {
-    return this.open({ files: [this.files, edit] });
+  /** Fetches the active files once, and restores a saved draft. */
+  load(): Promise<void> {
+    const restore = (active: Files) => {
+      const saved = sessionStorage.getItem(this.storageKey);
+      const texts: Record<string, string | null> = saved ? JSON.parse(saved) : active;
+      this.activeFiles = active;
+      this.files = Object.fromEntries(Object.keys(texts).map((path) => [path, texts[path] ?? active[path] ?? ""]));
+      this.renderEditor("policy.cedar");
+    };
+    this.loading ??= fetchActiveFiles().then(restore, (error) => {
+      this.loading = undefined;
+      throw error;
+    });
+    return this.loading;
+  }
+
+  async edit(edits: object[]): Promise<void> {
+    this.reveal();
+    await this.recheck(edits);
   }
 
   async open(source: object): Promise<void> {
+    this.reveal();
+    await this.load();
     this.applyResponse(await call<DraftResponse>("draft", source));
+  }
+
+  private async recheck(edits: object[] = []): Promise<void> {
+    await this.load();
+    this.applyResponse(await call<DraftResponse>("draft", { files: [this.files, edits] }));
   }
 
   /** Browsers store only about 5 MB, so unchanged files are saved as null. A larger draft does not survive a reload. */
   private save(): void {
-    const omitUnchanged = (path: string, text: unknown) => (text === this.active.files[path] ? null : text);
+    const omitUnchanged = (path: string, text: unknown) => (text === this.activeFiles[path] ? null : text);
     try {
       sessionStorage.setItem(this.storageKey, JSON.stringify(this.files, omitUnchanged));
     } catch {
@@ -130,10 +156,10 @@ export class Draft {
       sessionStorage.removeItem(this.storageKey);
       redraw();
     });
-    const recheck = !checked && this.statusArea.button(t("check"), "", () => this.edit(null));
+    const recheck = !checked && this.statusArea.button(t("check"), "", () => this.recheck());
     const summary = checked && this.renderSummary({ ...response, checked }, discard);
-    fill(this.element, summary ?? h("div", "row", recheck, discard));
-    if (problem) this.statusArea.show("bad", problem);
+    fill(this.element, summary ? card(t("draftReview"), summary) : h("div", "row", recheck, discard));
+    if (problem) this.statusArea.show("bad", english(problem));
     else this.statusArea.show("good", t("draftValid"));
   }
 
@@ -156,27 +182,27 @@ export class Draft {
     fill(
       this.editor,
       this.statusArea.form([field(t("file"), file), field(t("text"), text, "wide")], t("check"), "", () =>
-        this.edit(null),
+        this.recheck(),
       ),
     );
   }
 
   /** Shows one bundle: its changes, when it takes effect, its test cases and its signatures. */
-  private renderBundle(title: string, { files, checked }: CheckedBundle, changes = checked.changes): Child {
+  private renderBundle(title: string, { files, checked }: CheckedBundle, changes: Child): Child {
     const untimed = checked.not_before > Date.now() ? t("startsOn", formatTime(checked.not_before)) : t("immediate");
-    const cases = checked.changed_cases.map(({ name, was, is, expected }) => [userText(name), was, is, expected]);
+    const cases = checked.changed_cases.map(({ name, was, is, expected }) =>
+      [userText(name), [was, is, expected].map(english)].flat(),
+    );
     return [
       h("h3", "", title),
-      addressWarnings(changes),
-      renderChanges(changes.filter(({ payee }) => !payee)) || h("p", "", t("noChange")),
-      h(
-        "p",
+      changes,
+      notice(
         checked.wait === null ? "good" : "warn",
-        checked.wait === null ? untimed : t("timeLocked", formatDuration(checked.wait)),
+        checked.wait === null ? untimed : t("timeLocked", duration(checked.wait)),
       ),
-      checked.too_old && h("p", "bad", formatApiError(checked.too_old)),
-      checked.doubts.length > 0 && h("div", "warn", bulletList(checked.doubts)),
-      collapsible(t("difference"), pre(difference(this.active.files, files))),
+      checked.too_old && notice("bad", formatApiError(checked.too_old)),
+      checked.doubts.length > 0 && notice("warn", bulletList(checked.doubts.map(nodeWords))),
+      collapsible(t("difference"), pre(difference(this.activeFiles, files))),
       definitionList([
         [t("until"), formatTime(checked.not_after)],
         [t("cases"), t("casesChanged", cases.length, checked.cases)],
@@ -197,22 +223,29 @@ export class Draft {
       );
     const maySign = me.admin && !checked.too_old;
     const remaining = remainingChanges(checked.changes, first?.checked.changes ?? []);
+    const replaced = remaining.filter(({ payee }) => payee?.from);
     return [
-      first && [this.renderBundle(t("firstBundle", first.checked.version), first), betweenBundles(first.interruptions)],
-      this.renderBundle(t(first ? "secondBundle" : "draft", checked.version), draft, remaining),
-      separable && h("p", "bad", t("splitOffer")),
+      first && [
+        this.renderBundle(t("firstBundle", first.checked.version), first, [
+          addressWarnings(replaced, t("addressInSecond")),
+          renderChanges(first.checked.changes),
+        ]),
+        betweenBundles(first.interruptions),
+      ],
+      this.renderBundle(t(first ? "secondBundle" : "draft", checked.version), draft, renderChanges(remaining)),
+      separable && notice("bad", t("splitOffer")),
       delayedChanges(delayed),
-      first && maySign && h("p", "soft", t("signTwice")),
+      first && maySign && hint(t("signTwice")),
       replayed,
-      !me.admin && h("p", "soft", t("adminsOnly")),
+      !me.admin && hint(t("adminsOnly")),
       h(
         "div",
-        "row",
+        "row policy-actions",
         statusArea.button(t("replay"), "", () => this.replay(checked, replayed)),
         separable && statusArea.button(t("splitDraft"), "primary", () => this.open({ split: checked.file })),
         maySign &&
           statusArea.button(t(first ? "signBoth" : "signDraft"), separable ? "" : "primary", () => this.sign(bundles)),
-        first && statusArea.button(t("joinDraft"), "", () => this.edit(null)),
+        first && statusArea.button(t("joinDraft"), "", () => this.recheck()),
         bundles.map(saveButton),
         discard,
       ),
@@ -222,7 +255,7 @@ export class Draft {
 
   private async replay({ file }: CheckedDraft, container: HTMLElement): Promise<void> {
     const { requests, changed, tightened, loosened, shown } = await call<ReplayResult>("replay", { file });
-    const rows = shown.map((item) => [formatTime(item.time), userText(item.summary), item.was, item.is]);
+    const rows = shown.map((item) => [formatTime(item.time), ...[item.summary, item.was, item.is].map(english)]);
     fill(
       container,
       h("p", { role: "status" }, t("replayed", requests, changed, tightened, loosened)),

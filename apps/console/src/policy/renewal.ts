@@ -1,11 +1,12 @@
-// The card that renews the active bundle, now or from a later date.
+// The form that renews the active bundle, now or from a later date.
 
 import { call, type Session } from "../api.js";
 import { type Child, field, h, redraw, StatusArea } from "../dom.js";
 import { formatTime, t } from "../i18n.js";
 import { sign } from "../passkey.js";
 import { BUNDLE, bundle, type Header } from "../payloads.js";
-import type { ActiveBundle } from "./draft.js";
+import { hint } from "../ui.js";
+import { fetchActiveFiles } from "./draft.js";
 
 type Prepared = { pending: number } | (Omit<Header, "previous"> & { file: string });
 
@@ -16,17 +17,19 @@ interface Signed {
 
 const VERSION = /^(\s*["']?version["']?\s*=\s*)[^\s#]+/m;
 
-export function renewalCard(session: Session, active: ActiveBundle): Child {
+export function renewalForm(session: Session, activeDigest: string): Child {
   const { me } = session;
+  if (!me.admin) return hint(t("renewalByAdmins"));
   const [statusArea, start] = [new StatusArea(), h("input", { type: "date" })];
   const renew = async () => {
     const prepared = await call<Prepared>("renewal", { start: start.value ? start.valueAsNumber : null });
     if ("pending" in prepared) return statusArea.show("warn", t("renewalPending", prepared.pending));
     const { version, file, not_before, not_after } = prepared;
-    // Encode the displayed files here, so that the signature cannot cover a change that the admin has not seen.
-    const settings = (active.files["bundle.toml"] ?? "").replace(VERSION, (_, key) => `${key}${version}`);
-    const files = { ...active.files, "bundle.toml": settings };
-    const payload = bundle(session, { ...prepared, previous: active.digest }, files);
+    // Encode the active files here, so that the signature cannot cover a change that the prepared bundle hides.
+    const active = await fetchActiveFiles();
+    const settings = (active["bundle.toml"] ?? "").replace(VERSION, (_, key) => `${key}${version}`);
+    const files = { ...active, "bundle.toml": settings };
+    const payload = bundle(session, { ...prepared, previous: activeDigest }, files);
     const period = t("renewalPeriod", formatTime(not_before), formatTime(not_after));
     statusArea.show("soft", period);
     const ids = me.passkeys.filter(({ admin }) => admin).map(({ id }) => id);
@@ -38,6 +41,5 @@ export function renewalCard(session: Session, active: ActiveBundle): Child {
     redraw(`${t(proposed ? finished : unfinished, version)} ${period}`);
   };
   const form = statusArea.form([field(t("renewalStart"), start)], t("renewButton"), "primary", renew);
-  const content = [h("h2", "", t("renewalTitle")), h("p", "", t("renewalHelp")), form, statusArea.element];
-  return me.admin && h("section", "card", content);
+  return h("div", "", form, hint(t("renewalHelp")), statusArea.element);
 }

@@ -1,0 +1,82 @@
+// The list of differences between two bundles.
+
+import type { Change } from "../api.js";
+import { type Child, code, definitionList, h, userText } from "../dom.js";
+import { checksummed } from "../format.js";
+import { language, t } from "../i18n.js";
+import { CHANGE_TEXTS } from "../text/policy-changes.js";
+import { badge, hint, notice } from "../ui.js";
+import { renderContent } from "./content.js";
+
+const withChecksums = (text: string): string => text.replace(/\b0x[0-9a-f]{40}\b/g, checksummed);
+
+/** A value cannot contain a semicolon, which is how the node appends a further remark. */
+const TRANSLATIONS = CHANGE_TEXTS.map(([english, chinese]): [RegExp, string] => [
+  new RegExp(`^${english.replace(/[().]/g, "\\$&").replace(/\{\d\}/g, "([^;]+?)")}$`),
+  chinese,
+]);
+
+/** A value with these words is a longer list or sentence, which a translation would cut in the wrong places. */
+const NESTED_ENGLISH = /, \d+ of | is called | has no name|, and /;
+
+/** A description that the node wrote in English. The common ones are translated. */
+export function nodeWords(english: string): HTMLElement {
+  const text = withChecksums(english);
+  for (const [pattern, chinese] of language === "zh" ? TRANSLATIONS : []) {
+    const values = pattern.exec(text)?.slice(1);
+    if (!values || values.some((value) => NESTED_ENGLISH.test(value))) continue;
+    return userText(chinese.replace(/\{(\d)\}/g, (_, index) => values[index] ?? ""));
+  }
+  return h("bdi", { lang: "en" }, text);
+}
+
+/** A warning for each known payee that gets another address, which is how invoice fraud works. */
+export const addressWarnings = (changes: Change[], remark?: string): Child =>
+  changes.map(
+    ({ payee }) =>
+      payee &&
+      notice(
+        "warn",
+        h("strong", "", userText(payee.name), t(payee.from ? "addressChanges" : "addressAdded")),
+        definitionList([
+          [t("oldAddress"), payee.from && code(withChecksums(payee.from))],
+          [t("newAddress"), code(withChecksums(payee.to))],
+        ]),
+        remark && h("p", "", remark),
+        t("confirmAddress"),
+      ),
+  );
+
+function subject({ file, item }: Change): Child {
+  if (file === "lists") return t("payees");
+  const kind = { "policy.cedar": "rule", "limits.toml": "limit" } as const;
+  const key = file.startsWith("lists/") ? "list" : kind[file as keyof typeof kind];
+  return [key ? t(key) : userText(file), " ", userText(item)];
+}
+
+function renderChange(change: Change): HTMLElement {
+  const { looser, file, item, words, was, is } = change;
+  return h(
+    "li",
+    "",
+    h(
+      "div",
+      "policy-line",
+      badge(looser ? "warn" : "good", t(looser ? "permissive" : "restrictive")),
+      h("strong", "", subject(change)),
+    ),
+    h("div", "", nodeWords(words)),
+    (was || is) &&
+      definitionList([
+        [t("before"), was && renderContent(was)],
+        [t("after"), is && renderContent(is)],
+      ]),
+    file === "bundle.toml" && item === "ecdsa_engine" && notice("warn", t("engineSwitch")),
+  );
+}
+
+export function renderChanges(all: Change[]): Child {
+  const others = all.filter(({ payee }) => !payee);
+  if (all.length === 0) return hint(t("noChange"));
+  return [addressWarnings(all), others.length > 0 && h("ul", "policy-list", others.map(renderChange))];
+}
