@@ -1,25 +1,12 @@
 // The "Activity" screen: searches requests and exports them as CSV.
 
 import { type ActivityEntry, callWhenIndexed } from "../api.js";
-import { linkTo } from "../approvals/list.js";
-import { payee } from "../approvals/payment.js";
-import { type Child, download, dropdown, field, fill, h, StatusArea, table, userText } from "../dom.js";
+import { type Child, download, fill, h, StatusArea } from "../dom.js";
 import { formatTime, language, t } from "../i18n.js";
-import { badge, requestTitle } from "./request.js";
-
-const STATES = [
-  "waiting",
-  "signed",
-  "sent",
-  "final",
-  "unpaid",
-  "refused",
-  "rejected",
-  "cancelled",
-  "expired",
-  "failed",
-  "permitted",
-] as const;
+import { empty, hint, loading, tabs } from "../ui.js";
+import { type Choices, FilterForm, type Filters, KINDS, type Kind, linkToActivity, toNodeFilter } from "./filters.js";
+import { activityTable } from "./rows.js";
+import { count } from "./words.js";
 
 interface SearchPage {
   entries: ActivityEntry[];
@@ -29,83 +16,112 @@ interface SearchPage {
   complete_since: number;
 }
 
-/** The filter is stored in the URL, so that going back from a request restores the search. */
-export async function activity(query: string): Promise<Child> {
-  const inputs = {
-    text: h("input", { type: "search", maxlength: "80" }),
-    least: h("input", { inputmode: "decimal" }),
-    most: h("input", { inputmode: "decimal" }),
-    since: h("input", { type: "date" }),
-    until: h("input", { type: "date" }),
-    state: dropdown([["", t("any")], ...STATES.map((state): [string, string] => [state, t(`state ${state}`)])]),
-  };
-  for (const [name, input] of Object.entries(inputs)) input.value = new URLSearchParams(query).get(name) ?? "";
-  const values = () => Object.fromEntries(Object.entries(inputs).map(([name, input]) => [name, input.value]));
-  const filter = () => ({
-    ...values(),
-    since: inputs.since.value ? Date.parse(`${inputs.since.value}T00:00`) : null,
-    until: inputs.until.value ? Date.parse(`${inputs.until.value}T24:00`) : null,
-  });
-  const [statusArea, results] = [new StatusArea(), h("div", "")];
-  const onProgress = (remaining: number) => statusArea.show("soft", t("indexing", remaining));
-  const row = (entry: ActivityEntry) => [
-    formatTime(entry.time),
-    h("a", { href: linkTo(entry), "data-step": "" }, userText(requestTitle(entry))),
-    entry.payments[0] && entry.payment_count === 1 && payee(entry.payments[0].payee, entry.payments[0].address),
-    entry.note && userText(entry.note),
-    badge(entry),
-  ];
-  const search = async (criteria: object, loaded: ActivityEntry[], after: string) => {
-    const { entries, next, complete_since } = await callWhenIndexed<SearchPage>(
-      "search",
-      { filter: criteria, after, language },
-      onProgress,
-    );
-    const all = [...loaded, ...entries];
+/** One search and its results. A newer search replaces the whole element, so a late answer cannot overwrite it. */
+class Search {
+  private readonly status = new StatusArea();
+  private readonly total = h("span", { class: "soft", "aria-live": "polite" });
+  private readonly buttons = h("span", "buttons");
+  private readonly body = h("div", "", loading());
+  readonly element = h("div", "", h("div", "result-head", this.total, this.buttons), this.status.element, this.body);
+
+  constructor(
+    private readonly kind: Kind,
+    private readonly filters: Filters,
+    private readonly form: FilterForm,
+  ) {}
+
+  private get isFiltered(): boolean {
+    return Object.keys(this.filters).length > 0;
+  }
+
+  /** `alongside` is other work that the screen waits for. */
+  start(alongside?: Promise<unknown>): void {
+    if (this.isFiltered)
+      this.buttons.append(this.status.button(t("activityClear"), "small", async () => this.form.clear()));
+    const work = async () => {
+      const [page] = await Promise.all([this.fetch<SearchPage>("search", ""), alongside]);
+      if (page.entries.length === 0) return this.showNothing(page);
+      this.buttons.append(this.status.button(t("csv"), "small", () => this.exportCsv()));
+      this.show(page, []);
+    };
+    void this.status.run(work).then(() => this.body.querySelector(".loading")?.remove());
+  }
+
+  private async fetch<T extends { behind: number }>(call: string, after: string, kind = this.kind): Promise<T> {
+    const body = { filter: toNodeFilter(kind, this.filters), after, language };
+    const result = await callWhenIndexed<T>(call, body, (left) => this.status.show("soft", t("indexing", count(left))));
+    fill(this.status.element);
+    return result;
+  }
+
+  private show(page: SearchPage, earlier: ActivityEntry[]): void {
+    const all = [...earlier, ...page.entries];
+    const more = async () => {
+      this.show(await this.fetch("search", page.next), all);
+      // The button that had the focus is gone.
+      const links = this.body.querySelectorAll<HTMLElement>("[data-step]");
+      links[Math.min(all.length, links.length - 1)]?.focus();
+    };
+    fill(this.total, t(page.next ? "foundMore" : "found", count(all.length)));
+    const moreButton = page.next && h("div", "row more", this.status.button(t("more"), "", more));
+    fill(this.body, h("div", "card", activityTable(this.kind, all), moreButton), this.remarks(page));
+  }
+
+  private async showNothing(page: SearchPage): Promise<void> {
+    const elsewhere: Child[] = [];
+    for (const kind of KINDS.filter((kind) => kind !== this.kind && this.isFiltered)) {
+      if ((await this.fetch<SearchPage>("search", "", kind)).entries.length === 0) continue;
+      const label = t("activityMatchesIn", t(`activity ${kind}`));
+      elsewhere.push(h("p", "", h("a", { href: linkToActivity(kind, this.filters) }, label)));
+    }
+    const advice = elsewhere.length > 0 ? elsewhere : t(this.isFiltered ? "activityWiden" : "activityWhoSees");
+    fill(this.total, t("found", 0));
     fill(
-      statusArea.element,
-      h("p", "soft", t(all.length === 0 ? "nothingFound" : next ? "foundMore" : "found", all.length)),
+      this.body,
+      h("div", "card", empty(t(this.isFiltered ? "nothingFound" : "activityNone"), advice)),
+      this.remarks(page),
     );
-    const more =
-      next &&
-      h(
-        "div",
-        "row",
-        statusArea.button(t("more"), "", () => search(criteria, all, next)),
-      );
-    fill(
-      results,
-      all.length > 0 && table([t("time"), t("amount"), t("to"), t("note"), t("state")], all.map(row), true),
-      more,
-      complete_since > 0 && h("p", "soft", t("completeSince", formatTime(complete_since))),
-    );
-  };
-  const csv = async () => {
-    const [parts, criteria] = [[] as string[], filter()];
+  }
+
+  private remarks({ complete_since }: SearchPage): Child {
+    return [
+      hint(t(`activity remark ${this.kind}`)),
+      complete_since > 0 && hint(t("completeSince", formatTime(complete_since))),
+    ];
+  }
+
+  private async exportCsv(): Promise<void> {
+    const parts: string[] = [];
     let after = "";
     do {
-      const part = await callWhenIndexed<{ csv: string; next: string; behind: number }>(
-        "csv",
-        { filter: criteria, after, language },
-        onProgress,
-      );
+      const part = await this.fetch<{ csv: string; next: string; behind: number }>("csv", after);
       parts.push(part.csv);
       after = part.next;
     } while (after);
     download("tally-activity.csv", "text/csv", parts);
+  }
+}
+
+export function activity(queryText: string): Child {
+  const query = new URLSearchParams(queryText);
+  const kind = KINDS.find((kind) => kind === query.get("kind")) ?? "payment";
+  const [kinds, results] = [h("div", ""), h("div", "")];
+  const search = (alongside?: Promise<unknown>): Filters => {
+    const filters = form.read();
+    const tab = (to: Kind) => ({
+      href: linkToActivity(to, filters),
+      label: t(`activity ${to}`),
+      isCurrent: to === kind,
+    });
+    const current = new Search(kind, filters, form);
+    fill(kinds, tabs(KINDS.map(tab)));
+    fill(results, current.element);
+    current.start(alongside);
+    return filters;
   };
-  const fields = Object.entries(inputs).map(([name, input]) =>
-    field(t(`find ${name as keyof typeof inputs}`), input, name === "text" ? "wide" : ""),
+  const form: FilterForm = new FilterForm(kind, query, () =>
+    history.replaceState(null, "", linkToActivity(kind, search())),
   );
-  const form = statusArea.form(fields, t("search"), "primary", () => {
-    history.replaceState(
-      null,
-      "",
-      `#activity/${new URLSearchParams(Object.entries(values()).filter(([, value]) => value))}`,
-    );
-    return search(filter(), [], "");
-  });
-  form.append(statusArea.button(t("csv"), "", csv));
-  void statusArea.run(() => search(filter(), [], ""));
-  return [form, statusArea.element, results];
+  search(callWhenIndexed<Choices>("choices", {}, () => {}).then((choices) => form.offer(choices)));
+  return [kinds, form.element, results];
 }

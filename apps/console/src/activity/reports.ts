@@ -1,13 +1,19 @@
-// The "Reports" screen: tables and bar charts for a period. The node supplies the translated text.
+// The "Reports" screen: tables and bar charts for a period. The node supplies the translated headings.
 
 import { callWhenIndexed, now } from "../api.js";
-import { type Child, download, field, fill, h, StatusArea, table } from "../dom.js";
-import { language, t } from "../i18n.js";
+import { type Child, type Column, download, field, fill, h, pre, StatusArea, table, userText } from "../dom.js";
+import { groupDigits, language, t, tryTranslate } from "../i18n.js";
+import { card, columns, hint, loading, stats } from "../ui.js";
+import { assetName, count, money, reasonWords, stateName } from "./words.js";
 
+/** `Table` of libs/search-index/src/report.rs. */
 interface Table {
+  id: string;
   title: string;
   columns: string[];
   rows: string[][];
+  /** The same cells before translation. */
+  codes: string[][];
   bars: number | null;
   remark: string;
 }
@@ -18,50 +24,139 @@ interface ReportResponse {
   behind: number;
 }
 
+type Layout = [Column[], Child[][]];
+
 const DAY_MS = 86_400_000;
 
-function svgElement(name: string, attributes: Record<string, string>, ...children: Child[]): SVGElement {
-  const element = document.createElementNS("http://www.w3.org/2000/svg", name);
-  for (const [attribute, value] of Object.entries(attributes)) element.setAttribute(attribute, value);
-  return fill(element, children);
+/** The tables that are narrow enough to stand side by side. */
+const NARROW = ["signatures", "approvals", "limits"];
+
+const largest = (values: string[]): number => values.reduce((max, value) => Math.max(max, Number(value)), 0);
+
+/** A figure with its bar. Only the bar's length uses floating point. */
+function withBar(label: Child, value: string, max: number): Child {
+  const bar = h("div", "");
+  bar.style.width = `${max > 0 ? (100 * Number(value)) / max : 0}%`;
+  return h(
+    "div",
+    "charted",
+    h("div", { class: "bar", "aria-hidden": "true" }, Number(value) > 0 && bar),
+    h("span", "number", label),
+  );
 }
 
-function renderTable({ title, columns, rows, bars, remark }: Table): Child {
-  const max = rows.reduce((greatest, row) => Math.max(greatest, Number(row[bars ?? 0]) || 0), 1);
-  const bar = (width: string) =>
-    svgElement(
-      "svg",
-      { viewBox: `0 0 ${max} 1`, preserveAspectRatio: "none", "aria-hidden": "true" },
-      svgElement("rect", { width, height: "1" }),
-    );
-  const cells = rows.map((row) => row.map((text, column) => [column === bars && bar(text), text]));
-  return [
-    h("h3", "", title),
-    rows.length > 0 && table(columns, cells, columns.length === 2),
-    remark && h("p", "soft", remark),
+function counts({ id, columns, rows, bars }: Table): Layout {
+  const max = id === "limits" ? 100 : largest(rows.map((row) => row[bars ?? 0] ?? ""));
+  const cell = (text: string, column: number) =>
+    column === 0 ? text : column === bars ? withBar(groupDigits(text), text, max) : groupDigits(text);
+  return [columns.map((name, column) => [name, column === 0 ? "" : "number"]), rows.map((row) => row.map(cell))];
+}
+
+/** Amounts of different assets cannot be compared, so each asset has its own scale. */
+function payments({ columns, codes }: Table): Layout {
+  const max = new Map<string, number>();
+  for (const [, , asset = "", , , amount] of codes) max.set(asset, Math.max(max.get(asset) ?? 0, Number(amount)));
+  const row = ([tenant, key, asset = "", state = "", payments, amount = "0"]: string[]) => [
+    tenant,
+    key,
+    userText(assetName(asset)),
+    state === "signed" ? t("state signed only") : stateName(state),
+    count(Number(payments)),
+    withBar(userText(money({ amount, asset })), amount, max.get(asset) ?? 0),
   ];
+  return [columns.map((name, column) => [name, column < 4 ? "" : "number"]), codes.map(row)];
+}
+
+function denials({ columns, codes }: Table): Layout {
+  const max = largest(codes.map((row) => row[3] ?? ""));
+  const row = ([reason = "", rule, , times = "0"]: string[]) => [
+    reasonWords(reason),
+    rule,
+    withBar(groupDigits(times), times, max),
+  ];
+  return [[t("reason"), [t("rule"), "nowrap"], [columns[3] ?? "", "number"]], codes.map(row)];
+}
+
+/** The node joins an event's detail and its actor with a space. Only the change of a token domain has spaces itself. */
+function changeDetail(kind: string, text: string): string {
+  const [first = "", ...others] = text.split(" ");
+  const rest = others.join(" ");
+  if (kind === "kek.changed") return tryTranslate(`report kek ${first}`) ?? text;
+  if (kind === "domain.changed")
+    return tryTranslate(`report domain ${text.endsWith(" is finished") ? "finished" : first}`) ?? text;
+  if (!/^\d+$/.test(first)) return text;
+  return [t(kind.startsWith("bundle.") ? "reportVersion" : "reportEpoch", first), rest].filter(Boolean).join(" · ");
+}
+
+function changes({ columns, rows, codes }: Table): Layout {
+  const row = ([time, what, key, detail = "", entry]: string[], index: number) => {
+    const kind = codes[index]?.[1] ?? "";
+    return [time, tryTranslate(`report ${kind}`) ?? what, key, detail && userText(changeDetail(kind, detail)), entry];
+  };
+  const [time = "", what = "", key = "", detail = ""] = columns;
+  return [[[time, "nowrap"], what, key, detail, [t("logEntry"), "number"]], rows.map(row)];
+}
+
+function checks({ columns, rows }: Table): Layout {
+  const isForCopying = (text: string) => /[0-9a-f]{64}|\n/.test(text);
+  return [
+    columns,
+    rows.map(([label, text = ""]) => [h("span", "nowrap", label), isForCopying(text) ? pre(text) : text]),
+  ];
+}
+
+const LAYOUTS: Record<string, (table: Table) => Layout> = {
+  payments,
+  refusals: denials,
+  rules: changes,
+  keys: changes,
+  backups: changes,
+  roots: checks,
+};
+
+function renderTable(source: Table): Child {
+  const { id, title, rows, remark } = source;
+  if (id === "summary") {
+    const figure = ([label, value = ""]: string[]) =>
+      h("div", "stat", hint(label), h("strong", "", groupDigits(value)));
+    return [stats(rows.map(figure)), remark && h("p", "soft", remark)];
+  }
+  const [headings, cells] = (LAYOUTS[id] ?? counts)(source);
+  return card(
+    title,
+    rows.length > 0 && h("div", id === "payments" ? "payment-totals" : "", table(headings, cells, id === "roots")),
+    id === "payments" && rows.length > 0 && hint(t("reportScale")),
+    remark && h("p", "soft", remark),
+  );
+}
+
+function renderTables(tables: Table[]): Child {
+  const [narrow, wide] = [true, false].map((isNarrow) => tables.filter(({ id }) => NARROW.includes(id) === isNarrow));
+  const [summary, paid, ...others] = (wide ?? []).map(renderTable);
+  return [summary, paid, columns(narrow?.map(renderTable)), others];
 }
 
 export function reports(): Child {
   const day = (ms: number) =>
     h("input", { type: "date", required: "", value: new Date(ms).toISOString().slice(0, 10) });
-  const [since, until, statusArea, result] = [day(now() - 29 * DAY_MS), day(now()), new StatusArea(), h("div", "")];
+  const [since, until, statusArea] = [day(now() - 29 * DAY_MS), day(now()), new StatusArea()];
+  const result = h("div", "", loading());
   const generate = async () => {
     const period = { since: since.valueAsNumber, until: until.valueAsNumber + DAY_MS, language };
+    const name = `tally-report-${since.value}.html`;
     const { report, html } = await callWhenIndexed<ReportResponse>("report", period, (remaining) =>
-      statusArea.show("soft", t("indexing", remaining)),
+      statusArea.show("soft", t("indexing", count(remaining))),
     );
-    const save = async () => download(`tally-report-${since.value}.html`, "text/html", [html]);
     const buttons = h(
-      "div",
-      "row",
-      statusArea.button(t("print"), "", async () => print()),
-      statusArea.button(t("saveReport"), "", save),
+      "span",
+      "buttons",
+      statusArea.button(t("print"), "small", async () => print()),
+      statusArea.button(t("saveReport"), "small", async () => download(name, "text/html", [html])),
     );
     fill(statusArea.element);
-    fill(result, h("h2", "", report.title), buttons, report.tables.map(renderTable));
+    fill(result, h("div", "result-head", h("h2", "", report.title), buttons), renderTables(report.tables));
   };
-  void statusArea.run(generate);
+  void statusArea.run(generate).then(() => result.querySelector(".loading")?.remove());
   return [
     statusArea.form([field(t("fromUtc"), since), field(t("toUtc"), until)], t("show"), "primary", generate),
     statusArea.element,

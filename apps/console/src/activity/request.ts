@@ -1,76 +1,70 @@
-// The screen for one request: its details, available actions and history.
+// The screen for one request: its details, history and proof.
 
-import { type ActivityEntry, call, type RequestDetails, type Session } from "../api.js";
+import { type ActivityEntry, call, type IndexedPayment, type RequestDetails, type Session } from "../api.js";
 import { pendingDetail } from "../approvals/detail.js";
-import { payee } from "../approvals/payment.js";
-import { type Child, code, definitionList, h, table, userText } from "../dom.js";
-import { formatTime, groupDigits, t, tryTranslate } from "../i18n.js";
+import { type Child, collapsible, definitionList, h, pre, table, userText } from "../dom.js";
+import { formatList, t } from "../i18n.js";
+import { address, badge, columns, copyable, hint, time } from "../ui.js";
+import { denialNotice } from "./denial.js";
+import { historyCard } from "./history.js";
+import { proofCard } from "./proof.js";
+import { actionWords, amounts, count, hasSignature, money, network, stateDetail, stateWords } from "./words.js";
 
-const STYLES: Record<string, string> = {
-  signed: "plain",
-  sent: "plain",
-  final: "good",
-  waiting: "warn",
-  asked: "warn",
-  permitted: "warn",
-};
+const payee = (payment: IndexedPayment): Child => [
+  payment.payee && h("div", "", h("strong", "", userText(payment.payee))),
+  address(payment.address),
+];
 
-/** Renders the state. Labels make clear that a signed payment may be unsent, and a permitted one unsigned. */
-export function badge({ state, action, payment_count }: ActivityEntry): HTMLElement {
-  const needsCaveat = (state === "signed" && payment_count > 0) || (state === "permitted" && action === "sign");
-  const label = needsCaveat ? `${state} only` : state;
-  const style = state === "permitted" && action !== "sign" ? "good" : (STYLES[state] ?? "bad");
-  return h("span", `badge ${style}`, tryTranslate(`state ${label}`) ?? label);
+function paymentTable(title: string, heading: string, payments: IndexedPayment[]): Child {
+  const rows = payments.map((payment) => [payee(payment), userText(money(payment))]);
+  return rows.length > 0 && [h("h3", "", title), table([heading, [t("amount"), "number"]], rows, true)];
 }
 
-export function requestTitle({ payments: [first], payment_count, summary, action }: ActivityEntry): string {
-  if (!first) return summary || action;
-  return payment_count > 1 ? t("payments", payment_count) : `${groupDigits(first.amount)} ${first.asset}`;
-}
-
-function renderEntry(entry: ActivityEntry): Child {
-  const rows = entry.payments.map((item) => [
-    `${groupDigits(item.amount)} ${item.asset}`,
-    payee(item.payee, item.address),
+function facts(entry: ActivityEntry): Child {
+  const only = entry.payment_count === 1 ? entry.payments[0] : undefined;
+  return definitionList([
+    [t("to"), only && payee(only)],
+    [t("note"), entry.note && userText(entry.note)],
+    [t("find key"), !entry.whole_cluster && entry.key],
+    [t("find chain"), network(entry)],
+    [t("activityFee"), entry.fee && userText(money(entry.fee))],
+    [t("transaction"), entry.transaction && copyable(entry.transaction)],
+    [t("requestedBy"), t("activityClient", entry.client, entry.tenant)],
+    [t("time"), time(entry.time)],
+    [t("rule"), entry.state !== "refused" && entry.rule],
+    [t("activityApprovers"), formatList(entry.approvers)],
+    [t("activityRequestId"), copyable(entry.id)],
   ]);
-  return [
-    h("h2", entry.payment_count > 0 ? "amount" : "", userText(requestTitle(entry))),
-    rows.length > 1 && table([t("amount"), t("to")], rows, true),
-    entry.payment_count > rows.length && h("p", "soft", t("moreInCsv", entry.payment_count - rows.length)),
-    definitionList([
-      [t("state"), badge(entry)],
-      [t("to"), rows.length === 1 && rows[0]?.[1]],
-      [t("requestedBy"), t("withKey", entry.client, entry.tenant, entry.key)],
-      [t("note"), entry.note && userText(entry.note)],
-      [t("rule"), entry.rule],
-      [
-        t("reason"),
-        entry.reason &&
-          userText(entry.state === "rejected" ? entry.reason : (tryTranslate(entry.reason) ?? entry.reason)),
-      ],
-      [t("transaction"), entry.transaction && code(entry.transaction)],
-      [t("request"), code(entry.id)],
-    ]),
-  ];
+}
+
+function entryCard(entry: ActivityEntry, denial: Child): HTMLElement {
+  const [totals, action] = [amounts(entry), actionWords(entry)];
+  const title =
+    totals.length > 0 ? h("h2", "amount", userText(formatList(totals))) : h("h2", "verdict", userText(action));
+  const detail = !denial && stateDetail(entry);
+  const unlisted = entry.payment_count - entry.payments.length;
+  return h(
+    "article",
+    "card request-entry",
+    h("div", "card-head", title, badge(...stateWords(entry))),
+    totals.length > 0 && entry.payment_count === 0 && h("p", "", userText(action)),
+    denial,
+    detail && h("p", "soft", entry.state === "rejected" && [t("activityRejectedFor"), " "], userText(detail)),
+    facts(entry),
+    entry.payment_count > 1 && paymentTable(t("activityPayments", count(entry.payment_count)), t("to"), entry.payments),
+    unlisted > 0 && hint(t("moreInCsv", count(unlisted))),
+    paymentTable(t("activityAllowances"), t("activitySpender"), entry.allowances),
+    paymentTable(t("activityConsolidations"), t("activityOwnAddress"), entry.consolidations),
+    entry.summary && collapsible(t("activitySummary"), pre(entry.summary)),
+  );
 }
 
 export async function request(session: Session, tenant: string, id: string, idle: boolean): Promise<Child> {
   const { entry, story, pending } = await call<RequestDetails>("request", { tenant, id }, idle);
-  const historyRow = ({ time: at, kind, who, detail, leaf }: RequestDetails["story"][number]) => {
-    const translated =
-      kind === "request.reported"
-        ? tryTranslate(`progress ${detail}`)
-        : kind === "request.refused"
-          ? tryTranslate(detail)
-          : undefined;
-    return [formatTime(at), userText(tryTranslate(kind, who, translated ?? detail) ?? kind), String(leaf)];
-  };
   const isClosed = entry && pending && ["rejected", "cancelled", "expired"].includes(pending.state);
-  return [
-    pending && !isClosed ? pendingDetail(session, pending) : h("article", "card", entry && renderEntry(entry)),
-    story.length > 0 && [
-      h("h2", "", t("history")),
-      table([t("time"), t("event"), t("logEntry")], story.map(historyRow)),
-    ],
-  ];
+  if (pending && !isClosed) return [pendingDetail(session, pending), historyCard(story)];
+  if (!entry) return null;
+  const denial = entry.state === "refused" && (await denialNotice(entry, idle));
+  const proof = hasSignature(entry) && (await proofCard(entry, idle));
+  return [entryCard(entry, denial), columns(historyCard(story), proof)];
 }

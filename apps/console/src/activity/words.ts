@@ -1,0 +1,87 @@
+// Puts a request's action, amounts and state into words.
+
+import type { ActivityEntry } from "../api.js";
+import { chainName, checksummed, formatAmount } from "../format.js";
+import { groupDigits, t, tryTranslate } from "../i18n.js";
+import type { Tone } from "../ui.js";
+
+const TONES: Record<string, Tone> = {
+  asked: "warn",
+  waiting: "warn",
+  permitted: "warn",
+  signed: "plain",
+  sent: "info",
+  final: "good",
+  cancelled: "plain",
+  expired: "plain",
+};
+
+/** The states in which an administrative action was allowed to take place. */
+const CARRIED_OUT = ["permitted", "signed", "sent"];
+
+/** The states of a request that has a signature. */
+const SIGNED = ["signed", "sent", "final", "unpaid"];
+
+const isSigning = ({ operation }: ActivityEntry): boolean =>
+  operation.startsWith("sign") || operation === "consolidate";
+
+export const hasSignature = (entry: ActivityEntry): boolean => isSigning(entry) && SIGNED.includes(entry.state);
+
+/** The sentence for an error code. The code of a newer node has none. */
+export const reasonWords = (code: string): string => tryTranslate(code) ?? code;
+
+/** The index names an asset that the policy does not list "units of CONTRACT", in English. */
+export function assetName(asset: string): string {
+  const contract = /^units of (.+)$/.exec(asset)?.[1];
+  if (!contract) return asset;
+  return contract === "the native coin" ? t("activityNativeUnits") : t("activityTokenUnits", checksummed(contract));
+}
+
+export const money = ({ amount, asset }: { amount: string; asset: string }): string =>
+  amount ? formatAmount(amount, assetName(asset)) : t("activityUnlimited", assetName(asset));
+
+/** The action with its subject, such as "Froze key hot". It is in the past tense only if it was permitted. */
+export function actionWords(entry: ActivityEntry): string {
+  const { operation, subject, key, content } = entry;
+  const tense = entry.kind === "admin" && CARRIED_OUT.includes(entry.state) ? "done" : "action";
+  // The first word of a change to a KEK or token domain says what kind of change it is.
+  const variant = entry.whole_cluster ? "cluster" : operation === "sign" ? content : subject.split(" ")[0];
+  const words = (name: string) => tryTranslate(`${tense} ${name}`, key, subject);
+  return words(`${operation} ${variant}`) ?? words(operation) ?? t("activityUnknownAction", key, operation);
+}
+
+/** One total for each asset that leaves. A consolidation has only internal totals. */
+export function amounts({ totals, allowances }: ActivityEntry): string[] {
+  const leaving = totals.filter(({ flow }) => flow !== "internal");
+  if (leaving.length > 0) return leaving.map(money);
+  return totals.length > 0 ? totals.map(money) : allowances.map(money);
+}
+
+export function network({ chain, content, operation }: ActivityEntry): string {
+  if (chain) return chainName(chain);
+  return content === "payment_file" ? t("bank") : operation === "forward" ? t("activityCardNetwork") : "";
+}
+
+export const stateName = (state: string): string => tryTranslate(`state ${state}`) ?? state;
+
+/** The labels make clear that a signed payment may be unsent, and a permitted one unsigned. */
+export function stateWords(entry: ActivityEntry): [Tone, string] {
+  const { state, kind, reason } = entry;
+  if (state === "signed") return kind === "payment" ? ["plain", t("state signed only")] : ["good", t("state signed")];
+  if (state === "permitted") return isSigning(entry) ? ["warn", t("state permitted only")] : ["good", stateName(state)];
+  if (state === "sent" && ["FORWARD_IN_DOUBT", "NO_RESPONSE"].includes(reason)) return ["warn", t("activityInDoubt")];
+  return [TONES[state] ?? "bad", stateName(state)];
+}
+
+/** Why a request has its state, or who says so. */
+export function stateDetail({ state, reason, limit, reported_by, replaced }: ActivityEntry): string {
+  const status = /^HTTP (\d+)$/.exec(reason)?.[1];
+  if (state === "rejected") return reason;
+  if (status) return t("activityProcessorStatus", status);
+  if (state === "refused" && limit) return t("activityOverLimit", limit);
+  if (reason) return reasonWords(reason);
+  const remarks = [reported_by && t("activityReportedBy", reported_by), replaced ? t("activitySameNonce") : ""];
+  return remarks.filter(Boolean).join(" · ");
+}
+
+export const count = (value: number): string => groupDigits(String(value));
