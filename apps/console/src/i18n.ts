@@ -8,6 +8,7 @@ import { ceremony } from "./text/ceremony.js";
 import { common } from "./text/common.js";
 import { errors } from "./text/errors.js";
 import { keys } from "./text/keys.js";
+import { machine } from "./text/machine.js";
 import { operations } from "./text/operations.js";
 import { overview } from "./text/overview.js";
 import { policy } from "./text/policy.js";
@@ -25,6 +26,7 @@ const TEXTS = {
   ...cards,
   ...policy,
   ...operations,
+  ...machine,
   ...ceremony,
 };
 

@@ -1,7 +1,7 @@
 // Encodes the messages that users sign, from the displayed data. Field numbers follow proto/tally/v1.
 
 import { type Client, now, type PendingRequest, type Proposal, type Session } from "./api.js";
-import { type Bytes, encodeMessage, fromHex, random, taggedHash, utf8 } from "./bytes.js";
+import { type Bytes, encodeMessage, fromHex, random, taggedHash, toHex, utf8 } from "./bytes.js";
 
 const type = (name: string) => `application/vnd.tally.${name}.v1+protobuf`;
 
@@ -41,31 +41,69 @@ export const cancellation = (session: Session, request: PendingRequest): Bytes =
     7: request.action,
   });
 
-/** Encodes a freeze or veto intent. For both, the content kind has the same number as the action. */
-function intent(session: Session, client: Client, action: number, key: string, content: Bytes): Bytes {
-  const from = now();
-  return encodeMessage({
-    1: random(16),
-    2: client.tenant,
-    3: client.id,
+/** The fields that all intents of the console have. Times are in Unix milliseconds. */
+interface IntentHeader {
+  id: string;
+  tenant: string;
+  client: string;
+  from: number;
+  until: number;
+  min_bundle: number;
+  note: string;
+}
+
+/** Names a freeze: the node that imposed it, and its ID in hex. */
+export interface FreezeName {
+  by: string;
+  id: string;
+}
+
+/** Every field of an unfreeze intent. `key` is empty for the whole cluster. */
+export type UnfreezeOrder = IntentHeader & { key: string; lifts: FreezeName[] };
+
+/** The maximum size of an intent's note (`NOTE_MAX_BYTES` in libs/domain/src/request/intent.rs). */
+export const NOTE_MAX_BYTES = 256;
+
+/** The note of a user's intent. It names the user, because lists of requests show only the client. */
+export const noteOf = (person: string, text = ""): string => `${person}, at the console${text && `: ${text}`}`;
+
+export function newHeader(session: Session, client: Client, text = "", validityMs = INTENT_VALIDITY_MS): IntentHeader {
+  const [id, from, note] = [toHex(random(16)), now(), noteOf(session.me.person, text)];
+  return { id, tenant: client.tenant, client: client.id, from, until: from + validityMs, min_bundle: 0, note };
+}
+
+/** Encodes a freeze, unfreeze or veto intent. For each, the content kind has the same number as the action. */
+const intent = (session: Session, header: IntentHeader, action: number, key: string, content: Bytes): Bytes =>
+  encodeMessage({
+    1: fromHex(header.id),
+    2: header.tenant,
+    3: header.client,
     4: action,
     5: key,
     7: action,
     9: content,
     10: 2,
-    11: from,
-    12: from + INTENT_VALIDITY_MS,
-    14: `${session.me.person}, at the console`,
+    11: header.from,
+    12: header.until,
+    13: header.min_bundle,
+    14: header.note,
     15: session.cluster,
   });
-}
 
 /** Encodes a freeze of one key, or of the whole cluster if `key` is empty. */
-export const freeze = (session: Session, client: Client, key: string): Bytes =>
-  intent(session, client, 20, key || "all", encodeMessage({ 1: key ? 2 : 1, 2: key }));
+export const freeze = (session: Session, client: Client, key: string, text: string): Bytes =>
+  intent(session, newHeader(session, client, text), 20, key || "all", encodeMessage({ 1: key ? 2 : 1, 2: key }));
+
+export function unfreeze(session: Session, order: UnfreezeOrder): Bytes {
+  const { key } = order;
+  // Nodes accept the names only in ascending order.
+  const sorted = [...order.lifts].sort((a, b) => ((a.by === b.by ? a.id < b.id : a.by < b.by) ? -1 : 1));
+  const lifts = sorted.map(({ by, id }) => encodeMessage({ 1: by, 2: fromHex(id) }));
+  return intent(session, order, 21, key || "all", encodeMessage({ 1: key ? 2 : 1, 2: key, 3: lifts }));
+}
 
 export const veto = (session: Session, client: Client, { version, digest }: Proposal): Bytes =>
-  intent(session, client, 30, "policy", encodeMessage({ 1: version, 2: fromHex(digest) }));
+  intent(session, newHeader(session, client), 30, "policy", encodeMessage({ 1: version, 2: fromHex(digest) }));
 
 export type Files = Record<string, string>;
 

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { verifyAuthenticationResponse } from "@simplewebauthn/server";
 import { isoCBOR } from "@simplewebauthn/server/helpers";
 import { launch, User } from "./browser.mjs";
-import { Cluster, LOOKALIKE } from "./cluster.mjs";
+import { Cluster, LOOKALIKE, until } from "./cluster.mjs";
 
 const MARKUP = '=1+1 <img src=x onerror="alert(1)">';
 const TLS = 'cert = "node.pem"\nkey = "node.key"\n';
@@ -445,12 +445,13 @@ async function unfreezeNeedsTwoConsoles() {
   // The second console detects that the first one obtained a signature for a different intent.
   const forged = { ...handover, order: { ...handover.order, note: "Something else" } };
   await logInAs("carol", 2, "nodes");
+  await until("node-2 has both freezes", async () => (await trialUser.call("nodes")).freezes.length === 2);
   await trialUser.open(`${address}/${Buffer.from(JSON.stringify(forged)).toString("base64url")}`);
   assert.match(await trialUser.text(), /It may be compromised/);
   await trialUser.open(link);
   await trialUser.page.getByLabel("I know the cause of each freeze").check();
   await trialUser.press("Unfreeze the whole cluster");
-  await trialUser.expectText("The freezes were lifted");
+  await trialUser.expectText("The freezes that you confirmed were lifted");
   const { freezes } = await trialUser.call("nodes");
   assert.deepEqual(
     freezes.map(({ key }) => key),

@@ -1,117 +1,148 @@
-// The "Nodes" screen: cluster health, upcoming expiries, freezes and vetoes.
+// The Operations screen: the verdict, freezes, the nodes, and the serving node's own machine.
 
-import { type Change, type Client, call, type Proposal, type Session } from "../api.js";
-import type { Bytes } from "../bytes.js";
-import { bulletList, type Child, dropdown, field, h, redraw, StatusArea, table } from "../dom.js";
-import { formatList, formatTime, t, tryTranslate } from "../i18n.js";
-import { send, sign } from "../passkey.js";
-import { freeze, INTENT, veto } from "../payloads.js";
+import { call, type Proposal, type Session } from "../api.js";
+import { bulletList, type Child, collapsible, h, table } from "../dom.js";
+import { t, tryTranslate } from "../i18n.js";
+import { renderProposals } from "../policy/proposals.js";
+import { badge, card, hint, notice, timeWithAge } from "../ui.js";
+import { openFreezeDialog } from "./freeze.js";
+import {
+  expiryTitle,
+  type Finding,
+  findingTitle,
+  formatAge,
+  type Health,
+  isCritical,
+  type NodeStatus,
+  nodeWord,
+  outages,
+  verdict,
+} from "./health.js";
+import { type Machine, machineCards } from "./machine.js";
+import { consoleLink, type FrozenScope } from "./origin.js";
+import { confirmHandover, frozenCard, type PendingUnfreeze } from "./unfreeze.js";
 
-/** A condition that needs attention. `text` is absent if it would name something that the user may not see. */
-interface Finding {
-  kind: string;
-  severity: string;
-  date_ms: number | null;
-  text: string | null;
-}
+type Operations = Machine & {
+  health: Health;
+  frozen: FrozenScope[];
+  unfreezes: PendingUnfreeze[];
+  proposals: Proposal[];
+};
 
-const renderFinding = ({ kind, date_ms, text }: Finding): Child => [
-  h("strong", "", tryTranslate(`finding ${kind}`) ?? kind, date_ms ? ` (${formatTime(date_ms)})` : ""),
-  text ? h("div", { lang: "en" }, text) : h("div", "", t("seeStatus")),
+/** Offsets below this are measurement noise. Nodes refuse each other's messages from five seconds. */
+const [CLOCK_NOISE_MS, CLOCK_WARNING_MS] = [500, 2_000];
+
+const renderFinding = (finding: Finding): Child => [
+  h("strong", "", findingTitle(finding)),
+  h("div", "", tryTranslate(`remedy ${finding.kind}`) ?? t("remedy other")),
+  finding.text && collapsible(t("opsNodeMessage"), h("div", { lang: "en" }, finding.text)),
 ];
 
-interface Status {
-  nodes: { name: string; role: string; state: string }[];
-  findings: Finding[];
-  freezes: { key: string; at: number; by: string }[];
-  ends: { at: number; what: string; name: string }[];
-  keys: { name: string; tenant: string }[];
-  proposals: Proposal[];
-}
-
-export const renderChanges = (all: Change[]): Child =>
-  bulletList(
-    all.map(({ looser, file, item, words }) => [
-      h("span", `badge ${looser ? "warn" : "good"}`, t(looser ? "permissive" : "restrictive")),
-      ` ${file} ${item}: ${words}`,
-      file === "bundle.toml" && item === "ecdsa_engine" && h("div", "warn", t("engineSwitch")),
-    ]),
-  );
-
-/** A form that submits a freeze or a veto on behalf of a client that the user operates. */
-function freezeOrVetoForm(
-  session: Session,
-  inputs: Child[],
-  label: string,
-  notice: string,
-  intent: (client: Client) => Bytes,
-): Child {
-  const { clients } = session.me;
-  if (clients.length === 0) return h("p", "soft", t("operatorsOnly"));
-  const [statusArea, clientSelect] = [
-    new StatusArea(),
-    dropdown(clients.map(({ id, tenant }) => [id, `${id} (${tenant})`])),
-  ];
-  const stop = async () => {
-    const payloads = clients.filter(({ id }) => id === clientSelect.value).map(intent);
-    const { not_told } = await send<{ not_told: string[] }>("stop", payloads, await sign(session, INTENT, payloads));
-    redraw(not_told.length > 0 ? `${notice} ${t("notNotified", formatList(not_told))}` : notice);
-  };
-  return [statusArea.form([inputs, field(t("onBehalfOf"), clientSelect)], label, "danger", stop), statusArea.element];
-}
-
-export const renderProposals = (session: Session, all: Proposal[]): Child =>
-  all.map((item) =>
-    h(
-      "section",
-      "card",
-      h("h2", "", t("proposal", item.version, formatTime(item.due))),
-      renderChanges(item.changes),
-      freezeOrVetoForm(session, [], t("veto"), t("youVetoed"), (client) => veto(session, client, item)),
-    ),
-  );
-
-export async function nodes(session: Session, idle: boolean): Promise<Child> {
-  const status = await call<Status>("nodes", {}, idle);
-  const state = (value: string) => tryTranslate(`node ${value}`) ?? value;
-  const problems = [
-    ...status.freezes.map(({ key, at, by }) => t("isFrozen", key || t("everything"), by, formatTime(at))),
-    ...status.nodes.filter((node) => node.state !== "well").map((node) => `${node.name}: ${state(node.state)}`),
-    ...status.findings.filter(({ severity }) => severity !== "warning").map(renderFinding),
-  ];
-  const warnings = status.findings.filter(({ severity }) => severity === "warning").map(renderFinding);
-  const key = dropdown([
-    ...status.keys.map(({ name, tenant }): [string, string] => [name, `${name} (${tenant})`]),
-    ["", t("everything")],
-  ]);
-  const rows = status.nodes.map((node) => [
-    node.name,
-    state(node.role),
-    h("span", `badge ${node.state === "well" ? "good" : "bad"}`, state(node.state)),
-  ]);
+function verdictNotices(health: Health): Child {
+  const problems = [...outages(health), ...health.findings.filter(isCritical).map(renderFinding)];
+  const warnings = health.findings.filter((finding) => !isCritical(finding)).map(renderFinding);
+  const isHealthy = verdict(health) !== "bad";
   return [
-    h(
-      "div",
-      problems.length > 0 ? "bad" : "good",
-      h("p", "verdict", t(problems.length > 0 ? "attention" : "healthy")),
+    notice(
+      isHealthy ? "good" : "bad",
+      h("div", "verdict", t(isHealthy ? "healthy" : "attention")),
       bulletList(problems),
     ),
-    warnings.length > 0 && h("div", "warn", bulletList(warnings)),
-    h("h2", "", t("expiring")),
-    bulletList(
-      status.ends.map(({ at, what, name }) => `${formatTime(at)}: ${tryTranslate(`end ${what}`, name) ?? what}`),
-    ) || h("p", "soft", t("nothingExpiring")),
-    h("h2", "", t("seenFrom", session.node)),
-    table([t("node"), t("role"), t("state")], rows, true),
+    warnings.length > 0 && notice("warn", bulletList(warnings)),
+  ];
+}
+
+function freezeCard(session: Session, { health, frozen }: Operations): HTMLElement {
+  const isOperator = session.me.clients.length > 0;
+  const button = h(
+    "button",
+    { type: "button", class: isOperator ? "danger" : "" },
+    t(isOperator ? "opsFreezeOpen" : "opsWhoCanFreeze"),
+  );
+  button.onclick = () => openFreezeDialog(session);
+  const unlisted = new Set(health.freezes.map(({ key }) => key)).size - frozen.length;
+  return card(
+    [t("opsEmergencyStop"), button],
     h(
-      "section",
-      "card",
-      h("h2", "", t("freeze")),
-      h("p", "", t("freezeHelp")),
-      freezeOrVetoForm(session, [field(t("scope"), key)], t("freeze"), t("youFroze"), (client) =>
-        freeze(session, client, key.value),
-      ),
+      "p",
+      "soft",
+      frozen.length === 0 && `${t("opsNothingFrozen")} `,
+      t(isOperator ? "opsFreezeHelp" : "opsNoClientToFreeze"),
     ),
+    unlisted > 0 && notice("warn", t("opsMoreFrozen", unlisted)),
+  );
+}
+
+function clock(offsetMs: number | null | undefined): Child {
+  if (typeof offsetMs !== "number") return t("opsUnknown");
+  const size = Math.abs(offsetMs);
+  if (size < CLOCK_NOISE_MS) return t("opsInSync");
+  const text = t(offsetMs > 0 ? "opsClockAhead" : "opsClockBehind", (size / 1_000).toFixed(1));
+  return size < CLOCK_WARNING_MS ? text : badge("warn", text);
+}
+
+function nodeRow(session: Session, node: NodeStatus): Child[] {
+  const isThis = node.name === session.node;
+  const isKnown = isThis || typeof node.edition === "number";
+  return [
+    [
+      h("strong", "", (!isThis && consoleLink(session, node.name, node.name)) || node.name),
+      hint(nodeWord(node.role), isThis && ` · ${t("opsThisNode")}`),
+    ],
+    badge(node.state === "well" ? "good" : "bad", nodeWord(node.state)),
+    node.version ?? (isKnown ? h("span", "soft", t("opsSupportsEdition", node.edition ?? "")) : t("opsUnknown")),
+    node.started
+      ? h("span", "soft", t("opsStarted", formatAge(node.started)))
+      : node.heard
+        ? formatAge(node.heard)
+        : t("opsNoContact"),
+    node.bundle === null ? t(isKnown ? "opsOtherBundle" : "opsUnknown") : t("opsVersionOf", node.bundle),
+    isThis ? h("span", "soft", t("opsReference")) : clock(node.clock_ms),
+  ];
+}
+
+const nodesCard = (session: Session, { nodes }: Health): HTMLElement =>
+  card(
+    t("opsNodes"),
+    table(
+      [t("opsNode"), t("state"), t("opsSoftware"), t("opsLastContact"), t("rules"), t("opsClock")],
+      nodes.map((node) => nodeRow(session, node)),
+    ),
+    hint(t("opsSeenFrom", session.node)),
+  );
+
+const expiriesCard = ({ ends }: Health): Child =>
+  ends.length > 0 &&
+  card(
+    t("opsExpiring"),
+    table(
+      [t("opsItem"), [t("opsDue"), "number"]],
+      ends.map((end) => [expiryTitle(end), timeWithAge(end.at)]),
+      true,
+    ),
+  );
+
+function machineHeading(session: Session): Child {
+  const others = Object.keys(session.me.pages).filter((node) => node !== session.node);
+  const links = others.map((node, index) => [index > 0 && t("comma"), consoleLink(session, node, node)]);
+  return [
+    h("h2", "", t("opsMachine", session.node)),
+    h("p", "soft machine-scope", t("opsMachineScope"), others.length > 0 && [" ", t("opsOtherConsoles"), links]),
+  ];
+}
+
+/** `handover` is set if another console has sent the user here to confirm an unfreeze. */
+export async function nodes(session: Session, handover: string, idle: boolean): Promise<Child> {
+  const status = await call<Operations>("operations", {}, idle);
+  if (handover) return confirmHandover(session, status.frozen, handover);
+  return [
+    verdictNotices(status.health),
+    status.frozen.map((scope) => frozenCard(session, scope, status.unfreezes)),
+    freezeCard(session, status),
     renderProposals(session, status.proposals),
+    nodesCard(session, status.health),
+    expiriesCard(status.health),
+    machineHeading(session),
+    machineCards(status),
   ];
 }

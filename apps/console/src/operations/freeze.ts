@@ -1,0 +1,73 @@
+// The dialog that freezes a key or the whole cluster.
+
+import { call, type Session } from "../api.js";
+import { type Child, field, fill, h, redraw, StatusArea } from "../dom.js";
+import { formatError, t } from "../i18n.js";
+import { send, sign } from "../passkey.js";
+import { freeze, INTENT } from "../payloads.js";
+import { withUnnotified } from "../stop-form.js";
+import { hint, notice } from "../ui.js";
+import { type Authority, IntentFields, openDialog, signingForm, usableClients, whoCan } from "./dialog.js";
+import { scopeName } from "./health.js";
+
+/** The first keys that match a search, and the number of all matches. */
+interface Matches {
+  keys: { name: string; tenant: string }[];
+  count: number;
+}
+
+/** Typing pauses for this long before a search, so that a word costs one call. */
+const SEARCH_DELAY_MS = 150;
+
+function confirmation(session: Session, key: string, authority: Authority): Child {
+  const [first, ...others] = usableClients(authority);
+  if (!first) return whoCan(session, authority, "Freeze");
+  const fields = new IntentFields(session, [first, ...others]);
+  const submit = async () => {
+    const payloads = [freeze(session, fields.client, key, fields.note)];
+    const { not_told } = await send<{ not_told: string[] }>("stop", payloads, await sign(session, INTENT, payloads));
+    redraw(withUnnotified(t("youFroze"), not_told));
+  };
+  return [
+    notice("warn", key ? t("opsFreezeKeyEffect", key) : t("opsFreezeAllEffect")),
+    h("p", "", t("opsFreezeAfter")),
+    signingForm(new StatusArea(), [fields.render()], t("opsFreezeScope", scopeName(key)), "danger", submit),
+  ];
+}
+
+export function openFreezeDialog(session: Session): void {
+  const body = openDialog(t("opsFreezeTitle"));
+  const [status, results] = [new StatusArea(), h("div", { class: "key-choices", "aria-live": "polite" })];
+  const search = h("input", { type: "search", autocomplete: "off", autocapitalize: "off", spellcheck: "false" });
+  const choose = async (key: string) => {
+    const authority = await call<Authority>("freezers", { key });
+    // The heading takes the focus, so that a second Enter cannot freeze before the user has read the effect.
+    const heading = h("h3", { tabindex: "-1" }, t("opsFreezeQuestion", scopeName(key)));
+    fill(body, heading, confirmation(session, key, authority));
+    heading.focus();
+  };
+  const choice = ({ name, tenant }: Matches["keys"][number]) => {
+    const button = status.button(name, "", () => choose(name));
+    button.append(h("span", "soft hint", tenant));
+    return button;
+  };
+  const render = ({ keys, count }: Matches): Child => [
+    keys.map(choice),
+    count === 0 && hint(t("opsNoKeyMatches")),
+    count > keys.length && hint(t("opsMoreKeys", count - keys.length)),
+  ];
+  const find = async () => {
+    const text = search.value;
+    const found = await call<Matches>("freezable", { text }).then(render, (error) => notice("bad", formatError(error)));
+    if (text === search.value) fill(results, found);
+  };
+  let timer = 0;
+  search.oninput = () => {
+    clearTimeout(timer);
+    timer = setTimeout(find, SEARCH_DELAY_MS);
+  };
+  const wholeCluster = status.button(t("opsChooseCluster"), "", () => choose(""));
+  fill(body, field(t("opsFindKey"), search), results, h("div", "row", wholeCluster), status.element);
+  search.focus();
+  void find();
+}
