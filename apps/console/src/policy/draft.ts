@@ -29,6 +29,9 @@ import { duration } from "./words.js";
 /** The files of the active bundle. They are fetched only when they are needed, because lists can be very long. */
 export const fetchActiveFiles = async (): Promise<Files> => (await call<{ files: Files }>("policy_files")).files;
 
+/** A decision as `tally policy test` prints it. */
+const outcome = (text: string | null): Child => text && h("code", { lang: "en" }, text);
+
 const english = (text: string | null): Child => text && h("bdi", { lang: "en" }, text);
 
 interface CheckedDraft extends Header {
@@ -121,9 +124,9 @@ export class Draft {
     return this.loading;
   }
 
-  async edit(edits: object[]): Promise<void> {
+  async edit(edits: object[] | Promise<object[]>): Promise<void> {
     this.reveal();
-    await this.recheck(edits);
+    await this.recheck(await edits);
   }
 
   async open(source: object): Promise<void> {
@@ -191,7 +194,7 @@ export class Draft {
   private renderBundle(title: string, { files, checked }: CheckedBundle, changes: Child): Child {
     const untimed = checked.not_before > Date.now() ? t("startsOn", formatTime(checked.not_before)) : t("immediate");
     const cases = checked.changed_cases.map(({ name, was, is, expected }) =>
-      [userText(name), [was, is, expected].map(english)].flat(),
+      [userText(name), [was, is, expected].map(outcome)].flat(),
     );
     return [
       h("h3", "", title),
@@ -255,7 +258,12 @@ export class Draft {
 
   private async replay({ file }: CheckedDraft, container: HTMLElement): Promise<void> {
     const { requests, changed, tightened, loosened, shown } = await call<ReplayResult>("replay", { file });
-    const rows = shown.map((item) => [formatTime(item.time), ...[item.summary, item.was, item.is].map(english)]);
+    const rows = shown.map((item) => [
+      formatTime(item.time),
+      english(item.summary),
+      outcome(item.was),
+      outcome(item.is),
+    ]);
     fill(
       container,
       h("p", { role: "status" }, t("replayed", requests, changed, tightened, loosened)),

@@ -10,31 +10,29 @@ import type { PayeeList, PolicySummary } from "./model.js";
 
 const searchLists = async (text: string) => (await call<{ lists: PayeeList[] }>("payees", { text })).lists;
 
-function removeButton(draft: Draft | null, item: string, edit: object): Child {
-  const button = draft?.statusArea.button(t("remove"), "small", () => draft.edit([edit]));
-  button?.setAttribute("aria-label", `${t("remove")} ${item}`);
+function removeButton(draft: Draft | null, item: string, edit: object, label = t("remove")): Child {
+  const button = draft?.statusArea.button(label, "small", () => draft.edit([edit]));
+  button?.setAttribute("aria-label", `${label} ${item}`);
   return button;
 }
 
-/** Replaces the address on every list that can permit paying it. Otherwise the old address would stay payable. */
-async function changeAddress(draft: Draft, name: string, from: string, to: string): Promise<void> {
+/** The edits that replace the address on every list that can permit paying it. Otherwise the old address would stay payable. */
+async function addressEdits(name: string, from: string, to: string): Promise<object[]> {
   const lists = await searchLists(from);
   const holding = lists.filter(({ denies, payees }) => !denies && payees.some((one) => one.address === from));
-  await draft.edit(
-    holding.flatMap(({ name: list }) => [
-      { edit: "remove_payee", list, address: from },
-      { edit: "add_payee", list, address: to, name },
-    ]),
-  );
+  return holding.flatMap(({ name: list }) => [
+    { edit: "remove_payee", list, address: from },
+    { edit: "add_payee", list, address: to, name },
+  ]);
 }
 
 function changeAddressButton(draft: Draft, name: string, from: string, container: HTMLElement): HTMLElement {
   const button = h("button", { class: "small", "aria-label": `${t("changeAddress")} ${name}` }, t("changeAddress"));
   button.onclick = () => {
-    const [statusArea, input] = [new StatusArea(), h("input", { required: "", spellcheck: "false" })];
-    const submit = () => changeAddress(draft, name, from, input.value);
-    const form = statusArea.form([field(t("newAddress"), input, "wide")], t("addToDraft"), "primary", submit);
-    fill(container, notice("warn", t("confirmAddress")), form, statusArea.element);
+    const input = h("input", { required: "", spellcheck: "false" });
+    const submit = () => draft.edit(addressEdits(name, from, input.value));
+    const form = draft.statusArea.form([field(t("newAddress"), input, "wide")], t("addToDraft"), "primary", submit);
+    fill(container, notice("warn", t("confirmAddress")), form);
     input.focus();
   };
   return button;
@@ -73,13 +71,7 @@ export function payeesTab(lists: PayeeList[], draft: Draft | null): Child {
 export function usersTab({ persons, admins }: PolicySummary, draft: Draft | null): Child {
   if (persons.length === 0) return card(t("users"), empty(t("noUsers")));
   const rows = persons.map(({ name, groups, clients, passkeys }) => [
-    h(
-      "div",
-      "policy-line",
-      h("strong", "", userText(name)),
-      admins.includes(name) && badge("info", t("policyAdmin")),
-      removeButton(draft, name, { edit: "remove_person", name }),
-    ),
+    h("div", "policy-line", h("strong", "", userText(name)), admins.includes(name) && badge("info", t("policyAdmin"))),
     formatList(groups),
     formatList(clients),
     passkeys.map(({ id, label, words }) =>
@@ -91,6 +83,8 @@ export function usersTab({ persons, admins }: PolicySummary, draft: Draft | null
         removeButton(draft, `${name} ${label}`, { edit: "remove_passkey", id }),
       ),
     ),
+    removeButton(draft, name, { edit: "remove_person", name }, t("removeUser")),
   ]);
-  return card(t("users"), table([t("name"), t("groups"), t("operates"), t("passkeys")], rows));
+  const columns = [t("name"), t("groups"), t("operates"), t("passkeys"), t("userActions")];
+  return card(t("users"), h("div", "policy-users", table(columns, rows)));
 }

@@ -21,7 +21,7 @@ function ruleRow({ id, forbids, description, source }: Rule, words: RuleWords): 
   return h(
     "li",
     "policy-rule",
-    h("div", "", h("strong", "", userText(id)), h("div", "", effect)),
+    h("div", "policy-line", h("strong", "", userText(id)), effect),
     h(
       "div",
       "",

@@ -20,7 +20,7 @@ export interface RuleWords {
 }
 
 /** How a verb takes the resource: "pay with key hot", "freeze key hot", "reveal cards in token domain cards". */
-const FRAMES = ["using", "managing", "stopping", "cards", "domain", "cluster"] as const;
+const FRAMES = ["using", "managing", "shares", "kek", "stopping", "cards", "domain", "cluster"] as const;
 
 type Frame = (typeof FRAMES)[number] | "other";
 

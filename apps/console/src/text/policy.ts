@@ -28,8 +28,8 @@ export const policy = {
     "在管理员向 policy.cedar 添加规则之前，所有请求都会被拒绝。",
   ],
   limitsHelp: [
-    "Limits apply whichever rule permits a request. A limit on payments also counts allowances, the funding of deposit addresses, and the network fees of Bitcoin, Solana and Tron, unless it names a kind of payment or a payee.",
-    "无论由哪条规则允许，限额始终适用。未指定付款类型或收款方的付款限额，还会计入代扣额度、向充值地址的转入，以及 Bitcoin、Solana 和 Tron 的网络手续费。",
+    "Limits apply whichever rule permits a request. Unless a limit names a kind of payment, it also counts allowances and the funding of deposit addresses. A limit on BTC, SOL or TRX that is not by payee also counts the network fees of its payments.",
+    "无论由哪条规则允许，限额始终适用。未指定付款类型的限额，还会计入代扣额度和向充值地址的转入。不区分收款方的 BTC、SOL 或 TRX 限额，还会计入相应付款的网络手续费。",
   ],
   limitUse: ["Current use", "当前用量"],
   limitUnused: ["No use that you can see", "没有你可查看的用量"],
@@ -60,13 +60,15 @@ export const policy = {
   payeeFind: ["Search", "搜索"],
   payeeNotFound: ["No list has such an entry.", "所有名单中都没有匹配项。"],
   payeeUnnamed: ["No name", "未命名"],
+  removeUser: ["Remove user", "移除用户"],
+  userActions: ["Actions", "操作"],
   policyAdmin: ["Admin", "管理员"],
   changeAddress: ["Change address", "变更地址"],
   addressChanges: [" gets another address", "：收款地址将被更换"],
   addressAdded: [" gets an additional address", "：将新增收款地址"],
   addressInSecond: [
-    "This bundle stops payments to the old address. The second bundle adds the new one.",
-    "本策略包停止向原地址付款，第二个策略包添加新地址。",
+    "This bundle makes only the changes listed below. The second bundle adds the new address.",
+    "本策略包仅包含下列变更，新地址由第二个策略包添加。",
   ],
   confirmAddress: [
     "A forged notice of a new address is the usual form of invoice fraud. Confirm the address with the payee, through a contact that you already know.",

@@ -17,7 +17,7 @@ async function readerFindsRulesLimitsAndPayees(victor) {
   await openTab(victor, "Limits");
   const row = (name) => victor.page.getByRole("row").filter({ hasText: name });
   await row("vendor-usdc-day").locator(".meter").waitFor();
-  assert.match(await row("vendor-usdc-day").innerText(), /Key hot may pay at most 5\s000 USDC in any 24 hours/);
+  assert.match(await row("vendor-usdc-day").innerText(), /Key hot may pay at most 50\s000 USDC in any 24 hours/);
   assert.equal(await row("globex-usdc-day").locator(".meter").count(), 0, "another tenant's use is hidden");
   await victor.checkAccessibility("policy-limits");
   await openTab(victor, "Payees");
