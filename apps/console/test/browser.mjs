@@ -86,8 +86,11 @@ export class User {
   }
 
   async open(address) {
-    await this.page.goto("about:blank");
-    await this.page.goto(address);
+    // A navigation that changes only the fragment would leave the previous screen in place for a moment.
+    if (new URL(this.page.url()).origin === new URL(address).origin) {
+      await this.page.evaluate((address) => history.replaceState(null, "", address), address);
+      await this.page.reload();
+    } else await this.page.goto(address);
     await this.page.locator("main:not(:has(.loading)) h1").waitFor();
   }
 

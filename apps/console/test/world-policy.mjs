@@ -31,6 +31,7 @@ const PERSONS = {
   victor: [],
   nora: [],
   gina: ["globex-1"],
+  grace: [],
 };
 
 const GROUPS = `
@@ -44,7 +45,7 @@ persons = ["fred"]
 
 [[group]]
 name = "globex-staff"
-persons = ["gina"]
+persons = ["gina", "grace"]
 `;
 
 const VIEWS = `
@@ -83,6 +84,9 @@ when { context.tx.asset == "USDC" && context.tx.amount.lessThanOrEqual(decimal("
 @id("globex-large") @approvals("1 of hr")
 permit (principal == Client::"globex-1", action == Action::"sign", resource == Key::"globex-wallet")
 when { context.tx.asset == "USDC" };
+
+@id("globex-files") @approvals("1 of hr")
+permit (principal == Client::"globex-1", action == Action::"sign_payment", resource == Key::"globex-wallet");
 
 @id("guarded-unfreeze") @approvals("1 of treasury")
 permit (principal in Group::"operators", action == Action::"unfreeze", resource == Key::"guarded");
@@ -178,7 +182,7 @@ function enrol(cluster, person) {
 /** Edits the cluster's policy before it is signed. Returns each user's credential. */
 export function writePolicy(cluster, processorPort) {
   cluster.editFile("policy/groups.toml", (text) =>
-    text.replace('"bob", "carol"]', '"bob", "carol", "dana"]').replace('["bob"]', '["bob", "gina"]'),
+    text.replace('"bob", "carol"]', '"bob", "carol", "dana"]').replace('["bob"]', '["bob", "gina", "grace"]'),
   );
   cluster.editFile("policy/lists/vendors.txt", (text) =>
     text.replace(new RegExp(SECOND_VENDOR, "i"), (address) => `${address} = ${MARKUP}`),

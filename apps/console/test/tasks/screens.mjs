@@ -13,6 +13,7 @@ const layoutsOf = (language) =>
 
 const PROGRAMMING_ERROR = /\b(undefined|null|NaN|Invalid Date)\b|\[object |\{\d\}/;
 const IDENTIFIER = /\b(eip155|bip122):|\b[a-z]+(_[a-z]+)+\b|\b[A-Z]+(_[A-Z]+)+\b/;
+const COMMAND = /\btallyd?( [a-z-]+){1,2}/g;
 const ENGLISH_WORDS = /(?<![\w.-])[A-Za-z]{2,} [a-z]{2,}(?![\w-])/;
 
 /** Runs in the page. Lists its texts and labels, except those within `exempt`. */
@@ -31,7 +32,7 @@ function readTexts(exempt) {
 async function textFaults(user, language) {
   const find = async (fault, pattern, exempt) =>
     (await user.page.evaluate(readTexts, exempt))
-      .filter((text) => pattern.test(text))
+      .filter((text) => pattern.test(text.replace(COMMAND, "")))
       .map((text) => `${fault}: ${text}`);
   const verbatim = "pre, code, textarea";
   return new Set([
@@ -72,7 +73,9 @@ async function translationFaults() {
   const placeholders = (text) => [...new Set(text.match(/\{\d\}/g))].sort().join();
   for (const file of readdirSync(folder)) {
     const { code } = transformSync(readFileSync(new URL(file, folder), "utf8"), { loader: "ts" });
-    const tables = Object.values(await import(`data:text/javascript,${encodeURIComponent(code)}`));
+    // Texts that one file includes from another are counted only in their own file.
+    const ownTexts = code.replace(/^import \{ (\w+) \} .*/gm, "const $1 = {};");
+    const tables = Object.values(await import(`data:text/javascript,${encodeURIComponent(ownTexts)}`));
     for (const [key, [english, chinese]] of tables.flatMap(Object.entries)) {
       if (owners.has(key)) faults.push(`${key} is defined in ${owners.get(key)} and in ${file}`);
       if (placeholders(english) !== placeholders(chinese)) faults.push(`${key} has other values in Chinese`);

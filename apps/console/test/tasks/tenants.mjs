@@ -158,17 +158,19 @@ export default async function (world) {
   const frozen = ["--key spare", `--key salaries${GLOBEX}`];
   for (const scope of frozen) await world.cluster.tally(`freeze ${scope}`);
   const { acme, globex } = tenants;
-  for (const [person, own, other, extra] of [
-    ["gina", globex, acme, ["keys/globex-wallet", `request/globex/${world.ids.globexPending}`]],
-    ["dana", acme, globex, ["keys/hot", `request/acme/${world.ids.forward}`]],
+  for (const [person, other, extra] of [
+    ["gina", acme, ["keys/globex-wallet", `request/globex/${world.ids.globexPending}`]],
+    ["dana", globex, ["keys/hot", `request/acme/${world.ids.forward}`]],
   ]) {
     const check = async (user, name) =>
       name.startsWith("rules") ? [] : leaks(patternOf(other), "the page", await user.page.content());
     faults.push(...(await checkScreens(world, person, { extra }, check)));
-    await ownDataIsShown(await world.user(person), own);
   }
+  for (const [person, own] of Object.entries({ grace: globex, dana: acme }))
+    await ownDataIsShown(await world.open(person, "enrol"), own);
   for (const [person, other] of [
     ["gina", acme],
+    ["grace", acme],
     ["dana", globex],
     ["oscar", globex],
     ["nora", acme],
