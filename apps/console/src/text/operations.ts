@@ -64,15 +64,6 @@ export const operations = {
   onBehalfOf: ["On behalf of", "代表"],
   youFroze: ["The freeze is in effect.", "已冻结。"],
   notNotified: ["Nodes not yet notified: {0}.", "尚未通知：{0}。"],
-  proposal: ["Version {0} becomes active on {1}", "版本 {0} 将于 {1} 生效"],
-  veto: ["Veto", "否决"],
-  youVetoed: ["You vetoed the policy change.", "你已否决。"],
-  permissive: ["permissive", "放宽"],
-  restrictive: ["restrictive", "收紧"],
-  engineSwitch: [
-    "This switches threshold ECDSA to the native engine. It cannot be undone. Keys, addresses and backups stay valid.",
-    "此变更将门限 ECDSA 切换到原生引擎，且无法撤销。密钥、地址和备份保持有效。",
-  ],
   "remedy bundle_expiry": ["Have the admins renew it on the Policy screen.", "请管理员在“策略”页面续期。"],
   "remedy renewal_void": [
     "Another bundle became active first. Have the admins sign the renewal again.",
