@@ -45,7 +45,7 @@ export async function withChain(token, balances, use) {
 export async function startProcessor(cert, key) {
   const server = createServer({ cert, key }, async (request, response) => {
     const body = await text(request).catch(() => null);
-    if (body === null || /"amount": "13/.test(body)) return request.socket.destroy();
+    if (body === null || /"amount": ?"?13/.test(body)) return request.socket.destroy();
     response.writeHead(request.url === "/payments" ? 200 : 503, {
       "content-type": "application/json",
       connection: "close",

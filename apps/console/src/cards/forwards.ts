@@ -22,7 +22,7 @@ function outcomeBadge({ result, status }: Outcome): HTMLElement {
 function counts(forwards: RouteForwards | undefined): Child {
   if (!forwards?.counts.length) return h("span", "soft", t("cardsNoneYet"));
   return forwards.counts.map((one) =>
-    h("div", "forward-count", outcomeBadge(one), " ", groupDigits(String(one.count))),
+    h("div", "forward-count", `${groupDigits(String(one.count))} × `, outcomeBadge(one)),
   );
 }
 

@@ -46,7 +46,8 @@ function holdersCard({ key, holders }: KeyDetails, thisNode: string): Child {
 }
 
 function factsCard({ key, details: { epoch, shares_since }, network }: KeyDetails): Child {
-  const since = key.backup !== null && shares_since ? timeWithAge(shares_since) : null;
+  const isRefreshed = epoch !== undefined && epoch > 1;
+  const refresh = key.backup && shares_since && (isRefreshed ? timeWithAge(shares_since) : t("keysNeverRefreshed"));
   return card(
     t("keysDetails"),
     definitionList([
@@ -58,7 +59,7 @@ function factsCard({ key, details: { epoch, shares_since }, network }: KeyDetail
       [t("keysOrigin"), key.imported ? [t("keysImported"), hint(t("keysImportedRisk"))] : t("keysCreated")],
       [t("keysCeremony"), key.threshold && t(`keyCeremony ${key.ceremony ?? "none"}`)],
       [t("keysEpoch"), epoch !== undefined && [String(epoch), hint(t("keysEpochHelp"))]],
-      [t("keysSharesSince"), since],
+      [t("keysLastRefresh"), refresh || null],
     ]),
   );
 }
@@ -89,7 +90,7 @@ function heading({ key }: KeyDetails): Child {
       h("h2", "", userText(key.name)),
       stateBadge(key),
       key.backup && backupBadge(key.backup),
-      h("a", { class: "button", href: activity }, t("keysActivity")),
+      h("a", { class: "button small", href: activity }, t("keysActivity")),
     ),
     state !== "active" && notice(state === "frozen" ? "bad" : "warn", withCode(t(`keyStateHelp ${state}`))),
   ];

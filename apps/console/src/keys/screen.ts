@@ -33,18 +33,13 @@ function keyTable({ keys: all }: KeyList): Child {
     [
       h("a", { href: `#keys/${key.name}`, "data-step": "" }, h("strong", "", userText(key.name))),
       hasSeveralTenants && h("span", "soft hint", " · ", userText(key.tenant)),
-      hint(t(`keyPurpose ${key.purpose}`)),
-      hint(typeName(key)),
+      hint(typeName(key), " · ", t(`keyPurpose ${key.purpose}`)),
     ],
-    stateBadge(key),
-    key.backup && backupBadge(key.backup),
+    h("div", "key-states", stateBadge(key), key.backup && backupBadge(key.backup)),
     mainAddress(key),
     balanceSummary(key),
   ];
-  return table(
-    [t("keysKey"), t("state"), t("keysBackup"), t("keysAddress"), [t("keysBalances"), "number"]],
-    all.map(row),
-  );
+  return table([t("keysKey"), t("state"), t("keysAddress"), [t("keysBalances"), "number"]], all.map(row));
 }
 
 export async function keys(session: Session, name: string): Promise<Child> {

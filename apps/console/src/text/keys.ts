@@ -24,7 +24,7 @@ export const keys = {
   keysDetails: ["Details", "详情"],
   keysTenant: ["Tenant", "租户"],
   keysType: ["Type", "类型"],
-  keysThreshold: ["Threshold key, {0} of {1}", "门限密钥，{0}/{1}"],
+  keysThreshold: ["Threshold {0} of {1}", "门限 {0}/{1}"],
   keysInHsm: ["HSM key on {0}", "{0} 上的 HSM 密钥"],
   keysKek: ["KEK on {0}", "{0} 上的密钥加密密钥"],
   keysAlgorithm: ["Algorithm", "算法"],
@@ -48,8 +48,12 @@ export const keys = {
   "keyCeremony closed": ["Completed", "已完成"],
   "keyCeremony other-key": ["Completed for another key of this name", "已完成，但针对的是同名的另一个密钥"],
   keysEpoch: ["Epoch", "分片代次"],
-  keysEpochHelp: ["Each refresh of the shares starts a new epoch.", "每次刷新分片都会进入新的代次。"],
-  keysSharesSince: ["Shares issued", "分片生成时间"],
+  keysEpochHelp: [
+    "Each refresh, repair or reshare starts a new epoch.",
+    "每次刷新、修复或重新分配分片都会进入新的代次。",
+  ],
+  keysLastRefresh: ["Last refresh", "上次刷新"],
+  keysNeverRefreshed: ["Never", "从未刷新"],
   keysVersions: ["Versions", "版本"],
   keysVersion: ["Version", "版本"],
   keysVersionNumber: ["Version {0}", "版本 {0}"],
@@ -113,7 +117,7 @@ export const keys = {
   "keyBackup missing": ["Not backed up", "未备份"],
   "keyBackup not_exportable": ["Cannot be backed up", "无法备份"],
   "keyBackup due": ["Being backed up", "备份中"],
-  "keyBackup unknown": ["Not known here", "本节点未知"],
+  "keyBackup unknown": ["Backup unknown", "备份状态未知"],
   "keyBackupWhy missing": ["`tally recovery status` gives the cause.", "运行 `tally recovery status` 可查看原因。"],
   "keyBackupWhy no_recovery_key": [
     "{0} has no recovery key. Add `[recovery]` to its configuration.",
@@ -134,10 +138,7 @@ export const keys = {
   keysSomeBackedUp: ["Keys known to be backed up: {0} of {1}.", "已确认备份的密钥：{0} 个，共 {1} 个。"],
   keysNotBackedUp: ["Keys that are not backed up: {0} of {1}.", "未备份的密钥：{0} 个，共 {1} 个。"],
   keysNoneToBackUp: ["No key needs a backup.", "没有需要备份的密钥。"],
-  keysUnknownBackups: [
-    "This node cannot tell for {0} more. Check at:",
-    "另有 {0} 个本节点无法确认，请到以下节点查看：",
-  ],
+  keysUnknownBackups: ["Unknown to this node: {0}. Check at", "另有 {0} 个本节点无法确认，请到以下节点查看："],
   keysMayLack: [
     "This node is a witness or is still syncing, so it may not know all keys. Use a signer's console.",
     "本节点是见证节点或仍在同步，可能不知道全部密钥。请使用签名节点的控制台。",
@@ -171,8 +172,8 @@ export const keys = {
     "`networks.toml` 未将此密钥绑定到某个网络。转入资金前，请确认策略允许此密钥在该链上付款。",
   ],
   keysConfirmAddress: [
-    "These addresses come from {0} alone. Before a large deposit, compare the whole address with another node's console, or with `tally key address {1}`.",
-    "这些地址仅来自 {0}。大额转入前，请与另一个节点的控制台或 `tally key address {1}` 的结果逐位核对。",
+    "These addresses come from {0} alone. Before a large deposit, compare the whole address with another node's console, or with `tally key address {1}`, whose options `--path` and `--chain` select the address.",
+    "这些地址仅来自 {0}。大额转入前，请与另一个节点的控制台或 `tally key address {1}` 的结果逐位核对（用 `--path` 和 `--chain` 选择地址）。",
   ],
 
   keysBalance: ["Balance", "余额"],
@@ -196,7 +197,7 @@ export const keys = {
   ],
   keysNoBalances: ["No balance has been reported", "尚无余额报告"],
   keysNoBalancesAdvice: [
-    "Nodes do not read any chain. Run `tally reconcile` for this key, and its balances appear here.",
-    "节点不读取链上数据。对此密钥运行 `tally reconcile` 对账后，余额会显示在这里。",
+    "Nodes do not read any chain. `tally reconcile` reports balances on EVM chains and Bitcoin.",
+    "节点不读取链上数据。EVM 链和 Bitcoin 上的余额由对账命令 `tally reconcile` 报告。",
   ],
 } satisfies Texts;
