@@ -79,7 +79,7 @@ async function usersEnrolAndAdminsSign() {
   await trialUser.page.reload();
   await trialUser.press("Sign as admin");
   await trialUser.expectText("You signed the draft");
-  await logInAs("bob", 1, "");
+  await logInAs("bob", 1, "waiting");
   await trialUser.page.getByRole("link", { name: "Version 2 needs admin signatures" }).click();
   await trialUser.press("Open");
   await trialUser.press("Sign as admin");
@@ -464,7 +464,7 @@ async function screensRenderInChinese() {
   assert.doesNotMatch(await trialUser.text(), /Version 4/, "a proposed draft must not be listed as needing signatures");
   await trialUser.open(url(1));
   await trialUser.press("中文");
-  await trialUser.expectText("待我批准");
+  await trialUser.expectText("待你处理");
   const screens = {
     waiting: "仍需批准",
     activity: "已确认",

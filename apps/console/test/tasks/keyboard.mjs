@@ -56,6 +56,20 @@ async function approveOnAPhone(world) {
   await world.cluster.waitForState(id, "completed");
 }
 
+async function freezeAndUnfreeze(world) {
+  const oscar = await world.open("oscar", "nodes");
+  for (const [name, result] of [
+    ["Freeze…"],
+    [/^bank/],
+    ["Freeze key bank", "The freeze is in effect"],
+    ["Unfreeze…"],
+    ["Unfreeze key bank", "The freezes that you confirmed were lifted"],
+  ]) {
+    await activate(oscar, oscar.page.getByRole("button", { name, exact: true }));
+    if (result) await oscar.expectText(result);
+  }
+}
+
 export default async function (world) {
   const extra = [
     "keys/hot",
@@ -67,4 +81,5 @@ export default async function (world) {
   const faults = await checkScreens(world, "alice", { extra }, unreachedControls);
   assert(faults.length === 0, faults.join("\n"));
   await approveOnAPhone(world);
+  await freezeAndUnfreeze(world);
 }
