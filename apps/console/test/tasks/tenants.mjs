@@ -29,7 +29,10 @@ function listingCalls() {
   const [search, tomorrow] = [{ filter: {}, after: "", language: "en" }, Math.ceil(Date.now() / DAY_MS) * DAY_MS];
   return {
     ...Object.fromEntries(["overview", "limit_use", "waiting", "choices", "proposals"].map((name) => [name, {}])),
-    ...Object.fromEntries(["nodes", "operations", "keys", "cards"].map((name) => [name, {}])),
+    ...Object.fromEntries(["nodes", "operations"].map((name) => [name, {}])),
+    keys: { search: "", lacks_backup: false, offset: 0 },
+    cards: { search: "", offset: 0 },
+    forwards: { search: "", offset: 0 },
     outflow: { boundaries: [tomorrow - 2 * DAY_MS, tomorrow] },
     search,
     csv: search,
@@ -45,14 +48,14 @@ const namingCalls = ({ tenant, id, key, domain }) => [
   ["derive", { name: key, path: "m/0/1" }],
   ["freezers", { key }],
   ["freezable", { text: key }],
-  ["keys", { search: key }],
-  ["cards", { search: domain }],
-  ["forwards", { tenant, domain }],
+  ["keys", { search: key, lacks_backup: false, offset: 0 }],
+  ["cards", { search: domain, offset: 0 }],
+  ["forwards", { search: domain, offset: 0 }],
   ["search", { filter: { key }, after: "", language: "en" }],
   ["search", { filter: { text: id }, after: "", language: "en" }],
 ];
 
-const NOTHING = { tenant: "nobody", id: "0".repeat(32), key: "no-key", domain: "no-domain" };
+const NOTHING = { tenant: "nobody", id: "f0".repeat(16), key: "no-key", domain: "no-domain" };
 
 /** What each tenant owns, and the words and amounts that occur only in its data. */
 function tenantsOf({ ids, addresses }) {
@@ -125,6 +128,7 @@ async function callFaults(user, person, other) {
     return all;
   };
   const expected = await answers(NOTHING);
+  faults.push(...expected.filter((answer) => answer.includes("MALFORMED")));
   for (const object of other.objects.slice(0, 3))
     faults.push(...(await answers(object)).filter((answer, index) => answer !== expected[index]));
   if (!(await user.call("hello")).me.rules)
@@ -135,10 +139,10 @@ async function callFaults(user, person, other) {
 
 /** The same calls do show a tenant its own data, so they are well formed and the patterns can match. */
 async function ownDataIsShown(user, own) {
-  for (const name of ["waiting", "search", "csv", "report", "keys", "choices", "limit_use"])
+  for (const name of ["waiting", "search", "csv", "report", "keys", "cards", "choices", "limit_use"])
     assert.match(JSON.stringify(await user.call(name, listingCalls()[name])), patternOf(own), name);
   for (const [name, body] of namingCalls(own.objects[0]).filter(([name]) =>
-    ["request", "key", "derive", "forwards"].includes(name),
+    ["request", "key", "derive"].includes(name),
   ))
     assert.equal((await user.call(name, body)).status, 200, name);
 }
@@ -146,8 +150,8 @@ async function ownDataIsShown(user, own) {
 async function replayListsOnlyVisibleRequests(dana, { acme, globex }) {
   const { files } = await dana.call("policy_files");
   const denyAll = `${files["policy.cedar"]}\n@id("nothing") forbid (principal, action == Action::"sign", resource);`;
-  const { file } = await dana.call("draft", { files: [{ ...files, "policy.cedar": denyAll }, []] });
-  const replay = JSON.stringify(await dana.call("replay", { file }));
+  const { checked } = await dana.call("draft", { files: [{ ...files, "policy.cedar": denyAll }, []] });
+  const replay = JSON.stringify(await dana.call("replay", { file: checked.file }));
   assert.match(replay, patternOf(acme));
   assert.doesNotMatch(replay, patternOf(globex));
 }
