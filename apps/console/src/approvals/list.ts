@@ -37,7 +37,7 @@ function counterparty({ payments, lines }: ApprovalText): Child {
 function row(request: PendingRequest, box: Child): Child[] {
   const text = parseApprovalText(request.text);
   const [tone, [chain]] = [severity(request, text), find(text.headline, "chain")];
-  const link = h("a", { href: linkTo(request), "data-step": "" }, userText(title(text)));
+  const link = h("a", { href: linkTo(request), class: "clamped", "data-step": "" }, userText(title(text)));
   const place = chain && text.payments.length > 0 ? [lineText(chain), request.key] : [request.key];
   const mark = tone && badge(tone, t(tone === "bad" ? "approvalWarning" : "approvalCheck"));
   const note = textOf(text.lines.find(({ kind }) => kind === "note") ?? null, "text");
@@ -52,7 +52,13 @@ function row(request: PendingRequest, box: Child): Child[] {
 
 function queue(heading: string, rows: Child[][], ...footer: Child[]): HTMLElement {
   const columns: Column[] = [t("request"), t("to"), t("note"), t("approvedBy"), t("until")];
-  return h("article", "card queue", h("h2", "", heading), table(columns, rows), footer);
+  const list = table(columns, rows);
+  // A request without a payee has a longer title, which gets the room of both columns.
+  for (const cell of list.querySelectorAll<HTMLElement>("td:nth-child(2):empty")) {
+    cell.hidden = true;
+    cell.previousElementSibling?.setAttribute("colspan", "2");
+  }
+  return h("article", "card queue", h("h2", "", heading), list, footer);
 }
 
 /** The only place where a batch is approved. Its button follows the last request, so that all are passed on the way. */
@@ -70,6 +76,8 @@ function review(session: Session, requests: PendingRequest[], goBack: () => void
     statusArea.element,
   ];
 }
+
+type Review = (requests: PendingRequest[]) => void;
 
 /** The requests that need the user's approval, each with a box that selects it for a batch. */
 function selectable(requests: PendingRequest[], count: number, main: HTMLElement, onReview: Review): HTMLElement {
@@ -92,8 +100,6 @@ function selectable(requests: PendingRequest[], count: number, main: HTMLElement
   const rows = requests.map((request) => row(request, box(request)));
   return queue(t("approvalYours", count), rows, fill(bar, h("div", "row", reviewButton)));
 }
-
-type Review = (requests: PendingRequest[]) => void;
 
 function pages({ mine, others }: Waiting, offset: number): Child {
   const link = (to: number, label: string) => h("a", { class: "button", href: `#waiting/${to}` }, label);
@@ -130,7 +136,7 @@ export async function waiting(session: Session, main: HTMLElement, position: str
   const nothing = session.expiry?.severity === "critical" ? "nothingWhileExpired" : "nothingPending";
   fill(
     list,
-    isOpen && page.mine > 1 && hint(t("approvalFirstOf", page.mine)),
+    isOpen && page.mine > 1 && h("p", "soft hint", t("approvalFirstOf", page.mine)),
     isOpen && pendingDetail(session, first),
     drafts,
     mine.length > (isOpen ? 1 : 0) && selectable(mine, page.mine, main, onReview),

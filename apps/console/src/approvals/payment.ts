@@ -15,6 +15,11 @@ const OPEN_ROWS_MAX = 5;
 /** The kinds of line that have a place of their own. All others are listed as details. */
 const PLACED = ["note", "fee", "field", "quote", "allowance"];
 
+/** A longer headline goes among the details. A client's text in it could push the warnings off the first screen. */
+const HEADLINE_MAX_CHARS = 200;
+
+const isLong = (headline: Line): boolean => headline.text.length > HEADLINE_MAX_CHARS;
+
 export const payee = (name: string, to: string): Child => [
   name && [h("strong", "", userText(name)), h("br", "")],
   address(to),
@@ -87,9 +92,12 @@ function units({ decimals, asset }: PendingRequest["limits"][number], value: str
 }
 
 function facts(request: PendingRequest, text: ApprovalText): Child {
-  const { client, key, payments, lines } = text;
+  const { client, key, headline, payments, lines } = text;
   const ofKind = (kind: string) => lines.filter((line) => line.kind === kind);
-  const warnings = new Set([...warningLines(text, "bad"), ...warningLines(text, "warn")]);
+  // A warning about one of a Safe's calls is repeated below that call, to show which call it is about.
+  const hasCalls = lines.some((line) => line.text.startsWith("the Safe calls "));
+  const warnings = new Set(hasCalls ? [] : [...warningLines(text, "bad"), ...warningLines(text, "warn")]);
+  const details = lines.filter((line) => !PLACED.includes(line.kind) && !warnings.has(line));
   const tokens = new Map(payments.flatMap(({ token }) => (token ? [[token.contract, token.symbol]] : [])));
   const approvers = formatList(request.asked.filter((person) => !request.approved.includes(person)));
   const limits = request.limits.filter((limit) => remainingAfter(limit) >= 0n);
@@ -102,7 +110,7 @@ function facts(request: PendingRequest, text: ApprovalText): Child {
     [t("requestedBy"), client && requester],
     [t("approvalFee"), each(ofKind("fee"))],
     [t("approvalToken"), Array.from(tokens, ([at, symbol]) => h("div", "", `${symbol} `, code(checksummed(at))))],
-    [t("terms"), each(lines.filter((line) => !PLACED.includes(line.kind) && !warnings.has(line)))],
+    [t("terms"), each(isLong(headline) ? [headline, ...details] : details)],
     [t("approvalValues"), each(ofKind("field"))],
     [t("approvalNewPayees"), newPayees.map((one) => h("div", "", code(checksummed(one))))],
     [t("rule"), formatList([...new Set(request.needs.flat().map((path) => path.rule))])],
@@ -120,14 +128,15 @@ export function renderPending(request: PendingRequest): Child {
   const [only] = payments.length === 1 ? payments : [];
   const heading = title(text);
   const isAmount = heading !== lineText(headline);
-  const quoted = lines.filter(({ kind }) => kind === "quote").map((line) => textOf(line, "text"));
+  const kind = isLong(headline) ? null : renderLine(headline);
+  const quoted = lines.filter((line) => line.kind === "quote").map((line) => textOf(line, "text"));
   return [
-    h("h2", isAmount ? "amount" : "verdict", isAmount ? heading : renderLine(headline)),
-    isAmount && h("div", "soft", renderLine(headline)),
+    h("h2", isAmount ? "amount" : "verdict", isAmount ? heading : (kind ?? t("request"))),
+    isAmount && h("div", "soft", kind),
     only && h("div", "payee", payeeName(only), address(only.address), remarks(only)),
     redWarnings(request, text),
     amberWarnings(request, text),
-    lines.filter(({ kind }) => kind === "allowance").map((line) => h("p", "", renderLine(line))),
+    lines.filter((line) => line.kind === "allowance").map((line) => h("p", "", renderLine(line))),
     quoted.length > 0 && pre(quoted.join("\n")),
     payments.length > 1 && paymentList(payments),
     facts(request, text),

@@ -56,7 +56,13 @@ async function checkFirstScreen(world, name, screen, texts, selectors) {
 
 async function rejectLookalikeOnAPhone(world) {
   const id = await world.cluster.pay(77, LONG_NOTE, LOOKALIKE);
-  await checkFirstScreen(world, "dana", `request/acme/${id}`, ["77 USDC", LOOKALIKE], [".payee", ".notice.bad"]);
+  await checkFirstScreen(
+    world,
+    "dana",
+    `request/acme/${id}`,
+    ["77 USDC", LOOKALIKE],
+    [".payee", ".bad:has(.lookalike)"],
+  );
   const dana = await world.user("dana");
   const { page } = dana;
   assert.match(await page.locator(".pending").innerText(), /Ethereum 上的转账[\s\S]*手续费\s+最多 0\.002 ETH/);
@@ -78,7 +84,8 @@ async function approveLargeFileOnAPhone(world) {
   const transfers = Array.from({ length: PAYMENTS }, (_, at) => transfer(`Employee ${at}`, iban(at), "10.01"));
   const file = cluster.read("payroll.xml").replace("<NbOfTxs>2", `<NbOfTxs>${PAYMENTS}`);
   cluster.write("large.xml", file.replace(/<CdtTrfTxInf>.*<\/CdtTrfTxInf>/s, transfers.join("")));
-  const id = await cluster.request(`sign salaries --payment large.xml --valid-for 2h${GLOBEX}`, `--note=${LONG_NOTE}`);
+  const command = `sign globex-wallet --payment large.xml --valid-for 2h${GLOBEX}`;
+  const id = await cluster.request(command, `--note=${LONG_NOTE}`);
   await checkFirstScreen(world, "gina", `request/globex/${id}`, ["5\u202f005.00 EUR", "Employee 0", iban(0)], []);
   const gina = await world.user("gina");
   await gina.expand("显示其余 495 笔付款");

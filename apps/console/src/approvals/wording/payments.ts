@@ -99,11 +99,11 @@ export const payments: Rules = {
   ],
 
   unlimited: [
-    ["all {nft}s of {asset}", "{1} 的全部 {0}"],
+    ["all {nft}s of {asset}", "全部 {0}（{1}）"],
     ["any amount of {asset}", "任意数量的 {0}"],
   ],
   limited: [
-    ["no more {nft}s of {asset}", "0 个 {1} 的 {0}"],
+    ["no more {nft}s of {asset}", "零个 {0}（{1}）"],
     ["up to {amount}", "最多 {0}"],
   ],
   owner: [[" of {address}", "，持有人为 {0}"]],
@@ -119,7 +119,7 @@ export const payments: Rules = {
     ["{address}{called?} may move {unlimited}{owner?} {lifetime}{submitBy?}", "{0}{1} 可转走{2}{3}，{4}{5}"],
   ],
   allowance: [
-    ["{address}{called?} may move {limited}{owner?} {lifetime}{submitBy?}", "{0}{1} 可转走 {2}{3}，{4}{5}"],
+    ["{address}{called?} may move {limited}{owner?} {lifetime}{submitBy?}", "{0}{1} 可转走{2}{3}，{4}{5}"],
     ["nobody may move {amount} any more", "任何人都不能再转走 {0}"],
     ["nobody may move {unlimited} any more", "任何人都不能再转走 {0}"],
     ["nobody may move {limited} any more", "任何人都不能再转走 {0}"],
