@@ -65,11 +65,26 @@ function sum(amounts: string[]): string {
   );
 }
 
-function totalOf(buckets: Bucket[]): Total {
+/** The decimal places with which a bank's currency is written, such as two for EUR and none for JPY. */
+function minorDigits(currency: string): number {
+  if (!/^[A-Z]{3}$/.test(currency)) return 0;
+  return new Intl.NumberFormat("en", { style: "currency", currency }).resolvedOptions().minimumFractionDigits ?? 0;
+}
+
+function totalOf(buckets: Bucket[], digits: number): Total {
+  const pad = (amount: string) => {
+    const [whole, fraction = ""] = amount.split(".");
+    return digits > 0 ? `${whole}.${fraction.padEnd(digits, "0")}` : amount;
+  };
   const confirmed = sum(buckets.map((bucket) => bucket.confirmed));
   const unconfirmed = sum(buckets.map((bucket) => bucket.unconfirmed));
   const count = buckets.reduce((total, bucket) => total + bucket.count, 0);
-  return { confirmed, unconfirmed, amount: sum([confirmed, unconfirmed]), count };
+  return {
+    confirmed: pad(confirmed),
+    unconfirmed: pad(unconfirmed),
+    amount: pad(sum([confirmed, unconfirmed])),
+    count,
+  };
 }
 
 /** The totals for `days`. Assets have no common unit, so the one with the most payments comes first. */
@@ -80,11 +95,18 @@ export function totalsByAsset(series: Series[], days: number[]): AssetTotals[] {
   const totals = [...new Set(inPeriod.map(({ asset }) => asset))].map((asset) => {
     const chains = inPeriod.filter((one) => one.asset === asset);
     const buckets = chains.flatMap((one) => one.buckets);
+    const digits = chains.every(({ chain }) => chain === "") ? minorDigits(asset) : 0;
     return {
       asset,
-      total: totalOf(buckets),
-      chains: chains.map((one) => ({ chain: one.chain, total: totalOf(one.buckets) })),
-      days: days.map((start) => ({ start, total: totalOf(buckets.filter((bucket) => bucket.start === start)) })),
+      total: totalOf(buckets, digits),
+      chains: chains.map((one) => ({ chain: one.chain, total: totalOf(one.buckets, digits) })),
+      days: days.map((start) => ({
+        start,
+        total: totalOf(
+          buckets.filter((bucket) => bucket.start === start),
+          digits,
+        ),
+      })),
     };
   });
   return totals.sort((a, b) => b.total.count - a.total.count || a.asset.localeCompare(b.asset));

@@ -39,7 +39,7 @@ export const overview = {
   overviewCounting: ["Counting…", "正在统计…"],
   overviewNoOutflow: ["No payments", "无付款"],
   overviewAlso: ["plus {0}", "另有 {0}"],
-  overviewOtherAssets: ["{0} more assets", "{0} 种资产"],
+  overviewOtherAssets: ["{0} assets", "{0} 种资产"],
   overviewOutflow: ["Outflow", "资金转出"],
   overviewPeriod: ["Period", "时间范围"],
   overviewAsset: ["Asset", "资产"],

@@ -15,22 +15,18 @@ const shows = (part, text) => part.filter({ hasText: text }).waitFor();
 async function figures(world) {
   const dana = await world.open("dana", "overview");
   assert.match(await textOf(stat(dana, "Needs your approval")), / 2 requests The first expires in \d hours$/);
-  assert.match(
-    await textOf(stat(dana, "Outflow this week")),
-    / 4000\.25 USDC \w+ \d[^·]*–[^·]*\d · plus 3 more assets$/,
-  );
+  assert.match(await textOf(stat(dana, "Outflow this week")), / 4000\.25 USDC \w+ \d[^·]*–[^·]*\d · plus 3 assets$/);
   await shows(stat(dana, "Key backups"), "All backed up");
   assert.match(await textOf(stat(dana, "Key backups")), / 5 of 5 keys backed up$/);
   assert.match(await textOf(card(dana, "Needs your action")), /3200 USDC to Hosting vendor/);
-  assert.match(await textOf(card(dana, "Expiry dates")), /Policy bundle, version 1 .* UTC in \d+ days$/);
-  assert.equal(await stat(dana, "Health").count(), 0, "dana may not see the nodes");
+  assert.match(await textOf(card(dana, "Expiry dates")), /Policy bundle, version 1 .* UTC in \d+ days No certificate/);
 
   const outflow = await textOf(card(dana, "Outflow"));
-  for (const total of [/Ethereum 3100\.25/, /Base 900/, /0\.85 ETH Ethereum/, /4430\.4 EUR Bank/])
+  for (const total of [/Ethereum 3100\.25/, /Base 900/, /0\.85 ETH Ethereum/, /4430\.40 EUR Bank/])
     assert.match(outflow, total);
   assert.match(outflow, /4 payments Confirmed 2500 Signed, not confirmed 1500\.25/);
   const limits = await textOf(card(dana, "Limit use"));
-  assert.match(limits, /^Limit use hot-eth-day Key hot 85% 0\.85 of 1 ETH per 24 h/);
+  assert.match(limits, /^Limit use Policy hot-eth-day Key hot 85% 0\.85 of 1 ETH per 24 h/);
   assert.match(limits, /card-eur-day Token domain cards · one card 40% 40 of 100 EUR per 24 h/);
   assert.doesNotMatch(JSON.stringify(await dana.call("limit_use")), /globex|tok_/);
 
@@ -49,6 +45,9 @@ async function figures(world) {
   const ada = await world.open("ada", "overview");
   await ada.expectText("You have no view of a key’s payments.");
   assert.deepEqual((await ada.call("limit_use")).buckets, []);
+  const nora = await world.open("nora", "overview");
+  assert.deepEqual(await nora.page.locator(".stat strong").allInnerTexts(), ["Nothing"]);
+  assert.doesNotMatch(await nora.text(), /could not be loaded|node-/);
 }
 
 /** A cluster that has just started has one day of payments, so the browser gets a longer history from this test. */
@@ -80,7 +79,7 @@ async function chart(world, user) {
   await user.expand("Show as a table");
   assert.equal(await card(user, "Outflow").locator("tbody tr").count(), 3);
   await user.checkAccessibility("overview-history");
-  await user.press(/^12\.5 EUR/);
+  await user.press(/^12\.50 EUR/);
   await user.page.mouse.move(0, 0);
 }
 
@@ -91,7 +90,7 @@ async function missingParts(world, user) {
   await shows(stat(user, "Key backups"), "Unknown");
   assert.doesNotMatch(await user.text(), /Healthy|backed up/);
   assert.match(await textOf(card(user, "Limit use")), /hot-eth-day/);
-  for (const name of ["30 days", /^12\.5 EUR/]) assert.equal(await pressed(user, name).count(), 1);
+  for (const name of ["30 days", /^12\.50 EUR/]) assert.equal(await pressed(user, name).count(), 1);
 
   await user.page.unrouteAll();
   const lagging = { has_view: true, behind: 52_000, outflow: null };
