@@ -10,7 +10,6 @@ use crate::blocking;
 use crate::features::activity;
 use crate::features::log::signature_proof::{self, LoggedRequest};
 use crate::node::Node;
-use crate::pipeline::request::auditors::is_auditor;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -109,12 +108,12 @@ async fn prepare(
 
 /// Decides on a signature that moves value.
 ///
-/// To operate just any client of the tenant is not enough, although that client could call `GetProof`: approvers are
-/// made operators of a client so that they can freeze keys. A false report of `final` reveals nothing new, because the
-/// client that sent it may fetch the signature itself.
+/// To operate another client of the tenant is not enough, even an auditor, although that client could call `GetProof`:
+/// approvers are made operators of a client so that they can freeze keys. A false report of `final` reveals nothing
+/// new, because the client that sent it may fetch the signature itself.
 fn audience(user: &ConsoleUser, request: &VisibleRequest, requester: &ClientId, intent: &Envelope) -> Offer {
     let mut operated = user.access.clients.iter().filter_map(|id| user.bundle.roster().client(id));
-    if operated.any(|client| client.tenant == request.tenant && (client.id == *requester || is_auditor(client))) {
+    if operated.any(|client| client.tenant == request.tenant && client.id == *requester) {
         // An account in a payment file may be a card number.
         return if has_card_number(&intent.encode_to_vec()) { Offer::WithoutIntent } else { Offer::WithIntent };
     }
