@@ -87,10 +87,8 @@ async function marksOldBalances(world) {
   const dana = await world.open("dana", "keys/hot");
   assert(!(await dana.text()).includes("Stale"));
   // The page takes the time from the node, so the answer is changed instead of the clock.
-  await dana.page.route("**/api/hello", async (route) => {
-    const hello = await (await route.fetch()).json();
-    await route.fulfill({ json: { ...hello, time: hello.time + 3_600_000 } });
-  });
+  const hello = await dana.call("hello");
+  await dana.page.route("**/api/hello", (route) => route.fulfill({ json: { ...hello, time: hello.time + 3_600_000 } }));
   await world.open("dana", "keys/hot");
   await dana.expectText("Stale");
   await dana.page.unroute("**/api/hello");
