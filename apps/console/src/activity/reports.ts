@@ -2,7 +2,7 @@
 
 import { callWhenIndexed, now } from "../api.js";
 import { type Child, type Column, download, field, fill, h, pre, StatusArea, table, userText } from "../dom.js";
-import { groupDigits, language, t, tryTranslate } from "../i18n.js";
+import { groupDigits, language, type MessageKey, t, tryTranslate } from "../i18n.js";
 import { card, columns, hint, loading, stats } from "../ui.js";
 import { assetName, count, money, reasonWords, stateName } from "./words.js";
 
@@ -29,7 +29,17 @@ type Layout = [Column[], Child[][]];
 const DAY_MS = 86_400_000;
 
 /** The tables that are narrow enough to stand side by side. */
-const NARROW = ["signatures", "approvals", "limits"];
+const NARROW = ["signatures", "refusals", "approvals", "limits"];
+
+/** What the number in an event's detail means. */
+const NUMBERED: Record<string, MessageKey> = {
+  "key.refreshed": "reportEpoch",
+  "key.repaired": "reportEpoch",
+  "key.reshared": "reportEpoch",
+  "backup.written": "reportEpoch",
+  "forward.answered": "reportStatus",
+  "export.finished": "reportCards",
+};
 
 const largest = (values: string[]): number => values.reduce((max, value) => Math.max(max, Number(value)), 0);
 
@@ -84,8 +94,8 @@ function changeDetail(kind: string, text: string): string {
   if (kind === "kek.changed") return tryTranslate(`report kek ${first}`) ?? text;
   if (kind === "domain.changed")
     return tryTranslate(`report domain ${text.endsWith(" is finished") ? "finished" : first}`) ?? text;
-  if (!/^\d+$/.test(first)) return text;
-  return [t(kind.startsWith("bundle.") ? "reportVersion" : "reportEpoch", first), rest].filter(Boolean).join(" · ");
+  const label = kind.startsWith("bundle.") ? "reportVersion" : NUMBERED[kind];
+  return label ? [t(label, first), rest].filter(Boolean).join(" · ") : text;
 }
 
 function changes({ columns, rows, codes }: Table): Layout {
@@ -122,9 +132,10 @@ function renderTable(source: Table): Child {
     return [stats(rows.map(figure)), remark && h("p", "soft", remark)];
   }
   const [headings, cells] = (LAYOUTS[id] ?? counts)(source);
+  const style = id === "payments" ? "payment-totals" : LAYOUTS[id] === changes ? "change-log" : "";
   return card(
     title,
-    rows.length > 0 && h("div", id === "payments" ? "payment-totals" : "", table(headings, cells, id === "roots")),
+    rows.length > 0 && h("div", style, table(headings, cells, id === "roots" || style === "change-log")),
     id === "payments" && rows.length > 0 && hint(t("reportScale")),
     remark && h("p", "soft", remark),
   );

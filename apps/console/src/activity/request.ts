@@ -4,7 +4,7 @@ import { type ActivityEntry, call, type IndexedPayment, type RequestDetails, typ
 import { pendingDetail } from "../approvals/detail.js";
 import { type Child, collapsible, definitionList, h, pre, table, userText } from "../dom.js";
 import { formatList, t } from "../i18n.js";
-import { address, badge, columns, copyable, hint, time } from "../ui.js";
+import { address, badge, columns, copyable, hint, notice, time } from "../ui.js";
 import { denialNotice } from "./denial.js";
 import { historyCard } from "./history.js";
 import { proofCard } from "./proof.js";
@@ -29,6 +29,7 @@ function facts(entry: ActivityEntry): Child {
     [t("find chain"), network(entry)],
     [t("activityFee"), entry.fee && userText(money(entry.fee))],
     [t("transaction"), entry.transaction && copyable(entry.transaction)],
+    [t("activityResult"), !["refused", "rejected"].includes(entry.state) && stateDetail(entry)],
     [t("requestedBy"), t("activityClient", entry.client, entry.tenant)],
     [t("time"), time(entry.time)],
     [t("rule"), entry.state !== "refused" && entry.rule],
@@ -41,7 +42,7 @@ function entryCard(entry: ActivityEntry, denial: Child): HTMLElement {
   const [totals, action] = [amounts(entry), actionWords(entry)];
   const title =
     totals.length > 0 ? h("h2", "amount", userText(formatList(totals))) : h("h2", "verdict", userText(action));
-  const detail = !denial && stateDetail(entry);
+  const detail = stateDetail(entry);
   const unlisted = entry.payment_count - entry.payments.length;
   return h(
     "article",
@@ -49,7 +50,7 @@ function entryCard(entry: ActivityEntry, denial: Child): HTMLElement {
     h("div", "card-head", title, badge(...stateWords(entry))),
     totals.length > 0 && entry.payment_count === 0 && h("p", "", userText(action)),
     denial,
-    detail && h("p", "soft", entry.state === "rejected" && [t("activityRejectedFor"), " "], userText(detail)),
+    detail && entry.state === "rejected" && notice("bad", t("activityRejectedFor"), " ", userText(detail)),
     facts(entry),
     entry.payment_count > 1 && paymentTable(t("activityPayments", count(entry.payment_count)), t("to"), entry.payments),
     unlisted > 0 && hint(t("moreInCsv", count(unlisted))),

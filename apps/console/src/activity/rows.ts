@@ -26,14 +26,15 @@ function payee(entry: ActivityEntry): Child {
   const name = first.payee ? userText(first.payee) : code(checksummed(first.address));
   if (entry.payment_count === 0) return [t("activityAllowanceFor"), " ", name];
   const others = entry.payment_count - 1;
-  return [name, others > 0 && h("span", "soft", " ", t("activityAndMore", count(others)))];
+  return [name, others > 0 && [" ", h("span", "soft nowrap", t("activityAndMore", count(others)))]];
 }
 
 function paymentRow(entry: ActivityEntry): Child[] {
   const totals = amounts(entry).map((total) => h("div", "", userText(total)));
+  const isDecoded = ["transaction", "allowance", "payment_file"].includes(entry.content);
   return [
     time(entry.time),
-    link(entry, totals.length > 0 ? totals : t("activityNoAmount")),
+    link(entry, totals.length > 0 ? totals : t(isDecoded ? "activityNoAmount" : "activityUnknownAmount")),
     [h("div", "", payee(entry)), note(entry)],
     entry.key,
     network(entry),

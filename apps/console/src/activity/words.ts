@@ -37,8 +37,18 @@ export function assetName(asset: string): string {
   return contract === "the native coin" ? t("activityNativeUnits") : t("activityTokenUnits", checksummed(contract));
 }
 
+const CURRENCIES = new Set(Intl.supportedValuesOf("currency"));
+
+/** Gives a bank's currency its usual decimal places, as in 4430.40 EUR. It never rounds. */
+function padded(amount: string, currency: string): string {
+  if (!CURRENCIES.has(currency)) return amount;
+  const { minimumFractionDigits = 0 } = new Intl.NumberFormat("en", { style: "currency", currency }).resolvedOptions();
+  const [whole, fraction = ""] = amount.split(".");
+  return [whole, fraction.padEnd(minimumFractionDigits, "0")].filter(Boolean).join(".");
+}
+
 export const money = ({ amount, asset }: { amount: string; asset: string }): string =>
-  amount ? formatAmount(amount, assetName(asset)) : t("activityUnlimited", assetName(asset));
+  amount ? formatAmount(padded(amount, asset), assetName(asset)) : t("activityUnlimited", assetName(asset));
 
 /** The action with its subject, such as "Froze key hot". It is in the past tense only if it was permitted. */
 export function actionWords(entry: ActivityEntry): string {

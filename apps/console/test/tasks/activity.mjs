@@ -57,10 +57,10 @@ async function paymentsAreApartFromAdministration(world) {
     paid: /2 500 USDC Hosting vendor Invoice 2026-117.* hot Ethereum [\d.]+ ETH Confirmed Reported by payouts-1/,
     sent: /480\.25 USDC .* Sent Reported by payouts-1/,
     base: /900 USDC .* hot Base .*Signed, not reported as sent/,
-    bankFile: /4 430\.4 EUR FR1420041010050500013M02606 and 1 more bank Bank/,
+    bankFile: /4 430\.40 EUR FR1420041010050500013M02606 and 1 more bank Bank/,
     overLimit: /Denied Would exceed limit hot-eth-day/,
     psbt: /Denied Signing this transaction could lose money/,
-    forward: /40 EUR Card payment through route charge .*HTTP status 200/,
+    forward: /40\.00 EUR Card payment through route charge .*HTTP status 200/,
   };
   for (const [name, pattern] of Object.entries(expected)) assert.match(await rowText(dana, ids[name]), pattern);
   assert((await rowText(dana, ids.sent)).includes(`${MARKUP} ${MARKUP}`));
@@ -130,7 +130,7 @@ async function proofsVerifyAndAreWithheld(world) {
   await cluster.tally(`request proof ${ids.signed} --out cli.tlog-proof`);
   assert.deepEqual(...["unsent", "cli"].map((name) => readFileSync(join(cluster.dir, `${name}.tlog-proof.intent`))));
 
-  // fred has a view, and operates another client of the tenant.
+  // fred has a view, and operates another client of the tenant, which is an auditor and may freeze keys.
   const fred = await world.open("fred", `request/acme/${ids.paid}`);
   await save(fred, "Download proof", "paid.tlog-proof");
   assert((await verify("paid.tlog-proof", ids.paid, " --without-intent")).includes("valid_signature"));
