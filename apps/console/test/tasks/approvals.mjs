@@ -86,17 +86,17 @@ async function approveLargeFileOnAPhone(world) {
   cluster.write("large.xml", file.replace(/<CdtTrfTxInf>.*<\/CdtTrfTxInf>/s, transfers.join("")));
   const command = `sign globex-wallet --payment large.xml --valid-for 2h${GLOBEX}`;
   const id = await cluster.request(command, `--note=${LONG_NOTE}`);
-  await checkFirstScreen(world, "gina", `request/globex/${id}`, ["5\u202f005.00 EUR", "Employee 0", iban(0)], []);
-  const gina = await world.user("gina");
-  await gina.expand("显示其余 495 笔付款");
-  await gina.page
+  await checkFirstScreen(world, "grace", `request/globex/${id}`, ["5\u202f005.00 EUR", "Employee 0", iban(0)], []);
+  const grace = await world.user("grace");
+  await grace.expand("显示其余 495 笔付款");
+  await grace.page
     .locator(".payments")
     .getByText(iban(PAYMENTS - 1))
     .waitFor();
-  assert.equal(await gina.page.locator(".payments tbody tr").count(), PAYMENTS);
-  assert.equal(await gina.page.locator(`.queue tr:has([href$='${id}']) input`).count(), 0, "too long for a batch");
-  await gina.press("批准");
-  await gina.expectText("你已批准。");
+  assert.equal(await grace.page.locator(".payments tbody tr").count(), PAYMENTS);
+  assert.equal(await grace.page.locator(`.queue tr:has([href$='${id}']) input`).count(), 0, "too long for a batch");
+  await grace.press("批准");
+  await grace.expectText("你已批准。");
   await cluster.waitForState(id, "completed", GLOBEX);
 }
 
