@@ -14,17 +14,18 @@ async function loadsFailsAndRecovers(user, screen) {
   await page.evaluate((screen) => history.replaceState(null, "", `#${screen}`), screen);
   await page.reload();
   await page.locator("main .loading").first().waitFor();
-  if (screen === "overview") await user.checkAccessibility("loading");
+  if (screen === "keys") await user.checkAccessibility("loading");
   fail();
-  const alert = page.locator("main [role=alert]").first();
-  await alert.waitFor();
+  const message = page.locator("main").getByText("The node is not responding").first();
+  await message.waitFor();
   // Otherwise a screen that refreshes by itself could recover before the button is pressed.
-  await page.locator("main").evaluate((main) => main.setAttribute("data-in-use", ""));
-  assert.match(await alert.innerText(), /node (is|does|did) not/, screen);
-  if (screen === "overview") await user.checkAccessibility("error");
+  if (screen !== "overview") await page.locator("main").evaluate((main) => main.setAttribute("data-in-use", ""));
+  if (screen === "keys") await user.checkAccessibility("error");
   await page.unroute(isDataCall);
-  await user.press("Try again");
-  await page.locator("main:not(:has([role=alert], .loading)) h1").waitFor();
+  // The overview has no button. Its next refresh fills in the missing parts.
+  if (screen !== "overview") await user.press(/^(Try again|Search|Show)$/);
+  await message.waitFor({ state: "detached" });
+  await page.locator("main:not(:has(.loading, [role=alert])) h1").waitFor();
 }
 
 export default async function (world) {
