@@ -79,7 +79,10 @@ async function render(idle: boolean, notice?: string): Promise<void> {
   const [name, ...rest] = hash.slice(1).split("/");
   const requested = SCREENS.find((item) => item === name) ?? "overview";
   let [screen, body, top, expiry]: [Screen, Child, Child, Child] = [requested, null, null, null];
-  const showPlaceholder = () => renderId === latestRender && hash !== renderedHash && fill(main, loading());
+  const showPlaceholder = () =>
+    renderId === latestRender &&
+    hash !== renderedHash &&
+    fill(main, h("div", "screen", h("h1", "", t(requested)), loading()));
   const placeholder = setTimeout(showPlaceholder, PLACEHOLDER_AFTER_MS);
   try {
     const nodeInfo = await fetchNodeInfo(idle);

@@ -14,6 +14,9 @@ export const LAYOUTS = [
   [1280, "dark"],
 ];
 
+/** Taller than any screen that has a sticky bar. A still taller window is slow to paint. */
+const WINDOW_HEIGHT_MAX = 4_000;
+
 export function launch() {
   const candidates = ["chromium", "chromium-browser"].flatMap((name) =>
     process.env.PATH.split(delimiter).map((dir) => join(dir, name)),
@@ -123,6 +126,9 @@ export class User {
       const folder = process.env.TALLY_SCREENSHOTS;
       if (folder)
         await this.page.screenshot({ path: join(folder, `${name}-${width}-${colorScheme}.png`), fullPage: true });
+      // In a short window, axe would report whichever control happens to be scrolled under a sticky bar.
+      const height = await this.page.evaluate(() => document.documentElement.scrollHeight);
+      await this.page.setViewportSize({ width, height: Math.min(height, WINDOW_HEIGHT_MAX) });
       const { violations } = await this.page.evaluate(() =>
         axe.run({ preload: false, resultTypes: ["violations"], rules: { "target-size": { enabled: true } } }),
       );
