@@ -45,7 +45,7 @@ export function balanceSummary({ balances, main }: Key): Child {
   return [
     listed.map(line),
     held.length > LISTED_MAX && hint(t("keysMore", held.length - LISTED_MAX)),
-    hint(chain, formatRelative(first.reported_at), staleBadge(latest)),
+    hint(chain, h("span", "nowrap", formatRelative(first.reported_at)), staleBadge(latest)),
   ];
 }
 

@@ -85,13 +85,15 @@ async function showsOnlyAddressesThatFit(world, addressOf) {
 
 async function marksOldBalances(world) {
   const dana = await world.open("dana", "keys/hot");
-  assert(!(await dana.text()).includes("Stale"));
-  // The page takes the time from the node, so the answer is changed instead of the clock.
-  const hello = await dana.call("hello");
-  await dana.page.route("**/api/hello", (route) => route.fulfill({ json: { ...hello, time: hello.time + 3_600_000 } }));
-  await world.open("dana", "keys/hot");
-  await dana.expectText("Stale");
-  await dana.page.unroute("**/api/hello");
+  const [hello, { key }] = [await dana.call("hello"), await dana.call("key", { name: "hot" })];
+  for (const minutes of [0, 60]) {
+    // The page takes the time from the node, so the answer is changed instead of the clock.
+    const time = key.balances[0].reported_at + minutes * 60_000;
+    await dana.page.route("**/api/hello", (route) => route.fulfill({ json: { ...hello, time } }));
+    await world.open("dana", "keys/hot");
+    assert.equal((await dana.text()).includes("Stale"), minutes > 0);
+    await dana.page.unroute("**/api/hello");
+  }
 }
 
 async function hidesOtherTenants(world) {
