@@ -30,9 +30,9 @@ export function login(nodeInfo: NodeInfo): Child {
       "div",
       "row",
       statusArea.button(t("loginWithPasskey"), isTrial ? "" : "primary", () => logIn()),
-      h("a", { href: "#enrol" }, t("enrol")),
-      h("a", { href: "#ceremony" }, t("ceremony")),
     ),
+    h("p", "", h("a", { href: "#enrol" }, t("enrol"))),
+    h("p", "", h("a", { href: "#ceremony" }, t("ceremony"))),
     statusArea.element,
   );
 }

@@ -32,10 +32,14 @@ async function replaceAddressInTheConsole() {
   await admin.fillField("Address or IBAN", NEW_ADDRESS);
   await admin.fillField("Name", "Hosting vendor");
   await admin.press("Add to the draft");
-  await admin.expectText("Hosting vendor gets another address");
+  await admin.expectText("Hosting vendor: the payment address changes");
   await admin.press("Split into two bundles");
   await admin.expectText(`do not permit ${NEW_ADDRESS} (Hosting vendor) yet`);
-  assert.equal(await admin.page.getByText("Hosting vendor gets another address").count(), 2, "one in each bundle");
+  assert.equal(
+    await admin.page.getByText("Hosting vendor: the payment address changes").count(),
+    2,
+    "one in each bundle",
+  );
   await admin.checkAccessibility("split");
   await admin.press("Sign both bundles");
   await admin.expectText("You signed the draft");
@@ -52,13 +56,13 @@ async function replaceAddressInTheConsole() {
   await logInAs("bob", 1);
   await admin.expectText("Versions 2 and 3 need admin signatures. Signed by: alice");
   await admin.press("Open");
-  await admin.expectText("Hosting vendor gets another address");
+  await admin.expectText("Hosting vendor: the payment address changes");
   await admin.press("Sign both bundles");
   await admin.expectText("Version 2 is active. Version 3 was proposed");
   await cluster.waitForVersion(2);
   // The active bundle no longer has the old address, but whoever may veto must still see it.
   const warning = admin.page.locator(".card", { hasText: "Version 3 becomes active" }).locator(".notice");
-  assert.match(await warning.innerText(), new RegExp(`gets another address.*${VENDOR}.*${NEW_ADDRESS}`, "is"));
+  assert.match(await warning.innerText(), new RegExp(`the payment address changes.*${VENDOR}.*${NEW_ADDRESS}`, "is"));
   await cluster.tally("policy fetch next");
   assert.doesNotMatch(cluster.read("next/lists/vendors.txt"), new RegExp(`${VENDOR}|${NEW_ADDRESS}`, "i"));
   const [, first, second] = (await cluster.tally("policy history")).bundles;

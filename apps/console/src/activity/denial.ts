@@ -46,7 +46,12 @@ function ruleWords({ reason, rule, forbids, policy, messages }: Denial): Child {
   if (reason === "VELOCITY_LIMIT") return null;
   if (!policy?.condition) return t("activityClosestRule", rule);
   const phrase = failedCondition(policy.rule, policy.vocabulary, policy.condition);
-  return [t("activityRuleRequires", rule), " ", phrase ? renderPhrase(phrase) : code(policy.condition)];
+  return [
+    t("activityRuleRequires", rule),
+    phrase ? renderPhrase(phrase) : code(policy.condition),
+    t("s.stop"),
+    h("div", "", t("activityOtherRules"), h("a", { href: "#rules" }, t("activitySeeRules"))),
+  ];
 }
 
 function details(denial: Denial, entry: ActivityEntry): Child[] {

@@ -2,7 +2,8 @@
 
 import { callWhenIndexed, now } from "../api.js";
 import { type Child, type Column, download, field, fill, h, pre, StatusArea, table, userText } from "../dom.js";
-import { groupDigits, language, type MessageKey, t, tryTranslate } from "../i18n.js";
+import { groupDigits, language, locale, type MessageKey, t, tryTranslate } from "../i18n.js";
+import { schemeName } from "../keys/words.js";
 import { card, columns, hint, loading, stats } from "../ui.js";
 import { assetName, count, money, reasonWords, stateName } from "./words.js";
 
@@ -19,7 +20,7 @@ interface Table {
 }
 
 interface ReportResponse {
-  report: { title: string; tables: Table[] };
+  report: { tables: Table[] };
   html: string;
   behind: number;
 }
@@ -27,6 +28,13 @@ interface ReportResponse {
 type Layout = [Column[], Child[][]];
 
 const DAY_MS = 86_400_000;
+
+const PERIOD_FORMAT = new Intl.DateTimeFormat(locale, {
+  year: "numeric",
+  month: "short",
+  day: "numeric",
+  timeZone: "UTC",
+});
 
 /** The tables that are narrow enough to stand side by side. */
 const NARROW = ["signatures", "refusals", "approvals", "limits"];
@@ -67,14 +75,15 @@ function payments({ columns, codes }: Table): Layout {
   const max = new Map<string, number>();
   for (const [, , asset = "", , , amount] of codes) max.set(asset, Math.max(max.get(asset) ?? 0, Number(amount)));
   const row = ([tenant, key, asset = "", state = "", payments, amount = "0"]: string[]) => [
-    tenant,
     key,
+    tenant,
     userText(assetName(asset)),
     state === "signed" ? t("state signed only") : stateName(state),
     count(Number(payments)),
     withBar(userText(money({ amount, asset })), amount, max.get(asset) ?? 0),
   ];
-  return [columns.map((name, column) => [name, column < 4 ? "" : "number"]), codes.map(row)];
+  const [tenant = "", key = "", ...others] = columns;
+  return [[key, tenant, ...others].map((name, column) => [name, column < 4 ? "" : "number"]), codes.map(row)];
 }
 
 function denials({ columns, codes }: Table): Layout {
@@ -84,13 +93,15 @@ function denials({ columns, codes }: Table): Layout {
     rule,
     withBar(groupDigits(times), times, max),
   ];
-  return [[t("reason"), [t("rule"), "nowrap"], [columns[3] ?? "", "number"]], codes.map(row)];
+  const commonestFirst = [...codes].sort((a, b) => Number(b[3]) - Number(a[3]));
+  return [[t("reason"), [t("rule"), "nowrap"], [columns[3] ?? "", "number"]], commonestFirst.map(row)];
 }
 
 /** The node joins an event's detail and its actor with a space. Only the change of a token domain has spaces itself. */
 function changeDetail(kind: string, text: string): string {
   const [first = "", ...others] = text.split(" ");
   const rest = others.join(" ");
+  if (kind === "key.created") return [schemeName({ scheme: first }), rest].filter(Boolean).join(" · ");
   if (kind === "kek.changed") return tryTranslate(`report kek ${first}`) ?? text;
   if (kind === "domain.changed")
     return tryTranslate(`report domain ${text.endsWith(" is finished") ? "finished" : first}`) ?? text;
@@ -125,16 +136,21 @@ const LAYOUTS: Record<string, (table: Table) => Layout> = {
 };
 
 function renderTable(source: Table): Child {
-  const { id, title, rows, remark } = source;
+  const { id, title, rows, codes, remark } = source;
   if (id === "summary") {
-    const figure = ([label, value = ""]: string[]) =>
-      h("div", "stat", hint(label), h("strong", "", groupDigits(value)));
+    const figure = ([label, value = ""]: string[], index: number) =>
+      h(
+        "div",
+        "stat",
+        hint(codes[index]?.[0] === "Refusals" ? t("reportRefusals") : label),
+        h("strong", "", groupDigits(value)),
+      );
     return [stats(rows.map(figure)), remark && h("p", "soft", remark)];
   }
   const [headings, cells] = (LAYOUTS[id] ?? counts)(source);
   const style = id === "payments" ? "payment-totals" : LAYOUTS[id] === changes ? "change-log" : "";
   return card(
-    title,
+    id === "refusals" ? t("reportRefusals") : title,
     rows.length > 0 && h("div", style, table(headings, cells, id === "roots" || style === "change-log")),
     id === "payments" && rows.length > 0 && hint(t("reportScale")),
     remark && h("p", "soft", remark),
@@ -154,6 +170,7 @@ export function reports(): Child {
   const result = h("div", "", loading());
   const generate = async () => {
     const period = { since: since.valueAsNumber, until: until.valueAsNumber + DAY_MS, language };
+    const title = t("reportTitle", [since, until].map((day) => PERIOD_FORMAT.format(day.valueAsNumber)).join(" – "));
     const name = `tally-report-${since.value}.html`;
     const { report, html } = await callWhenIndexed<ReportResponse>("report", period, (remaining) =>
       statusArea.show("soft", t("indexing", count(remaining))),
@@ -165,7 +182,7 @@ export function reports(): Child {
       statusArea.button(t("saveReport"), "small", async () => download(name, "text/html", [html])),
     );
     fill(statusArea.element);
-    fill(result, h("div", "result-head", h("h2", "", report.title), buttons), renderTables(report.tables));
+    fill(result, h("div", "result-head", h("h2", "", title), buttons), renderTables(report.tables));
   };
   void statusArea.run(generate).then(() => result.querySelector(".loading")?.remove());
   return [

@@ -73,14 +73,16 @@ function cancelForm(session: Session, request: PendingRequest): Child {
 export function pendingDetail(session: Session, request: PendingRequest): HTMLElement {
   const { person, clients } = session.me;
   const [isApprover, operates] = [request.asked.includes(person), clients.some(({ id }) => id === request.client)];
+  // An approved request that is held up, for example by a limit, can still be rejected.
+  const isBeingSigned = request.state === "approved" && !request.reason && !request.stopped;
   return h(
     "article",
     "card pending",
     renderPending(request),
     request.state === "approved" &&
-      notice("warn", t("approvalNotSigned"), " ", tryTranslate(request.reason) ?? request.reason),
+      notice("warn", t("approvalNotSigned"), t("sentenceGap"), tryTranslate(request.reason) ?? request.reason),
     !isApprover && h("p", "soft", t(operates ? "approvalYouOperate" : "approvalNotApprover")),
     operates && cancelForm(session, request),
-    isApprover && decision(session, request),
+    isApprover && !isBeingSigned && decision(session, request),
   );
 }

@@ -143,7 +143,7 @@ export function renderPending(request: PendingRequest): Child {
     request.approval_expires < request.expires && h("p", "", t("finalApproval", formatTime(request.approval_expires))),
     request.words &&
       collapsible(
-        t("signedText"),
+        t(request.state === "approved" ? "approvalApprovedText" : "signedText"),
         pre(request.text),
         h("p", "soft", t("compareFingerprint"), " ", code(request.words)),
       ),

@@ -53,7 +53,12 @@ function elsewhere({ home, home_url, is_home_reachable, backup }: Domain): Child
 
 function domainCard(domain: Domain, forwards: RouteForwards[] | null, thisNode: string): HTMLElement {
   const { name, home, stored } = domain;
-  const activity = h("a", { href: `#activity/${new URLSearchParams({ key: name })}` }, t("keysActivity"));
+  // Every domain was created by an administrative request, but few have payments.
+  const activity = h(
+    "a",
+    { href: `#activity/${new URLSearchParams({ kind: "admin", key: name })}` },
+    t("keysActivity"),
+  );
   return card(
     [[userText(name), stateBadges(domain)], activity],
     forwards && forwardsInDoubt(domain, forwards),

@@ -93,13 +93,13 @@ export function addressesCard({ key, paths, has_children, treasury, network }: K
   return card(
     t("keysAddresses"),
     !qrCodes && notice("bad", h("strong", "", t("keysDoNotFund"))),
+    qrCodes && network === null && notice("info", withCode(t("keysUnbound"))),
     paths.map((path, index) => pathSection(path, qrCodes, index === 0)),
     has_children && deriveForm(key.name, qrCodes),
     h(
       "div",
       "key-notes",
       hasMoreTreasury && hint(t("keysTreasuryPaths", formatList(treasury))),
-      network === null && hint(withCode(t("keysUnbound"))),
       hint(withCode(t("keysConfirmAddress", node, key.name))),
     ),
   );

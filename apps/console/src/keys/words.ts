@@ -29,7 +29,7 @@ const STATE_TONES = {
 /** Shows the parts of a translated text that are between backticks as code. Not for users' text. */
 export const withCode = (text: string): Child => text.split("`").map((part, index) => (index % 2 ? code(part) : part));
 
-export const schemeName = ({ scheme }: Key): string => SCHEMES[scheme] ?? scheme.toUpperCase();
+export const schemeName = ({ scheme }: { scheme: string }): string => SCHEMES[scheme] ?? scheme.toUpperCase();
 
 export const typeName = (key: Key): string =>
   key.threshold

@@ -51,8 +51,11 @@ export function openFreezeDialog(session: Session): void {
     button.append(h("span", "soft hint", tenant));
     return button;
   };
+  const isExact = (name: string) => Number(name.toLowerCase() === search.value.trim().toLowerCase());
+  const exactMatchFirst = (a: { name: string }, b: { name: string }) =>
+    isExact(b.name) - isExact(a.name) || a.name.localeCompare(b.name);
   const render = ({ keys, count }: Matches): Child => [
-    keys.map(choice),
+    [...keys].sort(exactMatchFirst).map(choice),
     count === 0 && hint(t("opsNoKeyMatches")),
     count > keys.length && hint(t("opsMoreKeys", count - keys.length)),
   ];

@@ -126,7 +126,10 @@ function backups(status: Backups): HTMLElement {
   const { recovery_key, same_key_peers, has_fault, total, missing, not_exportable, lacking, obsolete } = status;
   const heading: [Child, Child] = [t("opsBackups"), h("a", { href: "#keys" }, t("opsBackupsByKey"))];
   if (!recovery_key)
-    return card(heading, notice("warn", h("strong", "", t("opsNoRecoveryKey")), " ", t("opsNoRecoveryKeyAdvice")));
+    return card(
+      heading,
+      notice("warn", h("strong", "", t("opsNoRecoveryKey")), t("sentenceGap"), t("opsNoRecoveryKeyAdvice")),
+    );
   const lackingCount = missing + not_exportable;
   const item = ({ kind, name, state }: Backups["lacking"][number]) => [
     h("a", { href: kind === "domain" || kind === "cards" ? "#cards" : `#keys/${name}` }, name),
@@ -138,7 +141,12 @@ function backups(status: Backups): HTMLElement {
     has_fault && notice("bad", t("opsBackupFault")),
     same_key_peers.length > 0 && notice("warn", t("opsSameRecoveryKey", formatList(same_key_peers))),
     definitionList([
-      [t("opsBackedUp"), total > 0 ? badge(lackingCount > 0 ? "warn" : "good", summary) : t("opsNothingToBackUp")],
+      [
+        t("opsBackedUp"),
+        total > 0
+          ? [badge(lackingCount > 0 ? "warn" : "good", summary), hint(t("opsBackupUnits"))]
+          : t("opsNothingToBackUp"),
+      ],
       [
         t("opsNotBackedUp"),
         [

@@ -66,7 +66,7 @@ function freezeCard(session: Session, { health, frozen }: Operations): HTMLEleme
     h(
       "p",
       "soft",
-      frozen.length === 0 && `${t("opsNothingFrozen")} `,
+      frozen.length === 0 && [t("opsNothingFrozen"), t("sentenceGap")],
       t(isOperator ? "opsFreezeHelp" : "opsNoClientToFreeze"),
     ),
     unlisted > 0 && notice("warn", t("opsMoreFrozen", unlisted)),
@@ -90,7 +90,10 @@ function nodeRow(session: Session, node: NodeStatus): Child[] {
       hint(nodeWord(node.role), isThis && ` · ${t("opsThisNode")}`),
     ],
     badge(node.state === "well" ? "good" : "bad", nodeWord(node.state)),
-    node.version ?? (isKnown ? h("span", "soft", t("opsSupportsEdition", node.edition ?? "")) : t("opsUnknown")),
+    node.version ??
+      (isKnown
+        ? [h("span", "soft", t("opsVersionElsewhere")), hint(t("opsSupportsEdition", node.edition ?? ""))]
+        : t("opsUnknown")),
     node.started
       ? h("span", "soft", t("opsStarted", formatAge(node.started)))
       : node.heard
@@ -104,9 +107,13 @@ function nodeRow(session: Session, node: NodeStatus): Child[] {
 const nodesCard = (session: Session, { nodes }: Health): HTMLElement =>
   card(
     t("opsNodes"),
-    table(
-      [t("opsNode"), t("state"), t("opsSoftware"), t("opsLastContact"), t("rules"), t("opsClock")],
-      nodes.map((node) => nodeRow(session, node)),
+    h(
+      "div",
+      "node-list",
+      table(
+        [t("opsNode"), t("state"), t("opsSoftware"), t("opsLastContact"), t("rules"), t("opsClock")],
+        nodes.map((node) => nodeRow(session, node)),
+      ),
     ),
     hint(t("opsSeenFrom", session.node)),
   );
@@ -127,7 +134,12 @@ function machineHeading(session: Session): Child {
   const links = others.map((node, index) => [index > 0 && t("comma"), consoleLink(session, node, node)]);
   return [
     h("h2", "", t("opsMachine", session.node)),
-    h("p", "soft machine-scope", t("opsMachineScope"), others.length > 0 && [" ", t("opsOtherConsoles"), links]),
+    h(
+      "p",
+      "soft machine-scope",
+      t("opsMachineScope"),
+      others.length > 0 && [t("sentenceGap"), t("opsOtherConsoles"), links],
+    ),
   ];
 }
 

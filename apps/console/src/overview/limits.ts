@@ -79,5 +79,5 @@ export function limitsCard({ me }: Session, { value, error }: Part<LimitUse>): C
     !complete && t("overviewLimitsPartial"),
     t("overviewLimitsHelp"),
   ];
-  return card(heading, h("ul", "items", buckets.map(row)), hint(notes.filter(Boolean).join(" ")));
+  return card(heading, h("ul", "items", buckets.map(row)), hint(notes.filter(Boolean).join(t("sentenceGap"))));
 }

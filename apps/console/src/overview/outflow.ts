@@ -57,7 +57,14 @@ export function weekStat({ value, days }: Outflow): Child {
   if (!first) return stat(activityLink(week), label, t("overviewNoOutflow"), dates);
   const more = others.length > 2 ? t("overviewOtherAssets", others.length) : formatList(others.map((one) => one.asset));
   const detail = [dates, more && [" · ", userText(t("overviewAlso", more))]];
-  return stat(activityLink(week, first.asset), label, amount(first.total.amount, first.asset), detail);
+  const tile = stat(activityLink(week, first.asset), label, amount(first.total.amount, first.asset), detail);
+  const { confirmed, unconfirmed } = first.total;
+  const caveat =
+    Number(confirmed) > 0
+      ? t("overviewPartConfirmed", formatAmount(unconfirmed, first.asset))
+      : t("overviewNoneConfirmed");
+  if (Number(unconfirmed) > 0) tile.firstElementChild?.after(h("div", "soft hint caveat", userText(caveat)));
+  return tile;
 }
 
 /** Draws the card again after a choice. `focus` names the button that keeps the keyboard's focus. */

@@ -36,7 +36,7 @@ export const addressWarnings = (changes: Change[], remark?: string): Child =>
     ({ payee }) =>
       payee &&
       notice(
-        "warn",
+        "bad",
         h("strong", "", userText(payee.name), t(payee.from ? "addressChanges" : "addressAdded")),
         definitionList([
           [t("oldAddress"), payee.from && code(withChecksums(payee.from))],

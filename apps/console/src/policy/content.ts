@@ -1,16 +1,16 @@
 // A rule or a limit as a sentence on the page.
 
 import { bulletList, type Child, h } from "../dom.js";
-import { t } from "../i18n.js";
 import { limitSentence } from "./limits.js";
 import type { Content } from "./model.js";
 import { renderPhrase } from "./phrase.js";
 import { type RuleWords, ruleWords } from "./sentences.js";
+import { say } from "./words.js";
 
 export function renderRule({ head, conditions, approvals, attestation }: RuleWords): Child {
-  const end = conditions.length === 0 ? "s.stop" : conditions.length === 1 ? "s.if" : "s.ifAll";
+  const end = conditions.length === 0 ? "s.always" : conditions.length === 1 ? "s.if" : "s.ifAll";
   return [
-    h("div", "", renderPhrase(head), t(end)),
+    h("div", "", renderPhrase(say(end, head))),
     bulletList(conditions.map(renderPhrase)),
     [approvals, attestation].map((remark) => remark && h("div", "", renderPhrase(remark))),
   ];

@@ -163,7 +163,12 @@ export class Draft {
     const summary = checked && this.renderSummary({ ...response, checked }, discard);
     fill(this.element, summary ? card(t("draftReview"), summary) : h("div", "row", recheck, discard));
     if (problem) this.statusArea.show("bad", english(problem));
-    else this.statusArea.show("good", t("draftValid"));
+    else if (checked?.changes.some(({ payee }) => payee)) {
+      // A green message above the warning about fraud would reassure the reader.
+      fill(this.statusArea.element);
+      this.element.querySelector(".policy-actions")?.before(hint(t("draftValid")));
+      this.element.querySelector(".notice")?.scrollIntoView({ block: "center" });
+    } else this.statusArea.show("good", t("draftValid"));
   }
 
   private renderEditor(path: string): void {
@@ -207,8 +212,8 @@ export class Draft {
       checked.doubts.length > 0 && notice("warn", bulletList(checked.doubts.map(nodeWords))),
       collapsible(t("difference"), pre(difference(this.activeFiles, files))),
       definitionList([
-        [t("until"), formatTime(checked.not_after)],
-        [t("cases"), t("casesChanged", cases.length, checked.cases)],
+        [t("newExpiry"), formatTime(checked.not_after)],
+        [t("cases"), checked.cases > 0 ? t("casesChanged", cases.length, checked.cases) : t("noCases")],
         [t("signedBy"), formatList(checked.signed_by)],
       ]),
       cases.length > 0 && table([t("name"), t("before"), t("after"), t("expected")], cases),
@@ -236,7 +241,7 @@ export class Draft {
         betweenBundles(first.interruptions),
       ],
       this.renderBundle(t(first ? "secondBundle" : "draft", checked.version), draft, renderChanges(remaining)),
-      separable && notice("bad", t("splitOffer")),
+      separable && notice("warn", t("splitOffer")),
       delayedChanges(delayed),
       first && maySign && hint(t("signTwice")),
       replayed,
@@ -284,7 +289,7 @@ export class Draft {
     let last: DraftResponse | undefined;
     for (const { checked, touch } of signed) {
       last = await call<DraftResponse>("sign", { file: checked.file, touch }).catch((error) => {
-        if (notices.length > 0) this.statusArea.show("warn", notices.join(" "));
+        if (notices.length > 0) this.statusArea.show("warn", notices.join(t("sentenceGap")));
         throw error;
       });
       if (last.proposed) notices.push(t(last.proposed === "active" ? "nowActive" : "nowProposed", checked.version));
@@ -293,7 +298,7 @@ export class Draft {
     if (last && notices.length === 0) this.applyResponse(last);
     // The node now stores the draft, with the validity period that was signed.
     sessionStorage.removeItem(this.storageKey);
-    if (notices.length > 0) return redraw(notices.join(" "));
+    if (notices.length > 0) return redraw(notices.join(t("sentenceGap")));
     const signatureCounts = (last?.first ?? last)?.checked?.signed_by.includes(me.person);
     this.statusArea.show(signatureCounts ? "good" : "warn", t(signatureCounts ? "youSigned" : "signElsewhere"));
   }

@@ -1,6 +1,6 @@
 // The form that renews the active bundle, now or from a later date.
 
-import { call, type Session } from "../api.js";
+import { call, now, type Session } from "../api.js";
 import { type Child, field, h, redraw, StatusArea } from "../dom.js";
 import { formatTime, t } from "../i18n.js";
 import { sign } from "../passkey.js";
@@ -15,9 +15,12 @@ interface Signed {
   checked?: { signed_by: string[] };
 }
 
+/** Renewal is the main action of the screen only in the last week. */
+const URGENT_MS = 7 * 86_400_000;
+
 const VERSION = /^(\s*["']?version["']?\s*=\s*)[^\s#]+/m;
 
-export function renewalForm(session: Session, activeDigest: string): Child {
+export function renewalForm(session: Session, activeDigest: string, expires: number): Child {
   const { me } = session;
   if (!me.admin) return hint(t("renewalByAdmins"));
   const [statusArea, start] = [new StatusArea(), h("input", { type: "date" })];
@@ -38,8 +41,13 @@ export function renewalForm(session: Session, activeDigest: string): Child {
     if (proposed === "ready") return statusArea.show("warn", t("renewalLacksVotes", version));
     const unfinished = checked?.signed_by.includes(me.person) ? "youSigned" : "signElsewhere";
     const finished = proposed === "active" ? "nowActive" : "nowProposed";
-    redraw(`${t(proposed ? finished : unfinished, version)} ${period}`);
+    redraw(`${t(proposed ? finished : unfinished, version)}${t("sentenceGap")}${period}`);
   };
-  const form = statusArea.form([field(t("renewalStart"), start)], t("renewButton"), "primary", renew);
+  const form = statusArea.form(
+    [field(t("renewalStart"), start)],
+    t("renewButton"),
+    expires - now() < URGENT_MS ? "primary" : "",
+    renew,
+  );
   return h("div", "", form, hint(t("renewalHelp")), statusArea.element);
 }

@@ -56,13 +56,13 @@ function switcher(all: Tab[]): { element: HTMLElement; show: (name: string) => v
 
 function statusCard(session: Session, { version, digest, until, time_lock, words }: ActivePolicy): Child {
   const facts = definitionList([
-    [t("until"), until ? `${formatTime(until)} (${formatRelative(until)})` : null],
+    [t("until"), until ? t("timeWithDistance", formatTime(until), formatRelative(until)) : null],
     [t("admins"), words.admins_needed ? t("adminsNeeded", words.admins_needed, formatList(words.admins)) : null],
     [t("timeLock"), t("timeLockFor", duration(time_lock))],
   ]);
   return card(
     t("activeVersion", version),
-    h("div", "policy-status", facts, until !== null && renewalForm(session, digest)),
+    h("div", "policy-status", facts, until !== null && renewalForm(session, digest, until)),
   );
 }
 

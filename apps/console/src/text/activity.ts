@@ -85,10 +85,13 @@ export const activity = {
   ],
   activityForbiddenBy: ["Rule {0} forbids it.", "规则 {0} 禁止此请求。"],
   activityClosestRule: [
-    "Rule {0} came closest, but one of its conditions was not met. Users who may open Policy see which.",
-    "最接近的是规则 {0}，但它有一个条件未满足。有权打开“策略”页的用户可以看到具体条件。",
+    "No rule permits this request. Rule {0} is one example of a rule that did not match.",
+    "没有规则允许此请求。规则 {0} 是未匹配的规则之一。",
   ],
-  activityRuleRequires: ["Rule {0} came closest. This condition was not met:", "最接近的是规则 {0}。未满足的条件："],
+  activityRuleRequires: [
+    "No rule matched. For example, rule {0} requires that ",
+    "没有匹配的规则。以规则 {0} 为例，未满足的条件：",
+  ],
   activityNodeSays: ["The node's explanation:", "节点的说明（英文）："],
   activityNoDetails: ["The details could not be loaded.", "无法加载详细原因。"],
   activityRejectedFor: ["The approver's reason:", "审批人的理由："],
@@ -220,4 +223,11 @@ export const activity = {
   "report domain suspend": ["Suspended", "已暂停"],
   "report domain resume": ["Resumed", "已恢复"],
   "report domain delete": ["Deleted", "已删除"],
+  activityOtherRules: [
+    "Other rules may allow more, for example with approval. ",
+    "其他规则可能允许更多，例如经审批后。",
+  ],
+  activitySeeRules: ["See all rules in Policy", "在“策略”页查看全部规则"],
+  reportTitle: ["Report: {0} (UTC)", "报告：{0}（UTC）"],
+  reportRefusals: ["Denied or rejected", "被拒绝或驳回"],
 } satisfies Texts;

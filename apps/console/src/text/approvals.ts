@@ -123,4 +123,5 @@ export const approvals = {
     "This request has all required approvals but has not been signed yet.",
     "已获全部批准，尚未签名。",
   ],
+  approvalApprovedText: ["Approved text", "已批准的文本（英文原文）"],
 } satisfies Texts;

@@ -18,6 +18,7 @@ export const common = {
     "j and k: next and previous item. Enter: open. /: search. No shortcut approves a request.",
     "j 和 k：下一项和上一项。Enter：打开。/：搜索。任何按键都不会批准请求。",
   ],
+  sentenceGap: [" ", ""],
   comma: [", ", "、"],
   minutes: ["{0} min", "{0} 分钟"],
   hours: ["{0} h", "{0} 小时"],

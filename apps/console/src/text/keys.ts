@@ -156,7 +156,10 @@ export const keys = {
   "keyAddress p2pkh": ["Legacy", "传统地址"],
   "keyAddress p2tr": ["Taproot", "Taproot"],
   keysOtherBitcoin: ["Less common Bitcoin addresses", "不常用的 Bitcoin 地址"],
-  keysUnwatchedBitcoin: ["Bitcoin addresses that wallets do not watch", "钱包不会监视的 Bitcoin 地址"],
+  keysUnwatchedBitcoin: [
+    "Other Bitcoin addresses (wallet software may not show funds sent to them)",
+    "其他 Bitcoin 地址（钱包软件可能不显示转入的资金）",
+  ],
   keysUnwatched: [
     "A wallet that watches this key will not find coins at this address.",
     "监视此密钥的钱包不会发现该地址上的资金。",

@@ -63,6 +63,7 @@ export const machine = {
   ],
   opsBackedUp: ["Backed up", "已备份"],
   opsBackedUpOf: ["{0} of {1}", "{0} / {1}"],
+  opsBackupUnits: ["keys and token domains on this node", "本节点的密钥和令牌域"],
   opsNothingToBackUp: ["No keys yet", "尚无密钥"],
   opsNotBackedUp: ["Not backed up", "未备份"],
   "ops backup missing": ["missing", "缺失"],
@@ -73,8 +74,8 @@ export const machine = {
   opsNone: ["None", "无"],
   opsRecoveryKey: ["Recovery key", "恢复密钥"],
   opsBackupScope: [
-    "Counts this node's shares and keys, as far as you may see them.",
-    "仅统计本节点上你有权查看的分片和密钥。",
+    "Counts this node's backups of the keys and token domains that you may see. Overview counts only keys, on all nodes.",
+    "统计本节点对你有权查看的密钥和令牌域的备份。总览页只统计密钥，但涵盖所有节点。",
   ],
   opsDrill: ["Recovery drill", "恢复演练"],
   opsNoDrill: ["No drill yet", "尚未演练"],

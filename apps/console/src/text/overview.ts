@@ -125,4 +125,6 @@ export const overview = {
     "No certificate or recovery drill is due within a month.",
     "一个月内没有到期的证书或恢复演练。",
   ],
+  overviewNoneConfirmed: ["Signed, none confirmed yet", "均已签名，尚未确认"],
+  overviewPartConfirmed: ["{0} not yet confirmed", "其中 {0} 尚未确认"],
 } satisfies Texts;

@@ -4,9 +4,9 @@ import type { Texts } from "../i18n.js";
 
 export const fields = {
   "s.argument": ["the argument {0}", "参数{0}"],
-  "s.provider score": ["the score from risk provider {0}", "风险服务{0}的评分"],
-  "s.provider verdict": ["the verdict of risk provider {0}", "风险服务{0}的结论"],
-  "s.provider model": ["the model of risk provider {0}", "风险服务{0}的模型"],
+  "s.provider score": ["the score from risk provider {0}", "风控服务商{0}的评分"],
+  "s.provider verdict": ["the verdict of risk provider {0}", "风控服务商{0}的结论"],
+  "s.provider model": ["the model of risk provider {0}", "风控服务商{0}的模型"],
   "s.value tx.from ": ["the key's own address", "密钥自身的地址"],
   "s.value tx.method transfer": ["a plain transfer", "普通转账"],
   "s.value tx.method cancel-nonce": ["the cancellation of a stuck transaction", "取消卡住的交易"],

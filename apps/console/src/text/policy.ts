@@ -64,7 +64,7 @@ export const policy = {
   userActions: ["Actions", "操作"],
   policyAdmin: ["Admin", "管理员"],
   changeAddress: ["Change address", "变更地址"],
-  addressChanges: [" gets another address", "：收款地址将被更换"],
+  addressChanges: [": the payment address changes", "：收款地址将被更换"],
   addressAdded: [" gets an additional address", "：将新增收款地址"],
   addressInSecond: [
     "This bundle makes only the changes listed below. The second bundle adds the new address.",
@@ -86,7 +86,7 @@ export const policy = {
     "此策略包不影响任何决定，仅延长策略的有效期。",
   ],
   activeVersion: ["Active policy: version {0}", "当前策略：版本 {0}"],
-  adminsNeeded: ["{0} must sign, of {1}", "须由 {1} 中的 {0} 人签署"],
+  adminsNeeded: ["Any {0} of {1}", "{1} 中的任意 {0} 人"],
   timeLock: ["Time lock", "时间锁"],
   timeLockFor: ["{0} for permissive changes", "放宽类变更须等待 {0}"],
   renewalByAdmins: ["The admins must renew the policy before it expires.", "管理员须在策略到期前续期。"],
@@ -215,4 +215,7 @@ export const policy = {
   startsOn: ["This bundle takes effect on {0}.", "此策略包将于 {0} 生效。"],
   nowActive: ["Version {0} is active.", "版本 {0} 已生效。"],
   nowProposed: ["Version {0} was proposed to all nodes.", "版本 {0} 已提交给所有节点。"],
+  noCases: ["No test cases", "没有测试用例"],
+  newExpiry: ["New expiry of the policy", "策略的新到期时间"],
+  timeWithDistance: ["{0} ({1})", "{0}（{1}）"],
 } satisfies Texts;

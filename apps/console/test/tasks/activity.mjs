@@ -107,7 +107,7 @@ async function denialsAreExplained(world) {
     (await world.open(name, `request/acme/${id}`, options)).page.locator("article .notice").innerText();
   assert.match(await reason("dana", ids.psbt), /could lose money.*explanation: .*output \d/s);
   assert.match(await reason("dana", ids.overLimit), /Limit hot-eth-day allows 1 ETH in 24 h/);
-  assert.match(await reason("victor", ids.refused), /Rule payouts-\w+ came closest\. This condition .*\d\s000 USDC/s);
+  assert.match(await reason("victor", ids.refused), /rule payouts-\w+ requires that .*\d\s000 USDC.*Other rules/s);
   assert.match(await reason("victor", ids.refused, { language: "zh" }), /策略不允许此请求.*未满足的条件/s);
   const [fred, gina] = [await world.open("fred", "activity"), await world.open("gina", "activity")];
   const denial = await fred.call("denial", { tenant: "acme", id: ids.refused });

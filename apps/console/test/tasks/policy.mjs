@@ -39,7 +39,7 @@ async function adminsChangeAnAddress(world) {
   await ada.press("Change address Hosting vendor");
   await ada.fillField("New address", NEW_ADDRESS.toLowerCase());
   await ada.press("Add to the draft");
-  await expectAddressWarning(ada, "Hosting vendor gets another address");
+  await expectAddressWarning(ada, "Hosting vendor: the payment address changes");
   await ada.press("Sign as admin");
   await ada.expectText("You signed the draft");
   const alice = await world.open("alice", "rules");
