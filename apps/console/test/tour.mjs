@@ -203,7 +203,7 @@ async function batchApprovalRejectionAndCancellation() {
   await dana.checkAccessibility("request");
   await dana.press("Confirm rejection");
   await dana.expectText("Rejected by dana: 地址不对");
-  assert.match(await dana.text(), /State\s+Rejected/);
+  assert.match(await dana.text(), /77 USDC\s+Rejected by approver/);
   await logInAs("carol", 2, `request/acme/${ids.unwanted}`);
   await trialUser.expectText("You operate the requesting client");
   await trialUser.expand("Cancel request");
@@ -269,7 +269,7 @@ async function activityAndReports() {
   );
   await dana.open(url(1, "reports"));
   await dana.expectText("How to check this report");
-  assert.match(await dana.text(), /Signatures\s+4\s+Refusals\s+1\s+Approvals\s+6\s+Rejections\s+1/);
+  assert.match(await dana.text(), /Signatures\s+4\s+Denied or rejected\s+1\s+Approvals\s+6\s+Rejections\s+1/);
   await dana.checkAccessibility("reports");
 
   const list = async (filter) => (await cluster.tally(`request list ${filter}`)).requests;
@@ -436,6 +436,8 @@ async function operatorVetoesAndFreezes() {
 async function unfreezeNeedsTwoConsoles() {
   const card = trialUser.page.locator(".frozen", { hasText: "Whole cluster" });
   await trialUser.press("Freeze…");
+  // The keys arrive after the dialog has opened, and move the button below them.
+  await trialUser.page.getByRole("button", { name: /^hot/ }).waitFor();
   await trialUser.press("Whole cluster");
   await trialUser.press("Freeze the whole cluster");
   await trialUser.press("Unfreeze…", card);
