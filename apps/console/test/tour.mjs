@@ -269,7 +269,7 @@ async function activityAndReports() {
   );
   await dana.open(url(1, "reports"));
   await dana.expectText("How to check this report");
-  assert.match(await dana.text(), /Signatures\s+4\s+Denied or rejected\s+1\s+Approvals\s+6\s+Rejections\s+1/);
+  assert.match(await dana.text(), /Signatures\s+4\s+Denied\s+1\s+Approvals\s+6\s+Rejections\s+1/);
   await dana.checkAccessibility("reports");
 
   const list = async (filter) => (await cluster.tally(`request list ${filter}`)).requests;

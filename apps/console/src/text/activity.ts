@@ -229,5 +229,5 @@ export const activity = {
   ],
   activitySeeRules: ["See all rules in Policy", "在“策略”页查看全部规则"],
   reportTitle: ["Report: {0} (UTC)", "报告：{0}（UTC）"],
-  reportRefusals: ["Denied or rejected", "被拒绝或驳回"],
+  reportRefusals: ["Denied", "系统拒绝"],
 } satisfies Texts;
