@@ -17,6 +17,8 @@ export const LAYOUTS = [
 /** Taller than any screen that has a sticky bar. A still taller window is slow to paint. */
 const WINDOW_HEIGHT_MAX = 4_000;
 
+const LOADED = "main:not(:has(.loading)) h1";
+
 export function launch() {
   const candidates = ["chromium", "chromium-browser"].flatMap((name) =>
     process.env.PATH.split(delimiter).map((dir) => join(dir, name)),
@@ -94,7 +96,18 @@ export class User {
       await this.page.evaluate((address) => history.replaceState(null, "", address), address);
       await this.page.reload();
     } else await this.page.goto(address);
-    await this.page.locator("main:not(:has(.loading)) h1").waitFor();
+    await this.page.locator(LOADED).waitFor();
+  }
+
+  /** Shows a screen of the open console as a link does. This is several times as fast as loading the page again. */
+  async goTo(screen) {
+    await this.page.evaluate((screen) => {
+      // Done in one step, so that neither the previous screen nor its refresh can be mistaken for the new one.
+      document.querySelector("main").replaceChildren();
+      history.replaceState(null, "", `#${screen}`);
+      dispatchEvent(new Event("hashchange"));
+    }, screen);
+    await this.page.locator(LOADED).waitFor();
   }
 
   /** Logs in to the open console with the passkey, or as the given trial user. */
@@ -116,10 +129,21 @@ export class User {
     return this.page.evaluate(post, [name, body]);
   }
 
+  /** Pauses or resumes the automatic refresh, which would replace elements under test. Returns the previous state. */
+  pauseRefresh(isPaused = true) {
+    return this.page.locator("main").evaluate((main, isPaused) => {
+      const wasPaused = main.hasAttribute("data-in-use");
+      main.toggleAttribute("data-in-use", isPaused);
+      return wasPaused;
+    }, isPaused);
+  }
+
   /** Runs axe and checks for horizontal overflow in each layout. Saves screenshots in TALLY_SCREENSHOTS, if set. */
   async accessibilityFaults(name, layouts) {
     const [before, all] = [this.page.viewportSize(), []];
-    await this.cdp.send("Runtime.evaluate", { expression: axe.source });
+    const wasPaused = await this.pauseRefresh();
+    if (!(await this.page.evaluate(() => "axe" in window)))
+      await this.cdp.send("Runtime.evaluate", { expression: axe.source });
     for (const [width, colorScheme] of layouts) {
       await this.page.setViewportSize({ width, height: before.height });
       await this.page.emulateMedia({ colorScheme, reducedMotion: "reduce" });
@@ -138,6 +162,7 @@ export class User {
     }
     await this.page.setViewportSize(before);
     await this.page.emulateMedia({ colorScheme: "light" });
+    await this.pauseRefresh(wasPaused);
     return all;
   }
 

@@ -22,23 +22,25 @@ export const detailScreens = (world) => [
 ];
 
 /** Expands everything on the screen, and pauses its automatic refresh. */
-export const expandAll = (user) =>
-  user.page.evaluate(() => {
-    document.querySelector("main").setAttribute("data-in-use", "");
+export async function expandAll(user) {
+  await user.pauseRefresh();
+  await user.page.evaluate(() => {
     for (const details of document.querySelectorAll("details")) details.open = true;
   });
+}
 
 /**
  * Calls `check(user, name)` on each item of the user's menu, on each of their tabs, and on the `extra` screens. It
  * returns a list of faults. The result has those of all screens, so that one run shows them all.
  */
 export async function checkScreens(world, person, { extra = [], ...options }, check) {
-  const user = await world.open(person, "overview", options);
+  const user = await world.open(person, "enrol", options);
   const links = (selector) => user.page.locator(selector).evaluateAll((all) => all.map((link) => link.hash.slice(1)));
-  const [screens, faults] = [new Set([...(await links("#head nav a")), ...extra]), []];
+  const [menu, faults] = [await links("#head nav a"), []];
+  const screens = new Set([...menu, ...extra]);
   for (const screen of screens) {
-    await world.open(person, screen, options);
-    for (const tab of await links(".tabs a:not([aria-current])")) screens.add(tab);
+    await user.goTo(screen);
+    if (menu.includes(screen)) for (const tab of await links(".tabs a:not([aria-current])")) screens.add(tab);
     await expandAll(user);
     const name = screen.replace(
       /[0-9a-f]{32}/,

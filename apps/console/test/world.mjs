@@ -157,14 +157,20 @@ export class World {
   /** Shows a screen in this user's browser, logging in if necessary. Each user has one browser for a whole task. */
   async open(name, screen, { node = 1, language = "en", width = 1280 } = {}) {
     const [user, url] = [await this.user(name), this.cluster.consoleUrls[node - 1]];
-    if (!user.consoles.has(url)) {
+    // On a busy machine, the refreshes of several users' pages could together exceed the node's limit on queries.
+    for (const other of this.#users.values()) if (other.consoles.size > 0) await other.pauseRefresh();
+    const isFirstVisit = !user.consoles.has(url);
+    if (isFirstVisit) {
       await user.open(url);
       await user.logIn(name in this.credentials ? undefined : name);
       user.consoles.add(url);
     } else if (!user.page.url().startsWith(url)) await user.open(url);
+    // A button that happens to appear under the pointer would pause the automatic refresh.
+    await user.page.mouse.move(0, 0);
     await user.page.evaluate((language) => localStorage.setItem("language", language), language);
     await user.page.setViewportSize({ width, height: 800 });
-    await user.open(`${url}/#${screen}`);
+    // The page reads the language only when it loads.
+    await (isFirstVisit && language === "en" ? user.goTo(screen) : user.open(`${url}/#${screen}`));
     return user;
   }
 

@@ -40,7 +40,9 @@ async function checkFirstScreen(world, name, screen, texts, selectors) {
   await showExpiryBanner(await world.user(name));
   for (const [language, approve] of Object.entries({ en: "Approve", zh: "批准" }))
     for (const hash of [screen, "waiting"]) {
-      const { page } = await world.open(name, hash, { language, width: PHONE.width });
+      const user = await world.open(name, hash, { language, width: PHONE.width });
+      const { page } = user;
+      await user.pauseRefresh();
       await page.setViewportSize(PHONE);
       const card = page.locator(".pending");
       for (const part of [

@@ -25,8 +25,10 @@ async function unreachedControls({ page }) {
   await page.keyboard.press("Tab");
   const controls = await page.evaluate(trackFocus);
   const unreached = () => page.evaluate(() => [...window.unreached].map((element) => element.outerHTML.slice(0, 150)));
-  for (let round = 0; round < STOPS_PER_CONTROL && (await unreached()).length > 0; round++)
-    for (let presses = 0; presses < controls; presses++) await page.keyboard.press("Tab");
+  for (let [presses, left] = [0, controls]; left > 0 && presses < STOPS_PER_CONTROL * controls; ) {
+    for (const end = presses + left; presses < end; presses++) await page.keyboard.press("Tab");
+    left = (await unreached()).length;
+  }
   return (await unreached()).map((html) => `Tab gives no visible focus to ${html}`);
 }
 

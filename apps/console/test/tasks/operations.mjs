@@ -15,6 +15,8 @@ const cardText = (user, title) =>
 async function freeze(user, key, note = "") {
   await user.press("Freeze…");
   await user.fillField("Find a key by name", key.toUpperCase());
+  // The search's result replaces the list of all keys, which could swallow a click.
+  await user.page.locator(".key-choices button:only-of-type", { hasText: key }).waitFor();
   await user.press(new RegExp(`^${key}`));
   await user.expectText(`Every node will refuse every use of ${key}`);
   await user.fillField("Note (optional)", note);

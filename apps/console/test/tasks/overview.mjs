@@ -98,7 +98,7 @@ async function missingParts(world, user) {
   await world.open("victor", "overview");
   assert.match(await textOf(card(user, "Outflow")), /has 52000 log entries left to read/);
   assert.match(await textOf(stat(user, "Outflow this week")), /Counting…/);
-  assert.match(await textOf(stat(user, "Health")), /(\d) of \1 nodes are ready$/);
+  await shows(stat(user, "Health"), "3 of 3 nodes are ready");
 }
 
 async function freeze(world) {

@@ -7,9 +7,9 @@ import { LAYOUTS } from "../browser.mjs";
 import { checkScreens, detailScreens } from "../screens.mjs";
 import { MARKUP } from "../world.mjs";
 
-/** The two languages share the four layouts between them. The long run checks all four in each. */
+/** English has each width and each colour scheme once, and Chinese a phone. The long run checks all layouts in both. */
 const layoutsOf = (language) =>
-  process.env.TALLY_LONG_RUN ? LAYOUTS : language === "en" ? LAYOUTS.slice(0, 2) : LAYOUTS.slice(2);
+  process.env.TALLY_LONG_RUN ? LAYOUTS : language === "en" ? LAYOUTS.slice(0, 2) : LAYOUTS.slice(2, 3);
 
 const PROGRAMMING_ERROR = /\b(undefined|null|NaN|Invalid Date)\b|\[object |\{\d\}/;
 const IDENTIFIER = /\b(eip155|bip122):|\b[a-z]+(_[a-z]+)+\b|\b[A-Z]+(_[A-Z]+)+\b/;
@@ -60,8 +60,9 @@ async function screenFaults(world, language) {
   const visitor = await world.user("visitor");
   await visitor.open(world.cluster.consoleUrls[0]);
   await visitor.page.evaluate((language) => localStorage.setItem("language", language), language);
+  await visitor.open(world.cluster.consoleUrls[0]);
   for (const screen of ["login", "enrol", "ceremony"]) {
-    await visitor.open(`${world.cluster.consoleUrls[0]}/#${screen}`);
+    await visitor.goTo(screen);
     faults.push(...(await check(visitor, screen)).map((fault) => `${screen}: ${fault}`));
   }
   return faults.map((fault) => `${language}, ${fault}`);

@@ -19,7 +19,7 @@ async function loadsFailsAndRecovers(user, screen) {
   const message = page.locator("main").getByText("The node is not responding").first();
   await message.waitFor();
   // Otherwise a screen that refreshes by itself could recover before the button is pressed.
-  if (screen !== "overview") await page.locator("main").evaluate((main) => main.setAttribute("data-in-use", ""));
+  if (screen !== "overview") await user.pauseRefresh();
   if (screen === "keys") await user.checkAccessibility("error");
   await page.unroute(isDataCall);
   // The overview has no button. Its next refresh fills in the missing parts.
@@ -34,8 +34,9 @@ export default async function (world) {
   for (const screen of [...menu, "keys/hot", `request/acme/${world.ids.paid}`])
     await loadsFailsAndRecovers(dana, screen);
 
+  const nora = await world.open("nora", "enrol");
   for (const screen of ["overview", "waiting", "activity", "keys", "cards"]) {
-    const nora = await world.open("nora", screen);
+    await nora.goTo(screen);
     assert((await nora.page.locator("main .empty").count()) > 0, `${screen} has no empty state: ${await nora.text()}`);
     await nora.checkAccessibility(`empty-${screen}`);
   }

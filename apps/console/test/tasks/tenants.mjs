@@ -97,8 +97,11 @@ function patternOf({ objects, marks, addresses }) {
   return new RegExp(`.{0,80}(${all.join("|").replaceAll(".", "\\.")}).{0,40}`, "i");
 }
 
+/** A fingerprint is six random words, and one of them can be the name of a key. */
+const FINGERPRINT = /(?<="words":"|<code>)[a-z]+( [a-z]+){5}(?="|<\/code>)/g;
+
 function leaks(pattern, place, text) {
-  const found = pattern.exec(text.replaceAll("\u202f", ""));
+  const found = pattern.exec(text.replaceAll("\u202f", "").replace(FINGERPRINT, ""));
   return found ? [`${place} has ${found[0]}`] : [];
 }
 
@@ -170,8 +173,9 @@ export default async function (world) {
       name.startsWith("rules") ? [] : leaks(patternOf(other), "the page", await user.page.content());
     faults.push(...(await checkScreens(world, person, { extra }, check)));
   }
+  for (const person of ["grace", "oscar", "nora"]) await world.open(person, "enrol");
   for (const [person, own] of Object.entries({ grace: globex, dana: acme }))
-    await ownDataIsShown(await world.open(person, "enrol"), own);
+    await ownDataIsShown(await world.user(person), own);
   for (const [person, other] of [
     ["gina", acme],
     ["grace", acme],
@@ -180,7 +184,7 @@ export default async function (world) {
     ["nora", acme],
     ["nora", globex],
   ])
-    faults.push(...(await callFaults(await world.open(person, "enrol"), person, other)));
+    faults.push(...(await callFaults(await world.user(person), person, other)));
   await replayListsOnlyVisibleRequests(await world.user("dana"), tenants);
   for (const scope of frozen) await world.cluster.tally(`unfreeze ${scope}`);
   assert(faults.length === 0, faults.join("\n"));
