@@ -207,10 +207,13 @@ var activity = {
   ],
   activityForbiddenBy: ["Rule {0} forbids it.", "规则 {0} 禁止此请求。"],
   activityClosestRule: [
-    "Rule {0} came closest, but one of its conditions was not met. Users who may open Policy see which.",
-    "最接近的是规则 {0}，但它有一个条件未满足。有权打开“策略”页的用户可以看到具体条件。"
+    "No rule permits this request. Rule {0} is one example of a rule that did not match.",
+    "没有规则允许此请求。规则 {0} 是未匹配的规则之一。"
   ],
-  activityRuleRequires: ["Rule {0} came closest. This condition was not met:", "最接近的是规则 {0}。未满足的条件："],
+  activityRuleRequires: [
+    "No rule matched. For example, rule {0} requires that ",
+    "没有匹配的规则。以规则 {0} 为例，未满足的条件："
+  ],
   activityNodeSays: ["The node's explanation:", "节点的说明（英文）："],
   activityNoDetails: ["The details could not be loaded.", "无法加载详细原因。"],
   activityRejectedFor: ["The approver's reason:", "审批人的理由："],
@@ -341,7 +344,14 @@ var activity = {
   "report domain shred": ["Replacement of all keys started", "已开始替换全部密钥"],
   "report domain suspend": ["Suspended", "已暂停"],
   "report domain resume": ["Resumed", "已恢复"],
-  "report domain delete": ["Deleted", "已删除"]
+  "report domain delete": ["Deleted", "已删除"],
+  activityOtherRules: [
+    "Other rules may allow more, for example with approval. ",
+    "其他规则可能允许更多，例如经审批后。"
+  ],
+  activitySeeRules: ["See all rules in Policy", "在“策略”页查看全部规则"],
+  reportTitle: ["Report: {0} (UTC)", "报告：{0}（UTC）"],
+  reportRefusals: ["Denied", "系统拒绝"]
 };
 
 // src/text/approvals.ts
@@ -465,7 +475,8 @@ var approvals = {
   approvalNotSigned: [
     "This request has all required approvals but has not been signed yet.",
     "已获全部批准，尚未签名。"
-  ]
+  ],
+  approvalApprovedText: ["Approved text", "已批准的文本（英文原文）"]
 };
 
 // src/text/cards.ts
@@ -711,6 +722,7 @@ var common = {
     "j and k: next and previous item. Enter: open. /: search. No shortcut approves a request.",
     "j 和 k：下一项和上一项。Enter：打开。/：搜索。任何按键都不会批准请求。"
   ],
+  sentenceGap: [" ", ""],
   comma: [", ", "、"],
   minutes: ["{0} min", "{0} 分钟"],
   hours: ["{0} h", "{0} 小时"],
@@ -1306,7 +1318,10 @@ var keys = {
   "keyAddress p2pkh": ["Legacy", "传统地址"],
   "keyAddress p2tr": ["Taproot", "Taproot"],
   keysOtherBitcoin: ["Less common Bitcoin addresses", "不常用的 Bitcoin 地址"],
-  keysUnwatchedBitcoin: ["Bitcoin addresses that wallets do not watch", "钱包不会监视的 Bitcoin 地址"],
+  keysUnwatchedBitcoin: [
+    "Other Bitcoin addresses (wallet software may not show funds sent to them)",
+    "其他 Bitcoin 地址（钱包软件可能不显示转入的资金）"
+  ],
   keysUnwatched: [
     "A wallet that watches this key will not find coins at this address.",
     "监视此密钥的钱包不会发现该地址上的资金。"
@@ -1413,6 +1428,7 @@ var machine = {
   ],
   opsBackedUp: ["Backed up", "已备份"],
   opsBackedUpOf: ["{0} of {1}", "{0} / {1}"],
+  opsBackupUnits: ["keys and token domains on this node", "本节点的密钥和令牌域"],
   opsNothingToBackUp: ["No keys yet", "尚无密钥"],
   opsNotBackedUp: ["Not backed up", "未备份"],
   "ops backup missing": ["missing", "缺失"],
@@ -1423,8 +1439,8 @@ var machine = {
   opsNone: ["None", "无"],
   opsRecoveryKey: ["Recovery key", "恢复密钥"],
   opsBackupScope: [
-    "Counts this node's shares and keys, as far as you may see them.",
-    "仅统计本节点上你有权查看的分片和密钥。"
+    "Counts this node's backups of the keys and token domains that you may see. Overview counts only keys, on all nodes.",
+    "统计本节点对你有权查看的密钥和令牌域的备份。总览页只统计密钥，但涵盖所有节点。"
   ],
   opsDrill: ["Recovery drill", "恢复演练"],
   opsNoDrill: ["No drill yet", "尚未演练"],
@@ -1798,7 +1814,8 @@ var operations = {
   opsNode: ["Node", "节点"],
   opsThisNode: ["this node", "本节点"],
   opsSoftware: ["Software", "软件版本"],
-  opsSupportsEdition: ["Supports edition {0}", "支持第 {0} 版格式"],
+  opsSupportsEdition: ["Policy editions up to {0}", "最高支持第 {0} 版策略格式"],
+  opsVersionElsewhere: ["See its console", "见该节点的控制台"],
   opsLastContact: ["Last contact", "最近联系"],
   opsStarted: ["Started {0}", "{0}启动"],
   opsNoContact: ["None since this node started", "本节点启动以来没有联系"],
@@ -1938,15 +1955,17 @@ var overview = {
   overviewNoOtherDates: [
     "No certificate or recovery drill is due within a month.",
     "一个月内没有到期的证书或恢复演练。"
-  ]
+  ],
+  overviewNoneConfirmed: ["Signed, none confirmed yet", "均已签名，尚未确认"],
+  overviewPartConfirmed: ["{0} not yet confirmed", "其中 {0} 尚未确认"]
 };
 
 // src/text/policy-fields.ts
 var fields = {
   "s.argument": ["the argument {0}", "参数{0}"],
-  "s.provider score": ["the score from risk provider {0}", "风险服务{0}的评分"],
-  "s.provider verdict": ["the verdict of risk provider {0}", "风险服务{0}的结论"],
-  "s.provider model": ["the model of risk provider {0}", "风险服务{0}的模型"],
+  "s.provider score": ["the score from risk provider {0}", "风控服务商{0}的评分"],
+  "s.provider verdict": ["the verdict of risk provider {0}", "风控服务商{0}的结论"],
+  "s.provider model": ["the model of risk provider {0}", "风控服务商{0}的模型"],
   "s.value tx.from ": ["the key's own address", "密钥自身的地址"],
   "s.value tx.method transfer": ["a plain transfer", "普通转账"],
   "s.value tx.method cancel-nonce": ["the cancellation of a stuck transaction", "取消卡住的交易"],
@@ -2076,8 +2095,9 @@ var sentences = {
   "s.clauseOr": [", or ", "，或"],
   "s.brackets": ["({0})", "（{0}）"],
   "s.stop": [".", "。"],
-  "s.if": [" if:", "。适用条件："],
-  "s.ifAll": [" if all of these hold:", "。适用条件（须全部满足）："],
+  "s.always": ["{0}.", "{0}。"],
+  "s.if": ["{0} if:", "满足以下条件时，{0}："],
+  "s.ifAll": ["{0} if all of these hold:", "满足以下全部条件时，{0}："],
   "s.permit any": ["Any client may {0}", "任何客户端都可以{0}"],
   "s.permit group": ["Clients in group {1} may {0}", "{1} 组的客户端可以{0}"],
   "s.permit client": ["Client {1} may {0}", "客户端 {1} 可以{0}"],
@@ -2086,7 +2106,7 @@ var sentences = {
   "s.forbid client": ["Client {1} may not {0}", "客户端 {1} 不得{0}"],
   "s.attestation": [
     "A request is also denied if this rule needs a risk provider's attestation and the request has no valid one.",
-    "如果本规则需要风险服务的证明，而请求没有有效证明，该请求同样会被拒绝。"
+    "如果本规则需要风控服务商的证明，而请求没有有效证明，该请求同样会被拒绝。"
   ],
   "s.quorum": ["{0} of {1}", "{1} 组 {0} 人"],
   "s.approvals": ["Needs approval by {0} within {1}.", "须在 {1}内获得 {0}批准。"],
@@ -2320,7 +2340,7 @@ var policy = {
   userActions: ["Actions", "操作"],
   policyAdmin: ["Admin", "管理员"],
   changeAddress: ["Change address", "变更地址"],
-  addressChanges: [" gets another address", "：收款地址将被更换"],
+  addressChanges: [": the payment address changes", "：收款地址将被更换"],
   addressAdded: [" gets an additional address", "：将新增收款地址"],
   addressInSecond: [
     "This bundle makes only the changes listed below. The second bundle adds the new address.",
@@ -2342,7 +2362,7 @@ var policy = {
     "此策略包不影响任何决定，仅延长策略的有效期。"
   ],
   activeVersion: ["Active policy: version {0}", "当前策略：版本 {0}"],
-  adminsNeeded: ["{0} must sign, of {1}", "须由 {1} 中的 {0} 人签署"],
+  adminsNeeded: ["Any {0} of {1}", "{1} 中的任意 {0} 人"],
   timeLock: ["Time lock", "时间锁"],
   timeLockFor: ["{0} for permissive changes", "放宽类变更须等待 {0}"],
   renewalByAdmins: ["The admins must renew the policy before it expires.", "管理员须在策略到期前续期。"],
@@ -2470,7 +2490,10 @@ var policy = {
   ],
   startsOn: ["This bundle takes effect on {0}.", "此策略包将于 {0} 生效。"],
   nowActive: ["Version {0} is active.", "版本 {0} 已生效。"],
-  nowProposed: ["Version {0} was proposed to all nodes.", "版本 {0} 已提交给所有节点。"]
+  nowProposed: ["Version {0} was proposed to all nodes.", "版本 {0} 已提交给所有节点。"],
+  noCases: ["No test cases", "没有测试用例"],
+  newExpiry: ["New expiry of the policy", "策略的新到期时间"],
+  timeWithDistance: ["{0} ({1})", "{0}（{1}）"]
 };
 
 // src/i18n.ts
@@ -4711,8 +4734,44 @@ function activity2(queryText) {
   return [kinds, form.element, results];
 }
 
+// src/keys/words.ts
+var SCHEMES = {
+  "ecdsa-secp256k1": "ECDSA secp256k1",
+  "ecdsa-p256": "ECDSA P-256",
+  "schnorr-secp256k1-taproot": "Schnorr (Taproot)",
+  ed25519: "Ed25519",
+  "rsa-3072": "RSA-3072 PSS",
+  "rsa-3072-pkcs1": "RSA-3072 PKCS #1"
+};
+var STATE_TONES = {
+  active: "good",
+  frozen: "bad",
+  pending: "info",
+  open: "warn",
+  "other-key": "bad",
+  retired: "plain",
+  destroying: "plain",
+  destroyed: "plain"
+};
+var withCode = (text) => text.split("`").map((part, index) => index % 2 ? code(part) : part);
+var schemeName = ({ scheme }) => SCHEMES[scheme] ?? scheme.toUpperCase();
+var typeName = (key) => key.threshold ? t("keysThreshold", ...key.threshold) : t(key.kind === "kek" ? "keysKek" : "keysInHsm", key.home ?? "");
+function stateOf({ state: state2, ceremony: ceremony3 }) {
+  const isHeldBack = (state2 === "active" || state2 === "frozen") && ceremony3 !== null && ceremony3 !== "closed";
+  return isHeldBack ? ceremony3 : state2;
+}
+var stateBadge = (key) => badge(STATE_TONES[stateOf(key)], t(`keyState ${stateOf(key)}`));
+var mayBeFunded = (key) => ["active", "frozen"].includes(stateOf(key));
+var networkName = ({ chain }) => chain === "eip155" ? t("keysEvmChains") : chainName(chain);
+
 // src/activity/reports.ts
 var DAY_MS2 = 864e5;
+var PERIOD_FORMAT = new Intl.DateTimeFormat(locale, {
+  year: "numeric",
+  month: "short",
+  day: "numeric",
+  timeZone: "UTC"
+});
 var NARROW = ["signatures", "refusals", "approvals", "limits"];
 var NUMBERED = {
   "key.refreshed": "reportEpoch",
@@ -4741,15 +4800,16 @@ function counts({ id, columns: columns2, rows, bars }) {
 function payments2({ columns: columns2, codes }) {
   const max = /* @__PURE__ */ new Map();
   for (const [, , asset = "", , , amount2] of codes) max.set(asset, Math.max(max.get(asset) ?? 0, Number(amount2)));
-  const row3 = ([tenant, key, asset = "", state2 = "", payments3, amount2 = "0"]) => [
-    tenant,
-    key,
+  const row3 = ([tenant2, key2, asset = "", state2 = "", payments3, amount2 = "0"]) => [
+    key2,
+    tenant2,
     userText(assetName(asset)),
     state2 === "signed" ? t("state signed only") : stateName(state2),
     count(Number(payments3)),
     withBar(userText(money({ amount: amount2, asset })), amount2, max.get(asset) ?? 0)
   ];
-  return [columns2.map((name, column2) => [name, column2 < 4 ? "" : "number"]), codes.map(row3)];
+  const [tenant = "", key = "", ...others] = columns2;
+  return [[key, tenant, ...others].map((name, column2) => [name, column2 < 4 ? "" : "number"]), codes.map(row3)];
 }
 function denials({ columns: columns2, codes }) {
   const max = largest(codes.map((row4) => row4[3] ?? ""));
@@ -4758,11 +4818,13 @@ function denials({ columns: columns2, codes }) {
     rule,
     withBar(groupDigits(times), times, max)
   ];
-  return [[t("reason"), [t("rule"), "nowrap"], [columns2[3] ?? "", "number"]], codes.map(row3)];
+  const commonestFirst = [...codes].sort((a, b) => Number(b[3]) - Number(a[3]));
+  return [[t("reason"), [t("rule"), "nowrap"], [columns2[3] ?? "", "number"]], commonestFirst.map(row3)];
 }
 function changeDetail(kind, text) {
   const [first = "", ...others] = text.split(" ");
   const rest = others.join(" ");
+  if (kind === "key.created") return [schemeName({ scheme: first }), rest].filter(Boolean).join(" · ");
   if (kind === "kek.changed") return tryTranslate(`report kek ${first}`) ?? text;
   if (kind === "domain.changed")
     return tryTranslate(`report domain ${text.endsWith(" is finished") ? "finished" : first}`) ?? text;
@@ -4793,15 +4855,20 @@ var LAYOUTS = {
   roots: checks
 };
 function renderTable(source2) {
-  const { id, title: title3, rows, remark } = source2;
+  const { id, title: title3, rows, codes, remark } = source2;
   if (id === "summary") {
-    const figure2 = ([label, value = ""]) => h("div", "stat", hint(label), h("strong", "", groupDigits(value)));
+    const figure2 = ([label, value = ""], index) => h(
+      "div",
+      "stat",
+      hint(codes[index]?.[0] === "Refusals" ? t("reportRefusals") : label),
+      h("strong", "", groupDigits(value))
+    );
     return [stats(rows.map(figure2)), remark && h("p", "soft", remark)];
   }
   const [headings, cells] = (LAYOUTS[id] ?? counts)(source2);
   const style = id === "payments" ? "payment-totals" : LAYOUTS[id] === changes ? "change-log" : "";
   return card(
-    title3,
+    id === "refusals" ? t("reportRefusals") : title3,
     rows.length > 0 && h("div", style, table(headings, cells, id === "roots" || style === "change-log")),
     id === "payments" && rows.length > 0 && hint(t("reportScale")),
     remark && h("p", "soft", remark)
@@ -4818,6 +4885,7 @@ function reports() {
   const result = h("div", "", loading());
   const generate = async () => {
     const period = { since: since.valueAsNumber, until: until.valueAsNumber + DAY_MS2, language };
+    const title3 = t("reportTitle", [since, until].map((day2) => PERIOD_FORMAT.format(day2.valueAsNumber)).join(" – "));
     const name = `tally-report-${since.value}.html`;
     const { report: report2, html } = await callWhenIndexed(
       "report",
@@ -4831,7 +4899,7 @@ function reports() {
       statusArea.button(t("saveReport"), "small", async () => download(name, "text/html", [html]))
     );
     fill(statusArea.element);
-    fill(result, h("div", "result-head", h("h2", "", report2.title), buttons), renderTables(report2.tables));
+    fill(result, h("div", "result-head", h("h2", "", title3), buttons), renderTables(report2.tables));
   };
   void statusArea.run(generate).then(() => result.querySelector(".loading")?.remove());
   return [
@@ -5064,7 +5132,7 @@ function renderPending(request3) {
     facts(request3, text),
     request3.approval_expires < request3.expires && h("p", "", t("finalApproval", formatTime(request3.approval_expires))),
     request3.words && collapsible(
-      t("signedText"),
+      t(request3.state === "approved" ? "approvalApprovedText" : "signedText"),
       pre(request3.text),
       h("p", "soft", t("compareFingerprint"), " ", code(request3.words))
     )
@@ -5188,14 +5256,15 @@ function cancelForm(session, request3) {
 function pendingDetail(session, request3) {
   const { person, clients } = session.me;
   const [isApprover, operates] = [request3.asked.includes(person), clients.some(({ id }) => id === request3.client)];
+  const isBeingSigned = request3.state === "approved" && !request3.reason && !request3.stopped;
   return h(
     "article",
     "card pending",
     renderPending(request3),
-    request3.state === "approved" && notice("warn", t("approvalNotSigned"), " ", tryTranslate(request3.reason) ?? request3.reason),
+    request3.state === "approved" && notice("warn", t("approvalNotSigned"), t("sentenceGap"), tryTranslate(request3.reason) ?? request3.reason),
     !isApprover && h("p", "soft", t(operates ? "approvalYouOperate" : "approvalNotApprover")),
     operates && cancelForm(session, request3),
-    isApprover && decision(session, request3)
+    isApprover && !isBeingSigned && decision(session, request3)
   );
 }
 
@@ -5643,7 +5712,12 @@ function ruleWords2({ reason, rule, forbids, policy: policy2, messages }) {
   if (reason === "VELOCITY_LIMIT") return null;
   if (!policy2?.condition) return t("activityClosestRule", rule);
   const phrase = failedCondition(policy2.rule, policy2.vocabulary, policy2.condition);
-  return [t("activityRuleRequires", rule), " ", phrase ? renderPhrase(phrase) : code(policy2.condition)];
+  return [
+    t("activityRuleRequires", rule),
+    phrase ? renderPhrase(phrase) : code(policy2.condition),
+    t("s.stop"),
+    h("div", "", t("activityOtherRules"), h("a", { href: "#rules" }, t("activitySeeRules")))
+  ];
 }
 function details(denial, entry) {
   const messages = denial.messages.filter((message) => message !== NO_RULE && !message.startsWith("action: "));
@@ -5887,36 +5961,6 @@ async function waiting(session, main2, position2, idle) {
   return [list, batch];
 }
 
-// src/keys/words.ts
-var SCHEMES = {
-  "ecdsa-secp256k1": "ECDSA secp256k1",
-  "ecdsa-p256": "ECDSA P-256",
-  "schnorr-secp256k1-taproot": "Schnorr (Taproot)",
-  ed25519: "Ed25519",
-  "rsa-3072": "RSA-3072 PSS",
-  "rsa-3072-pkcs1": "RSA-3072 PKCS #1"
-};
-var STATE_TONES = {
-  active: "good",
-  frozen: "bad",
-  pending: "info",
-  open: "warn",
-  "other-key": "bad",
-  retired: "plain",
-  destroying: "plain",
-  destroyed: "plain"
-};
-var withCode = (text) => text.split("`").map((part, index) => index % 2 ? code(part) : part);
-var schemeName = ({ scheme }) => SCHEMES[scheme] ?? scheme.toUpperCase();
-var typeName = (key) => key.threshold ? t("keysThreshold", ...key.threshold) : t(key.kind === "kek" ? "keysKek" : "keysInHsm", key.home ?? "");
-function stateOf({ state: state2, ceremony: ceremony3 }) {
-  const isHeldBack = (state2 === "active" || state2 === "frozen") && ceremony3 !== null && ceremony3 !== "closed";
-  return isHeldBack ? ceremony3 : state2;
-}
-var stateBadge = (key) => badge(STATE_TONES[stateOf(key)], t(`keyState ${stateOf(key)}`));
-var mayBeFunded = (key) => ["active", "frozen"].includes(stateOf(key));
-var networkName = ({ chain }) => chain === "eip155" ? t("keysEvmChains") : chainName(chain);
-
 // src/keys/backups.ts
 var TONES2 = {
   missing: "bad",
@@ -6146,7 +6190,11 @@ function elsewhere({ home, home_url, is_home_reachable, backup }) {
 }
 function domainCard(domain, forwards, thisNode) {
   const { name, home, stored } = domain;
-  const activity3 = h("a", { href: `#activity/${new URLSearchParams({ key: name })}` }, t("keysActivity"));
+  const activity3 = h(
+    "a",
+    { href: `#activity/${new URLSearchParams({ kind: "admin", key: name })}` },
+    t("keysActivity")
+  );
   return card(
     [[userText(name), stateBadges(domain)], activity3],
     forwards && forwardsInDoubt(domain, forwards),
@@ -7288,13 +7336,13 @@ function addressesCard({ key, paths, has_children, treasury, network: network2 }
   return card(
     t("keysAddresses"),
     !qrCodes && notice("bad", h("strong", "", t("keysDoNotFund"))),
+    qrCodes && network2 === null && notice("info", withCode(t("keysUnbound"))),
     paths.map((path, index) => pathSection(path, qrCodes, index === 0)),
     has_children && deriveForm(key.name, qrCodes),
     h(
       "div",
       "key-notes",
       hasMoreTreasury && hint(t("keysTreasuryPaths", formatList(treasury))),
-      network2 === null && hint(withCode(t("keysUnbound"))),
       hint(withCode(t("keysConfirmAddress", node, key.name)))
     )
   );
@@ -7457,10 +7505,10 @@ function login(nodeInfo) {
     h(
       "div",
       "row",
-      statusArea.button(t("loginWithPasskey"), isTrial ? "" : "primary", () => logIn()),
-      h("a", { href: "#enrol" }, t("enrol")),
-      h("a", { href: "#ceremony" }, t("ceremony"))
+      statusArea.button(t("loginWithPasskey"), isTrial ? "" : "primary", () => logIn())
     ),
+    h("p", "", h("a", { href: "#enrol" }, t("enrol"))),
+    h("p", "", h("a", { href: "#ceremony" }, t("ceremony"))),
     statusArea.element
   );
 }
@@ -7633,9 +7681,9 @@ function limitSentence(limit) {
 
 // src/policy/content.ts
 function renderRule({ head: head3, conditions, approvals: approvals3, attestation }) {
-  const end = conditions.length === 0 ? "s.stop" : conditions.length === 1 ? "s.if" : "s.ifAll";
+  const end = conditions.length === 0 ? "s.always" : conditions.length === 1 ? "s.if" : "s.ifAll";
   return [
-    h("div", "", renderPhrase(head3), t(end)),
+    h("div", "", renderPhrase(say(end, head3))),
     bulletList(conditions.map(renderPhrase)),
     [approvals3, attestation].map((remark) => remark && h("div", "", renderPhrase(remark)))
   ];
@@ -7660,7 +7708,7 @@ function nodeWords(english2) {
 }
 var addressWarnings = (changes2, remark) => changes2.map(
   ({ payee: payee3 }) => payee3 && notice(
-    "warn",
+    "bad",
     h("strong", "", userText(payee3.name), t(payee3.from ? "addressChanges" : "addressAdded")),
     definitionList([
       [t("oldAddress"), payee3.from && code(withChecksums(payee3.from))],
@@ -7839,8 +7887,10 @@ function openFreezeDialog(session) {
     button2.append(h("span", "soft hint", tenant));
     return button2;
   };
+  const isExact = (name) => Number(name.toLowerCase() === search.value.trim().toLowerCase());
+  const exactMatchFirst = (a, b) => isExact(b.name) - isExact(a.name) || a.name.localeCompare(b.name);
   const render2 = ({ keys: keys3, count: count3 }) => [
-    keys3.map(choice2),
+    [...keys3].sort(exactMatchFirst).map(choice2),
     count3 === 0 && hint(t("opsNoKeyMatches")),
     count3 > keys3.length && hint(t("opsMoreKeys", count3 - keys3.length))
   ];
@@ -7916,7 +7966,10 @@ function backups(status) {
   const { recovery_key, same_key_peers, has_fault, total, missing, not_exportable, lacking, obsolete } = status;
   const heading2 = [t("opsBackups"), h("a", { href: "#keys" }, t("opsBackupsByKey"))];
   if (!recovery_key)
-    return card(heading2, notice("warn", h("strong", "", t("opsNoRecoveryKey")), " ", t("opsNoRecoveryKeyAdvice")));
+    return card(
+      heading2,
+      notice("warn", h("strong", "", t("opsNoRecoveryKey")), t("sentenceGap"), t("opsNoRecoveryKeyAdvice"))
+    );
   const lackingCount = missing + not_exportable;
   const item2 = ({ kind, name, state: state2 }) => [
     h("a", { href: kind === "domain" || kind === "cards" ? "#cards" : `#keys/${name}` }, name),
@@ -7928,7 +7981,10 @@ function backups(status) {
     has_fault && notice("bad", t("opsBackupFault")),
     same_key_peers.length > 0 && notice("warn", t("opsSameRecoveryKey", formatList(same_key_peers))),
     definitionList([
-      [t("opsBackedUp"), total > 0 ? badge(lackingCount > 0 ? "warn" : "good", summary) : t("opsNothingToBackUp")],
+      [
+        t("opsBackedUp"),
+        total > 0 ? [badge(lackingCount > 0 ? "warn" : "good", summary), hint(t("opsBackupUnits"))] : t("opsNothingToBackUp")
+      ],
       [
         t("opsNotBackedUp"),
         [
@@ -8242,7 +8298,7 @@ function freezeCard(session, { health, frozen }) {
     h(
       "p",
       "soft",
-      frozen.length === 0 && `${t("opsNothingFrozen")} `,
+      frozen.length === 0 && [t("opsNothingFrozen"), t("sentenceGap")],
       t(isOperator ? "opsFreezeHelp" : "opsNoClientToFreeze")
     ),
     unlisted > 0 && notice("warn", t("opsMoreFrozen", unlisted))
@@ -8264,7 +8320,7 @@ function nodeRow(session, node) {
       hint(nodeWord(node.role), isThis && ` · ${t("opsThisNode")}`)
     ],
     badge(node.state === "well" ? "good" : "bad", nodeWord(node.state)),
-    node.version ?? (isKnown ? h("span", "soft", t("opsSupportsEdition", node.edition ?? "")) : t("opsUnknown")),
+    node.version ?? (isKnown ? [h("span", "soft", t("opsVersionElsewhere")), hint(t("opsSupportsEdition", node.edition ?? ""))] : t("opsUnknown")),
     node.started ? h("span", "soft", t("opsStarted", formatAge(node.started))) : node.heard ? formatAge(node.heard) : t("opsNoContact"),
     node.bundle === null ? t(isKnown ? "opsOtherBundle" : "opsUnknown") : t("opsVersionOf", node.bundle),
     isThis ? h("span", "soft", t("opsReference")) : clock(node.clock_ms)
@@ -8272,9 +8328,13 @@ function nodeRow(session, node) {
 }
 var nodesCard = (session, { nodes: nodes2 }) => card(
   t("opsNodes"),
-  table(
-    [t("opsNode"), t("state"), t("opsSoftware"), t("opsLastContact"), t("rules"), t("opsClock")],
-    nodes2.map((node) => nodeRow(session, node))
+  h(
+    "div",
+    "node-list",
+    table(
+      [t("opsNode"), t("state"), t("opsSoftware"), t("opsLastContact"), t("rules"), t("opsClock")],
+      nodes2.map((node) => nodeRow(session, node))
+    )
   ),
   hint(t("opsSeenFrom", session.node))
 );
@@ -8291,7 +8351,12 @@ function machineHeading(session) {
   const links = others.map((node, index) => [index > 0 && t("comma"), consoleLink2(session, node, node)]);
   return [
     h("h2", "", t("opsMachine", session.node)),
-    h("p", "soft machine-scope", t("opsMachineScope"), others.length > 0 && [" ", t("opsOtherConsoles"), links])
+    h(
+      "p",
+      "soft machine-scope",
+      t("opsMachineScope"),
+      others.length > 0 && [t("sentenceGap"), t("opsOtherConsoles"), links]
+    )
   ];
 }
 async function nodes(session, handover, idle) {
@@ -8462,7 +8527,7 @@ function limitsCard({ me }, { value, error }) {
     !complete && t("overviewLimitsPartial"),
     t("overviewLimitsHelp")
   ];
-  return card(heading2, h("ul", "items", buckets.map(row2)), hint(notes.filter(Boolean).join(" ")));
+  return card(heading2, h("ul", "items", buckets.map(row2)), hint(notes.filter(Boolean).join(t("sentenceGap"))));
 }
 
 // src/overview/totals.ts
@@ -8655,7 +8720,11 @@ function weekStat({ value, days }) {
   if (!first) return stat(activityLink(week), label, t("overviewNoOutflow"), dates);
   const more = others.length > 2 ? t("overviewOtherAssets", others.length) : formatList(others.map((one) => one.asset));
   const detail = [dates, more && [" · ", userText(t("overviewAlso", more))]];
-  return stat(activityLink(week, first.asset), label, amount(first.total.amount, first.asset), detail);
+  const tile = stat(activityLink(week, first.asset), label, amount(first.total.amount, first.asset), detail);
+  const { confirmed, unconfirmed } = first.total;
+  const caveat = Number(confirmed) > 0 ? t("overviewPartConfirmed", formatAmount(unconfirmed, first.asset)) : t("overviewNoneConfirmed");
+  if (Number(unconfirmed) > 0) tile.firstElementChild?.after(h("div", "soft hint caveat", userText(caveat)));
+  return tile;
 }
 function option(change, isChosen, choose, ...content4) {
   const name = JSON.stringify(change);
@@ -8901,7 +8970,11 @@ var Draft = class {
     const summary = checked && this.renderSummary({ ...response, checked }, discard);
     fill(this.element, summary ? card(t("draftReview"), summary) : h("div", "row", recheck, discard));
     if (problem) this.statusArea.show("bad", english(problem));
-    else this.statusArea.show("good", t("draftValid"));
+    else if (checked?.changes.some(({ payee: payee3 }) => payee3)) {
+      fill(this.statusArea.element);
+      this.element.querySelector(".policy-actions")?.before(hint(t("draftValid")));
+      this.element.querySelector(".notice")?.scrollIntoView({ block: "center" });
+    } else this.statusArea.show("good", t("draftValid"));
   }
   renderEditor(path) {
     const [file, text] = [
@@ -8945,8 +9018,8 @@ var Draft = class {
       checked.doubts.length > 0 && notice("warn", bulletList(checked.doubts.map(nodeWords))),
       collapsible(t("difference"), pre(difference(this.activeFiles, files))),
       definitionList([
-        [t("until"), formatTime(checked.not_after)],
-        [t("cases"), t("casesChanged", cases.length, checked.cases)],
+        [t("newExpiry"), formatTime(checked.not_after)],
+        [t("cases"), checked.cases > 0 ? t("casesChanged", cases.length, checked.cases) : t("noCases")],
         [t("signedBy"), formatList(checked.signed_by)]
       ]),
       cases.length > 0 && table([t("name"), t("before"), t("after"), t("expected")], cases)
@@ -8974,7 +9047,7 @@ var Draft = class {
         betweenBundles(first.interruptions)
       ],
       this.renderBundle(t(first ? "secondBundle" : "draft", checked.version), draft, renderChanges(remaining)),
-      separable && notice("bad", t("splitOffer")),
+      separable && notice("warn", t("splitOffer")),
       delayedChanges(delayed),
       first && maySign && hint(t("signTwice")),
       replayed,
@@ -9018,7 +9091,7 @@ var Draft = class {
     let last2;
     for (const { checked, touch } of signed) {
       last2 = await call("sign", { file: checked.file, touch }).catch((error) => {
-        if (notices.length > 0) this.statusArea.show("warn", notices.join(" "));
+        if (notices.length > 0) this.statusArea.show("warn", notices.join(t("sentenceGap")));
         throw error;
       });
       if (last2.proposed) notices.push(t(last2.proposed === "active" ? "nowActive" : "nowProposed", checked.version));
@@ -9026,7 +9099,7 @@ var Draft = class {
     }
     if (last2 && notices.length === 0) this.applyResponse(last2);
     sessionStorage.removeItem(this.storageKey);
-    if (notices.length > 0) return redraw(notices.join(" "));
+    if (notices.length > 0) return redraw(notices.join(t("sentenceGap")));
     const signatureCounts = (last2?.first ?? last2)?.checked?.signed_by.includes(me.person);
     this.statusArea.show(signatureCounts ? "good" : "warn", t(signatureCounts ? "youSigned" : "signElsewhere"));
   }
@@ -9162,8 +9235,9 @@ function usersTab({ persons, admins }, draft) {
 }
 
 // src/policy/renewal.ts
+var URGENT_MS = 7 * 864e5;
 var VERSION = /^(\s*["']?version["']?\s*=\s*)[^\s#]+/m;
-function renewalForm(session, activeDigest) {
+function renewalForm(session, activeDigest, expires) {
   const { me } = session;
   if (!me.admin) return hint(t("renewalByAdmins"));
   const [statusArea, start] = [new StatusArea(), h("input", { type: "date" })];
@@ -9183,9 +9257,14 @@ function renewalForm(session, activeDigest) {
     if (proposed === "ready") return statusArea.show("warn", t("renewalLacksVotes", version));
     const unfinished = checked?.signed_by.includes(me.person) ? "youSigned" : "signElsewhere";
     const finished = proposed === "active" ? "nowActive" : "nowProposed";
-    redraw(`${t(proposed ? finished : unfinished, version)} ${period}`);
+    redraw(`${t(proposed ? finished : unfinished, version)}${t("sentenceGap")}${period}`);
   };
-  const form = statusArea.form([field(t("renewalStart"), start)], t("renewButton"), "primary", renew);
+  const form = statusArea.form(
+    [field(t("renewalStart"), start)],
+    t("renewButton"),
+    expires - now() < URGENT_MS ? "primary" : "",
+    renew
+  );
   return h("div", "", form, hint(t("renewalHelp")), statusArea.element);
 }
 
@@ -9286,13 +9365,13 @@ function switcher(all) {
 }
 function statusCard(session, { version, digest, until, time_lock, words }) {
   const facts4 = definitionList([
-    [t("until"), until ? `${formatTime(until)} (${formatRelative(until)})` : null],
+    [t("until"), until ? t("timeWithDistance", formatTime(until), formatRelative(until)) : null],
     [t("admins"), words.admins_needed ? t("adminsNeeded", words.admins_needed, formatList(words.admins)) : null],
     [t("timeLock"), t("timeLockFor", duration(time_lock))]
   ]);
   return card(
     t("activeVersion", version),
-    h("div", "policy-status", facts4, until !== null && renewalForm(session, digest))
+    h("div", "policy-status", facts4, until !== null && renewalForm(session, digest, until))
   );
 }
 var storedDrafts = ({ drafts }, draft) => drafts.map(
