@@ -20,9 +20,14 @@ def apply_limits(proxy: RpcProxy) -> None:
 
 
 def results(report: Any) -> Any:
-    """The parts of a report that depend only on the chain and the logs."""
-    same = {name: report[name] for name in ("verdict", "doubts", "counts", "balances", "address_balances", "requests")}
-    return same | {"findings": [(finding["id"], finding["kind"]) for finding in report["findings"]]}
+    """The parts of a report that depend only on the chain and the logs.
+
+    A request's time and position are those of the first log that was read, and each signer has its own clock.
+    """
+    same = {name: report[name] for name in ("verdict", "doubts", "counts", "balances", "address_balances")}
+    requests = {row["request_id"]: row | {"signed_at": None} for row in report["requests"]}
+    findings = [(finding["id"], finding["kind"]) for finding in report["findings"]]
+    return same | {"requests": requests, "findings": findings}
 
 
 class EndpointTest(unittest.TestCase):
