@@ -47,15 +47,23 @@ fn assert_starts(cluster: &Cluster, code: i32, command: &str, start: &str) -> St
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn expiring_bundle_is_a_warning_and_an_expired_one_is_shown_everywhere_until_it_is_renewed() {
-    let (mut cluster, first) = admins::prepare_within(1);
+    // A node's first start refuses an expired bundle, so it must last until all nodes have started.
+    let (mut cluster, first) = admins::prepare_within(20_000);
     launch_all(&mut cluster, 0).await;
+    for node in 0..3 {
+        let has_expired = async || {
+            let findings = cluster.at(node).node_status().await.unwrap().health.unwrap().findings;
+            findings.iter().any(|one| one.kind == FindingKind::BundleExpiry && one.severity.as_str() == "critical")
+        };
+        wait_until("the bundle has expired", has_expired).await;
+    }
+    wait_until("the node stops signing", async || serving(&cluster).await == [true, false, true, true]).await;
+    wait_until("the metric follows", async || metric(&cluster, "bundle_expiry", "critical") == 1.0).await;
     let expired = "UNHEALTHY: the policy bundle EXPIRED";
     assert_starts(&cluster, 5, "tally node status", expired);
     for command in ["tally approvals", "tally key list", "tally policy limits"] {
         assert_starts(&cluster, 0, command, expired);
     }
-    assert_eq!(serving(&cluster).await, [true, false, true, true]);
-    assert_eq!(metric(&cluster, "bundle_expiry", "critical"), 1.0);
 
     let next = first.next_within(2, NO_CHANGE, &[ALICE, BOB], 7 * DAY_MS + 60 * MINUTE_MS);
     admins::propose(&cluster.at(0), &next).await.unwrap();
