@@ -48,8 +48,8 @@ fn console_users_enrol_approve_search_and_change_rules_in_chromium() {
 
 #[test]
 fn users_of_two_tenants_work_on_every_screen_in_chromium() {
-    let calls = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../apps/node/src/api/console.rs");
-    run_script("tasks.mjs", |node| node.env("ANVIL", stock::anvil()).env("TALLY_CONSOLE_CALLS", calls));
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    run_script("tasks.mjs", |node| node.env("ANVIL", stock::anvil()).env("TALLY_REPOSITORY", repository));
 }
 
 #[test]

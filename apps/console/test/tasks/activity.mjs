@@ -3,9 +3,8 @@
 import assert from "node:assert/strict";
 import { copyFileSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { source } from "../repository.mjs";
 import { MARKUP } from "../world.mjs";
-
-const source = (path) => readFileSync(new URL(`../../../../${path}`, import.meta.url), "utf8");
 
 const matches = (text, pattern) => Array.from(text.matchAll(pattern), ([, found]) => found);
 

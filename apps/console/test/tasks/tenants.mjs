@@ -1,7 +1,7 @@
 // Two tenants see nothing of each other, and nobody sees a card number: in no page, file, response or error.
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { source } from "../repository.mjs";
 import { checkScreens } from "../screens.mjs";
 import { CARD_NUMBERS, GLOBEX, GLOBEX_PAYEE, SECOND_VENDOR, VENDOR } from "../world.mjs";
 import { SINK_PATH } from "../world-policy.mjs";
@@ -9,7 +9,7 @@ import { SINK_PATH } from "../world-policy.mjs";
 const DAY_MS = 86_400_000;
 
 /** The node's table of calls. */
-const CALLS_SOURCE = process.env.TALLY_CONSOLE_CALLS ?? new URL("../../../node/src/api/console.rs", import.meta.url);
+const CALLS_SOURCE = "apps/node/src/api/console.rs";
 
 /** These show the whole bundle, which every client can fetch too. They need the screen `rules`. */
 const WHOLE_BUNDLE = {
@@ -106,7 +106,7 @@ function leaks(pattern, place, text) {
 }
 
 function everyCallIsListed() {
-  const served = [...readFileSync(CALLS_SOURCE, "utf8").matchAll(/^ +"(\w+)" =>/gm)].map(([, name]) => name);
+  const served = [...source(CALLS_SOURCE).matchAll(/^ +"(\w+)" =>/gm)].map(([, name]) => name);
   const named = namingCalls(NOTHING).map(([name]) => name);
   const listed = new Set([...Object.keys({ ...WHOLE_BUNDLE, ...listingCalls() }), ...ACTIONS, ...named]);
   assert.deepEqual(served.sort(), [...listed].sort());
