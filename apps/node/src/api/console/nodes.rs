@@ -23,10 +23,10 @@ use crate::net::links::PeerStatus;
 use crate::node::Node;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use tally_domain::NodeName;
 use tally_domain::health::{FindingKind, Outage};
 use tally_domain::roster::RosterNode;
-use tally_domain::{NodeName, Tenant};
-use tally_policy::{Screen, View};
+use tally_policy::Screen;
 
 /// How far ahead expiry and due dates are shown.
 const MONTH_MS: u64 = 31 * 24 * 60 * 60 * 1_000;
@@ -64,17 +64,10 @@ pub async fn operations(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     })
 }
 
-/// Whether the user may see everything of a tenant, and not only some of its keys.
-fn sees_whole_tenant(user: &ConsoleUser, tenant: &Tenant) -> bool {
-    let mut operated = user.access.clients.iter().filter_map(|id| user.bundle.roster().client(id));
-    let covers = |view: &View| view.keys.is_none() && view.tenants.as_ref().is_none_or(|all| all.contains(tenant));
-    operated.any(|client| client.tenant == *tenant) || user.access.views.iter().any(covers)
-}
-
 /// Whether the user may see everything of the tenant to which the client with this ID belongs.
 fn sees_client(user: &ConsoleUser, id: &str) -> bool {
     let mut clients = user.bundle.roster().clients.iter();
-    clients.any(|client| client.id.as_str() == id && sees_whole_tenant(user, &client.tenant))
+    clients.any(|client| client.id.as_str() == id && user.sees_whole_tenant(&client.tenant))
 }
 
 fn node_json(node: &Node, user: &ConsoleUser, RosterNode { name, role, .. }: &RosterNode) -> Value {
@@ -119,7 +112,7 @@ fn is_node(user: &ConsoleUser, name: &str) -> bool {
     NodeName::parse(name).is_ok_and(|name| user.bundle.roster().node(&name).is_some())
 }
 
-/// What expires or is due within a month, earliest first.
+/// The expiry and due dates within a month, earliest first.
 fn expiries(node: &Node, user: &ConsoleUser) -> Vec<Value> {
     let certificates = certificates::expiries(node, &Visibility::UNRESTRICTED);
     let certificates = certificates

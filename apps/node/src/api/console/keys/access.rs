@@ -4,12 +4,23 @@ use crate::api::console::sessions::ConsoleUser;
 use crate::node::Node;
 use crate::pipeline::request::tenants::key_tenant;
 use tally_domain::{KeyName, Tenant};
+use tally_policy::View;
 
 impl ConsoleUser {
     /// Whether a view covers the key or token domain, or the user operates a client of its tenant.
     pub fn sees_key(&self, tenant: &Tenant, key: &KeyName) -> bool {
+        self.access.views(tenant, key) || self.operates_client_of(tenant)
+    }
+
+    /// Whether the user may see everything of a tenant, and not only some of its keys.
+    pub fn sees_whole_tenant(&self, tenant: &Tenant) -> bool {
+        let covers = |view: &View| view.keys.is_none() && view.tenants.as_ref().is_none_or(|all| all.contains(tenant));
+        self.access.views.iter().any(covers) || self.operates_client_of(tenant)
+    }
+
+    fn operates_client_of(&self, tenant: &Tenant) -> bool {
         let mut operated = self.access.clients.iter().filter_map(|id| self.bundle.roster().client(id));
-        self.access.views(tenant, key) || operated.any(|client| client.tenant == *tenant)
+        operated.any(|client| client.tenant == *tenant)
     }
 
     /// Like [`Self::sees_key`], for a name alone. A name that this node does not know is not visible.

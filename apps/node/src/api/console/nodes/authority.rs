@@ -1,7 +1,7 @@
 //! Tells a user beforehand whether the policy permits a freeze or an unfreeze, and otherwise who can ask for it. The
 //! answer is advice: every node decides again on the signed intent.
 
-use super::{ConsoleUser, sees_whole_tenant};
+use super::ConsoleUser;
 use crate::api::console::response::ApiResult;
 use crate::blocking;
 use crate::clock::now;
@@ -82,7 +82,7 @@ fn permitted_clients(node: &Node, user: &ConsoleUser, scope: &Scope, question: &
     let owner = scope.key().map(|key| key_tenant(node, key));
     let is_candidate = |client: &&RosterClient| match &owner {
         Some(owner) => owner.as_ref() == Some(&client.tenant),
-        None => sees_whole_tenant(user, &client.tenant),
+        None => user.sees_whole_tenant(&client.tenant),
     };
     let mut clients: Vec<_> = user.bundle.roster().clients.iter().filter(is_candidate).collect();
     clients.sort_by_key(|client| (!user.access.clients.contains(&client.id), client.operators.is_empty()));

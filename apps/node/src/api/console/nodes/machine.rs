@@ -3,7 +3,7 @@
 //! Only auditors may see names, locations and error texts (docs/reference/access.md), so these reports have states and
 //! figures only.
 
-use super::{ConsoleUser, sees_whole_tenant};
+use super::ConsoleUser;
 use crate::api::grpc;
 use crate::features::backup::health::DRILL_INTERVAL_MS;
 use crate::features::{archive, backup};
@@ -87,12 +87,12 @@ pub fn sees_sink(node: &Node, user: &ConsoleUser, name: &str) -> bool {
         return sees_every_tenant(user);
     };
     let is_visible =
-        |tenant: &String| tenant == "*" || Tenant::parse(tenant).is_ok_and(|tenant| sees_whole_tenant(user, &tenant));
+        |tenant: &String| tenant == "*" || Tenant::parse(tenant).is_ok_and(|tenant| user.sees_whole_tenant(&tenant));
     sink.tenants.is_empty() || sink.tenants.iter().any(is_visible)
 }
 
 fn sees_every_tenant(user: &ConsoleUser) -> bool {
-    user.bundle.roster().clients.iter().all(|client| sees_whole_tenant(user, &client.tenant))
+    user.bundle.roster().clients.iter().all(|client| user.sees_whole_tenant(&client.tenant))
 }
 
 /// The sinks in the order of the configuration. A sink's name can reveal a tenant, so few users get it.

@@ -1,7 +1,7 @@
 //! Finds out who asked for a freeze, and why. Only the node that imposed a freeze has the client's intent, in its audit
 //! log.
 
-use super::{ConsoleUser, sees_whole_tenant};
+use super::ConsoleUser;
 use crate::node::Node;
 use serde_json::{Value, json};
 use tally_audit::event::{Event, EventBody};
@@ -19,7 +19,7 @@ const PAGES_MAX: u32 = 32;
 pub fn of(node: &Node, user: &ConsoleUser, freeze: &Freeze) -> Option<Value> {
     let envelope = find_intent(node, freeze).ok()??;
     let intent = Intent::read_unverified(&envelope).ok()?;
-    if freeze.scope.key().is_none() && !sees_whole_tenant(user, &intent.tenant) {
+    if freeze.scope.key().is_none() && !user.sees_whole_tenant(&intent.tenant) {
         return Some(json!({ "hidden": true }));
     }
     // The note is free text, so the user's name comes from the signature, which the node verified on arrival.

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::reservation::{BucketLedger, Claimant};
-use tally_domain::{Digest, Refusal, RequestId, Tenant};
-use tally_policy::{Bundle, LimitSummary, View};
+use tally_domain::{Digest, Refusal, RequestId};
+use tally_policy::{Bundle, LimitSummary};
 use tally_ports::store::NamedBucket;
 
 /// Maximum buckets examined, taken from all limits in turn. A limit per payee can have any number.
@@ -38,7 +38,7 @@ pub fn limit_use(node: &Node, user: &ConsoleUser) -> ApiResult {
     crate::blocking::run(|| {
         let (summaries, at) = (user.bundle.limit_summaries(), now());
         let limits: BTreeMap<_, _> = summaries.iter().map(|limit| (&limit.id, limit)).collect();
-        let sees_all = tenants::in_roster(user.bundle.roster()).iter().all(|tenant| sees_tenant(user, tenant));
+        let sees_all = tenants::in_roster(user.bundle.roster()).iter().all(|tenant| user.sees_whole_tenant(tenant));
         let buckets = node.store.named_buckets(BUCKETS_MAX).map_err(Refusal::from)?;
         let mut all = Vec::new();
         for bucket in &buckets {
@@ -70,13 +70,6 @@ fn rank(used: u128, max: u128) -> u128 {
     .unwrap_or(u128::MAX)
 }
 
-/// Whether the user sees every key of a tenant.
-fn sees_tenant(user: &ConsoleUser, tenant: &Tenant) -> bool {
-    let covers = |view: &View| view.keys.is_none() && view.tenants.as_ref().is_none_or(|all| all.contains(tenant));
-    let mut clients = user.access.clients.iter().filter_map(|id| user.bundle.roster().client(id));
-    user.access.views.iter().any(covers) || clients.any(|client| client.tenant == *tenant)
-}
-
 /// Whether the user sees all requests that count in a bucket. `None` if tenants share the bucket.
 fn sees_bucket(node: &Node, user: &ConsoleUser, limit: &LimitSummary, bucket: &NamedBucket) -> Option<bool> {
     let value_of = |names: &[&str]| {
@@ -84,7 +77,8 @@ fn sees_bucket(node: &Node, user: &ConsoleUser, limit: &LimitSummary, bucket: &N
         let mut fields = scope.chain(bucket.by.iter().map(|(field, value)| (field.as_str(), value.as_str())));
         fields.find(|(field, value)| names.contains(field) && !value.is_empty()).map(|(_, value)| value)
     };
-    let sees_client = |id: &str| tenant_for_field(node, "client", id).is_some_and(|tenant| sees_tenant(user, &tenant));
+    let sees_client =
+        |id: &str| tenant_for_field(node, "client", id).is_some_and(|tenant| user.sees_whole_tenant(&tenant));
     let sees_key = value_of(&["key", "domain"]).map(|name| user.sees_key_named(node, name));
     sees_key.or_else(|| value_of(&["client"]).map(sees_client))
 }
