@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { buildSync } from "esbuild";
+import "./decoder-messages.mjs";
 
 const { outputFiles } = buildSync({
   stdin: {

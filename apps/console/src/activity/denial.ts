@@ -1,7 +1,8 @@
 // Why the nodes denied a request (apps/node/src/api/console/denial.rs).
 
 import { type ActivityEntry, call } from "../api.js";
-import { type Child, code, h, userText } from "../dom.js";
+import { renderMessage } from "../approvals/phrase.js";
+import { type Child, code, h } from "../dom.js";
 import { formatAmount } from "../format.js";
 import { formatDuration, formatUnits, groupDigits, t } from "../i18n.js";
 import type { Rule, Vocabulary } from "../policy/model.js";
@@ -60,7 +61,7 @@ function details(denial: Denial, entry: ActivityEntry): Child[] {
   return [
     ruleWords(denial),
     ...(limits.length === 0 && entry.limit ? [t("activityOverLimit", entry.limit)] : limits),
-    ...messages.map((message) => [t("activityNodeSays"), " ", h("span", { lang: "en" }, userText(message))]),
+    ...messages.map((message) => [t("activityNodeSays"), " ", renderMessage(message)]),
   ];
 }
 

@@ -1,9 +1,10 @@
 // Shows the lines of an approval text in the user's language.
 
-import { type Child, code, userText } from "../dom.js";
+import { type Child, code, h, userText } from "../dom.js";
 import { chainName, checksummed } from "../format.js";
 import { formatList, formatTime, groupDigits, language } from "../i18n.js";
 import { type Phrase, type Value, type ValueKind, word } from "./grammar.js";
+import { translateMessages } from "./messages.js";
 import type { Line } from "./parse.js";
 
 /** Approval texts give these networks by name (libs/domain/src/base/chain.rs). */
@@ -32,22 +33,32 @@ const FORMATS: Partial<Record<ValueKind, (text: string) => string>> = {
   unixTime: (text) => formatTime(Number(text) * 1_000),
 };
 
-const MONOSPACED: ValueKind[] = ["address", "payee", "token", "code", "path", "url", "fieldPath"];
-const ISOLATED: ValueKind[] = ["text", "policyName", "finalPolicyName", "day"];
+const MONOSPACED: ValueKind[] = ["address", "payee", "token", "code", "path", "url", "fieldPath", "codes", "signature"];
+const ISOLATED: ValueKind[] = ["text", "quoted", "policyName", "finalPolicyName", "day"];
 
 const format = ({ kind, text }: Value): string => FORMATS[kind]?.(text) ?? text;
 
-const renderValue = (value: Value): Child =>
-  (MONOSPACED.includes(value.kind) ? code : ISOLATED.includes(value.kind) ? userText : String)(format(value));
+const english = (text: string): Child => h("bdi", { lang: "en" }, text);
+
+function renderPart(part: Phrase[number]): Child {
+  if (typeof part === "string") return part;
+  if (part.kind === "message") return english(part.text);
+  return (MONOSPACED.includes(part.kind) ? code : ISOLATED.includes(part.kind) ? userText : String)(format(part));
+}
+
+const localized = (phrase: Phrase): Phrase => (language === "zh" ? translateMessages(phrase) : phrase);
+
+/** A message of a decoder or of the policy's built-in checks. */
+export const renderMessage = (text: string): Child => localized([{ kind: "message", text }]).map(renderPart);
 
 /** Only our own words are capitalised, never a name or a client's text. */
 function sentence(line: Line): Phrase {
-  const [first = "", ...rest] = word(line, language);
+  const [first = "", ...rest] = localized(word(line, language));
   return [typeof first === "string" ? first.charAt(0).toUpperCase() + first.slice(1) : first, ...rest];
 }
 
 export const renderLine = (line: Line): Child =>
-  sentence(line).map((part) => (typeof part === "string" ? part : renderValue(part)));
+  line.kind === "text" ? english(line.text) : sentence(line).map(renderPart);
 
 export const lineText = (line: Line): string =>
   sentence(line)

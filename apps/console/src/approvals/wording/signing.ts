@@ -23,7 +23,7 @@ export const signing: Rules = {
     ["unknown content", "内容未知"],
     ["something that is not known", "内容未知", "unknown content"],
   ],
-  message: [
+  signedMessage: [
     ["text message of {number} bytes", "{0} 字节的文本消息"],
     ["message of {number} bytes", "{0} 字节的消息"],
   ],
@@ -55,28 +55,20 @@ export const signing: Rules = {
       "typed data {code} of {domainName} for contract {verifier} on {chain}{salt?}",
       "{3} 上的结构化数据 {0}（签名域：{1}，合约：{2}{4}）",
     ],
-    ["{message}", "{0}"],
-    ["{message}, as proof of the address {address} on {chain}", "{0}，用于证明持有 {2} 上的地址 {1}"],
+    ["{signedMessage}", "{0}"],
+    ["{signedMessage}, as proof of the address {address} on {chain}", "{0}，用于证明持有 {2} 上的地址 {1}"],
     ["proof of reserves for {address} on {chain}, which moves nothing", "{1} 上地址 {0} 的储备证明，不转移资产"],
     ["trial message of key ceremony run {code}, which moves nothing", "密钥仪式 {0} 的测试消息，不转移资产"],
     ["{name} of {address} on {chain}", "在 {2} 上调用合约 {1} 的 {0}", "call {0} of contract {1} on {2}"],
   ],
-  // The decoders have many more explanations. Those quote the transaction, and are shown as they are.
-  whyUnknown: [
-    ["contract call with selector {code}", "合约调用，函数选择器为 {0}"],
-    ["contract creation", "创建合约"],
-    ["delegatecall with selector {code}", "委托调用，函数选择器为 {0}"],
-    ["delegatecall without a selector", "没有函数选择器的委托调用"],
-    ["{text}", "{0}"],
-  ],
   undecoded: [
-    ["opaque on {chain}, to : {whyUnknown}", "{0} 上无法解析的交易：{1}", "undecoded transaction on {0}: {1}"],
+    ["opaque on {chain}, to : {message}", "{0} 上无法解析的交易：{1}", "undecoded transaction on {0}: {1}"],
     [
-      "opaque on {chain}, to {address}: {whyUnknown}",
+      "opaque on {chain}, to {address}: {message}",
       "{0} 上发往 {1} 的无法解析的交易：{2}",
       "undecoded transaction on {0} to {1}: {2}",
     ],
-    ["opaque on {chain}: {whyUnknown}", "{0} 上无法解析的交易：{1}", "undecoded transaction on {0}: {1}"],
+    ["opaque on {chain}: {message}", "{0} 上无法解析的交易：{1}", "undecoded transaction on {0}: {1}"],
     ["raw digest of {number} bytes, of {unknownContent}", "{0} 字节的原始摘要，{1}"],
     ["{number} raw digests, each of {unknownContent}", "{0} 个原始摘要，{1}"],
   ],
@@ -101,7 +93,7 @@ export const signing: Rules = {
       "不是此密钥的账户：内容针对 {0}，而此密钥的地址是 {1}。除非 {2} 是接受此密钥的合约（EIP-1271），否则签名无效",
     ],
     [
-      "what this does is not known: {whyUnknown}. It is the Safe itself, whose owners and modules may change",
+      "what this does is not known: {message}. It is the Safe itself, whose owners and modules may change",
       "无法确定此调用的作用：{0}。调用对象是 Safe 自身，其所有者和模块可能被更改",
     ],
   ],
@@ -110,7 +102,7 @@ export const signing: Rules = {
     ["{address}", "{0}"],
   ],
   caution: [
-    ["what this does is not known: {whyUnknown}", "无法确定此调用的作用：{0}"],
+    ["what this does is not known: {message}", "无法确定此调用的作用：{0}"],
     ["what it moves is not known", "无法确定它会转移哪些资产"],
     ["DOES NOT EXPIRE once signed", "签名后永不过期"],
     [
