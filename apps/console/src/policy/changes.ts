@@ -2,33 +2,10 @@
 
 import type { Change } from "../api.js";
 import { type Child, code, definitionList, h, userText } from "../dom.js";
-import { checksummed } from "../format.js";
-import { language, t } from "../i18n.js";
-import { CHANGE_TEXTS } from "../text/policy-changes.js";
+import { t } from "../i18n.js";
 import { badge, hint, notice } from "../ui.js";
 import { renderContent } from "./content.js";
-
-const withChecksums = (text: string): string => text.replace(/\b0x[0-9a-f]{40}\b/g, checksummed);
-
-/** A value cannot contain a semicolon, which is how the node appends a further remark. */
-const TRANSLATIONS = CHANGE_TEXTS.map(([english, chinese]): [RegExp, string] => [
-  new RegExp(`^${english.replace(/[().]/g, "\\$&").replace(/\{\d\}/g, "([^;]+?)")}$`),
-  chinese,
-]);
-
-/** A value with these words is a longer list or sentence, which a translation would cut in the wrong places. */
-const NESTED_ENGLISH = /, \d+ of | is called | has no name|, and /;
-
-/** A description that the node wrote in English. The common ones are translated. */
-export function nodeWords(english: string): HTMLElement {
-  const text = withChecksums(english);
-  for (const [pattern, chinese] of language === "zh" ? TRANSLATIONS : []) {
-    const values = pattern.exec(text)?.slice(1);
-    if (!values || values.some((value) => NESTED_ENGLISH.test(value))) continue;
-    return userText(chinese.replace(/\{(\d)\}/g, (_, index) => values[index] ?? ""));
-  }
-  return h("bdi", { lang: "en" }, text);
-}
+import { nodeWords, withChecksums } from "./node-words.js";
 
 /** A warning for each known payee that gets another address, which is how invoice fraud works. */
 export const addressWarnings = (changes: Change[], remark?: string): Child =>
@@ -65,7 +42,7 @@ function renderChange(change: Change): HTMLElement {
       badge(looser ? "warn" : "good", t(looser ? "permissive" : "restrictive")),
       h("strong", "", subject(change)),
     ),
-    h("div", "", nodeWords(words)),
+    h("div", "", nodeWords("description", words)),
     (was || is) &&
       definitionList([
         [t("before"), was && renderContent(was)],

@@ -22,7 +22,8 @@ import { formatApiError, formatList, formatTime, t } from "../i18n.js";
 import { sign } from "../passkey.js";
 import { BUNDLE, bundle, type Files, type Header } from "../payloads.js";
 import { card, hint, notice } from "../ui.js";
-import { addressWarnings, nodeWords, renderChanges } from "./changes.js";
+import { addressWarnings, renderChanges } from "./changes.js";
+import { loggedSummary, nodeWords } from "./node-words.js";
 import { betweenBundles, delayedChanges, remainingChanges } from "./split.js";
 import { duration } from "./words.js";
 
@@ -30,9 +31,7 @@ import { duration } from "./words.js";
 export const fetchActiveFiles = async (): Promise<Files> => (await call<{ files: Files }>("policy_files")).files;
 
 /** A decision as `tally policy test` prints it. */
-const outcome = (text: string | null): Child => text && h("code", { lang: "en" }, text);
-
-const english = (text: string | null): Child => text && h("bdi", { lang: "en" }, text);
+const outcome = (text: string | null): Child => text && nodeWords("outcome", text);
 
 interface CheckedDraft extends Header {
   file: string;
@@ -162,7 +161,7 @@ export class Draft {
     const recheck = !checked && this.statusArea.button(t("check"), "", () => this.recheck());
     const summary = checked && this.renderSummary({ ...response, checked }, discard);
     fill(this.element, summary ? card(t("draftReview"), summary) : h("div", "row", recheck, discard));
-    if (problem) this.statusArea.show("bad", english(problem));
+    if (problem) this.statusArea.show("bad", h("div", "", t("draftInvalid")), nodeWords("warning", problem));
     else if (checked?.changes.some(({ payee }) => payee)) {
       // A green message above the warning about fraud would reassure the reader.
       fill(this.statusArea.element);
@@ -209,7 +208,7 @@ export class Draft {
         checked.wait === null ? untimed : t("timeLocked", duration(checked.wait)),
       ),
       checked.too_old && notice("bad", formatApiError(checked.too_old)),
-      checked.doubts.length > 0 && notice("warn", bulletList(checked.doubts.map(nodeWords))),
+      checked.doubts.length > 0 && notice("warn", bulletList(checked.doubts.map((text) => nodeWords("warning", text)))),
       collapsible(t("difference"), pre(difference(this.activeFiles, files))),
       definitionList([
         [t("newExpiry"), formatTime(checked.not_after)],
@@ -265,7 +264,7 @@ export class Draft {
     const { requests, changed, tightened, loosened, shown } = await call<ReplayResult>("replay", { file });
     const rows = shown.map((item) => [
       formatTime(item.time),
-      english(item.summary),
+      loggedSummary(item.summary),
       outcome(item.was),
       outcome(item.is),
     ]);

@@ -4,16 +4,17 @@ import type { Change } from "../api.js";
 import { bulletList, type Child, h } from "../dom.js";
 import { t } from "../i18n.js";
 import { notice } from "../ui.js";
-import { nodeWords } from "./changes.js";
+import { nodeWords } from "./node-words.js";
 
 /** The changes that take something away, but cannot be moved to the first bundle. */
 export const delayedChanges = (delayed: string[]): Child =>
-  delayed.length > 0 && notice("warn", t("delayedChanges"), bulletList(delayed.map(nodeWords)));
+  delayed.length > 0 &&
+  notice("warn", t("delayedChanges"), bulletList(delayed.map((text) => nodeWords("deferred", text))));
 
 export const betweenBundles = (interruptions: string[]): Child => [
   h("h3", "", t("betweenBundles")),
   interruptions.length > 0
-    ? notice("warn", t("interruptions"), bulletList(interruptions.map(nodeWords)))
+    ? notice("warn", t("interruptions"), bulletList(interruptions.map((text) => nodeWords("interruption", text))))
     : h("p", "", t("noInterruption")),
 ];
 

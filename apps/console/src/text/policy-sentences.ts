@@ -194,4 +194,5 @@ export const sentences = {
   "s.only to": ["to {0}", "收款方为{0}"],
   "s.only list": ["to payees on the list {0}", "收款方在名单{0}中"],
   "s.only route": ["through route {0}", "经由路由{0}"],
+  draftInvalid: ["The draft has an error:", "草稿有错误："],
 } satisfies Texts;
