@@ -6,7 +6,11 @@ import { spkiOf, wordsOf } from "../fingerprint.js";
 import { formatList, formatTime, t } from "../i18n.js";
 import type { Closing, Exception, OpenedFile, Opening, Person, Seat } from "./signing-file.js";
 
-const roleOf = ({ role, node }: Seat): string => (node ? t("roleOfNode", role, node) : role);
+/** Every script has an administrator and a witness. Its author names the other roles. */
+function roleOf({ role, node }: Seat): string {
+  const name = role === "administrator" || role === "witness" ? t(`ceremonyRole ${role}`) : role;
+  return node ? t("roleOfNode", name, node) : name;
+}
 
 const renderDigest = async (digest: Bytes): Promise<Child> => [
   h("div", "", h("strong", "", await wordsOf(digest))),

@@ -1,5 +1,6 @@
 // The bar chart of one asset's daily outflow. Floating point only places the bars: every amount in a text is exact.
 
+import { assetName } from "../activity/words.js";
 import { type Child, collapsible, fill, h, svg, table, userText } from "../dom.js";
 import { formatAmount } from "../format.js";
 import { formatDate, groupDigits, locale, t } from "../i18n.js";
@@ -68,7 +69,7 @@ function figures(period: string, total: Total, asset: string): Child {
     h(
       "div",
       "",
-      h("strong", "number", userText(formatAmount(total.amount, asset))),
+      h("strong", "number", userText(formatAmount(total.amount, assetName(asset)))),
       h("span", "soft", ` · ${period} · ${paymentCount(total.count)}`),
     ),
     h("div", "legend hint", entry("confirmed", t("overviewConfirmed")), " ", entry("unconfirmed", t("overviewSigned"))),
@@ -79,7 +80,7 @@ function dayTable({ asset, days }: AssetTotals): HTMLElement {
   const row = ({ start, total }: Day) => [
     h("a", { href: activityLink([start], asset) }, formatDate(start)),
     ...[String(total.count), total.confirmed, total.unconfirmed].map(groupDigits),
-    userText(formatAmount(total.amount, asset)),
+    userText(formatAmount(total.amount, assetName(asset))),
   ];
   const numbers = [t("overviewCount"), t("overviewConfirmed"), t("overviewSigned"), t("overviewTotal")];
   const rows = days.filter(({ total }) => total.count > 0).map(row);
@@ -94,7 +95,7 @@ export function chart(totals: AssetTotals, period: string): Child {
   const columns = days.map((day, index) => column(day, index * width, width, top));
   const image = svg("svg", { "aria-hidden": "true" }, valueAxis(values, top), dateAxis(days), columns);
   const plot = h("div", { class: "plot", tabindex: "0", role: "application" }, image);
-  plot.ariaLabel = t("overviewChart", asset);
+  plot.ariaLabel = t("overviewChart", assetName(asset));
   const readout = h("div", { class: "readout", "aria-live": "polite" }, figures(period, totals.total, asset));
   let chosen = -1;
   const choose = (index: number) => {

@@ -1,5 +1,6 @@
 // The outflow per asset: this week's headline figure, and the card with the totals and the chart.
 
+import { assetName } from "../activity/words.js";
 import { call, type Session } from "../api.js";
 import { type Child, fill, h, userText } from "../dom.js";
 import { chainName, formatAmount } from "../format.js";
@@ -55,13 +56,14 @@ export function weekStat({ value, days }: Outflow): Child {
   if (!totals) return stat(activityLink(week), label, t(value ? "overviewCounting" : "overviewUnknown"), dates);
   const [first, ...others] = totals;
   if (!first) return stat(activityLink(week), label, t("overviewNoOutflow"), dates);
-  const more = others.length > 2 ? t("overviewOtherAssets", others.length) : formatList(others.map((one) => one.asset));
+  const more =
+    others.length > 2 ? t("overviewOtherAssets", others.length) : formatList(others.map((one) => assetName(one.asset)));
   const detail = [dates, more && [" · ", userText(t("overviewAlso", more))]];
-  const tile = stat(activityLink(week, first.asset), label, amount(first.total.amount, first.asset), detail);
+  const tile = stat(activityLink(week, first.asset), label, amount(first.total.amount, assetName(first.asset)), detail);
   const { confirmed, unconfirmed } = first.total;
   const caveat =
     Number(confirmed) > 0
-      ? t("overviewPartConfirmed", formatAmount(unconfirmed, first.asset))
+      ? t("overviewPartConfirmed", formatAmount(unconfirmed, assetName(first.asset)))
       : t("overviewNoneConfirmed");
   if (Number(unconfirmed) > 0) tile.firstElementChild?.after(h("div", "soft hint caveat", userText(caveat)));
   return tile;
@@ -87,7 +89,7 @@ function assetSummary({ asset, total, chains }: AssetTotals): Child {
       " ",
       chains.length > 1 && h("span", "number", groupDigits(total.amount)),
     );
-  return [h("strong", "number", userText(formatAmount(total.amount, asset))), " ", chains.map(chain)];
+  return [h("strong", "number", userText(formatAmount(total.amount, assetName(asset)))), " ", chains.map(chain)];
 }
 
 function content({ value, error, days }: Outflow, choose: Choose): Child {
@@ -98,7 +100,11 @@ function content({ value, error, days }: Outflow, choose: Choose): Child {
   const shown = totals.find(({ asset }) => asset === choice.asset) ?? totals[0];
   if (!shown) return empty(t("overviewNoPayments", formatDays(days)), t("overviewNoPaymentsHelp"));
   const assets = totals.map((one) => option({ asset: one.asset }, one === shown, choose, assetSummary(one)));
-  const link = h("a", { href: activityLink(days, shown.asset) }, userText(t("overviewShowPayments", shown.asset)));
+  const link = h(
+    "a",
+    { href: activityLink(days, shown.asset) },
+    userText(t("overviewShowPayments", assetName(shown.asset))),
+  );
   return [
     h(
       "div",

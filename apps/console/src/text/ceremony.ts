@@ -83,6 +83,8 @@ export const ceremony = {
   consolesNeeded: ["Consoles per signature", "每个签名所需的控制台数"],
   participants: ["Participants", "参与者"],
   roles: ["Roles", "角色"],
+  "ceremonyRole administrator": ["administrator", "仪式管理员"],
+  "ceremonyRole witness": ["witness", "见证人"],
   roleOfNode: ["{0} of {1}", "{1} 的 {0}"],
   publicKey: ["Public key", "公钥"],
   passkeyFingerprint: ["Passkey with the fingerprint", "通行密钥，核对词为"],
