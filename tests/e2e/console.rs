@@ -59,6 +59,12 @@ fn console_reads_and_translates_every_line_of_an_approval_text() {
 }
 
 #[test]
+fn console_translates_every_description_of_a_policy_change() {
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    run_ok(Command::new("node").arg(stock::console().join("test/change-texts.mjs")).arg(repository));
+}
+
+#[test]
 fn admins_split_drafts_and_add_a_large_deny_list_in_chromium_and_with_the_cli() {
     run_script("split.mjs", |node| node);
 }

@@ -43,10 +43,6 @@ const WITHOUT_MESSAGES = [
   /src\/(solana\/names|trial|typed_data\/(permits|authorizations|safe)|bitcoin\/account|bitcoin\/remark)\.rs/,
 ];
 
-/** Files whose messages stay in English, to keep the page small. They describe content that a client built wrongly. */
-const UNTRANSLATED =
-  /src\/(error|json|reserves|evm\/unsupported|iso20022|typed_data\/(domain|fault|hash|json|types)|facts\/account|request\/jwt)\b/;
-
 /** The beginnings of strings that have no shape of their own. */
 const WITHOUT_SHAPE = readFileSync(new URL("decoder-exceptions.txt", import.meta.url), "utf8")
   .split("\n")
@@ -88,7 +84,7 @@ function chinese(text) {
 
 test("every message of the decoders has a translation", () => {
   const known = new Set(shapes.map(([pattern]) => withoutSlots(pattern)));
-  const all = SOURCES.filter((path) => ![...WITHOUT_MESSAGES, UNTRANSLATED].some((files) => files.test(path)))
+  const all = SOURCES.filter((path) => !WITHOUT_MESSAGES.some((files) => files.test(path)))
     .flatMap(literals)
     .filter((text) => text.includes(" ") && /[a-z]{2}/i.test(text));
   assert(all.length > 200);

@@ -2,14 +2,17 @@
 
 import { bitcoin } from "../text/decoders/bitcoin.js";
 import { compound } from "../text/decoders/compound.js";
+import { content } from "../text/decoders/content.js";
 import { evm } from "../text/decoders/evm.js";
+import { paymentFiles } from "../text/decoders/payment-files.js";
 import { policy } from "../text/decoders/policy.js";
 import { solana } from "../text/decoders/solana.js";
 import { tron } from "../text/decoders/tron.js";
+import { typedData } from "../text/decoders/typed-data.js";
 import { Grammar, type Phrase, word } from "./grammar.js";
 
 /** Each group has a rule of its own name for whole messages. Tron is first, so that no other shape can match a memo. */
-const GROUPS = { tron, bitcoin, evm, solana, policy, compound };
+const GROUPS = { tron, bitcoin, content, evm, typedData, paymentFiles, solana, policy, compound };
 
 export const MESSAGE_RULES = Object.keys(GROUPS);
 

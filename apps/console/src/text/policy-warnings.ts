@@ -1,4 +1,4 @@
-// Translations of the common warnings about a bundle (policy/src/error). The others are shown in English.
+// Translations of the warnings about a bundle (policy/src/error), and of the errors that have the same words.
 
 import type { Rules } from "../policy/translate.js";
 
@@ -14,6 +14,10 @@ export const warnings: Rules = {
     ["this limit never applies: {whyUnused}", "此限额永远不会生效：{0}"],
     ["key {given} is named only here; did you mean {given}?", "密钥 {0} 只在此处出现；是否应为 {1}？"],
     [
+      "key {given} is {given} elsewhere in the bundle, and key names are case-sensitive; use one spelling",
+      "密钥 {0} 在策略包的其他位置写作 {1}，而密钥名称区分大小写；请统一写法",
+    ],
+    [
       "{given} is {number}, because the digits after a point are decimals; write {given} if you mean thousands, otherwise {given}",
       "{0} 等于 {1}，因为点号后的数字是小数；如果点号是千位分隔符，请写 {2}，否则请写 {3}",
     ],
@@ -21,6 +25,43 @@ export const warnings: Rules = {
       "route {given} can charge any amount in {name+}, because a limit counts only its own `asset`; add a limit for each currency, or remove the currency from the route",
       "路由 {0} 可以用 {1} 扣取任意金额，因为限额只统计自己的 `asset`；请为每个币种添加限额，或从路由中移除该币种",
     ],
+    [
+      "no route in routes.toml has this file as its `body`; delete the file",
+      "`routes.toml` 中没有路由以此文件为 `body`；请删除此文件",
+    ],
+    [
+      "there is no {node} {given}; nodes are defined in roster.toml, so passkey signatures from this console URL are not accepted",
+      "{0} {1} 不存在；节点在 `roster.toml` 中定义，因此来自此控制台地址的通行密钥签名不会被接受",
+    ],
+    [
+      "a payment file may identify bank {given} differently, or only by the IBAN, and this condition would miss it; use `context.payment.banks.contains(...)`, which checks every identifier (requires bundle edition 2)",
+      "付款文件可能用其他方式或仅用 IBAN 标识银行 {0}，此条件会漏掉这些情况；请改用 `context.payment.banks.contains(...)`，它会检查所有标识（需要第 2 版策略格式）",
+    ],
+    [
+      "{given} is never both {given} and {given}, so this condition never holds; use `||` to match either",
+      "{0} 不可能既是 {1} 又是 {2}，因此此条件永不成立；如需匹配其中之一，请使用 `||`",
+    ],
+    [
+      "typed data of the type {given} is decided under the action {given}, so this rule does not match it; name that action",
+      "{0} 类型的结构化数据按操作 {1} 判定，因此此规则不会匹配它；请写明该操作",
+    ],
+    [
+      "{given} has a typing error: its mixed-case checksum (EIP-55) does not match; copy the address again, or write it in lower case if you are sure of each digit",
+      "{0} 有输入错误：大小写校验和（EIP-55）不符；请重新复制地址，如果确信每一位都正确，也可以全部写成小写",
+    ],
+    ["{given} never matches: this {written} is written {given}", "{0} 永远不会匹配：此{1}应写作 {2}"],
+    [
+      "the lines end with carriage returns alone, as on old Macs; save the file with Unix or Windows line endings",
+      "各行仅以回车符结尾（旧式 Mac 格式）；请用 Unix 或 Windows 换行符保存文件",
+    ],
+  ],
+  node: [["node", "节点"]],
+  written: [
+    ["address", "地址"],
+    ["chain", "链"],
+    ["number", "数字"],
+    ["byte string", "字节串"],
+    ["bank account", "银行账户"],
   ],
   gap: [
     [
@@ -67,6 +108,7 @@ export const warnings: Rules = {
     ],
   ],
   whyTypo: [
+    ["the known type is {given}, and type names are case-sensitive", "已知的类型是 {0}，而类型名称区分大小写"],
     [
       "the list has no entries of this kind; blockchain requests use addresses, and payment files use bank accounts",
       "名单中没有此类条目；区块链请求使用地址，付款文件使用银行账户",
@@ -76,6 +118,57 @@ export const warnings: Rules = {
       "assets.toml does not have this network's coin, so all its transactions are opaque",
       "`assets.toml` 中没有此网络的原生币，因此其所有交易都无法解析",
     ],
+    [
+      "it never matches, because a path is written `m` or `m/0/7`, without hardened steps",
+      "它永远不会匹配，因为路径应写作 `m` 或 `m/0/7`，且不含强化派生",
+    ],
+    [
+      "it never matches, because `==` does not expand `*`; use `like`",
+      "它永远不会匹配，因为 `==` 不会展开 `*`；请使用 `like`",
+    ],
+    [
+      "ISO 20022 has no such service level; service levels are upper-case codes such as `SEPA`, `URGP` and `NURG`",
+      "ISO 20022 没有此服务级别；服务级别是大写代码，如 `SEPA`、`URGP` 和 `NURG`",
+    ],
+    [
+      "ISO 20022 codes consist of upper-case letters and digits, such as `INST`",
+      "ISO 20022 代码由大写字母和数字组成，如 `INST`",
+    ],
+    ["there is an invisible character in it", "其中含有不可见字符"],
   ],
-  whyUnused: [["no permit lets anybody use its key", "没有任何规则允许使用它的密钥"]],
+  whyUnused: [
+    ["no permit lets anybody use its key", "没有任何规则允许使用它的密钥"],
+    [
+      "card actions use a token domain, not a key; set `domain` instead",
+      "银行卡操作使用令牌域而非密钥；请改设 `domain`",
+    ],
+    [
+      "this action is for keys, and not for a token domain; set `key` instead of `domain`",
+      "此操作用于密钥而非令牌域；请将 `domain` 改为 `key`",
+    ],
+    [
+      "this action moves nothing; leave out `asset`, `to` and `list`",
+      "此操作不转移资产；请去掉 `asset`、`to` 和 `list`",
+    ],
+    ["its `to` is not in its `list`", "它的 `to` 不在它的 `list` 中"],
+    [
+      "fees are counted as an amount; set `asset` and `max` instead of `count`",
+      "手续费按金额统计；请将 `count` 改为 `asset` 和 `max`",
+    ],
+    [
+      "a fee has no payee; leave out `to` and `list`, and do not count by `to`",
+      "手续费没有收款方；请去掉 `to` 和 `list`，也不要按 `to` 分别统计",
+    ],
+    [
+      "fees are paid in a chain's own coin; set `asset` to one, such as ETH",
+      "手续费以链的原生币支付；请将 `asset` 设为原生币，如 ETH",
+    ],
+    ["only the action `forward` has a `route`", "只有操作 `forward` 才有 `route`"],
+    ["card actions have no payee; leave out `to` and `list`", "银行卡操作没有收款方；请去掉 `to` 和 `list`"],
+    [
+      "its `asset` is not a currency in which a route charges; see routes.toml",
+      "没有路由以它的 `asset` 为扣款币种；请查看 `routes.toml`",
+    ],
+    ["its `route` is for another token domain", "它的 `route` 属于另一个令牌域"],
+  ],
 };

@@ -4,10 +4,6 @@ import type { Rules } from "../../approvals/grammar.js";
 
 export const evm: Rules = {
   evm: [
-    [
-      "the name, version or salt of its domain is not that of a Safe or an EntryPoint",
-      "其签名域的名称、版本或盐值与 Safe 或 EntryPoint 不符",
-    ],
     ["delegatecall with selector {code}", "委托调用，函数选择器为 {0}"],
     ["delegatecall without a selector", "没有函数选择器的委托调用"],
     ["attribution (ERC-8021) that no call comes before", "来源标记（ERC-8021）之前没有调用"],
