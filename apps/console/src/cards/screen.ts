@@ -1,5 +1,6 @@
 // Token domains with their keys, routes and forwards. The node sends this screen no card number and no card token.
 
+import { linkToActivity } from "../activity/filters.js";
 import { call, type Session } from "../api.js";
 import { type Child, h, userText } from "../dom.js";
 import { formatError, groupDigits, t } from "../i18n.js";
@@ -53,12 +54,9 @@ function elsewhere({ home, home_url, is_home_reachable, backup }: Domain): Child
 
 function domainCard(domain: Domain, forwards: RouteForwards[] | null, thisNode: string): HTMLElement {
   const { name, home, stored } = domain;
-  // Every domain was created by an administrative request, but few have payments.
-  const activity = h(
-    "a",
-    { href: `#activity/${new URLSearchParams({ kind: "admin", key: name })}` },
-    t("keysActivity"),
-  );
+  // Forwards are listed under Payments. A domain without any has at least the request that created it.
+  const kind = forwards?.some(({ counts }) => counts.length > 0) ? "payment" : "admin";
+  const activity = h("a", { href: linkToActivity(kind, { key: name }) }, t("keysActivity"));
   return card(
     [[userText(name), stateBadges(domain)], activity],
     forwards && forwardsInDoubt(domain, forwards),

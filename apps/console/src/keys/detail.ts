@@ -1,5 +1,6 @@
 // One key: its addresses, balances, holders and history.
 
+import { linkToActivity } from "../activity/filters.js";
 import { ApiError, call, type Session } from "../api.js";
 import { type Child, definitionList, h, table, userText } from "../dom.js";
 import { chainName } from "../format.js";
@@ -82,7 +83,8 @@ function versionsCard({ details: { versions = [], version_count = 0 } }: KeyDeta
 
 function heading({ key }: KeyDetails): Child {
   const state = stateOf(key);
-  const activity = `#activity/${new URLSearchParams({ key: key.name })}`;
+  const makesPayments = key.purpose === "transaction" || key.purpose === "raw";
+  const activity = linkToActivity(makesPayments ? "payment" : "other", { key: key.name });
   return [
     h(
       "div",
