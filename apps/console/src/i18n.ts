@@ -65,14 +65,18 @@ export const formatTime = (ms: number): string => TIME_FORMAT.format(ms);
 
 export const formatDate = (ms: number): string => DATE_FORMAT.format(ms);
 
+/** `Intl` puts no space between a number and its Chinese unit, but all other texts have one. */
+const relative = (count: number, unit: Intl.RelativeTimeFormatUnit): string =>
+  RELATIVE_FORMAT.format(Math.trunc(count), unit).replace(/\d(?=\p{Script=Han})/u, "$& ");
+
 /** The distance from now, such as "in 3 days" or "5 minutes ago". */
 export function formatRelative(ms: number): string {
   const distance = ms - now();
   const size = Math.abs(distance);
   if (size < MINUTE_MS) return t(distance > 0 ? "withinMinute" : "justNow");
-  if (size < 2 * HOUR_MS) return RELATIVE_FORMAT.format(Math.trunc(distance / MINUTE_MS), "minute");
-  if (size < 2 * DAY_MS) return RELATIVE_FORMAT.format(Math.trunc(distance / HOUR_MS), "hour");
-  return RELATIVE_FORMAT.format(Math.trunc(distance / DAY_MS), "day");
+  if (size < 2 * HOUR_MS) return relative(distance / MINUTE_MS, "minute");
+  if (size < 2 * DAY_MS) return relative(distance / HOUR_MS, "hour");
+  return relative(distance / DAY_MS, "day");
 }
 
 /** An exact duration, in the largest unit that divides it. One day is written as 24 hours. */

@@ -19,7 +19,7 @@ export interface Rotation {
   at: number;
 }
 
-/** What only a token domain's home node knows. */
+/** The details that only a token domain's home node knows. */
 export interface Stored {
   mode: "strict" | "hybrid" | "one-way";
   reuse: "random" | "per-domain" | "per-subject";

@@ -90,17 +90,16 @@ export function addressesCard({ key, paths, has_children, treasury, network }: K
   if (paths.length === 0) return null;
   const qrCodes = mayBeFunded(key) ? new QrCodes() : null;
   const hasMoreTreasury = treasury.some((pattern) => !paths.some(({ path }) => path === pattern));
+  const notes = [
+    hasMoreTreasury && hint(t("keysTreasuryPaths", formatList(treasury))),
+    qrCodes && hint(withCode(t("keysConfirmAddress", node, key.name))),
+  ];
   return card(
     t("keysAddresses"),
     !qrCodes && notice("bad", h("strong", "", t("keysDoNotFund"))),
     qrCodes && network === null && notice("info", withCode(t("keysUnbound"))),
     paths.map((path, index) => pathSection(path, qrCodes, index === 0)),
     has_children && deriveForm(key.name, qrCodes),
-    h(
-      "div",
-      "key-notes",
-      hasMoreTreasury && hint(t("keysTreasuryPaths", formatList(treasury))),
-      hint(withCode(t("keysConfirmAddress", node, key.name))),
-    ),
+    notes.some(Boolean) && h("div", "key-notes", notes),
   );
 }

@@ -1,4 +1,4 @@
-// What needs the user's action: approvals, drafts to sign, a renewal, proposals to review, and freezes.
+// The items that need the user's action: approvals, drafts to sign, a renewal, proposals to review, and freezes.
 
 import type { PendingRequest, Session } from "../api.js";
 import { linkTo, severity, summarize, type Waiting } from "../approvals/summary.js";

@@ -67,7 +67,7 @@ export const cards = {
   cardsRouteRemoved: ["No longer in the policy", "已从策略中移除"],
   cardsNoRoutes: ["No routes", "没有路由"],
   cardsNoRoutesAdvice: [
-    "A route in the policy's `routes.toml` lets the node forward a stored card to a payment processor.",
+    "A route in the policy’s `routes.toml` lets the node forward a stored card to a payment processor.",
     "在策略的 `routes.toml` 中添加路由后，节点即可将已保存的卡转发给支付处理方。",
   ],
   cardsForwards: ["Forwards", "转发次数"],

@@ -140,7 +140,7 @@ export const keys = {
   keysNoneToBackUp: ["No key needs a backup.", "没有需要备份的密钥。"],
   keysUnknownBackups: ["Unknown to this node: {0}. Check at", "另有 {0} 个本节点无法确认，请到以下节点查看："],
   keysMayLack: [
-    "This node is a witness or is still syncing, so it may not know all keys. Use a signer's console.",
+    "This node is a witness or is still syncing, so it may not know all keys. Use a signer’s console.",
     "本节点是见证节点或仍在同步，可能不知道全部密钥。请使用签名节点的控制台。",
   ],
 
@@ -162,7 +162,7 @@ export const keys = {
   ],
   keysUnwatched: [
     "A wallet that watches this key will not find coins at this address.",
-    "监视此密钥的钱包不会发现该地址上的资金。",
+    "此密钥的观察钱包不会显示该地址上的资金。",
   ],
   keysQrOf: ["QR code of {0}", "{0} 的二维码"],
   keysDerivePath: ["Another path", "其他路径"],
@@ -175,7 +175,7 @@ export const keys = {
     "`networks.toml` 未将此密钥绑定到某个网络。转入资金前，请确认策略允许此密钥在该链上付款。",
   ],
   keysConfirmAddress: [
-    "These addresses come from {0} alone. Before a large deposit, compare the whole address with another node's console, or with `tally key address {1}`, whose options `--path` and `--chain` select the address.",
+    "These addresses come from {0} alone. Before a large deposit, compare the whole address with another node’s console, or with `tally key address {1}`, whose options `--path` and `--chain` select the address.",
     "这些地址仅来自 {0}。大额转入前，请与另一个节点的控制台或 `tally key address {1}` 的结果逐位核对（用 `--path` 和 `--chain` 选择地址）。",
   ],
 
@@ -184,7 +184,7 @@ export const keys = {
   keysChain: ["Chain", "链"],
   keysAddressCount: ["Addresses", "地址数"],
   keysBlock: ["Block", "区块"],
-  keysReportedBy: ["Reported by {0} {1}", "由 {0} 报告，{1}"],
+  keysReportedBy: ["Reported by {0} {1}", "{1}由 {0} 报告"],
   keysNotReported: ["Not reported", "尚无报告"],
   keysAmountUnknown: ["{0} unknown", "{0} 余额未知"],
   keysChainUnread: ["Chain not read", "未能读取链上数据"],

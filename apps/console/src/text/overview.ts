@@ -17,7 +17,7 @@ export const overview = {
   overviewRequests: ["{0} requests", "{0} 个请求"],
   overviewExpires: ["Expires {0}", "{0}到期"],
   overviewExpired: ["Expired {0}", "已于 {0}过期"],
-  overviewFirstExpires: ["The first expires {0}", "最早的一个 {0}到期"],
+  overviewFirstExpires: ["The first expires {0}", "最早 {0}到期"],
   overviewActions: ["Needs your action", "待你处理"],
   overviewNothingToDo: ["Nothing needs your action.", "目前没有需要你处理的事项。"],
   overviewReview: ["Review", "查看"],
@@ -79,7 +79,7 @@ export const overview = {
   ],
 
   overviewLimits: ["Limit use", "限额使用情况"],
-  overviewUsed: ["{0} of {1} {2} per {3}", "已用 {0}，每 {3}限额 {1} {2}"],
+  overviewUsed: ["{0} of {1} {2} per {3}", "已用 {0} {2}，每 {3}限额 {1} {2}"],
   overviewOperations: ["operations", "次"],
   overviewUsedUp: ["Used up", "已用完"],
   "overview key": ["Key {0}", "密钥 {0}"],
@@ -101,7 +101,7 @@ export const overview = {
     "数量过多，未能全部检查，可能还有使用率更高的限额。",
   ],
   overviewLimitsHelp: [
-    "Failed attempts count too. What remains is an upper bound, because this node may have missed payments.",
+    "Failed attempts count too. This node may have missed payments, so less may remain than is shown.",
     "失败的尝试也会计入。本节点可能漏记部分付款，因此实际剩余额度可能更少。",
   ],
 
