@@ -28,7 +28,7 @@ interface Denial {
   reason: string;
   rule: string;
   forbids: boolean;
-  /** What the node found wrong with the request's content, in English. */
+  /** The faults that the node found in the request's content, in English. */
   messages: string[];
   limits: ExceededLimit[];
   /** The rule as it was at the time. Only for users who may read the policy. */

@@ -32,7 +32,7 @@ export interface ApprovalText {
   client: string;
   /** The key, for a request to sign. */
   key: string;
-  /** What the request is, such as "transfer on eip155:1" or "destroy key old". */
+  /** The kind of request, such as "transfer on eip155:1" or "destroy key old". */
   headline: Line;
   payments: Payment[];
   /** All other lines, in order. */

@@ -57,7 +57,7 @@ export const warningLines = ({ lines }: ApprovalText, tone: "bad" | "warn"): Lin
 export const fundsCustomer = ({ payments }: ApprovalText): boolean =>
   payments.some(({ remarks }) => remarks.some((remark) => find(remark, "funding").length > 0));
 
-/** What remains of a limit after the request. It is negative if the request has to wait. */
+/** The remainder of a limit after the request. It is negative if the request has to wait. */
 export const remainingAfter = ({ left, max, amount }: PendingRequest["limits"][number]): bigint =>
   BigInt(left ?? max) - BigInt(amount);
 

@@ -25,7 +25,7 @@ export const approvals = {
   budgetRemaining: ["At most {0} of {1} remains after this request ({2})", "此后至多剩余 {0}，共 {1}（{2}）"],
   budgetExceeded: [
     "Limit {0} has at most {1} remaining. After approval, the request will wait until enough budget is available.",
-    "{0} 至多剩余 {1}。批准后需等待额度恢复。",
+    "限额 {0} 至多剩余 {1}。批准后需等待额度恢复。",
   ],
   firstPayment: ["This key has never paid this payee.", "此密钥从未向该收款方付款。"],
   firstPayments: ["Payees that this key has never paid: {0}.", "此密钥从未付款过的收款方：{0} 个。"],
@@ -45,7 +45,7 @@ export const approvals = {
   signedText: ["Text to be signed", "你将签署的文本（英文原文）"],
   compareFingerprint: [
     "Every node's console should show the same fingerprint:",
-    "每个节点的页面都会显示相同的核对词：",
+    "每个节点的控制台都应显示相同的核对词：",
   ],
   nothingWhileExpired: [
     "No request can reach you while the policy bundle is expired.",
