@@ -141,7 +141,7 @@ const LIMITS = [
   [
     'key = "hot"; asset = "USDC"; max = "5_000"; per = "24h"; by = ["to"]',
     "Key hot may pay at most 5 000 USDC in any 24 hours, for each payee separately.",
-    "密钥 hot 在任意 24 小时内最多可支付 5 000 USDC，按每个收款方分别计算。",
+    "密钥 hot 在任意 24 小时内最多可支付 5 000 USDC，按收款方分别计算。",
   ],
   [
     'action = "fee"; asset = "ETH"; max = "0.5"; per = "7d"',

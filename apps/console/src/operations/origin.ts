@@ -45,7 +45,7 @@ function byRequest(all: ShownFreeze[]): Request[] {
 
 const isFromReconciler = ({ origin }: Request): boolean => origin?.note?.startsWith(RECONCILER_PREFIX) ?? false;
 
-/** What the user must confirm before unfreezing: that a theft was ruled out, or that a note was read elsewhere. */
+/** The statement to confirm before unfreezing: that a theft was ruled out, or that a note was read elsewhere. */
 export function precaution(all: ShownFreeze[]): string | null {
   const requests = byRequest(all);
   if (requests.some(isFromReconciler)) return t("opsConfirmReconciler");

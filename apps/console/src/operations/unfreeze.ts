@@ -28,7 +28,7 @@ export interface PendingUnfreeze {
   expires: number;
 }
 
-/** What a link carries from one console to the next. */
+/** The data that a link carries from one console to the next. */
 interface Handover {
   order: UnfreezeOrder;
   touch: PasskeyProof;

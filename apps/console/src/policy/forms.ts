@@ -23,6 +23,7 @@ export function changeTab(summary: PolicySummary, draft: Draft): Child {
     h("textarea", { required: "", rows: "5" }),
     summary.groups.map((group) => [group, checkbox()] as const),
   ];
+  const groupBoxes = groups.map(([group, box]) => checkboxField(t("addToGroup", group), box));
   const file = h("input", { type: "file", multiple: "" });
   file.onchange = () =>
     statusArea.run(async () => {
@@ -37,20 +38,24 @@ export function changeTab(summary: PolicySummary, draft: Draft): Child {
   const editor = collapsible(t("editAsText"), draft.editor);
   editor.addEventListener("toggle", () => draft.load().catch((error) => statusArea.show("bad", formatError(error))));
   const tools = [
-    form("addPayee", [field(t("list"), onList), field(t("address"), address), field(t("name"), name)], () => ({
-      edit: "add_payee",
-      list: onList.value,
-      address: address.value,
-      name: name.value,
-    })),
-    form("changeLimit", [field(t("limit"), limit), field(t("newMax"), max)], () => ({
+    form(
+      "addPayee",
+      [field(t("list"), onList), field(t("address"), address, "policy-long"), field(t("name"), name)],
+      () => ({
+        edit: "add_payee",
+        list: onList.value,
+        address: address.value,
+        name: name.value,
+      }),
+    ),
+    form("changeLimit", [field(t("limit"), limit, "policy-long"), field(t("newMax"), max)], () => ({
       edit: "set_limit",
       id: limit.value,
       max: max.value,
     })),
     form(
       "addUser",
-      [field(t("pasteEntry"), entry, "wide"), groups.map(([group, box]) => checkboxField(t("addToGroup", group), box))],
+      [field(t("pasteEntry"), entry, "wide"), groupBoxes.length > 0 && h("div", "row whole", groupBoxes)],
       () => ({
         edit: "enrol",
         entry: entry.value,

@@ -90,5 +90,6 @@ export function limitsTab(limits: Limit[]): Child {
     (error) => fill(remark, formatError(error)),
   );
   const rows = cells.map(({ limit, use }) => [h("strong", "", userText(limit.id)), renderContent({ limit }), use]);
-  return card(t("limits"), hint(t("limitsHelp")), table([t("name"), t("limit"), t("limitUse")], rows, true), remark);
+  const list = h("div", "policy-limits", table([t("name"), t("limit"), t("limitUse")], rows, true));
+  return card(t("limits"), hint(t("limitsHelp")), list, remark);
 }

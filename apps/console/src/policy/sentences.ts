@@ -104,7 +104,7 @@ function conjuncts(expression: Expression): Expression[] {
   return operator === "&&" ? [left, right].flatMap(conjuncts) : [expression];
 }
 
-/** What the condition with this source text requires, or null if the rule has no such condition. */
+/** The requirement of the condition with this source text, or null if the rule has no such condition. */
 export function failedCondition(rule: Rule, vocabulary: Vocabulary, text: string): Phrase | null {
   const all = rule.ast.conditions.flatMap(({ kind, body }) =>
     kind === "when" ? conjuncts(body).map((part) => normalize(part, true)) : [normalize(body, false)],

@@ -6,7 +6,7 @@ import { stringOf } from "./cedar.js";
 import { type Condition, choiceOf } from "./logic.js";
 import type { Asset } from "./model.js";
 
-/** What is certain at one place in a rule. */
+/** The facts that are certain at one place in a rule. */
 export interface Known {
   assets: Asset[];
   keyChain: string | null;

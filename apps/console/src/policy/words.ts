@@ -40,7 +40,8 @@ export const plainText = (phrase: Phrase): string => spaced(phrase).map(textOf).
 export const timeSpan = (count: number | bigint, unit: "second" | "minute" | "hour" | "day"): string =>
   new Intl.NumberFormat(locale, { style: "unit", unit, unitDisplay: "long", useGrouping: false })
     .format(count)
-    .replace(/(\d)(?=\p{Script=Han})/u, "$1 ");
+    .replace(/(\d)(?=\p{Script=Han})/u, "$1 ")
+    .replace("秒钟", "秒");
 
 /** An exact duration, in the largest unit of which it has at least two. */
 export function duration(ms: number): string {

@@ -167,7 +167,7 @@ export const operations = {
   opsNodeIs: ["{0}: {1}", "{0}：{1}"],
   opsNodeMessage: ["The node's own message", "节点的原始消息（英文）"],
   opsEmergencyStop: ["Emergency stop", "紧急停止"],
-  opsNothingFrozen: ["Nothing is frozen.", "当前没有冻结。"],
+  opsNothingFrozen: ["Nothing is frozen.", "当前没有生效的冻结。"],
   opsFreezeHelp: [
     "A freeze stops every use of a key, or of the whole cluster, until it is lifted.",
     "冻结会停止某个密钥或整个集群的一切使用，直到解冻为止。",
@@ -324,7 +324,7 @@ export const operations = {
   opsUnknown: ["Unknown", "未知"],
   opsClock: ["Clock", "时钟"],
   opsReference: ["Reference", "基准"],
-  opsInSync: ["In sync", "同步"],
+  opsInSync: ["In sync", "已同步"],
   opsClockAhead: ["{0} s ahead", "快 {0} 秒"],
   opsClockBehind: ["{0} s behind", "慢 {0} 秒"],
   opsSeenFrom: [

@@ -146,7 +146,7 @@ export const changes: Rules = {
     ["batches through the {batchContract} are decoded as payments", "经由 {0} 的批量交易将解析为付款"],
     ["the network or network settings of key {name} have changed", "密钥 {0} 的网络或网络设置有变更"],
     ["the treasury or deposit paths of key {name} have changed", "密钥 {0} 的资金库路径或充值路径有变更"],
-    ["risk provider {name} {providerChange}", "风险服务商 {0}：{1}"],
+    ["risk provider {name} {providerChange}", "风控服务商 {0}：{1}"],
     ["the time lock changes from {duration} to {duration}", "时间锁由 {0}改为 {1}"],
     ["the maximum validity changes from {duration} to {duration}", "最长有效期由 {0}改为 {1}"],
     [

@@ -11,6 +11,7 @@ export const fields = {
   "s.value tx.method transfer": ["a plain transfer", "普通转账"],
   "s.value tx.method cancel-nonce": ["the cancellation of a stuck transaction", "取消卡住的交易"],
   "s.value tx.method consolidate": ["a consolidation of the key's own funds", "合并密钥自有资金"],
+  "s.value tx.method create-nonce-account": ["the creation of a nonce account", "创建 nonce 账户"],
   "s.value freeze.scope key": ["one key", "单个密钥"],
   "s.value freeze.scope all": ["the whole cluster", "整个集群"],
   "s.value token.form full": ["the full number", "完整卡号"],

@@ -177,7 +177,7 @@ export const sentences = {
   "s.limitTimes": ["{1} at most {0} times", "最多可{1}{0}次"],
   "s.limitCards": ["{1} (at most {0} cards)", "最多可对{0}张卡片执行“{1}”"],
   "s.limitOther": ["use at most {0} for {1}", "最多可为{1}使用{0}"],
-  "s.byOne": [", for each {0} separately", "，按每个{0}分别计算"],
+  "s.byOne": [", for each {0} separately", "，按{0}分别计算"],
   "s.byAll": [", for each combination of {0} separately", "，按{0}的每种组合分别计算"],
   "s.by key": ["key", "密钥"],
   "s.by domain": ["token domain", "令牌域"],
