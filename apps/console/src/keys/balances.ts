@@ -36,16 +36,14 @@ export function balanceSummary({ balances, main }: Key): Child {
   if (!first) return main && h("span", "soft", t("keysNotReported"));
   const held = latest.filter((one) => one.amount === null || Number(one.amount) !== 0);
   const listed = (held.length > 0 ? held : latest).slice(0, LISTED_MAX);
-  const isOneChain = listed.every(({ chain }) => chain === listed[0]?.chain);
   const line = (one: Balance, index: number) => [
     h("div", "", figure(one)),
-    !isOneChain && one.chain !== listed[index + 1]?.chain && hint(userText(chainName(one.chain))),
+    one.chain !== listed[index + 1]?.chain && hint(userText(chainName(one.chain))),
   ];
-  const chain = isOneChain && listed[0] && [userText(chainName(listed[0].chain)), " · "];
   return [
     listed.map(line),
     held.length > LISTED_MAX && hint(t("keysMore", held.length - LISTED_MAX)),
-    hint(chain, h("span", "nowrap", formatRelative(first.reported_at)), staleBadge(latest)),
+    hint(h("span", "nowrap", formatRelative(first.reported_at)), staleBadge(latest)),
   ];
 }
 

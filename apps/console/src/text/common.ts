@@ -16,7 +16,7 @@ export const common = {
   trial: ["trial", "试用"],
   shortcuts: [
     "j and k: next and previous item. Enter: open. /: search. No shortcut approves a request.",
-    "j 和 k：下一项和上一项。Enter：打开。/：搜索。任何按键都不会批准请求。",
+    "j 和 k：下一项和上一项。Enter：打开。/：搜索。任何快捷键都不会批准请求。",
   ],
   sentenceGap: [" ", ""],
   comma: [", ", "、"],
@@ -30,16 +30,16 @@ export const common = {
   loginWithPasskey: ["Log in with a passkey", "使用通行密钥登录"],
   trialHelp: [
     "This is a development cluster. You do not need a passkey, because the node signs for the user you choose.",
-    "这是开发用集群。无需设备：节点会代表所选人员签名。",
+    "这是开发用集群。无需通行密钥，节点会代表所选用户签名。",
   ],
   tryAs: ["Try as {0}", "以 {0} 的身份试用"],
   enrolHelp: [
     "Create two passkeys on different devices, in case you lose one. Your device asks twice: to create the passkey, and to test it. A passkey works after the admins add it to the policy.",
-    "请在不同设备上创建两个，以防丢失。设备会请求确认两次：先创建通行密钥，再进行测试。管理员将通行密钥写入规则后即可使用。",
+    "请在不同设备上创建两个通行密钥，以防丢失。设备会请求确认两次：先创建通行密钥，再进行测试。管理员将通行密钥写入策略后即可使用。",
   ],
-  yourName: ["Your name in the policy (letters, digits, . _ -)", "你在规则中的名称（字母、数字、. _ -）"],
-  deviceName: ["Device name", "这是哪台设备？"],
-  iAmAdmin: ["I am an admin and will sign policy changes with this passkey", "我是管理员，用它签署规则"],
+  yourName: ["Your name in the policy (letters, digits, . _ -)", "你在策略中的名称（字母、数字、. _ -）"],
+  deviceName: ["Device name", "设备名称"],
+  iAmAdmin: ["I am an admin and will sign policy changes with this passkey", "我是管理员，将用此通行密钥签署策略变更"],
   createPasskey: ["Create passkey", "创建通行密钥"],
   passkeyCreated: ["The passkey was created.", "通行密钥已创建。"],
   sendEntry: [
@@ -48,7 +48,7 @@ export const common = {
   ],
   readFingerprint: [
     "Read this fingerprint aloud to the admins. They should see the same words before they sign.",
-    "请口头告知管理员以下单词。他们在签署前会看到相同的单词。",
+    "请向管理员口头读出以下指纹。他们在签署前应看到相同的单词。",
   ],
   copy: ["Copy", "复制"],
   copied: ["Copied.", "已复制。"],
@@ -70,15 +70,15 @@ export const common = {
   time: ["Time", "时间"],
   bundleExpires: [
     "The policy bundle expires on {0}. Signing stops then, unless the admins renew it.",
-    "规则将于 {0} 到期。若管理员未续期，届时将停止签名。",
+    "策略包将于 {0} 到期。若管理员未续期，届时将停止签名。",
   ],
   bundleRenews: [
     "The policy bundle expires on {0}. Its renewal is scheduled for {1}.",
-    "规则将于 {0} 到期。续期已预定于 {1} 生效。",
+    "策略包将于 {0} 到期。续期已预定于 {1} 生效。",
   ],
   bundleExpired: [
     "The policy bundle expired on {0}. Nothing can be approved, signed, unwrapped or revealed until the admins renew it.",
-    "规则已于 {0} 过期。管理员续期之前，无法批准、签名、解密或查看卡号。",
+    "策略包已于 {0} 过期。管理员续期之前，无法批准、签名、解密或查看卡号。",
   ],
   limits: ["Limits", "限额"],
   name: ["Name", "名称"],

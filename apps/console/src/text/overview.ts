@@ -8,7 +8,7 @@ export const overview = {
   overviewNoAnswer: ["The node did not report it", "节点未返回结果"],
   overviewMore: ["{0} more in Operations", "另有 {0} 项，见“运维”"],
   overviewWarning: ["Warning", "警告"],
-  overviewProblem: ["Problem", "故障"],
+  overviewProblem: ["Problem", "异常"],
 
   overviewApprovals: ["Needs your approval", "待你审批"],
   overviewNone: ["Nothing", "无"],
@@ -110,7 +110,7 @@ export const overview = {
   "overview warn": ["Warnings", "有警告"],
   "overview bad": ["Needs attention", "需要处理"],
   overviewNodesReady: ["{0} of {1} nodes are ready", "{1} 个节点中 {0} 个就绪"],
-  overviewNoProblems: ["{0} finds no problem and no freeze.", "{0} 未发现故障或冻结。"],
+  overviewNoProblems: ["{0} finds no problem and no freeze.", "{0} 未发现异常或冻结。"],
   overviewSeenBy: ["As {0} sees the cluster.", "以上为 {0} 观察到的集群状况。"],
   overviewBackups: ["Key backups", "密钥备份"],
   overviewAllBackedUp: ["All backed up", "已全部备份"],
