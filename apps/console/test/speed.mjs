@@ -11,6 +11,9 @@ import { World } from "./world.mjs";
 /** The loads of each screen after its first, of which the median is printed. */
 const LOADS = 5;
 
+/** No request has these texts. The last one is too short for the index of trigrams. */
+const SEARCHES = ["nothing-has-this", "0x15d34aaf54267db7d7c367839aaf71a00a2c6a65", "zq"];
+
 const [program, folder, fill, keyCount = "1000", requestCount = "1000000"] = process.argv.slice(2);
 const world = new World(new Cluster(program, folder), await launch());
 const { cluster } = world;
@@ -53,7 +56,12 @@ async function measure(screens) {
 try {
   await world.start();
   const [screens, small, large] = [[], {}, {}];
-  const extra = ["keys/hot", `request/acme/${world.ids.paid}`, "activity/text=nothing-has-this", "enrol"];
+  const extra = [
+    "keys/hot",
+    `request/acme/${world.ids.paid}`,
+    ...SEARCHES.map((text) => `activity/text=${text}`),
+    "enrol",
+  ];
   const list = (user, name) => {
     screens.push([name, new URL(user.page.url()).hash.slice(1)]);
     return [];

@@ -8,7 +8,8 @@ mod synthetic;
 use serde_json::json;
 use std::time::Instant;
 use synthetic::{DAY_MS, DAYS};
-use tally_activity::{Filter, Index, Scope};
+use tally_activity::{Filter, Index, KeyRows, Language, LogRoot, Period, Scope};
+use tally_domain::{Digest, UnixMillis};
 use tally_policy::{UserAccess, View};
 
 const REQUESTS: u64 = 1_000_000;
@@ -45,6 +46,7 @@ fn main() {
         ("a search by a user who may see no request", viewer(0), json!({})),
         ("one payee", Scope::All, json!({ "payee": "vendor 777 ltd" })),
         ("free text that occurs in one note", Scope::All, json!({ "text": "2026-0000042" })),
+        ("two characters that occur nowhere", Scope::All, json!({ "text": "zq" })),
         ("one amount", Scope::All, json!({ "least": "7919.01", "most": "7919.01" })),
         ("the first day", Scope::All, json!({ "until": DAY_MS })),
         ("a state that no request has", Scope::All, json!({ "state": "rejected" })),
@@ -57,6 +59,18 @@ fn main() {
     for (name, scope) in [("a tenant", Scope::All), ("one key", viewer(1)), ("100 named keys", viewer(100))] {
         let name = format!("90 days of outflow of {name} (series)");
         timed(&name, || index.outflow(&scope, &midnights).unwrap().series.len());
+    }
+    let root = LogRoot { node: "node-1".parse().unwrap(), size: 0, root: Digest([0; 32]), checkpoint: String::new() };
+    let month = Period { since: UnixMillis((DAYS - 30) * DAY_MS), until: UnixMillis(DAYS * DAY_MS) };
+    for (name, scope, key_rows) in [
+        ("on screen", Scope::All, KeyRows::IfFew),
+        ("on screen, for 100 named keys", viewer(100), KeyRows::IfFew),
+        ("with every key", Scope::All, KeyRows::All),
+    ] {
+        timed(&format!("a report of 30 days {name} (rows)"), || {
+            let report = index.report(&scope, month, &root, Language::English, key_rows).unwrap();
+            report.tables.iter().map(|table| table.rows.len()).sum()
+        });
     }
     timed("card forwards (routes)", || index.forwards(&Scope::All).unwrap().len());
     timed("for comparison: reading the whole index file (MiB)", || std::fs::read(&path).unwrap().len() >> 20);

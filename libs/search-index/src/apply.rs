@@ -6,7 +6,9 @@ use crate::event::IndexEvent;
 use crate::particulars::{Flow, Particulars, amount, asset};
 use crate::schema::REQUEST_TABLES;
 use crate::state::{State, Transition};
+use crate::totals::{self, Events, Sign};
 use crate::{class, forwards, outflow};
+use rusqlite::types::Null;
 use rusqlite::{Connection, OptionalExtension as _, params};
 use tally_domain::Reason;
 use tally_domain::facts::Amount;
@@ -35,11 +37,20 @@ pub(crate) fn apply(
         update.execute(["request", "tenant", "change"].map(|field| event.text(field)))?;
     }
     let (actor, detail) = event.actor_and_detail();
-    let [tenant, key] =
-        ["tenant", "key"].map(|field| Some(event.text(field)).filter(|name| seq.is_none() && !name.is_empty()));
     let (entry, time, kind) = (event.entry.cast_signed(), event.time.0.cast_signed(), stored_kind(c, event)?);
     let mut insert = c.prepare_cached("INSERT INTO event VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)")?;
-    insert.execute(params![entry, time, kind, seq, tenant, key, actor, detail])?;
+    if seq.is_some() {
+        let inserted = Events::One(insert.insert(params![entry, time, kind, seq, Null, Null, actor, detail])?);
+        totals::count_events(c, inserted, Sign::Plus)?;
+        if event.kind == Kind::Signed {
+            totals::count_payments(c, inserted, Sign::Plus)?;
+        }
+    }
+    // Reports list the events without a request, which retention keeps. An export of cards belongs on that list too.
+    if seq.is_none() || family == "export" {
+        let [tenant, key] = ["tenant", "key"].map(|field| Some(event.text(field)).filter(|name| !name.is_empty()));
+        insert.execute(params![entry, time, kind, Null, tenant, key, actor, detail])?;
+    }
     Ok(())
 }
 
@@ -72,6 +83,7 @@ fn find_or_insert_request(
         Some((seq, existing, _)) if existing == intent => return Ok(Some(seq)),
         // This is the only error that leaves a request ID free for reuse.
         Some((seq, _, reason)) if reason == Reason::ValidityTooLong.as_str() => {
+            totals::count_request(c, seq, Sign::Minus)?;
             for table in REQUEST_TABLES {
                 c.execute(&format!("DELETE FROM {table} WHERE seq = ?1"), [seq])?;
             }
@@ -173,11 +185,12 @@ fn update_state(c: &Connection, seq: i64, event: &IndexEvent) -> Result<(), Acti
     for group in &transition.groups {
         if !groups.contains(&format!(",{group},")) {
             groups.extend([",", group, ","]);
+            totals::count_request(c, seq, Sign::Minus)?;
             class::set_groups(c, seq, &groups)?;
+            totals::count_request(c, seq, Sign::Plus)?;
         }
     }
-    c.prepare_cached("UPDATE request SET state = ?2 WHERE seq = ?1")?
-        .execute(params![seq, transition.state.as_str()])?;
+    set_state(c, seq, old_state, transition.state)?;
     // A transaction ID that the node computed from the signed transaction overrides any that a client reports.
     let sql = "UPDATE detail SET rule = iif(?2 = '', rule, ?2), reason = ?3, reported = ?5, condition = ?6,
                reported_by = ?7, transaction_id = coalesce(
@@ -201,6 +214,19 @@ fn update_state(c: &Connection, seq: i64, event: &IndexEvent) -> Result<(), Acti
                    SELECT tenant, key, likeness, address FROM request JOIN payment USING (seq)
                    WHERE seq = ?1 AND flow = 'out'";
         c.prepare_cached(sql)?.execute([seq])?;
+    }
+    Ok(())
+}
+
+/// The payments of a signed request move to the total of its new state.
+fn set_state(c: &Connection, seq: i64, old: State, new: State) -> Result<(), ActivityError> {
+    let has_totals = old != new && old.finality() >= State::Signed.finality();
+    if has_totals {
+        totals::count_payments(c, Events::OfRequest(seq), Sign::Minus)?;
+    }
+    c.prepare_cached("UPDATE request SET state = ?2 WHERE seq = ?1")?.execute(params![seq, new.as_str()])?;
+    if has_totals {
+        totals::count_payments(c, Events::OfRequest(seq), Sign::Plus)?;
     }
     Ok(())
 }

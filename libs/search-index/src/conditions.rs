@@ -12,6 +12,14 @@ use tally_events::RequestKind;
 /// Maximum length of a search text. It equals the maximum length of a note.
 const TEXT_MAX_BYTES: usize = 256;
 
+/// The requests whose ID or transaction ID is the search text `$`. A request ID may be written as a UUID.
+pub(crate) const REQUESTS_WITH_ID: &str = "SELECT seq FROM detail WHERE id = replace($, '-', '') UNION ALL
+     SELECT seq FROM detail WHERE lower(transaction_id) = $ AND transaction_id <> ''";
+
+/// The classes whose key's name contains the search text `$`, or that have it as an asset.
+pub(crate) const CLASSES_WITH_TEXT: &str = "SELECT id FROM class WHERE instr(lower(key), $) AND NOT whole_cluster
+     OR instr(lower(assets), char(10) || $ || char(10))";
+
 /// Conditions of a query, with their bound values. User input is never interpolated into the SQL.
 #[derive(Default)]
 pub(crate) struct Conditions {
@@ -41,7 +49,12 @@ impl Conditions {
     /// Returns the SQL condition that restricts a table with `tenant` and `key` columns to `scope`. On `request` and
     /// `class`, it also admits requests that asked one of the console user's groups for approval.
     pub(crate) fn visibility(&mut self, scope: &Scope, table: &str) -> String {
-        let [tenant, key] = ["tenant", "key"].map(|column| format!("{table}.{column}"));
+        self.visibility_as(scope, table, &format!("{table}.key"))
+    }
+
+    /// Like [`Self::visibility`], with the SQL expression `key` in place of the row's key.
+    pub(crate) fn visibility_as(&mut self, scope: &Scope, table: &str, key: &str) -> String {
+        let tenant = format!("{table}.tenant");
         let access = match scope {
             Scope::All => return "1".into(),
             Scope::Tenant(client_tenant) => return self.one_of(&tenant, Some([client_tenant])),
@@ -52,7 +65,7 @@ impl Conditions {
             alternatives.push(format!(
                 "{} AND {}",
                 self.one_of(&tenant, view.tenants.as_ref()),
-                self.one_of(&key, view.keys.as_ref())
+                self.one_of(key, view.keys.as_ref())
             ));
         }
         for group in access.groups.iter().filter(|_| matches!(table, "request" | "class")) {
@@ -104,16 +117,13 @@ impl Conditions {
                 return Err(ActivityError::Filter { field: "state", expected });
             }
         }
-        // A request ID may be written as a UUID.
-        let any_field_sql = "(instr(words, $) OR instr(payees, $) OR seq IN (
-                         SELECT seq FROM detail WHERE id = replace($, '-', '') UNION ALL
-                         SELECT seq FROM detail WHERE lower(transaction_id) = $ AND transaction_id <> '')
-                     OR class IN (SELECT id FROM class WHERE instr(lower(key), $) AND NOT whole_cluster
-                                  OR instr(lower(assets), char(10) || $ || char(10))))";
+        let any_field_sql = format!(
+            "(instr(words, $) OR instr(payees, $) OR seq IN ({REQUESTS_WITH_ID}) OR class IN ({CLASSES_WITH_TEXT}))"
+        );
         let texts = [
             ("payee", "instr(payees, $)", &filter.payee),
             ("note", "instr(words, $)", &filter.note),
-            ("text", any_field_sql, &filter.text),
+            ("text", any_field_sql.as_str(), &filter.text),
         ];
         for (field, sql, text) in texts.into_iter().filter(|(.., text)| !text.trim().is_empty()) {
             self.add(sql, normalised(bounded(field, text)?));
@@ -150,7 +160,7 @@ fn bounded<'a>(field: &'static str, text: &'a str) -> Result<&'a str, ActivityEr
 }
 
 /// Normalises a search text to match the index: lower case, and without spaces if it is an IBAN.
-fn normalised(text: &str) -> String {
+pub(crate) fn normalised(text: &str) -> String {
     let iban = tally_domain::Account::iban(&text.split_whitespace().collect::<String>().to_uppercase());
     iban.map_or_else(|| text.trim().to_lowercase(), |iban| iban.as_str().to_lowercase())
 }

@@ -4,6 +4,8 @@ use crate::apply::apply;
 use crate::error::ActivityError;
 use crate::event::IndexEvent;
 use crate::schema::{SCHEMA, SCHEMA_VERSION, TABLES};
+use crate::trigrams;
+use rusqlite::config::DbConfig;
 use rusqlite::{Connection, ErrorCode, OptionalExtension as _, params};
 use std::fs::OpenOptions;
 use std::ops::Range;
@@ -81,6 +83,8 @@ impl Index {
         OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
         let connection = Connection::open(path)?;
         connection.set_prepared_statement_cache_capacity(128);
+        // Otherwise SQLite compiles many statements again for each value that is bound, in case it allows a better plan.
+        connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
         connection.pragma_update_and_check(None, "journal_mode", "WAL", |_| Ok(()))?;
         // A power failure may lose the last commits. Their entries are then read from the log again.
         connection.pragma_update(None, "synchronous", "NORMAL")?;
@@ -131,6 +135,7 @@ impl Index {
                 cursor = Cursor { next: indexed.entry + 1, last_hash: None };
             }
         }
+        trigrams::add_queued(&transaction)?;
         cursor.store(&transaction)?;
         Ok(transaction.commit()?)
     }
@@ -154,6 +159,9 @@ pub(crate) fn index_page(
         let indexed = IndexEvent { kind, entry, time, data, reason };
         apply(c, &indexed, || details(reader, &indexed, event))?;
     }
+    if !page.events.is_empty() {
+        trigrams::add_queued(c)?;
+    }
     let next = page.next.entry;
     Ok(Some(if next == from.next { from } else { Cursor { next, last_hash: hash_before(reader, next)? } }))
 }
@@ -163,6 +171,7 @@ fn hash_before(reader: &Reader<impl Log>, entry: u64) -> Result<Option<[u8; 32]>
 }
 
 pub(crate) fn clear(c: &Connection) -> rusqlite::Result<()> {
+    trigrams::clear(c)?;
     TABLES.iter().try_for_each(|table| c.execute_batch(&format!("DELETE FROM {table}")))
 }
 

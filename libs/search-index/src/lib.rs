@@ -23,6 +23,8 @@ mod retention;
 mod schema;
 mod search;
 mod state;
+mod totals;
+mod trigrams;
 
 pub use advice::PayeeWarnings;
 pub use class::Choices;
@@ -33,6 +35,6 @@ pub use index::Index;
 pub use language::Language;
 pub use outflow::{Bucket, Outflow, Series};
 pub use particulars::{Fee, Flow, Particulars, Total};
-pub use report::{LogRoot, Period, Report, Table};
+pub use report::{KeyRows, LogRoot, Period, Report, Table};
 pub use retention::Gap;
 pub use search::{Entry, Filter, HistoryEvent, Payment, Scope};

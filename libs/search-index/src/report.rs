@@ -1,16 +1,15 @@
-//! Builds the report tables for a period in one pass over its events.
+//! Builds the report tables for a period.
 
+mod figures;
 mod html;
 
-use crate::amount::Sum;
-use crate::conditions::Conditions;
 use crate::csv::timestamp;
 use crate::error::ActivityError;
 use crate::index::Index;
 use crate::language::Language;
-use crate::retention::DAY_MS;
 use crate::search::Scope;
-use rusqlite::params_from_iter;
+use crate::totals::DAY_MS;
+use figures::{ALL_KEYS, Change, EventGroup, Figures};
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
 use tally_domain::{Digest, NodeName, Reason, UnixMillis};
@@ -21,6 +20,21 @@ const LISTED_MAX: usize = 500;
 /// The remark under the summary of a report that reaches back beyond the node's retention period.
 const TOTALS_REMARK: &str =
     "Older requests are counted from daily totals, in whole days. Single requests are kept from (UTC):";
+
+/// The most rows of payments by key that a screen shows. A browser needs seconds for the rows of 1,000 keys.
+const SCREEN_ROWS_MAX: usize = 200;
+
+/// The remark under payments that are summed over all keys.
+const ALL_KEYS_REMARK: &str = "There are too many keys to list here. The saved report lists each key.";
+
+/// Whether a report has the payments of each key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyRows {
+    /// It always has them.
+    All,
+    /// It has them if they fit on a screen, and otherwise the sums of each tenant.
+    IfFew,
+}
 
 /// A time range.
 #[derive(Debug, Clone, Copy)]
@@ -74,6 +88,21 @@ pub struct Report {
     language: Language,
 }
 
+impl Report {
+    /// Replaces the English explanations of denials with those in `meanings`, which has them by error code.
+    #[must_use]
+    pub fn with_meanings(mut self, meanings: &BTreeMap<String, String>) -> Self {
+        for row in self.tables.iter_mut().filter(|table| table.id == "refusals").flat_map(|table| &mut table.rows) {
+            if let [code, _rule, meaning, _count] = row.as_mut_slice()
+                && let Some(translated) = meanings.get(code)
+            {
+                meaning.clone_from(translated);
+            }
+        }
+        self
+    }
+}
+
 #[derive(Default)]
 struct Counts {
     kinds: BTreeMap<String, u64>,
@@ -102,52 +131,26 @@ struct LimitUse {
 /// The newest rows of a table of changes.
 #[derive(Default)]
 struct Changes {
-    rows: VecDeque<Vec<String>>,
+    rows: VecDeque<Change>,
     /// Whether older rows were dropped.
     is_truncated: bool,
 }
 
-/// A row of the index's `event` or `event_total` table.
-struct Event {
-    /// The position of the event's entry in the audit log.
-    entry: i64,
-    time: i64,
-    kind: String,
-    key: Option<String>,
-    actor: String,
-    detail: String,
-    count: u64,
-}
-
-impl Event {
-    fn read(row: &rusqlite::Row<'_>) -> rusqlite::Result<Self> {
-        let (entry, time, kind, key, actor, detail, count) = row.try_into()?;
-        Ok(Self { entry, time, kind, key, actor, detail, count: i64::cast_unsigned(count) })
-    }
-}
-
 impl Counts {
-    fn add(&mut self, Event { entry, time, kind, key, actor, detail, count }: Event) {
-        let list = match kind.split_once('.').unwrap_or_default() {
-            ("bundle", _) => Some(&mut self.policy_changes),
-            ("backup", _) => Some(&mut self.backups),
-            ("request" | "limit", _) => None,
-            _ => Some(&mut self.key_changes),
+    fn list(&mut self, change: Change) {
+        let Changes { rows, is_truncated } = match change.kind.split_once('.').unwrap_or_default() {
+            ("bundle", _) => &mut self.policy_changes,
+            ("backup", _) => &mut self.backups,
+            _ => &mut self.key_changes,
         };
-        if let Some(Changes { rows, is_truncated }) = list {
-            let description = [detail.as_str(), actor.as_str()].join(" ").trim().to_owned();
-            rows.push_back(vec![
-                timestamp(time),
-                kind.clone(),
-                key.unwrap_or_default(),
-                description,
-                entry.to_string(),
-            ]);
-            *is_truncated |= rows.len() > LISTED_MAX && rows.pop_front().is_some();
-        }
+        rows.push_back(change);
+        *is_truncated |= rows.len() > LISTED_MAX && rows.pop_front().is_some();
+    }
+
+    fn add(&mut self, EventGroup { day, kind, actor, detail }: EventGroup, count: u64) {
         match kind.as_str() {
             "request.signed" => {
-                *self.days.entry(timestamp(time).chars().take("2026-12-01".len()).collect()).or_default() += count
+                *self.days.entry(timestamp(day).chars().take("2026-12-01".len()).collect()).or_default() += count
             }
             "request.refused" => *self.refusals.entry((detail, actor)).or_default() += count,
             "request.approved" => self.approvers.entry(actor).or_default().approvals += count,
@@ -165,7 +168,7 @@ impl Counts {
 
 impl Index {
     /// Builds a report of the events in `period` that are visible in `scope` and covered by `root`. If the period
-    /// begins or ends within a day that has daily totals, it is extended to that whole day.
+    /// begins or ends within a day whose requests retention has deleted, it is extended to that whole day.
     ///
     /// # Errors
     /// [`ActivityError`].
@@ -175,43 +178,23 @@ impl Index {
         period: Period,
         root: &LogRoot,
         language: Language,
+        key_rows: KeyRows,
     ) -> Result<Report, ActivityError> {
         let period = Period {
-            since: self.day_with_totals(period.since)?.unwrap_or(period.since),
-            until: self.day_with_totals(period.until.minus(1))?.map_or(period.until, |day| day.plus(DAY_MS)),
+            since: self.pruned_day(period.since)?.unwrap_or(period.since),
+            until: self.pruned_day(period.until.minus(1))?.map_or(period.until, |day| day.plus(DAY_MS)),
         };
-        let mut conditions = Conditions::default();
-        let [since, until, size] =
-            [period.since.0, period.until.0, root.size].map(|n| conditions.bind(i64::try_from(n).unwrap_or(i64::MAX)));
-        let (requests, others) = (conditions.visibility(scope, "request"), conditions.visibility(scope, "event"));
-        let events = format!(
-            "event LEFT JOIN request USING (seq) WHERE event.time >= {since} AND event.time < {until} AND leaf < {size}
-             AND iif(seq IS NULL, {others} OR (event.key IS NULL AND event.tenant IS NULL), {requests})"
-        );
-        let totals = format!("AS request WHERE time >= {since} AND time < {until} AND {requests}");
-        let mut counts = Counts::default();
-        let mut query = self.connection.prepare(&format!(
-            "SELECT leaf, event.time, kind, event.key, who, detail, 1 FROM {events}
-             UNION ALL SELECT 0, time, kind, NULL, who, detail, count FROM event_total {totals}"
-        ))?;
-        for event in query.query_map(params_from_iter(&conditions.values), Event::read)? {
-            counts.add(event?);
+        let (figures, mut counts) = (Figures::new(&self.connection, scope, period, root.size), Counts::default());
+        for (group, count) in figures.events()? {
+            counts.add(group, count.cast_unsigned());
         }
-        let mut sums: BTreeMap<[String; 4], (u64, Sum)> = BTreeMap::new();
-        let mut query = self.connection.prepare(&format!(
-            "SELECT tenant, key, asset, state, amount, 1 FROM request JOIN payment USING (seq)
-             WHERE flow = 'out' AND seq IN (SELECT seq FROM {events} AND kind = 'request.signed')
-             UNION ALL SELECT tenant, key, asset, state, amount, count FROM payment_total {totals}"
-        ))?;
-        for payment in query.query_map(params_from_iter(&conditions.values), |row| row.try_into())? {
-            let (tenant, key, asset, state, amount, payments): (_, _, _, String, String, i64) = payment?;
-            let (count, sum) = sums.entry([tenant, key, asset, state]).or_default();
-            *count += payments.cast_unsigned();
-            sum.add(&amount)?;
-        }
-        let payment_rows = sums
+        figures.changes(|change| counts.list(change))?;
+        let by_key = figures.payments_by_key(if key_rows == KeyRows::All { usize::MAX } else { SCREEN_ROWS_MAX })?;
+        let is_by_tenant = by_key.is_none();
+        let payment_rows = by_key
+            .map_or_else(|| figures.payments_by_tenant(), Ok)?
             .into_iter()
-            .map(|(label, (count, sum))| label.into_iter().chain([count.to_string(), sum.text()]).collect());
+            .map(|(label, paid)| label.into_iter().chain([paid.count.to_string(), paid.amount.text()]).collect());
         let [since, until] =
             [period.since, period.until].map(|time| timestamp(i64::try_from(time.0).unwrap_or(i64::MAX)));
         let title = format!("{}: {since} – {until} UTC", language.translate("Report"));
@@ -219,6 +202,9 @@ impl Index {
         if let Some((summary, time)) = tables.first_mut().zip(self.complete_since.filter(|time| period.since <= *time))
         {
             summary.remark = format!("{} {}", language.translate(TOTALS_REMARK), timestamp(time.0.cast_signed()));
+        }
+        if let Some(payments) = tables.iter_mut().find(|table| is_by_tenant && table.id == "payments") {
+            payments.remark = language.translate(ALL_KEYS_REMARK);
         }
         Ok(Report { title, tables, language })
     }
@@ -228,10 +214,16 @@ impl Index {
 fn translated(id: &str, row: &[String], language: Language) -> Vec<String> {
     let cell = |(column, text): (usize, &String)| match (id, column) {
         ("summary" | "roots", 0) | ("payments", 3) => language.translate(text),
+        ("payments", 1) if text == ALL_KEYS => language.translate("all keys"),
         ("rules" | "keys" | "backups", 1) => language.translate(&text.replace('.', " ")),
         _ => text.clone(),
     };
     row.iter().enumerate().map(cell).collect()
+}
+
+fn change_row(Change { entry, time, kind, key, actor, detail }: Change) -> Vec<String> {
+    let description = [detail, actor].join(" ").trim().to_owned();
+    vec![timestamp(time), kind, key.unwrap_or_default(), description, entry.to_string()]
 }
 
 fn tables(counts: Counts, payment_rows: Vec<Vec<String>>, root: &LogRoot, language: Language) -> Vec<Table> {
@@ -292,7 +284,8 @@ fn tables(counts: Counts, payment_rows: Vec<Vec<String>>, root: &LogRoot, langua
         ("backups", "Backups", backups),
     ];
     for (id, title, Changes { rows, is_truncated }) in lists {
-        let listed = table(id, title, &["Time (UTC)", "What", "Key", "Detail", "Leaf"], rows.into(), None);
+        let rows = rows.into_iter().map(change_row).collect();
+        let listed = table(id, title, &["Time (UTC)", "What", "Key", "Detail", "Leaf"], rows, None);
         all.push(if is_truncated {
             Table { remark: language.translate("Only the newest are listed."), ..listed }
         } else {

@@ -1,21 +1,19 @@
-//! Applies the node's retention to the index. Requests whose log entries have been dropped are added to daily totals,
-//! and their rows are deleted. Events of keys, policies and backups stay, as do the known payees.
+//! Applies the node's retention to the index. The rows of a request are deleted when its log entries have been dropped.
+//! The daily totals stay, as do the known payees and the events of keys, policies and backups. `pruned_day` lists the
+//! days on which a deleted request had an event.
 //!
 //! A drop never waits for the index. Entries that were dropped before they were indexed form a *gap*. The index
 //! continues after the gap, so that searches work, and fills it from the archive separately.
 
-use crate::amount::Sum;
 use crate::error::ActivityError;
 use crate::index::{Cursor, Index, clear, index_page};
 use crate::outflow;
 use crate::schema::REQUEST_TABLES;
+use crate::totals::DAY_MS;
 use rusqlite::{Connection, OptionalExtension as _, params};
 use std::ops::Range;
 use tally_domain::UnixMillis;
 use tally_events::{Log, Reader};
-
-/// The length of a day. The `time` of a total is the start of its day in UTC.
-pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// Requests that are deleted in one transaction, which takes tens of milliseconds.
 const PRUNE_REQUESTS: usize = 1_000;
@@ -78,7 +76,7 @@ impl Index {
         Ok(transaction.commit()?)
     }
 
-    /// Moves some requests into the daily totals. `stored` is the part of the log that the node has not dropped.
+    /// Deletes some requests whose entries have been dropped. `stored` is the part of the log that the node has not dropped.
     /// Returns whether more requests may be due.
     pub fn prune(&mut self, stored: Range<u64>) -> Result<bool, ActivityError> {
         // A request may have later events, such as its reported outcome, in entries that are not indexed yet. It
@@ -101,7 +99,7 @@ impl Index {
             let rows = query.query_map([range.start.cast_signed(), range.end.cast_signed()], |row| row.get(0))?;
             let requests: Vec<i64> = rows.take(PRUNE_REQUESTS).collect::<Result<_, _>>()?;
             has_more |= requests.len() == PRUNE_REQUESTS;
-            requests.into_iter().try_for_each(|seq| move_to_totals(&transaction, seq))?;
+            requests.into_iter().try_for_each(|seq| delete_request(&transaction, seq))?;
         }
         // This reads both outflow tables, so it runs at most once for each day that the node drops.
         let day = self.complete_since.map(|time| UnixMillis(time.0 - time.0 % DAY_MS));
@@ -117,43 +115,16 @@ impl Index {
     }
 
     /// The start of the day that contains `time`, if some of that day's requests exist only in totals.
-    pub(crate) fn day_with_totals(&self, time: UnixMillis) -> Result<Option<UnixMillis>, ActivityError> {
+    pub(crate) fn pruned_day(&self, time: UnixMillis) -> Result<Option<UnixMillis>, ActivityError> {
         let day = time.0 - time.0 % DAY_MS;
-        let mut query = self.connection.prepare_cached("SELECT 1 FROM event_total WHERE time = ?1")?;
+        let mut query = self.connection.prepare_cached("SELECT 1 FROM pruned_day WHERE time = ?1")?;
         Ok(query.exists([day.cast_signed()])?.then_some(UnixMillis(day)))
     }
 }
 
-/// The totals keep the tenant, key and approver groups, because these decide who may see a request. They keep no free
-/// text, which would make each row unique.
-fn move_to_totals(c: &Connection, seq: i64) -> Result<(), ActivityError> {
-    let day_ms = DAY_MS.cast_signed();
-    let sql = "INSERT INTO event_total
-               SELECT event.time / ?2 * ?2, request.tenant, request.key, groups, kind, who,
-                      iif(kind = 'request.refused' OR kind LIKE 'limit.%', detail, ''), 1
-               FROM event JOIN request USING (seq) WHERE seq = ?1
-               ON CONFLICT DO UPDATE SET count = count + 1";
-    c.prepare_cached(sql)?.execute([seq, day_ms])?;
-    let mut payments = c.prepare_cached(
-        "SELECT day, tenant, key, groups, asset, state, amount FROM request JOIN payment USING (seq),
-             (SELECT time / ?2 * ?2 AS day FROM event WHERE seq = ?1 AND kind = 'request.signed' LIMIT 1)
-         WHERE seq = ?1 AND flow = 'out'",
-    )?;
-    let mut find = c.prepare_cached(
-        "SELECT amount FROM payment_total WHERE (time, tenant, key, groups, asset, state) = (?1, ?2, ?3, ?4, ?5, ?6)",
-    )?;
-    let mut add = c.prepare_cached(
-        "INSERT INTO payment_total VALUES (?1, ?2, ?3, ?4, ?5, ?6, 1, ?7)
-         ON CONFLICT DO UPDATE SET count = count + 1, amount = ?7",
-    )?;
-    for payment in payments.query_map([seq, day_ms], |row| row.try_into())? {
-        let (day, tenant, key, groups, asset, state, amount): (i64, String, String, String, String, String, String) =
-            payment?;
-        let total = find.query_one(params![day, tenant, key, groups, asset, state], |row| row.get::<_, String>(0));
-        let mut sum = Sum::default();
-        total.optional()?.into_iter().chain([amount]).try_for_each(|amount| sum.add(&amount))?;
-        add.execute(params![day, tenant, key, groups, asset, state, sum.text()])?;
-    }
+fn delete_request(c: &Connection, seq: i64) -> rusqlite::Result<()> {
+    let sql = "INSERT OR IGNORE INTO pruned_day SELECT time / ?2 * ?2 FROM event WHERE seq = ?1";
+    c.prepare_cached(sql)?.execute([seq, DAY_MS.cast_signed()])?;
     for table in REQUEST_TABLES {
         c.prepare_cached(&format!("DELETE FROM {table} WHERE seq = ?1"))?.execute([seq])?;
     }

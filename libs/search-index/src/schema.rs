@@ -11,22 +11,15 @@
 //!   `place` is its position among those.
 //! - `paid` lists the addresses to which each key has signed a payment. `likeness` holds the first and last characters
 //!   of an address, so that lookalike addresses have the same value.
-//! - `class.rs`, `outflow.rs`, `forwards.rs` and `retention.rs` explain the other tables.
+//! - `class.rs`, `outflow.rs`, `forwards.rs`, `totals.rs`, `trigrams.rs` and `retention.rs` explain the other tables.
 
 /// Schema version. A file with a different version is rebuilt, never migrated.
-pub(crate) const SCHEMA_VERSION: u32 = 3;
+pub(crate) const SCHEMA_VERSION: u32 = 4;
 
 pub(crate) const SCHEMA: &str = "
     CREATE TABLE position (next INTEGER NOT NULL, hash BLOB) STRICT;
     CREATE TABLE gap (end_leaf INTEGER PRIMARY KEY, end_time INTEGER NOT NULL, next INTEGER NOT NULL, hash BLOB) STRICT;
-    CREATE TABLE event_total (
-        time INTEGER, tenant TEXT, key TEXT, groups TEXT, kind TEXT, who TEXT, detail TEXT, count INTEGER NOT NULL,
-        PRIMARY KEY (time, tenant, key, groups, kind, who, detail)
-    ) STRICT, WITHOUT ROWID;
-    CREATE TABLE payment_total (
-        time INTEGER, tenant TEXT, key TEXT, groups TEXT, asset TEXT, state TEXT, count INTEGER NOT NULL,
-        amount TEXT NOT NULL, PRIMARY KEY (time, tenant, key, groups, asset, state)
-    ) STRICT, WITHOUT ROWID;
+    CREATE TABLE pruned_day (time INTEGER PRIMARY KEY) STRICT;
 
     CREATE TABLE class (
         id INTEGER PRIMARY KEY, tenant TEXT NOT NULL, key TEXT NOT NULL, groups TEXT NOT NULL, kind TEXT NOT NULL,
@@ -40,6 +33,7 @@ pub(crate) const SCHEMA: &str = "
     CREATE INDEX request_by_class ON request (class);
     CREATE TRIGGER request_added AFTER INSERT ON request BEGIN
         UPDATE class SET requests = requests + 1 WHERE id = new.class;
+        INSERT OR IGNORE INTO trigram_queue VALUES (new.seq);
     END;
     CREATE TRIGGER request_moved AFTER UPDATE OF class ON request BEGIN
         UPDATE class SET requests = requests + 1 WHERE id = new.class;
@@ -49,7 +43,12 @@ pub(crate) const SCHEMA: &str = "
     CREATE TRIGGER request_removed AFTER DELETE ON request BEGIN
         UPDATE class SET requests = requests - 1 WHERE id = old.class;
         DELETE FROM class WHERE id = old.class AND requests = 0;
+        DELETE FROM trigram WHERE rowid = old.seq;
     END;
+    CREATE VIRTUAL TABLE trigram USING fts5 (
+        text, content = '', contentless_delete = 1, detail = none, tokenize = 'trigram case_sensitive 1'
+    );
+    CREATE TABLE trigram_queue (seq INTEGER PRIMARY KEY) STRICT;
     CREATE TABLE detail (
         seq INTEGER PRIMARY KEY, tenant TEXT NOT NULL, id TEXT NOT NULL, intent TEXT NOT NULL, client TEXT NOT NULL,
         action TEXT NOT NULL, note TEXT NOT NULL, summary TEXT NOT NULL, payments INTEGER NOT NULL,
@@ -72,7 +71,31 @@ pub(crate) const SCHEMA: &str = "
         who TEXT NOT NULL, detail TEXT NOT NULL
     ) STRICT;
     CREATE INDEX event_by_request ON event (seq) WHERE seq IS NOT NULL;
+    CREATE INDEX event_without_request ON event (time) WHERE seq IS NULL;
     CREATE INDEX event_by_time ON event (time);
+    CREATE INDEX event_by_leaf ON event (leaf);
+
+    CREATE VIEW counted_event AS
+        SELECT event.rowid AS id, event.seq AS seq, leaf, event.time AS time, request.tenant AS tenant,
+               request.key AS key, groups, kind, iif(kind = 'request.asked', '', who) AS who,
+               iif(kind IN ('request.refused', 'limit.nearly_used', 'limit.reached'), detail, '') AS detail
+        FROM event CROSS JOIN request ON request.seq = event.seq
+        WHERE kind IN ('request.asked', 'request.signed', 'request.refused', 'request.approved', 'request.rejected',
+                       'limit.nearly_used', 'limit.reached');
+    CREATE VIEW signature AS
+        SELECT event.rowid AS id, event.seq AS seq, leaf, event.time AS time, request.tenant AS tenant,
+               request.key AS key, groups, state, particulars
+        FROM event CROSS JOIN request ON request.seq = event.seq CROSS JOIN detail ON detail.seq = event.seq
+        WHERE kind = 'request.signed' AND NOT EXISTS (SELECT 1 FROM event AS earlier
+            WHERE earlier.seq = event.seq AND earlier.kind = 'request.signed' AND earlier.rowid < event.rowid);
+    CREATE TABLE event_total (
+        per_key INTEGER, time INTEGER, tenant TEXT, key TEXT, groups TEXT, kind TEXT, who TEXT, detail TEXT,
+        count INTEGER NOT NULL, PRIMARY KEY (per_key, time, tenant, key, groups, kind, who, detail)
+    ) STRICT, WITHOUT ROWID;
+    CREATE TABLE payment_total (
+        per_key INTEGER, time INTEGER, tenant TEXT, key TEXT, groups TEXT, asset TEXT, state TEXT,
+        count INTEGER NOT NULL, amount BLOB NOT NULL, PRIMARY KEY (per_key, time, tenant, key, groups, asset, state)
+    ) STRICT, WITHOUT ROWID;
 
     CREATE TABLE spend (
         seq INTEGER PRIMARY KEY, slot TEXT NOT NULL, standing TEXT NOT NULL, time INTEGER NOT NULL, tenant TEXT NOT NULL,
@@ -103,12 +126,14 @@ pub(crate) const SCHEMA: &str = "
         WHERE (tenant, key, route, result, status) = (old.tenant, old.key, old.route, old.result, old.status);
     END;";
 
-/// Every table. Those that triggers maintain come first, so that emptying the others has nothing to update.
-pub(crate) const TABLES: [&str; 14] = [
+/// Every ordinary table. Those that triggers maintain come first, so that emptying the others has nothing to update.
+pub(crate) const TABLES: [&str; 16] = [
     "class",
     "forward_total",
     "position",
     "gap",
+    "pruned_day",
+    "trigram_queue",
     "event_total",
     "payment_total",
     "request",

@@ -5,6 +5,7 @@ use crate::error::ActivityError;
 use crate::index::Index;
 use crate::outflow::is_replaced;
 use crate::particulars::{Flow, Particulars};
+use crate::trigrams;
 use rusqlite::types::Value;
 use rusqlite::{Row, params, params_from_iter};
 use serde::{Deserialize, Serialize};
@@ -200,8 +201,9 @@ impl Index {
         let mut count = self.connection.prepare_cached(&format!("SELECT coalesce(sum(requests), 0) {classes}"))?;
         let candidates: i64 = count.query_one(params_from_iter(&conditions.values), |row| row.get(0))?;
         conditions.add_on_requests(filter)?;
+        let is_narrowed = trigrams::narrow(&self.connection, filter, &mut conditions)?;
         // Without further tests, SQLite reads at most one page of each class from the index.
-        let use_index = conditions.clauses.is_empty() || candidates <= LOOKUPS_MAX;
+        let use_index = !is_narrowed && (conditions.clauses.is_empty() || candidates <= LOOKUPS_MAX);
         let access_path = if use_index { "INDEXED BY request_by_class" } else { "NOT INDEXED" };
         conditions.clauses.push(format!("class IN (SELECT id {classes})"));
         if !after.is_empty() {

@@ -1,11 +1,13 @@
 //! Tests the index with synthetic events: search, visibility, advice, CSV and reports.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
+#[path = "it/random.rs"]
+mod random;
 #[path = "it/screens.rs"]
 mod screens;
 
 use serde_json::{Value, json};
-use tally_activity::{Filter, Index, IndexEvent, Language, LogRoot, Period, Scope};
+use tally_activity::{Filter, Index, IndexEvent, KeyRows, Language, LogRoot, Period, Scope};
 use tally_domain::{Digest, RequestId, UnixMillis};
 use tally_events::{Kind, RequestDetails};
 use tally_policy::{Payout, UserAccess, View};
@@ -171,7 +173,13 @@ fn a_report_adds_exactly_and_shows_only_its_scope() {
     let root = LogRoot { node: "node-1".parse().unwrap(), size: 8, root: Digest([1; 32]), checkpoint: String::new() };
     let report = |scope, days, language| {
         index
-            .report(&scope, Period { since: UnixMillis(0), until: UnixMillis(days * DAY_MS) }, &root, language)
+            .report(
+                &scope,
+                Period { since: UnixMillis(0), until: UnixMillis(days * DAY_MS) },
+                &root,
+                language,
+                KeyRows::All,
+            )
             .unwrap()
     };
     let rows = |report: &tally_activity::Report, id| {
@@ -190,6 +198,8 @@ fn a_report_adds_exactly_and_shows_only_its_scope() {
     assert_eq!(rows(&all, "payments"), ["acme hot USDC final 1 999.95", "acme hot USDC signed 2 1.05"]);
     assert!(rows(&all, "refusals")[0].starts_with("POLICY_DENIED small") && rows(&all, "keys").len() == 1);
     assert!(all.html().contains("&lt;i&gt;") && !all.html().contains("<i>") && all.html().contains("<svg"));
+    let meanings = [("POLICY_DENIED".to_owned(), "<策略>".to_owned())].into();
+    assert!(all.with_meanings(&meanings).html().contains("<td>small<td>&lt;策略&gt;<td>"));
     assert_eq!(rows(&report(Scope::All, 2, Language::English), "signatures"), ["1970-01-02 1"]);
     let own = report(console_user("hr", None), 9, Language::Chinese);
     assert_eq!(
@@ -205,7 +215,7 @@ fn reports_stay_the_same_for_every_scope_when_requests_become_daily_totals() {
     let reports = |index: &Index, since, until| {
         let period = Period { since: UnixMillis(since), until: UnixMillis(until) };
         [Scope::All, Scope::Tenant("other".parse().unwrap()), console_user("hr", None), console_user("x", Some("hot"))]
-            .map(|scope| index.report(&scope, period, &root, Language::English).unwrap())
+            .map(|scope| index.report(&scope, period, &root, Language::English, KeyRows::All).unwrap())
     };
     // A second payment for the total of day 1, and a late outcome that keeps request 6 in the index.
     let event = |kind, n: u8, entry| {
@@ -239,9 +249,10 @@ fn damaged_index_file_is_recreated() {
 fn a_report_fails_instead_of_leaving_an_invalid_amount_out_of_a_total() {
     let Fixture(folder, index) = fixture();
     let file = rusqlite::Connection::open(folder.path().join("index")).unwrap();
-    assert_eq!(file.execute("UPDATE payment SET amount = '0,95' WHERE amount = '0.95'", []).unwrap(), 1);
+    let damage = "UPDATE detail SET particulars = replace(particulars, '0.95', '0,95') WHERE seq = 6";
+    assert_eq!(file.execute(damage, []).unwrap(), 1);
     let root = LogRoot { node: "node-1".parse().unwrap(), size: 8, root: Digest([1; 32]), checkpoint: String::new() };
-    let period = Period { since: UnixMillis(0), until: UnixMillis(9 * DAY_MS) };
-    let report = index.report(&Scope::All, period, &root, Language::English);
+    let period = Period { since: UnixMillis(0), until: UnixMillis(6 * DAY_MS + 1) };
+    let report = index.report(&Scope::All, period, &root, Language::English, KeyRows::All);
     assert!(matches!(report, Err(tally_activity::ActivityError::InvalidAmount)));
 }

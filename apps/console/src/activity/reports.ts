@@ -21,13 +21,15 @@ interface Table {
 
 interface ReportResponse {
   report: { tables: Table[] };
-  html: string;
   behind: number;
 }
 
 type Layout = [Column[], Child[][]];
 
 const DAY_MS = 86_400_000;
+
+/** Stands for the key in a sum over several keys. */
+const ALL_KEYS = "*";
 
 const PERIOD_FORMAT = new Intl.DateTimeFormat(locale, {
   year: "numeric",
@@ -39,13 +41,12 @@ const PERIOD_FORMAT = new Intl.DateTimeFormat(locale, {
 /** The tables that are narrow enough to stand side by side. */
 const NARROW = ["signatures", "refusals", "approvals", "limits"];
 
-/** What the number in an event's detail means. */
+/** The label for the number in an event's detail. */
 const NUMBERED: Record<string, MessageKey> = {
   "key.refreshed": "reportEpoch",
   "key.repaired": "reportEpoch",
   "key.reshared": "reportEpoch",
   "backup.written": "reportEpoch",
-  "forward.answered": "reportStatus",
   "export.finished": "reportCards",
 };
 
@@ -75,7 +76,7 @@ function payments({ columns, codes }: Table): Layout {
   const max = new Map<string, number>();
   for (const [, , asset = "", , , amount] of codes) max.set(asset, Math.max(max.get(asset) ?? 0, Number(amount)));
   const row = ([tenant, key, asset = "", state = "", payments, amount = "0"]: string[]) => [
-    key,
+    key === ALL_KEYS ? t("reportAllKeys") : key,
     tenant,
     userText(assetName(asset)),
     state === "signed" ? t("state signed only") : stateName(state),
@@ -163,6 +164,12 @@ function renderTables(tables: Table[]): Child {
   return [summary, paid, columns(narrow?.map(renderTable)), others];
 }
 
+/** The explanation of each error code in the report. The node has them only in English. */
+function meanings(tables: Table[]): Record<string, string> {
+  const rows = tables.find(({ id }) => id === "refusals")?.codes ?? [];
+  return Object.fromEntries(rows.map(([code = ""]) => [code, reasonWords(code)]));
+}
+
 export function reports(): Child {
   const day = (ms: number) =>
     h("input", { type: "date", required: "", value: new Date(ms).toISOString().slice(0, 10) });
@@ -172,14 +179,19 @@ export function reports(): Child {
     const period = { since: since.valueAsNumber, until: until.valueAsNumber + DAY_MS, language };
     const title = t("reportTitle", [since, until].map((day) => PERIOD_FORMAT.format(day.valueAsNumber)).join(" – "));
     const name = `tally-report-${since.value}.html`;
-    const { report, html } = await callWhenIndexed<ReportResponse>("report", period, (remaining) =>
-      statusArea.show("soft", t("indexing", count(remaining))),
-    );
+    const showProgress = (remaining: number) => statusArea.show("soft", t("indexing", count(remaining)));
+    const { report } = await callWhenIndexed<ReportResponse>("report", period, showProgress);
+    const save = async () => {
+      const body = { report: period, meanings: language === "en" ? {} : meanings(report.tables) };
+      const { html } = await callWhenIndexed<{ html: string; behind: number }>("report_file", body, showProgress);
+      fill(statusArea.element);
+      download(name, "text/html", [html]);
+    };
     const buttons = h(
       "span",
       "buttons",
       statusArea.button(t("print"), "small", async () => print()),
-      statusArea.button(t("saveReport"), "small", async () => download(name, "text/html", [html])),
+      statusArea.button(t("saveReport"), "small", save),
     );
     fill(statusArea.element);
     fill(result, h("div", "result-head", h("h2", "", title), buttons), renderTables(report.tables));

@@ -22,14 +22,16 @@ function paymentTable(title: string, heading: string, payments: IndexedPayment[]
 
 function facts(entry: ActivityEntry): Child {
   const only = entry.payment_count === 1 ? entry.payments[0] : undefined;
+  // "Reported by" alone would not say which result was reported.
+  const result = [entry.reported_by && stateWords(entry)[1], stateDetail(entry)].filter(Boolean).join(" · ");
   return definitionList([
     [t("to"), only && payee(only)],
     [t("note"), entry.note && userText(entry.note)],
     [t("find key"), !entry.whole_cluster && entry.key],
-    [t("find chain"), network(entry)],
+    [t(entry.chain ? "find chain" : "activityChannel"), network(entry)],
     [t("activityFee"), entry.fee && userText(money(entry.fee))],
     [t("transaction"), entry.transaction && copyable(entry.transaction)],
-    [t("activityResult"), !["refused", "rejected"].includes(entry.state) && stateDetail(entry)],
+    [t("activityResult"), !["refused", "rejected"].includes(entry.state) && result],
     [t("requestedBy"), t("activityClient", entry.client, entry.tenant)],
     [t("time"), time(entry.time)],
     [t("rule"), entry.state !== "refused" && entry.rule],

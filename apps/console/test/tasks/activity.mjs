@@ -28,7 +28,7 @@ function everyCodeHasWords() {
       (name) => `action ${name}`,
     ),
     indexed.filter((kind) => /^(request|limit|forward|export)\./.test(kind)),
-    indexed.filter((kind) => !/^(request|limit)\./.test(kind)).map((kind) => `report ${kind}`),
+    indexed.filter((kind) => !/^(request|limit|forward)\./.test(kind)).map((kind) => `report ${kind}`),
   ];
   for (const keys of lists) {
     assert(keys.length > 10, `a list was not read: ${keys}`);

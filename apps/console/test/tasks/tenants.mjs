@@ -27,6 +27,7 @@ const ACTIONS = ["say", "cancel", "sign", "stop", "unfreeze", "logout"];
 /** The calls that name no object, with the widest parameters. */
 function listingCalls() {
   const [search, tomorrow] = [{ filter: {}, after: "", language: "en" }, Math.ceil(Date.now() / DAY_MS) * DAY_MS];
+  const report = { since: 0, until: tomorrow, language: "en" };
   return {
     ...Object.fromEntries(["overview", "limit_use", "waiting", "choices", "proposals"].map((name) => [name, {}])),
     ...Object.fromEntries(["nodes", "operations"].map((name) => [name, {}])),
@@ -36,7 +37,8 @@ function listingCalls() {
     outflow: { boundaries: [tomorrow - 2 * DAY_MS, tomorrow] },
     search,
     csv: search,
-    report: { since: 0, until: tomorrow, language: "en" },
+    report,
+    report_file: { report, meanings: {} },
     freezable: { text: "" },
   };
 }
@@ -142,7 +144,7 @@ async function callFaults(user, person, other) {
 
 /** The same calls do show a tenant its own data, so they are well formed and the patterns can match. */
 async function ownDataIsShown(user, own) {
-  for (const name of ["waiting", "search", "csv", "report", "keys", "cards", "choices", "limit_use"])
+  for (const name of ["waiting", "search", "csv", "report", "report_file", "keys", "cards", "choices", "limit_use"])
     assert.match(JSON.stringify(await user.call(name, listingCalls()[name])), patternOf(own), name);
   for (const [name, body] of namingCalls(own.objects[0]).filter(([name]) =>
     ["request", "key", "derive"].includes(name),

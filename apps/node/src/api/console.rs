@@ -55,6 +55,7 @@ async fn call(console: &Console, user: ConsoleUser, name: &str, body: &[u8]) -> 
         "choices" => search::choices(node, user).await,
         "csv" => search::csv(node, user, parse_body(body)?).await,
         "report" => search::report(node, user, parse_body(body)?).await,
+        "report_file" => search::report_file(node, user, parse_body(body)?).await,
         "rules" => rules::active_bundle(node, &user),
         "policy_files" => rules::active_files(node, &user),
         "payees" => rules::search_payees(&user, parse_body(body)?),

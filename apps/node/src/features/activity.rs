@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use tally_activity::{ActivityError, Gap, Index, Language, LogRoot, Period, Report, Scope};
+use tally_activity::{ActivityError, Gap, Index, KeyRows, Language, LogRoot, Period, Report, Scope};
 use tally_audit::checkpoint::{Checkpoint, origin};
 use tally_audit::event::EventBody;
 use tally_domain::outcome::Outcome;
@@ -217,6 +217,7 @@ pub async fn report(
     scope: Scope,
     period: Period,
     language: Language,
+    key_rows: KeyRows,
 ) -> Result<QueryResult<Option<Report>>, Refusal> {
     if period.since >= period.until {
         return Err(Refusal::new(Reason::ParameterRange).with("detail", "the period must begin before it ends"));
@@ -231,7 +232,7 @@ pub async fn report(
             // An empty gap still has the entry before it to check.
             let in_gaps = gaps_since(index, period.since)?.into_iter().map(|gap| gap.entries.count().max(1) as u64);
             remaining = unindexed_entries + in_gaps.sum::<u64>();
-            (remaining == 0).then(|| index.report(&scope, period, &root, language)).transpose()
+            (remaining == 0).then(|| index.report(&scope, period, &root, language, key_rows)).transpose()
         })?;
         Ok(QueryResult { unindexed_entries: remaining, ..result })
     })

@@ -2,7 +2,7 @@
 
 use super::{DAY_MS, VENDOR, console_user, found, payout, user_access};
 use serde_json::{Value, json};
-use tally_activity::{Entry, Filter, Index, IndexEvent, Language, LogRoot, Period, Scope};
+use tally_activity::{Entry, Filter, Index, IndexEvent, KeyRows, Language, LogRoot, Period, Scope};
 use tally_domain::{Digest, RequestId, UnixMillis};
 use tally_events::{Kind, RequestDetails, RequestKind};
 use tally_policy::{Payout, SideEffects};
@@ -275,10 +275,27 @@ fn a_report_tells_a_refresh_from_a_reshare_and_leaves_out_consolidations() {
     }
     let root = LogRoot { node: "node-1".parse().unwrap(), size: 99, root: Digest([1; 32]), checkpoint: String::new() };
     let period = Period { since: UnixMillis(0), until: UnixMillis(DAY_MS) };
-    let report = world.index.report(&Scope::All, period, &root, Language::Chinese).unwrap();
+    let report = world.index.report(&Scope::All, period, &root, Language::Chinese, KeyRows::All).unwrap();
     let table = |id| report.tables.iter().find(|table| table.id == id).unwrap();
     let column = |rows: &[Vec<String>], n: usize| rows.iter().map(|row| row[n].clone()).collect::<Vec<_>>();
     assert_eq!(column(&table("keys").codes, 1), ["key.refreshed", "key.reshared"]);
     assert_eq!(column(&table("keys").rows, 1), ["刷新密钥分片", "重新分配密钥分片"]);
     assert_eq!(column(&table("payments").rows, 2), ["USDC", "POL"]);
+}
+
+#[test]
+fn a_report_lists_an_export_after_its_retention_and_no_forward() {
+    let mut world = World::new();
+    world.add(1, ["acme", "cards"], Kind::ExportStarted, json!({ "recipient": "psp" }), RequestDetails::default());
+    world.add(2, ["acme", "cards"], Kind::ForwardSent, json!({ "route": "charge" }), RequestDetails::default());
+    world.index.prune(2..2).unwrap();
+    assert_eq!(found(&world.index, &Scope::All, json!({})), [0; 0]);
+    let root = LogRoot { node: "node-1".parse().unwrap(), size: 2, root: Digest([1; 32]), checkpoint: String::new() };
+    let period = Period { since: UnixMillis(0), until: UnixMillis(DAY_MS) };
+    let listed = |scope| {
+        let report = world.index.report(&scope, period, &root, Language::English, KeyRows::All).unwrap();
+        report.tables.into_iter().find(|table| table.id == "keys").unwrap().codes
+    };
+    assert_eq!(listed(Scope::All), [["1970-01-01 00:00:00", "export.started", "cards", "psp", "0"]]);
+    assert!(listed(Scope::Tenant("other".parse().unwrap())).is_empty());
 }

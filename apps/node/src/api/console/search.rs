@@ -9,9 +9,10 @@ use crate::features::activity::{self, QueryResult};
 use crate::node::Node;
 use serde::Deserialize;
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use tally_activity::{Choices, Entry, Filter, Language, Period, Scope};
-use tally_domain::UnixMillis;
+use tally_activity::{Choices, Entry, Filter, KeyRows, Language, Period, Report, Scope};
+use tally_domain::{Refusal, UnixMillis};
 
 /// The number of requests per page, and of payments shown per request.
 const PAGE_SIZE: u32 = 50;
@@ -32,6 +33,14 @@ pub struct ReportParams {
     since: u64,
     until: u64,
     language: Language,
+}
+
+/// The parameters of a report that the user saves.
+#[derive(Deserialize)]
+pub struct ReportFileParams {
+    report: ReportParams,
+    /// The explanations of error codes in the report's language. The node has them only in English.
+    meanings: BTreeMap<String, String>,
 }
 
 pub async fn search(
@@ -68,13 +77,27 @@ pub async fn csv(
     Ok(json!({ "csv": csv, "next": next, "behind": behind }))
 }
 
-pub async fn report(
+pub async fn report(node: &Arc<Node>, user: ConsoleUser, params: ReportParams) -> ApiResult {
+    let QueryResult { found, unindexed_entries: behind, .. } = build_report(node, user, params, KeyRows::IfFew).await?;
+    Ok(json!({ "report": found, "behind": behind }))
+}
+
+pub async fn report_file(
+    node: &Arc<Node>,
+    user: ConsoleUser,
+    ReportFileParams { report, meanings }: ReportFileParams,
+) -> ApiResult {
+    let QueryResult { found, unindexed_entries: behind, .. } = build_report(node, user, report, KeyRows::All).await?;
+    let html = crate::blocking::run(|| found.map(|report| report.with_meanings(&meanings).html()));
+    Ok(json!({ "html": html, "behind": behind }))
+}
+
+async fn build_report(
     node: &Arc<Node>,
     user: ConsoleUser,
     ReportParams { since, until, language }: ReportParams,
-) -> ApiResult {
+    key_rows: KeyRows,
+) -> Result<QueryResult<Option<Report>>, Refusal> {
     let period = Period { since: UnixMillis(since), until: UnixMillis(until) };
-    let QueryResult { found, unindexed_entries: behind, .. } =
-        activity::report(&node.activity, Scope::ConsoleUser(user.access), period, language).await?;
-    Ok(json!({ "html": found.as_ref().map(|report| report.html()), "report": found, "behind": behind }))
+    activity::report(&node.activity, Scope::ConsoleUser(user.access), period, language, key_rows).await
 }

@@ -10,7 +10,7 @@ use crate::net::wire::reply::status;
 use crate::node::Node;
 use crate::pipeline::request::auditors::is_auditor;
 use std::sync::Arc;
-use tally_activity::{Entry, Filter, Language, Payment, Period, Scope};
+use tally_activity::{Entry, Filter, KeyRows, Language, Payment, Period, Scope};
 use tally_domain::balances::BALANCES_MAX_BYTES;
 use tally_domain::roster::RosterClient;
 use tally_domain::{Reason, Refusal, RequestId, Tenant, UnixMillis};
@@ -81,8 +81,8 @@ impl ActivityApi {
         let (client, params) = (client(&self.0, &request)?, request.into_inner());
         let until = Some(UnixMillis(params.until_ms)).filter(|until| until.0 > 0).unwrap_or_else(now);
         let period = Period { since: UnixMillis(params.since_ms), until };
-        let report =
-            activity::report(&self.0.activity, scope(&client, &params.tenant)?, period, language(&params.language)?);
+        let (scope, language) = (scope(&client, &params.tenant)?, language(&params.language)?);
+        let report = activity::report(&self.0.activity, scope, period, language, KeyRows::All);
         let QueryResult { found, unindexed_entries: behind, complete_since_ms } =
             report.await.map_err(|r| status(&r))?;
         let table = |table: tally_activity::Table| v1::ReportTable {
