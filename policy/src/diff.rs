@@ -13,6 +13,7 @@
 //!
 //! A *view* grants a group of console users read access to requests or screens.
 
+mod audience;
 mod cards;
 mod ceremonies;
 mod clients;
@@ -30,6 +31,7 @@ mod step;
 pub(crate) use lists::{difference, dropped_payees};
 pub(crate) use step::Step;
 
+pub use audience::Audiences;
 pub use nodes::node_change;
 pub use payees::{AddressChange, returning_payees};
 pub use protective_rights::RevokedRight;

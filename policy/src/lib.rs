@@ -68,7 +68,7 @@ pub use cases::{Case, CaseReport, UntestedThreshold, untested_thresholds};
 pub use charges::{OverLimit, buckets, charges, payments_in_bucket, single_use_id};
 pub use decide::{Decision, Denial, NEAR_MISSES_MAX, NearMiss, decide, decide_approved};
 pub use diff::{
-    AddressChange, Change, Direction, RevokedRight, changes, is_restrictive, node_change, returning_payees,
+    AddressChange, Audiences, Change, Direction, RevokedRight, changes, is_restrictive, node_change, returning_payees,
     revokes_only_from, was_restrictive_in_0_1,
 };
 pub use display::{ApproverSummary, AssetSummary, ListMatches, Payee, lookalike_key};

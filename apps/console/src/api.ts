@@ -151,6 +151,8 @@ export interface Proposal {
   digest: string;
   due: number;
   changes: Change[];
+  /** The changes that are left out because they may concern another tenant. */
+  hidden: { count: number; permissive: number; addresses: number; revokes: boolean };
 }
 
 /** How far the node's clock is ahead of this device's. */

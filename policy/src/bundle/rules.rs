@@ -302,6 +302,11 @@ impl Rule {
             .collect()
     }
 
+    /// The lists that it names.
+    pub(crate) fn lists(&self) -> Vec<&str> {
+        references::entity_ids("List", &self.ast)
+    }
+
     /// The actions that its scope names.
     pub(crate) fn actions(&self) -> Vec<&str> {
         self.ast.get("action").map(|scope| references::entity_ids("Action", scope)).unwrap_or_default()

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::Edition;
 
 /// The path under which changes to payee names are reported. A payee's name applies to all lists, not to one file.
-const LISTS: &str = "lists";
+pub(super) const LISTS: &str = "lists";
 
 /// The maximum number of address changes that are reported one by one, so that a diff stays readable. The others are
 /// counted.
@@ -80,7 +80,9 @@ fn address_changes(old: &Bundle, new: &Bundle, named: &[(&ListEntry, &String)]) 
     by_name(named.iter().copied()).into_iter().filter_map(change).collect()
 }
 
-fn by_name<'a>(names: impl Iterator<Item = (&'a ListEntry, &'a String)>) -> BTreeMap<String, Vec<&'a ListEntry>> {
+pub(super) fn by_name<'a>(
+    names: impl Iterator<Item = (&'a ListEntry, &'a String)>,
+) -> BTreeMap<String, Vec<&'a ListEntry>> {
     let mut entries = BTreeMap::<_, Vec<_>>::new();
     for (entry, name) in names {
         entries.entry(name_key(name)).or_default().push(entry);
@@ -89,6 +91,6 @@ fn by_name<'a>(names: impl Iterator<Item = (&'a ListEntry, &'a String)>) -> BTre
 }
 
 /// Reduces a name to its letters and digits, because an approver reads "ACME Ltd." and "Acme Ltd" as one payee.
-fn name_key(name: &str) -> String {
+pub(super) fn name_key(name: &str) -> String {
     name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }

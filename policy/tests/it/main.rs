@@ -16,6 +16,7 @@ mod common {
 
 mod allowances;
 mod approvals;
+mod audiences;
 mod batches;
 mod bundles;
 mod cards;

@@ -48,10 +48,23 @@ async function adminsChangeAnAddress(world) {
   await alice.expectText("was proposed to all nodes");
 }
 
+async function anotherTenantsOperatorSeesOnlyCounts(world) {
+  const gina = await world.open("gina", "rules");
+  await gina.expectText("Changes that are not shown, because they may concern another tenant: 4");
+  await gina.expectText("Payees that get another address: 1");
+  await gina.checkAccessibility("policy-proposal-hidden");
+  for (const name of ["proposals", "operations"]) {
+    const { proposals } = await gina.call(name);
+    assert.deepEqual(proposals[0].changes, [], name);
+    assert.doesNotMatch(JSON.stringify(proposals), new RegExp(`vendor|${OLD_ADDRESS}|${NEW_ADDRESS}`, "i"), name);
+  }
+}
+
 async function operatorVetoes(world) {
   const oscar = await world.open("oscar", "rules", { language: "zh" });
   await expectAddressWarning(oscar, "Hosting vendor：收款地址将被更换");
   await oscar.expectText("移除 1 项");
+  assert.equal((await oscar.call("proposals")).proposals[0].hidden.count, 0);
   await oscar.checkAccessibility("policy-proposal");
   for (const [name, body] of [["rules"], ["policy_files"], ["payees", { text: "" }]])
     assert.equal((await oscar.call(name, body)).reason, "ACL", name);
@@ -66,5 +79,6 @@ export default async function (world) {
   await readerFindsRulesLimitsAndPayees(victor);
   assert.equal((await victor.call("proposals")).reason, "ACL");
   await adminsChangeAnAddress(world);
+  await anotherTenantsOperatorSeesOnlyCounts(world);
   await operatorVetoes(world);
 }

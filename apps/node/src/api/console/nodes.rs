@@ -55,7 +55,7 @@ pub async fn operations(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     blocking::run(|| {
         // A user who may veto must be able to see the proposals.
         let may_veto = has_store && !user.access.clients.is_empty();
-        let proposals = if may_veto { proposals(node)? } else { Vec::new() };
+        let proposals = if may_veto { proposals(node, user)? } else { Vec::new() };
         Ok(json!({
             "health": summary(node, user), "frozen": freezes::by_scope(node, user, has_store), "unfreezes": pending,
             "hsms": machine::hsms(hsm), "replicas": machine::replicas(node), "backups": machine::backups(node, user),

@@ -8,7 +8,6 @@ use super::sessions::ConsoleUser;
 use crate::blocking;
 use crate::features::bundle;
 use crate::node::Node;
-use changes::Detail;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tally_domain::{KeyName, Reason};
@@ -41,7 +40,7 @@ pub fn active_bundle(node: &Node, user: &ConsoleUser) -> ApiResult {
             "version": bundle.version(), "digest": bundle.digest().to_string(),
             "until": bundle.header().validity.map(|valid| valid.not_after.0), "time_lock": bundle.header().time_lock_ms,
             "words": readable_summary(bundle), "vocabulary": vocabulary(bundle),
-            "proposals": describe_proposals(node, Detail::Full)?, "drafts": drafts::list(node, bundle),
+            "proposals": describe_proposals(node, user)?, "drafts": drafts::list(node, bundle),
         }))
     })
 }
@@ -75,21 +74,21 @@ pub fn vetoable(node: &Node, user: &ConsoleUser) -> ApiResult {
     if user.access.clients.is_empty() {
         return Err(Reason::Acl.into());
     }
-    Ok(json!({ "proposals": proposals(node)? }))
+    Ok(json!({ "proposals": proposals(node, user)? }))
 }
 
-/// The bundles that can still be vetoed, without the content of rules and limits.
-pub fn proposals(node: &Node) -> Result<Vec<Value>, ApiError> {
-    blocking::run(|| describe_proposals(node, Detail::Brief))
+/// The bundles that can still be vetoed, with the changes that the user may read.
+pub fn proposals(node: &Node, user: &ConsoleUser) -> Result<Vec<Value>, ApiError> {
+    blocking::run(|| describe_proposals(node, user))
 }
 
-fn describe_proposals(node: &Node, detail: Detail) -> Result<Vec<Value>, ApiError> {
+fn describe_proposals(node: &Node, user: &ConsoleUser) -> Result<Vec<Value>, ApiError> {
     let to_json = |known: &bundle::KnownBundle| -> ApiResult {
         let row = &known.row;
+        let (changes, hidden) = changes::of_proposal(node, row.bundle.digest, user)?;
         Ok(json!({
             "version": row.bundle.version, "digest": row.bundle.digest.to_string(), "due": row.vote_due_at.0,
-            "state": known.state.as_str(), "vetoes": known.vetoes.len(),
-            "changes": changes::of_proposal(node, row.bundle.digest, detail)?,
+            "state": known.state.as_str(), "vetoes": known.vetoes.len(), "changes": changes, "hidden": hidden,
         }))
     };
     bundle::all(&node.bundles)?.iter().filter(|known| known.state.is_open()).map(to_json).collect()
