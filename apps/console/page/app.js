@@ -132,8 +132,8 @@ var activity = {
   "activity admin": ["Administration", "管理操作"],
   "activity other": ["Other signatures and uses", "其他签名与使用"],
   "activity remark payment": [
-    "The nodes sign payments but do not send them. Clients report whether a payment was sent and confirmed.",
-    "节点只签名，不发送付款。付款是否已发送、已确认由客户端报告。"
+    "The nodes send only card payments themselves. For all others, clients report whether a payment was sent and confirmed.",
+    "只有银行卡付款由节点发送。其他付款是否已发送、已确认由客户端报告。"
   ],
   "activity remark admin": ["Policy changes are listed under Reports.", "策略变更见“报告”页。"],
   "activity remark other": [
@@ -172,20 +172,21 @@ var activity = {
   ],
   activityNone: ["Nothing here yet", "暂无记录"],
   activityWhoSees: [
-    "You see the requests that needed your group's approval. An admin can give you a view of more.",
-    "你可以看到需要你所在审批组批准的请求。管理员可以授予你更多查看权限。"
+    "You see only the requests that you have access to, such as those that needed your group's approval.",
+    "此处只显示你有权查看的请求，例如需要你所在审批组批准的请求。"
   ],
   activityPayeeAndNote: ["Payee and note", "收款方与备注"],
   activityFee: ["Maximum fee", "最高手续费"],
   activityAction: ["Action", "操作"],
   activityResult: ["Result", "结果"],
-  activityUnknownAmount: ["Unknown", "金额未知"],
+  activityUnknownAmount: ["Unknown amount", "金额未知"],
   activityNoAmount: ["No amount", "无金额"],
   activityAndMore: ["and {0} more", "及另外 {0} 笔"],
   activityAllowanceFor: ["Allowance for", "授权给"],
   activityUnlimited: ["Unlimited {0}", "不限额的 {0}"],
   activityNativeUnits: ["base units of the native coin", "个原生币最小单位"],
   activityTokenUnits: ["base units of {0}", "个 {0} 的最小单位"],
+  activityChannel: ["Channel", "支付渠道"],
   activityCardNetwork: ["Card", "银行卡"],
   activityUnknownAction: ["Action {1} with {0}", "对 {0} 执行操作 {1}"],
   activityInDoubt: ["Outcome unknown", "结果未知"],
@@ -195,11 +196,11 @@ var activity = {
   activityOverLimit: ["Would exceed limit {0}", "会超出限额 {0}"],
   activityLimitSpent: [
     "Limit {0} allows {1} in {2}, and too little of that was left.",
-    "限额 {0} 允许每 {2} {1}，当时的剩余额度不足。"
+    "限额 {0} 规定每 {2}最多 {1}，当时的剩余额度不足。"
   ],
   activityLimitTooSmall: [
     "Limit {0} allows only {1} in {2}, so waiting does not help.",
-    "限额 {0} 只允许每 {2} {1}，因此等待也无法通过。"
+    "限额 {0} 规定每 {2}最多 {1}，因此等待也无法通过。"
   ],
   activityNoRule: [
     "No rule permits this client to take this action with this key.",
@@ -214,11 +215,11 @@ var activity = {
     "No rule matched. For example, rule {0} requires that ",
     "没有匹配的规则。以规则 {0} 为例，未满足的条件："
   ],
-  activityNodeSays: ["The node's explanation:", "节点的说明（英文）："],
+  activityNodeSays: ["The node's explanation:", "节点的说明："],
   activityNoDetails: ["The details could not be loaded.", "无法加载详细原因。"],
   activityRejectedFor: ["The approver's reason:", "审批人的理由："],
   activityClient: ["{0} (tenant {1})", "{0}（租户 {1}）"],
-  activityApprovers: ["Approved by", "审批人"],
+  activityApprovers: ["Approved by", "批准人"],
   activityRequestId: ["Request ID", "请求编号"],
   activityPayments: ["{0} payments", "{0} 笔付款"],
   activityAllowances: ["Allowances", "代币授权"],
@@ -289,8 +290,8 @@ var activity = {
     "证明中含有签名，任何人都能凭它广播此交易。交易被报告为已确认后即可下载。在此之前，请联系客户端 {0} 的操作员。"
   ],
   "proof operators_only": [
-    "A proof contains the signature, and this one never becomes public on a chain. Ask an operator of the client {0}.",
-    "证明中含有签名，而该签名不会在链上公开。请联系客户端 {0} 的操作员。"
+    "A proof contains the signature, and this one never becomes public on a chain. Only an operator of the client {0} can download the proof.",
+    "证明中含有签名，而该签名不会在链上公开，因此只有客户端 {0} 的操作员可以下载证明。"
   ],
   "proof client_only": [
     "A proof contains the signature, and this one could serve as a credential. The console never hands it out. The client {0} can fetch it with “tally request proof”.",
@@ -302,7 +303,7 @@ var activity = {
   print: ["Print", "打印"],
   saveReport: ["Save as a file", "保存为文件"],
   reportScale: ["Each asset has its own scale for the bars.", "每种资产的条形图使用各自的比例。"],
-  reportStatus: ["HTTP status {0}", "HTTP 状态 {0}"],
+  reportAllKeys: ["All keys", "所有密钥"],
   reportCards: ["{0} cards", "{0} 张卡"],
   reportVersion: ["Version {0}", "版本 {0}"],
   reportEpoch: ["Share generation {0}", "第 {0} 代分片"],
@@ -323,9 +324,6 @@ var activity = {
   "report domain.changed": ["Token domain changed", "变更令牌域"],
   "report backup.written": ["Backup written", "写入备份"],
   "report backup.restored": ["Restored from a backup", "从备份恢复"],
-  "report forward.sent": ["Card payment sent", "发送银行卡付款"],
-  "report forward.answered": ["Processor responded", "支付处理方已响应"],
-  "report forward.in_doubt": ["Card payment with unknown outcome", "银行卡付款结果未知"],
   "report export.started": ["Card export started", "开始导出银行卡"],
   "report export.finished": ["Card export finished", "银行卡导出完成"],
   "report kek made": ["New version", "新版本"],
@@ -347,7 +345,7 @@ var activity = {
   "report domain delete": ["Deleted", "已删除"],
   activityOtherRules: [
     "Other rules may allow more, for example with approval. ",
-    "其他规则可能允许更多，例如经审批后。"
+    "其他规则的条件可能更宽松，例如需要审批的规则。"
   ],
   activitySeeRules: ["See all rules in Policy", "在“策略”页查看全部规则"],
   reportTitle: ["Report: {0} (UTC)", "报告：{0}（UTC）"],
@@ -378,7 +376,7 @@ var approvals = {
   budgetRemaining: ["At most {0} of {1} remains after this request ({2})", "此后至多剩余 {0}，共 {1}（{2}）"],
   budgetExceeded: [
     "Limit {0} has at most {1} remaining. After approval, the request will wait until enough budget is available.",
-    "{0} 至多剩余 {1}。批准后需等待额度恢复。"
+    "限额 {0} 至多剩余 {1}。批准后需等待额度恢复。"
   ],
   firstPayment: ["This key has never paid this payee.", "此密钥从未向该收款方付款。"],
   firstPayments: ["Payees that this key has never paid: {0}.", "此密钥从未付款过的收款方：{0} 个。"],
@@ -398,7 +396,7 @@ var approvals = {
   signedText: ["Text to be signed", "你将签署的文本（英文原文）"],
   compareFingerprint: [
     "Every node's console should show the same fingerprint:",
-    "每个节点的页面都会显示相同的核对词："
+    "每个节点的控制台都应显示相同的核对词："
   ],
   nothingWhileExpired: [
     "No request can reach you while the policy bundle is expired.",
@@ -543,7 +541,7 @@ var cards = {
   cardsRouteRemoved: ["No longer in the policy", "已从策略中移除"],
   cardsNoRoutes: ["No routes", "没有路由"],
   cardsNoRoutesAdvice: [
-    "A route in the policy's `routes.toml` lets the node forward a stored card to a payment processor.",
+    "A route in the policy’s `routes.toml` lets the node forward a stored card to a payment processor.",
     "在策略的 `routes.toml` 中添加路由后，节点即可将已保存的卡转发给支付处理方。"
   ],
   cardsForwards: ["Forwards", "转发次数"],
@@ -648,6 +646,8 @@ var ceremony = {
   consolesNeeded: ["Consoles per signature", "每个签名所需的控制台数"],
   participants: ["Participants", "参与者"],
   roles: ["Roles", "角色"],
+  "ceremonyRole administrator": ["administrator", "仪式管理员"],
+  "ceremonyRole witness": ["witness", "见证人"],
   roleOfNode: ["{0} of {1}", "{1} 的 {0}"],
   publicKey: ["Public key", "公钥"],
   passkeyFingerprint: ["Passkey with the fingerprint", "通行密钥，核对词为"],
@@ -720,7 +720,7 @@ var common = {
   trial: ["trial", "试用"],
   shortcuts: [
     "j and k: next and previous item. Enter: open. /: search. No shortcut approves a request.",
-    "j 和 k：下一项和上一项。Enter：打开。/：搜索。任何按键都不会批准请求。"
+    "j 和 k：下一项和上一项。Enter：打开。/：搜索。任何快捷键都不会批准请求。"
   ],
   sentenceGap: [" ", ""],
   comma: [", ", "、"],
@@ -734,16 +734,16 @@ var common = {
   loginWithPasskey: ["Log in with a passkey", "使用通行密钥登录"],
   trialHelp: [
     "This is a development cluster. You do not need a passkey, because the node signs for the user you choose.",
-    "这是开发用集群。无需设备：节点会代表所选人员签名。"
+    "这是开发用集群。无需通行密钥，节点会代表所选用户签名。"
   ],
   tryAs: ["Try as {0}", "以 {0} 的身份试用"],
   enrolHelp: [
     "Create two passkeys on different devices, in case you lose one. Your device asks twice: to create the passkey, and to test it. A passkey works after the admins add it to the policy.",
-    "请在不同设备上创建两个，以防丢失。设备会请求确认两次：先创建通行密钥，再进行测试。管理员将通行密钥写入规则后即可使用。"
+    "请在不同设备上创建两个通行密钥，以防丢失。设备会请求确认两次：先创建通行密钥，再进行测试。管理员将通行密钥写入策略后即可使用。"
   ],
-  yourName: ["Your name in the policy (letters, digits, . _ -)", "你在规则中的名称（字母、数字、. _ -）"],
-  deviceName: ["Device name", "这是哪台设备？"],
-  iAmAdmin: ["I am an admin and will sign policy changes with this passkey", "我是管理员，用它签署规则"],
+  yourName: ["Your name in the policy (letters, digits, . _ -)", "你在策略中的名称（字母、数字、. _ -）"],
+  deviceName: ["Device name", "设备名称"],
+  iAmAdmin: ["I am an admin and will sign policy changes with this passkey", "我是管理员，将用此通行密钥签署策略变更"],
   createPasskey: ["Create passkey", "创建通行密钥"],
   passkeyCreated: ["The passkey was created.", "通行密钥已创建。"],
   sendEntry: [
@@ -752,7 +752,7 @@ var common = {
   ],
   readFingerprint: [
     "Read this fingerprint aloud to the admins. They should see the same words before they sign.",
-    "请口头告知管理员以下单词。他们在签署前会看到相同的单词。"
+    "请向管理员口头读出以下指纹。他们在签署前应看到相同的单词。"
   ],
   copy: ["Copy", "复制"],
   copied: ["Copied.", "已复制。"],
@@ -764,25 +764,25 @@ var common = {
   amount: ["Amount", "金额"],
   to: ["To", "收款方"],
   requestedBy: ["Requested by", "请求方"],
-  withKey: ["{0} (tenant {1}), using key {2}", "{1} 的 {0}，使用密钥 {2}"],
+  withKey: ["{0} (tenant {1}), using key {2}", "{0}（租户 {1}），使用密钥 {2}"],
   note: ["Note", "备注"],
   rule: ["Rule", "规则"],
   quorum: ["{0} of {1}", "{1} 中的 {0} 人"],
-  until: ["Expires", "截止"],
+  until: ["Expires", "到期时间"],
   limit: ["Limit", "限额"],
   state: ["State", "状态"],
   time: ["Time", "时间"],
   bundleExpires: [
     "The policy bundle expires on {0}. Signing stops then, unless the admins renew it.",
-    "规则将于 {0} 到期。若管理员未续期，届时将停止签名。"
+    "策略包将于 {0} 到期。若管理员未续期，届时将停止签名。"
   ],
   bundleRenews: [
     "The policy bundle expires on {0}. Its renewal is scheduled for {1}.",
-    "规则将于 {0} 到期。续期已预定于 {1} 生效。"
+    "策略包将于 {0} 到期。续期已预定于 {1} 生效。"
   ],
   bundleExpired: [
     "The policy bundle expired on {0}. Nothing can be approved, signed, unwrapped or revealed until the admins renew it.",
-    "规则已于 {0} 过期。管理员续期之前，无法批准、签名、解密或查看卡号。"
+    "策略包已于 {0} 过期。管理员续期之前，无法批准、签名、解密或查看卡号。"
   ],
   limits: ["Limits", "限额"],
   name: ["Name", "名称"],
@@ -1303,7 +1303,7 @@ var keys = {
   keysNoneToBackUp: ["No key needs a backup.", "没有需要备份的密钥。"],
   keysUnknownBackups: ["Unknown to this node: {0}. Check at", "另有 {0} 个本节点无法确认，请到以下节点查看："],
   keysMayLack: [
-    "This node is a witness or is still syncing, so it may not know all keys. Use a signer's console.",
+    "This node is a witness or is still syncing, so it may not know all keys. Use a signer’s console.",
     "本节点是见证节点或仍在同步，可能不知道全部密钥。请使用签名节点的控制台。"
   ],
   keysAddress: ["Address", "地址"],
@@ -1324,7 +1324,7 @@ var keys = {
   ],
   keysUnwatched: [
     "A wallet that watches this key will not find coins at this address.",
-    "监视此密钥的钱包不会发现该地址上的资金。"
+    "此密钥的观察钱包不会显示该地址上的资金。"
   ],
   keysQrOf: ["QR code of {0}", "{0} 的二维码"],
   keysDerivePath: ["Another path", "其他路径"],
@@ -1337,7 +1337,7 @@ var keys = {
     "`networks.toml` 未将此密钥绑定到某个网络。转入资金前，请确认策略允许此密钥在该链上付款。"
   ],
   keysConfirmAddress: [
-    "These addresses come from {0} alone. Before a large deposit, compare the whole address with another node's console, or with `tally key address {1}`, whose options `--path` and `--chain` select the address.",
+    "These addresses come from {0} alone. Before a large deposit, compare the whole address with another node’s console, or with `tally key address {1}`, whose options `--path` and `--chain` select the address.",
     "这些地址仅来自 {0}。大额转入前，请与另一个节点的控制台或 `tally key address {1}` 的结果逐位核对（用 `--path` 和 `--chain` 选择地址）。"
   ],
   keysBalance: ["Balance", "余额"],
@@ -1345,7 +1345,7 @@ var keys = {
   keysChain: ["Chain", "链"],
   keysAddressCount: ["Addresses", "地址数"],
   keysBlock: ["Block", "区块"],
-  keysReportedBy: ["Reported by {0} {1}", "由 {0} 报告，{1}"],
+  keysReportedBy: ["Reported by {0} {1}", "{1}由 {0} 报告"],
   keysNotReported: ["Not reported", "尚无报告"],
   keysAmountUnknown: ["{0} unknown", "{0} 余额未知"],
   keysChainUnread: ["Chain not read", "未能读取链上数据"],
@@ -1667,7 +1667,7 @@ var operations = {
   opsNodeIs: ["{0}: {1}", "{0}：{1}"],
   opsNodeMessage: ["The node's own message", "节点的原始消息（英文）"],
   opsEmergencyStop: ["Emergency stop", "紧急停止"],
-  opsNothingFrozen: ["Nothing is frozen.", "当前没有冻结。"],
+  opsNothingFrozen: ["Nothing is frozen.", "当前没有生效的冻结。"],
   opsFreezeHelp: [
     "A freeze stops every use of a key, or of the whole cluster, until it is lifted.",
     "冻结会停止某个密钥或整个集群的一切使用，直到解冻为止。"
@@ -1824,7 +1824,7 @@ var operations = {
   opsUnknown: ["Unknown", "未知"],
   opsClock: ["Clock", "时钟"],
   opsReference: ["Reference", "基准"],
-  opsInSync: ["In sync", "同步"],
+  opsInSync: ["In sync", "已同步"],
   opsClockAhead: ["{0} s ahead", "快 {0} 秒"],
   opsClockBehind: ["{0} s behind", "慢 {0} 秒"],
   opsSeenFrom: [
@@ -1843,7 +1843,7 @@ var overview = {
   overviewNoAnswer: ["The node did not report it", "节点未返回结果"],
   overviewMore: ["{0} more in Operations", "另有 {0} 项，见“运维”"],
   overviewWarning: ["Warning", "警告"],
-  overviewProblem: ["Problem", "故障"],
+  overviewProblem: ["Problem", "异常"],
   overviewApprovals: ["Needs your approval", "待你审批"],
   overviewNone: ["Nothing", "无"],
   overviewNoApprovals: ["No request is waiting for you", "没有等待你审批的请求"],
@@ -1851,7 +1851,7 @@ var overview = {
   overviewRequests: ["{0} requests", "{0} 个请求"],
   overviewExpires: ["Expires {0}", "{0}到期"],
   overviewExpired: ["Expired {0}", "已于 {0}过期"],
-  overviewFirstExpires: ["The first expires {0}", "最早的一个 {0}到期"],
+  overviewFirstExpires: ["The first expires {0}", "最早 {0}到期"],
   overviewActions: ["Needs your action", "待你处理"],
   overviewNothingToDo: ["Nothing needs your action.", "目前没有需要你处理的事项。"],
   overviewReview: ["Review", "查看"],
@@ -1911,7 +1911,7 @@ var overview = {
     "节点尚未从归档中读取 {0} 之前的付款。读取完成后将显示这段时间的合计。"
   ],
   overviewLimits: ["Limit use", "限额使用情况"],
-  overviewUsed: ["{0} of {1} {2} per {3}", "已用 {0}，每 {3}限额 {1} {2}"],
+  overviewUsed: ["{0} of {1} {2} per {3}", "已用 {0} {2}，每 {3}限额 {1} {2}"],
   overviewOperations: ["operations", "次"],
   overviewUsedUp: ["Used up", "已用完"],
   "overview key": ["Key {0}", "密钥 {0}"],
@@ -1933,7 +1933,7 @@ var overview = {
     "数量过多，未能全部检查，可能还有使用率更高的限额。"
   ],
   overviewLimitsHelp: [
-    "Failed attempts count too. What remains is an upper bound, because this node may have missed payments.",
+    "Failed attempts count too. This node may have missed payments, so less may remain than is shown.",
     "失败的尝试也会计入。本节点可能漏记部分付款，因此实际剩余额度可能更少。"
   ],
   overviewHealth: ["Health", "运行状况"],
@@ -1941,7 +1941,7 @@ var overview = {
   "overview warn": ["Warnings", "有警告"],
   "overview bad": ["Needs attention", "需要处理"],
   overviewNodesReady: ["{0} of {1} nodes are ready", "{1} 个节点中 {0} 个就绪"],
-  overviewNoProblems: ["{0} finds no problem and no freeze.", "{0} 未发现故障或冻结。"],
+  overviewNoProblems: ["{0} finds no problem and no freeze.", "{0} 未发现异常或冻结。"],
   overviewSeenBy: ["As {0} sees the cluster.", "以上为 {0} 观察到的集群状况。"],
   overviewBackups: ["Key backups", "密钥备份"],
   overviewAllBackedUp: ["All backed up", "已全部备份"],
@@ -1970,6 +1970,7 @@ var fields = {
   "s.value tx.method transfer": ["a plain transfer", "普通转账"],
   "s.value tx.method cancel-nonce": ["the cancellation of a stuck transaction", "取消卡住的交易"],
   "s.value tx.method consolidate": ["a consolidation of the key's own funds", "合并密钥自有资金"],
+  "s.value tx.method create-nonce-account": ["the creation of a nonce account", "创建 nonce 账户"],
   "s.value freeze.scope key": ["one key", "单个密钥"],
   "s.value freeze.scope all": ["the whole cluster", "整个集群"],
   "s.value token.form full": ["the full number", "完整卡号"],
@@ -2260,7 +2261,7 @@ var sentences = {
   "s.limitTimes": ["{1} at most {0} times", "最多可{1}{0}次"],
   "s.limitCards": ["{1} (at most {0} cards)", "最多可对{0}张卡片执行“{1}”"],
   "s.limitOther": ["use at most {0} for {1}", "最多可为{1}使用{0}"],
-  "s.byOne": [", for each {0} separately", "，按每个{0}分别计算"],
+  "s.byOne": [", for each {0} separately", "，按{0}分别计算"],
   "s.byAll": [", for each combination of {0} separately", "，按{0}的每种组合分别计算"],
   "s.by key": ["key", "密钥"],
   "s.by domain": ["token domain", "令牌域"],
@@ -2276,7 +2277,8 @@ var sentences = {
   "s.only asset": ["in {0}", "资产为{0}"],
   "s.only to": ["to {0}", "收款方为{0}"],
   "s.only list": ["to payees on the list {0}", "收款方在名单{0}中"],
-  "s.only route": ["through route {0}", "经由路由{0}"]
+  "s.only route": ["through route {0}", "经由路由{0}"],
+  draftInvalid: ["The draft has an error:", "草稿有错误："]
 };
 
 // src/text/policy.ts
@@ -2378,6 +2380,20 @@ var policy = {
     "放宽类变更在时间锁期间会显示在这里，你可以将其否决。"
   ],
   veto: ["Veto", "否决"],
+  hiddenChanges: [
+    "Changes that are not shown, because they may concern another tenant: {0}",
+    "因可能涉及其他租户而未显示的变更：{0} 项"
+  ],
+  hiddenPermissive: ["Permissive changes among them: {0}", "其中放宽类变更：{0} 项"],
+  hiddenAddresses: ["Payees that get another address: {0}", "收款地址被更换的收款方：{0} 个"],
+  hiddenRevokes: [
+    "A client that you operate may lose the right to freeze or veto.",
+    "你操作的某个客户端可能失去冻结或否决的权限。"
+  ],
+  hiddenAdvice: [
+    "They can affect your keys too. If you did not expect them, ask someone who may read the policy, or veto.",
+    "这些变更也可能影响你的密钥。如果出乎你的预料，请询问有权查看策略的人员，或予以否决。"
+  ],
   vetoHelp: [
     "A veto stops this version from becoming active. Veto it if you did not expect these changes.",
     "否决可阻止此版本生效。如果这些变更出乎你的预料，请予以否决。"
@@ -2392,7 +2408,7 @@ var policy = {
   version: ["Version", "版本"],
   admins: ["Admins", "管理员"],
   groups: ["Groups", "组"],
-  operates: ["Clients operated", "操作的客户端"],
+  operates: ["Operator of", "操作的客户端"],
   passkeys: ["Passkeys", "通行密钥"],
   addPayee: ["Add a payee", "添加收款方"],
   list: ["List", "名单"],
@@ -2401,20 +2417,23 @@ var policy = {
   newMax: ["New maximum", "新的上限"],
   addUser: ["Add a user or a passkey", "添加用户或通行密钥"],
   pasteEntry: ["Passkey entry from the user's “New passkey” screen", "该用户在“新建通行密钥”页获得的内容"],
-  addToGroup: ["Add to group {0}", "加入 {0}"],
+  addToGroup: ["Add to group {0}", "加入 {0} 组"],
   addToDraft: ["Add to the draft", "加入草稿"],
   remove: ["Remove", "移除"],
-  editAsText: ["Edit the policy files as text", "以文本编辑其他内容"],
+  editAsText: ["Edit the policy files as text", "以文本方式编辑策略文件"],
   check: ["Check", "检查"],
   openFile: ["Open a draft from a file", "打开草稿文件"],
-  bundleFile: ["Bundle file saved by the console or by tally policy sign", "由本页面或 tally policy sign 生成的文件"],
+  bundleFile: [
+    "Bundle file saved by the console or by tally policy sign",
+    "由控制台或 tally policy sign 保存的策略包文件"
+  ],
   open: ["Open", "打开"],
   draft: ["Draft of version {0}", "版本 {0} 的草稿"],
   draftValid: ["The draft is valid. Nothing changes until the admins sign it.", "草稿有效。管理员签署前不会生效。"],
-  immediate: ["This change takes effect immediately.", "将立即生效。"],
+  immediate: ["This change takes effect immediately.", "此变更将立即生效。"],
   timeLocked: [
     "This change is permissive, so it is time-locked for {0} and can be vetoed during that time.",
-    "含有放宽项，需等待 {0}，期间可被否决。"
+    "此变更属于放宽类变更，须等待 {0}的时间锁，期间可被否决。"
   ],
   difference: ["File changes to be signed", "你将签署的文件变更"],
   cases: ["Test cases", "测试用例"],
@@ -2436,7 +2455,7 @@ var policy = {
   newAddress: ["New address", "新地址"],
   splitOffer: [
     "Everything that this draft removes keeps working during the time lock, unless you split the draft.",
-    "若不拆分草稿，其中移除的内容在等待期内仍然有效。"
+    "若不拆分草稿，其中移除的内容在时间锁期间仍然有效。"
   ],
   splitDraft: ["Split into two bundles", "拆分为两个策略包"],
   joinDraft: ["Use one bundle", "合为一个策略包"],
@@ -2453,7 +2472,7 @@ var policy = {
   ],
   delayedChanges: [
     "These changes may take a right away, but cannot take effect before the time lock ends:",
-    "以下变更可能收回权限，但在等待期结束前无法生效："
+    "以下变更可能收回权限，但在时间锁结束前无法生效："
   ],
   signTwice: ["Your passkey is requested twice, once for each bundle.", "需要使用两次通行密钥，每个策略包一次。"],
   signBoth: ["Sign both bundles", "签署两个策略包"],
@@ -2471,11 +2490,11 @@ var policy = {
   discard: ["Discard", "放弃"],
   youSigned: [
     "You signed the draft. Other admins can open it in this node's console or from a saved file.",
-    "你已签署。其他管理员可在本节点页面或通过文件打开此草稿。"
+    "你已签署。其他管理员可在本节点的控制台或通过文件打开此草稿。"
   ],
   signElsewhere: [
     "Your signature does not count yet. Save the file, open it in another node's console, and sign it there too.",
-    "签署尚未生效。请保存文件，在另一个节点的页面打开并再次签署。"
+    "签署尚未生效。请保存文件，在另一个节点的控制台打开并再次签署。"
   ],
   renewalHelp: [
     "A renewal extends the validity of the policy and changes no rule. Leave the date empty to renew now.",
@@ -2531,13 +2550,14 @@ var RELATIVE_FORMAT = new Intl.RelativeTimeFormat(locale, { numeric: "always" })
 var [MINUTE_MS, HOUR_MS, DAY_MS] = [6e4, 36e5, 864e5];
 var formatTime = (ms) => TIME_FORMAT.format(ms);
 var formatDate = (ms) => DATE_FORMAT.format(ms);
+var relative = (count3, unit) => RELATIVE_FORMAT.format(Math.trunc(count3), unit).replace(/\d(?=\p{Script=Han})/u, "$& ");
 function formatRelative(ms) {
   const distance = ms - now();
   const size = Math.abs(distance);
   if (size < MINUTE_MS) return t(distance > 0 ? "withinMinute" : "justNow");
-  if (size < 2 * HOUR_MS) return RELATIVE_FORMAT.format(Math.trunc(distance / MINUTE_MS), "minute");
-  if (size < 2 * DAY_MS) return RELATIVE_FORMAT.format(Math.trunc(distance / HOUR_MS), "hour");
-  return RELATIVE_FORMAT.format(Math.trunc(distance / DAY_MS), "day");
+  if (size < 2 * HOUR_MS) return relative(distance / MINUTE_MS, "minute");
+  if (size < 2 * DAY_MS) return relative(distance / HOUR_MS, "hour");
+  return relative(distance / DAY_MS, "day");
 }
 function formatDuration(ms) {
   if (ms > DAY_MS && ms % DAY_MS === 0) return t("days", ms / DAY_MS);
@@ -2594,7 +2614,7 @@ var bulletList = (all) => all.length > 0 && h(
   "",
   all.map((item2) => h("li", "", item2))
 );
-var collapsible = (title3, ...content4) => h("details", "", h("summary", "", title3), content4);
+var collapsible = (title3, ...content5) => h("details", "", h("summary", "", title3), content5);
 var definitionList = (rows) => h(
   "dl",
   "",
@@ -2602,9 +2622,9 @@ var definitionList = (rows) => h(
 );
 function table(columns2, rows, omitLabels = false) {
   const all = columns2.map((column2) => typeof column2 === "string" ? [column2, ""] : column2);
-  const cell = (content4, index) => {
+  const cell = (content5, index) => {
     const [heading2, style] = all[index] ?? ["", ""];
-    return h("td", { role: "cell", class: style, ...omitLabels ? {} : { "data-name": heading2 } }, content4);
+    return h("td", { role: "cell", class: style, ...omitLabels ? {} : { "data-name": heading2 } }, content5);
   };
   const headings = all.map(([heading2, style]) => h("th", { scope: "col", class: style }, heading2));
   const body = rows.map((row3) => h("tr", { role: "row" }, row3.map(cell)));
@@ -2621,8 +2641,8 @@ var dropdown = (options) => h(
 var StatusArea = class {
   element = h("div", { role: "status", tabindex: "-1" });
   busy = false;
-  show(style, ...content4) {
-    fill(this.element, h("div", style, content4));
+  show(style, ...content5) {
+    fill(this.element, h("div", style, content5));
     this.element.scrollIntoView({ block: "nearest" });
   }
   /** Runs an action and shows any error. Does nothing if another action is still running. */
@@ -3561,11 +3581,11 @@ var icon = (name) => svg("svg", { class: "icon", viewBox: "0 0 24 24", "aria-hid
 // src/ui.ts
 var COPIED_MS = 2e3;
 var badge = (tone, label) => h("span", `badge ${tone}`, label);
-var notice = (tone, ...content4) => h("div", `notice ${tone}`, content4);
-var hint = (...content4) => h("div", "soft hint", content4);
-function card(heading2, ...content4) {
+var notice = (tone, ...content5) => h("div", `notice ${tone}`, content5);
+var hint = (...content5) => h("div", "soft hint", content5);
+function card(heading2, ...content5) {
   const [title3, action] = typeof heading2 === "string" ? [heading2, null] : heading2;
-  return h("section", "card", h("div", "card-head", h("h2", "", title3), action), content4);
+  return h("section", "card", h("div", "card-head", h("h2", "", title3), action), content5);
 }
 var columns = (...cards3) => h("div", "columns", cards3);
 var stat = (href, label, value, detail, tone = "plain") => h("a", { class: "stat", href, "data-tone": tone }, hint(label), h("strong", "", value), hint(detail));
@@ -3637,9 +3657,9 @@ function padded(amount2, currency) {
 }
 var money = ({ amount: amount2, asset }) => amount2 ? formatAmount(padded(amount2, asset), assetName(asset)) : t("activityUnlimited", assetName(asset));
 function actionWords(entry) {
-  const { operation, subject: subject4, key, content: content4 } = entry;
+  const { operation, subject: subject4, key, content: content5 } = entry;
   const tense = entry.kind === "admin" && CARRIED_OUT.includes(entry.state) ? "done" : "action";
-  const variant = entry.whole_cluster ? "cluster" : operation === "sign" ? content4 : subject4.split(" ")[0];
+  const variant = entry.whole_cluster ? "cluster" : operation === "sign" ? content5 : subject4.split(" ")[0];
   const words = (name) => tryTranslate(`${tense} ${name}`, key, subject4);
   return words(`${operation} ${variant}`) ?? words(operation) ?? t("activityUnknownAction", key, operation);
 }
@@ -3648,9 +3668,9 @@ function amounts({ totals: totals2, allowances }) {
   if (leaving.length > 0) return leaving.map(money);
   return totals2.length > 0 ? totals2.map(money) : allowances.map(money);
 }
-function network({ chain, content: content4, operation }) {
+function network({ chain, content: content5, operation }) {
   if (chain) return chainName(chain);
-  return content4 === "payment_file" ? t("bank") : operation === "forward" ? t("activityCardNetwork") : "";
+  return content5 === "payment_file" ? t("bank") : operation === "forward" ? t("activityCardNetwork") : "";
 }
 var stateName = (state2) => tryTranslate(`state ${state2}`) ?? state2;
 function stateWords(entry) {
@@ -3781,13 +3801,21 @@ var VALUES = {
   text: ".*",
   // A name in a payment file ends with a parenthesis. Only a line that ends otherwise surely has a name from the policy.
   finalPolicyName: ".*[^)]",
+  // A client's text inside a decoder's message. If it has a backtick itself, its end is unclear and nothing matches.
+  quoted: "[^`]*",
+  // A decoder's message at the end of a text. See messages.ts.
+  message: ".*",
+  // A decoder's message that other words follow. It has no quotation marks, so it cannot end inside a client's text.
+  clause: '[^`"]+?',
+  codes: "[^\\s,]+(?:, [^\\s,]+)*?",
+  signature: "\\S+",
   fieldPath: "[\\w$.[\\]]+"
 };
 var SLOT = /\{(\w+\??)\}/;
 var isValueKind = (name) => Object.hasOwn(VALUES, name);
 var Grammar = class {
-  constructor(rules2) {
-    this.rules = rules2;
+  constructor(rules3) {
+    this.rules = rules3;
   }
   rules;
   compiled = /* @__PURE__ */ new Map();
@@ -3815,8 +3843,8 @@ var Grammar = class {
     return compiled;
   }
   /** Matches the whole of `text` against the first of these rules that has a shape for it. */
-  match(rules2, text) {
-    for (const kind of rules2)
+  match(rules3, text) {
+    for (const kind of rules3)
       for (const { shape, slots, regex } of this.compile(kind)) {
         const groups = regex.exec(text);
         if (!groups) continue;
@@ -3838,8 +3866,8 @@ function find(match, ...kinds) {
 function word(match, language2) {
   if (!match) return [];
   if (!("slots" in match)) return [match];
-  const [pattern2, chinese, english2] = match.shape;
-  const wording = language2 === "zh" ? chinese : english2;
+  const [pattern2, chinese, english3] = match.shape;
+  const wording = language2 === "zh" ? chinese : english3;
   const slotAt = (text, index) => match.slots[wording === void 0 ? index >> 1 : Number(text)];
   return (wording ?? pattern2).split(SLOT).flatMap((text, index) => index % 2 ? word(slotAt(text, index) ?? null, language2) : text ? [text] : []);
 }
@@ -4171,7 +4199,7 @@ var signing = {
     ["unknown content", "内容未知"],
     ["something that is not known", "内容未知", "unknown content"]
   ],
-  message: [
+  signedMessage: [
     ["text message of {number} bytes", "{0} 字节的文本消息"],
     ["message of {number} bytes", "{0} 字节的消息"]
   ],
@@ -4203,28 +4231,20 @@ var signing = {
       "typed data {code} of {domainName} for contract {verifier} on {chain}{salt?}",
       "{3} 上的结构化数据 {0}（签名域：{1}，合约：{2}{4}）"
     ],
-    ["{message}", "{0}"],
-    ["{message}, as proof of the address {address} on {chain}", "{0}，用于证明持有 {2} 上的地址 {1}"],
+    ["{signedMessage}", "{0}"],
+    ["{signedMessage}, as proof of the address {address} on {chain}", "{0}，用于证明持有 {2} 上的地址 {1}"],
     ["proof of reserves for {address} on {chain}, which moves nothing", "{1} 上地址 {0} 的储备证明，不转移资产"],
     ["trial message of key ceremony run {code}, which moves nothing", "密钥仪式 {0} 的测试消息，不转移资产"],
     ["{name} of {address} on {chain}", "在 {2} 上调用合约 {1} 的 {0}", "call {0} of contract {1} on {2}"]
   ],
-  // The decoders have many more explanations. Those quote the transaction, and are shown as they are.
-  whyUnknown: [
-    ["contract call with selector {code}", "合约调用，函数选择器为 {0}"],
-    ["contract creation", "创建合约"],
-    ["delegatecall with selector {code}", "委托调用，函数选择器为 {0}"],
-    ["delegatecall without a selector", "没有函数选择器的委托调用"],
-    ["{text}", "{0}"]
-  ],
   undecoded: [
-    ["opaque on {chain}, to : {whyUnknown}", "{0} 上无法解析的交易：{1}", "undecoded transaction on {0}: {1}"],
+    ["opaque on {chain}, to : {message}", "{0} 上无法解析的交易：{1}", "undecoded transaction on {0}: {1}"],
     [
-      "opaque on {chain}, to {address}: {whyUnknown}",
+      "opaque on {chain}, to {address}: {message}",
       "{0} 上发往 {1} 的无法解析的交易：{2}",
       "undecoded transaction on {0} to {1}: {2}"
     ],
-    ["opaque on {chain}: {whyUnknown}", "{0} 上无法解析的交易：{1}", "undecoded transaction on {0}: {1}"],
+    ["opaque on {chain}: {message}", "{0} 上无法解析的交易：{1}", "undecoded transaction on {0}: {1}"],
     ["raw digest of {number} bytes, of {unknownContent}", "{0} 字节的原始摘要，{1}"],
     ["{number} raw digests, each of {unknownContent}", "{0} 个原始摘要，{1}"]
   ],
@@ -4247,7 +4267,7 @@ var signing = {
       "不是此密钥的账户：内容针对 {0}，而此密钥的地址是 {1}。除非 {2} 是接受此密钥的合约（EIP-1271），否则签名无效"
     ],
     [
-      "what this does is not known: {whyUnknown}. It is the Safe itself, whose owners and modules may change",
+      "what this does is not known: {message}. It is the Safe itself, whose owners and modules may change",
       "无法确定此调用的作用：{0}。调用对象是 Safe 自身，其所有者和模块可能被更改"
     ]
   ],
@@ -4256,7 +4276,7 @@ var signing = {
     ["{address}", "{0}"]
   ],
   caution: [
-    ["what this does is not known: {whyUnknown}", "无法确定此调用的作用：{0}"],
+    ["what this does is not known: {message}", "无法确定此调用的作用：{0}"],
     ["what it moves is not known", "无法确定它会转移哪些资产"],
     ["DOES NOT EXPIRE once signed", "签名后永不过期"],
     [
@@ -4299,7 +4319,7 @@ var signing = {
   attestation: [
     [
       "source {name} says: {verdict?} (model {text}, until {time})",
-      "风险服务商 {0} 的评估：{1}（模型 {2}，有效期至 {3}）",
+      "风控服务商 {0} 的评估：{1}（模型 {2}，有效期至 {3}）",
       "risk provider {0} says: {1} (model {2}, until {3})"
     ]
   ],
@@ -4454,7 +4474,7 @@ var BELOW = { fileHeadline: ["fileTransfer"], jwtHeadline: ["claim"] };
 var AFTER_ANY_REQUEST = ["note", "attestation"];
 var BELOW_WISH = [...AFTER_ANY_REQUEST, "irreversible", "consequence", "forwardAmount", "setting"];
 var INDENT = "  ";
-var read = (rules2, text) => grammar.match(rules2, text) ?? { kind: "text", text };
+var read = (rules3, text) => grammar.match(rules3, text) ?? { kind: "text", text };
 var textOf = (line, ...kinds) => find(line, ...kinds)[0]?.text ?? "";
 function toPayment(line, currency) {
   const contract = textOf(line, "token");
@@ -4505,6 +4525,1210 @@ function totals(all) {
   return Array.from(byUnit, ([unit, numbers]) => (numbers.length > 0 ? sum(numbers) : "") + unit);
 }
 
+// src/text/decoders/bitcoin.ts
+var bitcoin = {
+  bitcoin: [
+    ["PSBT: {message}", "PSBT：{0}"],
+    ["input {id}: {message}", "输入 {0}：{1}"],
+    ["output {id}: {message}", "输出 {0}：{1}"],
+    ["change of an address type that no input has", "找零使用各输入都没有的地址类型"],
+    [
+      "an ECDSA key cannot spend a Taproot output, so use P2WPKH, P2SH-P2WPKH or P2PKH for change",
+      "ECDSA 密钥不能花费 Taproot 输出，找零请用 P2WPKH、P2SH-P2WPKH 或 P2PKH"
+    ],
+    [
+      "a Taproot key can spend only Taproot outputs, so use P2TR for change",
+      "Taproot 密钥只能花费 Taproot 输出，找零请用 P2TR"
+    ],
+    [
+      "correct its `tapBip32Derivation`, and give change no script tree",
+      "请更正其 tapBip32Derivation，且找零不要带脚本树"
+    ],
+    [
+      "correct its `bip32Derivation`, and for multisig add its `witnessScript` and any `redeemScript`",
+      "请更正其 bip32Derivation；多签还需添加 witnessScript 和 redeemScript（如有）"
+    ],
+    [
+      "correct its `bip32Derivation`, and check the wallet that built the PSBT",
+      "请更正其 bip32Derivation，并检查构建 PSBT 的钱包"
+    ],
+    [
+      "the content does not begin with the bytes `psbt` and 0xff; decode Base64 or hex first",
+      "内容不以字节 psbt 和 0xff 开头；请先解码 Base64 或十六进制"
+    ],
+    [
+      "the file is larger than {id} MiB, which holds 500 inputs with previous transactions of 30 KB; spend fewer coins per transaction, or remove the witnesses from the previous transactions",
+      "文件超过 {0} MiB（可容纳 500 个前序交易为 30 KB 的输入）；请减少每笔交易的输入，或删除前序交易的见证数据"
+    ],
+    [
+      "the file is larger than {id} MiB; spend fewer coins per transaction, or use a policy bundle with `edition = 3`, which allows {id} MiB",
+      "文件超过 {0} MiB；请减少每笔交易的输入，或使用 edition = 3 的策略包（允许 {1} MiB）"
+    ],
+    [
+      "the file has more records or key paths than any wallet needs; pay fewer payees per transaction",
+      "文件的记录或派生路径过多，超出任何钱包所需；请减少每笔交易的收款方"
+    ],
+    ["the file is truncated, or a length field is wrong; export it again", "文件被截断，或长度字段有误；请重新导出"],
+    [
+      "it has {id} trailing bytes; export it again, and do not save a binary file with a text editor",
+      "末尾有 {0} 个多余字节；请重新导出，不要用文本编辑器保存二进制文件"
+    ],
+    ["a field of type 0x{name} appears twice", "类型为 0x{0} 的字段出现了两次"],
+    [
+      "the field of type 0x{name} does not conform to BIP-174, BIP-370 or BIP-371 for this PSBT version",
+      "类型为 0x{0} 的字段不符合 BIP-174、BIP-370 或 BIP-371 对此 PSBT 版本的规定"
+    ],
+    ["the field of type 0x{name} is missing", "缺少类型为 0x{0} 的字段"],
+    ["version {id} is not supported; use version 0 or 2", "不支持版本 {0}；请使用版本 0 或 2"],
+    ["it has fields for {clause}, which are not supported", "含有不支持的字段：{0}"],
+    ["the transaction needs at least one input and one output", "交易至少需要一个输入和一个输出"],
+    [
+      "it has {id} inputs, but a transaction that Bitcoin nodes relay has room for at most 1738 P2TR, 1469 P2WPKH, 1098 P2SH-P2WPKH or 675 P2PKH inputs; split it into several transactions",
+      "有 {0} 个输入，但比特币节点转发的交易最多容纳 1738 个 P2TR、1469 个 P2WPKH、1098 个 P2SH-P2WPKH 或 675 个 P2PKH 输入；请拆分为多笔交易"
+    ],
+    [
+      "it has {id} inputs, but the maximum is {id}; split it into several transactions, or use a policy bundle with `edition = 3`, which signs as many as Bitcoin nodes relay",
+      "有 {0} 个输入，但上限为 {1}；请拆分为多笔交易，或使用 edition = 3 的策略包（上限与比特币节点的转发上限相同）"
+    ],
+    [
+      "the transaction exceeds the {id} virtual bytes that Bitcoin nodes relay, which hold about 3200 P2WPKH outputs or 1469 P2WPKH inputs; split it into several transactions",
+      "交易超过比特币节点的转发上限 {0} 虚拟字节（约 3200 个 P2WPKH 输出或 1469 个 P2WPKH 输入）；请拆分为多笔交易"
+    ],
+    [
+      "the signed transaction would have {id} virtual bytes, but Bitcoin nodes relay at most {id} for {clause}: the first {id} of its {id} inputs fit with these outputs; split it into several transactions",
+      "签名后的交易将有 {0} 虚拟字节，但比特币节点对{2}的转发上限为 {1}：输出不变时，{4} 个输入中只能容纳前 {3} 个；请拆分为多笔交易"
+    ],
+    [
+      "the transaction has fewer than {id} bytes without its witnesses, so Bitcoin nodes would not relay it; add an output",
+      "交易不含见证数据时不足 {0} 字节，比特币节点不会转发；请添加一个输出"
+    ],
+    [
+      "it spends the anchor of a version {id} transaction, and Bitcoin nodes relay the two only if both or neither have version 3; use version {id}",
+      "它花费版本 {0} 交易的锚点输出，而两笔交易都是或都不是版本 3 时，比特币节点才会转发；请使用版本 {1}"
+    ],
+    [
+      "the transaction has version {id}; Bitcoin nodes relay only versions 1 to 3",
+      "交易版本为 {0}；比特币节点只转发版本 1 至 3"
+    ],
+    [
+      "some inputs need a lock time by height, and others one by time (BIP-370)",
+      "部分输入要求按区块高度锁定，另一些要求按时间锁定（BIP-370）"
+    ],
+    [
+      "it spends a coin that an earlier input spends; remove the duplicate input",
+      "它与前面的输入花费同一个 UTXO；请删除重复的输入"
+    ],
+    [
+      "an amount is above 21 million bitcoins, or an input has zero value and no ordinary previous transaction",
+      "有金额超过 2100 万比特币，或有输入金额为零且没有普通的前序交易"
+    ],
+    ["the outputs are worth more than the inputs", "输出总额大于输入总额"],
+    [
+      "it is already finalised; send the PSBT as it was before a wallet finalised it",
+      "已经最终化；请发送钱包最终化之前的 PSBT"
+    ],
+    [
+      "input {id} is somebody else's: PayJoin is not signed; send the original payment",
+      "输入 {0} 属于他人：不签署 PayJoin；请发送原始付款"
+    ],
+    [
+      "all inputs are anchors, which need no signature; add one of this key's coins to pay the fee",
+      "所有输入都是无需签名的锚点输出；请添加此密钥的 UTXO 来支付手续费"
+    ],
+    [
+      "the amount of the coin is missing; let the wallet add the previous transaction (non_witness_utxo)",
+      "缺少 UTXO 的金额；请让钱包添加前序交易（non_witness_utxo）"
+    ],
+    [
+      "the previous transaction (non_witness_utxo) is missing, without which a false amount could burn the coin as fee; let the wallet add it (Bitcoin Core: `utxoupdatepsbt`)",
+      "缺少前序交易（non_witness_utxo），虚假金额可能使资金被当作手续费耗尽；请让钱包添加（Bitcoin Core：utxoupdatepsbt）"
+    ],
+    [
+      "the previous transaction is not the one that the input spends: its id differs",
+      "前序交易不是此输入花费的交易：ID 不同"
+    ],
+    [
+      "it spends output {id} of a previous transaction that has {id} output(s)",
+      "它花费前序交易的输出 {0}，但该交易只有 {1} 个输出"
+    ],
+    [
+      "witness_utxo does not match the amount or script in the previous transaction",
+      "witness_utxo 与前序交易中的金额或脚本不符"
+    ],
+    [
+      "its redeem script or witness script is missing, or is not the one that locks the coin; let the wallet add the coin's `redeemScript` (P2SH) and `witnessScript` (P2WSH)",
+      "赎回脚本或见证脚本缺失，或不是锁定该 UTXO 的脚本；请让钱包添加 redeemScript（P2SH）和 witnessScript（P2WSH）"
+    ],
+    [
+      "its script is not P2WPKH, P2SH-P2WPKH, P2PKH, P2TR or plain multisig with compressed keys, and no other script is signed; remove the input",
+      "只签署使用压缩公钥的 P2WPKH、P2SH-P2WPKH、P2PKH、P2TR 或普通多签脚本，而它不是；请删除此输入"
+    ],
+    [
+      "it asks for signature hash type 0x{name}, with which others could change the transaction afterwards; only SIGHASH_ALL and SIGHASH_DEFAULT are signed",
+      "它要求签名哈希类型 0x{0}，他人可借此事后修改交易；只签署 SIGHASH_ALL 和 SIGHASH_DEFAULT"
+    ],
+    [
+      "a cosigner's signature does not verify with SIGHASH_ALL; it may be for an earlier form of the transaction",
+      "共同签名者的签名未通过 SIGHASH_ALL 验证；它可能针对修改前的交易"
+    ],
+    [
+      "it is marked as this key's change, but pays a script that the key does not have; {message}",
+      "它被标记为此密钥的找零，但付给的脚本不属于此密钥；{0}"
+    ],
+    [
+      "the output pays this key at derivation path {code}, where no wallet of account {code} would find it: change goes to {code}/1/i with i up to {id}. If the coins belong to another account, use that account as the request's path. To pay this path, use a policy bundle with `edition = 3`, and declare the path or raise `max_index` in its wallets.toml",
+      "此输出付给此密钥的路径 {0}，账户 {1} 的钱包无法发现它：找零应付给 {2}/1/i，i 最大为 {3}。如果资金属于其他账户，请将该账户作为请求的路径。如需付给此路径，请使用 edition = 3 的策略包，并在 wallets.toml 中声明该路径或调高 max_index"
+    ],
+    [
+      "{id} satoshis are dust, which Bitcoin nodes relay only as the one dust output of a transaction that pays no fee; pay at least {id}",
+      "{0} 聪属于粉尘，只有作为零手续费交易的唯一粉尘输出，比特币节点才会转发；请至少支付 {1}"
+    ],
+    ["it burns {id} satoshis in an OP_RETURN output", "它在 OP_RETURN 输出中销毁 {0} 聪"],
+    [
+      "it does not spend the coin {code} of the transaction that it replaces, so both could be mined; keep all inputs of the original transaction",
+      "它没有花费被替换交易的 UTXO {0}，两笔交易可能都上链；请保留原交易的全部输入"
+    ],
+    ["spending an anchor", "花费锚点输出"],
+    ["silent payments (BIP-375)", "静默支付（BIP-375）"],
+    ["MuSig2 (BIP-373)", "MuSig2（BIP-373）"],
+    ["a message (BIP-322) in the form of a transaction", "交易形式的消息（BIP-322）"],
+    [
+      "a key of scheme `{name}` cannot spend this type of coin: Taproot coins need a Taproot key, and all others an ECDSA key. Spend the coins of each key in a transaction of their own",
+      "签名方案为 {0} 的密钥不能花费此类 UTXO：Taproot UTXO 需要 Taproot 密钥，其余需要 ECDSA 密钥。请为每个密钥单独构建交易"
+    ],
+    [
+      "the coin is not at this key's address, and a key in an HSM has no child keys; spend only its own coins",
+      "UTXO 不在此密钥的地址上，而 HSM 密钥没有子密钥；请只花费它自己的 UTXO"
+    ],
+    [
+      "the input has no key path: add `{name}`, or give `--path` with the path of the coin's address. If the coin is somebody else's, remove the input",
+      "输入没有派生路径：请添加 {0}，或用 --path 指定 UTXO 地址的路径。如果它属于他人，请删除此输入"
+    ],
+    [
+      "the coin is at this key's path {code}, which is outside the request's path {code}; give a `--path` that all inputs are below, or remove the input",
+      "UTXO 位于此密钥的路径 {0}，不在请求的路径 {1} 之下；请用 --path 指定包含所有输入的路径，或删除此输入"
+    ],
+    [
+      "its key path gives this key's {code}, but that key does not lock the coin; correct the path, or add `tapMerkleRoot` if it is a Taproot coin with scripts",
+      "其派生路径指向此密钥的 {0}，但 UTXO 并非由该密钥锁定；请更正路径，带脚本的 Taproot UTXO 请添加 tapMerkleRoot"
+    ],
+    [
+      "its key path has this key's fingerprint, but this key does not derive the stated public key at that path; correct the path. If it counts from an account below the key, give that account as `--path`",
+      "其派生路径带有此密钥的指纹，但按该路径派生不出所声明的公钥；请更正路径。如果路径从密钥下的账户算起，请用 --path 指定该账户"
+    ],
+    [
+      "the coin belongs to another key: its key path has the fingerprint {code}, and this key has {clause}. Spend only this key's coins, from a wallet that has its descriptor. For an account below the key, give `--path`",
+      "UTXO 属于其他密钥：其派生路径的指纹为 {0}，而此密钥为 {1}。请用带有此密钥描述符的钱包，只花费此密钥的 UTXO。密钥下的账户请用 --path 指定"
+    ],
+    ["spending an anchor or another output of zero value", "花费锚点输出或其他零金额输出"],
+    ["a transaction", "交易"],
+    ["a version 3 transaction that spends an unconfirmed anchor", "花费未确认锚点输出的版本 3 交易"],
+    ["a version 3 transaction", "版本 3 交易"],
+    ["an anchor or other dust in a transaction that pays no fee", "零手续费交易中的锚点输出或其他粉尘"],
+    ["output {id} pays a script that has no address", "输出 {0} 付给没有地址的脚本"]
+  ]
+};
+
+// src/text/decoders/compound.ts
+var compound = {
+  compound: [
+    [
+      "{clause}, and contracts.toml does not name {code} on {code}: add the contract there with its ABI, which has this function, and a rule for the call",
+      "{0}，且 contracts.toml 未列出 {2} 上的 {1}：请在其中添加该合约及包含此函数的 ABI，并为此调用添加规则"
+    ],
+    ["{clause}, which the ABI of contract {name} has not", "{0}，合约 {1} 的 ABI 中没有此函数"],
+    ["{clause}. Instruction {id} {message}", "{0}。指令 {1}：{2}"],
+    ["{clause}. Accounts and amounts are NOT SHOWN from instruction {id} on", "{0}。从指令 {1} 起的账户和金额未显示"],
+    ["instruction {id} {message}", "指令 {0} {1}"],
+    ["{clause} needs a policy bundle with `edition = 3`", "{0}需要 edition = 3 的策略包"],
+    ["`{name}` must be {message}", "{0} 必须是{1}"]
+  ]
+};
+
+// src/text/decoders/content.ts
+var content = {
+  content: [
+    [
+      "the content is for chain id {code}, but the intent names chain `{quoted}`",
+      "内容针对链 ID {0}，但请求指定的链是 {1}"
+    ],
+    [
+      "the content starts with 0x{name}, which is not a known transaction type; build an EIP-1559 (0x02), EIP-2930 (0x01) or legacy EIP-155 transaction",
+      "内容以 0x{0} 开头，不是已知的交易类型；请构建 EIP-1559（0x02）、EIP-2930（0x01）或传统 EIP-155 交易"
+    ],
+    [
+      "the transaction has {id} bytes, but chains relay at most {id} before signing; split a batch: up to {id} transfers of coins or ERC-20 tokens fit",
+      "交易有 {0} 字节，但链的转发上限为 {1}（签名前）；请拆分批量交易：最多容纳 {2} 笔原生币或 ERC-20 代币转账"
+    ],
+    [
+      "the typed data has {id} bytes, but the maximum is {id}, plus {id} bytes of call data in a Safe transaction or a user operation; split a batch: up to {id} transfers of coins or ERC-20 tokens fit",
+      "结构化数据有 {0} 字节，但上限为 {1}，Safe 交易或用户操作可另带 {2} 字节的调用数据；请拆分批量交易：最多容纳 {3} 笔原生币或 ERC-20 代币转账"
+    ],
+    [
+      "the gas limit is {id}, but chain id {id} accepts at most {id} (EIP-7825); use the chain's gas estimate, and split a batch that needs more",
+      "Gas 上限为 {0}，但链 ID {1} 最多接受 {2}（EIP-7825）；请使用链的 Gas 估算值，并拆分超出的批量交易"
+    ],
+    [
+      "a legacy transaction without EIP-155 can be replayed on every chain and is not signed; add the chain id, or build an EIP-1559 transaction (type 0x02)",
+      "不带 EIP-155 的传统交易可在任何链上重放，不予签署；请添加链 ID，或构建 EIP-1559 交易（类型 0x02）"
+    ],
+    [
+      "the content does not have the RLP fields of an unsigned transaction of its type: nine for EIP-1559, eight for EIP-2930, or six plus the chain id and two zeros for legacy; check that it is not already signed",
+      "内容的 RLP 字段与该类型的未签名交易不符：EIP-1559 为九个，EIP-2930 为八个，传统交易为六个加链 ID 和两个零；请检查它是否已签名"
+    ],
+    [
+      "the transaction is not in canonical RLP encoding, or has trailing bytes",
+      "交易不是规范的 RLP 编码，或末尾有多余字节"
+    ],
+    [
+      "a key of scheme `{name}` cannot sign for an EVM chain; use one of scheme `ecdsa-secp256k1`",
+      "签名方案为 {0} 的密钥不能为 EVM 链签名；请使用签名方案为 ecdsa-secp256k1 的密钥"
+    ],
+    [
+      "an HSM key of scheme `{name}` cannot sign for an EVM chain; use one of scheme `ecdsa-secp256k1`",
+      "签名方案为 {0} 的 HSM 密钥不能为 EVM 链签名；请使用签名方案为 ecdsa-secp256k1 的密钥"
+    ],
+    [
+      "transactions with blobs (EIP-4844, type 0x03) are not signed; post blobs from another wallet",
+      "不签署带 blob 的交易（EIP-4844，类型 0x03）；请用其他钱包发布 blob"
+    ],
+    [
+      "transactions that delegate accounts (EIP-7702, type 0x04) are not signed: the delegated code could move all of the account's assets; to make several payments at once, use Disperse, a Safe or an ERC-4337 account",
+      "不签署委托账户的交易（EIP-7702，类型 0x04）：受托代码可转走账户的全部资产；批量付款请使用 Disperse、Safe 或 ERC-4337 账户"
+    ],
+    [
+      "authorizations that delegate an account (EIP-7702, prefix 0x05) are not signed: the delegated code could move all of the account's assets; to make several payments at once, use Disperse, a Safe or an ERC-4337 account",
+      "不签署委托账户的授权（EIP-7702，前缀 0x05）：受托代码可转走账户的全部资产；批量付款请使用 Disperse、Safe 或 ERC-4337 账户"
+    ],
+    [
+      "Arbitrum's deposit, retryable and internal transactions (types 0x64 to 0x6a) are not signed: the chain creates them; sign the call of Arbitrum's Inbox contract on the parent chain",
+      "不签署 Arbitrum 的充值、可重试和内部交易（类型 0x64 至 0x6a）：它们由链创建；请签署对父链上 Arbitrum Inbox 合约的调用"
+    ],
+    [
+      "ZKsync's EIP-712 transactions (type 0x71) are not signed, so paymasters and factory dependencies are not available; the key can sign ordinary transactions there, whose fee its own account pays",
+      "不签署 ZKsync 的 EIP-712 交易（类型 0x71），因此不支持代付和工厂依赖；密钥可签署该链的普通交易，手续费由自己的账户支付"
+    ],
+    [
+      "Tempo transactions (type 0x76) are not signed, so their call lists, fee tokens and fee payers are not available; the key can sign ordinary transactions there, with one call each",
+      "不签署 Tempo 交易（类型 0x76），因此不支持其调用列表、手续费代币和代付；密钥可签署该链的普通交易，每笔一个调用"
+    ],
+    [
+      "Celo's fee currency transactions (CIP-64, type 0x7b, and CIP-42, type 0x7c) are not signed; the key can sign only transactions whose fee is paid in CELO, which its account must then hold",
+      "不签署 Celo 的手续费币种交易（CIP-64，类型 0x7b；CIP-42，类型 0x7c）；密钥只能签署以 CELO 支付手续费的交易，账户须持有 CELO"
+    ],
+    [
+      "OP Stack deposit transactions (type 0x7e) are not signed: the chain creates them; sign the call of the bridge contract on the parent chain",
+      "不签署 OP Stack 充值交易（类型 0x7e）：它们由链创建；请签署对父链上跨链桥合约的调用"
+    ],
+    ["the content is empty", "内容为空"],
+    [
+      "an Ed25519 key signs files of up to 64 KiB; use an ECDSA or RSA key, which signs their hash",
+      "Ed25519 密钥只能签署不超过 64 KiB 的文件；请使用签署文件哈希的 ECDSA 或 RSA 密钥"
+    ],
+    ["derivation is not available for keys in an HSM; use path m", "HSM 密钥不支持派生；请使用路径 m"],
+    [
+      "a raw digest is signed only with a key that has the purpose `raw` and either is in an HSM or has the scheme `schnorr-secp256k1-taproot`",
+      "签署原始摘要的密钥，用途必须是 raw，且位于 HSM 中或签名方案为 schnorr-secp256k1-taproot"
+    ],
+    [
+      "a raw digest for a Taproot key must be 32 bytes long and not all zeros, followed by the 32-byte Merkle root if the output has scripts",
+      "Taproot 密钥的原始摘要必须为 32 字节且不全为零；输出带脚本时，其后须附 32 字节的默克尔根"
+    ],
+    ["a raw digest must be 32 bytes long and not all zeros", "原始摘要必须为 32 字节且不全为零"],
+    [
+      "a raw digest for an `rsa-3072-pkcs1` key must be 32, 48 or 64 bytes long and not all zeros",
+      "rsa-3072-pkcs1 密钥的原始摘要必须为 32、48 或 64 字节且不全为零"
+    ],
+    ["the content is not a valid RawDigestList: {message}", "内容不是有效的 RawDigestList：{0}"],
+    [
+      "several digests in one request need a policy bundle with `edition = 2`; until then send one digest per request",
+      "一个请求包含多个摘要需要 edition = 2 的策略包；在此之前，每个请求请只发送一个摘要"
+    ],
+    ["digest {id}: {message}", "摘要 {0}：{1}"],
+    [
+      "the request asks for {id} signatures, but the maximum is {id}; send several requests",
+      "请求需要 {0} 个签名，但上限为 {1}；请拆分为多个请求"
+    ],
+    ["derivation path {code} does not begin with the request's path {code}", "派生路径 {0} 不在请求的路径 {1} 之下"],
+    [
+      "the intent names a chain, but its content is a message; leave the chain empty",
+      "请求指定了链，但内容是消息；请将链留空"
+    ],
+    [
+      "the content is a Solana transaction, so the signature could move the key's funds; sign it as a transaction, with a key for transactions",
+      "内容是 Solana 交易，签名可能转走密钥的资金；请用交易签名密钥将其作为交易签署"
+    ],
+    [
+      "the intent names a chain, but its content is a payment file; leave the chain empty",
+      "请求指定了链，但内容是付款文件；请将链留空"
+    ],
+    ["Bitcoin and Solana need a policy bundle with `edition = 2`", "比特币和 Solana 需要 edition = 2 的策略包"],
+    [
+      "Tron, receiving paths, BIP-137 messages, trial messages and JWTs need a policy bundle with `edition = 3`",
+      "Tron、收款路径、BIP-137 消息、测试消息和 JWT 需要 edition = 3 的策略包"
+    ],
+    [
+      "BIP-137 needs a key of scheme `ecdsa-secp256k1`, and has no form for Taproot addresses; prove a Taproot address with a BIP-322 message",
+      "BIP-137 需要签名方案为 ecdsa-secp256k1 的密钥，且不支持 Taproot 地址；请用 BIP-322 消息证明 Taproot 地址"
+    ],
+    ["only a threshold key signs a trial message", "只有门限密钥能签署测试消息"],
+    [
+      "a trial message takes a run ID of 32 bytes, and no chain or derivation path",
+      "测试消息需要 32 字节的仪式 ID，且不能带链或派生路径"
+    ],
+    ["the token's `alg` is {name}, but the key signs with {name}", "令牌的 alg 为 {0}，但密钥使用 {1} 签名"],
+    ["only an HSM key with the purpose `jwt` signs JWTs", "只有用途为 jwt 的 HSM 密钥能签署 JWT"],
+    [
+      "the intent's chain `{quoted}` is not a {name} network; the main network is `{quoted}`",
+      "请求指定的链 {0} 不是 {1} 网络；主网是 {2}"
+    ],
+    ["{name} requires a key of scheme {schemes}", "{0} 需要签名方案为 {1} 的密钥"],
+    ["the challenge has {id} bytes, but must have 1 to {id}", "挑战值有 {0} 字节，但必须为 1 至 {1} 字节"],
+    [
+      "the challenge has the character U+{name}, but must be one line of printable ASCII",
+      "挑战值含有字符 U+{0}，但必须是单行可打印 ASCII"
+    ],
+    ["the challenge begins or ends with a space", "挑战值以空格开头或结尾"],
+    [
+      "a block hash is 64 hex digits, or on Solana 32 bytes in Base58",
+      "区块哈希必须是 64 位十六进制数，在 Solana 上是 Base58 编码的 32 字节"
+    ],
+    [
+      "proofs of reserves are not available on Tron, because nodes sign no Tron messages; show control of an address with a small transfer whose memo is the challenge",
+      "Tron 不支持储备证明，因为节点不签署 Tron 消息；请用一笔以挑战值为附言的小额转账证明持有地址"
+    ],
+    ["`alg` must be ES256, RS256 or PS256", "alg 必须是 ES256、RS256 或 PS256"],
+    [
+      "`iss`, `sub`, `typ` and `kid` must be strings of 1 to 512 bytes without control characters",
+      "iss、sub、typ 和 kid 必须是 1 至 512 字节且不含控制字符的字符串"
+    ],
+    [
+      "`aud` must be a string, or a list of 1 to 16 strings, each of 1 to 512 bytes without control characters",
+      "aud 必须是一个字符串或 1 至 16 个字符串的列表，每个为 1 至 512 字节且不含控制字符"
+    ],
+    [
+      "`iat` and `exp` must be whole numbers of seconds since 1970, and `exp` must be later than `iat`",
+      "iat 和 exp 必须是 1970 年起的整数秒，且 exp 必须晚于 iat"
+    ],
+    [
+      "the content must be a canonical JwtBody with a digest of 32 bytes",
+      "内容必须是规范编码的 JwtBody，带有 32 字节的摘要"
+    ],
+    [
+      "a token may have at most 64 claims besides `iss`, `aud`, `sub`, `iat`, `exp` and `jti`",
+      "除 iss、aud、sub、iat、exp 和 jti 外，令牌最多有 64 个声明"
+    ],
+    [
+      "a claim's name must be 1 to 128 ASCII characters, without spaces",
+      "声明的名称必须是 1 至 128 个 ASCII 字符，不含空格"
+    ],
+    [
+      "a claim's name must not differ only in letter case from another claim's, or from `iss`, `aud`, `sub`, `iat`, `exp` or `jti`",
+      "声明的名称不能与其他声明或 iss、aud、sub、iat、exp、jti 仅大小写不同"
+    ],
+    ["the names of the other claims must be sorted", "其他声明的名称必须排序"]
+  ],
+  schemes: [
+    ["`{name}` or {message}", "{0} 或 {1}"],
+    ["`{name}`", "{0}"]
+  ]
+};
+
+// src/text/decoders/evm.ts
+var evm = {
+  evm: [
+    ["delegatecall with selector {code}", "委托调用，函数选择器为 {0}"],
+    ["delegatecall without a selector", "没有函数选择器的委托调用"],
+    ["attribution (ERC-8021) that no call comes before", "来源标记（ERC-8021）之前没有调用"],
+    ["the call data is not the canonical encoding of {signature}", "调用数据不是 {0} 的规范编码"],
+    ["a delegatecall, which can do anything with the calling contract", "委托调用，可对发起调用的合约做任何操作"],
+    [
+      "a call of the zero address, which some contracts replace with their own",
+      "调用零地址，某些合约会将其替换为自己的地址"
+    ],
+    [
+      "a call of the paying contract itself, which can change its owners or its code",
+      "调用付款合约自身，可能更改其所有者或代码"
+    ],
+    ["call {id}, to {code}: {message}", "调用 {0}（发往 {1}）：{2}"],
+    ["it makes no call", "没有任何调用"],
+    [
+      "it has {id} {clause}, but at most {id} fit in a batch, so split it",
+      "有 {0} 个{1}，但批量交易最多容纳 {2} 个，请拆分"
+    ],
+    ["calls", "调用"],
+    ["payments", "付款项"],
+    ["allowances", "授权项"],
+    ["amounts", "金额"],
+    [
+      "its value is {id} wei, but must be {id}, which is what it passes on to payees",
+      "附带金额为 {0} wei，但必须等于转给收款方的 {1}"
+    ],
+    ["its amounts add up to more than 256 bits", "金额之和超过 256 位"],
+    ["{code} is not EntryPoint 0.8 or 0.9", "{0} 不是 EntryPoint 0.8 或 0.9"],
+    [
+      "its initCode runs other code first, so deploy the account in a separate transaction",
+      "其 initCode 会先运行其他代码，请用单独的交易部署账户"
+    ],
+    ["its paymasterAndData is truncated", "其 paymasterAndData 被截断"],
+    [
+      "its callData ({clause}) is neither execute nor executeBatch",
+      "其 callData（{0}）既不是 execute 也不是 executeBatch"
+    ],
+    ["the lists of executeBatch differ in length", "executeBatch 的各列表长度不同"],
+    ["it has {id} recipients and {id} amounts", "有 {0} 个收款方和 {1} 个金额"],
+    [
+      "its gasPrice is not 0, so the Safe also pays a gas refund of an unknown amount",
+      "其 gasPrice 不为 0，Safe 还会支付金额未知的 Gas 补偿"
+    ],
+    [
+      "it has call data, but without a delegatecall MultiSend can only pass on coins",
+      "带有调用数据，但不经委托调用时 MultiSend 只能转发原生币"
+    ],
+    ["call {id} is truncated", "调用 {0} 被截断"],
+    ["contract creation", "创建合约"],
+    ["multicall of {id} calls; 1 to {id} are looked into", "多重调用含 {0} 个调用；只解析 1 至 {1} 个"],
+    ["call {id} of a multicall: {message}", "多重调用中的调用 {0}：{1}"],
+    ["multicall of {id} movements; up to {id} are looked into", "多重调用含 {0} 项资产变动；最多解析 {1} 项"],
+    [
+      "contract call with {id} bytes of call data, too few for a selector",
+      "合约调用的数据只有 {0} 字节，不足以构成函数选择器"
+    ],
+    ["call of Permit2 with selector {code}", "Permit2 调用，函数选择器为 {0}"],
+    ["contract call with selector {code}", "合约调用，函数选择器为 {0}"],
+    ["call whose data is not the one encoding of {signature}", "调用数据不是 {0} 的规范编码"],
+    ["batch of {id} kinds and {id} amounts", "批量转账含 {0} 个种类和 {1} 个数量"],
+    ["{signature} with data for the recipient", "{0}，附带给收款方的数据"],
+    ["call data of {id} bytes; up to {id} are looked into", "调用数据有 {0} 字节；最多解析 {1} 字节"],
+    ["argument {code}: {message}", "参数 {0}：{1}"],
+    ["a list of {id}; up to {id} are looked into", "列表有 {0} 项；最多解析 {1} 项"],
+    ["{id} bytes; up to {id} are looked into", "有 {0} 字节；最多解析 {1} 字节"],
+    ["call of contract {name}, {signature}: {message}", "调用合约 {0} 的 {1}：{2}"],
+    ["its argument of type {signature} is not read: {message}", "不解析其类型为 {0} 的参数：{1}"],
+    ["there are too many", "数量过多"],
+    ["it is too deep", "嵌套过深"],
+    ["the name of a type is too long", "类型名称过长"],
+    [
+      "only numbers, addresses, bytes, text, tuples of them, and lists of words are",
+      "只解析数字、地址、字节、文本、它们的元组，以及单字值的列表"
+    ]
+  ]
+};
+
+// src/text/decoders/payment-files.ts
+var paymentFiles = {
+  paymentFiles: [
+    ["payment file: {message}", "付款文件：{0}"],
+    ["line {id}: {message}", "第 {0} 行：{1}"],
+    ["the file is larger than {id} bytes; send the payments in several files", "文件超过 {0} 字节；请拆分为多个文件"],
+    [
+      "the byte 0x{name} is not UTF-8, and the file declares no other encoding; save it as UTF-8",
+      "字节 0x{0} 不是 UTF-8，且文件未声明其他编码；请保存为 UTF-8"
+    ],
+    [
+      "the file is UTF-16 without a byte-order mark; save it as UTF-8",
+      "文件是不带字节顺序标记的 UTF-16；请保存为 UTF-8"
+    ],
+    ["a character is not valid {name}; save the file as UTF-8", "有字符不是有效的 {0}；请保存为 UTF-8"],
+    [
+      "the file declares the encoding `{quoted}`, which is not supported; save it as UTF-8",
+      "不支持文件声明的编码 {0}；请保存为 UTF-8"
+    ],
+    [
+      "the file declares the encoding `{quoted}`, but is saved as UTF-8; change the declaration to UTF-8",
+      "文件声明的编码是 {0}，但实际是 UTF-8；请将声明改为 UTF-8"
+    ],
+    [
+      "the byte 0x{name} is invalid or unsupported in the declared encoding `{quoted}`; save it as UTF-8",
+      "字节 0x{0} 在声明的编码 {1} 中无效或不受支持；请保存为 UTF-8"
+    ],
+    ["there is {character}, which XML does not allow; remove it", "含有 XML 不允许的{0}；请删除"],
+    ["the XML declaration must say version 1.0", "XML 声明的版本必须是 1.0"],
+    ["the file ends inside an element; it may be truncated", "文件在元素内部结束，可能被截断"],
+    ["this is not well-formed XML: {message}", "XML 格式有误：{0}"],
+    ["the file has a document type (DTD), which is not supported; remove it", "不支持文档类型（DTD）；请删除"],
+    ["`&{quoted};` is not supported; write the character itself", "不支持 &{0};，请直接写出该字符"],
+    ["the file has a processing instruction (`<?`), which is not supported; remove it", "不支持处理指令（<?）；请删除"],
+    [
+      "a {clause} splits the text of `{quoted}`, which XML parsers handle inconsistently; remove it",
+      "{1} 的文本被{0}分隔，各 XML 解析器的处理不一致；请删除"
+    ],
+    ["comment", "注释"],
+    [
+      "the prefix `{quoted}` is bound to no namespace; declare it with `xmlns:{quoted}`",
+      "前缀 {0} 未绑定命名空间；请用 xmlns:{1} 声明"
+    ],
+    ["`{quoted}` is not in the document's namespace; remove it", "{0} 不在文档的命名空间中；请删除"],
+    [
+      "the file binds too many namespaces; keep only the pain.001 namespace",
+      "文件绑定的命名空间过多；请只保留 pain.001 命名空间"
+    ],
+    ["the file's XML elements are nested more than {id} deep", "文件的 XML 元素嵌套超过 {0} 层"],
+    [
+      "the file has more than {id} elements; send the payments in several files",
+      "文件的元素超过 {0} 个；请拆分为多个文件"
+    ],
+    ["the file has more than {id} transfers; send them in several files", "文件的转账超过 {0} 笔；请拆分为多个文件"],
+    [
+      "the file has more than {id} transfers; a policy bundle with `edition = 2` allows {id}",
+      "文件的转账超过 {0} 笔；edition = 2 的策略包允许 {1} 笔"
+    ],
+    ["`PmtTpInf` has more than {id} service levels", "PmtTpInf 的服务级别超过 {0} 个"],
+    [
+      "the file's format is `{quoted}`, but only pain.001.001.03, .09 and .11 are supported",
+      "文件格式是 {0}，但只支持 pain.001.001.03、.09 和 .11"
+    ],
+    [
+      "`{quoted}` in `{quoted}` is not supported, and a bank could act on it; remove it",
+      "不支持 {1} 中的 {0}，而银行可能据此执行操作；请删除"
+    ],
+    ["this version of pain.001 has no `{quoted}`; write `{quoted}`", "此版本的 pain.001 没有 {0}；请改为 {1}"],
+    [
+      "in this version the date is in an element of its own; put it into `Dt`: `<Dt>{quoted}</Dt>`",
+      "此版本的日期是单独的元素；请放入 Dt：<Dt>{0}</Dt>"
+    ],
+    [
+      "in pain.001.001.03 `ReqdExctnDt` has the date itself; remove the element around it",
+      "在 pain.001.001.03 中，ReqdExctnDt 直接包含日期；请删除日期外层的元素"
+    ],
+    ["attribute `{quoted}` of `{quoted}` is not supported; remove it", "不支持 {1} 的属性 {0}；请删除"],
+    ["`{quoted}` must contain only elements; remove its text", "{0} 只能包含元素；请删除其文本"],
+    ["`{quoted}` appears more than once in `{quoted}`; keep only one", "{0} 在 {1} 中多次出现；请只保留一个"],
+    ["`{quoted}` is missing in `{quoted}`", "{1} 中缺少 {0}"],
+    [
+      "`{quoted}` is already set for the whole block (`PmtInf`); set it either for the block or for each transfer",
+      "已为整个付款块（PmtInf）设置 {0}；请只为付款块或只为每笔转账设置"
+    ],
+    ["`{quoted}` is not a valid `{quoted}`: {message}", "{0} 不是有效的 {1}：{2}"],
+    ["`{quoted}` is not a valid IBAN: {message}", "{0} 不是有效的 IBAN：{1}"],
+    ["there is {character} in `{quoted}`; remove it", "{1} 中含有{0}；请删除"],
+    [
+      "the account is not an IBAN, so its bank must be given by BIC or by clearing system and member number",
+      "账户不是 IBAN，必须用 BIC 或清算系统及成员编号指定其银行"
+    ],
+    ["`{quoted}` is not a supported ISO 4217 currency code", "{0} 不是受支持的 ISO 4217 货币代码"],
+    [
+      "the file mixes `{quoted}` with `{quoted}`; send a separate file for each currency",
+      "文件混用了 {0} 和 {1}；请为每种货币单独发送文件"
+    ],
+    ["the amount `{quoted}` must be greater than zero", "金额 {0} 必须大于零"],
+    ["`{quoted}` has more decimals than {name}, which has {id}", "{0} 的小数位数超过 {1} 的 {2} 位"],
+    ["`NbOfTxs` of `{quoted}` says {code}, but there are {id} transfers", "{0} 的 NbOfTxs 为 {1}，但实际有 {2} 笔转账"],
+    [
+      "`CtrlSum` of `{quoted}` says {code}, but the amounts add up to {code}",
+      "{0} 的 CtrlSum 为 {1}，但金额之和为 {2}"
+    ],
+    ["only transfers (`TRF` and `TRA`) are supported; cheques are not", "只支持转账（TRF 和 TRA），不支持支票"],
+    ["8 or 11 characters (ISO 9362)", "应为 8 或 11 个字符（ISO 9362）"],
+    ["only `NOTPROVIDED` is supported", "只支持 NOTPROVIDED"],
+    ["1 to 35 letters, digits and `-`", "应为 1 至 35 个字母、数字或 -"],
+    ["only `BGNR`, a bankgiro number, is supported", "只支持 BGNR（Bankgiro 号码）"],
+    ["only `BBAN` is supported", "只支持 BBAN"],
+    ["1 to 34 letters, digits, `-`, `.` and `/`", "应为 1 至 34 个字母、数字、-、. 或 /"],
+    ["`DEBT`, `CRED`, `SHAR` or `SLEV`", "应为 DEBT、CRED、SHAR 或 SLEV"],
+    ["`HIGH` or `NORM`", "应为 HIGH 或 NORM"],
+    ["1 to 35 characters in one line", "应为单行的 1 至 35 个字符"],
+    ["1 to 140 characters in one line", "应为单行的 1 至 140 个字符"],
+    ["a code of upper-case letters and digits, not too long", "应为由大写字母和数字组成的短代码"],
+    ["digits with at most one point, 18 digits at most", "应为最多 18 位的数字，最多一个小数点"],
+    ["1 to 15 digits", "应为 1 至 15 位数字"],
+    ["a date such as 2026-11-23", "应为日期，如 2026-11-23"],
+    ["a date and time such as 2026-11-21T22:01:00Z", "应为日期和时间，如 2026-11-21T22:01:00Z"],
+    ["CDATA section", " CDATA 段"],
+    ["the XML declaration is not at the start", "XML 声明不在文件开头"],
+    ["there is no element", "没有元素"],
+    ["there is more than one root element", "有多个根元素"],
+    ["an element has a name that is not in the standard", "有元素的名称不在标准中"],
+    ["there is a `<` in an attribute", "属性中含有 <"],
+    ["`]]>` in text", "文本中含有 ]]>"],
+    ["there is text outside of the elements", "元素之外有文本"],
+    ["second CDATA section", "第二个 CDATA 段"],
+    ["an Austrian bank code has 5 digits, such as `19043`", "奥地利银行代码为 5 位数字，如 19043"],
+    ["an Australian BSB has 6 digits, such as `062000`", "澳大利亚 BSB 为 6 位数字，如 062000"],
+    [
+      "a Canadian routing number has 9 digits: 0, 3 of the institution and 5 of the branch, such as `000300123`; or it is written as on cheques, `00123-003`",
+      "加拿大路由号码为 9 位数字：0、3 位机构号和 5 位分行号，如 000300123；也可按支票格式写作 00123-003"
+    ],
+    ["a Swiss bank's number has 3 to 5 digits, such as `00762`", "瑞士银行代码为 3 至 5 位数字，如 00762"],
+    ["a SIC number has 6 digits, such as `001008`", "SIC 号码为 6 位数字，如 001008"],
+    ["a German bank code has 8 digits, such as `37040044`", "德国银行代码为 8 位数字，如 37040044"],
+    ["a British sort code has 6 digits, such as `601613`", "英国银行代码为 6 位数字，如 601613"],
+    ["an Irish sort code has 6 digits, such as `931152`", "爱尔兰银行代码为 6 位数字，如 931152"],
+    [
+      "an Indian IFSC has 4 letters, 0, and 6 letters or digits, such as `HDFC0000123`",
+      "印度 IFSC 为 4 个字母、0 和 6 个字母或数字，如 HDFC0000123"
+    ],
+    ["a New Zealand bank and branch have 6 digits, such as `010102`", "新西兰银行及分行代码为 6 位数字，如 010102"],
+    ["a Polish bank code has 8 digits, such as `10901014`", "波兰银行代码为 8 位数字，如 10901014"],
+    [
+      "a Swedish clearing number has 4 digits, such as `5839`; one that begins with 8 may have its check digit, such as `8327-9`",
+      "瑞典清算号码为 4 位数字，如 5839；以 8 开头的可带校验位，如 8327-9"
+    ],
+    [
+      "an American routing number (ABA) has 9 digits, such as `021000021`",
+      "美国路由号码（ABA）为 9 位数字，如 021000021"
+    ],
+    ["a CHIPS participant number has 4 digits, such as `0002`", "CHIPS 成员号码为 4 位数字，如 0002"],
+    ["a South African branch code has 6 digits, such as `051001`", "南非分行代码为 6 位数字，如 051001"],
+    ["there is {character} in the IBAN; remove it", "IBAN 中含有{0}；请删除"],
+    ["there are spaces or other separators in the IBAN; remove them", "IBAN 中含有空格或其他分隔符；请删除"],
+    ["the IBAN has lowercase letters; write it in uppercase", "IBAN 中含有小写字母；请改为大写"],
+    [
+      "an IBAN begins with the two letters of its country and two check digits",
+      "IBAN 应以两个字母的国家代码和两位校验码开头"
+    ],
+    [
+      "`{quoted}` has no IBANs; specify the account number and the bank instead",
+      "{0} 不使用 IBAN；请改为指定账号和银行"
+    ],
+    [
+      "an IBAN of {name} has {id} characters, and this one has {id}",
+      "{0} 的 IBAN 应为 {1} 个字符，而此 IBAN 有 {2} 个"
+    ],
+    [
+      "character {id} of an IBAN of {name} must be {clause}, not `{quoted}`",
+      "{1} 的 IBAN 第 {0} 个字符必须是{2}，不能是 {3}"
+    ],
+    [
+      "its check digits do not match; a character is wrong, or two are transposed",
+      "校验码不符；有字符写错，或两个字符顺序颠倒"
+    ],
+    ["a no-break space", "不换行空格"],
+    ["an unusual space", "特殊空格"],
+    ["an invisible character", "不可见字符"],
+    ["a digit", "数字"],
+    ["a letter", "字母"],
+    ["a digit or a letter", "数字或字母"],
+    ["write its IBAN", "请填写其 IBAN"],
+    ["name the clearing system (`ClrSysId`) of its bank", "请指定其银行的清算系统（ClrSysId）"],
+    ["name its bank by the clearing number (`ClrSysMmbId`)", "请用清算号码（ClrSysMmbId）指定其银行"]
+  ],
+  character: [
+    ["{clause} (U+{name})", "{0}（U+{1}）"],
+    ["`{quoted}` (U+{name})", "字符 {0}（U+{1}）"]
+  ]
+};
+
+// src/text/decoders/policy.ts
+var policy2 = {
+  policy: [
+    ["the message is not readable text: {clause}; {message}", "消息不是可读文本：{0}；{1}"],
+    [
+      "this key's address {code} is beyond the range {code}, which ends at {code}: raise `max_index` in {name}",
+      "此密钥的地址 {0} 超出范围 {1}（止于 {2}）：请调高 {3} 中的 max_index"
+    ],
+    [
+      "this key's address {code} is not among its `treasury` or `deposits` paths in {name}",
+      "此密钥的地址 {0} 不在 {1} 的 treasury 或 deposits 路径中"
+    ],
+    [
+      "the transaction pays nothing to {code}, the address of the receiving path {code}; correct the path (--to-path) or the transaction",
+      "交易没有向收款路径 {1} 的地址 {0} 付款；请更正路径（--to-path）或交易"
+    ],
+    ["32 bytes may be a digest", "32 字节的内容可能是摘要"],
+    ["not UTF-8 (byte {id} is 0x{name})", "不是 UTF-8（第 {0} 字节为 0x{1}）"],
+    ["not UTF-8, but UTF-16 or UTF-32", "不是 UTF-8，而是 UTF-16 或 UTF-32"],
+    ["it has control characters (U+{name} at byte {id})", "含有控制字符（第 {1} 字节为 U+{0}）"],
+    [
+      "a {clause} chain takes it for a transaction, and its signature for leave to send it",
+      "{0} 链会把它当作交易，并把签名当作发送该交易的授权"
+    ],
+    ["add a word or take one out", "请增加或删除一个词"],
+    ["save it as UTF-8", "请保存为 UTF-8"],
+    ["leave them out", "请删除这些字符"],
+    ["transactions of such chains are not signed", "不签署此类链的交易"],
+    ["hint: {message}", "提示：{0}"],
+    ["payment {id}, to {code}", "第 {0} 笔付款，收款方 {1}"],
+    ["payment {id}", "第 {0} 笔付款"],
+    ["payment to {code}", "付给 {0} 的款项"],
+    [
+      "this message needs approval, but approvers can be shown at most {id} bytes: sign a short text with its SHA-256 instead",
+      "此消息需要审批，但最多只能向审批人显示 {0} 字节：请改为签署包含其 SHA-256 的短文本"
+    ],
+    ["the list has no digests", "列表中没有摘要"],
+    [
+      "{asset} cannot be valued, because the EIP-712 domain names no chain",
+      "无法为{0}估值，因为 EIP-712 签名域未指定链"
+    ],
+    ["{asset} is not in assets.toml", "{0}不在 assets.toml 中"],
+    ["the {clause} in {name} is more than a rule can express", "以 {1} 计的{0}超出规则能表示的范围"],
+    ["amount", "金额"],
+    ["fee", "手续费"],
+    ["the authorization moves nothing", "此授权不转移资产"],
+    ["two arguments of {code} have the same name", "{0} 有两个同名参数"],
+    ["the transaction contains no call", "交易不含调用"],
+    ["two of its values have the same name", "它有两个同名的值"],
+    ["the transfer has no accounts", "转账没有账户"],
+    [
+      "a closed token account may hold any amount of SOL, so it exceeds every limit on consolidations of SOL: send its SOL to the account's owner instead",
+      "关闭的代币账户可能持有任意数量的 SOL，因此超出所有 SOL 归集限额：请改为将其 SOL 转给账户的所有者"
+    ],
+    [
+      "the payment to this key's treasury address {code} is an ordinary payment, because it does not come from a deposit path in wallets.toml",
+      "付给此密钥的资金库地址 {0} 的款项算作普通付款，因为它不来自 wallets.toml 中的充值路径"
+    ],
+    [
+      "if this is a sweep of the deposit address {code}, name the treasury's path as a receiving path (--to-path)",
+      "如果这是对充值地址 {0} 的归集，请将资金库的路径指定为收款路径（--to-path）"
+    ],
+    ["the transaction has {codes}{more?}: {message}", "交易包含 {0}{1}：{2}"],
+    ["the transaction does nothing", "交易没有任何作用"],
+    [
+      "closing a token account sends all of its SOL to {code}, and the amount is unknown: send it to the account's owner, or from a deposit path to a treasury path",
+      "关闭代币账户会将其全部 SOL 转给 {0}，金额未知：请转给账户的所有者，或从充值路径转到资金库路径"
+    ],
+    [
+      "the payee {code} has no private key: if it is a token account, the funds would be lost; if it is a program's address, permit the payment with a rule that has @approvals or reads `context.tx.to_program`, or name the address under `program_owners` in networks.toml",
+      "收款方 {0} 没有私钥：如果它是代币账户，资金将丢失；如果它是程序地址，请用带 @approvals 或读取 context.tx.to_program 的规则允许此付款，或将地址列入 networks.toml 的 program_owners"
+    ],
+    ["the file has no transfers", "文件中没有转账"],
+    ["use the same identifier as the policy", "请使用与策略相同的标识"],
+    [
+      "limit `{quoted}` depends on the account, and `{quoted}` may have another identifier: {message}",
+      "限额 {0} 按账户计算，而 {1} 可能有其他标识：{2}"
+    ],
+    ["the policy has too many names for the account `{quoted}`", "策略中账户 {0} 的名称过多"],
+    ["in the policy, {message}", "在策略中，{0}"],
+    ["use the same identifier in the file and in the policy", "请在文件和策略中使用相同的标识"],
+    ["`{quoted}` may be the account `{quoted}` that the policy names: {message}", "{0} 可能是策略中的账户 {1}：{2}"],
+    ["no specific network", "未指定的网络"],
+    [
+      "key {name} belongs to {code} (networks.toml), and this is for {message}",
+      "密钥 {0} 属于 {1}（networks.toml），而此请求针对 {2}"
+    ],
+    ["its blockhash would expire first: build it with a durable nonce", "其区块哈希会先过期：请使用持久 nonce 构建"],
+    ["the transaction expired at {time}: build it again", "交易已于 {0} 过期：请重新构建"],
+    [
+      "the transaction expires at {time}, more than 24 hours from now: set an earlier `expiration`",
+      "交易于 {0} 过期，距今超过 24 小时：请设置更早的 expiration"
+    ],
+    [
+      "it expires at {time}: build it with a later `expiration`, up to 24 hours ahead",
+      "它将于 {0} 过期：请用更晚的 expiration 构建，最多 24 小时之后"
+    ],
+    ["the transaction needs approval, and {message}", "交易需要审批，而{0}"],
+    [
+      "the transfer says that {code} has {id} decimals, and assets.toml says {id}",
+      "转账声明 {0} 有 {1} 位小数，而 assets.toml 中为 {2} 位"
+    ],
+    [
+      "the owner of token account {code} is unknown: name it as a payee of the request (--payee), let the transaction create it if it is missing, or put it into a list",
+      "代币账户 {0} 的所有者未知：请将其指定为请求的收款方（--payee）、让交易在账户不存在时创建它，或将其加入名单"
+    ],
+    [
+      "the payee {code} has no private key: if it is a token account, the tokens would be lost; if it is a program's address, name it under `program_owners` in networks.toml",
+      "收款方 {0} 没有私钥：如果它是代币账户，代币将丢失；如果它是程序地址，请将其列入 networks.toml 的 program_owners"
+    ],
+    ["wallets would not find the coins that go to {code}, because {message}", "钱包将无法发现付给 {0} 的资金，因为{1}"],
+    [
+      "the {clause} is {code} {feeUnit}, which exceeds the maximum of {code} (`{name}` in networks.toml)",
+      "{0}为 {1} {2}，超过上限 {3}（networks.toml 中的 {4}）"
+    ],
+    [
+      "the fee, with its `fee_limit`, is {id} sun, which exceeds the maximum of {id} (`max_fee` in networks.toml)",
+      "手续费（含 fee_limit）为 {0} sun，超过上限 {1}（networks.toml 中的 max_fee）"
+    ],
+    ["fee rate", "费率"],
+    [
+      "the {signerRole} {code} is not at any signing path: give its path (--signer), or if it belongs to a third party, list it under `sponsors` in networks.toml",
+      "{0} {1} 不在任何签名路径上：请指定其路径（--signer）；如果它属于第三方，请将其列入 networks.toml 的 sponsors"
+    ],
+    ["the request takes more than limit `{quoted}` ever allows", "请求超过限额 {0} 的总额度"],
+    [
+      "limit `{quoted}` counts amounts, and what the request moves is not known; a limit for action `sign` alone would not match",
+      "限额 {0} 按金额计算，而此请求转移的资产未知；仅针对操作 sign 的限额不会匹配它"
+    ],
+    [
+      "the request counts against more than {id} limit buckets, the maximum under this bundle's edition; with limit `{quoted}` and the others that match, {id} payees fit into one request, so split it",
+      "请求涉及的限额计数项超过 {0} 个（此策略包 edition 的上限）；按限额 {1} 及其他匹配的限额，一个请求最多容纳 {2} 个收款方，请拆分"
+    ],
+    ["the request has none", "请求未附带评估"],
+    [
+      "the request has none; it has one from `{quoted}`, which is not listed in sources.toml",
+      "请求未附带其评估；附带的评估来自 {0}，而它未列入 sources.toml"
+    ],
+    [
+      "it is not signed by any of the provider's keys in sources.toml",
+      "评估未由 sources.toml 中该服务商的任何密钥签名"
+    ],
+    ["it is about another request", "评估针对的是其他请求"],
+    ["sources.toml does not admit its model `{quoted}`", "sources.toml 不允许其模型 {0}"],
+    [
+      "its score or verdict is missing, or is not allowed by sources.toml",
+      "其评分或结论缺失，或不被 sources.toml 允许"
+    ],
+    ["it expired at {time}", "评估已于 {0} 过期"],
+    ["a statement of source `{quoted}` is needed: {message}", "需要风控服务商 {0} 的评估：{1}"]
+  ],
+  asset: [
+    ["the native coin of `{quoted}`", " {0} 的原生币"],
+    ["{contractKind} {code} of `{quoted}`", " {2} 上的{0} {1} "],
+    ["{contractKind} {code}", "{0} {1} "]
+  ],
+  contractKind: [
+    ["token contract", "代币合约"],
+    ["NFT contract (`items = true`)", " NFT 合约（items = true）"]
+  ],
+  more: [[", and more", " 等"]],
+  feeUnit: [
+    ["satoshis per virtual byte", "sat/vB"],
+    ["satoshis", "聪"],
+    ["{name}", "{0}"]
+  ],
+  signerRole: [
+    ["fee payer", "手续费支付方"],
+    ["nonce's authority", "nonce 授权方"]
+  ]
+};
+
+// src/text/decoders/solana.ts
+var solana = {
+  solana: [
+    ["Solana: {message}", "Solana：{0}"],
+    ["advances the nonce account {account}, with the authority {account}", "推进 nonce 账户 {0}，授权方为 {1}"],
+    ["delegates {account} to the vote account {account}", "将 {0} 委托给投票账户 {1}"],
+    ["deactivates {account}", "停用质押账户 {0}"],
+    ["{tokenVerb} {id} units{mint?} to {account}", "向 {3} {0} {1} 个最小单位{2}"],
+    ["sends SOL from {account} to {account}", "将 SOL 从 {0} 转给 {1}"],
+    ["puts {sol} into {account}, a new account of the program {code}", "将 {0} 存入程序 {2} 的新账户 {1}"],
+    ["{appointment}, and {account} its staker{lockup?}", "{0}，并将 {1} 设为其质押授权方{2}"],
+    ["{appointment}", "{0}"],
+    ["sends {sol} from {account} to {account}", "将 {0} 从 {1} 转给 {2}"],
+    [
+      "the content is not a valid protobuf SolanaTransaction: {message}",
+      "内容不是有效的 protobuf SolanaTransaction：{0}"
+    ],
+    [
+      "the content is not a legacy or version 0 transaction or message of at most {id} bytes with its signatures; it may be truncated or have trailing bytes",
+      "内容不是含签名不超过 {0} 字节的传统或版本 0 交易或消息；可能被截断，或末尾有多余字节"
+    ],
+    [
+      "messages of version 1 (SIMD-0385) are not signed; build a legacy one, or one of version 0",
+      "不签署版本 1 的消息（SIMD-0385）；请构建传统或版本 0 的消息"
+    ],
+    ["the message lists the account {code} twice", "消息重复列出了账户 {0}"],
+    [
+      "the signature of {code} does not verify; it may be for an earlier form of the transaction",
+      "{0} 的签名未通过验证；它可能针对修改前的交易"
+    ],
+    [
+      "`{quoted}` is not a valid Solana address: it must be 32 bytes in Base58, which is case-sensitive",
+      "{0} 不是有效的 Solana 地址：必须是 Base58 编码的 32 字节，区分大小写"
+    ],
+    [
+      "the key's address at {code}, {code}, is not among the transaction's signers; name the paths that sign with --signer, and a path that only receives with --to-path",
+      "密钥在路径 {0} 的地址 {1} 不是交易的签名者；请用 --signer 指定签名路径，用 --to-path 指定仅收款的路径"
+    ],
+    [
+      "the transaction neither transfers to nor creates the associated token account of the payee {code}, whom the request names",
+      "交易既未向请求指定的收款方 {0} 的关联代币账户转账，也未创建该账户"
+    ],
+    ["an off-chain message must be UTF-8 text of less than 64 KiB", "链下消息必须是小于 64 KiB 的 UTF-8 文本"],
+    ["nodes do not decode instruction {id}, {code}", "节点不解析指令 {0}（{1}）"],
+    [
+      "instruction {id} calls the program {code}, which may do anything with its signers",
+      "指令 {0} 调用程序 {1}，它可以其签名者的名义做任何操作"
+    ],
+    [
+      "a call for Token-2022, whose mints can take fees, call programs and take tokens back",
+      "Token-2022 调用，其代币可能收取费用、调用程序和收回代币"
+    ],
+    [
+      "a call of the program {code}, which may do anything with its signers",
+      "调用程序 {0}，它可以其签名者的名义做任何操作"
+    ],
+    ["instruction {id} of the {clause} program", "{1} 程序的指令 {0}"],
+    [
+      "it moves what {code} commands, which is none of the paths that sign (--signer)",
+      "它转移由 {0} 控制的资产，而该地址不属于任何签名路径（--signer）"
+    ],
+    [
+      "{code} counts as another party, whose fee this key pays (method `sponsor`): if the address is this key's own, name its path (--signer)",
+      "{0} 被视为第三方，由此密钥代付手续费（方法 sponsor）：如果该地址属于此密钥，请指定其路径（--signer）"
+    ],
+    ["the SOL for {code} arrives as wrapped SOL", "付给 {0} 的 SOL 将以封装 SOL 的形式到账"],
+    ["it gives a nonce account to the authority {code}", "它将 nonce 账户交给授权方 {0}"],
+    ["it advances a nonce, but not in its first instruction", "它推进 nonce，但不是在第一条指令中"],
+    [
+      "closing a token account sends all of its SOL to {code}, and the amount is unknown: send it to the account's owner, or name the path of the recipient (--to-path)",
+      "关闭代币账户会将其全部 SOL 转给 {0}，金额未知：请转给账户的所有者，或指定收款路径（--to-path）"
+    ],
+    [
+      "it creates an account at this key's address {code}, which others could take over as a nonce account: fund the address with a transfer",
+      "它在此密钥的地址 {0} 创建账户，他人可能将其作为 nonce 账户接管：请用转账为该地址注资"
+    ],
+    [
+      "a transfer of tokens that names no mint: use TransferChecked, or name the mint in the request (--mint)",
+      "代币转账未指定铸币地址：请使用 TransferChecked，或在请求中指定（--mint）"
+    ],
+    [
+      "the mint keeps {id} of the {id} units for {code} as its transfer fee",
+      "付给 {2} 的 {1} 个最小单位中，代币会扣留 {0} 个作为转账费"
+    ],
+    [
+      "passes this key's signer {code} to the mint's transfer hook: remove it from the instruction's accounts",
+      "将此密钥的签名者 {0} 传给代币的转账钩子：请将其从指令的账户中删除"
+    ],
+    [
+      "moves the funds of {code}, this key's address {code}: name it as a signer (--signer)",
+      "转移 {0}（此密钥的地址 {1}）的资金：请将其指定为签名者（--signer）"
+    ],
+    [
+      "moves the funds of {code}, and this key does not pay the fee: if that address is this key's own, name its path (--signer), and otherwise put the instruction into a separate transaction",
+      "转移 {0} 的资金，且此密钥不支付手续费：如果该地址属于此密钥，请指定其路径（--signer），否则请将指令放入单独的交易"
+    ],
+    [
+      "is by {code}, but could use the signature of this key's address {code}: remove that from the instruction's accounts",
+      "由 {0} 发起，但可能利用此密钥的地址 {1} 的签名：请将后者从指令的账户中删除"
+    ],
+    [
+      "lets {code} take from the token account of this key's address {code}: make the owner its authority",
+      "允许 {0} 从此密钥的地址 {1} 的代币账户转出资产：请将所有者设为其授权方"
+    ],
+    ["it sets its compute unit limit or price twice", "它重复设置了计算单元上限或价格"],
+    [
+      "it takes accounts from an address look-up table, which only the chain knows: build it without one",
+      "它使用地址查找表中的账户，而表的内容只有链上可知：请在构建时不使用查找表"
+    ]
+  ],
+  account: [
+    ["{code} (this key's own address {code})", "{0}（此密钥自己的地址 {1}）"],
+    ["an unknown account", "未知账户"],
+    ["{code}", "{0}"]
+  ],
+  sol: [["{code} SOL", "{0} SOL"]],
+  tokenVerb: [
+    ["sends", "转账"],
+    ["gives an allowance of", "授权"]
+  ],
+  mint: [
+    [" of the mint {code}", "（铸币地址 {0}）"],
+    [" of an unknown mint", "（铸币地址未知）"]
+  ],
+  lockup: [[", with a lockup", "，带锁定期"]],
+  appointment: [["makes {account} the {role} of {account}", "将 {0} 设为 {2} 的{1}"]],
+  role: [
+    ["authority", "授权方"],
+    ["withdrawer", "提款授权方"],
+    ["{name} authority", " {0} 授权方"],
+    ["{name}", " {0}"]
+  ]
+};
+
+// src/text/decoders/tron.ts
+var tron = {
+  tron: [
+    ["Tron: {message}", "Tron：{0}"],
+    ["{name} pays {code} {id} units of the TRC-10 token {text}", "{0} 向 {1} 支付 {2} 个最小单位的 TRC-10 代币 {3}"],
+    ["{tronEffect}{callValue?}{callToken?}{foreign?}{permission?}{memo?}", "{0}{1}{2}{3}{4}{5}"],
+    ["an address of 21 bytes that begins with 0x41", "以 0x41 开头的 21 字节地址"],
+    ["BANDWIDTH or ENERGY", " BANDWIDTH 或 ENERGY"],
+    ["another account than `owner_address`", " owner_address 以外的账户"],
+    [
+      "the content is not the protobuf `raw_data` of a transaction; it may be truncated, or be JSON, hex or a whole Transaction: send the bytes of `raw_data_hex`",
+      "内容不是交易的 protobuf raw_data；可能被截断，或是 JSON、十六进制或完整的 Transaction：请发送 raw_data_hex 的字节"
+    ],
+    [
+      "`{quoted}` has an unknown field, an unused one (auths, scripts, provider, ContractName), or fields that are repeated or out of order; build the transaction with a Tron library",
+      "{0} 含有未知字段、未使用的字段（auths、scripts、provider、ContractName），或字段重复、顺序有误；请用 Tron 库构建交易"
+    ],
+    [
+      "the transaction has {id} contracts, but Tron accepts exactly one; build one transaction for each",
+      "交易有 {0} 个合约，但 Tron 只接受一个；请为每个合约单独构建交易"
+    ],
+    [
+      "the contract has the type {code}, which does not match its type URL `{quoted}`",
+      "合约类型为 {0}，与其类型 URL {1} 不符"
+    ],
+    [
+      "the transaction needs a recent reference block: `ref_block_bytes` of 2 bytes and `ref_block_hash` of 8",
+      "交易需要近期的引用区块：2 字节的 ref_block_bytes 和 8 字节的 ref_block_hash"
+    ],
+    ["{clause} has {id} bytes, but at most {id} fit", "{0}有 {1} 字节，但上限为 {2}"],
+    [
+      "the transaction's owner is {code}, but the key's address at {code} is {code}; give the owner's path (--path). Signing for another account, as one signer of a multi-signature account, is not supported",
+      "交易的所有者是 {0}，但密钥在路径 {1} 的地址是 {2}；请指定所有者的路径（--path）。不支持作为多签账户的签名者为其他账户签名"
+    ],
+    [
+      "`{quoted}` is not a Tron address: 34 case-sensitive characters that begin with T and have a checksum",
+      "{0} 不是 Tron 地址：应为以 T 开头、带校验和的 34 个字符，区分大小写"
+    ],
+    ["only transactions are signed, not messages", "只签署交易，不签署消息"],
+    [
+      "the message is a transaction, so the signature could move the key's funds; sign it as a transaction, with a key for transactions",
+      "消息是一笔交易，签名可能转走密钥的资金；请用交易签名密钥将其作为交易签署"
+    ],
+    ["the call has no `fee_limit`, so it will run out of energy", "调用没有 fee_limit，将耗尽能量"],
+    ["the memo", "附言"],
+    ["greater than 0", "正数"],
+    ["0 or more", "非负数"]
+  ],
+  tronEffect: [
+    ["{name} calls {name} of {code}{tronArguments?}", "{0} 调用 {2} 的 {1}{3}"],
+    ["{name} pays {id} sun to {code}", "{0} 向 {2} 支付 {1} sun"],
+    [
+      "{name} {loan}s the {tronResource} of {id} staked sun{tronLock?} for {code}",
+      "{0} {1}质押 {3} sun 所得的{2}{4}，对象为 {5}"
+    ],
+    ["{name}{tronDetail}", "{0} {1}"]
+  ],
+  tronArguments: [
+    [", which lets {code} spend {id} units", "，允许 {0} 花费 {1} 个最小单位"],
+    [", which pays {code} an amount of more than 128 bits", "，向 {0} 支付超过 128 位的金额"],
+    [", which pays {id} units to {code}", "，向 {1} 支付 {0} 个最小单位"],
+    [
+      " with arguments that are not exactly an address and an amount of 32 bytes each",
+      "，其参数不是各 32 字节的一个地址和一个金额"
+    ]
+  ],
+  tronDetail: [
+    [" {staking} {code} sun for {tronResource}", "{0} {1} sun，对应{2}"],
+    [" CHANGES WHO CONTROLS THE ACCOUNT, and can lock this key out", "将更改账户的控制权，可能使此密钥失去权限"],
+    [" is a contract type that this version does not know", "是此版本不认识的合约类型"],
+    [" is not decoded", "未被解析"]
+  ],
+  staking: [
+    ["stakes", "质押"],
+    ["unstakes", "解除质押"]
+  ],
+  loan: [
+    ["delegate", "代理"],
+    ["undelegate", "收回"]
+  ],
+  tronResource: [
+    ["BANDWIDTH", "带宽"],
+    ["ENERGY", "能量"],
+    ["another resource", "其他资源"],
+    ["{name}", " {0}"]
+  ],
+  tronLock: [[", locked for {id} blocks,", "，锁定 {0} 个区块"]],
+  callValue: [[", and sends it {id} sun (`call_value`)", "，并向其发送 {0} sun（call_value）"]],
+  callToken: [
+    [
+      ", and sends it {id} units of the TRC-10 token {code} (`call_token_value`)",
+      "，并向其发送 {0} 个最小单位的 TRC-10 代币 {1}（call_token_value）"
+    ]
+  ],
+  foreign: [
+    [
+      ", which is not a receiving path (name an own address with --to-path)",
+      "，该地址不是收款路径（请用 --to-path 指定自己的地址）"
+    ]
+  ],
+  permission: [
+    [
+      ", under the account's permission {code} (only `Permission_id` 0, the owner's, is decoded)",
+      "，使用账户的权限 {0}（只解析 Permission_id 为 0 的所有者权限）"
+    ]
+  ],
+  memo: [[", with the memo: {text}", "，附言：{0}"]]
+};
+
+// src/text/decoders/typed-data.ts
+var typedData = {
+  typedData: [
+    ["typed data: {message}", "结构化数据：{0}"],
+    ["line {id}, column {id}: {message}", "第 {0} 行第 {1} 列：{2}"],
+    ['{code} is a curly quote; write " in its place', '{0} 是弯引号；请改为 "'],
+    ["the text ends too early; it may be truncated", "文本提前结束，可能被截断"],
+    [
+      "keys and strings must be in double quotes; in Python, use json.dumps",
+      "键和字符串必须用双引号；在 Python 中请使用 json.dumps"
+    ],
+    ["unexpected character (U+{name})", "意外的字符（U+{0}）"],
+    [
+      "the name, version or salt of its domain is not that of a Safe or an EntryPoint",
+      "其签名域的名称、版本或盐值与 Safe 或 EntryPoint 不符"
+    ],
+    [
+      "a domain may have only name, version, chainId, verifyingContract and salt",
+      "签名域只能包含 name、version、chainId、verifyingContract 和 salt"
+    ],
+    ["the JSON cannot be read: {message}", "无法读取 JSON：{0}"],
+    [
+      "typed data is an object with `types`, `primaryType`, `domain` and `message`, and there is neither `types` nor `domain`",
+      "结构化数据应是包含 types、primaryType、domain 和 message 的对象，但 types 和 domain 都缺失"
+    ],
+    ["`{quoted}` is called `{quoted}` in typed data; give it that name", "{0} 在结构化数据中称为 {1}；请改用该名称"],
+    ["`{quoted}` is declared as {quoted}; it must be {message}", "{0} 被声明为 {1}；必须是 {2}"],
+    ["`{quoted}` is {jsonValue}; it must be {message}", "{0} 是{1}；必须是{2}"],
+    ["`{quoted}` is missing", "缺少 {0}"],
+    [
+      "`{quoted}` is not declared in any type, so it would not be signed; correct its name, or remove it if unneeded",
+      "{0} 未在任何类型中声明，不会被签名；请更正名称，不需要则删除"
+    ],
+    [
+      "`{quoted}` is not declared in types.EIP712Domain; declare it there if the contract's domain has it",
+      "{0} 未在 types.EIP712Domain 中声明；如果合约的签名域包含它，请在其中声明"
+    ],
+    ["type `{quoted}` is not defined", "类型 {0} 未定义"],
+    ["`{quoted}` is not valid in a type definition: {message}", "{0} 在类型定义中无效：{1}"],
+    [
+      "primaryType must be a type of the message, not EIP712Domain",
+      "primaryType 必须是消息的类型，不能是 EIP712Domain"
+    ],
+    [
+      "`primaryType` is missing, and the message may be any of {text}; name its type",
+      "缺少 primaryType，消息可能是 {0} 中的任何一种；请指定其类型"
+    ],
+    [
+      "`message` and `value` are both present; remove the one that is not to be signed",
+      "message 和 value 同时存在；请删除不需要签名的一个"
+    ],
+    ["more than {id} {message}", "超过 {0} 个{1}"],
+    ["types", "类型"],
+    ["values", "值"],
+    ["an object of type {code}", "类型为 {0} 的对象"],
+    ["a list of {id}", "含 {0} 项的列表"],
+    ["a list", "列表"],
+    ["bytes of values with their paths", "字节的值及其路径"],
+    ["bool: true or false, without quotes", " bool：true 或 false，不带引号"],
+    [
+      "address: 0x and 40 hex digits, with the EIP-55 checksum if both cases are used",
+      " address：0x 加 40 位十六进制数，大小写混用时须符合 EIP-55 校验和"
+    ],
+    ["string: text in quotes", " string：带引号的文本"],
+    ["bytes: 0x and two hex digits for each byte, in quotes", " bytes：0x 加每字节两位十六进制数，带引号"],
+    ["bytes{id}: 0x and {id} hex digits, in quotes", " bytes{0}：0x 加 {1} 位十六进制数，带引号"],
+    [
+      "uint{id}: a non-negative whole number, with all of its digits and in quotes",
+      " uint{0}：非负整数，写出全部数位并带引号"
+    ],
+    ["int{id}: a whole number, with all of its digits and in quotes", " int{0}：整数，写出全部数位并带引号"],
+    ["an object", "对象"],
+    ["a string", "字符串"],
+    ["key `{quoted}` appears twice", "键 {0} 出现了两次"],
+    ["it is not a valid struct name", "不是有效的结构体名称"],
+    [
+      "wallets hash a name with a colon inconsistently when other types are present; choose another name",
+      "存在其他类型时，各钱包对含冒号名称的哈希不一致；请改用其他名称"
+    ],
+    ["the member name is invalid or duplicated", "成员名称无效或重复"],
+    [
+      "wallets interpret it inconsistently; specify the bit width, as in uint256",
+      "各钱包的解释不一致；请指定位宽，如 uint256"
+    ],
+    ["it is not an EIP-712 type", "不是 EIP-712 类型"]
+  ],
+  jsonValue: [
+    ["a number that JSON parsers may round", "可能被 JSON 解析器舍入的数字"],
+    ["a list of {id}", "含 {0} 项的列表"],
+    ["an object", "对象"],
+    ['"{quoted}"', ' "{0}"'],
+    ["{code}", " {0}"]
+  ]
+};
+
+// src/approvals/messages.ts
+var GROUPS = { tron, bitcoin, content, evm, typedData, paymentFiles, solana, policy: policy2, compound };
+var MESSAGE_RULES = Object.keys(GROUPS);
+var messages = new Grammar(Object.assign({}, ...Object.values(GROUPS)));
+var translateMessages = (phrase) => phrase.flatMap((part) => {
+  if (typeof part === "string" || part.kind !== "message" && part.kind !== "clause") return [part];
+  const match = messages.match(MESSAGE_RULES, part.text);
+  return match ? translateMessages(word(match, "zh")) : [{ kind: "message", text: part.text }];
+});
+
 // src/approvals/phrase.ts
 var NETWORKS = /* @__PURE__ */ new Map([
   ["bitcoin", "bip122:000000000019d6689c085ae165831e93"],
@@ -4529,15 +5753,22 @@ var FORMATS = {
   time: (text) => formatTime(Date.parse(text)),
   unixTime: (text) => formatTime(Number(text) * 1e3)
 };
-var MONOSPACED = ["address", "payee", "token", "code", "path", "url", "fieldPath"];
-var ISOLATED = ["text", "policyName", "finalPolicyName", "day"];
+var MONOSPACED = ["address", "payee", "token", "code", "path", "url", "fieldPath", "codes", "signature"];
+var ISOLATED = ["text", "quoted", "policyName", "finalPolicyName", "day"];
 var format = ({ kind, text }) => FORMATS[kind]?.(text) ?? text;
-var renderValue = (value) => (MONOSPACED.includes(value.kind) ? code : ISOLATED.includes(value.kind) ? userText : String)(format(value));
+var english = (text) => h("bdi", { lang: "en" }, text);
+function renderPart(part) {
+  if (typeof part === "string") return part;
+  if (part.kind === "message") return english(part.text);
+  return (MONOSPACED.includes(part.kind) ? code : ISOLATED.includes(part.kind) ? userText : String)(format(part));
+}
+var localized = (phrase) => language === "zh" ? translateMessages(phrase) : phrase;
+var renderMessage = (text) => localized([{ kind: "message", text }]).map(renderPart);
 function sentence(line) {
-  const [first = "", ...rest] = word(line, language);
+  const [first = "", ...rest] = localized(word(line, language));
   return [typeof first === "string" ? first.charAt(0).toUpperCase() + first.slice(1) : first, ...rest];
 }
-var renderLine = (line) => sentence(line).map((part) => typeof part === "string" ? part : renderValue(part));
+var renderLine = (line) => line.kind === "text" ? english(line.text) : sentence(line).map(renderPart);
 var lineText = (line) => sentence(line).map((part) => typeof part === "string" ? part : format(part)).join("");
 
 // src/approvals/summary.ts
@@ -4573,7 +5804,7 @@ function severity(request3, text = parseApprovalText(request3.text)) {
 }
 
 // src/activity/rows.ts
-var link = (entry, ...content4) => h("a", { href: linkTo(entry), "data-step": "" }, content4);
+var link = (entry, ...content5) => h("a", { href: linkTo(entry), "data-step": "" }, content5);
 var note = ({ note: note2 }) => note2 && h("div", "soft hint clipped", userText(note2));
 function state(entry) {
   const detail = stateDetail(entry);
@@ -4766,6 +5997,7 @@ var networkName = ({ chain }) => chain === "eip155" ? t("keysEvmChains") : chain
 
 // src/activity/reports.ts
 var DAY_MS2 = 864e5;
+var ALL_KEYS = "*";
 var PERIOD_FORMAT = new Intl.DateTimeFormat(locale, {
   year: "numeric",
   month: "short",
@@ -4778,7 +6010,6 @@ var NUMBERED = {
   "key.repaired": "reportEpoch",
   "key.reshared": "reportEpoch",
   "backup.written": "reportEpoch",
-  "forward.answered": "reportStatus",
   "export.finished": "reportCards"
 };
 var largest = (values) => values.reduce((max, value) => Math.max(max, Number(value)), 0);
@@ -4801,7 +6032,7 @@ function payments2({ columns: columns2, codes }) {
   const max = /* @__PURE__ */ new Map();
   for (const [, , asset = "", , , amount2] of codes) max.set(asset, Math.max(max.get(asset) ?? 0, Number(amount2)));
   const row3 = ([tenant2, key2, asset = "", state2 = "", payments3, amount2 = "0"]) => [
-    key2,
+    key2 === ALL_KEYS ? t("reportAllKeys") : key2,
     tenant2,
     userText(assetName(asset)),
     state2 === "signed" ? t("state signed only") : stateName(state2),
@@ -4879,6 +6110,10 @@ function renderTables(tables) {
   const [summary, paid, ...others] = (wide ?? []).map(renderTable);
   return [summary, paid, columns(narrow?.map(renderTable)), others];
 }
+function meanings(tables) {
+  const rows = tables.find(({ id }) => id === "refusals")?.codes ?? [];
+  return Object.fromEntries(rows.map(([code2 = ""]) => [code2, reasonWords(code2)]));
+}
 function reports() {
   const day = (ms) => h("input", { type: "date", required: "", value: new Date(ms).toISOString().slice(0, 10) });
   const [since, until, statusArea] = [day(now() - 29 * DAY_MS2), day(now()), new StatusArea()];
@@ -4887,16 +6122,19 @@ function reports() {
     const period = { since: since.valueAsNumber, until: until.valueAsNumber + DAY_MS2, language };
     const title3 = t("reportTitle", [since, until].map((day2) => PERIOD_FORMAT.format(day2.valueAsNumber)).join(" – "));
     const name = `tally-report-${since.value}.html`;
-    const { report: report2, html } = await callWhenIndexed(
-      "report",
-      period,
-      (remaining) => statusArea.show("soft", t("indexing", count(remaining)))
-    );
+    const showProgress = (remaining) => statusArea.show("soft", t("indexing", count(remaining)));
+    const { report: report2 } = await callWhenIndexed("report", period, showProgress);
+    const save2 = async () => {
+      const body = { report: period, meanings: language === "en" ? {} : meanings(report2.tables) };
+      const { html } = await callWhenIndexed("report_file", body, showProgress);
+      fill(statusArea.element);
+      download(name, "text/html", [html]);
+    };
     const buttons = h(
       "span",
       "buttons",
       statusArea.button(t("print"), "small", async () => print()),
-      statusArea.button(t("saveReport"), "small", async () => download(name, "text/html", [html]))
+      statusArea.button(t("saveReport"), "small", save2)
     );
     fill(statusArea.element);
     fill(result, h("div", "result-head", h("h2", "", title3), buttons), renderTables(report2.tables));
@@ -4994,14 +6232,14 @@ function newHeader(session, client, text = "", validityMs = INTENT_VALIDITY_MS) 
   const [id, from, note2] = [toHex(random(16)), now(), noteOf(session.me.person, text)];
   return { id, tenant: client.tenant, client: client.id, from, until: from + validityMs, min_bundle: 0, note: note2 };
 }
-var intent = (session, header2, action, key, content4) => encodeMessage({
+var intent = (session, header2, action, key, content5) => encodeMessage({
   1: fromHex(header2.id),
   2: header2.tenant,
   3: header2.client,
   4: action,
   5: key,
   7: action,
-  9: content4,
+  9: content5,
   10: 2,
   11: header2.from,
   12: header2.until,
@@ -5069,7 +6307,7 @@ function redWarnings({ advice }, text) {
 }
 function amberWarnings({ advice, again, stopped, limits }, text) {
   const isSingle = payeeCount(text.payments) === 1;
-  const messages = [
+  const messages2 = [
     text.headline.kind === "undecoded" && t("approvalUndecoded"),
     fundsCustomer(text) && t("approvalFundsCustomer"),
     !advice && text.payments.length > 0 && t("payeeUnchecked"),
@@ -5079,7 +6317,7 @@ function amberWarnings({ advice, again, stopped, limits }, text) {
     ...limits.map((limit) => remainingAfter(limit) < 0n && t("budgetExceeded", limit.limit, units(limit, limit.left)))
   ].flatMap((message) => message ? [h("div", "", message)] : []);
   const lines = warningLines(text, "warn");
-  return messages.length + lines.length > 0 && notice("warn", each(lines), messages);
+  return messages2.length + lines.length > 0 && notice("warn", each(lines), messages2);
 }
 function units({ decimals, asset }, value) {
   const number2 = formatUnits(BigInt(value ?? 0), decimals);
@@ -5089,8 +6327,8 @@ function facts(request3, text) {
   const { client, key, headline, payments: payments3, lines } = text;
   const ofKind = (kind) => lines.filter((line) => line.kind === kind);
   const hasCalls = lines.some((line) => line.text.startsWith("the Safe calls "));
-  const warnings = new Set(hasCalls ? [] : [...warningLines(text, "bad"), ...warningLines(text, "warn")]);
-  const details2 = lines.filter((line) => !PLACED.includes(line.kind) && !warnings.has(line));
+  const warnings2 = new Set(hasCalls ? [] : [...warningLines(text, "bad"), ...warningLines(text, "warn")]);
+  const details2 = lines.filter((line) => !PLACED.includes(line.kind) && !warnings2.has(line));
   const tokens = new Map(payments3.flatMap(({ token }) => token ? [[token.contract, token.symbol]] : []));
   const approvers = formatList(request3.asked.filter((person) => !request3.approved.includes(person)));
   const limits = request3.limits.filter((limit) => remainingAfter(limit) >= 0n);
@@ -5288,7 +6526,7 @@ function spaced(phrase) {
   });
 }
 var plainText = (phrase) => spaced(phrase).map(textOf2).join("");
-var timeSpan = (count3, unit) => new Intl.NumberFormat(locale, { style: "unit", unit, unitDisplay: "long", useGrouping: false }).format(count3).replace(/(\d)(?=\p{Script=Han})/u, "$1 ");
+var timeSpan = (count3, unit) => new Intl.NumberFormat(locale, { style: "unit", unit, unitDisplay: "long", useGrouping: false }).format(count3).replace(/(\d)(?=\p{Script=Han})/u, "$1 ").replace("秒钟", "秒");
 function duration(ms) {
   const units2 = [
     ["day", 864e5],
@@ -5610,8 +6848,8 @@ var flag = ({ expression, holds }) => {
 };
 var TRANSLATORS = [hours, weekdays, comparison, equality, identity, membership, setTest, pattern, flag];
 function atomWords(atom, known) {
-  for (const translate of TRANSLATORS) {
-    const words = translate(atom, known);
+  for (const translate2 of TRANSLATORS) {
+    const words = translate2(atom, known);
     if (words) return words;
   }
   return asCode(atom.holds ? source(atom.expression) : `!${operandSource(atom.expression)}`);
@@ -5706,26 +6944,26 @@ function limitWords({ id, max, decimals, asset, window_ms, is_too_small }) {
   const budget2 = asset && decimals !== null ? formatAmount(size, asset) : groupDigits(size);
   return t(is_too_small ? "activityLimitTooSmall" : "activityLimitSpent", id, budget2, formatDuration(window_ms));
 }
-function ruleWords2({ reason, rule, forbids, policy: policy2, messages }) {
-  if (!rule) return messages.includes(NO_RULE) && t("activityNoRule");
+function ruleWords2({ reason, rule, forbids, policy: policy3, messages: messages2 }) {
+  if (!rule) return messages2.includes(NO_RULE) && t("activityNoRule");
   if (forbids) return t("activityForbiddenBy", rule);
   if (reason === "VELOCITY_LIMIT") return null;
-  if (!policy2?.condition) return t("activityClosestRule", rule);
-  const phrase = failedCondition(policy2.rule, policy2.vocabulary, policy2.condition);
+  if (!policy3?.condition) return t("activityClosestRule", rule);
+  const phrase = failedCondition(policy3.rule, policy3.vocabulary, policy3.condition);
   return [
     t("activityRuleRequires", rule),
-    phrase ? renderPhrase(phrase) : code(policy2.condition),
+    phrase ? renderPhrase(phrase) : code(policy3.condition),
     t("s.stop"),
     h("div", "", t("activityOtherRules"), h("a", { href: "#rules" }, t("activitySeeRules")))
   ];
 }
 function details(denial, entry) {
-  const messages = denial.messages.filter((message) => message !== NO_RULE && !message.startsWith("action: "));
+  const messages2 = denial.messages.filter((message) => message !== NO_RULE && !message.startsWith("action: "));
   const limits = denial.limits.map(limitWords);
   return [
     ruleWords2(denial),
     ...limits.length === 0 && entry.limit ? [t("activityOverLimit", entry.limit)] : limits,
-    ...messages.map((message) => [t("activityNodeSays"), " ", h("span", { lang: "en" }, userText(message))])
+    ...messages2.map((message) => [t("activityNodeSays"), " ", renderMessage(message)])
   ];
 }
 var last;
@@ -5758,7 +6996,7 @@ function historyCard(story) {
 }
 
 // src/activity/proof.ts
-function content({ tenant, id, client }, offer) {
+function content2({ tenant, id, client }, offer) {
   if (offer !== "with_intent" && offer !== "without_intent") return h("p", "soft", t(`proof ${offer}`, client));
   const [status, name] = [new StatusArea(), `${id}.tlog-proof`];
   const fetchFiles = () => call("proof", { tenant, id });
@@ -5784,7 +7022,7 @@ function content({ tenant, id, client }, offer) {
 }
 async function proofCard(entry, idle) {
   const body = await call("proof_offer", { tenant: entry.tenant, id: entry.id }, idle).then(
-    ({ offer }) => content(entry, offer),
+    ({ offer }) => content2(entry, offer),
     (error) => h("p", "soft", formatError(error))
   );
   return card(t("proofTitle"), body);
@@ -5801,14 +7039,15 @@ function paymentTable2(title3, heading2, payments3) {
 }
 function facts2(entry) {
   const only2 = entry.payment_count === 1 ? entry.payments[0] : void 0;
+  const result = [entry.reported_by && stateWords(entry)[1], stateDetail(entry)].filter(Boolean).join(" · ");
   return definitionList([
     [t("to"), only2 && payee2(only2)],
     [t("note"), entry.note && userText(entry.note)],
     [t("find key"), !entry.whole_cluster && entry.key],
-    [t("find chain"), network(entry)],
+    [t(entry.chain ? "find chain" : "activityChannel"), network(entry)],
     [t("activityFee"), entry.fee && userText(money(entry.fee))],
     [t("transaction"), entry.transaction && copyable(entry.transaction)],
-    [t("activityResult"), !["refused", "rejected"].includes(entry.state) && stateDetail(entry)],
+    [t("activityResult"), !["refused", "rejected"].includes(entry.state) && result],
     [t("requestedBy"), t("activityClient", entry.client, entry.tenant)],
     [t("time"), time(entry.time)],
     [t("rule"), entry.state !== "refused" && entry.rule],
@@ -6190,11 +7429,8 @@ function elsewhere({ home, home_url, is_home_reachable, backup }) {
 }
 function domainCard(domain, forwards, thisNode) {
   const { name, home, stored } = domain;
-  const activity3 = h(
-    "a",
-    { href: `#activity/${new URLSearchParams({ kind: "admin", key: name })}` },
-    t("keysActivity")
-  );
+  const kind = forwards?.some(({ counts: counts3 }) => counts3.length > 0) ? "payment" : "admin";
+  const activity3 = h("a", { href: linkToActivity(kind, { key: name }) }, t("keysActivity"));
   return card(
     [[userText(name), stateBadges(domain)], activity3],
     forwards && forwardsInDoubt(domain, forwards),
@@ -6264,7 +7500,10 @@ async function isMadeBy(spki, [authenticatorData, clientData, signature]) {
 }
 
 // src/ceremony/record.ts
-var roleOf = ({ role, node }) => node ? t("roleOfNode", role, node) : role;
+function roleOf({ role, node }) {
+  const name = role === "administrator" || role === "witness" ? t(`ceremonyRole ${role}`) : role;
+  return node ? t("roleOfNode", name, node) : name;
+}
 var renderDigest = async (digest) => [
   h("div", "", h("strong", "", await wordsOf(digest))),
   code(toHex(digest))
@@ -6548,16 +7787,14 @@ function balanceSummary({ balances, main: main2 }) {
   if (!first) return main2 && h("span", "soft", t("keysNotReported"));
   const held = latest.filter((one) => one.amount === null || Number(one.amount) !== 0);
   const listed = (held.length > 0 ? held : latest).slice(0, LISTED_MAX2);
-  const isOneChain = listed.every(({ chain: chain2 }) => chain2 === listed[0]?.chain);
   const line = (one, index) => [
     h("div", "", figure(one)),
-    !isOneChain && one.chain !== listed[index + 1]?.chain && hint(userText(chainName(one.chain)))
+    one.chain !== listed[index + 1]?.chain && hint(userText(chainName(one.chain)))
   ];
-  const chain = isOneChain && listed[0] && [userText(chainName(listed[0].chain)), " · "];
   return [
     listed.map(line),
     held.length > LISTED_MAX2 && hint(t("keysMore", held.length - LISTED_MAX2)),
-    hint(chain, h("span", "nowrap", formatRelative(first.reported_at)), staleBadge(latest))
+    hint(h("span", "nowrap", formatRelative(first.reported_at)), staleBadge(latest))
   ];
 }
 function report(balances) {
@@ -7333,18 +8570,17 @@ function addressesCard({ key, paths, has_children, treasury, network: network2 }
   if (paths.length === 0) return null;
   const qrCodes = mayBeFunded(key) ? new QrCodes() : null;
   const hasMoreTreasury = treasury.some((pattern2) => !paths.some(({ path }) => path === pattern2));
+  const notes = [
+    hasMoreTreasury && hint(t("keysTreasuryPaths", formatList(treasury))),
+    qrCodes && hint(withCode(t("keysConfirmAddress", node, key.name)))
+  ];
   return card(
     t("keysAddresses"),
     !qrCodes && notice("bad", h("strong", "", t("keysDoNotFund"))),
     qrCodes && network2 === null && notice("info", withCode(t("keysUnbound"))),
     paths.map((path, index) => pathSection(path, qrCodes, index === 0)),
     has_children && deriveForm(key.name, qrCodes),
-    h(
-      "div",
-      "key-notes",
-      hasMoreTreasury && hint(t("keysTreasuryPaths", formatList(treasury))),
-      hint(withCode(t("keysConfirmAddress", node, key.name)))
-    )
+    notes.some(Boolean) && h("div", "key-notes", notes)
   );
 }
 
@@ -7411,7 +8647,8 @@ function versionsCard({ details: { versions = [], version_count = 0 } }) {
 }
 function heading({ key }) {
   const state2 = stateOf(key);
-  const activity3 = `#activity/${new URLSearchParams({ key: key.name })}`;
+  const makesPayments = key.purpose === "transaction" || key.purpose === "raw";
+  const activity3 = linkToActivity(makesPayments ? "payment" : "other", { key: key.name });
   return [
     h(
       "div",
@@ -7576,66 +8813,6 @@ function freezeOrVetoForm(session, inputs, label, notice2, intent2) {
   return [statusArea.form([inputs, field(t("onBehalfOf"), clientSelect)], label, "danger", stop), statusArea.element];
 }
 
-// src/text/policy-changes.ts
-var CHANGE_TEXTS = [
-  ["a permit is added", "新增一条允许规则"],
-  ["a forbid is added", "新增一条禁止规则"],
-  ["a permit is removed", "删除一条允许规则"],
-  ["a forbid is removed", "删除一条禁止规则"],
-  ["the rule's effect, scope or conditions have changed", "规则的效果、范围或条件有变更"],
-  ["approvals change from none to {0} of {1}", "原本无需审批，现需 {1} 组 {0} 人批准"],
-  ["approvals change from {0} of {1} to none", "原需 {1} 组 {0} 人批准，现无需审批"],
-  ["approvals change from {0} of {1} to {2} of {3}", "所需审批由 {1} 组 {0} 人改为 {3} 组 {2} 人"],
-  ["the approval window changes from {0} to {1}", "审批时限由 {0} 改为 {1}"],
-  ["a limit is added", "新增一项限额"],
-  ["a limit is removed", "删除一项限额"],
-  ["the limit is lower", "限额降低"],
-  ["the limit is higher", "限额提高"],
-  ["the limit's scope or window has changed", "限额的范围或时间窗口有变更"],
-  ["{0} added: {1}", "新增 {0} 项：{1}"],
-  ["{0} removed: {1}", "移除 {0} 项：{1}"],
-  ["payee names change: {0} is called {1}", "收款方名称变更：{0} 命名为 {1}"],
-  ["{0} more payees get another address", "另有 {0} 个收款方的地址将变更"],
-  ["the approver is added", "新增此用户"],
-  ["the approver is removed", "移除此用户"],
-  ["the approver group is added: {0}", "新增审批组，成员：{0}"],
-  ["the approver group is removed", "删除此审批组"],
-  ["added to the approver group: {0}", "加入审批组：{0}"],
-  ["removed from the approver group: {0}", "移出审批组：{0}"],
-  ["the admin is added", "新增此管理员"],
-  ["the admin is removed", "移除此管理员"],
-  ["the number of admins who must sign changes from {0} to {1}", "须签署的管理员人数由 {0} 改为 {1}"],
-  ["key {0} is added", "新增密钥 {0}"],
-  ["key {0} is removed", "移除密钥 {0}"],
-  ["TLS key {0} is added", "新增 TLS 密钥 {0}"],
-  ["TLS key {0} is removed", "移除 TLS 密钥 {0}"],
-  ['the device-bound passkey "{0}" is added; fingerprint: {1}', "新增设备绑定的通行密钥“{0}”；指纹：{1}"],
-  ['the synced passkey "{0}" is added; fingerprint: {1}', "新增可同步的通行密钥“{0}”；指纹：{1}"],
-  ['the device-bound passkey "{0}" is removed; fingerprint: {1}', "移除设备绑定的通行密钥“{0}”；指纹：{1}"],
-  ['the synced passkey "{0}" is removed; fingerprint: {1}', "移除可同步的通行密钥“{0}”；指纹：{1}"],
-  [
-    "the number of consoles needed for a passkey approval changes from {0} to {1}",
-    "通行密钥审批所需的控制台数量由 {0} 改为 {1}"
-  ],
-  ["the client is added (tenant {0}, groups {1})", "新增此客户端（租户 {0}，组 {1}）"],
-  ["the client is removed (tenant {0}, groups {1})", "移除此客户端（租户 {0}，组 {1}）"],
-  ["the client joins group {0}", "客户端加入 {0} 组"],
-  ["the client leaves group {0}", "客户端退出 {0} 组"],
-  ["the client's intent key has changed", "客户端的请求签名密钥有变更"],
-  ["the node is added", "新增此节点"],
-  ["the node is removed", "移除此节点"],
-  ["assets or their decimals have changed", "资产或其小数位数有变更"],
-  ["contracts or their ABIs have changed", "合约或其 ABI 有变更"],
-  ["the time lock changes from {0} to {1}", "时间锁由 {0} 改为 {1}"],
-  ["the maximum validity changes from {0} to {1}", "最长有效期由 {0} 改为 {1}"],
-  [
-    "rules that require list {0} do not permit {1} yet, and no longer permit {2}",
-    "要求名单 {0} 的规则尚不允许向 {1} 付款，且不再允许向 {2} 付款"
-  ],
-  ["rules that require list {0} do not permit {1} yet", "要求名单 {0} 的规则尚不允许向 {1} 付款"],
-  ["no rule can permit a transfer or an allowance to {0}", "任何规则都不能允许向 {0} 转账或授予代扣额度"]
-];
-
 // src/policy/limits.ts
 function limitQuantity({ decimals, scope }, units2) {
   const { asset = "" } = Object.fromEntries(scope);
@@ -7688,25 +8865,635 @@ function renderRule({ head: head3, conditions, approvals: approvals3, attestatio
     [approvals3, attestation].map((remark) => remark && h("div", "", renderPhrase(remark)))
   ];
 }
-var renderContent = (content4) => "limit" in content4 ? renderPhrase(limitSentence(content4.limit)) : renderRule(ruleWords(content4.rule, content4.vocabulary));
+var renderContent = (content5) => "limit" in content5 ? renderPhrase(limitSentence(content5.limit)) : renderRule(ruleWords(content5.rule, content5.vocabulary));
+
+// src/text/policy-changes.ts
+var changes2 = {
+  description: [
+    ["{basic}", "{0}"],
+    ["{revoking}{stillSigns}", "{0}{1}"]
+  ],
+  revoking: [["{basic}; may revoke {right*}", "{0}；可能收回以下权限：{1}"]],
+  right: [["{protection} from {name}", "{1} 的{0}权"]],
+  stillSigns: [
+    ["", ""],
+    [
+      "; the passkey keeps working until the time lock ends. To stop its approvals and bundle signatures immediately, first propose a bundle that sets `admin = false` on it and removes the user from all approver groups",
+      "；时间锁结束前，该通行密钥仍然有效。如需立即禁止它审批和签署策略包，请先提交一个策略包，为它设置 `admin = false`，并将该用户移出所有审批组"
+    ]
+  ],
+  basic: [
+    ["a permit is added", "新增一条允许规则"],
+    ["a forbid is added", "新增一条禁止规则"],
+    ["a permit is removed", "删除一条允许规则"],
+    ["a forbid is removed", "删除一条禁止规则"],
+    [
+      "a permit is removed with {name}, the only client it applied to",
+      "删除一条允许规则，它仅适用于一并移除的客户端 {0}"
+    ],
+    [
+      "a forbid is removed with {name}, the only client it applied to",
+      "删除一条禁止规则，它仅适用于一并移除的客户端 {0}"
+    ],
+    [
+      "a permit is removed whose evaluation could fail, and such a failure denies the request",
+      "删除一条求值可能出错的允许规则，而求值出错会使请求被拒绝"
+    ],
+    ["the rule's effect, scope or conditions have changed", "规则的效果、范围或条件有变更"],
+    ["approvals change from {quorums} to {quorums}", "所需审批由“{0}”改为“{1}”"],
+    ["the approval window changes from {duration} to {duration}", "审批时限由 {0}改为 {1}"],
+    ["a limit is added", "新增一项限额"],
+    ["a limit is removed", "删除一项限额"],
+    ["a limit is removed with {name}, the only client it applied to", "删除一项限额，它仅适用于一并移除的客户端 {0}"],
+    ["a limit is removed with the only route it applied to", "删除一项限额，它仅适用于一并移除的路由"],
+    ["the limit is lower", "限额降低"],
+    ["the limit is higher", "限额提高"],
+    [
+      "the limit's window is longer; budgets in use are blocked for up to the difference, unless the limit gets a new ID",
+      "限额的时间窗口变长；除非为该限额换用新的 ID，否则使用中的额度将暂时不可用，最长为新旧窗口之差"
+    ],
+    ["the limit's scope or window has changed", "限额的范围或时间窗口有变更"],
+    ["{number} {verb}: {entry*}", "{1} {0} 项：{2}"],
+    ["payee names change: {naming*}", "收款方名称变更：{0}"],
+    ["payee {payee} gets the additional address {code*}", "收款方“{0}”新增地址 {1}"],
+    ["the address of payee {payee} changes from {code*} to {code*}", "收款方“{0}”的地址由 {1} 改为 {2}"],
+    ["{number} more payees get another address", "另有 {0} 个收款方的地址将变更"],
+    ["the approver is added", "新增此用户"],
+    ["the approver is removed", "移除此用户"],
+    ["the approver group is added: {name+}", "新增审批组，成员：{0}"],
+    ["added to the approver group: {name+}", "加入审批组：{0}"],
+    ["{leaving}", "{0}"],
+    [
+      "{leaving}; {name+} can then approve or sign bundles with synced passkeys",
+      "{0}；此后 {1} 可用可同步的通行密钥审批或签署策略包"
+    ],
+    ["the approver group {whether} requires device-bound passkeys", "此审批组{0}要求使用设备绑定的通行密钥"],
+    ["{operating}", "{0}"],
+    ["{operating}, but can freeze, unfreeze, veto and cancel as them", "{0}，但可以其身份冻结、解冻、否决和取消"],
+    ["no longer operates {name+}, and may approve their requests", "不再操作客户端 {0}，因而可以批准其请求"],
+    ["the admin is added", "新增此管理员"],
+    ["the admin is removed", "移除此管理员"],
+    [
+      "the number of admins who must sign changes from {adminCount} to {adminCount}",
+      "须签署的管理员人数由 {0} 改为 {1}"
+    ],
+    ["key {code} is added", "新增密钥 {0}"],
+    ["key {code} is removed", "移除密钥 {0}"],
+    ["rp_id changes from {name} to {name}", "`rp_id` 由 {0} 改为 {1}"],
+    [
+      "the number of consoles needed for a passkey approval changes from {number} to {number}",
+      "通行密钥审批所需的控制台数量由 {0} 改为 {1}"
+    ],
+    ["the console URL {url} is {verb}", "{1}控制台地址 {0}"],
+    [
+      "the {passkeyKind} passkey {label}{adminNote} is {verb}; fingerprint: {fingerprint}",
+      "{3}{0}的通行密钥{1}{2}；指纹：{4}"
+    ],
+    ["a view is {verb}: {view}", "{0}查看权限：{1}"],
+    ["the client is added ({client})", "新增此客户端（{0}）"],
+    ["the client is removed ({client})", "移除此客户端（{0}）"],
+    ["the client moves from tenant {name} to {name}", "客户端由租户 {0} 移至租户 {1}"],
+    ["the client joins group {name}", "客户端加入 {0} 组"],
+    ["the client leaves group {name}", "客户端退出 {0} 组"],
+    ["the client's intent key has changed", "客户端的请求签名密钥有变更"],
+    ["TLS key {code} is added", "新增 TLS 密钥 {0}"],
+    ["TLS key {code} is removed", "移除 TLS 密钥 {0}"],
+    ["the node is added", "新增此节点"],
+    ["the node is removed", "移除此节点"],
+    ["the node's machine is replaced", "更换此节点的机器"],
+    ["the node's address, role or TLS keys have changed", "节点的地址、角色或 TLS 密钥有变更"],
+    ["the fault tolerance of voting has changed", "投票的容错设置有变更"],
+    ["the key is declared lost", "声明此密钥已丢失"],
+    [
+      "the cluster's name, the order of its nodes or its earlier voters have changed",
+      "集群的名称、节点顺序或以往的投票节点有变更"
+    ],
+    [
+      "key {name} no longer needs a ceremony, and may sign whatever the rules permit",
+      "密钥 {0} 不再需要仪式，可签署规则允许的任何内容"
+    ],
+    ["key {name} signs only its trial message until its ceremony is closed", "仪式结束前，密钥 {0} 只能签署试签消息"],
+    [
+      "key {name} signs only if it is the key of this closed ceremony",
+      "密钥 {0} 只有确为这场已结束仪式的密钥时才能签名"
+    ],
+    [
+      "the ceremony of key {name} is closed, and the key may sign whatever the rules permit",
+      "密钥 {0} 的仪式结束，该密钥可签署规则允许的任何内容"
+    ],
+    [
+      "the ceremony of key {name} is closed UNDER ANOTHER SCRIPT, and the key may sign whatever the rules permit",
+      "密钥 {0} 的仪式结束，【但所用的是另一份脚本】，该密钥可签署规则允许的任何内容"
+    ],
+    ["the open ceremony of key {name} has another script", "密钥 {0} 尚未结束的仪式改用另一份脚本"],
+    [
+      "the ceremony of key {name} is reopened, and its transcript is dropped",
+      "密钥 {0} 的仪式重新开始，原有的仪式记录作废"
+    ],
+    [
+      "the ceremony of key {name} has another script, transcript or key identity",
+      "密钥 {0} 的仪式脚本、仪式记录或密钥标识有变更"
+    ],
+    ["a {cardTable} is removed", "移除一个{0}"],
+    ["a {cardTable} is added: {destination}", "新增一个{0}：{1}"],
+    ["the {cardTable} has changed: {destination}", "{0}有变更：{1}"],
+    ["assets or their decimals have changed", "资产或其小数位数有变更"],
+    ["contracts or their ABIs have changed", "合约或其 ABI 有变更"],
+    ["batches through the {batchContract} are no longer decoded", "不再解析经由 {0} 的批量交易"],
+    ["batches through the {batchContract} are decoded as payments", "经由 {0} 的批量交易将解析为付款"],
+    ["the network or network settings of key {name} have changed", "密钥 {0} 的网络或网络设置有变更"],
+    ["the treasury or deposit paths of key {name} have changed", "密钥 {0} 的资金库路径或充值路径有变更"],
+    ["risk provider {name} {providerChange}", "风控服务商 {0}：{1}"],
+    ["the time lock changes from {duration} to {duration}", "时间锁由 {0}改为 {1}"],
+    ["the maximum validity changes from {duration} to {duration}", "最长有效期由 {0}改为 {1}"],
+    [
+      "the bundle edition changes from {number} to {number}, which affects how requests are decoded, charged and displayed",
+      "策略格式由第 {0} 版改为第 {1} 版，这会影响请求的解析、限额计算和显示方式"
+    ],
+    [
+      "the threshold ECDSA engine changes from legacy to native; this cannot be undone; keys, addresses and backups stay valid",
+      "门限 ECDSA 由旧引擎切换到原生引擎；此变更无法撤销；密钥、地址和备份保持有效"
+    ],
+    ["the threshold ECDSA engine changes from native to legacy", "门限 ECDSA 由原生引擎切换到旧引擎"]
+  ],
+  verb: [
+    ["added", "新增"],
+    ["removed", "移除"]
+  ],
+  quorums: [
+    ["none", "无需审批"],
+    ["{quorum+}", "{0}"]
+  ],
+  quorum: [["{number} of {name}", "{1} 组 {0} 人"]],
+  naming: [
+    ["{code} is called {payee}", "{0} 命名为“{1}”"],
+    ["{code} has no name", "{0} 不再有名称"]
+  ],
+  leaving: [
+    ["the approver group is removed", "删除此审批组"],
+    ["removed from the approver group: {name+}", "移出审批组：{0}"]
+  ],
+  whether: [
+    ["now", "现在"],
+    ["no longer", "不再"]
+  ],
+  operating: [["now operates {name+}, and cannot approve their requests", "开始操作客户端 {0}，因而不能批准其请求"]],
+  adminCount: [
+    ["none", "“未设置”"],
+    ["{number}", "{0}"]
+  ],
+  passkeyKind: [
+    ["synced", "可同步"],
+    ["device-bound", "设备绑定"]
+  ],
+  label: [['"{quoted}"', "“{0}”"]],
+  adminNote: [
+    ["", ""],
+    [", which signs bundles,", "（可签署策略包）"]
+  ],
+  client: [["tenant {name}, groups {clientGroups}", "租户：{0}；组：{1}"]],
+  clientGroups: [
+    ["none", "无"],
+    ["{group+}", "{0}"]
+  ],
+  destination: [
+    ["cards of token domain {name} go to {url}", "令牌域 {0} 的银行卡数据将发往 {1}"],
+    ["exports are encrypted to {recipientKey}", "导出的数据将加密给 {0}"]
+  ],
+  providerChange: [
+    ["is added", "新增"],
+    ["is removed", "移除"],
+    ["has fewer keys or models", "密钥或模型减少"],
+    ["has different keys, models, scores or verdicts", "密钥、模型、评分或结论有变更"]
+  ],
+  // Other parts of the policy crate write the following values.
+  protection: [
+    ["freeze", "冻结"],
+    ["veto_policy", "否决"]
+  ],
+  duration: [
+    ["{number}d", "{0} 天"],
+    ["{number}h", "{0} 小时"],
+    ["{number}m", "{0} 分钟"],
+    ["{number} ms", "{0} 毫秒"]
+  ],
+  entry: [
+    ["{code}", "{0}"],
+    ["{code} ({payee})", "{0}（{1}）"]
+  ],
+  cardTable: [
+    ["route", "路由"],
+    ["recipient", "接收方"]
+  ],
+  recipientKey: [["OpenPGP key {code} for token domain {name}{until}", "OpenPGP 密钥 {0}（用于令牌域 {1}{2}）"]],
+  until: [
+    ["", ""],
+    [", until {code}", "，有效期至 {0}"]
+  ],
+  batchContract: [["{name} contract {code} on {code}", "{2} 上的 {0} 合约 {1}"]],
+  view: [["{name} sees {seen}", "{0} 组可查看{1}"]],
+  seen: [
+    ["{seenPart}", "{0}"],
+    ["{seenPart} and {seen}", "{0}，以及{1}"]
+  ],
+  seenPart: [
+    ["the requests of all tenants{seenKeys}", "所有租户的请求{0}"],
+    ["the requests of {name+}{seenKeys}", "租户 {0} 的请求{1}"],
+    ["the rules", "策略页面"],
+    ["the nodes", "运维页面"]
+  ],
+  seenKeys: [
+    ["", ""],
+    [" with the keys {name+}", "（仅限密钥 {0}）"]
+  ]
+};
+
+// src/text/policy-drafts.ts
+var splits = {
+  change: [
+    ["{file}: {description}", "{0}：{1}"],
+    ["{file} {name}: {description}", "{0} {1}：{2}"]
+  ],
+  deferred: [["{change} ({whyDeferred})", "{0}（{1}）"]],
+  whyDeferred: [
+    ["it cannot be separated from the other changes automatically", "无法自动将它与其他变更分开"],
+    ["removing a right to freeze or veto is always time-locked", "收回冻结权或否决权始终受时间锁约束"],
+    [
+      "nodes cannot verify that it is only restrictive; a new forbid needs no time lock",
+      "节点无法确认它只会收紧策略；新增禁止规则则无需等待时间锁"
+    ],
+    ["without the permissive changes, {file} is invalid: {english}", "若不含放宽类变更，{0} 将无效：{1}"],
+    ["without the other changes, it is permissive: {change}", "若不含其他变更，它属于放宽类变更：{0}"]
+  ],
+  interruption: [
+    ["{change}; but this waits: {change*}", "{0}；但以下变更仍须等待：{1}"],
+    ["requests of {name} cannot get the approvals for rule {name}", "{0} 的请求无法获得规则 {1} 所需的批准"],
+    ["test case {label} gives: {outcome}", "测试用例{0}的结果为：{1}"],
+    ["{notYet}{noLonger}", "{0}{1}"],
+    [
+      "no rule can permit a transfer or an allowance to {entry*}",
+      "任何规则都不能允许向以下收款方转账或授予代扣额度：{0}"
+    ]
+  ],
+  notYet: [["rules that require list {name} do not permit {entry*} yet", "要求名单 {0} 的规则尚不允许付款给 {1}"]],
+  noLonger: [
+    ["", ""],
+    [", and no longer permit {entry*}", "，且不再允许付款给 {0}"]
+  ]
+};
+var outcomes = {
+  outcome: [["{verdict}{outcomeReason}{byRules}{charges}", "{0}{1}{2}{3}"]],
+  verdict: [
+    ["permit", "允许"],
+    ["deny", "拒绝"],
+    ["needs approval", "需审批"],
+    ["needs-approval", "需审批"]
+  ],
+  outcomeReason: [
+    ["", ""],
+    [", {reason}", "：{0}"],
+    [" {reason}", "：{0}"]
+  ],
+  byRules: [
+    ["", ""],
+    [", by {ruleIds+}", "；相关规则：{0}"]
+  ],
+  charges: [
+    ["", ""],
+    [", nothing charged", "；不计入限额"],
+    [", {charge+}", "；计入限额：{0}"]
+  ],
+  charge: [["{number} units of {name}", "{1}（{0} 个最小单位）"]]
+};
+
+// src/text/policy-warnings.ts
+var warnings = {
+  warning: [
+    ["{file}:{number}:{number}: {problem}", "{0} 第 {1} 行第 {2} 列：{3}"],
+    ["{file}: {problem}", "{0}：{1}"]
+  ],
+  given: [["`{literal}`", "{0}"]],
+  problem: [
+    ["permit {given} {gap}", "允许规则 {0} {1}"],
+    ["{given} may be mistyped: {whyTypo}", "{0} 可能有误：{1}"],
+    ["this limit never applies: {whyUnused}", "此限额永远不会生效：{0}"],
+    ["key {given} is named only here; did you mean {given}?", "密钥 {0} 只在此处出现；是否应为 {1}？"],
+    [
+      "key {given} is {given} elsewhere in the bundle, and key names are case-sensitive; use one spelling",
+      "密钥 {0} 在策略包的其他位置写作 {1}，而密钥名称区分大小写；请统一写法"
+    ],
+    [
+      "{given} is {number}, because the digits after a point are decimals; write {given} if you mean thousands, otherwise {given}",
+      "{0} 等于 {1}，因为点号后的数字是小数；如果点号是千位分隔符，请写 {2}，否则请写 {3}"
+    ],
+    [
+      "route {given} can charge any amount in {name+}, because a limit counts only its own `asset`; add a limit for each currency, or remove the currency from the route",
+      "路由 {0} 可以用 {1} 扣取任意金额，因为限额只统计自己的 `asset`；请为每个币种添加限额，或从路由中移除该币种"
+    ],
+    [
+      "no route in routes.toml has this file as its `body`; delete the file",
+      "`routes.toml` 中没有路由以此文件为 `body`；请删除此文件"
+    ],
+    [
+      "there is no {node} {given}; nodes are defined in roster.toml, so passkey signatures from this console URL are not accepted",
+      "{0} {1} 不存在；节点在 `roster.toml` 中定义，因此来自此控制台地址的通行密钥签名不会被接受"
+    ],
+    [
+      "a payment file may identify bank {given} differently, or only by the IBAN, and this condition would miss it; use `context.payment.banks.contains(...)`, which checks every identifier (requires bundle edition 2)",
+      "付款文件可能用其他方式或仅用 IBAN 标识银行 {0}，此条件会漏掉这些情况；请改用 `context.payment.banks.contains(...)`，它会检查所有标识（需要第 2 版策略格式）"
+    ],
+    [
+      "{given} is never both {given} and {given}, so this condition never holds; use `||` to match either",
+      "{0} 不可能既是 {1} 又是 {2}，因此此条件永不成立；如需匹配其中之一，请使用 `||`"
+    ],
+    [
+      "typed data of the type {given} is decided under the action {given}, so this rule does not match it; name that action",
+      "{0} 类型的结构化数据按操作 {1} 判定，因此此规则不会匹配它；请写明该操作"
+    ],
+    [
+      "{given} has a typing error: its mixed-case checksum (EIP-55) does not match; copy the address again, or write it in lower case if you are sure of each digit",
+      "{0} 有输入错误：大小写校验和（EIP-55）不符；请重新复制地址，如果确信每一位都正确，也可以全部写成小写"
+    ],
+    ["{given} never matches: this {written} is written {given}", "{0} 永远不会匹配：此{1}应写作 {2}"],
+    [
+      "the lines end with carriage returns alone, as on old Macs; save the file with Unix or Windows line endings",
+      "各行仅以回车符结尾（旧式 Mac 格式）；请用 Unix 或 Windows 换行符保存文件"
+    ]
+  ],
+  node: [["node", "节点"]],
+  written: [
+    ["address", "地址"],
+    ["chain", "链"],
+    ["number", "数字"],
+    ["byte string", "字节串"],
+    ["bank account", "银行账户"]
+  ],
+  gap: [
+    [
+      "lets batch payouts past limit {given}, which counts only the action `sign`; {remedy}. Without its `action`, the limit denies such requests",
+      "会让批量付款绕过限额 {0}，因为该限额只统计操作 `sign`；{1}。若去掉该限额的 `action`，它会拒绝此类请求"
+    ],
+    [
+      'funds deposit addresses with {fundedAsset}, and no amount limit counts that, so a thief could move the treasury to their own deposit address; add a limit with `action = "fund_deposit"`',
+      '可向充值地址转入{0}，却没有金额限额统计这些转入，盗用者可借此把资金库转到自己的充值地址；请添加带有 `action = "fund_deposit"` 的限额'
+    ],
+    [
+      'allows consolidations, and no limit counts their fees, so endless sweeps could burn the balance; add a limit with `action = "fee"`',
+      '允许归集，却没有限额统计其手续费，反复归集可能耗尽余额；请添加带有 `action = "fee"` 的限额'
+    ],
+    [
+      "is for `consolidate`, which needs a treasury path; set `treasury` for the key in wallets.toml",
+      "用于 `consolidate`，而该操作需要资金库路径；请在 `wallets.toml` 中为该密钥设置 `treasury`"
+    ],
+    [
+      'is for `sign` with the method "consolidate", but sweeps from the deposit paths of key {name} to its treasury are the action `consolidate`; add a permit for that action',
+      "用于方法为 `consolidate` 的 `sign`，但从密钥 {0} 的充值路径到资金库的归集属于操作 `consolidate`；请为该操作添加允许规则"
+    ]
+  ],
+  fundedAsset: [
+    ["any asset", "任意资产"],
+    ["{name}", " {0}"]
+  ],
+  remedy: [
+    [
+      "write `edition = 3` in bundle.toml, list the batch contracts under [[batch]] in contracts.toml, and narrow or remove this rule",
+      "请在 `bundle.toml` 中写入 `edition = 3`，在 `contracts.toml` 的 `[[batch]]` 下列出批量合约，并收窄或删除此规则"
+    ],
+    [
+      "a batch that is not understood in full is opaque, so limit this rule to other chains or contracts",
+      "未能完整解析的批量交易按无法解析的内容处理，请将此规则限定于其他链或合约"
+    ],
+    [
+      "list the Safe or the account under [[batch]] in contracts.toml, or make this rule require another `context.typed.primary`",
+      "请在 `contracts.toml` 的 `[[batch]]` 下列出该 Safe 或账户，或让此规则要求其他 `context.typed.primary`"
+    ],
+    [
+      "list the contract under [[batch]] in contracts.toml, and remove this rule",
+      "请在 `contracts.toml` 的 `[[batch]]` 下列出该合约，并删除此规则"
+    ]
+  ],
+  whyTypo: [
+    ["the known type is {given}, and type names are case-sensitive", "已知的类型是 {0}，而类型名称区分大小写"],
+    [
+      "the list has no entries of this kind; blockchain requests use addresses, and payment files use bank accounts",
+      "名单中没有此类条目；区块链请求使用地址，付款文件使用银行账户"
+    ],
+    ["assets.toml does not name this chain", "`assets.toml` 中没有这条链"],
+    [
+      "assets.toml does not have this network's coin, so all its transactions are opaque",
+      "`assets.toml` 中没有此网络的原生币，因此其所有交易都无法解析"
+    ],
+    [
+      "it never matches, because a path is written `m` or `m/0/7`, without hardened steps",
+      "它永远不会匹配，因为路径应写作 `m` 或 `m/0/7`，且不含强化派生"
+    ],
+    [
+      "it never matches, because `==` does not expand `*`; use `like`",
+      "它永远不会匹配，因为 `==` 不会展开 `*`；请使用 `like`"
+    ],
+    [
+      "ISO 20022 has no such service level; service levels are upper-case codes such as `SEPA`, `URGP` and `NURG`",
+      "ISO 20022 没有此服务级别；服务级别是大写代码，如 `SEPA`、`URGP` 和 `NURG`"
+    ],
+    [
+      "ISO 20022 codes consist of upper-case letters and digits, such as `INST`",
+      "ISO 20022 代码由大写字母和数字组成，如 `INST`"
+    ],
+    ["there is an invisible character in it", "其中含有不可见字符"]
+  ],
+  whyUnused: [
+    ["no permit lets anybody use its key", "没有任何规则允许使用它的密钥"],
+    [
+      "card actions use a token domain, not a key; set `domain` instead",
+      "银行卡操作使用令牌域而非密钥；请改设 `domain`"
+    ],
+    [
+      "this action is for keys, and not for a token domain; set `key` instead of `domain`",
+      "此操作用于密钥而非令牌域；请将 `domain` 改为 `key`"
+    ],
+    [
+      "this action moves nothing; leave out `asset`, `to` and `list`",
+      "此操作不转移资产；请去掉 `asset`、`to` 和 `list`"
+    ],
+    ["its `to` is not in its `list`", "它的 `to` 不在它的 `list` 中"],
+    [
+      "fees are counted as an amount; set `asset` and `max` instead of `count`",
+      "手续费按金额统计；请将 `count` 改为 `asset` 和 `max`"
+    ],
+    [
+      "a fee has no payee; leave out `to` and `list`, and do not count by `to`",
+      "手续费没有收款方；请去掉 `to` 和 `list`，也不要按 `to` 分别统计"
+    ],
+    [
+      "fees are paid in a chain's own coin; set `asset` to one, such as ETH",
+      "手续费以链的原生币支付；请将 `asset` 设为原生币，如 ETH"
+    ],
+    ["only the action `forward` has a `route`", "只有操作 `forward` 才有 `route`"],
+    ["card actions have no payee; leave out `to` and `list`", "银行卡操作没有收款方；请去掉 `to` 和 `list`"],
+    [
+      "its `asset` is not a currency in which a route charges; see routes.toml",
+      "没有路由以它的 `asset` 为扣款币种；请查看 `routes.toml`"
+    ],
+    ["its `route` is for another token domain", "它的 `route` 属于另一个令牌域"]
+  ]
+};
+
+// src/policy/translate.ts
+var rules = { ...changes2, ...splits, ...outcomes, ...warnings };
+var TOKENS = {
+  number: /\d+(?:\.\d+)?/y,
+  name: /[\w.-]+/y,
+  // The node writes "none" for a client without groups.
+  group: /(?!none\))[\w.-]+/y,
+  ruleIds: /[\w.-]+(?:,[\w.-]+)*/y,
+  file: /[\w./-]+/y,
+  code: /(?!\.\.\.)[^\s,;()]+/y,
+  url: /\S+?(?=[,;]? |\)?$)/y,
+  fingerprint: /[a-z]+(?: [a-z]+){5}/y,
+  reason: /[A-Z][A-Z_]+/y,
+  // Rust escapes the quotes in a label.
+  quoted: /(?<=")(?:[^"\\]|\\.)*/y,
+  literal: /(?<=`)[^`]*/y,
+  // An error in a bundle's file, up to the parenthesis that ends the text.
+  english: /.+(?=\)$)/sy
+};
+var PAYEE_NAME_MAX = 2 * 140;
+var LISTED_MAX3 = 3;
+var [COMMA, ELLIPSIS] = [", ", ", ..."];
+var CLAUSES = ["naming", "change"];
+var REFUSED_IN_NAMES = [
+  /0x[\da-fA-F]{40}/,
+  /[A-Z]{2}\d\d(?=(?:[A-Z]*\d){8})[A-Z\d]{11,30}/,
+  /(?![A-Za-z]{2}\d\d)(?=[A-Za-z]*\d)[A-Za-z\d]{26,}/,
+  /other:\S+\/\S+/
+];
+var NEXT_ENTRY = new RegExp(` (?:${REFUSED_IN_NAMES.map(({ source: source2 }) => source2).join("|")})(?![^\\s,;)])`);
+var SLOT2 = /\{(\w+[+*]?)\}/;
+var plain = (all) => all.map((part) => typeof part === "string" ? part : `\0${part.text}\0`).join("");
+function add(readings, end, found) {
+  const known = readings.get(end);
+  readings.set(end, known === void 0 || known && found && plain(known) === plain(found) ? found : null);
+}
+var Reader = class {
+  constructor(text) {
+    this.text = text;
+  }
+  text;
+  known = /* @__PURE__ */ new Map();
+  read(slot, start) {
+    const key = `${slot} ${start}`;
+    const readings = this.known.get(key) ?? this.readAnew(slot, start);
+    this.known.set(key, readings);
+    return readings;
+  }
+  readAnew(slot, start) {
+    if (/[+*]$/.test(slot)) return this.list(slot.slice(0, -1), start, slot.endsWith("*"));
+    if (slot === "payee") return this.payeeNames(start);
+    const readings = /* @__PURE__ */ new Map();
+    if (Object.hasOwn(TOKENS, slot)) {
+      const kind = slot;
+      TOKENS[kind].lastIndex = start;
+      const text = TOKENS[kind].exec(this.text)?.[0];
+      return text === void 0 ? readings : readings.set(start + text.length, [{ kind, text }]);
+    }
+    const patterns = rules[slot];
+    if (!patterns) throw new Error(`no rule is named ${slot}`);
+    for (const [pattern2, chinese] of patterns)
+      this.match(pattern2.split(SLOT2), start, [], (end, slots) => {
+        const fill2 = (piece, index) => index % 2 ? slots[Number(piece)] ?? [] : piece;
+        add(readings, end, slots.includes(null) ? null : chinese.split(SLOT2).flatMap(fill2));
+      });
+    return readings;
+  }
+  /** `pieces` alternate between fixed words and slots. */
+  match([words = "", slot, ...pieces], start, slots, found) {
+    if (!this.text.startsWith(words, start)) return;
+    if (slot === void 0) found(start + words.length, slots);
+    else
+      for (const [end, one] of this.read(slot, start + words.length)) this.match(pieces, end, [...slots, one], found);
+  }
+  list(item2, start, isShortened) {
+    const [all, separator] = [/* @__PURE__ */ new Map(), CLAUSES.includes(item2) ? "；" : "、"];
+    let lists = this.read(item2, start);
+    for (let count3 = 1; lists.size > 0; count3++) {
+      const longer = /* @__PURE__ */ new Map();
+      for (const [end, list] of lists) {
+        add(all, end, list);
+        if (isShortened && count3 === LISTED_MAX3) {
+          if (this.text.startsWith(ELLIPSIS, end)) add(all, end + ELLIPSIS.length, list && [...list, "……"]);
+        } else if (this.text.startsWith(COMMA, end))
+          for (const [next, one] of this.read(item2, end + COMMA.length))
+            add(longer, next, list && one && [...list, separator, ...one]);
+      }
+      lists = longer;
+    }
+    return all;
+  }
+  /** A name can end anywhere before a semicolon, which nodes refuse in names. */
+  payeeNames(start) {
+    const readings = /* @__PURE__ */ new Map();
+    const [rest = ""] = this.text.slice(start).split(";", 1);
+    const next = NEXT_ENTRY.exec(rest)?.index ?? rest.length;
+    for (let length = 1; length <= Math.min(next, PAYEE_NAME_MAX); length++) {
+      const text = rest.slice(0, length);
+      const isShortened = text.endsWith(ELLIPSIS) && !text.slice(0, -ELLIPSIS.length).includes(COMMA);
+      if (!isShortened) readings.set(start + length, [{ kind: "payee", text }]);
+    }
+    return readings;
+  }
+};
+var translate = (kind, english3) => new Reader(english3).read(kind, 0).get(english3.length) ?? null;
+
+// src/policy/node-words.ts
+var SUMMARY_MAX_CHARS = 512;
+var SIGN_REQUEST = "client - asks to sign with key -";
+var withChecksums = (text) => text.replace(/\b0x[0-9a-f]{40}\b/g, checksummed);
+var english2 = (text) => h("bdi", { lang: "en" }, text);
+function renderValue({ kind, text }) {
+  if (kind === "payee" || kind === "quoted") return h("bdi", "policy-name", text);
+  if (kind === "code" || kind === "url" || kind === "literal") return code(text);
+  if (kind === "english") return english2(text);
+  const sentence2 = kind === "reason" && tryTranslate(text, "");
+  return sentence2 ? [sentence2.replace(/。$/, ""), "（", code(text), "）"] : userText(text);
+}
+function nodeWords(kind, original) {
+  const text = kind === "warning" ? original : withChecksums(original);
+  const parts2 = language === "zh" ? translate(kind, text) : null;
+  if (!parts2) return kind === "outcome" ? h("code", { lang: "en" }, text) : english2(text);
+  return h(
+    "span",
+    "",
+    parts2.map((part) => typeof part === "string" ? withCode(part) : renderValue(part))
+  );
+}
+var renderPayment = (payment) => [
+  renderLine(readAmount(payment.amount)),
+  " → ",
+  code(checksummed(payment.address)),
+  payeeName(payment),
+  payment.token && hint(t("approvalToken"), " ", code(checksummed(payment.token.contract))),
+  payment.remarks.map((remark) => hint(renderLine(remark)))
+];
+function loggedSummary(summary) {
+  if (language !== "zh" || [...summary].length >= SUMMARY_MAX_CHARS) return english2(summary);
+  const isWhole = summary.startsWith("client ");
+  const text = parseApprovalText(isWhole ? summary : `${SIGN_REQUEST}
+${summary.replaceAll("; ", "\n  ")}`);
+  const line = (one) => [
+    one.kind === "fee" && `${t("approvalFee")} `,
+    one.kind === "note" && `${t("note")} `,
+    one.kind === "text" ? english2(one.text) : renderLine(one)
+  ];
+  return [
+    isWhole && [text.client, text.key].filter(Boolean).join(" · "),
+    line(text.headline),
+    ...text.payments.map(renderPayment),
+    ...text.lines.map(line)
+  ].map((row3) => h("div", "", row3));
+}
 
 // src/policy/changes.ts
-var withChecksums = (text) => text.replace(/\b0x[0-9a-f]{40}\b/g, checksummed);
-var TRANSLATIONS = CHANGE_TEXTS.map(([english2, chinese]) => [
-  new RegExp(`^${english2.replace(/[().]/g, "\\$&").replace(/\{\d\}/g, "([^;]+?)")}$`),
-  chinese
-]);
-var NESTED_ENGLISH = /, \d+ of | is called | has no name|, and /;
-function nodeWords(english2) {
-  const text = withChecksums(english2);
-  for (const [pattern2, chinese] of language === "zh" ? TRANSLATIONS : []) {
-    const values = pattern2.exec(text)?.slice(1);
-    if (!values || values.some((value) => NESTED_ENGLISH.test(value))) continue;
-    return userText(chinese.replace(/\{(\d)\}/g, (_, index) => values[index] ?? ""));
-  }
-  return h("bdi", { lang: "en" }, text);
-}
-var addressWarnings = (changes2, remark) => changes2.map(
+var addressWarnings = (changes3, remark) => changes3.map(
   ({ payee: payee3 }) => payee3 && notice(
     "bad",
     h("strong", "", userText(payee3.name), t(payee3.from ? "addressChanges" : "addressAdded")),
@@ -7735,7 +9522,7 @@ function renderChange(change) {
       badge(looser ? "warn" : "good", t(looser ? "permissive" : "restrictive")),
       h("strong", "", subject2(change))
     ),
-    h("div", "", nodeWords(words)),
+    h("div", "", nodeWords("description", words)),
     (was || is) && definitionList([
       [t("before"), was && renderContent(was)],
       [t("after"), is && renderContent(is)]
@@ -7750,14 +9537,28 @@ function renderChanges(all) {
 }
 
 // src/policy/proposals.ts
+function renderHidden({ count: count3, permissive, addresses, revokes }) {
+  const facts4 = [
+    t("hiddenPermissive", permissive),
+    addresses > 0 && t("hiddenAddresses", addresses),
+    revokes && t("hiddenRevokes")
+  ];
+  return notice(
+    permissive > 0 ? "warn" : "info",
+    h("strong", "", t("hiddenChanges", count3)),
+    facts4.map((fact2) => fact2 && h("p", "", fact2)),
+    t("hiddenAdvice")
+  );
+}
 function renderProposal(session, proposal) {
-  const { version, due, state: state2, changes: changes2 } = proposal;
+  const { version, due, state: state2, changes: changes3, hidden } = proposal;
   const isTimed = state2 === "waiting" || state2 === "scheduled";
   const title3 = isTimed ? t("proposal", version, formatTime(due)) : t("proposalOverdue", version);
   const form = freezeOrVetoForm(session, [], t("veto"), t("youVetoed"), (client) => veto(session, client, proposal));
   return card(
     [title3, isTimed && badge("info", formatRelative(due))],
-    renderChanges(changes2),
+    (changes3.length > 0 || hidden.count === 0) && renderChanges(changes3),
+    hidden.count > 0 && renderHidden(hidden),
     h("div", "policy-actions", hint(t("vetoHelp")), form)
   );
 }
@@ -8273,7 +10074,7 @@ var renderFinding = (finding) => [
 ];
 function verdictNotices(health) {
   const problems2 = [...outages(health), ...health.findings.filter(isCritical).map(renderFinding)];
-  const warnings = health.findings.filter((finding) => !isCritical(finding)).map(renderFinding);
+  const warnings2 = health.findings.filter((finding) => !isCritical(finding)).map(renderFinding);
   const isHealthy = verdict(health) !== "bad";
   return [
     notice(
@@ -8281,7 +10082,7 @@ function verdictNotices(health) {
       h("div", "verdict", t(isHealthy ? "healthy" : "attention")),
       bulletList(problems2)
     ),
-    warnings.length > 0 && notice("warn", bulletList(warnings))
+    warnings2.length > 0 && notice("warn", bulletList(warnings2))
   ];
 }
 function freezeCard(session, { health, frozen }) {
@@ -8398,8 +10199,8 @@ var Slots = class {
   filled = [];
   add(answer, render2) {
     const slot = h("div", "slot", h("div", "card loading", h("span", "soft", t("loading"))));
-    const content4 = answer.then(render2).catch((error) => failure(formatError(error)));
-    this.filled.push(content4.then((child) => fill(slot, child)));
+    const content5 = answer.then(render2).catch((error) => failure(formatError(error)));
+    this.filled.push(content5.then((child) => fill(slot, child)));
     return slot;
   }
   /** A background refresh waits for every part, so that no placeholder replaces what is on the screen. */
@@ -8643,7 +10444,7 @@ function figures(period, total, asset) {
     h(
       "div",
       "",
-      h("strong", "number", userText(formatAmount(total.amount, asset))),
+      h("strong", "number", userText(formatAmount(total.amount, assetName(asset)))),
       h("span", "soft", ` · ${period} · ${paymentCount(total.count)}`)
     ),
     h("div", "legend hint", entry("confirmed", t("overviewConfirmed")), " ", entry("unconfirmed", t("overviewSigned")))
@@ -8653,7 +10454,7 @@ function dayTable({ asset, days }) {
   const row3 = ({ start, total }) => [
     h("a", { href: activityLink([start], asset) }, formatDate(start)),
     ...[String(total.count), total.confirmed, total.unconfirmed].map(groupDigits),
-    userText(formatAmount(total.amount, asset))
+    userText(formatAmount(total.amount, assetName(asset)))
   ];
   const numbers = [t("overviewCount"), t("overviewConfirmed"), t("overviewSigned"), t("overviewTotal")];
   const rows = days.filter(({ total }) => total.count > 0).map(row3);
@@ -8666,7 +10467,7 @@ function chart(totals2, period) {
   const columns2 = days.map((day, index) => column(day, index * width, width, top));
   const image = svg("svg", { "aria-hidden": "true" }, valueAxis(values, top), dateAxis(days), columns2);
   const plot = h("div", { class: "plot", tabindex: "0", role: "application" }, image);
-  plot.ariaLabel = t("overviewChart", asset);
+  plot.ariaLabel = t("overviewChart", assetName(asset));
   const readout = h("div", { class: "readout", "aria-live": "polite" }, figures(period, totals2.total, asset));
   let chosen = -1;
   const choose = (index) => {
@@ -8718,17 +10519,17 @@ function weekStat({ value, days }) {
   if (!totals2) return stat(activityLink(week), label, t(value ? "overviewCounting" : "overviewUnknown"), dates);
   const [first, ...others] = totals2;
   if (!first) return stat(activityLink(week), label, t("overviewNoOutflow"), dates);
-  const more = others.length > 2 ? t("overviewOtherAssets", others.length) : formatList(others.map((one) => one.asset));
+  const more = others.length > 2 ? t("overviewOtherAssets", others.length) : formatList(others.map((one) => assetName(one.asset)));
   const detail = [dates, more && [" · ", userText(t("overviewAlso", more))]];
-  const tile = stat(activityLink(week, first.asset), label, amount(first.total.amount, first.asset), detail);
+  const tile = stat(activityLink(week, first.asset), label, amount(first.total.amount, assetName(first.asset)), detail);
   const { confirmed, unconfirmed } = first.total;
-  const caveat = Number(confirmed) > 0 ? t("overviewPartConfirmed", formatAmount(unconfirmed, first.asset)) : t("overviewNoneConfirmed");
+  const caveat = Number(confirmed) > 0 ? t("overviewPartConfirmed", formatAmount(unconfirmed, assetName(first.asset))) : t("overviewNoneConfirmed");
   if (Number(unconfirmed) > 0) tile.firstElementChild?.after(h("div", "soft hint caveat", userText(caveat)));
   return tile;
 }
-function option(change, isChosen, choose, ...content4) {
+function option(change, isChosen, choose, ...content5) {
   const name = JSON.stringify(change);
-  const button2 = h("button", { type: "button", name, "aria-pressed": String(isChosen) }, content4);
+  const button2 = h("button", { type: "button", name, "aria-pressed": String(isChosen) }, content5);
   button2.onclick = (event) => choose(change, event.detail === 0 ? name : null);
   return button2;
 }
@@ -8740,9 +10541,9 @@ function assetSummary({ asset, total, chains: chains2 }) {
     " ",
     chains2.length > 1 && h("span", "number", groupDigits(total2.amount))
   );
-  return [h("strong", "number", userText(formatAmount(total.amount, asset))), " ", chains2.map(chain)];
+  return [h("strong", "number", userText(formatAmount(total.amount, assetName(asset)))), " ", chains2.map(chain)];
 }
-function content2({ value, error, days }, choose) {
+function content3({ value, error, days }, choose) {
   if (!value) return failure(error);
   if (!value.outflow) return notice("info", t("overviewIndexing", groupDigits(String(value.behind))));
   const totals2 = completeTotals(value, days);
@@ -8750,7 +10551,11 @@ function content2({ value, error, days }, choose) {
   const shown = totals2.find(({ asset }) => asset === choice.asset) ?? totals2[0];
   if (!shown) return empty(t("overviewNoPayments", formatDays(days)), t("overviewNoPaymentsHelp"));
   const assets = totals2.map((one) => option({ asset: one.asset }, one === shown, choose, assetSummary(one)));
-  const link2 = h("a", { href: activityLink(days, shown.asset) }, userText(t("overviewShowPayments", shown.asset)));
+  const link2 = h(
+    "a",
+    { href: activityLink(days, shown.asset) },
+    userText(t("overviewShowPayments", assetName(shown.asset)))
+  );
   return [
     h(
       "div",
@@ -8776,7 +10581,7 @@ function outflowCard(session, first) {
   const draw = () => {
     const periods = PERIODS.map((days) => option({ days }, days === shown.days.length, choose, t("days", days)));
     const group = h("div", { class: "periods", role: "group", "aria-label": t("overviewPeriod") }, periods);
-    return fill(holder, card([t("overviewOutflow"), group], content2(shown, choose)));
+    return fill(holder, card([t("overviewOutflow"), group], content3(shown, choose)));
   };
   return draw();
 }
@@ -8809,10 +10614,10 @@ function healthCard({ node }, { value, error }) {
   const heading2 = [t("overviewHealth"), operationsLink()];
   if (!value) return card(heading2, failure(error));
   const line = (tone, label) => (text) => h("li", "split", userText(text), " ", badge(tone, label));
-  const warnings = value.findings.filter(({ severity: severity2 }) => severity2 !== "critical").map(findingTitle);
+  const warnings2 = value.findings.filter(({ severity: severity2 }) => severity2 !== "critical").map(findingTitle);
   const lines = [
     ...[...new Set(problems(value))].map(line("bad", t("overviewProblem"))),
-    ...[...new Set(warnings)].map(line("warn", t("overviewWarning")))
+    ...[...new Set(warnings2)].map(line("warn", t("overviewWarning")))
   ];
   const more = lines.length > LINES_SHOWN && h("li", "soft", t("overviewMore", lines.length - LINES_SHOWN));
   const nodes2 = value.nodes.map(({ name, state: state2 }) => h("li", "", badge(state2 === "well" ? "good" : "bad", name)));
@@ -8851,7 +10656,7 @@ async function overview2(session, idle) {
   const health = session.me.nodes ? settle(fetchHealth(idle)) : null;
   const [outflow, limitUse] = [fetchOutflow(session, idle), fetchLimitUse(session, idle)];
   const slots = new Slots();
-  const content4 = [
+  const content5 = [
     stats(
       slots.add(waiting2, approvalStat),
       slots.add(outflow, weekStat),
@@ -8871,14 +10676,14 @@ async function overview2(session, idle) {
     )
   ];
   await slots.ready(idle);
-  return content4;
+  return content5;
 }
 
 // src/policy/split.ts
-var delayedChanges = (delayed) => delayed.length > 0 && notice("warn", t("delayedChanges"), bulletList(delayed.map(nodeWords)));
+var delayedChanges = (delayed) => delayed.length > 0 && notice("warn", t("delayedChanges"), bulletList(delayed.map((text) => nodeWords("deferred", text))));
 var betweenBundles = (interruptions) => [
   h("h3", "", t("betweenBundles")),
-  interruptions.length > 0 ? notice("warn", t("interruptions"), bulletList(interruptions.map(nodeWords))) : h("p", "", t("noInterruption"))
+  interruptions.length > 0 ? notice("warn", t("interruptions"), bulletList(interruptions.map((text) => nodeWords("interruption", text)))) : h("p", "", t("noInterruption"))
 ];
 function remainingChanges(all, first) {
   const identity2 = ({ looser, file, item: item2, words, payee: payee3, is }) => JSON.stringify([looser, file, item2, words, payee3, is && ("limit" in is ? is.limit : is.rule.source)]);
@@ -8888,8 +10693,7 @@ function remainingChanges(all, first) {
 
 // src/policy/draft.ts
 var fetchActiveFiles = async () => (await call("policy_files")).files;
-var outcome = (text) => text && h("code", { lang: "en" }, text);
-var english = (text) => text && h("bdi", { lang: "en" }, text);
+var outcome = (text) => text && nodeWords("outcome", text);
 function difference(before, after) {
   const parts2 = [.../* @__PURE__ */ new Set([...Object.keys(before), ...Object.keys(after)])].filter((path) => before[path] !== after[path]).map((path) => {
     const [old = [], fresh = []] = [before, after].map((files) => files[path]?.split("\n"));
@@ -8969,7 +10773,7 @@ var Draft = class {
     const recheck = !checked && this.statusArea.button(t("check"), "", () => this.recheck());
     const summary = checked && this.renderSummary({ ...response, checked }, discard);
     fill(this.element, summary ? card(t("draftReview"), summary) : h("div", "row", recheck, discard));
-    if (problem) this.statusArea.show("bad", english(problem));
+    if (problem) this.statusArea.show("bad", h("div", "", t("draftInvalid")), nodeWords("warning", problem));
     else if (checked?.changes.some(({ payee: payee3 }) => payee3)) {
       fill(this.statusArea.element);
       this.element.querySelector(".policy-actions")?.before(hint(t("draftValid")));
@@ -9002,20 +10806,20 @@ var Draft = class {
     );
   }
   /** Shows one bundle: its changes, when it takes effect, its test cases and its signatures. */
-  renderBundle(title3, { files, checked }, changes2) {
+  renderBundle(title3, { files, checked }, changes3) {
     const untimed = checked.not_before > Date.now() ? t("startsOn", formatTime(checked.not_before)) : t("immediate");
     const cases = checked.changed_cases.map(
       ({ name, was, is, expected }) => [userText(name), [was, is, expected].map(outcome)].flat()
     );
     return [
       h("h3", "", title3),
-      changes2,
+      changes3,
       notice(
         checked.wait === null ? "good" : "warn",
         checked.wait === null ? untimed : t("timeLocked", duration(checked.wait))
       ),
       checked.too_old && notice("bad", formatApiError(checked.too_old)),
-      checked.doubts.length > 0 && notice("warn", bulletList(checked.doubts.map(nodeWords))),
+      checked.doubts.length > 0 && notice("warn", bulletList(checked.doubts.map((text) => nodeWords("warning", text)))),
       collapsible(t("difference"), pre(difference(this.activeFiles, files))),
       definitionList([
         [t("newExpiry"), formatTime(checked.not_after)],
@@ -9069,7 +10873,7 @@ var Draft = class {
     const { requests, changed, tightened, loosened, shown } = await call("replay", { file });
     const rows = shown.map((item2) => [
       formatTime(item2.time),
-      english(item2.summary),
+      loggedSummary(item2.summary),
       outcome(item2.was),
       outcome(item2.is)
     ]);
@@ -9121,6 +10925,7 @@ function changeTab(summary, draft) {
     h("textarea", { required: "", rows: "5" }),
     summary.groups.map((group) => [group, checkbox()])
   ];
+  const groupBoxes = groups.map(([group, box]) => checkboxField(t("addToGroup", group), box));
   const file = h("input", { type: "file", multiple: "" });
   file.onchange = () => statusArea.run(async () => {
     const chosen = await Promise.all(Array.from(file.files ?? [], async (one) => toBase64(await one.arrayBuffer())));
@@ -9133,20 +10938,24 @@ function changeTab(summary, draft) {
   const editor = collapsible(t("editAsText"), draft.editor);
   editor.addEventListener("toggle", () => draft.load().catch((error) => statusArea.show("bad", formatError(error))));
   const tools = [
-    form("addPayee", [field(t("list"), onList), field(t("address"), address2), field(t("name"), name)], () => ({
-      edit: "add_payee",
-      list: onList.value,
-      address: address2.value,
-      name: name.value
-    })),
-    form("changeLimit", [field(t("limit"), limit), field(t("newMax"), max)], () => ({
+    form(
+      "addPayee",
+      [field(t("list"), onList), field(t("address"), address2, "policy-long"), field(t("name"), name)],
+      () => ({
+        edit: "add_payee",
+        list: onList.value,
+        address: address2.value,
+        name: name.value
+      })
+    ),
+    form("changeLimit", [field(t("limit"), limit, "policy-long"), field(t("newMax"), max)], () => ({
       edit: "set_limit",
       id: limit.value,
       max: max.value
     })),
     form(
       "addUser",
-      [field(t("pasteEntry"), entry, "wide"), groups.map(([group, box]) => checkboxField(t("addToGroup", group), box))],
+      [field(t("pasteEntry"), entry, "wide"), groupBoxes.length > 0 && h("div", "row whole", groupBoxes)],
       () => ({
         edit: "enrol",
         entry: entry.value,
@@ -9285,9 +11094,9 @@ function ruleRow({ id, forbids, description, source: source2 }, words) {
     )
   );
 }
-function rulesTab(rules2, vocabulary) {
-  if (rules2.length === 0) return card(t("permissions"), empty(t("noRules"), t("noRulesAdvice")));
-  const all = [...rules2.filter((rule) => rule.forbids), ...rules2.filter((rule) => !rule.forbids)].map((rule) => {
+function rulesTab(rules3, vocabulary) {
+  if (rules3.length === 0) return card(t("permissions"), empty(t("noRules"), t("noRulesAdvice")));
+  const all = [...rules3.filter((rule) => rule.forbids), ...rules3.filter((rule) => !rule.forbids)].map((rule) => {
     const words = ruleWords(rule, vocabulary);
     const text = [rule.source, ...[words.head, ...words.conditions].map(plainText)].join("\n").toLowerCase();
     return { rule, words, text };
@@ -9338,7 +11147,8 @@ function limitsTab(limits) {
     (error) => fill(remark, formatError(error))
   );
   const rows = cells.map(({ limit, use }) => [h("strong", "", userText(limit.id)), renderContent({ limit }), use]);
-  return card(t("limits"), hint(t("limitsHelp")), table([t("name"), t("limit"), t("limitUse")], rows, true), remark);
+  const list = h("div", "policy-limits", table([t("name"), t("limit"), t("limitUse")], rows, true));
+  return card(t("limits"), hint(t("limitsHelp")), list, remark);
 }
 
 // src/policy/screen.ts
@@ -9389,7 +11199,7 @@ async function proposalsOnly(session) {
   const { proposals: proposals2 } = await call("proposals");
   return proposals2.length > 0 ? renderProposals(session, proposals2) : empty(t("noProposals"), t("noProposalsAdvice"));
 }
-async function rules(session, tab = "") {
+async function rules2(session, tab = "") {
   if (!session.me.rules) return proposalsOnly(session);
   const active = await call("rules");
   const { words } = active;
@@ -9465,7 +11275,7 @@ var REFRESH_MS = 3e3;
 var PLACEHOLDER_AFTER_MS = 300;
 var [head2, main] = ["head", "main"].map((id) => document.getElementById(id));
 var [latestRender, timer, renderedText, renderedHash] = [0, 0, "", "never"];
-function content3(screen, nodeInfo, [first = "", second = ""], idle) {
+function content4(screen, nodeInfo, [first = "", second = ""], idle) {
   const session = nodeInfo;
   return {
     login: () => login(nodeInfo),
@@ -9479,7 +11289,7 @@ function content3(screen, nodeInfo, [first = "", second = ""], idle) {
     reports,
     keys: () => keys2(session, first),
     cards: () => cards2(session),
-    rules: () => rules(session, first),
+    rules: () => rules2(session, first),
     nodes: () => nodes(session, first, idle)
   }[screen]();
 }
@@ -9506,7 +11316,7 @@ async function render(idle, notice2) {
     screen = nodeInfo.me || WITHOUT_LOGIN.includes(requested) ? requested : "login";
     top = header(nodeInfo, screen);
     expiry = expiryBanner(nodeInfo);
-    body = await content3(screen, nodeInfo, rest, idle);
+    body = await content4(screen, nodeInfo, rest, idle);
   } catch (error) {
     body = failure2(error);
   }

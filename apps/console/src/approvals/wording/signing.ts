@@ -146,7 +146,7 @@ export const signing: Rules = {
   attestation: [
     [
       "source {name} says: {verdict?} (model {text}, until {time})",
-      "风险服务商 {0} 的评估：{1}（模型 {2}，有效期至 {3}）",
+      "风控服务商 {0} 的评估：{1}（模型 {2}，有效期至 {3}）",
       "risk provider {0} says: {1} (model {2}, until {3})",
     ],
   ],

@@ -150,7 +150,7 @@ export const policy: Rules = {
       "其评分或结论缺失，或不被 sources.toml 允许",
     ],
     ["it expired at {time}", "评估已于 {0} 过期"],
-    ["a statement of source `{quoted}` is needed: {message}", "需要风险服务商 {0} 的评估：{1}"],
+    ["a statement of source `{quoted}` is needed: {message}", "需要风控服务商 {0} 的评估：{1}"],
   ],
   asset: [
     ["the native coin of `{quoted}`", " {0} 的原生币"],
