@@ -1,11 +1,12 @@
-//! The long runs: checks that take too long for every change. Continuous integration runs one of them after each `cargo
-//! xtask ci`.
+//! The long runs: checks that take too long for every change. Continuous integration runs one of the shorter ones
+//! after each `cargo xtask ci`.
 
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use clap::ValueEnum as _;
 
 use crate::ci::{cargo_with_lint_settings, run_step, target_dir};
 use crate::tools::Tool;
@@ -59,25 +60,13 @@ pub enum Long {
     Speed,
 }
 
-/// How long each decoder is fuzzed in a run of all decoders, which then takes about ten minutes.
+/// How long each decoder is fuzzed in a run of all decoders, which then takes about a quarter of an hour.
 const FUZZ_TIME_PER_TARGET: Duration = Duration::from_secs(15);
 
-/// The runs that continuous integration rotates through. [`Long::Speed`] is left out: it cannot fail a commit, and its
-/// two optimised builds would not fit into 90 minutes on 2 cores. [`Long::Mutants`] is left out too: with its
-/// installation it needs about 20 minutes of processor time.
-const ROTATION: [Long; 11] = [
-    Long::Clients,
-    Long::Storm,
-    Long::Import,
-    Long::Fuzz,
-    Long::Rosters,
-    Long::Hsm,
-    Long::Year,
-    Long::Retention,
-    Long::ConstantTime,
-    Long::Tools,
-    Long::Settlement,
-];
+/// The runs that continuous integration rotates through. It has 90 minutes on 2 cores, and the gate takes about an hour
+/// of them. These runs compile nothing more and take at most about ten minutes. The others need a build of their own or
+/// take longer, so developers run them.
+const ROTATION: [Long; 3] = [Long::Storm, Long::Year, Long::Retention];
 
 /// Runs the next long run of the rotation. The number of commits selects it, so a commit gets the same verdict each
 /// time.
@@ -98,9 +87,9 @@ pub fn run(root: &Path, selected: Option<Long>) -> anyhow::Result<()> {
         let build = ["build", "--locked", "--workspace", "--examples", "--bins", "--lib"];
         run_step(root, "programs", cargo_with_lint_settings().args(build))?;
     }
-    ROTATION
-        .into_iter()
-        .chain([Long::Mutants, Long::Speed])
+    Long::value_variants()
+        .iter()
+        .copied()
         .filter(|long_run| selected.is_none_or(|selected| selected == *long_run))
         .try_for_each(|long_run| match long_run {
             Long::Clients => clients(root),

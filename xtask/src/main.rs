@@ -73,7 +73,7 @@ enum Command {
 
 #[derive(Subcommand)]
 enum Long {
-    /// Run one of the long tests, chosen in rotation by the number of commits
+    /// Run storm, year or retention, chosen in rotation by the number of commits
     Turn,
     /// Test with third-party clients, including alloy's `Web3Signer`, which is built first
     Clients,
