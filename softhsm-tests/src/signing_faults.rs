@@ -60,7 +60,11 @@ pub fn every_signing_key_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &P
             assert!(error.is_none_or(is_acceptable), "{label}: {error:?}");
         }
         faults.clear();
-        wait_until(&format!("{label}: no recovery"), || sign(&hsm, EXISTING_KEY).is_ok());
+        // A signature alone does not show recovery. A health check that met the fault can open the circuit breaker while
+        // that signature is in progress. A successful status probe leaves the breaker closed, with no failures counted.
+        wait_until(&format!("{label}: no recovery"), || {
+            sign(&hsm, EXISTING_KEY).is_ok() && wait(hsm.status()).fault.is_none()
+        });
         // The caller verifies signatures. One may be invalid only if the HSM itself returned corrupt bytes.
         if let Ok(signature) = &signed {
             let is_valid = existing.verify(&DIGEST, signature).is_ok();
