@@ -72,8 +72,11 @@ async function screenFaults(world, language) {
 async function translationFaults() {
   const [folder, owners, faults] = [new URL("../../src/text/", import.meta.url), new Map(), []];
   const placeholders = (text) => [...new Set(text.match(/\{\d\}/g))].sort().join();
-  for (const file of readdirSync(folder)) {
-    const { code } = transformSync(readFileSync(new URL(file, folder), "utf8"), { loader: "ts" });
+  for (const file of readdirSync(folder, { recursive: true }).filter((name) => name.endsWith(".ts"))) {
+    const source = readFileSync(new URL(file, folder), "utf8");
+    // Patterns for the node's messages have no keys. approval-texts.mjs and change-texts.mjs check them.
+    if (/^export const \w+: Rules =/m.test(source)) continue;
+    const { code } = transformSync(source, { loader: "ts" });
     // Texts that one file includes from another are counted only in their own file.
     const ownTexts = code.replace(/^import \{ (\w+) \} .*/gm, "const $1 = {};");
     const tables = Object.values(await import(`data:text/javascript,${encodeURIComponent(ownTexts)}`));
