@@ -1971,6 +1971,22 @@ var fields = {
   "s.value tx.method cancel-nonce": ["the cancellation of a stuck transaction", "取消卡住的交易"],
   "s.value tx.method consolidate": ["a consolidation of the key's own funds", "合并密钥自有资金"],
   "s.value tx.method create-nonce-account": ["the creation of a nonce account", "创建 nonce 账户"],
+  "s.value kek.change create": ["a creation", "创建"],
+  "s.value kek.change rotate": ["a rotation", "轮换"],
+  "s.value kek.change disable": ["disabling a version", "禁用版本"],
+  "s.value kek.change enable": ["enabling a version", "启用版本"],
+  "s.value kek.change destroy": ["a destruction", "销毁"],
+  "s.value kek.change cancel": ["the cancellation of a destruction", "取消销毁"],
+  "s.value kek.change replicate": ["a copy to the standby HSM", "复制到备用 HSM"],
+  "s.value domain.change create": ["a creation", "创建"],
+  "s.value domain.change rotate": ["a key rotation", "轮换密钥"],
+  "s.value domain.change shred": ["the replacement of all keys", "替换全部密钥"],
+  "s.value domain.change pause": ["pausing a rotation", "暂停轮换"],
+  "s.value domain.change continue": ["continuing a rotation", "继续轮换"],
+  "s.value domain.change retire": ["retiring a key version", "停用密钥版本"],
+  "s.value domain.change suspend": ["a suspension", "暂停使用"],
+  "s.value domain.change resume": ["the end of a suspension", "恢复使用"],
+  "s.value domain.change delete": ["a deletion", "删除"],
   "s.value freeze.scope key": ["one key", "单个密钥"],
   "s.value freeze.scope all": ["the whole cluster", "整个集群"],
   "s.value token.form full": ["the full number", "完整卡号"],
@@ -2361,7 +2377,7 @@ var policy = {
   draftReview: ["Review the draft", "审阅草稿"],
   noChange: [
     "This bundle does not affect any decision. It only renews the policy.",
-    "此策略包不影响任何决定，仅延长策略的有效期。"
+    "此策略包不影响任何决定，仅为策略续期。"
   ],
   activeVersion: ["Active policy: version {0}", "当前策略：版本 {0}"],
   adminsNeeded: ["Any {0} of {1}", "{1} 中的任意 {0} 人"],
@@ -2438,6 +2454,10 @@ var policy = {
   difference: ["File changes to be signed", "你将签署的文件变更"],
   cases: ["Test cases", "测试用例"],
   casesChanged: ["{0} of {1} changed or failed", "{1} 个中有 {0} 个变化或失败"],
+  casesFail: [
+    "Test cases that fail with this draft: {0}. Correct the draft or the cases before you sign.",
+    "在此草稿下未通过的测试用例：{0} 个。签署前请更正草稿或测试用例。"
+  ],
   signedBy: ["Signed by", "已签署"],
   before: ["Before", "变更前"],
   after: ["After", "变更后"],
@@ -10694,6 +10714,7 @@ function remainingChanges(all, first) {
 // src/policy/draft.ts
 var fetchActiveFiles = async () => (await call("policy_files")).files;
 var outcome = (text) => text && nodeWords("outcome", text);
+var failedCases = ({ changed_cases }) => changed_cases.filter(({ expected }) => expected !== null).length;
 function difference(before, after) {
   const parts2 = [.../* @__PURE__ */ new Set([...Object.keys(before), ...Object.keys(after)])].filter((path) => before[path] !== after[path]).map((path) => {
     const [old = [], fresh = []] = [before, after].map((files) => files[path]?.split("\n"));
@@ -10774,7 +10795,7 @@ var Draft = class {
     const summary = checked && this.renderSummary({ ...response, checked }, discard);
     fill(this.element, summary ? card(t("draftReview"), summary) : h("div", "row", recheck, discard));
     if (problem) this.statusArea.show("bad", h("div", "", t("draftInvalid")), nodeWords("warning", problem));
-    else if (checked?.changes.some(({ payee: payee3 }) => payee3)) {
+    else if (checked && (checked.changes.some(({ payee: payee3 }) => payee3) || failedCases(checked) > 0)) {
       fill(this.statusArea.element);
       this.element.querySelector(".policy-actions")?.before(hint(t("draftValid")));
       this.element.querySelector(".notice")?.scrollIntoView({ block: "center" });
@@ -10826,6 +10847,7 @@ var Draft = class {
         [t("cases"), checked.cases > 0 ? t("casesChanged", cases.length, checked.cases) : t("noCases")],
         [t("signedBy"), formatList(checked.signed_by)]
       ]),
+      failedCases(checked) > 0 && notice("warn", t("casesFail", failedCases(checked))),
       cases.length > 0 && table([t("name"), t("before"), t("after"), t("expected")], cases)
     ];
   }

@@ -292,6 +292,7 @@ async function rulesChangeByFormAndAsText() {
   await trialUser.fillField("New maximum", "800");
   await trialUser.press("Add to the draft");
   await trialUser.expectText("1 of 1 changed or failed");
+  await trialUser.expectText("Test cases that fail with this draft: 1");
   assert.match(await trialUser.text(), /a small payment\s+permit.*\s+deny.*VELOCITY_LIMIT/);
   await trialUser.press("Replay the last 30 days");
   await trialUser.expectText(/requests, [1-9] would have a different outcome: [1-9] more restrictive/);

@@ -44,6 +44,9 @@ interface CheckedDraft extends Header {
   changed_cases: { name: string; was: string; is: string; expected: string | null }[];
 }
 
+const failedCases = ({ changed_cases }: CheckedDraft): number =>
+  changed_cases.filter(({ expected }) => expected !== null).length;
+
 interface CheckedBundle {
   files: Files;
   checked: CheckedDraft;
@@ -162,8 +165,8 @@ export class Draft {
     const summary = checked && this.renderSummary({ ...response, checked }, discard);
     fill(this.element, summary ? card(t("draftReview"), summary) : h("div", "row", recheck, discard));
     if (problem) this.statusArea.show("bad", h("div", "", t("draftInvalid")), nodeWords("warning", problem));
-    else if (checked?.changes.some(({ payee }) => payee)) {
-      // A green message above the warning about fraud would reassure the reader.
+    else if (checked && (checked.changes.some(({ payee }) => payee) || failedCases(checked) > 0)) {
+      // A green message above a warning about fraud or a failed test case would reassure the reader.
       fill(this.statusArea.element);
       this.element.querySelector(".policy-actions")?.before(hint(t("draftValid")));
       this.element.querySelector(".notice")?.scrollIntoView({ block: "center" });
@@ -215,6 +218,7 @@ export class Draft {
         [t("cases"), checked.cases > 0 ? t("casesChanged", cases.length, checked.cases) : t("noCases")],
         [t("signedBy"), formatList(checked.signed_by)],
       ]),
+      failedCases(checked) > 0 && notice("warn", t("casesFail", failedCases(checked))),
       cases.length > 0 && table([t("name"), t("before"), t("after"), t("expected")], cases),
     ];
   }

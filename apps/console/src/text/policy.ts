@@ -83,7 +83,7 @@ export const policy = {
   draftReview: ["Review the draft", "审阅草稿"],
   noChange: [
     "This bundle does not affect any decision. It only renews the policy.",
-    "此策略包不影响任何决定，仅延长策略的有效期。",
+    "此策略包不影响任何决定，仅为策略续期。",
   ],
   activeVersion: ["Active policy: version {0}", "当前策略：版本 {0}"],
   adminsNeeded: ["Any {0} of {1}", "{1} 中的任意 {0} 人"],
@@ -160,6 +160,10 @@ export const policy = {
   difference: ["File changes to be signed", "你将签署的文件变更"],
   cases: ["Test cases", "测试用例"],
   casesChanged: ["{0} of {1} changed or failed", "{1} 个中有 {0} 个变化或失败"],
+  casesFail: [
+    "Test cases that fail with this draft: {0}. Correct the draft or the cases before you sign.",
+    "在此草稿下未通过的测试用例：{0} 个。签署前请更正草稿或测试用例。",
+  ],
   signedBy: ["Signed by", "已签署"],
   before: ["Before", "变更前"],
   after: ["After", "变更后"],
