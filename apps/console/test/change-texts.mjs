@@ -1,11 +1,10 @@
 // Usage: node change-texts.mjs REPOSITORY. Tests the Chinese for policy changes and drafts, without a browser.
 
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { buildSync } from "esbuild";
+import { literals, rustFiles } from "./rust-strings.mjs";
 
 const { outputFiles } = buildSync({
   stdin: {
@@ -21,26 +20,7 @@ const { changes, rules, splits, translate } = await import(
   `data:text/javascript;base64,${Buffer.from(outputFiles[0].contents).toString("base64")}`
 );
 
-const repository = process.argv[2];
-
 const SLOT = /\{[^{}]*\}/g;
-
-const rustFiles = (folder) =>
-  readdirSync(join(repository, folder), { recursive: true })
-    .filter((name) => name.endsWith(".rs"))
-    .map((name) => `${folder}/${name}`);
-
-/** The string literals of a Rust file, without its comments and tests. */
-function literals(path) {
-  const rust = readFileSync(join(repository, path), "utf8");
-  const [code] = rust.replace(/^\s*\/\/.*$|'\\?"'/gm, "").split("#[cfg(test)]");
-  const unescaped = (literal) =>
-    literal
-      .slice(1, -1)
-      .replace(/\\\n\s*/g, "")
-      .replaceAll('\\"', '"');
-  return (code.match(/"(?:[^"\\]|\\.)*"/gs) ?? []).map(unescaped);
-}
 
 /** The texts that have words of their own, with `{}` for each value. */
 const templates = (texts) =>

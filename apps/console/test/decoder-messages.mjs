@@ -1,11 +1,11 @@
 // Tests the translation of the decoders' messages against the Rust sources. approval-texts.mjs imports it.
 
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { buildSync } from "esbuild";
+import { literals, rustFiles } from "./rust-strings.mjs";
 
 const { outputFiles } = buildSync({
   entryPoints: [fileURLToPath(new URL("../src/approvals/messages.ts", import.meta.url))],
@@ -17,14 +17,8 @@ const { MESSAGE_RULES, messages, translateMessages } = await import(
   `data:text/javascript;base64,${Buffer.from(outputFiles[0].contents).toString("base64")}`
 );
 
-const repository = process.argv[2];
-const below = (folder) =>
-  readdirSync(join(repository, folder), { recursive: true })
-    .filter((name) => name.endsWith(".rs") && !name.endsWith("tests.rs"))
-    .map((name) => `${folder}/${name}`);
-
 const SOURCES = [
-  ...["libs/chains/src", "libs/domain/src/facts/account", "policy/src/decide"].flatMap(below),
+  ...["libs/chains/src", "libs/domain/src/facts/account", "policy/src/decide"].flatMap(rustFiles),
   ...["decide", "charges", "attestations", "bundle/abi", "bundle/abi/kind"].map((name) => `policy/src/${name}.rs`),
   "libs/domain/src/request/jwt.rs",
 ];
@@ -55,23 +49,8 @@ const JOINED =
 
 const withoutSlots = (text) => text.replace(/\{[^{}]*\}/g, "{}");
 
-function literals(path) {
-  const [code] = readFileSync(join(repository, path), "utf8")
-    .replace(/^\s*\/\/.*$/gm, "")
-    .replace(/'\\?"'/g, "")
-    .split(/#\[cfg\(test\)\]\s*mod \w+ \{/);
-  return (code.match(/"(?:[^"\\]|\\.)*"/gs) ?? []).map((literal) =>
-    withoutSlots(
-      literal
-        .slice(1, -1)
-        .replace(/\\\n\s*/g, "")
-        .replaceAll('\\"', '"'),
-    ),
-  );
-}
-
 const shapes = Object.values(messages.rules).flat();
-const written = [...SOURCES, ...OTHER_SOURCES].flatMap(literals);
+const written = [...SOURCES, ...OTHER_SOURCES].flatMap(literals).map(withoutSlots);
 
 /** The Chinese wording, with a client's text in «» and remaining English in ‹›. */
 function chinese(text) {
@@ -86,6 +65,7 @@ test("every message of the decoders has a translation", () => {
   const known = new Set(shapes.map(([pattern]) => withoutSlots(pattern)));
   const all = SOURCES.filter((path) => !WITHOUT_MESSAGES.some((files) => files.test(path)))
     .flatMap(literals)
+    .map(withoutSlots)
     .filter((text) => text.includes(" ") && /[a-z]{2}/i.test(text));
   assert(all.length > 200);
   assert.deepEqual(

@@ -89,7 +89,7 @@ fn find_or_insert_request(
             }
         }
         Some(_) => return Ok(None),
-        // The request is already part of the daily totals.
+        // Retention has deleted the request.
         None if event.kind == Kind::Reported => return Ok(None),
         None => {}
     }

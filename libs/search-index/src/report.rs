@@ -21,7 +21,7 @@ const LISTED_MAX: usize = 500;
 const TOTALS_REMARK: &str =
     "Older requests are counted from daily totals, in whole days. Single requests are kept from (UTC):";
 
-/// The most rows of payments by key that a screen shows. A browser needs seconds for the rows of 1,000 keys.
+/// The most rows of payments by key that a screen shows. With 1,000 keys there are thousands.
 const SCREEN_ROWS_MAX: usize = 200;
 
 /// The remark under payments that are summed over all keys.
@@ -168,7 +168,7 @@ impl Counts {
 
 impl Index {
     /// Builds a report of the events in `period` that are visible in `scope` and covered by `root`. If the period
-    /// begins or ends within a day whose requests retention has deleted, it is extended to that whole day.
+    /// begins or ends within a day for which only totals remain, it is extended to that whole day.
     ///
     /// # Errors
     /// [`ActivityError`].
