@@ -100,7 +100,7 @@ fn remote(dir: &Path) -> RemoteConfig {
     let config = config(dir);
     let vars = ["SOFTHSM2_CONF", "P11FAULT_MODULE", "P11FAULT_FILE"];
     RemoteConfig {
-        program: env!("CARGO_BIN_EXE_hsmd").into(),
+        program: tally_checkout::program("hsmd"),
         env: vars.into_iter().map(|name| (name.to_owned(), std::env::var_os(name).unwrap().into())).collect(),
         module: config.module,
         token_label: config.token_label,

@@ -113,7 +113,7 @@ fn main() {
 
 fn remote(token: &SoftHsmToken) -> RemoteConfig {
     RemoteConfig {
-        program: env!("CARGO_BIN_EXE_hsmd").into(),
+        program: tally_checkout::program("hsmd"),
         env: [(token.env.0.to_owned(), token.env.1.clone())].into(),
         module: token.module.clone(),
         token_label: token.label.clone(),

@@ -71,7 +71,7 @@ fn method(service: &str, m: &MethodDescriptorProto) -> String {
 const VERSIONS: &str = include_str!("../../tests/compat/versions");
 
 fn contract(version: &str) -> FileDescriptorSet {
-    let bytes = std::fs::read(format!("{}/../tests/compat/{version}/tally.bin", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let bytes = std::fs::read(tally_checkout::path(format!("tests/compat/{version}/tally.bin"))).unwrap();
     FileDescriptorSet::decode(&bytes[..]).unwrap()
 }
 

@@ -1,7 +1,6 @@
 //! The console in a real browser (`apps/console/test`), and its compiled page.
 
 use crate::harness::{programs, stock};
-use std::path::Path;
 use std::process::Command;
 use tally_node::timings::TEST_TIMINGS;
 
@@ -24,7 +23,7 @@ fn run_script(name: &str, configure: impl FnOnce(&mut Command) -> &mut Command) 
 
 #[test]
 fn console_build_matches_its_source_and_is_small() {
-    let (tools, page) = (stock::console(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../../apps/console/page"));
+    let (tools, page) = (stock::console(), tally_checkout::path("apps/console/page"));
     run_ok(Command::new("npm").args(["run", "--silent", "lint"]).current_dir(&tools));
     let mut bytes = 0;
     for file in std::fs::read_dir(page).unwrap().map(|entry| entry.unwrap().path()) {
@@ -48,19 +47,19 @@ fn console_users_enrol_approve_search_and_change_rules_in_chromium() {
 
 #[test]
 fn users_of_two_tenants_work_on_every_screen_in_chromium() {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let repository = tally_checkout::root();
     run_script("tasks.mjs", |node| node.env("ANVIL", stock::anvil()).env("TALLY_REPOSITORY", repository));
 }
 
 #[test]
 fn console_reads_and_translates_every_line_of_an_approval_text() {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let repository = tally_checkout::root();
     run_ok(Command::new("node").arg(stock::console().join("test/approval-texts.mjs")).arg(repository));
 }
 
 #[test]
 fn console_translates_every_description_of_a_policy_change() {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let repository = tally_checkout::root();
     run_ok(Command::new("node").arg(stock::console().join("test/change-texts.mjs")).arg(repository));
 }
 

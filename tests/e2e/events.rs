@@ -292,7 +292,7 @@ async fn cli_reads_from_any_cursor(cluster: &Cluster, emitted: &[String]) {
 async fn example_receiver_accepts_a_replay(cluster: &Cluster, emitted: &[String]) {
     let (port, printed) = (ports::free(), cluster.dir.path().join("received"));
     let mut example = tokio::process::Command::new(stock::events());
-    example.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../../clients/examples/events/receiver.py"));
+    example.arg(tally_checkout::path("clients/examples/events/receiver.py"));
     example.args(["--port", &port.to_string(), "--secret-file"]).arg(cluster.nodes[0].dir.join("secret"));
     let _example = example.stdout(std::fs::File::create(&printed).unwrap()).kill_on_drop(true).spawn().unwrap();
     wait_until("the example listens", async || tokio::net::TcpStream::connect(("127.0.0.1", port)).await.is_ok()).await;

@@ -10,7 +10,6 @@ use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::{programs, stock};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::path::Path;
 use std::process::{Command, Stdio};
 use tally_client::cards::CardDetails;
 use tally_client::forward::{Forward, Forwarded};
@@ -33,7 +32,7 @@ async fn the_example_routes_work_with_stripe_and_adyen_and_processors_are_reload
     let processor = TestProcessor::start(Tls::Mutual).unwrap();
     let mut cluster = prepare(&processor);
     // The first node's program file is deleted later, as an upgrade does.
-    let installed = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let installed = tempfile::tempdir_in(tally_checkout::scratch()).unwrap();
     for name in ["tallyd", "hsmd"] {
         std::fs::hard_link(programs::path(name), installed.path().join(name)).unwrap();
     }
@@ -66,7 +65,7 @@ async fn the_example_routes_work_with_stripe_and_adyen_and_processors_are_reload
 /// Two nodes with the example routes, whose URLs lead to the processor. Only the first node has `[[processor]]` tables.
 fn prepare(processor: &TestProcessor) -> Cluster {
     let cluster = Cluster::prepare_with(ClusterSpec { signers: 2, witnesses: 0, limits: None });
-    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../policy/examples/cards");
+    let example = tally_checkout::path("policy/examples/cards");
     let (policy, node) = (cluster.dir.path().join("policy"), &cluster.nodes[0].dir);
     std::fs::create_dir(policy.join("routes")).unwrap();
     for template in std::fs::read_dir(example.join("routes")).unwrap().map(Result::unwrap) {
@@ -207,7 +206,7 @@ async fn send(client: &Client, forward: Forward) -> Forwarded {
 /// Without an environment, the SDKs use no proxy.
 fn python(script: &str) -> Command {
     let mut command = Command::new(stock::processors());
-    command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("processors").join(script)).env_clear();
+    command.arg(tally_checkout::path("tests/e2e/processors").join(script)).env_clear();
     command
 }
 

@@ -10,7 +10,7 @@ const LONG_RUN: &str = "TALLY_LONG_RUN";
 /// Runs a script of `clients/test` with the programs' directory, then `arguments`, then an empty folder.
 fn run_script(name: &str, arguments: &[&Path]) {
     let (folder, mut python) = (tempfile::tempdir().unwrap(), Command::new(stock::for_packages()));
-    python.arg("-B").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../clients/test").join(name));
+    python.arg("-B").arg(tally_checkout::path("clients/test").join(name));
     python.arg(programs::directory()).args(arguments).arg(folder.path());
     python.env_remove("TALLY_PROFILE").env("NODE_MODULES", stock::typescript_sdk().join("node_modules"));
     if std::env::var_os(LONG_RUN).is_some() {
@@ -34,7 +34,7 @@ fn every_sdk_installs_outside_the_checkout_and_passes_the_scenarios() {
 
 #[test]
 fn kubernetes_example_and_package_scripts_are_valid() {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("packages/deploy.py");
+    let script = tally_checkout::path("tests/e2e/packages/deploy.py");
     let output = Command::new(stock::kubernetes()).arg(script).output().unwrap();
     assert!(output.status.success(), "{}", stock::output_text(&output));
 }

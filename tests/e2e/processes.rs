@@ -122,7 +122,7 @@ async fn no_process_outlives_its_node() {
 fn missing_module_host_program_is_reported_with_its_expected_path() {
     let cluster = Cluster::prepare(1);
     let config = cluster.nodes[0].dir.join("node.toml");
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let dir = tempfile::tempdir_in(tally_checkout::scratch()).unwrap();
     let alone = dir.path().join("tallyd");
     std::fs::hard_link(programs::path("tallyd"), &alone).unwrap();
     let run = |program: &Path| {

@@ -87,8 +87,8 @@ async fn risk_provider_attestation_determines_the_decision_on_every_node() {
 
 fn cli_queries_providers(cluster: &Cluster) {
     let path = |name: &str| cluster.dir.path().join(name).display().to_string();
-    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../clients/examples/python/source.py");
-    let python = format!("{} {example} --key {}", stock::python().display(), path("source.key"));
+    let example = tally_checkout::path("clients/examples/python/source.py");
+    let python = format!("{} {} --key {}", stock::python().display(), example.display(), path("source.key"));
     let stand_in =
         |args: &str| format!("{} source sign {args} --key {}", programs::path("tally").display(), path("source.key"));
     let send_request = |command: &[&str], whole: u128, provider: Option<&str>| {

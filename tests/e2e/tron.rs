@@ -48,9 +48,10 @@ async fn transactions_of_tronweb_and_tronpy_are_decided_signed_and_audited() {
     create(&client, "tron", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;
     create_hsm(&client, "tron-in-hsm", &in_hsm_of(1, HsmScheme::EcdsaSecp256k1, Purpose::Transaction)).await.unwrap();
 
-    let (mut python, tests) = (Command::new(stock::tronpy()), env!("CARGO_MANIFEST_DIR"));
-    python.arg("-B").arg(format!("{tests}/tron/with_cluster.py")).arg(programs::path("tally"));
-    python.env("TALLY_PROFILE", "payouts-1/profile.toml").env("PYTHONPATH", format!("{tests}/wallets"));
+    let tests = tally_checkout::path("tests/e2e");
+    let mut python = Command::new(stock::tronpy());
+    python.arg("-B").arg(tests.join("tron/with_cluster.py")).arg(programs::path("tally"));
+    python.env("TALLY_PROFILE", "payouts-1/profile.toml").env("PYTHONPATH", tests.join("wallets"));
     python.env("TRONWEB", stock::tronweb().join("tronweb.mjs"));
     let output = python.current_dir(cluster.dir.path()).output().unwrap();
     assert!(output.status.success(), "{}", stock::output_text(&output));

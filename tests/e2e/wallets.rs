@@ -77,7 +77,7 @@ async fn start_cluster_with(files: &[(&str, &str)]) -> Cluster {
 /// Runs a script from `wallets/` in the cluster's directory, and returns its output.
 fn run(cluster: &Cluster, script: &str) -> String {
     let mut python = Command::new(stock::wallets());
-    python.arg("-B").arg(format!("{}/wallets/{script}", env!("CARGO_MANIFEST_DIR")));
+    python.arg("-B").arg(tally_checkout::path(format!("tests/e2e/wallets/{script}")));
     python.arg(programs::path("tally")).env("TALLY_PROFILE", "payouts-1/profile.toml");
     let output = python.current_dir(cluster.dir.path()).output().unwrap();
     assert!(output.status.success(), "{script}: {}", stock::output_text(&output));

@@ -1,11 +1,10 @@
 //! `cargo xtask`: see the library.
 #![expect(clippy::print_stderr, clippy::print_stdout, reason = "a tool for the terminal reports there")]
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use xtask::compile_fail::{self, ErrorMode};
 use xtask::manual::{self, reference};
@@ -120,7 +119,7 @@ fn main() -> ExitCode {
 }
 
 fn run(command: &Command) -> anyhow::Result<()> {
-    let root = workspace_root()?;
+    let root = tally_checkout::root();
     match command {
         Command::Codegen { check: true } => codegen::check(&root),
         Command::Codegen { check: false } => codegen::write(&root),
@@ -161,10 +160,4 @@ fn run(command: &Command) -> anyhow::Result<()> {
             }
         },
     }
-}
-
-/// The directory above this crate's, whatever directory the command was given in.
-fn workspace_root() -> anyhow::Result<PathBuf> {
-    let xtask_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
-    Ok(xtask_dir.parent().context("the xtask crate has no parent directory")?.to_path_buf())
 }

@@ -86,7 +86,7 @@ mod tests {
     /// The tests of compatibility loop over the list, so they would skip a release that it lacks.
     #[test]
     fn the_list_names_every_recorded_folder_and_the_copied_files_exist() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let root = tally_checkout::root();
         let names = fs::read_dir(root.join("tests/compat")).unwrap().map(|entry| entry.unwrap().file_name());
         let names = names.map(|name| name.into_string().unwrap());
         let folders: BTreeSet<_> = names.filter(|name| name.starts_with(|c: char| c.is_ascii_digit())).collect();

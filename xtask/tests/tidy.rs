@@ -3,7 +3,6 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::path::Path;
 
 use tempfile::TempDir;
 use xtask::tidy::{Report, inspect};
@@ -281,8 +280,8 @@ fn every_crate_root_needs_a_doc_comment() {
 
 #[test]
 fn the_tree_of_this_project_can_be_read() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let report = inspect(root).unwrap();
+    let root = tally_checkout::root();
+    let report = inspect(&root).unwrap();
     assert!(report.findings.iter().all(|f| root.join(&f.path).is_file() && f.line > 0));
 }
 

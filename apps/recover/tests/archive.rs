@@ -1,19 +1,21 @@
 //! `tally-recover archive`. The two recovery keys in `format-1` serve as an operator's and an auditor's.
 #![allow(clippy::unwrap_used, reason = "tests fail loudly")]
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use tally_archive::testing::{self, Log};
 use tally_archive::{Archive, Folder};
 
-const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/format-1");
+fn fixture(name: &str) -> PathBuf {
+    tally_checkout::path("apps/recover/tests").join(name)
+}
 
 fn archive(dir: &Path, machine: u8) -> Archive {
     let archive = testing::archive(Arc::new(Folder::at(dir)), machine);
     archive.create().unwrap();
     for id in ["4cfcd951", "ff524817"] {
-        let key = tally_medium::read_key(format!("{FIXTURES}/recovery-key.{id}.pem").as_ref()).unwrap();
+        let key = tally_medium::read_key(&fixture(&format!("format-1/recovery-key.{id}.pem"))).unwrap();
         archive.add_recipient(&key).unwrap();
     }
     archive
@@ -22,9 +24,11 @@ fn archive(dir: &Path, machine: u8) -> Archive {
 /// Runs the command with the recovery shares of key 1 or 2, checks its exit code and output, and returns the output.
 #[track_caller]
 fn run(dir: &Path, key: u8, arguments: &str, code: i32, expected: &str) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tally-recover"));
+    let mut command = Command::new(tally_checkout::program("tally-recover"));
     command.current_dir(dir).stdin(Stdio::null()).arg("archive").args(arguments.split(' '));
-    command.args([1, 2].map(|share| format!("--recovery-share={FIXTURES}/node-{key}.part-{share}")));
+    for share in [1, 2] {
+        command.arg("--recovery-share").arg(fixture(&format!("format-1/node-{key}.part-{share}")));
+    }
     let output = command.output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert!(output.status.code() == Some(code) && text.contains(expected), "{text}");
@@ -69,7 +73,7 @@ fn user_chooses_between_histories_and_between_machines() {
 fn archive_of_format_1_stays_readable() {
     let temp = tempfile::tempdir().unwrap();
     let dir = temp.path();
-    std::os::unix::fs::symlink(Path::new(FIXTURES).with_file_name("archive-1"), dir.join("kept")).unwrap();
+    std::os::unix::fs::symlink(fixture("archive-1"), dir.join("kept")).unwrap();
     run(dir, 1, "kept --out logs", 0, "node-1: 112 entries");
     assert_eq!(std::fs::read(dir.join("logs/node-1/entries.bin")).unwrap(), Log::new(112).exported(112));
     assert_eq!(std::fs::read(dir.join("logs/node-1/stamps/112")).unwrap(), b"stamp");
@@ -78,7 +82,7 @@ fn archive_of_format_1_stays_readable() {
 #[test]
 fn auditors_key_is_for_the_recipients_and_not_for_a_node() {
     let temp = tempfile::tempdir().unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tally-recover"));
+    let mut command = Command::new(tally_checkout::program("tally-recover"));
     command.args("keygen --archive-only --development --node auditor --out key.pem --threshold 2".split(' '));
     command.args([1, 2, 3].map(|share| format!("--recovery-share=share-{share}")));
     let output = command.current_dir(temp.path()).stdin(Stdio::null()).output().unwrap();

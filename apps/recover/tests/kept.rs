@@ -5,8 +5,8 @@
 #[test]
 fn format_1_files_recover_the_keys_that_a_wallet_imported() {
     let dir = tempfile::tempdir().unwrap();
-    let output = std::process::Command::new(env!("CARGO_BIN_EXE_tally-recover"))
-        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/format-1"))
+    let output = std::process::Command::new(tally_checkout::program("tally-recover"))
+        .current_dir(tally_checkout::path("apps/recover/tests/format-1"))
         .args("export tap . --testnet --path m/0/7 --out".split(' '))
         .arg(dir.path().join("key"))
         .args(["1.part-1", "2.part-2", "2.part-1", "1.part-2"].map(|part| format!("--part=node-{part}")))

@@ -7,14 +7,14 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_tally-recover");
+const PROGRAM: &str = "tally-recover";
 
 /// A test vector of BIP-39, and its first EVM address with the passphrase `TREZOR`.
 const WORDS: &str = "abandon abandon abandon abandon abandon abandon abandon abandon abandon abandon abandon about";
 const ADDRESS: &str = "0x9c32F71D4DB8Fb9e1A58B0a80dF79935e7256FA6";
 
 fn dry_run(dir: &Path, arguments: &str) -> Value {
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(tally_checkout::program(PROGRAM));
     command.args(["--json", "split", "--dry-run"]).args(arguments.split(' ')).current_dir(dir);
     let output = command.stdin(Stdio::null()).output().unwrap();
     let result: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
@@ -25,7 +25,7 @@ fn dry_run(dir: &Path, arguments: &str) -> Value {
 #[test]
 fn exported_key_is_found_with_its_children() {
     let address = "tb1paja8795kpknqmncxzpuu7995x7t4xxmm56g35q9l0s080594yajs2g6ssk";
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/format-1");
+    let dir = tally_checkout::path("apps/recover/tests/format-1");
     let result = dry_run(&dir, &format!("exported.txt --expect {address}"));
     let members = ["format", "scheme", "account_path", "path"].map(|name| result[name].as_str().unwrap());
     assert_eq!(members, ["export", "schnorr-secp256k1-taproot", "m", "m/0/7"]);
@@ -67,7 +67,7 @@ fn typed_secrets_are_not_echoed() {
     let mut script = Command::new("script");
     script
         .args(["--quiet", "--return", "--command", &line, "/dev/null"])
-        .env("PROGRAM", PROGRAM)
+        .env("PROGRAM", tally_checkout::program(PROGRAM))
         .env("SHELL", "/bin/sh");
     let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let (mut keyboard, mut screen) = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()));

@@ -23,7 +23,7 @@ fn params(fixture: &Fixture) -> DoctorParams {
 }
 
 fn run_doctor(fixture: &Fixture, params: &DoctorParams) -> Report {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_hsmd"))
+    let mut child = Command::new(tally_checkout::program("hsmd"))
         .arg("doctor")
         .envs(&fixture.config.env)
         .stdin(Stdio::piped())

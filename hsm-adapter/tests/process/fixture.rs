@@ -38,7 +38,7 @@ impl Fixture {
             ("P11FAULT_LOG", dir.path().join("faulted")),
         ];
         let config = RemoteConfig {
-            program: env!("CARGO_BIN_EXE_hsmd").into(),
+            program: tally_checkout::program("hsmd"),
             env: env.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
             module,
             token_label: token.label.clone(),

@@ -93,9 +93,9 @@ fn only_the_native_engine_changes_a_session_id() {
 
 #[test]
 fn ecdsa_share_of_every_release_opens_and_yields_its_scalar() {
-    let compat = format!("{}/../tests/compat", env!("CARGO_MANIFEST_DIR"));
-    for version in std::fs::read_to_string(format!("{compat}/versions")).unwrap().lines() {
-        let examples = std::fs::read_to_string(format!("{compat}/{version}/examples")).unwrap();
+    let compat = tally_checkout::path("tests/compat");
+    for version in std::fs::read_to_string(compat.join("versions")).unwrap().lines() {
+        let examples = std::fs::read_to_string(compat.join(version).join("examples")).unwrap();
         // Party 1 of a 2-of-2 key: version 1, and scheme 1.
         let line = examples.lines().find(|line| line.starts_with("share 0101")).unwrap();
         let stored = hex::decode(line.strip_prefix("share ").unwrap()).unwrap();

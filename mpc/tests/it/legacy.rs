@@ -5,7 +5,6 @@ use crate::harness::{ByParty, Key, Packet, faults, from_1, make_key_with, party,
 use crate::reshare::assert_signs_as;
 use crate::sessions::{Batch, Openings};
 use crate::signing::reference_verify_ecdsa;
-use std::path::Path;
 use std::sync::OnceLock;
 use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, EcdsaEngine, Scheme, SecretBytes, Threshold};
@@ -30,7 +29,7 @@ pub fn legacy_key() -> Key {
 /// file, whose first line names the run.
 fn cached_per_run(make: impl FnOnce() -> Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let Ok(run) = std::env::var("NEXTEST_RUN_ID") else { return make() };
-    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("mpc-legacy-key");
+    let path = tally_checkout::scratch().join("mpc-legacy-key");
     let lock = std::fs::File::create(path.with_extension("lock")).unwrap();
     lock.lock().unwrap();
     let stored = std::fs::read_to_string(&path).unwrap_or_default();

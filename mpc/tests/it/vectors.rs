@@ -15,20 +15,22 @@ use tally_mpc::{
     Seed, SessionContext, SignInput, Signature,
 };
 
-const REFERENCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/reference");
+const REFERENCE: &str = "mpc/tests/reference";
 
 /// Longer messages are recorded by their hash.
 const VERBATIM_MAX_BYTES: usize = 1024;
 
 #[test]
 fn recorded_vectors_are_those_of_the_second_implementation() {
-    let output = Command::new("python3").args(["-B", "vectors.py", "--check"]).current_dir(REFERENCE).output().unwrap();
+    let folder = tally_checkout::path(REFERENCE);
+    let output = Command::new("python3").args(["-B", "vectors.py", "--check"]).current_dir(folder).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
 }
 
 #[test]
 fn same_tapes_give_the_same_bytes_as_the_second_implementation() {
-    let vectors: Value = serde_json::from_slice(&std::fs::read(format!("{REFERENCE}/vectors.json")).unwrap()).unwrap();
+    let file = tally_checkout::path(REFERENCE).join("vectors.json");
+    let vectors: Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
     let mut replay = Replay::default();
     for scenario in list(&vectors["scenarios"]) {
         replay.pairings.clear();

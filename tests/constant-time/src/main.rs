@@ -20,7 +20,7 @@ use reports::{Allowed, Report};
 use std::process::{Command, Stdio};
 use tally_domain::Scheme;
 
-const ALLOWED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/allowed.txt");
+const ALLOWED: &str = "tests/constant-time/allowed.txt";
 
 /// The argument of the process that runs under Valgrind.
 const TRACED: &str = "--traced";
@@ -53,7 +53,8 @@ fn check() -> anyhow::Result<()> {
     let errors = Vec::from_iter(log.lines().filter(|line| !line.starts_with("==")));
     ensure!(output.status.success(), "the protocols failed under Valgrind ({}):\n{}", output.status, errors.join("\n"));
 
-    let (reports, list) = (Report::parse_all(&log), std::fs::read_to_string(ALLOWED).context(ALLOWED)?);
+    let reports = Report::parse_all(&log);
+    let list = std::fs::read_to_string(tally_checkout::path(ALLOWED)).context(ALLOWED)?;
     let allowed = Allowed::parse_all(&list)?;
     for entry in allowed.iter().filter(|entry| !reports.iter().any(|report| entry.covers(report))) {
         println!("note: this build does not need the entry `{entry}`");

@@ -13,7 +13,7 @@ use super::vault::{create_kek, unwrap_blob, wrap};
 use crate::child_keys::{sign_and_verify, tagged_hash};
 use crate::freezes::{freeze, key_scope, unfreeze};
 use secp256k1::XOnlyPublicKey;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use tally_client::{Client, RequestParams};
 use tally_domain::token::CardToken;
 use tally_domain::{Digest, HsmScheme, PublicKey, Purpose, Reason, Scheme};
@@ -31,7 +31,7 @@ pub fn newest() -> &'static str {
 
 /// The path of a file recorded for a release.
 pub fn recorded_path(version: &str, name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../compat").join(version).join(name)
+    tally_checkout::path("tests/compat").join(version).join(name)
 }
 
 /// Permits actions that the usual test rules omit: changing a key's shares, and retiring or destroying a key.

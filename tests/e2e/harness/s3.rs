@@ -35,10 +35,7 @@ impl S3Server {
         std::fs::write(dir.path().join("ca.pem"), authority.pem()).unwrap();
         authority.issue("test://s3").write(dir.path(), "server");
         let mut command = Command::new(stock::moto());
-        command
-            .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/s3/server.py"))
-            .args([BUCKET, REGION, SECRET])
-            .args(tls_files);
+        command.arg(tally_checkout::path("tests/e2e/s3/server.py")).args([BUCKET, REGION, SECRET]).args(tls_files);
         command.current_dir(&dir).env("AWS_EC2_METADATA_DISABLED", "true").stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = command.spawn().unwrap();
         let port = BufReader::new(process.stdout.take().unwrap()).lines().next().expect("moto did not start").unwrap();

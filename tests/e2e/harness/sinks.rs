@@ -67,8 +67,8 @@ pub async fn assert_emitted(cluster: &Cluster, i: usize, event_types: &[&str]) {
     let file = cluster.dir.path().join("events.jsonl");
     std::fs::write(&file, events.join("\n")).unwrap();
     let mut python = Command::new(stock::events());
-    python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/events/check.py"));
-    python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/events.schema.json"));
+    python.arg(tally_checkout::path("tests/e2e/events/check.py"));
+    python.arg(tally_checkout::path("docs/events.schema.json"));
     let output = python.stdin(std::fs::File::open(file).unwrap()).output().unwrap();
     assert!(output.status.success(), "{}", stock::output_text(&output));
     let output_text = String::from_utf8(output.stdout).unwrap();

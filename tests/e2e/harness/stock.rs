@@ -7,7 +7,7 @@ use tally_domain::Digest;
 use tempfile::TempDir;
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+    tally_checkout::root()
 }
 
 fn example(name: &str) -> PathBuf {
@@ -257,8 +257,7 @@ fn npm(name: &str, from: &Path, sources: &[&str], build: impl Fn(&Path)) -> Path
 fn cached_dir(name: &str, sources: &[PathBuf], make: impl Fn(&Path)) -> PathBuf {
     let content: Vec<u8> = sources.iter().flat_map(|source| std::fs::read(source).unwrap()).collect();
     let cache = std::env::var_os("TALLY_CACHE").filter(|path| !path.is_empty());
-    let stock =
-        cache.map_or_else(|| Path::new(env!("CARGO_TARGET_TMPDIR")).join("../cache"), PathBuf::from).join("stock");
+    let stock = cache.map_or_else(|| tally_checkout::scratch().join("../cache"), PathBuf::from).join("stock");
     std::fs::create_dir_all(&stock).unwrap();
     let dir = stock.join(format!("{name}-{}", Digest::of(&content).to_string().split_at(16).0));
     let lock = std::fs::File::create(stock.join(format!("{name}.lock"))).unwrap();

@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 
 fn directory(target: &Target) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target.name)
+    tally_checkout::path("tests/fuzz/corpus").join(target.name)
 }
 
 /// Returns the seed inputs, and how many of them are the target's own examples. Those come first and must be accepted.

@@ -10,7 +10,6 @@
 //! | `TALLY_FUZZ_INPUT` | gives the target this file and prints the verdict |
 #![allow(clippy::print_stdout, clippy::unwrap_used, clippy::panic, reason = "tests fail loudly")]
 
-use std::path::PathBuf;
 use std::time::Duration;
 use tally_fuzz::{Budget, TARGETS, Target, find_target, run_target, shrink};
 
@@ -155,7 +154,7 @@ fn run(target: &Target, inputs: u64) -> Result<(), String> {
     let budget = number("SECONDS").map_or(Budget::Cases(inputs), |seconds| Budget::Time(Duration::from_secs(seconds)));
     let stats = run_target(target, seed, budget).map_err(|failure| {
         let small = shrink(target, &failure.input);
-        let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-failed"));
+        let file = tally_checkout::scratch().join(format!("{name}-failed"));
         std::fs::write(&file, &small).unwrap();
         let again = format!("TALLY_FUZZ_TARGET={name} TALLY_FUZZ_INPUT={}", file.display());
         format!("{name} fails at case {:?} of seed {seed}: {}\n{again} repeats it", failure.case, hex::encode(&small))

@@ -4,7 +4,7 @@
 //! one.
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs, reason = "tests fail loudly")]
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use tally_fuzz::{Verdict, find_target};
 
 /// Formats that are stored, exchanged between releases, or supplied by users. A program's internal formats are
@@ -40,7 +40,7 @@ const WRITTEN: [&str; 3] = ["intent", "spec", "body"];
 const VERSIONS: &str = include_str!("../../compat/versions");
 
 fn file(version: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../compat/{version}/examples"))
+    tally_checkout::path(format!("tests/compat/{version}/examples"))
 }
 
 fn record() {

@@ -10,7 +10,7 @@ use super::purity::PURE;
 use super::tree::{Member, short_name};
 
 /// Each crate, with the crates that it may depend on. ARCHITECTURE.md has the same table.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 47] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 48] = [
     ("formats", &[]),
     ("ports", &["domain"]),
     ("domain", &["formats"]),
@@ -163,11 +163,13 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 47] = [
             "client",
             "hsm-adapter",
             "node",
+            "checkout",
         ],
     ),
-    ("constant-time", &["domain", "mpc"]),
+    ("constant-time", &["domain", "mpc", "checkout"]),
+    ("checkout", &[]),
     ("e2e", &[]),
-    ("xtask", &[]),
+    ("xtask", &["checkout"]),
 ];
 
 /// Each family of libraries (a name, alone or followed by a hyphen), with the only crates that may depend on it.

@@ -110,7 +110,7 @@ fn breaking_changes(released: &Lines, current: &Lines) -> Vec<String> {
 /// Returns each release's version and the text of its file `name`. With `TALLY_RECORD`, first overwrites the newest
 /// release's file with `current`.
 pub fn recorded(name: &str, current: &str) -> Vec<(&'static str, String)> {
-    let path = |version: &str| format!("{}/../../tests/compat/{version}/{name}", env!("CARGO_MANIFEST_DIR"));
+    let path = |version: &str| tally_checkout::path(format!("tests/compat/{version}/{name}"));
     if std::env::var_os("TALLY_RECORD").is_some() {
         std::fs::write(path(VERSIONS.lines().next_back().unwrap()), current).unwrap();
     }

@@ -23,8 +23,8 @@ fn warnings(world: &TestEnv, dir: &str) -> Vec<String> {
 #[test]
 fn shipped_policies_bound_fees_and_unbounded_fees_cause_a_warning() {
     let world = TestEnv::with_cluster(Stub::Exits);
-    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../policy/examples/payouts");
-    for shipped in ["d/policy", example] {
+    let example = tally_checkout::path("policy/examples/payouts");
+    for shipped in ["d/policy", example.to_str().unwrap()] {
         assert_eq!(warnings(&world, shipped), [""; 0]);
     }
     let policy = world.path("d/policy/policy.cedar");

@@ -60,7 +60,7 @@ impl TestEnv {
     }
 
     pub fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tally"));
+        let mut command = Command::new(tally_checkout::program("tally"));
         command.args(args).current_dir(self.dir.path()).env_remove("TALLY_PROFILE");
         command
     }

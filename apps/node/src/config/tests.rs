@@ -119,7 +119,7 @@ fn minimum_kek_destroy_delay_defaults_to_one_day_and_is_configurable() {
 #[test]
 fn every_key_of_every_release_is_read_and_has_the_default_that_it_had() {
     for version in include_str!("../../../../tests/compat/versions").lines() {
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../tests/compat/{version}/node.toml"));
+        let file = tally_checkout::path(format!("tests/compat/{version}/node.toml"));
         let all = Config::load(&file).unwrap();
         let rpc = all.rpc.unwrap();
         assert_eq!((all.hsm.workers, all.wrap.destroy_delay_min.ms, rpc.accounts.len()), (4, 7 * 24 * 3_600_000, 2));

@@ -87,9 +87,9 @@ async fn a_reload_applies_to_new_calls_and_ends_the_old_process_after_its_last_c
 #[tokio::test]
 async fn the_node_checks_what_the_process_replies() {
     let mut rig = Rig::unconfigured(Tls::Modern).await;
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let dir = tempfile::tempdir_in(tally_checkout::scratch()).unwrap();
     let run_as = |rig: &mut Rig, name: &str| {
-        std::fs::hard_link(CHILD, dir.path().join(name)).unwrap();
+        std::fs::hard_link(tally_checkout::program(CHILD), dir.path().join(name)).unwrap();
         rig.outbound = Outbound::with_program(dir.path().join(name));
         rig.configure(|_, _| {});
     };

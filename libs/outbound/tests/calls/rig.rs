@@ -13,7 +13,7 @@ use tally_outbound::{
 use tally_routes::{CallValues, CardData, Redactor, Route, parse_routes};
 use tokio::sync::{Mutex, MutexGuard};
 
-pub const CHILD: &str = env!("CARGO_BIN_EXE_outbound_test_child");
+pub const CHILD: &str = "outbound_test_child";
 pub const SECRET: &str = "sk_test_0123456789";
 pub const KEY: &str = "0b0e7e4c-6d3c-4f0e-9b55-0d5d5b1f6a11";
 pub const BODY: &str = r#"{"number":"4242424242424242"}"#;
@@ -42,7 +42,7 @@ impl Rig {
     pub async fn unconfigured(tls: Tls) -> Self {
         let (turn, server) = (TURN.lock().await, TestProcessor::start(tls).unwrap());
         let route = route("127.0.0.1", server.port, "60s");
-        Self { outbound: Outbound::with_program(CHILD.into()), server, route, _turn: turn }
+        Self { outbound: Outbound::with_program(tally_checkout::program(CHILD)), server, route, _turn: turn }
     }
 
     pub fn configure(&self, change: impl FnOnce(&mut ProcessorSettings, &mut ProcessorSecrets)) {

@@ -22,8 +22,8 @@ struct Recorded(TempDir);
 impl Recorded {
     fn unpack(version: &str) -> Self {
         let dir = TempDir::new().unwrap();
-        let archive = format!("{}/../../tests/compat/{version}/folder.tar.gz", env!("CARGO_MANIFEST_DIR"));
-        let tar = Command::new("tar").args(["-xzf", &archive, "--no-same-owner", "-C"]).arg(dir.path()).status();
+        let archive = tally_checkout::path(format!("tests/compat/{version}/folder.tar.gz"));
+        let tar = Command::new("tar").arg("-xzf").arg(archive).args(["--no-same-owner", "-C"]).arg(dir.path()).status();
         assert!(tar.unwrap().success());
         Self(dir)
     }

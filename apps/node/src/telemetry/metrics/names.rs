@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn metrics_of_every_release_are_there_with_their_labels() {
         let versions = include_str!("../../../../../tests/compat/versions");
-        let path = |version: &str| format!("{}/../../tests/compat/{version}/metrics", env!("CARGO_MANIFEST_DIR"));
+        let path = |version: &str| tally_checkout::path(format!("tests/compat/{version}/metrics"));
         if std::env::var_os("TALLY_RECORD").is_some() {
             let line = |m: &Metric| format!("{} {:?} {}\n", m.name, m.kind, m.labels.join(" "));
             let newest = path(versions.lines().next_back().unwrap());
