@@ -35,7 +35,7 @@ pub(crate) fn cargo_with_lint_settings() -> Command {
 
 fn apply_lint_settings(command: &mut Command) {
     // The script runs clippy, and lightly optimises the workspace's libraries.
-    let script = tally_checkout::path("xtask/scripts/rustc-for-tests");
+    let script = tally_checkout::path("xtask/scripts/bin/rustc-for-tests");
     let compiler = std::env::var_os(COMPILER_VARIABLE).map_or(script, PathBuf::from);
     command.env("RUSTC_WORKSPACE_WRAPPER", compiler).env("CLIPPY_ARGS", "-Dwarnings");
 }
