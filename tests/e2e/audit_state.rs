@@ -162,8 +162,22 @@ async fn a_resumed_audit_prints_what_a_full_one_prints() {
     let change = |sql| rusqlite::Connection::open(a.path("state")).unwrap().execute_batch(sql).unwrap();
     change("UPDATE item SET value = zeroblob(length(value))");
     assert!(a.verify("late", "first.bundle", Some("state")).1["error"].to_string().contains("damaged"));
+    for later_or_unknown in ["UPDATE audit SET verifier = '999.0.0/1'", "UPDATE audit SET verifier = '0.1'"] {
+        change(later_or_unknown);
+        a.assert_refused("first.bundle", "state", "written by version");
+    }
+
+    // The state of an earlier version is rebuilt, and a crash during that forgets no log.
     change("UPDATE audit SET verifier = '0.0.1/1'");
-    a.assert_refused("first.bundle", "state", "written by version");
+    a.assert_refused("second.bundle", "state", "pass the same bundle");
+    let crashes = Crashes { state: a.path("state"), to_verify: Mutex::default() };
+    a.open(&crashes).run(&logs, Coverage::All, EXPORT_SLACK_MS, |outcome| outcome.map(drop)).unwrap().unwrap();
+    assert_eq!(*crashes.to_verify.lock().unwrap(), Some(a.bytes("late")), "all entries");
+    for state in ["state.before", "state.during", "state"] {
+        assert_eq!(findings("early", Some(state)).iter().map(is_rewritten).collect::<Vec<_>>(), [true; 3], "{state}");
+        assert_eq!(a.verify("late", "first.bundle", Some(state)), full, "{state}");
+    }
+
     fs::write(a.path("late/node-2/export.unfinished"), "").unwrap();
     a.assert_refused("first.bundle", "new", "was interrupted");
 }

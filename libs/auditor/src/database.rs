@@ -20,6 +20,7 @@ const PAGE_CACHE_KIB: i32 = 16 * 1024;
 const MEMORY_FILE_SYSTEMS: [i128; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// `item` has row IDs, so that new values are appended and only the small index is written at random places.
+/// Later versions read `head`, `audit.verifier` and `audit.trusted`, so those must keep their form.
 const SCHEMA: &str = "
     CREATE TABLE audit (verifier TEXT NOT NULL, trusted TEXT NOT NULL, first BLOB, is_trusted_active INTEGER NOT NULL);
     CREATE TABLE head (node TEXT NOT NULL, identity TEXT NOT NULL, size INTEGER NOT NULL, root BLOB NOT NULL);
@@ -67,11 +68,12 @@ impl Database {
             _ => return Err(foreign()),
         }
         let text = |sql| db.0.query_row(sql, [], |row| row.get::<_, String>(0));
-        let (saved, current) = (text("SELECT verifier FROM audit")?, verifier_version());
-        if saved != current {
+        let current = verifier_version();
+        // A later version may remember more than this one knows to keep.
+        if let Some(saved) = db.other_version()?.filter(|saved| !is_earlier(saved, &current)) {
             return Err(refused(format!(
-                "it was written by version {saved:?}, whose checks may differ from those of {current:?}; pass a new \
-                 file to run a full audit"
+                "it was written by version {saved:?}, and this is {current:?}; use that version or a later one, or \
+                 pass a new file to run a full audit"
             )));
         }
         let (saved, current) = (text("SELECT trusted FROM audit")?, trusted.to_string());
@@ -114,6 +116,25 @@ impl Database {
     fn create(&self, trusted: &TrustedBundle) -> rusqlite::Result<()> {
         self.0.execute_batch(&format!("PRAGMA application_id = {APPLICATION_ID}; {SCHEMA}"))?;
         self.0.execute("INSERT INTO audit VALUES (?, ?, NULL, 0)", [verifier_version(), trusted.to_string()]).map(drop)
+    }
+
+    /// The version that wrote the state, unless it is this one.
+    pub(crate) fn other_version(&self) -> rusqlite::Result<Option<String>> {
+        let saved: String = self.0.query_row("SELECT verifier FROM audit", [], |row| row.get(0))?;
+        Ok((saved != verifier_version()).then_some(saved))
+    }
+
+    /// Replaces the state of an earlier version with one that has only its heads. The next commit must come after the
+    /// bundles of all entries were collected, because a resumed audit looks for bundles only beyond the heads.
+    pub(crate) fn keep_only_heads(&self, trusted: &TrustedBundle) -> rusqlite::Result<()> {
+        const TABLE: &str = r#"SELECT format('"%w"', name) FROM sqlite_schema
+                               WHERE type = 'table' AND name NOT GLOB 'sqlite_*'"#;
+        let heads = self.heads()?;
+        while let Some(table) = self.0.query_row(TABLE, [], |row| row.get::<_, String>(0)).optional()? {
+            self.0.execute_batch(&format!("DROP TABLE {table}"))?;
+        }
+        self.create(trusted)?;
+        self.set_heads(&heads)
     }
 
     /// Enlarges the page cache. It is small until the bundles are verified, which takes the most memory.
@@ -186,6 +207,15 @@ fn checksum(key: &[u8], value: &[u8]) -> [u8; 4] {
 
 fn verifier_version() -> String {
     format!("{}/{STATE_VERSION}", env!("CARGO_PKG_VERSION"))
+}
+
+/// Compares two values of [`verifier_version`]. Text of another form is not earlier.
+fn is_earlier(saved: &str, current: &str) -> bool {
+    let numbers = |version: &str| -> Option<[u32; 4]> {
+        let numbers: Option<Vec<u32>> = version.split(['.', '/']).map(|part| part.parse().ok()).collect();
+        numbers?.try_into().ok()
+    };
+    numbers(saved).zip(numbers(current)).is_some_and(|(saved, current)| saved < current)
 }
 
 fn is_in_memory(path: &Path) -> bool {

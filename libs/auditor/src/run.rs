@@ -56,7 +56,7 @@ impl<'a> Audit<'a> {
     ) -> Result<T, AuditError> {
         let Self { trusted, state, directories, observer } = self;
         let mut findings: Vec<_> = unreadable.iter().map(|(node, error)| format!("log of {node}: {error}")).collect();
-        let (unread, lost_heads) = match_heads(logs, state.as_ref().map_or(Ok(Vec::new()), Database::heads)?)?;
+        let (mut unread, lost_heads) = match_heads(logs, state.as_ref().map_or(Ok(Vec::new()), Database::heads)?)?;
         for Head { node, size, .. } in &lost_heads {
             observer.note(&format!(
                 "the state covers {size} entries of {node} that are not in this export, so all entries are verified \
@@ -67,6 +67,13 @@ impl<'a> Audit<'a> {
             Some(db) => (db, false),
             None => (Database::temporary(directories, &trusted, observer)?, true),
         };
+        if let Some(version) = db.other_version()? {
+            observer.note(&format!(
+                "the state was written by version {version:?}, whose checks may differ, so all entries are verified again"
+            ));
+            db.keep_only_heads(&trusted)?;
+            unread = logs.iter().map(|log| log.reader(0)).collect();
+        }
         let catalog = match trusted {
             TrustedBundle::Unsigned(bundle) => Catalog::unsigned(&db, *bundle),
             TrustedBundle::Signed(signed) => match chain::extend(&db, signed, unread, observer)? {
