@@ -18,8 +18,8 @@ pub(crate) fn exclusion_key(
 ) -> Option<Digest> {
     match (bundle.edition(), nonce) {
         (Edition::One, _) => None,
-        (Edition::Two | Edition::Three, None) => single_use_id(bundle, facts),
-        (Edition::Two | Edition::Three, Some(nonce)) => {
+        (Edition::Two | Edition::Three | Edition::Four, None) => single_use_id(bundle, facts),
+        (Edition::Two | Edition::Three | Edition::Four, Some(nonce)) => {
             let sender = tally_chains::evm_address(&public_key()?).ok()?;
             Some(account_nonce(&intent.chain, &sender, nonce))
         }

@@ -16,9 +16,16 @@ use tally_domain::Reason;
 /// The edit that moves a bundle to edition 2.
 const TO_EDITION_2: (&str, &str, &str) = ("bundle.toml", "version = 2", "version = 2\nedition = 2");
 
+/// Three nodes under a signed bundle of edition 1. Does not start them.
+fn prepare_edition_one() -> (Cluster, TestBundle) {
+    let cluster = Cluster::prepare(3).with_edition(1);
+    let first = sign_first(&cluster, 30 * DAY_MS);
+    (cluster, first)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn newer_edition_activates_only_when_every_node_reports_support() {
-    let (mut cluster, first) = admins::prepare();
+    let (mut cluster, first) = prepare_edition_one();
     cluster.launch(0, &[]);
     cluster.launch(1, &[]);
     cluster.wait_serving(0).await;

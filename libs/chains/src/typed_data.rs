@@ -81,14 +81,14 @@ fn read(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainE
     let values = Values(&fields);
     let (chain, authorization) = match edition {
         Edition::One => (by_id, None),
-        Edition::Two | Edition::Three => {
+        Edition::Two | Edition::Three | Edition::Four => {
             let chain = if by_id.is_empty() { by_salt } else { by_id };
             (chain, authorizations::authorization(&data.domain, &encode_type, values).map(Box::new))
         }
     };
     let safe = match edition {
         Edition::One => None,
-        Edition::Two | Edition::Three => {
+        Edition::Two | Edition::Three | Edition::Four => {
             safe::transaction(edition, &chain, data.domain.contract, &encode_type, values).map(Box::new)
         }
     };

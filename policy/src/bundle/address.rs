@@ -78,8 +78,12 @@ pub(crate) fn address_problem(edition: Edition, what: &'static str, text: &str) 
         }
         Edition::One if any_address(text).is_some() => Problem::NeedsEditionTwo { what: "a Bitcoin or Solana address" },
         Edition::Two if !is_evm => Problem::Value { what, given: text.into(), want: ANY_ADDRESS_FORM },
-        Edition::Three if !is_evm => Problem::Value { what, given: text.into(), want: EDITION_THREE_ADDRESS_FORM },
-        Edition::One | Edition::Two | Edition::Three => Problem::Value { what, given: text.into(), want: ADDRESS_FORM },
+        Edition::Three | Edition::Four if !is_evm => {
+            Problem::Value { what, given: text.into(), want: EDITION_THREE_ADDRESS_FORM }
+        }
+        Edition::One | Edition::Two | Edition::Three | Edition::Four => {
+            Problem::Value { what, given: text.into(), want: ADDRESS_FORM }
+        }
     }
 }
 

@@ -74,7 +74,7 @@ pub(crate) fn load_names(
     let gives_names = |list: String| match warnings.edition() {
         Edition::One => false,
         Edition::Two => true,
-        edition @ Edition::Three => list_use(&list, rules, limits, edition) != NameUse::Deny,
+        edition @ (Edition::Three | Edition::Four) => list_use(&list, rules, limits, edition) != NameUse::Deny,
     };
     let mut names = PayeeNames::new();
     for path in files.keys().filter(|path| name_from_path(path).is_some_and(gives_names)) {

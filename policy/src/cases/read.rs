@@ -300,7 +300,7 @@ impl Reader<'_> {
     fn payment(&self, row: &PaymentToml) -> Result<PaymentFacts, BundleError> {
         let read = |text: &str| match self.bundle.edition() {
             Edition::One => Account::parse(text),
-            Edition::Two | Edition::Three => Account::parse(text).map(|account| account.canonical()),
+            Edition::Two | Edition::Three | Edition::Four => Account::parse(text).map(|account| account.canonical()),
         };
         let account = |given| self.source.value(given, "bank account", ACCOUNT_FORM, read);
         let currency = "an ISO 4217 code such as `EUR`";

@@ -314,6 +314,12 @@ pub enum Problem {
         /// The feature.
         what: &'static str,
     },
+    /// Something that nodes of version 0.3 do not read.
+    #[error("{what} requires bundle edition 4; write `edition = 4` in bundle.toml once every node supports it")]
+    NeedsEditionFour {
+        /// The feature.
+        what: &'static str,
+    },
     /// A mistake in a route or its template.
     #[error("{message}")]
     Route {

@@ -66,6 +66,6 @@ const EDITION_3: Wording = Wording {
 pub(super) fn wording(bundle: &Bundle) -> &'static Wording {
     match bundle.edition() {
         Edition::One | Edition::Two => &EDITIONS_1_AND_2,
-        Edition::Three => &EDITION_3,
+        Edition::Three | Edition::Four => &EDITION_3,
     }
 }

@@ -4,7 +4,7 @@
 //! configured to announce edition 1 in heartbeats. These tests check the decisions that follow from the announcement,
 //! not the behaviour of 0.1.0 itself.
 
-use super::TO_EDITION_2;
+use super::{TO_EDITION_2, prepare_edition_one};
 use crate::harness::admins::{self, ALICE, BOB, RESTRICTIVE, TestBundle, wait_active};
 use crate::harness::approvers::poll_request;
 use crate::harness::cluster::Cluster;
@@ -12,14 +12,16 @@ use crate::harness::requests::*;
 use crate::key_retirement::{destroy, permit_retirement, retire, wait_for_key_state};
 use crate::stolen_keys::entry_of;
 use tally_client::Client;
-use tally_domain::Reason;
+use tally_domain::{Edition, Reason};
+
+const NEWEST: u32 = Edition::NEWEST.number();
 
 /// Starts three nodes, of which the second and the third announce edition 1.
 async fn start_with_two_older(cluster: &mut Cluster) {
     cluster.launch(0, &[]);
     (1..3).for_each(|i| cluster.launch(i, &[("TALLY_TEST_EDITION", "1")]));
     cluster.wait_all_serving().await;
-    for (i, editions) in [[1, 1], [3, 1], [3, 1]].into_iter().enumerate() {
+    for (i, editions) in [[1, 1], [NEWEST, 1], [NEWEST, 1]].into_iter().enumerate() {
         wait_for_peer_editions(cluster, i, editions).await;
     }
 }
@@ -40,7 +42,7 @@ async fn update(cluster: &mut Cluster, i: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bundles_that_older_peers_cannot_follow_are_refused_or_delayed() {
-    let (mut cluster, first) = admins::prepare();
+    let (mut cluster, first) = prepare_edition_one();
     start_with_two_older(&mut cluster).await;
     a_newer_edition_and_a_change_of_nodes_are_refused(&cluster, &first).await;
     passkeys_are_not_signed_into_a_bundle(&cluster, &first);
@@ -91,7 +93,7 @@ async fn right_removal_is_time_locked_without_blocking_bundles(cluster: &Cluster
 /// An unsigned policy directory can leave a node behind in this way; a signed bundle of edition 2 waits for every node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn key_retirement_names_older_peers_and_reaches_them_after_their_upgrade() {
-    let mut cluster = Cluster::prepare(3);
+    let mut cluster = Cluster::prepare(3).with_edition(2);
     permit_retirement(&cluster);
     start_with_two_older(&mut cluster).await;
     create_fast(&cluster.at(0)).await;
@@ -100,7 +102,7 @@ async fn key_retirement_names_older_peers_and_reaches_them_after_their_upgrade()
     assert_eq!((refused.reason, &*refused.metadata["refused"]), (Reason::Participants, "BUNDLE_EDITION"));
 
     update(&mut cluster, 1).await;
-    wait_for_peer_editions(&cluster, 0, [3, 1]).await;
+    wait_for_peer_editions(&cluster, 0, [NEWEST, 1]).await;
     retire(&cluster.at(0), "fast").await.unwrap();
     let third = destroy(&cluster.at(0), "fast").await.unwrap().nodes.remove(2);
     assert_eq!((third.state, third.reason), (None, Some(Reason::BundleEdition)));

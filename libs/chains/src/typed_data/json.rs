@@ -29,7 +29,7 @@ pub(super) fn parse(edition: Edition, content: &[u8]) -> Result<Json, BadTypedDa
     Ok(match edition {
         // Bundle edition 1 accepts every 64-bit integer, even one that a double would round.
         Edition::One => json,
-        Edition::Two | Edition::Three => {
+        Edition::Two | Edition::Three | Edition::Four => {
             json.with_source_numbers(&mut number_texts(str::from_utf8(content).unwrap_or_default()))
         }
     })

@@ -54,7 +54,7 @@ pub(super) fn allowances(
     let standard_allowances = |domain: &Domain| standard_allowances(domain.contract?, encode_type, values);
     match edition {
         Edition::One => domain.chain_id.and_then(|_| standard_allowances(domain)).unwrap_or_default(),
-        Edition::Two | Edition::Three => {
+        Edition::Two | Edition::Three | Edition::Four => {
             // A permit without a chain is valid on every chain, so its stated amount is not a bound.
             let chain_id = domain.chain_id.or_else(|| domain.chain_in_salt());
             let read = chain_id.and_then(|_| {

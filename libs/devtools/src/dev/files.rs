@@ -43,7 +43,7 @@ pub const DISPERSE: &str = "0xd152f549545093347a162dce210e7293f1452150";
 pub const USDC_UNIT: u64 = 1_000_000;
 
 /// `bundle.toml`
-pub const BUNDLE: &str = "version = 1\nedition = 3\necdsa_engine = \"native\"\n";
+pub const BUNDLE: &str = "version = 1\nedition = 4\necdsa_engine = \"native\"\n";
 
 /// `assets.toml`
 pub const ASSETS: &str = include_str!("assets.toml");

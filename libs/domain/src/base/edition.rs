@@ -17,11 +17,13 @@ pub enum Edition {
     Two,
     /// Adds renewals and longer validity of bundles, approvals that survive a new bundle, and large address lists.
     Three,
+    /// The edition of the next release. It has the same rules as edition 3.
+    Four,
 }
 
 impl Edition {
     /// The newest edition that this program reads. It reads all earlier ones too.
-    pub const NEWEST: Self = Self::Three;
+    pub const NEWEST: Self = Self::Four;
 
     /// Its number.
     pub const fn number(self) -> u32 {
@@ -29,6 +31,7 @@ impl Edition {
             Self::One => 1,
             Self::Two => 2,
             Self::Three => 3,
+            Self::Four => 4,
         }
     }
 
@@ -38,6 +41,7 @@ impl Edition {
             1 => Some(Self::One),
             2 => Some(Self::Two),
             3 => Some(Self::Three),
+            4 => Some(Self::Four),
             _ => None,
         }
     }

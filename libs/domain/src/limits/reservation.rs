@@ -45,7 +45,7 @@ pub const BATCH_BUCKETS_MAX: usize = BATCH_PAYMENTS_MAX + BUCKETS_MAX;
 pub const fn buckets_max(edition: Edition) -> usize {
     match edition {
         Edition::One | Edition::Two => BUCKETS_MAX,
-        Edition::Three => BATCH_BUCKETS_MAX,
+        Edition::Three | Edition::Four => BATCH_BUCKETS_MAX,
     }
 }
 

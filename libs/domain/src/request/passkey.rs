@@ -95,8 +95,8 @@ impl AssertionRules {
     pub fn new(edition: Edition, is_device_bound: bool) -> Self {
         match edition {
             Edition::One | Edition::Two => Self::EditionTwo,
-            Edition::Three if is_device_bound => Self::DeviceBound,
-            Edition::Three => Self::AnyDevice,
+            Edition::Three | Edition::Four if is_device_bound => Self::DeviceBound,
+            Edition::Three | Edition::Four => Self::AnyDevice,
         }
     }
 

@@ -19,7 +19,7 @@ pub const SWEEP_SIGNATURES_MAX: usize = 1_750;
 pub const fn signatures_max(edition: Edition) -> usize {
     match edition {
         Edition::One | Edition::Two => SIGNATURES_MAX,
-        Edition::Three => SWEEP_SIGNATURES_MAX,
+        Edition::Three | Edition::Four => SWEEP_SIGNATURES_MAX,
     }
 }
 

@@ -61,7 +61,7 @@ fn decode(wallet: &Wallet, intent: &Intent) -> Option<Decoded> {
     };
     let (wallet, content) = (Wallet { account: intent.path.clone(), ..wallet.clone() }, intent.transaction());
     let receiving = content.as_ref().map_or(&[][..], |content| content.receiving_paths());
-    [Edition::NEWEST, Edition::Two].into_iter().find_map(|edition| {
+    (Edition::Two.number()..=Edition::NEWEST.number()).rev().filter_map(Edition::from_number).find_map(|edition| {
         wallet.decode_with_receivers(edition, format, &intent.chain, intent.payload(), receiving).ok()
     })
 }

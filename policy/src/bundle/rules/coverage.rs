@@ -82,14 +82,16 @@ impl<'a> Permit<'a> {
                 "write `edition = 3` in bundle.toml, list the batch contracts under [[batch]] in contracts.toml, and \
                  narrow or remove this rule"
             }
-            (Edition::Three, "sign_opaque") => {
+            (Edition::Three | Edition::Four, "sign_opaque") => {
                 "a batch that is not understood in full is opaque, so limit this rule to other chains or contracts"
             }
-            (Edition::Three, "sign_typed_data") => {
+            (Edition::Three | Edition::Four, "sign_typed_data") => {
                 "list the Safe or the account under [[batch]] in contracts.toml, or make this rule require another \
                  `context.typed.primary`"
             }
-            (Edition::Three, _) => "list the contract under [[batch]] in contracts.toml, and remove this rule",
+            (Edition::Three | Edition::Four, _) => {
+                "list the contract under [[batch]] in contracts.toml, and remove this rule"
+            }
         };
         Some(CoverageGap::Batches { limit, remedy })
     }
@@ -109,7 +111,7 @@ impl<'a> Permit<'a> {
                 // From edition 3, a rule for specific contracts is a choice, unless they are listed for batches.
                 let is_batch_contract = |to: &str| match self.bundle.edition() {
                     Edition::One | Edition::Two => to.starts_with("0x"),
-                    Edition::Three => batches.addresses().any(|(address, _)| address == to),
+                    Edition::Three | Edition::Four => batches.addresses().any(|(address, _)| address == to),
                 };
                 may_be("opaque", "chain", &is_evm)
                     && may_be("opaque", "to", &is_batch_contract)
@@ -122,7 +124,7 @@ impl<'a> Permit<'a> {
                     Edition::One | Edition::Two => {
                         is_known || function.name == "multiSend" || function.args.iter().any(has_many)
                     }
-                    Edition::Three => is_known && batches.kind(chain, address).is_none(),
+                    Edition::Three | Edition::Four => is_known && batches.kind(chain, address).is_none(),
                 }
             }),
         }

@@ -124,6 +124,7 @@ impl Definitions<'_> {
                     Edition::Three => Problem::NeedsEditionThree {
                         what: "a rule for `import_key`, `forward`, `export` or `update_card`",
                     },
+                    Edition::Four => Problem::NeedsEditionFour { what: "a rule for this action" },
                 };
                 return Some(Finding::new(id, problem, Edition::One));
             }

@@ -42,7 +42,7 @@ impl Reader<'_> {
     ) -> Result<&'g Spanned<T>, BundleError> {
         match self.bundle.edition() {
             Edition::One | Edition::Two => Err(self.source.error(given, Problem::SettingNeedsEditionThree { field })),
-            Edition::Three => Ok(given),
+            Edition::Three | Edition::Four => Ok(given),
         }
     }
 }
