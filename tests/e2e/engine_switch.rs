@@ -3,7 +3,6 @@
 
 use crate::backups::rebuild::{grant, serve};
 use crate::harness::admins::{self, ALICE, BOB, TestBundle, wait_active};
-use crate::harness::approvers::poll_request;
 use crate::harness::cluster::{Cluster, NATIVE_ENGINE};
 use crate::harness::requests::*;
 use crate::harness::states::wait_all_connected;
@@ -79,7 +78,10 @@ async fn wait_for_progress(callers: &[Caller]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn released_cluster_is_upgraded_and_switched_to_the_native_engine_while_it_signs() {
-    let (mut cluster, first) = released::prepare();
+    let mut cluster = released::prepare_unsigned().with_edition(2);
+    // The limits of later releases need edition 3.
+    std::fs::copy(released::recorded_path("0.2.0", "policy/limits.toml"), cluster.file("policy/limits.toml")).unwrap();
+    let first = admins::sign_first(&cluster, 30 * admins::DAY_MS);
     (0..3).for_each(|i| cluster.enable_backups(i));
     serve(&mut cluster, &[0, 1, 2]).await;
     let client = cluster.client("payouts-1");
@@ -121,11 +123,7 @@ async fn released_cluster_is_upgraded_and_switched_to_the_native_engine_while_it
 
 /// Raises the edition and selects the engine, in one bundle.
 async fn switch(cluster: &Cluster, first: &TestBundle) -> TestBundle {
-    for i in 0..3 {
-        let all_read_it =
-            async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|p| p.edition == Some(3)));
-        poll_request(cluster, i, "its peers support edition 3", all_read_it).await;
-    }
+    released::wait_all_updated(cluster).await;
     let engine = || cluster.run_json(0, "tally policy show --active")["ecdsa_engine"].clone();
     assert_eq!(engine(), "legacy");
     let second = first.next(2, ("bundle.toml", "edition = 2\n", NATIVE_ENGINE), &[ALICE, BOB]);

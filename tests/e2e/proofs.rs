@@ -35,12 +35,17 @@ fn verify(cluster: &Cluster, file: &str, options: &str) -> Value {
     checked
 }
 
-/// Fetches and verifies the proof of a request at the first node that has one.
-pub async fn assert_proven(cluster: &Cluster, id: RequestId) -> Value {
+/// Saves the proof of a request from the first node that has one. Returns the file's name.
+pub async fn save_proof(cluster: &Cluster, id: RequestId) -> String {
     let client = cluster.client("payouts-1");
     // A request of an earlier release has a proof once the node has compacted it.
     wait_for("a node has the proof", async || client.proof(id, ProofOptions::default()).await.ok()).await;
-    verify(cluster, text(&cluster.run_json(0, &format!("tally request proof {id} {WAIT}")), "file"), "")
+    text(&cluster.run_json(0, &format!("tally request proof {id} {WAIT}")), "file").into()
+}
+
+/// Fetches and verifies the proof of a request.
+pub async fn assert_proven(cluster: &Cluster, id: RequestId) -> Value {
+    verify(cluster, &save_proof(cluster, id).await, "")
 }
 
 /// Signs at node `i`, and verifies that node's proof.
@@ -171,7 +176,6 @@ async fn missing_proof_does_not_fail_the_payment(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn archived_request_has_a_proof_and_a_client_can_wait_for_a_cosignature() {
     let mut cluster = Cluster::prepare(3);
-    std::fs::write(cluster.file("policy/bundle.toml"), "version = 1\nedition = 3\n").unwrap();
     cluster.enable_archive(0, Some("1s"));
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.wait_all_serving().await;
@@ -250,17 +254,17 @@ async fn restoring_one_copy_twice_never_repeats_an_origin() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn upgraded_node_proves_a_request_of_the_release_behind_two_older_nodes() {
+async fn upgraded_node_proves_a_request_of_the_release_beside_two_older_nodes() {
     let mut cluster = released::prepare_unsigned();
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.wait_all_serving().await;
     create_fast(&cluster.at(2)).await;
     let id = sign_message(&cluster.at(2), "before the upgrade").await;
-    let command = format!("tally request proof {id} --out proof {WAIT}");
-    assert!(cluster.run_text(1, &command).contains("update the node"));
+    assert_proven(&cluster, id).await;
     cluster.stop(2);
     cluster.nodes[2].program = programs::path("tallyd");
     cluster.launch(2, &[]);
     cluster.wait_serving(2).await;
-    assert_eq!(assert_proven(&cluster, id).await["node"], "node-3");
+    std::fs::write(cluster.file("proof"), fetch(&cluster.at(2), id).await.to_string()).unwrap();
+    assert_eq!(verify(&cluster, "proof", &format!("--without-intent --request-id {id}"))["node"], "node-3");
 }

@@ -15,10 +15,13 @@ use tally_domain::Reason;
 /// Whole USDC that are paid before the last node is updated: 400 at first, and 200 by each of two leaders.
 const PAID_USDC: u128 = 800;
 
+fn open_store(cluster: &Cluster, i: usize) -> rusqlite::Connection {
+    rusqlite::Connection::open(cluster.nodes[i].dir.join("data/tally.db")).unwrap()
+}
+
 /// The schema of the store of a node that is stopped.
 fn schema(cluster: &Cluster, i: usize) -> u32 {
-    let store = rusqlite::Connection::open(cluster.nodes[i].dir.join("data/tally.db")).unwrap();
-    store.pragma_query_value(None, "user_version", |row| row.get(0)).unwrap()
+    open_store(cluster, i).pragma_query_value(None, "user_version", |row| row.get(0)).unwrap()
 }
 
 /// Restarts a node with another program. Returns the store schema version that the previous program left.
@@ -58,6 +61,7 @@ async fn rolling_upgrade_from_the_released_version_keeps_everything_working() {
     exercise_all(&cluster, &fixtures, 2, "one of three").await;
     pays_with_a_presignature(&cluster, &fixtures, 2, 10).await;
     // The next rounds sign with the new shares.
+    cluster.run_text(0, "tally key refresh hot");
     cluster.run_text(0, "tally key refresh fast");
     let second = activate_bundle(&cluster, &first, 0).await;
 
@@ -97,7 +101,7 @@ async fn rolling_upgrade_from_the_released_version_keeps_everything_working() {
 
 /// Follows "Roll back one node" in docs/operate/upgrades.md.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_upgrade_can_be_rolled_back_until_edition_3_is_active() {
+async fn a_failed_upgrade_can_be_rolled_back_until_the_next_edition_is_active() {
     let (mut cluster, first) = released::prepare();
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.wait_all_serving().await;
@@ -108,9 +112,6 @@ async fn a_failed_upgrade_can_be_rolled_back_until_edition_3_is_active() {
     let old_config = std::fs::read_to_string(&config).unwrap();
     restart_with(&mut cluster, 2, programs::path("tallyd")).await;
     wait_healthy(&cluster).await;
-    let is_compacted = async || cluster.log_of(2).contains("the store is compacted");
-    crate::harness::wait::wait_until("the node has compacted its store", is_compacted).await;
-    assert!(["migrating the store", "compacting the store"].iter().all(|line| cluster.log_of(2).contains(line)));
     cluster.run_text(0, "tally key refresh fast");
     let second = activate_bundle(&cluster, &first, 2).await;
     let intent = cluster.at(2).sign_intent(message_params("upgraded")).unwrap();
@@ -118,10 +119,10 @@ async fn a_failed_upgrade_can_be_rolled_back_until_edition_3_is_active() {
     cluster.kill(2);
 
     cluster.nodes[2].program = program("tallyd");
-    std::fs::write(&config, format!("{old_config}[store]\nlease = \"10s\"\n")).unwrap();
-    assert!(cluster.refuses_to_start(2).contains("unknown field `lease`"));
+    std::fs::write(&config, format!("{old_config}[later_feature]\n")).unwrap();
+    assert!(cluster.refuses_to_start(2).contains("unknown field `later_feature`"));
     std::fs::write(&config, old_config).unwrap();
-    assert!(cluster.refuses_to_start(2).contains("run a newer program"));
+    a_later_schema_is_refused(&cluster, 2);
     let downgrade = "tallyd --config node-3/node.toml --downgrade-store";
     assert!(cluster.run_text(0, downgrade).contains("can now open the store"));
     assert!(cluster.nodes[2].tallyd().arg("--check-config").status().unwrap().success());
@@ -133,20 +134,24 @@ async fn a_failed_upgrade_can_be_rolled_back_until_edition_3_is_active() {
     for i in 0..3 {
         restart_with(&mut cluster, i, programs::path("tallyd")).await;
     }
-    for i in 0..3 {
-        let all_read_it =
-            async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|p| p.edition == Some(3)));
-        poll_request(&cluster, i, "its peers support edition 3", all_read_it).await;
-    }
-    let third = second.next(3, ("bundle.toml", "edition = 2", "edition = 3"), &[ALICE, BOB]);
+    released::wait_all_updated(&cluster).await;
+    let third = second.next(3, ("bundle.toml", "edition = 3", "edition = 4"), &[ALICE, BOB]);
     admins::propose(&cluster.at(2), &third).await.unwrap();
     wait_active(&cluster, 2, &third).await;
     cluster.stop(2);
     let refusal = cluster.command_line(downgrade).output().unwrap();
-    assert!(!refusal.status.success() && String::from_utf8_lossy(&refusal.stderr).contains("edition 3"), "{refusal:?}");
+    assert!(!refusal.status.success() && String::from_utf8_lossy(&refusal.stderr).contains("edition 4"), "{refusal:?}");
     cluster.launch(2, &[]);
     wait_healthy(&cluster).await;
     admins::verify_logs(&cluster, &[&first, &second, &third]).await;
+}
+
+/// Raises the schema's number by hand, because the current code need not have a migration that the release lacks.
+fn a_later_schema_is_refused(cluster: &Cluster, i: usize) {
+    let current = schema(cluster, i);
+    open_store(cluster, i).pragma_update(None, "user_version", current + 1).unwrap();
+    assert!(cluster.refuses_to_start(i).contains("run a newer program"));
+    open_store(cluster, i).pragma_update(None, "user_version", current).unwrap();
 }
 
 async fn wait_healthy(cluster: &Cluster) {

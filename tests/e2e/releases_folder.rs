@@ -3,21 +3,22 @@
 //! `tests/compat/<version>/folder.tar.gz` is a whole cluster as that release's programs wrote it; `TALLY_RECORD=1`
 //! writes the newest one. Its last bundle has expired, so the admins sign the next one first.
 
+mod addresses;
 mod cards;
 mod record;
 mod since_0_2;
 
 use crate::freezes::{key_scope, wait_for_freezes};
 use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, TestBundle, now};
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, NATIVE_ENGINE};
 use crate::harness::custody::recovery_share_args;
 use crate::harness::processor::{self, TestProcessor, Tls};
 use crate::harness::released::{self, Fixtures, LIMIT};
 use crate::harness::requests::*;
-use crate::harness::wait::wait_for;
+use crate::harness::wait::wait_until;
 use crate::harness::{ports, replicas};
+use crate::proofs;
 use serde_json::{Value, json};
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::Command;
 use tally_client::{BackupItem, Client, RequestState};
@@ -29,13 +30,8 @@ use tempfile::TempDir;
 /// The one release whose folder has nothing of what [`since_0_2`] checks.
 const FIRST_RELEASE: &str = "0.1.0";
 
-/// The addresses are fixed, because the recorded roster contains them. They are unusual loopback addresses, with a port
-/// below the ephemeral range.
-const PORT: u16 = 20_101;
-
-fn host(node: usize) -> Ipv4Addr {
-    Ipv4Addr::new(127, 84, 76, u8::try_from(node + 1).unwrap())
-}
+/// The releases whose stores need a migration and a compaction.
+const UNPACKED_RELEASES: [&str; 2] = [FIRST_RELEASE, "0.2.0"];
 
 /// The placeholders in the recorded files for the directory and the PKCS#11 module.
 const PLACEHOLDERS: [&str; 2] = ["/released", "/softhsm.so"];
@@ -45,11 +41,6 @@ const PAID_USDC: u128 = 400;
 
 /// The limit's window is a year, after which the recorded payment no longer counts.
 const REMEMBERED_MS: u64 = 364 * 24 * 3_600_000;
-
-/// Waits for exclusive use of the fixed addresses, because another checkout may be running the same test.
-async fn lock_addresses() -> TcpListener {
-    wait_for("no other run uses the folders' addresses", async || TcpListener::bind((host(99), PORT)).ok()).await
-}
 
 fn replace(file: &Path, pairs: &[(String, String)]) {
     let text = std::fs::read_to_string(file).unwrap();
@@ -97,20 +88,71 @@ fn recorded_fixtures(facts: &Value) -> Fixtures {
     }
 }
 
+/// Declares one test for each release before the newest.
+macro_rules! earlier_releases {
+    ($($test:ident: $version:literal,)*) => {
+        $(
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn $test() {
+                open($version).await;
+            }
+        )*
+
+        #[test]
+        fn every_release_has_a_test() {
+            assert_eq!(released::VERSIONS.lines().collect::<Vec<_>>(), [$($version,)* released::newest()]);
+        }
+    };
+}
+
+earlier_releases! {
+    todays_nodes_open_the_folder_of_0_1_0: "0.1.0",
+    todays_nodes_open_the_folder_of_0_2_0: "0.2.0",
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn todays_nodes_open_the_folder_of_every_release() {
-    // All folders have the same addresses, so they are opened one after the other.
-    let _alone = lock_addresses().await;
+async fn todays_nodes_open_the_folder_of_the_newest_release() {
     if std::env::var_os("TALLY_RECORD").is_some() {
         record::run().await;
     }
+    open(released::newest()).await;
+}
+
+/// This is separate from [`open`], which must not need Go.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn go_verifies_the_proof_of_a_request_of_every_release() {
     for version in released::VERSIONS.lines() {
-        println!("opening the folder of {version}");
-        open(version).await;
+        let _alone = addresses::lock(version);
+        let (cluster, facts) = unpack(version);
+        let _servers =
+            if version == FIRST_RELEASE { None } else { Some(since_0_2::prepare(&cluster, version, &facts).await) };
+        let cluster = cluster.started().await;
+        proofs::assert_proven(&cluster, RequestId::from_hex(&recorded_fixtures(&facts).request).unwrap()).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn native_engine_signs_with_the_shares_that_0_2_0_has_written() {
+    let version = "0.2.0";
+    let _alone = addresses::lock(version);
+    let (cluster, facts) = unpack(version);
+    let _servers = since_0_2::prepare(&cluster, version, &facts).await;
+    let cluster = cluster.started().await;
+    let renewal = renew(&cluster, recorded_bundles(&cluster).last().unwrap()).await;
+    released::wait_all_updated(&cluster).await;
+    let edit = ("bundle.toml", "edition = 2\n", NATIVE_ENGINE);
+    let native = renewal.next(renewal.bundle.version() + 1, edit, &[ALICE, BOB]);
+    admins::propose(&cluster.at(0), &native).await.unwrap();
+    for i in 0..3 {
+        admins::wait_active(&cluster, i, &native).await;
+    }
+    for i in 0..3 {
+        released::check_payment(&cluster.at(i), &recorded_fixtures(&facts), 1 + i as u64, 1).await;
     }
 }
 
 async fn open(version: &str) {
+    let _alone = addresses::lock(version);
     let (mut cluster, facts) = unpack(version);
     let created = recorded_fixtures(&facts);
     let servers = if version == FIRST_RELEASE {
@@ -124,23 +166,22 @@ async fn open(version: &str) {
     processor::configure(&cluster, "test", &processor);
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.wait_all_serving().await;
+    if UNPACKED_RELEASES.contains(&version) {
+        conversion_is_logged(&cluster).await;
+    }
     let client = cluster.client("payouts-1");
 
     // The signed request is still stored. The pending request is also stored, although it may have expired.
     let request = client.request(RequestId::from_hex(&created.request).unwrap()).await.unwrap();
     let RequestState::Completed(Some(signed)) = request.state else { panic!("{request:?}") };
     verify_ed25519(&created.fast, b"the first", &signed.signature);
-    crate::proofs::assert_proven(&cluster, request.request_id).await;
+    let proof = proofs::save_proof(&cluster, request.request_id).await;
+    cluster.run_text(0, &format!("tally audit proof {proof} --bundle policy"));
     let waiting = RequestId::from_hex(facts["waiting"].as_str().unwrap()).unwrap();
     client.request(waiting).await.unwrap();
 
     let mut chain = recorded_bundles(&cluster);
-    let last = chain.last().unwrap();
-    let renewal = last.next(last.bundle.version() + 1, NO_CHANGE, &[ALICE, BOB]);
-    assert_eq!(admins::propose(&client, &renewal).await.unwrap().proposal.state, "active");
-    for i in 0..3 {
-        admins::wait_active(&cluster, i, &renewal).await;
-    }
+    let renewal = renew(&cluster, chain.last().unwrap()).await;
     chain.push(renewal);
     freeze_is_remembered(&cluster, &client, &created).await;
     for i in 0..3 {
@@ -169,6 +210,22 @@ async fn open(version: &str) {
     assert!(reports.iter().all(|report| report.keys > 4), "{reports:?}");
 }
 
+async fn conversion_is_logged(cluster: &Cluster) {
+    let is_compacted = async || cluster.log_of(2).contains("the store is compacted");
+    wait_until("the node has compacted its store", is_compacted).await;
+    assert!(["migrating the store", "compacting the store"].iter().all(|line| cluster.log_of(2).contains(line)));
+}
+
+/// Replaces the expired bundle.
+async fn renew(cluster: &Cluster, last: &TestBundle) -> TestBundle {
+    let renewal = last.next(last.bundle.version() + 1, NO_CHANGE, &[ALICE, BOB]);
+    assert_eq!(admins::propose(&cluster.client("payouts-1"), &renewal).await.unwrap().proposal.state, "active");
+    for i in 0..3 {
+        admins::wait_active(cluster, i, &renewal).await;
+    }
+    renewal
+}
+
 /// `first.bundle`, `2.bundle` and so on.
 fn recorded_bundles(cluster: &Cluster) -> Vec<TestBundle> {
     let later = (2..).map(|version| cluster.file(&format!("{version}.bundle"))).take_while(|file| file.exists());
@@ -180,7 +237,8 @@ fn recorded_bundles(cluster: &Cluster) -> Vec<TestBundle> {
 async fn to_postgres_and_back(cluster: &mut Cluster, created: &Fixtures) {
     let (server, dir) = (Postgres::start(ports::free()), cluster.nodes[0].dir.clone());
     let (config, alone) = (dir.join("node.toml"), std::fs::read_to_string(dir.join("node.toml")).unwrap());
-    let section = replicas::section(&dir, "database", &url(&[server.port], "postgres"), &format!("{}:{PORT}", host(0)));
+    let section =
+        replicas::section(&dir, "database", &url(&[server.port], "postgres"), &addresses::address(FIRST_RELEASE, 0));
     std::fs::write(&config, [alone.as_str(), &section].concat()).unwrap();
     let count = "SELECT (SELECT COUNT(*) FROM log), (SELECT COUNT(*) FROM token), (SELECT COUNT(*) FROM key)";
     let file = rusqlite::Connection::open(dir.join("data/tally.db")).unwrap();

@@ -62,6 +62,8 @@ const CALLS: &[Call] = &[
     (0, "request show {request}", ""),
     (0, "report --since 1d", ""),
     (0, "events --since beginning", ""),
+    (0, "request proof {request} --out proof-{run} --proof-wait 2m", ""),
+    (0, "audit proof proof-{run} --bundle first.bundle", ""),
     (0, "policy explain {request}", ""),
     (0, "policy show --active", ""),
     (0, "policy history", ""),

@@ -13,10 +13,8 @@ use tally_node::timings::Task;
 const DAY_MS: u64 = 24 * 3_600_000;
 const RENEW: &str = "tally policy renew --key alice.key --key bob.key";
 
-/// Three nodes under a bundle that is valid for 30 days. The first has a Slack sink with the default events.
-async fn start(edition: u32) -> (Cluster, TestBundle, Receiver) {
-    let mut cluster = Cluster::prepare(3);
-    std::fs::write(cluster.file("policy/bundle.toml"), format!("version = 1\nedition = {edition}\n")).unwrap();
+/// Starts three nodes under a bundle that is valid for 30 days. The first has a Slack sink with the default events.
+async fn start(mut cluster: Cluster) -> (Cluster, TestBundle, Receiver) {
     let first = admins::sign_first(&cluster, 30 * DAY_MS);
     admins::set_delay(&cluster, LONG_S);
     for (file, seed) in [("alice.key", ALICE), ("bob.key", BOB)] {
@@ -53,7 +51,7 @@ async fn wait_state(cluster: &Cluster, nodes: std::ops::Range<usize>, version: u
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scheduled_renewal_yields_to_changes_and_starts_by_itself() {
-    let (mut cluster, first, chat) = start(3).await;
+    let (mut cluster, first, chat) = start(Cluster::prepare(3)).await;
     expect(&cluster, 1, &format!("{RENEW} --start 31d"), "choose an earlier start");
     expect(&cluster, 4, "tally policy renew --key alice.key --start 20d", "renew renewal-2.bundle --key");
     expect(&cluster, 4, "tally policy renew renewal-2.bundle --key alice.key", "already signed");
@@ -102,7 +100,7 @@ async fn scheduled_renewal_yields_to_changes_and_starts_by_itself() {
 /// All three votes are needed, so one vote for each bundle would leave the active bundle without a successor for ever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_renewal_and_a_change_never_split_the_votes() {
-    let (mut cluster, first, _chat) = start(3).await;
+    let (mut cluster, first, _chat) = start(Cluster::prepare(3)).await;
     let renewal = first.next(2, NO_CHANGE, &[ALICE, BOB]);
     let mut pauses: Vec<_> = (0..3).map(|i| cluster.pause_at(i, "bundle-vote.before")).collect();
     let (client, bytes) = (cluster.at(0), renewal.bytes());
@@ -151,7 +149,7 @@ async fn a_renewal_and_a_change_never_split_the_votes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn next_version_skips_a_void_bundle_that_only_one_node_has_seen() {
-    let (mut cluster, first, _chat) = start(3).await;
+    let (mut cluster, first, _chat) = start(Cluster::prepare(3)).await;
     (0..2).for_each(|i| cluster.kill(i));
     admins::propose(&cluster.at(2), &first.next(7, PERMISSIVE, &[ALICE, BOB])).await.unwrap();
     cluster.kill(2);
@@ -170,7 +168,7 @@ async fn next_version_skips_a_void_bundle_that_only_one_node_has_seen() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_cluster_of_edition_two_is_reminded_and_renews_after_expiry() {
-    let (mut cluster, first, chat) = start(2).await;
+    let (mut cluster, first, chat) = start(Cluster::prepare(3).with_edition(2)).await;
     tally_cli_support::bundle::create(&cluster.file("next"), &first.next(2, NO_CHANGE, &[]).files).unwrap();
     cluster.run_text(0, "tally policy sign next --previous first.bundle --key alice.key --out next.bundle");
     let validity = TestBundle::read(&cluster.file("next.bundle")).bundle.header().validity.unwrap();
@@ -187,7 +185,7 @@ async fn idle_cluster_of_edition_two_is_reminded_and_renews_after_expiry() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn edition_three_is_refused_until_the_released_node_is_updated() {
+async fn edition_four_is_refused_until_the_released_node_is_updated() {
     let (mut cluster, first) = released::prepare();
 
     (0..3).for_each(|i| cluster.launch(i, &[]));
@@ -197,18 +195,17 @@ async fn edition_three_is_refused_until_the_released_node_is_updated() {
     }
     let knows_editions = async || cluster.at(0).node().await.unwrap().peers.iter().all(|peer| peer.edition.is_some());
     wait_until("node-1 knows the editions of its peers", knows_editions).await;
-    let edit = ("bundle.toml", "edition = 2", "edition = 3\nmax_validity = \"400d\"");
+    let edit = ("bundle.toml", "edition = 3", "edition = 4\nmax_validity = \"400d\"");
     let next = first.next_within(2, edit, &[ALICE, BOB], 400 * DAY_MS);
     let error = admins::propose(&cluster.at(0), &next).await.unwrap_err();
     let refused = error.refused().unwrap();
     assert_eq!((refused.reason, &*refused.metadata["update_first"]), (Reason::BundleEdition, "node-3"));
     tally_cli_support::bundle::create(&cluster.file("next"), &next.files).unwrap();
     let sign = "tally policy sign next --previous first.bundle --dry-run";
-    expect(&cluster, 1, sign, "node-3 cannot read bundle edition 3");
+    expect(&cluster, 1, sign, "node-3 cannot read bundle edition 4");
 
     update(&mut cluster, 2).await;
-    let is_updated = async || cluster.at(0).node().await.unwrap().peers.iter().all(|peer| peer.edition >= Some(3));
-    wait_until("node-1 knows of the update", is_updated).await;
+    released::wait_all_updated(&cluster).await;
     assert!(!admins::propose(&cluster.at(0), &next).await.unwrap().proposal.tightens);
     wait_active(&cluster, 0, &next).await;
 }

@@ -3,27 +3,37 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 
-use crate::ci::{cargo_with_lint_settings, run_step};
-use crate::released;
+use crate::command::{git, run_step};
+use crate::{build, released};
 
 /// Files that are copied from the release: the path in the repository, and the path in the release's folder.
-const COPIED_FILES: [(&str, &str); 4] = [
+const COPIED_FILES: [(&str, &str); 10] = [
     ("proto/src/generated/tally.bin", "tally.bin"),
     ("libs/store-replica/src/tables.sql", "tables.sql"),
     ("tests/e2e/harness/policy.cedar", "policy/policy.cedar"),
     ("tests/e2e/harness/assets.toml", "policy/assets.toml"),
+    ("libs/agent/openapi.json", "agent-openapi.json"),
+    ("clients/scenarios.json", "sdk/scenarios.json"),
+    ("clients/python/tests/driver.py", "sdk/python/driver.py"),
+    ("clients/typescript/test/driver.mjs", "sdk/typescript/driver.mjs"),
+    ("clients/go/ethereum/internal/driver/main.go", "sdk/go/main.go"),
+    ("clients/go/ethereum/internal/driver/calls.go", "sdk/go/calls.go"),
 ];
 
 /// Files that no program can write. They are copied from the previous release's folder, and then extended by hand.
 const HAND_EDITED_FILES: [&str; 2] = ["node.toml", "policy/limits.toml"];
 
 /// The arguments of `cargo test` for the tests that write the newest release's files when `TALLY_RECORD` is set.
-const RECORDING_TEST_ARGS: [&[&str]; 3] =
-    [&["--test", "released"], &["--bins", "--lib", "of_every_release"], &["--test", "e2e", "releases_folder::"]];
+const RECORDING_TEST_ARGS: [&[&str]; 5] = [
+    &["--test", "released"],
+    &["--bins", "--lib", "of_every_release"],
+    &["--test", "e2e", "releases_folder::todays_nodes_open_the_folder_of_the_newest_release"],
+    &["--test", "e2e", "recorded_stores::todays_nodes_continue"],
+    &["--test", "e2e", "recorded_clients::payments::"],
+];
 
 /// Records the commit that is checked out, under the version of the workspace.
 pub fn run(root: &Path) -> anyhow::Result<()> {
@@ -32,23 +42,12 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     let version = env!("CARGO_PKG_VERSION");
     add_folder(root, version, &git(root, &["rev-parse", "HEAD"])?)?;
     released::programs(root)?;
-    run_step(
-        root,
-        "current programs",
-        cargo_with_lint_settings().args(["build", "--locked", "--workspace", "--all-targets"]),
-    )?;
+    build::run(root, build::TESTS)?;
     for arguments in RECORDING_TEST_ARGS {
-        // With the whole workspace cargo selects the same features as in `cargo xtask ci`, and compiles nothing again.
-        let mut test = cargo_with_lint_settings();
-        run_step(
-            root,
-            "record",
-            test.args(["test", "--locked", "--workspace"]).args(arguments).env("TALLY_RECORD", "1"),
-        )?;
+        run_step(root, "record", build::cargo(root, "test").args(arguments).env("TALLY_RECORD", "1"))?;
     }
     println!(
-        "tests/compat/{version} is written; add what is new to its {}, and commit it",
-        HAND_EDITED_FILES.join(" and ")
+        "tests/compat/{version} is written; continue with \"Making a release\" in docs/reference/compatibility.md"
     );
     Ok(())
 }
@@ -63,19 +62,15 @@ fn add_folder(root: &Path, version: &str, commit: &str) -> anyhow::Result<()> {
     );
     let previous = released.join(versions.lines().next_back().context("tests/compat/versions is empty")?);
     let folder = released.join(version);
-    fs::create_dir_all(folder.join("policy")).with_context(|| format!("cannot create {}", folder.display()))?;
     let copied = COPIED_FILES.map(|(from, to)| (root.join(from), to));
     for (from, to) in copied.into_iter().chain(HAND_EDITED_FILES.map(|name| (previous.join(name), name))) {
-        fs::copy(&from, folder.join(to)).with_context(|| format!("cannot copy {}", from.display()))?;
+        let to = folder.join(to);
+        let parent = to.parent().unwrap_or(&folder);
+        fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
+        fs::copy(&from, to).with_context(|| format!("cannot copy {}", from.display()))?;
     }
     fs::write(list, format!("{}\n{version}\n", versions.trim_end())).context("cannot write tests/compat/versions")?;
     fs::write(released.join("commit"), commit).context("cannot write tests/compat/commit")
-}
-
-fn git(root: &Path, arguments: &[&str]) -> anyhow::Result<String> {
-    let output = Command::new("git").args(arguments).current_dir(root).output().context("cannot start git")?;
-    ensure!(output.status.success(), "git {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?)
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ pub const MIGRATIONS: [&str; 29] = [
 ];
 
 /// How often long work reports that it is still running, so that an operator does not take it for a hang.
-pub const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Marks the file as ours in SQLite's header ("tlly"), so that another program's database is not taken over.
 const APPLICATION_ID: i32 = 0x746c_6c79;

@@ -26,41 +26,39 @@ const VOTE_AFTER_INTENT: u64 = 2;
 
 /// A table with columns that may be packed.
 #[derive(PartialEq, Eq)]
-pub struct Table {
-    pub name: &'static str,
+struct Table {
+    name: &'static str,
     columns: &'static [&'static str],
 }
 
 const REQUEST: Table = Table { name: "request", columns: &["result"] };
 
 /// The tables that may refer to the log. A partial signature is not in the log, and is never packed.
-pub const RECORD_TABLES: [Table; 3] = [
+const RECORD_TABLES: [Table; 3] = [
     REQUEST,
     Table { name: "attempt", columns: &["statement", "body", "certificate", "abandoned"] },
     Table { name: "approval", columns: &["envelope"] },
 ];
 
-pub const LOG: Table = Table { name: "log", columns: &["leaf"] };
-
 /// The cells of one row that may be packed.
-pub struct Cells {
-    pub rowid: i64,
-    pub cells: Vec<Option<Vec<u8>>>,
+struct Cells {
+    rowid: i64,
+    cells: Vec<Option<Vec<u8>>>,
 }
 
 impl Table {
     /// A query whose rows [`Self::cells`] reads.
-    pub fn select(&self, condition: &str) -> String {
+    fn select(&self, condition: &str) -> String {
         format!("SELECT rowid, {} FROM {} WHERE {condition}", self.columns.join(", "), self.name)
     }
 
-    pub fn cells(&self, row: &Row<'_>) -> Result<Cells, StoreError> {
+    fn cells(&self, row: &Row<'_>) -> Result<Cells, StoreError> {
         let cells = (1..=self.columns.len()).map(|index| column(row, index)).collect::<Result<_, _>>()?;
         Ok(Cells { rowid: column(row, 0)?, cells })
     }
 
     /// Replaces each cell of a row by what `convert` returns for it.
-    pub fn rewrite(
+    fn rewrite(
         &self,
         c: &Connection,
         row: &Cells,

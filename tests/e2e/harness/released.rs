@@ -16,7 +16,7 @@ use secp256k1::XOnlyPublicKey;
 use std::path::PathBuf;
 use tally_client::{Client, RequestParams};
 use tally_domain::token::CardToken;
-use tally_domain::{Digest, HsmScheme, PublicKey, Purpose, Reason, Scheme};
+use tally_domain::{Digest, Edition, HsmScheme, PublicKey, Purpose, Reason, Scheme};
 
 /// The limit of `policy/limits.toml` in each release's folder, in whole USDC.
 pub const LIMIT: u128 = 1_000;
@@ -27,6 +27,11 @@ pub const VERSIONS: &str = include_str!("../../compat/versions");
 /// The release whose programs are built.
 pub fn newest() -> &'static str {
     VERSIONS.lines().next_back().unwrap()
+}
+
+/// The newest edition that the last release reads. Each release has added one.
+fn edition() -> usize {
+    VERSIONS.lines().count()
 }
 
 /// The path of a file recorded for a release.
@@ -51,7 +56,8 @@ pub fn program(name: &str) -> PathBuf {
     path
 }
 
-/// Prepares three nodes of the release, with its policy unsigned and at edition 2. Does not start them.
+/// Prepares three nodes of the release, with its policy unsigned, at its newest edition and with the native ECDSA engine.
+/// Does not start them.
 pub fn prepare_unsigned() -> Cluster {
     let read = |name: &str| std::fs::read_to_string(recorded_path(newest(), "policy").join(name)).unwrap();
     let limits = read("limits.toml");
@@ -60,7 +66,8 @@ pub fn prepare_unsigned() -> Cluster {
         ClusterSpec { signers: 3, witnesses: 0, limits: Some(&limits) },
     );
     let policy = cluster.dir.path().join("policy");
-    std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 2\n").unwrap();
+    let header = format!("version = 1\nedition = {}\necdsa_engine = \"native\"\n", edition());
+    std::fs::write(policy.join("bundle.toml"), header).unwrap();
     std::fs::write(policy.join("policy.cedar"), read("policy.cedar") + KEY_RULES).unwrap();
     std::fs::write(policy.join("assets.toml"), read("assets.toml")).unwrap();
     cluster.enable_presignatures();
@@ -74,7 +81,16 @@ pub fn prepare() -> (Cluster, TestBundle) {
     (cluster, first)
 }
 
-/// The keys and data that `make` created.
+/// Waits until every node knows that its peers run the current code, and so accepts a bundle of any edition.
+pub async fn wait_all_updated(cluster: &Cluster) {
+    let newest = Some(Edition::NEWEST.number());
+    for i in 0..cluster.nodes.len() {
+        let all_read_it = async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|p| p.edition == newest));
+        poll_request(cluster, i, "its peers support the newest edition", all_read_it).await;
+    }
+}
+
+/// The keys and data of [`create_fixtures`].
 #[derive(Clone)]
 pub struct Fixtures {
     pub hot: Vec<u8>,

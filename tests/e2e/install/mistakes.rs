@@ -1,7 +1,6 @@
 //! Mistakes of operators: a missing data disk, a wrong file, a wrong name, and options that exclude each other.
 
 use crate::harness::cluster::Cluster;
-use crate::harness::released;
 use crate::harness::requests::{create_fast, message_params, sign};
 use std::fs;
 
@@ -48,9 +47,9 @@ async fn a_start_without_the_data_disk_is_refused_and_leaves_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_first_start_survives_crashes_and_is_allowed_only_once() {
-    let mut cluster = released::prepare_unsigned();
-    cluster.nodes[0].program = crate::harness::programs::path("tallyd");
-    // The release has enrolled the node, and has left no marker.
+    let mut cluster = Cluster::prepare(3);
+    // A node that was enrolled by 0.2.0, or on another machine, has no marker.
+    fs::remove_file(cluster.file("node-1/data.first-start")).unwrap();
     assert!(cluster.refuses_to_start(0).contains("If the node has never run"));
     assert_prints(&cluster, 0, &format!("{TALLYD} --new-store"), "Next (the operator of node-1): start the node");
     // A crash can leave an empty database file, or a complete one beside the marker.

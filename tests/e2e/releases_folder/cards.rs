@@ -2,15 +2,14 @@
 
 use crate::cards_details::{charge, code, last_card};
 use crate::harness::admins::{self, ALICE, BOB, TestBundle};
-use crate::harness::approvers::poll_request;
 use crate::harness::cards::{CANARY, expiring, nth_card, tokenize_with, update};
 use crate::harness::cluster::Cluster;
 use crate::harness::processor::{FORWARD_RULE, TestProcessor, write_routes};
-use crate::harness::released::Fixtures;
+use crate::harness::released::{self, Fixtures};
 use serde_json::json;
-use tally_client::Client;
+use tally_domain::Edition;
 
-/// Returns the bundle of edition 3 that it has activated.
+/// Returns the bundle that it has activated.
 pub async fn complete_and_charge(
     cluster: &Cluster,
     processor: &TestProcessor,
@@ -18,11 +17,13 @@ pub async fn complete_and_charge(
     active: &mut TestBundle,
 ) -> TestBundle {
     let (client, (domain, token)) = (cluster.at(0), &created.cards[0]);
-    assert_eq!(code(update(&client, domain, (token, None), 0, expiring("2030-04")).await), "EDITION_TOO_OLD");
-    assert_eq!(
-        code(tokenize_with(&client, domain, (&nth_card(1), None), expiring("2030-04")).await),
-        "EDITION_TOO_OLD"
-    );
+    if active.bundle.edition() < Edition::Three {
+        assert_eq!(code(update(&client, domain, (token, None), 0, expiring("2030-04")).await), "EDITION_TOO_OLD");
+        assert_eq!(
+            code(tokenize_with(&client, domain, (&nth_card(1), None), expiring("2030-04")).await),
+            "EDITION_TOO_OLD"
+        );
+    }
 
     let next = permit_charges(cluster, processor, created, active).await;
     for (domain, token) in &created.cards {
@@ -36,7 +37,7 @@ pub async fn complete_and_charge(
     next
 }
 
-/// Activates a bundle of edition 3, with a route `pay-DOMAIN` for each domain.
+/// Activates a bundle of the newest edition, with a route `pay-DOMAIN` for each domain.
 async fn permit_charges(
     cluster: &Cluster,
     processor: &TestProcessor,
@@ -54,12 +55,9 @@ async fn permit_charges(
         }
     }
     active.files.get_mut("policy.cedar").unwrap().extend(FORWARD_RULE.as_bytes());
-    let next = active.next(active.bundle.version() + 1, ("bundle.toml", "edition = 2", "edition = 3"), &[ALICE, BOB]);
-    for i in 0..3 {
-        let all_read_it =
-            async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|p| p.edition == Some(3)));
-        poll_request(cluster, i, "its peers support edition 3", all_read_it).await;
-    }
+    let [from, to] = [active.bundle.edition(), Edition::NEWEST].map(|edition| format!("edition = {edition}"));
+    let next = active.next(active.bundle.version() + 1, ("bundle.toml", &from, &to), &[ALICE, BOB]);
+    released::wait_all_updated(cluster).await;
     admins::propose(&cluster.at(0), &next).await.unwrap();
     for i in 0..3 {
         admins::wait_active(cluster, i, &next).await;

@@ -1,7 +1,8 @@
 //! Writes the newest release's `folder.tar.gz`. Every node and command here runs a program of that release.
 
+use super::addresses::{self, host};
 use super::since_0_2::{self, RESHARED};
-use super::{PAID_USDC, PORT, host, replace, substitute_paths};
+use super::{PAID_USDC, replace, substitute_paths};
 use crate::freezes::{freeze, key_scope};
 use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, TestBundle, now, wait_active};
 use crate::harness::approvers::{board_message, poll_request, submit_pending};
@@ -25,6 +26,7 @@ use tally_replica::testing::Postgres;
 const VALID_MS: u64 = 15 * 60_000;
 
 pub async fn run() {
+    let _alone = addresses::lock(released::newest());
     let mut cluster = released::prepare_unsigned();
     for i in 0..3 {
         let address = [fix_address(&cluster, i)];
@@ -74,11 +76,15 @@ fn command(cluster: &Cluster, line: &str) {
     assert!(done.status.success(), "{line}: {done:?}");
 }
 
+fn fixed_address(i: usize) -> String {
+    addresses::address(released::newest(), i)
+}
+
 /// Gives node `i` its fixed address and a certificate for it. Returns the replacement for other files that name the
 /// address.
 fn fix_address(cluster: &Cluster, i: usize) -> (String, String) {
     let node = &cluster.nodes[i];
-    let address = (format!("127.0.0.1:{}\"", node.port), format!("{}:{PORT}\"", host(i)));
+    let address = (format!("127.0.0.1:{}\"", node.port), format!("{}\"", fixed_address(i)));
     replace(&node.dir.join("node.toml"), std::slice::from_ref(&address));
     let uri = format!("spiffe://{CLUSTER}/node/{}", node.name);
     let name = SanType::IpAddress(IpAddr::V4(host(i)));
@@ -115,7 +121,7 @@ async fn sign_with_a_sink(cluster: &mut Cluster) -> (Vec<u8>, String) {
 async fn move_to_postgres(cluster: &mut Cluster) -> Postgres {
     let server = Postgres::start(ports::free());
     cluster.stop(0);
-    sinks::configure(cluster, 0, &since_0_2::store_section(cluster, &server));
+    sinks::configure(cluster, 0, &since_0_2::store_section(cluster, released::newest(), &server));
     command(cluster, "tallyd --config node-1/node.toml --store-to postgres");
     cluster.launch(0, &[]);
     cluster.wait_serving(0).await;
@@ -146,7 +152,7 @@ async fn replace_third_node(cluster: &mut Cluster, active: &TestBundle) -> TestB
     command(cluster, "tally audit export --out exported");
     std::fs::rename(cluster.file("exported/node-3"), cluster.file(since_0_2::FORMER_LOG)).unwrap();
     std::fs::remove_dir_all(cluster.file("exported")).unwrap();
-    let machine = RosterNode { address: format!("{}:{PORT}", host(2)), ..cluster.new_machine(2, "signer") };
+    let machine = RosterNode { address: fixed_address(2), ..cluster.new_machine(2, "signer") };
     fix_address(cluster, 2);
     cluster.enable_backups(2);
     let next = active.with_nodes(3, &active.nodes_with(&machine), &[]);

@@ -1,7 +1,7 @@
 //! Checks the data that the archives of 0.2.0 and later add to that of 0.1.0: backups, a reshared key, a replaced node,
 //! a PostgreSQL journal, a passkey and a sink's position.
 
-use super::{PORT, host};
+use super::addresses::address;
 use crate::harness::approvers::{
     board_message, build_verdict, submit_approval, submit_pending, wait_for_signature, wait_for_verdicts,
 };
@@ -38,7 +38,7 @@ const CONSOLE_URL: &str = "https://node-1.tally.example";
 /// The servers that the first node needs.
 pub struct Servers {
     receiver: Receiver,
-    _database: Postgres,
+    database: Postgres,
 }
 
 /// Checks the backups, and connects the first node to a database and a sink. No node has run yet, so today's programs
@@ -46,10 +46,10 @@ pub struct Servers {
 pub async fn prepare(cluster: &Cluster, version: &str, facts: &Value) -> Servers {
     backups_decrypt(cluster, facts);
     let (database, receiver) = (load_journal(cluster, version), Receiver::start(None).await);
-    sinks::configure(cluster, 0, &(sink(&receiver) + &store_section(cluster, &database)));
+    sinks::configure(cluster, 0, &(sink(&receiver) + &store_section(cluster, version, &database)));
     // Without its own copy, the node must build its store from the snapshot and the journal.
     std::fs::rename(cluster.file("node-1/data"), cluster.file("released-copy")).unwrap();
-    Servers { receiver, _database: database }
+    Servers { receiver, database }
 }
 
 /// Checks the running cluster, which has a valid bundle.
@@ -58,6 +58,8 @@ pub async fn check(cluster: &mut Cluster, servers: &Servers, created: &Fixtures,
     the_sink_resumes_where_it_stopped(cluster, &servers.receiver, facts).await;
     the_logs_verify_with_the_former_machine_and_the_passkey(cluster);
     approve_with_passkey(cluster, created, "approved with the recorded passkey").await;
+    // A trigger moves the row. The owner must add it to the tables of 0.2.0.
+    servers.database.wait_until("postgres", "SELECT one > 1 FROM tally_owner");
     the_released_copy_catches_up(cluster, created).await;
 }
 
@@ -120,9 +122,9 @@ async fn the_released_copy_catches_up(cluster: &mut Cluster, created: &Fixtures)
 }
 
 /// `[store]` of the first node.
-pub fn store_section(cluster: &Cluster, server: &Postgres) -> String {
+pub fn store_section(cluster: &Cluster, version: &str, server: &Postgres) -> String {
     let url = url(&[server.port], "postgres");
-    replicas::section(&cluster.nodes[0].dir, "database", &url, &format!("{}:{PORT}", host(0)))
+    replicas::section(&cluster.nodes[0].dir, "database", &url, &address(version, 0))
 }
 
 /// Writes the rows of each table in the text format of `COPY`, which all major versions of PostgreSQL read. The output

@@ -25,6 +25,7 @@ async fn replicas_are_upgraded_one_by_one_and_can_be_rolled_back() {
     let mut all = replicas::prepare(&cluster, &vec![url(&[server.port], DB); 3]).await;
     server.sql(DB, "DROP SCHEMA public CASCADE; CREATE SCHEMA public");
     all[0].wipe();
+    assert!(released_tallyd(&all[0]).arg("--new-store").output().unwrap().status.success());
     move_with_release(&all[0], "postgres");
     (1..3).for_each(|i| cluster.launch(i, &[]));
     let command = released_tallyd(&all[0]);
@@ -48,11 +49,9 @@ async fn replicas_are_upgraded_one_by_one_and_can_be_rolled_back() {
     owner(&cluster, &all, Some(0), 0).await;
     server.wait_until(DB, "SELECT one > 1 AND until > now() + interval '1 minute' FROM tally_owner");
 
-    // The release follows a journal that has a migration and digests, but does not take over again.
-    all[1].wait_for_log("the store is compacted").await;
+    // The release follows a journal that the current code writes. It can take over, because both have one schema.
     let command = released_tallyd(&all[0]);
     all[0].launch_with(command);
-    // The release logs in to SoftHSM without the lock on its directory, so no other replica may start meanwhile.
     all[0].wait_for_log("follows 127.0.0.1").await;
     all[2].launch();
     let signed = sign(&cluster.client("payouts-1"), message_params("updated")).await.unwrap();
@@ -60,7 +59,8 @@ async fn replicas_are_upgraded_one_by_one_and_can_be_rolled_back() {
     all[2].wait_for_log("copy of the store matches the owner's").await;
     all[2].stop();
     all[1].stop();
-    all[0].wait_for_log("has migrated the store").await;
+    owner(&cluster, &all, Some(1), 0).await;
+    sign(&cluster.at(0), message_params("taken over")).await.unwrap();
     all[0].stop();
 
     // The move compares the copy that the release has kept with one that is rebuilt from the database.

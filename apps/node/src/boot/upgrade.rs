@@ -10,6 +10,9 @@ use tally_domain::Edition;
 use tally_ports::store::StoreError;
 use tally_store::{PREVIOUS_RELEASE, SqliteStore};
 
+/// The newest edition that [`PREVIOUS_RELEASE`] reads.
+const PREVIOUS_EDITION: Edition = Edition::Three;
+
 /// The compaction rests this many times as long as each step took. It thus uses at most a quarter of the writer's time,
 /// and slows down when the node is busy.
 const REST_FACTOR: u32 = 3;
@@ -54,18 +57,11 @@ pub fn downgrade_store(config: &Config) -> anyhow::Result<&'static str> {
     );
     ensure!(startup_bundle::has_run(config), "`data_dir` {} contains no store", config.data_dir.display());
     let store = Arc::into_inner(store::open_file(config)?).context("the store is in use")?;
+    let edition = startup_bundle::find(config, &store)?.bundle.edition();
     ensure!(
-        startup_bundle::find(config, &store)?.bundle.edition() < Edition::Three,
-        "the store was not downgraded: the active bundle has edition 3, which {PREVIOUS_RELEASE} cannot read"
+        edition <= PREVIOUS_EDITION,
+        "the store was not downgraded: the active bundle has edition {edition}, which {PREVIOUS_RELEASE} cannot read"
     );
-    for row in tally_ports::store::Store::keys(&store)? {
-        if let Some(key) = tally_domain::key::KeyRecord::from_bytes(&row.record).ok().filter(|key| key.imported) {
-            let name = key.name;
-            anyhow::bail!(
-                "the store was not downgraded: key {name} was imported, and {PREVIOUS_RELEASE} cannot read it"
-            );
-        }
-    }
     store.downgrade().context("the store was not downgraded, and this version can still use it")?;
     Ok(PREVIOUS_RELEASE)
 }

@@ -16,6 +16,9 @@ use tempfile::TempDir;
 
 const VERSIONS: &str = include_str!("../../../../tests/compat/versions");
 
+/// The releases that did not pack values. Their cells are what the store must return, and they need a compaction.
+const UNPACKED_RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
+
 /// The stores of a recorded cluster.
 struct Recorded(TempDir);
 
@@ -54,11 +57,12 @@ fn compact(s: &SqliteStore) {
     }
 }
 
+fn id(row: &Row<'_>) -> (Tenant, RequestId) {
+    (Tenant::parse(&row.get_unwrap::<_, String>("tenant")).unwrap(), RequestId(row.get_unwrap("request")))
+}
+
 /// Compares what the store returns with the cells that the release has written.
 fn assert_reads_as(s: &SqliteStore, original: &Connection) {
-    let id = |row: &Row<'_>| {
-        (Tenant::parse(&row.get_unwrap::<_, String>("tenant")).unwrap(), RequestId(row.get_unwrap("request")))
-    };
     let cell = |row: &Row<'_>, name: &str| row.get_unwrap::<_, Option<Vec<u8>>>(name);
     rows(original, "SELECT * FROM request", |row| {
         let (tenant, request) = id(row);
@@ -115,7 +119,7 @@ fn record_bytes(c: &Connection) -> f64 {
 
 #[test]
 fn released_stores_read_back_byte_for_byte_after_each_conversion() {
-    for version in VERSIONS.lines() {
+    for version in UNPACKED_RELEASES {
         let recorded = Recorded::unpack(version);
         for node in 1..=3 {
             let (original, path) = (recorded.original(node), recorded.copy(node, "migrated"));
@@ -128,33 +132,53 @@ fn released_stores_read_back_byte_for_byte_after_each_conversion() {
             let (before, after) = (record_bytes(&original), s.with_writer(|c| record_bytes(c)));
             assert!(after <= before / 2.0, "node {node} of {version}: {before} bytes have become {after}");
             s.downgrade().unwrap();
-            assert_same_cells(&path, &original);
-            let s = SqliteStore::open(&path).unwrap();
-            compact(&s);
-            assert_reads_as(&s, &original);
+            assert_reads_as(&SqliteStore::open(&path).unwrap(), &original);
         }
     }
 }
 
 #[test]
-fn a_downgrade_restores_the_released_schema_and_keeps_what_cannot_be_rebuilt() {
+fn packed_stores_of_releases_are_read_and_keep_their_cells() {
+    for version in VERSIONS.lines().filter(|version| !UNPACKED_RELEASES.contains(version)) {
+        let recorded = Recorded::unpack(version);
+        for node in 1..=3 {
+            let original = recorded.original(node);
+            let path = recorded.copy(node, "migrated");
+            open_replica(&path).make_standalone().unwrap();
+            let s = SqliteStore::open(&path).unwrap();
+            assert_eq!(s.compaction_progress(), Ok(None));
+            rows(&original, "SELECT tenant, request, result IS NOT NULL FROM request", |row| {
+                let (tenant, request) = id(row);
+                assert_eq!(s.result(&tenant, &request).unwrap().is_some(), row.get_unwrap::<_, bool>(2));
+                s.attempts(&tenant, &request).unwrap();
+                s.approvals(&tenant, &request).unwrap();
+            });
+            assert_signatures_know_their_entries(&s);
+            s.downgrade().unwrap();
+            assert_same_cells(&path, &original);
+        }
+    }
+}
+
+#[test]
+fn a_downgrade_restores_the_released_schema() {
+    assert_eq!(Some(PREVIOUS_RELEASE), VERSIONS.lines().next_back());
     let recorded = Recorded::unpack(PREVIOUS_RELEASE);
     let path = recorded.copy(2, "downgraded");
     SqliteStore::open(&path).unwrap().downgrade().unwrap();
-    let sql = "SELECT sql FROM sqlite_schema WHERE tbl_name NOT IN
-                   ('archive_key', 'archive_segment', 'cosigned_checkpoint', 'restore_mark', 'time_stamp', 'witness_alarm')
-               UNION SELECT user_version FROM pragma_user_version ORDER BY 1";
+    let sql = "SELECT sql FROM sqlite_schema UNION SELECT user_version FROM pragma_user_version ORDER BY 1";
     let schema = |c: &Connection| rows(c, sql, |row| row.get_unwrap::<_, Value>(0));
     assert_eq!(schema(&Connection::open(&path).unwrap()), schema(&recorded.original(2)));
 
     let s = SqliteStore::open(&path).unwrap();
-    s.with_writer(|c| c.execute_batch("DROP TRIGGER log_is_never_cut; DELETE FROM log WHERE idx = 0")).unwrap();
-    assert!(s.downgrade().unwrap_err().to_string().contains("have been dropped"));
+    let drop_first = "DROP TRIGGER log_is_never_cut; DELETE FROM log_reference; DELETE FROM log WHERE idx = 0";
+    s.with_writer(|c| c.execute_batch(drop_first)).unwrap();
+    assert_eq!(s.downgrade(), Ok(()), "the release works without dropped entries");
 }
 
 #[test]
 fn an_interrupted_conversion_loses_nothing_and_can_be_repeated() {
-    let recorded = Recorded::unpack(PREVIOUS_RELEASE);
+    let recorded = Recorded::unpack("0.2.0");
     let (original, path) = (recorded.original(3), recorded.copy(3, "interrupted"));
     let execute = |sql: &str| Connection::open(&path).unwrap().execute_batch(sql).unwrap();
     let interrupt = "CREATE TRIGGER interrupt BEFORE UPDATE ON attempt BEGIN SELECT RAISE(ABORT, 'stop'); END";
@@ -170,17 +194,10 @@ fn an_interrupted_conversion_loses_nothing_and_can_be_repeated() {
     assert!(wait(SqliteStore::open(&path).unwrap().compact_next()).is_err());
     assert_same_cells(&path, &original);
     execute("DROP TRIGGER interrupt");
-    compact(&SqliteStore::open(&path).unwrap());
-
-    execute(interrupt);
-    assert!(SqliteStore::open(&path).unwrap().downgrade().is_err());
-    execute("DROP TRIGGER interrupt");
     let s = SqliteStore::open(&path).unwrap();
-    assert_reads_as(&s, &original);
     compact(&s);
+    assert_reads_as(&s, &original);
     assert_signatures_know_their_entries(&s);
-    s.downgrade().unwrap();
-    assert_same_cells(&path, &original);
 }
 
 #[derive(Clone, Default)]

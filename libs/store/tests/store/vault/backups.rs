@@ -194,9 +194,7 @@ fn pages_of_schema_24_keep_their_tokens() {
     commit(&s, vec![in_bucket(9_001), imported(2)]).unwrap();
     backup_dir.save_until_current(&s);
     s.downgrade().unwrap();
-    let downgrade = "INSERT INTO backup_row SELECT domain, 1, token, backup_page FROM token;
-                     DROP INDEX token_by_backup_page; ALTER TABLE token DROP COLUMN backup_page; PRAGMA user_version = 24";
-    rusqlite::Connection::open(&path).unwrap().execute_batch(downgrade).unwrap();
+    rusqlite::Connection::open(&path).unwrap().execute_batch(include_str!("schema_24.sql")).unwrap();
 
     // A page that is written again has all its cards, and a shredded card still leaves its page.
     let s = SqliteStore::open(&path).unwrap();

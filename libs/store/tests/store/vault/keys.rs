@@ -125,11 +125,11 @@ fn updates_and_rotations_do_not_undo_each_other() {
 }
 
 #[test]
-fn store_with_card_details_is_not_downgraded() {
+fn store_with_card_details_can_be_downgraded() {
     let (_dir, s) = file_with_domains();
     let with_details = SealedCard { ciphertext: vec![7; RECORD_BYTES + 16], ..sealed(1, 1) };
     assert_commits(&s, put(&random(), vec![NewToken { sealed: Some(with_details), ..new_token(1, 1) }]));
-    assert!(s.downgrade().unwrap_err().to_string().contains("cards have details"));
+    assert_eq!(s.downgrade(), Ok(()));
 }
 
 #[test]
