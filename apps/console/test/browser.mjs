@@ -19,6 +19,28 @@ const WINDOW_HEIGHT_MAX = 4_000;
 
 const LOADED = "main:not(:has(.loading)) h1";
 
+const DISABLED_FEATURES = [
+  // Chromium would prepare the address bar's pop-ups and a spare process for each user, which takes over a second.
+  "SpareRendererForSitePerProcess",
+  "WebUIOmniboxAimPopup",
+  "WebUIOmniboxPopup",
+  // This list replaces that of Playwright, which has the following features.
+  "AimEnabled",
+  "AvoidCorsURLLoaderRestartOnRedirect",
+  "AvoidUnnecessaryBeforeUnloadCheckSync",
+  "DestroyProfileOnBrowserClose",
+  "HttpsFirstBalancedModeAutoEnable",
+  "HttpsUpgrades",
+  "LensOverlay",
+  "MediaRouter",
+  "NetworkTimeServiceQuerying",
+  "OptimizationHints",
+  "PaintHolding",
+  "PreconnectToSearch",
+  "SuppressFullscreenFromUnfocusedView",
+  "ThirdPartyStoragePartitioning",
+];
+
 export function launch() {
   const candidates = ["chromium", "chromium-browser"].flatMap((name) =>
     process.env.PATH.split(delimiter).map((dir) => join(dir, name)),
@@ -28,7 +50,7 @@ export function launch() {
   return chromium.launch({
     executablePath,
     timeout: 180_000,
-    args: ["--disable-background-networking", "--disable-quic"],
+    args: ["--disable-background-networking", "--disable-quic", `--disable-features=${DISABLED_FEATURES}`],
   });
 }
 
