@@ -1,4 +1,4 @@
-"""The agent's JSON API: its calls, retries, approvals and errors, and the programs in its manual."""
+"""The agent's JSON API: its calls, retries, approvals and errors."""
 
 import base64
 import functools
@@ -25,7 +25,6 @@ from eth_account.messages import encode_defunct, encode_typed_data
 from eth_keys.datatypes import PublicKey
 from solders.transaction import Transaction
 
-PAGE = "docs/integrate/agent.md"
 RULES = """
 @id("agent-messages") permit (principal, action == Action::"sign_message", resource)
 when { [Key::"agent-notes", Key::"agent-personal", Key::"agent-limited"].contains(resource) };
@@ -127,27 +126,6 @@ class AgentTest(unittest.TestCase):
 
 
 class Calls(AgentTest):
-    def test_the_programs_of_the_manual_run(self) -> None:
-        agent = new_agent()
-        config = cluster.code_blocks(PAGE, "toml")[0].replace(":8200", ":0")
-        agent.config.write_text(config.replace("my-cluster/client/profile.toml", str(cluster.shared().profile)))
-        self.assertIn("is valid", cluster.shared().run(f"agent --config {agent.config} --check"))
-        with agent:
-            pay, data_key = (
-                ["bash", "-c", program.replace("http://127.0.0.1:8200", agent.url)]
-                for program in cluster.code_blocks(PAGE, "sh")
-            )
-            first, again, unwrapped = (
-                subprocess.check_output(program, cwd=agent.folder, text=True) for program in (pay, pay, data_key)
-            )
-        self.assertEqual(Account.recover_transaction(first.strip()), keys()["hot"]["address"])
-        self.assertEqual((again, unwrapped), (first, "unwrapped 32 bytes\n"))
-        agent.token_file.write_text("wrong\n")
-        for program in (pay, data_key):
-            refused = [part.replace(agent.url, self.agent.url) for part in program]
-            done = subprocess.run(refused, cwd=agent.folder, capture_output=True, text=True, check=False)
-            self.assertEqual((done.returncode, "unwrapped" in done.stdout), (22, False), done.stderr)
-
     def test_evm_content_is_signed(self) -> None:
         child = self.get("/v1/keys/hot?path=m%2F0%2F7")["addresses"]["evm"]
         self.assertEqual(child, keys()["hot"]["child_address"])

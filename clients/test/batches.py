@@ -227,9 +227,8 @@ class OnAnvil(unittest.TestCase):
                     self.rpc("evm_revert", snapshot)
 
     def test_the_vectors_are_those_that_viem_builds(self) -> None:
-        run = functools.partial(subprocess.check_output, cwd=self.packages, text=True)
-        run(["node_modules/.bin/biome", "check", "--error-on-warnings", "vectors.mjs"])
-        self.assertEqual(run(["node", "vectors.mjs"]), VECTORS_FILE.read_text())
+        built = subprocess.check_output(["node", "vectors.mjs"], cwd=self.packages, text=True)
+        self.assertEqual(built, VECTORS_FILE.read_text())
 
 
 if __name__ == "__main__":

@@ -26,6 +26,9 @@ NODES = ("node-1", "node-2", "node-3")
 ADMIN_KEYS = "--key client/admins/alice.key --key client/admins/bob.key"
 # Only ends a hung test with a message. No test depends on its value.
 DEADLINE_SECONDS = 300
+# The pause between two checks of a condition. The cluster uses the processor even while a test pauses.
+PAUSE_MIN_SECONDS = 0.05
+PAUSE_MAX_SECONDS = 0.5
 
 Value = TypeVar("Value")
 
@@ -33,10 +36,13 @@ Value = TypeVar("Value")
 def wait_for(what: str, condition: Callable[[], Value]) -> Value:
     """Returns the first true value of `condition`."""
     deadline = time.monotonic() + DEADLINE_SECONDS
-    while not (value := condition()):
-        assert time.monotonic() < deadline, f"still waiting for {what}"
-        time.sleep(0.1)
-    return value
+    while True:
+        started = time.monotonic()
+        if value := condition():
+            return value
+        assert started < deadline, f"still waiting for {what}"
+        # A condition that starts programs would otherwise take the processor from what it waits for.
+        time.sleep(min(max(2 * (time.monotonic() - started), PAUSE_MIN_SECONDS), PAUSE_MAX_SECONDS))
 
 
 def code_blocks(page: str, language: str) -> list[str]:
@@ -61,6 +67,7 @@ class Cluster:
         self.environment = os.environ | {"TALLY_PROFILE": str(self.profile), "TALLY_TEST_TIMINGS": "1"}
         self._stack = ExitStack()
         self._restarted: dict[str, subprocess.Popen[bytes]] = {}
+        self._events: dict[tuple[str, str], list[Any]] = {}
         self.directory.mkdir(parents=True)
         self.tally("dev init --base-port 0 --witnesses 0 --dir .")
         self.processor = self._stack.enter_context(Processor(self.directory))
@@ -104,6 +111,8 @@ class Cluster:
 
     def restart(self, node: str, **variables: str) -> subprocess.Popen[bytes]:
         """Starts a node that is not running, with further environment variables. See also `wait_until_ready`."""
+        # The test may have replaced the node's log.
+        self._events.clear()
         command = [self.programs / "tallyd", "--config", self.directory / node / "node.toml"]
         with (self.directory / node / "tallyd.log").open("a") as log:
             process = subprocess.Popen(command, stdout=log, stderr=log, env=self.environment | variables)
@@ -171,8 +180,15 @@ class Cluster:
 
     def events(self, kind: str) -> list[Any]:
         """The data of all events of one type, such as "request.signed", from the audit logs of all nodes."""
-        logs = [self.run(f"--json events --since beginning --node {node} --type {kind}") for node in NODES]
-        return [json.loads(line)["data"] for log in logs for line in log.splitlines()]
+        return [event["data"] for node in NODES for event in self._read_events(node, kind)]
+
+    def _read_events(self, node: str, kind: str) -> list[Any]:
+        """Continues after the last known event, because a node needs long to read its whole log."""
+        known = self._events.get((node, kind), [])
+        since = known[-1]["cursor"] if known else "beginning"
+        lines = self.run(f"--json events --since {since} --node {node} --type {kind}").splitlines()
+        events = self._events[node, kind] = [*known, *map(json.loads, lines)]
+        return events
 
     def signatures(self, key: str) -> list[str]:
         """The IDs of the requests that a key has signed, according to the audit logs."""

@@ -2,6 +2,7 @@
 
 import agent_api
 import agent_guards
+import agent_manual
 import agent_openapi
 import agent_wallets
 import batches
@@ -13,8 +14,11 @@ import keys
 import pkcs11
 import transit
 
-MODULES = (keys, jwts, agent_api, agent_guards, agent_openapi, agent_wallets, exchange, batches, transit, jwks, pkcs11)
+AGENT = (agent_manual, agent_guards, agent_openapi, agent_wallets)
+MODULES = (keys, jwts, *AGENT, exchange, batches, transit, jwks, pkcs11)
 
 if __name__ == "__main__":
-    rules, limits = ("\n".join(getattr(module, name, "") for module in MODULES) for name in ("RULES", "LIMITS"))
+    # The tests of agent_api.py run on their own, but other modules use its keys and rules.
+    policies = (agent_api, *MODULES)
+    rules, limits = ("\n".join(getattr(module, name, "") for module in policies) for name in ("RULES", "LIMITS"))
     cluster.main(rules, limits, MODULES, {"contracts.toml": batches.CONTRACTS})

@@ -86,11 +86,13 @@ TYPED_DATA = {
 }
 
 
-def create(cluster: Cluster) -> dict[str, Any]:
+def create(cluster: Cluster, with_rsa: bool = True) -> dict[str, Any]:
     """Creates the keys, and returns every value by its name. A key's value extends the result of `key create`."""
     values: dict[str, Any] = {name: threshold_key(cluster, name, *spec) for name, spec in THRESHOLD_KEYS.items()}
     # The profile lists node-1 first, so the SDKs have to follow a redirection to the home node.
     for name, (scheme, purpose) in HSM_KEYS.items():
+        if scheme.startswith("rsa") and not with_rsa:
+            continue
         key = cluster.tally(f"key create {name} --backing hsm --scheme {scheme} --purpose {purpose} --home node-2")
         values[name] = key | {"spki": key["public_key"]}
     cluster.tally("wrap create data --home node-3")

@@ -1,7 +1,6 @@
-"""Lints, installs and tests the Go SDK for sdks.py, with the oldest Go that it supports. As a program, it lints."""
+"""Installs and tests the Go SDK, with the oldest Go that it supports."""
 
 import fcntl
-import functools
 import os
 import shutil
 import subprocess
@@ -11,70 +10,27 @@ from contextlib import contextmanager
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-CACHE = Path(os.environ.get("TALLY_CACHE", Path.home() / ".cache/tigertally") or ROOT / "target/cache").resolve() / "go"
 DOMAIN = "tigertally.example"
 MODULE = f"{DOMAIN}/tigertally"
 FOLDERS = {MODULE: "clients/go", f"{MODULE}/ethereum": "clients/go/ethereum"}
 DRIVER = f"{MODULE}/ethereum/internal/driver"
-# One release under its two version numbers. Later releases need a newer Go to compile.
-STATICCHECK_RELEASE, STATICCHECK_MODULE = "2025.1.1", "honnef.co/go/tools/cmd/staticcheck@v0.6.1"
-
-
-@functools.cache
-def _settings() -> dict[str, str]:
-    environment = os.environ | {"TALLY_CACHE": str(CACHE.parent)}
-    root = subprocess.check_output([ROOT / "tests/go/toolchain"], env=environment, text=True).strip()
-    return {
-        "GOROOT": root,
-        "PATH": f"{root}/bin:{os.environ['PATH']}",
-        "GOTOOLCHAIN": "local",
-        "GOWORK": "off",
-        "CGO_ENABLED": "0",
-        # The index of the module cache would keep the imports of an earlier copy of the SDK with the same version.
-        "GODEBUG": "goindex=0",
-        "GOFLAGS": "-trimpath -modcacherw -buildvcs=false",
-        "GOCACHE": str(CACHE / "build"),
-        "GOMODCACHE": str(CACHE / "modules"),
-        "STATICCHECK_CACHE": str(CACHE / "staticcheck-cache"),
-    }
 
 
 def _run(*command: str | Path, cwd: Path, **env: str) -> str:
-    environment = os.environ | _settings() | env
-    done = subprocess.run(command, cwd=cwd, env=environment, capture_output=True, text=True, check=False)
+    with_go = [ROOT / "tests/go/run", *command]
+    done = subprocess.run(with_go, cwd=cwd, env=os.environ | env, capture_output=True, text=True, check=False)
     assert done.returncode == 0, f"{command} in {cwd}: {done.returncode}\n{done.stdout}{done.stderr}"
     return done.stdout
-
-
-def _staticcheck() -> Path:
-    """Downloads the program if the machine has micromamba, and otherwise compiles it."""
-    prefix = CACHE / f"staticcheck-{STATICCHECK_RELEASE}"
-    program = prefix / "bin/staticcheck"
-    if not program.exists() and shutil.which("micromamba"):
-        create = ["micromamba", "create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"]
-        subprocess.run([*create, "--prefix", str(prefix), f"staticcheck={STATICCHECK_RELEASE}"], check=False)
-    if not program.exists():
-        _run("go", "install", STATICCHECK_MODULE, cwd=ROOT, GOBIN=str(program.parent))
-    return program
-
-
-def lint() -> None:
-    unformatted = _run("gofmt", "-l", ".", cwd=ROOT / FOLDERS[MODULE])
-    assert not unformatted, f"run gofmt -w in clients/go on:\n{unformatted}"
-    for folder in FOLDERS.values():
-        _run("go", "mod", "tidy", "-diff", cwd=ROOT / folder)
-        _run("go", "vet", "./...", cwd=ROOT / folder)
-        _run(_staticcheck(), "./...", cwd=ROOT / folder)
 
 
 @contextmanager
 def _fresh_copies() -> Iterator[None]:
     """Removes the SDK from the module cache, which assumes that a version never changes."""
-    _settings()
-    with (CACHE / "install.lock").open("w") as lock:
+    modules = Path(_run("go", "env", "GOMODCACHE", cwd=ROOT).strip())
+    with modules.with_name("install.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         for stale in (DOMAIN, f"cache/download/{DOMAIN}", "cache/vcs"):
-            shutil.rmtree(CACHE / "modules" / stale, ignore_errors=True)
+            shutil.rmtree(modules / stale, ignore_errors=True)
         yield
 
 
@@ -142,5 +98,6 @@ def run_example(folder: Path, text: str) -> str:
         return _run("go", "run", ".", cwd=project, GOPROXY="off")
 
 
-if __name__ == "__main__":
-    lint()
+def build(sources: list[Path], program: Path) -> None:
+    """Builds a program with the SDK of the checkout."""
+    _run("go", "build", "-o", program, *sources, cwd=ROOT / FOLDERS[f"{MODULE}/ethereum"])

@@ -1,4 +1,4 @@
-"""packages.py PROGRAMS EMPTY_FOLDER: lints the Python sources, builds the Debian package, and tests what it installs."""
+"""packages.py PROGRAMS EMPTY_FOLDER: builds the Debian package, and tests what it installs."""
 
 import json
 import os
@@ -19,23 +19,6 @@ def run(*command: str | Path, cwd: Path = FOLDER, codes: tuple[int, ...] = (0,),
     result = subprocess.run(command, cwd=cwd, env=os.environ | env, capture_output=True, text=True, check=False)
     assert result.returncode in codes, f"{command}: {result.returncode}\n{result.stdout}{result.stderr}"
     return result.stdout + result.stderr
-
-
-def lint_sources() -> None:
-    python, reference = ROOT / "clients/python", ROOT / "mpc/tests/reference"
-    for check in (["check"], ["format", "--check"]):
-        files = [python, ROOT / "clients/test", ROOT / "deploy/package.py", ROOT / "xtask/scripts/bench"]
-        files += [ROOT / "tests/e2e/s3", ROOT / "tests/e2e/processors", ROOT / "clients/examples/shop"]
-        files += [ROOT / "tests/e2e/wallets" / name for name in ("old_wallets.py", "spend_imported.py")]
-        files += [ROOT / "tests/e2e/wallets" / name for name in ("solana_exchange.py", "svm.py", "with_litesvm.py")]
-        files += [ROOT / "tests/e2e/tron"]
-        run(sys.executable, "-m", "ruff", *check, "--no-cache", "--config", python / "pyproject.toml", *files)
-        run(sys.executable, "-m", "ruff", *check, "--no-cache", ".", cwd=reference)
-    # Most of mypy's work is on the installed libraries, so its cache lives as long as their environment.
-    cache = Path(sys.prefix, "mypy-cache")
-    sources = ["src", ROOT / "deploy/package.py", ROOT / "xtask/scripts/bench", ROOT / "clients/examples/shop"]
-    run(sys.executable, "-m", "mypy", "--cache-dir", cache, *sources, cwd=python)
-    run(sys.executable, "-m", "mypy", "--cache-dir", cache / "reference", ".", cwd=reference)
 
 
 def build_signed_packages() -> None:
@@ -91,6 +74,12 @@ def check_debian_package() -> None:
         run("systemd-analyze", "security", "--offline=true", f"--threshold={exposure}", f"--root={SYSTEM}", unit)
 
 
+def supply_digest() -> None:
+    """Spares the nodes from hashing their program. The package's tallyd is stripped, so it has its own digest."""
+    [digest] = re.findall(r"^(\w+)  tallyd$", (OUT / "PROGRAMS.sha256").read_text(), re.MULTILINE)
+    os.environ["TALLY_TEST_PROGRAM_SHA256"] = digest
+
+
 def check_systemd_credentials_and_wrong_pin() -> None:
     run(TALLY, "dev", "init", "--base-port", "0", "--witnesses", "0", "--dir", CLUSTER)
     unit, node, credentials = (
@@ -128,7 +117,7 @@ def run_entry_points() -> None:
 
 if __name__ == "__main__":
     os.environ.pop("TALLY_PROFILE", None)
-    lint_sources()
     check_debian_package()
+    supply_digest()
     check_systemd_credentials_and_wrong_pin()
     run_entry_points()

@@ -2,7 +2,6 @@
 
 import json
 import ssl
-import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -28,7 +27,7 @@ name = "test"
 host = "127.0.0.1"
 port = {port}
 allow = ["127.0.0.1"]
-ca = "processor.pem"
+ca = "../ca.pem"
 auth = "header"
 secret_file = "processor.secret"
 """
@@ -78,10 +77,7 @@ class Processor:
 
 
 def _tls_context(folder: Path) -> ssl.SSLContext:
-    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=processor -days 2"
-    request += " -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
-    request += " -keyout processor.key -out processor.pem"
-    subprocess.run(request.split(), cwd=folder, check=True, capture_output=True)
+    """Borrows a node's certificate, which is valid for 127.0.0.1."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(folder / "processor.pem", folder / "processor.key")
+    context.load_cert_chain(folder / "node.pem", folder / "node.key")
     return context

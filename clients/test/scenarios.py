@@ -31,6 +31,7 @@ import fixtures
 import verifiers
 from cluster import ROOT, Cluster
 
+FILE = ROOT / "clients/scenarios.json"
 NOT_ARGUMENTS = ("expect", "verify", "error", "as")
 
 
@@ -95,9 +96,16 @@ class Scenario:
             getattr(verifiers, step["verify"])(self.cluster, call, result)
 
 
-def run(cluster: Cluster, values: Mapping[str, Any], name: str, command: Sequence[str | Path], only: str = "") -> int:
+def run(
+    cluster: Cluster,
+    values: Mapping[str, Any],
+    name: str,
+    command: Sequence[str | Path],
+    only: str = "",
+    file: Path = FILE,
+) -> int:
     """Runs the scenarios whose names contain `only` through one driver, and returns how many failed."""
-    scenarios = json.loads((ROOT / "clients/scenarios.json").read_text())["scenarios"]
+    scenarios = json.loads(file.read_text())["scenarios"]
     scenarios = [one for one in scenarios if os.environ.get("TALLY_LONG_RUN") or not one.get("long")]
     failures, pipe = 0, subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, env=cluster.environment) as driver:

@@ -1,4 +1,8 @@
-"""sdks.py PROGRAMS ANVIL EMPTY_FOLDER: installs the SDKs outside the checkout, and tests them against one cluster."""
+"""sdks.py PROGRAMS EMPTY_FOLDER PACKAGES LANGUAGE: installs an SDK outside the checkout, and tests it with a cluster.
+
+PACKAGES has the output of `deploy/package.py --only sdks`. LANGUAGE is python, typescript or go. The variables ANVIL
+and PIP name those programs. NODE_MODULES names the folder that `npm ci` makes for the TypeScript SDK.
+"""
 
 import json
 import os
@@ -19,9 +23,14 @@ import scenarios
 from cluster import ROOT, Cluster, code_blocks, wait_for
 from web3 import Web3
 
-PROGRAMS, ANVIL, FOLDER = Path(sys.argv[1]), sys.argv[2], Path(sys.argv[3])
-PACKAGES, REPOSITORY, TYPESCRIPT = FOLDER / "packages", FOLDER / "repository", FOLDER / "typescript"
+PROGRAMS, FOLDER, PACKAGES = map(Path, sys.argv[1:4])
+LANGUAGE = sys.argv[4]
+REPOSITORY = FOLDER / "repository"
+PROJECT = FOLDER / LANGUAGE
 NPM_QUIET = ("--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline")
+
+Drivers = dict[str, list[str]]
+"""The commands of an SDK's drivers, by name."""
 
 
 def run(*command: str | Path, cwd: Path = FOLDER, **env: str) -> str:
@@ -45,91 +54,110 @@ def files_of(folder: Path) -> dict[Path, bytes]:
     return {file.relative_to(folder): file.read_bytes() for file in folder.rglob("*") if file.is_file()}
 
 
-def install_python() -> None:
-    install = (sys.executable, "-m", "pip", "install", "--no-deps", "--no-compile", "--target")
-    run(*install, "python", next(PACKAGES.glob("*.whl")))
-    run(*install, "python-from-git", f"git+{REPOSITORY.as_uri()}#subdirectory=clients/python")
-    assert files_of(FOLDER / "python/tigertally") == files_of(FOLDER / "python-from-git/tigertally")
+class Python:
+    CODE_BLOCKS = "python"
+
+    def install(self) -> Drivers:
+        install = (os.environ["PIP"], "install", "--no-deps", "--no-compile", "--target")
+        run(*install, PROJECT, next(PACKAGES.glob("*.whl")))
+        run(*install, "from-git", f"git+{REPOSITORY.as_uri()}#subdirectory=clients/python")
+        assert files_of(PROJECT / "tigertally") == files_of(FOLDER / "from-git/tigertally")
+        os.environ["PYTHONPATH"] = str(PROJECT)
+        driver = [sys.executable, "-B", str(ROOT / "clients/python/tests/driver.py")]
+        return {"Python": [*driver, "blocking"], "asyncio": [*driver, "asyncio"]}
+
+    def run_own_tests(self) -> None:
+        for file in sorted((ROOT / "clients/python/tests").glob("test_*.py")):
+            print(run(sys.executable, "-B", file, "-v"))
+
+    def run_example(self, text: str) -> str:
+        return run(sys.executable, "-c", text)
 
 
-def install_typescript() -> None:
-    # npm cannot install from a subfolder of a repository, so the manual has users clone and pack.
-    run("git", "clone", "--quiet", REPOSITORY.as_uri(), "clone")
-    source = FOLDER / "clone/clients/typescript"
-    run("npm", "ci", *NPM_QUIET, cwd=source)
-    run("npm", "pack", "--silent", cwd=source)
-    package = next(PACKAGES.glob("*.tgz"))
-    with tarfile.open(package) as built, tarfile.open(source / package.name) as packed:
-        assert built.getnames() == packed.getnames()
-    shutil.copytree(ROOT / "clients/typescript/test", TYPESCRIPT)
-    (TYPESCRIPT / "package.json").write_text("{}")
-    pinned = json.loads((source / "package.json").read_text())["devDependencies"]
-    peers = [f"{name}@{pinned[name]}" for name in ("ethers", "viem", "@scure/btc-signer", "jose")]
-    run("npm", "install", *NPM_QUIET, package, *peers, cwd=TYPESCRIPT)
+class TypeScript:
+    CODE_BLOCKS = "js"
+
+    def install(self) -> Drivers:
+        # npm cannot install from a subfolder of a repository, so the manual has users clone and pack.
+        run("git", "clone", "--quiet", REPOSITORY.as_uri(), "clone")
+        source = FOLDER / "clone/clients/typescript"
+        (source / "node_modules").symlink_to(os.environ["NODE_MODULES"])
+        run("npm", "pack", "--silent", cwd=source)
+        package = next(PACKAGES.glob("*.tgz"))
+        with tarfile.open(package) as built, tarfile.open(source / package.name) as packed:
+            assert built.getnames() == packed.getnames()
+        shutil.copytree(ROOT / "clients/typescript/test", PROJECT)
+        (PROJECT / "package.json").write_text("{}")
+        pinned = json.loads((source / "package.json").read_text())["devDependencies"]
+        peers = [f"{name}@{pinned[name]}" for name in ("ethers", "viem", "@scure/btc-signer", "jose")]
+        run("npm", "install", *NPM_QUIET, package, *peers, cwd=PROJECT)
+        return {"TypeScript": ["node", str(PROJECT / "driver.mjs")]}
+
+    def run_own_tests(self) -> None:
+        for file in sorted(PROJECT.glob("*.mjs")):
+            if not file.name.startswith(("driver", "support")):
+                print(run("node", file))
+
+    def run_example(self, text: str) -> str:
+        return run("node", "--input-type=module", "--eval", text, cwd=PROJECT)
+
+
+class Go:
+    CODE_BLOCKS = "go"
+
+    def install(self) -> Drivers:
+        return {"Go": golang.install(PROJECT, PACKAGES, REPOSITORY)}
+
+    def run_own_tests(self) -> None:
+        golang.test()
+
+    def run_example(self, text: str) -> str:
+        return golang.run_example(PROJECT, text)
 
 
 @contextmanager
-def anvil() -> Iterator[str]:
+def anvil(funded_address: str) -> Iterator[str]:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = str(free.getsockname()[1])
-    with subprocess.Popen([ANVIL, "--chain-id", "1", "--port", port], stdout=subprocess.DEVNULL) as chain:
+    url = f"http://127.0.0.1:{port}"
+    with subprocess.Popen([os.environ["ANVIL"], "--chain-id", "1", "--port", port], stdout=subprocess.DEVNULL) as chain:
         try:
-            wait_for("anvil", Web3(Web3.HTTPProvider(f"http://127.0.0.1:{port}")).is_connected)
-            yield f"http://127.0.0.1:{port}"
+            provider = Web3.HTTPProvider(url)
+            wait_for("anvil", provider.is_connected)
+            provider.make_request("anvil_setBalance", [funded_address, hex(10**20)])
+            yield url
         finally:
             chain.terminate()
 
 
-def run_own_tests(cluster: Cluster, keys: Any, chain: str) -> None:
-    fixture = {"tally": str(PROGRAMS / "tally"), "cluster": str(cluster.directory), "chain": chain, "keys": keys}
+def describe_fixture(cluster: Cluster, keys: Any, chain: str) -> str:
+    fixture = {"tally": str(PROGRAMS / "tally"), "cluster": str(cluster.directory), "chain": chain}
     for vectors in ("vectors.json", "card-vectors.json", "action-vectors.json"):
         fixture |= json.loads((ROOT / "clients" / vectors).read_text())
     # The environment cannot hold the large PSBTs and batches.
     fixture["keys"] = {name: key for name, key in keys.items() if name not in ("psbts", "batches")}
-    os.environ["FIXTURE"] = json.dumps(fixture)
-    for file in sorted((ROOT / "clients/python/tests").glob("test_*.py")):
-        print(run(sys.executable, "-B", file, "-v"))
-    for file in sorted(TYPESCRIPT.glob("*.mjs")):
-        if not file.name.startswith(("driver", "support")):
-            print(run("node", file))
-    golang.test()
+    return json.dumps(fixture)
 
 
-def run_manual(address: str, chain: str) -> None:
-    """The first program of each SDK's page sends a payment, and the second wraps and unwraps a data key."""
-    runners = {
-        ("python", "python"): lambda text: run(sys.executable, "-c", text),
-        ("typescript", "js"): lambda text: run("node", "--input-type=module", "--eval", text, cwd=TYPESCRIPT),
-        ("go", "go"): lambda text: golang.run_example(FOLDER / "go", text),
-    }
-    for (page, language), runner in runners.items():
-        programs = code_blocks(f"docs/integrate/{page}.md", language)[:2]
-        for program, expected in zip(programs, ("sent 0x[0-9a-f]{64}", "unwrapped 32 bytes"), strict=True):
-            output = runner(program.replace("0xYOUR_ADDRESS", address).replace("http://127.0.0.1:8545", chain))
-            assert re.search(f"^{expected}$", output, re.MULTILINE), (page, output)
+def run_manual(sdk: Python | TypeScript | Go, address: str, chain: str) -> None:
+    """The first program of the SDK's page sends a payment, and the second wraps and unwraps a data key."""
+    programs = code_blocks(f"docs/integrate/{LANGUAGE}.md", sdk.CODE_BLOCKS)[:2]
+    for program, expected in zip(programs, ("sent 0x[0-9a-f]{64}", "unwrapped 32 bytes"), strict=True):
+        output = sdk.run_example(program.replace("0xYOUR_ADDRESS", address).replace("http://127.0.0.1:8545", chain))
+        assert re.search(f"^{expected}$", output, re.MULTILINE), output
 
 
 def main() -> None:
-    run(sys.executable, ROOT / "deploy/package.py", "--only", "sdks", "--out", PACKAGES)
+    sdk = {"python": Python, "typescript": TypeScript, "go": Go}[LANGUAGE]()
     make_repository()
-    install_python()
-    install_typescript()
-    python_driver = [sys.executable, "-B", str(ROOT / "clients/python/tests/driver.py")]
-    drivers = {
-        "Python": [*python_driver, "blocking"],
-        "asyncio": [*python_driver, "asyncio"],
-        "TypeScript": ["node", str(TYPESCRIPT / "driver.mjs")],
-        "Go": golang.install(FOLDER / "go", PACKAGES, REPOSITORY),
-    }
-    os.environ["PYTHONPATH"] = str(FOLDER / "python")
-    with (
-        Cluster(PROGRAMS, FOLDER, fixtures.RULES, files={"contracts.toml": fixtures.CONTRACTS}) as cluster,
-        anvil() as chain,
-    ):
+    drivers = sdk.install()
+    with Cluster(PROGRAMS, FOLDER, fixtures.RULES, files={"contracts.toml": fixtures.CONTRACTS}) as cluster:
         os.environ["TALLY_PROFILE"] = str(cluster.profile)
         values = fixtures.create(cluster)
-        run_own_tests(cluster, values, chain)
-        run_manual(values["hot"]["address"], chain)
+        with anvil(values["hot"]["address"]) as chain:
+            os.environ["FIXTURE"] = describe_fixture(cluster, values, chain)
+            sdk.run_own_tests()
+            run_manual(sdk, values["hot"]["address"], chain)
         failures = sum(scenarios.run(cluster, values, name, command) for name, command in drivers.items())
         assert not any("VALIDITY_TOO_LONG" in log.read_text() for log in cluster.directory.glob("*/tallyd.log"))
     sys.exit(1 if failures else 0)

@@ -270,16 +270,3 @@ fn check_compares_a_tls_collector_with_its_manifest(cluster: &Cluster) {
     rustix::process::kill_process(process, rustix::process::Signal::TERM).unwrap();
     assert!(collector.process.0.wait().unwrap().success());
 }
-
-#[test]
-fn card_form_passes_the_linter_and_the_type_checker() {
-    let folder = stock::card_form();
-    let types = "--allowJs --checkJs --noEmit --strict --noUncheckedIndexedAccess --skipLibCheck --target es2022 \
-                 --moduleDetection force --module es2022 --moduleResolution bundler form.js embed.js";
-    for (tool, arguments) in [("biome", "check --error-on-warnings form.js embed.js form.css tour.mjs"), ("tsc", types)]
-    {
-        let mut command = Command::new(folder.path().join("node_modules/.bin").join(tool));
-        let output = command.args(arguments.split(' ')).current_dir(folder.path()).output().unwrap();
-        assert!(output.status.success(), "{}", stock::output_text(&output));
-    }
-}

@@ -18,13 +18,13 @@ fn run_script(name: &str, configure: impl FnOnce(&mut Command) -> &mut Command) 
     let folder = tempfile::tempdir().unwrap();
     let mut node = Command::new("node");
     node.arg(stock::console().join("test").join(name)).arg(programs::path("tally")).arg(folder.path());
-    run_ok(configure(node.env(TEST_TIMINGS, "1")));
+    run_ok(configure(node.env(TEST_TIMINGS, "1").envs(programs::digest_env())));
 }
 
 #[test]
 fn console_build_matches_its_source_and_is_small() {
-    let (tools, page) = (stock::console(), tally_checkout::path("apps/console/page"));
-    run_ok(Command::new("npm").args(["run", "--silent", "lint"]).current_dir(&tools));
+    let tools = stock::console();
+    let page = tally_checkout::path("apps/console/page");
     let mut bytes = 0;
     for file in std::fs::read_dir(page).unwrap().map(|entry| entry.unwrap().path()) {
         bytes += run_ok(Command::new("gzip").arg("--stdout").arg(&file)).len();

@@ -1,40 +1,67 @@
-//! The Debian package and the SDKs, built from the current code and used outside the checkout (`clients/test`).
+//! The agent, the Debian package and the SDKs, built from the current code and used as users do (`clients/test`).
 
 use crate::harness::{programs, stock};
-use std::path::Path;
 use std::process::Command;
 
 /// Set by `cargo xtask long tools`.
 const LONG_RUN: &str = "TALLY_LONG_RUN";
 
-/// Runs a script of `clients/test` with the programs' directory, then `arguments`, then an empty folder.
-fn run_script(name: &str, arguments: &[&Path]) {
-    let (folder, mut python) = (tempfile::tempdir().unwrap(), Command::new(stock::for_packages()));
+/// Runs a script of `clients/test`. Its first arguments are the programs' directory and an empty folder.
+pub fn run_script(name: &str, configure: impl FnOnce(&mut Command) -> &mut Command) {
+    let folder = tempfile::tempdir().unwrap();
+    let mut python = Command::new(stock::for_packages());
     python.arg("-B").arg(tally_checkout::path("clients/test").join(name));
-    python.arg(programs::directory()).args(arguments).arg(folder.path());
-    python.env_remove("TALLY_PROFILE").env("NODE_MODULES", stock::typescript_sdk().join("node_modules"));
-    if std::env::var_os(LONG_RUN).is_some() {
-        python.env("SCHEMATHESIS", stock::schemathesis());
-        python.env("ANVIL", stock::anvil()).env("BATCH_PACKAGES", stock::batch_contracts());
-    }
-    let output = python.output().unwrap();
+    python.arg(programs::directory()).arg(folder.path());
+    python.env_remove("TALLY_PROFILE").env("TALLY_CACHE", stock::cache::directory()).envs(programs::digest_env());
+    let output = configure(&mut python).output().unwrap();
     println!("{}", stock::output_text(&output));
     assert!(output.status.success(), "{name} failed");
 }
 
 #[test]
-fn standard_tools_use_the_agent_and_the_module_of_the_debian_package() {
-    run_script("packages.py", &[]);
+fn agent_serves_refuses_and_repeats_the_calls_of_its_json_api() {
+    run_script("agent_api.py", |python| python);
 }
 
 #[test]
-fn every_sdk_installs_outside_the_checkout_and_passes_the_scenarios() {
-    run_script("sdks.py", &[&stock::anvil()]);
+fn standard_tools_use_the_agent_and_the_module_of_the_debian_package() {
+    run_script("packages.py", |python| {
+        if std::env::var_os(LONG_RUN).is_some() {
+            python.env("SCHEMATHESIS", stock::schemathesis());
+            python.env("ANVIL", stock::anvil()).env("BATCH_PACKAGES", stock::batch_contracts());
+        }
+        python.env("NODE_MODULES", stock::typescript_sdk().join("node_modules"))
+    });
+}
+
+mod every_sdk {
+    use crate::harness::stock;
+    use std::path::PathBuf;
+
+    fn check(language: &str, variables: &[(&str, PathBuf)]) {
+        super::run_script("sdks.py", |python| {
+            python.arg(stock::sdk_packages()).arg(language).env("ANVIL", stock::anvil()).envs(variables.to_vec())
+        });
+    }
+
+    #[test]
+    fn python_installs_outside_the_checkout_and_passes_the_scenarios() {
+        check("python", &[("PIP", stock::pip())]);
+    }
+
+    #[test]
+    fn typescript_installs_outside_the_checkout_and_passes_the_scenarios() {
+        check("typescript", &[("NODE_MODULES", stock::typescript_sdk().join("node_modules"))]);
+    }
+
+    #[test]
+    fn go_installs_outside_the_checkout_and_passes_the_scenarios() {
+        stock::go_sdk();
+        check("go", &[]);
+    }
 }
 
 #[test]
 fn kubernetes_example_and_package_scripts_are_valid() {
-    let script = tally_checkout::path("tests/e2e/packages/deploy.py");
-    let output = Command::new(stock::kubernetes()).arg(script).output().unwrap();
-    assert!(output.status.success(), "{}", stock::output_text(&output));
+    stock::run_ok(Command::new(stock::kubernetes()).arg(tally_checkout::path("tests/e2e/packages/deploy.py")));
 }

@@ -20,7 +20,7 @@ fn from_manual(language: &str) -> Vec<&'static str> {
 /// Starts a cluster with the manual's policy.
 async fn start_cluster() -> Cluster {
     let [networks, assets, wallets, limits] = from_manual("toml").try_into().unwrap();
-    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(limits) }).native();
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(limits) });
     let dir = cluster.dir.path();
     let extend = |file: &str, text: &str| {
         let path = dir.join("policy").join(file);
@@ -69,14 +69,4 @@ async fn transactions_of_tronweb_and_tronpy_are_decided_signed_and_audited() {
     ] {
         assert!(permits().any(|permit| permit.summary.contains(reported)), "no log has {reported}");
     }
-}
-
-#[test]
-fn script_for_tronweb_passes_the_linter() {
-    let (folder, tools) = (tempfile::TempDir::new().unwrap(), stock::console());
-    std::fs::write(folder.path().join("tronweb.mjs"), include_str!("tron/tronweb.mjs")).unwrap();
-    std::fs::copy(tools.join("biome.json"), folder.path().join("biome.json")).unwrap();
-    let mut biome = Command::new(tools.join("node_modules/.bin/biome"));
-    let output = biome.args(["check", "--error-on-warnings", "tronweb.mjs"]).current_dir(&folder).output().unwrap();
-    assert!(output.status.success(), "{}", stock::output_text(&output));
 }

@@ -1,10 +1,22 @@
 //! Programs in other languages. Their dependencies are installed once into the build cache, as pinned by their lock
 //! files.
 
+pub mod cache;
+mod installs;
+
+use cache::environment;
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use tally_domain::Digest;
 use tempfile::TempDir;
+
+/// The node's descriptor set and its table of error codes, from which the SDKs are built.
+pub const CONTRACT: [&str; 2] = ["proto/src/generated/tally.bin", "clients/reasons.json"];
+
+const WHEELS_ONLY: &str = "--only-binary=:all:";
+
+/// For large libraries, of which a test imports a small part. Python compiles that part at its first use.
+const NO_COMPILE: &str = "--no-compile";
 
 fn root() -> PathBuf {
     tally_checkout::root()
@@ -14,44 +26,15 @@ fn example(name: &str) -> PathBuf {
     root().join("clients/examples").join(name)
 }
 
-/// The gate runs this before all other tests, so that none of them waits for a download.
-#[test]
-fn packages_of_other_languages_install() {
-    let environments: [fn() -> PathBuf; _] = [
-        python,
-        web3py,
-        wallets,
-        tronpy,
-        tronweb,
-        events,
-        for_packages,
-        kubernetes,
-        moto,
-        processors,
-        sign_js,
-        ethers,
-        console,
-        go_tools,
-        go_sdk,
-        typescript_sdk,
-    ];
-    std::thread::scope(|scope| {
-        for install in environments {
-            scope.spawn(move || assert!(install().exists()));
-        }
-    });
-}
-
 pub fn proto() -> PathBuf {
     root().join("proto").canonicalize().unwrap()
 }
 
 /// A Python environment with the client generated from the proto files.
 pub fn python() -> PathBuf {
-    require_program("python3");
     let mut sources = vec![example("python/requirements.txt"), example("python/setup.sh"), example("errors.proto")];
-    sources.extend(files(&proto().join("tally/v1")));
-    let dir = cached_dir("python", &sources, |dir| run_ok(Command::new(example("python/setup.sh")).arg(dir)));
+    sources.extend(files(&root().join("proto/tally/v1")));
+    let dir = environment("python", &sources, |dir| run_ok(Command::new(example("python/setup.sh")).arg(dir)));
     dir.join("bin/python")
 }
 
@@ -62,19 +45,18 @@ pub fn sign_py() -> PathBuf {
 
 /// A Python with web3.py.
 pub fn web3py() -> PathBuf {
-    require_program("python3");
     let sources = [example("web3py/requirements.txt"), example("web3py/setup.sh")];
-    cached_dir("web3py", &sources, |dir| run_ok(Command::new(example("web3py/setup.sh")).arg(dir))).join("bin/python")
+    environment("web3py", &sources, |dir| run_ok(Command::new(example("web3py/setup.sh")).arg(dir))).join("bin/python")
 }
 
 /// A Python with the wallet library BDK, and with Solana's library and runtime.
 pub fn wallets() -> PathBuf {
-    venv("wallets", root().join("tests/e2e/wallets/requirements.txt"))
+    venv("wallets", root().join("tests/e2e/wallets/requirements.txt"), &[])
 }
 
 /// A Python with tronpy.
 pub fn tronpy() -> PathBuf {
-    venv("tronpy", root().join("tests/e2e/tron/requirements.txt"))
+    venv("tronpy", root().join("tests/e2e/tron/requirements.txt"), &[])
 }
 
 /// A directory with TronWeb, and with `tronweb.mjs`, which uses it.
@@ -84,46 +66,52 @@ pub fn tronweb() -> PathBuf {
 
 /// A Python with the libraries of Standard Webhooks, CloudEvents and JSON Schema.
 pub fn events() -> PathBuf {
-    venv("events", example("events/requirements.txt"))
+    venv("events", example("events/requirements.txt"), &[])
 }
 
 /// A Python environment with the dependencies, linter and type checker of the `tigertally` package.
 pub fn for_packages() -> PathBuf {
-    venv("packages", root().join("clients/test/requirements.txt"))
+    let requirements = root().join("clients/test/requirements.txt");
+    let dir = environment("for_packages", std::slice::from_ref(&requirements), |dir| {
+        create_venv(dir);
+        run_ok(pip_install(dir, &requirements).args([WHEELS_ONLY, NO_COMPILE]));
+        // The scripts run with `-B`, so each would compile these again.
+        let used = "import btclib.script.engine, btclib_wallet.psbt, google.rpc.status_pb2, grpc, jwt, solders, web3";
+        run_ok(Command::new(dir.join("bin/python")).args(["-c", used]));
+    });
+    dir.join("bin/python")
 }
 
 /// The program schemathesis, which tests an API against its OpenAPI file. Only a long run installs it.
 pub fn schemathesis() -> PathBuf {
-    venv("schemathesis", root().join("clients/test/tools-requirements.txt")).with_file_name("schemathesis")
+    venv("schemathesis", root().join("clients/test/tools-requirements.txt"), &[NO_COMPILE])
+        .with_file_name("schemathesis")
 }
 
 /// `clients/test/batches` with viem, and the contracts of Safe and ERC-4337. Only a long run installs them.
 pub fn batch_contracts() -> PathBuf {
-    let sources = ["package.json", "package-lock.json", "biome.json", "vectors.mjs"];
-    npm("batches", &root().join("clients/test/batches"), &sources, |_| ())
+    let sources = ["package.json", "package-lock.json", "vectors.mjs"];
+    npm("batch_contracts", &root().join("clients/test/batches"), &sources, |_| ())
 }
 
 /// The dependencies of the TypeScript SDK and of its tests, in `node_modules`.
 pub fn typescript_sdk() -> PathBuf {
-    npm("typescript-sdk", &root().join("clients/typescript"), &["package.json", "package-lock.json"], |_| ())
+    npm("typescript_sdk", &root().join("clients/typescript"), &["package.json", "package-lock.json"], |_| ())
 }
 
 /// A Python with moto, an S3 server.
 pub fn moto() -> PathBuf {
-    venv("moto", root().join("tests/e2e/s3/requirements.txt"))
+    venv("moto", root().join("tests/e2e/s3/requirements.txt"), &[NO_COMPILE])
 }
 
 /// A Python with localstripe, and with the SDKs of Stripe and Adyen.
 pub fn processors() -> PathBuf {
-    require_program("python3");
     let sources = ["requirements.txt", "localstripe.txt"].map(|name| root().join("tests/e2e/processors").join(name));
-    let dir = cached_dir("processors", &sources, |dir| {
-        run_ok(Command::new("python3").args(["-m", "venv"]).arg(dir));
+    let dir = environment("processors", &sources, |dir| {
+        create_venv(dir);
         // localstripe has no wheel. Without isolation, the pinned setuptools builds it.
-        for (file, option) in sources.iter().zip(["--only-binary=:all:", "--no-build-isolation"]) {
-            let exactly =
-                ["install", "--quiet", "--require-hashes", "--no-deps", "--use-pep517", option, "--requirement"];
-            run_ok(Command::new(dir.join("bin/pip")).args(exactly).arg(file));
+        for (file, option) in sources.iter().zip([WHEELS_ONLY, "--no-build-isolation"]) {
+            run_ok(pip_install(dir, file).args(["--use-pep517", NO_COMPILE, option]));
         }
     });
     dir.join("bin/python")
@@ -131,38 +119,74 @@ pub fn processors() -> PathBuf {
 
 /// A Python with the API schemas of Kubernetes.
 pub fn kubernetes() -> PathBuf {
-    venv("kubernetes", root().join("tests/e2e/packages/requirements.txt"))
+    venv("kubernetes", root().join("tests/e2e/packages/requirements.txt"), &[NO_COMPILE])
 }
 
-/// The directory with `litewitness`, `witnessctl`, `stripe-mock` and `tlogcheck`. Building also lints their module.
+/// The directory with `litewitness`, `witnessctl`, `stripe-mock` and `tlogcheck`.
 pub fn go_tools() -> PathBuf {
-    let module = root().join("tests/go");
-    let mut sources = files(&module.join("tlogcheck"));
-    sources.extend(["go.mod", "go.sum", "build", "toolchain"].map(|name| module.join(name)));
-    cached_dir("go", &sources, |dir| run_ok(Command::new(module.join("build")).arg(dir)))
+    environment("go_tools", &checkout_files(&["tests/go"]), |dir| run_ok(go_script("build").arg(dir)))
 }
 
-/// Downloads and compiles the dependencies of the Go SDK, and lints it.
-fn go_sdk() -> PathBuf {
-    let script = root().join("clients/test/golang.py");
-    let mut sources = vec![script.clone(), root().join("clients/go")];
-    while let Some(index) = sources.iter().position(|source| source.is_dir()) {
-        let dir = sources.remove(index);
-        sources.extend(files(&dir));
-    }
-    require_program("python3");
-    cached_dir("go-sdk", &sources, |_| run_ok(Command::new("python3").arg(&script)))
+/// Downloads and compiles the dependencies of the Go SDK into Go's own cache.
+pub fn go_sdk() -> PathBuf {
+    environment("go_sdk", &checkout_files(&["clients/go/*go.mod", "tests/go/run", "tests/go/toolchain"]), |_| {
+        for module in ["clients/go", "clients/go/ethereum"] {
+            run_ok(with_go("go", module).args(["build", "./..."]));
+        }
+    })
 }
 
-fn venv(name: &str, requirements: PathBuf) -> PathBuf {
-    require_program("python3");
-    let dir = cached_dir(name, std::slice::from_ref(&requirements), |dir| {
-        run_ok(Command::new("python3").args(["-m", "venv"]).arg(dir));
-        let exactly =
-            ["install", "--quiet", "--require-hashes", "--no-deps", "--only-binary", ":all:", "--requirement"];
-        run_ok(Command::new(dir.join("bin/pip")).args(exactly).arg(&requirements));
+/// The program staticcheck, a linter for Go.
+pub fn staticcheck() -> PathBuf {
+    let install = |dir: &Path| run_ok(go_script("install-staticcheck").arg(dir.join("prefix")));
+    environment("staticcheck", &["tests/go/install-staticcheck".into()], install).join("prefix/bin/staticcheck")
+}
+
+/// A command that runs with the tests' Go and its caches, in a folder of the checkout.
+pub fn with_go(program: impl AsRef<OsStr>, folder: impl AsRef<Path>) -> Command {
+    let mut command = go_script("run");
+    command.arg(program).current_dir(root().join(folder));
+    command
+}
+
+fn go_script(name: &str) -> Command {
+    let mut command = Command::new(root().join("tests/go").join(name));
+    command.env("TALLY_CACHE", cache::directory());
+    command
+}
+
+/// The directory with today's packages of the Python, TypeScript and Go SDKs, as `make sdks` builds them.
+pub fn sdk_packages() -> PathBuf {
+    let script = "deploy/package.py";
+    let mut sources = checkout_files(&["clients/python", "clients/typescript", "clients/go"]);
+    sources.extend([script, "Cargo.toml", "LICENSE"].into_iter().chain(CONTRACT).map(PathBuf::from));
+    environment("sdk_packages", &sources, |dir| {
+        run_ok(Command::new("python3").arg(root().join(script)).args(["--only", "sdks", "--out"]).arg(dir));
+    })
+}
+
+/// One pip serves all environments, because installing pip takes longer than installing most of them.
+pub fn pip() -> PathBuf {
+    cache::folder("pip", &[], |dir| run_ok(Command::new("python3").args(["-m", "venv"]).arg(dir))).join("bin/pip")
+}
+
+fn venv(name: &str, requirements: PathBuf, options: &[&str]) -> PathBuf {
+    let dir = environment(name, std::slice::from_ref(&requirements), |dir| {
+        create_venv(dir);
+        run_ok(pip_install(dir, &requirements).arg(WHEELS_ONLY).args(options));
     });
     dir.join("bin/python")
+}
+
+fn create_venv(dir: &Path) {
+    run_ok(Command::new("python3").args(["-m", "venv", "--without-pip"]).arg(dir));
+}
+
+fn pip_install(venv: &Path, requirements: &Path) -> Command {
+    let mut pip = Command::new(pip());
+    pip.arg("--python").arg(venv).args(["install", "--quiet", "--disable-pip-version-check"]);
+    pip.args(["--require-hashes", "--no-deps", "--requirement"]).arg(requirements);
+    pip
 }
 
 /// `clients/examples/web3py/pay.py`
@@ -170,16 +194,17 @@ pub fn pay_py() -> PathBuf {
     example("web3py/pay.py")
 }
 
-/// Compiles `clients/examples/typescript` and returns the path of `sign.js`.
+/// The compiled program of `clients/examples/typescript`.
 pub fn sign_js() -> PathBuf {
-    let build = |dir: &Path| run_ok(Command::new("npm").args(["run", "--silent", "build"]).current_dir(dir));
-    npm(
-        "typescript",
-        &example("typescript"),
-        &["package.json", "package-lock.json", "tsconfig.json", "src/sign.ts"],
-        build,
-    )
-    .join("dist/sign.js")
+    typescript_example().join("dist/sign.js")
+}
+
+/// `clients/examples/typescript` with its packages, compiled. `lints::typescript` checks its types.
+pub fn typescript_example() -> PathBuf {
+    let sources = ["package.json", "package-lock.json", "tsconfig.json", "src/sign.ts"];
+    npm("sign_js", &example("typescript"), &sources, |dir| {
+        run_ok(Command::new("npm").args(["run", "--silent", "build", "--", "--noCheck"]).current_dir(dir));
+    })
 }
 
 /// `clients/examples/ethers` with its packages, and anvil among them.
@@ -187,23 +212,31 @@ pub fn ethers() -> PathBuf {
     npm("ethers", &example("ethers"), &["package.json", "package-lock.json", "pay.mjs"], |_| ())
 }
 
+/// The packages of `apps/console/`, in `node_modules`.
+pub fn console_packages() -> PathBuf {
+    npm("console", &root().join("apps/console"), &["package.json", "package-lock.json"], |_| ())
+}
+
 /// A copy of `apps/console/` with its packages, and its page compiled anew.
 pub fn console() -> PathBuf {
-    let from = root().join("apps/console");
-    let below = ["src", "test"].into_iter().flat_map(|dir| files_below(&from.join(dir)));
-    let below: Vec<_> = below.map(|file| file.strip_prefix(&from).unwrap().to_str().unwrap().to_owned()).collect();
-    let top = ["package.json", "package-lock.json", "tsconfig.json", "biome.json"];
-    let sources: Vec<_> = top.into_iter().chain(below.iter().map(String::as_str)).collect();
-    npm("console", &from, &sources, |dir| {
-        run_ok(Command::new("npm").args(["run", "--silent", "build"]).current_dir(dir))
+    let packages = console_packages();
+    let sources = checkout_files(&["apps/console/src", "apps/console/test", "apps/console/*.json"]);
+    cache::folder("console-build", &sources, |dir| {
+        for source in &sources {
+            copy(&root().join(source), &dir.join(source.strip_prefix("apps/console").unwrap()));
+        }
+        // With a symbolic link, esbuild would write the cache's paths into the page.
+        run_ok(Command::new("cp").args(["--archive", "--link"]).arg(packages.join("node_modules")).arg(dir));
+        run_ok(Command::new("npm").args(["run", "--silent", "build"]).current_dir(dir));
     })
 }
 
-/// A copy of the card form's files and of its browser test, with the console's linter, type checker and Playwright.
+/// A copy of the card form's files and of its browser test, with the console's Playwright.
 pub fn card_form() -> TempDir {
-    let (folder, tools) = (TempDir::new().unwrap(), console());
-    let more = [tools.join("biome.json"), root().join("tests/e2e/cards_collect/tour.mjs")];
-    copy_into(folder.path(), files(&root().join("apps/collect/web")).into_iter().chain(more));
+    let folder = TempDir::new().unwrap();
+    let tools = console_packages();
+    let tour = root().join("tests/e2e/cards_collect/tour.mjs");
+    copy_into(folder.path(), files(&root().join("apps/collect/web")).into_iter().chain([tour]));
     std::os::unix::fs::symlink(tools.join("node_modules"), folder.path().join("node_modules")).unwrap();
     folder
 }
@@ -211,7 +244,7 @@ pub fn card_form() -> TempDir {
 /// A directory for `PYTHONPATH` with the files that the wheel of `clients/python` has. Use it with [`for_packages`].
 pub fn python_library() -> TempDir {
     let folder = TempDir::new().unwrap();
-    let more = ["proto/src/generated/tally.bin", "clients/reasons.json"].map(|file| root().join(file));
+    let more = CONTRACT.map(|file| root().join(file));
     let sources = files(&root().join("clients/python/src/tigertally")).into_iter().filter(|file| file.is_file());
     copy_into(&folder.path().join("tigertally"), sources.chain(more));
     folder
@@ -223,10 +256,15 @@ pub fn shop_py() -> PathBuf {
 }
 
 fn copy_into(folder: &Path, files: impl Iterator<Item = PathBuf>) {
-    std::fs::create_dir_all(folder).unwrap();
     for file in files {
-        std::fs::copy(&file, folder.join(file.file_name().unwrap())).unwrap();
+        copy(&file, &folder.join(file.file_name().unwrap()));
     }
+}
+
+/// Copies a file, and creates the folders above the copy.
+pub fn copy(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to.parent().unwrap()).unwrap();
+    std::fs::copy(from, to).unwrap();
 }
 
 /// The anvil binary: from its npm package on x86-64, otherwise from the PATH.
@@ -241,34 +279,33 @@ pub fn anvil() -> PathBuf {
 }
 
 fn npm(name: &str, from: &Path, sources: &[&str], build: impl Fn(&Path)) -> PathBuf {
-    require_program("npm");
     let paths: Vec<_> = sources.iter().map(|source| from.join(source)).collect();
-    cached_dir(name, &paths, |dir| {
+    environment(name, &paths, |dir| {
         for source in sources {
-            std::fs::create_dir_all(dir.join(source).parent().unwrap()).unwrap();
-            std::fs::copy(from.join(source), dir.join(source)).unwrap();
+            copy(&from.join(source), &dir.join(source));
         }
-        run_ok(Command::new("npm").args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]).current_dir(dir));
+        run_ok(
+            Command::new("npm")
+                .args(["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"])
+                .current_dir(dir),
+        );
         build(dir);
     })
 }
 
-/// Returns a cached directory that is rebuilt when these sources change. Concurrent tests wait on a lock.
-fn cached_dir(name: &str, sources: &[PathBuf], make: impl Fn(&Path)) -> PathBuf {
-    let content: Vec<u8> = sources.iter().flat_map(|source| std::fs::read(source).unwrap()).collect();
-    let cache = std::env::var_os("TALLY_CACHE").filter(|path| !path.is_empty());
-    let stock = cache.map_or_else(|| tally_checkout::scratch().join("../cache"), PathBuf::from).join("stock");
-    std::fs::create_dir_all(&stock).unwrap();
-    let dir = stock.join(format!("{name}-{}", Digest::of(&content).to_string().split_at(16).0));
-    let lock = std::fs::File::create(stock.join(format!("{name}.lock"))).unwrap();
-    lock.lock().unwrap();
-    if !dir.join("ready").exists() {
-        let _ = std::fs::remove_dir_all(&dir);
-        std::fs::create_dir(&dir).unwrap();
-        make(&dir);
-        std::fs::write(dir.join("ready"), "").unwrap();
-    }
-    dir
+/// The files that match Git's pathspecs, relative to the checkout. New files count, unless Git ignores them.
+pub fn checkout_files(pathspecs: &[&str]) -> Vec<PathBuf> {
+    let mut git = Command::new("git");
+    git.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard", "--"]).args(pathspecs);
+    let root = root();
+    let output = git.current_dir(&root).output().unwrap();
+    assert!(output.status.success(), "{}", output_text(&output));
+    let mut files: Vec<_> = str::from_utf8(&output.stdout).unwrap().split_terminator('\0').map(PathBuf::from).collect();
+    // Git lists a deleted file until the deletion is staged.
+    files.retain(|file| root.join(file).is_file());
+    files.sort();
+    files.dedup();
+    files
 }
 
 fn files(dir: &Path) -> Vec<PathBuf> {
@@ -277,25 +314,11 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-fn files_below(path: &Path) -> Vec<PathBuf> {
-    if path.is_dir() { files(path).iter().flat_map(|entry| files_below(entry)).collect() } else { vec![path.into()] }
-}
-
-fn require_program(program: &str) {
-    let found = Command::new(program).arg("--version").output().is_ok_and(|output| output.status.success());
-    assert!(
-        found,
-        "{program} is missing; install it with `xtask/scripts/setup` (apt-get install nodejs npm python3-venv)"
-    );
-}
-
-fn run_ok(command: &mut Command) {
-    let output = command.output().unwrap();
-    assert!(
-        output.status.success(),
-        "{command:?}: {}; `xtask/scripts/setup` installs what is missing",
-        output_text(&output)
-    );
+/// Runs a command that must succeed.
+pub fn run_ok(command: &mut Command) {
+    let output = command.output();
+    let output = output.unwrap_or_else(|error| panic!("{command:?}: {error}; `make setup` installs missing programs"));
+    assert!(output.status.success(), "{command:?}:\n{}", output_text(&output));
 }
 
 /// Everything that a program has printed.
