@@ -1,8 +1,10 @@
-//! A Rust program of the last release compiles against today's SDK and runs against today's nodes.
+//! Programs written for a release work with today's SDKs, agent and nodes.
 
+mod agent_api;
 #[rustfmt::skip]
 #[path = "../compat/sdk/program.rs"]
 mod program;
+mod programs;
 
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::{create_fast, key, message_params, reason, sign};
