@@ -2,6 +2,7 @@
 
 mod bundle_dir;
 mod check;
+pub mod debug_build;
 mod first_start;
 mod follow;
 mod hsm;

@@ -119,7 +119,7 @@ struct Args {
     /// Convert the node's store so that the previous release can open it, and exit.
     ///
     /// No request or log entry is lost, and the next start of this version migrates the store again. It is refused once
-    /// a bundle of edition 3 is active.
+    /// a bundle of edition 4 is active.
     ///
     /// This node must be stopped.
     #[arg(long)]
@@ -254,6 +254,9 @@ fn start(args: &Args) -> anyhow::Result<()> {
         config.traces.as_ref().map(|traces| Exporter::new(traces, &config.name)).transpose()?
     };
     init_logging(&config, traces.as_ref())?;
+    if let Some(warning) = tally_node::debug_build_warning(&config) {
+        tracing::warn!("{warning}");
+    }
     tally_node::prevent_swapping(&config)?;
     // Read the program's path now, because the running binary has none after an upgrade. A PIN passed by file
     // descriptor cannot be read twice, which rules out re-executing.
@@ -368,6 +371,9 @@ fn check_config(file: &std::path::Path) -> anyhow::Result<()> {
     let (faults, path) = (tally_node::check_config(file), file.display());
     if faults.is_empty() {
         print_line(&format!("{path} is valid; the HSM was not tested (run `tally hsm doctor` to test it)"))?;
+        if let Some(warning) = tally_node::debug_build_warning(&Config::load(file)?) {
+            print_line(warning)?;
+        }
         // Only a note, because it concerns this shell and not the configuration. A service may have other resource
         // limits.
         let swap_note = tally_node::swap_risk()
@@ -390,7 +396,7 @@ fn run_offline_command(args: &Args, config: &Config) -> anyhow::Result<()> {
     if args.downgrade_store {
         let release = tally_node::downgrade_store(config)?;
         return print_line(&format!(
-            "{release} can now open the store. Install it before you start the node, because this version would \
+            "{release} can now open the store. Install it before you start the node, because this version may \
              migrate the store again"
         ));
     }

@@ -20,16 +20,26 @@ pub async fn describe(bundle: &Bundle, hsm: &dyn Hsm) -> anyhow::Result<Option<B
     if bundle.edition() < Edition::Three {
         return Ok(None);
     }
-    let program = tokio::task::spawn_blocking(program_digest)
-        .await?
-        .with_context(|| format!("cannot read {PROGRAM} to log the program's digest; tallyd must be readable"))?;
+    let program = tokio::task::spawn_blocking(program_digest).await??;
     let machine = BootMachine { program, hsm_serial: hsm.status().await.serial };
     tracing::info!(program_sha256 = %machine.program, hsm_serial = machine.hsm_serial, "starting");
     Ok(Some(machine))
 }
 
 fn program_digest() -> anyhow::Result<Digest> {
-    let (mut file, mut hash) = (BufReader::with_capacity(BUFFER_BYTES, File::open(PROGRAM)?), Context::new(&SHA256));
+    // A debug build is so large that hashing it is most of its start, so tests supply the digest.
+    #[cfg(debug_assertions)]
+    if let Ok(supplied) = std::env::var("TALLY_TEST_PROGRAM_SHA256") {
+        let digest = hex::decode(supplied).ok().and_then(|bytes| Digest::from_slice(&bytes));
+        return digest.context("TALLY_TEST_PROGRAM_SHA256 must be 64 hex digits");
+    }
+    hash_program()
+        .with_context(|| format!("cannot read {PROGRAM} to log the program's digest; tallyd must be readable"))
+}
+
+fn hash_program() -> anyhow::Result<Digest> {
+    let mut file = BufReader::with_capacity(BUFFER_BYTES, File::open(PROGRAM)?);
+    let mut hash = Context::new(&SHA256);
     loop {
         let chunk = file.fill_buf()?;
         let length = chunk.len();
