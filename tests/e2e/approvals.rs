@@ -11,7 +11,7 @@ use crate::signing::export_logs;
 use tally_audit::verify::{TrustedInputs, verify_together};
 use tally_client::{Client, RequestParams, RequestState};
 use tally_domain::approval::Verdict;
-use tally_domain::{HsmScheme, KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
+use tally_domain::{Digest, HsmScheme, KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
 
 async fn verify_logs(cluster: &Cluster) {
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
@@ -47,7 +47,8 @@ async fn request_with_two_approvals_is_signed_in_the_background_and_fetched_late
     assert!(
         displayed.iter().all(|p| p.summary == displayed[0].summary && p.summary_digest == displayed[0].summary_digest)
     );
-    assert_eq!(displayed[0].summary, "client payouts-1 asks to sign with key board\ntext message of 11 bytes");
+    let message = format!("text message of 11 bytes\n  SHA-256 {}\n  > the minutes", Digest::of(b"the minutes"));
+    assert_eq!(displayed[0].summary, format!("client payouts-1 asks to sign with key board\n{message}"));
     assert_eq!(displayed[2].owner.as_str(), "node-1");
     // carol operates the client.
     let requested: Vec<_> = displayed[1].approvers.iter().map(|(approver, _)| approver.as_str()).collect();
@@ -119,9 +120,10 @@ async fn a_rejection_is_final_at_every_node_and_after_a_restart() {
     verify_logs(&cluster).await;
 }
 
+/// From edition 3 on, approvals outlast a bundle, which `window` tests.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn approvals_survive_restarts_but_not_a_bundle_change() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::prepare(3).with_edition(1).started().await;
     let client = cluster.client("payouts-1");
     let board = create_board(&client).await;
     let (retained, recreated) =
@@ -138,6 +140,7 @@ async fn approvals_survive_restarts_but_not_a_bundle_change() {
     verify_ed25519(&board, b"kept", &wait_for_signature(&cluster, 2, retained.request_id()).await.signature);
 
     let before = cluster.at(1).summary(recreated.request_id()).await.unwrap();
+    assert_eq!(before.summary, "client payouts-1 asks to sign with key board\ntext message of 4 bytes");
     std::fs::write(cluster.dir.path().join("policy/bundle.toml"), "version = 2\n").unwrap();
     restart(&mut cluster).await;
     for i in 0..3 {

@@ -9,11 +9,6 @@ use serde_json::Value;
 use tally_client::{ClientError, ExplanationInfo, RequestParams};
 use tally_domain::{ExactReason, HsmScheme, Purpose, Reason, RequestId, UnixMillis};
 
-/// The files of three signers under edition 3.
-pub fn prepare() -> Cluster {
-    Cluster::prepare(3).native()
-}
-
 pub async fn start(cluster: &mut Cluster, nodes: &[usize]) {
     nodes.iter().for_each(|i| cluster.launch(*i, &[]));
     for i in nodes {
@@ -66,7 +61,7 @@ fn assert_needs_archive<T: std::fmt::Debug>(outcome: Result<T, ClientError>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dropped_log_gives_the_same_answers_and_only_old_questions_need_the_archive() {
-    let mut cluster = prepare();
+    let mut cluster = Cluster::prepare(3);
     let draft = admins::sign_first(&cluster, 30 * 86_400_000).bytes();
     cluster.enable_archive(0, None);
     start(&mut cluster, &[0, 1, 2]).await;

@@ -1,6 +1,6 @@
 //! The rollback check and the startup check of a node that has dropped a part of its audit log. Node 1 has the archive.
 
-use crate::archive_reads::{prepare, start};
+use crate::archive_reads::start;
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;
 use crate::harness::wait::wait_until;
@@ -47,7 +47,7 @@ async fn drop_log(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_archive_is_no_rollback_for_a_peer_that_was_away_or_restored() {
-    let mut cluster = prepare();
+    let mut cluster = Cluster::prepare(3);
     cluster.enable_archive(0, Some("1s"));
     start(&mut cluster, &[0, 1, 2]).await;
     create_fast(&cluster.at(0)).await;
@@ -104,7 +104,7 @@ fn changes_to_the_dropped_part_prevent_a_start(cluster: &mut Cluster) {
 /// returns. It loses no start, so the log is the only evidence.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_archive_only_defers_the_detection_of_a_rollback_and_never_undoes_it() {
-    let mut cluster = prepare();
+    let mut cluster = Cluster::prepare(3);
     start(&mut cluster, &[0, 1, 2]).await;
     create_fast(&cluster.at(0)).await;
     cluster.stop(1);

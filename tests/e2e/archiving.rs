@@ -20,9 +20,8 @@ use tally_node::timings::Task;
 const HOUR_MS: u64 = 3_600_000;
 
 /// Three signers, of which the first has an archive.
-fn prepare(edition: u32, retention: Option<&str>, limits: Option<&str>) -> Cluster {
+fn prepare(retention: Option<&str>, limits: Option<&str>) -> Cluster {
     let cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits });
-    std::fs::write(cluster.file("policy/bundle.toml"), format!("version = 1\nedition = {edition}\n")).unwrap();
     cluster.enable_archive(0, retention);
     cluster
 }
@@ -58,7 +57,7 @@ fn files_below(dir: &Path) -> Vec<PathBuf> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn edition_2_only_copies_and_a_dry_run_changes_nothing() {
-    let mut cluster = prepare(2, Some("1s"), None);
+    let mut cluster = prepare(Some("1s"), None).with_edition(2);
     start(&mut cluster).await;
     cluster.fill_log(0, SEGMENT).await;
     let size = cluster.archive_log(0).await;
@@ -75,7 +74,7 @@ async fn edition_2_only_copies_and_a_dry_run_changes_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sinks_and_pending_requests_hold_a_drop_back() {
-    let (mut cluster, receiver) = (prepare(3, Some("1s"), None), Receiver::start(None).await);
+    let (mut cluster, receiver) = (prepare(Some("1s"), None), Receiver::start(None).await);
     receiver.set_response("ledger", ScriptedResponse::Status(503));
     sinks::configure(&cluster, 0, &receiver.webhook("ledger", "events = [\"request.waiting\"]"));
     start(&mut cluster).await;
@@ -99,7 +98,7 @@ async fn sinks_and_pending_requests_hold_a_drop_back() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wrong_clock_neither_hastens_nor_blocks_a_drop_and_limit_windows_are_kept() {
     let limits = "[[limit]]\nid = \"hourly\"\nkey = \"fast\"\naction = \"sign_message\"\ncount = 9\nper = \"1h\"\n";
-    let mut cluster = prepare(3, Some("30m"), Some(limits));
+    let mut cluster = prepare(Some("30m"), Some(limits));
     start(&mut cluster).await;
     cluster.fill_segment(0).await;
     restart(&mut cluster, &[("TALLY_TEST_CLOCK_OFFSET_MS", &(24 * HOUR_MS).to_string())]).await;
@@ -116,7 +115,7 @@ async fn wrong_clock_neither_hastens_nor_blocks_a_drop_and_limit_windows_are_kep
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kill_between_writing_marking_and_deleting_loses_nothing() {
-    let mut cluster = prepare(3, Some("1s"), None);
+    let mut cluster = prepare(Some("1s"), None);
     // Two write batches, so that the node also dies in the middle of a segment.
     cluster.set_archive(0, "segment_entries", Some("512"));
     let mut pause = cluster.pause_at(0, "archive-mark.before");

@@ -56,7 +56,14 @@ async fn key_creation_is_idempotent_and_another_request_cannot_reuse_the_name() 
     let wrong = KeySpec { threshold: Threshold::new(2, 2).unwrap(), ..spec };
     let refused = client.create_key(&client.sign_intent(RequestParams::create_key(key("two"), wrong)).unwrap()).await;
     assert_eq!(reason(refused), Reason::ParameterRange);
-    let wrong = KeySpec { purpose: Purpose::Transaction, ..spec };
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn edition_1_refuses_an_ed25519_key_for_transactions() {
+    let cluster = Cluster::prepare(3).with_edition(1).started().await;
+    let client = cluster.client("payouts-1");
+    let threshold = Threshold::new(2, 3).unwrap();
+    let wrong = KeySpec { scheme: Scheme::Ed25519, threshold, purpose: Purpose::Transaction };
     let refused = client.create_key(&client.sign_intent(RequestParams::create_key(key("three"), wrong)).unwrap()).await;
     assert_eq!(reason(refused), Reason::KeyScheme);
 }

@@ -7,7 +7,7 @@ pub mod rebuild;
 
 use crate::harness::approvers::poll_request;
 use crate::harness::cluster::Cluster;
-use crate::harness::custody::backup_dir;
+use crate::harness::custody::{backup_dir, recovery_share_args};
 use crate::harness::requests::*;
 use crate::harness::sinks;
 use crate::harness::states::{wait_all_connected, wait_sessions_idle};
@@ -36,9 +36,27 @@ async fn wait_for_missing_backups(cluster: &Cluster, name: &str, nodes: &[&str])
     poll_request(cluster, 0, &format!("{name} must lack its backups at {nodes:?}"), is_missing).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_share_is_backed_up_and_its_custodians_pass_a_drill() {
+    let cluster = Cluster::prepare(3);
+    cluster.enable_backups(0);
+    let cluster = cluster.started().await;
+    create_hot(&cluster.at(0)).await;
+    cluster.wait_for_backups(0, is_complete(1)).await;
+    poll_request(&cluster, 0, "it must back up the certificate", async |_| {
+        cluster.backup_files(0, "certificate.hot").pop()
+    })
+    .await;
+    let file = &cluster.backup_files(0, "share.hot")[0];
+    let parts = recovery_share_args(0);
+    assert!(cluster.run_text(0, &format!("tally backup verify {file} {parts}")).starts_with("yes"));
+    cluster.run_json(0, &format!("tally recovery drill medium-1 --recovery-key node-1.pem {parts}"));
+    cluster.wait_for_backups(0, |backups| backups.drill_passed.is_some()).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn key_backups_can_be_decrypted_and_used_for_export() {
-    let cluster = &mut Cluster::start_native().await;
+    let cluster = &mut Cluster::start().await;
     create_hot(&cluster.client("payouts-1")).await;
     create_fast(&cluster.client("payouts-1")).await;
     for i in 0..3 {

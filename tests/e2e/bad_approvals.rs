@@ -58,12 +58,6 @@ async fn s_2_2_13_only_an_eligible_approvers_signature_over_the_exact_request_co
             (ApprovalMismatch, FailedPrecondition, "summary_digest"),
         ),
         (
-            "under another bundle",
-            Approval { bundle: elsewhere, ..good("alice") },
-            "alice",
-            (ApprovalMismatch, FailedPrecondition, "bundle"),
-        ),
-        (
             "of this for another request",
             Approval { request_id: other, ..good("alice") },
             "alice",
@@ -144,7 +138,7 @@ async fn s_2_2_13_leader_cannot_misrepresent_approvals() {
         (signed(&good("alice"), "alice"), signed(&good("alice"), "alice-2"), signed(&good("bob"), "bob"));
     let forged = signed(&good("bob"), "stranger");
     let initiator = signed(&good("carol"), "carol");
-    let stale = signed(&Approval { bundle: Digest([9; 32]), ..good("bob") }, "bob");
+    let stale = signed(&Approval { summary_digest: Digest([9; 32]), ..good("bob") }, "bob");
     let rejection = signed(&build_verdict(&displayed, "bob", Verdict::Reject), "bob");
     let bundle = displayed.bundle;
     let mut service = PeerServiceClient::new(raw::as_node(&cluster, 0, 1).await);
@@ -156,7 +150,7 @@ async fn s_2_2_13_leader_cannot_misrepresent_approvals() {
         ("another order", vec![&bob, &alice], Reason::AlreadyApproved),
         ("a forged one", vec![&alice, &forged], Reason::ApprovalSignature),
         ("the initiator's", vec![&alice, &initiator], Reason::ApprovalInitiator),
-        ("one under another bundle", vec![&alice, &stale], Reason::ApprovalMismatch),
+        ("one of another text", vec![&alice, &stale], Reason::ApprovalMismatch),
         ("a rejection", vec![&alice, &rejection], Reason::Rejected),
         ("too many", vec![&alice; 33], Reason::Malformed),
     ] {
@@ -198,6 +192,41 @@ async fn s_2_2_13_leader_cannot_misrepresent_approvals() {
     assert_eq!(raw::reason_and_code(service.announce_approval(too_many).await).1, Reason::ProtocolViolation);
     service.announce_approval(is_known(vec![&alice, &forged])).await.unwrap();
     assert_eq!(wait_for_verdicts(&cluster, 2, id, 1).await.said[0].person, ApproverName::parse("alice").unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn s_2_2_13_an_approval_under_another_bundle_does_not_count_before_edition_3() {
+    let cluster = Cluster::prepare(3).with_edition(2).started().await;
+    let client = cluster.client("payouts-1");
+    create_board(&client).await;
+    let intent = submit_pending(&client, board_message("one")).await;
+    let displayed = wait_for_verdicts(&cluster, 1, intent.request_id(), 0).await;
+    let good = signed_by(&displayed, "alice", Verdict::Approve);
+    let stale = Approval { bundle: Digest([9; 32]), ..build_verdict(&displayed, "bob", Verdict::Approve) };
+    let stale = signed(&stale, "bob");
+    let refusal = error_details(&cluster.at(1), &stale).await;
+    assert_eq!(refusal, (Reason::ApprovalMismatch, Code::FailedPrecondition, "bundle".into()));
+
+    let mut service = PeerServiceClient::new(raw::as_node(&cluster, 0, 1).await);
+    let proposal = v1::ProposeSignRequest {
+        session: vec![7; 16],
+        intent: Some(to_proto(intent.envelope())),
+        attempt: 1,
+        signers: vec![1, 2],
+        bundle_digest: displayed.bundle.0.to_vec(),
+        approvals: vec![to_proto(&good), to_proto(&stale)],
+        ..Default::default()
+    };
+    assert_eq!(raw::reason_and_code(service.propose_sign(proposal).await).1, Reason::ApprovalMismatch);
+    let announcement = v1::AnnounceApprovalRequest {
+        intent: Some(to_proto(intent.envelope())),
+        owner: "node-1".into(),
+        said: vec![to_proto(&stale)],
+        cancelled: None,
+    };
+    service.announce_approval(announcement).await.unwrap();
+    let state = cluster.at(1).request(intent.request_id()).await.unwrap().state;
+    assert!(matches!(&state, RequestState::AwaitingApproval(Some(pending)) if pending.said.is_empty()), "{state:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -19,7 +19,7 @@ fn balance(name: &str, asset: &str, amount: Option<&str>) -> Balance {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_keep_the_latest_summary_and_show_it_only_to_its_tenant() {
-    let mut cluster = Cluster::prepare(3).native();
+    let mut cluster = Cluster::prepare(3);
     cluster.set_client_tenant("globex-1", "globex", "[]");
     let mut cluster = cluster.started().await;
     let (owner, stranger) = (cluster.client("payouts-1"), cluster.client("globex-1"));

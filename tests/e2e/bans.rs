@@ -72,7 +72,7 @@ fn messages_received(cluster: &Cluster, i: usize) -> f64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_15_failed_check_aborts_all_sessions_with_the_peer_and_the_ban_persists() {
-    let mut pair = Pair::start(Cluster::prepare(3).native()).await;
+    let mut pair = Pair::start(Cluster::prepare(3)).await;
     // This sets up the pairing. Otherwise the second node would corrupt its setup, for which nobody is banned.
     sign(&pair.cluster.at(0), pay(500, 1)).await.unwrap();
     // These sessions stay open, because the second node sends nothing in them.

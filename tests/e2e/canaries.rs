@@ -104,7 +104,7 @@ async fn register_key_secrets(cluster: &Cluster, signed: &Signed, secrets: &mut 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_1_no_secret_is_in_a_log_metric_trace_error_or_database() {
     let (collector, endpoint) = Collector::start().await;
-    let mut cluster = Cluster::prepare(3).native();
+    let mut cluster = Cluster::prepare(3);
     cluster.production_timings();
     (0..3).for_each(|i| enable_traces(&cluster, i, &endpoint));
     // Give one node a client's intent key.

@@ -199,7 +199,6 @@ async fn details_survive_rotations_and_a_restore() {
     let mut cluster = Cluster::prepare(3);
     let rules = std::fs::read_to_string(cluster.file("policy/policy.cedar")).unwrap() + processor::FORWARD_RULE;
     std::fs::write(cluster.file("policy/policy.cedar"), rules).unwrap();
-    std::fs::write(cluster.file("policy/bundle.toml"), "version = 1\nedition = 3\n").unwrap();
     let first = admins::sign_first(&cluster, 30 * admins::DAY_MS);
     cluster.enable_backups(0);
     (0..3).for_each(|i| cluster.launch(i, &[]));

@@ -198,10 +198,6 @@ async fn spreadsheet_imports_like_a_plain_file_unless_it_has_verification_codes(
     }
     assert!(tokens.len() == 3 && tokens.iter().all(|token| *token == tokens[0]), "{tokens:?}");
 
-    // Details need a bundle of edition 3. They are never dropped silently.
-    std::fs::write(&cards, format!("pan,expiry\n{card},04/30\n")).unwrap();
-    let refused = wait_for_exit(import_into(&cluster, ["details.csv", "details-rejects.csv"])).await;
-    assert!(String::from_utf8_lossy(&refused.stdout).contains("with --ignore-column expiry"), "{refused:?}");
     check_unsalted_import_resumes_and_is_not_logged(&cluster).await;
 
     std::fs::write(&cards, format!("pan,cvv\n{card},408\n")).unwrap();
@@ -210,6 +206,15 @@ async fn spreadsheet_imports_like_a_plain_file_unless_it_has_verification_codes(
     assert!(refused.status.code() == Some(2) && output_text.contains("must not be stored"), "{output_text}");
     assert!(!output_text.contains("408") && !cluster.dir.path().join("out.csv").exists());
     verify_audit_logs(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn card_details_are_refused_before_edition_3_and_never_dropped_silently() {
+    let cluster = Cluster::prepare(3).with_edition(2).started().await;
+    create_domain(&cluster.client("payouts-1"), &spec("cards", hybrid())).await.unwrap();
+    std::fs::write(cluster.file("cards.csv"), format!("pan,expiry\n{},04/30\n", nth_card(1))).unwrap();
+    let refused = wait_for_exit(import_into(&cluster, ["details.csv", "details-rejects.csv"])).await;
+    assert!(String::from_utf8_lossy(&refused.stdout).contains("with --ignore-column expiry"), "{refused:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

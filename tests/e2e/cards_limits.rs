@@ -150,7 +150,7 @@ async fn large_stream_needs_two_approvals_and_opens_only_for_its_client() {
     for i in 0..3 {
         let text = wait_for_verdicts(&cluster, i, id, 0).await.summary;
         let requests = "client payouts-1 asks to reveal up to 2000 card numbers of token domain cards\n\
-                    of tokens that it names later, shown full, for purpose `audit`";
+                    for card tokens that the client sends later, shown full, for purpose `audit`";
         assert_eq!(text, requests, "node {i}");
     }
     // A stream that needs no approval still works, but only with a short validity period.

@@ -57,7 +57,6 @@ impl World {
         world.write("key.asc", keyring::PUBLIC_KEY);
         let table = |name| world.run(&format!("token recipient key.asc --name {name} --domain {name}")).stdout;
         world.write("policy/recipients.toml", [table("cards"), table("again")].concat());
-        world.write("policy/bundle.toml", "version = 1\nedition = 3\n");
         world.write("policy/policy.cedar", [world.read("policy/policy.cedar"), RULES.into()].concat());
         (0..3).for_each(|i| world.cluster.launch(i, &[]));
         world.cluster.wait_all_serving().await;

@@ -1,6 +1,6 @@
 //! Key ceremonies on a development cluster. The tests type the commands that `tally ceremony next` prints.
 
-use crate::harness::cluster::NATIVE_ENGINE;
+use crate::harness::cluster::bundle_toml;
 use crate::harness::wait::wait_blocking;
 use crate::harness::{programs, stock};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
@@ -26,7 +26,7 @@ impl Desk {
         let mut shell = Command::new("sh");
         let path = format!("{}:{}", programs::directory().display(), std::env::var("PATH").unwrap());
         shell.args(["-c", command]).env("PATH", path).env(TEST_TIMINGS, "1").env_remove("TALLY_PROFILE");
-        shell.current_dir(&self.0).stdin(Stdio::null());
+        shell.envs(programs::digest_env()).current_dir(&self.0).stdin(Stdio::null());
         shell
     }
 
@@ -168,7 +168,7 @@ impl Desk {
 
     /// Activates `c/policy` as this version, and returns the output of signing it.
     fn activate(&self, version: u64, options: &str) -> String {
-        self.write("c/policy/bundle.toml", &format!("version = {version}\n{NATIVE_ENGINE}"));
+        self.write("c/policy/bundle.toml", &bundle_toml(version));
         let previous = if version == 2 { "c/policy".into() } else { (version - 1).to_string() };
         let signed = self.ok(&format!(
             "tally policy sign c/policy --previous {previous}.bundle {ADMINS} --out {version}.bundle {options}"

@@ -67,12 +67,6 @@ async fn ed25519_child_keys_and_taproot_output_keys_sign_and_the_audit_logs_veri
     assert_eq!(reason(sign(&client, RequestParams::sign_raw(key("root"), [0; 32])).await), Reason::ParameterRange);
     assert_eq!(reason(sign(&client, RequestParams::sign_raw(key("tap"), [7; 32])).await), Reason::KeyPurpose);
 
-    // Edition 1 rejects digest lists, because some nodes may not support them.
-    assert_eq!(
-        reason(sign(&client, crate::lists::list_params(&crate::lists::digests(2))).await),
-        Reason::ParameterRange
-    );
-
     // Restart all nodes, so that they sign from their encrypted shares on disk.
     for i in 0..3 {
         cluster.kill(i);

@@ -7,6 +7,7 @@ use tally_node::timings::TEST_TIMINGS;
 
 fn assert_demo_passes(store: &str) {
     let mut tally = Command::new(programs::path("tally"));
+    tally.envs(programs::digest_env());
     let output = tally.args(["--json", "demo", "--store", store]).env(TEST_TIMINGS, "1").output().unwrap();
     assert!(output.status.success(), "{}", stock::output_text(&output));
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();

@@ -34,7 +34,7 @@ fn move_to(cluster: &Cluster, i: usize, device: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_on_a_luna_and_a_cloudhsm_make_keys_sign_after_a_restart_and_pass_the_audit() {
-    let mut cluster = Cluster::prepare(3).native();
+    let mut cluster = Cluster::prepare(3);
     move_to(&cluster, 0, "luna-7-fips");
     move_to(&cluster, 1, "cloudhsm-5");
     cluster.enable_backups(0);

@@ -66,7 +66,7 @@ async fn stage_count(cluster: &Cluster, i: usize) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_signs_and_refills_with_the_near_peer_until_that_stops() {
-    let cluster = Cluster::prepare(3).native();
+    let cluster = Cluster::prepare(3);
     cluster.enable_presignatures();
     move_away(&cluster, DISTANT).await;
     let mut cluster = cluster.started().await;

@@ -37,7 +37,6 @@ async fn start() -> (Cluster, TestBundle) {
         rules = rules.replace(&format!("@id(\"{id}\")"), &format!("@id(\"{id}\") @approvals(\"2 of treasury\")"));
     }
     std::fs::write(cluster.file("policy/policy.cedar"), rules).unwrap();
-    std::fs::write(cluster.file("policy/bundle.toml"), "version = 1\nedition = 3\n").unwrap();
     let approvers = ["alice", "bob", "carol"].map(|name| (name, seed_of(name)));
     for (name, seed) in approvers.into_iter().chain([("alice-admin", [ALICE; 32]), ("carol-admin", [CAROL; 32])]) {
         write_secret(&cluster.file(&format!("{name}.key")), format!("ed25519:{}\n", hex::encode(seed)).as_bytes());

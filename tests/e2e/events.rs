@@ -47,10 +47,26 @@ fn chat(cluster: &Cluster, receiver: &Receiver, i: usize, kind: &str, more: &str
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_webhook_receives_the_events_of_a_payment_signed_and_in_order() {
+    let cluster = Cluster::prepare(3);
+    let receiver = Receiver::start(Some(&cluster.authority.issue("spiffe://test/receiver"))).await;
+    sinks::configure(&cluster, 0, &receiver.webhook("all", "since = \"beginning\"\nevents = [\"*\"]"));
+    let cluster = cluster.started().await;
+    create_hot(&cluster.at(0)).await;
+    let id = RequestId([1; 16]);
+    sign(&cluster.at(0), pay("hot", 0, 850).request_id(id)).await.unwrap();
+
+    let types: Vec<_> = timeline(&cluster, 0, id).await.iter().map(|event| event["type"].clone()).collect();
+    assert_eq!(types, ["tally.request.asked.v1", "tally.request.permitted.v1", "tally.request.signed.v1"]);
+    let emitted = sinks::read(&cluster, 0, from_the_beginning(&["*"])).await;
+    assert_eq!(receiver.receive_until("all", emitted.last().unwrap()).await[..emitted.len()], emitted);
+    assert!(receiver.deliveries("all").iter().all(|one| one.verifies(SECRET) && !one.body.contains(NOTE)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_reach_every_sink_in_order_and_without_secrets() {
     let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(LIMITS) });
     std::fs::write(cluster.dir.path().join("policy/lists/vendors.txt"), format!("{VENDOR} = {PAYEE}\n")).unwrap();
-    std::fs::write(cluster.dir.path().join("policy/bundle.toml"), "version = 1\nedition = 2\n").unwrap();
     cluster.set_client_tenant("stranger", "other", "[]");
     let first = admins::sign_first(&cluster, tally_policy::VALIDITY_MAX_MS);
     let receiver = Receiver::start(Some(&cluster.authority.issue("spiffe://test/receiver"))).await;

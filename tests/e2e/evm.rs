@@ -68,7 +68,7 @@ when { context.tx.args.receiver in List::"vendors" && context.tx.args.assets.les
 "#;
 
 async fn cluster_with_a_vault() -> Cluster {
-    let mut cluster = Cluster::prepare(3).native();
+    let mut cluster = Cluster::prepare(3);
     let policy = cluster.dir.path().join("policy");
     std::fs::create_dir(policy.join("abi")).unwrap();
     let abi = include_str!("../../policy/examples/vault/abi/erc4626.json");
@@ -205,8 +205,11 @@ async fn allowance_needs_approval_is_shown_to_approvers_and_is_charged_to_limits
     let client = cluster.client("payouts-1");
     let cold = create(&client, "cold", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;
     let approval = RequestParams::sign_evm(key("cold"), "eip155:1", call(1, 1, approve("77359400")));
-    let collect = |micro: &str| typed_data("cold", "eip155:1", &permit(VENDOR, micro));
-    for params in [approval, collect("2000000000")] {
+    // Permits with the same nonce would replace each other and share their budget.
+    let collect = |nonce: u64, micro: &str| {
+        typed_data("cold", "eip155:1", &permit(VENDOR, micro).replace("\"nonce\":0", &format!("\"nonce\":{nonce}")))
+    };
+    for params in [approval, collect(0, "2000000000")] {
         let params = params.valid_for(3_600_000);
         let evaluation = client.simulate(&client.sign_intent(params.clone()).unwrap(), None).await.unwrap();
         assert_eq!(
@@ -229,6 +232,6 @@ async fn allowance_needs_approval_is_shown_to_approvers_and_is_charged_to_limits
         assert_eq!((signed.rule.as_str(), recover_public_key(&signed)), ("vendors-collect-large", cold.clone()));
     }
     // The limit is exact to the last unit, whichever rule permits the remainder.
-    assert_eq!(sign(&client, collect("1000000000")).await.unwrap().rule, "vendors-collect");
-    assert_eq!(reason(sign(&client, collect("1")).await), Reason::VelocityLimit);
+    assert_eq!(sign(&client, collect(1, "1000000000")).await.unwrap().rule, "vendors-collect");
+    assert_eq!(reason(sign(&client, collect(2, "1")).await), Reason::VelocityLimit);
 }

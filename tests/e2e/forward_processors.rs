@@ -75,7 +75,6 @@ fn prepare(processor: &TestProcessor) -> Cluster {
     let local = format!("127.0.0.1:{port}");
     let routes = routes.replace("api.stripe.com", &local).replace("checkout-test.adyen.com", &local);
     std::fs::write(policy.join("routes.toml"), routes).unwrap();
-    std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 3\n").unwrap();
     processor::append(&policy.join("policy.cedar"), FORWARD_RULE);
 
     std::fs::write(node.join("processor-ca.pem"), &processor.ca).unwrap();

@@ -134,7 +134,6 @@ async fn key_creation_refresh_policy_change_and_restart_raise_no_alarm() {
     let rules = std::fs::read_to_string(cluster.file("policy/policy.cedar")).unwrap();
     let refresh = "@id(\"refreshes\") permit (principal, action == Action::\"refresh_key\", resource);\n";
     std::fs::write(cluster.file("policy/policy.cedar"), rules + refresh).unwrap();
-    std::fs::write(cluster.file("policy/bundle.toml"), "version = 1\nedition = 2\n").unwrap();
     let first = admins::sign_first(&cluster, 30 * DAY_MS);
     (0..3).for_each(|i| cluster.enable_backups(i));
     launch_all(&mut cluster, 0).await;

@@ -1,7 +1,7 @@
 //! A node that crashes during oblivious transfer (OT) checks counts an interruption. When the count reaches its limit,
 //! the node blocks the peer until a refresh. A normal shutdown counts none.
 //!
-//! Only the legacy ECDSA engine has such checks, so these clusters do not select the native one.
+//! Only the legacy ECDSA engine has such checks, so these clusters select it.
 
 use crate::bans::{Pair, spawn_requests};
 use crate::harness::cluster::Cluster;
@@ -38,8 +38,7 @@ fn terminate(cluster: &Cluster, i: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_16_a_peer_whose_bans_are_never_stored_is_blocked_at_the_bound_until_a_refresh() {
-    let cluster = Cluster::prepare(3);
-    std::fs::write(cluster.file("policy/bundle.toml"), "version = 1\nedition = 2\n").unwrap();
+    let cluster = Cluster::prepare(3).with_edition(2);
     permit_refresh(&cluster);
     cluster.enable_presignatures();
     let mut pair = Pair::start(cluster).await;
@@ -89,7 +88,7 @@ async fn s_3_16_a_peer_whose_bans_are_never_stored_is_blocked_at_the_bound_until
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_16_a_crash_bans_nobody_and_counts_once_however_many_sessions_are_open() {
-    let mut pair = Pair::start(Cluster::prepare(3)).await;
+    let mut pair = Pair::start(Cluster::prepare(3).with_edition(1)).await;
     for times in 1..=2 {
         // Pause before the vote, which would remove the session's pending-check record.
         let (vote, first) = (pair.cluster.pause_at(0, "vote.before"), u64::from(times) * 100);
@@ -117,7 +116,7 @@ async fn s_3_16_a_crash_bans_nobody_and_counts_once_however_many_sessions_are_op
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_16_shutdown_waits_for_pending_checks_and_counts_no_interruption() {
-    let mut pair = Pair::start(Cluster::prepare(3)).await;
+    let mut pair = Pair::start(Cluster::prepare(3).with_edition(1)).await;
 
     // The checks have passed, but their pending-check record is still on disk. Meanwhile the node accepts no new
     // session.
@@ -152,7 +151,7 @@ async fn s_3_16_shutdown_waits_for_pending_checks_and_counts_no_interruption() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_16_replica_counts_a_ban_lost_in_a_database_outage_but_not_a_clean_shutdown() {
-    let (mut cluster, server) = (Cluster::prepare(3), Postgres::start(ports::free()));
+    let (mut cluster, server) = (Cluster::prepare(3).with_edition(1), Postgres::start(ports::free()));
     let relay = Relay::to(server.port);
     let mut all = replicas::prepare(&cluster, &[url(&[server.port], "postgres"), url(&[relay.port], "postgres")]).await;
     let cheat = cluster.nodes[1].dir.join("cheat");

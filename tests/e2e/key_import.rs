@@ -7,6 +7,7 @@ use crate::harness::requests::*;
 use crate::harness::secrets::Secrets;
 use crate::harness::sinks;
 use crate::harness::states::{wait_all_connected, wait_key_active, wait_sessions_idle};
+use crate::harness::vault::verify_audit_logs;
 use crate::harness::wait::wait_until;
 use crate::signing::export_logs;
 use rand::SeedableRng as _;
@@ -182,8 +183,26 @@ async fn refuse_duplicates(cluster: &Cluster, secrets: &mut Secrets) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_imported_key_keeps_its_public_key_and_signs_at_every_node() {
+    let cluster = Cluster::prepare(3).with_rules(RULES).started().await;
+    let client = cluster.client("payouts-1");
+    let request = request(&client, "wallet", Scheme::EcdsaSecp256k1).await;
+    import(&client, &split(&request, private_key("wallet"), &mut Secrets::default())).await.unwrap();
+    let original = secp256k1::SecretKey::from_byte_array(private_key("wallet")).unwrap();
+    for i in 0..3 {
+        wait_key_active(&cluster, i, "wallet").await;
+    }
+    for i in 0..3 {
+        let signed =
+            sign(&cluster.at(i), RequestParams::sign_personal_message(key("wallet"), b"hi".to_vec())).await.unwrap();
+        assert_eq!(recover_public_key(&signed), original.public_key(secp256k1::SECP256K1).serialize());
+    }
+    verify_audit_logs(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn import_survives_a_crash_waits_for_approvals_refuses_duplicates_and_leaves_no_secret() {
-    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 1, limits: None }).native();
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 1, limits: None });
     cluster.set_client_tenant("payouts-2", "other", r#"["operators"]"#);
     std::fs::write(cluster.file("policy/policy.cedar"), [include_str!("harness/policy.cedar"), RULES].concat())
         .unwrap();

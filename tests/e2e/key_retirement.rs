@@ -35,7 +35,6 @@ permit (principal in Group::"operators", action == Action::"destroy_key", resour
 
 pub fn permit_retirement(cluster: &Cluster) {
     let policy = cluster.dir.path().join("policy");
-    std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 2\n").unwrap();
     let rules = std::fs::read_to_string(policy.join("policy.cedar")).unwrap();
     std::fs::write(policy.join("policy.cedar"), rules + RULES).unwrap();
 }
@@ -81,6 +80,26 @@ async fn start(cluster: &mut Cluster, i: usize, env: &[(&str, &str)]) {
 pub async fn wait_for_key_state(cluster: &Cluster, i: usize, name: &str, state: &str) {
     poll_request(cluster, i, state, async |c: Client| c.key(&key(name)).await.ok().filter(|key| key.state == state))
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retired_key_stops_signing_and_its_destruction_erases_every_share() {
+    let cluster = Cluster::prepare(3).with_rules(RULES).started().await;
+    let client = cluster.at(0);
+    create_fast(&client).await;
+    sign(&client, message_params("before")).await.unwrap();
+    assert_eq!(reason(destroy(&client, "fast").await), Reason::KeyNotRetired);
+    retire(&client, "fast").await.unwrap();
+    for i in 0..3 {
+        wait_for_key_state(&cluster, i, "fast", "retired").await;
+        assert_eq!(reason(sign(&cluster.at(i), message_params("after")).await), Reason::KeyRetired);
+    }
+    destroy(&client, "fast").await.unwrap();
+    for i in 0..3 {
+        let is_erased = async |_| stored(&cluster, i, "sealed_share FROM key", "fast").is_empty().then_some(());
+        poll_request(&cluster, i, "it must erase its share", is_erased).await;
+    }
+    crate::harness::vault::verify_audit_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -71,6 +71,14 @@ async fn kill_member_beside_a_spare(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_payment_has_one_signature_after_its_leader_or_its_other_signer_is_killed() {
+    let mut cluster = Cluster::start().await;
+    create_hot(&cluster.client("payouts-1")).await;
+    crash_at(&mut cluster, RequestId([1; 16]), pay(0, 10), "complete.before", 0, true).await;
+    crash_at(&mut cluster, RequestId([2; 16]), pay(1, 10), "release.after", 1, false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_3_a_signer_killed_at_any_durable_step_loses_nothing() {
     let mut cluster = Cluster::start().await;
     create_fast(&cluster.client("payouts-1")).await;
@@ -84,7 +92,7 @@ async fn s_3_3_a_signer_killed_at_any_durable_step_loses_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_3_a_leader_killed_at_any_durable_step_loses_nothing() {
-    let mut cluster = Cluster::start_native().await;
+    let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
     create_hot(&client).await;

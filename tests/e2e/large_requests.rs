@@ -1,4 +1,4 @@
-//! Requests with more than 100 signatures or 32 limit buckets, under edition 3. The gate stays just above those bounds.
+//! Requests with more than 100 signatures or 32 limit buckets, from edition 3 on. The gate stays just above those bounds.
 //! `TALLY_LARGEST_REQUESTS` selects one of the long variants, which print how long each request took.
 
 mod psbts;
@@ -12,7 +12,7 @@ use bitcoin::{Psbt, ScriptBuf};
 use std::time::Instant;
 use tally_client::{Client, RequestParams, SignedIntent};
 use tally_domain::detached::ContentRef;
-use tally_domain::{DerivationPath, ExactAction, HsmScheme, Intent, Network, Purpose, Reason, Scheme};
+use tally_domain::{DerivationPath, Edition, ExactAction, HsmScheme, Intent, Network, Purpose, Reason, Scheme};
 use tally_proto::v1;
 use tally_proto::v1::content_service_client::ContentServiceClient;
 use tally_proto::v1::peer_service_client::PeerServiceClient;
@@ -53,7 +53,7 @@ fn limits() -> String {
 fn prepare(engine: &str) -> Cluster {
     let cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(&limits()) });
     for (file, text) in [
-        ("bundle.toml", format!("version = 1\nedition = 3\necdsa_engine = \"{engine}\"\n").as_str()),
+        ("bundle.toml", format!("version = 1\nedition = {}\necdsa_engine = \"{engine}\"\n", Edition::NEWEST).as_str()),
         ("policy.cedar", RULES),
         ("assets.toml", include_str!("../../policy/examples/wallets/assets.toml")),
         ("lists/vendors.txt", VAULT),

@@ -51,7 +51,7 @@ fn assert_limit_exceeded(outcome: Result<Signed, ClientError>, limit: &str, wind
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_limit_holds_exactly_whichever_leader_is_asked() {
     let spec = ClusterSpec { signers: 3, witnesses: 2, limits: Some(LIMITS) };
-    let cluster = Cluster::prepare_with(spec).native().started().await;
+    let cluster = Cluster::prepare_with(spec).started().await;
     let client = cluster.client("payouts-1");
     let public_key = create_fast(&client).await;
     create_hot(&client).await;

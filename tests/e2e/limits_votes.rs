@@ -1,7 +1,7 @@
 //! Vote requests sent directly to a voter, as if from a peer. The voter rejects, with a specific error, any reservation
 //! that differs from what it would charge itself.
 
-use crate::harness::cluster::{Cluster, TENANT};
+use crate::harness::cluster::{Cluster, ClusterSpec, TENANT};
 use crate::harness::raw::{self, reason_and_code};
 use crate::harness::requests::*;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -130,12 +130,25 @@ fn in_buckets(count: u8) -> Reservations {
     Reservations::new(now(), (0..count).map(in_bucket).collect()).unwrap()
 }
 
+fn limits() -> String {
+    format!("[[limit]]\nid = \"{LIMIT}\"\nkey = \"fast\"\naction = \"sign_message\"\ncount = {COUNT}\nper = \"1h\"\n")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_vote_has_at_most_32_limit_buckets_before_edition_3() {
+    let cluster =
+        Cluster::start_edition_two(ClusterSpec { signers: 3, witnesses: 1, limits: Some(&limits()) }, "").await;
+    let client = cluster.client("payouts-1");
+    create_fast(&client).await;
+    let requester = VoteRequester::new(&cluster, 0, 3).await;
+    let intent = requester.intent(&client, 1);
+    assert_eq!(requester.code_and_reason(&intent, Some(in_buckets(33))).await.1, Reason::Malformed);
+    assert!(requester.request_unit(&intent, 0).await.unwrap().vote.is_some());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reservation_must_match_the_voters_charge_fit_the_bucket_and_not_overlap() {
-    let cluster = Cluster::start_with_limits(&format!(
-        "[[limit]]\nid = \"{LIMIT}\"\nkey = \"fast\"\naction = \"sign_message\"\ncount = {COUNT}\nper = \"1h\"\n"
-    ))
-    .await;
+    let cluster = Cluster::start_with_limits(&limits()).await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
     let requester = VoteRequester::new(&cluster, 0, 3).await;
@@ -162,9 +175,6 @@ async fn reservation_must_match_the_voters_charge_fit_the_bucket_and_not_overlap
         assert_eq!(requester.code_and_reason(&intent, Some(wrong)).await, violation);
     }
     assert_eq!(requester.code_and_reason(&intent, None).await, violation);
-
-    // Before edition 3, a vote has at most 32 limit buckets.
-    assert_eq!(requester.code_and_reason(&intent, Some(in_buckets(33))).await.1, Reason::Malformed);
 
     // The reservation's time differs from the voter's clock.
     for at in [now().minus(30_000), now().plus(30_000)] {

@@ -31,7 +31,7 @@ per = "1h"
 "#;
 
 /// Digests for the children of `m/0`; every fourth is of an output with scripts.
-pub fn digests(count: u8) -> Vec<RawDigest> {
+fn digests(count: u8) -> Vec<RawDigest> {
     let raw = |i: u8| RawDigest {
         digest: Digest([i; 32]),
         path: DerivationPath::new(vec![0, i.into()]).unwrap(),
@@ -40,14 +40,16 @@ pub fn digests(count: u8) -> Vec<RawDigest> {
     (1..=count).map(raw).collect()
 }
 
-pub fn list_params(digests: &[RawDigest]) -> RequestParams {
+fn list_params(digests: &[RawDigest]) -> RequestParams {
     RequestParams::sign_raw_list(key("root"), digests)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn digest_list_is_signed_under_one_vote_and_charged_per_digest() {
-    let mut cluster =
-        Cluster::start_edition_two(ClusterSpec { signers: 3, witnesses: 0, limits: Some(LIMITS) }, RULES).await;
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(LIMITS) })
+        .with_rules(RULES)
+        .started()
+        .await;
     let client = cluster.client("payouts-1");
     create(&client, "root", Scheme::Taproot, Purpose::Raw).await;
     let (requested, account) = (digests(12), DerivationPath::parse("m/0").unwrap());
@@ -110,4 +112,13 @@ async fn rules_and_limits_see_each_digest(cluster: &Cluster) {
             assert_eq!(signs(name, one).await.unwrap().signatures.len(), 1);
         }
     }
+}
+
+/// Some nodes may not support lists.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn edition_1_refuses_digest_lists() {
+    let cluster = Cluster::prepare(3).with_edition(1).started().await;
+    let client = cluster.client("payouts-1");
+    create(&client, "root", Scheme::Taproot, Purpose::Raw).await;
+    assert_eq!(reason(sign(&client, list_params(&digests(2))).await), Reason::ParameterRange);
 }

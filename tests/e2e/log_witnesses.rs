@@ -1,6 +1,6 @@
 //! Log witnesses and time stamps, with `litewitness`, Go's `sumdb/note` and `openssl ts`.
 
-use crate::harness::cluster::{Cluster, ClusterSpec};
+use crate::harness::cluster::Cluster;
 use crate::harness::log_witness::{LogWitness, TimestampAuthority};
 use crate::harness::requests::{create_fast, create_hsm, in_hsm_of, message_params, sign};
 use crate::harness::states::wait_all_connected;
@@ -260,7 +260,7 @@ async fn exported_time_stamps_verify_with_openssl() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_witness_does_not_delay_retention_and_catches_up_from_a_dropped_entry() {
     let (mut witness, authority) = (LogWitness::start("witness.test"), TimestampAuthority::start().await);
-    let mut cluster = Cluster::start_with_edition(3, ClusterSpec { signers: 1, witnesses: 0, limits: None }, "").await;
+    let mut cluster = Cluster::prepare(1).started().await;
     witness.register(&log_key(&cluster, 0).await);
     cluster.stop(0);
     cluster.enable_archive(0, Some("1s"));

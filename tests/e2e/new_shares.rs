@@ -10,7 +10,7 @@ use crate::harness::approvers::*;
 use crate::harness::cluster::{Cluster, tallyd};
 use crate::harness::requests::*;
 use crate::harness::sinks;
-use crate::harness::states::{LONG_S, wait_all_connected, wait_sessions_idle};
+use crate::harness::states::{LONG_S, wait_all_connected, wait_key_active, wait_sessions_idle};
 use crate::key_retirement::{stored, tally};
 use crate::signing::export_logs;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -140,37 +140,59 @@ async fn assert_fast_signs(cluster: &Cluster, i: usize, public_key: &[u8]) {
     verify_ed25519(public_key, b"same key", &signature(cluster, i, &intent).await.unwrap().signature);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keys_get_new_shares_and_keep_their_addresses() {
-    let cluster = Cluster::prepare(5).native();
-    std::fs::write(cluster.file("policy/policy.cedar"), [include_str!("harness/policy.cedar"), RULES].concat())
-        .unwrap();
-    let mut cluster = cluster.started().await;
-    let fast = create_3_of(&cluster, "fast", Scheme::Ed25519, Purpose::Message).await;
-    every_scheme_signs_while_its_shares_change(&cluster, &fast).await;
-    invalid_changes_are_refused_with_a_reason(&mut cluster).await;
-    prepared_shares_are_activated_or_discarded(&mut cluster, &fast).await;
-    a_repair_needs_every_operator(&mut cluster, &fast).await;
-    faults::a_wrong_term_names_its_dealer(&mut cluster, &fast).await;
-    faults::a_rival_waits_for_the_leader_that_has_the_votes(&mut cluster).await;
-    faults::peers_of_another_epoch_are_refused(&cluster).await;
-    kills::a_node_dies_at_each_write(&mut cluster).await;
-    faults::an_id_has_one_signature_across_a_reshare(&mut cluster, &fast).await;
-    reshare_needs_approval_and_key_can_still_be_retired(&cluster).await;
+/// Starts five signers with the key `fast`, as [`create_reshared`] leaves it. Also returns its public key.
+async fn start_with_fast() -> (Cluster, Vec<u8>) {
+    let cluster = Cluster::prepare(5).with_rules(RULES).started().await;
+    let fast = create_reshared(&cluster, "fast", Scheme::Ed25519, Purpose::Message).await;
+    (cluster, fast)
+}
 
-    let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
-    sinks::assert_emitted(&cluster, 0, &["key.reshared"]).await;
-    verify_together(
-        TrustedInputs::from(bundle.roster()).with_rules(&[&BundleApprovers(&bundle)]),
-        &export_logs(&cluster).await,
-    )
-    .unwrap();
-    for i in 0..5 {
+/// Creates a key on all nodes, reshares it to 2 of nodes 1 to 3, and refreshes it. Returns its original public key.
+async fn create_reshared(cluster: &Cluster, name: &str, scheme: Scheme, purpose: Purpose) -> Vec<u8> {
+    let public_key = create_3_of(cluster, name, scheme, purpose).await;
+    for i in 0..cluster.nodes.len() {
+        wait_key_active(cluster, i, name).await;
+    }
+    assert_eq!(change_and_confirm(cluster, name, reshare(2, &[0, 1, 2])).await.epoch, Epoch(2));
+    assert_eq!(change_and_confirm(cluster, name, ShareChange::Refresh).await.epoch, Epoch(3));
+    // A holder needs the former holders until it has copied their request IDs.
+    for i in 0..3 {
+        wait_no_epoch_rows(cluster, i, "until = -1").await;
+    }
+    public_key
+}
+
+async fn assert_logs_verify_and_nobody_is_banned(cluster: &Cluster) {
+    let bundle = tally_node::load_bundle(&cluster.file("policy")).unwrap();
+    let logs = export_logs(cluster).await;
+    verify_together(TrustedInputs::from(bundle.roster()).with_rules(&[&BundleApprovers(&bundle)]), &logs).unwrap();
+    for i in 0..cluster.nodes.len() {
         assert_eq!(cluster.at(i).node().await.unwrap().bans, []);
     }
 }
 
-async fn every_scheme_signs_while_its_shares_change(cluster: &Cluster, fast: &[u8]) {
+/// Checks the audit logs, the bans and the events that a scenario has left.
+async fn assert_clean_history(cluster: &Cluster) {
+    sinks::assert_emitted(cluster, 0, &["key.reshared"]).await;
+    assert_logs_verify_and_nobody_is_banned(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_get_new_shares_and_keep_their_addresses() {
+    let cluster = Cluster::prepare(4).with_rules(RULES).started().await;
+    let hot = create_reshared(&cluster, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;
+    let fast = create_reshared(&cluster, "fast", Scheme::Ed25519, Purpose::Message).await;
+    assert_eq!(recover_public_key(&sign(&cluster.at(1), pay(0, 1)).await.unwrap()), hot);
+    assert_fast_signs(&cluster, 2, &fast).await;
+    assert_eq!(reason(sign(&cluster.at(3), pay(1, 1)).await), Reason::NoShare);
+    assert!(stored(&cluster, 3, "sealed_share FROM key", "hot").is_empty());
+    assert_logs_verify_and_nobody_is_banned(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_scheme_signs_while_its_shares_change() {
+    let cluster = &Cluster::prepare(5).with_rules(RULES).started().await;
+    let fast = &create_3_of(cluster, "fast", Scheme::Ed25519, Purpose::Message).await;
     let hot = create_3_of(cluster, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;
     let tap = create_3_of(cluster, "tap", Scheme::Taproot, Purpose::Message).await;
     let (client, is_done) = (cluster.client("payouts-1"), AtomicBool::new(false));
@@ -214,9 +236,13 @@ async fn every_scheme_signs_while_its_shares_change(cluster: &Cluster, fast: &[u
         sealed,
     );
     assert!(matches!(opened.await, Err(HsmError::KeyNotFound { .. })), "a copy of the old database is worthless");
+    assert_clean_history(cluster).await;
 }
 
-async fn invalid_changes_are_refused_with_a_reason(cluster: &mut Cluster) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn invalid_changes_are_refused_with_a_reason() {
+    let (cluster, _) = &mut start_with_fast().await;
+    create_reshared(cluster, "tap", Scheme::Taproot, Purpose::Message).await;
     let client = cluster.at(0);
     for (bad, expected_text) in [
         (reshare(4, &[0, 1, 2]), "threshold 4 of 3"),
@@ -262,9 +288,12 @@ async fn invalid_changes_are_refused_with_a_reason(cluster: &mut Cluster) {
     let is_erased = async |_| stored(cluster, 2, "sealed_share FROM key", "tap").is_empty().then_some(());
     poll_request(cluster, 2, "it must erase its share", is_erased).await;
     wait_all_connected(cluster).await;
+    assert_clean_history(cluster).await;
 }
 
-async fn prepared_shares_are_activated_or_discarded(cluster: &mut Cluster, fast: &[u8]) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn prepared_shares_are_activated_or_discarded() {
+    let (cluster, fast) = &mut start_with_fast().await;
     let before = record(cluster, 1, "fast");
     let (exit, reported) = tally(cluster, "key reshare fast --threshold 3 --nodes node-1,node-2,node-4 --dry-run");
     assert_eq!((exit, &reported["plan"]["after"]["nodes"][2]), (0, &"node-4".into()), "{reported}");
@@ -307,9 +336,12 @@ async fn prepared_shares_are_activated_or_discarded(cluster: &mut Cluster, fast:
     }
     wait_for_newest_epoch(cluster, "fast").await;
     assert_eq!(stored(cluster, 1, "sealed_share FROM key", "fast"), share);
+    assert_clean_history(cluster).await;
 }
 
-async fn a_repair_needs_every_operator(cluster: &mut Cluster, fast: &[u8]) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repair_needs_every_operator() {
+    let (cluster, fast) = &mut start_with_fast().await;
     cluster.kill(2);
     database(cluster, 2)
         .execute_batch("DELETE FROM key WHERE name = 'fast'; DELETE FROM key_epoch WHERE name = 'fast'")
@@ -333,9 +365,13 @@ async fn a_repair_needs_every_operator(cluster: &mut Cluster, fast: &[u8]) {
     wait_for_newest_epoch(cluster, "fast").await;
     assert_fast_signs(cluster, 2, fast).await;
     assert_eq!(reason(repair().await), Reason::RepairNotAccepted, "a consent serves once");
+    assert_clean_history(cluster).await;
 }
 
-async fn reshare_needs_approval_and_key_can_still_be_retired(cluster: &Cluster) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reshare_needs_approval_and_key_can_still_be_retired() {
+    let cluster = &Cluster::prepare(5).with_rules(RULES).started().await;
+    create_reshared(cluster, "tap", Scheme::Taproot, Purpose::Message).await;
     let (client, intent) = (cluster.at(0), change_intent(cluster, "tap", reshare(2, &[0, 4])));
     assert_eq!(reason(submit_change(cluster, 0, &intent).await), Reason::ApprovalsRequired);
     let displayed = wait_for_verdicts(cluster, 1, intent.request_id(), 0).await;
@@ -356,4 +392,5 @@ async fn reshare_needs_approval_and_key_can_still_be_retired(cluster: &Cluster) 
     assert_eq!(reason(submit_change(cluster, 0, &late).await), Reason::KeyRetired);
     assert_eq!(tally(cluster, "key destroy tap --yes").0, 0);
     wait_no_epoch_rows(cluster, 1, "name = 'tap' AND state NOT IN ('active', 'erased')").await;
+    assert_clean_history(cluster).await;
 }

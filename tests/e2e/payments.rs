@@ -41,11 +41,19 @@ async fn a_payment_file_is_signed_by_its_rule_and_a_wrong_one_is_refused() {
     assert_eq!(reason(sign(&client, payment(&entity)).await), Reason::PaymentInvalid);
     let dollars = FILE.replace("\"EUR\"", "\"USD\"").replace("<Ccy>EUR</Ccy>", "<Ccy>USD</Ccy>");
     assert_eq!(reason(sign(&client, payment(&dollars)).await), Reason::PolicyDenied);
-    let too_large = sign(&client, payment(&payroll(300, 1))).await.unwrap_err();
-    assert!(too_large.refused().unwrap().metadata["detail"].contains("`edition = 2`"), "{too_large}");
     create_fast(&client).await;
     let as_message_key = RequestParams::sign_payment(key("fast"), FILE.as_bytes().to_vec());
     assert_eq!(reason(sign(&client, as_message_key).await), Reason::KeyPurpose);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn edition_1_signs_only_a_payment_file_that_fits_into_its_intent() {
+    let cluster = Cluster::prepare(3).with_edition(1).started().await;
+    let client = cluster.client("payouts-1");
+    create_hsm(&client, "hot", &in_hsm_of(0, HsmScheme::EcdsaP256, Purpose::Transaction)).await.unwrap();
+    assert_eq!(sign(&client, payment(FILE)).await.unwrap().rule, "suppliers");
+    let too_large = sign(&client, payment(&payroll(300, 1))).await.unwrap_err();
+    assert!(too_large.refused().unwrap().metadata["detail"].contains("`edition = 2`"), "{too_large}");
 }
 
 const PAYROLL_RULES: &str = r#"
@@ -76,7 +84,7 @@ pub fn payroll(count: usize, euros: u32) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn payroll_file_is_detached_from_its_intent_and_logged_once_per_node() {
     let spec = ClusterSpec { signers: 3, witnesses: 1, limits: Some(PAYROLL_LIMITS) };
-    let mut cluster = Cluster::start_edition_two(spec, PAYROLL_RULES).await;
+    let mut cluster = Cluster::prepare_with(spec).with_rules(PAYROLL_RULES).started().await;
     let client = cluster.client("payouts-1");
     let hot = create_hot(&client).await;
     // The file is larger than one upload chunk, and larger than one response to a peer.

@@ -1,6 +1,7 @@
 //! Bundles that are rejected over gRPC, each with a status code, a reason and an actionable message.
 
 use crate::harness::admins::{self, *};
+use crate::harness::cluster::{Cluster, bundle_toml};
 use crate::harness::raw;
 use crate::harness::requests::*;
 use crate::harness::sinks;
@@ -14,10 +15,7 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 /// Code, reason and metadata of a refused proposal.
-async fn proposal_error(
-    cluster: &crate::harness::cluster::Cluster,
-    bundle: Vec<u8>,
-) -> (Code, Reason, BTreeMap<String, String>) {
+async fn proposal_error(cluster: &Cluster, bundle: Vec<u8>) -> (Code, Reason, BTreeMap<String, String>) {
     let mut service = PolicyServiceClient::new(raw::as_client(cluster, 0).await);
     let outcome: Result<_, Status> = service.propose(v1::ProposeRequest { bundle }).await;
     let status = outcome.as_ref().expect_err("this must be refused").clone();
@@ -29,7 +27,7 @@ async fn proposal_error(
 /// The next bundle with one file replaced as a whole.
 fn next_with_file(first: &TestBundle, file: &str, text: &str) -> Vec<u8> {
     let mut files = first.files.clone();
-    files.insert("bundle.toml".into(), b"version = 2\n".to_vec());
+    files.insert("bundle.toml".into(), bundle_toml(2).into_bytes());
     files.insert(file.into(), text.as_bytes().to_vec());
     raw_bundle(first, &files, |_| {})
 }
@@ -86,13 +84,15 @@ async fn every_bad_bundle_is_refused_with_code_reason_and_message() {
     let (cluster, first) = admins::start().await;
     let text = |file: &str| String::from_utf8(first.files[file].clone()).unwrap();
     let mut next = first.files.clone();
-    next.insert("bundle.toml".into(), b"version = 2\n".to_vec());
+    next.insert("bundle.toml".into(), bundle_toml(2).into_bytes());
     let too_few = first.next(2, RESTRICTIVE, &[ALICE]).bytes();
     let twice = first.next(2, RESTRICTIVE, &[ALICE, ALICE]).bytes();
     let stranger = first.next(2, RESTRICTIVE, &[ALICE, 9]).bytes();
     let expired =
         raw_bundle(&first, &next, |b| (b.not_before_ms, b.not_after_ms) = (now().0 - 90_000_000, now().0 - 3_600_000));
-    let future = raw_bundle(&first, &next, |b| b.not_before_ms += 3_600_000);
+    // Without a change, it would be a scheduled renewal.
+    let changed = first.next(2, RESTRICTIVE, &[ALICE, BOB]).files;
+    let future = raw_bundle(&first, &changed, |b| b.not_before_ms += 3_600_000);
     let unknown_layout = raw_bundle(&first, &next, |b| b.format = 2);
     let gap = raw_bundle(&first, &next, |b| b.version = 99);
     let orphan = raw_bundle(&first, &next, |b| b.previous = vec![7; 32]);
@@ -143,7 +143,7 @@ async fn every_bad_bundle_is_refused_with_code_reason_and_message() {
         ),
         ("other nodes", nodes, FailedPrecondition, Reason::BundleRoster, ""),
         ("no bundle", b"bundle".to_vec(), InvalidArgument, Reason::BundleInvalid, "not a signed bundle"),
-        ("too large", vec![0; 961 * 1024], InvalidArgument, Reason::Oversized, ""),
+        ("too large", vec![0; tally_policy::BUNDLE_MAX_BYTES + 1], InvalidArgument, Reason::Oversized, ""),
     ] {
         let (found_code, found, metadata) = proposal_error(&cluster, bundle).await;
         assert_eq!((found_code, found), (code, reason), "{description}: {metadata:?}");
@@ -155,6 +155,21 @@ async fn every_bad_bundle_is_refused_with_code_reason_and_message() {
         assert_eq!(cluster.at(i).policy_history().await.unwrap().len(), 1);
         assert_eq!(reason(cluster.at(i).activate(2).await), Reason::BundleNotFound);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scheduled_renewal_and_a_bundle_over_960_kib_are_refused_before_edition_3() {
+    let cluster = Cluster::prepare(3).with_edition(2);
+    let first = admins::sign_first(&cluster, 30 * admins::DAY_MS);
+    let cluster = cluster.started().await;
+    let unchanged = first.next(2, NO_CHANGE, &[ALICE, BOB]).files;
+    let future = raw_bundle(&first, &unchanged, |body| body.not_before_ms += 3_600_000);
+    let (code, reason, metadata) = proposal_error(&cluster, future).await;
+    assert_eq!((code, reason), (Code::FailedPrecondition, Reason::BundleExpired));
+    assert!(metadata["detail"].contains("not valid before"), "{metadata:?}");
+    let (code, reason, _) = proposal_error(&cluster, vec![0; 961 * 1024]).await;
+    assert_eq!((code, reason), (Code::InvalidArgument, Reason::Oversized));
+    assert_eq!(cluster.at(0).policy_history().await.unwrap().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

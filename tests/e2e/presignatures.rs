@@ -55,7 +55,7 @@ pub fn permit_refresh(cluster: &Cluster) {
 }
 
 async fn presigning_cluster() -> Cluster {
-    let mut cluster = Cluster::prepare(3).native();
+    let mut cluster = Cluster::prepare(3);
     permit_refresh(&cluster);
     cluster.enable_presignatures();
     (0..3).for_each(|i| cluster.launch(i, &[]));

@@ -1,6 +1,8 @@
 //! The process of a node's PKCS#11 module is killed, stopped or crashes. Shares that are already decrypted keep
 //! signing. Other operations fail with a reason until the process is replaced. No process outlives its node.
 
+mod debug_build;
+
 use crate::harness::cluster::{Cluster, expect_start_failure, tallyd};
 use crate::harness::programs;
 use crate::harness::requests::*;

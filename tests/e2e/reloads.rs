@@ -1,7 +1,7 @@
 //! Reloading TLS certificates while the node runs.
 
 use crate::harness::certs::{Authority, IssuedCert};
-use crate::harness::cluster::{CLUSTER, Cluster, TENANT};
+use crate::harness::cluster::{CLUSTER, Cluster, TENANT, bundle_toml};
 use crate::harness::raw;
 use crate::harness::states::wait_for_clock;
 use crate::harness::telemetry;
@@ -68,7 +68,7 @@ async fn certificates_are_reloaded_and_invalid_ones_change_nothing() {
 
     // Editing the policy directory and reloading does not change the policy.
     let bundle = cluster.dir.path().join("policy/bundle.toml");
-    std::fs::write(&bundle, "version = 2\n").unwrap();
+    std::fs::write(&bundle, bundle_toml(2)).unwrap();
     let fault = reload_files(&cluster, &old).await;
     assert!(fault.contains("policy propose") && status(&old).await.unwrap().bundle_version == 1, "{fault}");
     expired_tls_certificate_is_rejected(&cluster, &new, &client).await;

@@ -170,7 +170,7 @@ fn bip137_messages_have_the_header_of_their_address(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_prove_reserves_and_sign_only_trials_while_their_ceremonies_are_open() {
-    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(LIMITS) }).native();
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(LIMITS) });
     std::fs::write(cluster.file("policy/policy.cedar"), [include_str!("harness/policy.cedar"), RULES].concat())
         .unwrap();
     let first = admins::sign_first(&cluster, 30 * admins::DAY_MS);

@@ -56,7 +56,6 @@ fn pay(name: &str, nonce: u64, whole: u128) -> RequestParams {
 async fn risk_provider_attestation_determines_the_decision_on_every_node() {
     let mut cluster = Cluster::prepare(3);
     let dir = cluster.dir.path().to_owned();
-    std::fs::write(dir.join("policy/bundle.toml"), "version = 1\nedition = 2\n").unwrap();
     std::fs::write(dir.join("policy/policy.cedar"), [include_str!("harness/policy.cedar"), RULES].concat()).unwrap();
     std::fs::write(dir.join("policy/sources.toml"), providers_toml()).unwrap();
     write_secret(&dir.join("source.key"), format!("ed25519:{}\n", hex::encode(SEED)).as_bytes());

@@ -37,7 +37,7 @@ struct Endpoint {
 
 impl Endpoint {
     async fn start() -> Self {
-        let mut cluster = Cluster::prepare(3).native();
+        let mut cluster = Cluster::prepare(3);
         let port = configure_endpoint(&cluster, 0, 1, ACCOUNTS);
         (0..3).for_each(|i| cluster.launch(i, &[]));
         cluster.wait_all_serving().await;

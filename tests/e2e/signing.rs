@@ -9,7 +9,28 @@ use tally_domain::{DerivationPath, NodeName, Reason};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_sign_what_policy_permits_and_refuse_the_rest() {
-    let mut cluster = Cluster::start_native().await;
+    sign_refuse_and_restart(Cluster::start().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn three_nodes_sign_and_refuse_under_edition_1_with_the_legacy_engine() {
+    sign_refuse_and_restart(Cluster::prepare(3).with_edition(1).started().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_signature_has_a_proof_that_verifies_offline() {
+    let cluster = Cluster::start().await;
+    create_fast(&cluster.at(0)).await;
+    std::fs::write(cluster.file("hello"), "hello").unwrap();
+    let signed = cluster.run_json(0, "tally sign fast --message hello --proof hello.proof --proof-wait 2m");
+    let signature = signed["signature"].as_str().unwrap();
+    let verify = format!("tally audit proof hello.proof --bundle policy --content hello --signature {signature}");
+    cluster.run_json(0, &verify);
+    std::fs::write(cluster.file("hello"), "goodbye").unwrap();
+    assert!(cluster.run_text(1, &verify).contains("differs from the intent's content"));
+}
+
+async fn sign_refuse_and_restart(mut cluster: Cluster) {
     let client = cluster.client("payouts-1");
     let hot = create_hot(&client).await;
     let fast = create_fast(&client).await;

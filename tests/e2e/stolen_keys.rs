@@ -4,7 +4,7 @@
 use crate::harness::admins::{self, *};
 use crate::harness::approvers::poll_request;
 use crate::harness::certs::write_secret;
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, bundle_toml};
 use crate::harness::programs;
 use crate::harness::requests::*;
 use crate::streams::Watcher;
@@ -43,7 +43,7 @@ impl AdminDir<'_> {
         let text = std::fs::read_to_string(dir.join("policy").join(file)).unwrap();
         assert!(text.contains(from), "{file} has no {from}:\n{text}");
         std::fs::write(dir.join("policy").join(file), text.replace(from, to)).unwrap();
-        std::fs::write(dir.join("policy/bundle.toml"), format!("version = {version}\n")).unwrap();
+        std::fs::write(dir.join("policy/bundle.toml"), bundle_toml(version)).unwrap();
         let diff = self.tally("policy diff ACTIVE policy");
         self.tally("policy sign policy --previous active.bundle --key alice.key --out next.bundle");
         let signed = self.tally("policy sign policy --previous active.bundle --key carol.key --out next.bundle");

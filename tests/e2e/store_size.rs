@@ -42,7 +42,7 @@ async fn assert_small(cluster: &Cluster, what: &str, params: impl Fn(u64) -> Req
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_signature_takes_its_log_entries_and_at_most_a_kilobyte() {
-    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: Some(HOT_LIMIT) }).native();
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: Some(HOT_LIMIT) });
     cluster.enable_presignatures();
     (0..5).for_each(|i| cluster.launch(i, &[]));
     cluster.wait_all_serving().await;

@@ -96,7 +96,7 @@ async fn request_storm_stays_within_the_limit_and_leaves_the_remaining_budget_us
     let text = format!(
         "[[limit]]\nid = \"key-usdc-day\"\nasset = \"USDC\"\nmax = \"{limit}\"\nper = \"24h\"\nby = [\"key\"]\n"
     );
-    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: Some(&text) }).native();
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: Some(&text) });
     cluster.enable_presignatures();
     cluster.production_timings();
     (0..cluster.nodes.len()).for_each(|i| cluster.launch(i, &[]));

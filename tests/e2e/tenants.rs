@@ -45,7 +45,6 @@ enum Expected {
 }
 
 const NO_RULE: Expected = Refusal(Reason::PolicyDenied);
-/// The call needs edition 3, and this cluster has edition 1.
 const OLD_EDITION: Expected = Refusal(Reason::BundleEdition);
 const NO_KEY: Expected = NotFound(Reason::KeyNotFound);
 const NO_DOMAIN: Expected = NotFound(Reason::DomainNotFound);
@@ -55,16 +54,18 @@ const NO_NODE: Expected = Refusal(Reason::UnknownNode);
 const NAME_TAKEN: Expected = Refusal(Reason::KeyExists);
 const NO_NAME: Expected = NotFound(Reason::PolicyDenied);
 
-/// Each method, with the expected response for another tenant's client, a same-tenant client in no group, and another
+/// A method, with the expected response for another tenant's client, a same-tenant client in no group, and another
 /// tenant's auditor.
-const TABLE: [(&str, [Expected; 3]); 105] = [
+type Row = (&'static str, [Expected; 3]);
+
+const TABLE: [Row; 105] = [
     ("SigningService/Sign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/BatchSign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/GetRequest", [NO_REQUEST, AcmeData, NO_REQUEST]),
     ("SigningService/ListRequests", [NoAcmeData, AcmeData, NoAcmeData]),
     ("SigningService/CancelRequest", [NO_KEY, AcmeData, NO_KEY]),
     ("SigningService/WatchRequests", [NoAcmeData, AcmeData, NoAcmeData]),
-    ("ContentService/PutContent", [Refusal(Reason::Oversized); 3]),
+    ("ContentService/PutContent", [NoAcmeData; 3]),
     ("ApprovalService/ListPending", [NoAcmeData, AcmeData, NoAcmeData]),
     ("ApprovalService/GetSummary", [NO_REQUEST, AcmeData, NO_REQUEST]),
     ("ApprovalService/SubmitApproval", [NO_REQUEST, AcmeData, NO_REQUEST]),
@@ -72,12 +73,12 @@ const TABLE: [(&str, [Expected; 3]); 105] = [
     ("ActivityService/ExportRequests", [NoAcmeData, AcmeData, NoAcmeData]),
     ("ActivityService/GetReport", [NoAcmeData, AcmeData, NoAcmeData]),
     ("ActivityService/ReportOutcome", [NO_REQUEST; 3]),
-    // `balances` tests these with real summaries, under edition 3.
-    ("ActivityService/ReportBalances", [OLD_EDITION; 3]),
+    // `balances` tests these with real summaries.
+    ("ActivityService/ReportBalances", [Refusal(Reason::Malformed); 3]),
     ("ActivityService/GetBalances", [NoAcmeData; 3]),
     ("KeyService/CreateKey", [NAME_TAKEN, NO_NAME, NO_NAME]),
-    // `key_import` tests these with real imports, under edition 3.
-    ("KeyService/PrepareImport", [OLD_EDITION; 3]),
+    // `key_import` tests these with real imports.
+    ("KeyService/PrepareImport", [NO_NAME; 3]),
     ("KeyService/ListOneTimeKeys", [NoAcmeData; 3]),
     ("KeyService/CheckImport", [Refusal(Reason::ParameterRange); 3]),
     ("KeyService/ImportKey", [Refusal(Reason::Malformed); 3]),
@@ -100,7 +101,7 @@ const TABLE: [(&str, [Expected; 3]); 105] = [
     ("TokenService/GetDomain", [NO_DOMAIN, AcmeData, AcmeData]),
     ("TokenService/ListDomains", [NoAcmeData, AcmeData, AcmeData]),
     ("TokenService/Tokenize", [NO_DOMAIN, NO_RULE, NO_DOMAIN]),
-    ("TokenService/UpdateCard", [NO_DOMAIN, OLD_EDITION, NO_DOMAIN]),
+    ("TokenService/UpdateCard", [NO_DOMAIN, NO_RULE, NO_DOMAIN]),
     ("TokenService/Reveal", [NO_DOMAIN, NO_RULE, NO_DOMAIN]),
     ("TokenService/Search", [NO_DOMAIN, NO_RULE, NO_DOMAIN]),
     ("TokenService/GetToken", [NO_DOMAIN, NO_RULE, NO_DOMAIN]),
@@ -109,8 +110,8 @@ const TABLE: [(&str, [Expected; 3]); 105] = [
     ("TokenService/DeleteToken", [NO_DOMAIN, NO_RULE, NO_DOMAIN]),
     ("TokenService/BatchTokenize", [NO_DOMAIN, NO_RULE, NO_DOMAIN]),
     ("TokenService/BatchReveal", [NO_DOMAIN, NO_RULE, NO_DOMAIN]),
-    ("ForwardService/Forward", [NO_DOMAIN, OLD_EDITION, NO_DOMAIN]),
-    ("ExportService/ExportCards", [NO_DOMAIN, OLD_EDITION, NO_DOMAIN]),
+    ("ForwardService/Forward", [NO_DOMAIN, NO_RULE, NO_DOMAIN]),
+    ("ExportService/ExportCards", [NO_DOMAIN, NO_RULE, NO_DOMAIN]),
     ("FreezeService/Freeze", [NO_KEY, NO_RULE, NO_KEY]),
     ("FreezeService/Unfreeze", [NO_KEY, NO_RULE, NO_KEY]),
     ("FreezeService/ListFreezes", [NoAcmeData, AcmeData, AcmeData]),
@@ -165,6 +166,16 @@ const TABLE: [(&str, [Expected; 3]); 105] = [
     ("PeerService/FetchActivations", [NO_NODE; 3]),
     ("PeerService/FetchShares", [NO_NODE; 3]),
     ("PeerService/Multiplex", [NO_NODE; 3]),
+];
+
+/// The methods that edition 1 refuses.
+const UNDER_EDITION_ONE: [Row; 6] = [
+    ("ContentService/PutContent", [Refusal(Reason::Oversized); 3]),
+    ("ActivityService/ReportBalances", [OLD_EDITION; 3]),
+    ("KeyService/PrepareImport", [OLD_EDITION; 3]),
+    ("TokenService/UpdateCard", [NO_DOMAIN, OLD_EDITION, NO_DOMAIN]),
+    ("ForwardService/Forward", [NO_DOMAIN, OLD_EDITION, NO_DOMAIN]),
+    ("ExportService/ExportCards", [NO_DOMAIN, OLD_EDITION, NO_DOMAIN]),
 ];
 
 const LIMITS: &str = r#"
@@ -274,14 +285,10 @@ fn methods() -> Vec<String> {
 }
 
 /// Two signers and a witness; `payouts-2` may do with its tenant's things what `payouts-1` may with acme's.
-async fn cluster() -> Cluster {
+fn prepare() -> Cluster {
     let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 2, witnesses: 1, limits: Some(LIMITS) });
     cluster.set_client_tenant("payouts-2", "other", r#"["payouts", "operators"]"#);
     cluster.set_client_tenant("audit-2", "other", r#"["auditors"]"#);
-    for i in 0..3 {
-        cluster.launch(i, &[]);
-    }
-    cluster.wait_all_serving().await;
     cluster
 }
 
@@ -289,36 +296,50 @@ fn payment(key_name: &str, whole: u128) -> RequestParams {
     RequestParams::sign_evm(key(key_name), "eip155:1", usdc(1, 0, whole * 1_000_000))
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_method_enforces_tenant_isolation() {
-    let reported: Vec<_> = TABLE.iter().map(|(method, _)| (*method).to_owned()).collect();
-    assert_eq!(methods().iter().find(|method| !reported.contains(method)), None, "who may call it?");
-    let cluster = cluster().await;
-    let owner = cluster.client("payouts-1");
-    let of = create_objects(&owner).await;
+/// Calls the methods of `table` about acme's objects, and returns the three callers.
+async fn assert_responses(cluster: &Cluster, of: &Objects, table: &[Row]) -> [Caller; 3] {
     let none = of.nonexistent();
     let marker = sign(&cluster.client_at("payouts-2", 0), message_params("marker").request_id(MARKER)).await;
     assert_eq!(reason(marker), Reason::KeyNotFound);
     let callers = [
-        Caller::objects(&cluster, "payouts-2").await,
-        Caller::objects(&cluster, "reader").await,
-        Caller::objects(&cluster, "audit-2").await,
+        Caller::objects(cluster, "payouts-2").await,
+        Caller::objects(cluster, "reader").await,
+        Caller::objects(cluster, "audit-2").await,
     ];
     let mut wrong = Vec::new();
     // Run the list methods first. Later, each caller has its own denied requests, which name acme's objects.
-    let (lists, others): (Vec<_>, Vec<_>) = TABLE.into_iter().partition(|(_, row)| matches!(row[0], NoAcmeData));
+    let (lists, others): (Vec<_>, Vec<_>) = table.iter().copied().partition(|(_, row)| matches!(row[0], NoAcmeData));
     for (method, row) in lists.into_iter().chain(others) {
         for (caller, gets) in callers.iter().zip(row) {
-            wrong.extend(caller.check_responses(0, method, gets, (&of, &none)).await);
+            wrong.extend(caller.check_responses(0, method, gets, (of, &none)).await);
         }
         // The object must also look nonexistent on a node other than its home node, and on the witness.
         if let NotFound(_) = row[0] {
             for node in [1, WITNESS] {
-                wrong.extend(callers[0].check_responses(node, method, row[0], (&of, &none)).await);
+                wrong.extend(callers[0].check_responses(node, method, row[0], (of, &none)).await);
             }
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    callers
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn methods_that_edition_1_refuses_enforce_tenant_isolation() {
+    let cluster = prepare().with_edition(1).started().await;
+    let objects = create_objects(&cluster.client("payouts-1")).await;
+    assert_responses(&cluster, &objects, &UNDER_EDITION_ONE).await;
+    verify_audit_logs(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_method_enforces_tenant_isolation() {
+    let reported: Vec<_> = TABLE.iter().map(|(method, _)| (*method).to_owned()).collect();
+    assert_eq!(methods().iter().find(|method| !reported.contains(method)), None, "who may call it?");
+    let cluster = prepare().started().await;
+    let owner = cluster.client("payouts-1");
+    let of = create_objects(&owner).await;
+    let callers = assert_responses(&cluster, &of, &TABLE).await;
     let [stranger, reader, auditor] = callers.each_ref().map(|caller| &caller.client);
     only_the_requester_sees_message_signatures(&owner, reader, of.request).await;
     limit_usage_of_other_tenants_is_hidden(&cluster, stranger, reader, auditor).await;
@@ -379,8 +400,9 @@ async fn limit_usage_of_other_tenants_is_hidden(
         let reported = auditor.simulate(&much, draft).await.unwrap();
         assert_eq!((reported.reason.as_deref(), reported.uncounted.len()), (Some("VELOCITY_LIMIT"), 0), "{reported:?}");
     }
-    // A tenant's own limit buckets are counted for any of its clients.
-    let own = reader.seal(payment("acme-pay", 800)).unwrap();
+    // A tenant's own limit buckets are counted for any of its clients. With the first payment's nonce, this one would
+    // replace it and share its budget.
+    let own = reader.seal(RequestParams::sign_evm(key("acme-pay"), "eip155:1", usdc(1, 1, 800_000_000))).unwrap();
     let reported = reader.simulate(&own, for_all_clients).await.unwrap();
     assert_eq!(
         (reported.reason.as_deref(), reported.uncounted),

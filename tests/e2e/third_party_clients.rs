@@ -114,7 +114,7 @@ async fn chain_accepts_transactions_signed_through_stock_clients() {
     let prepare: [fn() -> std::path::PathBuf; 3] = [stock::python, stock::sign_js, stock::web3py];
     let installing = prepare.map(std::thread::spawn);
     let anvil = Anvil::start().await;
-    let mut cluster = Cluster::prepare(3).native();
+    let mut cluster = Cluster::prepare(3);
     register_test_assets(&cluster);
     let port = configure_endpoint(&cluster, 0, CHAIN, "{ key = \"hot\" }");
     let certificates = cluster.dir.path().join("payouts-1");
@@ -185,7 +185,7 @@ console.log(JSON.stringify(found));
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ethers_recovers_the_signer_of_messages_and_typed_data() {
     let installing = std::thread::spawn(stock::ethers);
-    let cluster = Cluster::start_native().await;
+    let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let of_shares = create(&client, "said", Scheme::EcdsaSecp256k1, Purpose::Message).await;
     let hot = create_hot(&client).await;

@@ -66,6 +66,7 @@ impl Terminal {
         shell
             .env_remove("TALLY_PROFILE")
             .env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()));
+        shell.envs(programs::digest_env());
         // The test timings keep a busy machine from looking like a failed node.
         shell.env("TALLY_TEST_TIMINGS", "1").current_dir(&self.dir).stdin(Stdio::null());
         shell

@@ -40,7 +40,7 @@ fn launch(cluster: &mut Cluster, i: usize) {
 
 /// Three signers and two witnesses.
 async fn start() -> Cluster {
-    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: Some(LIMITS) }).native();
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: Some(LIMITS) });
     cluster.enable_presignatures();
     (0..5).for_each(|i| launch(&mut cluster, i));
     cluster.wait_all_serving().await;

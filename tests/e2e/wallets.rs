@@ -51,7 +51,7 @@ async fn start_cluster() -> Cluster {
 
 /// `files` are written to the policy last, and replace those with the same name.
 async fn start_cluster_with(files: &[(&str, &str)]) -> Cluster {
-    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(LIMITS) }).native();
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(LIMITS) });
     let dir = cluster.dir.path();
     for (file, text) in [
         ("policy.cedar", [include_str!("harness/policy.cedar"), RULES].concat().as_str()),

@@ -1,4 +1,4 @@
-//! Requests that wait for days under edition 3, across a new bundle and a restored node.
+//! Requests that wait for days, across a new bundle and a restored node.
 
 use crate::harness::admins::{self, ALICE, BOB, TestBundle};
 use crate::harness::approvers::*;
@@ -21,7 +21,6 @@ async fn start() -> (Cluster, TestBundle) {
     let rules = std::fs::read_to_string(root.join("policy/policy.cedar")).unwrap();
     let rules = rules.replace(r#"@id("minutes")"#, r#"@id("minutes") @approval_window("7d")"#);
     std::fs::write(root.join("policy/policy.cedar"), rules).unwrap();
-    std::fs::write(root.join("policy/bundle.toml"), "version = 1\nedition = 3\n").unwrap();
     for approver in ["alice", "bob"] {
         let file = root.join(format!("{approver}.key"));
         std::fs::write(&file, format!("ed25519:{}\n", hex::encode(seed_of(approver)))).unwrap();

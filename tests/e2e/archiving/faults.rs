@@ -31,7 +31,7 @@ fn data_file(cluster: &Cluster, segment: u64) -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unreachable_moved_or_lost_archive_stops_drops_but_not_signing() {
-    let mut cluster = prepare(3, Some("1s"), None);
+    let mut cluster = prepare(Some("1s"), None);
     start(&mut cluster).await;
     create_fast(&cluster.at(0)).await;
     cluster.drop_log(0).await;
@@ -77,7 +77,7 @@ async fn unreachable_moved_or_lost_archive_stops_drops_but_not_signing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changed_missing_or_reordered_segment_is_rewritten_before_its_drop_and_reported_after_it() {
-    let mut cluster = prepare(3, None, None);
+    let mut cluster = prepare(None, None);
     start(&mut cluster).await;
     cluster.fill_log(0, 2 * SEGMENT).await;
     cluster.archive_log(0).await;
@@ -120,7 +120,7 @@ async fn changed_missing_or_reordered_segment_is_rewritten_before_its_drop_and_r
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn entries_that_differ_from_the_signed_checkpoint_are_not_archived() {
-    let mut cluster = prepare(3, Some("1s"), None);
+    let mut cluster = prepare(Some("1s"), None);
     cluster.unmount_archive(0);
     start(&mut cluster).await;
     cluster.fill_log(0, SEGMENT).await;
@@ -146,7 +146,7 @@ fn use_bucket(cluster: &Cluster, endpoint: &str, credentials: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_archives_to_s3_and_starts_signs_and_stops_while_the_service_hangs() {
-    let (mut cluster, server) = (prepare(3, Some("1s"), None), S3Server::start());
+    let (mut cluster, server) = (prepare(Some("1s"), None), S3Server::start());
     use_bucket(&cluster, &server.endpoint(), &server.credentials_file());
     cluster.run_text(0, "tallyd --config node-1/node.toml --check-config");
     start(&mut cluster).await;

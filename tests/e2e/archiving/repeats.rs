@@ -11,7 +11,7 @@ use tally_tokenization::pan::Form;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn archived_wrap_and_card_operations_are_not_carried_out_again() {
-    let mut cluster = prepare(3, Some("1s"), None);
+    let mut cluster = prepare(Some("1s"), None);
     start(&mut cluster).await;
     let client = cluster.client("payouts-1");
     create_kek(&client, "vault", 0).await.unwrap();

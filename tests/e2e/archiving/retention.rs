@@ -93,7 +93,7 @@ fn audit(cluster: &Cluster) -> u64 {
 async fn disk_use_levels_off_apart_from_tombstones_and_the_audit_passes() {
     let seconds = std::env::var("TALLY_RETENTION_SECONDS").map_or(0, |text| text.parse().unwrap());
     let quarter = Duration::from_secs(seconds) / 4;
-    let mut cluster = prepare(3, Some("1s"), None);
+    let mut cluster = prepare(Some("1s"), None);
     (1..3).for_each(|i| cluster.enable_archive(i, Some("1s")));
     cluster.enable_presignatures();
     start(&mut cluster).await;

@@ -116,7 +116,6 @@ fn new_machines(cluster: &mut Cluster) -> admins::TestBundle {
 }
 
 fn permit_changes(cluster: &Cluster) {
-    std::fs::write(cluster.file("policy/bundle.toml"), "version = 1\nedition = 2\n").unwrap();
     std::fs::write(cluster.file("policy/policy.cedar"), [include_str!("../harness/policy.cedar"), RULES].concat())
         .unwrap();
 }

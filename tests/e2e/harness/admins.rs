@@ -1,7 +1,7 @@
 //! Clusters whose policy is signed: two of three admins, and a first bundle that every node pins.
 
 use super::approvers::poll_request;
-use super::cluster::{Cluster, NATIVE_ENGINE};
+use super::cluster::{Cluster, bundle_toml_with};
 use crate::signing::export_logs;
 use std::path::Path;
 use tally_audit::verify::{BundleFacts, Bundles, Report, TrustedInputs, verify_together};
@@ -9,7 +9,7 @@ use tally_client::{Client, ClientError, Proposed};
 use tally_devtools::dev::builder;
 use tally_domain::activation::BundleName;
 use tally_domain::dsse::SigningKey;
-use tally_domain::{Digest, EcdsaEngine, Edition, UnixMillis};
+use tally_domain::{Digest, UnixMillis};
 use tally_policy::{Bundle, Files, SignedBundle, Trust, Validity, changes, is_restrictive};
 
 pub const DAY_MS: u64 = 24 * 3_600_000;
@@ -70,12 +70,8 @@ impl TestBundle {
         valid_ms: u64,
     ) -> Self {
         let mut files = self.files.clone();
-        let settings = match (self.bundle.edition(), self.bundle.ecdsa_engine()) {
-            (_, EcdsaEngine::Native) => NATIVE_ENGINE.into(),
-            (Edition::One, EcdsaEngine::Legacy) => String::new(),
-            (later, EcdsaEngine::Legacy) => format!("edition = {later}\n"),
-        };
-        files.insert("bundle.toml".into(), format!("version = {version}\n{settings}").into_bytes());
+        let settings = bundle_toml_with(version, self.bundle.edition(), self.bundle.ecdsa_engine());
+        files.insert("bundle.toml".into(), settings.into_bytes());
         let text = String::from_utf8(files[file].clone()).unwrap();
         assert!(text.contains(from), "{file} has no {from}");
         files.insert(file.into(), text.replace(from, to).into_bytes());

@@ -11,6 +11,7 @@ use tally_client::{Client, Profile};
 use tally_devtools::dev::builder::{self, ALL_GROUPS, NodeEntry, TLS_SECTION};
 use tally_domain::dsse::{SigningKey, VerifyingKey};
 use tally_domain::roster::NodeRole;
+use tally_domain::{EcdsaEngine, Edition};
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_node::timings::TEST_TIMINGS;
 use tempfile::TempDir;
@@ -20,7 +21,7 @@ pub const TENANT: &str = "acme";
 pub const VENDOR: &str = "0x1111111111111111111111111111111111111111";
 pub const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
 
-/// The lines of `bundle.toml` that select the native ECDSA engine.
+/// The lines of `bundle.toml` that select edition 3 and the native ECDSA engine.
 pub const NATIVE_ENGINE: &str = "edition = 3\necdsa_engine = \"native\"\n";
 
 /// The file in a node's directory that names the failpoints at which the node pauses.
@@ -84,15 +85,18 @@ impl Cluster {
         Self::prepare(3).started().await
     }
 
-    /// As [`Self::start`], with the native ECDSA engine.
-    pub async fn start_native() -> Self {
-        Self::prepare(3).native().started().await
+    /// Selects a bundle edition with the legacy ECDSA engine, for a test about either. A prepared cluster otherwise has
+    /// the newest edition and the native engine, as a new cluster does.
+    pub fn with_edition(self, edition: u32) -> Self {
+        let edition = Edition::from_number(edition).unwrap();
+        std::fs::write(self.file("policy/bundle.toml"), bundle_toml_with(1, edition, EcdsaEngine::Legacy)).unwrap();
+        self
     }
 
-    /// Selects the native ECDSA engine and edition 3, as a new cluster does. A prepared cluster otherwise has edition 1,
-    /// and therefore the legacy engine.
-    pub fn native(self) -> Self {
-        std::fs::write(self.dir.path().join("policy/bundle.toml"), format!("version = 1\n{NATIVE_ENGINE}")).unwrap();
+    /// Adds rules to the policy of a prepared cluster.
+    pub fn with_rules(self, rules: &str) -> Self {
+        let file = self.file("policy/policy.cedar");
+        std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + rules).unwrap();
         self
     }
 
@@ -129,11 +133,7 @@ impl Cluster {
 
     /// Nodes that serve under the given bundle edition, with `rules` beside the usual ones.
     pub async fn start_with_edition(edition: u32, spec: ClusterSpec<'_>, rules: &str) -> Self {
-        let cluster = Self::prepare_with(spec);
-        let policy = cluster.dir.path().join("policy");
-        std::fs::write(policy.join("bundle.toml"), format!("version = 1\nedition = {edition}\n")).unwrap();
-        std::fs::write(policy.join("policy.cedar"), [include_str!("policy.cedar"), rules].concat()).unwrap();
-        cluster.started().await
+        Self::prepare_with(spec).with_edition(edition).with_rules(rules).started().await
     }
 
     /// Writes the files for `n` signers, without starting them.
@@ -176,7 +176,7 @@ impl Cluster {
         std::fs::create_dir(root.join("policy/lists")).unwrap();
         self.nodes.iter().for_each(|n| n.write_config());
         let identities: Vec<_> = self.nodes.iter().map(NodeProcess::init_identity).collect();
-        std::fs::write(root.join("policy/bundle.toml"), "version = 1\n").unwrap();
+        std::fs::write(root.join("policy/bundle.toml"), bundle_toml(1)).unwrap();
         std::fs::write(root.join("policy/policy.cedar"), include_str!("policy.cedar")).unwrap();
         std::fs::write(root.join("policy/groups.toml"), approvers::groups()).unwrap();
         std::fs::write(root.join("policy/assets.toml"), include_str!("assets.toml")).unwrap();
@@ -415,6 +415,9 @@ impl NodeProcess {
     pub fn tallyd(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.arg("--config").arg(self.dir.join("node.toml"));
+        if self.program == programs::path("tallyd") {
+            command.envs(programs::digest_env());
+        }
         command
     }
 
@@ -432,6 +435,18 @@ impl Drop for NodeProcess {
     }
 }
 
+/// The text of `bundle.toml` with the newest edition and the native ECDSA engine.
+pub fn bundle_toml(version: u64) -> String {
+    bundle_toml_with(version, Edition::NEWEST, EcdsaEngine::Native)
+}
+
+/// Omits the settings that have their default value, because older releases do not know them.
+pub(super) fn bundle_toml_with(version: u64, edition: Edition, engine: EcdsaEngine) -> String {
+    let edition = if edition == Edition::One { String::new() } else { format!("edition = {edition}\n") };
+    let engine = if engine == EcdsaEngine::Native { "ecdsa_engine = \"native\"\n" } else { "" };
+    format!("version = {version}\n{edition}{engine}")
+}
+
 fn client_entry(id: &str, client: &TestClient, tenant: &str, groups: &str) -> String {
     builder::client_entry(id, tenant, &client.intent_key().verifying_key().to_string(), &client.tls.spki, groups)
 }
@@ -447,7 +462,7 @@ pub(super) fn node(root: &Path, authority: &Authority, i: usize, role: &'static 
 
 pub fn tallyd(config: &Path) -> Command {
     let mut command = Command::new(programs::path("tallyd"));
-    command.arg("--config").arg(config);
+    command.arg("--config").arg(config).envs(programs::digest_env());
     command
 }
 

@@ -39,12 +39,11 @@ pub async fn start(spec: ClusterSpec<'_>, rules: &str) -> (Cluster, TestProcesso
     (cluster, processor)
 }
 
-/// Starts a processor, and prepares a cluster of edition 3 without launching it. It has `rules` beside the usual ones,
+/// Starts a processor, and prepares a cluster without launching it. It has `rules` beside the usual ones,
 /// and so permits no forward unless they do.
 pub fn prepare(spec: ClusterSpec<'_>, rules: &str) -> (Cluster, TestProcessor) {
     let (cluster, processor) = (Cluster::prepare_with(spec), TestProcessor::start(Tls::Modern).unwrap());
     let policy = cluster.dir.path().join("policy");
-    std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 3\n").unwrap();
     append(&policy.join("policy.cedar"), rules);
     write_routes(&policy, DOMAIN, &processor);
     configure(&cluster, "test", &processor);

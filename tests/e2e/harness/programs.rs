@@ -1,15 +1,34 @@
-//! Finds the workspace's programs. Cargo does not build them for this package; `cargo xtask test` does.
+//! Finds the workspace's programs, and the digest of `tallyd`. Cargo does not build them for this package;
+//! `cargo xtask test` does.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use tally_domain::Digest;
 
-/// The output directory of the current profile. Cargo puts tests and benchmarks into its `deps` folder.
-pub fn directory() -> PathBuf {
-    std::env::current_exe().unwrap().ancestors().nth(2).unwrap().to_owned()
+pub use tally_checkout::{program as path, programs as directory};
+
+/// A debug node logs this variable's value as the digest of its executable file.
+pub const DIGEST_VARIABLE: &str = "TALLY_TEST_PROGRAM_SHA256";
+
+/// The environment that gives nodes the true digest of the current `tallyd`. Computing it is most of a node's start.
+///
+/// Pass it to `Command::envs` of a node, or of any program or script that starts nodes.
+pub fn digest_env() -> [(&'static str, String); 1] {
+    [(DIGEST_VARIABLE, memoized_digest(&path("tallyd"), &tally_checkout::scratch().join("tallyd.sha256")))]
 }
 
-/// The path of a program, such as `tallyd`.
-pub fn path(name: &str) -> PathBuf {
-    let path = directory().join(name);
-    assert!(path.is_file(), "{} is missing; to build it: cargo build --workspace --bins", path.display());
-    path
+/// Hashes `program` only if it has changed. The memo is a file, because each test is a process of its own.
+fn memoized_digest(program: &Path, memo: &Path) -> String {
+    let lock = File::options().create(true).append(true).open(memo).unwrap();
+    lock.lock().unwrap();
+    let file = program.metadata().unwrap();
+    // Unlike the modification time, the change time cannot be copied from another file.
+    let identity = format!(" {} {} {} {}.{}\n", file.dev(), file.ino(), file.len(), file.ctime(), file.ctime_nsec());
+    if let Some(digest) = std::fs::read_to_string(memo).unwrap().strip_suffix(&identity) {
+        return digest.to_owned();
+    }
+    let digest = Digest::of(&std::fs::read(program).unwrap()).to_string();
+    std::fs::write(memo, format!("{digest}{identity}")).unwrap();
+    digest
 }

@@ -88,6 +88,7 @@ impl Reader {
         let mut shell = Command::new("sh");
         shell.args(["-c", line]).current_dir(&self.site.dir).stdin(Stdio::null());
         shell.env("PATH", path).env("TALLY_PROFILE", "ops/profile.toml").env(TEST_TIMINGS, "1");
+        shell.envs(programs::digest_env());
         shell
     }
 

@@ -35,7 +35,9 @@ pub async fn an_impostor_cannot_lead_itself_to_a_share(cluster: &Cluster) {
     }
 }
 
-pub async fn a_wrong_term_names_its_dealer(cluster: &mut Cluster, fast: &[u8]) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wrong_term_names_its_dealer() {
+    let (cluster, fast) = &mut start_with_fast().await;
     let (lie, before) = (cluster.dir.path().join("cheat"), record(cluster, 0, "fast"));
     std::fs::write(&lie, "deal seal").unwrap();
     cluster.kill(1);
@@ -54,6 +56,7 @@ pub async fn a_wrong_term_names_its_dealer(cluster: &mut Cluster, fast: &[u8]) {
     std::fs::remove_file(lie).unwrap();
     assert_eq!(record(cluster, 0, "fast"), before);
     assert_fast_signs(cluster, 0, fast).await;
+    assert_clean_history(cluster).await;
 }
 
 /// Acting as node 5, collects the other nodes' votes for prepared shares and withholds the quorum certificate.
@@ -74,7 +77,9 @@ async fn collect_votes(cluster: &Cluster, intent: &SignedIntent) -> v1::Announce
     v1::AnnounceEpochRequest { certificate: certificate.encode_to_vec() }
 }
 
-pub async fn a_rival_waits_for_the_leader_that_has_the_votes(cluster: &mut Cluster) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rival_waits_for_the_leader_that_has_the_votes() {
+    let (cluster, _) = &mut start_with_fast().await;
     let [first, rival] =
         [reshare(2, &[0, 1, 3]), ShareChange::Refresh].map(|change| change_intent(cluster, "fast", change));
     prepare_shares(cluster, &first).await;
@@ -93,6 +98,7 @@ pub async fn a_rival_waits_for_the_leader_that_has_the_votes(cluster: &mut Clust
     peer.announce_epoch(of_rival).await.unwrap();
     assert_eq!(reason(submit_change(cluster, 0, &first).await), Reason::StaleEpoch);
     wait_confirmed(cluster, 0, &rival, &[]).await;
+    assert_clean_history(cluster).await;
 }
 
 /// Returns node 1's recovery report on a request, for a leader in `epoch`.
@@ -102,7 +108,9 @@ async fn report(cluster: &Cluster, intent: &SignedIntent, epoch: u32) -> Result<
     peer.recover(request).await.map(tonic::Response::into_inner)
 }
 
-pub async fn peers_of_another_epoch_are_refused(cluster: &Cluster) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn peers_of_another_epoch_are_refused() {
+    let (cluster, _) = &start_with_fast().await;
     let (intent, active) = (cluster.at(0).seal(message_params("stale")).unwrap(), record(cluster, 0, "fast").epoch.0);
     let mut peer = PeerServiceClient::new(raw::as_node(cluster, 1, 0).await);
     for epoch in [0, 1, active - 1, active + 1] {
@@ -123,6 +131,7 @@ pub async fn peers_of_another_epoch_are_refused(cluster: &Cluster) {
     for epoch in [0, active] {
         assert!(report(cluster, &intent, epoch).await.unwrap().attempts.is_empty());
     }
+    assert_clean_history(cluster).await;
 }
 
 /// Inserts into a stopped node's database the row that state sync stores for a signed request.
@@ -135,11 +144,10 @@ fn insert_synced_row(cluster: &Cluster, i: usize, intent: &SignedIntent) {
     database(cluster, i).execute("INSERT INTO bound_request VALUES (?1, ?2, ?3)", row).unwrap();
 }
 
-pub async fn an_id_has_one_signature_across_a_reshare(cluster: &mut Cluster, fast: &[u8]) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_id_has_one_signature_across_a_reshare() {
+    let (cluster, fast) = &mut start_with_fast().await;
     let (seal, yields) = (cluster.at(0), RequestId([9; 16]));
-    // Until it has copied the request IDs, the leader needs the former holders, which may be among the nodes killed
-    // below.
-    wait_no_epoch_rows(cluster, 0, "until = -1").await;
     for i in 2..5 {
         let too_long = seal.seal(message_params("long").request_id(yields).valid_for(3_600_000)).unwrap();
         assert_eq!(reason(signature(cluster, i, &too_long).await), Reason::ValidityTooLong);
@@ -176,4 +184,5 @@ pub async fn an_id_has_one_signature_across_a_reshare(cluster: &mut Cluster, fas
     }
     wait_all_connected(cluster).await;
     assert_eq!(signature(cluster, newcomer, intent).await.unwrap().signature, first.signature);
+    assert_clean_history(cluster).await;
 }

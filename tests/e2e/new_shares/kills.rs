@@ -14,9 +14,12 @@ fn failpoints(writes: &[&str]) -> Vec<String> {
 /// All three operations make the same writes for every scheme, so the test rotates through operations and schemes. With
 /// `TALLY_ALL_KILLS`, every operation runs against every failpoint of every holder. A new holder and a departing dealer
 /// are then also killed at all of their failpoints.
-pub async fn a_node_dies_at_each_write(cluster: &mut Cluster) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_dies_at_each_write() {
+    let (cluster, _) = &mut start_with_fast().await;
+    create_reshared(cluster, "tap", Scheme::Taproot, Purpose::Message).await;
+    create_reshared(cluster, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;
     [0, 1].into_iter().for_each(|i| accept_repair(cluster, i, "*", 2));
-    change_and_confirm(cluster, "tap", reshare(2, &[0, 1, 2])).await;
     let all = std::env::var_os("TALLY_ALL_KILLS").is_some();
     let (joins, entries) = (reshare(3, &[0, 1, 2, 3]), reshare(2, &[0, 3, 4]));
     let operations = [ShareChange::Refresh, ShareChange::Repair([node(2)].into()), joins.clone()];
@@ -52,6 +55,7 @@ pub async fn a_node_dies_at_each_write(cluster: &mut Cluster) {
             crash_at(cluster, KEYS[(victim + turn) % 3], failpoint, victim, &operations[(victim + 2 * turn) % 3]).await;
         }
     }
+    assert_clean_history(cluster).await;
 }
 
 /// Waits until a node has nothing left to write to its backup directory, so that its next backup is of new shares.

@@ -22,7 +22,6 @@ async fn assert_tombstone_at(cluster: &Cluster, i: usize, intent: &SignedIntent)
 async fn dropped_request_is_not_signed_again_after_a_reshare_or_a_replacement() {
     let mut cluster = Cluster::prepare(4);
     let policy = cluster.dir.path().join("policy");
-    std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 3\n").unwrap();
     std::fs::write(policy.join("policy.cedar"), [include_str!("../harness/policy.cedar"), RULES].concat()).unwrap();
     let first = admins::sign_first(&cluster, 30 * 86_400_000);
     admins::set_delay(&cluster, 1);

@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 fn tally(dir: &Path, args: &str) -> Command {
     let mut command = Command::new(programs::path("tally"));
     command.args(args.split(' ')).current_dir(dir).env("TALLY_PROFILE", "d/client/profile.toml");
+    command.envs(programs::digest_env());
     command
 }
 

@@ -24,7 +24,6 @@ permit (principal in Group::"operators", action == Action::"reshare_key", resour
 pub async fn start() -> (Cluster, TestBundle) {
     let mut cluster = Cluster::prepare(3);
     let policy = cluster.dir.path().join("policy");
-    std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 2\n").unwrap();
     std::fs::write(policy.join("policy.cedar"), [include_str!("../harness/policy.cedar"), RULES].concat()).unwrap();
     let first = admins::sign_first(&cluster, VALIDITY_MAX_MS);
     (0..3).for_each(|i| cluster.launch(i, &[]));

@@ -87,7 +87,7 @@ async fn wait_for_takeover(cluster: &Cluster, all: &[Replica], from: usize) -> u
 async fn crashes_hangs_and_partitions_cause_no_double_signing_overspending_or_loss() {
     let limits = format!("[[limit]]\nid = \"day\"\nasset = \"USDC\"\nmax = \"{LIMIT}\"\nper = \"24h\"\n");
     // Three voters of three: no payment is signed without the node that has the replicas.
-    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(&limits) }).native();
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(&limits) });
     let (mut server, receiver) = (Postgres::start(ports::free()), Receiver::start(None).await);
     sinks::configure(&cluster, 0, &receiver.webhook("all", "events = [\"request\"]"));
     let relays = [(); 3].map(|()| Relay::to(server.port));

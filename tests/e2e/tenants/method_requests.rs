@@ -110,7 +110,7 @@ impl Caller {
             ("KeyWrapService", _) => self.kek_calls(call, objects),
             ("TokenService" | "ForwardService" | "ExportService", _) => self.card_calls(call, objects),
             ("PolicyService", _) => self.policy_calls(call, objects),
-            // Edition 1 does not accept detached content. `payments` tests that an upload is private to its client.
+            // `payments` tests that an upload is private to its client.
             ("ContentService", "PutContent") => {
                 vec![v1::PutContentRequest { sha256: vec![1; 32], size: 1, ..Default::default() }.encode_to_vec()]
             }

@@ -27,7 +27,7 @@ when { context.tx.to in List::"vendors" };
 "#;
 
 async fn start_cluster() -> Cluster {
-    let mut cluster = Cluster::prepare(3).native();
+    let mut cluster = Cluster::prepare(3);
     let anvil_assets = format!(
         "[[asset]]\nsymbol = \"ETH\"\nchain = \"eip155:{CHAIN}\"\ndecimals = 18\n\
          [[asset]]\nsymbol = \"USDC\"\nchain = \"eip155:{CHAIN}\"\ncontract = \"{ERC20_ADDRESS}\"\ndecimals = 6\n"

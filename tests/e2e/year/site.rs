@@ -4,7 +4,7 @@
 
 use crate::harness::certs::write_secret;
 use crate::harness::cluster::KillOnDrop;
-use crate::harness::cluster::NATIVE_ENGINE;
+use crate::harness::cluster::bundle_toml;
 use crate::harness::wait::{wait_blocking, wait_until};
 use crate::harness::{admins, programs, stock};
 use rustix::process::{Pid, Signal, kill_process};
@@ -142,7 +142,7 @@ impl Site {
     pub fn raise_max_validity(&mut self, validity: &str) {
         self.tally("policy fetch draft");
         let version = self.tally("policy show --active")["version"].as_u64().unwrap() + 1;
-        let settings = format!("version = {version}\n{NATIVE_ENGINE}max_validity = '{validity}'\n");
+        let settings = format!("{}max_validity = '{validity}'\n", bundle_toml(version));
         fs::write(self.file("draft/bundle.toml"), settings).unwrap();
         for admin in ADMINS {
             self.tally(&format!("policy sign draft --previous draft.bundle {admin} --out longer.bundle"));
@@ -233,6 +233,7 @@ impl Site {
         command.args(arguments.split_whitespace()).current_dir(&self.dir).env_remove("TALLY_PROFILE");
         command.env("LD_PRELOAD", &self.libfaketime).env("FAKETIME_TIMESTAMP_FILE", self.file("clock"));
         command.envs([TEST_TIMINGS, "FAKETIME_NO_CACHE", "FAKETIME_DONT_FAKE_MONOTONIC"].map(|name| (name, "1")));
+        command.envs(programs::digest_env());
         command
     }
 
