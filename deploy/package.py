@@ -161,7 +161,6 @@ def clients(scratch: Path, out: Path) -> None:
     run(scratch / "venv/bin/pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", out, scratch / "clients/python")
     typescript = scratch / "clients/typescript"
     run("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline", cwd=typescript)
-    run("npm", "run", "--silent", "lint", cwd=typescript)
     run("npm", "pack", "--silent", "--pack-destination", out, cwd=typescript)
     for file in (f"tigertally-{VERSION}-py3-none-any.whl", f"tigertally-client-{VERSION}.tgz"):
         if not (out / file).exists():

@@ -10,7 +10,8 @@ import {
 } from "@bufbuild/protobuf/wkt";
 
 const protoFile = fromBinary(FileDescriptorSetSchema, readFileSync("../../proto/src/generated/tally.bin")).file;
-const withImports = (name) => [name, ...protoFile.find((file) => file.name === name).dependency.flatMap(withImports)];
+const importsOf = Object.fromEntries(protoFile.map((file) => [file.name, file.dependency]));
+const withImports = (name) => [name, ...importsOf[name].flatMap(withImports)];
 const services = "activity audit content forward key node policy signing token wrap".split(" ");
 const request = create(CodeGeneratorRequestSchema, {
   protoFile,

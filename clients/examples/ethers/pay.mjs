@@ -21,7 +21,10 @@ const remote = new JsonRpcProvider(request);
 const chain = new JsonRpcProvider(chainUrl);
 
 const signer = await remote.getSigner();
-const abi = ["function transfer(address to, uint256 value) returns (bool)", "function balanceOf(address) view returns (uint256)"];
+const abi = [
+  "function transfer(address to, uint256 value) returns (bool)",
+  "function balanceOf(address) view returns (uint256)",
+];
 const token = new Contract(tokenAddress, abi, chain);
 
 try {
@@ -38,7 +41,7 @@ try {
   const sent = await chain.broadcastTransaction(raw);
   const receipt = await sent.wait();
   const balance = (await token.balanceOf(to)).toString();
-  console.log(JSON.stringify({ from: signer.address, hash: sent.hash, status: receipt.status, balance }));
+  console.log(JSON.stringify({ from: signer.address, hash: sent.hash, status: receipt?.status, balance }));
 } catch (error) {
   // ethers preserves the JSON-RPC error: its code, its message, and `data` with the reason, rule and request ID.
   console.log(JSON.stringify({ refused: error.info?.error ?? error.error ?? String(error) }));

@@ -10,6 +10,7 @@ import sys
 import time
 import tomllib
 from pathlib import Path
+from typing import Any
 
 import errors_pb2
 import grpc
@@ -23,7 +24,7 @@ ACTION_SIGN, KIND_EVM_TRANSACTION, PURPOSE_TRANSACTION = 1, 1, 1
 TRY_NEXT_NODE = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.ABORTED, grpc.StatusCode.DEADLINE_EXCEEDED}
 
 
-def rlp(item: bytes | list) -> bytes:
+def rlp(item: bytes | list[Any]) -> bytes:
     """Ethereum's encoding of byte strings and lists of them."""
     if isinstance(item, bytes):
         if len(item) == 1 and item[0] < 0x80:
@@ -48,7 +49,7 @@ def unsigned_transaction(a: argparse.Namespace) -> bytes:
     return b"\x02" + rlp([*map(number, fields), to, number(a.value), data, []])
 
 
-def intent(profile: dict, a: argparse.Namespace) -> bytes:
+def intent(profile: dict[str, Any], a: argparse.Namespace) -> bytes:
     now = time.time_ns() // 1_000_000
     body = types_pb2.IntentBody(
         request_id=os.urandom(16),
@@ -65,7 +66,7 @@ def intent(profile: dict, a: argparse.Namespace) -> bytes:
         expires_at_ms=now + 300_000,
     )
     # This produces the canonical encoding: fields in ascending order, no defaults and no unknown fields.
-    return body.SerializeToString(deterministic=True)
+    return bytes(body.SerializeToString(deterministic=True))
 
 
 def envelope(payload: bytes, key: Ed25519PrivateKey) -> types_pb2.Envelope:
@@ -84,7 +85,8 @@ def intent_key(path: Path) -> Ed25519PrivateKey:
 
 def describe_error(error: grpc.RpcError) -> str:
     """Formats the error code, the message, and metadata such as the rule."""
-    for name, value in error.trailing_metadata() or ():
+    trailers: Any = error.trailing_metadata() or ()
+    for name, value in trailers:
         if name == "grpc-status-details-bin":
             for detail in errors_pb2.Status.FromString(value).details:
                 if detail.type_url.endswith("/google.rpc.ErrorInfo"):
@@ -123,6 +125,8 @@ def main() -> None:
                 failed = error
                 if error.code() not in TRY_NEXT_NODE:
                     break
+    if failed is None:
+        sys.exit("the profile has no endpoints")
     print(describe_error(failed), file=sys.stderr)
     sys.exit(3 if failed.code() == grpc.StatusCode.PERMISSION_DENIED else 1)
 

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from web3 import HTTPProvider, Web3
 from web3.exceptions import Web3RPCError
+from web3.types import TxParams, Wei
 
 ABI = json.loads(
     """[
@@ -34,22 +35,22 @@ def main() -> int:
     token = chain.eth.contract(Web3.to_checksum_address(token_address), abi=ABI)
     sender, receiver = remote.eth.accounts[0], Web3.to_checksum_address(to)
     fee = chain.eth.gas_price
-    transaction = {
+    transaction: TxParams = {
         "from": sender,
         "to": token.address,
         "data": token.encode_abi("transfer", args=[receiver, int(amount)]),
-        "value": 0,
+        "value": Wei(0),
         "nonce": chain.eth.get_transaction_count(sender),
         "chainId": chain.eth.chain_id,
         "gas": 300_000,
-        "maxFeePerGas": 2 * fee,
-        "maxPriorityFeePerGas": 1,
+        "maxFeePerGas": Wei(2 * fee),
+        "maxPriorityFeePerGas": Wei(1),
     }
     try:
         signed = remote.eth.sign_transaction(transaction)
     except Web3RPCError as error:
         # web3.py preserves the JSON-RPC error: its code, its message, and `data` with the reason, rule and request ID.
-        print(json.dumps({"refused": error.rpc_response["error"]}))
+        print(json.dumps({"refused": error.rpc_response["error"] if error.rpc_response else str(error)}))
         return 3
     sent = chain.eth.send_raw_transaction(signed["raw"])
     receipt = chain.eth.wait_for_transaction_receipt(sent)

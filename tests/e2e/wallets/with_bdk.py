@@ -60,7 +60,10 @@ def finished(wallet: bdk.Wallet, psbt: bdk.Psbt, signed: Answer) -> bdk.Transact
     final = combined.extract_tx()
     assert signed["complete"] == bool(signed["raw_transaction"])
     if signed["complete"]:
-        assert (final.serialize().hex(), str(final.compute_txid())) == (signed["raw_transaction"], signed["transaction_id"])
+        assert (final.serialize().hex(), str(final.compute_txid())) == (
+            signed["raw_transaction"],
+            signed["transaction_id"],
+        )
     previous = [(wallet.get_tx(spends.previous_output.txid), spends.previous_output.vout) for spends in final.input()]
     coins = [known.transaction.output()[index] for known, index in previous if known]
     spent = [(coin.script_pubkey.to_bytes().hex(), coin.value.to_sat()) for coin in coins]
