@@ -10,14 +10,17 @@
 //! Each module has a function `record`, which runs the release's programs, beside the checks of what they have left.
 
 mod cards;
-mod folder;
 mod payments;
 mod site;
 
+use crate::harness::cluster::Cluster;
 use crate::harness::processor::{TestProcessor, Tls, append};
+use crate::harness::recorded::{PORT, Recording};
 use crate::harness::{admins, released};
 use serde::{Deserialize, Serialize};
 use site::Site;
+
+const RECORDING: Recording = Recording { archive: "clients.tar.gz", subnet: 78, port: PORT };
 
 /// The releases that have none of these clients.
 const EARLIER_RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
@@ -39,10 +42,16 @@ fn versions() -> impl Iterator<Item = &'static str> {
     recorded.inspect(|version| println!("opening the clients of {version}"))
 }
 
+fn unpack(version: &str) -> (Cluster, Facts) {
+    let cluster = RECORDING.unpack(version);
+    let facts = serde_json::from_slice(&std::fs::read(cluster.file("facts.json")).unwrap()).unwrap();
+    (cluster, facts)
+}
+
 async fn record() {
-    let _alone = folder::lock();
+    let _alone = RECORDING.lock();
     let mut site = Site::of_release(released::prepare_unsigned());
-    folder::fix_addresses(&site.cluster);
+    RECORDING.fix_addresses(&site.cluster);
     for node in &site.cluster.nodes {
         // Presignatures would be most of the archive, and of each test's work.
         append(&node.dir.join("node.toml"), "[signing]\npresignatures = 0\n");
@@ -56,5 +65,7 @@ async fn record() {
     let payments = payments::record(&site).await;
     let cards = cards::record(&mut site, &processor).await;
     site.stop();
-    folder::pack(&site.cluster, &Facts { ended_at_ms: admins::now().0, cards, payments });
+    let facts = Facts { ended_at_ms: admins::now().0, cards, payments };
+    site.write("facts.json", &serde_json::to_string_pretty(&facts).unwrap());
+    RECORDING.pack(&site.cluster, &["*.log", "*.sock", "*.reached", "intents", "payouts-2", "reader"]);
 }

@@ -9,19 +9,24 @@ mod audit_state;
 mod bundle;
 mod ceremony;
 mod evidence;
-mod folder;
 mod keys;
 mod record;
 
 use crate::harness::cluster::Cluster;
+use crate::harness::recorded::{PORT, Recording};
 use crate::harness::released;
 use serde_json::Value;
+
+const RECORDING: Recording = Recording { archive: "stores.tar.gz", subnet: 77, port: PORT };
 
 /// Unpacks the folder of each release that has one.
 fn recorded_clusters() -> impl Iterator<Item = Cluster> {
     let versions: Vec<_> = released::VERSIONS.lines().skip_while(|version| *version != "0.3.0").collect();
     assert!(!versions.is_empty());
-    versions.into_iter().inspect(|version| println!("opening the stores of {version}")).map(folder::unpack)
+    versions
+        .into_iter()
+        .inspect(|version| println!("opening the stores of {version}"))
+        .map(|version| RECORDING.unpack(version))
 }
 
 fn read(cluster: &Cluster, file: &str) -> Vec<u8> {
@@ -52,7 +57,7 @@ fn assert_prints(cluster: &Cluster, code: i32, line: &str, part: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn todays_nodes_continue_from_the_stores_of_every_release() {
-    let _alone = folder::lock_addresses().await;
+    let _alone = RECORDING.lock();
     if std::env::var_os("TALLY_RECORD").is_some() {
         record::run().await;
     }

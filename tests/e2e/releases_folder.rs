@@ -3,7 +3,6 @@
 //! `tests/compat/<version>/folder.tar.gz` is a whole cluster as that release's programs wrote it; `TALLY_RECORD=1`
 //! writes the newest one. Its last bundle has expired, so the admins sign the next one first.
 
-mod addresses;
 mod cards;
 mod record;
 mod since_0_2;
@@ -13,19 +12,17 @@ use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, TestBundle, now};
 use crate::harness::cluster::{Cluster, NATIVE_ENGINE};
 use crate::harness::custody::recovery_share_args;
 use crate::harness::processor::{self, TestProcessor, Tls};
+use crate::harness::recorded::{PORT, Recording};
 use crate::harness::released::{self, Fixtures, LIMIT};
 use crate::harness::requests::*;
 use crate::harness::wait::wait_until;
 use crate::harness::{ports, replicas};
 use crate::proofs;
 use serde_json::{Value, json};
-use std::path::Path;
-use std::process::Command;
 use tally_client::{BackupItem, Client, RequestState};
 use tally_domain::token::CardToken;
 use tally_domain::{Edition, PublicKey, Reason, RequestId};
 use tally_replica::testing::{Postgres, url};
-use tempfile::TempDir;
 
 /// The one release whose folder has nothing of what [`since_0_2`] checks.
 const FIRST_RELEASE: &str = "0.1.0";
@@ -33,42 +30,22 @@ const FIRST_RELEASE: &str = "0.1.0";
 /// The releases whose stores need a migration and a compaction.
 const UNPACKED_RELEASES: [&str; 2] = [FIRST_RELEASE, "0.2.0"];
 
-/// The placeholders in the recorded files for the directory and the PKCS#11 module.
-const PLACEHOLDERS: [&str; 2] = ["/released", "/softhsm.so"];
-
 /// Whole USDC that the release has paid.
 const PAID_USDC: u128 = 400;
 
 /// The limit's window is a year, after which the recorded payment no longer counts.
 const REMEMBERED_MS: u64 = 364 * 24 * 3_600_000;
 
-fn replace(file: &Path, pairs: &[(String, String)]) {
-    let text = std::fs::read_to_string(file).unwrap();
-    let text = pairs.iter().fold(text, |text, (from, to)| text.replace(from, to));
-    std::fs::write(file, text).unwrap();
+/// Each release after 0.2.0 has its own port, so that its test can run beside the others.
+fn recording(version: &str) -> Recording {
+    let position = released::VERSIONS.lines().position(|listed| listed == version).unwrap();
+    Recording { archive: "folder.tar.gz", subnet: 76, port: PORT + u16::try_from(position.saturating_sub(1)).unwrap() }
 }
 
-/// Replaces this machine's paths with the placeholders, or the other way round.
-fn substitute_paths(cluster: &Cluster, pair: fn(String, &str) -> (String, String)) {
-    for node in &cluster.nodes {
-        let here = [cluster.dir.path().canonicalize().unwrap(), node.hsm.module.clone()];
-        let pairs: Vec<_> =
-            here.iter().zip(PLACEHOLDERS).map(|(here, there)| pair(here.display().to_string(), there)).collect();
-        replace(&node.dir.join("node.toml"), &pairs);
-        replace(&node.dir.join("token/softhsm2.conf"), &pairs);
-    }
-}
-
-/// Unpacks the archive into a temporary directory. Returns the cluster and its recorded facts.
+/// Returns a release's cluster and its recorded facts.
 fn unpack(version: &str) -> (Cluster, Value) {
-    let dir = TempDir::new().unwrap();
-    let root = dir.path().canonicalize().unwrap();
-    let mut tar = Command::new("tar");
-    tar.arg("-xpzf").arg(released::recorded_path(version, "folder.tar.gz")).args(["--no-same-owner", "-C"]).arg(&root);
-    assert!(tar.status().unwrap().success());
-    let facts: Value = serde_json::from_str(&std::fs::read_to_string(root.join("facts.json")).unwrap()).unwrap();
-    let cluster = Cluster::reopen(dir);
-    substitute_paths(&cluster, |here, there| (there.into(), here));
+    let cluster = recording(version).unpack(version);
+    let facts = serde_json::from_slice(&std::fs::read(cluster.file("facts.json")).unwrap()).unwrap();
     (cluster, facts)
 }
 
@@ -122,7 +99,7 @@ async fn todays_nodes_open_the_folder_of_the_newest_release() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn go_verifies_the_proof_of_a_request_of_every_release() {
     for version in released::VERSIONS.lines() {
-        let _alone = addresses::lock(version);
+        let _alone = recording(version).lock();
         let (cluster, facts) = unpack(version);
         let _servers =
             if version == FIRST_RELEASE { None } else { Some(since_0_2::prepare(&cluster, version, &facts).await) };
@@ -134,7 +111,7 @@ async fn go_verifies_the_proof_of_a_request_of_every_release() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn native_engine_signs_with_the_shares_that_0_2_0_has_written() {
     let version = "0.2.0";
-    let _alone = addresses::lock(version);
+    let _alone = recording(version).lock();
     let (cluster, facts) = unpack(version);
     let _servers = since_0_2::prepare(&cluster, version, &facts).await;
     let cluster = cluster.started().await;
@@ -152,7 +129,7 @@ async fn native_engine_signs_with_the_shares_that_0_2_0_has_written() {
 }
 
 async fn open(version: &str) {
-    let _alone = addresses::lock(version);
+    let _alone = recording(version).lock();
     let (mut cluster, facts) = unpack(version);
     let created = recorded_fixtures(&facts);
     let servers = if version == FIRST_RELEASE {
@@ -237,8 +214,12 @@ fn recorded_bundles(cluster: &Cluster) -> Vec<TestBundle> {
 async fn to_postgres_and_back(cluster: &mut Cluster, created: &Fixtures) {
     let (server, dir) = (Postgres::start(ports::free()), cluster.nodes[0].dir.clone());
     let (config, alone) = (dir.join("node.toml"), std::fs::read_to_string(dir.join("node.toml")).unwrap());
-    let section =
-        replicas::section(&dir, "database", &url(&[server.port], "postgres"), &addresses::address(FIRST_RELEASE, 0));
+    let section = replicas::section(
+        &dir,
+        "database",
+        &url(&[server.port], "postgres"),
+        &recording(FIRST_RELEASE).address(0).to_string(),
+    );
     std::fs::write(&config, [alone.as_str(), &section].concat()).unwrap();
     let count = "SELECT (SELECT COUNT(*) FROM log), (SELECT COUNT(*) FROM token), (SELECT COUNT(*) FROM key)";
     let file = rusqlite::Connection::open(dir.join("data/tally.db")).unwrap();

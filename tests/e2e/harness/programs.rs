@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use tally_domain::Digest;
 
 pub use tally_checkout::{program as path, programs as directory};
@@ -31,4 +31,12 @@ fn memoized_digest(program: &Path, memo: &Path) -> String {
     let digest = Digest::of(&std::fs::read(program).unwrap()).to_string();
     std::fs::write(memo, format!("{digest}{identity}")).unwrap();
     digest
+}
+
+/// The library that shifts the clock of a program.
+pub fn libfaketime() -> PathBuf {
+    let folders = std::fs::read_dir("/usr/lib").unwrap().map(|entry| entry.unwrap().path());
+    let folders = folders.chain(["/usr/lib".into(), "/usr/lib64".into()]);
+    let found = folders.map(|folder| folder.join("faketime/libfaketimeMT.so.1")).find(|file| file.is_file());
+    found.expect("libfaketime is missing; `make setup` installs it")
 }

@@ -8,7 +8,7 @@ mod stored;
 mod ticket;
 
 use super::site::Site;
-use super::{folder, versions};
+use super::{RECORDING, unpack, versions};
 use crate::harness::processor::{DOMAIN, TestProcessor};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -38,9 +38,9 @@ pub async fn record(site: &mut Site, processor: &TestProcessor) -> Facts {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ticket_forward_and_import_of_a_release_are_not_carried_out_again() {
-    let _alone = folder::lock();
+    let _alone = RECORDING.lock();
     for version in versions() {
-        let (cluster, facts) = folder::unpack(version);
+        let (cluster, facts) = unpack(version);
         let processor = route::reconnect(&cluster).await;
         let mut site = Site::updated_at(cluster, facts.ended_at_ms);
         site.start().await;
@@ -55,9 +55,9 @@ async fn ticket_forward_and_import_of_a_release_are_not_carried_out_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_machine_restores_whole_cards_from_the_backups_of_a_release() {
-    let _alone = folder::lock();
+    let _alone = RECORDING.lock();
     for version in versions() {
-        let (mut cluster, facts) = folder::unpack(version);
+        let (mut cluster, facts) = unpack(version);
         backups::restore_on_a_new_machine(&mut cluster).await;
         stored::check(&Site::updated(cluster), &facts.cards.tokens);
     }

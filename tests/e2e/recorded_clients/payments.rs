@@ -5,7 +5,7 @@ mod reconciler;
 mod sender;
 
 use super::site::Site;
-use super::{folder, versions};
+use super::{RECORDING, unpack, versions};
 use crate::harness::anvil::{CHAIN, ERC20_ADDRESS};
 use crate::harness::cluster::Cluster;
 use crate::harness::processor::append;
@@ -41,9 +41,9 @@ async fn open_payments_of_a_release_land_once_and_its_reconciler_continues() {
     }
     // An installation of anvil must not use up the validity of the recorded intents.
     crate::harness::stock::anvil();
-    let _alone = folder::lock();
+    let _alone = RECORDING.lock();
     for version in versions() {
-        let (cluster, facts) = folder::unpack(version);
+        let (cluster, facts) = unpack(version);
         let mut site = Site::updated_at(cluster, facts.ended_at_ms);
         let anvil = chain::load(&site, facts.ended_at_ms).await;
         site.start().await;

@@ -38,7 +38,7 @@ impl Site {
     pub fn updated_at(cluster: Cluster, time_ms: u64) -> Self {
         let offset_s = (time_ms.cast_signed() - admins::now().0.cast_signed()) / 1_000 + 1;
         let clock = vec![
-            ("LD_PRELOAD", libfaketime().display().to_string()),
+            ("LD_PRELOAD", programs::libfaketime().display().to_string()),
             ("FAKETIME", format!("{offset_s:+}")),
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
         ];
@@ -115,11 +115,4 @@ impl Site {
     pub async fn verify_logs(&self) {
         admins::verify_logs(&self.cluster, &[&TestBundle::read(&self.cluster.file("first.bundle"))]).await;
     }
-}
-
-fn libfaketime() -> PathBuf {
-    let folders = fs::read_dir("/usr/lib").unwrap().map(|entry| entry.unwrap().path());
-    let folders = folders.chain(["/usr/lib".into(), "/usr/lib64".into()]);
-    let found = folders.map(|folder| folder.join("faketime/libfaketimeMT.so.1")).find(|file| file.is_file());
-    found.expect("libfaketime is missing; `make setup` installs it")
 }

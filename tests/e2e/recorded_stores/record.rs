@@ -1,7 +1,7 @@
 //! Writes the newest release's `stores.tar.gz`. Every node and command here runs a program of that release. The log
 //! witness needs Go.
 
-use super::{archive, audit_state, bundle, ceremony, evidence, folder, keys, write};
+use super::{RECORDING, archive, audit_state, bundle, ceremony, evidence, keys, write};
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::backup_dir;
 use crate::harness::log_witness::{LogWitness, TimestampAuthority};
@@ -28,12 +28,12 @@ pub async fn run() {
     bundle::schedule_renewal_and_stop(&mut cluster).await;
 
     (0..3).for_each(|i| sinks::configure(&cluster, i, ""));
-    folder::pack(&cluster);
+    RECORDING.pack(&cluster, &["tallyd.log"]);
 }
 
 fn prepare() -> Cluster {
     let cluster = released::prepare_unsigned();
-    folder::fix_addresses(&cluster);
+    RECORDING.fix_addresses(&cluster);
     for (i, node) in cluster.nodes.iter().enumerate() {
         std::fs::create_dir(cluster.file(&backup_dir(i))).unwrap();
         make_recovery_key(&cluster, &node.name, "");

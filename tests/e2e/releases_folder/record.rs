@@ -1,20 +1,17 @@
 //! Writes the newest release's `folder.tar.gz`. Every node and command here runs a program of that release.
 
-use super::addresses::{self, host};
 use super::since_0_2::{self, RESHARED};
-use super::{PAID_USDC, replace, substitute_paths};
+use super::{PAID_USDC, recording};
 use crate::freezes::{freeze, key_scope};
 use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, TestBundle, now, wait_active};
 use crate::harness::approvers::{board_message, poll_request, submit_pending};
-use crate::harness::cluster::{CLUSTER, Cluster};
+use crate::harness::cluster::Cluster;
 use crate::harness::custody::backup_dir;
 use crate::harness::ports;
 use crate::harness::released::{self, program};
 use crate::harness::requests::*;
 use crate::harness::sinks::{self, Receiver};
-use rcgen::SanType;
 use serde_json::{Value, json};
-use std::net::IpAddr;
 use std::process::Command;
 use tally_client::{Client, RequestParams};
 use tally_domain::roster::RosterNode;
@@ -26,12 +23,11 @@ use tally_replica::testing::Postgres;
 const VALID_MS: u64 = 15 * 60_000;
 
 pub async fn run() {
-    let _alone = addresses::lock(released::newest());
+    let recording = recording(released::newest());
+    let _alone = recording.lock();
     let mut cluster = released::prepare_unsigned();
     for i in 0..3 {
-        let address = [fix_address(&cluster, i)];
-        replace(&cluster.file("policy/roster.toml"), &address);
-        replace(&cluster.file("payouts-1/profile.toml"), &address);
+        recording.fix_address(&cluster, i);
         make_recovery_key(&cluster, i);
         cluster.enable_backups(i);
     }
@@ -74,23 +70,6 @@ fn command(cluster: &Cluster, line: &str) {
     command.args(args).current_dir(cluster.dir.path()).env("TALLY_PROFILE", "payouts-1/profile.toml");
     let done = command.output().unwrap();
     assert!(done.status.success(), "{line}: {done:?}");
-}
-
-fn fixed_address(i: usize) -> String {
-    addresses::address(released::newest(), i)
-}
-
-/// Gives node `i` its fixed address and a certificate for it. Returns the replacement for other files that name the
-/// address.
-fn fix_address(cluster: &Cluster, i: usize) -> (String, String) {
-    let node = &cluster.nodes[i];
-    let address = (format!("127.0.0.1:{}\"", node.port), format!("{}\"", fixed_address(i)));
-    replace(&node.dir.join("node.toml"), std::slice::from_ref(&address));
-    let uri = format!("spiffe://{CLUSTER}/node/{}", node.name);
-    let name = SanType::IpAddress(IpAddr::V4(host(i)));
-    let tls = cluster.authority.renew_as(&uri, &node.tls, |params| params.subject_alt_names.push(name));
-    std::fs::write(node.dir.join("node.pem"), tls.cert).unwrap();
-    address
 }
 
 fn make_recovery_key(cluster: &Cluster, i: usize) {
@@ -152,8 +131,9 @@ async fn replace_third_node(cluster: &mut Cluster, active: &TestBundle) -> TestB
     command(cluster, "tally audit export --out exported");
     std::fs::rename(cluster.file("exported/node-3"), cluster.file(since_0_2::FORMER_LOG)).unwrap();
     std::fs::remove_dir_all(cluster.file("exported")).unwrap();
-    let machine = RosterNode { address: fixed_address(2), ..cluster.new_machine(2, "signer") };
-    fix_address(cluster, 2);
+    let recording = recording(released::newest());
+    let machine = RosterNode { address: recording.address(2).to_string(), ..cluster.new_machine(2, "signer") };
+    recording.fix_address(cluster, 2);
     cluster.enable_backups(2);
     let next = active.with_nodes(3, &active.nodes_with(&machine), &[]);
     cluster.change_nodes(active, &next).await;
@@ -183,11 +163,6 @@ fn repair_and_reshare(cluster: &Cluster) {
 /// Removes all that belongs to this machine or this run, and writes the archive.
 fn pack(cluster: &Cluster, facts: &Value) {
     sinks::configure(cluster, 0, "");
-    substitute_paths(cluster, |here, there| (here, there.into()));
     std::fs::write(cluster.file("facts.json"), facts.to_string()).unwrap();
-    let mut tar = Command::new("tar");
-    tar.args(["tallyd.log", "intents", "database.url"].map(|name| format!("--exclude={name}")));
-    tar.args(["--sort=name", "--owner=0", "--group=0", "-I", "gzip -9n", "-cf"]);
-    tar.arg(released::recorded_path(released::newest(), "folder.tar.gz")).arg("-C").arg(cluster.dir.path()).arg(".");
-    assert!(tar.status().unwrap().success());
+    recording(released::newest()).pack(cluster, &["tallyd.log", "intents", "database.url"]);
 }

@@ -1,7 +1,7 @@
 //! Checks the data that the archives of 0.2.0 and later add to that of 0.1.0: backups, a reshared key, a replaced node,
 //! a PostgreSQL journal, a passkey and a sink's position.
 
-use super::addresses::address;
+use super::recording;
 use crate::harness::approvers::{
     board_message, build_verdict, submit_approval, submit_pending, wait_for_signature, wait_for_verdicts,
 };
@@ -124,7 +124,7 @@ async fn the_released_copy_catches_up(cluster: &mut Cluster, created: &Fixtures)
 /// `[store]` of the first node.
 pub fn store_section(cluster: &Cluster, version: &str, server: &Postgres) -> String {
     let url = url(&[server.port], "postgres");
-    replicas::section(&cluster.nodes[0].dir, "database", &url, &address(version, 0))
+    replicas::section(&cluster.nodes[0].dir, "database", &url, &recording(version).address(0).to_string())
 }
 
 /// Writes the rows of each table in the text format of `COPY`, which all major versions of PostgreSQL read. The output

@@ -39,13 +39,6 @@ pub struct Site {
     proposed: Option<(Value, u64)>,
 }
 
-fn libfaketime() -> PathBuf {
-    let folders = fs::read_dir("/usr/lib").unwrap().map(|entry| entry.unwrap().path());
-    let folders = folders.chain(["/usr/lib".into(), "/usr/lib64".into()]);
-    let found = folders.map(|folder| folder.join("faketime/libfaketimeMT.so.1")).find(|file| file.is_file());
-    found.expect("libfaketime is missing; `make setup` installs it")
-}
-
 impl Site {
     pub async fn start(chat_url: &str) -> Self {
         let dir = TempDir::new().unwrap();
@@ -54,7 +47,8 @@ impl Site {
         let output = init.output().unwrap();
         assert!(output.status.success(), "{}", stock::output_text(&output));
         let (nodes, authority, card_token) = Default::default();
-        let mut site = Self { nodes, dir, libfaketime: libfaketime(), day: 0, authority, card_token, proposed: None };
+        let mut site =
+            Self { nodes, dir, libfaketime: programs::libfaketime(), day: 0, authority, card_token, proposed: None };
         site.set_day(0);
         fs::write(site.file("card"), CARD).unwrap();
         site.create_authority();

@@ -6,8 +6,9 @@ use crate::harness::cluster::Cluster;
 use crate::harness::custody::backup_dir;
 use crate::harness::ports;
 use crate::harness::processor::append;
+use crate::harness::recorded::replace;
 use crate::hsm_backups::restore;
-use crate::recorded_clients::folder;
+use crate::recorded_clients::RECORDING;
 use crate::recorded_clients::site::Site;
 
 pub fn prepare(site: &Site) {
@@ -32,7 +33,7 @@ pub async fn restore_on_a_new_machine(cluster: &mut Cluster) {
     append(&cluster.file("ca.pem"), &cluster.authority.pem());
     cluster.nodes[0].port = ports::free();
     let address = format!("127.0.0.1:{}", cluster.nodes[0].port);
-    folder::replace(&cluster.file("payouts-1/profile.toml"), &folder::address(0).to_string(), &address);
+    replace(&cluster.file("payouts-1/profile.toml"), &RECORDING.address(0).to_string(), &address);
     let others = [1, 2];
     others.into_iter().for_each(|i| cluster.launch(i, &[]));
     for i in others {

@@ -2,7 +2,7 @@
 
 use crate::harness::cluster::Cluster;
 use crate::harness::processor::{self, DOMAIN, FORWARD_RULE, TestProcessor, Tls};
-use crate::recorded_clients::folder::replace;
+use crate::harness::recorded::replace;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 
