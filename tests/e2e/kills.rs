@@ -80,7 +80,15 @@ async fn a_payment_has_one_signature_after_its_leader_or_its_other_signer_is_kil
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_3_a_signer_killed_at_any_durable_step_loses_nothing() {
-    let mut cluster = Cluster::start().await;
+    kill_a_signer_at_each_step(Cluster::start().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn s_3_3_a_signer_killed_under_edition_1_loses_nothing() {
+    kill_a_signer_at_each_step(Cluster::prepare(3).with_edition(1).started().await).await;
+}
+
+async fn kill_a_signer_at_each_step(mut cluster: Cluster) {
     create_fast(&cluster.client("payouts-1")).await;
     for (n, failpoint) in (1u8..).zip(FAILPOINTS) {
         for (m, third) in [(0, false), (100, true)] {

@@ -118,7 +118,15 @@ async fn s_3_6_node_restored_from_an_older_copy_is_fenced_until_its_peers_accept
 /// and node 3 returns. Nodes 2 and 3 sign until node 2's log is longer than node 1 remembers. Then node 1 returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rollback_is_detected_even_after_the_log_grows_past_the_size_known_to_peers() {
-    let mut cluster = Cluster::start().await;
+    grow_a_restored_log(Cluster::start().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rollback_is_detected_under_edition_1() {
+    grow_a_restored_log(Cluster::prepare(3).with_edition(1).started().await).await;
+}
+
+async fn grow_a_restored_log(mut cluster: Cluster) {
     create_fast(&cluster.client("payouts-1")).await;
     cluster.stop(2);
     let (data, backup) = (cluster.nodes[1].dir.join("data"), cluster.dir.path().join("backup"));

@@ -21,7 +21,15 @@ permit (principal in Group::"operators", action in [Action::"refresh_key", Actio
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_are_restored_after_the_loss_of_all_machines() {
-    let cluster = &mut Cluster::prepare(3);
+    lose_all_machines(&mut Cluster::prepare(3)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn legacy_shares_are_restored_after_the_loss_of_all_machines() {
+    lose_all_machines(&mut Cluster::prepare(3).with_edition(2)).await;
+}
+
+async fn lose_all_machines(cluster: &mut Cluster) {
     permit_changes(cluster);
     bootstrap(cluster);
     serve(cluster, &[0, 1, 2]).await;

@@ -1,7 +1,7 @@
 use crate::files::Files;
 use crate::servers::{Home, Script, closed_endpoint, hanging, signed, start};
 use std::time::Duration;
-use tally_client::{ATTEMPTS_MAX, Client, ClientError, Exit, Profile, RequestParams, SignedIntent};
+use tally_client::{ATTEMPTS_MAX, Client, ClientError, Exit, Profile, ProofOptions, RequestParams, SignedIntent};
 use tally_domain::{KeyName, Reason, RequestId};
 use tally_proto::v1;
 use tally_proto::v1::batch_sign_response::Outcome;
@@ -248,6 +248,18 @@ async fn a_node_that_lacks_a_call_is_named_with_the_advice_to_update_it() {
     let endpoint = start(&files, &Script::default()).await;
     let message = client(&files, std::slice::from_ref(&endpoint)).backups().await.unwrap_err().to_string();
     assert!(message.contains(&endpoint) && message.contains("update the node"), "{message}");
+}
+
+#[tokio::test]
+async fn a_proof_is_fetched_from_behind_two_nodes_that_lack_the_call() {
+    let files = Files::new(&[]);
+    let proof = v1::GetProofResponse { proof: "the proof".into(), ..Default::default() };
+    let (older, newer) = (Script::default(), Script { proof: Some(proof), ..Script::default() });
+    let endpoints = [start(&files, &older).await, start(&files, &older).await, start(&files, &newer).await];
+    let ask = async |endpoints| client(&files, endpoints).proof(RequestId([1; 16]), ProofOptions::default()).await;
+    let message = ask(&endpoints[..2]).await.unwrap_err().to_string();
+    assert!(message.contains("update the node"), "{message}");
+    assert_eq!(ask(&endpoints).await.unwrap().text, "the proof");
 }
 
 #[tokio::test]

@@ -46,6 +46,8 @@ pub struct Script {
     pub log: Arc<Mutex<Vec<v1::ReadEntriesResponse>>>,
     /// The responses to a batch stream, or `None` if streaming is unimplemented.
     pub batch: Arc<Mutex<Option<Responses>>>,
+    /// The proof of any request, or `None` if proofs are unimplemented.
+    pub proof: Option<v1::GetProofResponse>,
 }
 
 impl Script {
@@ -191,7 +193,7 @@ impl AuditService for Script {
     }
 
     async fn get_proof(&self, _: Request<v1::GetProofRequest>) -> Result<Response<v1::GetProofResponse>, Status> {
-        Err(Status::unimplemented("not here"))
+        self.proof.clone().map(Response::new).ok_or_else(|| Status::unimplemented(""))
     }
 
     async fn get_log_evidence(
