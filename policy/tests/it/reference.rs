@@ -47,6 +47,14 @@ fn s_2_2_decisions_match_an_independent_evaluator() {
     assert!(rare.is_empty(), "verdicts that are too rare: {rare:?}");
 }
 
+/// The gate runs this test, and the group `random` runs the one above.
+#[test]
+fn s_2_2_decisions_under_a_few_bundles_match_an_independent_evaluator() {
+    for seed in 0..50 {
+        compare(seed);
+    }
+}
+
 /// Compares both evaluators on the requests of one bundle, and returns the names of the verdicts.
 fn compare(seed: u64) -> Vec<&'static str> {
     let mut rng = SplitMix::new(seed);

@@ -97,17 +97,25 @@ const PAYLOADS: Group = &[
 
 #[test]
 fn decoders_of_messages_survive_mutated_inputs() {
-    fuzz(MESSAGES);
+    fuzz(MESSAGES, 1);
 }
 
 #[test]
 fn decoders_of_stored_data_survive_mutated_inputs() {
-    fuzz(STORED_DATA);
+    fuzz(STORED_DATA, 1);
 }
 
 #[test]
 fn decoders_of_payloads_survive_mutated_inputs() {
-    fuzz(PAYLOADS);
+    fuzz(PAYLOADS, 1);
+}
+
+/// The gate runs this test, and the group `random` runs the three above.
+#[test]
+fn every_decoder_survives_its_first_mutated_inputs() {
+    for group in [MESSAGES, STORED_DATA, PAYLOADS] {
+        fuzz(group, 30);
+    }
 }
 
 /// `cargo xtask long fuzz` reads the names from this test's output.
@@ -134,11 +142,13 @@ fn target(name: &str) -> Target {
     find_target(name).unwrap_or_else(|| panic!("there is no target {name}; the targets are {}", names()))
 }
 
-/// Runs all targets of a group, also after one has failed.
-fn fuzz(group: Group) {
+/// Runs all targets of a group, also after one has failed. Each gets its number of inputs divided by `divisor`.
+fn fuzz(group: Group, divisor: u64) {
     let only = setting("TARGET").map(|name| target(&name).name);
     let chosen = group.iter().filter(move |(name, _)| only.is_none_or(|only| only == *name));
-    let run_all = move || chosen.filter_map(|(name, inputs)| run(&target(name), *inputs).err()).collect::<Vec<_>>();
+    let run_all = move || {
+        chosen.filter_map(|(name, inputs)| run(&target(name), inputs.div_ceil(divisor)).err()).collect::<Vec<_>>()
+    };
     let failures = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(run_all).unwrap().join().unwrap();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

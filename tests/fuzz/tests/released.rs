@@ -4,6 +4,7 @@
 //! one.
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs, reason = "tests fail loudly")]
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use tally_fuzz::{Verdict, find_target};
 
@@ -58,10 +59,11 @@ fn released_data_still_decodes_and_signed_formats_encode_identically() {
     if std::env::var_os("TALLY_RECORD").is_some() {
         record();
     }
-    VERSIONS.lines().for_each(check);
+    let written = BTreeMap::from(WRITTEN.map(|target| (target, (find_target(target).unwrap().examples)())));
+    VERSIONS.lines().for_each(|version| check(version, &written));
 }
 
-fn check(version: &str) {
+fn check(version: &str, written: &BTreeMap<&str, Vec<Vec<u8>>>) {
     let text = std::fs::read_to_string(file(version)).unwrap();
     let mut failures = Vec::new();
     for line in text.lines() {
@@ -71,7 +73,7 @@ fn check(version: &str) {
         if let Verdict::Refused(why) = (find_target(target).unwrap().run)(&bytes) {
             failures.push(format!("{target} {short}: is refused now: {why}"));
         }
-        if WRITTEN.contains(&target) && !(find_target(target).unwrap().examples)().contains(&bytes) {
+        if written.get(target).is_some_and(|examples| !examples.contains(&bytes)) {
             failures.push(format!("{target} {short}: the same value is written otherwise"));
         }
     }
