@@ -1,18 +1,31 @@
 # Entry points for developers and CI. The checks are implemented in xtask/.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build package sdks manual demo demo-stop check test coverage long bench test-hsm advisories fmt
+.PHONY: help setup prepare build package sdks manual demo demo-stop check test test-full ci-parts coverage long bench test-hsm advisories fmt
 
 TARGET_DIR := $(or $(CARGO_TARGET_DIR),target)
 DEMO_DIR := $(TARGET_DIR)/demo
+# Some shells export a variable GROUP, so only the command line may set it.
+GROUP :=
 # The build cache (docs/internals/testing.md). `make test TALLY_CACHE=` runs without it.
 export TALLY_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/tigertally
+
+# The demo and the tests share one build. Cargo chooses the features of the tests if it is given the whole workspace and
+# any one test program, such as the small `codegen`.
+BUILD := xtask/scripts/with-test-compiler cargo build --locked --workspace --test codegen
+# `cargo xtask` does the same, but compiles its dependencies a second time, with other features.
+XTASK := $(BUILD) --bin xtask && $(TARGET_DIR)/debug/xtask
 
 help: ## List these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-setup: ## Install the system packages that the tests need (apt-get; sudo when not root)
-	@xtask/scripts/setup
+setup: ## Install the system packages of all tests and long runs (apt-get; sudo when not root)
+	@xtask/scripts/setup all
+	@xtask/scripts/cache restore
+
+# Only what building the tests needs. Each tier installs the rest.
+prepare:
+	@xtask/scripts/setup g++
 	@xtask/scripts/cache restore
 
 build: ## Build tallyd, hsmd, tally, tally-collect, tally-recover and the PKCS#11 module, optimised
@@ -28,25 +41,32 @@ manual: ## Build the manual as a website with search, in target/manual/book
 	cargo xtask manual
 
 demo: demo-stop ## Build and run the demo; its cluster keeps running so that you can explore the console
-	@xtask/scripts/setup demo
+	@xtask/scripts/setup
 	@xtask/scripts/cache restore
-	cargo build --locked --config .cargo/demo.toml -p tallyd -p hsmd -p tally -p tally-collect -p tally-recover
+	$(BUILD) --bin tallyd --bin hsmd --bin tally --bin tally-collect --bin tally-recover
 	$(TARGET_DIR)/debug/tally demo --keep $(DEMO_DIR)
 
 demo-stop: ## Stop the demo's cluster, and delete it
 	@if [ -d $(DEMO_DIR) ]; then $(TARGET_DIR)/debug/tally dev down --dir $(DEMO_DIR) >/dev/null; rm -rf $(DEMO_DIR); fi
 
 check: setup ## Quick check: format, tidy, and clippy and tests of the edited crates (or of CRATES="a b")
-	cargo xtask check $(CRATES)
+	$(XTASK) check $(CRATES)
 
-test: setup ## Run every check and test except the long test suites
-	cargo xtask ci
+test: prepare ## Run the checks and the fast tests, or one group of slower tests with GROUP=name
+	$(XTASK) $(if $(GROUP),group $(GROUP),gate)
 
-coverage: setup ## Measure the line coverage of `make test` (needs llvm-cov; docs/internals/testing.md)
+test-full: prepare ## Run the checks, the fast tests and all groups
+	$(XTASK) full
+
+# The second half of .ci/run.
+ci-parts: prepare
+	$(XTASK) ci --used-seconds $(USED_SECONDS)
+
+coverage: setup ## Measure the line coverage of `make test-full` (needs llvm-cov; docs/internals/testing.md)
 	xtask/scripts/coverage
 
-long: setup ## Run the long test suites, or only one with RUN=storm (docs/internals/testing.md)
-	cargo xtask long $(RUN)
+long: prepare ## Run the long test suites, or only one with RUN=storm (docs/internals/testing.md)
+	$(XTASK) long $(RUN)
 
 bench: setup ## Run the benchmarks (needs a quiet machine)
 	python3 xtask/scripts/bench

@@ -1,20 +1,26 @@
-//! The build cache: a directory outside the checkout for everything that does not depend on the code under test.
+//! The build cache: a directory that all checkouts of a user share.
 //!
-//! It holds compiled dependencies (`xtask/scripts/cache`), tools, the last release's programs, and Python and npm
-//! packages. It may be deleted at any time.
+//! It holds compiled dependencies (`xtask/scripts/cache`), our own compiled crates (`xtask/scripts/compile_cached.py`),
+//! tools, the last release's programs, and the packages of other languages. It may be deleted between runs.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::ci::{execute, target_dir};
+use crate::command::{execute, target_dir};
 
 /// The environment variable with the cache's path. The Makefile sets it.
 pub(crate) const VARIABLE: &str = "TALLY_CACHE";
 
-/// Returns the cache's directory. If the variable is not set, it is `cache` in Cargo's target directory.
+/// Returns the cache's directory, with the same default as the Makefile. If the variable is empty, the checkout has a
+/// cache of its own in Cargo's target directory.
 pub(crate) fn directory(root: &Path) -> PathBuf {
-    let named = std::env::var_os(VARIABLE).filter(|path| !path.is_empty());
-    named.map_or_else(|| target_dir(root).join("cache"), |path| root.join(path))
+    let path = |name: &str| std::env::var_os(name).filter(|path| !path.is_empty()).map(|path| root.join(path));
+    let shared = if std::env::var_os(VARIABLE).is_some() {
+        path(VARIABLE)
+    } else {
+        path("XDG_CACHE_HOME").or_else(|| Some(path("HOME")?.join(".cache"))).map(|caches| caches.join("tigertally"))
+    };
+    shared.unwrap_or_else(|| target_dir(root).join("cache"))
 }
 
 /// Copies the compiled dependencies into the cache, for the next new checkout.

@@ -2,12 +2,13 @@
 //! starts no cluster.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context as _, ensure};
-
-use crate::ci::{Stages, execute, nextest};
+use crate::command::{execute, git_paths};
+use crate::gate;
+use crate::stages::Stages;
+use crate::tools::Tool;
 
 /// Checks these packages or, if none is named, the edited ones.
 pub fn run(root: &Path, requested_packages: &[String]) -> anyhow::Result<()> {
@@ -17,19 +18,19 @@ pub fn run(root: &Path, requested_packages: &[String]) -> anyhow::Result<()> {
         requested_packages.iter().cloned().collect()
     };
     let mut stages = Stages::default();
-    stages.check_style(root);
+    gate::check_style(root, &mut stages);
     if packages.is_empty() {
         println!("\nNo crate was edited. To check one anyway: make check CRATES=tally-policy");
     } else {
         stages.run("clippy and tests", || {
-            let mut tests = nextest(root)?;
-            // Skip the optimisation that `cargo xtask ci` uses, because compiling takes longer here than the tests do.
-            tests.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
-            tests.args(["--profile", "check", "--no-tests", "warn"]);
+            let mut tests = Command::new(Tool::NEXTEST.install(root)?);
+            // Skip the optimisation that the gate uses, because compiling takes longer here than the tests do.
+            tests.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver").env("CLIPPY_ARGS", "-Dwarnings");
+            tests.args(["nextest", "run", "--locked", "--profile", "check", "--no-tests", "warn"]);
             execute(root, tests.args(packages.iter().flat_map(|name| ["--package", name])))
         });
     }
-    stages.finish()
+    stages.finish(root, "check")
 }
 
 /// The packages that have uncommitted changes or, if nothing is uncommitted, that the last commit changed.
@@ -46,10 +47,4 @@ pub fn edited_packages(root: &Path) -> anyhow::Result<BTreeSet<String>> {
         folder.is_some_and(|folder| files.iter().any(|file| workspace.join(file).starts_with(folder)))
     };
     Ok(metadata.packages.iter().filter(is_edited).map(|package| package.name.to_string()).collect())
-}
-
-fn git_paths(root: &Path, arguments: &[&str]) -> anyhow::Result<Vec<PathBuf>> {
-    let output = Command::new("git").args(arguments).current_dir(root).output().context("cannot start git")?;
-    ensure!(output.status.success(), "git {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8_lossy(&output.stdout).split_terminator('\0').map(PathBuf::from).collect())
 }

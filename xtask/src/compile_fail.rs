@@ -6,12 +6,13 @@
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 use cargo_metadata::Message;
 
-use crate::ci::{BUILD_ALL, cargo_with_lint_settings, target_dir};
+use crate::build;
+use crate::command::target_dir;
 
 /// The folder of such programs, below a crate's folder.
 const FOLDER: &str = "tests/ui";
@@ -68,13 +69,9 @@ fn programs(root: &Path) -> anyhow::Result<Vec<PathBuf>> {
 /// rustc's arguments for the libraries of the workspace. Only cargo knows which files in its folder are the current
 /// ones.
 fn externs(root: &Path) -> anyhow::Result<Vec<OsString>> {
-    let mut cargo = cargo_with_lint_settings();
-    cargo.args(BUILD_ALL).arg("--message-format=json-render-diagnostics");
-    let output = cargo.current_dir(root).stderr(Stdio::inherit()).output().context("cannot start cargo")?;
-    ensure!(output.status.success(), "the workspace does not build");
     let mut arguments = vec!["-L".into(), target_dir(root).join("debug/deps").into()];
-    for message in Message::parse_stream(output.stdout.as_slice()) {
-        if let Message::CompilerArtifact(artifact) = message?
+    for message in build::messages(root, build::TESTS)? {
+        if let Message::CompilerArtifact(artifact) = message
             && artifact.target.name.starts_with("tally_")
             && let Some(library) = artifact.filenames.iter().find(|file| file.extension() == Some("rlib"))
         {

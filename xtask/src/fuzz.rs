@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 
-use crate::ci::{cargo_with_lint_settings, run_step, target_dir};
+use crate::build;
+use crate::command::{run_step, target_dir};
 
 /// Enables LLVM's `SanitizerCoverage` through stable options of rustc: edge counters, their address table, and tracing
 /// of comparisons. Stable Rust has no sanitizers, and the project has very little `unsafe` code for them to check.
@@ -21,9 +22,9 @@ const INPUT_MAX_BYTES: u32 = 32 * 1024;
 /// The time after which one input counts as a hang.
 const TIMEOUT_S: u32 = 20;
 
-/// Runs one fuzz target, or all in sequence, for `time` each. Corpora and failing inputs are stored under `fuzz/` in
+/// Runs these fuzz targets in sequence, for `time` each. Corpora and failing inputs are stored under `fuzz/` in
 /// Cargo's build directory.
-pub fn run(root: &Path, target: Option<&str>, time: Duration) -> anyhow::Result<()> {
+pub fn run(root: &Path, targets: &[String], time: Duration) -> anyhow::Result<()> {
     let host = host_triple()?;
     let fuzz_dir = target_dir(root).join("fuzz");
     let mut build = Command::new("cargo");
@@ -44,17 +45,13 @@ pub fn run(root: &Path, target: Option<&str>, time: Duration) -> anyhow::Result<
     build.args(["--target", &host, "--target-dir"]).arg(&fuzz_dir).env("RUSTFLAGS", COVERAGE_RUSTFLAGS);
     run_step(root, "build, instrumented", &mut build)?;
     let program = fuzz_dir.join(&host).join("fuzz/guided");
-    let targets = match target {
-        Some(target) => vec![target.to_owned()],
-        None => fuzz_target_names(root)?,
-    };
     for target in targets {
-        let (corpus, artifacts) = (fuzz_dir.join("corpus").join(&target), fuzz_dir.join("artifacts").join(&target));
+        let (corpus, artifacts) = (fuzz_dir.join("corpus").join(target), fuzz_dir.join("artifacts").join(target));
         for directory in [&corpus, &artifacts] {
             std::fs::create_dir_all(directory).with_context(|| format!("cannot make {}", directory.display()))?;
         }
         let mut fuzz = Command::new(&program);
-        fuzz.env("TALLY_FUZZ_TARGET", &target).env("TALLY_FUZZ_CORPUS", &corpus).arg(&corpus);
+        fuzz.env("TALLY_FUZZ_TARGET", target).env("TALLY_FUZZ_CORPUS", &corpus).arg(&corpus);
         fuzz.arg(format!("-artifact_prefix={}/", artifacts.display())).arg("-print_final_stats=1");
         fuzz.arg(format!("-max_total_time={}", time.as_secs()));
         fuzz.arg(format!("-max_len={INPUT_MAX_BYTES}")).arg(format!("-timeout={TIMEOUT_S}"));
@@ -72,11 +69,9 @@ fn host_triple() -> anyhow::Result<String> {
 }
 
 /// The names of all fuzz targets, as the test `every_target` prints them.
-fn fuzz_target_names(root: &Path) -> anyhow::Result<Vec<String>> {
-    let cargo_args =
-        ["test", "--quiet", "--locked", "--workspace", "--test", "decoders", "every_target", "--", "--nocapture"];
-    let output =
-        cargo_with_lint_settings().args(cargo_args).current_dir(root).output().context("cannot start cargo")?;
+pub fn target_names(root: &Path) -> anyhow::Result<Vec<String>> {
+    let cargo_args = ["--quiet", "--test", "decoders", "every_target", "--", "--nocapture"];
+    let output = build::cargo(root, "test").args(cargo_args).output().context("cannot start cargo")?;
     ensure!(output.status.success(), "the targets do not build: {}", String::from_utf8_lossy(&output.stderr));
     let stdout = String::from_utf8_lossy(&output.stdout);
     Ok(stdout.lines().filter_map(|line| line.strip_suffix(": target")).map(str::to_owned).collect())

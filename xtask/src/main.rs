@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::{Parser, Subcommand};
 use xtask::compile_fail::{self, ErrorMode};
 use xtask::manual::{self, reference};
-use xtask::{check, ci, codegen, fuzz, long, record, released, tidy};
+use xtask::{check, ci, codegen, fuzz, gate, long, record, released, tidy};
 
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask", about = "Run the project's checks and generators")]
@@ -38,8 +38,24 @@ enum Command {
     },
     /// Check the repository's rules on crate layering, purity, sizes and coding conventions
     Tidy,
-    /// Run every check and test except the long runs
-    Ci,
+    /// Run the checks and the fast tier of tests, as `make test` does
+    Gate,
+    /// Run one group of tests, as `make test GROUP=name` does
+    Group {
+        /// A group of tests/groups.toml
+        name: String,
+    },
+    /// Run the gate and all groups, as `make test-full` does
+    Full,
+    /// Run the groups and long runs that continuous integration has time for after the gate
+    Ci {
+        /// The time that the gate has taken
+        #[arg(long, default_value_t = 0)]
+        used_seconds: u32,
+        /// Only print the order of the parts, and which of them fit by their recorded times
+        #[arg(long)]
+        dry_run: bool,
+    },
     /// Check formatting and tidy rules, then run clippy and the tests of selected crates, without cluster tests
     Check {
         /// The packages to check. Defaults to those with uncommitted changes, or else those changed by the last commit
@@ -65,39 +81,9 @@ enum Command {
     Record,
     /// Run the tests that are too slow for every change, such as fault injection and fuzzing; all of them by default
     Long {
-        #[command(subcommand)]
-        what: Option<Long>,
+        /// A long run or a part of one, such as `storm` or `import/cards`
+        name: Option<String>,
     },
-}
-
-#[derive(Subcommand)]
-enum Long {
-    /// Run storm, year or retention, chosen in rotation by the number of commits
-    Turn,
-    /// Test with third-party clients, including alloy's `Web3Signer`, which is built first
-    Clients,
-    /// Inject faults into a cluster of real processes for ten minutes
-    Storm,
-    /// Import a card file with a million lines
-    Import,
-    /// Run the exhaustive search of roster changes, and kill a node at each point of a refresh, repair or reshare
-    Rosters,
-    /// Run the HSM adapter's tests on Kryoptic (a second software HSM) too, as `make test-hsm` does
-    Hsm,
-    /// Run a cluster through 400 simulated days, and follow the installation and node replacement pages in full
-    Year,
-    /// Sign for some minutes under a short retention, check that disk use levels off, and audit the run
-    Retention,
-    /// Check with Valgrind that the release build of the threshold protocols runs in constant time
-    ConstantTime,
-    /// Run cosign, sops, jarsigner, Java and schemathesis against the packaged agent and PKCS#11 module
-    Tools,
-    /// Reconcile against Bitcoin Core, which is built first, and run the slow tests of sending and reconciling
-    Settlement,
-    /// Check that the tests of the ECDSA engine notice changes to its code, with cargo-mutants
-    Mutants,
-    /// Compare the speed of the last release and the current code in interleaved runs
-    Speed,
     /// Run coverage-guided fuzzing on the decoders
     Fuzz {
         /// The fuzz target. By default, all targets run one after another
@@ -129,35 +115,27 @@ fn run(command: &Command) -> anyhow::Result<()> {
             if *check { reference::check(&root, &programs) } else { reference::write(&root, &programs) }
         }
         Command::Tidy => tidy::run(&root),
-        Command::Ci => ci::run(&root),
+        Command::Gate => gate::fast(&root),
+        Command::Group { name } => gate::group(&root, name),
+        Command::Full => gate::full(&root),
+        Command::Ci { used_seconds, dry_run } => {
+            let used = Duration::from_secs(u64::from(*used_seconds));
+            if *dry_run { ci::dry_run(&root, used) } else { ci::run(&root, used) }
+        }
         Command::Check { packages } => check::run(&root, packages),
-        Command::Test { arguments } => ci::test(&root, arguments),
+        Command::Test { arguments } => gate::selected(&root, arguments),
         Command::CompileFail { record: true } => compile_fail::run(&root, ErrorMode::Record),
         Command::CompileFail { record: false } => compile_fail::run(&root, ErrorMode::Compare),
-        Command::Advisories => ci::advisories(&root),
+        Command::Advisories => gate::advisories(&root),
         Command::Released => {
             println!("{}", released::programs(&root)?.display());
             Ok(())
         }
         Command::Record => record::run(&root),
-        Command::Long { what } => match what {
-            None => long::run(&root, None),
-            Some(Long::Turn) => long::next_in_turn(&root),
-            Some(Long::Clients) => long::run(&root, Some(long::Long::Clients)),
-            Some(Long::Storm) => long::run(&root, Some(long::Long::Storm)),
-            Some(Long::Import) => long::run(&root, Some(long::Long::Import)),
-            Some(Long::Rosters) => long::run(&root, Some(long::Long::Rosters)),
-            Some(Long::Hsm) => long::run(&root, Some(long::Long::Hsm)),
-            Some(Long::Retention) => long::run(&root, Some(long::Long::Retention)),
-            Some(Long::ConstantTime) => long::run(&root, Some(long::Long::ConstantTime)),
-            Some(Long::Tools) => long::run(&root, Some(long::Long::Tools)),
-            Some(Long::Settlement) => long::run(&root, Some(long::Long::Settlement)),
-            Some(Long::Year) => long::run(&root, Some(long::Long::Year)),
-            Some(Long::Mutants) => long::run(&root, Some(long::Long::Mutants)),
-            Some(Long::Speed) => long::run(&root, Some(long::Long::Speed)),
-            Some(Long::Fuzz { target, minutes }) => {
-                fuzz::run(&root, target.as_deref(), Duration::from_secs(u64::from(*minutes) * 60))
-            }
-        },
+        Command::Long { name } => long::run(&root, name.as_deref()),
+        Command::Fuzz { target, minutes } => {
+            let targets = target.clone().map_or_else(|| fuzz::target_names(&root), |target| Ok(vec![target]))?;
+            fuzz::run(&root, &targets, Duration::from_mins(u64::from(*minutes)))
+        }
     }
 }

@@ -12,13 +12,13 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 
-use crate::ci::target_dir;
+use crate::command::target_dir;
 use crate::tools::Tool;
 
 const SUMMARY: &str = "docs/SUMMARY.md";
 const SETTINGS: &str = "docs/book.toml";
 
-/// Builds the manual and checks its generated pages, as a stage of `cargo xtask ci`. The programs must have been built,
+/// Builds the manual and checks its generated pages, as a stage of the gate. The programs must have been built,
 /// because the CLI reference is their help text.
 pub(crate) fn check(root: &Path) -> anyhow::Result<()> {
     build(root)?;

@@ -1,7 +1,7 @@
 //! The programs of the last release, built from the repository's own history, for tests that run them alongside the
 //! current code.
 //!
-//! They are built with the Cargo profile and features of `cargo xtask ci`, in the same Cargo build directory, so the
+//! They are built with the Cargo profile and features of the gate, in the same Cargo build directory, so the
 //! dependencies are reused.
 
 use std::fs;
@@ -11,13 +11,13 @@ use std::process::Command;
 use anyhow::{Context as _, bail, ensure};
 
 use crate::cache;
-use crate::ci::{run_step, target_dir};
+use crate::command::{run_step, target_dir};
 
 /// The commit of the last release, below the root of the workspace. Tests read it too.
 const COMMIT_FILE: &str = "tests/compat/commit";
 
 /// The programs of a release.
-const PROGRAMS: [&str; 4] = ["tallyd", "hsmd", "tally", "tally-recover"];
+const PROGRAMS: [&str; 5] = ["tallyd", "hsmd", "tally", "tally-collect", "tally-recover"];
 
 /// The last release's commit.
 pub fn commit(root: &Path) -> anyhow::Result<String> {
@@ -146,7 +146,7 @@ fn copy_profiles(root: &Path, tree: &Path) -> anyhow::Result<()> {
 fn build(tree: &Path, target: &Path) -> anyhow::Result<()> {
     let mut cargo = Command::new("cargo");
     // With `--workspace --examples`, cargo selects the same features as for the tests, and finds every dependency
-    // compiled. The workspace has no examples.
+    // compiled.
     cargo.args(["build", "--locked", "--workspace", "--examples"]).arg("--target-dir").arg(target);
     for program in PROGRAMS {
         cargo.args(["--bin", program]);

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::ci::run_step;
+use crate::command::run_step;
 use crate::released;
 
 /// Builds both sets of programs, and prints the comparison.

@@ -6,10 +6,10 @@ use std::process::Command;
 use anyhow::ensure;
 
 use crate::cache;
-use crate::ci::run_step;
+use crate::command::run_step;
 
 /// A program of crates.io. If conda-forge has it, it has the same name there.
-pub(crate) struct Tool {
+pub struct Tool {
     name: &'static str,
     version: &'static str,
     /// The features to compile it with, in place of its default features.
@@ -18,13 +18,14 @@ pub(crate) struct Tool {
 
 impl Tool {
     pub(crate) const DENY: Self = Self { name: "cargo-deny", version: "0.19.0", features: "" };
-    pub(crate) const NEXTEST: Self = Self { name: "cargo-nextest", version: "0.9.132", features: "" };
+    /// The test runner.
+    pub const NEXTEST: Self = Self { name: "cargo-nextest", version: "0.9.132", features: "" };
     pub(crate) const MUTANTS: Self = Self { name: "cargo-mutants", version: "27.1.0", features: "" };
     pub(crate) const MDBOOK: Self = Self { name: "mdbook", version: "0.5.2", features: "search" };
 
     /// The program's path in the build cache. A missing program is downloaded if the machine has micromamba, which
     /// takes seconds. Otherwise it is compiled, which takes minutes.
-    pub(crate) fn install(&self, root: &Path) -> anyhow::Result<PathBuf> {
+    pub fn install(&self, root: &Path) -> anyhow::Result<PathBuf> {
         let Self { name, version, features } = self;
         let install_dir = cache::directory(root).join("tools").join(format!("{name}-{version}"));
         let program = install_dir.join("bin").join(name);

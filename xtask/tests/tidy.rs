@@ -389,3 +389,41 @@ fn new_public_sdk_type_must_be_extensible() {
     let lines = (1..=closed.len()).map(|line| format!("client/src/answer.rs:{}: [sdk]", allowed.len() + line));
     assert_eq!(fixture.locations(), lines.collect::<Vec<_>>());
 }
+
+/// A workspace with the cluster test `cards::stored`, and with these names in the fast tier and in one group.
+fn with_tiers(fast: &str, group: &str) -> Fixture {
+    let fixture = Fixture::new(&[("policy", "[lib]\ntest = false\ndoctest = false\n")]);
+    fixture.file("Cargo.toml", "[workspace]\nresolver = '3'\nmembers = ['policy', 'tests/e2e']\n");
+    fixture.file("tests/e2e/Cargo.toml", "[package]\nname = 'tally-e2e'\n[[test]]\nname = 'e2e'\npath = 'main.rs'\n");
+    fixture.file("tests/e2e/main.rs", "mod cards;\n");
+    fixture.file("tests/e2e/cards.rs", "#[test]\nfn stored() {}\n");
+    let tier = |name: &str| format!("{{ about = '', minutes = 1, tests.'tally-e2e::e2e' = [{name:?}] }}");
+    fixture.file("tests/groups.toml", &format!("fast = {}\ngroup.one = {}\n", tier(fast), tier(group)));
+    fixture
+}
+
+#[test]
+fn every_test_is_in_exactly_one_tier() {
+    assert!(with_tiers("cards::stored", "cards").locations().is_empty());
+    assert_eq!(with_tiers("cards", "cards").locations(), ["tests/groups.toml:1: [tests]"]);
+    assert_eq!(with_tiers("cards", "cards::renamed").locations(), ["tests/groups.toml:2: [tests]"]);
+    let fixture = with_tiers("cards::stored", "cards");
+    fixture.file("tests/e2e/cards_new.rs", "#[tokio::test]\nasync fn unlisted() {}\n");
+    assert_eq!(fixture.locations(), ["tests/e2e/cards_new.rs:1: [tests]"]);
+}
+
+#[test]
+fn a_target_is_tested_exactly_if_it_has_tests_and_no_path_is_compiled_in() {
+    let fixture = with_tiers("cards::stored", "cards");
+    for (source, location) in [
+        ("#[test]\nfn hidden() {}", "policy/Cargo.toml:1: [tests]"),
+        ("/// ```\n/// f();\n/// ```\nfn f() {}", "policy/Cargo.toml:1: [tests]"),
+        ("\nconst ROOT: &str = env!(\"CARGO_MANIFEST_DIR\");", "policy/src/rules.rs:2: [tests]"),
+    ] {
+        fixture.file("policy/src/rules.rs", source);
+        assert_eq!(fixture.locations(), [location], "{source}");
+    }
+    fixture.file("policy/src/rules.rs", "");
+    fixture.file("policy/Cargo.toml", "[package]\nname = 'tally-policy'\n");
+    assert_eq!(fixture.locations(), ["policy/Cargo.toml:1: [tests]"]);
+}

@@ -46,7 +46,7 @@ export function launch() {
     process.env.PATH.split(delimiter).map((dir) => join(dir, name)),
   );
   const executablePath = process.env.TALLY_CHROMIUM ?? candidates.find(existsSync);
-  assert(executablePath, "chromium is missing; install it with `xtask/scripts/setup` (apt-get install chromium)");
+  assert(executablePath, "chromium is missing; install it with `make setup` (apt-get install chromium)");
   return chromium.launch({
     executablePath,
     timeout: 180_000,

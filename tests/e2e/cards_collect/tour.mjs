@@ -15,7 +15,7 @@ function launch() {
   const folders = process.env.PATH.split(delimiter);
   const candidates = ["chromium", "chromium-browser"].flatMap((name) => folders.map((dir) => join(dir, name)));
   const executablePath = process.env.TALLY_CHROMIUM ?? candidates.find(existsSync);
-  assert(executablePath, "chromium is missing; install it with `xtask/scripts/setup` (apt-get install chromium)");
+  assert(executablePath, "chromium is missing; install it with `make setup` (apt-get install chromium)");
   const args = ["--disable-background-networking", "--disable-quic"];
   // Chromium's sandbox does not start as root.
   return chromium.launch({ executablePath, args, timeout: 180_000, chromiumSandbox: process.getuid() !== 0 });

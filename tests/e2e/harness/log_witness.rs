@@ -44,7 +44,7 @@ impl LogWitness {
         let dir = TempDir::new().unwrap();
         let mut agent = Command::new("ssh-agent");
         agent.args(["-D", "-a", "agent"]).current_dir(dir.path()).stdout(Stdio::null());
-        let agent = KillOnDrop(agent.spawn().expect("ssh-agent is missing: run xtask/scripts/setup"));
+        let agent = KillOnDrop(agent.spawn().expect("ssh-agent is missing: run `make setup`"));
         wait_blocking("ssh-agent listens", || UnixStream::connect(dir.path().join("agent")).ok());
         // The final space gives an empty passphrase.
         run(dir.path(), "ssh-keygen", "-q -t ed25519 -f key -N ");

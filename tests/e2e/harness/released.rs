@@ -49,6 +49,10 @@ permit (principal in Group::"operators",
 
 /// A binary of the last release.
 pub fn program(name: &str) -> PathBuf {
+    assert!(
+        std::env::var_os("TALLY_WITHOUT_RELEASE").is_none(),
+        "this test needs the last release; in tests/groups.toml, move it to a group that builds `last-release`"
+    );
     let commit = include_str!("../../compat/commit").trim();
     let debug = programs::directory();
     let path = debug.parent().unwrap().join("released").join(commit).join(name);

@@ -16,17 +16,17 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 
 use super::{files_below, read};
-use crate::ci::{BUILD_ALL, cargo_with_lint_settings, execute, target_dir};
-use crate::codegen;
+use crate::command::target_dir;
+use crate::{build, codegen};
 
 const FOLDER: &str = "docs/reference";
 
 /// Separates a page's introduction from its generated text.
 pub const MARKER: &str = "<!-- `cargo xtask reference` generates the rest of this page. -->\n";
 
-/// Builds the programs as `cargo xtask ci` does, and returns their folder.
+/// Builds the programs as the gate does, and returns their folder.
 pub fn build_programs(root: &Path) -> anyhow::Result<PathBuf> {
-    execute(root, cargo_with_lint_settings().args(BUILD_ALL))?;
+    build::run(root, build::TESTS)?;
     Ok(built_programs(root))
 }
 

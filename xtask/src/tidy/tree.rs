@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use cargo_metadata::{Dependency, MetadataCommand};
+use cargo_metadata::{Dependency, MetadataCommand, Target};
 
 use super::lexer::{Lexed, lex};
 
@@ -29,6 +29,8 @@ pub struct Member {
     pub manifest_text: String,
     /// The declared dependencies, including features inherited from the workspace.
     pub dependencies: Vec<Dependency>,
+    /// The library, programs, tests and benchmarks.
+    pub targets: Vec<Target>,
 }
 
 /// One Rust file.
@@ -63,6 +65,7 @@ impl Tree {
                 manifest: relative(manifest, root),
                 manifest_text: read(manifest)?,
                 dependencies: package.dependencies,
+                targets: package.targets,
             });
         }
         Ok(tree)

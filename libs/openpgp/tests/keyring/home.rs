@@ -48,7 +48,7 @@ impl Keyring {
         file.write_all(input).unwrap();
         file.rewind().unwrap();
         let options = ["--batch", "--trust-model=always", "--pinentry-mode=loopback", "--passphrase="];
-        self.command().args(options).args(arguments).stdin(file).output().expect("xtask/scripts/setup installs gpg")
+        self.command().args(options).args(arguments).stdin(file).output().expect("`make setup` installs gpg")
     }
 
     /// Returns the output of a run that must succeed.

@@ -1,0 +1,105 @@
+//! Checks that every test is compiled and is in exactly one tier, and that no test program is compiled for nothing.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::Finding;
+use super::tree::{Member, SourceFile, Tree, short_name};
+use crate::tiers::{self, CLUSTER_FOLDER, CLUSTER_PROGRAM, Tiers};
+
+const RULE: &str = "tests";
+
+/// The beginnings of Cargo's variables that contain the checkout's path.
+const PATH_VARIABLES: [&str; 3] = ["CARGO_MANIFEST_", "CARGO_BIN_EXE_", "CARGO_TARGET_TMPDIR"];
+
+/// Checks the workspace, if it has tiers. The gate does not start without them.
+pub fn check(root: &Path, tree: &Tree) -> anyhow::Result<Vec<Finding>> {
+    let Ok(text) = std::fs::read_to_string(root.join(tiers::FILE)) else { return Ok(Vec::new()) };
+    let tiers = Tiers::read(root)?;
+    let mut findings = check_names(&tiers, &text, tree);
+    findings.extend(tree.members.iter().flat_map(|member| check_targets(member, tree)));
+    for file in &tree.files {
+        findings.extend(check_cluster_module(&tiers, file));
+        findings.extend(check_compiled_paths(file));
+    }
+    Ok(findings)
+}
+
+/// The longest name decides a test's tier, so only a repeated name can put a test into two.
+fn check_names(tiers: &Tiers, text: &str, tree: &Tree) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let mut seen = BTreeSet::new();
+    for (program, names) in tiers.all().flat_map(|tier| &tier.tests) {
+        let package = short_name(program.split("::").next().unwrap_or_default());
+        let files = tree.files.iter().filter(|file| file.short_name == package);
+        let words = files.flat_map(|file| file.lexed.tokens.windows(2)).filter_map(|pair| match pair {
+            [keyword, name] if keyword.text == "fn" || keyword.text == "mod" => Some(name.text.as_str()),
+            _ => None,
+        });
+        let declared = BTreeSet::from_iter(words);
+        for name in names {
+            let advice = if !seen.insert((program, name)) {
+                format!("`{name}` is listed twice: a test is in exactly one tier")
+            } else if !name.split("::").all(|part| declared.contains(part)) {
+                format!("`{program}` has no test or module `{name}`: correct or remove the name")
+            } else {
+                continue;
+            };
+            let line = text.lines().position(|line| line.contains(&format!("\"{name}\""))).unwrap_or_default() + 1;
+            findings.push(Finding { path: tiers::FILE.into(), line, rule: RULE, advice });
+        }
+    }
+    findings
+}
+
+/// Cluster tests are slow, so none may fall into the fast tier by default.
+fn check_cluster_module(tiers: &Tiers, file: &SourceFile) -> Option<Finding> {
+    let module = file.path.strip_prefix(CLUSTER_FOLDER).ok()?.with_extension("");
+    let mut names = tiers.all().flat_map(|tier| tier.names(CLUSTER_PROGRAM));
+    let is_listed = names.any(|name| module.starts_with(name.replace("::", "/")));
+    let advice = format!("this module's tests are in no tier: list the module in {}", tiers::FILE);
+    (has_tests(file) && !is_listed).then(|| Finding { path: file.path.clone(), line: 1, rule: RULE, advice })
+}
+
+fn check_targets(member: &Member, tree: &Tree) -> Vec<Finding> {
+    let files = tree.files.iter().filter(|file| file.short_name == member.short_name);
+    let sources: Vec<_> = files.filter(|file| file.path_in_crate.starts_with("src")).collect();
+    let library = member.targets.iter().find(|target| target.is_lib() || target.is_cdylib());
+    let mut problems = Vec::new();
+    for target in member.targets.iter().filter(|target| target.is_bin()).chain(library) {
+        // Beside a library, a program is one file.
+        let owner = |file: &SourceFile| {
+            member.targets.iter().find(|target| target.src_path.as_std_path().ends_with(&file.path)).or(library)
+        };
+        let is_tested = sources.iter().any(|file| owner(file).is_none_or(|owner| owner == target) && has_tests(file));
+        if is_tested && !target.test {
+            problems.push(format!("the unit tests of `{}` never run: remove `test = false`", target.name));
+        } else if !is_tested && target.test {
+            problems.push(format!("`{}` has no unit tests: set `test = false` to compile it only once", target.name));
+        }
+    }
+    if library.is_some_and(|library| !library.doctest) && sources.iter().any(|file| has_doctests(file)) {
+        problems.push("the examples in this crate's comments never run: remove `doctest = false`".to_owned());
+    }
+    problems.into_iter().map(|advice| Finding { path: member.manifest.clone(), line: 1, rule: RULE, advice }).collect()
+}
+
+/// The tests in an exported macro belong to the crates that call it.
+fn has_tests(file: &SourceFile) -> bool {
+    let lines = file.text.lines().map(str::trim_start);
+    let mut own = lines.take_while(|line| *line != "#[macro_export]" || file.text.contains("#[cfg(test)]"));
+    own.any(|line| line.starts_with("#[test]") || line.starts_with("#[tokio::test"))
+}
+
+fn has_doctests(file: &SourceFile) -> bool {
+    let lines = file.lexed.comments.iter().map(|comment| comment.text.trim_start_matches(['/', '!', ' ']));
+    lines.filter_map(|line| line.strip_prefix("```")).step_by(2).any(|language| language != "text")
+}
+
+fn check_compiled_paths(file: &SourceFile) -> Option<Finding> {
+    let macros = PATH_VARIABLES.map(|name| format!("env!(\"{name}"));
+    let start = macros.iter().find_map(|text| file.text.find(text))?;
+    let line = file.text.get(..=start)?.lines().count();
+    let advice = "this compiles the checkout's path in, so no other checkout can reuse the crate: use `tally_checkout`";
+    Some(Finding { path: file.path.clone(), line, rule: RULE, advice: advice.to_owned() })
+}
