@@ -84,34 +84,34 @@ async fn signer_is_replaced_without_a_restart_and_its_past_signatures_still_coun
     let removal = first.with_nodes(2, &first.nodes_without("node-3"), &[]);
     assert_eq!(reason(propose(&cluster.at(0), &removal).await), Reason::NodeHoldsKeys);
 
-    // A renewal uses up both survivors' single votes. That must not block the chain of bundles.
+    // A policy change uses up both survivors' single votes. That must not block the chain of bundles.
     let machine = cluster.new_machine(2, "signer");
-    let renewal = first.next(2, NO_CHANGE, &[ALICE, BOB]);
-    propose_until(&cluster, &renewal, "node-3: does not answer").await;
+    let stricter = first.next(2, admins::RESTRICTIVE, &[ALICE, BOB]);
+    propose_until(&cluster, &stricter, "node-3: does not answer").await;
     let early = first.with_nodes(3, &first.nodes_with(&machine), &[]);
     propose_until(&cluster, &early, "it has voted for version 2").await;
     cluster.accept(0, &first, &early, &[]);
-    propose_until(&cluster, &renewal, "node-2: NODE_NOT_ACCEPTED").await;
+    propose_until(&cluster, &stricter, "node-2: NODE_NOT_ACCEPTED").await;
     cluster.accept(1, &first, &early, &[]);
-    wait_active(&cluster, 0, &renewal).await;
+    wait_active(&cluster, 0, &stricter).await;
 
     // The right identity with another TLS key is not what the operators have accepted.
     let mut impostor = machine.clone();
     impostor.tls_spki_sha256 = "ab".repeat(32);
-    let wrong = renewal.with_nodes(4, &renewal.nodes_with(&impostor), &[]);
+    let wrong = stricter.with_nodes(4, &stricter.nodes_with(&impostor), &[]);
     propose_until(&cluster, &wrong, "node-2: NODE_NOT_ACCEPTED, its operator has accepted a change for").await;
     // One operator's consent alone does not make the node cast its vote.
-    cluster.accept(0, &renewal, &wrong, &[]);
+    cluster.accept(0, &stricter, &wrong, &[]);
     assert_eq!(propose(&cluster.at(0), &wrong).await.unwrap().not_active.unwrap().votes, 1);
     let reported = vote_request(&wrong);
     let response = PeerServiceClient::new(raw::as_node(&cluster, 1, 0).await).tell_bundle(reported).await;
     assert_eq!(response.unwrap().into_inner().reason, "PARTICIPANTS", "nor does a peer's false word");
-    cluster.accept(0, &renewal, &wrong, &["--withdraw"]);
-    let right = renewal.with_nodes(5, &renewal.nodes_with(&machine), &[]);
+    cluster.accept(0, &stricter, &wrong, &["--withdraw"]);
+    let right = stricter.with_nodes(5, &stricter.nodes_with(&machine), &[]);
     propose_until(&cluster, &right, "node-1: NODE_NOT_ACCEPTED, its operator has accepted nothing").await;
     propose_until(&cluster, &wrong, "version 5 changes nodes too").await;
     assert_signs(&cluster, 1).await;
-    cluster.accept(0, &renewal, &right, &[]);
+    cluster.accept(0, &stricter, &right, &[]);
     wait_active(&cluster, 1, &right).await;
     assert_eq!(admins::state(&cluster, 1, 4).await, "overtaken");
 
@@ -124,7 +124,7 @@ async fn signer_is_replaced_without_a_restart_and_its_past_signatures_still_coun
     let after = right.next(6, NO_CHANGE, &[ALICE, BOB]);
     propose(&cluster.at(2), &after).await.unwrap();
     wait_active(&cluster, 0, &after).await;
-    audit(&cluster, &[&first, &renewal, &early, &wrong, &right, &after], old_log).await;
+    audit(&cluster, &[&first, &stricter, &early, &wrong, &right, &after], old_log).await;
     the_tolerance_changes_and_a_key_is_given_up(&cluster, &after).await;
 }
 
