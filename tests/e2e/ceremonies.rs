@@ -24,7 +24,7 @@ struct Desk(tempfile::TempDir);
 impl Desk {
     fn shell(&self, command: &str) -> Command {
         let mut shell = Command::new("sh");
-        let path = format!("{}:{}", programs::directory().display(), std::env::var("PATH").unwrap());
+        let path = format!("{}:{}", tally_checkout::programs().display(), std::env::var("PATH").unwrap());
         shell.args(["-c", command]).env("PATH", path).env(TEST_TIMINGS, "1").env_remove("TALLY_PROFILE");
         shell.envs(programs::digest_env()).current_dir(&self.0).stdin(Stdio::null());
         shell

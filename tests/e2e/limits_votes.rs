@@ -134,10 +134,13 @@ fn limits() -> String {
     format!("[[limit]]\nid = \"{LIMIT}\"\nkey = \"fast\"\naction = \"sign_message\"\ncount = {COUNT}\nper = \"1h\"\n")
 }
 
+fn prepare_with_a_witness() -> Cluster {
+    Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 1, limits: Some(&limits()) })
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_vote_has_at_most_32_limit_buckets_before_edition_3() {
-    let cluster =
-        Cluster::start_edition_two(ClusterSpec { signers: 3, witnesses: 1, limits: Some(&limits()) }, "").await;
+    let cluster = prepare_with_a_witness().with_edition(2).started().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
     let requester = VoteRequester::new(&cluster, 0, 3).await;

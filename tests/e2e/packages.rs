@@ -11,7 +11,7 @@ pub fn run_script(name: &str, configure: impl FnOnce(&mut Command) -> &mut Comma
     let folder = tempfile::tempdir().unwrap();
     let mut python = Command::new(stock::for_packages());
     python.arg("-B").arg(tally_checkout::path("clients/test").join(name));
-    python.arg(programs::directory()).arg(folder.path());
+    python.arg(tally_checkout::programs()).arg(folder.path());
     python.env_remove("TALLY_PROFILE").env("TALLY_CACHE", stock::cache::directory()).envs(programs::digest_env());
     let output = configure(&mut python).output().unwrap();
     println!("{}", stock::output_text(&output));

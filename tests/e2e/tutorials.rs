@@ -57,7 +57,7 @@ struct Terminal {
 impl Terminal {
     /// Each command has its own shell. The file `variables` carries variables from one shell to the next.
     fn shell(&self, command: &str) -> Command {
-        let programs = programs::directory();
+        let programs = tally_checkout::programs();
         let mut shell = Command::new("sh");
         // The inherited environment may hold secrets, so it stays out of the file.
         let load = "inherited=$(export -p); set -a; . ./variables";

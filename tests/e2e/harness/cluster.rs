@@ -93,6 +93,10 @@ impl Cluster {
         self
     }
 
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
     /// Adds rules to the policy of a prepared cluster.
     pub fn with_rules(self, rules: &str) -> Self {
         let file = self.file("policy/policy.cedar");

@@ -7,7 +7,6 @@ use super::programs;
 use super::wait::wait_for;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::process::Command;
 use tally_client::BackupsInfo;
 
@@ -22,10 +21,6 @@ pub fn backup_dir(i: usize) -> String {
 }
 
 impl Cluster {
-    pub fn file(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
-    }
-
     /// Builds a command from a line that starts with a binary of the current build. It runs in the cluster's directory.
     pub fn command_line(&self, line: &str) -> Command {
         let mut args = line.split(' ');

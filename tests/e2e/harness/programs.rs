@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use tally_domain::Digest;
 
-pub use tally_checkout::{program as path, programs as directory};
+pub use tally_checkout::program as path;
 
 /// A debug node logs this variable's value as the digest of its executable file.
 pub const DIGEST_VARIABLE: &str = "TALLY_TEST_PROGRAM_SHA256";

@@ -7,7 +7,6 @@ use super::approvers::{
 };
 use super::cards::*;
 use super::cluster::{Cluster, ClusterSpec};
-use super::programs;
 use super::requests::*;
 use super::vault::{create_kek, unwrap_blob, wrap};
 use crate::child_keys::{sign_and_verify, tagged_hash};
@@ -54,7 +53,7 @@ pub fn program(name: &str) -> PathBuf {
         "this test needs the last release; in tests/groups.toml, move it to a group that builds `last-release`"
     );
     let commit = include_str!("../../compat/commit").trim();
-    let debug = programs::directory();
+    let debug = tally_checkout::programs();
     let path = debug.parent().unwrap().join("released").join(commit).join(name);
     assert!(path.is_file(), "{} is missing; to build it: cargo xtask released", path.display());
     path

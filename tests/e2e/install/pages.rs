@@ -84,7 +84,7 @@ impl Reader {
     }
 
     fn shell(&self, line: &str) -> Command {
-        let path = format!("{}:{}", programs::directory().display(), std::env::var("PATH").unwrap());
+        let path = format!("{}:{}", tally_checkout::programs().display(), std::env::var("PATH").unwrap());
         let mut shell = Command::new("sh");
         shell.args(["-c", line]).current_dir(&self.site.dir).stdin(Stdio::null());
         shell.env("PATH", path).env("TALLY_PROFILE", "ops/profile.toml").env(TEST_TIMINGS, "1");
