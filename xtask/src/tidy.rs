@@ -76,10 +76,10 @@ pub fn inspect(root: &Path) -> anyhow::Result<Report> {
 /// Prints the report; fails if a rule is broken.
 pub fn run(root: &Path) -> anyhow::Result<()> {
     let report = inspect(root)?;
+    println!("tidy: {}", report.summary);
     for finding in &report.findings {
         println!("{finding}");
     }
-    println!("tidy: {}", report.summary);
     if !report.findings.is_empty() {
         bail!("tidy: {} broken rules", report.findings.len());
     }

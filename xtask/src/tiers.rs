@@ -33,7 +33,7 @@ pub struct Tier {
     pub(crate) about: String,
     pub(crate) minutes: u64,
     #[serde(default)]
-    paths: Vec<PathBuf>,
+    pub(crate) paths: Vec<PathBuf>,
     #[serde(default)]
     pub(crate) system: Vec<String>,
     #[serde(default)]

@@ -405,11 +405,26 @@ fn with_tiers(fast: &str, group: &str) -> Fixture {
 #[test]
 fn every_test_is_in_exactly_one_tier() {
     assert!(with_tiers("cards::stored", "cards").locations().is_empty());
-    assert_eq!(with_tiers("cards", "cards").locations(), ["tests/groups.toml:1: [tests]"]);
+    assert_eq!(with_tiers("cards", "cards").locations(), ["tests/groups.toml:2: [tests]"]);
     assert_eq!(with_tiers("cards", "cards::renamed").locations(), ["tests/groups.toml:2: [tests]"]);
     let fixture = with_tiers("cards::stored", "cards");
     fixture.file("tests/e2e/cards_new.rs", "#[tokio::test]\nasync fn unlisted() {}\n");
     assert_eq!(fixture.locations(), ["tests/e2e/cards_new.rs:1: [tests]"]);
+}
+
+#[test]
+fn a_tier_names_only_programs_tests_and_paths_that_exist() {
+    let fixture = with_tiers("cards::stored", "cards");
+    fixture.file("tests/e2e/keys.rs", "fn created() {}\n");
+    for group in [
+        r#"tests."tally-e2e::e2e" = ["keys::stored"]"#,
+        r#"tests."tally-e2e::e3e" = ["keys"]"#,
+        r#"tests = {}, paths = ["policy", "polcy"]"#,
+    ] {
+        let fast = "fast = { about = '', minutes = 1, tests.'tally-e2e::e2e' = ['cards'] }";
+        fixture.file("tests/groups.toml", &format!("{fast}\ngroup.one = {{ about = '', minutes = 1, {group} }}\n"));
+        assert_eq!(fixture.locations(), ["tests/groups.toml:2: [tests]"], "{group}");
+    }
 }
 
 #[test]

@@ -17,6 +17,7 @@ pub fn check(root: &Path, tree: &Tree) -> anyhow::Result<Vec<Finding>> {
     let Ok(text) = std::fs::read_to_string(root.join(tiers::FILE)) else { return Ok(Vec::new()) };
     let tiers = Tiers::read(root)?;
     let mut findings = check_names(&tiers, &text, tree);
+    findings.extend(check_paths(root, &tiers, &text));
     findings.extend(tree.members.iter().flat_map(|member| check_targets(member, tree)));
     for file in &tree.files {
         findings.extend(check_cluster_module(&tiers, file));
@@ -25,31 +26,59 @@ pub fn check(root: &Path, tree: &Tree) -> anyhow::Result<Vec<Finding>> {
     Ok(findings)
 }
 
+/// Reports a quoted text of the file of tiers, at its last occurrence.
+fn finding_at(text: &str, quoted: &str, advice: String) -> Finding {
+    let before = text.rfind(&format!("\"{quoted}\"")).and_then(|start| text.get(..=start));
+    Finding { path: tiers::FILE.into(), line: before.map_or(1, |text| text.lines().count()), rule: RULE, advice }
+}
+
 /// The longest name decides a test's tier, so only a repeated name can put a test into two.
 fn check_names(tiers: &Tiers, text: &str, tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut seen = BTreeSet::new();
     for (program, names) in tiers.all().flat_map(|tier| &tier.tests) {
-        let package = short_name(program.split("::").next().unwrap_or_default());
-        let files = tree.files.iter().filter(|file| file.short_name == package);
-        let words = files.flat_map(|file| file.lexed.tokens.windows(2)).filter_map(|pair| match pair {
-            [keyword, name] if keyword.text == "fn" || keyword.text == "mod" => Some(name.text.as_str()),
-            _ => None,
-        });
-        let declared = BTreeSet::from_iter(words);
+        let files = program_files(program, tree);
         for name in names {
             let advice = if !seen.insert((program, name)) {
                 format!("`{name}` is listed twice: a test is in exactly one tier")
-            } else if !name.split("::").all(|part| declared.contains(part)) {
+            } else if !files.iter().any(|file| declares(file, name)) {
                 format!("`{program}` has no test or module `{name}`: correct or remove the name")
             } else {
                 continue;
             };
-            let line = text.lines().position(|line| line.contains(&format!("\"{name}\""))).unwrap_or_default() + 1;
-            findings.push(Finding { path: tiers::FILE.into(), line, rule: RULE, advice });
+            findings.push(finding_at(text, name, advice));
         }
     }
     findings
+}
+
+/// The files of the crate that has this test program. Nextest names one `package`, `package::test` or
+/// `package::bin/name`.
+fn program_files<'a>(program: &str, tree: &'a Tree) -> Vec<&'a SourceFile> {
+    let (package, name) = program.split_once("::").unwrap_or((program, ""));
+    let package = short_name(package);
+    let members = tree.members.iter().filter(|member| member.short_name == package);
+    let mut targets = members.flat_map(|member| &member.targets);
+    let exists = name.is_empty() || targets.any(|target| target.name == name.trim_start_matches("bin/"));
+    tree.files.iter().filter(|file| exists && file.short_name == package).collect()
+}
+
+/// Whether each part of the name is in the file's path, or is a function or an inline module in the file.
+fn declares(file: &SourceFile, name: &str) -> bool {
+    let module = file.path_in_crate.with_extension("");
+    name.split("::").all(|part| {
+        module.iter().any(|component| component == part)
+            || [format!("fn {part}("), format!("fn {part}<"), format!("mod {part} {{")]
+                .iter()
+                .any(|start| file.text.contains(start))
+    })
+}
+
+/// CI would never see a change below a misspelt path.
+fn check_paths(root: &Path, tiers: &Tiers, text: &str) -> Vec<Finding> {
+    let missing = tiers.all().flat_map(|tier| &tier.paths).filter(|path| !root.join(path).exists());
+    let names = missing.map(|path| path.display().to_string());
+    names.map(|name| finding_at(text, &name, format!("`{name}` does not exist: correct or remove the path"))).collect()
 }
 
 /// Cluster tests are slow, so none may fall into the fast tier by default.
