@@ -136,7 +136,13 @@ async fn a_failed_upgrade_can_be_rolled_back_until_the_next_edition_is_active() 
     }
     released::wait_all_updated(&cluster).await;
     let third = second.next(3, ("bundle.toml", "edition = 3", "edition = 4"), &[ALICE, BOB]);
+    // Without the first node's vote, the bundle stays pending.
+    cluster.stop(0);
     admins::propose(&cluster.at(2), &third).await.unwrap();
+    assert!(cluster.run_text(1, downgrade).contains("stop it first"));
+    cluster.stop(2);
+    assert!(cluster.run_text(0, downgrade).contains("warning: the proposed bundle version 3 has edition 4"));
+    crate::backups::rebuild::serve(&mut cluster, &[0, 2]).await;
     wait_active(&cluster, 2, &third).await;
     cluster.stop(2);
     let refusal = cluster.command_line(downgrade).output().unwrap();

@@ -394,11 +394,7 @@ fn run_offline_command(args: &Args, config: &Config) -> anyhow::Result<()> {
         return print_line(&line.to_string());
     }
     if args.downgrade_store {
-        let release = tally_node::downgrade_store(config)?;
-        return print_line(&format!(
-            "{release} can now open the store. Install it before you start the node, because this version may \
-             migrate the store again"
-        ));
+        return print_line(&tally_node::downgrade_store(config)?);
     }
     if let Some(peer) = &args.accept_restore {
         tally_node::accept_restore(config, peer)?;

@@ -2,12 +2,14 @@
 
 use super::{startup_bundle, store};
 use crate::blocking;
+use crate::clock::now;
 use crate::config::Config;
 use anyhow::{Context as _, ensure};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tally_domain::Edition;
-use tally_ports::store::StoreError;
+use tally_domain::{Digest, Edition};
+use tally_policy::{SignedBundle, Trust};
+use tally_ports::store::{Store, StoreError};
 use tally_store::{PREVIOUS_RELEASE, SqliteStore};
 
 /// The newest edition that [`PREVIOUS_RELEASE`] reads.
@@ -45,23 +47,50 @@ async fn compact_all(store: &SqliteStore) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Converts the store of this node, which must be stopped, for the previous release. Returns that release's version.
+/// Converts the store of this node, which must be stopped, for the previous release. Returns a message for the operator.
 ///
 /// # Errors
 /// An error message for the operator.
-pub fn downgrade_store(config: &Config) -> anyhow::Result<&'static str> {
+pub fn downgrade_store(config: &Config) -> anyhow::Result<String> {
     ensure!(
         config.store.is_none(),
         "the store is in PostgreSQL: stop all replicas, run `tallyd --store-to sqlite`, remove [store] from the \
          configuration, and run this command again (docs/operate/upgrades.md)"
     );
     ensure!(startup_bundle::has_run(config), "`data_dir` {} contains no store", config.data_dir.display());
-    let store = Arc::into_inner(store::open_file(config)?).context("the store is in use")?;
-    let edition = startup_bundle::find(config, &store)?.bundle.edition();
+    let store =
+        store::open_file(config).context("the store was not downgraded; if the node is running, stop it first")?;
+    let store = Arc::into_inner(store).context("the store is in use")?;
+    let active = startup_bundle::find(config, &store)?.bundle;
+    let edition = active.edition();
     ensure!(
         edition <= PREVIOUS_EDITION,
         "the store was not downgraded: the active bundle has edition {edition}, which {PREVIOUS_RELEASE} cannot read"
     );
+    let warnings = successor_warnings(&store, active.digest())?;
     store.downgrade().context("the store was not downgraded, and this version can still use it")?;
-    Ok(PREVIOUS_RELEASE)
+    Ok(format!(
+        "{}{PREVIOUS_RELEASE} can now open the store. Install it before you start the node, because this version may \
+         migrate the store again",
+        warnings.concat()
+    ))
+}
+
+/// One line for each proposed bundle that the previous release cannot read. A refusal would leave no way back for a node
+/// that no longer starts, because such a node cannot receive a veto.
+fn successor_warnings(store: &dyn Store, active: Digest) -> anyhow::Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    for row in store.bundles()?.iter().filter(|row| row.previous == Some(active)) {
+        let bytes = store.bundle(&row.bundle.digest)?.context("a proposed bundle is missing from the store")?;
+        let proposed = SignedBundle::from_bytes(&bytes)?.verify(Trust::PreviouslyVerified(row.bundle.digest), now())?;
+        if proposed.edition() > PREVIOUS_EDITION {
+            warnings.push(format!(
+                "warning: the proposed bundle version {} has edition {}, which {PREVIOUS_RELEASE} cannot read. If it is \
+                 pending or active in `tally policy history`, this node must be updated again to follow it\n",
+                proposed.version(),
+                proposed.edition()
+            ));
+        }
+    }
+    Ok(warnings)
 }
