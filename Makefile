@@ -47,7 +47,8 @@ demo: demo-stop ## Build and run the demo; its cluster keeps running so that you
 	$(TARGET_DIR)/debug/tally demo --keep $(DEMO_DIR)
 
 demo-stop: ## Stop the demo's cluster, and delete it
-	@if [ -d $(DEMO_DIR) ]; then $(TARGET_DIR)/debug/tally dev down --dir $(DEMO_DIR) >/dev/null; rm -rf $(DEMO_DIR); fi
+	@if [ -d $(DEMO_DIR) ]; then $(TARGET_DIR)/debug/tally dev down --dir $(DEMO_DIR) >/dev/null; rm -rf $(DEMO_DIR); \
+		echo "The demo's cluster is stopped and deleted."; fi
 
 check: setup ## Quick check: format, tidy, and clippy and tests of the edited crates (or of CRATES="a b")
 	$(XTASK) check $(CRATES)
