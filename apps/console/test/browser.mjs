@@ -121,6 +121,12 @@ export class User {
     await this.page.locator(LOADED).waitFor();
   }
 
+  /** Waits for the reload that the language button starts. If it failed, Chromium would repeat it at any later time. */
+  async switchLanguage(button) {
+    await Promise.all([this.page.waitForEvent("load"), this.press(button)]);
+    await this.page.locator(LOADED).waitFor();
+  }
+
   /** Shows a screen of the open console as a link does. This is several times as fast as loading the page again. */
   async goTo(screen) {
     await this.page.evaluate((screen) => {

@@ -466,7 +466,7 @@ async function screensRenderInChinese() {
   await logInAs("alice", 1, "rules");
   assert.doesNotMatch(await trialUser.text(), /Version 4/, "a proposed draft must not be listed as needing signatures");
   await trialUser.open(url(1));
-  await trialUser.press("中文");
+  await trialUser.switchLanguage("中文");
   await trialUser.expectText("待你处理");
   const screens = {
     waiting: "仍需批准",
@@ -499,7 +499,7 @@ async function offlineAuditIdentifiesApprovers() {
 }
 
 async function everyScreenShowsTheBundlesExpiry() {
-  await trialUser.press("English");
+  await trialUser.switchLanguage("English");
   for (const [days, banner] of [
     [23, "The policy bundle expires on"],
     [31, "The policy bundle expired on"],
