@@ -15,6 +15,7 @@ mod epochs;
 mod host;
 mod partitions;
 mod recover;
+mod rivals;
 mod voters;
 
 pub use assemble::signer_set;
@@ -78,11 +79,7 @@ pub async fn sign(
         }
         let (permit, mut budget_search, direct_attempt) = match earlier_try.take() {
             Some((permit, budget_search)) => (permit, budget_search, None),
-            None => {
-                let (permit, direct_attempt) = decide(host, verified, origin).await?;
-                let budget_search = budget_search(host, &permit);
-                (permit, budget_search, direct_attempt)
-            }
+            None => decide(host, verified, origin).await?,
         };
         match attempts::run(host, &permit, origin, &mut budget_search, direct_attempt).await {
             // The key has new shares, so decide again immediately.
@@ -131,7 +128,7 @@ async fn complete_unfinished(
     let key = host.key(&verified.intent().key);
     let sign_request =
         admit::decode_sign_request(verified.clone(), key.as_ref().map(|(record, state)| (&**record, *state)))?;
-    match recover::choose_next_step(host, &sign_request, &BTreeSet::new()).await? {
+    match recover::choose_next_step(host, &sign_request, &BTreeSet::new(), None).await? {
         RecoveryState::Completed(bytes) => recover::adopt(host, &sign_request, bytes).await.map(Some),
         RecoveryState::Next(RecoveryAction::Combine { vote, certificate, partials }) => {
             match epochs::in_any_epoch(host, &sign_request, |sign_request| {
@@ -151,16 +148,21 @@ async fn decide(
     host: &impl LeaderHost,
     verified: &VerifiedIntent,
     origin: &IntentSender,
-) -> Result<(Permit, Option<Box<DirectAttempt>>), Refusal> {
+) -> Result<(Permit, BudgetSearch, Option<Box<DirectAttempt>>), Refusal> {
     let _stage = host.begin_stage("admit");
-    let (key, bundle) = (host.key(&verified.intent().key), host.bundle());
-    let admit = |verified| admit_locally(host, verified, key.as_ref(), &bundle);
-    let permit = host.decide_with_approvals(verified, origin, admit).await?;
+    let (mut permit, mut has_rival) = (admit_now(host, verified, origin).await?, false);
+    if rivals::are_possible(host, &permit) {
+        has_rival = rivals::exist(host, &permit).await;
+        // The answers can take seconds, and the logged decision must hold at the time of its entry.
+        permit = admit_now(host, verified, origin).await?;
+    }
+    let mut search = budget_search(host, &permit);
+    search.has_rival = has_rival;
     if permit.subject().jobs().count() == 1 {
         host.pool().note_demand(permit.subject().record(), host.now());
     }
     let is_direct = crate::direct::is_eligible(&permit) && attempts::has_no_earlier_attempt(host, verified.intent())?;
-    let direct_start = if is_direct { direct::begin(host, &permit).await } else { None };
+    let direct_start = if is_direct && !has_rival { direct::begin(host, &permit).await } else { None };
     if let Some((direct_attempt, vote)) = direct_start {
         let has_limit = !permit.charges().is_empty();
         if has_limit {
@@ -170,11 +172,22 @@ async fn decide(
         match host.commit_permit(&permit, origin, batch).await {
             // This node has voted for another leader's reservation meanwhile. A session finds other ranges.
             Err(refusal) if has_limit && refusal.reason == Reason::Contention => {}
-            committed => return committed.map(|()| (permit, Some(direct_attempt))),
+            committed => return committed.map(|()| (permit, search, Some(direct_attempt))),
         }
     }
     host.commit_permit(&permit, origin, host.permit_batch(&permit, origin, Vec::new())).await?;
-    Ok((permit, None))
+    Ok((permit, search, None))
+}
+
+/// Admits the request under the present bundle and key record. Logs only a refusal.
+async fn admit_now(
+    host: &impl LeaderHost,
+    verified: &VerifiedIntent,
+    origin: &IntentSender,
+) -> Result<Permit, Refusal> {
+    let (key, bundle) = (host.key(&verified.intent().key), host.bundle());
+    let admit = |verified| admit_locally(host, verified, key.as_ref(), &bundle);
+    host.decide_with_approvals(verified, origin, admit).await
 }
 
 /// Starts a search for free budget. Each node starts in its own partition of a limit bucket, to avoid colliding with

@@ -18,6 +18,7 @@ pub mod buckets;
 pub mod budget;
 pub mod holds;
 pub mod home;
+mod leaders;
 pub mod placement;
 pub mod usage;
 pub mod voter;

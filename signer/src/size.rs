@@ -43,11 +43,11 @@ pub(crate) fn needs_large_messages(permit: &Permit) -> bool {
     is_long(permit.subject().jobs().count()) || permit.charges().len() > BUCKETS_MAX
 }
 
-/// Whether the leader issues a request's limit reservations again when its presignatures are ready. Voters would find
-/// the time of the proposal too old by then. Nodes that lack edition 3 do not know the message.
+/// Whether the leader issues a request's limit reservations again when its presignatures are ready. Voters may find the
+/// time of the proposal too old by then. All signers must expect the message, so the edition decides.
 pub(crate) fn reissues_reservations(permit: &Permit) -> bool {
     let request = permit.subject();
-    request.verified().edition() >= Edition::Three
-        && !permit.charges().is_empty()
-        && (request.jobs().count() > 1 || is_large(request.intent()))
+    let is_always_slow = request.jobs().count() > 1 || is_large(request.intent());
+    let first_edition = if is_always_slow { Edition::Three } else { Edition::Four };
+    request.verified().edition() >= first_edition && !permit.charges().is_empty()
 }

@@ -9,6 +9,7 @@ use crate::signing::export_logs;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use tally_audit::event::{Event, EventBody};
+use tally_client::together;
 use tally_domain::RequestId;
 
 /// Large enough that the leader's partitions never fill up.
@@ -83,6 +84,30 @@ async fn both_schemes_sign_in_two_calls_and_every_node_gets_the_result() {
     wait_until("every node has the results", async || all_have_results(&cluster, &requests).await).await;
     let reports = verify_audit_logs(&cluster).await;
     assert_eq!(reports.iter().map(|report| report.releases).sum::<u64>(), 12, "one attempt for each request");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn request_that_reaches_three_leaders_counts_once() {
+    let cluster = start().await;
+    let [first, second, third] = [0, 1, 2].map(|i| cluster.at(i));
+    create_hot(&first).await;
+    // This creates the demand for presignatures, with which each leader could vote early.
+    for (nonce, leader) in (0..).zip([&third, &second, &first]) {
+        leader.sign(&leader.sign_intent(pay(nonce, 1)).unwrap()).await.unwrap();
+    }
+    for nonce in 3..6 {
+        wait_pool_filled(&cluster, "hot").await;
+        let intent = first.sign_intent(pay(nonce, 1)).unwrap();
+        let responses = tokio::join!(first.sign(&intent), second.sign(&intent), third.sign(&intent));
+        responses.0.or(responses.1).or(responses.2).unwrap();
+    }
+    let mut views = Vec::new();
+    for i in 0..5 {
+        views.push(cluster.at(i).limits().await.unwrap());
+    }
+    let limit = together(&views).into_iter().find(|limit| !limit.lines.is_empty()).unwrap();
+    assert_eq!(limit.lines[0].used(), 6_000_000);
+    verify_audit_logs(&cluster).await;
 }
 
 /// The third signer is down, so the second is the member. It writes its partial signature and the result in one batch.

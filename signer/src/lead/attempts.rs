@@ -80,6 +80,7 @@ pub(super) async fn run(
     };
     let mut state = match direct_attempt {
         Some(direct_attempt) => State::Direct(direct_attempt),
+        None if attempts.budget_search.has_rival => State::Recover,
         None if has_no_earlier_attempt(host, permit.subject().intent())? => State::First,
         None => State::Recover,
     };
@@ -148,7 +149,7 @@ impl<H: LeaderHost> Attempts<'_, H> {
     async fn recover(&mut self) -> Result<State, Refusal> {
         self.check_can_continue()?;
         let (host, sign_request) = (self.host, self.permit.subject());
-        match recover::choose_next_step(host, sign_request, &self.uncombinable).await? {
+        match recover::choose_next_step(host, sign_request, &self.uncombinable, Some(self.budget_search)).await? {
             RecoveryState::Completed(bytes) => recover::adopt(host, sign_request, bytes).await.map(State::Done),
             RecoveryState::Next(RecoveryAction::Start { attempt, abandonments }) => {
                 Ok(State::Retry { attempt, abandonments })

@@ -7,6 +7,7 @@ use crate::freeze::unless_frozen;
 use crate::intent::VerifiedIntent;
 use crate::member::own_reports;
 use crate::recovery::{AttemptReport, RecoveryAction, is_proved, next_action, next_action_without};
+use crate::reservations::BudgetSearch;
 use crate::result::{SignResult, check, complete_batch};
 use crate::sign_permit::SignRequest;
 use prost::Message as _;
@@ -24,10 +25,13 @@ pub(super) enum RecoveryState {
 
 /// Abandons the attempts in which this node voted but released no partial signature, asks every share-holder of the
 /// key, and decides on the next step. `uncombinable` attempts, whose stored partials make no signature, are left out.
+///
+/// `budget_search` learns what earlier attempts have reserved. Fails with `CONTENTION` if only a busy rival can tell.
 pub(super) async fn choose_next_step(
     host: &impl LeaderHost,
     sign_request: &SignRequest,
     uncombinable: &BTreeSet<Attempt>,
+    budget_search: Option<&mut BudgetSearch>,
 ) -> Result<RecoveryState, Refusal> {
     let mut reports = own_reports(host, sign_request.intent()).await?;
     if reports.is_empty()
@@ -44,6 +48,8 @@ pub(super) async fn choose_next_step(
     let others: Vec<_> = others.cloned().collect();
     let responses = host.request_reports(&others, sign_request.verified()).await;
     let holders_check = check_former_holders(host, &former_records, &others, &responses);
+    let is_peer_busy =
+        responses.iter().any(|response| response.as_ref().is_err_and(|r| r.reason == Reason::Contention));
     let (mut storage_errors, mut archived_at) = (Vec::new(), Vec::new());
     for (peer, response) in others.iter().zip(responses) {
         let response = match response {
@@ -64,6 +70,13 @@ pub(super) async fn choose_next_step(
     }
     check_not_archived(host, sign_request, &reports, &archived_at)?;
     holders_check?;
+    if let Some(search) = budget_search {
+        match reports.iter().max_by_key(|report| report.vote.attempt) {
+            Some(latest) => search.note_earlier(latest.vote.reservations.clone()),
+            None if search.has_rival && is_peer_busy && search.give_way() => return Err(Reason::Contention.into()),
+            None => {}
+        }
+    }
     Ok(RecoveryState::Next(match next_action_without(reports, uncombinable) {
         // The attempt is in doubt because a member cannot store its promise. `IN_DOUBT` would suggest that it is
         // unreachable.

@@ -105,6 +105,9 @@ pub async fn join<H: Host>(
         Ok(admitted) => admitted,
         Err(refusal) => return Err(host.log_refusal(verified, &origin, refusal).await),
     };
+    if reserved.reservations().is_some() {
+        host.holds().leaders.note_other(intent, host.now());
+    }
     let permit = reserved.permit();
     let (sign_request, Proposal { attempt, abandonments, .. }) = (permit.subject(), proposal);
     check_inherited_attempts(host, sign_request, *attempt, abandonments)?;

@@ -24,6 +24,7 @@ pub struct Reports {
 /// state sync that a signature may exist.
 pub async fn report(host: &impl Host, verified: &VerifiedIntent) -> Result<Reports, Refusal> {
     let intent = verified.intent();
+    host.holds().leaders.note_other(intent, host.now());
     // Take the lock, so as not to abandon a running session that may still complete.
     let _guard = host.try_lock(intent).ok_or(Reason::Contention)?;
     if let Some(result) = host.stored_result(verified)? {

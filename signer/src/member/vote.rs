@@ -62,6 +62,7 @@ pub async fn vote<H: Host>(
         Ok(checked_vote) => checked_vote,
         Err(refusal) => return Err(host.log_refusal(verified, &origin, refusal).await),
     };
+    host.holds().leaders.note_other(intent, host.now());
     let permit = checked_vote.permit();
     let conflicts = buckets::find_conflicts(
         host.buckets(),

@@ -89,9 +89,14 @@ fn search<R: Rng>(
     rng: &mut R,
 ) -> Result<Result<Option<Reservations>, BudgetExhausted>, Refusal> {
     let view = |search: &BucketSearch<'_>, rng: &mut R| {
-        let held = held(search.charge.bucket).into_iter();
+        let held = held(search.charge.bucket);
         buckets.with_budget(search.charge, now, |ledger, budget| {
-            check_not_blocked(ledger, search.charge, now).map(|()| budget.view(ledger, claimant, search, held, rng))
+            check_not_blocked(ledger, search.charge, now)?;
+            let is_held = |range: &Interval| held.iter().any(|other| other.overlaps(*range));
+            let earlier = budget_search.earlier(search.charge).filter(|earlier| {
+                ledger.evaluate(claimant, earlier, now).is_ok() && !earlier.intervals().iter().any(is_held)
+            });
+            Ok(budget.view(ledger, claimant, search, held.iter().copied(), rng).or_previous(earlier))
         })?
     };
     budget_search.find_budget(view, now, rng)

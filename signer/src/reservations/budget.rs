@@ -49,6 +49,12 @@ impl BucketView {
         self.previous.as_deref()
     }
 
+    /// Takes an attempt's ranges from other nodes, unless this node has its own record of the request.
+    pub(super) fn or_previous(self, reported: Option<&BucketReservation>) -> Self {
+        let previous = self.previous.or_else(|| Some(reported?.intervals().to_vec()));
+        Self { previous, ..self }
+    }
+
     /// The ranges that earlier requests reserved for the same one-time effect, with a different amount. An example is
     /// an EVM transaction that this request replaces by using the same nonce.
     pub fn replaced(&self) -> &[Interval] {

@@ -9,6 +9,7 @@
 //!
 //! Holds are only an optimisation that avoids failed attempts. Votes alone enforce limits.
 
+use super::leaders::Leaders;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use tally_domain::{BucketId, Interval, Reservations, UnixMillis};
 
 /// How long early votes stay suspended. By then, the other leader's reservations have reached this node as a voter, or
 /// are too old for anyone to vote for.
-const SUSPENSION_MS: u64 = 2 * tally_domain::reservation::ISSUED_AT_TOLERANCE_MS;
+pub(super) const SUSPENSION_MS: u64 = 2 * tally_domain::reservation::ISSUED_AT_TOLERANCE_MS;
 
 /// The held ranges of each limit bucket, with their claimants.
 type HeldRanges = BTreeMap<BucketId, Vec<(Claimant, Interval)>>;
@@ -27,6 +28,7 @@ type HeldRanges = BTreeMap<BucketId, Vec<(Claimant, Interval)>>;
 pub struct Holds {
     ranges: Mutex<HeldRanges>,
     early_votes: Mutex<EarlyVotes>,
+    pub(crate) leaders: Leaders,
 }
 
 #[derive(Default)]

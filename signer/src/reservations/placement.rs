@@ -43,6 +43,10 @@ pub struct BudgetSearch {
     partition: Partition,
     has_collided: bool,
     times_given_way: u8,
+    /// Whether another node was found to lead the same request.
+    pub(crate) has_rival: bool,
+    /// What the latest attempt has reserved, according to one of its signers.
+    earlier: Option<Reservations>,
 }
 
 /// The partition of each limit bucket in which a leader starts its search.
@@ -89,6 +93,8 @@ impl BudgetSearch {
             partition: Partition::WHOLE,
             has_collided: false,
             times_given_way: 0,
+            has_rival: false,
+            earlier: None,
         }
     }
 
@@ -112,7 +118,18 @@ impl BudgetSearch {
         }
     }
 
-    /// Records that a node has reported an early vote for the chosen ranges. Returns whether to give them up.
+    /// Records the reservations of an earlier attempt, for which this node may not have voted.
+    pub(crate) fn note_earlier(&mut self, reservations: Option<Reservations>) {
+        self.earlier = reservations;
+    }
+
+    /// An earlier attempt's reservation for this charge. It is only a peer's word, so it is dropped after a collision.
+    pub(super) fn earlier(&self, charge: &Charge) -> Option<&BucketReservation> {
+        let reservation = self.earlier.as_ref()?.in_bucket(charge.bucket)?;
+        (!self.has_collided && reservation.covers(charge)).then_some(reservation)
+    }
+
+    /// Records that another leader's early vote may be in the way. Returns whether to wait for it.
     pub(crate) fn give_way(&mut self) -> bool {
         self.times_given_way = self.times_given_way.saturating_add(1);
         self.times_given_way <= GIVE_WAY_MAX

@@ -1,9 +1,9 @@
 //! The step between the presignatures and the vote.
 //!
 //! A voter accepts limit reservations only within seconds of their issue time, and a signer releases nothing a minute
-//! after it. Many presignatures take longer than that. The leader therefore issues the same ranges again when the
-//! presignatures are ready, and each member checks the new time against its own clock. No node has voted for the first
-//! time, so a limit holds exactly as if the reservations had been proposed with the second.
+//! after it. Many presignatures, or a slow signer, take longer than that. The leader therefore issues the same ranges
+//! again when the presignatures are ready, and each member checks the new time against its own clock. No node has voted
+//! for the first time, so a limit holds exactly as if the reservations had been proposed with the second.
 
 use super::stage::ReadyToVote;
 use super::{OwnVote, SignSession, Stage};

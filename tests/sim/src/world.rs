@@ -184,6 +184,12 @@ impl World {
         Self { bundle: load_bundle(&mut self.files, 1, EcdsaEngine::Native), ..self }
     }
 
+    /// The same cluster under edition 4, with the native ECDSA engine.
+    pub fn with_edition_four(mut self) -> Self {
+        self.files.insert("bundle.toml".into(), "version = 1\nedition = 4\necdsa_engine = \"native\"\n".into());
+        Self { bundle: Arc::new(Bundle::load(&self.files).expect("the simulation's bundle loads")), ..self }
+    }
+
     /// The same cluster, whose client may change shares.
     pub fn with_new_shares(mut self) -> Self {
         let rule = r#"@id("shares") permit (principal, action in [Action::"refresh_key", Action::"repair_key", Action::"reshare_key"], resource);"#;

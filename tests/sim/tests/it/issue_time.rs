@@ -1,7 +1,7 @@
-//! Requests with several signatures under a limit, whose leader issues the reservations again after the offline rounds.
+//! Slow requests under a limit, whose leader issues the reservations again after the offline rounds.
 
 use crate::limits::{Faulty, LIMIT, run_schedules};
-use tally_domain::reservation::CERTIFICATE_TTL_MS;
+use tally_domain::reservation::{CERTIFICATE_TTL_MS, ISSUED_AT_TOLERANCE_MS};
 use tally_domain::{Reason, Scheme};
 use tally_sim::world::{Limit, World};
 use tally_sim::{Behaviour, Cluster, Faults, Genesis};
@@ -31,6 +31,22 @@ fn offline_rounds_may_outlast_the_lifetime_of_a_certificate_only_from_edition_th
         let mut cluster = Cluster::new(&genesis, 1, Faults::NONE);
         cluster.offline_message_ms = CERTIFICATE_TTL_MS * 2 / 3;
         assert_eq!(sign(&mut cluster, &genesis).is_ok(), is_signed, "{:#?}", cluster.history.failures);
+        cluster.verify(&genesis, &[genesis.world.message_request(1, "inputs")], |_| true);
+        cluster.verify_logs(|_| true);
+        assert_eq!(cluster.history.violations, [""; 0]);
+    }
+}
+
+#[test]
+fn one_slow_signature_finds_its_voters_only_from_edition_four() {
+    let world = || World::new(3, 2, None);
+    for (world, expected) in
+        [(world().with_edition_four(), Ok(())), (world().with_native_engine(), Err(Reason::Voters))]
+    {
+        let genesis = genesis(world, 2);
+        let mut cluster = Cluster::new(&genesis, 1, Faults::NONE);
+        cluster.offline_message_ms = ISSUED_AT_TOLERANCE_MS + 1;
+        assert_eq!(sign(&mut cluster, &genesis), expected, "{:#?}", cluster.history.failures);
         cluster.verify(&genesis, &[genesis.world.message_request(1, "inputs")], |_| true);
         cluster.verify_logs(|_| true);
         assert_eq!(cluster.history.violations, [""; 0]);

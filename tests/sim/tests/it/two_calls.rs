@@ -2,6 +2,7 @@
 
 mod budget;
 mod malicious;
+mod rivals;
 
 use crate::limits::{Faulty, LIMIT};
 use crate::{TWO_OF_THREE, assert_no_violations, count, freezes, limits, request, seeds};
