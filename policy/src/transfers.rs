@@ -89,8 +89,10 @@ impl<'a> Transfers<'a> {
         let rent_of = |bytes: u64| u128::from(bytes) * u128::from(price.unwrap_or(RENT_PER_BYTE_DEFAULT));
         let (roles, inputs) = (roles(bundle, key), bitcoin_inputs(spend));
         let inputs_path = roles.and(inputs).map(common_path);
+        let is_stray = |output, is_retained| is_retained && inputs.is_some() && is_stray_change(bundle, key, output);
         let transfer = |(payout, is_retained): (&'a Payout, bool)| Transfer {
             flow: match (roles, inputs) {
+                _ if is_stray(payout, is_retained) => Flow::Payout,
                 (None, _) if is_retained => Flow::Change,
                 (None, _) => Flow::Payout,
                 (Some(roles), Some(inputs)) => output_flow(roles, inputs, payout, is_retained),
@@ -101,7 +103,7 @@ impl<'a> Transfers<'a> {
             amount: payout.amount.saturating_add(rent_of(payout.rent_bytes)).into(),
             from: "",
             to: &payout.to,
-            payee: payout.payee,
+            payee: if is_stray(payout, is_retained) { Payee::Unscanned } else { payout.payee },
             from_path: inputs_path.clone().unwrap_or_else(|| path_text(payout.paths.from.as_ref())),
             to_path: payout.paths.to.as_ref(),
         };
@@ -194,6 +196,14 @@ fn account_flow(roles: &KeyPaths, method: &str, paths: &Paths, is_retained: bool
         _ if is_retained && (!roles.is_declared || paths.from == paths.to) => Flow::Change,
         _ => Flow::Payout,
     }
+}
+
+/// Whether a Bitcoin output that the decoder takes for change is outside a declared key's paths. The decoder judges by
+/// the account, which the client chooses. From edition 4, only the bundle says where such a key's wallet looks.
+fn is_stray_change(bundle: &Bundle, key: &str, output: &Payout) -> bool {
+    let roles = bundle.wallets.get(key);
+    let is_undeclared = output.paths.to.as_ref().is_some_and(|path| roles.role(path) == PathRole::Undeclared);
+    bundle.edition() >= Edition::Four && roles.is_declared && is_undeclared
 }
 
 /// Classifies a Bitcoin output by itself. [`mark_bitcoin_sweep`] then considers the whole transaction.

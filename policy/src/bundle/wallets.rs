@@ -178,6 +178,12 @@ impl KeyPaths {
         self.role(path) == PathRole::Undeclared && path.steps().split_last().is_some_and(is_range)
     }
 
+    /// A treasury path, for a test case that does not say where its change goes.
+    pub(crate) fn any_treasury_path(&self) -> Option<DerivationPath> {
+        let first_path = |pattern: &Pattern| DerivationPath::parse(&pattern.to_string().replace('*', "0")).ok();
+        self.treasury.iter().filter_map(first_path).find(|path| self.role(path) == PathRole::Treasury)
+    }
+
     pub(crate) fn has_treasury(&self) -> bool {
         !self.treasury.is_empty()
     }

@@ -241,7 +241,7 @@ impl Reader<'_> {
             actions.push(CaseAction::Sign(self.transfer(transfer)?));
         }
         if let Some(spend) = &row.spend {
-            actions.push(CaseAction::Sign(Facts::Spend(self.spend(spend, self.time(row)?)?)));
+            actions.push(CaseAction::Sign(Facts::Spend(self.spend(spend, row.key.get_ref(), self.time(row)?)?)));
         }
         if let Some(allowance) = &row.allowance {
             actions.push(CaseAction::Sign(self.allowance(allowance)?));

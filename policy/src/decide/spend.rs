@@ -134,7 +134,7 @@ impl Evaluator<'_> {
     fn check_payee(&self, chain: &str, payout: &Payout, one: &Transfer<'_>) -> Result<(), Box<Denial>> {
         let (to, asset) = (&payout.to, self.bundle.assets.find(chain, &payout.asset));
         let is_listed = || self.bundle.lists.values().any(|list| list.contains(&ListEntry::Address(to.clone())));
-        let why = match (payout.payee, asset.zip(payout.decimals), one.to_path) {
+        let why = match (one.payee, asset.zip(payout.decimals), one.to_path) {
             (_, Some((asset, stated)), _) if asset.decimals != stated => {
                 format!(
                     "the transfer says that {} has {stated} decimals, and assets.toml says {}",

@@ -158,6 +158,24 @@ fn a_bitcoin_sweep_spends_a_deposit_and_pays_only_the_treasury() {
 }
 
 #[test]
+fn from_edition_4_only_the_treasury_is_a_declared_keys_bitcoin_change() {
+    let fourth = ("bundle.toml", "version = 1\nedition = 4\n");
+    let fourth = bundle(&exchange_with(&[fourth, ("policy.cedar", ANY_MOVEMENT), ("limits.toml", "")]));
+    let third = permissive();
+    let with_change_at = |path| bitcoin(&["m/1/0"], vec![coins(7, "", "")], vec![coins(90, "", path)]);
+    for path in ["m/1/0/1/77777", "m/1/0/0/1", "m/1/100001", "m/0/100001", "m"] {
+        let facts = with_change_at(path);
+        assert_eq!(verdict(&fourth, "btc", &facts), "TX_UNSAFE", "{path}");
+        assert_eq!(verdict(&fourth, "other", &facts), "sign", "{path}");
+        assert_eq!(verdict(&third, "btc", &facts), "sign", "{path}");
+    }
+    assert_eq!(verdict(&fourth, "btc", &with_change_at("m/1/1")), "sign");
+    assert_eq!(verdict(&fourth, "btc", &with_change_at("m/0/7")), "sign,fund_deposit");
+    let sweep = bitcoin(&["m/0/7"], vec![], vec![coins(7, "", "m/1/0"), coins(90, "", "m/0/7/1/5")]);
+    assert_eq!(verdict(&fourth, "btc", &sweep), "TX_UNSAFE");
+}
+
+#[test]
 fn rules_see_both_paths() {
     let sees = |key, facts: &Facts, from: &str, to: &str| {
         let rule = format!(

@@ -7,7 +7,7 @@ use tally_domain::facts::{
     AssetRef, CLOSE_ACCOUNT, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, Delegation, DurableNonce, Paths, Payee, Payout,
     SpendFacts, SpendTerms, TRANSFER,
 };
-use tally_domain::{ChainFamily, DerivationPath, ExactNetwork, Network, UnixMillis};
+use tally_domain::{ChainFamily, DerivationPath, Edition, ExactNetwork, Network, UnixMillis};
 use toml::Spanned;
 
 /// The maximum number of inputs in a case. A whole Bitcoin block holds a quarter as many.
@@ -72,7 +72,7 @@ struct DelegationToml {
 
 impl Reader<'_> {
     /// `at` is the time of the case.
-    pub(super) fn spend(&self, row: &SpendToml, at: UnixMillis) -> Result<SpendFacts, BundleError> {
+    pub(super) fn spend(&self, row: &SpendToml, key: &str, at: UnixMillis) -> Result<SpendFacts, BundleError> {
         let parse = |text: &str| network_in(self.bundle.edition(), text);
         let network = self.source.value(&row.network, "network", Network::NAMES, parse)?;
         self.check_family(row, network.family())?;
@@ -87,7 +87,9 @@ impl Reader<'_> {
         };
         let (mut retained, payouts): (Vec<_>, Vec<_>) = all.into_iter().partition(is_retained);
         if let Some(change) = &row.change {
-            let paths = Paths { to: Some(from.clone().unwrap_or_default()), from };
+            let treasury = self.bundle.wallets.get(key).any_treasury_path();
+            let treasury = treasury.filter(|_| self.bundle.edition() >= Edition::Four);
+            let paths = Paths { to: Some(from.clone().or(treasury).unwrap_or_default()), from };
             let amount = self.coins(network, change)?.into();
             retained.push(Payout { paths, ..Payout::transfer(AssetRef::Native, amount, String::new()) });
         }

@@ -164,3 +164,17 @@ fn every_change_of_paths_or_batch_contracts_is_time_locked() {
         [""; 0]
     );
 }
+
+#[test]
+fn under_edition_4_the_change_of_a_case_goes_to_the_treasury() {
+    let case = "[[case]]\nname = 'change'\nclient = 'payout-service'\nkey = 'btc'\nat = 2026-11-21T12:00:00Z\n\
+                spend = { network = 'bitcoin', fee = '0.00001', change = '1' }\nexpect = 'permit'";
+    let files = exchange_with(&[
+        ("bundle.toml", "version = 1\nedition = 4\n"),
+        ("policy.cedar", ANY_MOVEMENT),
+        ("tests/exchange.case.toml", case),
+    ]);
+    let bundle = bundle(&files);
+    let report = Case::load_all(&bundle, &files).unwrap()[0].run(&bundle);
+    assert_eq!(report.mismatch, None, "{}", report.actual);
+}
