@@ -17,6 +17,7 @@ pub use receive::KeyControl;
 pub use send::{PAGE_ROWS, build_page};
 
 use crate::boot::BootIdentity;
+use crate::tombstones;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tally_audit::event::EventBody;
@@ -37,6 +38,8 @@ pub trait SyncHost {
     fn bundle(&self) -> Arc<Bundle>;
     /// Reads this node's disk.
     fn read<T>(&self, read: impl FnOnce(&dyn Store) -> T) -> T;
+    /// The disk space that copied state may still take.
+    fn spare_bytes(&self) -> Result<u64, Refusal>;
     /// Makes a write batch durable.
     async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal>;
     /// Asks a sync source for the page that begins at `cursor`. See [`build_page`].
@@ -133,6 +136,7 @@ pub async fn sync_page(host: &impl SyncHost, sync_source: &NodeName) -> Result<b
     let Some(source_progress) = pending_source()?.filter(|row| row.next_cursor == Some(cursor)) else {
         return Ok(false);
     };
+    tombstones::check_room(sync_source, source_progress.ids, host.spare_bytes()?)?;
     let (controls, writes) = receive::decode_page(&page, source_progress, &host.bundle(), host.now())?;
     for control in controls {
         host.store_control(sync_source, control).await?;

@@ -3,7 +3,7 @@
 
 use prost::Message as _;
 use tally_domain::key::KeyRecord;
-use tally_domain::{Action, ClientId, Digest, KeyName, Reason, Refusal, RequestId, Tenant, UnixMillis};
+use tally_domain::{Action, ClientId, Digest, KeyName, NodeName, Reason, Refusal, RequestId, Tenant, UnixMillis};
 use tally_ports::store::{ArchiveWrite, ReserveId, Store, Tombstone, TombstoneOutcome, Write};
 
 /// Maximum tombstones in a page of a reshare. The receiver writes a page in one batch, while its votes wait.
@@ -11,6 +11,27 @@ const PAGE_TOMBSTONES: usize = 256;
 
 /// Tombstones of all keys that are read for one such page. This takes about a millisecond.
 pub const PAGE_ROWS: u32 = 1_024;
+
+/// The disk space of a copied request ID: a tombstone of about 100 bytes, in a partly filled database page.
+const STORED_ID_BYTES: u64 = 128;
+
+/// Checks that a source may have sent `ids` request IDs in all, if the receiver's disk has `spare_bytes` left.
+///
+/// Tombstones cannot be verified, and honest sources differ in how many they have, so only the disk can bound them. A
+/// source must leave as much space as it has taken. Invented tombstones thus take about half of the space at most.
+///
+/// # Errors
+/// `STORAGE`.
+pub fn check_room(source: &NodeName, ids: u64, spare_bytes: u64) -> Result<(), Refusal> {
+    if ids.saturating_mul(STORED_ID_BYTES) < spare_bytes {
+        return Ok(());
+    }
+    let detail = format!(
+        "the data disk has too little free space for more from {source}, which has sent {ids} request IDs; enlarge \
+         the disk if that number is plausible, and otherwise treat {source} as compromised"
+    );
+    Err(Refusal::new(Reason::Storage).with("detail", detail))
+}
 
 /// A tombstone between nodes. Log positions and reasons for refusal mean nothing at another node, and are left out.
 #[derive(Clone, PartialEq, prost::Message)]

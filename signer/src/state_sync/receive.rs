@@ -17,7 +17,8 @@ use tally_domain::{Approval, BucketId, Digest, Interval, KeyName, LimitId, Reaso
 use tally_policy::Bundle;
 use tally_ports::store::{NamedBucket, StateSyncWrite, SyncSourceRow, SyncedKeyName, Write};
 
-/// Maximum number of pages from one sync source. This allows 60 billion tombstones, which take 6 TB.
+/// Maximum number of pages from one sync source. It ends a series of empty pages; the disk bounds the others
+/// ([`tombstones::check_room`]).
 const PAGES_MAX: u64 = 1 << 26;
 
 /// Maximum cursor length. This implementation's cursors have at most 90 bytes.

@@ -19,6 +19,9 @@ use tally_signer::state_sync::{self, CertifiedKey, KeyControl, SyncHost};
 /// The rows per page, few enough that a run's requests need several pages.
 const PAGE_ROWS: u32 = 2;
 
+/// The room on a new machine's disk, for far more request IDs than a run has.
+const SPARE_BYTES: u64 = 1 << 20;
+
 /// Tampers with each page that a sync source sends.
 pub(crate) type PageTamper = Box<dyn Fn(&mut Page)>;
 
@@ -95,6 +98,10 @@ impl SyncHost for SimHost {
 
     fn read<T>(&self, read: impl FnOnce(&dyn Store) -> T) -> T {
         read(&self.with(|cluster, node| cluster.journal(node).as_store()))
+    }
+
+    fn spare_bytes(&self) -> Result<u64, Refusal> {
+        Ok(SPARE_BYTES)
     }
 
     async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal> {

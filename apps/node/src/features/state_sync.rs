@@ -6,7 +6,7 @@ use crate::features::freeze::{self, FreezeContext};
 use crate::features::heartbeat::{HeartbeatContext, send_heartbeat};
 use crate::features::retirement::{self, RetirementContext};
 use crate::features::shares::SharesContext;
-use crate::state::disk::commit;
+use crate::state::disk::{commit, spare_bytes};
 use crate::state::{Core, extends};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -191,6 +191,10 @@ impl SyncHost for SyncingNode<'_> {
 
     fn read<T>(&self, read: impl FnOnce(&dyn Store) -> T) -> T {
         read(&*self.0.store)
+    }
+
+    fn spare_bytes(&self) -> Result<u64, Refusal> {
+        spare_bytes(self.0)
     }
 
     async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal> {

@@ -13,6 +13,20 @@ use std::time::Instant;
 use tally_domain::{Reason, Refusal};
 use tally_ports::store::{Store, StoreError, Write, WriteBatch};
 
+/// The space that copies from peers leave free, or a tenth of a smaller disk. It holds 100,000 signatures.
+const RESERVED_BYTES: u64 = 1 << 30;
+
+/// The free space of the data disk that data from peers may take, if this node cannot verify it.
+///
+/// # Errors
+/// `STORAGE`.
+pub fn spare_bytes(ctx: &Core) -> Result<u64, Refusal> {
+    let stats = crate::blocking::run(|| rustix::fs::statvfs(&ctx.config.data_dir)).map_err(|_| Reason::Storage)?;
+    let [free, total] = [stats.f_bavail, stats.f_blocks].map(|blocks| blocks.saturating_mul(stats.f_frsize));
+    // Some file systems report no size at all.
+    Ok(if total == 0 { u64::MAX } else { free.saturating_sub(RESERVED_BYTES.min(total / 10)) })
+}
+
 /// The reason a write batch was not committed.
 #[derive(Debug)]
 pub enum CommitError {

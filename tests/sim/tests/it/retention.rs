@@ -1,6 +1,6 @@
 //! A request ID gets no second signature, and no healthy node is fenced, while nodes drop logs and shrink requests.
 
-use crate::rosters::{finish_sync, submit};
+use crate::rosters::{activate, finish_sync, submit};
 use crate::{THREE_OF_FIVE, TWO_OF_THREE, assert_no_violations, cluster_of, seeds};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -139,6 +139,24 @@ fn new_machines_pass_tombstones_on_and_would_sign_again_without_them() {
         assert_eq!(submit(&mut cluster, &[3, 2], &that).err(), is_copied.then_some(Reason::RequestIdConflict));
         assert_eq!(submit(&mut cluster, &[2, 3], &this) == Err(Reason::AlreadySigned), is_copied);
     }
+}
+
+#[test]
+fn a_sync_source_with_endless_tombstones_is_stopped() {
+    let mut cluster = shrunk_at_two(0);
+    let tombstone = tally_signer::tombstones::encode(cluster.journal(&n(2)).tombstone(&name(1)).unwrap());
+    let pages = std::rc::Rc::new(std::cell::Cell::new(0));
+    let sent = pages.clone();
+    cluster.falsify_pages(&n(2), move |page| {
+        sent.set(sent.get() + 1);
+        assert!(sent.get() < 20, "the new machine accepts more than its disk can spare");
+        page.tombstones = vec![tombstone.clone(); 1_024];
+        page.next = Some(Vec::new());
+    });
+    cluster.assign_machine(&n(1)).unwrap();
+    activate(&mut cluster);
+    assert!(!cluster.sync_state(&n(1)));
+    assert!(pages.get() > 8, "the pages that fit are accepted");
 }
 
 #[test]

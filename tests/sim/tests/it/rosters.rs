@@ -35,7 +35,7 @@ pub fn submit(cluster: &mut Cluster, up: &[u8], request: &Envelope) -> Result<Ve
 }
 
 /// Every node changes to the newest bundle that lists it.
-fn activate(cluster: &mut Cluster) {
+pub fn activate(cluster: &mut Cluster) {
     for name in cluster.world.names.clone() {
         while cluster.activate_next(&name) {}
     }

@@ -8,7 +8,7 @@
 use super::cleanup::epoch_batch;
 use crate::clock::now;
 use crate::features::shares::SharesContext;
-use crate::state::disk::commit;
+use crate::state::disk::{commit, spare_bytes};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use tally_domain::key::KeyRecord;
 use tally_domain::{Action, ClientId, Digest, Epoch, KeyName, NodeName, Reason, Refusal, RequestId, Tenant, quorum};
 use tally_ports::store::{EpochWrite, RequestState, ReserveId, StateSyncWrite, UNTIL_COPIED, Write, WriteBatch};
 use tally_proto::v1;
-use tally_signer::tombstones::{KeyPage, PAGE_ROWS};
+use tally_signer::tombstones::{KeyPage, PAGE_ROWS, check_room};
 
 /// Requests that are read for one page. Each comes with its result, of up to 90 KB.
 const PAGE_SIZE: u32 = 256;
 
-/// Maximum pages from one peer, enough for 60 billion tombstones, as in state sync.
+/// Maximum pages from one peer. It ends a series of empty pages; the disk bounds the others ([`check_room`]).
 const PAGES_MAX: usize = 1 << 28;
 
 /// Tries for one page of tombstones, a second apart. A copy can take hours, so it must outlast a holder's restart.
@@ -118,22 +118,37 @@ async fn copy_from(ctx: &SharesContext, holder: &NodeName, former_record: &KeyRe
         epoch: former_record.epoch.0,
         ..Default::default()
     };
+    let mut copied = 0;
     for _ in 0..PAGES_MAX {
         let query = request.clone();
         let mut page = ctx.peers.call(holder, |mut p| async move { p.fetch_key_ids(query).await }).await?;
         page.ids.truncate(PAGE_SIZE as usize);
         let to_write = |id| write_for(ctx, id, former_record, request.told).transpose();
         let writes = page.ids.iter().filter_map(to_write).collect::<Result<Vec<_>, _>>()?;
-        if !writes.is_empty() {
-            commit(ctx, WriteBatch { writes, log_entries: Vec::new() }).await?;
-        }
+        store_page(ctx, holder, &mut copied, writes).await?;
         match page.ids.pop() {
             Some(last) if request.told => request.after = last.request_id,
-            None if request.told => return copy_tombstones(ctx, holder, former_record, request).await,
+            None if request.told => return copy_tombstones(ctx, holder, former_record, request, copied).await,
             _ => (request.before, request.told) = (page.next, page.next == 0),
         }
     }
     Err(Reason::ProtocolViolation.into())
+}
+
+/// Stores a holder's page if the disk has room. `copied` counts the IDs that the holder has sent.
+async fn store_page(
+    ctx: &SharesContext,
+    holder: &NodeName,
+    copied: &mut u64,
+    writes: Vec<Write>,
+) -> Result<(), Refusal> {
+    if writes.is_empty() {
+        return Ok(());
+    }
+    *copied += writes.len() as u64;
+    check_room(holder, *copied, spare_bytes(ctx)?)
+        .inspect_err(|refusal| tracing::warn!(%refusal, "cannot copy the request IDs of a key's former holder"))?;
+    commit(ctx, WriteBatch { writes, log_entries: Vec::new() }).await
 }
 
 /// A holder that runs 0.2.0 has no tombstones. It ignores the cursor, and its answer reads as an empty last page.
@@ -142,6 +157,7 @@ async fn copy_tombstones(
     holder: &NodeName,
     former_record: &KeyRecord,
     request: v1::FetchKeyIdsRequest,
+    mut copied: u64,
 ) -> Result<(), Refusal> {
     let (mut cursor, mut failures) = (Vec::new(), 0);
     for _ in 0..PAGES_MAX {
@@ -156,9 +172,7 @@ async fn copy_tombstones(
         let response = response?;
         let page = KeyPage { tombstones: response.tombstones, next: response.next_tombstones };
         let writes = page.writes(former_record)?;
-        if !writes.is_empty() {
-            commit(ctx, WriteBatch { writes, log_entries: Vec::new() }).await?;
-        }
+        store_page(ctx, holder, &mut copied, writes).await?;
         if page.next.is_empty() {
             return Ok(());
         }
