@@ -216,6 +216,36 @@ fn a_rehearsal_runs_by_itself_and_is_no_real_run() {
 }
 
 #[test]
+fn a_new_run_adopts_the_wallet_of_an_import_that_was_aborted_without_its_administrator() {
+    let desk = Desk(tempfile::tempdir().unwrap());
+    desk.init("import");
+    desk.init("adopt");
+    desk.ok("tally ceremony rehearse import/script.toml --dir c --manual");
+    desk.play("c/run-practice", "backup");
+    let except = "tally ceremony except c/run-practice --reason 'A key is lost' --key c/stage/witness.key";
+    desk.fails(&format!("{except} --skip backup"), "only the administrator");
+    desk.ok(&format!("{except} --abort"));
+    desk.ok("tally ceremony sign c/run-practice exception-1 --key c/stage/operator-1.key --yes");
+    assert!(desk.command("c/run-practice").contains("init adopt"));
+
+    desk.shorten_time_lock();
+    let script = desk.json("tally ceremony check adopt/script.toml")["digest"].clone();
+    desk.write("c/policy/ceremonies.toml", &format!("[[key]]\nname = 'practice'\nscript = {script}\n"));
+    desk.activate(2, "");
+    let people = desk.read("c/stage/people.toml");
+    desk.write("people.toml", people.split("[[person]]\nname = \"wallet-holder\"").next().unwrap());
+    desk.open("c/adopt", "adopt/script.toml", "practice");
+    desk.play("c/adopt", "");
+    desk.verify("c/adopt", &["the key is adopted", "the key is imported"]);
+    desk.ok(&format!("tally ceremony print c/adopt {LOGS} --out record.html"));
+    assert!(desk.read("record.html").contains("Adopted."));
+    let state = desk.json("tally ceremony next c/adopt");
+    desk.write("c/policy/ceremonies.toml", state["ceremonies_toml"].as_str().unwrap());
+    desk.activate(3, "--transcript c/adopt");
+    assert_eq!(desk.json(&format!("tally key show practice {PROFILE}"))["ceremony"], "closed");
+}
+
+#[test]
 fn the_shipped_scripts_survive_a_kill_after_each_write_and_verify() {
     let desk = Desk(tempfile::tempdir().unwrap());
     for name in ["new-key", "import", "recovery-drill"] {

@@ -46,7 +46,7 @@ pub enum Ceremony {
     Sign(sign::Sign),
     /// Perform your part of a step, and sign its record.
     Step(step::Step),
-    /// Propose a deviation from the script, as the administrator. It takes effect when a witness has signed it.
+    /// Propose a deviation from the script. It takes effect when two participants, one a witness, have signed it.
     Except(except::Except),
     /// Write the closing record, as the administrator. Requires an auditor's profile.
     Close(close::Close),

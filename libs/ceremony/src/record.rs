@@ -194,7 +194,7 @@ pub enum Outcome {
     },
 }
 
-/// A deviation from the script. The administrator and a witness sign it.
+/// A deviation from the script. A witness and [its proposer](crate::Run::may_propose) sign it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Exception {
@@ -202,7 +202,7 @@ pub struct Exception {
     pub opening: HexDigest,
     /// Its number, from 1. Exceptions apply in this order.
     pub number: u32,
-    /// The administrator's clock.
+    /// The proposer's clock.
     pub time_ms: u64,
     /// The reason.
     pub reason: String,

@@ -28,7 +28,7 @@ pub struct Signed<T> {
     pub envelope: Envelope,
     /// Who has signed it.
     pub signers: Vec<Person>,
-    /// Who must still sign it. An exception lists all witnesses until one of them has signed.
+    /// Who must still sign it. An exception lists everyone who could give its second signature.
     pub missing: Vec<Person>,
 }
 

@@ -17,10 +17,11 @@ pub const ADMINISTRATOR: &str = "administrator";
 pub const WITNESS: &str = "witness";
 
 /// The names and texts of the shipped scripts.
-pub const SHIPPED: [(&str, &str); 3] = [
+pub const SHIPPED: [(&str, &str); 4] = [
     ("new-key", include_str!("../scripts/new-key.toml")),
     ("import", include_str!("../scripts/import.toml")),
     ("recovery-drill", include_str!("../scripts/recovery-drill.toml")),
+    ("adopt", include_str!("../scripts/adopt.toml")),
 ];
 
 /// A checked script.
@@ -128,7 +129,17 @@ impl Script {
 
     /// Whether the ceremony creates or imports its key.
     pub fn adds_key(&self) -> bool {
-        !self.has(StepType::ExistingKey)
+        self.has(StepType::CreateKey) || self.has(StepType::ImportKey)
+    }
+
+    /// Whether the ceremony takes over the key of a run that was never closed.
+    pub fn adopts_key(&self) -> bool {
+        self.has(StepType::AdoptKey)
+    }
+
+    /// Whether the transcript completes the key's entry in `ceremonies.toml`.
+    pub fn releases_key(&self) -> bool {
+        self.adds_key() || self.adopts_key()
     }
 
     /// Describes the key, such as `ecdsa-secp256k1, purpose transaction, 2 of 3 nodes`.

@@ -3,7 +3,7 @@
 mod bundles;
 mod nodes;
 
-pub use bundles::{check_entry, entry_lines};
+pub use bundles::{check_adoption, check_entry, entry_lines};
 
 use crate::evidence::Evidence;
 use crate::file::Mode;

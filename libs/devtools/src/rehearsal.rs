@@ -80,7 +80,7 @@ impl Rehearse {
         let init =
             Init { dir: self.dir.clone(), nodes: script.key.threshold.n(), witnesses: 0, base_port: 0, tallyd: None };
         let entry = format!("[[key]]\nname = \"{KEY}\"\nscript = \"{}\"\n", script.digest);
-        let enforce = |dir: &Path, _: &[String]| match script.adds_key() {
+        let enforce = |dir: &Path, _: &[String]| match script.releases_key() {
             true => files::write(&dir.join("policy/ceremonies.toml"), &entry, Mode::Public),
             false => Ok(()),
         };

@@ -64,7 +64,8 @@ async fn ensure_retired(run: &Run, endpoints: &[Endpoint]) -> anyhow::Result<()>
         let is_own = KeyRecord::from_bytes(&details.record).is_ok_and(|record| run.has_added(&record));
         ensure!(
             !is_own || RetirementState::parse(&details.key.state).is_some(),
-            "the aborted run has made the key {name}; retire it first: tally key retire {name} --yes"
+            "the aborted run has made the key {name}. To keep the key, leave this run unclosed, and open one with the \
+             script `adopt`. A retired key can never be imported again. To give it up: tally key retire {name} --yes"
         );
     }
     Ok(())

@@ -1,12 +1,13 @@
 //! `tally ceremony except`.
 
-use super::{administrator_key, next, sign, usage};
+use super::{next, sign, usage};
 use std::path::PathBuf;
+use tally_ceremony::file::Body;
 use tally_ceremony::record::{Person, PersonKey};
 use tally_ceremony::run::Proposal;
 use tally_cli_support::ceremony::Folder;
-use tally_cli_support::clock;
 use tally_cli_support::output::{CommandOutput, UsageError};
+use tally_cli_support::{clock, keyfile};
 use tally_domain::ApproverName;
 
 /// `tally ceremony except`
@@ -24,7 +25,7 @@ pub struct Except {
     /// Give all roles of this participant to a newcomer.
     #[arg(long, value_name = "NAME", group = "action", requires_all = ["with", "full_name", "public_key"])]
     replace: Option<ApproverName>,
-    /// End the run without success. It must still be closed, and a key that it has made must be retired.
+    /// End the run without success. A key that it has made must be retired, or adopted by a new run.
     #[arg(long, group = "action")]
     abort: bool,
     /// Repeat or skip only this participant's part of the step.
@@ -42,7 +43,7 @@ pub struct Except {
     /// The reason, for the transcript.
     #[arg(long, value_name = "TEXT")]
     reason: String,
-    /// The administrator's private key file.
+    /// Your private key file. Only the administrator can propose --repeat and --skip.
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
 }
@@ -50,7 +51,8 @@ pub struct Except {
 impl Except {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         let mut folder = Folder::read(&self.dir)?;
-        let key = administrator_key(&folder.run, &self.key)?;
+        let key = keyfile::read(&self.key)?;
+        let proposer = folder.run.participant_with(&key).map_err(usage)?;
         let newcomer = self.with.zip(self.full_name).zip(self.public_key);
         let newcomer = newcomer.map(|((name, full_name), key)| Box::new(Person { name, full_name, key }));
         let proposal = match (self.repeat, self.skip, self.replace.zip(newcomer)) {
@@ -61,6 +63,10 @@ impl Except {
             _ => return Err(UsageError("give --repeat, --skip, --replace or --abort".into()).into()),
         };
         let body = folder.run.draft_exception(proposal, &self.reason, clock::now()).map_err(usage)?;
+        if matches!(&body, Body::Exception(exception) if !folder.run.may_propose(proposer, &exception.action)) {
+            let rule = "only the administrator can propose to repeat or skip a step, or their own replacement";
+            return Err(UsageError(format!("{rule}, and this is the key of {}", proposer.name)).into());
+        }
         folder.add(folder.run.seal(&body, &key)?)?;
         Ok(next::after(&folder, sign::describe(&folder.run, &body)))
     }

@@ -9,7 +9,6 @@ use tally_ceremony::Run;
 use tally_ceremony::file::{Body, Mode};
 use tally_ceremony::record::{Action, Person};
 use tally_ceremony::run::{Pending, Phase, Task, TaskState};
-use tally_ceremony::script::WITNESS;
 use tally_ceremony::verify::entry_lines;
 use tally_cli_support::ceremony::{Cue, Folder};
 use tally_cli_support::output::{CommandOutput, field};
@@ -74,6 +73,11 @@ fn cues(folder: &Folder) -> Vec<Cue> {
                 }
             }
         }
+        Phase::Finished if run.is_aborted() && run.script.adds_key() && run.key().is_some_and(|key| key.imported) => {
+            let action = "leave this run unclosed, and adopt its key in a new run. If you retire the key instead, the \
+                          wallet can never be imported again.";
+            cues.push(cue(action.into(), vec!["tally ceremony init adopt DIRECTORY".into()]));
+        }
         Phase::Finished => {
             let is_aborted_key = run.is_aborted() && run.script.adds_key() && run.key().is_some();
             let action = if is_aborted_key {
@@ -124,9 +128,9 @@ fn signature(run: &Run, commands: &Commands<'_>, record: &Pending<'_>, person: &
     if has_passkey(person) {
         action += ". Anybody can run these commands; between them, the passkey signs the file in the console";
     }
-    let missing_witnesses: Vec<_> = run.holders(WITNESS).filter(|witness| record.missing.contains(witness)).collect();
-    if matches!(record.body, Body::Exception(_)) && missing_witnesses.len() > 1 && missing_witnesses.contains(&person) {
-        action += ". One witness is enough";
+    let candidates: Vec<_> = run.participants().filter(|one| record.missing.contains(one)).collect();
+    if matches!(record.body, Body::Exception(_)) && candidates.len() > 1 && candidates.contains(&person) {
+        action += ". Two participants are enough, if one is a witness";
     }
     Cue { who: who(run, person), action, commands: commands.sign(record, person) }
 }

@@ -8,6 +8,7 @@ use tally_ceremony::cast::Cast;
 use tally_ceremony::file::{self, Body, Mode};
 use tally_ceremony::record::PersonKey;
 use tally_ceremony::script::ADMINISTRATOR;
+use tally_ceremony::verify::check_adoption;
 use tally_cli_support::ceremony::{Folder, read_script, read_source};
 use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_cli_support::profile::ProfileArg;
@@ -28,7 +29,7 @@ pub struct Open {
     /// The participants file, with each person's public key and roles.
     #[arg(long, value_name = "FILE")]
     people: PathBuf,
-    /// The name of the key that the ceremony creates, imports or tests.
+    /// The name of the key that the ceremony creates, imports, adopts or tests.
     #[arg(long, value_name = "KEY_NAME")]
     name: KeyName,
     /// The administrator's private key file.
@@ -83,7 +84,8 @@ impl Open {
         let existing = cluster::key(client, name).await?.map(|details| details.key);
         if script.adds_key() {
             let is_free = existing.is_none_or(|key| key.state == "pending");
-            ensure!(is_free, UsageError(format!("the cluster already has a key {name}; choose another name")));
+            let advice = "choose another name, or use the script `adopt` if the key's run was never closed";
+            ensure!(is_free, UsageError(format!("the cluster already has a key {name}; {advice}")));
             let signers = bundle.roster().nodes.iter().filter(|node| node.role == NodeRole::Signer);
             return Ok(signers.map(|node| node.name.clone()).collect());
         }
@@ -106,8 +108,11 @@ impl Open {
     /// Refuses a run that `ceremonies.toml` would not accept. Returns a warning if that file lacks the key.
     fn check_entry(&self, script: &Script, bundle: &Bundle) -> Result<Option<String>, UsageError> {
         let (name, digest) = (&self.name, script.digest);
+        if script.adopts_key() {
+            check_adoption(name, bundle).map_err(usage)?;
+        }
         match bundle.ceremony(name) {
-            _ if !script.adds_key() => Ok(None),
+            _ if !script.releases_key() => Ok(None),
             Some(entry) if entry.script == digest => Ok(None),
             Some(entry) => Err(UsageError(format!(
                 "ceremonies.toml names the script {} for {name}, but this one is {digest}",

@@ -156,6 +156,7 @@ pub fn describe(run: &Run, body: &Body) -> Vec<String> {
             run.script.describe_key()
         ),
     ));
+    lines.extend(run.script.adopts_key().then(|| field("adopted", "from a run that was never closed")));
     match body {
         Body::Opening(opening) => lines.extend(opening_lines(run, opening)),
         Body::Exception(exception) => {

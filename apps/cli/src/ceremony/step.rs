@@ -157,7 +157,9 @@ impl Step {
             StepType::Drill => offline::drill(run, task, file()?),
             StepType::OneTimeKey => online::one_time_key(run, task, profile, self.endpoint.as_deref()).await,
             StepType::Backup => online::backup(run, profile).await,
-            StepType::CreateKey | StepType::ExistingKey => online::key(performance, profile, None).await,
+            StepType::CreateKey | StepType::ExistingKey | StepType::AdoptKey => {
+                online::key(performance, profile, None).await
+            }
             StepType::ImportKey => {
                 let split = offline::split_file(run, file()?)?;
                 online::key(performance, profile, Some(&split)).await

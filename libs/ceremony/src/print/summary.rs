@@ -91,6 +91,13 @@ pub(super) fn key(run: &Run) -> Html {
             html!("Any {} of these {} nodes can sign: {}", key.threshold.t(), key.threshold.n(), holders),
         ),
     ];
+    if run.script.adopts_key() {
+        let warning = html!(
+            "<strong class=\"alert\">Adopted.</strong> The run that made the key was never closed, and this ceremony \
+             did not witness how the key was made."
+        );
+        rows.push(("Earlier run".into(), warning));
+    }
     rows.extend(addresses(key, "m"));
     rows.extend(first_receiving_key(key).iter().flat_map(|child| addresses(child, FIRST_ADDRESS)));
     rows.extend([

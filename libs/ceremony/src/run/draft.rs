@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::dsse::SigningKey;
 use tally_domain::{ApproverName, UnixMillis};
 
-/// A deviation that the administrator asks for.
+/// A deviation that a participant asks for.
 #[derive(Debug, Clone)]
 pub enum Proposal {
     /// Repeats a step: one person's part, or else the blocked parts, or else all that were performed.
@@ -92,10 +92,9 @@ impl Run {
             Proposal::Abort => Action::Abort,
         };
         self.check_action(&action)?;
+        let is_waiting = self.exceptions.last().is_some_and(|one| one.void.is_some());
         let last = self.exceptions.last().map(|one| &one.record);
-        if let Some(same) =
-            last.filter(|last| !last.missing.is_empty() && last.body.action == action && last.body.reason == reason)
-        {
+        if let Some(same) = last.filter(|last| is_waiting && last.body.action == action && last.body.reason == reason) {
             return Ok(Body::Exception(Box::new(same.body.clone())));
         }
         let (opening, number) =

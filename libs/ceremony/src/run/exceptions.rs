@@ -15,13 +15,9 @@ impl Run {
             return Err(found.error("no participant has signed this exception"));
         }
         let mut record = found.record;
-        let has_signed = |person: &Person| record.signers.contains(person);
-        let newcomer = if let Action::Replace { with, .. } = &record.body.action { Some(&**with) } else { None };
-        let is_witnessed = self.holders(WITNESS).any(has_signed);
-        let witnesses = self.holders(WITNESS).filter(|_| !is_witnessed);
-        let needed = self.administrator().into_iter().chain(witnesses).chain(newcomer);
-        let missing: Vec<_> = needed.filter(|person| !has_signed(person)).cloned().collect();
+        let missing = self.missing_signers(&record.body.action, &record.signers);
         let void = match self.check_action(&record.body.action) {
+            _ if !self.opening.missing.is_empty() => Some("the opening record is not signed by everyone".into()),
             Err(Invalid(why)) => Some(why),
             Ok(()) if missing.is_empty() => None,
             Ok(()) => {
@@ -37,6 +33,46 @@ impl Run {
         }
         self.exceptions.push(Deviation { record, void });
         Ok(())
+    }
+
+    /// Whether this participant may propose an exception. A replacement or an abort must not depend on one person's
+    /// key, so it needs no administrator.
+    pub fn may_propose(&self, person: &Person, action: &Action) -> bool {
+        self.administrator() == Some(person)
+            || match action {
+                Action::Replace { person: leaving, .. } => person.name != *leaving,
+                Action::Abort => true,
+                Action::Repeat { .. } | Action::Skip { .. } => false,
+            }
+    }
+
+    /// Whether the signatures of these two participants suffice. Only with the administrator does a witness count for
+    /// their own replacement.
+    fn can_decide(&self, proposer: &Person, witness: &Person, action: &Action) -> bool {
+        proposer != witness
+            && self.holders(WITNESS).any(|one| one == witness)
+            && self.may_propose(proposer, action)
+            && (self.administrator() == Some(proposer) || self.may_propose(witness, action))
+    }
+
+    /// The newcomer, if they have not signed, and the participants of whom one must still sign.
+    fn missing_signers(&self, action: &Action, signers: &[Person]) -> Vec<Person> {
+        let signed: Vec<_> = self.participants().filter(|person| signers.contains(person)).collect();
+        let completes = |person: &&Person| {
+            signed.iter().any(|other| self.can_decide(person, other, action) || self.can_decide(other, person, action))
+        };
+        let mut needed = Vec::new();
+        if !signed.iter().any(completes) {
+            needed.extend(self.participants().filter(completes));
+            // No single signature would complete it.
+            if needed.is_empty() {
+                needed.extend(self.administrator().into_iter().chain(self.holders(WITNESS)));
+            }
+        }
+        if let Action::Replace { with, .. } = action {
+            needed.push(&**with);
+        }
+        needed.into_iter().filter(|person| !signers.contains(person)).cloned().collect()
     }
 
     /// Even an exception without effect is displayed, so it may name only steps and seats that exist.
@@ -59,7 +95,6 @@ impl Run {
 
     /// Checks that an action is possible after the exceptions so far.
     pub(super) fn check_action(&self, action: &Action) -> Result<(), Invalid> {
-        require!(self.opening.missing.is_empty(), "the opening record is not signed by everyone");
         // A replacement may still be needed, so that everyone can sign the closing record.
         require!(!self.is_aborted() || matches!(action, Action::Replace { .. }), "the run is aborted");
         match action {

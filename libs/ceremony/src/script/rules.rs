@@ -86,7 +86,7 @@ fn check_order(script: &Script) -> Result<(), Invalid> {
     let key_steps: Vec<_> = kinds.iter().copied().filter(|kind| kind.is_key_step()).collect();
     let [key] = key_steps[..] else {
         return Err(Invalid(
-            "a script needs exactly one step of type `create-key`, `import-key` or `existing-key`".into(),
+            "a script needs exactly one step of type `create-key`, `import-key`, `adopt-key` or `existing-key`".into(),
         ));
     };
     require!(script.has(Drill), "a script needs a step of type `drill`");

@@ -28,6 +28,8 @@ pub enum StepType {
     ImportKey,
     /// Identifies a key that the cluster already has.
     ExistingKey,
+    /// Takes over the key of a run that was never closed.
+    AdoptKey,
     /// Waits for the nodes' backups of the key.
     Backup,
     /// Tests a node's backups.
@@ -51,6 +53,7 @@ impl StepType {
             Self::Split => "split",
             Self::ImportKey => "import-key",
             Self::ExistingKey => "existing-key",
+            Self::AdoptKey => "adopt-key",
             Self::Backup => "backup",
             Self::Drill => "drill",
             Self::Trial => "trial",
@@ -59,7 +62,7 @@ impl StepType {
 
     /// Whether this is a key step. A script has exactly one.
     pub fn is_key_step(self) -> bool {
-        matches!(self, Self::CreateKey | Self::ImportKey | Self::ExistingKey)
+        matches!(self, Self::CreateKey | Self::ImportKey | Self::ExistingKey | Self::AdoptKey)
     }
 
     /// Whether the step concerns one node, and so needs a role that is per node.

@@ -4,12 +4,12 @@ use super::{ENTRY, Report, Status};
 use crate::evidence::Evidence;
 use crate::file::Mode;
 use crate::{Invalid, Run, cast, require};
-use tally_domain::UnixMillis;
+use tally_domain::{KeyName, UnixMillis};
 use tally_policy::{Bundle, Ceremony, SignedBundle, Trust};
 
-/// The entry of `ceremonies.toml` that names this transcript. `None` unless a closed run has added its key.
+/// The entry of `ceremonies.toml` that names this transcript. `None` unless a closed run has added or adopted its key.
 pub fn entry_lines(run: &Run) -> Option<String> {
-    let (transcript, key) = (run.transcript()?, run.key().filter(|_| run.script.adds_key() && !run.is_aborted())?);
+    let (transcript, key) = (run.transcript()?, run.key().filter(|_| run.script.releases_key() && !run.is_aborted())?);
     let (name, script, identity) = (&key.name, run.script.digest, key.identity());
     Some(format!(
         "[[key]]\nname = \"{name}\"\nscript = \"{script}\"\ntranscript = \"{transcript}\"\nidentity = \"{identity}\""
@@ -25,7 +25,7 @@ pub fn check_entry(run: &Run, bundle: &Bundle) -> Result<(), Invalid> {
     require!(run.mode == Mode::Real, "these are the records of a rehearsal");
     require!(*cluster == bundle.roster().cluster, "the transcript is for the cluster {cluster}");
     require!(!run.is_aborted(), "the run was aborted");
-    require!(run.script.adds_key(), "the run did not create or import {name}");
+    require!(run.script.releases_key(), "the run did not create, import or adopt {name}");
     require!(
         run.transcript().is_some(),
         "{}",
@@ -36,11 +36,23 @@ pub fn check_entry(run: &Run, bundle: &Bundle) -> Result<(), Invalid> {
     cast::check_against(bundle, &run.people)
 }
 
-/// An entry's script and transcript are those of the run that added the key, so a later drill compares only the key.
-fn compare(run: &Run, entry: &Ceremony) -> Result<(), Invalid> {
-    let (adds_key, digest) = (run.script.adds_key(), run.script.digest);
+/// Checks that a run that is opened under this bundle may adopt the key.
+///
+/// # Errors
+/// [`Invalid`].
+pub fn check_adoption(key: &KeyName, bundle: &Bundle) -> Result<(), Invalid> {
     require!(
-        !adds_key || entry.script == digest,
+        bundle.ceremony(key).is_some_and(|entry| entry.closed.is_none()),
+        "{key} can be adopted only while ceremonies.toml has an entry for it that names no transcript"
+    );
+    Ok(())
+}
+
+/// An entry's script and transcript are those of the run that released the key, so a drill compares only the key.
+fn compare(run: &Run, entry: &Ceremony) -> Result<(), Invalid> {
+    let (releases_key, digest) = (run.script.releases_key(), run.script.digest);
+    require!(
+        !releases_key || entry.script == digest,
         "ceremonies.toml names the script {}, but the run used {digest}",
         entry.script
     );
@@ -48,7 +60,7 @@ fn compare(run: &Run, entry: &Ceremony) -> Result<(), Invalid> {
     let is_same_key = run.key().is_some_and(|key| key.identity() == closed.identity);
     require!(is_same_key, "ceremonies.toml names a key with another identity, {}", closed.identity);
     let is_same_transcript = run.closing.as_ref().is_some_and(|closing| closing.digest == closed.transcript);
-    require!(!adds_key || is_same_transcript, "ceremonies.toml names another transcript, {}", closed.transcript);
+    require!(!releases_key || is_same_transcript, "ceremonies.toml names another transcript, {}", closed.transcript);
     Ok(())
 }
 
@@ -80,6 +92,14 @@ pub(super) fn check(run: &Run, trusted: &Bundle, logs: &[&Evidence<'_>], report:
     let mut bundles: Vec<_> = [opened_under, trusted].into_iter().chain(&newest).collect();
     bundles.sort_by_key(|bundle| (bundle.version(), bundle.digest()));
     bundles.dedup_by_key(|bundle| bundle.digest());
+    if run.script.adopts_key() {
+        if let Err(Invalid(text)) = check_adoption(&opening.key, opened_under) {
+            report.add("key", Status::Failed, text);
+        }
+        // An earlier open entry names the script of the unfinished run.
+        let is_open = |bundle| check_adoption(&opening.key, bundle).is_ok();
+        bundles.retain(|bundle| bundle.version() >= opened_under.version() || !is_open(*bundle));
+    }
     check_entries(run, &bundles, report);
     check_people(run, opened_under, report);
 }
@@ -88,8 +108,8 @@ fn check_entries(run: &Run, bundles: &[&Bundle], report: &mut Report) {
     let mut is_script_named = false;
     for bundle in bundles {
         let (Some(entry), version) = (bundle.ceremony(&run.opening.body.key), bundle.version()) else { continue };
-        is_script_named |= run.script.adds_key();
-        let named = match (run.script.adds_key(), entry.closed.is_some()) {
+        is_script_named |= run.script.releases_key();
+        let named = match (run.script.releases_key(), entry.closed.is_some()) {
             (true, true) => "this script, this transcript and this key",
             (true, false) => "this script",
             (false, true) => "this key",

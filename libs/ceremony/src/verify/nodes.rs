@@ -178,7 +178,11 @@ impl<'a> Checker<'a> {
             let text = "the key is imported: it once existed in one piece, and any old copy can still sign";
             self.add(StepType::CreateKey, "key", Status::Note, text.into());
         }
-        if !self.run.script.adds_key() {
+        if self.run.script.adopts_key() {
+            let text = "the key is adopted from a run that was never closed; this run did not witness how it was made";
+            self.add(StepType::AdoptKey, "key", Status::Note, text.into());
+        }
+        if !self.run.script.releases_key() {
             return;
         }
         let approvers: BTreeSet<_> = logs.iter().flat_map(|log| &log.approvers).map(|name| name.as_str()).collect();

@@ -1,11 +1,12 @@
 //! The state of a run: merging, conflicts and exceptions.
 
 use crate::world::*;
-use tally_ceremony::Run;
 use tally_ceremony::file::{Body, Files, Mode};
 use tally_ceremony::record::{Action, Exception, HexBytes, HexDigest, KeyText, Outcome};
 use tally_ceremony::run::{Phase, Proposal, TaskState};
-use tally_ceremony::verify::Status;
+use tally_ceremony::script::SHIPPED;
+use tally_ceremony::verify::{Status, check_entry, entry_lines};
+use tally_ceremony::{Run, Script};
 use tally_domain::{Digest, RequestId};
 
 fn repeat(step: &str) -> Proposal {
@@ -137,7 +138,7 @@ fn skipping_replacing_and_aborting_follow_their_rules() {
     aborted.close(&aborted.logs());
     let failures = texts(&aborted.verify(&aborted.logs()), Status::Failed);
     assert!(failures.contains("the run was aborted") && failures.contains("was not retired"), "{failures}");
-    assert_eq!(tally_ceremony::verify::entry_lines(&aborted.run), None);
+    assert_eq!(entry_lines(&aborted.run), None);
 
     world.perform_until("");
     world.close(&world.logs());
@@ -173,5 +174,70 @@ fn an_outcome_that_contradicts_the_run_is_refused_and_does_not_count() {
         record.outcome = outcome;
         world.add([forge(&Body::Step(record), Mode::Real, holder)]);
         assert_blocked(&world, step, holder, expected);
+    }
+}
+
+fn replacement(leaving: &str) -> Proposal {
+    Proposal::Replace(leaving.parse().unwrap(), Box::new(person("nina")))
+}
+
+fn except(world: &mut World, proposal: Proposal, signers: &[&str]) {
+    let body = world.run.draft_exception(proposal, "A key is lost", NOW).unwrap();
+    world.add(signers.iter().map(|signer| forge(&body, Mode::Real, signer)));
+}
+
+#[test]
+fn a_witness_and_another_participant_can_replace_a_third_or_abort() {
+    let start = until("program");
+    for (proposal, signers, takes_effect) in [
+        (replacement("ada"), &["olga", "wendy", "nina"][..], true),
+        (replacement("ada"), &["ada", "wendy", "nina"], true),
+        (replacement("ada"), &["olga", "wendy"], false),
+        (replacement("ada"), &["wendy", "nina"], false),
+        (replacement("ada"), &["olga", "omar", "nina"], false),
+        (replacement("olga"), &["carl", "wendy", "nina"], true),
+        (replacement("olga"), &["olga", "wendy", "nina"], false),
+        (replacement("wendy"), &["ada", "wendy", "nina"], true),
+        (replacement("wendy"), &["olga", "wendy", "nina"], false),
+        (Proposal::Abort, &["olga", "wendy"], true),
+        (Proposal::Abort, &["wendy"], false),
+        (Proposal::Abort, &["ada", "olga"], false),
+        (repeat("begin"), &["olga", "wendy"], false),
+        (Proposal::Skip("hsm".into(), None), &["olga", "wendy"], false),
+    ] {
+        let mut world = start.clone();
+        except(&mut world, proposal.clone(), signers);
+        assert_eq!(world.run.exceptions[0].void.is_none(), takes_effect, "{proposal:?} by {signers:?}");
+    }
+}
+
+#[test]
+fn a_run_is_closed_without_its_first_administrator() {
+    let mut world = World::open(Mode::Real, 1);
+    except(&mut world, replacement("ada"), &["olga", "wendy", "nina"]);
+    assert_eq!(world.run.administrator(), Some(&person("ada")), "the opening record comes first");
+    world.perform_until("");
+    assert_eq!(world.run.administrator(), Some(&person("nina")));
+    except(&mut world, Proposal::Abort, &["ada", "wendy"]);
+    assert!(!world.run.is_aborted(), "whoever finds the lost key is no participant");
+    world.close(&world.logs());
+    assert!(world.verify(&world.logs()).passed());
+}
+
+#[test]
+fn a_run_adopts_only_a_key_whose_entry_is_open_and_says_so() {
+    let script = Script::parse(SHIPPED[3].1.replace("ecdsa-secp256k1", "ed25519").as_bytes()).unwrap();
+    let adopt_under = |ceremonies: &str| {
+        let mut world = World::open_with(&script, bundle_with(ceremonies, &["ada"]), Mode::Real, 2);
+        world.perform_until("");
+        world.close(&world.logs());
+        (world.verify(&world.logs()), world.run)
+    };
+    let (report, run) = adopt_under(&format!("[[key]]\nname = 'cold'\nscript = '{}'\n", script.digest));
+    assert!(report.passed() && texts(&report, Status::Note).contains("the key is adopted"), "{report:?}");
+    let closed_entry = entry_lines(&run).unwrap();
+    check_entry(&run, &load(&bundle_with(&closed_entry, &["ada"]))).unwrap();
+    for ceremonies in ["", &closed_entry] {
+        assert!(texts(&adopt_under(ceremonies).0, Status::Failed).contains("can be adopted only while"));
     }
 }

@@ -128,11 +128,15 @@ impl World {
     pub fn open(mode: Mode, id: u8) -> Self {
         let script = script();
         let bundle = bundle_with(&format!("[[key]]\nname = \"cold\"\nscript = \"{}\"\n", script.digest), &["ada"]);
+        Self::open_with(&script, bundle, mode, id)
+    }
+
+    pub fn open_with(script: &Script, bundle: SignedBundle, mode: Mode, id: u8) -> Self {
         let (cast, key) = (
             Cast::parse(people_file().as_bytes()).unwrap(),
             ("acme".parse().unwrap(), "cold".parse().unwrap(), nodes()),
         );
-        let opening = cast.opening(&script, &load(&bundle), key, Digest([id; 32]), NOW).unwrap();
+        let opening = cast.opening(script, &load(&bundle), key, Digest([id; 32]), NOW).unwrap();
         let files = Files::from([forge(&Body::Opening(Box::new(opening)), mode, "ada")]);
         Self { run: Run::load(&files).unwrap(), files, bundle }
     }
@@ -197,7 +201,7 @@ impl World {
             StepType::Hsm => Outcome::Hsm { serial: format!("{:.16}", own("HSM").to_string()), report: own("report") },
             StepType::RecoveryKey => Outcome::RecoveryKey { id: own("recovery key"), shares_needed: Some(1) },
             StepType::RecoveryShare => Outcome::RecoveryShare { recovery_key: own("recovery key"), number: 1 },
-            StepType::CreateKey => Outcome::Key { record: KeyText(Box::new(self.key_record())) },
+            StepType::CreateKey | StepType::AdoptKey => Outcome::Key { record: KeyText(Box::new(self.key_record())) },
             StepType::Backup => Outcome::BackedUp,
             StepType::Drill => {
                 Outcome::Drill { recovery_key: own("recovery key"), report: own("drill"), files: vec![own("backup")] }
@@ -277,7 +281,8 @@ impl World {
     /// Closes the run with checkpoints of these logs, and has everyone sign.
     pub fn close(&mut self, logs: &Logs) {
         let body = self.run.draft_closing(heads(logs), NOW).unwrap();
-        self.add([self.run.seal(&body, &key_of("ada")).unwrap()]);
+        let administrator = key_of(self.run.administrator().unwrap().name.as_str());
+        self.add([self.run.seal(&body, &administrator).unwrap()]);
         self.sign_pending();
         assert_eq!(self.run.phase(), Phase::Closed);
     }
