@@ -1,10 +1,12 @@
 //! `kill -9` just before and just after each durable write. Nothing is lost, and no request ever has two results.
 
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::*;
+use crate::harness::states::wait_key_active;
+use crate::harness::wait::wait_until;
 use std::collections::BTreeSet;
 use tally_client::{ClientError, RequestParams, RequestState, Signed, SignedIntent};
-use tally_domain::RequestId;
+use tally_domain::{KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
 
 const FAILPOINTS: [&str; 6] =
     ["vote.before", "vote.after", "release.before", "release.after", "complete.before", "complete.after"];
@@ -123,4 +125,30 @@ async fn s_3_3_a_leader_killed_at_any_durable_step_loses_nothing() {
         })
         .collect();
     assert_eq!(distinct.len(), FAILPOINTS.len() + 2, "every request has a signature of its own");
+}
+
+/// A silent holder may have replaced its share in a retry, while another holder hid the first certificate.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_interrupted_key_has_no_address_until_every_holder_confirms_its_share() {
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: None });
+    (0..3).for_each(|i| cluster.launch(i, &[]));
+    cluster.wait_all_serving().await;
+    let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
+    let intent = cluster.at(0).sign_intent(RequestParams::create_key(key("fast"), spec)).unwrap();
+    let pauses = [1, 2].map(|i| cluster.pause_at(i, "complete.before"));
+    let created = cluster.at(0).create_key(&intent).await.unwrap();
+    (1..3).for_each(|i| cluster.kill(i));
+    drop(pauses);
+
+    cluster.launch(1, &[]);
+    cluster.wait_serving(1).await;
+    wait_until("node-2 has the certificate", async || cluster.log_of(1).contains("the key stays pending")).await;
+    assert_eq!(reason(cluster.at(1).key(&key("fast")).await), Reason::KeyNotFound);
+
+    cluster.launch(2, &[]);
+    cluster.wait_serving(2).await;
+    for i in 1..3 {
+        assert_eq!(wait_key_active(&cluster, i, "fast").await.public_key, created.key.public_key);
+    }
+    sign(&cluster.at(1), message_params("confirmed")).await.unwrap();
 }

@@ -9,6 +9,7 @@ pub mod hsm;
 pub mod import;
 pub mod join;
 pub mod names;
+mod replacement;
 
 use crate::clock::now;
 use crate::features::backup::{self, BackupContext};
@@ -29,9 +30,9 @@ use crate::state::extends;
 use crate::state::keys::KeyEntry;
 use crate::timings::timings;
 use futures_util::future::join_all;
-use import::replacement;
 use prost::Message as _;
 use rand::Rng as _;
+use replacement::{NameLock, NameUse};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::key::{KeyCertificate, KeyRecord, KeyState};
@@ -59,9 +60,9 @@ pub struct KeyContext {
     sign: Arc<SignContext>,
     /// The keys to which the shares of imports are encrypted.
     pub one_time_keys: import::one_time_keys::OneTimeKeys,
-    /// Held for the whole of an import's session, and while an imported key is activated from a peer's certificate.
+    /// Held for the whole of an import's session.
     import_lock: Arc<tokio::sync::Mutex<()>>,
-    running_sessions: replacement::RunningSessions,
+    names_in_use: replacement::NamesInUse,
 }
 
 extends!(KeyContext, pipeline: Pipeline);
@@ -86,7 +87,7 @@ impl KeyContext {
             sign: sign.clone(),
             one_time_keys: Default::default(),
             import_lock: Arc::default(),
-            running_sessions: Default::default(),
+            names_in_use: Default::default(),
         })
     }
 }
@@ -180,6 +181,7 @@ async fn lead<S: KeySource>(
 ) -> Result<KeyEntry, Refusal> {
     let name = permit.intent().key.clone();
     let members = members(ctx)?;
+    let name_lock = replacement::lock_name(ctx, &name, NameUse::Session)?;
     let mut session_id: SessionKey = [0; 16];
     fresh_rng().fill_bytes(&mut session_id);
     let session_handle = ctx.sign.sessions().open(session_id, &members)?;
@@ -214,10 +216,12 @@ async fn lead<S: KeySource>(
         if !response.certificate.is_empty() {
             // The peer has the key active already; here it is still pending.
             let certificate = wire::key_certificate_from_proto(response.certificate);
+            drop(name_lock);
             return activate_from_certificate(ctx, &name, certificate).await;
         }
     }
-    let created = participate(ctx, session_handle, members, permit, source).await.map_err(|failed| failed.refusal)?;
+    let created =
+        participate(ctx, name_lock, session_handle, members, permit, source).await.map_err(|failed| failed.refusal)?;
     join_all(others.iter().map(|peer| wait_until_active(ctx, peer, &name))).await;
     Ok(KeyEntry { record: Arc::new(created.record), state: KeyState::Active })
 }
@@ -272,6 +276,7 @@ pub fn members(ctx: &KeyContext) -> Result<Members, Refusal> {
 /// Runs this node's side of a key generation or an import.
 async fn participate<S: KeySource>(
     ctx: &Arc<KeyContext>,
+    _name_lock: NameLock,
     session_handle: SessionHandle,
     members: Members,
     permit: ClearedPermit<S::Operation>,
@@ -280,14 +285,13 @@ async fn participate<S: KeySource>(
     let (me, names) = (members.me().get(), members.names());
     let key = permit.intent().key.clone();
     let (session, actions) = source.start(ctx, permit, members)?;
-    let _running = ctx.running_sessions.enter();
-    let earlier_import = replacement::stored_import(ctx, &key).map(|(record, _)| record);
+    let earlier_record = replacement::stored_record(ctx, &key).map(|(record, _)| record);
     let outcome = drive(&ctx.sign, session_handle.into(), key.clone(), me, names, session, actions).await;
     if let Ok(created) = &outcome {
         ctx.keys.put(created.record.clone(), KeyState::Active);
         import::one_time_keys::erase_finished(ctx);
     }
-    replacement::after_session(ctx, &key, earlier_import).await;
+    replacement::after_session(ctx, &key, earlier_record).await;
     let created = outcome?;
     tracing::info!(key = %created.record.name, scheme = %created.record.scheme, "key is active");
     Ok(created)
@@ -326,13 +330,12 @@ async fn activate_from_certificate(
         .roster()
         .verify_with_history(|past_roster| certificate.verify(past_roster))
         .map_err(|_| protocol_violation())?;
+    let _name_lock = replacement::lock_name(ctx, name, NameUse::Activation)?;
     let row = ctx.store.key(name)?.ok_or(Reason::KeyNotFound)?;
     if record.name != *name || row.record != record.to_bytes() {
         return Err(protocol_violation());
     }
-    if record.imported {
-        replacement::confirm_with_holders(ctx, &record).await?;
-    }
+    replacement::confirm_with_holders(ctx, &record).await?;
     commit(ctx, activate_batch(&CreatedKey { record: record.clone(), certificate }, &ctx.boot, now())).await?;
     ctx.keys.put(record.clone(), KeyState::Active);
     Ok(KeyEntry { record: Arc::new(record), state: KeyState::Active })
@@ -344,18 +347,17 @@ pub async fn sync_key(ctx: &Arc<KeyContext>, name: &KeyName) {
         Ok(Some(row)) if row.state == KeyState::Pending => row,
         _ => return,
     };
-    let is_import = KeyRecord::from_bytes(&row.record).is_ok_and(|record| record.imported);
     for peer in ctx.peers.by_reachability() {
         let request = v1::FetchKeyRequest { name: name.to_string() };
         let Ok(reply) = ctx.peers.call(&peer, |mut p| async move { p.fetch_key(request).await }).await else {
             continue;
         };
         let certificate = wire::key_certificate_from_proto(reply.certificate);
-        let Ok(_import_lock) = is_import.then(|| ctx.import_lock.try_lock()).transpose() else { return };
         match activate_from_certificate(ctx, name, certificate).await {
             Ok(_) => return,
+            Err(refusal) if refusal.reason == Reason::Contention => return,
             Err(refusal) if refusal.reason == Reason::Participants => {
-                return tracing::warn!(key = %name, %refusal, "the imported key stays pending");
+                return tracing::warn!(key = %name, %refusal, "the key stays pending");
             }
             Err(refusal) => {
                 tracing::warn!(key = %name, peer = %peer, reason = refusal.reason.as_str(), pending = row.record.len(), "the peer's quorum certificate does not match the pending key");

@@ -110,6 +110,10 @@ pub async fn get_or_fetch_key(
     let verified_record =
         ctx.vouchers.verify(ctx.bundle().roster(), leader, &certificate.signed_records, |r| certificate.verify(r));
     let record = verified_record.ok()??;
+    // While its session runs, a pending key is only in the store. One peer's certificate must not make it active.
+    if let Some(row) = ctx.store.key(name).ok()?.filter(|row| row.state == KeyState::Pending) {
+        return Some((Arc::new(KeyRecord::from_bytes(&row.record).ok()?), row.state));
+    }
     (record.name == *name).then(|| {
         let entry = ctx.keys.put_if_absent(record);
         (entry.record, entry.state)

@@ -214,6 +214,7 @@ impl ClientApi {
         let (threshold, mut hsm_keys) = (self.0.keys.all(), self.0.hsm_keys.all());
         hsm_keys.retain(|key_entry| !key_entry.is_domain() && visibility.sees_tenant(Some(&key_entry.record.tenant)));
         let threshold = threshold.iter().filter(|key_entry| visibility.sees_tenant(Some(&key_entry.record.tenant)));
+        let threshold = threshold.filter(|key_entry| key_entry.has_final_addresses());
         let threshold = threshold.map(|key_entry| key::encode::key_to_proto(key_entry, None));
         let mut keys: Vec<v1::Key> = threshold
             .chain(
@@ -412,6 +413,7 @@ fn find_threshold_key(
     node.keys
         .get(&name)
         .filter(|key_entry| visibility.sees_tenant(Some(&key_entry.record.tenant)))
+        .filter(|key_entry| key_entry.has_final_addresses())
         .ok_or_else(not_found_error)
 }
 

@@ -23,7 +23,7 @@ pub fn all(node: &Node, configured: &[config::Account]) -> Vec<Account> {
 
 fn address(node: &Node, configured: &config::Account) -> Option<String> {
     let point = match node.keys.get(&configured.key) {
-        Some(entry) if entry.record.scheme == Scheme::EcdsaSecp256k1 => {
+        Some(entry) if entry.record.scheme == Scheme::EcdsaSecp256k1 && entry.has_final_addresses() => {
             let record = &entry.record;
             let point = tally_mpc::derive(record.scheme, &record.public_key, &record.chain_code, &configured.path.0);
             point.ok()?.public_key

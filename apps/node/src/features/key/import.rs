@@ -2,10 +2,9 @@
 //! of a key creation. The encrypted shares travel beside the intent, and no node stores or logs them.
 //!
 //! A node takes part in one import at a time. Two imports of one key therefore cannot both pass the check for
-//! duplicates, and a pending key is never replaced while its own session runs.
+//! duplicates.
 
 pub mod one_time_keys;
-pub(super) mod replacement;
 
 use super::{KeyContext, KeySource, encode, lead, sync_key};
 use crate::blocking;

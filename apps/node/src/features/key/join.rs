@@ -1,7 +1,8 @@
 //! Takes part in key generations and imports that other nodes lead. This node admits each request independently.
 
 use crate::features::bundle;
-use crate::features::key::import::{Import, replacement};
+use crate::features::key::import::Import;
+use crate::features::key::replacement::{self, NameUse};
 use crate::features::key::{self, CreateKey, KeyContext, KeySource};
 use crate::net::{deadline, wire};
 use crate::pipeline::{self, Request};
@@ -57,10 +58,11 @@ fn start_session<S: KeySource>(
         return Err(Refusal::new(Reason::ParameterRange).with("field", "participants"));
     }
     deadline::check()?;
+    let name_lock = replacement::lock_name(ctx, &permit.intent().key, NameUse::Session)?;
     let session_handle = ctx.sign.sessions().open(wire::session(session)?, &members)?;
     let ctx = ctx.clone();
     let work = async move {
-        let outcome = key::participate(&ctx, session_handle, members, permit, source).await;
+        let outcome = key::participate(&ctx, name_lock, session_handle, members, permit, source).await;
         if let Err(failed) = outcome {
             tracing::warn!(reason = failed.refusal.reason.as_str(), "key generation failed");
         }

@@ -20,7 +20,8 @@ impl Key {
     /// All keys that the user may see, by name. Reads only memory.
     pub fn all_visible(node: &Node, user: &ConsoleUser) -> Vec<Self> {
         let hsm_keys = node.hsm_keys.all().into_iter().filter(|entry| !entry.is_domain()).map(Self::Hsm);
-        let mut all: Vec<_> = node.keys.all().into_iter().map(Self::Threshold).chain(hsm_keys).collect();
+        let threshold_keys = node.keys.all().into_iter().filter(|key| key.has_final_addresses());
+        let mut all: Vec<_> = threshold_keys.map(Self::Threshold).chain(hsm_keys).collect();
         all.retain(|key| user.sees_key(key.tenant(), key.name()));
         all.sort_by(|a, b| a.name().cmp(b.name()));
         all
@@ -30,7 +31,7 @@ impl Key {
     pub fn find_visible(node: &Node, user: &ConsoleUser, name: &str) -> Result<Self, Refusal> {
         let name = KeyName::parse(name).map_err(|_| Reason::KeyNotFound)?;
         let hsm_key = || node.hsm_keys.get(&name).filter(|entry| !entry.is_domain()).map(Self::Hsm);
-        let key = node.keys.get(&name).map(Self::Threshold).or_else(hsm_key);
+        let key = node.keys.get(&name).filter(|key| key.has_final_addresses()).map(Self::Threshold).or_else(hsm_key);
         Ok(key.filter(|key| user.sees_key(key.tenant(), &name)).ok_or(Reason::KeyNotFound)?)
     }
 

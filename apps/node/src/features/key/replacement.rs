@@ -1,13 +1,16 @@
-//! Keeps it safe to replace the pending record of an interrupted import.
+//! Keeps it safe to replace the pending record of an interrupted key generation or import.
 //!
 //! A malicious holder can have the certificate of a record that another holder has since replaced. If this node
-//! activated that record, too few honest nodes would have a share of it. An imported key is therefore activated from a
+//! activated that record, too few honest nodes would have a share of it. A key is therefore activated from a
 //! peer's certificate only after every other holder has confirmed that it still has the record. None can replace it
 //! afterwards, because that needs a new session with this node.
 
 use crate::features::key::KeyContext;
 use crate::net::wire;
+use crate::state::keys::KeyEntry;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
+use std::collections::HashMap;
 use std::sync::Arc;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal};
@@ -17,28 +20,63 @@ use tally_proto::v1;
 /// The entry of `KEY_NOT_ACTIVE`'s metadata that has the digest of the pending record.
 const PENDING_RECORD: &str = "pending_record";
 
-/// Counts the running sessions that may write a pending key.
-#[derive(Default)]
-pub struct RunningSessions(Arc<()>);
-
-impl RunningSessions {
-    /// Counts a session until the result is dropped.
-    pub fn enter(&self) -> Arc<()> {
-        self.0.clone()
+impl KeyEntry {
+    /// Whether clients may see the key. A retry can replace a pending generated key with another one, and funds at the
+    /// first one's addresses would be lost.
+    pub fn has_final_addresses(&self) -> bool {
+        self.state == KeyState::Active || self.record.imported
     }
+}
+
+/// A task that may change a name's pending record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum NameUse {
+    /// A key generation or an import, which may replace the record.
+    Session,
+    /// The activation of the record from a peer's certificate.
+    Activation,
+}
+
+/// The names that such tasks are working on. A name has one task at a time.
+#[derive(Clone, Default)]
+pub struct NamesInUse(Arc<Mutex<HashMap<KeyName, NameUse>>>);
+
+/// Holds a name until it is dropped.
+pub struct NameLock {
+    names: NamesInUse,
+    name: KeyName,
+}
+
+impl Drop for NameLock {
+    fn drop(&mut self) {
+        self.names.0.lock().remove(&self.name);
+    }
+}
+
+/// Takes a name, or fails with `CONTENTION`, because two leaders must not wait for each other.
+pub fn lock_name(ctx: &KeyContext, name: &KeyName, purpose: NameUse) -> Result<NameLock, Refusal> {
+    let mut names = ctx.names_in_use.0.lock();
+    // The key may have become active since the request was admitted. A retry of the request then finds it.
+    let is_active = ctx.keys.get(name).is_some_and(|entry| entry.state == KeyState::Active);
+    if names.contains_key(name) || (is_active && purpose == NameUse::Session) {
+        return Err(Reason::Contention.into());
+    }
+    names.insert(name.clone(), purpose);
+    Ok(NameLock { names: ctx.names_in_use.clone(), name: name.clone() })
 }
 
 /// The answer to a peer that asks for a key that is not active. It names the pending record, unless a running session
 /// may still replace that.
 pub fn not_active(ctx: &KeyContext, name: &KeyName) -> Refusal {
-    let (refusal, is_idle) = (Refusal::new(Reason::KeyNotActive), Arc::strong_count(&ctx.running_sessions.0) == 1);
-    match stored_import(ctx, name).filter(|_| is_idle) {
+    let refusal = Refusal::new(Reason::KeyNotActive);
+    let is_idle = ctx.names_in_use.0.lock().get(name) != Some(&NameUse::Session);
+    match stored_record(ctx, name).filter(|_| is_idle) {
         Some((record, _)) => refusal.with(PENDING_RECORD, Digest::of(&record.to_bytes()).to_string()),
         None => refusal,
     }
 }
 
-/// Checks that all other holders in the roster still have this record. The caller holds the import lock.
+/// Checks that all other holders in the roster still have this record. The caller holds the name's lock.
 pub async fn confirm_with_holders(ctx: &KeyContext, record: &KeyRecord) -> Result<(), Refusal> {
     let bundle = ctx.bundle();
     let others = record.participants.iter().filter(|node| *node != ctx.name() && bundle.roster().node(node).is_some());
@@ -54,25 +92,26 @@ async fn confirm_with(ctx: &KeyContext, holder: &NodeName, record: &KeyRecord) -
         }),
         Err(refusal) => refusal.metadata.get(PENDING_RECORD) == Some(&Digest::of(&record.to_bytes()).to_string()),
     };
-    let detail = "this holder has not confirmed that it has a share of the imported key";
+    let detail = "this holder has not confirmed that it has a share of the key";
     let unconfirmed = || Refusal::new(Reason::Participants).with("node", holder.as_str()).with("detail", detail);
     has_record.then_some(()).ok_or_else(unconfirmed)
 }
 
-/// The stored record of this name, if it is that of an imported key.
-pub fn stored_import(ctx: &KeyContext, name: &KeyName) -> Option<(KeyRecord, KeyState)> {
+/// The stored record of this name.
+pub fn stored_record(ctx: &KeyContext, name: &KeyName) -> Option<(KeyRecord, KeyState)> {
     let row = ctx.store.key(name).ok()??;
-    KeyRecord::from_bytes(&row.record).ok().filter(|record| record.imported).map(|record| (record, row.state))
+    KeyRecord::from_bytes(&row.record).ok().map(|record| (record, row.state))
 }
 
 /// Follows up on a session, whatever its outcome. `before` is the record that was stored when it started.
 pub async fn after_session(ctx: &KeyContext, name: &KeyName, before: Option<KeyRecord>) {
-    let Some((current, state)) = stored_import(ctx, name) else { return };
-    // Otherwise this node would take the key for one of which it has no share, and trust any certificate of it.
+    let Some((current, state)) = stored_record(ctx, name) else { return };
+    // The background task asks the peers for the certificates of the keys that are pending in memory.
     if state == KeyState::Pending && ctx.keys.get(name).is_none_or(|entry| entry.state == KeyState::Pending) {
         ctx.keys.put(current.clone(), state);
     }
-    // The replaced share belongs to a key that holds funds, and copies of the database may still contain it.
+    // Only an import replaces another request's share. That share belongs to a key that holds funds, and copies of
+    // the database may still contain it.
     if let Some(replaced) = before.filter(|before| before.request_id != current.request_id)
         && let Err(error) =
             ctx.hsm.destroy_sealing_key(SealingKeyId::derive(name, replaced.epoch, &replaced.request_id)).await
