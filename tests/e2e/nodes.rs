@@ -27,10 +27,10 @@ async fn propose_until(cluster: &Cluster, bundle: &TestBundle, phrase: &str) {
     poll_request(cluster, 0, phrase, reported).await;
 }
 
-/// A peer's message claiming that enough nodes are willing to vote.
+/// A peer's message that asks for a vote without a proof that enough nodes are ready.
 fn vote_request(bundle: &TestBundle) -> v1::TellBundleRequest {
     let (version, digest) = (bundle.bundle.version(), bundle.digest().0.into());
-    v1::TellBundleRequest { version, digest, enough_willing: true, ..Default::default() }
+    v1::TellBundleRequest { version, digest, vote_round: 1, repeatable: true, ..Default::default() }
 }
 
 async fn assert_signs(cluster: &Cluster, i: usize) {
@@ -84,16 +84,18 @@ async fn signer_is_replaced_without_a_restart_and_its_past_signatures_still_coun
     let removal = first.with_nodes(2, &first.nodes_without("node-3"), &[]);
     assert_eq!(reason(propose(&cluster.at(0), &removal).await), Reason::NodeHoldsKeys);
 
-    // A policy change uses up both survivors' single votes. That must not block the chain of bundles.
+    // A policy change waits for the lost node, until both operators have declared that node gone.
     let machine = cluster.new_machine(2, "signer");
     let stricter = first.next(2, admins::RESTRICTIVE, &[ALICE, BOB]);
     propose_until(&cluster, &stricter, "node-3: does not answer").await;
     let early = first.with_nodes(3, &first.nodes_with(&machine), &[]);
-    propose_until(&cluster, &early, "it has voted for version 2").await;
+    propose_until(&cluster, &early, "node-1: NODE_NOT_ACCEPTED").await;
     cluster.accept(0, &first, &early, &[]);
     propose_until(&cluster, &stricter, "node-2: NODE_NOT_ACCEPTED").await;
-    cluster.accept(1, &first, &early, &[]);
+    cluster.accept(1, &first, &removal, &[]);
     wait_active(&cluster, 0, &stricter).await;
+    wait_active(&cluster, 1, &stricter).await;
+    cluster.accept(1, &first, &early, &[]);
 
     // The right identity with another TLS key is not what the operators have accepted.
     let mut impostor = machine.clone();
@@ -168,21 +170,21 @@ async fn audit(cluster: &Cluster, chain: &[&TestBundle], old_log: tally_audit::v
 async fn roster_change_survives_a_lost_voter_an_expired_bundle_and_a_kill_at_each_write() {
     let (mut cluster, first) = admins::start().await;
     create_fast(&cluster.at(0)).await;
-    let (both, rival) = (first.with_tls_key(2, 2, &"ab".repeat(32)), first.with_tls_key(3, 2, &"cd".repeat(32)));
-    only_the_first_node_votes(&mut cluster, &first, &both, &rival).await;
+    let both = first.with_tls_key(2, 2, &"ab".repeat(32));
+    let removal = first.with_nodes(9, &first.nodes_without("node-3"), &[]);
+    // Accepting a node's removal is not consent to its new TLS key.
+    [0, 2].into_iter().for_each(|i| cluster.accept(i, &first, &both, &[]));
+    cluster.accept(1, &first, &removal, &[]);
+    propose_until(&cluster, &both, "node-2: NODE_NOT_ACCEPTED, its operator has accepted a change for").await;
+    only_the_first_node_votes(&mut cluster, &first, &both).await;
     let machine = cluster.new_machine(2, "signer");
     // After a restart, the second node does not even know which software version the lost node ran.
-    cluster.kill(1);
     for i in 0..2 {
         cluster.launch(i, &[]);
         cluster.wait_serving(i).await;
     }
-    let removal = first.with_nodes(9, &first.nodes_without("node-3"), &[]);
-    // Accepting a node's removal is not consent to its new TLS key.
-    cluster.accept(1, &first, &both, &["--withdraw"]);
+    // This replaces the consents under which the nodes were ready. The vote that has begun is still finished.
     (0..2).for_each(|i| cluster.accept(i, &first, &removal, &[]));
-    propose_until(&cluster, &both, "node-2: NODE_NOT_ACCEPTED, its operator has accepted a change for").await;
-    [&both, &removal].iter().for_each(|next| cluster.accept(1, &first, next, &[]));
     wait_active(&cluster, 0, &both).await;
     wait_active(&cluster, 1, &both).await;
 
@@ -196,23 +198,28 @@ async fn roster_change_survives_a_lost_voter_an_expired_bundle_and_a_kill_at_eac
     replaces_between_kills(&mut cluster, 1, &short, &next).await;
     let again = next.with_nodes(6, &next.nodes_with(&cluster.new_machine(2, "signer")), &[]);
     replaces_between_kills(&mut cluster, 0, &next, &again).await;
-    admins::verify_logs(&cluster, &[&first, &rival, &both, &short, &next, &again]).await;
+    admins::verify_logs(&cluster, &[&first, &both, &short, &next, &again]).await;
 }
 
-/// All nodes are willing to vote for `next`, and the first crashes after its vote. The later bundle `rival` keeps the
-/// others from starting the vote themselves.
-async fn only_the_first_node_votes(cluster: &mut Cluster, active: &TestBundle, next: &TestBundle, rival: &TestBundle) {
-    cluster.kill(0);
-    cluster.launch(0, &[("TALLY_FAILPOINT", "bundle-vote.after")]);
-    cluster.wait_serving(0).await;
-    for bundle in [next, rival] {
-        let all_know = async |c: Client| propose(&c, bundle).await.ok().filter(|p| p.told.waiting.is_empty());
-        poll_request(cluster, 0, "tells all", all_know).await;
+/// Gives the last missing consent to `next`, and kills all nodes when only the first has voted.
+async fn only_the_first_node_votes(cluster: &mut Cluster, active: &TestBundle, next: &TestBundle) {
+    // Only one node runs at a time, so none of them can collect votes itself.
+    let (version, digest) = (next.bundle.version(), next.digest().0.to_vec());
+    let request = v1::TellBundleRequest { version, digest, repeatable: true, ..Default::default() };
+    (0..3).for_each(|i| cluster.kill(i));
+    cluster.accept(1, active, next, &[]);
+    let mut proof = Vec::new();
+    for i in [2, 1, 0] {
+        cluster.launch(i, &[]);
+        cluster.wait_serving(i).await;
+        propose(&cluster.at(i), next).await.unwrap();
+        let mut peer = PeerServiceClient::new(raw::as_node(cluster, (i + 1) % 3, i).await);
+        let ready = peer.tell_bundle(v1::TellBundleRequest { ready_round: 1, ..request.clone() }).await;
+        proof.push(ready.unwrap().into_inner().vote.unwrap());
+        let voted = peer.tell_bundle(v1::TellBundleRequest { proof: proof.clone(), ..vote_request(next) }).await;
+        assert_eq!(voted.unwrap().into_inner().vote.is_some(), i == 0, "only the last has a whole proof");
+        cluster.kill(i);
     }
-    (0..3).for_each(|i| cluster.accept(i, active, next, &[]));
-    let mut peer = PeerServiceClient::new(raw::as_node(cluster, 1, 0).await);
-    poll_request(cluster, 0, "votes", async |_| peer.tell_bundle(vote_request(next)).await.err()).await;
-    cluster.wait_for_crash(0).await;
 }
 
 /// Replaces the third node's machine while `victim` is killed at each write. Node 0 proposes.
@@ -222,7 +229,7 @@ async fn replaces_between_kills(cluster: &mut Cluster, victim: usize, active: &T
     if victim != 0 {
         propose_until(cluster, next, "node-2: does not answer").await;
     }
-    for write in ["bundle-seen", "bundle-vote", "bundle-active"] {
+    for write in ["bundle-seen", "bundle-ready", "bundle-vote", "bundle-active"] {
         for moment in ["before", "after"] {
             cluster.launch(victim, &[("TALLY_FAILPOINT", &format!("{write}.{moment}"))]);
             if (victim, write) == (0, "bundle-seen") {
@@ -278,7 +285,8 @@ async fn roster_changes_renew_a_tls_key_move_a_node_remove_a_signer_and_add_node
     propose_until(&cluster, &two, "node-1: NODE_ALIVE").await;
     let unwanted = cluster.at(2);
     let name = propose(&unwanted, &two).await.unwrap().proposal.name;
-    unwanted.veto(&unwanted.seal(RequestParams::veto_policy(name).unwrap()).unwrap()).await.unwrap();
+    let vetoed = unwanted.veto(&unwanted.seal(RequestParams::veto_policy(name).unwrap()).unwrap()).await;
+    assert_eq!(reason(vetoed), Reason::Participants, "a node's veto of its own removal is not final");
     (0..2).for_each(|i| cluster.accept(i, &only_new, &two, &["--even-if-alive"]));
     wait_active(&cluster, 0, &two).await;
     wait_active(&cluster, 1, &two).await;

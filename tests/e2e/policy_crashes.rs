@@ -17,7 +17,7 @@ async fn s_2_3_node_killed_at_any_durable_write_converges_on_the_bundle_of_its_p
     let mut chain = vec![first];
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
-    let places = ["bundle-seen", "bundle-vote", "bundle-active"];
+    let places = ["bundle-seen", "bundle-ready", "bundle-vote", "bundle-active"];
     let moments = places.iter().flat_map(|place| [format!("{place}.before"), format!("{place}.after")]);
     for (n, place) in moments.enumerate() {
         // The victim alternates between the node that receives the proposal and one of its peers.
@@ -40,7 +40,7 @@ async fn s_2_3_node_killed_at_any_durable_write_converges_on_the_bundle_of_its_p
         sign(&cluster.at(victim), message_params(&place)).await.unwrap();
         chain.push(next);
     }
-    assert_eq!(chain.len(), 7);
+    assert_eq!(chain.len(), 9);
     verify_logs(&cluster, &chain.iter().collect::<Vec<_>>()).await;
 }
 

@@ -5,7 +5,7 @@ use crate::harness::certs::write_secret;
 use crate::harness::cluster::Cluster;
 use crate::harness::sinks::{self, Receiver};
 use crate::harness::states::{LONG_S, restart_ahead, wait_all_connected};
-use crate::harness::wait::{wait_for, wait_until};
+use crate::harness::wait::wait_until;
 use crate::harness::{programs, released};
 use tally_domain::Reason;
 use tally_node::timings::Task;
@@ -102,17 +102,7 @@ async fn scheduled_renewal_yields_to_changes_and_starts_by_itself() {
 async fn a_renewal_and_a_change_never_split_the_votes() {
     let (mut cluster, first, _chat) = start(Cluster::prepare(3)).await;
     let renewal = first.next(2, NO_CHANGE, &[ALICE, BOB]);
-    let mut pauses: Vec<_> = (0..3).map(|i| cluster.pause_at(i, "bundle-vote.before")).collect();
-    let (client, bytes) = (cluster.at(0), renewal.bytes());
-    let proposing = tokio::spawn(async move { client.propose(bytes).await });
-    let is_paused = |i: &usize| cluster.nodes[*i].dir.join("bundle-vote.before.reached").exists();
-    let voter = wait_for("a node is about to vote", async || (0..3).find(is_paused)).await;
-    let voted = cluster.pause_at(voter, "bundle-vote.after");
-    drop(pauses.remove(voter));
-    voted.wait_reached().await;
-    proposing.abort();
-    (0..3).for_each(|i| cluster.kill(i));
-    drop((pauses, voted));
+    let voter = crate::successors::only_one_votes(&mut cluster, &[0, 1, 2], &renewal).await;
 
     // Only one node has voted for the renewal. The others receive a change while that node is down.
     let others = [(voter + 1) % 3, (voter + 2) % 3];

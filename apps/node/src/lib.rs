@@ -33,6 +33,7 @@ pub use boot::{
 };
 pub use features::archive::allow_new_archive;
 pub use features::bundle::consents::{accept_change, withdraw_change};
+pub use features::bundle::revote::{accept_revote, withdraw_revote};
 pub use features::shares::repair::{accept_repair, withdraw_repair};
 pub use telemetry::scrub::scrubbed_stderr;
 pub use telemetry::{metrics, traces};

@@ -75,6 +75,13 @@ struct Args {
     /// You can use this option while this node is running.
     #[arg(long, num_args = 2, value_names = ["KEY", "NODE"], group = "consent", action = clap::ArgAction::Set)]
     accept_repair: Vec<String>,
+    /// Consent to annulling split votes for the successor of the active bundle, which has this version, and exit.
+    ///
+    /// Follow the manual's runbook on split votes. Every operator must consent.
+    ///
+    /// You can use this option while this node is running.
+    #[arg(long, value_name = "ACTIVE_VERSION", group = "consent")]
+    accept_revote: Option<u64>,
     /// Withdraw the consent that the other options describe, instead of giving it.
     #[arg(long, requires = "consent")]
     withdraw: bool,
@@ -150,6 +157,7 @@ impl Args {
             // Both consents can belong to one change of nodes.
             ("--accept-voting", !self.accept_voting.is_empty() && self.accept_node.is_empty()),
             ("--accept-repair", !self.accept_repair.is_empty()),
+            ("--accept-revote", self.accept_revote.is_some()),
             ("--lift-ban", self.lift_ban.is_some()),
             ("a second --lift-ban", self.lift_ban.as_ref().is_some_and(|values| values.len() > 2)),
             ("--restore-request", self.restore_request.is_some()),
@@ -227,6 +235,9 @@ fn start(args: &Args) -> anyhow::Result<()> {
     if let [key, node] = &args.accept_repair[..] {
         let key = (key != "*").then(|| key_name(key)).transpose()?;
         return consent_to_repair(args, &config, key.as_ref(), &node_name(node)?);
+    }
+    if let Some(version) = args.accept_revote {
+        return consent_to_revote(args, &config, version);
     }
     reexec_with_module_env(&config)?;
     // A core dump would hold shares, and a debugger of the same user could read them (S-3.1).
@@ -320,6 +331,16 @@ fn consent_to_repair(args: &Args, config: &Config, key: Option<&KeyName>, node: 
     let repair =
         NextStep::new(Actor::AnyOperator, "when the other holders' operators have consented, repair the share");
     print_steps(&[repair.command(format!("tally key repair {} --node {node}", key.map_or("KEY", KeyName::as_str)))])
+}
+
+fn consent_to_revote(args: &Args, config: &Config, active_version: u64) -> anyhow::Result<()> {
+    if args.withdraw {
+        return print_line(&tally_node::withdraw_revote(config)?);
+    }
+    print_line(&tally_node::accept_revote(config, active_version)?)?;
+    let admin =
+        NextStep::new(Actor::Admin, "propose a bundle, unless one is pending").command("tally policy propose BUNDLE");
+    print_steps(&[NextStep::new(Actor::OtherOperators, "give the same consent on your own node"), admin])
 }
 
 fn start_step(config: &Config) -> NextStep {

@@ -95,6 +95,8 @@ pub(crate) struct Timings {
     pub approval_gossip: Duration,
     /// How long the announcement of a policy bundle waits for the peers' responses.
     pub bundle_gossip: Duration,
+    /// How long a peer must be unreachable before operators are told how to declare it gone.
+    pub peer_silence: Duration,
     /// How long a node asks its peers about a key name that it does not know.
     pub key_lookup: Duration,
     /// How long the leader waits for its peers to activate a new key.
@@ -162,6 +164,8 @@ impl Timings {
         approval_gossip: Duration::from_secs(2),
         // A reachable node validates a bundle in less time than this.
         bundle_gossip: Duration::from_secs(4),
+        // A restart, a failover or a burst of load is over by then.
+        peer_silence: Duration::from_mins(1),
         // Peers answer in milliseconds, and the client is waiting.
         key_lookup: Duration::from_millis(500),
         // Peers are one message and one durable write behind the leader.
@@ -214,6 +218,7 @@ impl Timings {
             freeze_gossip: peer_timeout,
             approval_gossip: peer_timeout,
             bundle_gossip: peer_timeout,
+            peer_silence: Duration::ZERO,
             key_lookup: peer_timeout,
             key_activation: peer_timeout,
             key_lock: Duration::from_secs(2),

@@ -131,7 +131,12 @@ fn add_event(db: &Database, event: BundleEvent) -> Result<Option<Digest>, AuditE
         BundleEvent::Seen { envelope, .. } | BundleEvent::Forked { envelope } => {
             add_candidate(db, envelope).map(|_| None)
         }
-        BundleEvent::Voted { .. } | BundleEvent::Vetoed { .. } | BundleEvent::MachineLeft { .. } => Ok(None),
+        BundleEvent::Ready { .. }
+        | BundleEvent::Voted { .. }
+        | BundleEvent::VotedInRound { .. }
+        | BundleEvent::VotesAnnulled { .. }
+        | BundleEvent::Vetoed { .. }
+        | BundleEvent::MachineLeft { .. } => Ok(None),
     }
 }
 

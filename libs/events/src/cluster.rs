@@ -166,6 +166,10 @@ fn bundle(event: &BundleEvent) -> Option<EventDraft> {
                     .with_fields(json!({ "by": by })),
             )
         }
-        BundleEvent::Voted { .. } | BundleEvent::MachineLeft { .. } => None,
+        BundleEvent::Ready { .. }
+        | BundleEvent::Voted { .. }
+        | BundleEvent::VotedInRound { .. }
+        | BundleEvent::VotesAnnulled { .. }
+        | BundleEvent::MachineLeft { .. } => None,
     }
 }

@@ -1,1 +1,3 @@
 -- Undoes the migrations since the previous release, newest first. src/downgrade.rs names that release and its schema.
+
+DROP TABLE bundle_round;

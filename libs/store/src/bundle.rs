@@ -10,9 +10,10 @@ use parking_lot::Mutex;
 use rusqlite::{Connection, Row, params};
 use std::collections::HashMap;
 use tally_domain::activation::BundleName;
+use tally_domain::activation::rounds::{Round, VoteKind};
 use tally_domain::{Digest, NodeName, UnixMillis};
 use tally_ports::store::rules::ActiveBundle;
-use tally_ports::store::{BundleRow, BundleWrite, StoreError, VetoRow};
+use tally_ports::store::{BundleRow, BundleWrite, RoundRow, StoreError, VetoRow};
 
 /// Stores the rows of a write that the rules have allowed.
 pub fn store(c: &Connection, write: &BundleWrite) -> Result<(), StoreError> {
@@ -25,6 +26,10 @@ pub fn store(c: &Connection, write: &BundleWrite) -> Result<(), StoreError> {
             run(c, sql, params![version, bundle.digest.0, previous.0, envelope, is_restrictive, at, due]).map(|_| ())
         }
         BundleWrite::Vote { previous, bundle, message, .. } => vote(c, *previous, *bundle, message),
+        BundleWrite::Round { previous, row } => put_round(c, *previous, row),
+        BundleWrite::Discard { version } => {
+            run(c, "DELETE FROM bundle WHERE version = ?1", params![version.cast_signed()]).map(|_| ())
+        }
         BundleWrite::Veto { bundle, vetoed_by: by, message, at } => {
             let sql = "INSERT INTO bundle_veto (digest, node, version, statement, updated_at)
                        VALUES (?1, ?2, ?3, ?4, ?5) ON CONFLICT DO NOTHING";
@@ -64,6 +69,31 @@ fn put_first_bundle(
 fn vote(c: &Connection, previous: Digest, bundle: BundleName, message: &[u8]) -> Result<(), StoreError> {
     let sql = "INSERT INTO bundle_vote (previous, version, digest, statement) VALUES (?1, ?2, ?3, ?4)";
     run(c, sql, params![previous.0, bundle.version.cast_signed(), bundle.digest.0, message]).map(|_| ())
+}
+
+fn put_round(c: &Connection, previous: Digest, RoundRow { kind, round, proof }: &RoundRow) -> Result<(), StoreError> {
+    let sql = "INSERT INTO bundle_round (previous, digest, repeatable, voted, version, number, proof)
+               VALUES (?1, ?2, ?3, ?6 IS NOT NULL, ?4, ?5, ?6)
+               ON CONFLICT DO UPDATE SET number = ?5, proof = ?6 WHERE number < ?5";
+    let (version, number) = (round.bundle.version.cast_signed(), round.number.cast_signed());
+    let is_repeatable = *kind == VoteKind::Repeatable;
+    run(c, sql, params![previous.0, round.bundle.digest.0, is_repeatable, version, number, proof]).map(|_| ())
+}
+
+/// This node's answers in the voting rounds for the successor of a bundle.
+pub fn rounds(c: &Connection, previous: &Digest) -> Result<Vec<RoundRow>, StoreError> {
+    let sql = "SELECT version, digest, number, repeatable, proof FROM bundle_round WHERE previous = ?1
+               ORDER BY digest, repeatable, voted";
+    all(c, sql, [previous.0], |row| {
+        let round = Round { number: column::<i64>(row, 2)?.cast_unsigned(), bundle: bundle_name(row, 0)? };
+        let kind = if column(row, 3)? { VoteKind::Repeatable } else { VoteKind::Permanent };
+        Ok(RoundRow { kind, round, proof: column(row, 4)? })
+    })
+}
+
+/// Whether this node has ever answered in a round with repeatable votes.
+pub fn has_repeatable_rounds(c: &Connection) -> Result<bool, StoreError> {
+    Ok(first(c, "SELECT 1 FROM bundle_round WHERE repeatable", [], |_| Ok(()))?.is_some())
 }
 
 fn set_active(c: &Connection, bundle: BundleName, signed: bool) -> Result<(), StoreError> {

@@ -68,7 +68,8 @@ use tally_ports::store::rules::RequestRef;
 use tally_ports::store::{
     ApprovalRow, Approvals, AttemptRow, BanRow, BundleRow, Bundles, CancellationRow, CheckpointRow, Committed,
     EpochRow, FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedBucket, PeerHead,
-    PendingApprovalRow, PendingCheck, RequestRow, RetirementRow, Store, StoreError, UnfreezeRow, VetoRow, WriteBatch,
+    PendingApprovalRow, PendingCheck, RequestRow, RetirementRow, RoundRow, Store, StoreError, UnfreezeRow, VetoRow,
+    WriteBatch,
 };
 use writer::{Role, Writer};
 
@@ -340,6 +341,10 @@ impl Bundles for SqliteStore {
 
     fn bundle(&self, digest: &Digest) -> Result<Option<Vec<u8>>, StoreError> {
         bundle::envelope(&self.reader(), digest)
+    }
+
+    fn rounds(&self, previous: &Digest) -> Result<Vec<RoundRow>, StoreError> {
+        bundle::rounds(&self.reader(), previous)
     }
 
     fn vetoes(&self) -> Result<Vec<VetoRow>, StoreError> {

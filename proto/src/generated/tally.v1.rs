@@ -9547,21 +9547,32 @@ pub struct TellBundleRequest {
     /// The nodes to exclude from the quorum, in addition to those that the bundle replaces or removes.
     #[prost(string, repeated, tag = "40")]
     pub without: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// For a bundle that changes nodes, true if enough nodes are willing and the peer should now vote. If false, the peer
-    /// only reports whether it is willing.
+    /// Without rounds: true if enough nodes are willing, and the peer should now vote.
     #[prost(bool, tag = "41")]
     pub enough_willing: bool,
-    /// True if the caller has been asked to vote. The peer then reports whether it is willing, even if it knows of a later
-    /// change.
+    /// Without rounds: true if the caller has been asked to vote. The peer then reports whether it is willing, even if it
+    /// knows of a later change of nodes.
     #[prost(bool, tag = "42")]
     pub confirming: bool,
+    /// If not 0, the round in which the peer should state that it is ready.
+    #[prost(uint64, tag = "43")]
+    pub ready_round: u64,
+    /// If not 0, the round in which the peer should vote.
+    #[prost(uint64, tag = "44")]
+    pub vote_round: u64,
+    /// The statements of a quorum that was ready for the bundle in one round.
+    #[prost(message, repeated, tag = "45")]
+    pub proof: ::prost::alloc::vec::Vec<Statement>,
+    /// Whether the caller collects repeatable votes instead of permanent ones.
+    #[prost(bool, tag = "46")]
+    pub repeatable: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TellBundleResponse {
-    /// The peer's vote, if it is ready to vote for the bundle.
+    /// The peer's vote, or its statement that it is ready if the request has a `ready_round`.
     #[prost(message, optional, tag = "1")]
     pub vote: ::core::option::Option<Statement>,
-    /// Whether the peer would vote for this change of nodes.
+    /// Whether the peer would vote for the bundle.
     #[prost(bool, tag = "40")]
     pub willing: bool,
     /// The error reason, such as NODE_NOT_ACCEPTED, if the peer neither votes nor is willing. `detail` is a human-readable
@@ -9570,6 +9581,12 @@ pub struct TellBundleResponse {
     pub reason: ::prost::alloc::string::String,
     #[prost(string, tag = "42")]
     pub detail: ::prost::alloc::string::String,
+    /// The lowest round in which the peer can still answer for this bundle.
+    #[prost(uint64, tag = "43")]
+    pub next_round: u64,
+    /// Whether the peer has cast a permanent vote for any successor of its active bundle.
+    #[prost(bool, tag = "44")]
+    pub has_permanent_vote: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchBundleRequest {

@@ -154,7 +154,13 @@ fn bundle_name() -> BundleName {
 }
 
 pub fn bundle_vote() -> BundleVote {
-    BundleVote { cluster: world::cluster(), previous: Digest([7; 32]), bundle: bundle_name(), excluded: [].into() }
+    BundleVote {
+        cluster: world::cluster(),
+        previous: Digest([7; 32]),
+        bundle: bundle_name(),
+        excluded: [].into(),
+        round: 0,
+    }
 }
 
 pub fn bundle_veto() -> BundleVeto {

@@ -1,8 +1,9 @@
 //! Policy bundles that this node knows: the active one, former ones, and proposed ones with their state. Proposals are
-//! in `propose`, votes in `vote`, changes of nodes in `membership`, renewals in `renewal`, the exchange with peers in
-//! `gossip`.
+//! in `propose`, this node's votes in `vote`, the collection of a quorum in `collect`, changes of nodes in `membership`,
+//! renewals in `renewal`, and the exchange with peers in `gossip`.
 
 mod cache;
+mod collect;
 pub mod consents;
 pub mod details;
 pub mod editions;
@@ -10,9 +11,14 @@ pub mod encode;
 pub mod gossip;
 pub mod leader_bundle;
 mod membership;
+mod polls;
+mod position;
 pub mod propose;
+mod query;
 pub mod renewal;
+pub mod revote;
 pub mod simulate;
+mod stance;
 mod state;
 pub mod transfer;
 pub mod veto;
@@ -27,7 +33,8 @@ use crate::state::extends;
 use state::{AnnouncedState, Proposals};
 use std::sync::Arc;
 use tally_domain::activation::BundleName;
-use tally_domain::{Digest, Reason, Refusal};
+use tally_domain::activation::rounds::VoteKind;
+use tally_domain::{Digest, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 use tally_ports::store::{BundleRow, VetoRow};
 
@@ -43,6 +50,8 @@ pub struct BundleContext {
     loaded: cache::LoadedBundles,
     transfers: transfer::Transfers,
     renewals: renewal::Renewals,
+    split: revote::Split,
+    started_at: UnixMillis,
 }
 
 extends!(BundleContext, pipeline: Pipeline);
@@ -63,6 +72,8 @@ impl BundleContext {
             loaded: cache::LoadedBundles::default(),
             transfers: transfer::Transfers::default(),
             renewals: renewal::Renewals::default(),
+            split: revote::Split::default(),
+            started_at: now(),
         })
     }
 
@@ -106,6 +117,8 @@ pub struct KnownBundle {
     pub vetoes: Vec<VetoRow>,
     /// Its state.
     pub state: BundleState,
+    /// Whether this node's latest vote for the active bundle's successor is for this bundle.
+    pub has_vote: bool,
 }
 
 impl BundleState {
@@ -145,11 +158,16 @@ pub fn all(ctx: &BundleContext) -> Result<Vec<KnownBundle>, Refusal> {
     let active = ctx.bundle();
     let rows = ctx.store.bundles()?;
     let mut vetoes = ctx.store.vetoes()?;
+    let voter = position::Position::load(ctx, &active)?.voter;
     let known = rows.into_iter().map(|row| {
-        let (bundle_vetoes, others) = std::mem::take(&mut vetoes).into_iter().partition(|v| v.bundle == row.bundle);
+        // As in the store and the audit, a veto counts by the digest alone.
+        let (bundle_vetoes, others) =
+            std::mem::take(&mut vetoes).into_iter().partition(|v| v.bundle.digest == row.bundle.digest);
         vetoes = others;
-        let state = derive_state(ctx, &row, &bundle_vetoes, &active);
-        KnownBundle { row, vetoes: bundle_vetoes, state }
+        let has_vote = voter.has_voted_for(row.bundle);
+        let is_too_late_to_veto = has_vote && voter.kind == VoteKind::Repeatable;
+        let state = derive_state(ctx, &row, if is_too_late_to_veto { &[] } else { &bundle_vetoes }, &active);
+        KnownBundle { row, vetoes: bundle_vetoes, state, has_vote }
     });
     renewal::review(ctx, &active, known.collect())
 }
@@ -170,11 +188,16 @@ fn derive_state(ctx: &BundleContext, row: &BundleRow, vetoes: &[VetoRow], active
         BundleState::Vetoed
     } else if row.previous != Some(active.digest()) {
         if renewal::was_scheduled(row) { BundleState::Void } else { BundleState::Overtaken }
-    } else if now() < row.vote_due_at {
+    } else if is_waiting(row) {
         if renewal::was_scheduled(row) { BundleState::Scheduled } else { BundleState::TimeLocked }
     } else {
         BundleState::Ready
     }
+}
+
+/// Whether a bundle's time lock or schedule is running. One that had neither gets none if the clock is set back.
+fn is_waiting(row: &BundleRow) -> bool {
+    now().max(row.first_seen) < row.vote_due_at
 }
 
 /// The lowest version number above those of all known bundles.

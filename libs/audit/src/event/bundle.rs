@@ -19,10 +19,29 @@ pub enum BundleEvent {
         /// Whether this node classifies the change as restrictive. A restrictive change has no time lock.
         restrictive: bool,
     },
-    /// This node has voted on the successor of the active bundle.
+    /// This node has cast its permanent vote for the successor of the active bundle.
     Voted {
         /// Its vote.
         message: SignedMessage,
+    },
+    /// This node is ready to cast a repeatable vote.
+    Ready {
+        /// Its statement.
+        message: SignedMessage,
+        /// The statements of a quorum that was ready for the bundle, if the node was shown them.
+        proof: Vec<SignedMessage>,
+    },
+    /// This node has cast a repeatable vote.
+    VotedInRound {
+        /// Its vote.
+        message: SignedMessage,
+        /// The statements of a quorum that was ready in this round.
+        proof: Vec<SignedMessage>,
+    },
+    /// All operators have consented to a revote. This node no longer accepts permanent votes for the next bundle.
+    VotesAnnulled {
+        /// The digest of the active bundle.
+        previous: Digest,
     },
     /// A node, this or another, has vetoed a bundle.
     Vetoed {
@@ -59,7 +78,9 @@ impl BundleEvent {
         match self {
             Self::Pinned { .. } => "bundle-began",
             Self::Seen { .. } => "bundle-seen",
-            Self::Voted { .. } => "bundle-voted",
+            Self::Ready { .. } => "bundle-ready",
+            Self::Voted { .. } | Self::VotedInRound { .. } => "bundle-voted",
+            Self::VotesAnnulled { .. } => "votes-annulled",
             Self::Vetoed { .. } => "bundle-vetoed",
             Self::Activated { .. } => "bundle-activated",
             Self::MachineLeft { .. } => "machine-left",

@@ -470,7 +470,7 @@ pub struct ApprovalPendingBody {
 /// A policy bundle event.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct BundleBody {
-    #[prost(oneof = "bundle_body::Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "bundle_body::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub kind: ::core::option::Option<bundle_body::Kind>,
 }
 /// Nested message and enum types in `BundleBody`.
@@ -498,7 +498,26 @@ pub mod bundle_body {
         /// The next bundle removes a node's machine from the roster.
         #[prost(message, tag = "7")]
         MachineLeft(super::MachineLeft),
+        /// This node is ready to vote for a bundle in a round.
+        #[prost(message, tag = "8")]
+        Ready(super::RoundStep),
+        /// This node has cast a repeatable vote.
+        #[prost(message, tag = "9")]
+        VotedInRound(super::RoundStep),
+        /// This node has annulled the permanent votes for the successor of the bundle with this digest.
+        #[prost(bytes, tag = "10")]
+        VotesAnnulled(::prost::alloc::vec::Vec<u8>),
     }
+}
+/// A node's statement in a voting round.
+#[derive(Clone, PartialEq, Eq, ::prost::Message)]
+pub struct RoundStep {
+    /// The statement.
+    #[prost(message, optional, tag = "1")]
+    pub message: ::core::option::Option<::tally_domain::records::SignedMessage>,
+    /// The statements of a quorum that was ready for the bundle. A vote always has them.
+    #[prost(message, repeated, tag = "2")]
+    pub proof: ::prost::alloc::vec::Vec<::tally_domain::records::SignedMessage>,
 }
 /// The bundle in the next entry removes a node's machine from the roster. This entry records how much of that
 /// machine's log this node has seen.

@@ -1,11 +1,12 @@
 //! Offline verification of policy bundles: activations need a quorum, decisions use the active bundle, and nodes vote
-//! only once.
+//! by the rules.
 
 use crate::support::resumed::verify_partial;
 use crate::support::world::*;
 use prost::Message as _;
 use tally_audit::event::{BundleEvent, Event, EventBody};
 use tally_audit::verify::{BundleFacts, BundleProblem, Bundles, ExportedLog, Problem, TrustedInputs, WarningKind};
+use tally_domain::activation::rounds::VoteKind;
 use tally_domain::activation::{BundleCertificate, BundleName, BundleVeto, BundleVote};
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::{Envelope, content_digest};
@@ -41,6 +42,7 @@ fn signed_bundles(w: &World) -> Bundles {
 fn vote(w: &World, i: usize, previous: u8, n: u8) -> SignedMessage {
     let (key, cert) = &w.boots[i];
     BundleVote {
+        round: 0,
         cluster: w.roster.cluster.clone(),
         previous: name(previous).digest,
         bundle: name(n),
@@ -257,4 +259,67 @@ fn a_state_is_outdated_once_a_bundle_that_it_lacked_is_known() {
     assert!(!open(&two, &storage, &logs).is_outdated());
     assert!(open(&three, &storage, &logs).is_outdated());
     assert!(open(&one, &storage, &[]).is_outdated(), "a log is missing");
+}
+
+fn in_round(w: &World, round: u64, n: u8) -> BundleVote {
+    BundleVote {
+        cluster: w.roster.cluster.clone(),
+        previous: name(1).digest,
+        bundle: name(n),
+        excluded: [].into(),
+        round,
+    }
+}
+
+fn proof(w: &World, kind: VoteKind, round: u64, n: u8) -> Vec<SignedMessage> {
+    w.boots.iter().map(|(key, cert)| in_round(w, round, n).sign_ready(kind, key, cert)).collect()
+}
+
+fn ready(w: &World, round: u64, n: u8, shown: Vec<SignedMessage>) -> EventBody {
+    EventBody::Bundle(BundleEvent::Ready { message: proof(w, VoteKind::Repeatable, round, n).remove(0), proof: shown })
+}
+
+fn voted_in_round(w: &World, round: u64, n: u8, proof: Vec<SignedMessage>) -> EventBody {
+    let (key, cert) = &w.boots[0];
+    EventBody::Bundle(BundleEvent::VotedInRound { message: in_round(w, round, n).sign(key, cert), proof })
+}
+
+#[test]
+fn the_rules_of_the_voting_rounds_are_replayed() {
+    let w = World::new();
+    let of = |round, n| proof(&w, VoteKind::Repeatable, round, n);
+    let vote = |round, n| voted_in_round(&w, round, n, of(round, n));
+    let vetoed = || EventBody::Bundle(BundleEvent::Vetoed { message: veto(&w, 1, 3) });
+    assert_eq!(
+        problems(&w, 0, vec![ready(&w, 1, 2, vec![]), vote(1, 2), vetoed(), ready(&w, 3, 3, of(2, 3)), vote(3, 3)]),
+        []
+    );
+    assert_eq!(
+        problems(&w, 0, vec![vetoed(), ready(&w, 1, 3, vec![])]),
+        [BundleProblem::VotedVetoed { bundle: name(3) }]
+    );
+    for broken in [
+        vec![voted_in_round(&w, 1, 3, of(1, 3)[..2].to_vec())],
+        vec![voted_in_round(&w, 2, 3, of(1, 3))],
+        vec![voted_in_round(&w, 1, 3, proof(&w, VoteKind::Permanent, 1, 3))],
+        vec![ready(&w, 2, 2, vec![]), vote(1, 3)],
+        vec![vote(2, 2), ready(&w, 3, 3, of(1, 3))],
+    ] {
+        assert_eq!(problems(&w, 0, broken), [BundleProblem::BrokeRound { bundle: name(3) }]);
+    }
+}
+
+#[test]
+fn a_revote_must_annul_the_permanent_votes_and_never_use_them_again() {
+    let w = World::new();
+    let annulled = || EventBody::Bundle(BundleEvent::VotesAnnulled { previous: name(1).digest });
+    let again = || voted_in_round(&w, 1, 3, proof(&w, VoteKind::Repeatable, 1, 3));
+    assert_eq!(problems(&w, 0, vec![voted(&w, 0, 1, 2), annulled(), again()]), []);
+    for mixed in [
+        vec![voted(&w, 0, 1, 2), again()],
+        vec![annulled(), voted(&w, 0, 1, 3)],
+        vec![annulled(), activated(&w, &[0, 1, 2], 1, 3)],
+    ] {
+        assert_eq!(problems(&w, 0, mixed), [BundleProblem::MixedVotes { bundle: name(3) }]);
+    }
 }

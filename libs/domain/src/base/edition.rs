@@ -17,7 +17,7 @@ pub enum Edition {
     Two,
     /// Adds renewals and longer validity of bundles, approvals that survive a new bundle, and large address lists.
     Three,
-    /// The edition of the next release. It has the same rules as edition 3.
+    /// Among other changes, votes on bundles are repeatable, and Bitcoin change must go to a declared treasury path.
     Four,
 }
 

@@ -1,12 +1,14 @@
-//! Activation of policy bundles. Each node votes once for the successor of a bundle, and a quorum of votes activates it
-//! everywhere (S-2.3). Any one node can veto a bundle. A node that receives the veto before it votes withholds its
-//! vote.
+//! Activation of policy bundles. A quorum of matching votes activates a bundle everywhere (S-2.3), and any one node can
+//! veto a bundle. This module has the signed messages, and [`rounds`] has the rules for signing them.
 //!
 //! Nodes vote on the successor of a digest, not on a version number, so two bundles with different versions cannot both
 //! follow the same one. All nodes therefore follow one chain of bundles, in whatever order votes and vetoes arrive.
 
+mod ready;
+pub mod rounds;
 mod spec;
 
+pub use ready::ReadyProof;
 pub use spec::VetoParams;
 
 use crate::base::digest::Digest;
@@ -48,6 +50,8 @@ pub struct BundleVote {
     /// Nodes that the voter's operator has declared permanently unavailable. The quorum is computed without them
     /// ([`quorum_without`]).
     pub excluded: BTreeSet<NodeName>,
+    /// The number of the voting round, or [`rounds::NO_ROUND`] in a permanent vote.
+    pub round: u64,
 }
 
 /// A node's veto of a bundle.
@@ -84,6 +88,7 @@ impl BundleVote {
             version: self.bundle.version,
             digest: self.bundle.digest.0.to_vec(),
             excluded: self.excluded.iter().map(ToString::to_string).collect(),
+            round: self.round,
         }
         .encode_to_vec()
     }
@@ -98,7 +103,20 @@ impl BundleVote {
     /// # Errors
     /// [`BadSignedMessage`], including for a vote from another cluster.
     pub fn verify(message: &SignedMessage, roster: &Roster) -> Result<(NodeName, Self), BadSignedMessage> {
-        let (cert, bytes) = message.open(BUNDLE_VOTE_TYPE, roster)?;
+        Self::open(BUNDLE_VOTE_TYPE, message, roster)
+    }
+
+    /// The round of this statement.
+    pub fn in_round(&self) -> rounds::Round {
+        rounds::Round { number: self.round, bundle: self.bundle }
+    }
+
+    fn open(
+        payload_type: &str,
+        message: &SignedMessage,
+        roster: &Roster,
+    ) -> Result<(NodeName, Self), BadSignedMessage> {
+        let (cert, bytes) = message.open(payload_type, roster)?;
         let vote = Self::from_bytes(bytes)?;
         if vote.cluster == roster.cluster { Ok((cert.node, vote)) } else { Err(BadSignedMessage::UnknownNode) }
     }
@@ -121,6 +139,7 @@ impl BundleVote {
             previous: Digest::from_slice(&b.previous)?,
             bundle: BundleName::from_parts(b.version, &b.digest)?,
             excluded: b.excluded.iter().map(|name| NodeName::parse(name).ok()).collect::<Option<_>>()?,
+            round: b.round,
         })
     }
 }
@@ -178,23 +197,30 @@ impl BundleCertificate {
     /// # Errors
     /// [`BadSignedMessage`].
     pub fn verify(&self, roster: &Roster) -> Result<BundleVote, BadSignedMessage> {
-        let mut common_vote: Option<BundleVote> = None;
-        let mut voters = BTreeSet::new();
-        for message in &self.votes {
-            let (node, vote) = BundleVote::verify(message, roster)?;
-            if common_vote.as_ref().is_some_and(|first| *first != vote) || !voters.insert(node) {
-                return Err(BadSignedMessage::Malformed);
-            }
-            common_vote = Some(vote);
-        }
-        common_vote
-            .filter(|vote| quorum_without(roster, &vote.excluded).is_reached_by(&voters))
-            .ok_or(BadSignedMessage::Malformed)
+        open_quorum(BUNDLE_VOTE_TYPE, &self.votes, roster).map(|(vote, _)| vote)
     }
 }
 
-/// Whether these voters can activate a bundle. Any two quorums share an honest node, which votes for only one successor
-/// of a bundle.
+/// Verifies that a quorum of distinct nodes signed the same statement. Returns it, and those nodes.
+fn open_quorum(
+    payload_type: &str,
+    messages: &[SignedMessage],
+    roster: &Roster,
+) -> Result<(BundleVote, BTreeSet<NodeName>), BadSignedMessage> {
+    let mut common_vote: Option<BundleVote> = None;
+    let mut voters = BTreeSet::new();
+    for message in messages {
+        let (node, vote) = BundleVote::open(payload_type, message, roster)?;
+        if common_vote.as_ref().is_some_and(|first| *first != vote) || !voters.insert(node) {
+            return Err(BadSignedMessage::Malformed);
+        }
+        common_vote = Some(vote);
+    }
+    let vote = common_vote.filter(|vote| quorum_without(roster, &vote.excluded).is_reached_by(&voters));
+    Ok((vote.ok_or(BadSignedMessage::Malformed)?, voters))
+}
+
+/// Whether these voters can activate a bundle. Any two quorums share an honest node.
 pub fn is_quorum(voters: &BTreeSet<NodeName>, roster: &Roster) -> bool {
     Quorum::for_roster(roster).is_reached_by(voters)
 }

@@ -65,6 +65,7 @@ macro_rules! kinds {
 
 kinds! {
     BundleExpiry = "bundle_expiry", "The active policy bundle expires soon or has expired.";
+    VotesSplit = "votes_split", "The nodes' votes are split, so no policy bundle can become active.";
     RenewalVoid = "renewal_void", "A renewal that was signed in advance can no longer become active.";
     RenewalAtRisk = "renewal_at_risk", "The next bundle may not become active in time.";
     DataDeleted = "data_deleted", "The data directory was deleted or replaced while the node was running.";
@@ -100,6 +101,8 @@ kinds! {
     Retention = "retention", "Audit log entries stay on the node although their retention has ended.";
     Backup = "backup", "A backup is missing or faulty.";
     Drill = "drill", "A recovery drill has failed or is due.";
+    OldEdition = "old_edition", "The active bundle selects an edition with known defects.";
+    LegacyEngine = "legacy_engine", "The active bundle selects the legacy ECDSA engine.";
     Other = "other", "A kind that a later version has added.";
 }
 

@@ -56,6 +56,11 @@ impl Quorum {
         Self { voters, votes }
     }
 
+    /// Needs the vote of each of these voters.
+    pub fn unanimous(voters: BTreeSet<NodeName>) -> Self {
+        Self { votes: voters.len(), voters }
+    }
+
     /// A quorum of all nodes of a roster: witnesses vote as signers do.
     pub fn for_roster(roster: &Roster) -> Self {
         Self::new(roster.nodes.iter().map(|n| n.name.clone()).collect(), roster.tolerance)

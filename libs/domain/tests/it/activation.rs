@@ -53,7 +53,7 @@ fn bundle(version: u64) -> BundleName {
 
 fn vote(version: u64) -> BundleVote {
     let cluster = ClusterId::parse("test").unwrap();
-    BundleVote { cluster, previous: bundle(1).digest, bundle: bundle(version), excluded: [].into() }
+    BundleVote { cluster, previous: bundle(1).digest, bundle: bundle(version), excluded: [].into(), round: 0 }
 }
 
 fn votes(boots: &[(SigningKey, Envelope)], which: &[usize], vote: &BundleVote) -> Vec<SignedMessage> {
@@ -136,4 +136,19 @@ fn remaining_nodes_certify_without_a_lost_node_and_a_replaced_machine_cannot_vot
     let (next, old) = (roster.successor(nodes, roster.tolerance), certificate(&[0, 1, 2], &[]));
     assert_eq!(next.verify_with_history(|past| old.verify(past)), Ok(vote(2)));
     assert_eq!(old.verify(&next), Err(BadSignedMessage::Signature));
+}
+
+#[test]
+fn a_certificate_has_only_votes_and_only_those_of_one_round() {
+    use tally_domain::activation::rounds::VoteKind;
+    let (roster, boots) = cluster(0);
+    let in_round = |round| BundleVote { round, ..vote(2) };
+    let with_third = |third| {
+        BundleCertificate { votes: [votes(&boots, &[0, 1], &in_round(1)), vec![third]].concat() }.verify(&roster)
+    };
+    let (key, cert) = &boots[2];
+    assert_eq!(with_third(in_round(1).sign(key, cert)), Ok(in_round(1)));
+    assert!(with_third(in_round(0).sign(key, cert)).is_err());
+    assert!(with_third(in_round(2).sign(key, cert)).is_err());
+    assert!(with_third(in_round(1).sign_ready(VoteKind::Repeatable, key, cert)).is_err());
 }

@@ -17,6 +17,7 @@ mod hsm_keys;
 mod jwts;
 mod passkeys;
 mod public_keys;
+mod rounds;
 mod verification;
 mod wrap;
 mod wycheproof;

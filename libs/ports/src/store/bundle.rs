@@ -2,6 +2,7 @@
 
 use super::StoreError;
 use tally_domain::activation::BundleName;
+use tally_domain::activation::rounds::{Round, VoteKind};
 use tally_domain::digest::Digest;
 use tally_domain::ids::NodeName;
 use tally_domain::time::UnixMillis;
@@ -35,7 +36,7 @@ pub enum BundleWrite {
         /// When this node votes for it, unless it is vetoed.
         vote_due_at: UnixMillis,
     },
-    /// Stores this node's single vote for the successor of the active bundle. Repeating the same vote has no effect.
+    /// Stores this node's permanent vote for the successor of the active bundle. Repeating the same vote has no effect.
     ///
     /// Fails with [`super::Conflict::OtherBundle`] if `previous` is not active, [`super::Conflict::Voted`] if the node
     /// voted for another successor, or [`super::Conflict::BundleVetoed`] if the bundle was vetoed.
@@ -48,6 +49,20 @@ pub enum BundleWrite {
         message: Vec<u8>,
         /// Nodes whose machines the bundle removes or replaces. Their vetoes do not count.
         removed_nodes: Vec<NodeName>,
+    },
+    /// Stores this node's answer in a voting round. It replaces the same step of an earlier round for that bundle. Fails
+    /// with [`super::Conflict::OtherBundle`] if `previous` is not active.
+    Round {
+        /// The digest of the preceding bundle.
+        previous: Digest,
+        /// The answer.
+        row: RoundRow,
+    },
+    /// Forgets a proposal, to make room for another with the same version. Fails with [`super::Conflict::Backwards`]
+    /// unless the version is above the active bundle's.
+    Discard {
+        /// The proposal's version.
+        version: u64,
     },
     /// Stores any node's veto, even of a bundle that this node has not seen. Only each node's first veto is retained.
     Veto {
@@ -95,10 +110,21 @@ pub struct BundleRow {
     pub vote_due_at: UnixMillis,
     /// Whether all of its changes to the previous bundle are restrictive.
     pub restrictive: bool,
-    /// Encoded vote of this node, if it has voted for it.
+    /// This node's encoded permanent vote, if it is for this bundle.
     pub vote: Option<Vec<u8>>,
     /// The encoded quorum certificate and the time it was stored, if the bundle was activated.
     pub activated: Option<(Vec<u8>, UnixMillis)>,
+}
+
+/// The latest round in which this node was ready for a bundle, or has voted for it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RoundRow {
+    /// The kind of vote.
+    pub kind: VoteKind,
+    /// The round.
+    pub round: Round,
+    /// The encoded proof on which the node has voted; none if the row only says that it was ready.
+    pub proof: Option<Vec<u8>>,
 }
 
 /// A veto as one node knows it.
@@ -131,6 +157,12 @@ pub trait Bundles {
     /// # Errors
     /// [`StoreError`].
     fn bundle(&self, digest: &Digest) -> Result<Option<Vec<u8>>, StoreError>;
+
+    /// This node's answers in the voting rounds for the successor of a bundle.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn rounds(&self, previous: &Digest) -> Result<Vec<RoundRow>, StoreError>;
 
     /// All vetoes, by bundle and node.
     ///

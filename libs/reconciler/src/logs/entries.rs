@@ -166,7 +166,12 @@ impl Reader<'_> {
                 }
                 Ok(())
             }
-            BundleEvent::Voted { .. } | BundleEvent::Vetoed { .. } | BundleEvent::Forked { .. } => Ok(()),
+            BundleEvent::Ready { .. }
+            | BundleEvent::Voted { .. }
+            | BundleEvent::VotedInRound { .. }
+            | BundleEvent::VotesAnnulled { .. }
+            | BundleEvent::Vetoed { .. }
+            | BundleEvent::Forked { .. } => Ok(()),
         }
     }
 

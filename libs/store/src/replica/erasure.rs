@@ -16,6 +16,7 @@ const TABLES_WITHOUT_SECRETS: &[&str] = &[
     "backup_row",
     "bundle",
     "bundle_active",
+    "bundle_round",
     "checkpoint",
     "claim",
     "compaction",

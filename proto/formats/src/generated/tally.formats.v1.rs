@@ -53,7 +53,7 @@ pub struct BootCertBody {
     #[prost(string, tag = "4")]
     pub boot_key: ::prost::alloc::string::String,
 }
-/// A node's vote to activate a policy bundle.
+/// A node's vote to activate a policy bundle, or its statement that it is ready to vote.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BundleVoteBody {
     /// The nodes' cluster.
@@ -71,6 +71,9 @@ pub struct BundleVoteBody {
     /// Nodes that the voter's operator has declared gone. The quorum is computed without them (`quorum_without`).
     #[prost(string, repeated, tag = "40")]
     pub excluded: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The number of the voting round, or 0 in a permanent vote.
+    #[prost(uint64, tag = "41")]
+    pub round: u64,
 }
 /// A node's record that a policy bundle was vetoed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

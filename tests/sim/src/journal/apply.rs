@@ -275,6 +275,13 @@ impl Rows {
             BundleWrite::Vote { previous, bundle, message, .. } => {
                 self.bundle_votes.insert(previous, (bundle.digest, message));
             }
+            BundleWrite::Round { previous, row } => {
+                let key = (previous, row.round.bundle.digest, row.kind, row.proof.is_some());
+                if self.bundle_rounds.get(&key).is_none_or(|stored| stored.round < row.round) {
+                    self.bundle_rounds.insert(key, row);
+                }
+            }
+            BundleWrite::Discard { version } => drop(self.bundles.remove(&version)),
             BundleWrite::Veto { bundle, vetoed_by: by, message, .. } => {
                 self.vetoes.entry((bundle.digest, by.clone())).or_insert(VetoRow { bundle, vetoed_by: by, message });
             }

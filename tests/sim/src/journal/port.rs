@@ -12,7 +12,8 @@ use tally_ports::store::rules::Tables as _;
 use tally_ports::store::{
     ApprovalRow, Approvals, AttemptRow, BanRow, BundleRow, Bundles, CancellationRow, CheckpointRow, Committed,
     EpochRow, FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedBucket, PeerHead,
-    PendingApprovalRow, PendingCheck, RequestRow, RetirementRow, Store, StoreError, UnfreezeRow, VetoRow, WriteBatch,
+    PendingApprovalRow, PendingCheck, RequestRow, RetirementRow, RoundRow, Store, StoreError, UnfreezeRow, VetoRow,
+    WriteBatch,
 };
 
 /// The rows of a [`Journal`](super::Journal) as a [`Store`].
@@ -197,6 +198,10 @@ impl Bundles for JournalStore {
 
     fn bundle(&self, digest: &Digest) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.rows().bundles.values().find(|(row, _)| row.bundle.digest == *digest).map(|(_, bytes)| bytes.clone()))
+    }
+
+    fn rounds(&self, previous: &Digest) -> Result<Vec<RoundRow>, StoreError> {
+        Ok(self.rows().bundle_rounds.iter().filter(|(key, _)| key.0 == *previous).map(|(_, row)| row.clone()).collect())
     }
 
     fn vetoes(&self) -> Result<Vec<VetoRow>, StoreError> {

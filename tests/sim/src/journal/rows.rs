@@ -20,8 +20,8 @@ use tally_ports::store::rules::{
 use tally_ports::store::{
     ApprovalRow, ArchiveMarks, AttemptId, AttemptRow, BanRow, BundleRow, CancellationRow, CheckpointRow, EpochRow,
     FreezeState, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedBucket, PeerHead, PendingApprovalRow,
-    PendingCheck, RequestRow, RequestState, RetirementRow, SegmentRow, ShrinkCandidate, StateSyncRow, SyncSourceRow,
-    SyncedKeyName, Tombstone, UnfreezeRow, VetoRow,
+    PendingCheck, RequestRow, RequestState, RetirementRow, RoundRow, SegmentRow, ShrinkCandidate, StateSyncRow,
+    SyncSourceRow, SyncedKeyName, Tombstone, UnfreezeRow, VetoRow,
 };
 
 /// SQLite's tables as maps, except those that store cards.
@@ -54,6 +54,8 @@ pub(super) struct Rows {
     pub bundles: BTreeMap<u64, (BundleRow, Vec<u8>)>,
     /// Each bundle vote (the successor and the signed message), keyed by the preceding bundle.
     pub bundle_votes: BTreeMap<Digest, (Digest, Vec<u8>)>,
+    /// By predecessor, bundle, kind, and whether the row is a vote.
+    pub bundle_rounds: BTreeMap<(Digest, Digest, tally_domain::activation::rounds::VoteKind, bool), RoundRow>,
     pub vetoes: BTreeMap<(Digest, NodeName), VetoRow>,
     pub bans: BTreeMap<(KeyName, Epoch, NodeName), BanRow>,
     pub checks: BTreeMap<Digest, PendingCheck>,

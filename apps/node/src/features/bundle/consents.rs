@@ -19,11 +19,6 @@ fn node_topic(node: &NodeName) -> String {
     format!("node {node}")
 }
 
-/// The name under which a topic's previous consent is stored once a newer one displaces it; see [`check`].
-fn displaced_topic(topic: &str) -> String {
-    format!("displaced {topic}")
-}
-
 /// The text of the operator's consent on a topic.
 fn consent_text(config: &Config, topic: &str) -> Option<String> {
     consent::read(config, topic).map(|text| text.trim_end_matches(EVEN_IF_ALIVE).to_owned())
@@ -42,9 +37,6 @@ fn topic_and_text(change: &Consent) -> (String, String) {
 /// An error message for the operator.
 pub fn accept_change(config: &Config, change: &Consent, even_if_alive: bool) -> anyhow::Result<String> {
     let (topic, text) = topic_and_text(change);
-    if let Some(earlier) = consent_text(config, &topic).filter(|earlier| *earlier != text) {
-        consent::record(config, &displaced_topic(&topic), &earlier)?;
-    }
     consent::record(config, &topic, &format!("{text}{}", if even_if_alive { EVEN_IF_ALIVE } else { "" }))?;
     Ok(format!(
         "accepted for {} days: {text}\n{} will vote for a signed bundle that makes this change; no restart is needed. To undo this, run the same command with --withdraw",
@@ -59,38 +51,22 @@ pub fn accept_change(config: &Config, change: &Consent, even_if_alive: bool) -> 
 /// An error message for the operator.
 pub fn withdraw_change(config: &Config, change: &Consent) -> anyhow::Result<String> {
     let (topic, _) = topic_and_text(change);
-    consent::withdraw(config, &displaced_topic(&topic))?;
     anyhow::ensure!(
         consent::withdraw(config, &topic)?,
         "there is no consent to withdraw for {topic}: either none was given, or a bundle has used it"
     );
-    Ok(format!("withdrawn for {topic}; a vote that the node has already cast remains valid"))
+    Ok(format!("withdrawn for {topic}; a vote that has already begun is still finished"))
 }
 
 /// Checks that the operator has consented to every part of a change.
 ///
-/// `lost_during_vote` names the nodes that were declared gone after voting began. For them, the previous consent counts
-/// too. For example, the operator consents to a new address for node-3, and voting begins. Then node-3 fails, and the
-/// operator consents to its removal, which overwrites the first consent. The vote on the address must still finish,
-/// because votes cannot be withdrawn.
-///
 /// # Errors
 /// `NODE_NOT_ACCEPTED`.
-pub fn check(
-    ctx: &BundleContext,
-    before: &Roster,
-    after: &Roster,
-    lost_during_vote: &BTreeSet<NodeName>,
-) -> Result<(), Refusal> {
+pub fn check(ctx: &BundleContext, before: &Roster, after: &Roster) -> Result<(), Refusal> {
     for change in consents(before, after) {
         let (topic, wanted) = topic_and_text(&change);
-        let is_lost =
-            matches!(&change, Consent::NodeAssignment(assignment) if lost_during_vote.contains(&assignment.node));
         let detail = match consent_text(&ctx.config, &topic) {
             Some(text) if text == wanted => continue,
-            Some(_) if is_lost && consent_text(&ctx.config, &displaced_topic(&topic)).as_ref() == Some(&wanted) => {
-                continue;
-            }
             Some(_) => format!("its operator has accepted a change for {topic} that differs from the bundle"),
             None => format!("its operator has accepted nothing for {topic}"),
         };
@@ -126,19 +102,16 @@ pub fn declared_gone(ctx: &BundleContext, roster: &Roster) -> BTreeSet<NodeName>
 /// Removes the consents to a change that a quorum has certified, so that they cannot be reused.
 pub fn consume(ctx: &BundleContext, before: &Roster, after: &Roster) {
     for change in consents(before, after) {
-        let (topic, wanted) = topic_and_text(&change);
-        let earlier = displaced_topic(&topic);
+        let (topic, _) = topic_and_text(&change);
         // If the operator declared a machine gone while this change, which keeps the machine, was being voted on, that
         // declaration is unused. Keep it for the bundle that removes the machine.
-        let applies_to_next_change = consent_text(&ctx.config, &earlier) == Some(wanted)
-            && matches!(&change, Consent::NodeAssignment(assignment) if !assignment.removes_machine(before) && check_gone(ctx, before, &assignment.node).is_ok());
-        for used in std::iter::once(earlier).chain((!applies_to_next_change).then_some(topic)) {
-            if let Err(error) = consent::withdraw(&ctx.config, &used) {
-                tracing::warn!(
-                    error = format!("{error:#}"),
-                    "cannot remove a used consent; it remains valid until it expires"
-                );
-            }
+        let applies_to_next_change = matches!(&change, Consent::NodeAssignment(assignment)
+            if !assignment.removes_machine(before) && check_gone(ctx, before, &assignment.node).is_ok());
+        if !applies_to_next_change && let Err(error) = consent::withdraw(&ctx.config, &topic) {
+            tracing::warn!(
+                error = format!("{error:#}"),
+                "cannot remove a used consent; it remains valid until it expires"
+            );
         }
     }
 }

@@ -1,16 +1,20 @@
 //! Gossips policy bundles. A node announces a new bundle to every peer, which fetches and verifies it independently. A
 //! node that was unreachable fetches the activations it missed before it takes part in anything.
 
-use crate::features::bundle::vote::{self, Stage, VoteQuery, VoteReply};
-use crate::features::bundle::{self, BundleContext, BundleState, KnownBundle, propose, transfer};
+use crate::clock::now;
+use crate::features::bundle::position::Position;
+use crate::features::bundle::propose::Source;
+use crate::features::bundle::query::{Answer, Query, Replies, Reply, Step};
+use crate::features::bundle::{
+    self, BundleContext, BundleState, KnownBundle, collect, consents, polls, propose, renewal, revote, transfer, vote,
+};
 use crate::net::wire;
 use crate::timings::timings;
 use futures_util::future::join_all;
 use prost::Message as _;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::activation::{BundleCertificate, BundleName};
+use tally_domain::activation::{BundleCertificate, BundleName, ReadyProof};
 use tally_domain::boot::SignedMessage;
 use tally_domain::{Digest, NodeName, Reason, Refusal};
 use tally_proto::v1;
@@ -33,42 +37,67 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.
 pub async fn announce_to_all(ctx: &Arc<BundleContext>, name: BundleName) -> Result<v1::Told, Refusal> {
-    let acknowledged: Vec<_> = query_all(ctx, name, &VoteQuery::default()).await?.into_keys().collect();
-    let bundle = ctx.bundle();
-    let others = bundle.roster().nodes.iter().map(|n| &n.name).filter(|peer| *peer != ctx.name());
-    let waiting = others.filter(|peer| !acknowledged.contains(peer)).map(ToString::to_string).collect();
-    Ok(v1::Told { acknowledged: acknowledged.iter().map(ToString::to_string).collect(), waiting })
+    let query = Query::poll(Position::load(ctx, &ctx.bundle())?.voter.kind);
+    Ok(acknowledgements(ctx, &ask(ctx, ctx.peers.by_reachability(), name, &query).await?))
 }
 
-/// Announces a bundle to every peer, and returns the answers of those that accepted it.
+pub(super) fn acknowledgements(ctx: &BundleContext, replies: &Replies) -> v1::Told {
+    let mut told = v1::Told::default();
+    for (peer, reply) in replies.iter().filter(|(node, _)| *node != ctx.name()) {
+        let list = if reply.answer().is_some() { &mut told.acknowledged } else { &mut told.waiting };
+        list.push(peer.to_string());
+    }
+    told
+}
+
+/// Announces a bundle to these peers together with a query.
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.
-pub(super) async fn query_all(
+pub(super) async fn ask(
     ctx: &Arc<BundleContext>,
+    peers: Vec<NodeName>,
     name: BundleName,
-    query: &VoteQuery,
-) -> Result<BTreeMap<NodeName, VoteReply>, Refusal> {
+    query: &Query,
+) -> Result<Replies, Refusal> {
     let known = Arc::new(bundle::find(ctx, name)?.ok_or(Reason::BundleNotFound)?);
-    let calls = ctx.peers.by_reachability().into_iter().map(|peer| {
-        let (ctx, known, query) = (ctx.clone(), known.clone(), query.clone());
+    let calls = peers.into_iter().map(|peer| {
+        let (task_ctx, known, to, query) = (ctx.clone(), known.clone(), peer.clone(), query.clone());
         // Spawn a task, so that the call continues after the timeout.
-        let work = tokio::spawn(async move { (peer.clone(), announce_to(&ctx, &known, &peer, &query).await) });
-        tokio::time::timeout(timings().bundle_gossip, work)
+        let work = tokio::spawn(async move { announce_to(&task_ctx, &known, &to, &query).await });
+        async move {
+            let reply = match tokio::time::timeout(timings().bundle_gossip, work).await {
+                Ok(Ok(Ok(answer))) => Reply::Answered(answer),
+                Ok(Ok(Err(refusal))) if !matches!(refusal.reason, Reason::Signers | Reason::Deadline) => {
+                    Reply::Refused(refusal)
+                }
+                _ if is_silent(ctx, &peer) => Reply::Silent,
+                _ => Reply::Slow,
+            };
+            (peer, reply)
+        }
     });
-    let responses = join_all(calls).await.into_iter().filter_map(|response| response.ok()?.ok());
-    Ok(responses.filter_map(|(peer, response)| Some((peer, response.ok()?))).collect())
+    Ok(join_all(calls).await.into_iter().collect())
+}
+
+/// Whether a peer has been unreachable for so long that it may be lost.
+pub(super) fn is_silent(ctx: &BundleContext, peer: &NodeName) -> bool {
+    let status = ctx.peers.status(peer);
+    let silence_ms = now().0.saturating_sub(status.last_seen.unwrap_or(ctx.started_at).0);
+    !status.reachable && Duration::from_millis(silence_ms) >= timings().peer_silence
 }
 
 async fn announce_to(
     ctx: &Arc<BundleContext>,
     known: &KnownBundle,
     peer: &NodeName,
-    query: &VoteQuery,
-) -> Result<VoteReply, Refusal> {
+    query: &Query,
+) -> Result<Answer, Refusal> {
     let decode_veto =
         |bytes: &Vec<u8>| SignedMessage::decode(bytes.as_slice()).map_err(|_| Refusal::from(Reason::Tampered));
-    let vetoes = known.vetoes.iter().map(|veto| decode_veto(&veto.message)).collect::<Result<Vec<_>, _>>()?;
+    // The peer would refuse the whole call for a veto that names another version.
+    let vetoes = known.vetoes.iter().filter(|veto| veto.bundle == known.row.bundle);
+    let vetoes = vetoes.map(|veto| decode_veto(&veto.message)).collect::<Result<Vec<_>, _>>()?;
     let request = v1::TellBundleRequest {
         version: known.row.bundle.version,
         digest: known.row.bundle.digest.0.to_vec(),
@@ -76,20 +105,13 @@ async fn announce_to(
         certificate: certificate(known)?
             .map(|c| c.votes.iter().map(wire::signed_message_to_proto).collect())
             .unwrap_or_default(),
-        without: query.excluded.iter().map(ToString::to_string).collect(),
-        enough_willing: query.stage == Stage::Voting,
-        confirming: query.stage == Stage::Confirming,
+        ..query.to_proto()
     };
     let response = ctx.peers.call_with_probe(peer, |mut p| async move { p.tell_bundle(request).await }).await.inspect_err(|r| {
         tracing::warn!(peer = %peer, bundle = %known.row.bundle, reason = r.reason.as_str(), "the peer did not accept the bundle");
     })?;
     ctx.proposals.record_ack(known.announced_state(), peer);
-    if response.vote.is_some() || response.willing {
-        return Ok(Ok(response.vote.map(wire::signed_message_from_proto)));
-    }
-    // Nodes of version 0.1 give no reason.
-    let refusal = Refusal::new(Reason::parse(&response.reason).unwrap_or(Reason::BundleWaits));
-    Ok(Err(if response.detail.is_empty() { refusal } else { refusal.with("detail", response.detail) }))
+    Ok(Answer::from_proto(response))
 }
 
 fn certificate(known: &KnownBundle) -> Result<Option<BundleCertificate>, Refusal> {
@@ -98,10 +120,10 @@ fn certificate(known: &KnownBundle) -> Result<Option<BundleCertificate>, Refusal
 }
 
 /// Handles a peer's announcement of a bundle. Fetches the bundle if it is new and records its vetoes. Then activates
-/// it, or votes for it if no time lock remains.
+/// it, or answers the peer's query.
 ///
 /// # Errors
-/// As [`propose::store_from_peer`]; `PROTOCOL_VIOLATION`.
+/// As [`propose::store`]; `PROTOCOL_VIOLATION`.
 pub async fn on_announcement(
     ctx: &Arc<BundleContext>,
     from: NodeName,
@@ -110,17 +132,22 @@ pub async fn on_announcement(
     let protocol_violation = || Refusal::new(Reason::ProtocolViolation).with("round", "bundle");
     let digest = Digest::from_slice(&request.digest).ok_or_else(protocol_violation)?;
     let name = BundleName { version: request.version, digest };
-    if request.vetoes.len().max(request.certificate.len()).max(request.without.len())
-        > ctx.bundle().roster().max_nodes()
-    {
+    let active = ctx.bundle();
+    let lengths = [request.vetoes.len(), request.certificate.len(), request.without.len(), request.proof.len()];
+    if lengths.iter().any(|length| *length > active.roster().max_nodes()) {
         return Err(protocol_violation());
     }
+    let query = Query::from_proto(&request).ok_or_else(protocol_violation)?;
     for veto in request.vetoes {
         propose::store_veto(ctx, name, wire::signed_message_from_proto(veto)).await?;
     }
     let mut is_new = false;
     if bundle::find(ctx, name)?.is_none() {
-        transfer::receive(ctx, &from, name).await?;
+        let source = match ReadyProof::verify(query.kind, &query.proof, active.roster()) {
+            Ok(proof) if proof.vote.bundle == name => Source::Quorum { bundle: name, kind: query.kind },
+            _ => Source::Peer,
+        };
+        transfer::receive(ctx, &from, name, source).await?;
         is_new = true;
     }
     if !request.certificate.is_empty() {
@@ -130,30 +157,20 @@ pub async fn on_announcement(
             Err(chain_error) if chain_error.reason == Reason::BundleChain => catch_up(ctx, &from).await,
             outcome => drop(outcome?),
         }
-        return Ok(v1::TellBundleResponse::default());
-    }
-    if is_new {
+    } else if is_new {
         // Forward it, because the peer may crash before it has reached every node.
         gossip_bundles(ctx);
     }
-    let excluded = request.without.iter().map(|name| NodeName::parse(name).map_err(|_| protocol_violation()));
-    let stage = match (request.enough_willing, request.confirming) {
-        (true, _) => Stage::Voting,
-        (_, true) => Stage::Confirming,
-        _ => Stage::Polling,
-    };
-    let query = VoteQuery { stage, excluded: excluded.collect::<Result<_, _>>()? };
-    Ok(match vote::reply_to_peer(ctx, name, &query).await {
-        Ok(vote) => v1::TellBundleResponse {
-            vote: vote.as_ref().map(wire::signed_message_to_proto),
-            willing: true,
-            ..Default::default()
-        },
-        Err(mut refusal) => {
-            let (reason, detail) = (refusal.reason.as_str().into(), refusal.metadata.remove("detail"));
-            v1::TellBundleResponse { reason, detail: detail.unwrap_or_default(), ..Default::default() }
+    let answer = match query.step {
+        Step::Poll | Step::Confirm => vote::answer(ctx, name, &query).await,
+        // A malicious node could otherwise keep displacing the other nodes' rounds.
+        _ if consents::check_gone(ctx, active.roster(), &from).is_ok() => {
+            Err(Refusal::new(Reason::BundleRoster).with("detail", format!("its operator has declared {from} gone")))
         }
-    })
+        Step::Ready(_) | Step::Vote(_) => vote::answer(ctx, name, &query).await,
+        Step::VoteWithoutRound => polls::answer(ctx, name, &query).await,
+    };
+    Ok(answer?.into_proto())
 }
 
 /// The bundles that became active here after the one that the request names, in order.
@@ -222,30 +239,47 @@ pub async fn catch_up_with_all(ctx: &Arc<BundleContext>) {
 /// Sends reachable peers the pending and vetoed bundles that they have not acknowledged since this node started.
 /// Collects votes for bundles with no time lock remaining.
 pub fn gossip_bundles(ctx: &Arc<BundleContext>) {
-    let known = match bundle::all(ctx) {
-        Ok(known) => known,
-        Err(refusal) => return tracing::warn!(%refusal, "cannot announce bundles to peers"),
-    };
+    if let Err(refusal) = start_gossip(ctx) {
+        tracing::warn!(%refusal, "cannot announce bundles to peers");
+    }
+}
+
+fn start_gossip(ctx: &Arc<BundleContext>) -> Result<(), Refusal> {
+    let active = ctx.bundle();
+    let kind = Position::load(ctx, &active)?.voter.kind;
+    revote::note_revote(ctx, &active, kind);
+    let mut due = Vec::new();
     // A veto matters only until another bundle becomes active. A machine that joined later could not verify it.
-    let active = ctx.bundle().digest();
-    let is_vetoed = |k: &KnownBundle| k.state == BundleState::Vetoed && k.row.previous == Some(active);
-    for known in known.into_iter().filter(|k| k.state.is_open() || is_vetoed(k)) {
-        let (ctx, name) = (ctx.clone(), known.row.bundle);
-        tokio::spawn(async move {
-            if known.state == BundleState::Ready {
-                if let Err(refusal) = vote::collect(&ctx, name).await {
-                    tracing::warn!(bundle = %name, reason = refusal.reason.as_str(), "the bundle is not active yet");
-                }
-                return;
+    for known in bundle::all(ctx)?.into_iter().filter(|known| known.row.previous == Some(active.digest())) {
+        if known.has_vote || known.state == BundleState::Ready && renewal::is_pending(ctx, &known)? {
+            due.push(known.row.bundle);
+        } else {
+            tokio::spawn(announce_if_new(ctx.clone(), known, Query::poll(kind)));
+        }
+    }
+    tokio::spawn(collect_in_turn(ctx.clone(), due));
+    Ok(())
+}
+
+async fn announce_if_new(ctx: Arc<BundleContext>, known: KnownBundle, query: Query) {
+    for peer in ctx.peers.by_reachability() {
+        if ctx.peers.status(&peer).reachable && !ctx.proposals.has_acknowledged(known.announced_state(), &peer) {
+            // A failure has been logged; the next call tries again.
+            let _ = announce_to(&ctx, &known, &peer, &query).await;
+        }
+    }
+}
+
+/// All nodes try the lowest version first, so that rivals do not keep displacing each other's rounds.
+async fn collect_in_turn(ctx: Arc<BundleContext>, due: Vec<BundleName>) {
+    let Some(_turn) = ctx.proposals.try_collect_lock() else { return };
+    for name in due {
+        match collect::collect(&ctx, name).await {
+            Ok(()) => return,
+            Err(refusal) => {
+                tracing::warn!(bundle = %name, reason = refusal.reason.as_str(), "the bundle is not active yet")
             }
-            for peer in ctx.peers.by_reachability() {
-                if ctx.peers.status(&peer).reachable && !ctx.proposals.has_acknowledged(known.announced_state(), &peer)
-                {
-                    // A failure has been logged; the next round tries again.
-                    let _ = announce_to(&ctx, &known, &peer, &VoteQuery::default()).await;
-                }
-            }
-        });
+        }
     }
 }
 

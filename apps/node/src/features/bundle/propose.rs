@@ -2,12 +2,14 @@
 //! activating it once a quorum has voted.
 
 use crate::clock::now;
-use crate::features::bundle::vote::{NODE_SEPARATOR, collect};
-use crate::features::bundle::{self, BundleContext, BundleState, editions, membership};
+use crate::features::bundle::collect::collect;
+use crate::features::bundle::query::NODE_SEPARATOR;
+use crate::features::bundle::{self, BundleContext, BundleState, editions, membership, revote};
 use crate::state::disk::commit;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::{BundleEvent, EventBody};
+use tally_domain::activation::rounds::VoteKind;
 use tally_domain::activation::{BundleCertificate, BundleName};
 use tally_domain::boot::SignedMessage;
 use tally_domain::reason::Cause;
@@ -20,12 +22,24 @@ use tally_signer::veto::SignedVeto;
 /// Maximum length of a bundle error description. It goes into error metadata, which gRPC limits to 8 KiB.
 const DETAIL_MAX_CHARS: usize = 1_000;
 
+/// Where a proposed bundle comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    /// Its bundle is refused while any node does not support the bundle's edition.
+    Client,
+    /// Its bundle is stored then, but gets no vote.
+    Peer,
+    /// A peer with a proof that a quorum was ready for this bundle. Nodes that have voted may need this one to finish,
+    /// so the bundle is stored even if it has expired.
+    Quorum { bundle: BundleName, kind: VoteKind },
+}
+
 /// Sends a bundle to all nodes, and activates it if it is not time-locked.
 ///
 /// # Errors
 /// A [`Refusal`].
 pub async fn propose(ctx: &Arc<BundleContext>, bytes: &[u8]) -> Result<v1::ProposeResponse, Refusal> {
-    let name = store_proposal(ctx, bytes, true).await?;
+    let name = store(ctx, bytes, Source::Client).await?;
     let acks = bundle::transfer::announce(ctx, name, bytes.len()).await?;
     let mut response = v1::ProposeResponse { told: Some(acks), ..Default::default() };
     if bundle::find(ctx, name)?.is_some_and(|known| known.state == BundleState::Ready) {
@@ -53,9 +67,13 @@ pub async fn activate(ctx: &Arc<BundleContext>, version: u64) -> Result<v1::Acti
     if known.state != BundleState::Active
         && let Err(error) = collect(ctx, known.row.bundle).await
     {
-        // A node that has voted repeats its vote without checking the time, so the reason may not show the expiry.
+        // A bundle with a vote is finished even after its expiry, so the reason may not show that.
         let has_expired = known.state == BundleState::Ready && !super::renewal::is_pending(ctx, &known)?;
-        return Err(if has_expired { error.with("expired", "this bundle can get no more votes") } else { error });
+        return Err(if has_expired {
+            error.with("expired", "only a vote that has already begun is finished")
+        } else {
+            error
+        });
     }
     Ok(v1::ActivateResponse { proposal: Some(proposal(ctx, known.row.bundle)?) })
 }
@@ -65,13 +83,7 @@ pub async fn activate(ctx: &Arc<BundleContext>, version: u64) -> Result<v1::Acti
 /// # Errors
 /// `OVERSIZED`, `BUNDLE_INVALID`, `BUNDLE_SIGNATURES`, `BUNDLE_EXPIRED`, `BUNDLE_FORKED`, `BUNDLE_DOWNGRADE`,
 /// `BUNDLE_CHAIN`, `BUNDLE_ROSTER`, `STORAGE`.
-pub async fn store_from_peer(ctx: &Arc<BundleContext>, bytes: &[u8]) -> Result<BundleName, Refusal> {
-    store_proposal(ctx, bytes, false).await
-}
-
-/// Like [`store_from_peer`]. While any node does not support the bundle's edition, a bundle proposed by a client is
-/// rejected. One from a peer is stored, but gets no vote until all nodes support it.
-async fn store_proposal(ctx: &Arc<BundleContext>, bytes: &[u8], is_from_client: bool) -> Result<BundleName, Refusal> {
+pub(super) async fn store(ctx: &Arc<BundleContext>, bytes: &[u8], source: Source) -> Result<BundleName, Refusal> {
     check_size(bytes, &ctx.bundle())?;
     let signed = SignedBundle::from_bytes(bytes).map_err(|e| refusal(&e))?;
     let name = BundleName { version: signed.header().version, digest: signed.digest() };
@@ -89,10 +101,14 @@ async fn store_proposal(ctx: &Arc<BundleContext>, bytes: &[u8], is_from_client: 
         Err(forked) if forked.reason == Reason::BundleForked => return Err(log_fork(ctx, bytes, name, forked).await),
         next_bundle => next_bundle?,
     };
-    let scheduled_start = tally_policy::renewal::check_start(&active, &signed, now()).map_err(|e| refusal(&e))?;
+    let is_proven = matches!(source, Source::Quorum { bundle, .. } if bundle == name);
+    let scheduled_start = match tally_policy::renewal::check_start(&active, &signed, now()) {
+        Err(BundleVerifyError::Expired { .. }) if is_proven => None,
+        start => start.map_err(|e| refusal(&e))?,
+    };
     check_size(bytes, &next_bundle)?;
     let change = membership::change(&active, &next_bundle)?;
-    if is_from_client {
+    if source == Source::Client {
         editions::check(ctx, &active, &next_bundle, &bundle::consents::declared_gone(ctx, active.roster()))?;
         membership::check(ctx, &active, &next_bundle, &change, &change.removed)?;
     }
@@ -108,7 +124,11 @@ async fn store_proposal(ctx: &Arc<BundleContext>, bytes: &[u8], is_from_client: 
         ctx.log_entry(EventBody::Bundle(BundleEvent::Seen { envelope: envelope.clone(), restrictive: is_restrictive }));
     let write =
         BundleWrite::Propose { bundle: name, previous, envelope, restrictive: is_restrictive, at, vote_due_at: due };
-    match commit(ctx, WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] }).await {
+    // A quorum has stored this bundle, so another with its version can never get a proof.
+    let displaces_fork = source == Source::Quorum { bundle: name, kind: VoteKind::Repeatable };
+    let discard = displaces_fork.then_some(BundleWrite::Discard { version: name.version });
+    let writes = discard.into_iter().chain([write]).map(Write::Bundle).collect();
+    match commit(ctx, WriteBatch { writes, log_entries: vec![entry] }).await {
         Err(forked) if forked.reason == Reason::BundleForked => Err(log_fork(ctx, bytes, name, forked).await),
         outcome => {
             tracing::warn!(bundle = %name, tightens = is_restrictive, due = due.0, "a new policy bundle was proposed");
@@ -203,6 +223,7 @@ pub async fn activate_certified(
         return Err(Reason::BundleChain.into());
     }
     certificate.verify(active.roster()).map_err(|_| protocol_violation())?;
+    revote::check_certificate(ctx, &active, certificate, &vote)?;
     let signed = SignedBundle::from_bytes(bytes).map_err(|_| protocol_violation())?;
     let next = verify_successor(ctx, signed, &active).await.map_err(|_| protocol_violation())?;
     if (next.version(), next.digest()) != (name.version, name.digest) {
@@ -223,20 +244,22 @@ pub async fn activate_certified(
         at: now(),
     };
     let batch = WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] };
-    if change.is_empty() {
-        commit(ctx, batch).await?;
+    // Run in a separate task, because disk and memory must agree even if the caller disconnects.
+    let ctx = ctx.clone();
+    let work = tokio::spawn(async move {
+        if !change.is_empty() {
+            return membership::activate(&ctx, next, &change, batch).await;
+        }
+        commit(&ctx, batch).await?;
         ctx.set_bundle(next);
-    } else {
-        // Run in a separate task, because disk and memory must agree even if the caller disconnects.
-        let ctx = ctx.clone();
-        let work = tokio::spawn(async move { membership::activate(&ctx, next, &change, batch).await });
-        work.await.map_err(|_| Reason::Bug)??;
-    }
+        Ok(())
+    });
+    work.await.map_err(|_| Reason::Bug)??;
     tracing::warn!(bundle = %name, "a new policy bundle is active");
     Ok(true)
 }
 
-/// Stores a veto signed by any node in the roster, whichever peer sent it. Returns whether it is new.
+/// Stores a veto signed by any node that is not declared gone, whichever peer sent it. Returns whether it is new.
 ///
 /// # Errors
 /// `PROTOCOL_VIOLATION`, `STORAGE`.
@@ -246,6 +269,10 @@ pub async fn store_veto(ctx: &Arc<BundleContext>, name: BundleName, message: Sig
         .map_err(|_| protocol_violation())?;
     if veto.bundle != name {
         return Err(protocol_violation());
+    }
+    // A malicious node could otherwise veto every renewal and revocation until it is replaced.
+    if bundle::consents::check_gone(ctx, ctx.bundle().roster(), &by).is_ok() {
+        return Ok(false);
     }
     let _lock = ctx.proposals.write_lock().await;
     if bundle::find(ctx, name)?.is_some_and(|known| known.vetoes.iter().any(|v| v.vetoed_by == by)) {

@@ -1,5 +1,5 @@
-//! Decides when a renewal yields to another bundle, and reports the state of renewals. The votes are in `vote`, and
-//! docs/adr/0029-renewals-yield-to-changes.md explains why they cannot be split between a renewal and a change.
+//! Decides when a renewal yields to another bundle, and reports the state of renewals
+//! (docs/adr/0029-renewals-yield-to-changes.md).
 
 use crate::clock::now;
 use crate::features::bundle::{self, BundleContext, BundleState, KnownBundle};
@@ -17,8 +17,6 @@ use tally_ports::store::BundleRow;
 pub(super) struct Renewals {
     /// At most one small entry for each stored bundle. Reading it from the envelope takes milliseconds.
     outlines: Mutex<BTreeMap<Digest, Outline>>,
-    /// A renewal with so many votes that no other successor can reach a quorum.
-    irrevocable: Mutex<Option<Digest>>,
     /// Updated whenever the bundles are listed, which every round of gossip does.
     current: Mutex<Option<Renewal>>,
 }
@@ -86,10 +84,8 @@ pub(super) fn review(
         }
     }
     let pending_change = preferred;
-    let irrevocable = *ctx.renewals.irrevocable.lock();
     for (known, _) in renewals.iter_mut().filter(|(known, _)| known.state == BundleState::Ready) {
-        let can_yield =
-            is_supported(active) && known.row.vote.is_none() && irrevocable != Some(known.row.bundle.digest);
+        let can_yield = is_supported(active) && !known.has_vote;
         match preferred {
             Some(by) if can_yield => known.state = BundleState::Held { by },
             // Among renewals that have started, all nodes prefer the highest version.
@@ -115,33 +111,6 @@ fn void(ctx: &BundleContext, active: &Bundle, all: &[KnownBundle]) -> Result<Opt
     let validity = outline(ctx, &known.row)?.validity;
     let is_missed = active.header().validity.is_some_and(|active| active.not_after < validity.not_after);
     Ok(is_missed.then_some(Renewal { name: known.row.bundle, validity, state: known.state, pending_change: None }))
-}
-
-/// Whether this node must poll a quorum before it votes for any successor. That is so once a renewal has started,
-/// because other nodes may be voting for it.
-///
-/// # Errors
-/// `BUNDLE_SETTLED` if a poll is needed and this node has already used its vote; `STORAGE`, `TAMPERED`.
-pub(super) fn requires_poll(ctx: &BundleContext, active: &Bundle) -> Result<bool, Refusal> {
-    if !is_supported(active) {
-        return Ok(false);
-    }
-    let (mut has_started, mut voted_for) = (false, None);
-    for row in ctx.store.bundles()?.iter().filter(|row| row.previous == Some(active.digest())) {
-        has_started |= row.vote_due_at <= now() && outline(ctx, row)?.files_digest == active.files_digest();
-        voted_for = voted_for.or(row.vote.as_ref().map(|_| row.bundle.version));
-    }
-    match voted_for {
-        Some(version) if has_started => {
-            Err(Refusal::new(Reason::BundleSettled).with("detail", format!("it has voted for version {version}")))
-        }
-        _ => Ok(has_started),
-    }
-}
-
-/// Stops holding a renewal, because its votes leave no quorum for any other bundle.
-pub(super) fn mark_irrevocable(ctx: &BundleContext, digest: Digest) {
-    *ctx.renewals.irrevocable.lock() = Some(digest);
 }
 
 /// The next renewal, or else a void one that the admins should know of. Reads only memory.
@@ -191,7 +160,8 @@ pub fn findings(ctx: &BundleContext) -> Vec<Finding> {
             pending_change.into_iter().map(voided_by).collect()
         }
         BundleState::Ready => {
-            let unreachable = ctx.peers.by_reachability().into_iter().filter(|peer| !ctx.peers.status(peer).reachable);
+            let unreachable =
+                ctx.peers.by_reachability().into_iter().filter(|peer| bundle::gossip::is_silent(ctx, peer));
             let blocked_by = |peer| {
                 let remedy = format!(
                     "have its operator start it; if it is lost, have each other operator run `tallyd --config \

@@ -26,6 +26,8 @@ pub struct Proposals {
     write_lock: tokio::sync::Mutex<()>,
     /// Held while a peer is asked for newer active bundles: tasks that wait for it need not ask again.
     catch_up_lock: tokio::sync::Mutex<()>,
+    /// Held while votes are collected in the background.
+    collect_lock: tokio::sync::Mutex<()>,
 }
 
 struct Successor {
@@ -74,6 +76,11 @@ impl Proposals {
     /// Takes the lock that serializes fetching newer active bundles from peers.
     pub async fn catch_up_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.catch_up_lock.lock().await
+    }
+
+    /// Takes the lock for collecting votes in the background, unless another task is doing that.
+    pub fn try_collect_lock(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        self.collect_lock.try_lock().ok()
     }
 
     /// Records a fork. Returns whether it is new since startup.

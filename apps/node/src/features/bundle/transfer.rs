@@ -1,5 +1,6 @@
 //! Copies a signed bundle from one node to another, in chunks.
 
+use crate::features::bundle::propose::Source;
 use crate::features::bundle::{self, BundleContext, gossip, propose};
 use crate::net::links::CALL_TIMEOUT;
 use parking_lot::Mutex;
@@ -42,14 +43,19 @@ pub(super) async fn announce(ctx: &Arc<BundleContext>, name: BundleName, size: u
 ///
 /// A large bundle or a distant peer can take longer than a call may last. The work then continues in the background,
 /// and the peer gets `BUNDLE_WAITS` in time, so that it does not take this node for unreachable.
-pub(super) async fn receive(ctx: &Arc<BundleContext>, from: &NodeName, name: BundleName) -> Result<(), Refusal> {
+pub(super) async fn receive(
+    ctx: &Arc<BundleContext>,
+    from: &NodeName,
+    name: BundleName,
+    source: Source,
+) -> Result<(), Refusal> {
     let lock = ctx.transfers.receiving.lock().entry(from.clone()).or_default().clone();
     let (ctx, from) = (ctx.clone(), from.clone());
     let work = async move {
         let guard = lock.lock_owned().await;
         let task = tokio::spawn(async move {
             let _guard = guard;
-            fetch_and_store(&ctx, &from, name).await
+            fetch_and_store(&ctx, &from, name, source).await
         });
         task.await.map_err(|_| Refusal::from(Reason::Bug))?
     };
@@ -57,18 +63,23 @@ pub(super) async fn receive(ctx: &Arc<BundleContext>, from: &NodeName, name: Bun
     outcome.unwrap_or_else(|_| Err(Refusal::new(Reason::BundleWaits).with("detail", "it is still loading the bundle")))
 }
 
-async fn fetch_and_store(ctx: &Arc<BundleContext>, from: &NodeName, name: BundleName) -> Result<(), Refusal> {
+async fn fetch_and_store(
+    ctx: &Arc<BundleContext>,
+    from: &NodeName,
+    name: BundleName,
+    source: Source,
+) -> Result<(), Refusal> {
     if bundle::find(ctx, name)?.is_some() {
         return Ok(());
     }
     let bytes = fetch(ctx, from, name.digest).await?;
-    match propose::store_from_peer(ctx, &bytes).await {
+    match propose::store(ctx, &bytes, source).await {
         // The bundle may follow one that this node does not know yet, which may also raise the size limit. Or it is one
         // of two bundles with the same version (a fork), and a quorum has already activated one of them.
         Err(refusal) if matches!(refusal.reason, Reason::BundleChain | Reason::BundleForked | Reason::Oversized) => {
             gossip::catch_up(ctx, from).await;
             if bundle::find(ctx, name)?.is_none() {
-                propose::store_from_peer(ctx, &bytes).await?;
+                propose::store(ctx, &bytes, source).await?;
             }
             Ok(())
         }
@@ -78,12 +89,16 @@ async fn fetch_and_store(ctx: &Arc<BundleContext>, from: &NodeName, name: Bundle
 
 pub(super) async fn fetch(ctx: &Arc<BundleContext>, peer: &NodeName, digest: Digest) -> Result<Vec<u8>, Refusal> {
     let mut bytes = Vec::new();
-    while bytes.len() <= BUNDLE_MAX_BYTES {
+    // Count calls and not bytes, or a peer could hold this node up with tiny chunks.
+    for _ in 0..=BUNDLE_MAX_BYTES.div_ceil(CHUNK_BYTES) {
         let offset = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         let request = v1::FetchBundleRequest { digest: digest.0.to_vec(), offset };
         let chunk = ctx.peers.call(peer, |mut p| async move { p.fetch_bundle(request).await }).await?.piece;
         if chunk.is_empty() {
             return Ok(bytes);
+        }
+        if chunk.len() > CHUNK_BYTES {
+            break;
         }
         bytes.extend(chunk);
     }

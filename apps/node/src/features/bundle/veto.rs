@@ -1,14 +1,19 @@
 //! Vetoes bundles for clients. A single node vetoes immediately, and then announces the veto to its peers.
 
 use crate::clock::now;
+use crate::features::bundle::position::Position;
 use crate::features::bundle::propose::proposal;
-use crate::features::bundle::{self, BundleContext, BundleState, gossip};
+use crate::features::bundle::query::{Query, Replies};
+use crate::features::bundle::stance::Candidate;
+use crate::features::bundle::{self, BundleContext, BundleState, collect, consents, gossip};
 use crate::pipeline::{self, Admitted, Call, RunningRequest, Work};
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
+use tally_domain::activation::rounds::is_veto_final;
 use tally_domain::activation::{BundleName, VetoParams};
-use tally_domain::{Action, ClientId, Intent, Reason, Refusal};
+use tally_domain::quorum::quorum_without;
+use tally_domain::{Action, ClientId, Intent, NodeName, Reason, Refusal};
 use tally_policy::{changes, revokes_only_from};
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
@@ -18,11 +23,44 @@ use tally_signer::veto::admit_veto;
 /// Vetoes a bundle for a client. If this intent was already carried out here, only repeats the answer.
 ///
 /// # Errors
-/// A [`Refusal`].
+/// A [`Refusal`]. `PARTICIPANTS` means that the veto is stored, but that the bundle may still become active.
 pub async fn veto(ctx: Arc<BundleContext>, call: Call) -> Result<v1::VetoResponse, Refusal> {
     let (vetoed, rule) = pipeline::run(&ctx, call.verify(Action::VetoPolicy).await?, admit).await?;
-    let acks = gossip::announce_to_all(&ctx, vetoed).await?;
+    let query = Query::poll(Position::load(&ctx, &ctx.bundle())?.voter.kind);
+    let replies = collect::poll(&ctx, vetoed, &query).await?;
+    collect::catch_up_if_behind(&ctx, &replies).await;
+    check_final(&ctx, vetoed, &replies).await?;
+    let acks = gossip::acknowledgements(&ctx, &replies);
     Ok(v1::VetoResponse { proposal: Some(proposal(&ctx, vetoed)?), rule, told: Some(acks) })
+}
+
+/// Checks that a vetoed bundle can no longer become active, whether or not the nodes that are gone take part.
+async fn check_final(ctx: &Arc<BundleContext>, name: BundleName, replies: &Replies) -> Result<(), Refusal> {
+    // Read this first, so that an activation in between cannot make the bundle look overtaken.
+    let active = ctx.bundle();
+    let known = bundle::find(ctx, name)?.ok_or(Reason::BundleNotFound)?;
+    if known.row.activated.is_some() {
+        return Err(Refusal::new(Reason::BundleSettled).with("state", known.state.as_str()));
+    }
+    if known.row.previous != Some(active.digest()) {
+        return Ok(());
+    }
+    let (roster, removed) = (active.roster(), Candidate::load(ctx, known).await?.change.removed);
+    let blocks = |node: &NodeName| replies.get(node).is_some_and(|reply| reply.has_reason(Reason::BundleVetoed));
+    let is_blocked = |excluded| {
+        let quorum = quorum_without(roster, excluded);
+        let blockers = quorum.voters().iter().filter(|node| blocks(node)).count();
+        // The veto must outlive the loss of one disk, even where no node is expected to lie.
+        is_veto_final(&quorum, roster.tolerance.faulty.max(1), blockers)
+    };
+    let gone = &removed | &consents::declared_gone(ctx, roster);
+    if is_blocked(&removed) && is_blocked(&gone) {
+        return Ok(());
+    }
+    let others: Vec<_> = replies.keys().filter(|node| !blocks(node)).map(NodeName::as_str).collect();
+    let detail =
+        "the veto is stored, but too few nodes confirm that it came in time; the bundle may still become active";
+    Err(Refusal::new(Reason::Participants).with("detail", detail).with("not_confirmed_by", others.join(", ")))
 }
 
 fn admit(ctx: &BundleContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<Veto> {

@@ -199,10 +199,11 @@ fn vault(write: &VaultWrite) -> Option<&'static str> {
 fn bundle(write: &BundleWrite) -> Option<&'static str> {
     match write {
         BundleWrite::Propose { .. } => Some("bundle-seen"),
-        BundleWrite::Vote { .. } => Some("bundle-vote"),
+        BundleWrite::Round { row, .. } if row.proof.is_none() => Some("bundle-ready"),
+        BundleWrite::Vote { .. } | BundleWrite::Round { .. } => Some("bundle-vote"),
         BundleWrite::Veto { .. } => Some("bundle-veto"),
         BundleWrite::Activate { .. } => Some("bundle-active"),
-        BundleWrite::Begin { .. } | BundleWrite::StillActive { .. } => None,
+        BundleWrite::Begin { .. } | BundleWrite::Discard { .. } | BundleWrite::StillActive { .. } => None,
     }
 }
 

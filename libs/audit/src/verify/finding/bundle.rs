@@ -111,6 +111,18 @@ pub enum BundleProblem {
         /// The bundle.
         bundle: BundleName,
     },
+    /// The node signed for a bundle without a valid proof, in a past round, or against its own earlier vote.
+    #[error("the node signed for policy bundle {bundle} against the rules of the voting rounds")]
+    BrokeRound {
+        /// The bundle.
+        bundle: BundleName,
+    },
+    /// The node used permanent votes after it had annulled them, or voted again without annulling them.
+    #[error("the node used both permanent and repeatable votes for policy bundle {bundle} or its rivals")]
+    MixedVotes {
+        /// The bundle.
+        bundle: BundleName,
+    },
     /// The node voted for a bundle, such as a scheduled renewal, before the start of its validity period.
     #[error("the node voted for policy bundle {bundle} before the start of its validity period")]
     VotedBeforeStart {

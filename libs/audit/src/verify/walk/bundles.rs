@@ -2,6 +2,8 @@
 //!
 //! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind.
 
+mod rounds;
+
 use super::Walk;
 use crate::event::BundleEvent;
 use crate::verify::finding::{BundleProblem, Problem};
@@ -12,12 +14,13 @@ use crate::verify::trusted::RosterRef;
 use crate::verify::warning::WarningKind;
 use prost::Message as _;
 use std::collections::BTreeSet;
-use tally_domain::activation::{BundleCertificate, BundleName, BundleVeto, BundleVote, VetoParams};
+use tally_domain::activation::rounds::NO_ROUND;
+use tally_domain::activation::{BundleCertificate, BundleName, BundleVeto, BundleVote};
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::quorum::{RosterChange, check_successor};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_domain::{Action, Digest, Intent, NodeName, RequestId, UnixMillis};
+use tally_domain::{Digest, NodeName, RequestId, UnixMillis};
 
 /// The proposed successors of each log's active bundle: when each was seen, and whether it is restrictive.
 const PROPOSALS: Table<(MachineId, Digest), (UnixMillis, bool)> = Table::new(Tag::Proposals);
@@ -34,8 +37,9 @@ pub(in crate::verify) struct BundleHistory {
     pub(in crate::verify) latest: Option<BundleName>,
     /// The initial bundle of a machine that joined after the cluster's first bundle.
     pub(in crate::verify) joined_under: Option<Digest>,
+    votes: rounds::OwnVotes,
 }
-codec!(struct BundleHistory { active, version, latest, joined_under });
+codec!(struct BundleHistory { active, version, latest, joined_under, votes });
 
 impl Walk<'_> {
     /// Checks that a node restarts with the bundle that it stopped under. Only an unsigned policy directory may change
@@ -77,6 +81,12 @@ impl Walk<'_> {
             BundleEvent::Pinned { envelope } => self.check_pinned_bundle(envelope),
             BundleEvent::Seen { envelope, restrictive } => self.check_proposed_bundle(envelope, *restrictive),
             BundleEvent::Voted { message } => self.check_bundle_vote(message),
+            BundleEvent::Ready { message, proof } => self.check_ready(message, proof),
+            BundleEvent::VotedInRound { message, proof } => self.check_vote_in_round(message, proof),
+            BundleEvent::VotesAnnulled { previous } => {
+                self.annul_votes(*previous);
+                Ok(())
+            }
             BundleEvent::Vetoed { message } => self.check_bundle_veto(message),
             BundleEvent::Activated { certificate, .. } => self.check_bundle_activation(certificate),
             BundleEvent::MachineLeft { node, size, root } => {
@@ -123,27 +133,38 @@ impl Walk<'_> {
             return Err(BundleProblem::ForeignVote { voter: by }.into());
         }
         self.claim(Subject::BundleVote { previous: vote.previous, voter: by }, vote.bundle.digest);
-        let next = self.cx.facts(&vote.bundle.digest);
-        let change = next.as_ref().map(|next| RosterChange::between(&self.roster, &next.roster)).unwrap_or_default();
-        if !self.vetoers(vote.bundle.digest).is_subset(&change.removed) {
+        self.state.bundles.votes.add_permanent(&vote)?;
+        if self.is_vetoed(vote.bundle) {
             return Err(BundleProblem::VotedVetoed { bundle: vote.bundle }.into());
         }
+        self.check_time_of_vote(&vote)
+    }
+
+    fn roster_change(&self, bundle: BundleName) -> RosterChange {
+        self.cx.facts(&bundle.digest).map(|next| RosterChange::between(&self.roster, &next.roster)).unwrap_or_default()
+    }
+
+    fn is_vetoed(&self, bundle: BundleName) -> bool {
+        !self.vetoers(bundle.digest).is_subset(&self.roster_change(bundle).removed)
+    }
+
+    fn check_time_of_vote(&mut self, vote: &BundleVote) -> Result<(), Problem> {
         let time_lock = self.cx.facts(&vote.previous).map_or(0, |before| before.time_lock_ms);
         let seen = PROPOSALS.get(&self.cx.db, &(self.id, vote.bundle.digest));
         // A change of the roster's nodes has no time lock. It needs the operators' consent instead.
-        let is_time_locked = change.is_empty();
+        let is_time_locked = self.roster_change(vote.bundle).is_empty();
         // A development setup may shorten the time lock, so this is only a warning.
         if is_time_locked
             && seen.is_some_and(|(seen_at, restrictive)| !restrictive && self.state.time < seen_at.plus(time_lock))
         {
             self.warn(WarningKind::VotedEarly { version: vote.bundle.version });
         }
-        let validity = next.and_then(|next| next.validity.clone());
+        let validity = self.cx.facts(&vote.bundle.digest).and_then(|next| next.validity.clone());
         if validity.is_some_and(|validity| self.state.time.plus(CLOCK_TOLERANCE_MS) < validity.start) {
             return Err(BundleProblem::VotedBeforeStart { bundle: vote.bundle }.into());
         }
         // Only a warning, because a node rightly completes a vote that other nodes began before the change arrived.
-        if let Some(pending) = self.change_displaced_by_renewal(&vote) {
+        if let Some(pending) = self.change_displaced_by_renewal(vote) {
             self.warn(WarningKind::RenewalDisplacedChange { version: vote.bundle.version, pending });
         }
         Ok(())
@@ -169,25 +190,14 @@ impl Walk<'_> {
 
     fn check_bundle_veto(&mut self, message: &SignedMessage) -> Result<(), Problem> {
         let (by, veto) = BundleVeto::verify(message, &self.roster).map_err(BundleProblem::InvalidMessage)?;
-        VETOES.set(&self.cx.db, &(self.id, veto.bundle.digest, by.clone()), &());
-        if by != self.machine.node || self.veto_was_permitted(&veto) {
-            return Ok(());
-        }
-        Err(BundleProblem::VetoNotPermitted.into())
-    }
-
-    fn veto_was_permitted(&self, veto: &BundleVeto) -> bool {
-        let matches_intent = |intent: &Intent| {
-            let spec = VetoParams::from_bytes(&intent.content);
-            intent.action == Action::VetoPolicy && spec.is_ok_and(|spec| spec.bundle == veto.bundle)
-        };
-        let intent = self.intent(veto.intent);
-        intent.is_some_and(|i| matches_intent(&i) && self.has_permitted(&(i.tenant.clone(), i.request_id), veto.intent))
+        VETOES.set(&self.cx.db, &(self.id, veto.bundle.digest, by), &());
+        Ok(())
     }
 
     fn check_bundle_activation(&mut self, certificate: &BundleCertificate) -> Result<(), Problem> {
         let vote = certificate.verify(&self.roster).map_err(BundleProblem::NoQuorum)?;
-        for message in &certificate.votes {
+        let own_votes = std::mem::take(&mut self.state.bundles.votes);
+        for message in certificate.votes.iter().filter(|_| vote.round == NO_ROUND) {
             let (by, vote) = BundleVote::verify(message, &self.roster).map_err(BundleProblem::InvalidMessage)?;
             self.claim(Subject::BundleVote { previous: vote.previous, voter: by }, vote.bundle.digest);
         }
@@ -218,7 +228,7 @@ impl Walk<'_> {
         for node in &vote.excluded - &change.removed {
             self.warn(WarningKind::NodeExcluded { version, node });
         }
-        Ok(())
+        Ok(own_votes.check_not_annulled(&vote)?)
     }
 }
 

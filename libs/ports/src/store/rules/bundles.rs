@@ -1,4 +1,4 @@
-//! Bundles form a single chain, and a node votes for only one successor of each bundle.
+//! Bundles form a single chain, and a node casts a permanent vote for only one successor of each bundle.
 //!
 //! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
 //! edits to apply, or a `Conflict` that rolls the whole batch back.
@@ -33,6 +33,14 @@ pub fn edits(tables: &dyn Tables, write: &BundleWrite) -> Edits<'static> {
                 }
                 None => store_as_given(),
             }
+        }
+        BundleWrite::Round { previous, .. } => {
+            require_active(tables, previous)?;
+            store_as_given()
+        }
+        BundleWrite::Discard { version } => {
+            require(tables.active_bundle()?.is_some_and(|active| active.name.version < *version), Conflict::Backwards)?;
+            store_as_given()
         }
         BundleWrite::Veto { .. } => store_as_given(),
         BundleWrite::Activate { bundle, previous, .. } => {

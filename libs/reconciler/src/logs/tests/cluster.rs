@@ -267,8 +267,13 @@ impl Cluster {
     /// The activation of a successor of the active bundle.
     pub(super) fn activated(&self, next: &SignedBundle, voters: &[usize]) -> EventBody {
         let bundle = BundleName { version: next.header().version, digest: next.digest() };
-        let vote =
-            BundleVote { cluster: cluster_id(), previous: self.bundle.digest(), bundle, excluded: Default::default() };
+        let vote = BundleVote {
+            cluster: cluster_id(),
+            previous: self.bundle.digest(),
+            bundle,
+            excluded: Default::default(),
+            round: 0,
+        };
         let certificate = BundleCertificate { votes: self.sign(voters, |key, cert| vote.sign(key, cert)) };
         EventBody::Bundle(BundleEvent::Activated { certificate, envelope: next.to_bytes() })
     }

@@ -145,3 +145,30 @@ fn write_batch_rolls_back_when_another_bundle_is_active() {
         assert_commits(s, still_active(second));
     }
 }
+
+#[test]
+fn rounds_only_rise_and_only_a_proposal_can_be_discarded() {
+    use tally_domain::activation::rounds::{Round, VoteKind};
+    for mut engine in engines() {
+        let s = engine.store();
+        let (first, second, fork) = (name(1, "first"), name(2, "second"), name(2, "fork"));
+        let row = |number, proof: Option<&[u8]>| RoundRow {
+            kind: VoteKind::Repeatable,
+            round: Round { number, bundle: second },
+            proof: proof.map(Vec::from),
+        };
+        let answer = |row| Write::Bundle(BundleWrite::Round { previous: first.digest, row });
+        let discard = |version| Write::Bundle(BundleWrite::Discard { version });
+        for write in [begin(first, Some("first")), propose(first, fork), discard(2), propose(first, second)] {
+            assert_commits(s, write);
+        }
+        for row in [row(1, None), row(2, Some(b"later")), row(3, None), row(1, Some(b"earlier"))] {
+            assert_commits(s, answer(row));
+        }
+        let s = engine.restart();
+        assert_eq!(s.rounds(&first.digest).unwrap(), [row(3, None), row(2, Some(b"later"))]);
+        assert_commits(s, activate(first, second));
+        assert_conflicts(s, answer(row(4, None)), Conflict::OtherBundle);
+        assert_conflicts(s, discard(2), Conflict::Backwards);
+    }
+}

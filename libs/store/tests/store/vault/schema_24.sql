@@ -1,4 +1,5 @@
--- Takes a store of schema 29 that has no packed values back to schema 24.
+-- Takes a store of schema 30 that has no packed values back to schema 24.
+DROP TABLE bundle_round;
 DROP TRIGGER log_is_never_cut;
 CREATE TRIGGER log_is_never_cut BEFORE DELETE ON log
 BEGIN SELECT RAISE(ABORT, 'the log is append-only'); END;

@@ -103,7 +103,13 @@ fn rollback_with_a_lost_node_and_a_malicious_node_breaks_three_nodes_but_not_fiv
 fn certifies_removal(genesis: &Genesis, gone: u8, voters: &[u8]) -> bool {
     let active = &genesis.world.bundle;
     let (cluster, bundle) = (&active.roster().cluster, BundleName { version: 2, digest: Digest([gone; 32]) });
-    let vote = BundleVote { cluster: cluster.clone(), previous: active.digest(), bundle, excluded: [n(gone)].into() };
+    let vote = BundleVote {
+        cluster: cluster.clone(),
+        previous: active.digest(),
+        bundle,
+        excluded: [n(gone)].into(),
+        round: 0,
+    };
     let cast = |voter: &u8| {
         let (boot, identity_key) =
             (UncertifiedBootKey::new(cluster.clone(), n(*voter), Incarnation(1), &[1; 32]), identity(&n(*voter)));
