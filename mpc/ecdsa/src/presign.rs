@@ -5,7 +5,7 @@
 //! ```
 
 use crate::check::{Abort, Check};
-use crate::curve::{decode_point, encode_point, encode_scalar, random_bytes, random_scalar, times_generator};
+use crate::curve::{decode_point, encode_point, encode_scalar, random_bytes, random_scalar, reduce, times_generator};
 use crate::extension::{self, BobOts};
 use crate::opening::{self, Hidden, HiddenPeer, OPENING_BYTES, Opened, Opening, Shares};
 use crate::pairing::{Paired, Pairing};
@@ -18,6 +18,7 @@ use rand_core::CryptoRng;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use subtle::ConstantTimeEq as _;
+use tally_domain::digest::TaggedHash;
 use tally_domain::{Digest, PartyIndex};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
@@ -116,7 +117,7 @@ pub fn start<R: CryptoRng + ?Sized>(signer: &Signer<'_>, rng: &mut R) -> Result<
     on_wiped_stack(|| {
         let Signer { session, me, share, public_key, paired, request } = *signer;
         let public_key = public_key.try_into().ok().and_then(decode_point).ok_or(Abort::Misuse)?;
-        let (k, phi, salt) = (random_scalar(rng), random_scalar(rng), random_bytes(rng));
+        let (k, phi, salt) = (signer.nonce(0, rng), signer.nonce(1, rng), random_bytes(rng));
         let big_r = times_generator(&k);
         let commitment = opening::commitment(&session, me, &encode_point(&big_r), &salt);
         let mut sk = lagrange(me, paired.peers()).ok_or(Abort::Misuse)? * **share.0;
@@ -138,6 +139,15 @@ pub fn start<R: CryptoRng + ?Sized>(signer: &Signer<'_>, rng: &mut R) -> Result<
         let own = Box::new(Own { k, phi, salt, sk, big_r, pk: times_generator(&sk) });
         Ok((AwaitingExtensions(State { session, me, request, public_key, own, peers }), sent))
     })
+}
+
+impl Signer<'_> {
+    /// Draws k or φ. With the share and the session ID in the hash, a weak generator alone does not let those who see
+    /// only signatures predict a nonce.
+    fn nonce<R: CryptoRng + ?Sized>(&self, index: u8, rng: &mut R) -> Scalar {
+        let hash = TaggedHash::new("tally/v1/ecdsa/nonce").field(&random_bytes::<32, R>(rng));
+        reduce(hash.field(&encode_scalar(&self.share.0)).field(&self.session.0).field(&[index]).finish().0)
+    }
 }
 
 impl AwaitingExtensions {

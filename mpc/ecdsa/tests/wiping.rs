@@ -12,6 +12,7 @@ use std::convert::Infallible;
 use std::fs::File;
 use std::hint::black_box;
 use std::os::unix::fs::FileExt as _;
+use tally_domain::digest::TaggedHash;
 use tally_domain::{Digest, KeyName, NodeName, PartyIndex, Threshold, UnixMillis};
 use tally_ecdsa::presign::{self, Presignature, Request, Signer};
 use tally_ecdsa::{Opened, Paired, Pairings, Received, Sent, keygen, on_wiped_stack};
@@ -185,9 +186,18 @@ fn no_secret_stays_in_memory_after_its_owner_is_dropped() {
     let opened = presign(&keys, &pair());
     let bytes = step(|| keys[0].share.to_bytes());
     let share = on_wiped_stack(|| !u128::from_be_bytes(*bytes.expose().last_chunk().unwrap()));
-    let derived = [share, inverted(&opened[0].u), inverted(&opened[1].v)];
-    // Of the marked draws, an opened presignature keeps φ.
-    assert_eq!(search(&derived).iter().map(|count| *count > 0).collect::<Vec<_>>(), [true; 4], "the search finds them");
+    let [k, phi] = on_wiped_stack(|| {
+        let mut rng = marking(4, &[]);
+        [0, 1].map(|index| {
+            let mut random = [0; 32];
+            rng.fill_bytes(&mut random);
+            let hash = TaggedHash::new("tally/v1/ecdsa/nonce").field(&random).field(bytes.expose());
+            !u128::from_be_bytes(*hash.field(&[2; 32]).field(&[index]).finish().0.last_chunk().unwrap())
+        })
+    });
+    let derived = [k, phi, share, inverted(&opened[0].u), inverted(&opened[1].v)];
+    let found: Vec<_> = search(&derived).iter().map(|count| *count > 0).collect();
+    assert_eq!(found, [false, false, true, true, true, true], "an opened presignature keeps neither a draw nor k");
     drop((keys, opened, bytes));
-    assert_eq!(search(&derived), [0; 4], "after a presignature");
+    assert_eq!(search(&derived), [0; 6], "after a presignature");
 }

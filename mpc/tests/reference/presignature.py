@@ -28,7 +28,10 @@ class Presigning:
         self._peers = sorted(pairings)
         self._signers = sorted([i, *pairings])
 
-        self._k, self._phi, self._salt = tape.scalar(), tape.scalar(), tape.draw(32)
+        self._k, self._phi = (
+            scalar(tagged_hash("ecdsa/nonce", tape.draw(32), encode_scalar(key.share), sid, u8(n))) for n in (0, 1)
+        )
+        self._salt = tape.draw(32)
         self._x: dict[int, int] = {}
         self._mask: dict[int, int] = {}
         for j in self._peers:

@@ -178,3 +178,13 @@ fn of_64_parallel_guesses_about_delta_only_one_wrong_one_is_answered() {
     assert_eq!(answers.iter().filter(|answer| **answer == failed).count(), 1);
     assert_eq!(signers.fate(VICTIM, CHEATER), Fate::Destroyed);
 }
+
+#[test]
+fn a_generator_that_repeats_gives_other_nonces_for_another_share_or_session() {
+    let signers = Signers::dealt(&[VICTIM, CHEATER]);
+    let nonces = [(VICTIM, SESSION), (CHEATER, SESSION), (VICTIM, Digest([2; 32]))].map(|(me, session)| {
+        let (started, _) = presign::start(&signers.signer(me, session, Request::Later), &mut rng(1)).unwrap();
+        [&started.0.own.k, &started.0.own.phi].map(encode_scalar)
+    });
+    assert_eq!(count_distinct(nonces.as_flattened()), 6);
+}
