@@ -302,12 +302,24 @@ pub(crate) fn failed_check_batch(
     WriteBatch { writes: members.others().map(count).collect(), log_entries: Vec::new() }
 }
 
+/// Whether a ban covers all ECDSA keys, and not only its own. The check `Extension` tests a guess about a pairing, which
+/// serves all keys, so each further key would give the peer another try. The text is part of the stored format.
+pub fn covers_all_ecdsa_keys(ban: &BanRow) -> bool {
+    ban.check.ends_with(": Ecdsa(Extension)")
+}
+
 /// Returns the write batch that stores and logs a ban.
 pub fn ban_batch(ban: BanRow, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
+    let mut writes = Vec::new();
+    if covers_all_ecdsa_keys(&ban) {
+        // The store keeps only the first ban for a key and peer, which may be a narrower one of a parallel session.
+        writes.push(Write::LiftBan { key: ban.key.clone(), peer: ban.peer.clone() });
+    }
     let BanRow { key, epoch, peer, check: what } = ban;
     let entry = boot
         .log_entry(now, EventBody::Banned { key: key.clone(), epoch, peer: peer.clone(), failed_check: what.clone() });
-    WriteBatch { writes: vec![Write::Ban { key, epoch, peer, check: what }], log_entries: vec![entry] }
+    writes.push(Write::Ban { key, epoch, peer, check: what });
+    WriteBatch { writes, log_entries: vec![entry] }
 }
 
 /// Maps a session's party indices to node names.

@@ -1,5 +1,5 @@
 //! A peer that fails a check is banned for the key immediately, in all open sessions, even if the ban cannot be
-//! written.
+//! written. After a failed OT extension, the ban covers all ECDSA keys.
 
 use crate::harness::cluster::{Cluster, tallyd};
 use crate::harness::requests::*;
@@ -8,7 +8,8 @@ use crate::harness::telemetry;
 use crate::harness::wait::{wait_for, wait_until};
 use std::ops::Range;
 use std::path::PathBuf;
-use tally_client::NodeInfo;
+use tally_client::{NodeInfo, RequestParams};
+use tally_domain::{Purpose, Scheme};
 use tokio::task::JoinSet;
 
 /// Three nodes with the key `hot`. The third is stopped, so the first two are in every signer set. Files make the
@@ -116,8 +117,19 @@ async fn s_3_15_failed_check_aborts_all_sessions_with_the_peer_and_the_ban_persi
     );
     sign(&pair.cluster.at(0), pay(2_000, 1)).await.unwrap();
 
-    // An operator can lift it, at their own node.
+    // The failed check was `Extension`, so the ban covers even a later ECDSA key, but no key of another scheme.
+    assert!(bans[0].what.ends_with("the ban covers all ECDSA keys"), "{bans:?}");
+    create(&pair.cluster.at(0), "later", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;
+    create_fast(&pair.cluster.at(0)).await;
+    let pay_later = |nonce| RequestParams::sign_evm(key("later"), "eip155:1", usdc(1, nonce, 1));
+    sign(&pair.cluster.at(0), pay_later(0)).await.unwrap();
     pair.cluster.stop(2);
+    sign(&pair.cluster.at(0), message_params("with the banned peer")).await.unwrap();
+    let (first, second) = (pair.cluster.at(0), pair.cluster.at(1));
+    let (as_leader, as_member) = tokio::join!(sign(&first, pay_later(1)), sign(&second, pay_later(2)));
+    assert!(as_leader.is_err() && as_member.is_err(), "a signature with a banned peer");
+
+    // An operator can lift it with one command, at their own node.
     pair.cluster.stop(0);
     let config = pair.cluster.nodes[0].dir.join("node.toml");
     let lift = |peer: &str| tallyd(&config).args(["--lift-ban", "hot", peer]).output().unwrap();
@@ -128,5 +140,6 @@ async fn s_3_15_failed_check_aborts_all_sessions_with_the_peer_and_the_ban_persi
     pair.start_node(0).await;
     assert!(pair.status(0).await.bans.is_empty());
     sign(&pair.cluster.at(0), pay(3_000, 1)).await.unwrap();
+    sign(&pair.cluster.at(0), pay_later(3)).await.unwrap();
     sinks::assert_emitted(&pair.cluster, 0, &["node.banned", "node.unbanned", "request.failed"]).await;
 }

@@ -91,7 +91,7 @@ impl Node {
         let core = Core::load(store.clone(), parts)?;
         let load = Arc::new(Load::new(core.metrics.clone()));
         let pipeline = Pipeline::load(&core)?;
-        let bans = Arc::new(Bans::load(&*store)?);
+        let bans = Arc::new(Bans::load(&core)?);
         let backup = BackupContext::new(&core, backups);
         let hsm_backup = HsmBackupContext::new(&core, &backup, store.clone());
         let shares = SharesContext::new(&core, &bans, &backup);

@@ -2,7 +2,9 @@
 
 use std::cell::RefCell;
 use std::task::{Context, Poll, Waker};
-use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, UnixMillis};
+use tally_domain::{Epoch, KeyName, NodeName, PartyIndex, Reason, Refusal, UnixMillis};
+use tally_mpc::fault::FailedCheck;
+use tally_mpc::{Check, Fault};
 use tally_ports::store::{BanRow, Write, WriteBatch};
 use tally_signer::session::{self, Failure, SessionExit};
 
@@ -55,5 +57,18 @@ fn s_3_15_no_other_failure_is_reported_before_it_is_on_disk() {
     }
     for reason in [Reason::PeerBanned, Reason::ProtocolViolation, Reason::SessionAborted, Reason::Bug] {
         assert!(notified(reason, Vec::new()).is_empty(), "{reason:?}");
+    }
+}
+
+#[test]
+fn s_3_15_only_a_failed_extension_bans_for_all_ecdsa_keys() {
+    let covers_all = |what| {
+        let check = Fault::Malicious { culprit: PartyIndex::new(2).unwrap(), round: 1, what }.to_string();
+        let ban = BanRow { key: KeyName::parse("hot").unwrap(), epoch: Epoch(1), peer: peer(), check };
+        session::covers_all_ecdsa_keys(&ban)
+    };
+    assert!(covers_all(FailedCheck::Ecdsa(Check::Extension)));
+    for other in [FailedCheck::Ecdsa(Check::Multiplication), FailedCheck::Multiplication, FailedCheck::Partial] {
+        assert!(!covers_all(other), "{other:?}");
     }
 }

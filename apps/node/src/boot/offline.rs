@@ -11,6 +11,7 @@ use tally_audit::{Event, EventBody};
 use tally_domain::{KeyName, NodeName};
 use tally_ports::store::{Store as _, Write, WriteBatch};
 use tally_signer::fence::{self, PeerRecord};
+use tally_signer::session::covers_all_ecdsa_keys;
 use tally_store::SqliteStore;
 
 /// Makes this node, which must be stopped, accept the present state of a peer that was restored from an older copy.
@@ -46,18 +47,32 @@ pub fn accept_restore(config: &Config, peer: &NodeName) -> anyhow::Result<()> {
     })
 }
 
-/// Lifts this node's ban of a peer for a key. The node must be stopped.
+/// Lifts this node's ban of a peer for a key. If that ban covers all ECDSA keys, it is lifted for all of them. The node
+/// must be stopped.
 ///
 /// # Errors
 /// When there is no such ban, or the store is in use or cannot be written.
 pub fn lift_ban(config: &Config, key: &KeyName, peer: &NodeName) -> anyhow::Result<()> {
     commit(config, |store| {
-        let banned = store.bans()?.iter().any(|ban| ban.key == *key && ban.peer == *peer);
-        ensure!(banned, "this node has not banned `{peer}` for key `{key}`; `tally node status` shows its bans");
-        let body = EventBody::BanLifted { key: key.clone(), peer: peer.clone() };
-        let event = Event { node: config.name.clone(), incarnation: store.incarnation()?, time: now(), body };
-        let write = Write::LiftBan { key: key.clone(), peer: peer.clone() };
-        Ok(WriteBatch { writes: vec![write], log_entries: vec![event.to_entry()] })
+        let bans = store.bans()?.into_iter().filter(|ban| ban.peer == *peer);
+        let (named, others): (Vec<_>, Vec<_>) = bans.partition(|ban| ban.key == *key);
+        ensure!(
+            !named.is_empty(),
+            "this node has not banned `{peer}` for key `{key}`; use the key of a `BANNED` line of `tally node status`"
+        );
+        let mut keys = vec![key.clone()];
+        if named.iter().any(covers_all_ecdsa_keys) {
+            // Sessions of several keys can each have caused such a ban.
+            keys.extend(others.into_iter().filter(covers_all_ecdsa_keys).map(|ban| ban.key));
+        }
+        let mut batch = WriteBatch::default();
+        for key in keys {
+            let body = EventBody::BanLifted { key: key.clone(), peer: peer.clone() };
+            let event = Event { node: config.name.clone(), incarnation: store.incarnation()?, time: now(), body };
+            batch.writes.push(Write::LiftBan { key, peer: peer.clone() });
+            batch.log_entries.push(event.to_entry());
+        }
+        Ok(batch)
     })
 }
 

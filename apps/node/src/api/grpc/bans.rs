@@ -7,6 +7,7 @@ use super::visibility::Visibility;
 use crate::features::sign;
 use crate::node::Node;
 use tally_proto::v1;
+use tally_signer::session::covers_all_ecdsa_keys;
 
 /// The peers that this node has banned.
 pub fn bans(node: &Node, visibility: &Visibility) -> Vec<v1::Ban> {
@@ -15,7 +16,11 @@ pub fn bans(node: &Node, visibility: &Visibility) -> Vec<v1::Ban> {
         key: ban.key.to_string(),
         epoch: ban.epoch.0,
         node: ban.peer.to_string(),
-        what: ban.check,
+        what: if covers_all_ecdsa_keys(&ban) {
+            format!("{}; the ban covers all ECDSA keys", ban.check)
+        } else {
+            ban.check
+        },
     });
     out.collect()
 }
