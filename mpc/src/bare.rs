@@ -8,6 +8,7 @@ use crate::sharing::{lagrange, point_bytes, read_secret, secret, sum, times_gene
 use std::collections::BTreeSet;
 use tally_domain::key::KeyRecord;
 use tally_domain::{PartyIndex, Scheme, SecretBytes};
+use tally_ecdsa::on_wiped_stack;
 
 /// First byte of a stored bare share. A stored [`KeyShare`] starts with its version instead.
 const FORMAT_TAG: u8 = 0x81;
@@ -23,12 +24,12 @@ pub struct BareShare {
 impl KeyShare {
     /// The share without the state that signing needs.
     pub fn bare(&self) -> BareShare {
-        let scalar = match self.secret() {
+        let scalar = on_wiped_stack(|| match self.secret() {
             Secret::Legacy(share) => share.scalar_bytes().to_vec(),
             Secret::Ecdsa(share) => share.to_bytes().expose().to_vec(),
             Secret::Ed25519(share) => share.package().signing_share().serialize(),
             Secret::Taproot(share) => share.package().signing_share().serialize(),
-        };
+        });
         BareShare { me: self.party(), public: self.public().clone(), scalar: SecretBytes::new(scalar) }
     }
 }
@@ -115,8 +116,8 @@ fn public_point(scheme: Scheme, scalar: &[u8]) -> Result<Vec<u8>, Fault> {
     fn for_suite<C: Suite>(scalar: &[u8]) -> Result<Vec<u8>, Fault> {
         point_bytes::<C>(times_generator(&*read_secret::<C>(scalar)?)).ok_or(Fault::caller(Misuse::BadShare))
     }
-    match scheme {
+    on_wiped_stack(|| match scheme {
         Scheme::Ed25519 => for_suite::<Ed25519>(scalar),
         Scheme::EcdsaSecp256k1 | Scheme::Taproot => for_suite::<Taproot>(scalar),
-    }
+    })
 }

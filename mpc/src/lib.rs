@@ -54,5 +54,5 @@ pub use reshare::{Reshare, ResharePlan};
 pub use session::{Protocol, SessionContext, SessionId};
 pub use share::KeyShare;
 pub use signature::{Signature, verify};
-pub use tally_ecdsa::{Check, Handshake, Pairings};
+pub use tally_ecdsa::{Check, Handshake, Pairings, on_wiped_stack};
 pub use wire::{HEADER_BYTES, MESSAGE_MAX_BYTES};

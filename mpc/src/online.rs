@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use tally_domain::digest::TaggedHash;
 use tally_domain::key::KeyRecord;
 use tally_domain::{DerivationPath, Digest, EcdsaEngine, PartyIndex, Scheme, SignerSet};
+use tally_ecdsa::on_wiped_stack;
 
 /// Longest partial: FROST's list of 16 signers' commitments takes 1.1 KiB.
 pub const PARTIAL_MAX_BYTES: usize = 2 * 1024;
@@ -57,7 +58,7 @@ pub fn partial(
         return Err(Fault::caller(Misuse::OtherKey));
     }
     let task = SignTask::new(share.public().clone(), *chain_code, presignature.signers.clone(), input.clone())?;
-    let (bytes, cached) = match (&presignature.material, share.secret()) {
+    let (bytes, cached) = on_wiped_stack(|| match (&presignature.material, share.secret()) {
         (Material::Ecdsa(material), Secret::Legacy(_) | Secret::Ecdsa(_)) => {
             ecdsa::partial(material, &task, &presignature.binding).map(|bytes| (bytes, Cached::Empty))
         }
@@ -67,7 +68,7 @@ pub fn partial(
         (Material::Ecdsa(_) | Material::Ed25519(_) | Material::Taproot(_), _) => {
             Err(Fault::Bug { what: "scheme of the share" })
         }
-    }?;
+    })?;
     let is_native =
         matches!(&presignature.material, Material::Ecdsa(material) if material.engine == EcdsaEngine::Native);
     let blames_peer = is_native && task.signers.len() == 2;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::OnceLock;
 use tally_domain::key::KeyRecord;
 use tally_domain::{PartyIndex, Scheme, SecretBytes, Threshold};
+use tally_ecdsa::on_wiped_stack;
 
 /// First byte of a stored share.
 const VERSION: u8 = 1;
@@ -129,7 +130,10 @@ impl KeyShare {
             // These shares have no chain code. It is stored only in the record, which all holders have signed.
             Secret::Ecdsa(_) | Secret::Ed25519(_) | Secret::Taproot(_) => true,
         };
-        self.me == me && self.public == KeyPublic::from_record(record) && chain_code && self.is_consistent()
+        self.me == me
+            && self.public == KeyPublic::from_record(record)
+            && chain_code
+            && on_wiped_stack(|| self.is_consistent())
     }
 
     /// Serializes the share for encryption: version, scheme, public part, secret part.
@@ -159,6 +163,10 @@ impl KeyShare {
     /// # Errors
     /// [`Misuse::BadShare`].
     pub fn from_bytes(bytes: &SecretBytes) -> Result<Self, Fault> {
+        on_wiped_stack(|| Self::decode(bytes))
+    }
+
+    fn decode(bytes: &SecretBytes) -> Result<Self, Fault> {
         let bad_share = Fault::caller(Misuse::BadShare);
         let [version, scheme, ..] = bytes.expose() else { return Err(bad_share) };
         let scheme = Scheme::from_number(u32::from(*scheme)).ok_or(bad_share)?;

@@ -1,6 +1,8 @@
 //! Checks that secrets do not leak (S-3.1, S-4.5). Shares, the combined key, nonces, PINs, private keys and data keys
 //! must not appear in any log, metric, trace, error or database of a node, as bytes, hex or Base64.
 
+mod wiping;
+
 use crate::harness::cards::{CANARY, create_domain, hybrid, spec, tokenize};
 use crate::harness::cluster::Cluster;
 use crate::harness::json_rpc;

@@ -1,28 +1,33 @@
-//! Random generators that are freshly seeded by the operating system for each sensitive use.
+//! Random numbers for sensitive uses, drawn directly from the operating system.
 //!
 //! A virtual machine that is restored from a snapshot of its memory, or that runs twice, repeats the state of its
 //! random generators. Nonces drawn from them would repeat, and two signatures with one nonce reveal the key. `rand`'s
 //! thread-local generator, which `dkls23-core` draws from, reseeds itself only every 64 KiB, and [`rand::make_rng`]
 //! takes its seed from that one.
+//!
+//! A seeded generator would also leave its seed in memory, which reproduces every secret that was drawn from it.
 
-use rand::SeedableRng as _;
-use rand::rngs::{StdRng, SysRng};
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
 use tally_domain::{Reason, Refusal};
 
-/// A generator for one use, seeded by the operating system itself.
-#[expect(clippy::expect_used, reason = "getrandom(2) with its usual flags does not fail once the system has started")]
-pub fn fresh_rng() -> StdRng {
-    StdRng::try_from_rng(&mut SysRng).expect("randomness of the operating system")
+/// A generator without any state in this process. It panics if getrandom(2) fails, which that call does not do once the
+/// system has started.
+pub type FreshRng = UnwrapErr<SysRng>;
+
+/// A generator that asks the operating system for every draw.
+pub fn fresh_rng() -> FreshRng {
+    UnwrapErr(SysRng)
 }
 
 /// Prepares the randomness of one round of a session. Reseeds this thread's generator, which libraries such as
-/// `dkls23-core` draw from, and discards what it had buffered. Returns a second fresh generator for functions that take
-/// one as an argument.
+/// `dkls23-core` draw from, and discards what it had buffered. Returns a [`FreshRng`] for functions that take
+/// a generator as an argument.
 ///
 /// # Errors
 /// `BUG` when the operating system provides no randomness. The caller must not compute anything.
-pub fn reseed_for_round() -> Result<StdRng, Refusal> {
-    let seeded = rand::rng().reseed().and_then(|()| StdRng::try_from_rng(&mut SysRng));
+pub fn reseed_for_round() -> Result<FreshRng, Refusal> {
+    let seeded = rand::rng().reseed().map(|()| fresh_rng());
     seeded.map_err(|_| Refusal::new(Reason::Bug).with("detail", "the operating system cannot provide random bytes"))
 }
 

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tally_domain::digest::TaggedHash;
 use tally_domain::{Digest, EcdsaEngine, PartyIndex};
-use tally_ecdsa::{Opened, on_wiped_stack};
+use tally_ecdsa::Opened;
 
 /// A presignature whose nonce point is known.
 pub(crate) struct Material {
@@ -51,8 +51,7 @@ pub(super) fn partial(material: &Material, task: &SignTask, binding: &Digest) ->
     let tweak = Option::<Scalar>::from(Scalar::from_repr(FieldBytes::from(task.derived.tweak)))
         .ok_or(Fault::Bug { what: "tweak not below the order" })?;
     let digest = digest_scalar(task)?;
-    let (w, u) =
-        on_wiped_stack(|| (digest * shares.phi + r * (shares.v + tweak * shares.phi), shares.u + delta * shares.phi));
+    let (w, u) = (digest * shares.phi + r * (shares.v + tweak * shares.phi), shares.u + delta * shares.phi);
     task.add_header(&crate::wire::encode(&Partial { context: task.context.0, big_r, w, u })?)
 }
 

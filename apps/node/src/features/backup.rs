@@ -22,7 +22,7 @@ use std::time::Duration;
 use tally_audit::EventBody;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::{Reason, Refusal};
-use tally_mpc::BareShare;
+use tally_mpc::{BareShare, on_wiped_stack};
 use tally_ports::store::WriteBatch;
 use tally_recovery::{Backup, BackupKind, Draft, share};
 use tokio::sync::Notify;
@@ -108,7 +108,7 @@ pub async fn with_backup_dir<T: Send + 'static>(
 
 fn write(ctx: &BackupContext, target: &BackupTarget, draft: Draft) -> anyhow::Result<StoredBackup> {
     scan::prepare(ctx, target)?;
-    let backup = Backup::seal(draft, &target.key, now(), &mut fresh_rng())?;
+    let backup = on_wiped_stack(|| Backup::seal(draft, &target.key, now(), &mut fresh_rng()))?;
     let failpoints = [Failpoint::BACKUP, Failpoint::for_backup(backup.label.kind)];
     failpoints.iter().for_each(|point| point.crash_if_set(Moment::Before));
     target.backup_dir.write(&backup)?;

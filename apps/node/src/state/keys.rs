@@ -6,7 +6,7 @@ use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, SecretBytes};
+use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, Scheme, SecretBytes};
 use tally_mpc::{BareShare, KeyShare, Pairings};
 use tally_ports::hsm::{Hsm, HsmError, SealingKeyId};
 use tally_ports::store::Store;
@@ -61,10 +61,28 @@ impl Keys {
 
     /// Records a key's new epoch, after it is durable, and drops the old epoch's decrypted share.
     pub fn switch(&self, record: &KeyRecord) {
-        self.pairings.note_new_shares(&record.name);
-        self.put(record.clone(), KeyState::Active);
+        // One lock covers both changes, so that no session sees only one of them.
+        let mut entries = self.entries.write();
+        self.end_pairings(record);
+        entries.insert(record.name.clone(), KeyEntry { record: Arc::new(record.clone()), state: KeyState::Active });
+        drop(entries);
         let mut shares = self.shares.write();
         shares.retain(|name, share| *name != record.name || share.is_none());
+    }
+
+    /// Call this after a session with the share of `record` has chosen its pairings. A peer can delay a session's start
+    /// until that share is replaced or retired. The pairings that it then gets would outlive the share, and reveal it.
+    pub fn end_pairings_if_outdated(&self, record: &KeyRecord) {
+        let is_retired = matches!(self.shares.read().get(&record.name), Some(None));
+        if is_retired || self.get(&record.name).is_none_or(|entry| entry.record.epoch != record.epoch) {
+            self.end_pairings(record);
+        }
+    }
+
+    fn end_pairings(&self, record: &KeyRecord) {
+        if record.scheme == Scheme::EcdsaSecp256k1 {
+            self.pairings.note_new_shares(&record.name);
+        }
     }
 
     /// This process's pairings with its peers.
@@ -113,9 +131,12 @@ impl Keys {
     }
 
     /// Drops the decrypted share of a retired key, including one that the HSM is decrypting now. A running session
-    /// drops its own copy when the store rejects its next write.
+    /// drops its own copy when the store rejects its next write. The pairings that could reveal the share end too.
     pub fn drop_share(&self, name: &KeyName) {
         self.shares.write().insert(name.clone(), None);
+        if let Some(entry) = self.get(name) {
+            self.end_pairings(&entry.record);
+        }
     }
 
     /// Like [`Self::share`], but always reads and decrypts the stored share, and does not cache it.

@@ -79,12 +79,9 @@ impl Pairings {
     ) -> Handshake {
         let mut table = self.0.lock();
         let generation = |(party, name): (PartyIndex, &NodeName)| {
-            let Peer { generation, rate_limit } = table.entry(name.clone()).or_default();
-            // Refreshing many busy keys in a row must not use up the peer's rate limit.
-            if generation.take_if(|old| old.contents.lock().reshared_keys.contains(key)).is_some() {
-                rate_limit.lock().give_one();
-            }
-            generation.take_if(|old| old.has_ended(now));
+            let peer = table.entry(name.clone()).or_default();
+            peer.forget_ended(now, |reshared_keys| reshared_keys.contains(key));
+            let Peer { generation, rate_limit } = peer;
             rate_limit.lock().set_time(now);
             let new = || {
                 let (nonce, rate_limit) = (random_bytes(rng), rate_limit.clone());
@@ -99,18 +96,30 @@ impl Pairings {
     /// Ensures that the new shares of `key` never sign under a pairing that is older than they are. Call this before
     /// the node can sign with them. Someone who has read a pairing from this node's memory, and later controls the
     /// peer, could otherwise extract the new share, and the refresh would have been in vain.
+    ///
+    /// The next [`Self::forget_ended`] drops these pairings, so call this also when a key is retired.
     pub fn note_new_shares(&self, key: &KeyName) {
         for generation in self.0.lock().values().filter_map(|peer| peer.generation.as_ref()) {
             generation.contents.lock().reshared_keys.insert(key.clone());
         }
     }
 
-    /// Forgets the pairings that have ended. They are never used for a new session anyway, so this only clears them
-    /// from memory.
+    /// Forgets the pairings that have ended, and those that are older than any key's shares. Call this often: Δ and a
+    /// peer's record of one multiplication reveal the share that it used, even after that share was erased.
     pub fn forget_ended(&self, now: UnixMillis) {
         for peer in self.0.lock().values_mut() {
-            peer.generation.take_if(|generation| generation.has_ended(now));
+            peer.forget_ended(now, |reshared_keys| !reshared_keys.is_empty());
         }
+    }
+}
+
+impl Peer {
+    fn forget_ended(&mut self, now: UnixMillis, is_outdated_by: impl Fn(&BTreeSet<KeyName>) -> bool) {
+        // Refreshing many busy keys in a row must not use up the peer's rate limit.
+        if self.generation.take_if(|old| is_outdated_by(&old.contents.lock().reshared_keys)).is_some() {
+            self.rate_limit.lock().give_one();
+        }
+        self.generation.take_if(|old| old.has_ended(now));
     }
 }
 

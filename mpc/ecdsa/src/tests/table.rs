@@ -61,6 +61,9 @@ fn a_peer_can_cause_32_pairings_at_once_and_then_4_a_second() {
     assert_eq!(accepted(&mut node, NOW + 1_000, 40), 4);
     node.table.note_new_shares(&KeyName::parse("key").unwrap());
     assert_eq!(accepted(&mut node, NOW + 1_000, 50), 1, "new shares allow the one pairing that they need");
+    node.table.note_new_shares(&KeyName::parse("idle").unwrap());
+    node.table.forget_ended(UnixMillis(NOW + 1_000));
+    assert_eq!(accepted(&mut node, NOW + 1_000, 52), 1, "also if their key does not sign");
     assert_eq!(accepted(&mut node, NOW + 60_000, 55), 32);
     assert_eq!(accepted(&mut node, NOW, 100), 0);
     assert_eq!(accepted(&mut node, NOW + 250, 100), 1, "a clock that is set back does not block the peer for long");
@@ -147,12 +150,16 @@ fn destroying_a_pairing_stops_its_sessions_and_replaces_the_nonce() {
 
 #[test]
 fn ended_pairings_leave_the_memory() {
-    let (node, paired) = paired_node();
-    let pairing = Arc::downgrade(&paired.0[&party(2)]);
-    drop(paired);
-    assert_ne!(pairing.strong_count(), 0);
-    node.table.forget_ended(UnixMillis(NOW + DAY));
-    assert_eq!(pairing.strong_count(), 0);
+    for (now, refreshed) in [(NOW + DAY, None), (NOW, KeyName::parse("idle").ok())] {
+        let (node, paired) = paired_node();
+        let pairing = Arc::downgrade(&paired.0[&party(2)]);
+        drop(paired);
+        node.table.forget_ended(UnixMillis(NOW));
+        assert_ne!(pairing.strong_count(), 0);
+        refreshed.iter().for_each(|key| node.table.note_new_shares(key));
+        node.table.forget_ended(UnixMillis(now));
+        assert_eq!(pairing.strong_count(), 0, "{refreshed:?}");
+    }
 }
 
 #[test]

@@ -32,7 +32,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use tally_domain::boot::SignedMessage;
 use tally_domain::{KeyName, NodeName, Reason, Refusal};
-use tally_mpc::{KeyShare, Presigned};
+use tally_mpc::{KeyShare, Presigned, on_wiped_stack};
 use tally_ports::hsm::HsmError;
 use tally_ports::store::Write;
 use tally_proto::v1;
@@ -127,7 +127,12 @@ pub(super) async fn drive_signature(
     let key = inputs.reserved.permit().subject().intent().key.clone();
     let (session, actions) = match presigned {
         Some(presigned) => SignSession::start_presigned(inputs, presigned),
-        None => SignSession::start(inputs, now(), &mut randomness::fresh_rng()),
+        None => {
+            let record = inputs.reserved.permit().subject().record().clone();
+            let started = SignSession::start(inputs, now(), &mut randomness::fresh_rng());
+            ctx.keys.end_pairings_if_outdated(&record);
+            started
+        }
     };
     drive(ctx, session_handle, key, me, names, session, actions).await
 }
@@ -139,7 +144,8 @@ pub(super) async fn drive_presigning(
     inputs: presign::PresignInputs,
 ) -> Result<(), FailedSession> {
     let (key, me, names) = (inputs.record.name.clone(), inputs.members.me().get(), inputs.members.names());
-    let (session, actions) = PresignSession::start(inputs, now(), &mut randomness::fresh_rng());
+    let (session, actions) = on_wiped_stack(|| PresignSession::start(inputs, now(), &mut randomness::fresh_rng()));
+    ctx.keys.end_pairings_if_outdated(session.record());
     drive(ctx, session_handle, key, me, names, session, actions).await
 }
 
@@ -289,7 +295,7 @@ impl<M: SessionMachine> Driver<M> {
             };
             let handle = || {
                 let mut rng = randomness::reseed_for_round().map_err(SessionError::Own)?;
-                machine.handle(event, now(), &mut rng)
+                on_wiped_stack(|| machine.handle(event, now(), &mut rng))
             };
             let outcome =
                 if is_low_priority { at_low_priority(handle) } else { catch_unwind(AssertUnwindSafe(handle)) };

@@ -5,7 +5,7 @@
 use crate::net::deadline::CALL_MAX;
 use crate::net::large::LARGE_MESSAGE_MAX_BYTES;
 use crate::net::links::PEER_MESSAGE_MAX_BYTES;
-use rand::rngs::StdRng;
+use crate::randomness::FreshRng;
 use std::time::Duration;
 use tally_domain::{NodeName, Scheme, UnixMillis};
 use tally_signer::keygen_session::{self, CreatedKey, KeygenSession};
@@ -59,7 +59,7 @@ pub trait SessionMachine: Send + 'static {
         &mut self,
         event: Event<'_>,
         now: UnixMillis,
-        rng: &mut StdRng,
+        rng: &mut FreshRng,
     ) -> Result<Vec<Action<Self::Output>>, SessionError>;
     /// Continues after the driver has encrypted the share, as [`Action::Seal`] requested.
     fn sealed(&mut self, sealed: Vec<u8>, now: UnixMillis) -> Vec<Action<Self::Output>>;
@@ -113,7 +113,7 @@ impl SessionMachine for SignSession {
         &mut self,
         event: Event<'_>,
         now: UnixMillis,
-        rng: &mut StdRng,
+        rng: &mut FreshRng,
     ) -> Result<Vec<Action<SignResult>>, SessionError> {
         Self::handle(self, event, now, rng)
     }
@@ -143,7 +143,12 @@ impl SessionMachine for PresignSession {
     fn is_low_priority(&self) -> bool {
         self.record().scheme == Scheme::EcdsaSecp256k1 && !self.may_set_up_pairing() && !self.is_urgent()
     }
-    fn handle(&mut self, event: Event<'_>, now: UnixMillis, rng: &mut StdRng) -> Result<Vec<Action<()>>, SessionError> {
+    fn handle(
+        &mut self,
+        event: Event<'_>,
+        now: UnixMillis,
+        rng: &mut FreshRng,
+    ) -> Result<Vec<Action<()>>, SessionError> {
         Self::handle(self, event, now, rng)
     }
     fn sealed(&mut self, _: Vec<u8>, _: UnixMillis) -> Vec<Action<()>> {
@@ -170,7 +175,7 @@ impl SessionMachine for KeygenSession {
         &mut self,
         event: Event<'_>,
         now: UnixMillis,
-        rng: &mut StdRng,
+        rng: &mut FreshRng,
     ) -> Result<Vec<Action<CreatedKey>>, SessionError> {
         Self::handle(self, event, now, rng)
     }
@@ -201,7 +206,7 @@ impl SessionMachine for SharesSession {
         &mut self,
         event: Event<'_>,
         _: UnixMillis,
-        rng: &mut StdRng,
+        rng: &mut FreshRng,
     ) -> Result<Vec<Action<PreparedRecord>>, SessionError> {
         Self::handle(self, event, rng)
     }
