@@ -13,7 +13,7 @@ use tally_domain::digest::TaggedHash;
 use tally_domain::{Digest, PartyIndex};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-/// The number of OTs in one multiplication. The corrected analysis needs 454 for 80 bits of statistical security.
+/// The number of OTs in one multiplication. The bound of section 13.1 needs 487 for 80 bits of statistical security.
 pub(crate) const OTS: usize = OT_BLOCKS * BASE_OTS;
 
 /// The scalars that one OT transfers: one for each of Alice's two inputs, and one for her mask.

@@ -1,6 +1,8 @@
 //! The multiplication (section 8.3): a random vector oblivious linear evaluation, Protocol 5.2 of DKLs23.
 //!
 //! Alice has two inputs, and Bob a random scalar χ. Each gets an additive share of both products.
+//!
+//! The number of OTs suffices only if Alice does not know χ when she sends her message (section 13.1).
 
 use crate::check::{Abort, Check};
 use crate::curve::{SCALAR_BYTES, encode_scalar, reduce};

@@ -1,10 +1,11 @@
 //! The arithmetic of the two consistency checks equals its definition.
 
 use super::rounds::{random_block, rng};
-use crate::block::{BASE_OTS, Block, Checksum, Column, bits, transpose};
+use crate::block::{BASE_OTS, Block, Checksum, Column, OT_BLOCKS, bits, transpose};
 use crate::curve::reduce;
-use crate::extension::Rows;
+use crate::extension::{OTS, Rows};
 use crate::vole::Challenge;
+use std::f64::consts::PI;
 use tally_domain::Digest;
 use tally_domain::digest::TaggedHash;
 
@@ -57,4 +58,40 @@ fn the_check_of_a_row_is_the_combination_of_section_8_3() {
     let theta = |n: u8| reduce(TaggedHash::new("tally/v1/ecdsa/vole/theta").field(&hash.0).field(&[n]).finish().0);
     let row = [3, 4, 5].map(|byte| reduce([byte; 32]));
     assert_eq!(Challenge::new(&transcript, &matrix).combine(&row), theta(0) * row[0] + theta(1) * row[1] + row[2]);
+}
+
+/// The checksum is linear in the factors and in the column, so its values for single bits determine it.
+#[test]
+fn the_checksum_is_right_for_every_pair_of_single_bits() {
+    fn with_bit<const N: usize>(position: usize) -> [Block; N] {
+        std::array::from_fn(|n| Block::from(n == position / 128) << (position % 128))
+    }
+    for i in 0..OTS {
+        let factors = with_bit(i);
+        let checksum = Checksum::new(factors);
+        for j in 0..OTS + 128 {
+            let column = with_bit(j);
+            let expected = multiply(factors[i / 128], column[i / 128]) ^ column[OT_BLOCKS];
+            assert_eq!(checksum.of(&column), expected, "bit {i} of the factors, bit {j} of the column");
+        }
+    }
+}
+
+/// Transposition is linear too.
+#[test]
+fn every_single_bit_is_transposed() {
+    for (i, j) in (0..BASE_OTS).flat_map(|i| (0..BASE_OTS).map(move |j| (i, j))) {
+        let (mut matrix, mut expected) = ([0; BASE_OTS], [0; BASE_OTS]);
+        (matrix[i], expected[j]) = (1 << j, 1 << i);
+        transpose(&mut matrix);
+        assert_eq!(matrix, expected, "bit {j} of block {i}");
+    }
+}
+
+#[test]
+fn the_ots_give_80_bits_by_the_bound_of_section_13_1() {
+    let mean_factor = 5.0 / 12.0 + 3_f64.sqrt() / (4.0 * PI);
+    let log_w = 256.0 + f64::from(u32::try_from(OTS).unwrap()) * mean_factor.log2();
+    let bits = 1.0 - log_w / 2.0;
+    assert!(bits >= 80.0, "{bits} bits");
 }
