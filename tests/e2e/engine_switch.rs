@@ -126,12 +126,18 @@ async fn switch(cluster: &Cluster, first: &TestBundle) -> TestBundle {
     released::wait_all_updated(cluster).await;
     let engine = || cluster.run_json(0, "tally policy show --active")["ecdsa_engine"].clone();
     assert_eq!(engine(), "legacy");
+    let notices = async || {
+        let findings = cluster.at(0).node_status().await.unwrap().health.unwrap().findings;
+        ["old_edition", "legacy_engine"].map(|kind| findings.iter().any(|finding| finding.kind.as_str() == kind))
+    };
+    assert_eq!(notices().await, [true, true]);
     let second = first.next(2, ("bundle.toml", "edition = 2\n", NATIVE_ENGINE), &[ALICE, BOB]);
     assert_eq!(admins::propose(&cluster.at(0), &second).await.unwrap().proposal.state, "waiting");
     for i in 0..3 {
         wait_active(cluster, i, &second).await;
     }
     assert_eq!(engine(), "native");
+    assert_eq!(notices().await, [second.bundle.edition() < tally_domain::Edition::Four, false]);
     second
 }
 

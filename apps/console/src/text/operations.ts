@@ -17,6 +17,7 @@ export const operations = {
   "finding bundle_expiry": ["The policy bundle needs renewal", "策略需要续期"],
   "finding renewal_void": ["A scheduled renewal is void", "预定的续期已失效"],
   "finding renewal_at_risk": ["The next policy bundle may not become active in time", "续期可能无法按时生效"],
+  "finding votes_split": ["The votes for the next policy bundle are split", "下一版策略的投票已分裂"],
   "finding data_deleted": ["This node's data directory was deleted or replaced", "本节点的数据目录已被删除或替换"],
   "finding disk_full": ["This node's disk is full", "本节点的磁盘已满"],
   "finding disk_hung": ["This node's disk or database is not responding", "本节点的磁盘或数据库无响应"],
@@ -50,6 +51,8 @@ export const operations = {
   "finding sink": ["Events are not reaching an event sink", "事件无法送达接收端"],
   "finding backup": ["A backup is missing or faulty", "备份缺失或有故障"],
   "finding drill": ["A recovery drill has failed or is due", "恢复演练失败或即将到期"],
+  "finding old_edition": ["The policy uses an older edition with known defects", "策略使用的旧版格式存在已知缺陷"],
+  "finding legacy_engine": ["The legacy ECDSA engine has known defects", "旧版 ECDSA 引擎存在已知缺陷"],
   "finding other": ["Something else needs attention", "有其他问题需要处理"],
   "end bundle": ["The policy bundle (admins must renew it)", "策略（需管理员续期）"],
   "end node": ["This node's TLS certificate", "本节点的 TLS 证书"],
@@ -72,6 +75,10 @@ export const operations = {
   "remedy renewal_at_risk": [
     "Bring unreachable nodes back, and check with tally policy status.",
     "请恢复无法连接的节点，并用 tally policy status 检查。",
+  ],
+  "remedy votes_split": [
+    "Have all operators follow the runbook on split votes.",
+    "请所有运维人员按照投票分裂的处理手册操作。",
   ],
   "remedy data_deleted": [
     "Do not stop the node yet, because its open files can still be saved.",
@@ -157,6 +164,14 @@ export const operations = {
   "remedy drill": [
     "Run tally recovery drill with the custodians of the recovery key.",
     "请与恢复密钥的保管人一起运行 tally recovery drill。",
+  ],
+  "remedy old_edition": [
+    "Update every node, then have the admins set the newest edition in bundle.toml.",
+    "请先更新所有节点，再由管理员在 bundle.toml 中设置最新的策略格式版本。",
+  ],
+  "remedy legacy_engine": [
+    "Have the admins switch to the native engine, then refresh each ECDSA key.",
+    "请管理员切换到原生引擎，然后刷新每个 ECDSA 密钥。",
   ],
   "remedy other": ["Run tally node status for details.", "请运行 tally node status 查看详情。"],
   opsWithDetails: ["{0} ({1})", "{0}（{1}）"],

@@ -8,6 +8,7 @@ mod cluster;
 mod expiry;
 mod machine;
 mod monitor;
+mod notices;
 pub mod refresh;
 
 pub use expiry::bundle as bundle_expiry;
@@ -30,6 +31,8 @@ pub fn evaluate(node: &Node, visibility: &Visibility) -> Vec<Finding> {
     found.extend(machine::process(node));
     found.extend(expiry::certificates(node, visibility));
     found.extend(bundle::renewal::findings(&node.bundles));
+    found.extend(bundle::revote::finding(&node.bundles));
+    found.extend(notices::known_defects(&node.bundle()));
     found.extend(cluster::peers(node));
     found.extend(cluster::keys(node, visibility));
     found.extend(cluster::blocked_limits(node, visibility));

@@ -1,0 +1,58 @@
+//! Notices about defects that an update alone cannot correct, because the active bundle selects the old behaviour.
+//!
+//! They are warnings. A milder severity would make the cluster unhealthy for programs of 0.3.0, which take any
+//! severity that they do not know as critical.
+
+use tally_domain::health::{Finding, FindingKind};
+use tally_domain::{EcdsaEngine, Edition};
+use tally_policy::Bundle;
+
+/// Each known defect, with the first edition that does not have it.
+const DEFECTS: [(Edition, &str); 4] = [
+    (Edition::Four, "votes on a bundle can split, which blocks every later bundle"),
+    (Edition::Four, "Bitcoin change can go outside the treasury"),
+    (Edition::Three, "some permissive changes skip the time lock"),
+    (Edition::Three, "a new bundle can permit a rejected card reveal"),
+];
+
+pub fn known_defects(bundle: &Bundle) -> impl Iterator<Item = Finding> + use<> {
+    old_edition(bundle.edition()).into_iter().chain(legacy_engine(bundle.ecdsa_engine()))
+}
+
+fn old_edition(edition: Edition) -> Option<Finding> {
+    let defects: Vec<_> = DEFECTS.iter().filter(|(fixed_in, _)| edition < *fixed_in).map(|(_, text)| *text).collect();
+    if defects.is_empty() {
+        return None;
+    }
+    let message = format!("bundle edition {edition} has known defects ({})", defects.join("; "));
+    let remedy = format!(
+        "update every node, then activate a bundle with `edition = {}`; see docs/concepts/policy.md#editions, and \
+         docs/runbooks/split-votes.md if votes have split",
+        Edition::NEWEST
+    );
+    Some(Finding::warning(FindingKind::OldEdition, "bundle", message, remedy))
+}
+
+fn legacy_engine(engine: EcdsaEngine) -> Option<Finding> {
+    let message = "the legacy ECDSA engine has known defects (a malicious peer's guesses at a stored secret add up \
+        until the key is refreshed; repeated crashes while signing can block a key)";
+    let remedy = "activate a bundle with `ecdsa_engine = \"native\"`, then refresh each ECDSA key; see \
+        docs/operate/ecdsa-engine.md";
+    (engine == EcdsaEngine::Legacy).then(|| Finding::warning(FindingKind::LegacyEngine, "bundle", message, remedy))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notices_name_only_the_defects_that_apply_and_leave_the_cluster_healthy() {
+        assert_eq!((old_edition(Edition::NEWEST), legacy_engine(EcdsaEngine::Native)), (None, None));
+        assert!(!legacy_engine(EcdsaEngine::Legacy).unwrap().is_critical());
+        for (edition, skips_time_lock) in [(Edition::One, true), (Edition::Two, true), (Edition::Three, false)] {
+            let notice = old_edition(edition).unwrap();
+            assert!(!notice.is_critical() && notice.message.contains("can split"), "{notice}");
+            assert_eq!(notice.message.contains("time lock"), skips_time_lock, "{notice}");
+        }
+    }
+}
