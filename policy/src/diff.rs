@@ -25,7 +25,7 @@ mod payees;
 mod people;
 mod protective_rights;
 mod rules;
-mod static_match;
+pub(crate) mod static_match;
 mod step;
 
 pub(crate) use lists::{difference, dropped_payees};

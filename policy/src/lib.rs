@@ -43,6 +43,7 @@ mod limit_summary;
 mod payouts;
 pub mod renewal;
 mod request;
+mod review;
 mod split;
 mod summary;
 mod transfers;
@@ -78,6 +79,7 @@ pub use example::EXAMPLE;
 pub use limit_summary::LimitSummary;
 pub use payouts::{Payout, SideEffects, payouts, side_effects};
 pub use request::{DecisionRequest, DomainDetail, PolicyAction};
+pub use review::Review;
 pub use split::{BundlePair, BundleSource, DeferredChange, Split, deferred_changes, interruptions, split};
 pub use summary::{
     ApprovalText, ClientText, MESSAGE_DISPLAY_MAX_BYTES, approval_text, approval_text_with, summary, summary_digest,

@@ -44,11 +44,13 @@ impl AdminDir<'_> {
         assert!(text.contains(from), "{file} has no {from}:\n{text}");
         std::fs::write(dir.join("policy").join(file), text.replace(from, to)).unwrap();
         std::fs::write(dir.join("policy/bundle.toml"), bundle_toml(version)).unwrap();
-        let diff = self.tally("policy diff ACTIVE policy");
+        let mut diff = self.tally("policy diff ACTIVE policy");
+        let review = diff.as_object_mut().unwrap().remove("review").unwrap();
         self.tally("policy sign policy --previous active.bundle --key alice.key --out next.bundle");
         let signed = self.tally("policy sign policy --previous active.bundle --key carol.key --out next.bundle");
         assert_eq!((&signed["missing"], &signed["diff"]), (&0.into(), &diff));
         let proposed = self.tally("policy propose next.bundle");
+        assert_eq!((&signed["review"], &proposed["review"]), (&review, &review));
         std::fs::rename(dir.join("next.bundle"), dir.join("active.bundle")).unwrap();
         (diff, proposed)
     }

@@ -1,6 +1,5 @@
 //! `tally policy`: inspects bundles, proposes them to the nodes, and shows the usage of their velocity limits.
 
-mod advice;
 mod check;
 mod diff;
 mod enrol;
@@ -15,6 +14,7 @@ mod nodes;
 mod pair;
 mod prove;
 mod renew;
+mod review;
 mod show;
 mod sign;
 mod simulate;
@@ -45,8 +45,8 @@ pub enum Policy {
     Fetch(fetch::Fetch),
     /// Validate a bundle as a node would, and summarize its contents.
     ///
-    /// The command warns about permit rules that do not cap the fee, empty lists, publicly known keys, and a policy
-    /// that permits nothing.
+    /// The command also reviews the bundle, as `diff`, `sign` and `propose` do. It runs the test cases, and warns about
+    /// likely mistakes, such as a permit rule that does not cap the fee. The review does not affect the exit code.
     Check {
         /// The directory of the bundle.
         dir: PathBuf,

@@ -99,6 +99,11 @@ export function formatUnits(baseUnits: bigint, decimals: number | null): string 
 }
 
 export function formatApiError({ reason, sentence, facts }: ErrorBody): string {
+  // The usual text of this reason would suggest that the veto was not stored.
+  if (reason === "PARTICIPANTS" && facts.not_confirmed_by !== undefined) {
+    const nodes = facts.not_confirmed_by && t("vetoNotConfirmedBy", facts.not_confirmed_by);
+    return [t("vetoNotFinal"), nodes].filter(Boolean).join(" · ");
+  }
   const details = Object.entries(facts).map(([name, value]) =>
     name === "detail" ? value : `${tryTranslate(`fact ${name}`) ?? name}: ${value}`,
   );

@@ -20,7 +20,8 @@ const { changes, rules, splits, translate } = await import(
   `data:text/javascript;base64,${Buffer.from(outputFiles[0].contents).toString("base64")}`
 );
 
-const SLOT = /\{[^{}]*\}/g;
+/** A brace before a space is Cedar's own. */
+const SLOT = /\{(?! )[^{}]*\}/g;
 
 /** The texts that have words of their own, with `{}` for each value. */
 const templates = (texts) =>
@@ -75,7 +76,7 @@ test("a translation shows each value once, and has no English", () => {
   for (const [pattern, chinese] of Object.values(rules).flat()) {
     const slots = (pattern.match(SLOT) ?? []).map((_, index) => `{${index}}`);
     assert.deepEqual((chinese.match(SLOT) ?? []).sort(), slots, pattern);
-    assert.doesNotMatch(chinese.replace(/`[^`]*`|OpenPGP|Safe|Mac|Unix|Windows/g, ""), /[a-z]{2}/, chinese);
+    assert.doesNotMatch(chinese.replace(/`[^`]*`|OpenPGP|Safe|Solana|Mac|Unix|Windows/g, ""), /[a-z]{2}/, chinese);
   }
 });
 

@@ -23,6 +23,14 @@ async function logInAs(name, node, tab = "change") {
   await admin.logIn(name);
 }
 
+/** The policy's test case pays the address that the first draft removes, so it fails under every draft here. */
+async function signDespiteTheReview(button) {
+  await admin.press(button);
+  await admin.expectText("Nothing was signed");
+  await admin.page.getByLabel("Sign although a test case fails").check();
+  await admin.press(button);
+}
+
 async function replaceAddressInTheConsole() {
   await logInAs("alice", 1, "payees");
   await admin.press(new RegExp(`^Remove ${VENDOR}$`, "i"));
@@ -41,7 +49,7 @@ async function replaceAddressInTheConsole() {
     "one in each bundle",
   );
   await admin.checkAccessibility("split");
-  await admin.press("Sign both bundles");
+  await signDespiteTheReview("Sign both bundles");
   await admin.expectText("You signed the draft");
   const files = [];
   for (const version of [3, 2]) {
@@ -57,7 +65,7 @@ async function replaceAddressInTheConsole() {
   await admin.expectText("Versions 2 and 3 need admin signatures. Signed by: alice");
   await admin.press("Open");
   await admin.expectText("Hosting vendor: the payment address changes");
-  await admin.press("Sign both bundles");
+  await signDespiteTheReview("Sign both bundles");
   await admin.expectText("Version 2 is active. Version 3 was proposed");
   await cluster.waitForVersion(2);
   // The active bundle no longer has the old address, but whoever may veto must still see it.
@@ -76,7 +84,7 @@ async function addDenyListWithTheCli() {
   cluster.editFile("next/policy.cedar", (text) => text + FORBID);
   cluster.editFile("next/lists/vendors.txt", (text) => `${text}${NEW_ADDRESS}\n`);
   cluster.editFile("next/bundle.toml", (text) => text.replace(/version = \d+/, "version = 4"));
-  const sign = "policy sign next --previous next.bundle --split 4.bundle --out 5.bundle --key";
+  const sign = "policy sign next --previous next.bundle --split 4.bundle --out 5.bundle --ignore-review --key";
   assert.equal((await cluster.tally(sign, "client/admins/alice.key")).missing, 1);
   assert.equal((await cluster.tryTally("policy propose 4.bundle 5.bundle")).exit, 2);
   assert.equal((await cluster.tally(sign, "client/admins/bob.key")).missing, 0);
@@ -94,7 +102,7 @@ async function addDenyListWithTheCli() {
   await admin.expand("Change a limit");
   await admin.fillField("New maximum", "800");
   await admin.press("Add to the draft");
-  await admin.press("Sign as admin");
+  await signDespiteTheReview("Sign as admin");
   await admin.expectText("You signed the draft");
   await cluster.tally("audit export --out logs");
   await cluster.tally("audit verify logs --bundle policy.bundle");

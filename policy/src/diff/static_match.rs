@@ -9,7 +9,7 @@ use tally_domain::roster::RosterClient;
 /// Whether a rule or expression is true for all, possibly some, or none of the requests. `Always` and `Never` also say
 /// that evaluating it cannot fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Holds {
+pub(crate) enum Holds {
     Always,
     Maybe,
     Never,
@@ -19,7 +19,7 @@ use Holds::{Always, Maybe, Never};
 
 /// Whether the rule matches this client's requests for this action. Action groups are not expanded, so pass only an
 /// action that is in no group.
-pub(super) fn rule_matches(rule: &Rule, client: &RosterClient, action: &str) -> Holds {
+pub(crate) fn rule_matches(rule: &Rule, client: &RosterClient, action: &str) -> Holds {
     let request = PartialRequest { client, action };
     let scope = ["principal", "action", "resource"].map(|variable| request.scope(variable, &rule.ast));
     let conditions = rule.ast.get("conditions").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();

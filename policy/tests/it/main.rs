@@ -43,6 +43,7 @@ mod payments;
 mod psbts;
 mod reference;
 mod renewals;
+mod review;
 mod rights;
 mod risk_providers;
 mod spends;

@@ -1,28 +1,26 @@
 //! `tally policy check`: loads a bundle's directory as a node would, summarizes it, and warns about likely mistakes.
 
-use super::advice;
+use super::review;
 use serde_json::json;
 use std::path::Path;
 use tally_cli_support::bundle;
 use tally_cli_support::output::{CommandOutput, field};
 use tally_domain::{EcdsaEngine, Edition};
-use tally_policy::{Bundle, Case, signed_bundle_max_bytes};
+use tally_policy::{Bundle, Review, signed_bundle_max_bytes};
 
 pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
     let files = bundle::files(dir)?;
     let bundle = bundle::load(dir, &files)?;
     let size = bundle.check_size(&files, None).map_err(|e| anyhow::anyhow!("{}: {e}", dir.display()))?;
     let size_max = signed_bundle_max_bytes(bundle.edition());
-    let cases = Case::load_all(&bundle, &files).map_err(|e| anyhow::anyhow!("{}/{e}", dir.display()))?;
-    let warnings = advice::warnings(&bundle, &files);
+    let review = Review::new(&bundle, &files);
+    let cases = review.cases.as_ref().map_err(|e| anyhow::anyhow!("{}/{e}", dir.display()))?;
     let summary = bundle.summary();
     let mut lines = vec![format!("bundle {} is valid", summary.digest)];
     lines.extend(summary_lines(&bundle));
-    lines.push(field("cases", cases.len()));
     if size > size_max / 4 {
         lines.push(field("size", format!("{} of {} KiB", size.div_ceil(1024), size_max / 1024)));
     }
-    lines.extend(warnings.iter().map(|warning| field("warning", warning)));
     let routes: Vec<_> = bundle.routes().map(|route| json!({ "name": route.name(), "url": route.url() })).collect();
     let recipients = bundle.recipients().map(|to| json!({ "name": to.name, "fingerprint": to.fingerprint_hex() }));
     let ceremonies =
@@ -31,11 +29,11 @@ pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
         "digest": summary.digest.to_string(), "version": summary.version, "edition": bundle.edition().number(), "nodes": summary.nodes,
         "clients": summary.clients, "assets": summary.assets, "contracts": summary.contracts, "permits": summary.permits, "forbids": summary.forbids,
         "sources": summary.risk_providers, "lists": summary.lists, "limits": summary.limits, "groups": summary.groups, "admins": summary.admins,
-        "admins_needed": bundle.admins().needed(), "cases": cases.len(), "warnings": warnings,
+        "admins_needed": bundle.admins().needed(), "cases": cases.len(), "warnings": review.warnings,
         "bytes": size, "bytes_max": size_max, "routes": routes, "recipients": recipients.collect::<Vec<_>>(),
         "ceremonies": ceremonies.collect::<Vec<_>>(), "ecdsa_engine": bundle.ecdsa_engine().as_str(),
     });
-    Ok(CommandOutput::success(lines.join("\n"), json))
+    Ok(review::append(CommandOutput::success(lines.join("\n"), json), &review))
 }
 
 /// Describes an edition and its requirements.

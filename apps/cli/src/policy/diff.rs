@@ -2,8 +2,8 @@
 //!
 //! Removing a client's right to freeze or veto counts as permissive, because those rights protect the cluster.
 
-use super::nodes;
 use super::pair::Plan;
+use super::{nodes, review};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,7 +12,8 @@ use tally_cli_support::output::{CommandOutput, UsageError, field, merge};
 use tally_cli_support::profile::ProfileArg;
 use tally_domain::ClientId;
 use tally_policy::{
-    AddressChange, Bundle, BundleSource, Change, Direction, changes, format_duration, is_restrictive, node_change,
+    AddressChange, Bundle, BundleSource, Change, Direction, Review, changes, format_duration, is_restrictive,
+    node_change,
 };
 
 /// The argument that selects a node's active bundle instead of a file.
@@ -24,14 +25,16 @@ pub async fn with_active(profile: &ProfileArg, new: &Path) -> anyhow::Result<Com
         UsageError("the node's policy is an unsigned directory; pass its path instead of ACTIVE".into())
     })?;
     let old = read::from_bytes(&bytes, "the node's bundle")?;
-    let (lines, json) = describe_draft(old.source(), read::load(new)?.source());
-    Ok(CommandOutput::success(lines.join("\n"), json))
+    Ok(output(old.source(), read::load(new)?.source()))
 }
 
 pub fn run(old: &Path, new: &Path) -> anyhow::Result<CommandOutput> {
-    let (old, new) = (read::load(old)?, read::load(new)?);
-    let (lines, json) = describe_draft(old.source(), new.source());
-    Ok(CommandOutput::success(lines.join("\n"), json))
+    Ok(output(read::load(old)?.source(), read::load(new)?.source()))
+}
+
+fn output(old: BundleSource<'_>, new: BundleSource<'_>) -> CommandOutput {
+    let (lines, json) = describe_draft(old, new);
+    review::append(CommandOutput::success(lines.join("\n"), json), &Review::new(new.bundle, new.files))
 }
 
 /// As [`describe`], and offers two bundles if some changes need not wait for the time lock.

@@ -1,7 +1,7 @@
 //! `tally policy propose|activate|veto|show --active`: the bundles that nodes know.
 //!
 //! A proposed bundle is `waiting` during its time lock, and then `ready` until a quorum of nodes has voted to make it
-//! `active`. It never becomes active if it is `vetoed`, or `overtaken` by another successor of the same bundle.
+//! `active`. It never becomes active if it is `vetoed` in time, or `overtaken` by another successor of the same bundle.
 //! A renewal can also be `scheduled`, `held` while another bundle is pending, or `void`.
 
 use crate::freeze::delivery_lines;
@@ -18,7 +18,7 @@ use tally_client::{
 use tally_domain::health::bundle_expiry;
 use tally_domain::next_step::{Actor, NextStep};
 use tally_domain::{Digest, EcdsaEngine, NodeName, Reason, UnixMillis};
-use tally_policy::SignedBundle;
+use tally_policy::{Review, SignedBundle};
 
 /// The state of a bundle that is no longer time-locked but not yet active.
 const READY: &str = "ready";
@@ -26,10 +26,16 @@ const READY: &str = "ready";
 /// `tally policy propose FILE`
 pub async fn propose(profile: &ProfileArg, file: &Path) -> anyhow::Result<CommandOutput> {
     let signed = read::signed(file)?;
-    let add_steps = |output: CommandOutput, proposal: &ProposalInfo| {
+    // The nodes decide whether the bundle is valid. They may read a newer edition than this program.
+    let review = read::load(file).map(|draft| Review::new(&draft.bundle, &draft.files));
+    let extend = |output: CommandOutput, proposal: &ProposalInfo| {
+        let output = match &review {
+            Ok(review) => super::review::append(output, review),
+            Err(error) => output.append_if_success(&field("not reviewed", error)),
+        };
         output.next_steps(super::steps::after_proposal(proposal, &signed, file))
     };
-    propose_signed(&profile.client()?, &signed, add_steps).await
+    propose_signed(&profile.client()?, &signed, extend).await
 }
 
 /// Proposes a bundle. `extend` adds to the output, before the next steps.
@@ -226,7 +232,14 @@ pub async fn veto(profile: &ProfileArg, version: u64, note: &str) -> anyhow::Res
     let proposal = history.into_iter().find(|p| p.name.version == version);
     let proposal = proposal.ok_or_else(|| bundle_not_found(&client, version))?;
     let prepared = store.prepare(&client, RequestParams::veto_policy(proposal.name)?.note(note), None)?;
-    let vetoed = store.finish(&prepared, client.veto(&prepared.intent).await)?;
+    let outcome = client.veto(&prepared.intent).await;
+    let refused = outcome.as_ref().err().and_then(ClientError::refused);
+    let not_final =
+        refused.filter(|refused| refused.reason == Reason::Participants).map(|refused| not_final(version, refused));
+    let vetoed = match store.finish(&prepared, outcome) {
+        Ok(vetoed) => vetoed,
+        Err(error) => return not_final.ok_or_else(|| error.into()),
+    };
     let mut lines = vec![match &vetoed.rule {
         Some(rule) => format!("VETOED version {version}, permitted by rule {rule}"),
         None => format!("VETOED version {version} (already done by this request)"),
@@ -235,6 +248,18 @@ pub async fn veto(profile: &ProfileArg, version: u64, note: &str) -> anyhow::Res
     lines.extend(detail_lines(&vetoed.proposal));
     lines.extend(delivery_lines(&vetoed.told));
     Ok(CommandOutput::success(lines.join("\n"), json!(vetoed.proposal)))
+}
+
+/// Reports a veto that is stored, but may have come too late.
+fn not_final(version: u64, refused: &Refused) -> CommandOutput {
+    let text = format!("NOT FINAL: version {version} may still become active\n{}", metadata_lines(refused).join("\n"));
+    let repeat = NextStep::new(Actor::AnyOperator, "when all nodes are reachable, run");
+    let replace = NextStep::new(
+        Actor::Admin,
+        "if the veto stays open, activate another bundle; freeze keys that are at risk until then",
+    );
+    CommandOutput::with_exit(Exit::Unavailable, text, refusal_json(refused))
+        .next_steps([repeat.command(format!("tally policy veto {version}")), replace])
 }
 
 /// Builds the error that a node returns when asked to activate an unknown version.

@@ -10,7 +10,7 @@
 
 mod solver;
 
-use super::advice;
+use super::review;
 use anyhow::{Context as _, bail};
 use cedar_policy::{Policy, PolicyId, PolicySet};
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ use std::str::FromStr as _;
 use tally_cli_support::bundle::read;
 use tally_cli_support::output::{CommandOutput, Progress, field};
 use tally_client::Exit;
-use tally_policy::{Bundle, Effect, Quorum, Rule};
+use tally_policy::{Bundle, Effect, Quorum, Review, Rule};
 
 /// Rules that match requests which cannot occur, such as one with a negative amount. These requests are forbidden on
 /// both sides of every comparison, so that counterexamples are realistic.
@@ -43,7 +43,7 @@ forbid (principal, action == Action::"create_key", resource) when { context.spec
 "#;
 
 pub async fn run(dir: &Path, against: Option<&Path>) -> anyhow::Result<CommandOutput> {
-    let draft = read::load(dir)?.bundle;
+    let read::LoadedBundle { bundle: draft, files, .. } = read::load(dir)?;
     let old = against.map(read::load).transpose()?.map(|read| read.bundle);
     let progress = Progress::start("proving", None);
     if old.as_ref().is_some_and(|old| old.schema() != draft.schema()) {
@@ -80,7 +80,7 @@ pub async fn run(dir: &Path, against: Option<&Path>) -> anyhow::Result<CommandOu
         }
     }
     drop(progress);
-    Ok(render(&draft, old.as_ref(), &findings))
+    Ok(render(&draft, old.as_ref(), &findings, &Review::new(&draft, &files)))
 }
 
 struct Finding {
@@ -140,16 +140,13 @@ fn policy(rule: &Rule) -> anyhow::Result<Policy> {
     Policy::from_json(Some(id), rule.ast.clone()).context("cannot load a rule from its Cedar JSON form")
 }
 
-fn render(draft: &Bundle, old: Option<&Bundle>, findings: &[Finding]) -> CommandOutput {
+fn render(draft: &Bundle, old: Option<&Bundle>, findings: &[Finding], review: &Review) -> CommandOutput {
     let rules = draft.full_rules().len();
     let mut lines = Vec::new();
     for finding in findings {
         lines.push(field(finding.kind, &finding.rule));
         lines.extend(finding.example.iter().flat_map(|example| example.lines.iter().map(|line| field("", line))));
     }
-    let approval_warnings: Vec<_> =
-        draft.unsatisfiable_quorums().iter().map(advice::unsatisfiable_approval_warning).collect();
-    lines.extend(approval_warnings.iter().map(|warning| field("warning", warning)));
     let count = |kind| findings.iter().filter(|f| f.kind == kind).count();
     lines.push(match count("can fail") {
         0 => format!("proven: none of the {rules} rules can fail"),
@@ -174,9 +171,6 @@ fn render(draft: &Bundle, old: Option<&Bundle>, findings: &[Finding]) -> Command
         .map(|f| json!({ "what": f.kind, "rule": f.rule, "example": f.example.as_ref().map(|e| &e.lines) }))
         .collect();
     let exit = if count("can fail") == 0 { Exit::Done } else { Exit::Other };
-    CommandOutput::with_exit(
-        exit,
-        lines.join("\n"),
-        json!({ "rules": rules, "findings": listed, "warnings": approval_warnings }),
-    )
+    let json = json!({ "rules": rules, "findings": listed, "warnings": review.warnings });
+    review::append(CommandOutput::with_exit(exit, lines.join("\n"), json), review)
 }

@@ -6,7 +6,7 @@
 mod pair;
 mod preflight;
 
-use super::{diff, show};
+use super::{diff, review, show};
 use crate::ceremony::check_transcripts;
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ use tally_cli_support::profile::ProfileArg;
 use tally_domain::UnixMillis;
 use tally_domain::dsse::SigningKey;
 use tally_policy::renewal::BACKDATE_MS;
-use tally_policy::{Admins, Bundle, Files, SignedBundle, Validity};
+use tally_policy::{Admins, Bundle, Files, Review, SignedBundle, Validity};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
@@ -57,6 +57,9 @@ pub struct Sign {
     /// This checks the transcript's signatures. `tally ceremony verify` also compares it with the audit logs.
     #[arg(long = "transcript", value_name = "DIR")]
     transcripts: Vec<PathBuf>,
+    /// Sign even if a test case fails or cannot be read, or if nobody can unfreeze under the bundle.
+    #[arg(long)]
+    ignore_review: bool,
     /// Show the bundle that would be signed, without writing anything.
     #[arg(long)]
     dry_run: bool,
@@ -78,12 +81,17 @@ impl Sign {
             None => None,
         };
         let ceremonies = check_transcripts(&self.transcripts, previous.as_ref().map(|read| &read.bundle), &bundle)?;
-        let with_ceremonies = |output: CommandOutput| {
+        let review = Review::new(&bundle, &files);
+        if review.has_failed() {
+            self.refuse_unless_ignored("the draft fails its review", &review)?;
+        }
+        let with_checks = |output: CommandOutput| {
+            let output = review::append(output, &review);
             let output = ceremonies.iter().fold(output, |output, line| output.append_if_success(line));
             if ceremonies.is_empty() { output } else { output.with_members(json!({ "ceremonies": ceremonies })) }
         };
         if let (Some(previous), Some(first)) = (&self.previous, &self.split) {
-            let output = with_ceremonies(self.run_split(previous, first)?);
+            let output = with_checks(self.run_split(previous, first)?);
             return Ok(warning.iter().fold(output, |output, line| output.append_if_success(line)));
         }
         let draft = tally_policy::BundleSource { bundle: &bundle, files: &files };
@@ -106,8 +114,17 @@ impl Sign {
         changes.iter_mut().for_each(|(lines, _)| lines.extend(warning.clone()));
         let is_complete = has_enough_signatures(&signed, admins)?;
         let step = |out| super::steps::after_signing(&self.dir, self.previous.as_deref(), out, is_complete);
-        let output = with_ceremonies(render(&signed, admins, changes)?);
+        let output = with_checks(render(&signed, admins, changes)?);
         Ok(output.next_steps(self.out.as_deref().filter(|_| !self.dry_run).map(step)))
+    }
+
+    /// Stops the command after a failed review, unless it signs nothing or the admin has chosen to go on.
+    fn refuse_unless_ignored(&self, why: &str, review: &Review) -> anyhow::Result<()> {
+        if self.dry_run || self.ignore_review {
+            return Ok(());
+        }
+        let findings = review::text(review);
+        bail!("nothing was signed: {why}\n{findings}\nCorrect the draft, or add --ignore-review to sign it anyway.")
     }
 
     /// Returns the bundle that other admins have signed, which must match these files. Packs a new one if there is

@@ -3,7 +3,7 @@
 //! A threshold here is a number in a rule or limit, such as a maximum amount. Each is moved slightly up and down (one
 //! step), and the cases are run again. If all still pass, no case tests that boundary.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use std::path::Path;
 use tally_cli_support::bundle;
 use tally_cli_support::output::{CommandOutput, field};
@@ -35,7 +35,7 @@ pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
     } else {
         Vec::new()
     };
-    let mut lines: Vec<_> = reports.iter().map(line).collect();
+    let mut lines: Vec<_> = reports.iter().map(case_line).collect();
     lines.extend(untested.iter().map(|t| field("not covered", describe(t))));
     lines.push(match (failed, reports.len(), untested.len()) {
         (0, 0, _) => NO_CASES.into(),
@@ -46,9 +46,7 @@ pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
         (failed, all, _) => format!("{failed} of {all} cases failed"),
     });
     let json = json!({
-        "cases": reports.iter().map(|r| json!({
-            "file": r.file, "name": r.name, "passed": r.mismatch.is_none(), "found": r.actual, "expected": r.mismatch,
-        })).collect::<Vec<_>>(),
+        "cases": reports.iter().map(case_json).collect::<Vec<_>>(),
         "failed": failed,
         "unnoticed": untested.iter().map(|t| json!({
             "file": t.file, "line": t.location.line, "column": t.location.column, "is": t.current, "could_be": t.mutated,
@@ -59,7 +57,12 @@ pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
     Ok(CommandOutput::with_exit(exit, lines.join("\n"), json))
 }
 
-fn line(report: &CaseReport) -> String {
+pub(super) fn case_json(report: &CaseReport) -> Value {
+    let CaseReport { file, name, actual, mismatch } = report;
+    json!({ "file": file, "name": name, "passed": mismatch.is_none(), "found": actual, "expected": mismatch })
+}
+
+pub(super) fn case_line(report: &CaseReport) -> String {
     match &report.mismatch {
         None => field("ok", format!("{}: {}", report.file, report.name)),
         Some(expected) => {

@@ -134,7 +134,8 @@ fn admins_sign_one_after_the_other_and_the_next_bundle_follows() {
     let second = sign(&["--key", "frank", "--out", "1.bundle", "--json"]).json();
     assert_eq!((second["missing"].as_u64(), &second["bundle"]["digest"]), (Some(0), &digest));
 
-    // The next bundle is a permissive change.
+    // The next bundle is a permissive change, under which a test case would fail.
+    std::fs::remove_file(world.path("p/tests/payouts.case.toml")).unwrap();
     replace(&world, "p/bundle.toml", "version = 1", "version = 2");
     replace(&world, "p/limits.toml", "count = 20", "count = 30");
     let other = sign(&["--key", "frank", "--out", "1.bundle"]);
@@ -187,6 +188,62 @@ fn admins_sign_one_after_the_other_and_the_next_bundle_follows() {
         "{}",
         output.stderr
     );
+}
+
+/// Signs the example as `1.bundle`, and makes the directory `p` a draft of its successor.
+fn draft_of_signed_example(world: &TestEnv) {
+    key_file(world, "erin", 16);
+    assert_eq!(world.tally(&["policy", "sign", "p", "--key", "erin", "--out", "1.bundle"]).code, 0);
+    replace(world, "p/bundle.toml", "version = 1", "version = 2");
+}
+
+/// Returns the review that `sign` shows once it is told to go on.
+fn sign_after_refusal(world: &TestEnv, options: &[&str], finding: &str) -> serde_json::Value {
+    let command = ["policy", "sign", "p", "--previous", "1.bundle", "--key", "erin", "--out", "2.bundle"];
+    let sign = |more: &[&str]| world.tally(&[&command, options, more].concat());
+    let (refused, dry) = (sign(&[]), sign(&["--dry-run"]));
+    assert!(refused.code == 1 && refused.stderr.contains(finding), "{}{}", refused.stdout, refused.stderr);
+    assert!(dry.code == 0 && dry.stdout.contains(finding), "{}", dry.stdout);
+    assert!(!world.path("2.bundle").exists());
+    let signed = sign(&["--ignore-review", "--json"]).json();
+    std::fs::remove_file(world.path("2.bundle")).unwrap();
+    signed["review"].clone()
+}
+
+#[test]
+fn commands_show_one_review_and_sign_refuses_a_failed_one() {
+    let world = TestEnv::new(Stub::Exits);
+    example(&world);
+    draft_of_signed_example(&world);
+    let policy = std::fs::read_to_string(world.path("p/policy.cedar")).unwrap();
+    for (action, finding) in [("sign", "FAILED"), ("unfreeze", "nobody can unfreeze")] {
+        let forbid = format!("@id(\"stop\") forbid (principal, action == Action::\"{action}\", resource);");
+        std::fs::write(world.path("p/policy.cedar"), format!("{policy}{forbid}")).unwrap();
+        let review = sign_after_refusal(&world, &[], finding);
+        assert_eq!(review["passed"], false);
+        assert_eq!(world.tally(&["policy", "check", "p", "--json"]).json()["review"], review);
+        assert_eq!(world.tally(&["policy", "diff", "1.bundle", "p", "--json"]).json()["review"], review);
+    }
+    std::fs::write(world.path("p/policy.cedar"), policy).unwrap();
+    std::fs::write(world.path("p/tests/torn.case.toml"), "[[case").unwrap();
+    sign_after_refusal(&world, &[], "the test cases cannot be read");
+}
+
+#[test]
+fn review_refuses_a_split_with_nobody_to_unfreeze_between_its_bundles() {
+    let world = TestEnv::new(Stub::Exits);
+    example(&world);
+    replace(&world, "p/policy.cedar", ", Action::\"unfreeze\"", "");
+    let policy = std::fs::read_to_string(world.path("p/policy.cedar")).unwrap();
+    let let_unfreeze = |id: &str, principal: &str| {
+        let permit = format!("@id(\"{id}\") permit ({principal}, action == Action::\"unfreeze\", resource);");
+        std::fs::write(world.path("p/policy.cedar"), format!("{policy}{permit}")).unwrap();
+    };
+    let_unfreeze("old", "principal in Group::\"operators\"");
+    draft_of_signed_example(&world);
+    let_unfreeze("new", "principal == Client::\"payout-service\"");
+    let review = sign_after_refusal(&world, &["--split", "first.bundle"], "nobody can unfreeze between");
+    assert_eq!(review["passed"], true);
 }
 
 /// Expects the directory `p` to be the successor of `1.bundle`.
@@ -274,7 +331,8 @@ fn add_rule(world: &TestEnv, rule: &str) {
 fn proof(world: &TestEnv, args: &[&str], code: i32) -> Vec<String> {
     let proven = world.tally(&[&["policy", "check", "p", "--prove"], args].concat());
     assert_eq!(proven.code, code, "{}\n{}", proven.stdout, proven.stderr);
-    proven.stdout.lines().map(|line| line.trim().to_owned()).collect()
+    let (proof, _review) = proven.stdout.split_once("\n  cases ").unwrap();
+    proof.lines().map(|line| line.trim().to_owned()).collect()
 }
 
 #[test]

@@ -5,6 +5,8 @@ import { fromBase64 } from "../bytes.js";
 import {
   bulletList,
   type Child,
+  checkbox,
+  checkboxField,
   collapsible,
   definitionList,
   download,
@@ -40,6 +42,9 @@ interface CheckedDraft extends Header {
   doubts: string[];
   too_old: ErrorBody | null;
   signed_by: string[];
+  review_failed: boolean;
+  nobody_can_unfreeze: boolean;
+  cases_error: string | null;
   cases: number;
   changed_cases: { name: string; was: string; is: string; expected: string | null }[];
 }
@@ -63,6 +68,10 @@ interface DraftResponse {
   /** The first bundle of a split draft. The rest of the response then describes the second. */
   first?: CheckedBundle & { interruptions: string[] };
 }
+
+/** Test cases describe a whole policy, so they need not pass under the first bundle of a split draft. */
+const failsReview = ({ checked, first }: DraftResponse): boolean =>
+  Boolean(checked?.review_failed || first?.checked.nobody_can_unfreeze);
 
 interface ReplayResult {
   requests: number;
@@ -165,8 +174,8 @@ export class Draft {
     const summary = checked && this.renderSummary({ ...response, checked }, discard);
     fill(this.element, summary ? card(t("draftReview"), summary) : h("div", "row", recheck, discard));
     if (problem) this.statusArea.show("bad", h("div", "", t("draftInvalid")), nodeWords("warning", problem));
-    else if (checked && (checked.changes.some(({ payee }) => payee) || failedCases(checked) > 0)) {
-      // A green message above a warning about fraud or a failed test case would reassure the reader.
+    else if (checked && (checked.changes.some(({ payee }) => payee) || failsReview(response))) {
+      // A green message above a warning about fraud or a failed review would reassure the reader.
       fill(this.statusArea.element);
       this.element.querySelector(".policy-actions")?.before(hint(t("draftValid")));
       this.element.querySelector(".notice")?.scrollIntoView({ block: "center" });
@@ -203,6 +212,7 @@ export class Draft {
     const cases = checked.changed_cases.map(({ name, was, is, expected }) =>
       [userText(name), [was, is, expected].map(outcome)].flat(),
     );
+    const caseCount = checked.cases > 0 ? t("casesChanged", cases.length, checked.cases) : t("noCases");
     return [
       h("h3", "", title),
       changes,
@@ -215,9 +225,10 @@ export class Draft {
       collapsible(t("difference"), pre(difference(this.activeFiles, files))),
       definitionList([
         [t("newExpiry"), formatTime(checked.not_after)],
-        [t("cases"), checked.cases > 0 ? t("casesChanged", cases.length, checked.cases) : t("noCases")],
+        [t("cases"), checked.cases_error ? t("casesUnreadable") : caseCount],
         [t("signedBy"), formatList(checked.signed_by)],
       ]),
+      checked.cases_error && notice("warn", nodeWords("warning", checked.cases_error)),
       failedCases(checked) > 0 && notice("warn", t("casesFail", failedCases(checked))),
       cases.length > 0 && table([t("name"), t("before"), t("after"), t("expected")], cases),
     ];
@@ -233,6 +244,9 @@ export class Draft {
         download(`${version}.bundle`, "application/octet-stream", [fromBase64(file)]),
       );
     const maySign = me.admin && !checked.too_old;
+    const ignoreReview = failsReview(draft) && checkbox();
+    const signIfConfirmed = async () =>
+      ignoreReview && !ignoreReview.checked ? statusArea.show("bad", t("reviewFailed")) : this.sign(bundles);
     const remaining = remainingChanges(checked.changes, first?.checked.changes ?? []);
     const replaced = remaining.filter(({ payee }) => payee?.from);
     return [
@@ -248,14 +262,14 @@ export class Draft {
       delayedChanges(delayed),
       first && maySign && hint(t("signTwice")),
       replayed,
+      maySign && ignoreReview && checkboxField(t("ignoreReview"), ignoreReview),
       !me.admin && hint(t("adminsOnly")),
       h(
         "div",
         "row policy-actions",
         statusArea.button(t("replay"), "", () => this.replay(checked, replayed)),
         separable && statusArea.button(t("splitDraft"), "primary", () => this.open({ split: checked.file })),
-        maySign &&
-          statusArea.button(t(first ? "signBoth" : "signDraft"), separable ? "" : "primary", () => this.sign(bundles)),
+        maySign && statusArea.button(t(first ? "signBoth" : "signDraft"), separable ? "" : "primary", signIfConfirmed),
         first && statusArea.button(t("joinDraft"), "", () => this.recheck()),
         bundles.map(saveButton),
         discard,

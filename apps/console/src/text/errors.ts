@@ -129,8 +129,8 @@ export const errors = {
     "该策略变更仍处于时间锁内，或已预定稍后生效。",
   ],
   BUNDLE_VETOED: [
-    "This version of the policy was vetoed, and will never become active.",
-    "该策略版本已被否决，不会生效。",
+    "This version of the policy was vetoed. It can become active only if the veto came too late.",
+    "该策略版本已被否决。只有否决到达过晚时，它才可能生效。",
   ],
   BUNDLE_FORKED: [
     "The admins have signed two different policies with this version number.",

@@ -1,4 +1,4 @@
-// Translations of the warnings about a bundle (policy/src/error), and of the errors that have the same words.
+// Translations of the warnings about a bundle (policy/src/error and review), and of errors with the same words.
 
 import type { Rules } from "../policy/translate.js";
 
@@ -6,6 +6,50 @@ export const warnings: Rules = {
   warning: [
     ["{file}:{number}:{number}: {problem}", "{0} 第 {1} 行第 {2} 列：{3}"],
     ["{file}: {problem}", "{0}：{1}"],
+    [
+      "nobody can unfreeze: a freeze would last until a time-locked bundle corrects that; permit a client to `unfreeze`, with approvals that it can get",
+      "无人能够解冻：冻结将一直持续，直到更正此问题的策略包度过时间锁；请允许某个客户端执行 `unfreeze`，并确保它能获得所需的审批",
+    ],
+    ["no rule permits anything: every request will be denied", "没有任何允许规则：所有请求都将被拒绝"],
+    [
+      "permit {given} does not bound the fee (context.tx.fee): unless a forbid does, the key's coins can all go to fees",
+      "允许规则 {0} 未限制手续费（`context.tx.fee`）：除非有禁止规则加以限制，否则密钥的资金可能全部耗在手续费上",
+    ],
+    [
+      "{number} of {number} admins can sign a bundle: that many can remove the others immediately, and the others could do the same; require more than half",
+      "{1} 名管理员中有 {0} 名即可签署策略包：他们可以立即移除其他管理员，反之亦然；请要求半数以上签署",
+    ],
+    [
+      "permit {given} allows {name} without a scope, in a cluster with several tenants; it affects {otherTenants}",
+      "集群有多个租户，而允许规则 {0} 未限定 {1} 的范围；它会影响{2}",
+    ],
+    [
+      "permit {given} requires {number} of {name}, which requests from client {given} can never get: only {number} of {name} may approve them, because a client's operators do not count ({name+}); require fewer approvals, or add approvers to the group",
+      "允许规则 {0} 需要 {2} 中的 {1} 人审批，客户端 {3} 的请求永远无法满足：客户端的操作员（{6}）不计入，因此 {5} 中只有 {4} 人可以审批；请减少所需的审批，或向该组添加审批人",
+    ],
+    ["list {given} is empty: no address is in it", "名单 {0} 为空：其中没有任何地址"],
+    [
+      "{number} approver or admin keys come from the example bundle: anyone can sign with them",
+      "有 {0} 个审批人或管理员密钥来自示例策略包：任何人都能用它们签名",
+    ],
+    [
+      "{unpriced} has no `rent_per_byte`: rules and limits may count as little as a tenth of the rent; set the network's price for the key in networks.toml",
+      "{0}未设置 `rent_per_byte`：规则和限额计入的租金可能只有实际的十分之一；请在 `networks.toml` 中为密钥设置该网络的价格",
+    ],
+  ],
+  otherTenants: [
+    [
+      'the bundle of all tenants: if that is intended, add `resource == Key::"*"`',
+      '所有租户的策略包：如确属有意，请添加 `resource == Key::"*"`',
+    ],
+    [
+      'all keys, including those of other tenants: add `when { context.freeze.scope == "key" }`, or name "all" there if that is intended',
+      '所有密钥，包括其他租户的密钥：请添加 `when { context.freeze.scope == "key" }`；如确属有意，请在其中写明 `"all"`',
+    ],
+  ],
+  unpriced: [
+    ["Solana key {given}", "Solana 密钥 {0} "],
+    ["Solana's main network", "Solana 主网"],
   ],
   given: [["`{literal}`", "{0}"]],
   problem: [

@@ -120,6 +120,11 @@ export const policy = {
     "A veto stops this version from becoming active. Veto it if you did not expect these changes.",
     "否决可阻止此版本生效。如果这些变更出乎你的预料，请予以否决。",
   ],
+  vetoNotFinal: [
+    "Your veto is stored, but this version may still become active: too few nodes confirm that the veto came in time. When all nodes are reachable, veto again without leaving this page, or run “tally policy veto” with the version number. “tally policy history” shows which version is active. Until then, freeze any keys that are at risk.",
+    "你的否决已保存，但此版本仍可能生效：确认否决及时到达的节点不足。待所有节点均可连接后，请在不离开本页的情况下再次否决，或运行“tally policy veto”并加上版本号。“tally policy history”可显示当前生效的版本。在此之前，请冻结有风险的密钥。",
+  ],
+  vetoNotConfirmedBy: ["Not confirmed by: {0}", "尚未确认的节点：{0}"],
   youVetoed: ["You vetoed the policy change.", "你已否决此策略变更。"],
   permissive: ["Permissive", "放宽"],
   restrictive: ["Restrictive", "收紧"],
@@ -163,6 +168,15 @@ export const policy = {
   casesFail: [
     "Test cases that fail with this draft: {0}. Correct the draft or the cases before you sign.",
     "在此草稿下未通过的测试用例：{0} 个。签署前请更正草稿或测试用例。",
+  ],
+  casesUnreadable: ["They cannot be read", "无法读取"],
+  ignoreReview: [
+    "Sign although a test case fails or nobody can unfreeze",
+    "即使测试用例未通过或无人能够解冻，仍然签署",
+  ],
+  reviewFailed: [
+    "Nothing was signed. Correct the draft, or tick the box to sign it anyway.",
+    "尚未签署。请更正草稿；如仍要签署，请勾选上方的复选框。",
   ],
   signedBy: ["Signed by", "已签署"],
   before: ["Before", "变更前"],

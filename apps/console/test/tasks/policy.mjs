@@ -34,17 +34,23 @@ async function expectAddressWarning(user, title) {
   assert.match(text, new RegExp(`${OLD_ADDRESS}.*${NEW_ADDRESS}.*(invoice fraud|发票诈骗)`, "s"));
 }
 
+/** The policy's test case pays the old address. */
+async function signDespiteTheReview(admin) {
+  await admin.page.getByLabel("Sign although a test case fails").check();
+  await admin.press("Sign as admin");
+}
+
 async function adminsChangeAnAddress(world) {
   const ada = await world.open("ada", "rules/payees");
   await ada.press("Change address Hosting vendor");
   await ada.fillField("New address", NEW_ADDRESS.toLowerCase());
   await ada.press("Add to the draft");
   await expectAddressWarning(ada, "Hosting vendor: the payment address changes");
-  await ada.press("Sign as admin");
+  await signDespiteTheReview(ada);
   await ada.expectText("You signed the draft");
   const alice = await world.open("alice", "rules");
   await alice.press("Open");
-  await alice.press("Sign as admin");
+  await signDespiteTheReview(alice);
   await alice.expectText("was proposed to all nodes");
 }
 
@@ -68,6 +74,10 @@ async function operatorVetoes(world) {
   await oscar.checkAccessibility("policy-proposal");
   for (const [name, body] of [["rules"], ["policy_files"], ["payees", { text: "" }]])
     assert.equal((await oscar.call(name, body)).reason, "ACL", name);
+  const notFinal = { reason: "PARTICIPANTS", sentence: "", facts: { not_confirmed_by: "node-2, node-3" } };
+  await oscar.page.route("**/api/stop", (route) => route.fulfill({ status: 422, json: notFinal }), { times: 1 });
+  await oscar.press("否决");
+  await oscar.expectText(/此版本仍可能生效.*tally policy veto.*node-2, node-3/);
   await oscar.press("否决");
   await oscar.expectText("没有待生效的策略变更");
   assert.equal((await world.cluster.tally("policy history")).bundles.at(-1).state, "vetoed");

@@ -10,7 +10,9 @@ use tally_cli_support::bundle::read;
 use tally_cli_support::clock;
 use tally_cli_support::output::{CommandOutput, UsageError, field, merge};
 use tally_domain::next_step::{Actor, NextStep};
-use tally_policy::{Admins, SignedBundle, Trust, format_duration};
+use tally_policy::{Admins, Review, SignedBundle, Trust, format_duration};
+
+const FIRST_CANNOT_UNFREEZE: &str = "nobody can unfreeze between the two bundles";
 
 impl Sign {
     pub(super) fn run_split(&self, previous: &Path, first_out: &Path) -> anyhow::Result<CommandOutput> {
@@ -23,6 +25,11 @@ impl Sign {
             let why = "nothing was signed: no change would take effect sooner in a separate bundle, so omit --split";
             return Err(UsageError([vec![why.to_owned()], plan.consequences()].concat().join("\n")).into());
         };
+        // Test cases describe a whole policy, so they need not pass under the first bundle.
+        let first_review = Review::new(&pair.first, &pair.first_files);
+        if first_review.nobody_can_unfreeze {
+            self.refuse_unless_ignored(FIRST_CANNOT_UNFREEZE, &first_review)?;
+        }
         // `--days` may rely on a maximum validity that only the second bundle raises.
         let days = self.days.filter(|days| days.saturating_mul(super::DAY_MS) <= pair.first.max_validity_ms());
         let for_first = Self { out: Some(first_out.into()), days, ..self.clone() };
@@ -50,6 +57,7 @@ impl Sign {
         lines.push("the first bundle takes effect immediately, and supersedes any pending bundle".into());
         let first = Part::new(&first, active.bundle.admins())?;
         lines.extend(first.lines.into_iter().chain(plan.immediate.iter().flat_map(diff::change_lines)));
+        lines.extend(first_review.nobody_can_unfreeze.then(|| field("warning", FIRST_CANNOT_UNFREEZE)));
         let delay = format_duration(between.header().time_lock_ms);
         lines.push(format!("the second bundle is the whole draft; its permissive changes are time-locked for {delay}"));
         let second = Part::new(&second, between.admins())?;

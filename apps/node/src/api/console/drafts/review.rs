@@ -8,7 +8,7 @@ use crate::node::Node;
 use serde_json::{Value, json};
 use tally_domain::{Reason, Refusal};
 use tally_policy::{
-    Bundle, BundleSource, Case, DeferredChange, Files, SignedBundle, Split, Trust, changes, deferred_changes,
+    Bundle, BundleSource, Case, DeferredChange, Files, Review, SignedBundle, Split, Trust, changes, deferred_changes,
     interruptions, is_restrictive, split,
 };
 
@@ -48,9 +48,11 @@ impl LoadedDraft {
     /// Describes the draft's changes to the `active` bundle. Its own predecessor may be a first bundle in between.
     pub fn describe(&self, node: &Node, active: &Bundle, previous: &Bundle) -> ApiResult {
         let (draft, header) = (&self.bundle, self.signed.header());
-        let cases = Case::load_all(draft, &self.files).map_err(ApiError::invalid_parameter)?;
-        let changed_cases = cases.iter().filter_map(|case| {
-            let (was, is) = (case.run(active), case.run(draft));
+        let review = Review::new(draft, &self.files);
+        // The review reports cases that cannot be read.
+        let cases = Case::load_all(draft, &self.files).unwrap_or_default();
+        let changed_cases = cases.iter().zip(review.cases.iter().flatten()).filter_map(|(case, is)| {
+            let was = case.run(active);
             (was.actual != is.actual || is.mismatch.is_some())
                 .then(|| json!({ "name": is.name, "was": was.actual, "is": is.actual, "expected": is.mismatch }))
         });
@@ -65,7 +67,8 @@ impl LoadedDraft {
             "not_after": header.validity.map(|valid| valid.not_after.0),
             "wait": (!is_restrictive(&changes(previous, draft))).then_some(previous.header().time_lock_ms),
             "changes": all_changes, "cases": cases.len(), "changed_cases": changed_cases.collect::<Vec<_>>(),
-            "doubts": draft.warnings().iter().map(ToString::to_string).collect::<Vec<_>>(),
+            "cases_error": review.cases.as_ref().err().map(ToString::to_string), "doubts": review.warnings,
+            "review_failed": review.has_failed(), "nobody_can_unfreeze": review.nobody_can_unfreeze,
             "too_old": edition_error.map(|refusal| ApiError::from(refusal).to_http().1),
             "signed_by": self.signed.signers(previous.admins()).map_err(|error| propose::refusal(&error))?,
         });

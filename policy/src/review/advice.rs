@@ -3,12 +3,16 @@
 //! A permit is a Cedar `permit` rule. A quorum in this file is a rule's approval requirement, such as two approvers
 //! from one group. A client's operators are the approvers who run that client; they cannot approve its requests.
 
-use tally_policy::{Bundle, EXAMPLE, Effect, Files, UnsatisfiableQuorum};
+use crate::bundle::rules::Effect;
+use crate::bundle::{Bundle, Files};
+use crate::example::EXAMPLE;
+use crate::unsatisfiable::UnsatisfiableQuorum;
+use tally_domain::{Edition, ExactNetwork};
 
 /// Returns the warnings for a bundle. A permit gets a warning if it does not cap the fee, implicitly affects other
 /// tenants, or requires approvals that cannot be obtained. Other warnings cover content that is probably unintended,
 /// empty lists, publicly known approver or admin keys, and a policy that permits nothing.
-pub fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
+pub(super) fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
     let text = |path: &str| files.get(path).map(|text| String::from_utf8_lossy(text)).unwrap_or_default();
     let policy = text("policy.cedar");
     let mut found: Vec<String> = bundle.warnings().iter().map(ToString::to_string).collect();
@@ -44,7 +48,32 @@ pub fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
             "{example_key_count} approver or admin keys come from the example bundle: anyone can sign with them"
         ));
     }
+    found.extend(rent_warnings(bundle));
     found
+}
+
+/// Nodes cannot look up the price of Solana's rent, and the default is the lowest one that is planned.
+fn rent_warnings(bundle: &Bundle) -> Vec<String> {
+    // Earlier editions have no such setting.
+    if bundle.edition() < Edition::Three {
+        return Vec::new();
+    }
+    let listed = || bundle.networks.keys().filter_map(|key| Some((key, bundle.networks.get(key)?)));
+    let is_solana = |chain: &str| ExactNetwork::of_chain(chain).map(ExactNetwork::main) == Some(ExactNetwork::Solana);
+    let unpriced = listed().filter(|(_, network)| is_solana(&network.chain) && network.rent_per_byte.is_none());
+    let mut subjects: Vec<_> = unpriced.map(|(key, _)| format!("Solana key `{key}`")).collect();
+    // A key that the file does not name is on the main network.
+    let main = ExactNetwork::Solana.chain();
+    if bundle.assets.has_chain(main) && listed().all(|(_, network)| network.chain != main) {
+        subjects.push("Solana's main network".into());
+    }
+    let warning = |subject| {
+        format!(
+            "{subject} has no `rent_per_byte`: rules and limits may count as little as a tenth of the rent; set the \
+             network's price for the key in networks.toml"
+        )
+    };
+    subjects.into_iter().map(warning).collect()
 }
 
 /// The warning for a permit that lets clients affect other tenants.
@@ -60,7 +89,7 @@ fn cross_tenant_warning(rule: &str, action: &str) -> String {
 }
 
 /// Explains which approvals cannot be obtained, for which client, and why.
-pub fn unsatisfiable_approval_warning(u: &UnsatisfiableQuorum) -> String {
+fn unsatisfiable_approval_warning(u: &UnsatisfiableQuorum) -> String {
     let (required, group) = (u.required.needed, &u.required.group);
     let operators: Vec<_> = u.operators.iter().map(|approver| approver.as_str()).collect();
     format!(

@@ -1,0 +1,59 @@
+//! The review of a draft: the results of its test cases, and warnings about likely mistakes. The commands and the
+//! console all show this one review. It advises admins, and has no effect on what nodes accept.
+
+mod advice;
+
+use crate::bundle::rules::{Effect, Rule};
+use crate::bundle::{Bundle, Files};
+use crate::cases::{Case, CaseReport};
+use crate::diff::static_match::{Holds, rule_matches};
+use crate::error::BundleError;
+use tally_domain::roster::RosterClient;
+
+const NOBODY_CAN_UNFREEZE: &str = "nobody can unfreeze: a freeze would last until a time-locked bundle corrects \
+    that; permit a client to `unfreeze`, with approvals that it can get";
+
+/// What an admin should know about a bundle before signing it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Review {
+    /// The result of each test case, or why the cases cannot be read.
+    pub cases: Result<Vec<CaseReport>, BundleError>,
+    /// The likely mistakes.
+    pub warnings: Vec<String>,
+    /// Whether some client may freeze, and certainly none can unfreeze. The first warning then says so.
+    pub nobody_can_unfreeze: bool,
+}
+
+impl Review {
+    /// Reviews a bundle and the files that it was loaded from.
+    pub fn new(bundle: &Bundle, files: &Files) -> Self {
+        let cases = Case::load_all(bundle, files).map(|cases| cases.iter().map(|case| case.run(bundle)).collect());
+        let nobody_can_unfreeze = is_possible(bundle, "freeze") && !is_possible(bundle, "unfreeze");
+        let mut warnings = Vec::from_iter(nobody_can_unfreeze.then(|| NOBODY_CAN_UNFREEZE.to_owned()));
+        warnings.extend(advice::warnings(bundle, files));
+        Self { cases, warnings, nobody_can_unfreeze }
+    }
+
+    /// The cases that ran and did not get the expected decision.
+    pub fn failed_cases(&self) -> impl Iterator<Item = &CaseReport> {
+        self.cases.iter().flatten().filter(|case| case.mismatch.is_some())
+    }
+
+    /// Whether an admin must explicitly choose to sign the bundle anyway.
+    pub fn has_failed(&self) -> bool {
+        self.nobody_can_unfreeze || self.cases.is_err() || self.failed_cases().next().is_some()
+    }
+}
+
+/// Whether some client may be permitted the action, with approvals that it can get. A condition on the request, such
+/// as on its key or time, is assumed to hold for some requests and not for others.
+fn is_possible(bundle: &Bundle, action: &str) -> bool {
+    let rules = |effect| bundle.full_rules().iter().filter(move |rule| rule.effect == effect);
+    let can_use = |rule: &Rule, client: &RosterClient| {
+        rule_matches(rule, client, action) != Holds::Never && bundle.unsatisfiable_for(rule, &client.id).is_empty()
+    };
+    bundle.roster().clients.iter().any(|client| {
+        rules(Effect::Permit).any(|rule| can_use(rule, client))
+            && rules(Effect::Forbid).all(|rule| rule_matches(rule, client, action) != Holds::Always)
+    })
+}
