@@ -232,7 +232,8 @@ pub fn connect_to_hsm(hsm: &SoftHsmToken) -> RemoteHsm {
         env: [(hsm.env.0.to_owned(), hsm.env.1.clone())].into(),
         module: hsm.module.clone(),
         token_label: hsm.label.clone(),
-        token_serial: Some(hsm.serial.clone()),
+        // A recorded cluster does not know its serial numbers.
+        token_serial: Some(hsm.serial.clone()).filter(|serial| !serial.is_empty()),
         pin: PinSource::File(hsm.pin_file.clone()),
         workers: 1,
         deadline: Duration::from_secs(5),

@@ -113,6 +113,13 @@ async fn administration_waits_for_approvals_that_every_node_verifies() {
     let rules = [BundleApprovers(&first.bundle), BundleApprovers(&second.bundle)];
     let roster = TrustedInputs::from(first.bundle.roster()).with_bundles(&bundles);
     verify_together(roster.with_rules(&[&rules[0], &rules[1]]), &logs).unwrap();
+    crate::releases_folder::permits::assert_deletions_are_found(
+        &cluster,
+        roster,
+        &logs,
+        &["kek-changed", "domain-changed"],
+    )
+    .await;
 }
 
 async fn threshold_keys(cluster: &Cluster) {

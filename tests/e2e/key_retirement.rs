@@ -123,6 +123,13 @@ async fn keys_are_retired_and_destroyed() {
     }
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
     let (approvers, logs) = (BundleApprovers(&bundle), export_logs(&cluster).await);
+    crate::releases_folder::permits::assert_deletions_are_found(
+        &cluster,
+        bundle.roster().into(),
+        &logs,
+        &["key-end-voted"],
+    )
+    .await;
     for report in verify_together(TrustedInputs::from(bundle.roster()).with_rules(&[&approvers]), &logs).unwrap() {
         let destroyed = report.retirements.iter().filter(|line| line.state == RetirementState::Destroyed);
         assert_eq!(destroyed.map(|line| line.key.as_str()).collect::<Vec<_>>(), ["board", "fast", "jwt"]);

@@ -185,7 +185,9 @@ async fn s_2_3_veto_at_one_node_blocks_the_bundle_everywhere_but_not_the_next_ve
     let second = &permissive;
     let logs = crate::signing::export_logs(&cluster).await;
     let facts = bundles(&[&first, &third]).merge(bundles(&[&first, second]));
-    verify_together(TrustedInputs::from(first.bundle.roster()).with_bundles(&facts), &logs).unwrap();
+    let trusted = TrustedInputs::from(first.bundle.roster()).with_bundles(&facts);
+    verify_together(trusted, &logs).unwrap();
+    crate::releases_folder::permits::assert_deletions_are_found(&cluster, trusted, &logs, &["bundle-vetoed"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

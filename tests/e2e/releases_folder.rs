@@ -4,6 +4,7 @@
 //! writes the newest one. Its last bundle has expired, so the admins sign the next one first.
 
 mod cards;
+pub mod permits;
 mod record;
 mod since_0_2;
 
@@ -129,6 +130,11 @@ async fn native_engine_signs_with_the_shares_that_0_2_0_has_written() {
 }
 
 async fn open(version: &str) {
+    open_and_then(version, async |_, _| {}).await;
+}
+
+/// `last_check` gets the running cluster and its chain of bundles.
+async fn open_and_then(version: &str, last_check: impl AsyncFnOnce(&Cluster, &[TestBundle])) {
     let _alone = recording(version).lock();
     let (mut cluster, facts) = unpack(version);
     let created = recorded_fixtures(&facts);
@@ -185,6 +191,7 @@ async fn open(version: &str) {
     // The audit logs hold the release's entries, followed by those of the current code.
     let reports = admins::verify_logs(&cluster, &chain.iter().collect::<Vec<_>>()).await;
     assert!(reports.iter().all(|report| report.keys > 4), "{reports:?}");
+    last_check(&cluster, &chain).await;
 }
 
 async fn conversion_is_logged(cluster: &Cluster) {

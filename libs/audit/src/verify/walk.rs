@@ -15,6 +15,7 @@ mod home;
 mod intents;
 mod keks;
 mod keys;
+mod permits;
 mod restores;
 mod retirements;
 mod rosters;
@@ -207,6 +208,7 @@ impl<'a> Walk<'a> {
             self.warn(WarningKind::ClockWentBack { ms: self.state.time.0 - event.time.0 });
         }
         self.state.time = event.time;
+        let missing_permit = self.missing_permit(&event.body, &opened);
         let result = match event.body {
             EventBody::SessionFailed { .. } | EventBody::StateSynced { .. } => Ok(()),
             EventBody::Boot { bundle, .. } => self.check_boot_bundle(bundle),
@@ -265,7 +267,7 @@ impl<'a> Walk<'a> {
                 Ok(())
             }
         };
-        if let Err(problem) = result {
+        if let Some(problem) = missing_permit.or(result.err()) {
             self.add_finding(problem);
         }
     }

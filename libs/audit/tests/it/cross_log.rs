@@ -60,7 +60,7 @@ fn a_second_signature_in_another_log_is_found() {
     let mut logs = honest(&w);
     let intent = w.intent(1, HOT);
     let mut third = w.honest(2);
-    third[4] = w.completed_over(&intent, Digest::of(b"other").0.to_vec());
+    third[6] = w.completed_over(&intent, Digest::of(b"other").0.to_vec());
     logs[2] = w.export(2, third);
     assert_eq!(
         problems(&w, &logs),

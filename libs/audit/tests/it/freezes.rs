@@ -98,7 +98,7 @@ fn an_hsm_key_that_signs_while_it_is_frozen_is_found() {
     let w = World::new();
     let record = w.hsm_record("jwt", 0, 7);
     let intent = Intent { path: DerivationPath::default(), ..w.intent(1, "jwt") };
-    let home = vec![w.boot(0), EventBody::HsmKeyPending { record: record.to_bytes() }, w.hsm_active(&record, &[0, 2])];
+    let home = [w.hsm_pending(0, &record), vec![w.hsm_active(&record, &[0, 2])]].concat();
     let frozen = freezes(&w, 0, 20, &of_key("jwt"));
     let signed = vec![w.received(&intent), w.permitted(&intent), w.hsm_completed(&intent, 7)];
     assert_eq!(problems(&w, 0, [home.clone(), signed.clone(), frozen.clone()].concat()), []);

@@ -46,7 +46,7 @@ fn body(w: &World, n: u8, from: u128) -> VoteBody {
 
 fn key_events(w: &World, i: usize) -> Vec<EventBody> {
     let record = w.hsm_record(JWT, 0, 7);
-    vec![w.boot(i), EventBody::HsmKeyPending { record: record.to_bytes() }, w.hsm_active(&record, &[0, 2])]
+    [w.hsm_pending(i, &record), vec![w.hsm_active(&record, &[0, 2])]].concat()
 }
 
 /// The events that a node logs when it votes.
@@ -182,7 +182,7 @@ fn s_5_1_a_voter_whose_log_does_not_hold_its_vote_is_found() {
     let w = World::new();
     let home = w.export(0, [key_events(&w, 0), signed(&w, 1, 0)].concat());
     let emptied = w.sign_log(2, Vec::new());
-    let evidence_at = EntryRef { node: node_name(0), entry_index: 6 };
+    let evidence_at = EntryRef { node: node_name(0), entry_index: 8 };
     let problem = Problem::VoteRemoved { voter: node_name(2), request: request(1), attempt: Attempt(1), evidence_at };
     assert_eq!(across(&w, &[home, emptied]), [problem]);
 }

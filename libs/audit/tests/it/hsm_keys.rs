@@ -28,7 +28,7 @@ fn message(w: &World, n: u8) -> Intent {
 /// The events that every node logs about node 1's HSM key.
 fn key_events(w: &World, i: usize) -> Vec<EventBody> {
     let record = w.hsm_record(JWT, 0, 7);
-    vec![w.boot(i), EventBody::HsmKeyPending { record: record.to_bytes() }, w.hsm_active(&record, &[0, 2])]
+    [w.hsm_pending(i, &record), vec![w.hsm_active(&record, &[0, 2])]].concat()
 }
 
 /// The events that the home node logs for one signature.
@@ -50,7 +50,7 @@ fn home_node_signs_permitted_requests_without_a_quorum_certificate() {
     assert_eq!(problems(&w, 0, [home.clone(), same].concat()), []);
     let log = w.export(0, home);
     let report = verify_log(&w.roster, &log.node, &log.entries, &log.checkpoint).unwrap();
-    assert_eq!((report.keys, report.signatures, report.permits.len()), (1, 2, 2));
+    assert_eq!((report.keys, report.signatures, report.permits.len()), (1, 2, 3));
 }
 
 #[test]
@@ -87,17 +87,14 @@ fn a_name_belongs_to_one_key() {
 
     // Two nodes reserved the name concurrently. One gets no majority, which is not a fault.
     let race = vec![
-        (0, vec![w.boot(0), pending(&first), w.hsm_active(&first, &[0, 2])]),
-        (1, vec![w.boot(1), pending(&second)]),
+        (0, key_events(&w, 0)),
+        (1, w.hsm_pending(1, &second)),
         (2, vec![w.boot(2), pending(&first), w.hsm_active(&first, &[0, 2])]),
     ];
     assert_eq!(together(&w, race), []);
 
     // The third node gave the name twice.
-    let twice = vec![
-        (0, vec![w.boot(0), pending(&first), w.hsm_active(&first, &[0, 2])]),
-        (1, vec![w.boot(1), pending(&second), w.hsm_active(&second, &[1, 2])]),
-    ];
+    let twice = vec![(0, key_events(&w, 0)), (1, vec![w.boot(1), pending(&second), w.hsm_active(&second, &[1, 2])])];
     let found = together(&w, twice);
     assert!(found.contains(&Problem::NameAssignedTwice { voter: node_name(2), key: key.clone() }), "{found:?}");
     assert!(found.contains(&Problem::TwoKeys { key: key.clone(), other: node_name(0) }), "{found:?}");
@@ -120,8 +117,7 @@ fn records_and_certificates_are_checked() {
     assert_eq!(problems(&w, 0, vec![w.boot(0), w.hsm_active(&record, &[0])]), malformed);
     assert_eq!(problems(&w, 0, vec![w.boot(0), w.hsm_active(&record, &[1, 2])]), malformed);
     let elsewhere = HsmKeyRecord { cluster: ClusterId::parse("prod").unwrap(), ..record };
-    let other = EventBody::HsmKeyPending { record: elsewhere.to_bytes() };
-    assert_eq!(problems(&w, 0, vec![w.boot(0), other]), [Problem::OtherCluster { key: key_name(JWT) }]);
+    assert_eq!(problems(&w, 0, w.hsm_pending(0, &elsewhere)), [Problem::OtherCluster { key: key_name(JWT) }]);
 }
 
 #[test]

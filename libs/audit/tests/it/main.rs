@@ -30,6 +30,7 @@ mod keks;
 mod limits;
 mod merkle;
 mod omissions;
+mod permits;
 mod proof;
 mod stored_tree;
 mod streaming;

@@ -23,12 +23,12 @@ fn problems(w: &World, log: Vec<EventBody>) -> Vec<Problem> {
 fn honest_logs_verify_and_the_report_has_correct_counts() {
     let w = World::new();
     let report = check(&w, &w.export(0, w.honest(0))).unwrap();
-    assert_eq!((report.entries, report.intents, report.releases, report.signatures, report.keys), (18, 3, 2, 2, 2));
-    assert_eq!(report.permits.len(), 2);
+    assert_eq!((report.entries, report.intents, report.releases, report.signatures, report.keys), (20, 4, 2, 2, 2));
+    assert_eq!(report.permits.len(), 3);
     assert_eq!(report.permits[0].rule, "payouts-small");
     let [refused] = report.refusals.as_slice() else { panic!("one refusal") };
     assert_eq!((refused.request_id, refused.reason.as_str()), (request(3), "POLICY_DENIED"));
-    assert_eq!((refused.rule.as_str(), refused.entry_index), ("payouts-small", 15));
+    assert_eq!((refused.rule.as_str(), refused.entry_index), ("payouts-small", 17));
     assert_eq!(report.warnings, []);
     // The third node, with a P-256 identity, took no part: it holds signatures without certificates.
     let report = check(&w, &w.export(2, w.honest(2))).unwrap();
@@ -74,7 +74,7 @@ fn s_5_1_every_flipped_bit_of_the_checkpoint_is_found() {
 fn forged_signature_entry_is_detected_even_in_a_validly_signed_log() {
     let w = World::new();
     let honest = w.export(0, w.honest(0));
-    let at = 8;
+    let at = 10;
     let event = Event::from_entry(&honest.entries[at]).unwrap();
     let EventBody::Completed { signatures, intent_digest, .. } = event.body else { panic!("completed") };
     let LoggedSignature { signature, public_key, to_sign, .. } = signatures[0].clone();
@@ -98,18 +98,18 @@ fn truncated_reordered_and_foreign_log_entries_are_detected() {
     };
     let mut cut = honest.entries.clone();
     cut.pop();
-    assert_eq!(find(cut, &honest.checkpoint), Problem::Size { checkpoint: 18, entries: 17 });
+    assert_eq!(find(cut, &honest.checkpoint), Problem::Size { checkpoint: 20, entries: 19 });
     let mut moved = honest.entries.clone();
-    moved.swap(14, 17);
+    moved.swap(16, 19);
     assert!(matches!(find(moved, &honest.checkpoint), Problem::Root { .. }));
     // Even with a new checkpoint by the node, reordering entries that depend on each other is detected.
     let mut moved = honest.entries.clone();
-    moved.swap(6, 7);
+    moved.swap(8, 9);
     let signed = w.sign_log(0, moved);
     assert!(matches!(find(signed.entries, &signed.checkpoint), Problem::ReleaseWithoutVote { .. }));
     let other = w.export(1, w.honest(1));
     let mut mixed = honest.entries.clone();
-    mixed.push(other.entries[17].clone());
+    mixed.push(other.entries[19].clone());
     let mixed = w.sign_log(0, mixed);
     assert_eq!(find(mixed.entries, &mixed.checkpoint), Problem::OtherNode { claimed: node_name(1) });
     assert!(verify_log(&w.roster, &node_name(0), &other.entries, &other.checkpoint).is_err());
@@ -352,13 +352,24 @@ fn s_3_24_keys_must_be_certified_by_all_nodes_and_unique_per_name() {
     shares.epoch = Epoch(2);
     let log = vec![w.boot(0), w.key_active(HOT), EventBody::KeyActive { certificate: w.key_certificate(&shares) }];
     assert_eq!(check(&w, &w.export(0, log)).unwrap().keys, 1);
+    let create = Intent { action: Action::CreateKey, ..w.intent(200, HOT) };
     let mut without = w.record(HOT);
     without.participants[0] = node_name(8);
-    let log = vec![w.boot(0), EventBody::KeyPending { record: without.to_bytes() }];
+    let log = vec![
+        w.boot(0),
+        w.received(&create),
+        w.permitted(&create),
+        EventBody::KeyPending { record: without.to_bytes() },
+    ];
     assert_eq!(problems(&w, log), [Problem::NotAParticipant { key: key_name(HOT) }]);
     let mut imported = w.record(HOT);
     imported.imported = true;
-    let log = vec![w.boot(0), EventBody::KeyPending { record: imported.to_bytes() }];
+    let log = vec![
+        w.boot(0),
+        w.received(&create),
+        w.permitted(&create),
+        EventBody::KeyPending { record: imported.to_bytes() },
+    ];
     assert_eq!(problems(&w, log), [Problem::ImportMismatch { key: key_name(HOT) }]);
     let mut cluster = w.record(HOT);
     cluster.cluster = ClusterId::parse("other").unwrap();

@@ -348,6 +348,12 @@ pub enum Problem {
         /// The key.
         key: KeyName,
     },
+    /// The node made a key, or a share of one, that it had not permitted.
+    #[error("the node made key {key}, or a share of it, without first permitting a matching intent")]
+    KeyNotPermitted {
+        /// The key.
+        key: KeyName,
+    },
     /// A key's record differs from the import that the node permitted, or is marked as imported without one.
     #[error("the record of key {key} does not match an import that this node has permitted")]
     ImportMismatch {

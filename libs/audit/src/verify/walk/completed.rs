@@ -31,9 +31,6 @@ impl Walk<'_> {
             self.update_request(&request, |state| (std::mem::replace(&mut state.signatures, count), state.has_voted));
         self.state.counts.signatures = self.state.counts.signatures.saturating_sub(counted) + count;
         if opened.kind == KeyKind::Hsm {
-            if !self.has_permitted(&request, intent_digest) {
-                return Err(Problem::SignatureNotPermitted { request: request_id });
-            }
             self.check_not_frozen(&completion.key, request_id)?;
             self.check_logged_approvals(&request, intent_digest)?;
             self.check_limit_clearance(&request, signature::digest_in_votes(opened.kind, &completion.signatures))?;

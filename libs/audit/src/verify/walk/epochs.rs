@@ -7,10 +7,8 @@
 use super::Walk;
 use crate::verify::finding::{Problem, RetirementProblem};
 use crate::verify::machines::Machine;
-use tally_domain::Intent;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyRecord;
-use tally_domain::key::change::{Holders, ShareChangeParams};
 use tally_domain::key::epoch::{EpochCertificate, EpochVote};
 
 impl Walk<'_> {
@@ -21,14 +19,6 @@ impl Walk<'_> {
             return Err(Problem::OtherVoter { voter });
         }
         self.record_message(self.machine.clone(), message);
-        let before = Holders::from_record(self.active_record(&record.name).as_ref().unwrap_or(&record));
-        let matches_intent = |i: &Intent| {
-            let after =
-                ShareChangeParams::from_bytes(i.action, &i.content).and_then(|params| params.change.after(&before));
-            (&i.key, &i.tenant, i.request_id) == (&record.name, &record.tenant, request)
-                && after.is_ok_and(|after| after == Holders::from_record(&record))
-        };
-        self.check_permitted(intent, matches_intent).map_err(|_| Problem::VoteNotPermitted { request })?;
         self.check_logged_approvals(&(record.tenant, request), intent)
     }
 

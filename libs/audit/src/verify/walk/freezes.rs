@@ -1,5 +1,4 @@
-//! Checks one log's freezes: the node uses no frozen key, and signs a freeze or an unfreeze vote only for an intent
-//! that it has permitted.
+//! Checks one log's freezes: the node uses no frozen key, and only a majority lifts a freeze.
 //!
 //! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind.
 
@@ -11,8 +10,8 @@ use crate::verify::peer_messages::OWN_MESSAGES;
 use crate::verify::state::{Table, Tag, codec};
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::content_digest;
-use tally_domain::freeze::{FreezeSpec, Unfreeze, UnfreezeCertificate, UnfreezeSpec};
-use tally_domain::{Action, Digest, Freeze, FreezeName, Intent, KekNumber, KeyName, RequestId, Scope};
+use tally_domain::freeze::{Unfreeze, UnfreezeCertificate};
+use tally_domain::{Digest, Freeze, FreezeName, KekNumber, KeyName, RequestId, Scope};
 
 /// The freezes in force in each log, by name and by scope.
 const SCOPES: Table<(MachineId, FreezeName), Scope> = Table::new(Tag::FreezeScope);
@@ -52,17 +51,11 @@ impl Walk<'_> {
             .verify_with_history(|roster| Freeze::verify(message, roster))
             .map_err(FreezeProblem::InvalidMessage)?;
         let name = FreezeName { by: signer.clone(), id: freeze.id };
-        let matches_intent = |intent: &Intent| {
-            let spec = FreezeSpec::from_bytes(&intent.content);
-            intent.action == Action::Freeze && spec.is_ok_and(|spec| spec.scope == freeze.scope)
-        };
-        let signer = Machine::in_roster(&roster, &signer);
-        let is_own_freeze = signer == self.machine;
-        self.record_message(signer, message);
+        self.record_message(Machine::in_roster(&roster, &signer), message);
         if !LIFTED.has(&self.cx.db, &(self.id, name.clone())) {
             self.set_freeze(&name, Some(freeze.scope.clone()));
         }
-        if is_own_freeze { self.check_permitted(freeze.intent, matches_intent) } else { Ok(()) }
+        Ok(())
     }
 
     pub(super) fn check_unfreeze_vote(&mut self, message: &SignedMessage) -> Result<(), Problem> {
@@ -71,11 +64,6 @@ impl Walk<'_> {
             return Err(FreezeProblem::ForeignVote { signer }.into());
         }
         self.record_message(self.machine.clone(), message);
-        let matches_intent = |intent: &Intent| {
-            let spec = UnfreezeSpec::from_bytes(&intent.content);
-            intent.action == Action::Unfreeze && spec.is_ok_and(|spec| spec.lifts == unfreeze.lifts)
-        };
-        self.check_permitted(unfreeze.intent, matches_intent)?;
         let Some(intent) = self.intent(unfreeze.intent) else { return Ok(()) };
         self.check_administration(&(intent.tenant.clone(), intent.request_id))
     }
@@ -139,19 +127,6 @@ impl Walk<'_> {
     /// Records a signed message that must also appear in its signer's own log.
     pub(super) fn record_evidence(&mut self, signer: Machine, message: &SignedMessage) {
         self.ask(Question::Message { signer: self.cx.id_of(&signer), digest: digest(message) });
-    }
-
-    /// Checks that a message signed by this node has a matching intent that the node permitted.
-    pub(super) fn check_permitted(
-        &self,
-        digest: Digest,
-        matches_intent: impl Fn(&Intent) -> bool,
-    ) -> Result<(), Problem> {
-        let intent = self.intent(digest);
-        let permitted = intent.is_some_and(|intent| {
-            matches_intent(&intent) && self.has_permitted(&(intent.tenant.clone(), intent.request_id), digest)
-        });
-        if permitted { Ok(()) } else { Err(FreezeProblem::NotPermitted.into()) }
     }
 }
 

@@ -20,9 +20,6 @@ const RECENT_MAX: usize = 32;
 const INTENTS: Field<Digest, (), Intent> = Field::new(Tag::Intent);
 const STATUS: Field<Digest, MachineId, Status> = Field::new(Tag::IntentStatus);
 
-/// The bundles under which each log has permitted an intent. `None` stands for any bundle.
-const PERMITS: Field<Digest, (MachineId, Option<Digest>), ()> = Field::new(Tag::Permit);
-
 /// The last valid intents of a log, newest first.
 pub(super) type RecentIntents = VecDeque<(Digest, Rc<Intent>)>;
 
@@ -118,9 +115,7 @@ impl Walk<'_> {
                 }
                 let checked = self.attestations(&intent, &rule, bundle);
                 self.record_permit(&(tenant.clone(), request_id), intent_digest, &rule, bundle);
-                for bundle in [None, Some(bundle)] {
-                    PERMITS.set(&self.cx.db, &intent_digest, &(self.id, bundle), &());
-                }
+                self.add_permit(&intent, intent_digest, bundle);
                 let attestations = checked.clone().unwrap_or_default();
                 let line = PermitLine { entry_index, tenant, request_id, rule, summary, attestations };
                 report::PERMITS.push(&self.cx.db, &self.id, &line);
@@ -128,15 +123,5 @@ impl Walk<'_> {
                 checked.map(drop)
             }
         }
-    }
-
-    /// Whether the node has permitted this intent under any bundle.
-    pub(super) fn has_permitted(&self, request: &RequestKey, intent: Digest) -> bool {
-        self.has_permitted_under(request, intent, None)
-    }
-
-    pub(super) fn has_permitted_under(&self, request: &RequestKey, intent: Digest, bundle: Option<Digest>) -> bool {
-        PERMITS.has(&self.cx.db, &intent, &(self.id, bundle))
-            && self.intent(intent).is_some_and(|intent| (&intent.tenant, intent.request_id) == (&request.0, request.1))
     }
 }

@@ -48,7 +48,7 @@ impl Walk<'_> {
             (_, Ok(KekSpec::Change(KekChange::Rotate))) => intent.action == Action::ChangeKek,
             _ => false,
         };
-        self.check_kek_permitted(&cause, &kek, matches_intent)?;
+        self.check_kek_intent(&cause, &kek, matches_intent)?;
         let last = LAST.get(&self.cx.db, &(self.id, kek.clone())).unwrap_or(KekNumber(0));
         let id_in_use = IDS.has(&self.cx.db, &(self.id, id));
         if number != last.next() || id_in_use {
@@ -89,7 +89,7 @@ impl Walk<'_> {
                     }
                     _ => false,
                 };
-                self.check_kek_permitted(cause, &kek, matches_intent)?;
+                self.check_kek_intent(cause, &kek, matches_intent)?;
             }
             (None, _) => return Err(KekProblem::Unrequested { kek, number }.into()),
         }
@@ -128,7 +128,7 @@ impl Walk<'_> {
             Ok(WrapSpec { call, .. }) => call.kind() == kind && intent.action == kind.action(),
             Err(_) => false,
         };
-        self.check_kek_permitted(&cause, &kek, matches_intent)?;
+        self.check_kek_intent(&cause, &kek, matches_intent)?;
         let request = (cause.tenant.clone(), cause.request_id);
         if self.update_request(&request, |state| std::mem::replace(&mut state.has_used_kek, true)) {
             return Err(KekProblem::TwoOutcomes { request: cause.request_id }.into());
@@ -146,20 +146,14 @@ impl Walk<'_> {
         self.check_not_frozen(&kek, cause.request_id)
     }
 
-    /// Checks that the node has permitted an intent for exactly this operation.
-    fn check_kek_permitted(
+    /// Checks that the intent asks for exactly this operation.
+    fn check_kek_intent(
         &self,
         cause: &CausingRequest,
         kek: &KeyName,
         matches_intent: impl FnOnce(&Intent) -> bool,
     ) -> Result<(), Problem> {
-        let request = (cause.tenant.clone(), cause.request_id);
-        let not_permitted = KekProblem::NotPermitted { request: cause.request_id, kek: kek.clone() };
-        let Some(intent) = self.intent(cause.intent_digest) else { return Err(not_permitted.into()) };
-        if !self.has_permitted(&request, cause.intent_digest) {
-            return Err(not_permitted.into());
-        }
-        if intent.key == *kek && matches_intent(&intent) {
+        if self.intent(cause.intent_digest).is_some_and(|intent| intent.key == *kek && matches_intent(&intent)) {
             return Ok(());
         }
         Err(KekProblem::IntentMismatch { request: cause.request_id, kek: kek.clone() }.into())

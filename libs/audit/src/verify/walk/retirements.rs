@@ -13,7 +13,7 @@ use crate::verify::state::{List, Table, Tag, codec};
 use crate::verify::{CLOCK_SLACK_MS, RetirementLine, WarningKind, report};
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::end::{KeyRetirement, RetirementCertificate, RetirementState, RetirementVote};
-use tally_domain::{Intent, KeyName, RequestId, UnixMillis};
+use tally_domain::{KeyName, RequestId, UnixMillis};
 
 /// The state of each retired key in each log, and the request that led to it.
 const RETIREMENTS: Table<(MachineId, KeyName), (RetirementState, RequestId)> = Table::new(Tag::Retirement);
@@ -40,9 +40,6 @@ impl Walk<'_> {
         }
         self.record_message(self.machine.clone(), message);
         let RetirementVote { key, stage, tenant, request_id: request, intent, .. } = vote;
-        let matches_intent =
-            |i: &Intent| (i.action, &i.key, &i.tenant, i.request_id) == (stage.action(), &key, &tenant, request);
-        self.check_permitted(intent, matches_intent).map_err(|_| Problem::VoteNotPermitted { request })?;
         self.check_logged_approvals(&(tenant, request), intent)?;
         if stage == KeyRetirement::Destroy && (self.retirement(&key).is_none() || self.covering_freeze(&key).is_some())
         {

@@ -20,7 +20,7 @@ impl Walk<'_> {
         match cause {
             Some(cause) => {
                 let is_change = |intent: &Intent| matches!(intent.action, Action::CreateDomain | Action::ChangeDomain);
-                self.check_domain_permitted(&cause, &domain, is_change)?;
+                self.check_domain_intent(&cause, &domain, is_change)?;
                 self.check_administration(&(cause.tenant, cause.request_id))
             }
             // Background work; the request that caused it is earlier in the log.
@@ -33,7 +33,7 @@ impl Walk<'_> {
         // An exact action shares its category with a call on tokens, but never permits that call.
         let is_for_operation =
             |intent: &Intent| intent.action == operation.action && intent.exact_action() == operation.action.as_str();
-        self.check_domain_permitted(&operation.cause, &operation.domain, is_for_operation)?;
+        self.check_domain_intent(&operation.cause, &operation.domain, is_for_operation)?;
         match operation.action {
             Action::Reveal | Action::RevealMany => self.check_reveal_approvals(&operation),
             _ => Ok(()),
@@ -58,7 +58,7 @@ impl Walk<'_> {
             return Err(TokenProblem::Repeated { request, domain }.into());
         }
         STARTED.set(&self.cx.db, &key, &self.id, &cause.intent_digest);
-        self.check_domain_permitted(&cause, &domain, |intent| intent.exact_action() == step.action())?;
+        self.check_domain_intent(&cause, &domain, |intent| intent.exact_action() == step.action())?;
         self.check_limit_clearance(&key, Some(cause.intent_digest))?;
         match step {
             CardStep::Updated { .. } => Ok(()),
@@ -66,19 +66,16 @@ impl Walk<'_> {
         }
     }
 
-    fn check_domain_permitted(
+    fn check_domain_intent(
         &self,
         cause: &CausingRequest,
         domain: &KeyName,
         matches_action: impl FnOnce(&Intent) -> bool,
     ) -> Result<(), Problem> {
         let (request, domain) = (cause.request_id, domain.clone());
-        let intent = self.intent(cause.intent_digest);
-        let permitted = self.has_permitted(&(cause.tenant.clone(), request), cause.intent_digest);
-        match intent.filter(|_| permitted) {
-            None => Err(TokenProblem::NotPermitted { request, domain }.into()),
+        match self.intent(cause.intent_digest) {
             Some(intent) if intent.key == domain && matches_action(&intent) => self.check_not_frozen(&domain, request),
-            Some(_) => Err(TokenProblem::IntentMismatch { request, domain }.into()),
+            _ => Err(TokenProblem::IntentMismatch { request, domain }.into()),
         }
     }
 }

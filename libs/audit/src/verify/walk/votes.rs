@@ -32,9 +32,6 @@ impl Walk<'_> {
                 state.has_home_vote |= body.home().is_some();
             });
         }
-        if !self.has_permitted_under(&request, body.intent_digest, Some(body.bundle)) {
-            return Err(Problem::VoteNotPermitted { request: body.request_id });
-        }
         self.check_vote_approvals(&body)?;
         self.check_intent_not_frozen(body.intent_digest)
     }

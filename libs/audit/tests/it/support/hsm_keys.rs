@@ -20,6 +20,18 @@ impl World {
         }
     }
 
+    /// The events that a node logs from its start until it has reserved the name of a signing key.
+    pub fn hsm_pending(&self, i: usize, record: &HsmKeyRecord) -> Vec<EventBody> {
+        let mut log = vec![self.boot(i)];
+        if record.home == node_name(i) {
+            let create =
+                Intent { action: Action::CreateHsmKey, ..self.intent(record.request_id.0[0], record.name.as_str()) };
+            log.extend([self.received(&create), self.permitted(&create)]);
+        }
+        log.push(EventBody::HsmKeyPending { record: record.to_bytes() });
+        log
+    }
+
     pub fn hsm_active(&self, record: &HsmKeyRecord, signers: &[usize]) -> EventBody {
         let sign = |i: &usize| record.sign(&self.boots[*i].0, &self.boots[*i].1);
         EventBody::HsmKeyActive {

@@ -251,8 +251,11 @@ impl World {
     /// A valid log with many kinds of entries. Nodes 1 and 2 sign two requests, and node 3 only receives the results.
     pub fn honest(&self, i: usize) -> Vec<EventBody> {
         let record = self.record(HOT);
+        let create = Intent { action: Action::CreateKey, ..self.intent(200, HOT) };
         let mut log = vec![
             self.boot(i),
+            self.received(&create),
+            self.permitted(&create),
             EventBody::KeyPending { record: record.to_bytes() },
             self.key_active(HOT),
             self.key_active(NOTES),
