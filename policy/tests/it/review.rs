@@ -2,9 +2,10 @@
 
 use tally_policy::{Bundle, EXAMPLE, Files, Review};
 
-/// Reviews the example bundle after an edit.
+/// Reviews the example bundle under edition 3, after an edit.
 fn review(edit: impl FnOnce(&mut Files)) -> Review {
     let mut files: Files = EXAMPLE.into_iter().map(|(path, text)| (path.into(), text.into())).collect();
+    files.insert("bundle.toml".into(), "version = 1\nedition = 3\n".into());
     edit(&mut files);
     Review::new(&Bundle::load(&files).unwrap(), &files)
 }
