@@ -226,9 +226,12 @@ fn wait<T>(future: tally_ports::Pending<T>) -> T {
 /// Connects to the HSM from a separate process, as an attacker would. Each call opens a new connection, because a
 /// session retains the keys that it has already unwrapped.
 pub fn connect_to_hsm(hsm: &SoftHsmToken) -> RemoteHsm {
-    let program = programs::path("hsmd");
-    RemoteHsm::connect(RemoteConfig {
-        program,
+    RemoteHsm::connect(hsm_config(hsm)).unwrap()
+}
+
+pub fn hsm_config(hsm: &SoftHsmToken) -> RemoteConfig {
+    RemoteConfig {
+        program: programs::path("hsmd"),
         env: [(hsm.env.0.to_owned(), hsm.env.1.clone())].into(),
         module: hsm.module.clone(),
         token_label: hsm.label.clone(),
@@ -243,8 +246,7 @@ pub fn connect_to_hsm(hsm: &SoftHsmToken) -> RemoteHsm {
         profile: None,
         log_level: "error".into(),
         log_json: false,
-    })
-    .unwrap()
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

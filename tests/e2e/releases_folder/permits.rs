@@ -1,6 +1,6 @@
 //! Deletes each permit from real logs in turn, signs the log again with its node's key, and audits it.
 
-use crate::cards_keys::connect_to_hsm;
+use crate::cards_keys::hsm_config;
 use crate::harness::admins::{self, TestBundle};
 use crate::harness::cluster::Cluster;
 use crate::harness::released;
@@ -12,6 +12,7 @@ use tally_audit::merkle::{Frontier, leaf_hash};
 use tally_audit::verify::{ExportedLog, TrustedInputs, verify_log};
 use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, Epoch, HsmKeyRecord, RequestId};
+use tally_hsm_adapter::{RemoteConfig, RemoteHsm};
 use tally_ports::hsm::Hsm;
 
 /// A longer public key in a log is that of an HSM key.
@@ -50,7 +51,7 @@ pub async fn assert_deletions_are_found(
 ) {
     let mut covered = BTreeSet::new();
     for (node, log) in cluster.nodes.iter().zip(logs) {
-        let hsm = connect_to_hsm(&node.hsm);
+        let hsm = RemoteHsm::connect(RemoteConfig { recoverable: true, ..hsm_config(&node.hsm) }).unwrap();
         let events: Vec<_> = log.entries.iter().map(|entry| Event::from_entry(entry).unwrap()).collect();
         for (intent, request) in events.iter().filter_map(permit).collect::<BTreeMap<_, _>>() {
             // A node may permit an intent several times, and each of those permits would do.
