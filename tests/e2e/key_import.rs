@@ -30,14 +30,14 @@ permit (principal in Group::"operators", action == Action::"refresh_key", resour
 const WITNESS: usize = 3;
 
 /// A scalar that is canonical on both curves.
-fn private_key(seed: &str) -> [u8; 32] {
+pub fn private_key(seed: &str) -> [u8; 32] {
     let mut bytes = Digest::of(seed.as_bytes()).0;
     (bytes[0], bytes[31]) = (1, 1);
     bytes
 }
 
 /// Does what `tally-recover split` does, and registers the key and its shares, plain and encrypted, as secrets.
-fn split(request: &ImportRequest, private_key: [u8; 32], secrets: &mut Secrets) -> SplitFile {
+pub fn split(request: &ImportRequest, private_key: [u8; 32], secrets: &mut Secrets) -> SplitFile {
     let ids: Vec<_> = request.keys().iter().map(|key| key.id().to_string()).collect();
     let seed = Digest::of(ids.concat().as_bytes());
     let (mut rng, spec) = (rand::rngs::StdRng::from_seed(seed.0), request.target().spec);

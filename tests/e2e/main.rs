@@ -9,6 +9,7 @@
     reason = "tests fail loudly"
 )]
 
+mod administration;
 mod approvals;
 mod archive_reads;
 mod archive_rollback;
@@ -145,6 +146,7 @@ mod stolen_keys;
 mod store_size;
 mod storm;
 mod streams;
+mod successors;
 mod tenants;
 mod third_party_clients;
 mod tron;

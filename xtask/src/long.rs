@@ -64,6 +64,7 @@ pub(crate) const PARTS: &[Part] = &[
     Part { name: "fuzz/1", minutes: 50, run: |root| fuzz_part(root, 0) },
     Part { name: "fuzz/2", minutes: 50, run: |root| fuzz_part(root, 1) },
     Part { name: "fuzz/3", minutes: 50, run: |root| fuzz_part(root, 2) },
+    Part { name: "administration", minutes: 25, run: administration },
     Part { name: "speed", minutes: 150, run: speed::run },
 ];
 
@@ -112,6 +113,13 @@ fn settlement(root: &Path) -> anyhow::Result<()> {
 
 fn storm(root: &Path) -> anyhow::Result<()> {
     cluster_tests(root, "storm::", "TALLY_STORM_SECONDS", STORM_SECONDS)
+}
+
+fn administration(root: &Path) -> anyhow::Result<()> {
+    /// How long new histories are started. One takes about a minute.
+    const SECONDS: &str = "900";
+    crate::released::programs(root)?;
+    cluster_tests(root, "administration::", "TALLY_ADMINISTRATION_SECONDS", SECONDS)
 }
 
 fn import(root: &Path) -> anyhow::Result<()> {

@@ -280,7 +280,7 @@ impl Cluster {
         .await;
     }
 
-    fn has_exited(&mut self, i: usize) -> bool {
+    pub fn has_exited(&mut self, i: usize) -> bool {
         self.nodes[i].child.as_mut().unwrap().try_wait().unwrap().is_some()
     }
 
@@ -445,7 +445,7 @@ pub fn bundle_toml(version: u64) -> String {
 }
 
 /// Omits the settings that have their default value, because older releases do not know them.
-pub(super) fn bundle_toml_with(version: u64, edition: Edition, engine: EcdsaEngine) -> String {
+pub fn bundle_toml_with(version: u64, edition: Edition, engine: EcdsaEngine) -> String {
     let edition = if edition == Edition::One { String::new() } else { format!("edition = {edition}\n") };
     let engine = if engine == EcdsaEngine::Native { "ecdsa_engine = \"native\"\n" } else { "" };
     format!("version = {version}\n{edition}{engine}")

@@ -1,0 +1,120 @@
+//! The cluster of one history, with its first keys, cards and wrapped keys.
+
+use super::history::{HOME, History, LossKind, SIGNERS, Start};
+use super::ledger::{Ledger, note};
+use super::operations;
+use super::traffic::{PAYMENT_USDC, PAYMENTS_MAX};
+use crate::harness::cluster::{Cluster, ClusterSpec, NATIVE_ENGINE};
+use crate::harness::requests::{create, key};
+use crate::harness::states::wait_all_connected;
+use crate::harness::{admins, cards, released, vault};
+use std::path::Path;
+use std::sync::Arc;
+use tally_client::Client;
+use tally_domain::{Purpose, Scheme};
+
+const IMPORT_RULE: &str = r#"
+@id("imports")
+permit (principal in Group::"operators", action == Action::"import_key", resource);
+"#;
+
+/// Short enough that a permissive bundle is not always overtaken by a later command.
+const TIME_LOCK_S: u64 = 2;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Machine {
+    Running,
+    Down,
+    /// A new machine that cannot start before a bundle lists it.
+    NotEnrolled,
+}
+
+pub struct Site {
+    pub cluster: Cluster,
+    pub machines: Vec<Machine>,
+    pub ledger: Arc<Ledger>,
+    /// The node that has lost its disk or machine. No other node may need a repair.
+    pub lost: Option<usize>,
+    /// The restored node, until the other operators have accepted it. Once must be enough.
+    pub unaccepted: Option<usize>,
+}
+
+impl Site {
+    pub async fn start(history: &History, program: &Path) -> Self {
+        let History { seed, nodes, start, has_presignatures, loss, .. } = *history;
+        let (cluster, machines) = (prepare(history, program), vec![Machine::Down; nodes]);
+        let mut site = Self { cluster, machines, ledger: Arc::default(), lost: None, unaccepted: None };
+        note(format!("seed {seed}: {nodes} nodes, {start:?}, presignatures: {has_presignatures}, {loss:?}"));
+        let needs_backups = loss.is_some_and(|loss| loss.kind == LossKind::Machine && loss.node == HOME);
+        if needs_backups {
+            site.cluster.enable_backups(HOME);
+        }
+        site.end_faults().await;
+        wait_all_connected(&site.cluster).await;
+        site.create_fixtures().await;
+        if needs_backups {
+            site.cluster.wait_rounds(HOME, tally_node::timings::Task::HsmBackup, 1).await;
+            site.cluster.wait_for_backups(HOME, |backups| backups.missing_count == 0).await;
+        }
+        site
+    }
+
+    async fn create_fixtures(&self) {
+        let client = self.client();
+        for (name, scheme, purpose) in [
+            ("hot", Scheme::EcdsaSecp256k1, Purpose::Transaction),
+            ("fast", Scheme::Ed25519, Purpose::Message),
+            ("spare", Scheme::Ed25519, Purpose::Message),
+        ] {
+            self.ledger.record_key(&key(name), &create(&client, name, scheme, purpose).await);
+        }
+        vault::create_kek(&client, "vault", HOME).await.unwrap();
+        cards::create_domain(&client, &cards::spec("cards", cards::hybrid())).await.unwrap();
+        operations::wrap_key(&client, &self.ledger).await.unwrap();
+        operations::store_card(&client, &self.ledger).await.unwrap();
+    }
+
+    pub fn client(&self) -> Client {
+        self.cluster.client("payouts-1")
+    }
+
+    pub fn running(&self) -> Vec<usize> {
+        (0..self.machines.len()).filter(|node| self.machines[*node] == Machine::Running).collect()
+    }
+
+    /// Runs `tallyd` with these arguments, as the node's operator.
+    pub fn operator_runs(&self, node: usize, arguments: &str) {
+        note(format!("the operator of node {node} runs tallyd {arguments}"));
+        let mut tallyd = self.cluster.nodes[node].tallyd();
+        let output = tallyd.args(arguments.split(' ')).current_dir(self.cluster.dir.path()).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        self.running().into_iter().for_each(|node| self.remove_clock_memory(node));
+    }
+}
+
+fn prepare(history: &History, program: &Path) -> Cluster {
+    // Each client has its own budget, so that the checker can pay after the traffic has reached the limit.
+    let max = PAYMENTS_MAX as u128 * PAYMENT_USDC;
+    let limits = format!("[[limit]]\nid = 'day'\nasset = 'USDC'\nmax = '{max}'\nper = '24h'\nby = ['client']\n");
+    let spec = ClusterSpec { signers: SIGNERS, witnesses: history.nodes - SIGNERS, limits: Some(&limits) };
+    let mut cluster =
+        Cluster::prepare_with_program(program, spec).with_rules(released::KEY_RULES).with_rules(IMPORT_RULE);
+    match history.start {
+        Start::LegacyEngine => cluster = cluster.with_edition(3),
+        Start::NativeEngine => {
+            std::fs::write(cluster.file("policy/bundle.toml"), format!("version = 1\n{NATIVE_ENGINE}")).unwrap();
+        }
+        Start::Newest => {}
+    }
+    if history.has_presignatures {
+        cluster.enable_presignatures();
+    }
+    admins::sign_first(&cluster, 30 * admins::DAY_MS);
+    admins::set_delay(&cluster, TIME_LOCK_S);
+    cluster
+}
