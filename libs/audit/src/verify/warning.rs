@@ -122,10 +122,10 @@ pub enum WarningKind {
         /// The attempt number.
         attempt: Attempt,
     },
-    /// The node signed a message about a freeze or a key's retirement or destruction, and lost it from its log in a
+    /// The node signed a message about a freeze, a veto or a change of a key, and lost it from its log in a
     /// restore.
     #[error(
-        "{node}'s log no longer has a message that it signed about a freeze or a key's retirement or destruction: \
+        "{node}'s log no longer has a message that it signed about a freeze, a veto or a change of a key: \
          it was restored from an older copy, and operators have accepted the restore"
     )]
     MessageLostInRestore {
@@ -146,10 +146,10 @@ pub enum WarningKind {
         /// The attempt number.
         attempt: Attempt,
     },
-    /// A node signed a message about a freeze or a key's retirement or destruction at the very end of these logs, and
+    /// A node signed a message about a freeze, a veto or a change of a key at the very end of these logs, and
     /// its own log ends before that.
     #[error(
-        "{node} signed a message about a freeze or a key's retirement or destruction, but the export of its own log \
+        "{node} signed a message about a freeze, a veto or a change of a key, but the export of its own log \
          ends just before the entry that would record it; this is harmless if the nodes were running during the \
          export; export again to include it"
     )]

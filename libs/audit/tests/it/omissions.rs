@@ -213,3 +213,33 @@ fn signer_crash_between_vote_and_release_is_not_reported_as_a_removed_entry() {
     let logs: Vec<_> = logs.into_iter().enumerate().map(|(i, timeline)| export(&w, i, timeline)).collect();
     verify_together(&w.roster, &logs).unwrap();
 }
+
+#[test]
+fn own_messages_that_come_back_after_a_restore_pass_only_with_an_acceptance() {
+    use tally_domain::activation::{BundleName, BundleVeto};
+    let w = World::new();
+    let lift = w.unfreeze_intent(21, &Scope::All, &[crate::support::freezes::freeze_name(1, 20)]);
+    let bundle = BundleName { version: 2, digest: Digest([2; 32]) };
+    let veto = BundleVeto { cluster: w.roster.cluster.clone(), bundle, intent: Digest([3; 32]), time: UnixMillis(1) };
+    let vetoed = tally_audit::event::BundleEvent::Vetoed { message: veto.sign(&w.boots[1].0, &w.boots[1].1) };
+    for entry in [w.frozen(1, 20, &Scope::All), w.unfrozen(&lift, &[0, 1]), EventBody::Bundle(vetoed)] {
+        let mut peer = timeline(&w, 0);
+        peer.extend(
+            [w.received(&lift), w.permitted(&lift), w.unfreeze_voted(0, &lift), entry.clone()].map(|body| (250, body)),
+        );
+        let mut restored = timeline(&w, 1);
+        restored.extend([(300, w.second_boot(1).0), (320, entry)]);
+        let logs = |restored| {
+            let mut logs = logs_with(&w, 1, restored);
+            logs[0] = logs_with(&w, 0, peer.clone()).remove(0);
+            logs
+        };
+        let found = findings(&w, &logs(restored.clone()));
+        assert!(
+            matches!(found[..], [Finding { problem: Problem::Freeze(FreezeProblem::MessageRemoved { .. }), .. }]),
+            "{found:?}"
+        );
+        restored.push((321, acceptance(&w, 1)));
+        verify_together(&w.roster, &logs(restored)).unwrap();
+    }
+}

@@ -43,10 +43,10 @@ pub enum FreezeProblem {
         /// The node that signed the vote.
         signer: NodeName,
     },
-    /// The node signed a message about a freeze or a key's retirement or destruction. Its own log continues past that
+    /// The node signed a message about a freeze, a veto or a change of a key. Its own log continues past that
     /// time but lacks the message.
     #[error(
-        "{signer} signed a message about a freeze or a key's retirement or destruction, as {evidence_at} shows, but \
+        "{signer} signed a message about a freeze, a veto or a change of a key, as {evidence_at} shows, but \
          the message is missing from its own log; entries were removed"
     )]
     MessageRemoved {
@@ -57,7 +57,7 @@ pub enum FreezeProblem {
     },
     /// The log ends before a message that its node signed, while other logs continue long after it.
     #[error(
-        "the log ends before {signer} signed the message about a freeze or a key's retirement or destruction that \
+        "the log ends before {signer} signed the message about a freeze, a veto or a change of a key that \
          {evidence_at} shows; the log was truncated, or is an older export (see `--end-tolerance`)"
     )]
     EndsEarly {

@@ -190,6 +190,7 @@ impl Walk<'_> {
 
     fn check_bundle_veto(&mut self, message: &SignedMessage) -> Result<(), Problem> {
         let (by, veto) = BundleVeto::verify(message, &self.roster).map_err(BundleProblem::InvalidMessage)?;
+        self.record_gossip(Machine::in_roster(&self.roster, &by), message, veto.intent);
         VETOES.set(&self.cx.db, &(self.id, veto.bundle.digest, by), &());
         Ok(())
     }

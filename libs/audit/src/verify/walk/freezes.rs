@@ -51,7 +51,7 @@ impl Walk<'_> {
             .verify_with_history(|roster| Freeze::verify(message, roster))
             .map_err(FreezeProblem::InvalidMessage)?;
         let name = FreezeName { by: signer.clone(), id: freeze.id };
-        self.record_message(Machine::in_roster(&roster, &signer), message);
+        self.record_gossip(Machine::in_roster(&roster, &signer), message, freeze.intent);
         if !LIFTED.has(&self.cx.db, &(self.id, name.clone())) {
             self.set_freeze(&name, Some(freeze.scope.clone()));
         }
@@ -79,8 +79,8 @@ impl Walk<'_> {
         for message in &certificate.votes {
             let (signer, _) = Unfreeze::verify(message, &roster).map_err(FreezeProblem::InvalidMessage)?;
             let machine = Machine::in_roster(&roster, &signer);
-            if machine != self.machine {
-                self.record_message(machine, message);
+            if machine != self.machine || !self.is_of_this_start(message) {
+                self.record_evidence(machine, message);
             } else if !OWN_MESSAGES.has(&self.cx.db, &(self.id, digest(message))) {
                 let evidence_at = EntryRef { node: signer.clone(), entry_index: self.size() };
                 result = Err(FreezeProblem::MessageRemoved { signer, evidence_at }.into());
@@ -114,6 +114,15 @@ impl Walk<'_> {
     /// Fails if the intent is known and its key is frozen or retired.
     pub(super) fn check_intent_not_frozen(&self, intent: Digest) -> Result<(), Problem> {
         self.intent(intent).map_or(Ok(()), |intent| self.check_not_frozen(&intent.key, intent.request_id))
+    }
+
+    /// Records a freeze or a veto. One that has come back to its signer must have been lost in an accepted restore.
+    pub(super) fn record_gossip(&mut self, signer: Machine, message: &SignedMessage, intent: Digest) {
+        if self.has_come_back(message, intent) {
+            self.record_evidence(signer, message);
+        } else {
+            self.record_message(signer, message);
+        }
     }
 
     pub(super) fn record_message(&mut self, signer: Machine, message: &SignedMessage) {

@@ -171,8 +171,10 @@ impl Walk<'_> {
             let spec = FreezeSpec::from_bytes(&intent.content);
             intent.action == Action::Freeze && spec.is_ok_and(|spec| spec.scope == freeze.scope)
         });
-        (Machine::in_roster(roster, &signer) == self.machine && !is_permitted)
-            .then_some(FreezeProblem::NotPermitted.into())
+        (Machine::in_roster(roster, &signer) == self.machine
+            && !is_permitted
+            && !self.has_come_back(message, freeze.intent))
+        .then_some(FreezeProblem::NotPermitted.into())
     }
 
     fn unpermitted_unfreeze_vote(&self, message: &SignedMessage) -> Option<Problem> {
@@ -190,7 +192,13 @@ impl Walk<'_> {
             let spec = VetoParams::from_bytes(&intent.content);
             intent.action == Action::VetoPolicy && spec.is_ok_and(|spec| spec.bundle == veto.bundle)
         });
-        (by == self.machine.node && !is_permitted).then_some(BundleProblem::VetoNotPermitted.into())
+        (by == self.machine.node && !is_permitted && !self.has_come_back(message, veto.intent))
+            .then_some(BundleProblem::VetoNotPermitted.into())
+    }
+
+    /// Whether a message is of another start, and this log lacks its permit.
+    pub(super) fn has_come_back(&self, message: &SignedMessage, intent: Digest) -> bool {
+        self.permitted(intent, None).is_none() && !self.is_of_this_start(message)
     }
 
     /// Records that the node has permitted an intent.

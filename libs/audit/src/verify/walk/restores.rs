@@ -51,6 +51,14 @@ impl Walk<'_> {
         !accepted_by.is_empty() && 2 * (accepted_by.len() + 1) > nodes
     }
 
+    /// Whether the node has signed a message since its latest start. An older one may have been lost in a restore, and
+    /// then have come back from a peer.
+    pub(super) fn is_of_this_start(&self, message: &SignedMessage) -> bool {
+        let cert = message.boot_cert.as_ref().and_then(|cert| BootCert::verify(cert, &self.roster).ok());
+        let latest = BOOTS.items(&self.cx.db, self.id).next_back();
+        cert.zip(latest).is_none_or(|(cert, boot)| Start::from_boot_cert(&cert) == boot.start)
+    }
+
     /// Returns the first start after the restore, which follows the last start that the accepting peer had seen. If the
     /// acceptance lists no starts, returns the last start within the entries that the peer had seen.
     fn first_start_after_restore(&self, acceptance: &Acceptance) -> Option<Boot> {
