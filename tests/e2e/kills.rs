@@ -152,3 +152,20 @@ async fn an_interrupted_key_has_no_address_until_every_holder_confirms_its_share
     }
     sign(&cluster.at(1), message_params("confirmed")).await.unwrap();
 }
+
+/// The second holder stays up but does not store the certificate, and the third goes down.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_that_was_never_retried_signs_with_one_holder_down() {
+    let mut cluster = Cluster::prepare(3);
+    let full = cluster.file("full");
+    cluster.launch(0, &[]);
+    cluster.launch(1, &[("TALLY_DISK_FULL", full.to_str().unwrap())]);
+    cluster.launch(2, &[]);
+    cluster.wait_all_serving().await;
+    std::fs::write(&full, "complete").unwrap();
+    create_fast(&cluster.at(0)).await;
+    cluster.kill(2);
+    std::fs::remove_file(&full).unwrap();
+    wait_key_active(&cluster, 1, "fast").await;
+    sign(&cluster.at(0), message_params("two of three")).await.unwrap();
+}

@@ -283,6 +283,7 @@ async fn run_housekeeping(node: Arc<Node>) {
     // After the disk has blocked a round, do not run all the missed rounds in a burst.
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut kek_maintenance = KekMaintenance::default();
+    let mut key_sync: Option<tokio::task::JoinHandle<()>> = None;
     loop {
         tick.tick().await;
         node.contents().expire(std::time::Instant::now());
@@ -294,7 +295,11 @@ async fn run_housekeeping(node: Arc<Node>) {
             let node = node.clone();
             tokio::spawn(async move { heartbeat::send_heartbeat(&node.heartbeat, &peer).await });
         }
-        key::sync_pending(&node.key).await;
+        // Each pending key waits for every hung peer, which must not delay heartbeats and freezes.
+        if key_sync.as_ref().is_none_or(tokio::task::JoinHandle::is_finished) {
+            let keys = node.key.clone();
+            key_sync = Some(tokio::spawn(async move { key::sync_pending(&keys).await }));
+        }
         key::import::one_time_keys::erase_finished(&node.key);
         key::names::gossip_names(&node.key).await;
         freeze::gossip::gossip_freezes(&node.freeze);

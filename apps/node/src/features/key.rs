@@ -33,6 +33,7 @@ use futures_util::future::join_all;
 use prost::Message as _;
 use rand::Rng as _;
 use replacement::{NameLock, NameUse};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::key::{KeyCertificate, KeyRecord, KeyState};
@@ -63,6 +64,8 @@ pub struct KeyContext {
     /// Held for the whole of an import's session.
     import_lock: Arc<tokio::sync::Mutex<()>>,
     names_in_use: replacement::NamesInUse,
+    /// The keys that this process's latest session for their name has generated and left pending.
+    never_retried: parking_lot::Mutex<HashSet<KeyName>>,
 }
 
 extends!(KeyContext, pipeline: Pipeline);
@@ -88,6 +91,7 @@ impl KeyContext {
             one_time_keys: Default::default(),
             import_lock: Arc::default(),
             names_in_use: Default::default(),
+            never_retried: Default::default(),
         })
     }
 }

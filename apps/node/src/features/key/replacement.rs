@@ -3,7 +3,8 @@
 //! A malicious holder can have the certificate of a record that another holder has since replaced. If this node
 //! activated that record, too few honest nodes would have a share of it. A key is therefore activated from a
 //! peer's certificate only after every other holder has confirmed that it still has the record. None can replace it
-//! afterwards, because that needs a new session with this node.
+//! afterwards, because that needs a new session with this node. For the same reason, a generated key needs no
+//! confirmation if this node knows that it has joined no later session.
 
 use crate::features::key::KeyContext;
 use crate::net::wire;
@@ -61,6 +62,9 @@ pub fn lock_name(ctx: &KeyContext, name: &KeyName, purpose: NameUse) -> Result<N
     if names.contains_key(name) || (is_active && purpose == NameUse::Session) {
         return Err(Reason::Contention.into());
     }
+    if purpose == NameUse::Session {
+        ctx.never_retried.lock().remove(name);
+    }
     names.insert(name.clone(), purpose);
     Ok(NameLock { names: ctx.names_in_use.clone(), name: name.clone() })
 }
@@ -78,6 +82,9 @@ pub fn not_active(ctx: &KeyContext, name: &KeyName) -> Refusal {
 
 /// Checks that all other holders in the roster still have this record. The caller holds the name's lock.
 pub async fn confirm_with_holders(ctx: &KeyContext, record: &KeyRecord) -> Result<(), Refusal> {
+    if ctx.never_retried.lock().contains(&record.name) {
+        return Ok(());
+    }
     let bundle = ctx.bundle();
     let others = record.participants.iter().filter(|node| *node != ctx.name() && bundle.roster().node(node).is_some());
     let answers = join_all(others.map(|holder| confirm_with(ctx, holder, record)).collect::<Vec<_>>()).await;
@@ -109,6 +116,9 @@ pub async fn after_session(ctx: &KeyContext, name: &KeyName, before: Option<KeyR
     // The background task asks the peers for the certificates of the keys that are pending in memory.
     if state == KeyState::Pending && ctx.keys.get(name).is_none_or(|entry| entry.state == KeyState::Pending) {
         ctx.keys.put(current.clone(), state);
+    }
+    if state == KeyState::Pending && !current.imported && before.as_ref() != Some(&current) {
+        ctx.never_retried.lock().insert(name.clone());
     }
     // Only an import replaces another request's share. That share belongs to a key that holds funds, and copies of
     // the database may still contain it.
