@@ -1065,8 +1065,8 @@ var errors = {
     "该策略变更仍处于时间锁内，或已预定稍后生效。"
   ],
   BUNDLE_VETOED: [
-    "This version of the policy was vetoed, and will never become active.",
-    "该策略版本已被否决，不会生效。"
+    "This version of the policy was vetoed. It can become active only if the veto came too late.",
+    "该策略版本已被否决。只有否决到达过晚时，它才可能生效。"
   ],
   BUNDLE_FORKED: [
     "The admins have signed two different policies with this version number.",
@@ -1517,6 +1517,7 @@ var operations = {
   "finding bundle_expiry": ["The policy bundle needs renewal", "策略需要续期"],
   "finding renewal_void": ["A scheduled renewal is void", "预定的续期已失效"],
   "finding renewal_at_risk": ["The next policy bundle may not become active in time", "续期可能无法按时生效"],
+  "finding votes_split": ["The votes for the next policy bundle are split", "下一版策略的投票已分裂"],
   "finding data_deleted": ["This node's data directory was deleted or replaced", "本节点的数据目录已被删除或替换"],
   "finding disk_full": ["This node's disk is full", "本节点的磁盘已满"],
   "finding disk_hung": ["This node's disk or database is not responding", "本节点的磁盘或数据库无响应"],
@@ -1550,6 +1551,8 @@ var operations = {
   "finding sink": ["Events are not reaching an event sink", "事件无法送达接收端"],
   "finding backup": ["A backup is missing or faulty", "备份缺失或有故障"],
   "finding drill": ["A recovery drill has failed or is due", "恢复演练失败或即将到期"],
+  "finding old_edition": ["The policy uses an older edition with known defects", "策略使用的旧版格式存在已知缺陷"],
+  "finding legacy_engine": ["The legacy ECDSA engine has known defects", "旧版 ECDSA 引擎存在已知缺陷"],
   "finding other": ["Something else needs attention", "有其他问题需要处理"],
   "end bundle": ["The policy bundle (admins must renew it)", "策略（需管理员续期）"],
   "end node": ["This node's TLS certificate", "本节点的 TLS 证书"],
@@ -1572,6 +1575,10 @@ var operations = {
   "remedy renewal_at_risk": [
     "Bring unreachable nodes back, and check with tally policy status.",
     "请恢复无法连接的节点，并用 tally policy status 检查。"
+  ],
+  "remedy votes_split": [
+    "Have all operators follow the runbook on split votes.",
+    "请所有运维人员按照投票分裂的处理手册操作。"
   ],
   "remedy data_deleted": [
     "Do not stop the node yet, because its open files can still be saved.",
@@ -1657,6 +1664,14 @@ var operations = {
   "remedy drill": [
     "Run tally recovery drill with the custodians of the recovery key.",
     "请与恢复密钥的保管人一起运行 tally recovery drill。"
+  ],
+  "remedy old_edition": [
+    "Update every node, then have the admins set the newest edition in bundle.toml.",
+    "请先更新所有节点，再由管理员在 bundle.toml 中设置最新的策略格式版本。"
+  ],
+  "remedy legacy_engine": [
+    "Have the admins switch to the native engine, then refresh each ECDSA key.",
+    "请管理员切换到原生引擎，然后刷新每个 ECDSA 密钥。"
   ],
   "remedy other": ["Run tally node status for details.", "请运行 tally node status 查看详情。"],
   opsWithDetails: ["{0} ({1})", "{0}（{1}）"],
@@ -2414,6 +2429,11 @@ var policy = {
     "A veto stops this version from becoming active. Veto it if you did not expect these changes.",
     "否决可阻止此版本生效。如果这些变更出乎你的预料，请予以否决。"
   ],
+  vetoNotFinal: [
+    "Your veto is stored, but this version may still become active: too few nodes confirm that the veto came in time. When all nodes are reachable, veto again without leaving this page, or run “tally policy veto” with the version number. “tally policy history” shows which version is active. Until then, freeze any keys that are at risk.",
+    "你的否决已保存，但此版本仍可能生效：确认否决及时到达的节点不足。待所有节点均可连接后，请在不离开本页的情况下再次否决，或运行“tally policy veto”并加上版本号。“tally policy history”可显示当前生效的版本。在此之前，请冻结有风险的密钥。"
+  ],
+  vetoNotConfirmedBy: ["Not confirmed by: {0}", "尚未确认的节点：{0}"],
   youVetoed: ["You vetoed the policy change.", "你已否决此策略变更。"],
   permissive: ["Permissive", "放宽"],
   restrictive: ["Restrictive", "收紧"],
@@ -2457,6 +2477,15 @@ var policy = {
   casesFail: [
     "Test cases that fail with this draft: {0}. Correct the draft or the cases before you sign.",
     "在此草稿下未通过的测试用例：{0} 个。签署前请更正草稿或测试用例。"
+  ],
+  casesUnreadable: ["They cannot be read", "无法读取"],
+  ignoreReview: [
+    "Sign although a test case fails or nobody can unfreeze",
+    "即使测试用例未通过或无人能够解冻，仍然签署"
+  ],
+  reviewFailed: [
+    "Nothing was signed. Correct the draft, or tick the box to sign it anyway.",
+    "尚未签署。请更正草稿；如仍要签署，请勾选上方的复选框。"
   ],
   signedBy: ["Signed by", "已签署"],
   before: ["Before", "变更前"],
@@ -2592,6 +2621,10 @@ function formatUnits(baseUnits, decimals) {
   return `${digits.slice(0, point)}.${digits.slice(point)}`.replace(/\.?0*$/, "");
 }
 function formatApiError({ reason, sentence: sentence2, facts: facts4 }) {
+  if (reason === "PARTICIPANTS" && facts4.not_confirmed_by !== void 0) {
+    const nodes2 = facts4.not_confirmed_by && t("vetoNotConfirmedBy", facts4.not_confirmed_by);
+    return [t("vetoNotFinal"), nodes2].filter(Boolean).join(" · ");
+  }
   const details2 = Object.entries(facts4).map(
     ([name, value]) => name === "detail" ? value : `${tryTranslate(`fact ${name}`) ?? name}: ${value}`
   );
@@ -9190,7 +9223,51 @@ var outcomes = {
 var warnings = {
   warning: [
     ["{file}:{number}:{number}: {problem}", "{0} 第 {1} 行第 {2} 列：{3}"],
-    ["{file}: {problem}", "{0}：{1}"]
+    ["{file}: {problem}", "{0}：{1}"],
+    [
+      "nobody can unfreeze: a freeze would last until a time-locked bundle corrects that; permit a client to `unfreeze`, with approvals that it can get",
+      "无人能够解冻：冻结将一直持续，直到更正此问题的策略包度过时间锁；请允许某个客户端执行 `unfreeze`，并确保它能获得所需的审批"
+    ],
+    ["no rule permits anything: every request will be denied", "没有任何允许规则：所有请求都将被拒绝"],
+    [
+      "permit {given} does not bound the fee (context.tx.fee): unless a forbid does, the key's coins can all go to fees",
+      "允许规则 {0} 未限制手续费（`context.tx.fee`）：除非有禁止规则加以限制，否则密钥的资金可能全部耗在手续费上"
+    ],
+    [
+      "{number} of {number} admins can sign a bundle: that many can remove the others immediately, and the others could do the same; require more than half",
+      "{1} 名管理员中有 {0} 名即可签署策略包：他们可以立即移除其他管理员，反之亦然；请要求半数以上签署"
+    ],
+    [
+      "permit {given} allows {name} without a scope, in a cluster with several tenants; it affects {otherTenants}",
+      "集群有多个租户，而允许规则 {0} 未限定 {1} 的范围；它会影响{2}"
+    ],
+    [
+      "permit {given} requires {number} of {name}, which requests from client {given} can never get: only {number} of {name} may approve them, because a client's operators do not count ({name+}); require fewer approvals, or add approvers to the group",
+      "允许规则 {0} 需要 {2} 中的 {1} 人审批，客户端 {3} 的请求永远无法满足：客户端的操作员（{6}）不计入，因此 {5} 中只有 {4} 人可以审批；请减少所需的审批，或向该组添加审批人"
+    ],
+    ["list {given} is empty: no address is in it", "名单 {0} 为空：其中没有任何地址"],
+    [
+      "{number} approver or admin keys come from the example bundle: anyone can sign with them",
+      "有 {0} 个审批人或管理员密钥来自示例策略包：任何人都能用它们签名"
+    ],
+    [
+      "{unpriced} has no `rent_per_byte`: rules and limits may count as little as a tenth of the rent; set the network's price for the key in networks.toml",
+      "{0}未设置 `rent_per_byte`：规则和限额计入的租金可能只有实际的十分之一；请在 `networks.toml` 中为密钥设置该网络的价格"
+    ]
+  ],
+  otherTenants: [
+    [
+      'the bundle of all tenants: if that is intended, add `resource == Key::"*"`',
+      '所有租户的策略包：如确属有意，请添加 `resource == Key::"*"`'
+    ],
+    [
+      'all keys, including those of other tenants: add `when { context.freeze.scope == "key" }`, or name "all" there if that is intended',
+      '所有密钥，包括其他租户的密钥：请添加 `when { context.freeze.scope == "key" }`；如确属有意，请在其中写明 `"all"`'
+    ]
+  ],
+  unpriced: [
+    ["Solana key {given}", "Solana 密钥 {0} "],
+    ["Solana's main network", "Solana 主网"]
   ],
   given: [["`{literal}`", "{0}"]],
   problem: [
@@ -10715,6 +10792,7 @@ function remainingChanges(all, first) {
 var fetchActiveFiles = async () => (await call("policy_files")).files;
 var outcome = (text) => text && nodeWords("outcome", text);
 var failedCases = ({ changed_cases }) => changed_cases.filter(({ expected }) => expected !== null).length;
+var failsReview = ({ checked, first }) => Boolean(checked?.review_failed || first?.checked.nobody_can_unfreeze);
 function difference(before, after) {
   const parts2 = [.../* @__PURE__ */ new Set([...Object.keys(before), ...Object.keys(after)])].filter((path) => before[path] !== after[path]).map((path) => {
     const [old = [], fresh = []] = [before, after].map((files) => files[path]?.split("\n"));
@@ -10795,7 +10873,7 @@ var Draft = class {
     const summary = checked && this.renderSummary({ ...response, checked }, discard);
     fill(this.element, summary ? card(t("draftReview"), summary) : h("div", "row", recheck, discard));
     if (problem) this.statusArea.show("bad", h("div", "", t("draftInvalid")), nodeWords("warning", problem));
-    else if (checked && (checked.changes.some(({ payee: payee3 }) => payee3) || failedCases(checked) > 0)) {
+    else if (checked && (checked.changes.some(({ payee: payee3 }) => payee3) || failsReview(response))) {
       fill(this.statusArea.element);
       this.element.querySelector(".policy-actions")?.before(hint(t("draftValid")));
       this.element.querySelector(".notice")?.scrollIntoView({ block: "center" });
@@ -10832,6 +10910,7 @@ var Draft = class {
     const cases = checked.changed_cases.map(
       ({ name, was, is, expected }) => [userText(name), [was, is, expected].map(outcome)].flat()
     );
+    const caseCount = checked.cases > 0 ? t("casesChanged", cases.length, checked.cases) : t("noCases");
     return [
       h("h3", "", title3),
       changes3,
@@ -10844,9 +10923,10 @@ var Draft = class {
       collapsible(t("difference"), pre(difference(this.activeFiles, files))),
       definitionList([
         [t("newExpiry"), formatTime(checked.not_after)],
-        [t("cases"), checked.cases > 0 ? t("casesChanged", cases.length, checked.cases) : t("noCases")],
+        [t("cases"), checked.cases_error ? t("casesUnreadable") : caseCount],
         [t("signedBy"), formatList(checked.signed_by)]
       ]),
+      checked.cases_error && notice("warn", nodeWords("warning", checked.cases_error)),
       failedCases(checked) > 0 && notice("warn", t("casesFail", failedCases(checked))),
       cases.length > 0 && table([t("name"), t("before"), t("after"), t("expected")], cases)
     ];
@@ -10862,6 +10942,8 @@ var Draft = class {
       async () => download(`${version}.bundle`, "application/octet-stream", [fromBase64(file)])
     );
     const maySign = me.admin && !checked.too_old;
+    const ignoreReview = failsReview(draft) && checkbox();
+    const signIfConfirmed = async () => ignoreReview && !ignoreReview.checked ? statusArea.show("bad", t("reviewFailed")) : this.sign(bundles);
     const remaining = remainingChanges(checked.changes, first?.checked.changes ?? []);
     const replaced = remaining.filter(({ payee: payee3 }) => payee3?.from);
     return [
@@ -10877,13 +10959,14 @@ var Draft = class {
       delayedChanges(delayed),
       first && maySign && hint(t("signTwice")),
       replayed,
+      maySign && ignoreReview && checkboxField(t("ignoreReview"), ignoreReview),
       !me.admin && hint(t("adminsOnly")),
       h(
         "div",
         "row policy-actions",
         statusArea.button(t("replay"), "", () => this.replay(checked, replayed)),
         separable && statusArea.button(t("splitDraft"), "primary", () => this.open({ split: checked.file })),
-        maySign && statusArea.button(t(first ? "signBoth" : "signDraft"), separable ? "" : "primary", () => this.sign(bundles)),
+        maySign && statusArea.button(t(first ? "signBoth" : "signDraft"), separable ? "" : "primary", signIfConfirmed),
         first && statusArea.button(t("joinDraft"), "", () => this.recheck()),
         bundles.map(saveButton),
         discard

@@ -335,7 +335,7 @@ fn consent_to_repair(args: &Args, config: &Config, key: Option<&KeyName>, node: 
 
 fn consent_to_revote(args: &Args, config: &Config, active_version: u64) -> anyhow::Result<()> {
     if args.withdraw {
-        return print_line(&tally_node::withdraw_revote(config)?);
+        return print_line(&tally_node::withdraw_revote(config, active_version)?);
     }
     print_line(&tally_node::accept_revote(config, active_version)?)?;
     let admin =

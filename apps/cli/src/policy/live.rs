@@ -69,6 +69,10 @@ fn next_steps(proposed: &Proposed) -> Vec<NextStep> {
             missing_vote_steps(proposed.proposal.name.version, waits_for.map(String::as_str))
         }
         "overtaken" | "void" => vec![admin("another bundle became active first; sign this one again as its successor")],
+        "vetoed" => vec![
+            admin("this node has a veto; to check that it is final, run")
+                .command(format!("tally policy veto {}", proposed.proposal.name.version)),
+        ],
         "held" => vec![
             admin("wait for the pending bundle or veto it; or discard it and renew now")
                 .command("tally policy renew --supersede --key ADMIN_KEY"),

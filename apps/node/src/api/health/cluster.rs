@@ -11,6 +11,7 @@ use tally_domain::reservation::{ISSUED_AT_TOLERANCE_MS, blocked_until};
 use tally_domain::time::median_offset;
 use tally_policy::LimitSummary;
 use tally_ports::store::INTERRUPTIONS_MAX;
+use tally_signer::session::covers_all_ecdsa_keys;
 
 /// A peer that is silent for less time than this is probably being restarted.
 const SILENCE_MIN_MS: u64 = 60_000;
@@ -60,7 +61,8 @@ pub fn peers(node: &Node) -> Vec<Finding> {
 pub fn keys(node: &Node, visibility: &Visibility) -> Vec<Finding> {
     let (name, mut found) = (node.name(), Vec::new());
     for ban in node.bans.all().into_iter().filter(|ban| visibility.sees_key(node, &ban.key)) {
-        let message = format!("{name} has banned {} for key {}", ban.peer, ban.key);
+        let others = if covers_all_ecdsa_keys(&ban) { " and all other ECDSA keys" } else { "" };
+        let message = format!("{name} has banned {} for key {}{others}", ban.peer, ban.key);
         found.push(Finding::warning(
             FindingKind::PeerBanned,
             ban.key.as_str(),

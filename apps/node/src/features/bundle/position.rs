@@ -43,6 +43,11 @@ impl Position {
         Ok(BundleCertificate::decode(bytes).map_err(|_| Reason::Tampered)?.votes)
     }
 
+    /// Whether this node has signed for the bundle in any round.
+    pub fn has_answered(&self, bundle: BundleName) -> bool {
+        self.rows.iter().any(|row| row.round.bundle == bundle)
+    }
+
     /// Whether this node has signed something for the bundle that still counts after a veto.
     pub fn is_committed_to(&self, bundle: BundleName) -> bool {
         self.permanent_vote == Some(bundle)

@@ -34,7 +34,8 @@ pub fn accept_revote(config: &Config, active_version: u64) -> anyhow::Result<Str
     consent::record(config, TOPIC, &active_version.to_string())?;
     Ok(format!(
         "accepted for {} days: while version {active_version} is the active bundle, {} takes part only in a revote on \
-         its successor; no restart is needed",
+         its successor; no restart is needed\n\
+         this has no effect under another version or under edition 4; otherwise `tally node status` soon shows the consent",
         consent::VALID_DAYS,
         config.name
     ))
@@ -44,8 +45,11 @@ pub fn accept_revote(config: &Config, active_version: u64) -> anyhow::Result<Str
 ///
 /// # Errors
 /// An error message for the operator.
-pub fn withdraw_revote(config: &Config) -> anyhow::Result<String> {
-    anyhow::ensure!(consent::withdraw(config, TOPIC)?, "there is no consent to a revote to withdraw");
+pub fn withdraw_revote(config: &Config, active_version: u64) -> anyhow::Result<String> {
+    anyhow::ensure!(
+        consent::read(config, TOPIC) == Some(active_version.to_string()) && consent::withdraw(config, TOPIC)?,
+        "nothing was withdrawn: there is no consent to a revote after version {active_version}"
+    );
     Ok("withdrawn; a revote in which the node has already voted continues".into())
 }
 
@@ -62,7 +66,9 @@ pub(super) fn check_same_kind(active: &Bundle, own: VoteKind, asked: VoteKind) -
     let detail = match own {
         _ if own == asked => return Ok(()),
         VoteKind::Permanent => format!("its operator has not run {command}"),
-        VoteKind::Repeatable if is_revote(active, own) => format!("it waits for every operator to run {command}"),
+        VoteKind::Repeatable if is_revote(active, own) => {
+            format!("its operator has run {command}, but the operator of the asking node has not")
+        }
         VoteKind::Repeatable => "edition 4 has no permanent votes".into(),
     };
     Err(Refusal::new(Reason::BundleWaits).with("detail", detail))
@@ -140,18 +146,15 @@ pub(super) fn note_revote(ctx: &BundleContext, active: &Bundle, kind: VoteKind) 
 pub fn finding(ctx: &BundleContext) -> Option<Finding> {
     let active = ctx.bundle();
     let version = active.version();
+    let command = format!("`tallyd --config node.toml --accept-revote {version}`");
+    let mut remedy = format!("follow docs/runbooks/split-votes.md, in which every operator runs {command}");
     let message = if *ctx.split.revote.lock() == Some(active.digest()) {
-        format!(
-            "the revote on the successor of version {version} needs every operator's consent, and a proposed bundle"
-        )
+        remedy += "; if the votes are not split and others have not consented, repeat it with --withdraw";
+        format!("{} has its operator's consent to a revote after version {version}, and waits for it", ctx.name())
     } else if *ctx.split.votes.lock() == Some(active.digest()) {
         format!("the votes for the successor of version {version} are split, so no new bundle can become active")
     } else {
         return None;
     };
-    let remedy = format!(
-        "follow docs/runbooks/split-votes.md, in which every operator runs `tallyd --config node.toml --accept-revote \
-         {version}`"
-    );
     Some(Finding::critical(FindingKind::VotesSplit, "bundle", message, remedy))
 }

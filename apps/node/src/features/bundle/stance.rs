@@ -1,6 +1,7 @@
 //! This node's own judgement of a proposed successor: its time lock, vetoes, validity, rivals and consents.
 
 use crate::clock::now;
+use crate::features::bundle::position::Position;
 use crate::features::bundle::query::Step;
 use crate::features::bundle::{
     self, BundleContext, BundleState, KnownBundle, consents, editions, membership, propose, renewal, revote,
@@ -58,7 +59,12 @@ impl Candidate {
     }
 
     /// The checks that not even a proof overrides.
-    pub fn check_may_sign(&self, ctx: &BundleContext, excluded: &BTreeSet<NodeName>) -> Result<(), Refusal> {
+    pub fn check_may_sign(
+        &self,
+        ctx: &BundleContext,
+        position: &Position,
+        excluded: &BTreeSet<NodeName>,
+    ) -> Result<(), Refusal> {
         let Self { known, active, next, change, .. } = self;
         if change.removed.contains(ctx.name()) {
             return Err(membership::roster_error("this machine cannot vote on its own removal"));
@@ -73,7 +79,8 @@ impl Candidate {
         if known.has_vote {
             return Ok(());
         }
-        if bundle::is_waiting(&known.row) {
+        // A time lock that has ended must not return when the clock is set back, because other nodes may have voted.
+        if bundle::is_waiting(&known.row) && !position.has_answered(self.name) {
             let waits = Refusal::new(Reason::BundleWaits).with("due_ms", known.row.vote_due_at.0.to_string());
             let detail = "a scheduled renewal gets no vote before its start";
             return Err(if renewal::was_scheduled(&known.row) { waits.with("detail", detail) } else { waits });

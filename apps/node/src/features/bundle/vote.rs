@@ -66,7 +66,7 @@ async fn decide(
     // A veto is the reason that the caller needs most, whatever else is in the way.
     let prefer_veto = |refusal| candidate.check_not_vetoed().err().unwrap_or(refusal);
     revote::check_same_kind(&candidate.active, voter.kind, query.kind).map_err(prefer_veto)?;
-    candidate.check_may_sign(ctx, &vote.excluded).map_err(prefer_veto)?;
+    candidate.check_may_sign(ctx, position, &vote.excluded).map_err(prefer_veto)?;
     let after = apply_rules(ctx, &candidate, voter, query, &vote).await.map_err(prefer_veto)?;
     let message = match query.step {
         Step::Poll | Step::Confirm if voter.kind == VoteKind::Repeatable || !voter.has_voted_for(name) => {
