@@ -11,6 +11,7 @@ mod known_splits;
 mod ledger;
 mod losses;
 mod operations;
+mod regressions;
 mod runbooks;
 mod runner;
 mod site;

@@ -10,6 +10,7 @@ use tally_audit::event::{BundleEvent, Event, EventBody};
 use tally_client::{ClientError, RequestParams};
 use tally_domain::Reason;
 use tally_domain::activation::BundleName;
+use tally_domain::health::FindingKind;
 use tally_proto::v1::{self, peer_service_client::PeerServiceClient};
 
 const FIVE: ClusterSpec<'static> = ClusterSpec { signers: 3, witnesses: 2, limits: None };
@@ -36,7 +37,8 @@ fn consent(cluster: &Cluster, i: usize, arguments: &[&str]) {
 }
 
 async fn reports_split(cluster: &Cluster, i: usize) -> bool {
-    format!("{:?}", cluster.at(i).node().await.unwrap()).contains("severity: Critical, kind: VotesSplit")
+    let findings = cluster.at(i).node_status().await.unwrap().health.unwrap().findings;
+    findings.iter().any(|one| one.kind == FindingKind::VotesSplit && one.is_critical())
 }
 
 /// Proposes a bundle, and kills these nodes when exactly one has voted. Returns that one.

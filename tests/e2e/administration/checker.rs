@@ -80,7 +80,7 @@ fn have_one_chain(activated: &[ProposalInfo]) -> Outcome {
 }
 
 fn vetoes_hold(site: &Site, activated: &[ProposalInfo]) -> Outcome {
-    site.ledger.entries().vetoes.iter().try_for_each(|(name, _)| {
+    site.ledger.entries().vetoes.iter().try_for_each(|name| {
         ensure(activated.iter().all(|bundle| bundle.name != *name), format!("{name} became active despite its veto"))
     })
 }

@@ -24,8 +24,8 @@ pub struct Entries {
     pub creations: BTreeMap<KeyName, SignedIntent>,
     /// The keys whose retirement was requested, with any outcome.
     pub retiring: BTreeSet<KeyName>,
-    /// The bundles whose veto has succeeded, each with the node that said so.
-    pub vetoes: Vec<(BundleName, usize)>,
+    /// The bundles whose veto has succeeded.
+    pub vetoes: Vec<BundleName>,
     pub cards: Vec<(CardToken, String)>,
     /// Each wrapped key, and its plaintext.
     pub wrapped: Vec<(Vec<u8>, Vec<u8>)>,

@@ -32,8 +32,6 @@ pub fn begin(site: &mut Site, Loss { kind, node, .. }: Loss) -> Recovery {
     site.kill(node);
     site.lost = Some(node);
     note(format!("node {node} loses its {kind:?}"));
-    // A node may have been the only one to know of a veto that it confirmed.
-    site.ledger.entries().vetoes.retain(|(_, confirmed_by)| *confirmed_by != node);
     if kind == LossKind::Disk {
         copy(&site.cluster.file(DISK_COPY), &site.cluster.nodes[node].dir.join("data"));
         site.unaccepted = Some(node);

@@ -65,7 +65,7 @@ async fn perform(client: &Client, ledger: &Ledger, command: &Command) -> Outcome
             let name = pending_bundle(node).await?;
             note(format!("  vetoing {name}"));
             node.veto(&node.sign_intent(RequestParams::veto_policy(name)?)?).await?;
-            ledger.entries().vetoes.push((name, command.via));
+            ledger.entries().vetoes.push(name);
         }
         Operation::Freeze(name) => drop(freeze(node, &name.map_or(Scope::All, key_scope)).await?),
         Operation::Unfreeze => unfreeze_all(node).await?,

@@ -53,13 +53,16 @@ pub async fn assert_deletions_are_found(
     for (node, log) in cluster.nodes.iter().zip(logs) {
         let hsm = RemoteHsm::connect(RemoteConfig { recoverable: true, ..hsm_config(&node.hsm) }).unwrap();
         let events: Vec<_> = log.entries.iter().map(|entry| Event::from_entry(entry).unwrap()).collect();
+        // By itself, the log of a machine that joined later cannot show that its first bundle was active.
+        let unedited = verify_log(trusted, &log.node, &log.entries, &log.checkpoint).err().unwrap_or_default();
+        assert!(unedited.iter().all(|finding| finding.entry_index.is_none()), "{unedited:?}");
         for (intent, request) in events.iter().filter_map(permit).collect::<BTreeMap<_, _>>() {
             // A node may permit an intent several times, and each of those permits would do.
             let kept: Vec<_> = events.iter().filter(|event| permit(event) != Some((intent, request))).collect();
             let entries: Vec<_> = kept.iter().map(|event| event.to_entry()).collect();
             let checkpoint = sign_again(&hsm, log, &entries).await;
             let findings = verify_log(trusted, &log.node, &entries, &checkpoint).err().unwrap_or_default();
-            assert!(findings.iter().all(|finding| finding.entry_index.is_some()), "{findings:?}");
+            assert!(findings.iter().filter(|finding| finding.entry_index.is_none()).eq(&unedited), "{findings:?}");
             for (index, event) in (0..).zip(kept).filter(|(_, event)| relies_on(event, intent, request)) {
                 let mut here = findings.iter().filter(|finding| finding.entry_index == Some(index));
                 let is_found = here.any(|finding| finding.to_string().contains("permit"));

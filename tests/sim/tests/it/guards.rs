@@ -127,15 +127,25 @@ fn without_the_single_use_guard_one_presignature_gives_two_partials() {
 #[test]
 fn without_the_single_use_guards_an_ecdsa_nonce_point_is_opened_for_two_requests() {
     let [leader, _, third] = ECDSA.world.names.as_slice() else { panic!("three nodes") };
-    for guard in [Guard::SingleUse, Guard::SingleUseOfPresignature] {
-        assert_guard_needed(guard, &["I16:"], &ECDSA, Faults::NONE, |cluster| {
-            cluster.heal(Some(third));
-            if guard == Guard::SingleUseOfPresignature {
-                cluster.presign();
-            }
-            (1..=6).for_each(|id| drop(pay(cluster, leader, id)));
-        });
+    assert_guard_needed(Guard::SingleUseOfPresignature, &["I16:"], &ECDSA, Faults::NONE, |cluster| {
+        cluster.heal(Some(third));
+        cluster.presign();
+        (1..=6).for_each(|id| drop(pay(cluster, leader, id)));
+    });
+}
+
+/// The native engine hashes the session ID into its nonces.
+#[test]
+fn repeated_randomness_alone_does_not_repeat_an_ecdsa_nonce_point() {
+    let [leader, _, third] = ECDSA.world.names.as_slice() else { panic!("three nodes") };
+    let mut cluster = Cluster::new(&ECDSA, 0, Faults::NONE);
+    cluster.switch_off(Guard::SingleUse);
+    cluster.heal(Some(third));
+    for id in 1..=6 {
+        pay(&mut cluster, leader, id).unwrap();
     }
+    let violations = &cluster.history.violations;
+    assert!(!violations.iter().any(|violation| violation.starts_with("I16:")), "{violations:?}");
 }
 
 #[test]

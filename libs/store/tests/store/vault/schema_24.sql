@@ -1,5 +1,4 @@
--- Takes a store of schema 30 that has no packed values back to schema 24.
-DROP TABLE bundle_round;
+-- Takes a store of schema 29 that has no packed values back to schema 24.
 DROP TRIGGER log_is_never_cut;
 CREATE TRIGGER log_is_never_cut BEFORE DELETE ON log
 BEGIN SELECT RAISE(ABORT, 'the log is append-only'); END;

@@ -1,0 +1,46 @@
+//! Histories that the generator produces too seldom to guard against their faults.
+
+use super::history::{Change, Command, Episode, Fault, History, Loss, LossKind, Operation, Start};
+use super::runner;
+use super::site::Site;
+use crate::harness::programs;
+
+async fn run(loss: Option<Loss>, episodes: Vec<Episode>) {
+    let history = History { seed: 0, nodes: 3, start: Start::Newest, has_presignatures: false, loss, episodes };
+    let mut site = Site::start(&history, &programs::path("tallyd")).await;
+    runner::run(&mut site, &history).await.unwrap();
+}
+
+fn only(via: usize, operation: Operation) -> Episode {
+    Episode { down: [].into(), commands: vec![Command { via, operation }], faults: vec![] }
+}
+
+/// The other nodes have voted, so they need this node to finish the bundle, whatever time it has stored for it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clock_that_is_corrected_in_mid_vote_blocks_no_successor() {
+    let step = Fault::StepClock { node: 2, seconds: 3_600 };
+    let proposal = only(0, Operation::Propose { change: Change::Permissive, skipped_versions: 0 });
+    let past_time_lock = Fault::Pause { node: 0, after_ms: 4_000, for_ms: 0 };
+    let kill = Fault::KillAt { node: 2, failpoint: "bundle-vote.before" };
+    let episodes = vec![
+        Episode { down: [2].into(), commands: vec![], faults: vec![step] },
+        Episode { faults: vec![past_time_lock, kill], ..proposal },
+    ];
+    run(None, episodes).await;
+}
+
+/// The node logs its own messages again when its peers send them, but has lost their permits.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn audit_passes_after_a_restored_node_gets_its_own_messages_back() {
+    let operations = [
+        Operation::Freeze(Some("fast")),
+        Operation::Unfreeze,
+        Operation::Retire("spare"),
+        Operation::Freeze(Some("hot")),
+        Operation::Propose { change: Change::ScheduledRenewal, skipped_versions: 0 },
+        Operation::Veto,
+        Operation::WrapKey,
+    ];
+    let loss = Loss { kind: LossKind::Disk, node: 2, copied_before: 0, episode: operations.len() - 1 };
+    run(Some(loss), operations.map(|operation| only(loss.node, operation)).into()).await;
+}
