@@ -2,9 +2,11 @@
 //! record (S-3.24).
 //!
 //! ```text
-//! Hello -> Rounds -> (share sealed, durable as pending) -> Signing -> (certificate durable) -> done
+//! Hello -> Rounds -> (share sealed, durable as pending) -> Storing -> (share kept) -> Signing
+//!       -> (certificate durable) -> done
 //! ```
 
+mod keep;
 mod rounds;
 
 pub use crate::session::SealRequest;
@@ -19,7 +21,7 @@ use crate::wire::{self, Message};
 use prost::Message as _;
 use rand_core::CryptoRng;
 use rounds::{Rounds, context};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
@@ -60,6 +62,8 @@ enum Stage {
     Rounds { echo: Digest, machine: Rounds },
     Sealing { record: Box<KeyRecord> },
     PersistingPending { id: PersistId, record: Box<KeyRecord> },
+    Storing { record: Box<KeyRecord> },
+    PersistingKept { id: PersistId, record: Box<KeyRecord> },
     Signing { record: Box<KeyRecord>, messages: BTreeMap<PartyIndex, SignedMessage> },
     PersistingActive { id: PersistId, created: Box<CreatedKey> },
     Ended,
@@ -72,6 +76,8 @@ pub struct KeygenSession {
     /// An import's share, until the rounds start.
     dealt_share: Option<DealtShare>,
     stage: Stage,
+    /// The members that have stored their shares.
+    stored: BTreeSet<PartyIndex>,
     early_messages: BTreeMap<PartyIndex, VecDeque<Message>>,
     next_persist: u32,
 }
@@ -84,8 +90,11 @@ impl KeygenSession {
         let hello = Message::Hello { nonce, about: context(&inputs, BTreeMap::new()).id().digest().0 }.encode();
         let actions = inputs.members.broadcast(&hello);
         let stage = Stage::Hello { hellos: BTreeMap::from([(inputs.members.me(), nonce)]) };
-        let early_messages = BTreeMap::new();
-        (Self { start: inputs, is_import: false, dealt_share: None, stage, early_messages, next_persist: 0 }, actions)
+        let (stored, early_messages) = (BTreeSet::new(), BTreeMap::new());
+        (
+            Self { start: inputs, is_import: false, dealt_share: None, stage, stored, early_messages, next_persist: 0 },
+            actions,
+        )
     }
 
     /// Handles an event.
@@ -142,9 +151,12 @@ impl KeygenSession {
             Stage::Hello { hellos } => all().filter(|p| !hellos.contains_key(p)).collect(),
             Stage::Rounds { machine, .. } => machine.missing(),
             Stage::Signing { messages, .. } => all().filter(|p| !messages.contains_key(p)).collect(),
-            Stage::Sealing { .. } | Stage::PersistingPending { .. } | Stage::PersistingActive { .. } | Stage::Ended => {
-                Vec::new()
-            }
+            Stage::Storing { .. } => all().filter(|p| !self.stored.contains(p)).collect(),
+            Stage::Sealing { .. }
+            | Stage::PersistingPending { .. }
+            | Stage::PersistingKept { .. }
+            | Stage::PersistingActive { .. }
+            | Stage::Ended => Vec::new(),
         };
         (self.stage_name(), missing.into_iter().filter_map(|p| self.start.members.name(p)).collect())
     }
@@ -161,7 +173,7 @@ impl KeygenSession {
             Stage::Hello { .. } => "hello",
             Stage::Rounds { .. } => "keygen",
             Stage::Sealing { .. } | Stage::PersistingPending { .. } => "seal",
-            Stage::Signing { .. } => "certify",
+            Stage::Storing { .. } | Stage::PersistingKept { .. } | Stage::Signing { .. } => "certify",
             Stage::PersistingActive { .. } => "record",
             Stage::Ended => "ended",
         }
@@ -186,13 +198,19 @@ impl KeygenSession {
             (Stage::Rounds { .. }, Message::Protocol { echo, bytes }) => {
                 self.on_round(party, Digest(echo), &bytes, rng)
             }
+            (_, Message::Stocked) if self.keeps_signed_share() && !self.stored.contains(&party) => {
+                Ok(self.on_stored(party))
+            }
             (Stage::Signing { .. }, Message::Statement(bytes)) => self.on_signed_record(party, from, &bytes, now),
             (Stage::Hello { .. }, early_messages @ Message::Protocol { .. })
             | (
                 Stage::Hello { .. } | Stage::Rounds { .. } | Stage::Sealing { .. },
                 early_messages @ Message::Statement(_),
             )
-            | (Stage::PersistingPending { .. }, early_messages @ Message::Statement(_)) => {
+            | (
+                Stage::PersistingPending { .. } | Stage::Storing { .. } | Stage::PersistingKept { .. },
+                early_messages @ Message::Statement(_),
+            ) => {
                 let queue = self.early_messages.entry(party).or_default();
                 if queue.len() >= EARLY_MAX {
                     return Err(violation("keygen", "too many messages for later stages"));
@@ -331,7 +349,10 @@ impl KeygenSession {
 
     fn on_persisted(&mut self, persisted_id: PersistId) -> Vec<Action<CreatedKey>> {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::PersistingPending { id, record } if id == persisted_id => {
+            Stage::PersistingPending { id, record } if id == persisted_id && self.keeps_signed_share() => {
+                self.announce_stored(record)
+            }
+            Stage::PersistingPending { id, record } | Stage::PersistingKept { id, record } if id == persisted_id => {
                 let own_signed_record = record.sign(self.start.boot.key(), self.start.boot.cert());
                 let bytes = Message::Statement(own_signed_record.encode_to_vec()).encode();
                 let messages = BTreeMap::from([(self.start.members.me(), own_signed_record)]);

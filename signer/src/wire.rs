@@ -26,7 +26,7 @@ pub(crate) enum Message {
     /// Begins a session that makes presignatures: the sender's commitment to its seed for each, and `about` as in a
     /// hello.
     Commitments { about: [u8; 32], list: Vec<[u8; 32]> },
-    /// The sender has the presignatures in its pool.
+    /// The sender has the presignatures in its pool, or its share of a new key on disk.
     Stocked,
     /// A hello of the native ECDSA engine. `attachment` is for this receiver alone: the opening of a presignature from
     /// the pool, or else the offer of a pairing.

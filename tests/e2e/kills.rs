@@ -130,7 +130,7 @@ async fn s_3_3_a_leader_killed_at_any_durable_step_loses_nothing() {
 /// A silent holder may have replaced its share in a retry, while another holder hid the first certificate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_interrupted_key_has_no_address_until_every_holder_confirms_its_share() {
-    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: None });
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: None }).with_edition(3);
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.wait_all_serving().await;
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
@@ -156,7 +156,7 @@ async fn an_interrupted_key_has_no_address_until_every_holder_confirms_its_share
 /// The second holder stays up but does not store the certificate, and the third goes down.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_that_was_never_retried_signs_with_one_holder_down() {
-    let mut cluster = Cluster::prepare(3);
+    let mut cluster = Cluster::prepare(3).with_edition(3);
     let full = cluster.file("full");
     cluster.launch(0, &[]);
     cluster.launch(1, &[("TALLY_DISK_FULL", full.to_str().unwrap())]);
@@ -168,4 +168,38 @@ async fn a_key_that_was_never_retried_signs_with_one_holder_down() {
     std::fs::remove_file(&full).unwrap();
     wait_key_active(&cluster, 1, "fast").await;
     sign(&cluster.at(0), message_params("two of three")).await.unwrap();
+}
+
+/// A holder that crashes before it stores the certificate looks just like one that hides it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retry_replaces_a_share_only_until_its_record_may_be_signed() {
+    let mut cluster = Cluster::start().await;
+    let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
+    for (name, point, is_kept) in [("early", "keep.before", false), ("late", "complete.before", true)] {
+        let intent = cluster.at(0).sign_intent(RequestParams::create_key(key(name), spec)).unwrap();
+        let pauses = [0, 1, 2].map(|i| cluster.pause_at(i, point));
+        let (client, first_try) = (cluster.at(0), intent.clone());
+        let creating = tokio::spawn(async move { client.create_key(&first_try).await.map(drop) });
+        for pause in &pauses {
+            pause.wait_reached().await;
+        }
+        creating.abort();
+        (0..3).for_each(|i| cluster.kill(i));
+        drop(pauses);
+        let stored_share = |cluster: &Cluster| -> Vec<u8> {
+            let store = rusqlite::Connection::open(cluster.nodes[1].dir.join("data/tally.db")).unwrap();
+            store.query_row("SELECT sealed_share FROM key WHERE name = ?1", [name], |row| row.get(0)).unwrap()
+        };
+        let before = stored_share(&cluster);
+        (0..3).for_each(|i| cluster.launch(i, &[]));
+        cluster.wait_all_serving().await;
+        let retried = cluster.client("payouts-1").create_key(&intent).await;
+        if is_kept {
+            assert_eq!(reason(retried), Reason::KeyExists);
+            cluster.stop(1);
+            assert!(stored_share(&cluster) == before);
+        } else {
+            retried.unwrap();
+        }
+    }
 }

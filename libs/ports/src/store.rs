@@ -125,6 +125,12 @@ pub trait Store: Approvals + ArchiveStore + Freezes + StateSyncStore + Bundles +
     /// [`StoreError`].
     fn kek_versions(&self, kek: Option<&KeyName>) -> Result<Vec<KekVersionRow>, StoreError>;
 
+    /// Whether [`Write::KeepPendingKey`] has named the key's present record.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn is_key_kept(&self, name: &KeyName) -> Result<bool, StoreError>;
+
     /// All bans.
     ///
     /// # Errors

@@ -109,6 +109,10 @@ fn store(c: &Connection, logged: &LoggedEntries<'_>, write: &Write) -> Result<()
         Write::PutPendingKey { name, request, record, sealed_share, at } => {
             put_pending_key(c, name, request, &Share { record, sealed_share }, *at)
         }
+        Write::KeepPendingKey { name, record } => {
+            run(c, "INSERT OR REPLACE INTO kept_key (name, record) VALUES (?1, ?2)", params![name.as_str(), record])
+                .map(|_| ())
+        }
         Write::ActivateKey { name, certificate, at, .. } => activate_key(c, name, certificate, *at),
         Write::PutHsmKey { name, record, intent, at } => put_hsm_key(c, name, record, intent, *at),
         Write::ActivateHsmKey { name, certificate, at, .. } => activate_hsm_key(c, name, certificate, *at),

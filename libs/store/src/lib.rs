@@ -249,6 +249,10 @@ impl Store for SqliteStore {
         kek::versions(&self.reader(), kek)
     }
 
+    fn is_key_kept(&self, name: &KeyName) -> Result<bool, StoreError> {
+        read::is_key_kept(&self.reader(), name)
+    }
+
     fn bans(&self) -> Result<Vec<BanRow>, StoreError> {
         checks::bans(&self.reader())
     }

@@ -236,3 +236,9 @@ pub fn name<T: FromStr>(row: &Row<'_>, index: usize) -> Result<T, StoreError> {
 pub fn parse<T: FromStr>(text: &str) -> Result<T, StoreError> {
     text.parse().map_err(|_| damaged(format!("`{text}` is not a valid name")))
 }
+
+/// Whether no retry may replace the key's present record.
+pub fn is_key_kept(c: &Connection, name: &KeyName) -> Result<bool, StoreError> {
+    let sql = "SELECT 1 FROM kept_key JOIN key USING (name, record) WHERE name = ?1";
+    Ok(first(c, sql, [name.as_str()], |_| Ok(()))?.is_some())
+}

@@ -94,7 +94,9 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>,
         Write::Release { attempt, partial, .. } => attempts::release(tables, attempt, partial),
         Write::Abandon { attempt, .. } => attempts::abandon(tables, attempt),
         Write::PutPendingKey { name, request, record, .. } => keys::put_pending(tables, name, request, record),
-        Write::ActivateKey { name, record, .. } => keys::activate(tables, name, record),
+        Write::KeepPendingKey { name, record } | Write::ActivateKey { name, record, .. } => {
+            keys::activate(tables, name, record)
+        }
         Write::PutKey { name, request, record, certificate, sealed_share, at } => {
             keys::put_active(tables, name, KeyRow::active(record.clone(), *request, certificate, sealed_share, *at))
         }

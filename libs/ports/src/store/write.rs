@@ -150,6 +150,14 @@ pub enum Write {
         /// Time of the write.
         at: UnixMillis,
     },
+    /// This node is about to sign the record of a pending key, and starts no session that could replace it. Fails with
+    /// [`Conflict::NoKey`] unless the key has this very record.
+    KeepPendingKey {
+        /// The name of the key.
+        name: KeyName,
+        /// The encoded key record.
+        record: Vec<u8>,
+    },
     /// All n nodes have signed the record. The key must be pending or active with this very record.
     ActivateKey {
         /// The name of the key.

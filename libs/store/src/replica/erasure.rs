@@ -25,6 +25,7 @@ const TABLES_WITHOUT_SECRETS: &[&str] = &[
     "freeze",
     "incarnation",
     "interrupted_check",
+    "kept_key",
     "line",
     "line_field",
     "line_name",

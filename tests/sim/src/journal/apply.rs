@@ -99,6 +99,7 @@ impl Rows {
                 let state = KeyState::Pending;
                 self.keys.insert(name, KeyRow { record, request, sealed_share, state, certificate: None, updated_at });
             }
+            Write::KeepPendingKey { name, record } => drop(self.kept_keys.insert(name, record)),
             Write::ActivateKey { name, certificate, at, .. } => {
                 let key = self.keys.get_mut(&name).expect(ROW_EXISTS);
                 (key.state, key.certificate, key.updated_at) = (KeyState::Active, Some(certificate), at);

@@ -94,6 +94,11 @@ impl Store for JournalStore {
         Ok(self.rows().keks.values().filter(|row| kek.is_none_or(|kek| row.kek == *kek)).cloned().collect())
     }
 
+    fn is_key_kept(&self, name: &KeyName) -> Result<bool, StoreError> {
+        let rows = self.rows();
+        Ok(rows.keys.get(name).is_some_and(|key| rows.kept_keys.get(name) == Some(&key.record)))
+    }
+
     fn bans(&self) -> Result<Vec<BanRow>, StoreError> {
         Ok(self.rows().bans.values().cloned().collect())
     }

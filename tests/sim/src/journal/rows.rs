@@ -56,6 +56,7 @@ pub(super) struct Rows {
     pub bundle_votes: BTreeMap<Digest, (Digest, Vec<u8>)>,
     /// By predecessor, bundle, kind, and whether the row is a vote.
     pub bundle_rounds: BTreeMap<(Digest, Digest, tally_domain::activation::rounds::VoteKind, bool), RoundRow>,
+    pub kept_keys: BTreeMap<KeyName, Vec<u8>>,
     pub vetoes: BTreeMap<(Digest, NodeName), VetoRow>,
     pub bans: BTreeMap<(KeyName, Epoch, NodeName), BanRow>,
     pub checks: BTreeMap<Digest, PendingCheck>,

@@ -5,6 +5,8 @@
 //! peer's certificate only after every other holder has confirmed that it still has the record. None can replace it
 //! afterwards, because that needs a new session with this node. For the same reason, a generated key needs no
 //! confirmation if this node knows that it has joined no later session.
+//!
+//! From edition 4, a node *keeps* a generated share once it may have signed the record, and joins no later session.
 
 use crate::features::key::KeyContext;
 use crate::net::wire;
@@ -54,7 +56,8 @@ impl Drop for NameLock {
     }
 }
 
-/// Takes a name, or fails with `CONTENTION`, because two leaders must not wait for each other.
+/// Takes a name, or fails with `CONTENTION`, because two leaders must not wait for each other. A session fails
+/// with `KEY_EXISTS` if this node keeps a share under that name.
 pub fn lock_name(ctx: &KeyContext, name: &KeyName, purpose: NameUse) -> Result<NameLock, Refusal> {
     let mut names = ctx.names_in_use.0.lock();
     // The key may have become active since the request was admitted. A retry of the request then finds it.
@@ -62,11 +65,18 @@ pub fn lock_name(ctx: &KeyContext, name: &KeyName, purpose: NameUse) -> Result<N
     if names.contains_key(name) || (is_active && purpose == NameUse::Session) {
         return Err(Reason::Contention.into());
     }
+    names.insert(name.clone(), purpose);
+    drop(names);
+    let lock = NameLock { names: ctx.names_in_use.clone(), name: name.clone() };
     if purpose == NameUse::Session {
+        if ctx.store.is_key_kept(name)? {
+            let detail = "an interrupted attempt has signed a key with this name; it becomes active if any holder has \
+                 all signatures. If it does not once all holders are running, choose another name";
+            return Err(Refusal::new(Reason::KeyExists).with("detail", detail));
+        }
         ctx.never_retried.lock().remove(name);
     }
-    names.insert(name.clone(), purpose);
-    Ok(NameLock { names: ctx.names_in_use.clone(), name: name.clone() })
+    Ok(lock)
 }
 
 /// The answer to a peer that asks for a key that is not active. It names the pending record, unless a running session
@@ -82,7 +92,7 @@ pub fn not_active(ctx: &KeyContext, name: &KeyName) -> Refusal {
 
 /// Checks that all other holders in the roster still have this record. The caller holds the name's lock.
 pub async fn confirm_with_holders(ctx: &KeyContext, record: &KeyRecord) -> Result<(), Refusal> {
-    if ctx.never_retried.lock().contains(&record.name) {
+    if ctx.store.is_key_kept(&record.name)? || ctx.never_retried.lock().contains(&record.name) {
         return Ok(());
     }
     let bundle = ctx.bundle();

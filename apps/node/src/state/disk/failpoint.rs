@@ -54,6 +54,7 @@ impl Failpoint {
             Write::Ban { .. } => Some("ban"),
             Write::Incarnation(_) => Some("start"),
             Write::PutPendingKey { .. } => Some("share"),
+            Write::KeepPendingKey { .. } => Some("keep"),
             Write::PutKey { sealed_share, .. } if !sealed_share.is_empty() => Some("restore"),
             Write::Epoch(_, write) => Some(epoch(write)),
             Write::PutHsmKey { .. } => Some("name"),
