@@ -14,6 +14,7 @@ use super::finding::Problem;
 use super::ledger::{Ballot, Position, RequestKey};
 use super::machines::MachineId;
 use super::state::{Table, Tables, Tag, codec, encode};
+use super::warning::WarningKind;
 use tally_domain::reservation::horizon_ms;
 use tally_domain::{Digest, RequestId, UnixMillis};
 
@@ -34,8 +35,8 @@ const UNSWEPT: Table<Digest, ()> = Table::new(Tag::Unswept);
 /// The latest reservations of each range of units, by bucket and by the end of the range.
 const UNITS: Table<(Digest, u128), Units> = Table::new(Tag::Units);
 
-/// Each reservation that overlaps one of an earlier request.
-const OVERLAPS: Table<(Reservation, RequestId, Grantor), Position> = Table::new(Tag::Overlaps);
+/// Each reservation that overlaps one of an earlier request, with the time at which the earlier one was issued.
+const OVERLAPS: Table<(Reservation, RequestId, Grantor), (Position, UnixMillis)> = Table::new(Tag::Overlaps);
 
 #[derive(Clone)]
 struct Reservation {
@@ -141,7 +142,11 @@ fn visit(db: &Tables<'_>, reservation: &Reservation, grants: &[(Grantor, Positio
             let horizon = horizon_ms(new.window_ms.min(earlier.window_ms));
             if is_unchecked && earlier.exclusion_key != new.exclusion_key && gap_ms < horizon {
                 for (grantor, position) in grants.iter().filter(|(grantor, _)| grantors.contains(grantor)) {
-                    OVERLAPS.set(db, &(reservation.clone(), earlier.request.1, *grantor), position);
+                    OVERLAPS.set(
+                        db,
+                        &(reservation.clone(), earlier.request.1, *grantor),
+                        &(*position, earlier.issued_at),
+                    );
                 }
             }
             grantors.retain(|known| grants.iter().all(|(grantor, _)| grantor != known));
@@ -177,13 +182,18 @@ fn take_units(db: &Tables<'_>, bucket: Digest, from: u128, to: u128) -> Units {
 pub(super) fn report_overlaps(out: &mut Conclusion<'_, '_>) {
     let cx = out.cx;
     sweep(&cx.db, UnixMillis(u64::MAX));
-    for ((reservation, other, grantor), position) in OVERLAPS.scan(&cx.db, ()) {
+    for ((reservation, other, grantor), (position, other_issued_at)) in OVERLAPS.scan(&cx.db, ()) {
         let (voter, request) = (grantor.and_then(|voter| cx.machine(voter)), reservation.claimant.request.1);
         let problem = match &voter {
             None => Problem::ReservationsOverlap { bucket: reservation.bucket, request, other },
             Some(voter) => Problem::ReservedTwice { voter: voter.node.clone(), request, other },
         };
         let order = encode(&(Stage::Overlaps, voter, reservation, other));
-        out.find(order, position.log, Some(position.entry_index), problem);
+        // The quorum allows for a voter that has forgotten a vote. Overlapping certificates are a fault regardless.
+        let restored = grantor.and_then(|voter| out.walk(voter)).filter(|log| log.is_in_lost_period(other_issued_at));
+        match restored.map(|log| log.machine.node.clone()) {
+            Some(node) => out.warn(order, position, WarningKind::ReservedAgainAfterRestore { node, request, other }),
+            None => out.find(order, position.log, Some(position.entry_index), problem),
+        }
     }
 }

@@ -122,6 +122,19 @@ pub enum WarningKind {
         /// The attempt number.
         attempt: Attempt,
     },
+    /// The node voted for a part of a limit again, because it had lost its first vote in a restore.
+    #[error(
+        "{node} voted for overlapping reservations for requests {request} and {other}: it lost the earlier vote in a \
+         restore that operators have accepted"
+    )]
+    ReservedAgainAfterRestore {
+        /// The node.
+        node: NodeName,
+        /// The later request.
+        request: RequestId,
+        /// The request whose vote was lost.
+        other: RequestId,
+    },
     /// The node signed a message about a freeze, a veto or a change of a key, and lost it from its log in a
     /// restore.
     #[error(
@@ -203,4 +216,5 @@ codec!(enum WarningKind {
     13 VotedEarly { version },
     14 RenewalDisplacedChange { version, pending },
     15 KeyElsewhere { key },
+    16 ReservedAgainAfterRestore { node, request, other },
 });

@@ -193,3 +193,20 @@ fn overlaps_match_a_model_that_tracks_every_unit() {
         assert_eq!(found, expected, "seed {seed}");
     }
 }
+
+#[test]
+fn only_a_voter_that_lost_its_vote_in_an_accepted_restore_is_excused() {
+    let w = World::new();
+    // The entries of these logs are from the first seconds.
+    let lost_at = UnixMillis(1_000);
+    for (at, is_accepted, is_excused) in [(lost_at, true, true), (lost_at, false, false), (ISSUED, true, false)] {
+        let (first, second) =
+            (Spend { n: 1, ranges: &[(0, 10)], at }, Spend { n: 2, ranges: &[(9, 11)], at: at.plus(9_000) });
+        let mut restored = vec![w.boot(2), w.key_active(HOT), w.second_boot(2).0];
+        restored.extend(is_accepted.then(|| crate::omissions::acceptance(&w, 2)));
+        let found = found(&w, &[log(&w, 0, &[(&first, ALL)]), log(&w, 1, &[(&second, ALL)]), w.export(2, restored)]);
+        let twice = |i| Problem::ReservedTwice { voter: node_name(i), request: request(2), other: request(1) };
+        let overlap = Problem::ReservationsOverlap { bucket: bucket().0, request: request(2), other: request(1) };
+        assert_eq!([overlap, twice(0), twice(2)].map(|problem| found.contains(&problem)), [true, true, !is_excused]);
+    }
+}

@@ -94,7 +94,7 @@ fn s_5_1_log_that_was_truncated_and_then_continued_is_detected() {
 }
 
 /// Node 1's operator accepts a node, of which node 1 had seen the first start.
-fn acceptance(w: &World, of: usize) -> EventBody {
+pub fn acceptance(w: &World, of: usize) -> EventBody {
     let cert = BootCert::verify(&w.boots[of].1, &w.roster).unwrap();
     let accepted = Acceptance {
         node: node_name(of),
