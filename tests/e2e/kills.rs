@@ -175,7 +175,7 @@ async fn a_key_that_was_never_retried_signs_with_one_holder_down() {
 async fn a_retry_replaces_a_share_only_until_its_record_may_be_signed() {
     let mut cluster = Cluster::start().await;
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
-    for (name, point, is_kept) in [("early", "keep.before", false), ("late", "complete.before", true)] {
+    for (name, point, is_kept) in [("early", "share-kept.before", false), ("late", "complete.before", true)] {
         let intent = cluster.at(0).sign_intent(RequestParams::create_key(key(name), spec)).unwrap();
         let pauses = [0, 1, 2].map(|i| cluster.pause_at(i, point));
         let (client, first_try) = (cluster.at(0), intent.clone());

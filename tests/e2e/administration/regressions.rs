@@ -5,8 +5,8 @@ use super::runner;
 use super::site::Site;
 use crate::harness::programs;
 
-async fn run(loss: Option<Loss>, episodes: Vec<Episode>) {
-    let history = History { seed: 0, nodes: 3, start: Start::Newest, has_presignatures: false, loss, episodes };
+async fn run(start: Start, loss: Option<Loss>, episodes: Vec<Episode>) {
+    let history = History { seed: 0, nodes: 3, start, has_presignatures: false, loss, episodes };
     let mut site = Site::start(&history, &programs::path("tallyd")).await;
     runner::run(&mut site, &history).await.unwrap();
 }
@@ -26,7 +26,7 @@ async fn clock_that_is_corrected_in_mid_vote_blocks_no_successor() {
         Episode { down: [2].into(), commands: vec![], faults: vec![step] },
         Episode { faults: vec![past_time_lock, kill], ..proposal },
     ];
-    run(None, episodes).await;
+    run(Start::Newest, None, episodes).await;
 }
 
 /// The node logs its own messages again when its peers send them, but has lost their permits.
@@ -42,5 +42,15 @@ async fn audit_passes_after_a_restored_node_gets_its_own_messages_back() {
         Operation::WrapKey,
     ];
     let loss = Loss { kind: LossKind::Disk, node: 2, copied_before: 0, episode: operations.len() - 1 };
-    run(Some(loss), operations.map(|operation| only(loss.node, operation)).into()).await;
+    run(Start::Newest, Some(loss), operations.map(|operation| only(loss.node, operation)).into()).await;
+}
+
+/// One holder misses the certificate, and another then loses the key with its disk. The repair needs the first one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pending_key_is_activated_although_a_holder_has_lost_it() {
+    let creation = only(1, Operation::Create("made", tally_domain::Scheme::Ed25519));
+    let kill = Fault::KillAt { node: 0, failpoint: "complete.before" };
+    let loss = Loss { kind: LossKind::Disk, node: 2, copied_before: 0, episode: 1 };
+    run(Start::NativeEngine, Some(loss), vec![Episode { faults: vec![kill], ..creation }, only(1, Operation::WrapKey)])
+        .await;
 }

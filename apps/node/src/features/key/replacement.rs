@@ -107,6 +107,8 @@ async fn confirm_with(ctx: &KeyContext, holder: &NodeName, record: &KeyRecord) -
         Ok(reply) => wire::key_certificate_from_proto(reply.certificate).unverified_record().is_some_and(|active| {
             active == *record || (active.epoch > record.epoch && active.identity() == record.identity())
         }),
+        // This holder has lost its disk, and has replaced nothing. Its repair may need this node's share.
+        Err(refusal) if refusal.reason == Reason::KeyNotFound => !record.imported,
         Err(refusal) => refusal.metadata.get(PENDING_RECORD) == Some(&Digest::of(&record.to_bytes()).to_string()),
     };
     let detail = "this holder has not confirmed that it has a share of the key";

@@ -54,7 +54,7 @@ impl Failpoint {
             Write::Ban { .. } => Some("ban"),
             Write::Incarnation(_) => Some("start"),
             Write::PutPendingKey { .. } => Some("share"),
-            Write::KeepPendingKey { .. } => Some("keep"),
+            Write::KeepPendingKey { .. } => Some("share-kept"),
             Write::PutKey { sealed_share, .. } if !sealed_share.is_empty() => Some("restore"),
             Write::Epoch(_, write) => Some(epoch(write)),
             Write::PutHsmKey { .. } => Some("name"),
