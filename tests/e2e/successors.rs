@@ -280,7 +280,7 @@ mod of_the_release {
         let renewal = next.next(7, admins::NO_CHANGE, &[ALICE, BOB]);
         propose(&cluster.at(1), &renewal).await.unwrap();
         wait_active(&cluster, 0, &renewal).await;
-        let chain: Vec<_> = [&first].into_iter().chain(&rivals).chain([&time_locked, &next, &renewal]).collect();
+        let chain: Vec<_> = [&first].into_iter().chain(&rivals).chain([&next, &renewal, &time_locked]).collect();
         admins::verify_logs(&cluster, &chain).await;
         let annulled = EventBody::Bundle(BundleEvent::VotesAnnulled { previous: first.digest() });
         for log in export_logs(&cluster).await {

@@ -89,10 +89,21 @@ async fn enrol(site: &mut Site, node: usize, machine: &RosterNode) -> Verdict {
     site.cluster.pin(node, &active);
     if node == HOME {
         site.cluster.enable_backups(node);
+        remove_uncertified_shares(site, node);
         grant(&site.cluster, node, &backup_dir(node));
         site.operator_runs(node, &format!("--restore {}.grant", backup_dir(node)));
     }
     site.machines[node] = Machine::Down;
     site.end_faults().await;
     Ok(())
+}
+
+/// `tallyd --restore` asks for this if no backup directory has a key's certificate, as after an interrupted creation.
+fn remove_uncertified_shares(site: &Site, node: usize) {
+    for file in site.cluster.backup_files(node, "share.") {
+        let key = file.split('.').nth(1).unwrap();
+        if site.cluster.backup_files(node, &format!("certificate.{key}.")).is_empty() {
+            std::fs::remove_file(site.cluster.file(&file)).unwrap();
+        }
+    }
 }
