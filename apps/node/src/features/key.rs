@@ -342,6 +342,8 @@ async fn activate_from_certificate(
     replacement::confirm_with_holders(ctx, &record).await?;
     commit(ctx, activate_batch(&CreatedKey { record: record.clone(), certificate }, &ctx.boot, now())).await?;
     ctx.keys.put(record.clone(), KeyState::Active);
+    // The peers' lists of shares were read without this key, and may not change again.
+    ctx.sign.shares.health().mark_replaced(name);
     Ok(KeyEntry { record: Arc::new(record), state: KeyState::Active })
 }
 

@@ -137,7 +137,12 @@ pub async fn fetch_if_changed(ctx: &Arc<SharesContext>, peer: &NodeName, list_ve
     if !ctx.health.needs_fetch(peer, list_version) {
         return;
     }
+    let own_version = ctx.health.list_version();
     match fetch(ctx, peer).await {
+        // This node's keys may have changed meanwhile. Version 0 makes the next heartbeat fetch the list again.
+        Ok(Some(reported)) if ctx.health.list_version() != own_version => {
+            ctx.health.record_report(peer, PeerShares { list_version: 0, ..reported });
+        }
         Ok(Some(reported)) => ctx.health.record_report(peer, reported),
         // The list changed while it was read. The next heartbeat triggers a retry.
         Ok(None) => {}

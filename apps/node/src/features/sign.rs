@@ -43,7 +43,7 @@ pub struct SignContext {
     pipeline: Arc<Pipeline>,
     bans: Arc<Bans>,
     backup: Arc<BackupContext>,
-    shares: Arc<SharesContext>,
+    pub(super) shares: Arc<SharesContext>,
     bundles: Arc<BundleContext>,
     heartbeat: Arc<HeartbeatContext>,
     load: Arc<Load>,
