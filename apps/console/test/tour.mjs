@@ -483,6 +483,7 @@ async function screensRenderInChinese() {
     if (process.env.TALLY_SCREENSHOTS || screen === "waiting")
       await trialUser.checkAccessibility(`zh-${screen.split("/")[0]}`);
   }
+  await trialUser.switchLanguage("English");
 }
 
 async function offlineAuditIdentifiesApprovers() {
@@ -499,7 +500,6 @@ async function offlineAuditIdentifiesApprovers() {
 }
 
 async function everyScreenShowsTheBundlesExpiry() {
-  await trialUser.switchLanguage("English");
   for (const [days, banner] of [
     [23, "The policy bundle expires on"],
     [31, "The policy bundle expired on"],
