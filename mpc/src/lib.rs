@@ -22,6 +22,7 @@
 
 pub mod bare;
 pub mod batch;
+mod channel;
 pub mod derive;
 mod ed25519;
 pub mod fault;
@@ -43,6 +44,7 @@ mod wire;
 
 pub use bare::{BareShare, reconstruct_key};
 pub use batch::{BatchCombiner, BatchOffline, Presignatures};
+pub use channel::Channel;
 pub use derive::{DerivedKey, derive, derive_output, output_key, xpub};
 pub use fault::Fault;
 pub use keygen::{Keygen, KeygenOutput};

@@ -28,7 +28,7 @@ use tally_domain::boot::SignedMessage;
 use tally_domain::key::{KEY_TYPE, KeyCertificate, KeyRecord};
 use tally_domain::{Digest, Epoch, KeySpec, NodeName, PartyIndex, SecretBytes, UnixMillis};
 use tally_mpc::import::DealtShare;
-use tally_mpc::{Fault, KeygenOutput, Progress};
+use tally_mpc::{Channel, Fault, KeygenOutput, Outgoing, Progress};
 use tally_policy::Bundle;
 use tally_ports::hsm::SealingKeyId;
 use tally_ports::store::{Write, WriteBatch};
@@ -76,6 +76,7 @@ pub struct KeygenSession {
     /// An import's share, until the rounds start.
     dealt_share: Option<DealtShare>,
     stage: Stage,
+    channel: Channel,
     /// The members that have stored their shares.
     stored: BTreeSet<PartyIndex>,
     early_messages: BTreeMap<PartyIndex, VecDeque<Message>>,
@@ -85,16 +86,21 @@ pub struct KeygenSession {
 impl KeygenSession {
     /// Starts the session by sending a hello with a fresh nonce to the other nodes.
     pub fn start<R: CryptoRng>(inputs: KeygenInputs, rng: &mut R) -> (Self, Vec<Action<CreatedKey>>) {
-        let mut nonce = [0; 32];
-        rng.fill_bytes(&mut nonce);
+        let (channel, nonce) = Channel::new(inputs.permit.verified().edition(), rng);
         let hello = Message::Hello { nonce, about: context(&inputs, BTreeMap::new()).id().digest().0 }.encode();
         let actions = inputs.members.broadcast(&hello);
         let stage = Stage::Hello { hellos: BTreeMap::from([(inputs.members.me(), nonce)]) };
-        let (stored, early_messages) = (BTreeSet::new(), BTreeMap::new());
-        (
-            Self { start: inputs, is_import: false, dealt_share: None, stage, stored, early_messages, next_persist: 0 },
-            actions,
-        )
+        let session = Self {
+            start: inputs,
+            is_import: false,
+            dealt_share: None,
+            stage,
+            channel,
+            stored: BTreeSet::new(),
+            early_messages: BTreeMap::new(),
+            next_persist: 0,
+        };
+        (session, actions)
     }
 
     /// Handles an event.
@@ -255,11 +261,17 @@ impl KeygenSession {
             return Ok(Vec::new());
         }
         let echo = wire::echo(hellos);
+        self.channel.connect(hellos);
         let session = context(&self.start, std::mem::take(hellos)).id();
         let (machine, out) = Rounds::start(spec, self.dealt_share.take(), self.start.members.me(), session, rng)
             .map_err(SessionError::Fault)?;
         self.stage = Stage::Rounds { echo, machine };
-        Ok(self.start.members.wrap_protocol_messages(&echo, out))
+        self.send(&echo, out)
+    }
+
+    fn send(&self, echo: &Digest, frames: Vec<Outgoing>) -> Result<Vec<Action<CreatedKey>>, SessionError> {
+        let frames = self.channel.encrypt(frames).map_err(SessionError::Fault)?;
+        Ok(self.start.members.wrap_protocol_messages(echo, frames))
     }
 
     fn on_round<R: CryptoRng>(
@@ -274,10 +286,11 @@ impl KeygenSession {
             return Err(SessionError::Mismatch { stage: "keygen" });
         }
         let echo = *echo;
-        match machine.message(party, bytes, rng).map_err(SessionError::Fault)? {
-            Progress::Wait(out) => Ok(self.start.members.wrap_protocol_messages(&echo, out)),
+        let frame = self.channel.decrypt(party, bytes).map_err(SessionError::Fault)?;
+        match machine.message(party, &frame, rng).map_err(SessionError::Fault)? {
+            Progress::Wait(out) => self.send(&echo, out),
             Progress::Done(out, output) => {
-                let mut actions = self.start.members.wrap_protocol_messages(&echo, out);
+                let mut actions = self.send(&echo, out)?;
                 let (record, share) = self.record(output).map_err(SessionError::Fault)?;
                 let request = SealRequest {
                     id: SealingKeyId::derive(&record.name, record.epoch, &record.request_id),

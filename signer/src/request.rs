@@ -34,6 +34,7 @@ impl<A: Operation> Permit<A> {
         bundle: &Bundle,
         now: UnixMillis,
     ) -> Result<Self, Refusal> {
+        let verified = verified.with_bundle_edition(bundle);
         let digest = operation.digest(&verified);
         let work = if A::SUPPORTS_APPROVAL {
             decide_home_with_approvals(

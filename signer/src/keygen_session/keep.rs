@@ -11,7 +11,7 @@ use tally_domain::{Edition, PartyIndex};
 use tally_ports::store::{Write, WriteBatch};
 
 impl KeygenSession {
-    /// A repeated import gives the same addresses, so it may replace a share.
+    /// A wallet can have only one name, so an interrupted import must stay repeatable.
     pub(super) fn keeps_signed_share(&self) -> bool {
         !self.is_import && self.start.bundle.edition() >= Edition::Four
     }

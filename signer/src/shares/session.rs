@@ -20,7 +20,7 @@ use tally_domain::digest::TaggedHash;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::change::join_names;
 use tally_domain::{Attempt, DerivationPath, Digest, EcdsaEngine, NodeName, PartyIndex, UnixMillis};
-use tally_mpc::{BareShare, Fault, KeygenOutput, Progress, Protocol, Reshare, SessionContext, SessionId};
+use tally_mpc::{BareShare, Channel, Fault, KeygenOutput, Progress, Protocol, Reshare, SessionContext, SessionId};
 use tally_ports::hsm::SealingKeyId;
 use tally_ports::store::{EpochWrite, Write, WriteBatch};
 
@@ -60,6 +60,7 @@ enum Stage {
 pub struct SharesSession {
     start: SharesInputs,
     stage: Stage,
+    channel: Channel,
     hellos: BTreeMap<PartyIndex, [u8; 32]>,
     /// At the leader: the record that each holder has prepared.
     prepared_records: BTreeMap<PartyIndex, KeyRecord>,
@@ -68,14 +69,11 @@ pub struct SharesSession {
 impl SharesSession {
     /// Starts the session by sending a hello with a fresh nonce to the other members.
     pub fn start<R: CryptoRng>(start: SharesInputs, rng: &mut R) -> (Self, Vec<Action<PreparedRecord>>) {
-        let mut nonce = [0; 32];
-        rng.fill_bytes(&mut nonce);
+        let (channel, nonce) = Channel::new(start.permit.verified().edition(), rng);
         let actions = start.members.broadcast(&Message::Hello { nonce, about: start.context_digest().0 }.encode());
         let hellos = BTreeMap::from([(start.members.me(), nonce)]);
-        (
-            Self { start, stage: Stage::Hello { early: BTreeMap::new() }, hellos, prepared_records: BTreeMap::new() },
-            actions,
-        )
+        let stage = Stage::Hello { early: BTreeMap::new() };
+        (Self { start, stage, channel, hellos, prepared_records: BTreeMap::new() }, actions)
     }
 
     /// Handles an event.
@@ -165,11 +163,12 @@ impl SharesSession {
                 Err(SessionError::Mismatch { stage: "deal" })
             }
             (Stage::Rounds(machine), Message::Protocol { bytes, .. }) => {
-                let progress = machine.message(party, &bytes);
+                let progress = self.channel.decrypt(party, &bytes).and_then(|frame| machine.message(party, &frame));
                 let (out, seal) = match progress.map_err(|fault| self.blame(fault))? {
                     Progress::Wait(out) => (out, None),
                     Progress::Done(out, output) => (out, Some(self.seal(output).map_err(SessionError::Fault)?)),
                 };
+                let out = self.channel.encrypt(out).map_err(SessionError::Fault)?;
                 Ok(self.start.members.wrap_protocol_messages(&own_echo, out).into_iter().chain(seal).collect())
             }
             (_, Message::Statement(bytes)) if awaits_record => {
@@ -187,6 +186,8 @@ impl SharesSession {
         let plan = permit.operation().plan(proposal, members);
         let (machine, out) =
             Reshare::start(plan, members.me(), share.as_ref(), session, rng).map_err(SessionError::Fault)?;
+        self.channel.connect(&self.hellos);
+        let out = self.channel.encrypt(out).map_err(SessionError::Fault)?;
         let mut actions = members.wrap_protocol_messages(&wire::echo(&self.hellos), out);
         let next = machine.map_or(Stage::Ready, |machine| Stage::Rounds(Box::new(machine)));
         if let Stage::Hello { early } = std::mem::replace(&mut self.stage, next) {

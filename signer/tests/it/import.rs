@@ -253,3 +253,30 @@ fn session_certifies_an_imported_key_and_neither_sends_nor_stores_the_key_or_a_d
         }
     }
 }
+
+#[test]
+fn s_3_1_under_edition_4_the_messages_of_a_dealer_do_not_give_its_share() {
+    use k256::Scalar;
+    use k256::elliptic_curve::PrimeField as _;
+    let scalar = |bytes: &[u8]| Scalar::from_repr(<[u8; 32]>::try_from(bytes).unwrap().into()).into_option();
+    let [two, three] = [2_u32, 3].map(Scalar::from);
+    for (edition, is_exposed) in [(3, true), (4, false)] {
+        let w = World::of_edition(edition, RULES);
+        let (params, dealt) = split(&w, "old", Scheme::Taproot, &[7; 32]);
+        let (records, produced) = run_sessions(w, &params, &dealt);
+        assert_eq!(records.len(), 3);
+        // The first node deals a line through three times its share, to the positions 2 and 3.
+        let at_zero = three * scalar(dealt.shares[0].expose()).unwrap();
+        let values = || produced.iter().flat_map(|bytes| bytes.windows(32)).filter_map(scalar);
+        let doubled: std::collections::BTreeSet<_> = values().map(|at_three| (two * at_three).to_bytes()).collect();
+        assert_eq!(values().any(|at_two| doubled.contains(&(three * at_two - at_zero).to_bytes())), is_exposed);
+    }
+}
+
+#[test]
+fn a_permit_has_the_edition_of_the_bundle_that_gave_it() {
+    let [old, new] = [3, 4].map(|edition| World::of_edition(edition, RULES));
+    let verified = verify_intent(&old.bundle, old.sign_intent(&intent(&new, &account(&new, "old")))).unwrap();
+    let permit = admit_import(verified, |_| Ok(()), &Freezes::default(), &name(0), &new.bundle, NOW).unwrap();
+    assert_eq!(permit.verified().edition(), Edition::Four);
+}

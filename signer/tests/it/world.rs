@@ -135,6 +135,11 @@ impl World {
         Self::with_files("", "version = 3\nedition = 3\n", &format!("{policy}{rules}"))
     }
 
+    /// A cluster of this edition, with additional rules.
+    pub fn of_edition(edition: u32, rules: &str) -> Self {
+        Self::with_files("", &format!("version = 3\nedition = {edition}\n"), &format!("{POLICY}{rules}"))
+    }
+
     /// A cluster of edition 3 with this `ceremonies.toml`, and additional rules.
     pub fn with_ceremonies(ceremonies: &str, rules: &str) -> Self {
         Self::with_more_files(

@@ -6,6 +6,8 @@ use crate::harness::requests::*;
 use crate::harness::secrets::Secrets;
 use crate::harness::wait::wait_for;
 use crate::presignatures::{permit_refresh, wait_pool_filled};
+use k256::Scalar;
+use k256::elliptic_curve::PrimeField as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -30,15 +32,8 @@ impl Wanted {
     /// Recognises the engine's draws by their lengths and order (sections 8.1 and 8.4 of the specification). They appear
     /// only if each comes from the operating system, so this also shows that no generator has a seed for them.
     fn add_draws(&mut self, file: &Path) {
-        let (records, mut threads) = (std::fs::read(file).unwrap(), BTreeMap::<_, Vec<_>>::new());
-        let mut rest = records.as_slice();
-        while let Some((header, after)) = rest.split_first_chunk::<8>()
-            && let length = u32::from_ne_bytes(*header.last_chunk().unwrap())
-            && let Some((draw, after)) = after.split_at_checked(length as usize)
-        {
-            threads.entry(&header[..4]).or_default().push(draw);
-            rest = after;
-        }
+        let records = std::fs::read(file).unwrap();
+        let threads = draws_by_thread(&records);
         let windows = |count| threads.values().flat_map(move |draws| draws.windows(count));
         let has_lengths = |draws: &[&[u8]], lengths: &[usize]| Vec::from_iter(draws.iter().map(|d| d.len())) == lengths;
         let pairing = [[32, 16].as_slice(), &[32; 257]].concat();
@@ -56,11 +51,36 @@ impl Wanted {
         }
     }
 
+    /// Adds each value that the first node may have dealt in a refresh, whichever draw was its line's slope.
+    fn add_dealings(&mut self, share: &[u8], records: &[u8]) {
+        let scalar = |bytes: &[u8]| Scalar::from_repr(<[u8; 32]>::try_from(bytes).ok()?.into()).into_option();
+        let [two, three] = [2_u32, 3].map(Scalar::from);
+        let lagrange_coefficients = [two, three, three * two.invert().unwrap()];
+        for slope in draws_by_thread(records).into_values().flatten().filter_map(scalar) {
+            for at_zero in lagrange_coefficients.map(|weight| weight * scalar(share).unwrap()) {
+                self.add("the value dealt to node 2", &(at_zero + slope * two).to_bytes());
+                self.add("the value dealt to node 3", &(at_zero + slope * three).to_bytes());
+            }
+        }
+    }
+
     fn find_in(&self, memory: &[u8]) -> BTreeSet<&'static str> {
         let pages = memory.chunks(4096).filter(|page| **page != [0; 4096]);
         let words = pages.flat_map(|page| page.as_chunks().0).map(|word| u64::from_ne_bytes(*word));
         words.filter(|word| *word != 0).filter_map(|word| self.0.get(&word).copied()).collect()
     }
+}
+
+fn draws_by_thread(mut records: &[u8]) -> BTreeMap<&[u8], Vec<&[u8]>> {
+    let mut threads = BTreeMap::<_, Vec<_>>::new();
+    while let Some((header, after)) = records.split_first_chunk::<8>()
+        && let length = u32::from_ne_bytes(*header.last_chunk().unwrap())
+        && let Some((draw, after)) = after.split_at_checked(length as usize)
+    {
+        threads.entry(&header[..4]).or_default().push(draw);
+        records = after;
+    }
+    threads
 }
 
 /// Starts the first node, and returns the file in which its random numbers are recorded.
@@ -86,7 +106,8 @@ async fn s_3_1_a_refresh_leaves_no_old_share_pairing_or_randomness_in_a_nodes_me
     cluster.stop(0);
     let mut wanted = Wanted::default();
     let (_, stored) = share(&cluster, 0, "hot", &mut Secrets::default()).await;
-    wanted.add(ECDSA_SHARE, stored.last_chunk::<32>().unwrap());
+    let ecdsa_share = *stored.last_chunk::<32>().unwrap();
+    wanted.add(ECDSA_SHARE, &ecdsa_share);
     let (record, stored) = share(&cluster, 0, "fast", &mut Secrets::default()).await;
     // FROST stores a share just before its public share.
     let end = stored.windows(32).rposition(|bytes| bytes == record.public_shares[0]).unwrap();
@@ -112,6 +133,7 @@ async fn s_3_1_a_refresh_leaves_no_old_share_pairing_or_randomness_in_a_nodes_me
     cluster.run_text(0, "tally freeze --key hot");
     cluster.run_text(0, "tally key refresh fast");
     cluster.run_text(0, "tally key refresh hot");
+    wanted.add_dealings(&ecdsa_share, &std::fs::read(&draws).unwrap());
     let search = async || Some(wanted.find_in(&memory(cluster.pid(0))?)).filter(|found| !found.contains(DELTA));
     assert_eq!(wait_for("the old pairings leave the memory", search).await, BTreeSet::new());
 }

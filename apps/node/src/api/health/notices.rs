@@ -8,10 +8,12 @@ use tally_domain::{EcdsaEngine, Edition};
 use tally_policy::Bundle;
 
 /// Each known defect, with the first edition that does not have it.
-const DEFECTS: [(Edition, &str); 5] = [
+const DEFECTS: &[(Edition, &str)] = &[
     (Edition::Four, "votes on a bundle can split, which blocks every later bundle"),
     (Edition::Four, "Bitcoin change can go outside the treasury"),
     (Edition::Four, "a limit can count a request twice, or refuse a slow one"),
+    (Edition::Four, "a malicious holder can certify a new key that has no shares"),
+    (Edition::Four, "an old share can stay in memory after a refresh"),
     (Edition::Three, "some permissive changes skip the time lock"),
     (Edition::Three, "a new bundle can permit a rejected card reveal"),
 ];
