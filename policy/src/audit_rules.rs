@@ -48,6 +48,11 @@ impl AuditBundle {
         self.0.header()
     }
 
+    /// See [`Bundle::edition`].
+    pub fn edition(&self) -> Edition {
+        self.0.edition()
+    }
+
     /// See [`Bundle::roster`].
     pub fn roster(&self) -> &Roster {
         self.0.roster()

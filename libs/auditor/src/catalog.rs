@@ -49,6 +49,7 @@ impl Loaded {
     fn new(bundle: AuditBundle, restrictive: bool, bytes: u32) -> Self {
         let facts = Arc::new(BundleFacts {
             name: BundleName { version: bundle.header().version, digest: bundle.digest() },
+            edition: bundle.edition(),
             roster: bundle.roster().clone(),
             time_lock_ms: bundle.header().time_lock_ms,
             restrictive,

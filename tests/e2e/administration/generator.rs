@@ -54,7 +54,7 @@ fn episode(rng: &mut StdRng, history: &History, policy_share: f64) -> Episode {
             Command { via: pick(rng, &up) % SIGNERS, operation: key_operation(rng, history) }
         });
     }
-    let faults = (0..rng.random_range(0..=2)).map(|_| fault(rng, history, &up, &commands)).collect();
+    let faults = (0..rng.random_range(0..=2)).map(|_| fault(rng, &up, &commands)).collect();
     Episode { down, commands, faults }
 }
 
@@ -114,24 +114,17 @@ fn key_operation(rng: &mut StdRng, history: &History) -> Operation {
     }
 }
 
-fn fault(rng: &mut StdRng, history: &History, up: &[usize], commands: &[Command]) -> Fault {
+fn fault(rng: &mut StdRng, up: &[usize], commands: &[Command]) -> Fault {
     let (node, after_ms) = (pick(rng, up), rng.random_range(0..400));
     match rng.random_range(0..6) {
         0 => Fault::Kill { node, after_ms },
         1 => Fault::Pause { node, after_ms, for_ms: pick(rng, &[300, 1_500, 6_000]) },
-        2 => Fault::StepClock { node, seconds: clock_step(rng, history) },
+        2 => Fault::StepClock { node, seconds: pick(rng, &CLOCK_STEPS_S) },
         _ => {
             let failpoints = failpoints(&pick(rng, commands).operation);
             Fault::KillAt { node, failpoint: pick(rng, failpoints) }
         }
     }
-}
-
-/// The audit recognises what a restored node has lost by its time, so clocks must agree until then (`restore.md`).
-fn clock_step(rng: &mut StdRng, history: &History) -> i64 {
-    let seconds = pick(rng, &CLOCK_STEPS_S);
-    let precedes_restore = |loss: Loss| loss.kind == LossKind::Disk && history.episodes.len() <= loss.episode;
-    if history.loss.is_some_and(precedes_restore) { seconds.signum() } else { seconds }
 }
 
 /// The writes that an operation causes. The simplest operations also get those of the clients' signatures.
@@ -145,7 +138,9 @@ fn failpoints(operation: &Operation) -> &'static [&'static str] {
             "bundle-active.before",
             "bundle-active.after",
         ],
-        Operation::Create(..) | Operation::Import(..) => &["share.before", "share.after", "complete.before"],
+        Operation::Create(..) | Operation::Import(..) => {
+            &["share.before", "share.after", "share-kept.after", "complete.before"]
+        }
         Operation::Refresh(_) | Operation::Reshare { .. } => &[
             "epoch-prepare.after",
             "epoch-vote.before",

@@ -172,6 +172,7 @@ pub async fn verify_logs(cluster: &Cluster, chain: &[&TestBundle]) -> Vec<Report
 pub fn bundles(chain: &[&TestBundle]) -> Bundles {
     let facts = chain.iter().enumerate().map(|(i, signed)| BundleFacts {
         name: BundleName { version: signed.bundle.version(), digest: signed.digest() },
+        edition: signed.bundle.edition(),
         roster: signed.bundle.roster().clone(),
         time_lock_ms: signed.bundle.header().time_lock_ms,
         validity: signed.bundle.header().validity.map(|validity| validity.not_before..validity.not_after),

@@ -12,6 +12,8 @@ use tally_domain::{Digest, UnixMillis};
 pub struct BundleFacts {
     /// Identifies the bundle.
     pub name: BundleName,
+    /// Its edition, which fixes how the nodes vote on its successor.
+    pub edition: tally_domain::Edition,
     /// Its nodes and clients.
     pub roster: Roster,
     /// The time lock for permissive changes to this bundle.

@@ -12,7 +12,7 @@ use super::machines::MachineId;
 use super::state::{Field, List, Tag, codec, encode};
 use super::walk::Walk;
 use super::warning::WarningKind;
-use tally_domain::{Attempt, UnixMillis};
+use tally_domain::Attempt;
 
 /// A log that continues this long past an event is certain to cover it. The value is five times the allowed clock skew
 /// ([`tally_domain::time::CLOCK_TOLERANCE_MS`]), and longer than an entry waits for its disk write.
@@ -43,6 +43,8 @@ codec!(enum Participation { 0 Vote {}, 1 Release {} });
 /// Why a log lacks an event.
 pub(super) enum Gap {
     LostInRestore,
+    /// The event precedes an accepted restore, but the clocks put it outside the period that the restore has erased.
+    BeforeRestore,
     /// The log continues past the event.
     Removed,
     /// The log ends long before the others.
@@ -52,11 +54,14 @@ pub(super) enum Gap {
 }
 
 impl Gap {
-    /// Explains why `log` lacks an event of that time. Returns `None` if it is a former machine's log that ends before
+    /// Explains why `log` lacks the event of `evidence`. Returns `None` if it is a former machine's log that ends before
     /// the event, because no later export can exist.
-    pub(super) fn of(out: &Conclusion<'_, '_>, log: &Walk<'_>, time: UnixMillis) -> Option<Self> {
+    pub(super) fn of(out: &Conclusion<'_, '_>, log: &Walk<'_>, evidence: Evidence) -> Option<Self> {
+        let time = evidence.time;
         if log.is_in_lost_period(time) {
             Some(Self::LostInRestore)
+        } else if log.is_accepted_after(evidence) {
+            Some(Self::BeforeRestore)
         } else if log.size() == 0 || log.state.time > time.plus(CLOCK_SLACK_MS) {
             // A node logs its start first, so a log without entries must have been emptied.
             Some(Self::Removed)
@@ -148,7 +153,7 @@ pub(super) fn report(
     omitted: Participation,
 ) {
     let (Some(log), Some(seen_by)) = (out.walk(machine), out.cx.node(evidence.position.log)) else { return };
-    let Some(gap) = Gap::of(out, log, evidence.time) else { return };
+    let Some(gap) = Gap::of(out, log, evidence) else { return };
     let (node, ((_, request), attempt)) = (log.machine.node.clone(), key.clone());
     let evidence_at = EntryRef { node: seen_by, entry_index: evidence.position.entry_index };
     let order = match omitted {
@@ -158,6 +163,9 @@ pub(super) fn report(
     let problem = match (gap, omitted) {
         (Gap::LostInRestore, _) => {
             return out.warn(order, evidence.position, WarningKind::LostInRestore { node, request, attempt });
+        }
+        (Gap::BeforeRestore, _) => {
+            return out.warn(order, evidence.position, WarningKind::MissingBeforeRestore { node });
         }
         (Gap::NotYet, _) => {
             return out.warn(order, evidence.position, WarningKind::NotYetInOwnLog { node, request, attempt });

@@ -20,9 +20,10 @@ pub(super) fn report(out: &mut Conclusion<'_, '_>, machine: MachineId, digest: D
     let (Some(log), Some(seen_by)) = (out.walk(machine), out.cx.node(at.log)) else { return };
     let (signer, order) = (log.machine.node.clone(), encode(&(Stage::Messages, log.machine.clone(), digest)));
     let evidence_at = EntryRef { node: seen_by, entry_index: at.entry_index };
-    let problem = match Gap::of(out, log, evidence.time) {
+    let problem = match Gap::of(out, log, evidence) {
         None => return,
         Some(Gap::LostInRestore) => return out.warn(order, at, WarningKind::MessageLostInRestore { node: signer }),
+        Some(Gap::BeforeRestore) => return out.warn(order, at, WarningKind::MissingBeforeRestore { node: signer }),
         Some(Gap::NotYet) => return out.warn(order, at, WarningKind::MessageNotYetInOwnLog { node: signer }),
         Some(Gap::Removed) => FreezeProblem::MessageRemoved { signer, evidence_at },
         Some(Gap::EndsEarly) => FreezeProblem::EndsEarly { signer, evidence_at },

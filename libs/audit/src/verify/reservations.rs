@@ -16,7 +16,7 @@ use super::machines::MachineId;
 use super::state::{Table, Tables, Tag, codec, encode};
 use super::warning::WarningKind;
 use tally_domain::reservation::horizon_ms;
-use tally_domain::{Digest, RequestId, UnixMillis};
+use tally_domain::{Digest, UnixMillis};
 
 /// How far the saved sweep stays behind the logs. A reservation is logged within a minute or two of its time, so few
 /// turn up behind the sweep.
@@ -36,7 +36,7 @@ const UNSWEPT: Table<Digest, ()> = Table::new(Tag::Unswept);
 const UNITS: Table<(Digest, u128), Units> = Table::new(Tag::Units);
 
 /// Each reservation that overlaps one of an earlier request, with the time at which the earlier one was issued.
-const OVERLAPS: Table<(Reservation, RequestId, Grantor), (Position, UnixMillis)> = Table::new(Tag::Overlaps);
+const OVERLAPS: Table<(Reservation, RequestKey, Grantor), (Position, UnixMillis)> = Table::new(Tag::Overlaps);
 
 #[derive(Clone)]
 struct Reservation {
@@ -144,7 +144,7 @@ fn visit(db: &Tables<'_>, reservation: &Reservation, grants: &[(Grantor, Positio
                 for (grantor, position) in grants.iter().filter(|(grantor, _)| grantors.contains(grantor)) {
                     OVERLAPS.set(
                         db,
-                        &(reservation.clone(), earlier.request.1, *grantor),
+                        &(reservation.clone(), earlier.request.clone(), *grantor),
                         &(*position, earlier.issued_at),
                     );
                 }
@@ -182,7 +182,8 @@ fn take_units(db: &Tables<'_>, bucket: Digest, from: u128, to: u128) -> Units {
 pub(super) fn report_overlaps(out: &mut Conclusion<'_, '_>) {
     let cx = out.cx;
     sweep(&cx.db, UnixMillis(u64::MAX));
-    for ((reservation, other, grantor), (position, other_issued_at)) in OVERLAPS.scan(&cx.db, ()) {
+    for ((reservation, earlier, grantor), (position, issued_at)) in OVERLAPS.scan(&cx.db, ()) {
+        let other = earlier.1;
         let (voter, request) = (grantor.and_then(|voter| cx.machine(voter)), reservation.claimant.request.1);
         let problem = match &voter {
             None => Problem::ReservationsOverlap { bucket: reservation.bucket, request, other },
@@ -190,7 +191,8 @@ pub(super) fn report_overlaps(out: &mut Conclusion<'_, '_>) {
         };
         let order = encode(&(Stage::Overlaps, voter, reservation, other));
         // The quorum allows for a voter that has forgotten a vote. Overlapping certificates are a fault regardless.
-        let restored = grantor.and_then(|voter| out.walk(voter)).filter(|log| log.is_in_lost_period(other_issued_at));
+        let restored =
+            grantor.and_then(|voter| out.walk(voter)).filter(|log| log.may_have_lost_vote(&earlier, issued_at));
         match restored.map(|log| log.machine.node.clone()) {
             Some(node) => out.warn(order, position, WarningKind::ReservedAgainAfterRestore { node, request, other }),
             None => out.find(order, position.log, Some(position.entry_index), problem),

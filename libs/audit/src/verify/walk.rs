@@ -89,6 +89,8 @@ struct RequestState {
     /// Whether the node has voted as a signer, and whether one such vote was for an operation of a home node.
     has_voted: bool,
     has_home_vote: bool,
+    /// The latest issue time of limit reservations that the node has voted for.
+    reserved_at: Option<UnixMillis>,
     /// The certified digest, if this node performs the request alone as a home node, under a limit.
     home_task: Option<Digest>,
     signatures: u64,
@@ -97,7 +99,7 @@ struct RequestState {
     is_cancelled: bool,
 }
 codec!(struct RequestState {
-    has_voted, has_home_vote, home_task, signatures, has_used_kek, rejected_by, is_cancelled
+    has_voted, has_home_vote, reserved_at, home_task, signatures, has_used_kek, rejected_by, is_cancelled
 });
 
 impl<'a> Walk<'a> {

@@ -122,6 +122,21 @@ pub enum WarningKind {
         /// The attempt number.
         attempt: Attempt,
     },
+    /// The node's log lacks something from before an accepted restore, and the times do not show that the restore erased it.
+    #[error(
+        "{node}'s log lacks its part in this entry, which precedes a restore that operators have accepted; its time is \
+         outside the period that the restore has erased, so either a clock was wrong or the copy had been altered"
+    )]
+    MissingBeforeRestore {
+        /// The node.
+        node: NodeName,
+    },
+    /// The nodes replaced their permanent votes for a bundle's successor.
+    #[error("policy bundle {version} became active by a revote, which needs the consent of each voter's operator")]
+    Revote {
+        /// The bundle's version.
+        version: u64,
+    },
     /// The node voted for a part of a limit again, because it had lost its first vote in a restore.
     #[error(
         "{node} voted for overlapping reservations for requests {request} and {other}: it lost the earlier vote in a \
@@ -217,4 +232,6 @@ codec!(enum WarningKind {
     14 RenewalDisplacedChange { version, pending },
     15 KeyElsewhere { key },
     16 ReservedAgainAfterRestore { node, request, other },
+    17 MissingBeforeRestore { node },
+    18 Revote { version },
 });

@@ -10,7 +10,7 @@ use tally_domain::activation::rounds::VoteKind;
 use tally_domain::activation::{BundleCertificate, BundleName, BundleVeto, BundleVote};
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::{Envelope, content_digest};
-use tally_domain::{Digest, UnixMillis};
+use tally_domain::{Digest, Edition, UnixMillis};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -27,6 +27,7 @@ fn name(n: u8) -> BundleName {
 fn facts(w: &World, n: u8, restrictive: bool) -> BundleFacts {
     BundleFacts {
         name: name(n),
+        edition: Edition::Three,
         roster: w.roster.clone(),
         time_lock_ms: DAY_MS,
         restrictive,
@@ -322,4 +323,40 @@ fn a_revote_must_annul_the_permanent_votes_and_never_use_them_again() {
     ] {
         assert_eq!(problems(&w, 0, mixed), [BundleProblem::MixedVotes { bundle: name(3) }]);
     }
+}
+
+#[test]
+fn the_edition_decides_which_votes_activate_a_bundle() {
+    let mut w = World::new();
+    w.roster.tolerance = tally_domain::quorum::Tolerance { faulty: 0, restored: 0 };
+    let audit = |edition, round, voters: usize| {
+        let votes = w.boots[..voters].iter().map(|(key, cert)| in_round(&w, round, 2).sign(key, cert)).collect();
+        let event = BundleEvent::Activated { certificate: BundleCertificate { votes }, envelope: Vec::new() };
+        let mut events = initial_events(&w, 0);
+        events.extend((round > 0).then(|| voted_in_round(&w, round, 2, proof(&w, VoteKind::Repeatable, round, 2))));
+        events.push(EventBody::Bundle(event));
+        let logs = [w.export(0, events)];
+        let bundles =
+            Bundles::from_pinned(name(1).digest, [1, 2].map(|n| BundleFacts { edition, ..facts(&w, n, true) }));
+        match verify_partial(TrustedInputs::from(&w.roster).with_bundles(&bundles), &logs) {
+            Ok(reports) => Ok(Vec::from_iter(reports[0].warnings.iter().map(|warning| warning.kind.clone()))),
+            Err(findings) => Err(findings[0].problem.clone()),
+        }
+    };
+    let wrong = Err(BundleProblem::WrongKindOfVotes { bundle: name(2) }.into());
+    assert_eq!(audit(Edition::Three, 0, 2), Ok(vec![]));
+    assert_eq!(audit(Edition::Three, 1, 2), wrong);
+    assert_eq!(audit(Edition::Three, 1, 3), Ok(vec![WarningKind::Revote { version: 2 }]));
+    assert_eq!(audit(Edition::Four, 0, 3), wrong);
+    assert_eq!(audit(Edition::Four, 1, 2), Ok(vec![]));
+}
+
+/// The node's vote is in the certificate, but its log has neither that vote nor the annulment.
+#[test]
+fn a_revote_is_in_the_log_of_each_voter() {
+    let w = World::new();
+    let votes = w.boots.iter().map(|(key, cert)| in_round(&w, 1, 3).sign(key, cert)).collect();
+    let revote = BundleEvent::Activated { certificate: BundleCertificate { votes }, envelope: Vec::new() };
+    let found = problems(&w, 0, vec![voted(&w, 0, 1, 2), EventBody::Bundle(revote)]);
+    assert_eq!(found, [BundleProblem::BrokeRound { bundle: name(3) }]);
 }

@@ -210,3 +210,21 @@ fn only_a_voter_that_lost_its_vote_in_an_accepted_restore_is_excused() {
         assert_eq!([overlap, twice(0), twice(2)].map(|problem| found.contains(&problem)), [true, true, !is_excused]);
     }
 }
+
+#[test]
+fn a_restore_does_not_excuse_two_votes_that_are_both_in_the_log() {
+    let w = World::new();
+    let at = UnixMillis(1_000);
+    let mut log = vec![w.boot(2), w.key_active(HOT)];
+    for spend in [Spend { n: 1, ranges: &[(0, 10)], at }, Spend { n: 2, ranges: &[(9, 11)], at: at.plus(1) }] {
+        let intent = w.intent(spend.n, HOT);
+        log.extend([
+            w.received(&intent),
+            w.permitted(&intent),
+            EventBody::Voted { vote: w.vote(2, &body(&w, &spend)) },
+        ]);
+    }
+    log.extend([w.second_boot(2).0, crate::omissions::acceptance(&w, 2)]);
+    let twice = Problem::ReservedTwice { voter: node_name(2), request: request(2), other: request(1) };
+    assert_eq!(found(&w, &[w.export(2, log)]), [twice]);
+}

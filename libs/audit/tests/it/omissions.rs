@@ -95,6 +95,10 @@ fn s_5_1_log_that_was_truncated_and_then_continued_is_detected() {
 
 /// Node 1's operator accepts a node, of which node 1 had seen the first start.
 pub fn acceptance(w: &World, of: usize) -> EventBody {
+    acceptance_under(w, of, &w.boots[0].0, &w.boots[0].1)
+}
+
+fn acceptance_under(w: &World, of: usize, boot_key: &dsse::SigningKey, boot_cert: &dsse::Envelope) -> EventBody {
     let cert = BootCert::verify(&w.boots[of].1, &w.roster).unwrap();
     let accepted = Acceptance {
         node: node_name(of),
@@ -102,7 +106,7 @@ pub fn acceptance(w: &World, of: usize) -> EventBody {
         starts: vec![Start::from_boot_cert(&cert)],
         accepted_at: UnixMillis(310_000),
     };
-    EventBody::RestoreAccepted { message: accepted.sign(&w.boots[0].0, &w.boots[0].1) }
+    EventBody::RestoreAccepted { message: accepted.sign(boot_key, boot_cert) }
 }
 
 #[test]
@@ -121,11 +125,11 @@ fn entries_lost_in_an_accepted_restore_are_reported_as_forgotten_not_removed() {
     let warning = WarningKind::Restored { resumes_at: last as u64 - 2, accepted_by: node_name(0), entries_seen: 11 };
     assert_eq!(reports[1].warnings, [Warning { node: node_name(1), entry_index: last as u64, kind: warning }]);
 
-    // The acceptance covers entries lost between the copy and the next start, but not earlier entries that were
-    // removed.
+    // An entry from before the copy gets a warning of its own.
     let mut cut = restored.clone();
     cut.retain(|(at, body)| *at != 100 || !matches!(body, EventBody::Voted { .. } | EventBody::Released { .. }));
-    assert_eq!(findings(&w, &logs_with(&w, 1, cut)), [vote_removed(1)]);
+    let reports = verify_together(&w.roster, &logs_with(&w, 1, cut)).unwrap();
+    assert_eq!(reports[0].warnings[0].kind, WarningKind::MissingBeforeRestore { node: node_name(1) });
     // A node cannot accept itself, or use an acceptance of another node.
     for (accepted, problem) in [
         (acceptance(&w, 2), RestoreProblem::OtherNode { claimed: node_name(2) }),
@@ -140,6 +144,34 @@ fn entries_lost_in_an_accepted_restore_are_reported_as_forgotten_not_removed() {
         let found = verify_log(&w.roster, &log.node, &log.entries, &log.checkpoint).unwrap_err();
         assert_eq!(found, [Finding { node: node_name(1), entry_index: Some(last as u64), problem: problem.into() }]);
     }
+}
+
+#[test]
+fn whatever_the_clocks_say_an_acceptance_covers_only_what_the_peer_had_logged_before_it() {
+    let w = World::new();
+    let (restart, key, cert) = w.second_boot(0);
+    // The restored node's clock was ahead in the copy, or behind at its start.
+    for (copied_at, started_at) in [(3_750, 300), (150, 160)] {
+        let mut restored = before(200, timeline(&w, 1));
+        restored.extend([local_event(copied_at), (started_at, w.second_boot(1).0)]);
+        restored.push((311, acceptance_under(&w, 1, &key, &cert)));
+        let mut logs = logs_with(&w, 1, restored);
+        // The peer's clock was ahead too, until shortly before its operator accepted.
+        let ahead = timeline(&w, 0).into_iter().map(|(at, body)| (if at < 200 { at } else { at + 200 }, body));
+        logs[0] = export(&w, 0, ahead.chain([local_event(305), (310, restart.clone())]).collect());
+        let kind = WarningKind::MissingBeforeRestore { node: node_name(1) };
+        let reports = verify_together(&w.roster, &logs).unwrap();
+        let warnings = Vec::from_iter(reports[0].warnings.iter().map(|warning| warning.kind.clone()));
+        assert_eq!(warnings, [WarningKind::ClockWentBack { ms: 96_000 }, kind]);
+    }
+
+    // A start that is dated in the future excuses nothing after the acceptance.
+    let mut restored = before(200, timeline(&w, 1));
+    restored.extend([(9_000, w.second_boot(1).0), (9_001, acceptance(&w, 1))]);
+    let delayed =
+        |i| timeline(&w, i).into_iter().map(|(at, body)| (if at < 200 { at } else { at + 200 }, body)).collect();
+    let logs = [export(&w, 0, delayed(0)), export(&w, 1, restored), export(&w, 2, delayed(2))];
+    assert_eq!(findings(&w, &logs), [vote_removed(2)]);
 }
 
 #[test]
@@ -242,4 +274,44 @@ fn own_messages_that_come_back_after_a_restore_pass_only_with_an_acceptance() {
         restored.push((321, acceptance(&w, 1)));
         verify_together(&w.roster, &logs(restored)).unwrap();
     }
+}
+
+/// The peer signs its acceptance of second 310 again in each start, until the restored node acknowledges it.
+#[test]
+fn an_acceptance_that_is_signed_again_covers_nothing_more() {
+    let w = World::new();
+    let (restart, key, cert) = w.second_boot(0);
+    let delayed = |i| -> Timeline {
+        timeline(&w, i).into_iter().map(|(at, body)| (if at < 200 { at } else { at + 5_000 }, body)).collect()
+    };
+    let mut restored = before(200, timeline(&w, 1));
+    restored.extend([(300, w.second_boot(1).0), (311, acceptance(&w, 1))]);
+    restored.push((9_001, acceptance_under(&w, 1, &key, &cert)));
+    let peer = [delayed(0), vec![(9_000, restart)]].concat();
+    let logs = [export(&w, 0, peer), export(&w, 1, restored), export(&w, 2, delayed(2))];
+    assert_eq!(findings(&w, &logs), [vote_removed(2)]);
+}
+
+/// A freeze without a permit, made at second 900 with the boot key of an earlier start.
+#[test]
+fn a_node_cannot_date_its_own_evidence_into_its_lost_period() {
+    let w = World::new();
+    let freeze = w.frozen(1, 20, &Scope::All);
+    let mut restored = timeline(&w, 1);
+    restored.extend([(300, w.second_boot(1).0), (311, acceptance(&w, 1)), (250, freeze.clone()), local_event(1_000)]);
+    let mut logs = logs_with(&w, 1, restored);
+    logs[0] = export(&w, 0, [timeline(&w, 0), vec![(900, freeze)]].concat());
+    assert!(verify_together(&w.roster, &logs).is_err());
+}
+
+/// Node 3's acceptance makes the majority, but the evidence is in node 1's log.
+#[test]
+fn a_wrong_clock_is_excused_whichever_peer_has_the_evidence() {
+    let w = World::new();
+    let (restart, key, cert) = w.second_boot(2);
+    let mut restored = before(200, timeline(&w, 1));
+    restored.extend([local_event(3_750), (300, w.second_boot(1).0), (311, acceptance_under(&w, 1, &key, &cert))]);
+    let mut logs = logs_with(&w, 1, restored);
+    logs[2] = export(&w, 2, [timeline(&w, 2), vec![(310, restart)]].concat());
+    verify_together(&w.roster, &logs).unwrap();
 }

@@ -123,6 +123,12 @@ pub enum BundleProblem {
         /// The bundle.
         bundle: BundleName,
     },
+    /// A certificate has permanent votes under edition 4, or is a revote without all remaining nodes.
+    #[error("the node activated policy bundle {bundle} with votes that do not count under its predecessor's edition")]
+    WrongKindOfVotes {
+        /// The bundle.
+        bundle: BundleName,
+    },
     /// The node voted for a bundle, such as a scheduled renewal, before the start of its validity period.
     #[error("the node voted for policy bundle {bundle} before the start of its validity period")]
     VotedBeforeStart {

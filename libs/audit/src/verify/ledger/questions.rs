@@ -121,7 +121,11 @@ fn store_if_open(cx: &Context<'_>, question: Question, evidence: Evidence) {
         _ => (None, encode(&(false, evidence.position))),
     };
     let key = (log, Blob(key));
-    if OPEN.get(&cx.db, &key).is_none_or(|(_, known)| evidence.is_before(known, cx)) {
+    // The accused node could date its own entry into a period that a restore excuses, so a peer's entry comes first.
+    let is_own = |evidence: Evidence| Some(evidence.position.log) == log;
+    let is_better =
+        |known| if is_own(known) == is_own(evidence) { evidence.is_before(known, cx) } else { is_own(known) };
+    if OPEN.get(&cx.db, &key).is_none_or(|(_, known)| is_better(known)) {
         OPEN.set(&cx.db, &key, &(question, evidence));
     }
 }

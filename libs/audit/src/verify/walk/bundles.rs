@@ -198,6 +198,7 @@ impl Walk<'_> {
     fn check_bundle_activation(&mut self, certificate: &BundleCertificate) -> Result<(), Problem> {
         let vote = certificate.verify(&self.roster).map_err(BundleProblem::NoQuorum)?;
         let own_votes = std::mem::take(&mut self.state.bundles.votes);
+        let has_unlogged_vote = self.has_unlogged_vote(certificate, &own_votes);
         for message in certificate.votes.iter().filter(|_| vote.round == NO_ROUND) {
             let (by, vote) = BundleVote::verify(message, &self.roster).map_err(BundleProblem::InvalidMessage)?;
             self.claim(Subject::BundleVote { previous: vote.previous, voter: by }, vote.bundle.digest);
@@ -229,7 +230,11 @@ impl Walk<'_> {
         for node in &vote.excluded - &change.removed {
             self.warn(WarningKind::NodeExcluded { version, node });
         }
-        Ok(own_votes.check_not_annulled(&vote)?)
+        if has_unlogged_vote {
+            return Err(BundleProblem::BrokeRound { bundle: vote.bundle }.into());
+        }
+        own_votes.check_not_annulled(&vote)?;
+        Ok(self.check_kind_of_votes(certificate, &vote, &previous_roster)?)
     }
 }
 

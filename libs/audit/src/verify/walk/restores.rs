@@ -6,6 +6,7 @@
 use super::Walk;
 use crate::event::Event;
 use crate::verify::finding::{Problem, RestoreProblem};
+use crate::verify::ledger::{Evidence, RequestKey};
 use crate::verify::machines::MachineId;
 use crate::verify::omissions::CLOCK_SLACK_MS;
 use crate::verify::state::{List, Tag, codec};
@@ -30,33 +31,61 @@ codec!(struct Boot { entry_index, start, gap });
 /// A period that the node has forgotten, according to one peer's acceptance.
 struct LostPeriod {
     accepted_by: NodeName,
+    accepted_at: UnixMillis,
+    /// The start of the peer in which it signed the acceptance. An operator accepts while the peer is stopped.
+    accepted_in: Start,
     gap: (UnixMillis, UnixMillis),
     /// The number of nodes at that time.
     nodes: usize,
 }
-codec!(struct LostPeriod { accepted_by, gap, nodes });
+codec!(struct LostPeriod { accepted_by, accepted_at, accepted_in, gap, nodes });
 
 impl Walk<'_> {
-    /// Whether `time` falls in a period that the node lost in an accepted restore. The accepting peers and the node
-    /// itself must form a majority, which is the same rule that lets the node rejoin.
+    /// Whether `time` falls in a period that the node lost in an accepted restore. The node states the times of its own
+    /// entries, so the period ends no later than the acceptance.
     pub(in crate::verify) fn is_in_lost_period(&self, time: UnixMillis) -> bool {
-        let (mut accepted_by, mut nodes) = (BTreeSet::new(), usize::MAX);
-        for period in LOST_PERIODS.items(&self.cx.db, self.id) {
+        self.is_accepted_by_majority(|period| {
             let (from, to) = period.gap;
-            if from <= time.plus(CLOCK_SLACK_MS) && time <= to.plus(CLOCK_SLACK_MS) {
-                accepted_by.insert(period.accepted_by);
-                nodes = nodes.min(period.nodes);
-            }
-        }
-        !accepted_by.is_empty() && 2 * (accepted_by.len() + 1) > nodes
+            from <= time.plus(CLOCK_SLACK_MS) && time <= to.min(period.accepted_at).plus(CLOCK_SLACK_MS)
+        })
+    }
+
+    /// Whether a peer logged an entry before a restore of this node was accepted: by its time, or by the order of the
+    /// accepting peer's own log.
+    pub(in crate::verify) fn is_accepted_after(&self, Evidence { time, position }: Evidence) -> bool {
+        let follows_in_log = |period: &LostPeriod| {
+            let boot = BOOTS.items(&self.cx.db, position.log).find(|boot| boot.start == period.accepted_in);
+            // A peer signs an unacknowledged acceptance again in each start, which must not extend it.
+            boot.is_some_and(|boot| position.entry_index < boot.entry_index && boot.gap.0 <= period.accepted_at)
+        };
+        let mut later = LOST_PERIODS.items(&self.cx.db, self.id).filter(follows_in_log);
+        self.is_accepted_by_majority(|period| time <= period.accepted_at)
+            || later.any(|period| self.is_accepted_by_majority(|other| other.gap == period.gap))
+    }
+
+    /// Whether an accepted restore may have erased the node's vote for reservations that were issued at this time.
+    pub(in crate::verify) fn may_have_lost_vote(&self, request: &RequestKey, issued_at: UnixMillis) -> bool {
+        self.request(request).reserved_at < Some(issued_at)
+            && self.is_accepted_by_majority(|period| issued_at <= period.accepted_at.plus(CLOCK_SLACK_MS))
+    }
+
+    /// The accepting peers and the node itself must form a majority, which is the same rule that lets the node rejoin.
+    fn is_accepted_by_majority(&self, counts: impl Fn(&LostPeriod) -> bool) -> bool {
+        let periods: Vec<_> = LOST_PERIODS.items(&self.cx.db, self.id).filter(counts).collect();
+        let peers: BTreeSet<_> = periods.iter().map(|period| &period.accepted_by).collect();
+        periods.iter().any(|period| 2 * (peers.len() + 1) > period.nodes)
+    }
+
+    fn start_of(&self, message: &SignedMessage) -> Option<Start> {
+        let cert = BootCert::verify(message.boot_cert.as_ref()?, &self.roster).ok()?;
+        Some(Start::from_boot_cert(&cert))
     }
 
     /// Whether the node has signed a message since its latest start. An older one may have been lost in a restore, and
     /// then have come back from a peer.
     pub(super) fn is_of_this_start(&self, message: &SignedMessage) -> bool {
-        let cert = message.boot_cert.as_ref().and_then(|cert| BootCert::verify(cert, &self.roster).ok());
         let latest = BOOTS.items(&self.cx.db, self.id).next_back();
-        cert.zip(latest).is_none_or(|(cert, boot)| Start::from_boot_cert(&cert) == boot.start)
+        self.start_of(message).zip(latest).is_none_or(|(start, boot)| start == boot.start)
     }
 
     /// Returns the first start after the restore, which follows the last start that the accepting peer had seen. If the
@@ -83,8 +112,14 @@ impl Walk<'_> {
         }
         let restart = self.first_start_after_restore(&acceptance);
         let to = restart.as_ref().map_or(self.size(), |boot| boot.entry_index);
-        if let Some(gap) = restart.map(|boot| boot.gap) {
-            let period = LostPeriod { accepted_by: accepted_by.clone(), gap, nodes: self.roster.nodes.len() };
+        if let Some((restart, accepted_in)) = restart.zip(self.start_of(message)) {
+            let period = LostPeriod {
+                accepted_by: accepted_by.clone(),
+                accepted_at: acceptance.accepted_at,
+                accepted_in,
+                gap: restart.gap,
+                nodes: self.roster.nodes.len(),
+            };
             LOST_PERIODS.push(&self.cx.db, &self.id, &period);
         }
         self.warn(WarningKind::Restored { resumes_at: to, accepted_by, entries_seen: acceptance.entries_seen });

@@ -32,6 +32,10 @@ impl Walk<'_> {
                 state.has_home_vote |= body.home().is_some();
             });
         }
+        if let Some(reservations) = &body.reservations {
+            let issued_at = Some(reservations.issued_at());
+            self.update_request(&request, |state| state.reserved_at = state.reserved_at.max(issued_at));
+        }
         self.check_vote_approvals(&body)?;
         self.check_intent_not_frozen(body.intent_digest)
     }

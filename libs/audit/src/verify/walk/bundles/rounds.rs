@@ -3,10 +3,12 @@
 use super::Walk;
 use crate::verify::finding::{BundleProblem, Problem};
 use crate::verify::state::codec;
+use crate::verify::warning::WarningKind;
 use tally_domain::activation::rounds::{Declined, NO_ROUND, Round, Stance, VoteKind, Voter};
-use tally_domain::activation::{BundleVote, ReadyProof};
+use tally_domain::activation::{BundleCertificate, BundleVote, ReadyProof};
 use tally_domain::boot::SignedMessage;
-use tally_domain::{Digest, NodeName};
+use tally_domain::roster::Roster;
+use tally_domain::{Digest, Edition, NodeName, Quorum};
 
 /// What a log's node has signed about the successors of its active bundle.
 #[derive(Default)]
@@ -42,6 +44,36 @@ impl OwnVotes {
 impl Walk<'_> {
     pub(super) fn annul_votes(&mut self, previous: Digest) {
         self.state.bundles.votes.is_annulled |= self.state.bundles.active == Some(previous);
+    }
+
+    /// Edition 4 has no permanent votes. Before it, repeatable ones count only in a revote of all remaining nodes.
+    pub(super) fn check_kind_of_votes(
+        &mut self,
+        certificate: &BundleCertificate,
+        vote: &BundleVote,
+        roster: &Roster,
+    ) -> Result<(), BundleProblem> {
+        let Some(previous) = self.cx.facts(&vote.previous) else { return Ok(()) };
+        let is_permanent = vote.round == NO_ROUND;
+        if is_permanent == (previous.edition < Edition::Four) {
+            return Ok(());
+        }
+        let voters = certificate.votes.iter().flat_map(|message| BundleVote::verify(message, roster));
+        let remaining = Quorum::unanimous(Quorum::for_roster(roster).voters() - &vote.excluded);
+        if is_permanent || !remaining.is_reached_by(&voters.map(|(node, _)| node).collect()) {
+            return Err(BundleProblem::WrongKindOfVotes { bundle: vote.bundle });
+        }
+        self.warn(WarningKind::Revote { version: vote.bundle.version });
+        Ok(())
+    }
+
+    /// A node logs its vote before it sends it. Only a restore, and thus a new start, can erase that entry.
+    pub(super) fn has_unlogged_vote(&self, certificate: &BundleCertificate, own: &OwnVotes) -> bool {
+        certificate.votes.iter().filter(|message| self.is_of_this_start(message)).any(|message| {
+            BundleVote::verify(message, &self.roster).is_ok_and(|(by, vote)| {
+                by == self.machine.node && vote.round > own.voted.map_or(NO_ROUND, |voted| voted.number)
+            })
+        })
     }
 
     pub(super) fn check_ready(&mut self, message: &SignedMessage, proof: &[SignedMessage]) -> Result<(), Problem> {
