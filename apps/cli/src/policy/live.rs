@@ -289,13 +289,19 @@ pub async fn active(profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
     lines.extend(engine.map(|engine| field("ECDSA engine", engine)));
     lines.extend(active.rules.iter().map(|rule| field(&rule.effect, &rule.id)));
     let mut nodes = Vec::new();
-    for node in node_statuses(&client).await {
+    let mut unanswered = Vec::new();
+    for (index, endpoint) in client.endpoints().enumerate() {
+        let Some(node) = node_status(&client, index).await else {
+            lines.push(field("no answer", format!("{endpoint}: its version is unknown")));
+            unanswered.push(endpoint.to_string());
+            continue;
+        };
         let comparison = if node.bundle_digest == active.digest { "the same" } else { "DIFFERENT" };
         lines.push(field(node.node.as_str(), format!("version {}, {comparison}", node.bundle_version)));
         let digest = node.bundle_digest.to_string();
         nodes.push(json!({ "node": node.node, "version": node.bundle_version, "digest": digest }));
     }
-    let json = merge(json!(active), json!({ "nodes": nodes, "ecdsa_engine": engine }));
+    let json = merge(json!(active), json!({ "nodes": nodes, "unanswered": unanswered, "ecdsa_engine": engine }));
     Ok(CommandOutput::success(lines.join("\n"), json))
 }
 
@@ -305,13 +311,8 @@ async fn ecdsa_engine(client: &Client, active: Digest) -> Option<EcdsaEngine> {
     (bundle.digest() == active).then(|| bundle.ecdsa_engine())
 }
 
-/// Returns the status of each node that responds.
-async fn node_statuses(client: &Client) -> Vec<NodeInfo> {
-    let mut nodes = Vec::new();
-    for node_client in (0..client.endpoints().count()).filter_map(|i| client.only(i)) {
-        nodes.extend(node_client.once().node().await);
-    }
-    nodes
+async fn node_status(client: &Client, index: usize) -> Option<NodeInfo> {
+    client.only(index)?.once().node().await.ok()
 }
 
 fn headline(p: &ProposalInfo) -> String {

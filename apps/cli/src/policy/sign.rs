@@ -113,7 +113,7 @@ impl Sign {
         }
         changes.iter_mut().for_each(|(lines, _)| lines.extend(warning.clone()));
         let is_complete = has_enough_signatures(&signed, admins)?;
-        let step = |out| super::steps::after_signing(&self.dir, self.previous.as_deref(), out, is_complete);
+        let step = |out| super::steps::after_signing(&self.dir, self.previous.as_deref(), out, is_complete, &review);
         let output = with_checks(render(&signed, admins, changes)?);
         Ok(output.next_steps(self.out.as_deref().filter(|_| !self.dry_run).map(step)))
     }

@@ -23,11 +23,22 @@ pub fn sign(action: &str, dir: &Path, is_first_bundle: bool, out: &str) -> NextS
 }
 
 /// The step after an admin has signed the bundle in `dir` into `out`. `is_complete` means that enough admins have.
-pub fn after_signing(dir: &Path, previous: Option<&Path>, out: &Path, is_complete: bool) -> NextStep {
+pub fn after_signing(
+    dir: &Path,
+    previous: Option<&Path>,
+    out: &Path,
+    is_complete: bool,
+    review: &tally_policy::Review,
+) -> NextStep {
     let file = shell_quote(out);
     match (is_complete, previous) {
         (false, _) => {
-            NextStep::new(Actor::AnotherAdmin, "review and sign the bundle").command(sign_command(dir, previous, out))
+            let task = if review.has_failed() {
+                "read the failed review, and sign the bundle; add --ignore-review only if you accept its findings"
+            } else {
+                "review and sign the bundle"
+            };
+            NextStep::new(Actor::AnotherAdmin, task).command(sign_command(dir, previous, out))
         }
         (true, Some(_)) => {
             NextStep::new(Actor::Admin, "send the bundle to the nodes").command(format!("tally policy propose {file}"))
