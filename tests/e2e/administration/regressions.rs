@@ -48,9 +48,42 @@ async fn audit_passes_after_a_restored_node_gets_its_own_messages_back() {
 /// One holder misses the certificate, and another then loses the key with its disk. The repair needs the first one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pending_key_is_activated_although_a_holder_has_lost_it() {
-    let creation = only(1, Operation::Create("made", tally_domain::Scheme::Ed25519));
-    let kill = Fault::KillAt { node: 0, failpoint: "complete.before" };
-    let loss = Loss { kind: LossKind::Disk, node: 2, copied_before: 0, episode: 1 };
-    run(Start::NativeEngine, Some(loss), vec![Episode { faults: vec![kill], ..creation }, only(1, Operation::WrapKey)])
-        .await;
+    let scheme = tally_domain::Scheme::Ed25519;
+    for operation in [Operation::Create("made", scheme), Operation::Import("imported", scheme)] {
+        let kill = Fault::KillAt { node: 0, failpoint: "complete.before" };
+        let creation = Episode { faults: vec![kill], ..only(1, operation) };
+        let loss = Loss { kind: LossKind::Disk, node: 2, copied_before: 0, episode: 1 };
+        run(Start::NativeEngine, Some(loss), vec![creation, only(1, Operation::WrapKey)]).await;
+    }
+}
+
+/// The restored holder has the record of an earlier attempt, so it has replaced nothing.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pending_key_is_activated_although_a_restored_holder_has_an_earlier_attempt() {
+    let import = |faults| Episode { faults, ..only(1, Operation::Import("imported", tally_domain::Scheme::Ed25519)) };
+    let kill = |node| Fault::Kill { node, after_ms: 0 };
+    let episodes = vec![
+        import(vec![Fault::KillAt { node: 2, failpoint: "share.after" }, kill(0), kill(1)]),
+        only(1, Operation::WrapKey),
+        import(vec![Fault::KillAt { node: 0, failpoint: "complete.before" }]),
+        only(1, Operation::WrapKey),
+    ];
+    run(Start::Newest, Some(Loss { kind: LossKind::Disk, node: 2, copied_before: 1, episode: 3 }), episodes).await;
+}
+
+/// A repeated import may have another chain code.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pending_import_shows_no_addresses() {
+    let history =
+        History { seed: 0, nodes: 3, start: Start::Newest, has_presignatures: false, loss: None, episodes: vec![] };
+    let mut site = Site::start(&history, &programs::path("tallyd")).await;
+    let pause = site.cluster.pause_at(2, "share.after");
+    let command = Command { via: 1, operation: Operation::Import("imported", tally_domain::Scheme::Ed25519) };
+    let import = tokio::spawn(super::operations::run(site.client(), site.ledger.clone(), command));
+    pause.wait_reached().await;
+    import.abort();
+    site.kill(2);
+    drop(pause);
+    site.end_faults().await;
+    assert!(site.cluster.at(2).key(&crate::harness::requests::key("imported")).await.is_err());
 }

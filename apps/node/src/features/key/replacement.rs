@@ -16,18 +16,21 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal};
+use tally_domain::time::CLOCK_TOLERANCE_MS;
+use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal, UnixMillis};
 use tally_ports::hsm::SealingKeyId;
 use tally_proto::v1;
 
 /// The entry of `KEY_NOT_ACTIVE`'s metadata that has the digest of the pending record.
 const PENDING_RECORD: &str = "pending_record";
+/// The entry that has the time at which that record was stored, in Unix milliseconds.
+const PENDING_SINCE: &str = "pending_since";
 
 impl KeyEntry {
-    /// Whether clients may see the key. A retry can replace a pending generated key with another one, and funds at the
-    /// first one's addresses would be lost.
+    /// Whether clients may see the key. A retry can give a pending key another public key or chain code, and funds at
+    /// its first addresses would be lost.
     pub fn has_final_addresses(&self) -> bool {
-        self.state == KeyState::Active || self.record.imported
+        self.state == KeyState::Active
     }
 }
 
@@ -84,8 +87,10 @@ pub fn lock_name(ctx: &KeyContext, name: &KeyName, purpose: NameUse) -> Result<N
 pub fn not_active(ctx: &KeyContext, name: &KeyName) -> Refusal {
     let refusal = Refusal::new(Reason::KeyNotActive);
     let is_idle = ctx.names_in_use.0.lock().get(name) != Some(&NameUse::Session);
-    match stored_record(ctx, name).filter(|_| is_idle) {
-        Some((record, _)) => refusal.with(PENDING_RECORD, Digest::of(&record.to_bytes()).to_string()),
+    match ctx.store.key(name).ok().flatten().filter(|_| is_idle) {
+        Some(row) => refusal
+            .with(PENDING_RECORD, Digest::of(&row.record).to_string())
+            .with(PENDING_SINCE, row.updated_at.0.to_string()),
         None => refusal,
     }
 }
@@ -108,12 +113,20 @@ async fn confirm_with(ctx: &KeyContext, holder: &NodeName, record: &KeyRecord) -
             active == *record || (active.epoch > record.epoch && active.identity() == record.identity())
         }),
         // This holder has lost its disk, and has replaced nothing. Its repair may need this node's share.
-        Err(refusal) if refusal.reason == Reason::KeyNotFound => !record.imported,
+        Err(refusal) if refusal.reason == Reason::KeyNotFound => true,
+        Err(refusal) if has_earlier_attempt(ctx, &refusal, &record.name)? => true,
         Err(refusal) => refusal.metadata.get(PENDING_RECORD) == Some(&Digest::of(&record.to_bytes()).to_string()),
     };
     let detail = "this holder has not confirmed that it has a share of the key";
     let unconfirmed = || Refusal::new(Reason::Participants).with("node", holder.as_str()).with("detail", detail);
     has_record.then_some(()).ok_or_else(unconfirmed)
+}
+
+/// Whether a holder's pending record is older than this node's. Its disk was then restored, and it has replaced nothing.
+fn has_earlier_attempt(ctx: &KeyContext, answer: &Refusal, name: &KeyName) -> Result<bool, Refusal> {
+    let theirs = answer.metadata.get(PENDING_SINCE).and_then(|time| time.parse().ok()).map(UnixMillis);
+    let own = ctx.store.key(name)?.ok_or(Reason::KeyNotFound)?.updated_at;
+    Ok(theirs.is_some_and(|theirs| theirs.plus(CLOCK_TOLERANCE_MS) < own))
 }
 
 /// The stored record of this name.
