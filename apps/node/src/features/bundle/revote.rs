@@ -149,7 +149,7 @@ pub fn finding(ctx: &BundleContext) -> Option<Finding> {
     let command = format!("`tallyd --config node.toml --accept-revote {version}`");
     let mut remedy = format!("follow docs/runbooks/split-votes.md, in which every operator runs {command}");
     let message = if *ctx.split.revote.lock() == Some(active.digest()) {
-        remedy += "; if the votes are not split and others have not consented, repeat it with --withdraw";
+        remedy += "; each node that has consented reports this; undo a consent given by mistake with --withdraw";
         format!("{} has its operator's consent to a revote after version {version}, and waits for it", ctx.name())
     } else if *ctx.split.votes.lock() == Some(active.digest()) {
         format!("the votes for the successor of version {version} are split, so no new bundle can become active")
