@@ -30,6 +30,7 @@ class Agent:
     """An agent on a Unix socket and on a private loopback port. `settings` continues its configuration file."""
 
     def __init__(self, programs: Path, profile: Path, folder: Path, settings: str = "") -> None:
+        self.environment: Mapping[str, str] | None = None
         folder.mkdir(parents=True, exist_ok=True)
         self.folder = Path(tempfile.mkdtemp(prefix="agent-", dir=folder))
         self.config, self.token_file = self.folder / "agent.toml", self.folder / "agent.token"
@@ -56,7 +57,9 @@ class Agent:
     def start(self) -> None:
         """Starts the agent, and waits until it listens. Each start gives a new `url`."""
         with (self.folder / "agent.log").open("a") as log:
-            self.process = subprocess.Popen(self.command, stdout=subprocess.PIPE, stderr=log, text=True)
+            self.process = subprocess.Popen(
+                self.command, stdout=subprocess.PIPE, stderr=log, text=True, env=self.environment
+            )
         assert self.process.stdout
         with self.process.stdout as lines:
             for line in lines:

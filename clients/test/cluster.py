@@ -141,18 +141,18 @@ class Cluster:
         with (self.directory / name).open("a") as file:
             file.write(f"\n{text}\n")
 
-    def run(self, arguments: str, codes: Sequence[int] = (0,)) -> str:
+    def run(self, arguments: str, codes: Sequence[int] = (0,), stdin: str | None = None) -> str:
         """Runs `tally` in the cluster's directory, and returns its standard output."""
         command = [str(self.programs / "tally"), *shlex.split(arguments)]
         done = subprocess.run(
-            command, cwd=self.directory, env=self.environment, capture_output=True, text=True, check=False
+            command, cwd=self.directory, env=self.environment, input=stdin, capture_output=True, text=True, check=False
         )
         assert done.returncode in codes, f"tally {arguments}: {done.returncode}\n{done.stdout}{done.stderr}"
         return done.stdout
 
-    def tally(self, arguments: str, codes: Sequence[int] = (0,)) -> Any:
+    def tally(self, arguments: str, codes: Sequence[int] = (0,), stdin: str | None = None) -> Any:
         """Runs `tally --json`, and returns its result."""
-        return json.loads(self.run(f"--json {arguments}", codes))
+        return json.loads(self.run(f"--json {arguments}", codes, stdin))
 
     def approve(self, request_id: str) -> None:
         """Gives the two approvals that `@approvals("2 of treasury")` asks for."""
@@ -216,8 +216,19 @@ _shared: list[Cluster] = []
 
 
 def shared() -> Cluster:
-    """The cluster that `main` has started."""
+    """The cluster that `main` or `share` has started."""
     return _shared[0]
+
+
+@contextmanager
+def share(cluster: Cluster) -> Iterator[Cluster]:
+    """Runs a cluster during the block, as the one that `shared` returns."""
+    with cluster:
+        _shared.append(cluster)
+        try:
+            yield cluster
+        finally:
+            _shared.clear()
 
 
 def long_run(case: type[unittest.TestCase]) -> type[unittest.TestCase]:
@@ -232,8 +243,7 @@ def main(
     programs, folder, *names = sys.argv[1:]
     loader, suite = unittest.TestLoader(), unittest.TestSuite()
     loader.testNamePatterns = [f"*{name}*" for name in names] or None
-    with Cluster(Path(programs), Path(folder), rules, limits, files) as cluster:
-        _shared.append(cluster)
+    with share(Cluster(Path(programs), Path(folder), rules, limits, files)):
         for module in modules or [sys.modules["__main__"]]:
             suite.addTests(loader.loadTestsFromModule(module))
         result = unittest.TextTestRunner(verbosity=2).run(suite)

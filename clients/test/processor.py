@@ -3,6 +3,7 @@
 import json
 import ssl
 import threading
+from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, Self
@@ -34,16 +35,30 @@ secret_file = "processor.secret"
 
 
 class Processor:
-    """Adds the route `pay` and its rule to a cluster that has not started. `charges` has the bodies it received."""
+    """Adds the route `pay` and its rule to a cluster that has not started."""
 
     def __init__(self, cluster: Path) -> None:
         self.charges: list[Any] = []
-        charges, node = self.charges, cluster / "node-1"
+        """The bodies that it received, including those with an idempotency key that it knew."""
+        self.keys: list[str] = []
+        """The idempotency key of each body. The response to a known key names the first charge with that key."""
+        self.mishap: Callable[[], object] | None = None
+        """If set, it runs after a charge, and the connection is closed without a response."""
+        processor = self
+        node = cluster / "node-1"
+        lock = threading.Lock()
 
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self) -> None:
-                charges.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
-                body = json.dumps({"id": f"charge-{len(charges)}"}).encode()
+                charge = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+                key = self.headers["Idempotency-Key"]
+                with lock:
+                    processor.charges.append(charge)
+                    processor.keys.append(key)
+                if mishap := processor.mishap:
+                    mishap()
+                    return
+                body = json.dumps({"id": f"charge-{processor.keys.index(key) + 1}"}).encode()
                 self.send_response(200)
                 self.send_header("Content-Type", "application/json")
                 self.send_header("Content-Length", str(len(body)))

@@ -49,6 +49,21 @@ class RpcProxy:
     """Forwards calls to `upstream`, and applies the switches that are set."""
 
     def __init__(self, upstream: str) -> None:
+        self.reset()
+        self.calls: Counter[str] = Counter()
+        """How often each method was called."""
+        self.refusals: Counter[str] = Counter()
+        """How often each limit was applied, by the name of its switch."""
+
+        self._upstream = urlsplit(upstream)
+        self._lock = threading.Lock()
+        self._counts: Counter[str] = Counter()
+        self._server = _Server(self)
+        self.url = f"http://127.0.0.1:{self._server.server_port}"
+        threading.Thread(target=self._server.serve_forever, args=(0.02,), daemon=True).start()
+
+    def reset(self) -> None:
+        """Turns every switch off."""
         self.down = False
         """Closes every connection without a response."""
         self.fail_status: int | None = None
@@ -73,17 +88,8 @@ class RpcProxy:
         """For each method, a function of the parameters and the result that runs before the client gets a result."""
         self.rewrite: dict[str, Callable[[list[Any], Any], Any]] = {}
         """For each method, a function of the parameters and the result that returns another result."""
-        self.calls: Counter[str] = Counter()
-        """How often each method was called."""
-        self.refusals: Counter[str] = Counter()
-        """How often each limit was applied, by the name of its switch."""
-
-        self._upstream = urlsplit(upstream)
-        self._lock = threading.Lock()
-        self._counts: Counter[str] = Counter()
-        self._server = _Server(self)
-        self.url = f"http://127.0.0.1:{self._server.server_port}"
-        threading.Thread(target=self._server.serve_forever, args=(0.02,), daemon=True).start()
+        self.members: dict[str, Json] = {}
+        """For each method, further members of the reply, beside its result."""
 
     def __enter__(self) -> Self:
         return self
@@ -141,7 +147,7 @@ class RpcProxy:
                 result = rewrite(params, result)
         except RpcError as error:
             return _reply(call["id"], error=error.error)
-        return _reply(call["id"], result=result)
+        return _reply(call["id"], result=result, **self.members.get(method, {}))
 
     def _result(self, method: str, params: list[Any]) -> Any:
         if method == "eth_chainId" and self.chain_id is not None:

@@ -1,10 +1,16 @@
-//! `tally send` and `tally reconcile` with a cluster and real chains (`clients/test/settlement*.py`).
+//! `tally send` and `tally reconcile` with a cluster and real chains (`clients/test/{settlement,payments}*.py`).
 
-use crate::harness::stock;
+use crate::harness::{programs, stock};
 use crate::packages::run_script;
 
 /// With `TALLY_LONG_RUN` set, as by `cargo xtask long settlement`, the script also runs its slow tests.
 #[test]
 fn payments_land_once_and_are_reconciled() {
     run_script("settlement.py", |python| python.env("ANVIL", stock::anvil()));
+}
+
+/// Runs a few seeds, or those that `TALLY_PAYMENTS_SEED` and `TALLY_PAYMENTS_SECONDS` select.
+#[test]
+fn random_histories_pay_once_and_report_the_truth() {
+    run_script("payments.py", |python| python.env("ANVIL", stock::anvil()).env("LIBFAKETIME", programs::libfaketime()));
 }

@@ -65,6 +65,7 @@ pub(crate) const PARTS: &[Part] = &[
     Part { name: "fuzz/2", minutes: 50, run: |root| fuzz_part(root, 1) },
     Part { name: "fuzz/3", minutes: 50, run: |root| fuzz_part(root, 2) },
     Part { name: "administration", minutes: 25, run: administration },
+    Part { name: "payments", minutes: 18, run: payments },
     Part { name: "speed", minutes: 150, run: speed::run },
 ];
 
@@ -108,7 +109,7 @@ fn with_slow_cases(root: &Path, prefix: &str) -> anyhow::Result<()> {
 fn settlement(root: &Path) -> anyhow::Result<()> {
     let mut bitcoind = Command::new(root.join("xtask/scripts/bitcoind"));
     run_step(root, "bitcoind", bitcoind.env(cache::VARIABLE, cache::directory(root)))?;
-    with_slow_cases(root, "settlement::")
+    with_slow_cases(root, "settlement::payments_land_once")
 }
 
 fn storm(root: &Path) -> anyhow::Result<()> {
@@ -120,6 +121,12 @@ fn administration(root: &Path) -> anyhow::Result<()> {
     const SECONDS: &str = "900";
     crate::released::programs(root)?;
     cluster_tests(root, "administration::", "TALLY_ADMINISTRATION_SECONDS", SECONDS)
+}
+
+fn payments(root: &Path) -> anyhow::Result<()> {
+    /// How long new histories are started. One takes about half a minute.
+    const SECONDS: &str = "900";
+    cluster_tests(root, "settlement::random_histories", "TALLY_PAYMENTS_SECONDS", SECONDS)
 }
 
 fn import(root: &Path) -> anyhow::Result<()> {
