@@ -30,7 +30,15 @@ const PHRASES: &[(Kind, &[&str])] = &[
     (Kind::Refused, &["gas", "nonce", "underpriced", "insufficient funds"]),
     (
         Kind::Pruned,
-        &["pruned", "missing trie node", "historical state", "state is not available", "no state available"],
+        &[
+            "pruned",
+            "due to pruning",
+            "missing trie node",
+            "historical state",
+            "state is not available",
+            "no state available",
+            "world state unavailable",
+        ],
     ),
     (
         Kind::Behind,
@@ -88,6 +96,8 @@ pub(crate) fn classify(status: u16, code: Option<i64>, message: &str) -> Kind {
         (403, ..) => Kind::Unauthorized,
         // EIP-1474: "limit exceeded".
         (_, Some(-32005), _) => Kind::RateLimited,
+        // JSON-RPC 2.0: a fault of the server itself.
+        (_, Some(-32603), _) => Kind::Unavailable,
         // Bitcoin Core sends its errors with the statuses 400 and 500.
         (200..300 | 400 | 500, Some(_), _) => Kind::Refused,
         _ => Kind::Unavailable,

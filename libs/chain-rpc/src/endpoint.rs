@@ -79,6 +79,16 @@ impl Endpoint {
         &self.name
     }
 
+    /// Ends the pause after a failure that may concern only one method, unless the endpoint has asked for that pause.
+    pub fn end_pause(&self) {
+        self.pace.end_pause();
+    }
+
+    /// Gives the next call one short attempt although the endpoint seemed unreachable. A rate limit stays in force.
+    pub fn allow_probe(&self) {
+        self.pace.allow_probe();
+    }
+
     /// Calls a method, with retries. The server may therefore execute it more than once.
     ///
     /// Use an `Option` for `T` where `null` is an answer. Otherwise `null` is retried, and ends as [`Kind::Behind`].

@@ -1,5 +1,6 @@
-//! `eth_getLogs` within an endpoint's limits, and the encoding of values on EVM chains.
+//! `eth_getLogs` within an endpoint's limits, counts at earlier blocks, and the encoding of values on EVM chains.
 
+pub use crate::account::count_at;
 pub use crate::numbers::{Hex, HexDigits, Quantity};
 
 use crate::endpoint::Endpoint;
@@ -135,8 +136,19 @@ fn fetch<T: DeserializeOwned>(
     if head < query.last {
         return Err(Failure::new(Kind::Behind, format!("its head is block {head}, before block {}", query.last)));
     }
+    let logs = logs.map_err(recognise_disabled_method);
     query.skips_head = logs.as_ref().is_err_and(|failure| failure.kind == Kind::RateLimited);
     logs
+}
+
+/// BNB Chain's public endpoints have `eth_getLogs` turned off, and answer it with the words of a rate limit. Waiting
+/// would not help, and would hold up the calls that the endpoint does serve.
+fn recognise_disabled_method(failure: Failure) -> Failure {
+    if failure.retry_after.is_some() || !failure.message.eq_ignore_ascii_case("limit exceeded") {
+        return failure;
+    }
+    let message = "it answers \"limit exceeded\", although it serves other methods".to_owned();
+    Failure { kind: Kind::Unsupported, message, ..failure }
 }
 
 /// The size of a range such as `[0x10, 0x1f]`, which Infura and Alchemy suggest in their errors.

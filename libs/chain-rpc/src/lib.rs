@@ -6,6 +6,7 @@
 //! Does not: verify results, compare endpoints, follow redirects, or take a proxy from the environment. No error
 //! contains a URL or a credential.
 
+mod account;
 mod classify;
 mod config;
 mod endpoint;

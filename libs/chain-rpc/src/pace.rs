@@ -102,6 +102,19 @@ impl Pace {
         Ok(Attempts { pace: self, patience, is_probe, started, retries: 0 })
     }
 
+    pub(crate) fn end_pause(&self) {
+        self.outage.lock().take_if(|outage| outage.cause.retry_after.is_none());
+    }
+
+    pub(crate) fn allow_probe(&self) {
+        if let Some(outage) = self.outage.lock().as_mut()
+            && outage.cause.kind == Kind::Unavailable
+            && outage.cause.retry_after.is_none()
+        {
+            outage.until = self.clock.now();
+        }
+    }
+
     fn pause(&self, cause: &Failure) {
         let mut outage = self.outage.lock();
         let pauses = outage.as_ref().map_or(0, |outage| outage.pauses.saturating_add(1));
@@ -158,7 +171,10 @@ impl Attempts<'_> {
         let delay = BACKOFF.delay(self.retries).max(failure.retry_after.unwrap_or_default());
         let elapsed = self.pace.clock.now().saturating_duration_since(self.started);
         if self.retries >= max_retries || elapsed.saturating_add(delay) > window {
-            if failure.kind.is_unavailable() {
+            // A node that reports a fault of its own is running, and may fail in this one call only.
+            let is_own_fault =
+                failure.kind == Kind::Unavailable && failure.code.is_some() && failure.retry_after.is_none();
+            if failure.kind.is_unavailable() && !is_own_fault {
                 self.pace.pause(&failure);
             }
             return Err(failure);

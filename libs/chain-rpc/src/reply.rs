@@ -23,6 +23,9 @@ struct Reply<T> {
     #[serde(default, deserialize_with = "present")]
     result: Option<Option<T>>,
     error: Option<Loose>,
+    /// Nethermind can end a streamed result early, and says so only here.
+    #[serde(rename = "_streamStatus")]
+    stream_status: Option<Loose>,
 }
 
 fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Option<T>, D::Error> {
@@ -70,8 +73,10 @@ pub fn read_response<T: DeserializeOwned>(url: &str, status: u16, body: &[u8], c
 }
 
 fn answer<T: DeserializeOwned>(reply: Reply<T>, response: &Response) -> Result<T, Failure> {
+    let is_cut = reply.stream_status.is_some_and(|status| status.text != "complete");
     match (reply.error, reply.result) {
         (Some(error), _) => Err(error.failure(response)),
+        (None, _) if is_cut => Err(Failure::new(Kind::TooLarge, "the node has ended its streamed result early")),
         (None, Some(Some(result))) => Ok(result),
         (None, Some(None)) => {
             T::deserialize(serde_json::Value::Null).map_err(|_| Failure::new(Kind::Behind, "the result is null"))

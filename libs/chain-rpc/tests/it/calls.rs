@@ -2,7 +2,7 @@
 
 use crate::server::{Server, error, http, result};
 use serde_json::{Value, json};
-use tally_chain_rpc::{Endpoint, Kind, RpcError};
+use tally_chain_rpc::{Endpoint, Kind, RpcError, evm};
 
 fn call(endpoint: &Endpoint) -> Result<u64, RpcError> {
     endpoint.call("getblockcount", json!([]))
@@ -38,6 +38,10 @@ fn errors_are_told_apart() {
         (200, -32000, "missing trie node 1a2b (path )", Kind::Pruned),
         (200, 4444, "pruned history unavailable", Kind::Pruned),
         (500, -1, "Block not available (pruned data)", Kind::Pruned),
+        (200, -32000, "old data not available due to pruning", Kind::Pruned),
+        (200, -32000, "World state unavailable", Kind::Pruned),
+        (200, -32603, "method handler crashed", Kind::Unavailable),
+        (200, -32603, "execution reverted", Kind::Refused),
         (404, -32601, "Method not found", Kind::Unsupported),
         (200, -32604, "Method not enabled", Kind::Unsupported),
         (500, -28, "Loading block index…", Kind::Unavailable),
@@ -81,6 +85,25 @@ fn a_refusal_is_not_retried_and_does_not_pause_the_endpoint() {
     let message = call(&endpoint).unwrap_err().to_string();
     assert_eq!(message, "RPC endpoint `own` refused getblockcount: nonce too low (code -32000)");
     assert_eq!(call(&endpoint), Ok(7));
+}
+
+#[test]
+fn a_fault_in_one_call_does_not_pause_the_endpoint() {
+    let endpoint = recovering(4, http(200, "", error(-32603, "method handler crashed"))).endpoint();
+    assert_eq!(call(&endpoint).unwrap_err().kind, Kind::Unavailable);
+    assert_eq!(call(&endpoint), Ok(7));
+}
+
+#[test]
+fn an_old_count_of_zero_needs_a_balance() {
+    for (count, balance, expected) in
+        [("0x0", None, Err(Kind::Pruned)), ("0x0", Some("0x0"), Ok(0)), ("0x5", None, Ok(5))]
+    {
+        let server = Server::start(move |request, _| {
+            request.answer(|call| if call["method"] == "eth_getBalance" { result(balance) } else { result(count) })
+        });
+        assert_eq!(evm::count_at(&server.endpoint(), [1; 20].into(), 9).map_err(|error| error.kind), expected);
+    }
 }
 
 #[test]
@@ -131,6 +154,16 @@ fn a_dead_endpoint_costs_one_attempt_for_each_pause() {
     }
     server.clock.advance(1);
     assert_eq!(call(&endpoint), Ok(7));
+}
+
+#[test]
+fn a_caller_can_end_a_pause_unless_the_endpoint_has_asked_for_it() {
+    for (header, expected) in [("", Some(7)), ("retry-after: 120\r\n", None)] {
+        let endpoint = recovering(1, http(429, header, "")).endpoint();
+        endpoint.call_once::<u64>("m", json!([])).unwrap_err();
+        endpoint.end_pause();
+        assert_eq!(call(&endpoint).ok(), expected);
+    }
 }
 
 #[test]

@@ -167,3 +167,26 @@ fn a_rate_limit_of_one_call_does_not_starve_the_query() {
     assert_complete(&server.endpoint(), 1..=10, 1);
     assert_eq!(server.sizes(), [2, 1]);
 }
+
+#[test]
+fn a_stream_that_ends_early_is_divided_or_an_error() {
+    for status in ["truncated", "timeout", "failed", "cancelled"] {
+        let limit = move |call: &Value, logs: Vec<Log>| match logs.len() {
+            ..=20 if !blocks(call).contains(&99) => json!({ "result": logs, "_streamStatus": "complete" }),
+            _ => json!({ "result": [], "_streamStatus": status }),
+        };
+        let server = Server::start(move |request, _| request.answer(|call| node(call, HEAD, limit)));
+        assert_complete(&server.endpoint(), 1..=64, 1);
+        assert_eq!(fetch(&server.endpoint(), 98..=99, &names(1)).unwrap_err().kind, Kind::TooLarge);
+    }
+}
+
+#[test]
+fn a_disabled_method_is_not_taken_for_a_rate_limit() {
+    let server = limited(|_, _| error(-32005, "limit exceeded"));
+    let endpoint = server.endpoint();
+    let message = fetch(&endpoint, 1..=64, &names(1)).unwrap_err().to_string();
+    assert!(message.ends_with("enable the method, or use another endpoint"), "{message}");
+    assert_eq!(endpoint.call("eth_blockNumber", json!([])), Ok(Quantity(HEAD)));
+    assert!(server.clock.waits().is_empty());
+}
