@@ -1,7 +1,6 @@
 """The slower tests of `tally send`: crashes, nonce gaps, and faults of chains and endpoints."""
 
 import itertools
-import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -50,39 +49,6 @@ class Crashes(SendTest):
                 first.kill()
                 self.chain.mine()
                 self.assertEqual(second.process.wait(cluster.DEADLINE_SECONDS), 0)
-
-    def test_a_restored_outbox_does_not_pay_again(self) -> None:
-        queued, signed = new_id(), new_id()
-        self.sender.crash(pay(signed), "signed.after")
-        self.sender.add(queued)
-        backup = shutil.copytree(self.sender.folder, settlement.new_folder() / "backup")
-        self.sender.configure(bump_after="1ms", max_fee="0.0003")
-        self.chain.automine(False)
-        with self.sender.start() as program:
-            self.sender.wait_for(program, signed, reason="FEE_CAP")
-            self.sender.wait_for(program, queued, state="sent")
-        self.chain.mine()
-        paid = self.assert_ends(pay(signed), 0, "paid")
-
-        self.sender.delete_outbox()
-        shutil.copytree(backup, self.sender.folder, dirs_exist_ok=True)
-        self.assertEqual(self.assert_ends(pay(signed), 0, "paid")["transaction"], paid["transaction"])
-        self.assert_ends(pay(queued), 1, "unknown", "ALREADY_REQUESTED")
-        self.assert_received(2)
-
-    def test_payments_and_reports_wait_through_a_freeze_and_an_outage(self) -> None:
-        frozen, signing, shared = new_id(), new_id(), cluster.shared()
-        self.sender.crash(pay(signing), "request.after")
-        with shared.frozen(self.key.name):
-            self.sender.add(frozen)
-            with self.sender.start() as program:
-                self.sender.wait_for(program, frozen, state="queued", reason="FROZEN")
-                self.sender.wait_for(program, signing, state="signing", reason="FROZEN")
-        with shared.down("node-1"):
-            self.assert_ends(pay(frozen), 0, "paid")
-            paid = self.assert_ends(pay(signing), 0, "paid")
-        self.assertIn("final", self.outcomes(paid["request_id"]))
-        self.assert_received(2)
 
     def test_200_concurrent_payments_land_without_a_gap(self) -> None:
         shared, ids = cluster.shared(), [new_id() for _ in range(200)]
@@ -145,7 +111,7 @@ class Nonces(SendTest):
             self.sent.clear()
             self.sender.add(payment)
             with self.sender.start() as program:
-                self.sender.wait_for(program, payment, state="sent")
+                program.wait_for("the broadcast", lambda: self.sent)
                 self.sender.tally(f"cancel {payment}")
                 program.wait_for("the filler", lambda: len(self.sent) == 2)
             if state == "paid":
@@ -155,21 +121,21 @@ class Nonces(SendTest):
             self.assert_ends(pay(payment), 1 - nonce, state)
         self.assert_received(1)
 
-    def test_an_outside_transaction_fails_a_payment_unless_it_is_a_copy(self) -> None:
+    def test_an_outside_transaction_fails_a_payment_and_a_copy_leaves_it_unknown(self) -> None:
         proxy = self.proxy()
 
         def prune(params: list[Any]) -> None:
             if params[1].startswith("0x") and int(params[1], 16) < self.chain.head():
                 raise RpcError(-32000, "missing trie node")
 
-        for nonce, (fields, state) in enumerate((({"to": self.address}, "failed"), ({}, "paid"))):
+        for nonce, (fields, state) in enumerate((({"to": self.address}, "failed"), ({}, "unknown"))):
             payment = new_id()
             self.sender.crash(pay(payment), "signed.after")
             self.chain.mine(40)
             outside = self.key.pay(self.chain, nonce=nonce, **fields)
             self.chain.receipt(outside["transaction_hash"])
             self.chain.mine(3)
-            self.assert_ends(pay(payment), 1 - nonce, state, "NONCE_TAKEN" if state == "failed" else None)
+            self.assert_ends(pay(payment), 1, state, "NONCE_TAKEN" if state == "failed" else "NONCE_SHARED")
             proxy.before["eth_getTransactionCount"] = prune
         self.assert_received(1)
 

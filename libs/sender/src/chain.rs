@@ -3,6 +3,7 @@
 //! One endpoint's *view* is enough to choose fees, because a wrong one can only delay a payment. Skipping nonces needs
 //! all endpoints that answer, and a final state needs all endpoints; see [`finality`].
 
+mod data_fee;
 mod finality;
 
 pub(crate) use finality::Searches;
@@ -10,13 +11,14 @@ pub(crate) use finality::Searches;
 use crate::config::Config;
 use crate::fees::Market;
 use crate::payment::{Call, Transfer};
+use crate::refusal::is_failed_execution;
 use crate::slot::{Inclusion, Slot};
 use crate::text::Text;
 use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use anyhow::{Context as _, anyhow, bail};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tally_chain_rpc::evm::{Hex, Quantity};
 use tally_chain_rpc::{Endpoint, Kind, RpcError};
@@ -47,7 +49,15 @@ pub(crate) struct Counts {
     pub(crate) pooled: u64,
 }
 
-#[derive(Deserialize)]
+/// An endpoint's answer to how much gas a transaction needs.
+pub(crate) enum Estimate {
+    Gas(u64),
+    Reverts(RpcError),
+    /// The error does not show whether the transaction or the endpoint is at fault.
+    Unclear(RpcError),
+}
+
+#[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Header {
     number: Quantity,
@@ -110,8 +120,8 @@ impl Chain {
     /// Checks that every endpoint that answers has seen `claimed` transactions of the address. The lowest count is no
     /// substitute, because it may be that of an endpoint that lags.
     pub(crate) fn confirm_count(&self, from: Address, claimed: u64) -> anyhow::Result<()> {
-        for (endpoint, _) in self.endpoints.iter().filter(|(_, is_checked)| is_checked.load(Ordering::Relaxed)) {
-            if let Some(seen) = count(endpoint, from, json!("pending")).ok().filter(|seen| *seen < claimed) {
+        for endpoint in self.checked_endpoints() {
+            if let Some(seen) = count(endpoint, from, "pending").ok().filter(|seen| *seen < claimed) {
                 bail!(
                     "the endpoints disagree about the next nonce of {from}: {} says {seen}, and the one with the \
                      highest block says {claimed}; if this lasts, remove the faulty one from `rpc`",
@@ -122,21 +132,22 @@ impl Chain {
         Ok(())
     }
 
-    /// Offers a transaction to every endpoint. It fails only if none of them has the transaction afterwards.
-    pub(crate) fn broadcast(&self, raw: &Bytes) -> Result<(), String> {
-        let (mut is_accepted, mut refusals) = (false, Vec::new());
-        for (endpoint, _) in self.endpoints.iter().filter(|(_, is_checked)| is_checked.load(Ordering::Relaxed)) {
-            // Each implementation has its own words for a transaction that it already has.
-            let has_it = || {
-                let found = endpoint.call_once("eth_getTransactionByHash", json!([Text(keccak256(raw))]));
-                matches!(found, Ok(Some(IgnoredAny)))
-            };
-            match endpoint.call_once::<IgnoredAny>("eth_sendRawTransaction", json!([Text(raw)])) {
-                Err(error) if !is_accepted && !has_it() => refusals.push(error.to_string()),
-                _ => is_accepted = true,
-            }
-        }
-        if is_accepted { Ok(()) } else { Err(refusals.join("; ")) }
+    /// The endpoints that have been seen to serve this chain.
+    pub(crate) fn checked_endpoints(&self) -> impl Iterator<Item = &Endpoint> {
+        self.endpoints.iter().filter(|(_, is_checked)| is_checked.load(Ordering::Relaxed)).map(|(endpoint, _)| endpoint)
+    }
+}
+
+/// Offers a transaction to an endpoint. It succeeds if the endpoint has the transaction afterwards.
+pub(crate) fn submit(endpoint: &Endpoint, raw: &Bytes) -> Result<(), RpcError> {
+    // Each implementation has its own words for a transaction that it already has.
+    let has_it = || {
+        let found = endpoint.call_once("eth_getTransactionByHash", json!([Text(keccak256(raw))]));
+        matches!(found, Ok(Some(IgnoredAny)))
+    };
+    match endpoint.call_once::<IgnoredAny>("eth_sendRawTransaction", json!([Text(raw)])) {
+        Err(error) if !has_it() => Err(error),
+        _ => Ok(()),
     }
 }
 
@@ -150,14 +161,20 @@ fn market(endpoint: &Endpoint, head: &Header) -> Result<Market, RpcError> {
     Ok(Market::Eip1559 { base, tip })
 }
 
-fn count(endpoint: &Endpoint, from: Address, block: Value) -> Result<u64, RpcError> {
-    endpoint.call("eth_getTransactionCount", json!([Text(from), block])).map(|Quantity(count)| count)
+fn count(endpoint: &Endpoint, from: Address, tag: &str) -> Result<u64, RpcError> {
+    endpoint.call("eth_getTransactionCount", json!([Text(from), tag])).map(|Quantity(count)| count)
 }
 
 impl View<'_> {
+    /// Call this before the work on each payment or address. The endpoint has answered in this pass, so a call that has
+    /// since looked like an outage may have failed for its own content.
+    pub(crate) fn resume(&self) {
+        self.endpoint.allow_probe();
+    }
+
     pub(crate) fn counts(&self, from: Address) -> Result<Counts, RpcError> {
-        let mined = count(self.endpoint, from, json!("latest"))?;
-        Ok(Counts { mined, pooled: count(self.endpoint, from, json!("pending"))?.max(mined) })
+        let mined = count(self.endpoint, from, "latest")?;
+        Ok(Counts { mined, pooled: count(self.endpoint, from, "pending")?.max(mined) })
     }
 
     /// The balance in the native coin or in a token. Returns `None` if the token's contract does not give one.
@@ -165,20 +182,24 @@ impl View<'_> {
         let Some(token) = token else {
             return self.endpoint.call("eth_getBalance", json!([Text(from), "latest"])).map(|Hex(wei)| Some(wei));
         };
-        let data = Bytes::from([BALANCE_OF.as_slice(), from.into_word().as_slice()].concat());
+        self.read_number(token.0, [BALANCE_OF.as_slice(), from.into_word().as_slice()].concat())
+    }
+
+    /// Calls a function that returns a number. An address without code returns nothing.
+    fn read_number(&self, contract: Address, data: Vec<u8>) -> Result<Option<U256>, RpcError> {
         let Text::<Bytes>(word) =
-            self.endpoint.call("eth_call", json!([{ "to": token, "data": Text(data) }, "latest"]))?;
+            self.endpoint.call("eth_call", json!([{ "to": Text(contract), "data": Hex(data) }, "latest"]))?;
         Ok(word.first_chunk::<32>().map(|word| U256::from_be_bytes(*word)))
     }
 
-    /// Estimates the gas. The inner error is the endpoint's reason why the transaction would fail.
-    pub(crate) fn estimate(&self, from: Address, transfer: &Transfer) -> Result<Result<u64, String>, RpcError> {
+    pub(crate) fn estimate(&self, from: Address, transfer: &Transfer) -> Result<Estimate, RpcError> {
         let Call { to, value, input } = transfer.call();
         let call = json!({ "from": Text(from), "to": Text(to), "value": Hex(value), "data": Hex(input) });
         match self.endpoint.call("eth_estimateGas", json!([call])) {
-            Ok(Quantity(gas)) => Ok(Ok(gas)),
-            Err(error) if matches!(error.kind, Kind::Refused) => Ok(Err(error.message)),
-            Err(error) => Err(error),
+            Ok(Quantity(gas)) => Ok(Estimate::Gas(gas)),
+            Err(error) if error.kind != Kind::Refused => Err(error),
+            Err(error) if is_failed_execution(&error) => Ok(Estimate::Reverts(error)),
+            Err(error) => Ok(Estimate::Unclear(error)),
         }
     }
 

@@ -2,12 +2,14 @@
 
 use crate::config::Config;
 use crate::payment::{Notice, Payment, Terms};
+use crate::series::SeriesCache;
 use crate::slot::{Draft, Place, Signature, Version};
-use alloy_primitives::{Address, Bytes};
+use alloy_primitives::{Address, B256, Bytes, keccak256};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use tally_cli_support::clock::now;
 use tally_cli_support::crosscheck;
 use tally_cli_support::output::UsageError;
@@ -29,9 +31,21 @@ const DENIALS: [Reason; 9] = [
     Reason::KeyRetired,
 ];
 
+/// How many missing IDs in a row end the search for a signature in a series. Only a node that has lost its records
+/// leaves a gap here, and a longer one leaves the payment `unknown`.
+const SEARCH_GAP_MAX: u64 = 4;
+
+/// No payment has this many versions, so a node that invents requests cannot prolong that search.
+const SEARCH_MAX: u64 = 1_024;
+
+/// How long each further node may take to report a freeze once enough have answered. A longer wait for a node that hangs
+/// would make the other answers stale.
+const FREEZE_STRAGGLER_WAIT: Duration = Duration::from_millis(100);
+
 pub(crate) struct Cluster {
     pub(crate) client: Client,
     pub(crate) config: Arc<Config>,
+    pub(crate) series: SeriesCache,
 }
 
 /// The simulated decision on a transaction.
@@ -51,13 +65,6 @@ pub(crate) enum Answer {
     /// The intent is no longer valid, and a new one is needed.
     Lapsed,
     Wait(Notice),
-}
-
-/// The request ID for a payment's next intent.
-pub(crate) enum NextRequest {
-    Index(u64),
-    /// The cluster has a request for the payment that the outbox has not made.
-    Foreign(RequestId),
 }
 
 /// Returns the first answer that two nodes give, or the answer of the profile's only node.
@@ -112,22 +119,52 @@ impl Cluster {
         RequestId(hash.finish().0.first_chunk().copied().unwrap_or_default())
     }
 
-    /// Finds the first ID of the series that the cluster does not know. An ID that never reached a node is used again,
-    /// so that the series has no hole behind which a new outbox would miss a request.
-    pub(crate) async fn next_request(&self, payment: &Payment) -> Result<NextRequest, ClientError> {
-        let own = &payment.progress.intents;
-        let mut index = own.last().map_or(0, |intent| intent.index);
-        loop {
+    /// Finds the request of the payment's series whose result is this transaction. Its signature may never have reached
+    /// the sender, or the outbox may be an old copy.
+    pub(crate) async fn request_of(&self, payment: &Payment, hash: B256) -> Result<Option<RequestId>, ClientError> {
+        let mut last_known = payment.progress.intents.last().map_or(0, |intent| intent.index);
+        let mut failure = None;
+        for index in 0..SEARCH_MAX {
+            if index > last_known + SEARCH_GAP_MAX {
+                break;
+            }
             let id = self.request_id(payment, index);
-            match self.client.find_request(id).await {
-                Ok(known) if own.iter().any(|o| (o.index, o.digest.0.0) == (index, known.intent_digest.0)) => {
-                    index += 1
+            match self.client.find_request(id).await.map(|request| request.state) {
+                Ok(RequestState::Completed(Some(signed))) if keccak256(&signed.signed_payload) == hash => {
+                    return Ok(Some(id));
                 }
-                Ok(_) => return Ok(NextRequest::Foreign(id)),
-                Err(error) if reason(&error) == Some(Reason::RequestNotFound) => return Ok(NextRequest::Index(index)),
-                Err(error) => return Err(error),
+                Ok(_) => last_known = last_known.max(index),
+                Err(error) if reason(&error) == Some(Reason::RequestNotFound) => (),
+                Err(error) => failure = Some(error),
             }
         }
+        failure.map_or(Ok(None), Err)
+    }
+
+    /// Succeeds if no node reports a freeze of the key, and at least half of the profile's nodes answer. A node that is
+    /// cut off from the others may have missed a freeze.
+    pub(crate) async fn check_unfrozen(&self) -> Result<(), Notice> {
+        let nodes: Vec<_> = (0..).map_while(|index| self.client.only(index)).map(|node| node.once()).collect();
+        let mut errors = Vec::new();
+        let mut calls: FuturesUnordered<_> = nodes.iter().map(Client::freezes).collect();
+        let mut missing = nodes.len().div_ceil(2);
+        loop {
+            let answer = match missing {
+                0 => tokio::time::timeout(FREEZE_STRAGGLER_WAIT, calls.next()).await.unwrap_or(None),
+                _ => calls.next().await,
+            };
+            match answer {
+                Some(Ok(freezes)) if freezes.iter().any(|freeze| freeze.scope.covers(&self.config.key)) => {
+                    return Err(Notice::frozen());
+                }
+                Some(Ok(_)) => missing = missing.saturating_sub(1),
+                Some(Err(error)) => errors.push(error.to_string()),
+                None if missing == 0 => return Ok(()),
+                None => break,
+            }
+        }
+        let detail = "Too few nodes say whether the key is frozen, so the transaction is not broadcast";
+        Err(Notice::new("NODES_UNAVAILABLE", format!("{detail}: {}", errors.join("; "))))
     }
 
     /// Builds the intent of a transaction, and simulates the decision on it. `request` is the payment and the position
@@ -206,7 +243,8 @@ impl Cluster {
         };
         let notice = match error.refused() {
             Some(refused) => {
-                let causes = ["rule", "condition", "limit", "rejected_by", "detail", "clock"].into_iter();
+                let causes =
+                    ["rule", "condition", "limit", "rejected_by", "detail", "clock", "may_be_signed"].into_iter();
                 let causes = causes.filter_map(|name| Some(format!(" ({name}: {})", refused.metadata.get(name)?)));
                 Notice::new(refused.reason.as_str(), refused.sentence().to_owned() + &causes.collect::<String>())
             }

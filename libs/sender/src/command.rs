@@ -21,8 +21,19 @@ use tokio::signal::unix::{SignalKind, signal};
 const POLL: Duration = Duration::from_millis(100);
 
 /// The members of a payment that its text shows below the first line.
-const FIELDS: [&str; 10] =
-    ["note", "reason", "detail", "from", "path", "nonce", "request_id", "transaction", "block", "sender_problem"];
+const FIELDS: [&str; 11] = [
+    "note",
+    "reason",
+    "detail",
+    "from",
+    "path",
+    "nonce",
+    "request_id",
+    "transaction",
+    "block",
+    "warning",
+    "sender_problem",
+];
 
 /// `tally send`
 #[derive(Debug, clap::Args)]

@@ -4,6 +4,8 @@
 
 mod admit;
 mod broadcast;
+mod gaps;
+mod redraft;
 mod replace;
 mod settle;
 mod sign;
@@ -14,8 +16,9 @@ use crate::chain::{Chain, Counts, Searches, View};
 use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::outbox::Outbox;
-use crate::payment::{Ending, Payment};
-use crate::slot::{Signature, Slot, Version};
+use crate::payment::{Ending, Notice, Payment};
+use crate::series::SeriesCache;
+use crate::slot::{Pace, Signature, Slot, Version};
 use alloy_primitives::Address;
 use anyhow::Context as _;
 use std::collections::{BTreeMap, HashMap};
@@ -49,7 +52,7 @@ pub struct Running {
 }
 
 impl Running {
-    /// `log` receives each change of the problem that holds up all payments.
+    /// `log` receives warnings, and each change of the problem that holds up payments.
     pub(crate) fn start(
         config: Arc<Config>,
         chain: Arc<Chain>,
@@ -85,9 +88,13 @@ fn drive(config: Arc<Config>, chain: &Chain, mut stop: watch::Receiver<()>, log:
         }
     };
     let mut driver = Driver::open(config.clone(), chain, &runtime)?;
+    if let Some(warning) = runtime.block_on(driver.cluster.profile_warning()) {
+        log(&warning);
+    }
     let mut logged = None;
     loop {
         let problem = driver.pass()?;
+        driver.warnings.drain(..).for_each(|warning| log(&warning));
         if problem != driver.outbox.problem()? {
             driver.outbox.write("problem", |write| write.problem(problem.as_deref()))?;
         }
@@ -110,13 +117,19 @@ pub(crate) struct Driver<'a> {
     /// The open slots, as they are on disk.
     slots: BTreeMap<Key, Slot>,
     addresses: HashMap<String, Address>,
-    /// The counts that this pass has read.
+    /// The counts that this pass has read. It leaves the slots of any other address alone.
     counts: BTreeMap<Address, Counts>,
     searches: Searches,
     /// When each queued payment last had to wait.
     postponed: HashMap<i64, Instant>,
     /// For each address, a nonce that nobody seems to use, and since when.
     gaps: HashMap<Address, (u64, Instant)>,
+    /// When the nodes last said whether the key is frozen, and their answer.
+    freeze_check: Option<(Instant, Result<(), Notice>)>,
+    /// The first problem that this pass has tolerated.
+    problem: Option<String>,
+    /// The warnings of this pass.
+    warnings: Vec<String>,
     /// Whether this pass may have made more work possible, so that the next one starts immediately.
     has_advanced: bool,
 }
@@ -128,7 +141,7 @@ impl<'a> Driver<'a> {
         let client = runtime.block_on(async { Client::new(profile) })?;
         Ok(Self {
             slots: outbox.open_slots()?.into_iter().map(|slot| (slot.key(), slot)).collect(),
-            cluster: Cluster { client, config: config.clone() },
+            cluster: Cluster { client, config: config.clone(), series: SeriesCache::default() },
             config,
             chain,
             runtime,
@@ -138,40 +151,45 @@ impl<'a> Driver<'a> {
             searches: Searches::new(),
             postponed: HashMap::new(),
             gaps: HashMap::new(),
+            freeze_check: None,
+            problem: None,
+            warnings: Vec::new(),
             has_advanced: false,
         })
     }
 
-    /// Runs each step once, and returns the first problem that may pass. A step's problem does not stop the others.
+    /// Runs each step once, and returns the first problem that may pass. A step fails only with a [fatal](is_fatal)
+    /// error, so that the trouble of one address or payment does not hold up the others.
     fn pass(&mut self) -> anyhow::Result<Option<String>> {
         self.has_advanced = false;
         self.counts.clear();
-        let mut problem = None;
-        let mut tolerate = |result: anyhow::Result<()>| match result {
-            Err(error) if error.is::<rusqlite::Error>() || error.is::<UsageError>() => Err(error),
-            result => {
-                problem = problem.take().or(result.err().map(|error| error_chain(&error)));
-                Ok(())
-            }
-        };
-        if !self.slots.is_empty() || !self.outbox.queue()?.is_empty() {
-            let chain = self.chain;
-            match chain.view().and_then(|view| self.observe(&view).map(|()| view)) {
-                Ok(view) => {
-                    tolerate(self.settle(&view))?;
-                    tolerate(self.withdraw_cancelled())?;
-                    tolerate(self.replace(&view))?;
-                    tolerate(self.admit(&view))?;
-                    tolerate(self.sign())?;
-                    tolerate(self.repair_gaps(&view))?;
-                    tolerate(self.broadcast())?;
-                    self.describe()?;
-                }
-                Err(error) => tolerate(Err(error))?,
-            }
+        self.freeze_check = None;
+        let chain = self.chain;
+        let has_work = !self.slots.is_empty() || !self.outbox.queue()?.is_empty();
+        if has_work && let Some(view) = self.tolerate(|_| chain.view())? {
+            self.observe(&view)?;
+            self.settle(&view)?;
+            self.withdraw_cancelled()?;
+            self.replace(&view)?;
+            self.admit(&view)?;
+            self.sign()?;
+            self.repair_gaps(&view)?;
+            self.broadcast(&view)?;
+            self.describe()?;
         }
-        tolerate(self.report())?;
-        Ok(problem)
+        self.report()?;
+        Ok(self.problem.take())
+    }
+
+    /// Does a part of a step. If it meets a problem that may pass, this notes the problem and returns `None`.
+    fn tolerate<T>(&mut self, work: impl FnOnce(&mut Self) -> anyhow::Result<T>) -> anyhow::Result<Option<T>> {
+        match work(self) {
+            Err(error) if !is_fatal(&error) => {
+                self.problem.get_or_insert_with(|| error_chain(&error));
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
     }
 
     fn counts(&mut self, view: &View, from: Address) -> anyhow::Result<Counts> {
@@ -182,7 +200,12 @@ impl<'a> Driver<'a> {
 
     /// The slots whose nonce is in no block, in the order of their nonces.
     fn unmined(&self) -> impl Iterator<Item = &Slot> {
-        self.slots.values().filter(|slot| !self.is_mined(slot))
+        self.observed().filter(|slot| !self.is_mined(slot))
+    }
+
+    /// The slots of the addresses whose counts this pass has read.
+    fn observed(&self) -> impl Iterator<Item = &Slot> {
+        self.slots.values().filter(|slot| self.counts.contains_key(&slot.place.from.0))
     }
 
     fn is_mined(&self, slot: &Slot) -> bool {
@@ -206,7 +229,7 @@ impl<'a> Driver<'a> {
         let mut payment = self.outbox.payment(slot.owner.take().context("the slot has no payment")?)?;
         payment.progress.needs_approval |= ending.is_none();
         payment.progress.ending = ending;
-        (slot.pace.notice, slot.pace.replace_at, slot.pace.sign_at) = (None, None, None);
+        slot.pace = Pace::default();
         self.has_advanced = true;
         self.abandon(slot, Some(payment))
     }
@@ -251,6 +274,20 @@ impl<'a> Driver<'a> {
         }
         self.outbox.write("describe", |write| changed.iter().try_for_each(|payment| write.payment(payment)))
     }
+}
+
+/// Whether waiting cannot repair the error.
+fn is_fatal(error: &anyhow::Error) -> bool {
+    error.is::<rusqlite::Error>() || error.is::<UsageError>()
+}
+
+/// Turns an error that may pass into the reason why one payment waits.
+fn waiting_notice(error: anyhow::Error) -> anyhow::Result<Notice> {
+    if is_fatal(&error) {
+        return Err(error);
+    }
+    let reason = if error.is::<ClientError>() { "NODES_UNAVAILABLE" } else { "RPC_FAILED" };
+    Ok(Notice::new(reason, error_chain(&error)))
 }
 
 fn is_due(time: Option<Instant>) -> bool {

@@ -53,15 +53,27 @@ impl Market {
         (max <= cap).then(|| Fees { max: usual.max.max(max), tip: usual.tip.map(|usual| usual.max(tip)) })
     }
 
-    /// Whether a block could include a transaction with these fees now.
+    /// A replacement that also raises the price that is paid, which is the base fee plus the tip. Besu requires that.
+    pub(crate) fn steep_replacement(self, earlier: Fees, cap: u128) -> Option<Fees> {
+        let usual = self.replacement(earlier, cap)?;
+        let Self::Eip1559 { base, .. } = self else { return Some(usual) };
+        let paid = earlier.tip.map_or(earlier.max, |tip| earlier.max.min(base.saturating_add(tip)));
+        Some(Fees { tip: usual.tip.map(|tip| tip.max(raised(paid).saturating_sub(base))), ..usual })
+    }
+
+    /// Whether these fees pay the current price in full. Some chains, such as Polygon, refuse a lower tip.
     pub(crate) fn accepts(self, fees: Fees) -> bool {
-        let (Self::Eip1559 { base: least, .. } | Self::Legacy { price: least }) = self;
-        fees.max >= least
+        match self {
+            Self::Eip1559 { base, tip } => {
+                fees.max >= base.saturating_add(tip) && fees.tip.is_none_or(|own| own >= tip)
+            }
+            Self::Legacy { price } => fees.max >= price,
+        }
     }
 }
 
 impl Fees {
-    fn capped(self, cap: u128) -> Self {
+    pub(crate) fn capped(self, cap: u128) -> Self {
         let max = self.max.min(cap);
         Self { max, tip: self.tip.map(|tip| tip.min(max)) }
     }
@@ -84,4 +96,10 @@ pub(crate) fn gas_limit(transfer: &Transfer, estimate: u64) -> u64 {
         return PLAIN_GAS;
     }
     estimate.saturating_add(estimate / 4).saturating_add(if transfer.token.is_some() { EMPTY_BALANCE_GAS } else { 0 })
+}
+
+/// The limit of a transaction that may wait for approvers. It lets the variable part of the estimate double, because
+/// Arbitrum charges its data fee as gas, at the prices of the moment of execution.
+pub(crate) fn generous_gas_limit(transfer: &Transfer, estimate: u64) -> u64 {
+    gas_limit(transfer, estimate).saturating_add(estimate.saturating_sub(PLAIN_GAS))
 }

@@ -18,9 +18,12 @@ mod config;
 mod driver;
 mod failpoint;
 mod fees;
+mod mark;
 mod outbox;
 mod payment;
+mod refusal;
 mod sender;
+mod series;
 mod slot;
 #[cfg(test)]
 mod tests;

@@ -196,6 +196,12 @@ impl Outbox {
         Ok(self.db.query_row(sql, params![key, nonce.cast_signed()], |row| document(row, 0)).optional()?)
     }
 
+    /// Whether this nonce or a later one is used for good.
+    pub(crate) fn has_settled_since(&self, from: Address, nonce: u64) -> anyhow::Result<bool> {
+        let sql = "SELECT EXISTS (SELECT 1 FROM slots WHERE address = ? AND nonce >= ? AND NOT is_open)";
+        Ok(self.db.query_row(sql, params![from.to_string(), nonce.cast_signed()], |row| row.get(0))?)
+    }
+
     /// The nonce after the highest one that the outbox has ever assigned.
     pub(crate) fn next_nonce(&self, from: Address) -> anyhow::Result<u64> {
         let sql = "SELECT max(nonce) FROM slots WHERE address = ?";

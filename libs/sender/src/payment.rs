@@ -243,6 +243,8 @@ pub(crate) struct Progress {
     pub(crate) request_id: Option<String>,
     pub(crate) transaction: Option<Text<B256>>,
     pub(crate) block: Option<u64>,
+    /// Something that a person should look into, although it has not held up the payment.
+    pub(crate) warning: Option<String>,
 }
 
 impl Progress {
@@ -281,7 +283,7 @@ impl Status {
             "reason": notice.map(|notice| &notice.reason), "detail": notice.map(|notice| &notice.detail),
             "from": place.map(|place| place.from), "path": place.map(|place| &place.path),
             "nonce": place.map(|place| place.nonce), "request_id": progress.request_id,
-            "transaction": progress.transaction, "block": progress.block,
+            "transaction": progress.transaction, "block": progress.block, "warning": progress.warning,
             "sender_problem": self.sender_problem.as_ref().filter(|_| !progress.state.is_final()),
         })
     }

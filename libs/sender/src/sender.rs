@@ -42,7 +42,7 @@ impl Sender {
         })
     }
 
-    /// Starts to send the outbox's payments. `log` receives each change of the problem that holds them up.
+    /// Starts to send the outbox's payments. `log` receives warnings, and each change of the problem that holds them up.
     ///
     /// # Errors
     /// If no thread can be started.

@@ -3,6 +3,7 @@
 
 use crate::fees::Fees;
 use crate::payment::{Call, Ending, Notice, Payment, State, Transfer};
+use crate::refusal::Refusal;
 use crate::text::Text;
 use alloy_primitives::{Address, B128, B256, Bytes, U256, keccak256};
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,9 @@ pub(crate) struct Draft {
     pub(crate) transfer: Transfer,
     pub(crate) gas: u64,
     pub(crate) fees: Fees,
+    /// The wei that the balance must hold for a rollup's data fee. They are not part of the transaction.
+    #[serde(default)]
+    pub(crate) data_fee: u128,
 }
 
 impl Draft {
@@ -45,7 +49,7 @@ impl Draft {
     /// The most that it takes from the balance of a token, or of the native coin.
     pub(crate) fn cost(&self, token: Option<Text<Address>>) -> U256 {
         let amount = if self.transfer.token == token { self.transfer.units } else { 0 };
-        U256::from(amount) + U256::from(if token.is_none() { self.max_fee() } else { 0 })
+        U256::from(amount) + U256::from(if token.is_none() { self.max_fee().saturating_add(self.data_fee) } else { 0 })
     }
 }
 
@@ -87,6 +91,11 @@ impl Version {
         self.raw().map(keccak256)
     }
 
+    /// Whether an endpoint has ever taken it.
+    pub(crate) fn is_sent(&self) -> bool {
+        matches!(self.signature, Signature::Signed { is_sent: true, .. })
+    }
+
     fn is_open(&self) -> bool {
         matches!(self.signature, Signature::Requested | Signature::AwaitingApproval)
     }
@@ -120,7 +129,8 @@ pub(crate) struct Pace {
     pub(crate) last_broadcast: Option<Instant>,
     /// Why there is no newer signed version.
     pub(crate) notice: Option<Notice>,
-    pub(crate) broadcast_notice: Option<Notice>,
+    /// Why the last broadcast has brought the newest version into no pool.
+    pub(crate) refusal: Option<Refusal>,
     /// The earlier nonce that holds this one up.
     pub(crate) waits_for: Option<u64>,
 }
@@ -143,6 +153,14 @@ pub(crate) struct Executed {
     pub(crate) transfers: Vec<Transfer>,
     /// The contracts that have logged anything in it.
     pub(crate) emitters: BTreeSet<Address>,
+}
+
+/// The request whose signature a transaction has.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Origin {
+    /// The payment's row. A filler has none.
+    pub(crate) payment: Option<i64>,
+    pub(crate) request: RequestId,
 }
 
 impl Slot {
@@ -169,6 +187,11 @@ impl Slot {
     /// The signed versions, newest first.
     pub(crate) fn signed(&self) -> impl Iterator<Item = &Version> {
         self.versions.iter().rev().filter(|version| version.raw().is_some())
+    }
+
+    /// The signed versions that the sender tries to land, newest first: the owner's, or without one the fillers.
+    pub(crate) fn wanted(&self) -> impl Iterator<Item = &Version> {
+        self.signed().filter(|version| version.payment == self.owner)
     }
 
     /// Whether another payment may take the nonce.
@@ -205,7 +228,8 @@ impl Slot {
                 format!("Nonce {nonce} of the address must be mined first. `tally send list` shows the nonces.");
             Notice::new("EARLIER_NONCE", detail)
         });
-        let obstacle = self.pace.broadcast_notice.clone().or_else(|| self.pace.notice.clone()).or(earlier);
+        let refusal = self.pace.refusal.as_ref().map(|refusal| refusal.notice.clone());
+        let obstacle = refusal.or_else(|| self.pace.notice.clone()).or(earlier);
         let cause = progress.ending.as_ref().and_then(|ending| ending.notice.clone());
         progress.notice = obstacle.filter(|_| self.mined.is_none()).or(cause).filter(|_| mined.is_none());
         progress.place = Some(self.place.clone());
@@ -214,15 +238,15 @@ impl Slot {
         progress.block = mined.and(self.mined).map(|at| at.block);
     }
 
-    /// The version that a transaction has carried out. One with an unknown hash counts if it has a version's effect: it
-    /// may be a signature that never reached the sender, or a copy with a higher fee that a person has signed.
-    pub(crate) fn executed_version(&self, executed: &Executed) -> Option<&Version> {
-        let by_hash = self.signed().find(|version| version.hash() == Some(executed.inclusion.hash.0));
-        by_hash.or_else(|| self.versions.iter().rfind(|v| Some(v.draft.transfer.call()) == executed.call))
+    /// The origin of a transaction, if it is one of the signed versions.
+    pub(crate) fn origin(&self, hash: B256) -> Option<Origin> {
+        let version = self.signed().find(|version| version.hash() == Some(hash))?;
+        Some(Origin { payment: version.payment, request: version.request_id() })
     }
 
-    /// Ends a payment, or lets go of it, once its nonce is used for good.
-    pub(crate) fn settle(&self, payment: &mut Payment, usage: &Usage) {
+    /// Ends a payment, or lets go of it, once its nonce is used for good. Only the transaction's origin can make it
+    /// paid, because another payment may have the same payee and amount.
+    pub(crate) fn settle(&self, payment: &mut Payment, usage: &Usage, origin: Option<Origin>) {
         let progress = &mut payment.progress;
         let Usage::Transaction(executed) = usage else {
             let detail = "The nonce was used, and no block shows a transaction with it. Run `tally reconcile`, and \
@@ -230,15 +254,26 @@ impl Slot {
             return progress.end(Notice::new("NONCE_UNTRACED", detail).ending(State::Unknown));
         };
         let Inclusion { hash, block } = executed.inclusion;
-        if let Some(version) = self.executed_version(executed).filter(|version| version.payment == Some(payment.row)) {
-            progress.request_id = Some(version.request_id().to_string());
+        if let Some(origin) = origin.filter(|origin| origin.payment == Some(payment.row)) {
+            progress.request_id = Some(origin.request.to_string());
             (progress.transaction, progress.block) = (Some(hash), Some(block));
             return progress.end(executed.ending(&payment.transfer));
         }
+        if origin.is_none() && executed.has_succeeded && executed.resembles(&payment.transfer) {
+            let detail = format!(
+                "Transaction {} has this payment's nonce, payee and amount, but the cluster does not show it as signed \
+                 for this payment. A second outbox may be sending from this address. Pay under a new ID only if you \
+                 find that the transaction belongs to another payment.",
+                hash.0
+            );
+            progress.transaction = None;
+            progress.block = None;
+            return progress.end(Notice::new("NONCE_SHARED", detail).ending(State::Unknown));
+        }
         if self.owner == Some(payment.row) {
             let detail = format!(
-                "Transaction {}, which this outbox did not make, has used the nonce. Find out who sends from this \
-                 address, and then pay under a new ID.",
+                "Transaction {}, which this outbox did not make, has used the nonce. Find out who else sends from this \
+                 address, such as a second outbox. Pay under a new ID once this payment is `failed`.",
                 hash.0
             );
             progress.ending = Some(Notice::new("NONCE_TAKEN", detail).ending(State::Failed));
@@ -250,10 +285,15 @@ impl Slot {
 }
 
 impl Executed {
+    /// Whether a transaction with an unknown hash has attempted or logged this transfer.
+    pub(crate) fn resembles(&self, transfer: &Transfer) -> bool {
+        self.call == Some(transfer.call()) || self.transfers.contains(transfer)
+    }
+
     /// Whether the transaction has made the transfer that it was meant to make.
     pub(crate) fn ending(&self, transfer: &Transfer) -> Ending {
         if !self.has_succeeded {
-            let detail = "The transaction has reverted. Find the cause, and then pay under a new ID.";
+            let detail = "The transaction has reverted, and paid nothing. Find the cause, and then pay under a new ID.";
             Notice::new("REVERTED", detail).ending(State::Failed)
         } else if transfer.token.is_none() || self.transfers.contains(transfer) {
             Ending::PAID
@@ -268,7 +308,7 @@ impl Executed {
             Notice::new("TRANSFER_UNCLEAR", detail).ending(State::Unknown)
         } else {
             let detail = "The token has logged nothing, although the transaction did not revert. Check the token \
-                 and the balances, and then pay under a new ID.";
+                 and the balances, and pay under a new ID only if nothing has moved.";
             Notice::new("NO_TRANSFER", detail).ending(State::Failed)
         }
     }

@@ -1,12 +1,17 @@
 //! The rules that need neither a cluster nor a chain. clients/test/settlement_send.py tests the rest.
 
 use crate::config::Config;
-use crate::fees::{Fees, Market, gas_limit, price_cap};
+use crate::fees::{Fees, Market, gas_limit, generous_gas_limit, price_cap};
+use crate::mark::Mark;
 use crate::outbox::Outbox;
 use crate::payment::{Ending, Order, Payment, Progress, State, Terms, Transfer, parse_amount};
-use crate::slot::{Draft, Executed, Inclusion, Place, Signature, Slot, Usage, Version};
+use crate::refusal::{Cause, Refusal, is_already_known, is_failed_execution};
+use crate::slot::{Draft, Executed, Inclusion, Origin, Place, Signature, Slot, Usage, Version};
 use crate::text::Text;
 use alloy_primitives::{Address, B128, B256, Bytes, keccak256};
+use std::collections::BTreeSet;
+use tally_chain_rpc::{Kind, RpcError};
+use tally_domain::RequestId;
 
 const PAYEE: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
 const FROM: Address = Address::repeat_byte(1);
@@ -37,6 +42,7 @@ fn slot(owner: Option<i64>, versions: &[(Option<i64>, Option<u8>)]) -> Slot {
             transfer: row.map_or(Transfer::filler(FROM), |row| payment(row).transfer),
             gas: 50_000,
             fees: Fees { max: 10, tip: Some(1) },
+            data_fee: 0,
         },
         request: Text(B128::repeat_byte(raw.unwrap_or(0))),
         intent: Text(Bytes::new()),
@@ -63,7 +69,8 @@ fn executed(raw: u8) -> Executed {
 }
 
 fn settled(slot: &Slot, mut payment: Payment, executed: Executed) -> Progress {
-    slot.settle(&mut payment, &Usage::Transaction(executed));
+    let origin = slot.origin(executed.inclusion.hash.0);
+    slot.settle(&mut payment, &Usage::Transaction(executed), origin);
     assert!(!payment.progress.holds_nonce);
     payment.progress
 }
@@ -82,10 +89,16 @@ fn any_version_pays_even_after_a_cancellation() {
 }
 
 #[test]
-fn signature_that_never_reached_the_sender_still_counts() {
+fn unknown_transaction_pays_only_the_payment_that_it_was_signed_for() {
     let slot = slot(Some(2), &[(Some(1), None), (Some(2), Some(2))]);
     let unseen = Executed { call: Some(payment(1).transfer.call()), ..executed(9) };
-    assert_eq!(settled(&slot, payment(1), unseen.clone()).state, State::Paid);
+    assert_eq!(settled(&slot, payment(1), unseen.clone()).state, State::Unknown);
+    for (row, state) in [(1, State::Paid), (2, State::Queued)] {
+        let mut first = payment(1);
+        let origin = Origin { payment: Some(row), request: RequestId([7; 16]) };
+        slot.settle(&mut first, &Usage::Transaction(unseen.clone()), Some(origin));
+        assert_eq!(first.progress.state, state);
+    }
     assert_eq!(settled(&slot, payment(2), unseen).ending.map(|ending| ending.state), Some(State::Failed));
 }
 
@@ -94,10 +107,11 @@ fn only_a_payment_that_has_to_move_is_queued_again() {
     let moving = slot(None, &[(Some(1), None), (None, Some(3))]);
     let progress = settled(&moving, payment(1), executed(3));
     assert_eq!((progress.state, progress.ending), (State::Queued, None));
-    let displaced = settled(&slot(Some(1), &[(Some(1), Some(1))]), payment(1), executed(9));
+    let displaced =
+        settled(&slot(Some(1), &[(Some(1), Some(1))]), payment(1), Executed { transfers: vec![], ..executed(9) });
     assert_eq!(displaced.ending.unwrap().notice.unwrap().reason, "NONCE_TAKEN");
     let mut untraced = payment(1);
-    moving.settle(&mut untraced, &Usage::Untraced);
+    moving.settle(&mut untraced, &Usage::Untraced, None);
     assert_eq!(untraced.progress.state, State::Unknown);
 }
 
@@ -172,6 +186,81 @@ fn filler_can_outbid_a_plain_payment_at_the_cap() {
     let cap = |transfer| price_cap(max_fee, gas_limit(&transfer, 21_000));
     let fees = market.generous_offer(cap(Transfer { token: None, ..payment(1).transfer }));
     assert!(market.replacement(fees, cap(Transfer::filler(FROM))).is_some());
+}
+
+#[test]
+fn steep_replacement_raises_the_paid_price_by_a_tenth() {
+    let market = Market::Eip1559 { base: 10_000, tip: 100 };
+    let first = market.offer(u128::MAX);
+    assert_eq!(market.steep_replacement(first, u128::MAX), Some(Fees { max: 22_110, tip: Some(1_110) }));
+    assert_eq!(market.steep_replacement(first, 22_109), None);
+}
+
+#[test]
+fn offer_is_not_enough_if_the_cap_cuts_its_tip() {
+    let market = Market::Eip1559 { base: 1, tip: 25 };
+    assert!(!market.accepts(market.offer(24)));
+    assert!(market.accepts(market.offer(26)));
+}
+
+#[test]
+fn gas_limit_for_approvers_lets_the_data_fee_double() {
+    let transfer = Transfer { token: None, ..payment(1).transfer };
+    assert_eq!(generous_gas_limit(&transfer, 21_000), gas_limit(&transfer, 21_000));
+    assert!(generous_gas_limit(&transfer, 21_000 + 300_000) > 21_000 + 600_000);
+}
+
+#[test]
+fn equal_transfers_of_different_payments_are_different_transactions() {
+    let cap = 40_000_000_000;
+    let market = Market::Eip1559 { base: 1_000_000, tip: 0 };
+    for fees in [market.offer(cap), market.generous_offer(cap), Market::Legacy { price: 7 }.offer(cap)] {
+        let transaction = |number| {
+            let mark = Mark::of(&terms(&format!("p{number}"), "1", PAYEE).unwrap());
+            let fees = mark.apply(fees, cap);
+            assert!(fees.max <= cap && fees.tip <= Some(fees.max));
+            Draft { transfer: payment(1).transfer, gas: 50_000 + mark.gas, fees, data_fee: 0 }.unsigned(1, 7)
+        };
+        assert_eq!((0..1_000).map(transaction).collect::<BTreeSet<_>>().len(), 1_000);
+    }
+    let free = Fees { max: 0, tip: Some(0) };
+    assert_eq!(Mark::of(&payment(1).terms).apply(free, cap), free);
+}
+
+#[test]
+fn errors_of_endpoints_are_told_apart() {
+    let error = |message: &str| RpcError {
+        endpoint: "own".into(),
+        method: "m".into(),
+        kind: Kind::Refused,
+        code: Some(-32000),
+        message: message.into(),
+    };
+    for (message, cause) in [
+        ("replacement transaction underpriced", Cause::LowFee),
+        ("ReplacementNotAllowed", Cause::LowFee),
+        ("transaction gas price below minimum: gas tip cap 1, minimum needed 2", Cause::LowFee),
+        ("intrinsic gas too low", Cause::LowGas),
+        ("Intrinsic gas exceeds gas limit", Cause::LowGas),
+        ("insufficient funds for gas * price + value", Cause::LowFunds),
+        ("Upfront cost exceeds account balance", Cause::LowFunds),
+        ("unknown transaction type", Cause::Other),
+        ("Unable to complete request at this time.", Cause::Other),
+    ] {
+        assert_eq!(Refusal::of(&[error("nonce too low"), error(message)]).cause, cause, "{message}");
+        assert!(!is_already_known(&error(message)) && !is_failed_execution(&error(message)), "{message}");
+    }
+    assert!(["AlreadyKnown", "already known", "Known transaction"].map(error).iter().all(is_already_known));
+    assert!(["execution reverted", "invalid opcode: INVALID", "OutOfGas"].map(error).iter().all(is_failed_execution));
+}
+
+#[test]
+fn records_of_version_0_3_are_read() {
+    let draft =
+        format!(r#"{{"transfer":{{"token":null,"units":1,"to":"{PAYEE}"}},"gas":2,"fees":{{"max":3,"tip":1}}}}"#);
+    assert_eq!(serde_json::from_str::<Draft>(&draft).unwrap().cost(None).to::<u64>(), 7);
+    let progress = r#"{"state":"queued","holds_nonce":false,"needs_approval":false,"intents":[]}"#;
+    assert_eq!(serde_json::from_str::<Progress>(progress).unwrap(), Progress::default());
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! A missing receipt proves nothing, because an endpoint may lag or have dropped its index. Only the receipt of the
 //! transaction that has the nonce settles a slot.
 
-use super::{Chain, Header, count};
+use super::{Chain, Header};
 use crate::payment::{Call, Transfer};
 use crate::slot::{Executed, Inclusion, Slot, Usage, Version};
 use crate::text::Text;
@@ -12,7 +12,7 @@ use anyhow::{Context as _, ensure};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::HashMap;
-use tally_chain_rpc::evm::{Hex, Quantity};
+use tally_chain_rpc::evm::{Hex, Quantity, count_at};
 use tally_chain_rpc::{Endpoint, RpcError};
 
 /// The topic of `Transfer(address,address,uint256)`.
@@ -21,8 +21,16 @@ const TRANSFER: B256 = b256!("0xddf252ad1be2c89b69c2b068fc378daa952ba7f163c4a116
 /// The most whole blocks that one search reads in a pass, so that other payments keep moving.
 const BLOCKS_PER_PASS: usize = 32;
 
-/// For each slot, the last block that a search has ruled out at each endpoint.
-pub(crate) type Searches = HashMap<(Address, u64), HashMap<String, u64>>;
+/// For each slot, how far its search has got at each endpoint.
+pub(crate) type Searches = HashMap<(Address, u64), HashMap<String, Bounds>>;
+
+/// The blocks between which a nonce was used.
+pub(crate) struct Bounds {
+    /// The last block that is ruled out.
+    searched: u64,
+    /// A block whose state had the nonce as used, for an endpoint that discards a state before it is final.
+    used_at: Option<Header>,
+}
 
 /// Every endpoint, with its last final block.
 pub(crate) struct FinalBlocks<'a>(Vec<(&'a Endpoint, u64)>);
@@ -81,8 +89,9 @@ impl FinalBlocks<'_> {
     pub(crate) fn usage(&self, slot: &Slot, searches: &mut Searches) -> anyhow::Result<Option<Usage>> {
         let mut agreed: Option<(&str, Usage)> = None;
         for (endpoint, final_block) in &self.0 {
-            let searched = searches.entry(slot.key()).or_default().entry(endpoint.name().into());
-            let Some(usage) = usage(endpoint, *final_block, slot, searched.or_insert(slot.unused_at))? else {
+            let bounds = searches.entry(slot.key()).or_default().entry(endpoint.name().into());
+            let bounds = bounds.or_insert(Bounds { searched: slot.unused_at, used_at: None });
+            let Some(usage) = usage(endpoint, *final_block, slot, bounds)? else {
                 return Ok(None);
             };
             if let Some((other, earlier)) = &agreed {
@@ -98,20 +107,29 @@ impl FinalBlocks<'_> {
     }
 }
 
-fn usage(endpoint: &Endpoint, final_block: u64, slot: &Slot, searched: &mut u64) -> anyhow::Result<Option<Usage>> {
+fn usage(endpoint: &Endpoint, final_block: u64, slot: &Slot, bounds: &mut Bounds) -> anyhow::Result<Option<Usage>> {
     let (from, nonce) = slot.key();
-    if let Some(receipt) = own_receipt(endpoint, slot)?
-        && let Some(usage) = receipt.if_final(endpoint, final_block, from, None)?
-    {
-        return Ok(Some(usage));
+    if let Some(receipt) = own_receipt(endpoint, slot)? {
+        let usage = receipt.if_final(endpoint, final_block, from, None)?;
+        if usage.is_some() || receipt.block_number.0 > final_block {
+            return Ok(usage);
+        }
     }
-    if count(endpoint, from, json!(Quantity(final_block)))? <= nonce {
-        return Ok(None);
-    }
-    let transaction = match search(endpoint, (from, nonce), searched, final_block)? {
+    let is_use_final = match count_at(endpoint, from, final_block) {
+        Ok(count) if count <= nonce => return Ok(None),
+        Ok(_) => true,
+        Err(error) if error.is_unavailable() => return Err(error.into()),
+        // Each implementation has its own words for a state that it has discarded.
+        Err(_) => {
+            bounds.used_at = block_with_use(endpoint, slot, bounds.used_at)?;
+            let Some(used_at) = bounds.used_at else { return Ok(None) };
+            used_at.number.0 <= final_block
+        }
+    };
+    let transaction = match search(endpoint, (from, nonce), &mut bounds.searched, final_block)? {
         Search::Found(transaction) => transaction,
-        Search::Unfinished => return Ok(None),
-        Search::Absent => return Ok(Some(Usage::Untraced)),
+        Search::Absent if is_use_final => return Ok(Some(Usage::Untraced)),
+        Search::Absent | Search::Unfinished => return Ok(None),
     };
     let receipt = receipt(endpoint, transaction.hash.0)?.with_context(|| {
         let (name, hash) = (endpoint.name(), transaction.hash.0);
@@ -121,6 +139,18 @@ fn usage(endpoint: &Endpoint, final_block: u64, slot: &Slot, searched: &mut u64)
     Ok(receipt.if_final(endpoint, final_block, from, transaction.call().filter(|_| !is_own))?)
 }
 
+/// A block by which the slot's nonce was used: `known`, unless a reorganisation has replaced it, or else the newest.
+fn block_with_use(endpoint: &Endpoint, slot: &Slot, known: Option<Header>) -> Result<Option<Header>, RpcError> {
+    if let Some(known) = known {
+        let present: Option<Header> = endpoint.call("eth_getBlockByNumber", json!([known.number, false]))?;
+        if present.is_some_and(|present| present.hash == known.hash) {
+            return Ok(Some(known));
+        }
+    }
+    let head: Header = endpoint.call("eth_getBlockByNumber", json!(["latest", false]))?;
+    Ok((count_at(endpoint, slot.place.from.0, head.number.0)? > slot.place.nonce).then_some(head))
+}
+
 /// Looks for a transaction in the blocks after `searched`, up to `last`.
 fn search(endpoint: &Endpoint, key: (Address, u64), searched: &mut u64, last: u64) -> Result<Search, RpcError> {
     let (from, nonce) = key;
@@ -128,7 +158,7 @@ fn search(endpoint: &Endpoint, key: (Address, u64), searched: &mut u64, last: u6
     let mut used_at = last;
     while used_at.saturating_sub(*searched) > 1 {
         let middle = searched.midpoint(used_at);
-        match count(endpoint, from, json!(Quantity(middle))) {
+        match count_at(endpoint, from, middle) {
             Ok(count) if count > nonce => used_at = middle,
             Ok(_) => *searched = middle,
             Err(error) if error.is_unavailable() => return Err(error),

@@ -1,11 +1,13 @@
 //! Gives queued payments a nonce, after every check that is possible without one.
 
-use super::{CALLS_MAX, Driver, UNMINED_MAX};
-use crate::chain::View;
-use crate::cluster::{NextRequest, Verdict};
+use super::{CALLS_MAX, Driver, UNMINED_MAX, waiting_notice};
+use crate::chain::{Estimate, View};
+use crate::cluster::Verdict;
 use crate::config::NATIVE_DECIMALS;
-use crate::fees::{GAS_MAX, gas_limit, price_cap};
+use crate::fees::{GAS_MAX, gas_limit, generous_gas_limit, price_cap};
+use crate::mark::Mark;
 use crate::payment::{Ending, Notice, OwnIntent, Payment, State};
+use crate::series::NextRequest;
 use crate::slot::{Draft, Place, Signature, Slot, Version};
 use crate::text::Text;
 use alloy_primitives::U256;
@@ -26,6 +28,18 @@ pub(crate) enum Plan {
     Full,
     Wait(Notice),
     End(Ending),
+}
+
+impl Plan {
+    /// Refuses a payment that holds no nonce. `detail` gives the cause and the remedy.
+    fn refuse(reason: &str, detail: &str) -> Self {
+        let detail = format!("{detail} This payment was not made, so you can then pay under a new ID.");
+        Self::End(Notice::new(reason, detail).ending(State::Refused))
+    }
+
+    fn after_error(error: anyhow::Error) -> anyhow::Result<Self> {
+        waiting_notice(error).map(Self::Wait)
+    }
 }
 
 /// A payment's transaction from one address.
@@ -63,7 +77,10 @@ pub(super) fn already_requested(request: RequestId) -> Notice {
 impl Driver<'_> {
     pub(super) fn admit(&mut self, view: &View) -> anyhow::Result<()> {
         let mut queue = self.outbox.queue()?;
-        if queue.iter().any(|(_, is_for_main)| *is_for_main) && self.place(view, &self.config.path.clone())?.is_none() {
+        let main_path = self.config.path.clone();
+        if queue.iter().any(|(_, is_for_main)| *is_for_main)
+            && self.tolerate(|driver| driver.place(view, &main_path))?.flatten().is_none()
+        {
             queue.retain(|(_, is_for_main)| !is_for_main);
         }
         // Payments that have had to wait take turns behind the new ones.
@@ -75,9 +92,11 @@ impl Driver<'_> {
             let (row, before) = (payment.row, payment.progress.clone());
             // This comes first, so that a payment whose check keeps failing does not hold up the others.
             let was_postponed = self.postponed.insert(row, Instant::now()).is_some();
-            match self.plan(view, &mut payment, request?)? {
+            let plan = request.map_err(anyhow::Error::from).and_then(|request| self.plan(view, &mut payment, request));
+            match plan.or_else(Plan::after_error)? {
                 Plan::Send(offer) => {
                     let Offer { place, draft, intent, index, .. } = *offer;
+                    self.warn_of_skipped_nonces(&place, &mut payment)?;
                     let vacant = self.slots.get(&(place.from.0, place.nonce)).cloned();
                     let slot = vacant.unwrap_or_else(|| Slot::new(place, view.final_block));
                     let slot = Slot { owner: Some(row), pace: Default::default(), ..slot };
@@ -99,6 +118,21 @@ impl Driver<'_> {
             }
             self.postponed.remove(&row);
             self.has_advanced = true;
+        }
+        Ok(())
+    }
+
+    /// Two outboxes that take turns never compete for a nonce, so only the skipped nonces reveal the other one.
+    fn warn_of_skipped_nonces(&mut self, place: &Place, payment: &mut Payment) -> anyhow::Result<()> {
+        let expected = self.outbox.next_nonce(place.from.0)?;
+        if expected > 0 && place.nonce > expected {
+            let warning = format!(
+                "A transaction that this outbox did not make has nonce {expected} of {}. Unless the outbox was restored \
+                 from a backup, a second outbox or another program sends from this address. Find it, and stop it.",
+                place.from.0
+            );
+            self.warnings.push(warning.clone());
+            payment.progress.warning = Some(warning);
         }
         Ok(())
     }
@@ -160,7 +194,8 @@ impl Driver<'_> {
         }
         let (mut wait, mut end) = (None, None);
         for path in &config.approval_paths {
-            match self.offer(view, payment, index, path)?.map_or(Plan::Full, Offer::into_plan) {
+            let plan = self.offer(view, payment, index, path).map(|offer| offer.map_or(Plan::Full, Offer::into_plan));
+            match plan.or_else(Plan::after_error)? {
                 Plan::Send(offer) => return Ok(Plan::Send(offer)),
                 Plan::Full => {
                     let detail = "The payment needs approval, and waits for an approval address that has no pending \
@@ -172,9 +207,9 @@ impl Driver<'_> {
             }
         }
         let detail = "The payment needs approval, which would block all later payments from its address. Set \
-             `approval_paths`, fund those addresses, and pay under a new ID.";
-        let end = end.unwrap_or_else(|| Notice::new("NO_APPROVAL_PATH", detail).ending(State::Refused));
-        Ok(wait.map_or(Plan::End(end), Plan::Wait))
+             `approval_paths`, and fund those addresses.";
+        let end = end.map_or_else(|| Plan::refuse("NO_APPROVAL_PATH", detail), Plan::End);
+        Ok(wait.map_or(end, Plan::Wait))
     }
 
     /// A rule may permit approved payments only from an approval address, and so deny the offer from the main one.
@@ -193,6 +228,7 @@ impl Driver<'_> {
         let known = self.addresses.get(path).copied();
         let from = known.map_or_else(|| self.runtime.block_on(self.cluster.address(path)), Ok)?;
         self.addresses.insert(path.into(), from);
+        view.resume();
         let counts = self.counts(view, from)?;
         let unmined = || self.unmined().filter(|slot| slot.place.from.0 == from);
         let nonce = match unmined().find(|slot| slot.is_vacant()) {
@@ -215,28 +251,58 @@ impl Driver<'_> {
 
     fn offer(&mut self, view: &View, payment: &Payment, index: u64, path: &str) -> anyhow::Result<Option<Offer>> {
         let Some(place) = self.place(view, path)? else { return Ok(None) };
-        let (transfer, estimate) = (payment.transfer, view.estimate(place.from.0, &payment.transfer)?);
-        let gas = estimate.as_ref().map_or(TYPICAL_GAS, |estimate| gas_limit(&transfer, *estimate));
+        let transfer = payment.transfer;
+        let mark = Mark::of(&payment.terms);
+        let is_main = path == self.config.path;
+        let estimate = view.estimate(place.from.0, &transfer)?;
+        let gas = mark.gas.saturating_add(match estimate {
+            Estimate::Gas(gas) if is_main => gas_limit(&transfer, gas),
+            Estimate::Gas(gas) => generous_gas_limit(&transfer, gas),
+            Estimate::Reverts(_) | Estimate::Unclear(_) => TYPICAL_GAS,
+        });
         let cap = price_cap(self.config.max_fee, gas);
-        let fees = if path == self.config.path { view.market.offer(cap) } else { view.market.generous_offer(cap) };
-        let draft = Draft { transfer, gas, fees };
+        let fees = mark.apply(if is_main { view.market.offer(cap) } else { view.market.generous_offer(cap) }, cap);
+        let draft =
+            view.with_data_fee(Draft { transfer, gas, fees, data_fee: 0 }, self.config.chain_id, place.nonce)?;
+        if let Estimate::Unclear(error) = &estimate
+            && view.balance(place.from.0, transfer.token)? >= Some(U256::from(transfer.units))
+        {
+            // Only a missing amount would be certain. The guessed gas must not get the payment refused for its fee.
+            anyhow::bail!("{error}; if this lasts, check the endpoint, or cancel the payment");
+        }
         let obstacle = match (self.check_funds(view, payment, &place, &draft)?, estimate) {
             _ if gas > GAS_MAX => {
                 let detail = format!(
                     "The payment needs a gas limit of {gas}, and the sender allows {GAS_MAX}. Check the payee and the \
-                     token, and pay under a new ID."
+                     token."
                 );
-                Some(Plan::End(Notice::new("GAS_TOO_HIGH", detail).ending(State::Refused)))
+                Some(Plan::refuse("GAS_TOO_HIGH", &detail))
             }
             (Some(shortage), _) => Some(shortage),
-            (None, Err(cause)) => {
-                let detail = format!("The gas estimate has failed: {cause}. Remove the cause, and pay under a new ID.");
-                Some(Plan::End(Notice::new("WOULD_REVERT", detail).ending(State::Refused)))
+            (None, Estimate::Unclear(error)) => return Err(error.into()),
+            (None, Estimate::Reverts(error)) => {
+                let cause = error.message;
+                let detail = format!("The gas estimate has failed: {cause}. Remove the cause.");
+                Some(Plan::refuse("WOULD_REVERT", &detail))
             }
-            (None, Ok(_)) => (!view.market.accepts(fees)).then(|| Plan::Wait(Notice::fee_cap())),
+            (None, Estimate::Gas(_)) => (!view.market.accepts(fees)).then(|| Plan::Wait(Notice::fee_cap())),
         };
+        if matches!(obstacle, Some(Plan::End(_))) {
+            self.check_not_behind(view, &place)?;
+        }
         let (intent, verdict) = self.runtime.block_on(self.cluster.prepare(&place, &draft, Some((payment, index))))?;
         Ok(Some(Offer { place, draft, verdict, intent, index, obstacle }))
+    }
+
+    /// Fails if the endpoint lacks a final transaction of the address. Its balances and estimates then prove nothing.
+    fn check_not_behind(&mut self, view: &View, place: &Place) -> anyhow::Result<()> {
+        let from = place.from.0;
+        let nonce = self.counts(view, from)?.mined;
+        anyhow::ensure!(
+            !self.outbox.has_settled_since(from, nonce)?,
+            "the endpoint is behind, and lacks nonce {nonce} of {from}; wait for it, or replace it in `rpc`"
+        );
+        Ok(())
     }
 
     /// Checks that the address can pay for the draft after all of its transactions that are not mined.
@@ -251,7 +317,7 @@ impl Driver<'_> {
         for token in draft.transfer.token.map(Some).into_iter().chain([None]) {
             let Some(balance) = view.balance(from, token)? else {
                 let detail = "The token's contract does not exist on this chain. Correct the bundle's assets.toml.";
-                return Ok(Some(Plan::End(Notice::new("WOULD_REVERT", detail).ending(State::Refused))));
+                return Ok(Some(Plan::refuse("WOULD_REVERT", detail)));
             };
             let cost = draft.cost(token);
             if balance < cost {
@@ -262,9 +328,8 @@ impl Driver<'_> {
                         format_trimmed(cost, NATIVE_DECIMALS.into())
                     ),
                 };
-                let detail =
-                    format!("{from} at {} has less than {needed}. Fund it, and pay under a new ID.", place.path);
-                return Ok(Some(Plan::End(Notice::new("INSUFFICIENT_FUNDS", detail).ending(State::Refused))));
+                let detail = format!("{from} at {} has less than {needed}. Fund it.", place.path);
+                return Ok(Some(Plan::refuse("INSUFFICIENT_FUNDS", &detail)));
             }
             let in_flight = self.unmined().filter(|slot| slot.place.from == place.from).map(|slot| slot.cost(token));
             if balance < in_flight.fold(cost, U256::saturating_add) {

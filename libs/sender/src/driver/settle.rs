@@ -2,8 +2,9 @@
 
 use super::{CALLS_MAX, Driver, UNMINED_MAX};
 use crate::chain::View;
-use crate::payment::State;
-use crate::slot::{Pace, Signature, Slot, Usage, Version};
+use crate::payment::{Payment, State};
+use crate::slot::{Origin, Pace, Signature, Slot, Usage, Version};
+use anyhow::Context as _;
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use tally_cli_support::clock::now;
@@ -17,11 +18,13 @@ impl Driver<'_> {
     /// Notes which versions have entered a block, and which a reorganisation has removed from one.
     pub(super) fn observe(&mut self, view: &View) -> anyhow::Result<()> {
         for from in self.slots.keys().map(|(from, _)| *from).collect::<BTreeSet<_>>() {
-            self.counts(view, from)?;
+            view.resume();
+            self.tolerate(|driver| driver.counts(view, from))?;
         }
-        let stale: Vec<_> = self.slots.values().filter(|s| self.is_mined(s) != s.mined.is_some()).cloned().collect();
+        let stale: Vec<_> = self.observed().filter(|s| self.is_mined(s) != s.mined.is_some()).cloned().collect();
         for slot in stale {
-            let mined = if self.is_mined(&slot) { view.inclusion(&slot)? } else { None };
+            let mined =
+                if self.is_mined(&slot) { self.tolerate(|_| Ok(view.inclusion(&slot)?))?.flatten() } else { None };
             if mined != slot.mined {
                 self.save("mined", Slot { mined, pace: Pace::default(), ..slot }, None)?;
             }
@@ -37,21 +40,44 @@ impl Driver<'_> {
             return Ok(());
         }
         let chain = self.chain;
-        let (blocks, mut waiting, mut closed) = (chain.final_blocks()?, None, 0);
+        view.resume();
+        let Some(blocks) = self.tolerate(|_| chain.final_blocks())? else { return Ok(()) };
+        let mut waiting = None;
+        let mut closed = 0;
         for key @ (from, _) in candidates {
             // A nonce is not final before the ones below it.
-            let Some(slot) = self.slots.get(&key).filter(|_| waiting != Some(from) && closed < UNMINED_MAX) else {
+            let Some(slot) = self.slots.get(&key).filter(|_| waiting != Some(from) && closed < UNMINED_MAX).cloned()
+            else {
                 continue;
             };
-            match blocks.usage(slot, &mut self.searches)? {
-                Some(usage) => {
-                    self.close(slot.clone(), &usage)?;
-                    closed += 1;
-                }
-                None => waiting = Some(from),
+            view.resume();
+            let Some(usage) = self.tolerate(|driver| blocks.usage(&slot, &mut driver.searches))?.flatten() else {
+                waiting = Some(from);
+                continue;
+            };
+            if self.tolerate(|driver| driver.close(slot, &usage))?.is_some() {
+                closed += 1;
             }
         }
         Ok(())
+    }
+
+    /// Finds the request behind the transaction that has used a slot's nonce, among those of the slot's payments.
+    fn origin(&self, slot: &Slot, payments: &[Payment], usage: &Usage) -> anyhow::Result<Option<Origin>> {
+        let Usage::Transaction(executed) = usage else { return Ok(None) };
+        let hash = executed.inclusion.hash.0;
+        if let Some(origin) = slot.origin(hash) {
+            return Ok(Some(origin));
+        }
+        for payment in payments.iter().filter(|payment| executed.resembles(&payment.transfer)) {
+            let question = || format!("cannot tell yet whether transaction {hash} is payment {}", payment.terms.id);
+            if let Some(request) =
+                self.runtime.block_on(self.cluster.request_of(payment, hash)).with_context(question)?
+            {
+                return Ok(Some(Origin { payment: Some(payment.row), request }));
+            }
+        }
+        Ok(None)
     }
 
     fn close(&mut self, mut slot: Slot, usage: &Usage) -> anyhow::Result<()> {
@@ -59,7 +85,8 @@ impl Driver<'_> {
         slot.set_signature(Signature::Abandoned);
         let mut payments =
             slot.payments().into_iter().map(|row| self.outbox.payment(row)).collect::<Result<Vec<_>, _>>()?;
-        payments.iter_mut().for_each(|payment| slot.settle(payment, usage));
+        let origin = self.origin(&slot, &payments, usage)?;
+        payments.iter_mut().for_each(|payment| slot.settle(payment, usage, origin));
         let mut outcomes = Vec::new();
         if let Usage::Transaction(executed) = usage {
             slot.mined = Some(executed.inclusion);

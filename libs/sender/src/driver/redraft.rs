@@ -1,0 +1,72 @@
+//! Chooses the gas limit and the fees of a slot's next version, if one can help.
+
+use super::Driver;
+use crate::chain::{Estimate, View};
+use crate::fees::{GAS_MAX, gas_limit, price_cap};
+use crate::mark::Mark;
+use crate::payment::{Notice, Payment, Transfer};
+use crate::refusal::Cause;
+use crate::slot::{Draft, Slot, Version};
+
+/// After this many versions in a row that no endpoint has taken, only a higher market price or estimate justifies
+/// another. One steep raise satisfies the default rules of the common pools.
+const REFUSED_VERSIONS_MAX: usize = 3;
+
+impl Driver<'_> {
+    /// `owner` is the slot's payment. The inner error says why the slot gets no new version now.
+    pub(super) fn next_draft(
+        &self,
+        view: &View,
+        slot: &Slot,
+        owner: Option<&Payment>,
+    ) -> anyhow::Result<Result<Draft, Notice>> {
+        let (from, nonce) = slot.key();
+        let transfer = owner.map_or(Transfer::filler(from), |payment| payment.transfer);
+        let mark = owner.map(|payment| Mark::of(&payment.terms)).unwrap_or_default();
+        let earlier_gas = slot.versions.iter().rfind(|version| version.payment == slot.owner).map(|v| v.draft.gas);
+        let estimate = view.estimate(from, &transfer)?;
+        let refusal = slot.pace.refusal.as_ref();
+        if let Some(refusal) = refusal.filter(|refusal| !can_help(view, slot, refusal.cause, &estimate)) {
+            return Ok(Err(refusal.notice.clone()));
+        }
+        let gas = match estimate {
+            Estimate::Gas(gas) => {
+                gas_limit(&transfer, gas).saturating_add(mark.gas).min(GAS_MAX).max(earlier_gas.unwrap_or(0))
+            }
+            // The nonce must be used all the same. The cause may also be the earlier version in the endpoint's pool.
+            Estimate::Reverts(error) | Estimate::Unclear(error) => earlier_gas.ok_or(error)?,
+        };
+        let cap = price_cap(self.config.max_fee, gas);
+        // A filler races with the payment that it is to stop, and cannot wait for a refusal.
+        let is_steep = owner.is_none() || refusal.is_some_and(|refusal| refusal.cause == Cause::LowFee);
+        let fees = match slot.signed().next() {
+            Some(earlier) if is_steep => view.market.steep_replacement(earlier.draft.fees, cap),
+            Some(earlier) => view.market.replacement(earlier.draft.fees, cap),
+            None if owner.is_some() && slot.place.path != self.config.path => Some(view.market.generous_offer(cap)),
+            None => Some(view.market.offer(cap)),
+        };
+        let Some(fees) = fees else { return Ok(Err(Notice::fee_cap())) };
+        let draft = Draft { transfer, gas, fees: mark.apply(fees, cap), data_fee: 0 };
+        let draft = view.with_data_fee(draft, self.config.chain_id, nonce)?;
+        if slot.wanted().next().is_some() && view.balance(from, None)? < Some(draft.cost(None)) {
+            let detail =
+                format!("{from} cannot pay a higher fee. Add some of the native coin, or wait for fees to fall.");
+            return Ok(Err(Notice::new("INSUFFICIENT_FUNDS", detail)));
+        }
+        Ok(Ok(draft))
+    }
+}
+
+/// Whether a new version could enter a pool that has not taken the newest one.
+fn can_help(view: &View, slot: &Slot, cause: Cause, estimate: &Estimate) -> bool {
+    let Some(Version { draft, .. }) = slot.wanted().next() else { return true };
+    let lacks_gas = matches!(estimate, Estimate::Gas(needed) if draft.gas < *needed && *needed <= GAS_MAX);
+    let is_outdated = lacks_gas || !view.market.accepts(draft.fees);
+    let refused_versions = slot.wanted().take_while(|version| !version.is_sent()).count();
+    match cause {
+        Cause::LowFee => is_outdated || refused_versions < REFUSED_VERSIONS_MAX,
+        Cause::LowGas => lacks_gas,
+        Cause::Other => is_outdated,
+        Cause::LowFunds | Cause::Withheld => false,
+    }
+}
