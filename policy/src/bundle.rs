@@ -55,6 +55,7 @@ pub(crate) use quorums::{missing, parse as parse_quorums};
 pub(crate) use recipients::Recipients;
 pub(crate) use risk_providers::{RiskProvider, RiskProviders};
 pub(crate) use routes::Routes;
+pub use wallets::DeclaredPaths;
 pub(crate) use wallets::{KeyPaths, PathRole, Wallets};
 pub(crate) use warnings::Warnings;
 

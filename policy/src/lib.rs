@@ -63,7 +63,7 @@ pub use bundle::{
     check_bundle_size, earlier_entry, format_duration, read_roster, signed_bundle_max_bytes, with_nodes,
     with_nodes_and_voting,
 };
-pub use bundle::{Ceremony, CeremonyState, ClosedCeremony};
+pub use bundle::{Ceremony, CeremonyState, ClosedCeremony, DeclaredPaths};
 pub use bundle::{Console, EnrolledPasskey, Recipient, Screen, UserAccess, View};
 pub use cases::{Case, CaseReport, UntestedThreshold, untested_thresholds};
 pub use charges::{OverLimit, buckets, charges, payments_in_bucket, single_use_id};

@@ -50,6 +50,15 @@ pub(crate) struct KeyPaths {
     pub(crate) is_declared: bool,
 }
 
+/// The treasury and deposit paths of a key's entry in `wallets.toml`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeclaredPaths {
+    /// Paths such as `m/1/0` and ranges such as `m/0/*`, the treasury first. A range can contain one of the paths.
+    pub patterns: Vec<String>,
+    /// The last index of every range.
+    pub max_index: u32,
+}
+
 /// The paths of each key.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Wallets {
@@ -116,6 +125,18 @@ impl super::Bundle {
     /// A key's treasury paths, such as `m/1/0`, and ranges, such as `m/1/*`.
     pub fn treasury_paths(&self, key: &tally_domain::KeyName) -> Vec<String> {
         self.wallets.get(key.as_str()).treasury.iter().map(Pattern::to_string).collect()
+    }
+
+    /// The names of the keys that have an entry in `wallets.toml`.
+    pub fn wallet_keys(&self) -> impl Iterator<Item = &str> {
+        self.wallets.keys()
+    }
+
+    /// The paths of a key's entry in `wallets.toml`, if it has one.
+    pub fn declared_paths(&self, key: &tally_domain::KeyName) -> Option<DeclaredPaths> {
+        let paths = self.wallets.declared.get(key.as_str())?;
+        let patterns = paths.treasury.iter().chain(&paths.deposits).map(Pattern::to_string).collect();
+        Some(DeclaredPaths { patterns, max_index: paths.index_max })
     }
 
     /// Whether a path is a customer's deposit address.

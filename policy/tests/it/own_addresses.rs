@@ -81,7 +81,7 @@ fn paths_select_the_action_on_every_chain_with_accounts() {
         ("m/5", "m", "sign"),
         ("m/0/7", "m/5", "sign"),
         ("m/0/7/0", "m", "sign"),
-        ("m", "m/0/2000001", "sign"),
+        ("m", "m/0/200001", "sign"),
     ] {
         let payout = || vec![coins(7, from, to)];
         for (key, facts) in
@@ -95,7 +95,7 @@ fn paths_select_the_action_on_every_chain_with_accounts() {
 #[test]
 fn max_index_ends_the_range_of_deposit_paths() {
     let bundle = permissive();
-    assert_eq!(verdict(&bundle, "hot", &ether("m", "m/0/2000000")), "fund_deposit");
+    assert_eq!(verdict(&bundle, "hot", &ether("m", "m/0/200000")), "fund_deposit");
     assert_eq!(verdict(&bundle, "tron", &tron(vec![coins(7, "m/0/100001", "m")], None)), "sign");
     // Naming the payee as a signer must not turn a payment to a customer beyond the range into uncounted change.
     let beyond = solana(vec![], vec![coins(7, "m", "m/0/100001")]);
@@ -350,7 +350,7 @@ fn a_denied_sweep_says_what_its_request_or_the_range_lacks() {
     let bundle = bundle(&exchange_with(&[("policy.cedar", ""), ("limits.toml", "")]));
     let hints = |facts| denied(decision(&bundle, "hot", &facts)).hints.join("; ");
     assert!(hints(ether("m/0/7", "")).contains("sweep of the deposit address m/0/7"));
-    assert!(hints(ether("m/0/2000001", "m")).contains("raise `max_index`"));
+    assert!(hints(ether("m/0/200001", "m")).contains("raise `max_index`"));
     assert_eq!(hints(ether("m", "")), "");
 }
 

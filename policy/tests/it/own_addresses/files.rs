@@ -49,7 +49,7 @@ fn mistakes_in_the_new_files_are_refused() {
         ("wallets.toml", "[\"m\"]", "[\"m/*/0\"]", "not a valid derivation path"),
         ("wallets.toml", "[\"m\"]", "[\"m/0/*\"]", "also among the key's `deposits`"),
         ("wallets.toml", "treasury = [\"m\"]", many.as_str(), "the number of paths is over the limit of 64"),
-        ("wallets.toml", "2_000_000", "2_147_483_648", "below 2^31"),
+        ("wallets.toml", "200_000", "2_147_483_648", "below 2^31"),
         ("wallets.toml", "\"btc\"", "\"hot\"", "appears twice"),
         ("wallets.toml", "\"btc\"", "\"BTC\"", "btc"),
         ("wallets.toml", "max_index =", "max_deposit =", "unknown field `max_deposit`"),
@@ -143,7 +143,7 @@ fn every_change_of_paths_or_batch_contracts_is_time_locked() {
         all.iter().map(|change| format!("{change} {}", change.after.clone().unwrap_or_default())).collect::<Vec<_>>()
     };
     assert_eq!(
-        described(exchange_changed("wallets.toml", "2_000_000", "5")),
+        described(exchange_changed("wallets.toml", "200_000", "5")),
         ["wallets.toml hot: the treasury or deposit paths of key hot have changed treasury [m], deposits [m/0/*], \
           max_index 5"]
     );
