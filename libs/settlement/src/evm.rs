@@ -3,7 +3,9 @@
 mod address;
 mod balances;
 mod block;
+mod books;
 mod json;
+mod permits;
 mod receipt;
 mod request;
 mod signature;
@@ -11,8 +13,10 @@ mod tokens;
 
 pub use address::Parent;
 pub use balances::{BalanceCall, MULTICALL};
-pub use block::{Block, Header, Shown};
+pub use block::{Block, Deposit, Header, Shown};
+pub use books::{Comparison, Flow, percent};
 pub use json::{Malformed, text};
+pub use permits::{CallData, TokenState};
 pub use receipt::{Execution, Log, Receipt, TOKEN_TOPICS, TRANSFER_TOPIC, Transfer};
 pub use request::{Expected, Outcome, Request, RequestKind};
 pub use signature::Signed;

@@ -1,7 +1,8 @@
 //! Blocks, and what they show about watched addresses.
 
 use super::json::{Malformed, bytes, number};
-use super::signature::{self, Signed};
+use super::permits::CallData;
+use super::signature::{self, STANDARD_TYPE_MAX, Signed};
 use alloy_primitives::{Address, B256, U256};
 use serde::Deserialize;
 use serde_json::Value;
@@ -52,6 +53,17 @@ pub enum Shown {
         /// Why it is not verified.
         reason: String,
     },
+}
+
+/// A transaction that sends native coins to a watched address, unless it reverts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Deposit {
+    /// The stated hash.
+    pub transaction: B256,
+    /// The watched address.
+    pub to: Address,
+    /// The amount, in wei.
+    pub value: U256,
 }
 
 impl TryFrom<Value> for Header {
@@ -117,6 +129,22 @@ impl Block {
             shown.extend(signed.filter(|one| is_watched(&one.signer) && is_for_chain(one)).map(Shown::Authorization));
         }
         shown
+    }
+
+    /// The transactions of a standard type that send native coins to a watched address.
+    pub fn deposits(&self, is_watched: impl Fn(&Address) -> bool) -> Vec<Deposit> {
+        let deposit = |tx: &Value| {
+            let to = bytes(tx, "to").ok().filter(&is_watched)?;
+            let value = number::<U256>(tx, "value").ok().filter(|value| !value.is_zero())?;
+            let is_standard = number::<u64>(tx, "type").unwrap_or_default() <= STANDARD_TYPE_MAX;
+            is_standard.then_some(Deposit { transaction: bytes(tx, "hash").ok()?, to, value })
+        };
+        self.transactions.iter().filter_map(deposit).collect()
+    }
+
+    /// The stated hash and the data of each transaction.
+    pub fn calls(&self) -> impl Iterator<Item = (B256, CallData)> {
+        self.transactions.iter().filter_map(|tx| Some((bytes(tx, "hash").ok()?, CallData(bytes(tx, "input").ok()?))))
     }
 
     /// The stated sender and recipient of a transaction. Either is the zero address if it is not known.

@@ -51,6 +51,8 @@ pub struct Receipt {
     pub block_hash: B256,
     /// What the transaction did.
     pub execution: Execution,
+    /// Everything that its sender was charged for it, in wei.
+    pub fee: U256,
 }
 
 /// What a transaction did.
@@ -142,6 +144,25 @@ impl TryFrom<Value> for Receipt {
             1 => Execution::Succeeded(logs.iter().filter_map(transfer).collect()),
             _ => return Err(Malformed("status")),
         };
-        Ok(Self { block: number(&receipt, "blockNumber")?, block_hash: bytes(&receipt, "blockHash")?, execution })
+        Ok(Self {
+            block: number(&receipt, "blockNumber")?,
+            block_hash: bytes(&receipt, "blockHash")?,
+            execution,
+            fee: fee(&receipt),
+        })
     }
+}
+
+/// A part that the receipt does not state counts as zero, and then shows as a shortfall of the balance.
+fn fee(receipt: &Value) -> U256 {
+    let part = |name| number::<U256>(receipt, name).unwrap_or_default();
+    let gas = part("gasUsed").saturating_mul(part("effectiveGasPrice"));
+    let blobs = part("blobGasUsed").saturating_mul(part("blobGasPrice"));
+    // The OP Stack's upgrade Jovian has changed the unit of the operator's scalar, and has added this member.
+    let scaled = part("gasUsed").saturating_mul(part("operatorFeeScalar"));
+    let operator = match json::has(receipt, "daFootprintGasScalar") {
+        true => scaled.saturating_mul(U256::from(100)),
+        false => scaled / U256::from(1_000_000),
+    };
+    [blobs, part("l1Fee"), operator, part("operatorFeeConstant")].into_iter().fold(gas, U256::saturating_add)
 }

@@ -1,5 +1,6 @@
 //! What a signed request should cause on the chain, and whether a transaction has caused it.
 
+use super::books::percent;
 use super::receipt::{Execution, Transfer};
 use super::tokens::{Grant, GrantKind};
 use alloy_primitives::{Address, B256, U256};
@@ -141,6 +142,21 @@ impl Expected {
         let transfers: Vec<_> = movements().filter_map(transfer).filter(|one| !one.amount.is_zero()).collect();
         let has_allowances = calls.iter().any(|call| !call.allowances.is_empty());
         Self { is_only_effect: is_direct && !has_allowances && transfers.len() == movements().count(), transfers }
+    }
+
+    /// Each payee that has received too little of a token, as that token and the missing percentage.
+    pub fn shortfalls(&self, execution: &Execution) -> Vec<(Address, f64)> {
+        let logged = if let Execution::Succeeded(logged) = execution { logged.as_slice() } else { &[] };
+        let shortfall = |payment: &Transfer| {
+            let total = |all: &[Transfer]| {
+                let to_payee = all.iter().filter(|one| one.token == payment.token && one.to == payment.to);
+                to_payee.map(|one| one.amount).fold(U256::ZERO, U256::saturating_add)
+            };
+            let signed = total(&self.transfers);
+            let missing = signed.saturating_sub(total(logged));
+            (!missing.is_zero()).then(|| (payment.token, percent(missing, signed)))
+        };
+        self.transfers.iter().filter_map(shortfall).collect()
     }
 
     /// Compares the payments of listed tokens with what the transaction did.

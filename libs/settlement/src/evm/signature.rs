@@ -18,6 +18,9 @@ use tally_domain::decimal::format_trimmed;
 /// A whole native coin is 10^18 wei.
 const NATIVE_DECIMALS: usize = 18;
 
+/// Higher transaction types belong to single chains, and have rules of their own.
+pub(super) const STANDARD_TYPE_MAX: u64 = 4;
+
 /// The values of `v` for even and odd parity without a chain ID, and the lowest value with one (EIP-155).
 const V_EVEN: u128 = 27;
 const V_ODD: u128 = 28;
@@ -34,6 +37,10 @@ pub struct Signed {
     pub signer: Address,
     /// The signing hash.
     pub digest: B256,
+    /// The first half of the signature. It tells two signatures of one digest apart.
+    pub r: B256,
+    /// The native coins that it sends, in wei.
+    pub value: U256,
     /// The signer's nonce.
     pub nonce: u64,
     /// The chain that it is bound to. `None` if every chain accepts it.
@@ -59,7 +66,7 @@ pub(super) enum Unverifiable {
 
 pub(super) fn transaction(tx: &Value) -> Result<Signed, Unverifiable> {
     let kind = if has(tx, "type") { number(tx, "type")? } else { 0 };
-    if kind > 4 {
+    if kind > STANDARD_TYPE_MAX {
         return Err(Unverifiable::Type(kind));
     }
     let (nonce, gas_limit, value) = (number(tx, "nonce")?, number(tx, "gas")?, number(tx, "value")?);
@@ -102,6 +109,8 @@ pub(super) fn authorization(item: &Value, transaction: B256) -> Option<Signed> {
     Some(Signed {
         signer: signer(digest, &signed.signature().ok()?.normalized_s())?,
         digest,
+        r: signed.r().into(),
+        value: U256::ZERO,
         nonce,
         chain_id: Some(chain_id).filter(|id| !id.is_zero()),
         transaction,
@@ -191,6 +200,8 @@ fn recover<T: SignableTransaction<Signature> + RlpEcdsaEncodableTx>(
     Ok(Signed {
         signer: signer(digest, &signature).ok_or(Unverifiable::Signature)?,
         digest,
+        r: signature.r().into(),
+        value: fields.value(),
         nonce,
         chain_id: fields.chain_id().map(U256::from),
         transaction: fields.tx_hash(&signature),
@@ -199,7 +210,7 @@ fn recover<T: SignableTransaction<Signature> + RlpEcdsaEncodableTx>(
     })
 }
 
-fn signer(digest: B256, signature: &Signature) -> Option<Address> {
+pub(super) fn signer(digest: B256, signature: &Signature) -> Option<Address> {
     let (r, s) = (signature.r().to_be_bytes::<32>(), signature.s().to_be_bytes::<32>());
     let scalars = k256::ecdsa::Signature::from_scalars(r, s).ok()?;
     let key = VerifyingKey::recover_from_prehash(&digest.0, &scalars, RecoveryId::new(signature.v(), false)).ok()?;

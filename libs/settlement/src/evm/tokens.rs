@@ -10,7 +10,7 @@ use tally_domain::UnixMillis;
 use tally_domain::facts::PERMIT2;
 
 /// The lowest amount that a token records for an unlimited permit. Some tokens keep allowances in 96 bits.
-const UNLIMITED_MIN: U256 = U256::MAX.wrapping_shr(256 - 96);
+pub(super) const UNLIMITED_MIN: U256 = U256::MAX.wrapping_shr(256 - 96);
 
 /// One log of a token about an owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

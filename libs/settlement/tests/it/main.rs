@@ -4,4 +4,6 @@
 mod bitcoin;
 mod camt;
 mod evm;
+mod evm_books;
+mod evm_permits;
 mod evm_tokens;
