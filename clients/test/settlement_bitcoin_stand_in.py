@@ -17,7 +17,7 @@ from btclib.hashes import hash256
 from btclib.script import Witness, sig_hash
 from btclib.tx import OutPoint, Tx, TxIn, TxOut
 from eth_keys.datatypes import PrivateKey
-from rpc_proxy import RpcProxy
+from rpc_proxy import RpcError, RpcProxy
 from settlement_bitcoin import NETWORK, Key
 
 GENESIS = "0f9188f13cb7b2c71f2a335e3a4fc328" + "0" * 32
@@ -71,7 +71,7 @@ def theft(key: PrivateKey, script: bytes) -> Tx:
 
 
 class BitcoinStandIn(unittest.TestCase):
-    def test_payment_reorganisation_balance_and_theft(self) -> None:
+    def test_payment_reorganisation_balance_duplicate_and_theft_during_a_rescan(self) -> None:
         key = Key()
         ours, payee = exchange_transactions.segwit(key.xpub, 0, 1), exchange_transactions.customer(1)
         chain, reconciler = self.enterContext(StandIn(ours.script)), settlement.Reconciler(None, key)
@@ -92,8 +92,21 @@ class BitcoinStandIn(unittest.TestCase):
         chain.blocks.pop()
         chain.mine()
         check("outstanding", "0.1")
+
+        key.sign_psbt(base64.b64encode(psbt).decode())
+        shared = chain.mine(Tx.parse(bytes.fromhex(signed["raw_transaction"])))
+        self.assertEqual([row["status"] for row in reconciler.run()["requests"]], ["paid", "failed"])
+
+        def prune(params: list[Any]) -> None:
+            if params[0] == chain.blocks[1]["hash"]:
+                raise RpcError(-1, "Block not available (pruned data)")
+
+        # The rescan for the new paths never ends.
+        chain.before["getblock"] = prune
+        reconciler.config["key"][0]["paths"] = ["m/0/0-2"]
         txid = chain.mine(theft(PrivateKey(key.steal("m/0/1").key), ours.script))
-        self.assertEqual([finding["transaction"] for finding in reconciler.run()["findings"]], [txid])
+        found = [(finding["kind"], finding["transaction"]) for finding in reconciler.run()["findings"]]
+        self.assertEqual(found, [("shared_transaction", shared), ("unexplained_transaction", txid)])
         self.assertTrue(key.freezes())
         key.unfreeze()
 

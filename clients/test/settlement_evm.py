@@ -9,12 +9,20 @@ import cluster
 import settlement
 from eth_account import Account
 from eth_account.signers.local import LocalAccount
+from rpc_proxy import RpcError, RpcProxy
 from settlement import CHAIN, FAUCET, GWEI, QUIRKY, TOKEN, VENDOR, Anvil, Key, Reconciler, call_data, transfer
 
 PERMIT = "address owner,address spender,uint256 value,uint256 nonce,uint256 deadline"
 AUTHORIZATION = "address from,address to,uint256 value,uint256 validAfter,uint256 validBefore,bytes32 nonce"
 # The time at which the typed data of these tests expires, counted from the present block.
 LIFETIME_SECONDS = 600
+
+FILES = {"wallets.toml": '[[key]]\nname = "declared"\ntreasury = ["m"]\nmax_index = 9\n'}
+
+
+def refuse(_: list[Any]) -> None:
+    """Answers like an endpoint that has turned a method off."""
+    raise RpcError(-32005, "limit exceeded")
 
 
 def rows(report: Any, *requests: Any) -> list[Any]:
@@ -77,8 +85,24 @@ class Outcomes(ChainTest):
         expected = ["not_covered", "paid", "failed", "failed", "outstanding"]
         self.assertEqual(statuses(report, old, paid, reverted, refused, unsent), expected)
         self.assertIn("transferred nothing", rows(report, refused)[0]["detail"])
+        text = cluster.shared().run(reconciler.arguments())
+        self.assertRegex(text, rf"Failed requests\n(  .*\n)?  {reverted['request_id']}.*reverted")
+        self.assertIn(f"may move value and are not covered\n  {old['request_id']}", text)
         amounts = {balance["asset"]: balance["amount"] for balance in report["balances"]}
         self.assertEqual((amounts["QRK"], amounts["USDC"]), ("99", "0"))
+
+    def test_one_transaction_settles_only_the_request_whose_signature_was_mined(self) -> None:
+        reconciler = Reconciler(self.chain, self.key)
+        other, lapsed = (
+            self.key.sign(self.chain, options=f"--note 'payment {name}'", to=VENDOR, value=1) for name in "ab"
+        )
+        mined = self.pay(options="--note 'payment b'", to=VENDOR, value=1)
+        self.chain.finalise()
+        report = reconciler.run()
+        self.assertEqual(statuses(report, other, lapsed, mined), ["failed", "failed", "paid"])
+        self.assertEqual(findings(report), [("shared_transaction", mined["transaction_hash"])])
+        self.assertIn(other["request_id"], report["findings"][0]["detail"])
+        self.assertEqual(self.key.freezes(), [])
 
     @settlement.long_run
     def test_a_cancellation_is_paid_and_fails_the_payment(self) -> None:
@@ -179,20 +203,66 @@ class Tokens(ChainTest):
         self.chain.mine()
         self.assertEqual(statuses(self.reconciled(self.reconciler), *used, unused), ["paid", "paid", "failed"])
 
-    def test_a_theft_by_permit_or_authorization_alerts_when_it_is_final(self) -> None:
-        thief = self.key.steal()
-        permit, authorization = (
-            self.submit(document, thief.sign_typed_data(full_message=document).signature)
-            for document in (self.permit(9 * TOKEN), self.authorization(1))
-        )
-        self.assertEqual(self.reconciler.run()["findings"], [])
-        outflows = [("token_outflow", transaction) for transaction in (authorization, self.take(9 * TOKEN))]
+    def steal_by_signatures(self, thief: LocalAccount) -> list[str]:
+        """Returns the transactions of a permit and of an authorization."""
+        documents = (self.permit(9 * TOKEN), self.authorization(1))
+        return [self.submit(one, thief.sign_typed_data(full_message=one).signature) for one in documents]
+
+    def test_a_theft_by_permit_or_authorization_freezes_at_once(self) -> None:
+        permit, authorization = self.steal_by_signatures(self.key.steal())
+        expected = [("unexplained_transaction", theft) for theft in (permit, authorization)]
+        self.assertEqual(findings(self.reconciler.run()), sorted(expected))
+        self.assertTrue(self.key.freezes())
+        expected += [("token_outflow", transaction) for transaction in (authorization, self.take(9 * TOKEN))]
         self.chain.finalise()
-        self.assertEqual(findings(self.reconciler.run()), [*sorted(outflows), ("unverified_activity", permit)])
-        self.assertEqual(self.key.freezes(), [])
+        self.assertEqual(findings(self.reconciler.run()), [*sorted(expected), ("unverified_activity", permit)])
+        self.key.unfreeze()
+
+    def test_thefts_freeze_although_the_endpoint_serves_no_logs(self) -> None:
+        proxy = self.enterContext(RpcProxy(self.chain.url))
+        proxy.before["eth_getLogs"] = refuse
+        self.reconciler.config["chain"][0]["rpc"][0]["url"] = proxy.url
+        self.chain.mine(9)
+        self.assertEqual(self.reconciler.run()["verdict"], "unknown")
+        # The thefts replace blocks that have been searched.
+        self.chain.rpc("anvil_rollback", 2)
+        thief = self.key.steal()
+        thefts = [self.spend(thief), *self.steal_by_signatures(thief)]
+        report = self.reconciler.run()
+        self.assertEqual(findings(report), sorted(("unexplained_transaction", theft) for theft in thefts), report)
+        self.assertTrue(self.key.freezes())
+        proxy.before.clear()
+        self.assertEqual(self.reconciler.run()["doubts"], [])
+        self.key.unfreeze()
+
+    def test_a_stranger_who_replays_old_signatures_causes_no_finding(self) -> None:
+        old = self.steal_by_signatures(self.key.steal())
+        reconciler = Reconciler(self.chain, self.key)
+        for transaction in old:
+            data = self.chain.rpc("eth_getTransactionByHash", transaction)["input"]
+            for target in (QUIRKY, settlement.UNLISTED, VENDOR):
+                replay = {"from": FAUCET, "to": target, "data": data, "gas": hex(200_000)}
+                self.mined(self.chain.rpc("eth_sendTransaction", replay))
+        self.reconciled(reconciler)
 
 
 class Addresses(ChainTest):
+    def test_the_paths_of_the_bundle_are_watched_unless_they_are_excluded(self) -> None:
+        key = Key("declared")
+        thief = key.steal("m/0/7")
+        self.chain.fund(thief.address)
+        reconciler = Reconciler(self.chain, key)
+        theft = self.spend(thief)
+        reconciler.config["key"][0]["exclude"] = ["m/0/*"]
+        unwatched = {row["subject"]: row["detail"] for row in self.reconciled(reconciler)["unwatched"]}
+        self.assertIn("m/0/0-9", unwatched[f"{CHAIN} paths of key declared"])
+        self.assertIn(self.key.name, unwatched["keys without a starting block"].split(", "))
+        del reconciler.config["key"][0]["exclude"]
+        report = reconciler.run()
+        self.assertEqual((findings(report), report["doubts"]), ([("unexplained_transaction", theft)], []))
+        self.assertEqual(report["chains"][0]["keys"][0]["paths"], ["m", "m/0/0-9"])
+        key.unfreeze()
+
     def test_a_path_outside_the_ranges_is_watched_from_the_starting_block(self) -> None:
         chain, thief = self.chain, self.key.steal("m/7/7")
         chain.fund(thief.address)

@@ -91,7 +91,8 @@ class Lies(EndpointTest):
         self.proxy.hidden.add(self.spend(self.key.steal()))
         self.chain.finalise()
         report = reconciler.run()
-        self.assertEqual((findings(report), statuses(report, payment)), ([("unverified_activity", "")], ["unknown"]))
+        self.assertEqual(findings(report), [("balance_shortfall", ""), ("unverified_activity", "")])
+        self.assertEqual(statuses(report, payment), ["unknown"])
 
 
 @settlement.long_run
@@ -153,6 +154,21 @@ class History(EndpointTest):
         reconciler.delete_state()
         theft = self.delegate(new)
         self.assertIn(("unexplained_transaction", theft), findings(reconciler.run()))
+
+    def test_a_count_of_zero_for_a_discarded_state_is_not_believed(self) -> None:
+        def like_besu(answer: str | None) -> Any:
+            return lambda params, result: answer if int(params[1], 16) <= start else result
+
+        old = self.key.steal().sign_authorization({"chainId": 1, "address": "0x" + "00" * 20, "nonce": 0})
+        self.delegate(old)
+        start = self.chain.head()
+        reconciler = self.watch(alone=True)
+        self.proxy.rewrite |= {"eth_getTransactionCount": like_besu("0x0"), "eth_getBalance": like_besu(None)}
+        self.assertIn("no state", json.dumps(reconciler.run()["doubts"]))
+        self.chain.mine()
+        self.reconciled(reconciler)
+        self.delegate(old)
+        self.reconciled(reconciler)
 
     def test_an_earlier_delegation_is_a_finding(self) -> None:
         self.delegate(self.key.steal().sign_authorization({"chainId": 1, "address": QUIRKY, "nonce": 0}))
@@ -274,7 +290,7 @@ class Faults(EndpointTest):
             holdings[QUIRKY.lower(), deposit] += TOKEN
             self.chain.transact(**transfer(deposit, TOKEN, QUIRKY))
             reconciler.wait_for_report("the deposit", lambda report: total(report) == "4")
-        self.assertEqual(asked, [deposit])
+        self.assertEqual(set(asked), {deposit})
 
 
 if __name__ == "__main__":

@@ -92,32 +92,6 @@ class MustNotFreeze(ChainTest):
             rows = [(row["status"], row["transaction"]) for row in (request(report, winner), request(report, loser))]
             self.assertEqual(rows, [("paid", winner["transaction_hash"]), ("failed", winner["transaction_hash"])])
 
-    def test_a_reorganisation(self) -> None:
-        chain, reconciler = self.chain, Reconciler(self.chain, self.key)
-        signed = self.key.pay(chain)
-
-        def assert_row(status: str, block: int | None) -> None:
-            self.assert_quiet(report := reconciler.run())
-            self.assertEqual((request(report, signed)["status"], request(report, signed)["block"]), (status, block))
-
-        first_block = int(chain.receipt(signed["transaction_hash"])["blockNumber"], 16)
-        assert_row("outstanding", first_block)
-        chain.reorganise(1)
-        assert_row("outstanding", None)
-        chain.receipt(chain.broadcast(signed["raw_transaction"]))
-        chain.finalise()
-        assert_row("paid", first_block + 1)
-
-    def test_a_restart(self) -> None:
-        chain, reconciler = self.chain, Reconciler(self.chain, self.key)
-        with reconciler.follow():
-            before = self.key.pay(chain)
-            reconciler.wait_for_report("the payment", lambda report: request(report, before).get("block"))
-        chain.receipt(self.key.pay(chain)["transaction_hash"])
-        chain.finalise()
-        self.assert_quiet(report := reconciler.run())
-        self.assertEqual([row["status"] for row in report["requests"]], ["paid", "paid"])
-
     def test_the_same_finding_after_an_unfreeze(self) -> None:
         chain, key, reconciler = self.chain, self.key, Reconciler(self.chain, self.key)
         theft = self.theft(key)

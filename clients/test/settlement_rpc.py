@@ -117,7 +117,8 @@ class EndpointTest(unittest.TestCase):
         self.chain.receipt(payment)
         self.chain.finalise()
         report = reconciler.run()
-        self.assertEqual([finding["kind"] for finding in report["findings"]], ["unverified_activity"], report)
+        kinds = sorted(finding["kind"] for finding in report["findings"])
+        self.assertEqual(kinds, ["balance_shortfall", "balance_shortfall", "unverified_activity"], report)
         self.assertEqual((report["counts"]["paid"], report["counts"]["failed"], self.key.freezes()), (0, 0, []))
 
     @settlement.long_run

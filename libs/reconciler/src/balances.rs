@@ -20,6 +20,7 @@ use tally_policy::Bundle;
 const RESEND_AFTER: Duration = Duration::from_secs(120);
 
 /// The balances on one chain.
+#[derive(Default)]
 pub(crate) struct Holdings {
     pub(crate) totals: Vec<Balance>,
     /// An unnamed file with a line of JSON for each address and asset. There can be too many to keep in memory.
@@ -31,21 +32,17 @@ pub(crate) struct Holdings {
 pub(crate) fn read(chain: &mut dyn Chain, pass: &Pass<'_>, state: &Path) -> anyhow::Result<Holdings> {
     chain.read_heads()?;
     let id = chain.id().to_owned();
-    loop {
-        let (mut file, mut written) = (BufWriter::new(tempfile::tempfile_in(state.parent().unwrap_or(state))?), Ok(()));
-        let totals = chain.balances(pass, &mut |AddressBalance { key, path, address, asset, amount }| {
-            let line = json!({
-                "key": key, "chain": id, "path": path.to_string(), "address": address, "asset": asset, "amount": amount,
-            });
-            if written.is_ok() {
-                written = writeln!(file, "{line}");
-            }
-        })?;
-        written?;
-        if !chain.has_balances_to_read() {
-            return Ok(Holdings { totals, addresses: Some(file.into_inner()?), error: None });
+    let (mut file, mut written) = (BufWriter::new(tempfile::tempfile_in(state.parent().unwrap_or(state))?), Ok(()));
+    let totals = chain.balances(pass, &mut |AddressBalance { key, path, address, asset, amount }| {
+        let line = json!({
+            "key": key, "chain": id, "path": path.to_string(), "address": address, "asset": asset, "amount": amount,
+        });
+        if written.is_ok() {
+            written = writeln!(file, "{line}");
         }
-    }
+    })?;
+    written?;
+    Ok(Holdings { totals, addresses: Some(file.into_inner()?), error: None })
 }
 
 impl Holdings {

@@ -51,6 +51,7 @@ pub(crate) struct BitcoinChain {
 impl BitcoinChain {
     pub(crate) fn new(db: &Connection, config: ChainConfig) -> anyhow::Result<Self> {
         db.execute_batch(tables::SCHEMA)?;
+        settle::reopen_duplicates(db)?;
         Ok(Self {
             network: ExactNetwork::of_chain(&config.id).with_context(|| format!("unknown network `{}`", config.id))?,
             nodes: config.open_endpoints()?.into_iter().map(Node::new).collect(),
@@ -133,6 +134,10 @@ impl Chain for BitcoinChain {
         Ok(())
     }
 
+    fn set_keys(&mut self, keys: Vec<KeyOnChain>) {
+        self.keys = keys;
+    }
+
     fn scan(&mut self, pass: &Pass<'_>) -> anyhow::Result<Scanned> {
         self.is_caught_up = false;
         let is_watching = self.update_watched(pass)?;
@@ -171,6 +176,6 @@ impl Chain for BitcoinChain {
         let last_final = Some(self.last_final(agreed).min(last)).filter(|height| *height >= self.first_block());
         let endpoints = self.nodes.iter().filter(|node| node.head.is_some()).map(|node| node.name().into()).collect();
         let (final_block, doubts) = (last_final.map(i64::cast_unsigned), self.doubts(pass)?);
-        Ok(Coverage { keys, last_block, final_block, endpoints, doubts })
+        Ok(Coverage { keys, last_block, final_block, endpoints, doubts, ..Coverage::default() })
     }
 }

@@ -6,11 +6,19 @@
 //! Each chain has its own thread and database connection. It must not keep a transaction open during a network call,
 //! because that would block the other chains.
 
-use crate::model::{Doubt, WatchedKey};
+use crate::config::KeyOnChain;
+use crate::declared::Plan;
+use crate::model::{Doubt, Unwatched, WatchedKey};
 use rusqlite::Connection;
 use tally_domain::balances::Balance;
 use tally_domain::{DerivationPath, KeyName, UnixMillis};
 use tally_policy::Bundle;
+
+/// Whether a CAIP-2 name is that of an EVM chain. Only there can a balance fall without a transaction that shows it, so
+/// only there does the verdict depend on the balances.
+pub(crate) fn is_evm(chain: &str) -> bool {
+    chain.starts_with("eip155:")
+}
 
 /// What a chain reads in one pass. It writes its results with the functions of [`crate::state`].
 pub(crate) struct Pass<'a> {
@@ -29,6 +37,9 @@ pub(crate) trait Chain {
     /// Checks which chain each endpoint serves, and reads its head.
     fn read_heads(&mut self) -> anyhow::Result<()>;
 
+    /// Replaces the keys of the configuration, whose paths change with the bundle.
+    fn set_keys(&mut self, keys: Vec<KeyOnChain>);
+
     /// Rewinds after a reorganisation, and scans a bounded number of blocks towards the heads. Records sightings.
     fn scan(&mut self, pass: &Pass<'_>) -> anyhow::Result<Scanned>;
 
@@ -38,12 +49,13 @@ pub(crate) trait Chain {
 
     /// The totals for each key and asset. `each` receives every address and asset with a balance above zero.
     ///
-    /// This may be slow, so it is called on a second instance in another thread, after `read_heads` only.
+    /// This may be slow, so it is called on a second instance in another thread, after `set_keys` and `read_heads`
+    /// only. The next scan checks the balances against the blocks.
     fn balances(&mut self, pass: &Pass<'_>, each: &mut dyn FnMut(AddressBalance)) -> anyhow::Result<Vec<Balance>>;
 
-    /// Whether `balances` has done only a part of its work, and must be called again.
-    fn has_balances_to_read(&self) -> bool {
-        false
+    /// Whether a scan has checked the balances that were read up to a block.
+    fn are_balances_checked(&self, _db: &Connection, _block: u64) -> anyhow::Result<bool> {
+        Ok(true)
     }
 
     /// What has been scanned. It makes no call, so it also works after an error.
@@ -80,6 +92,9 @@ pub(crate) struct Coverage {
     pub(crate) endpoints: Vec<String>,
     /// Empty unless an endpoint is missing, lags or disagrees.
     pub(crate) doubts: Vec<Doubt>,
+    pub(crate) unwatched: Vec<Unwatched>,
+    /// The watcher adds this.
+    pub(crate) plan: Plan,
 }
 
 /// The addresses of one key that are watched.

@@ -1,9 +1,11 @@
 //! The commands `tally reconcile` and `tally reconcile accept`.
 
+use crate::acceptances::{self, Shortfall};
 use crate::config::Config;
 use crate::run::{Options, Signals, run};
-use crate::{freeze, state};
-use anyhow::{Context as _, ensure};
+use crate::{bank, evm, freeze, state};
+use anyhow::{Context as _, bail, ensure};
+use rusqlite::Connection;
 use serde_json::json;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -41,7 +43,7 @@ pub struct Reconcile {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Record the explanation of a finding, so that it no longer affects the verdict.
+    /// Record the explanation of a finding or a difference, so that it no longer affects the verdict.
     ///
     /// An accepted finding freezes no key. A freeze that it has already caused stays in force until `tally unfreeze`.
     /// The command also works while `tally reconcile --follow` is running.
@@ -53,9 +55,19 @@ struct Accept {
     /// The reconciler's configuration file.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// The IDs of the findings, from the report or the alerts.
-    #[arg(value_name = "FINDING", required = true)]
+    /// The IDs of the findings, from the report or the alerts, or of requests with the status `unknown`. A doubt about a
+    /// bank debit also has such an ID.
+    #[arg(value_name = "ID", required_unless_present = "asset", conflicts_with = "asset")]
     findings: Vec<String>,
+    /// Accept past and future shortfalls of this asset, such as a token's fee or a rebase.
+    #[arg(long, value_name = "SYMBOL", requires_all = ["chain", "up_to"])]
+    asset: Option<String>,
+    /// The asset's chain, such as eip155:1.
+    #[arg(long, value_name = "CHAIN", requires = "asset", conflicts_with = "findings")]
+    chain: Option<String>,
+    /// The largest accepted shortfall, in percent of a payment or a balance. 0 ends the acceptance.
+    #[arg(long, value_name = "PERCENT", requires = "asset", conflicts_with = "findings", value_parser = percentage)]
+    up_to: Option<f64>,
     /// The explanation, which the report shows.
     #[arg(long, value_name = "TEXT")]
     note: String,
@@ -95,15 +107,55 @@ impl Accept {
         );
         ensure!(path.exists(), UsageError(format!("{} does not exist; run `tally reconcile` first", path.display())));
         let db = state::connect(&path)?;
-        let ids: Vec<_> = self.findings.iter().map(|id| id.to_ascii_lowercase()).collect();
         let transaction = db.unchecked_transaction()?;
-        for id in &ids {
-            let unknown =
-                UsageError(format!("there is no finding {id:?}, so none was accepted; the report has the IDs"));
-            ensure!(freeze::accept(&db, id, note)?, unknown);
-        }
+        let output = match (&self.chain, &self.asset, self.up_to) {
+            (Some(chain), Some(asset), Some(percent)) => accept_asset(&db, Shortfall { chain, asset, percent }, note)?,
+            _ => accept_ids(&db, &self.findings, note)?,
+        };
+        evm::settle_unknown_again(&db)?;
         transaction.commit()?;
-        let text = format!("ACCEPTED {}\nA key that is frozen stays frozen until `tally unfreeze`.", ids.join(", "));
-        Ok(CommandOutput::success(text, json!({ "verdict": "accepted", "findings": ids, "note": note })))
+        Ok(output)
     }
+}
+
+fn accept_ids(db: &Connection, ids: &[String], note: &str) -> anyhow::Result<CommandOutput> {
+    let mut findings = Vec::new();
+    let mut requests = Vec::new();
+    for id in ids.iter().map(|id| id.to_ascii_lowercase()) {
+        bank::record_doubt_as_finding(db, &id)?;
+        if freeze::accept(db, &id, note)? {
+            findings.push(id);
+        } else if state::is_current(db)? && acceptances::accept_request(db, &id, note)? {
+            requests.push(id);
+        } else {
+            bail!(UsageError(format!(
+                "there is no finding {id:?}, and no such request with ambiguous evidence, so nothing was accepted; run \
+                 `tally reconcile` for the IDs"
+            )));
+        }
+    }
+    let text = format!("ACCEPTED {}\nA key that is frozen stays frozen until `tally unfreeze`.", ids.join(", "));
+    let document = json!({ "verdict": "accepted", "findings": findings, "requests": requests, "note": note });
+    Ok(CommandOutput::success(text, document))
+}
+
+fn accept_asset(db: &Connection, limit: Shortfall<'_>, note: &str) -> anyhow::Result<CommandOutput> {
+    let Shortfall { chain, asset, percent } = limit;
+    ensure!(
+        evm::has_asset(db, chain, asset)?,
+        UsageError(format!(
+            "no balance of {asset:?} has been read on an EVM chain {chain:?}; check both names, and run `tally \
+             reconcile` first"
+        ))
+    );
+    limit.accept(db, note)?;
+    let text = format!("ACCEPTED shortfalls of up to {percent} % for {asset} on {chain}");
+    let document = json!({ "verdict": "accepted", "chain": chain, "asset": asset, "percent": percent, "note": note });
+    Ok(CommandOutput::success(text, document))
+}
+
+/// The loss of everything is never a property of an asset.
+fn percentage(text: &str) -> Result<f64, &'static str> {
+    let number = text.trim_end_matches('%').parse().ok();
+    number.filter(|number| (0.0..100.0).contains(number)).ok_or("give a number from 0 to below 100, such as 1.5")
 }

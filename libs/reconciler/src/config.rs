@@ -20,8 +20,11 @@ use tally_domain::{ChainFamily, KeyName};
 /// The largest file. It has room for thousands of keys.
 const FILE_MAX_BYTES: u64 = 1 << 20;
 
-/// The most configured addresses on one chain. Each is derived and stored, so a mistyped range must be refused.
-const ADDRESSES_MAX: u64 = 1_000_000;
+/// The most configured and declared paths on one chain. Each is derived and stored, so a huge range must be refused.
+pub(crate) const ADDRESSES_MAX: u64 = 1_000_000;
+
+/// The highest index of a path, at which an excluded range such as `m/0/*` ends.
+const INDEX_MAX: u32 = (1 << 31) - 1;
 
 /// The longest window of the trigger `denials`. All denials within it are read in each pass.
 const DENIALS_WINDOW_MAX: Duration = Duration::from_secs(24 * 60 * 60);
@@ -40,8 +43,8 @@ pub(crate) struct Config {
     pub(crate) chains: Vec<ChainConfig>,
     /// A second copy of `chains`. Endpoints contain secrets, so they cannot be cloned.
     pub(crate) chains_for_balances: Vec<ChainConfig>,
-    /// Every watched key, with its configured paths.
-    pub(crate) keys: BTreeMap<KeyName, Vec<PathRange>>,
+    /// Every watched key.
+    pub(crate) keys: BTreeSet<KeyName>,
     pub(crate) triggers: Triggers,
 }
 
@@ -65,12 +68,15 @@ impl ChainConfig {
 }
 
 /// What to watch of one key on one chain.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct KeyOnChain {
     pub(crate) name: KeyName,
     /// The key's history up to and including this block is not examined.
     pub(crate) starting_block: u64,
     /// No two of them overlap.
     pub(crate) paths: Vec<PathRange>,
+    /// These are not taken from `wallets.toml`.
+    pub(crate) excluded: Vec<PathRange>,
 }
 
 #[derive(Deserialize)]
@@ -107,6 +113,8 @@ struct ChainSection {
 struct KeySection {
     name: KeyName,
     paths: Option<Vec<PathRange>>,
+    #[serde(default)]
+    exclude: Vec<String>,
     #[serde(default, deserialize_with = "starting_blocks")]
     starting_block: BTreeMap<String, u64>,
 }
@@ -148,11 +156,11 @@ impl Config {
         if let Some(id) = repeated(chains.iter().map(|chain| &chain.id)) {
             bail!("chain {id} has two [[chain]] sections; list all its endpoints in one");
         }
-        let mut keys = BTreeMap::new();
+        let mut keys = BTreeSet::new();
         for key in file.key {
             let name = key.name.clone();
-            ensure!(!keys.contains_key(&name), "key {name} has two [[key]] sections; merge them");
-            keys.insert(name.clone(), key.add_to(&mut chains).with_context(|| format!("key {name}"))?);
+            ensure!(keys.insert(name.clone()), "key {name} has two [[key]] sections; merge them");
+            key.add_to(&mut chains).with_context(|| format!("key {name}"))?;
         }
         for ChainConfig { id, keys, .. } in &chains {
             ensure!(!keys.is_empty(), "no key is watched on chain {id}; give a key a `starting_block` on it");
@@ -197,8 +205,8 @@ impl ChainSection {
 }
 
 impl KeySection {
-    /// Adds the key to the chains on which it has a starting block, and returns its paths.
-    fn add_to(self, chains: &mut [ChainConfig]) -> anyhow::Result<Vec<PathRange>> {
+    /// Adds the key to the chains on which it has a starting block.
+    fn add_to(self, chains: &mut [ChainConfig]) -> anyhow::Result<()> {
         ensure!(
             self.paths.is_none() || !self.starting_block.is_empty(),
             "it has `paths`, but is watched on no chain; add `starting_block`"
@@ -211,15 +219,22 @@ impl KeySection {
             let overlaps = later.paths().next().is_some_and(|first| earlier.contains(&first));
             ensure!(!overlaps, "the paths {earlier} and {later} overlap; list each path once");
         }
+        let excluded = self.exclude.iter().map(|text| PathRange::from_pattern(text, INDEX_MAX));
+        let excluded: Vec<_> = excluded.collect::<Result<_, _>>().map_err(anyhow::Error::msg).context("`exclude`")?;
         for (chain, starting_block) in self.starting_block {
             let id = chain_id(&chain)?;
             let Some(chain) = chains.iter_mut().find(|chain| chain.id == id) else {
                 bail!("it has a starting block on {chain}, which has no [[chain]] section; add one");
             };
             ensure!(chain.keys.iter().all(|key| key.name != self.name), "it has two starting blocks on {id}; keep one");
-            chain.keys.push(KeyOnChain { name: self.name.clone(), starting_block, paths: paths.clone() });
+            chain.keys.push(KeyOnChain {
+                name: self.name.clone(),
+                starting_block,
+                paths: paths.clone(),
+                excluded: excluded.clone(),
+            });
         }
-        Ok(paths)
+        Ok(())
     }
 }
 

@@ -5,10 +5,15 @@
 
 mod agree;
 mod balances;
+mod books;
+mod flows;
 mod follow;
 mod heads;
 mod lanes;
+mod lookout;
 mod nonces;
+mod permits;
+mod readings;
 mod records;
 mod requests;
 mod settle;
@@ -17,8 +22,11 @@ mod store;
 mod tokens;
 mod watch;
 
+pub(crate) use readings::has_asset;
+pub(crate) use settle::settle_unknown_again;
+
 use crate::chain::{AddressBalance, Chain, Coverage, Pass, Scanned};
-use crate::config::ChainConfig;
+use crate::config::{ChainConfig, KeyOnChain};
 use crate::model::{Doubt, Finding, FindingKind};
 use crate::state;
 use alloy_primitives::{Address, B256};
@@ -61,6 +69,7 @@ struct Scan<'a> {
 impl EvmChain {
     pub(crate) fn new(db: &Connection, config: ChainConfig) -> anyhow::Result<Self> {
         store::create_tables(db)?;
+        Store::new(db, &config.id).upgrade()?;
         let chain_id = config.id.strip_prefix("eip155:").and_then(|id| id.parse().ok());
         Ok(Self {
             chain_id: chain_id.with_context(|| format!("`{}` is not an EVM chain such as eip155:1", config.id))?,
@@ -99,6 +108,10 @@ impl Chain for EvmChain {
         Ok(())
     }
 
+    fn set_keys(&mut self, keys: Vec<KeyOnChain>) {
+        self.config.keys = keys;
+    }
+
     fn scan(&mut self, pass: &Pass<'_>) -> anyhow::Result<Scanned> {
         let blocks_left = self.with_scan(pass, |scan| scan.advance())?;
         Ok(if blocks_left == 0 { Scanned::All } else { Scanned::Part { blocks_left } })
@@ -113,6 +126,10 @@ impl Chain for EvmChain {
 
     fn balances(&mut self, pass: &Pass<'_>, each: &mut dyn FnMut(AddressBalance)) -> anyhow::Result<Vec<Balance>> {
         self.balances.read(Store::new(pass.db, &self.config.id), &self.sources, pass.bundle, each)
+    }
+
+    fn are_balances_checked(&self, db: &Connection, block: u64) -> anyhow::Result<bool> {
+        Store::new(db, &self.config.id).are_readings_checked(block)
     }
 
     fn coverage(&self, pass: &Pass<'_>) -> anyhow::Result<Coverage> {
@@ -132,6 +149,8 @@ impl Chain for EvmChain {
             final_block: store.last_block(Lane::Tip, store::AGREED)?.map(|block| block.number),
             endpoints: answered.map(|source| source.name().to_owned()).collect(),
             doubts,
+            unwatched: store.missing_openings()?,
+            ..Coverage::default()
         })
     }
 }
@@ -158,7 +177,9 @@ impl Scan<'_> {
         }
         self.read_start_times()?;
         match common {
-            Some(common) if blocks_left == 0 && self.store.lane(Lane::Past)?.is_none() => self.check_nonces(common),
+            Some(common) if blocks_left == 0 && self.store.lane(Lane::Past)?.is_none() => {
+                Ok(self.check_books(common)? + self.check_nonces(common)?)
+            }
             _ => Ok(blocks_left),
         }
     }
@@ -176,15 +197,18 @@ impl Scan<'_> {
         tx: Option<B256>,
         detail: String,
     ) -> anyhow::Result<()> {
-        let finding = Finding {
+        state::record_finding(self.store.db, &self.finding(kind, address, cause, tx, detail))
+    }
+
+    fn finding(&self, kind: FindingKind, address: Address, cause: &str, tx: Option<B256>, detail: String) -> Finding {
+        Finding {
             kind,
             subject: format!("{} {address} {cause}", self.store.chain),
             keys: self.watch.key_of(&address).map(|key| key.name.clone()).into_iter().collect(),
             chain: self.store.chain.into(),
             transaction: tx.map(|tx| tx.to_string()).unwrap_or_default(),
             detail,
-        };
-        state::record_finding(self.store.db, &finding)
+        }
     }
 }
 

@@ -183,7 +183,10 @@ fn finish(
 ) -> anyhow::Result<()> {
     let transaction = db.unchecked_transaction()?;
     for StoredFinding { id, finding, .. } in findings {
-        let is_theft = matches!(finding.kind, FindingKind::UnexplainedTransaction | FindingKind::TokenOutflow);
+        let is_theft = matches!(
+            finding.kind,
+            FindingKind::UnexplainedTransaction | FindingKind::UnexplainedPermit | FindingKind::TokenOutflow
+        );
         let runbook = if is_theft { "docs/runbooks/rescue-funds.md" } else { "docs/runbooks/freezes.md" };
         let update = "UPDATE freezes SET state = ?, intent_digest = ?, error = NULL WHERE finding = ? AND key = ?";
         db.execute(update, params![state.as_str(), intent.map(|digest| digest.0), id, key.as_str()])?;

@@ -141,7 +141,7 @@ impl Guard {
         self.last_read = None;
         let (began, horizon) = (Instant::now(), Horizon::now(&self.db)?);
         let error = self.logs.read(&self.db).err().map(|error| error_chain(&error));
-        let doubts = judge::judge(&self.db, horizon, |sighting| match &error {
+        let doubts = judge::judge(&self.db, horizon, &self.logs.keys(), |sighting| match &error {
             Some(reason) => Completeness::Incomplete { reason: reason.clone() },
             None => self.logs.completeness(&sighting.key, sighting.start_time),
         })?;

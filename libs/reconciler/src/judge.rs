@@ -1,9 +1,10 @@
 //! Decides whether a signature that a chain shows was made outside the cluster.
 
-use crate::model::{Completeness, Doubt, Finding, FindingKind, Sighting};
+use crate::model::{Completeness, Doubt, Finding, FindingKind, Sighting, WatchedKey};
 use crate::{logs, state};
 use rusqlite::Connection;
 use std::collections::{BTreeMap, BTreeSet};
+use tally_domain::UnixMillis;
 
 /// The last sighting that existed before a read of the logs began. That read says nothing about later ones.
 #[derive(Clone, Copy)]
@@ -20,6 +21,7 @@ impl Horizon {
 pub(crate) fn judge(
     db: &Connection,
     horizon: Horizon,
+    keys: &[WatchedKey],
     completeness: impl Fn(&Sighting) -> Completeness,
 ) -> anyhow::Result<Vec<Doubt>> {
     let query = "SELECT * FROM sightings WHERE is_finding = 0 AND row <= ? ORDER BY row";
@@ -30,12 +32,20 @@ pub(crate) fn judge(
     }
     let transaction = db.unchecked_transaction()?;
     let (mut found, mut doubts) = (BTreeSet::new(), BTreeMap::new());
+    let has_whole_history = |sighting: &Sighting| {
+        let since_ever = Sighting { start_time: UnixMillis(0), ..sighting.clone() };
+        keys.iter().any(|key| key.name == sighting.key && !key.is_from_outside)
+            && completeness(&since_ever) == Completeness::Complete
+    };
     for (row, sighting) in &open {
         let Sighting { key, chain, transaction, .. } = sighting;
         if !logs::signed(db, key, &sighting.path, &sighting.digest)?.is_empty() {
             db.execute("DELETE FROM sightings WHERE row = ?", [row])?;
         } else if let Completeness::Incomplete { reason } = completeness(sighting) {
             doubts.entry((key, chain)).or_insert_with(|| doubt(sighting, &reason));
+        } else if sighting.is_permit && !has_whole_history(sighting) {
+            // The sighting stays open, because a node that returns may have the older log.
+            state::record_finding(db, &undated_permit(sighting))?;
         } else {
             // A Bitcoin transaction has a signature for each input, but is one finding.
             if found.insert((key, chain, transaction)) {
@@ -61,6 +71,16 @@ fn finding(Sighting { key, path, chain, digest, address, transaction, block, det
              in no audit log: {detail}"
         ),
     }
+}
+
+fn undated_permit(sighting: &Sighting) -> Finding {
+    let finding = finding(sighting);
+    let detail = format!(
+        "{}. The key is older than its complete logs, so this is a theft unless it was signed before the key's import \
+         or recovery",
+        finding.detail
+    );
+    Finding { kind: FindingKind::UnexplainedPermit, detail, ..finding }
 }
 
 fn doubt(Sighting { key, chain, transaction, .. }: &Sighting, reason: &str) -> Doubt {

@@ -10,6 +10,7 @@
 //! the logs, judges what the chains show and freezes. The main thread (`run`) does everything that is not urgent:
 //! alerts, bank statements, outcomes and the report.
 
+mod acceptances;
 mod alerts;
 mod balances;
 mod bank;
@@ -17,6 +18,8 @@ mod bitcoin;
 mod chain;
 mod command;
 mod config;
+mod declared;
+mod duplicates;
 mod evm;
 mod freeze;
 mod guard;

@@ -17,7 +17,9 @@ mod tables;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use tables::{create_tables, denials, has_freeze_with_note, prune_denials, request, requests_after, signed};
+pub(crate) use tables::{
+    create_tables, denials, has_freeze_with_note, paying_keys, prune_denials, request, requests_after, signed,
+};
 
 use crate::model::{Completeness, Doubt, WatchedKey};
 use cursor::Machine;

@@ -11,6 +11,8 @@ pub(crate) struct WatchedKey {
     pub(crate) tenant: Tenant,
     /// The root public key, from which addresses are derived. `None` for a key that no chain can use.
     pub(crate) wallet: Option<Wallet>,
+    /// Whether it was imported, or recovered from an earlier cluster. It may then have signed elsewhere.
+    pub(crate) is_from_outside: bool,
 }
 
 /// The row of a request in the table `requests`. Later rows have higher numbers, so a reader can keep its position.
@@ -38,6 +40,12 @@ pub(crate) struct Settlement {
     /// The cause of a failure or of a doubt, in words. On a chain, a pending request has one only if `transaction` is
     /// about to replace it.
     pub(crate) detail: String,
+}
+
+impl Settlement {
+    /// The details of a request that another has replaced, as after a fee increase.
+    pub(crate) const NONCE_USED: &str = "another transaction has used its nonce";
+    pub(crate) const COIN_SPENT: &str = "another transaction has spent one of its coins";
 }
 
 /// The state of a signed request.
@@ -88,6 +96,8 @@ pub(crate) struct Sighting {
     pub(crate) block: u64,
     /// The time of the key's starting block. Every set of holders since then must have complete logs.
     pub(crate) start_time: UnixMillis,
+    /// Whether it signs a permit or an EIP-3009 authorization. That can be much older than the block that uses it.
+    pub(crate) is_permit: bool,
     /// What the transaction does, in words.
     pub(crate) detail: String,
 }
@@ -131,11 +141,13 @@ impl Finding {
     }
 }
 
-/// The kinds of finding. The first four are triggers, which the configuration can set to freeze.
+/// The kinds of finding. The first five are triggers, which the configuration can set to freeze.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FindingKind {
     /// A sighting that is missing from complete logs. Only the judge of sightings creates it.
     UnexplainedTransaction,
+    /// Such a sighting of a permit, by a key whose logs do not reach back to its creation.
+    UnexplainedPermit,
     /// A listed token left a watched address, and nothing that the cluster signed explains it.
     TokenOutflow,
     /// A log fails a check.
@@ -146,16 +158,23 @@ pub(crate) enum FindingKind {
     UnverifiedActivity,
     /// A statement has a debit that is in no log, a payment that was booked twice, or a return.
     Bank,
+    /// A balance is lower than the blocks explain.
+    BalanceShortfall,
+    /// The requests of two payments have signed the same transaction, which pays only once.
+    SharedTransaction,
 }
 
 impl FindingKind {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 9] = [
         Self::UnexplainedTransaction,
         Self::TokenOutflow,
         Self::Audit,
         Self::Denials,
         Self::UnverifiedActivity,
         Self::Bank,
+        Self::UnexplainedPermit,
+        Self::BalanceShortfall,
+        Self::SharedTransaction,
     ];
 
     /// The name in the configuration, the report and the state file.
@@ -167,6 +186,9 @@ impl FindingKind {
             Self::Denials => "denials",
             Self::UnverifiedActivity => "unverified_activity",
             Self::Bank => "bank",
+            Self::UnexplainedPermit => "unexplained_permit",
+            Self::BalanceShortfall => "balance_shortfall",
+            Self::SharedTransaction => "shared_transaction",
         }
     }
 
@@ -179,6 +201,13 @@ impl FindingKind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Doubt {
     /// The chain, node or account. It stays the same while the cause lasts, so that one alert is sent.
+    pub(crate) subject: String,
+    pub(crate) detail: String,
+}
+
+/// Something that the verdict says nothing about. The report names it.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+pub(crate) struct Unwatched {
     pub(crate) subject: String,
     pub(crate) detail: String,
 }

@@ -1,18 +1,21 @@
 //! The result of a pass: its verdict, and the report as text or JSON.
 
+mod differences;
 mod json;
 mod requests;
 mod text;
+mod unwatched;
 
+use crate::acceptances;
 use crate::bank::AccountCoverage;
-use crate::config::PathRange;
+use crate::chain::is_evm;
 use crate::guard::View;
-use crate::model::{Doubt, Status};
+use crate::model::Doubt;
 use crate::watcher::{ChainStatus, Progress};
 use anyhow::Context as _;
 use rusqlite::{Connection, Transaction, TransactionBehavior};
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::Permissions;
 use std::io::{BufWriter, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
@@ -31,7 +34,7 @@ pub(crate) struct Report {
     pub(crate) cluster: ClusterId,
     pub(crate) is_dry_run: bool,
     pub(crate) interval: Duration,
-    pub(crate) paths: BTreeMap<KeyName, Vec<PathRange>>,
+    pub(crate) keys: BTreeSet<KeyName>,
     pub(crate) chains: Vec<ChainStatus>,
     pub(crate) accounts: Vec<AccountCoverage>,
     pub(crate) bank_doubts: Vec<Doubt>,
@@ -58,7 +61,8 @@ impl Report {
         let logs = self.view.doubts.iter().filter(|_| !self.view.is_catching_up).cloned();
         let chains = self.chains.iter().flat_map(|chain| chain.doubts(self.interval));
         let keys = self.incomplete_keys().filter(|_| !self.is_starting());
-        distinct(logs.chain(keys).chain(chains).chain(self.bank_doubts.iter().cloned()))
+        let funds = self.chains.iter().flat_map(ChainStatus::doubts_about_funds);
+        distinct(logs.chain(keys).chain(chains).chain(funds).chain(self.bank_doubts.iter().cloned()))
     }
 
     /// The parts that are still catching up.
@@ -72,6 +76,7 @@ impl Report {
             let detail = match chain.progress {
                 Progress::Starting => "starting".into(),
                 Progress::CatchingUp { blocks_left } => format!("catching up; {blocks_left} blocks are left"),
+                Progress::Current if chain.holdings.is_none() && is_evm(&chain.id) => "reading the balances".into(),
                 Progress::Current | Progress::Failed(_) => return None,
             };
             Some(Doubt { subject: format!("scan of {}", chain.id), detail })
@@ -92,8 +97,7 @@ impl Report {
 
     fn verdict(&self, db: &Connection) -> anyhow::Result<Verdict> {
         let has_findings = db.prepare("SELECT 1 FROM findings WHERE accepted_ms IS NULL")?.exists([])?;
-        let has_unknown =
-            db.prepare("SELECT 1 FROM settlements WHERE status = ?")?.exists([Status::Unknown.as_str()])?;
+        let has_unknown = acceptances::is_any_request_open(db)?;
         Ok(match (has_findings, has_unknown || !self.doubts().is_empty()) {
             (true, _) => Verdict::Findings,
             (false, true) => Verdict::Unknown,

@@ -2,6 +2,7 @@
 
 use crate::alerts::{self, Courier, one_line};
 use crate::balances::Summaries;
+use crate::chain::is_evm;
 use crate::config::Config;
 use crate::freeze::{self, Freezer};
 use crate::guard::{Guard, View};
@@ -81,7 +82,7 @@ pub(crate) fn run(options: Options, signals: &Signals, runtime: &Handle) -> anyh
     let state =
         StateFile::open(&scratch.as_ref().map_or(config.state.clone(), |dir| dir.path().join("state")), &cluster)?;
     let (db, guard_db) = (state::connect(&state.path)?, state::connect(&state.path)?);
-    let watched: Vec<_> = config.keys.keys().cloned().collect();
+    let watched: Vec<_> = config.keys.iter().cloned().collect();
     let logs = Logs::open(&guard_db, auditor, runtime.clone(), &config.bundle, &watched)?;
     options.statements.iter().try_for_each(|path| bank::import(&db, path))?;
     // A dry run shows what the trigger would have done in the past.
@@ -174,7 +175,7 @@ impl Run {
             cluster: self.cluster.clone(),
             is_dry_run: self.options.is_dry_run,
             interval: self.config.interval,
-            paths: self.config.keys.clone(),
+            keys: self.config.keys.clone(),
             warnings: Vec::new(),
             chains,
             accounts,
@@ -202,7 +203,7 @@ impl Run {
             let start = starts.entry(key.key.clone()).or_insert(key.start_time);
             *start = key.start_time.min(*start);
         }
-        self.config.keys.keys().map(|key| (key.clone(), starts.get(key).copied().unwrap_or(UnixMillis(0)))).collect()
+        self.config.keys.iter().map(|key| (key.clone(), starts.get(key).copied().unwrap_or(UnixMillis(0)))).collect()
     }
 
     fn check_permissions(&mut self, view: &View) {
@@ -231,7 +232,7 @@ impl Run {
                 warnings
                     .push(format!("the result for {id} depends on one endpoint ({only}), which could hide a theft"));
             }
-            let error = holdings.as_ref().and_then(|holdings| holdings.error.as_ref());
+            let error = holdings.as_ref().and_then(|holdings| holdings.error.as_ref()).filter(|_| !is_evm(id));
             warnings.extend(error.map(|error| format!("the balances on {id} are unknown: {error}")));
         }
         if report.view.bundle.as_ref().is_some_and(|bundle| bundle.edition() < Edition::Two) {

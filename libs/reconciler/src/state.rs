@@ -4,7 +4,7 @@
 
 mod file;
 
-pub(crate) use file::{StateFile, connect};
+pub(crate) use file::{StateFile, connect, is_current};
 
 use crate::logs;
 use crate::model::{Finding, FindingKind, RequestRow, Settlement, Sighting, Status};
@@ -46,6 +46,22 @@ const TABLES: &str = "
     CREATE TABLE IF NOT EXISTS marks (name TEXT PRIMARY KEY, value INTEGER NOT NULL);
     CREATE TABLE IF NOT EXISTS cluster (name TEXT NOT NULL);";
 
+/// Turns the tables of version 1 into those of version 2.
+const VERSION_2: &str = "
+    ALTER TABLE sightings ADD COLUMN is_permit INTEGER NOT NULL DEFAULT 0;
+    -- An acceptance holds only while the request's settlement names the same transaction.
+    CREATE TABLE accepted_requests (
+        request INTEGER, tx TEXT, accepted_ms INTEGER NOT NULL, note TEXT NOT NULL, PRIMARY KEY (request, tx));
+    CREATE TABLE accepted_assets (
+        chain TEXT, asset TEXT, percent REAL NOT NULL, accepted_ms INTEGER NOT NULL, note TEXT NOT NULL,
+        PRIMARY KEY (chain, asset));
+    -- The size of each finding about a balance, so that the acceptance of its asset can cover it later.
+    CREATE TABLE shortfalls (finding TEXT PRIMARY KEY, chain TEXT NOT NULL, asset TEXT NOT NULL, percent REAL NOT NULL);
+    -- The latest unexplained increase of each balance, and its latest decrease that an accepted asset covers.
+    CREATE TABLE differences (
+        chain TEXT, address TEXT, asset TEXT, sign TEXT, key TEXT NOT NULL, block INTEGER NOT NULL,
+        amount TEXT NOT NULL, PRIMARY KEY (chain, address, asset, sign));";
+
 /// A finding with what has happened to it.
 #[derive(Debug, Clone)]
 pub(crate) struct StoredFinding {
@@ -86,11 +102,22 @@ pub(crate) fn read_settlement(row: &Row<'_>) -> anyhow::Result<Option<Settlement
 
 /// Records a signature that a chain shows. One that the logs contain is ignored, and so is a repetition.
 pub(crate) fn record_sighting(db: &Connection, sighting: &Sighting) -> anyhow::Result<()> {
-    let Sighting { key, path, chain, digest, address, transaction, block, start_time, detail } = sighting;
+    let Sighting { key, path, chain, digest, address, transaction, block, start_time, is_permit, detail } = sighting;
     if logs::signed(db, key, path, digest)?.is_empty() {
         let (block, start_ms) = (i64::try_from(*block)?, i64::try_from(start_time.0)?);
-        db.prepare_cached("INSERT OR IGNORE INTO sightings VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, 0)")?.execute(
-            params![key.as_str(), path.to_string(), chain, digest.0, address, transaction, block, start_ms, detail],
+        db.prepare_cached("INSERT OR IGNORE INTO sightings VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, 0, ?)")?.execute(
+            params![
+                key.as_str(),
+                path.to_string(),
+                chain,
+                digest.0,
+                address,
+                transaction,
+                block,
+                start_ms,
+                detail,
+                is_permit
+            ],
         )?;
     }
     Ok(())
@@ -107,6 +134,7 @@ pub(crate) fn read_sighting(row: &Row<'_>) -> anyhow::Result<Sighting> {
         transaction: row.get("tx")?,
         block: row.get::<_, i64>("block")?.cast_unsigned(),
         start_time: read_time(row, "start_ms")?,
+        is_permit: row.get("is_permit")?,
         detail: row.get("detail")?,
     })
 }
@@ -166,6 +194,7 @@ pub(crate) fn set_mark(db: &Connection, name: &str, value: i64) -> anyhow::Resul
 pub(crate) fn in_memory() -> Connection {
     let db = Connection::open_in_memory().unwrap();
     db.execute_batch(TABLES).unwrap();
+    db.execute_batch(VERSION_2).unwrap();
     logs::create_tables(&db).unwrap();
     db
 }

@@ -2,13 +2,14 @@
 
 use crate::balances::{self, Holdings};
 use crate::bitcoin::BitcoinChain;
-use crate::chain::{Chain, Coverage, Pass, Scanned};
-use crate::config::ChainConfig;
+use crate::chain::{Chain, Coverage, Pass, Scanned, is_evm};
+use crate::config::{ChainConfig, KeyOnChain};
+use crate::declared::Plan;
 use crate::evm::EvmChain;
 use crate::guard::{Guard, View};
 use crate::model::Doubt;
 use crate::state;
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, ensure};
 use parking_lot::Mutex;
 use rusqlite::Connection;
 use std::collections::BTreeMap;
@@ -77,23 +78,41 @@ impl ChainStatus {
         let own = detail.map(|detail| Doubt { subject: format!("scan of {}", self.id), detail: detail.into() });
         own.into_iter().chain(self.coverage.doubts.iter().cloned()).collect()
     }
+
+    /// The doubts about funds. Unlike those of the scan, they leave the status of each request known.
+    pub(crate) fn doubts_about_funds(&self) -> impl Iterator<Item = Doubt> {
+        let error = self.holdings.as_ref().and_then(|holdings| holdings.error.clone()).filter(|_| is_evm(&self.id));
+        let balances = error.map(|detail| Doubt { subject: format!("balances on {}", self.id), detail });
+        self.coverage.plan.doubts.iter().cloned().chain(balances)
+    }
 }
 
 /// One instance of a chain, with its own connection to the state file.
 struct Instance {
     db: Connection,
     chain: Box<dyn Chain>,
+    configured: Vec<KeyOnChain>,
+    plan: Plan,
 }
 
 impl Instance {
     fn open(shared: &Shared, config: ChainConfig) -> anyhow::Result<Self> {
         let db = state::connect(&shared.state)?;
-        let chain: Box<dyn Chain> = if config.id.starts_with("eip155:") {
+        let configured = config.keys.clone();
+        let chain: Box<dyn Chain> = if is_evm(&config.id) {
             Box::new(EvmChain::new(&db, config)?)
         } else {
             Box::new(BitcoinChain::new(&db, config)?)
         };
-        Ok(Self { db, chain })
+        Ok(Self { db, chain, configured, plan: Plan::default() })
+    }
+
+    /// Watches the paths that the newest bundle declares.
+    fn follow_bundle(&mut self, view: &View) -> anyhow::Result<()> {
+        let bundle = pass(&self.db, view)?.bundle;
+        self.plan = Plan::new(self.chain.id(), &self.configured, &view.keys, |key| bundle.declared_paths(key))?;
+        self.chain.set_keys(self.plan.keys.clone());
+        Ok(())
     }
 }
 
@@ -136,16 +155,35 @@ pub(crate) fn start(
 impl Watcher {
     fn watch(self, mut instance: Instance, for_balances: ChainConfig) {
         let view = self.catch_up(&mut instance);
-        if !self.shared.follows {
-            drop(instance);
-            return self.watch_balances(for_balances, view);
-        }
+        let (read, received) = std::sync::mpsc::sync_channel(1);
         let second = self.clone();
-        std::thread::spawn(move || second.watch_balances(for_balances, view));
-        loop {
-            std::thread::sleep(self.shared.interval);
-            self.catch_up(&mut instance);
+        std::thread::spawn(move || second.watch_balances(for_balances, view, &read));
+        // New balances are published after a pass has checked them, so that no report shows a loss without its finding.
+        if self.shared.follows {
+            loop {
+                let holdings = received.recv_timeout(self.shared.interval);
+                self.catch_up(&mut instance);
+                if let Ok(holdings) = holdings {
+                    self.publish(|status| status.holdings = Some(Arc::new(holdings)));
+                }
+            }
         }
+        let Ok(mut holdings) = received.recv() else { return };
+        if let Err(error) = self.check_balances(&mut instance, &holdings) {
+            holdings.error.get_or_insert(error_chain(&error));
+        }
+        self.publish(|status| status.holdings = Some(Arc::new(holdings)));
+    }
+
+    /// Has the balances of a single run checked, for which there is no later pass.
+    fn check_balances(&self, instance: &mut Instance, holdings: &Holdings) -> anyhow::Result<()> {
+        if !instance.chain.are_balances_checked(&instance.db, u64::MAX)? {
+            self.catch_up(instance);
+        }
+        let block = holdings.totals.iter().map(|total| total.block).max().unwrap_or_default();
+        let is_checked = instance.chain.are_balances_checked(&instance.db, block)?;
+        ensure!(is_checked, "they are not checked, because the scan lacks their block {block}; run the command again");
+        Ok(())
     }
 
     /// Runs passes until the chain is current, or one fails. Returns the last view of the logs.
@@ -178,6 +216,7 @@ impl Watcher {
     fn pass(&self, instance: &mut Instance, view: &mut Option<View>) -> anyhow::Result<Progress> {
         let heads = instance.chain.read_heads();
         let view = view.insert(self.read_logs(&Coverage::default())?);
+        instance.follow_bundle(view)?;
         heads?;
         if view.is_catching_up {
             return Ok(Progress::Starting);
@@ -203,24 +242,24 @@ impl Watcher {
         self.shared.guard.lock().refresh(called, &starts)
     }
 
-    fn watch_balances(&self, config: ChainConfig, mut view: Option<View>) {
+    fn watch_balances(&self, config: ChainConfig, mut view: Option<View>, results: &SyncSender<Holdings>) {
         let mut instance = without_panic(|| Instance::open(&self.shared, config));
         loop {
             let (began, status) = (Instant::now(), self.status.lock().clone());
             let read = without_panic(|| {
-                let Instance { db, chain } = instance.as_mut().map_err(|error| anyhow!(error_chain(error)))?;
+                let instance = instance.as_mut().map_err(|error| anyhow!(error_chain(error)))?;
                 let view = view.as_ref().context("the logs could not be read")?;
-                balances::read(chain.as_mut(), &pass(db, view)?, &self.shared.state)
+                instance.follow_bundle(view)?;
+                balances::read(instance.chain.as_mut(), &pass(&instance.db, view)?, &self.shared.state)
             });
             let bundle = view.as_ref().and_then(|view| view.bundle.as_deref());
             let holdings = read.unwrap_or_else(|error| Holdings::unknown(&status, bundle, &error));
-            self.publish(|status| status.holdings = Some(Arc::new(holdings)));
-            if !self.shared.follows {
+            let intervals = if holdings.error.is_some() && is_evm(&status.id) { 1 } else { BALANCES_INTERVALS };
+            let pause = (self.shared.interval * intervals).max(began.elapsed() * BALANCES_PAUSE_FACTOR);
+            if results.send(holdings).is_err() || !self.shared.follows {
                 return;
             }
-            std::thread::sleep(
-                (self.shared.interval * BALANCES_INTERVALS).max(began.elapsed() * BALANCES_PAUSE_FACTOR),
-            );
+            std::thread::sleep(pause);
             view = without_panic(|| self.shared.guard.lock().refresh(began, &BTreeMap::new())).ok();
         }
     }
@@ -238,7 +277,7 @@ fn pass<'a>(db: &'a Connection, view: &'a View) -> anyhow::Result<Pass<'a>> {
 }
 
 fn coverage(instance: &Instance, view: &View) -> anyhow::Result<Coverage> {
-    instance.chain.coverage(&pass(&instance.db, view)?)
+    Ok(Coverage { plan: instance.plan.clone(), ..instance.chain.coverage(&pass(&instance.db, view)?)? })
 }
 
 /// Turns a panic into an error. A chain's data is untrusted, and a thread that died would leave its chain unwatched.

@@ -55,8 +55,17 @@ impl BitcoinChain {
 
     fn scan_endpoint(&self, db: &Connection, node: &Node, head: &Head, is_first: bool) -> anyhow::Result<()> {
         self.rewind(db, node, head)?;
+        let next = self.next(db, node)?;
+        // While old blocks are read again, the new ones come first, because they may show a theft.
+        if let Some((top, _)) = self.top(db, node, i64::MAX)?.filter(|(top, _)| *top >= next) {
+            self.scan_from(db, node, head, top + 1, is_first)?;
+        }
+        self.scan_from(db, node, head, next, is_first)
+    }
+
+    fn scan_from(&self, db: &Connection, node: &Node, head: &Head, from: i64, is_first: bool) -> anyhow::Result<()> {
         let deadline = Instant::now() + STEP_TIME;
-        for height in self.next(db, node)?..=head.height {
+        for height in from..=head.height {
             let block = node.block(height)?;
             let fits = self.top(db, node, height)?.is_none_or(|(stored, hash)| match height - stored {
                 0 => hash == block.hash,
@@ -147,8 +156,10 @@ impl BitcoinChain {
         if is_first {
             self.store_movements(db, block)?;
         }
-        let update = "UPDATE bitcoin_endpoints SET next = ? WHERE net = ? AND endpoint = ?";
-        db.prepare_cached(update)?.execute(params![block.height + 1, net, endpoint])?;
+        if block.height == self.next(db, source.node)? {
+            let update = "UPDATE bitcoin_endpoints SET next = ? WHERE net = ? AND endpoint = ?";
+            db.prepare_cached(update)?.execute(params![block.height + 1, net, endpoint])?;
+        }
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! Decides what has become of each signed request, from the stored spends of its coins.
 
 use super::BitcoinChain;
+use crate::duplicates::settle_once;
 use crate::model::{RequestRow, Settlement, Status};
 use crate::state::{self, read_time, select};
 use rusqlite::types::ToSqlOutput;
@@ -79,9 +80,7 @@ impl Request {
         match self.spends().filter(is_final).min_by_key(|spend| spend.height).filter(|_| is_decided) {
             Some(spend) if spend.height <= start => (Progress::Final, Some(not_covered())),
             Some(spend) if is_own(&spend) => (Progress::Final, settlement(Status::Paid, spend, "")),
-            Some(spend) => {
-                (Progress::Final, settlement(Status::Failed, spend, "another transaction has spent one of its coins"))
-            }
+            Some(spend) => (Progress::Final, settlement(Status::Failed, spend, Settlement::COIN_SPENT)),
             None => {
                 let progress =
                     if self.spends().all(|spend| is_final(&spend)) { Progress::Waiting } else { Progress::Changing };
@@ -94,6 +93,14 @@ impl Request {
 fn not_covered() -> Settlement {
     let detail = "one of its coins was spent at or before the starting block, or has never been confirmed".into();
     Settlement { status: Status::NotCovered, transaction: String::new(), block: None, detail }
+}
+
+/// Release 0.3.0 has called every request for a transaction paid.
+pub(super) fn reopen_duplicates(db: &Connection) -> anyhow::Result<()> {
+    let reopen = "UPDATE bitcoin_requests SET state = ? WHERE state = ? AND unsigned IN (
+                      SELECT unsigned FROM bitcoin_requests GROUP BY unsigned HAVING count(*) > 1)";
+    db.execute(reopen, [Progress::Changing, Progress::Final])?;
+    Ok(())
 }
 
 impl BitcoinChain {
@@ -137,6 +144,10 @@ impl BitcoinChain {
                     }
                 }
             }
+            if let Some(paid) = settlement.take_if(|settlement| settlement.status == Status::Paid) {
+                let first = self.first_signer(db, request)?;
+                settlement = Some(settle_once(db, self.network.chain(), request.row, first, paid)?);
+            }
             // A raw digest that Bitcoin has never shown may be settled by another chain.
             if settlement.is_some() || progress != Progress::New || request.unsigned.is_some() {
                 state::settle(db, request.row, settlement.as_ref())?;
@@ -168,6 +179,17 @@ impl BitcoinChain {
             }
         }
         Ok(Some(coins))
+    }
+
+    /// The first request that has made one of this request's signatures. Requests that sign other inputs, or sign with
+    /// another key of a multisig, are parts of the same payment.
+    fn first_signer(&self, db: &Connection, request: &Request) -> anyhow::Result<RequestRow> {
+        let query = "SELECT coalesce(min(request), ?1) FROM log_digests own
+                     CROSS JOIN log_digests other ON other.digest = own.digest AND other.path = own.path
+                     CROSS JOIN bitcoin_requests ON net = ?2 AND request = other.row
+                     WHERE own.row = ?1 AND key = ?3 AND unsigned IS ?4";
+        let values = params![request.row.0, self.net(), request.key.as_str(), request.unsigned];
+        Ok(RequestRow(db.prepare_cached(query)?.query_row(values, |row| row.get(0))?))
     }
 
     /// Whether a coin is an output of an outstanding request.

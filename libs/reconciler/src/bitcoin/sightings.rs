@@ -111,6 +111,7 @@ impl BitcoinChain {
             transaction: row.get("tx")?,
             block: row.get::<_, u32>("height")?.into(),
             start_time: self.start_time(db, &key)?,
+            is_permit: false,
             detail: row.get("detail")?,
             key,
         };

@@ -14,6 +14,40 @@ pub(crate) enum PathRange {
 }
 
 impl PathRange {
+    /// Also reads a range of `wallets.toml`, such as `m/0/*`, which ends at `max_index`.
+    pub(crate) fn from_pattern(text: &str, max_index: u32) -> Result<Self, String> {
+        Self::try_from(text.strip_suffix("/*").map_or_else(|| text.into(), |parent| format!("{parent}/0-{max_index}")))
+    }
+
+    /// The parts of this range that are not in `other`.
+    pub(crate) fn without(&self, other: &Self) -> Vec<Self> {
+        match (self, other.bounds()) {
+            (Self::One(path), _) if other.contains(path) => Vec::new(),
+            (Self::Children { parent, indices }, Some((steps, first, last))) if parent.steps() == steps => {
+                let below = first.checked_sub(1).map(|end| *indices.start()..=end.min(*indices.end()));
+                let above = (last + 1).max(*indices.start())..=*indices.end();
+                let parts = below.into_iter().chain([above]).filter(|part| !part.is_empty());
+                parts.map(|indices| Self::Children { parent: parent.clone(), indices }).collect()
+            }
+            _ => vec![self.clone()],
+        }
+    }
+
+    /// At most the first `count` paths.
+    pub(crate) fn first(&self, count: u64) -> Option<Self> {
+        let more = u32::try_from(count.min(self.count()).checked_sub(1)?).ok()?;
+        Some(match self {
+            Self::One(_) => self.clone(),
+            Self::Children { parent, indices } => {
+                Self::Children { parent: parent.clone(), indices: *indices.start()..=indices.start() + more }
+            }
+        })
+    }
+
+    pub(crate) fn is_root(&self) -> bool {
+        self.bounds().is_none()
+    }
+
     /// The number of paths.
     pub(crate) fn count(&self) -> u64 {
         self.bounds().map_or(1, |(_, first, last)| u64::from(last - first) + 1)

@@ -26,6 +26,7 @@ impl Action {
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Triggers {
     pub(crate) unexplained_transaction: Action,
+    pub(crate) unexplained_permit: Action,
     pub(crate) token_outflow: Action,
     pub(crate) audit_finding: Action,
     pub(crate) denials: Denials,
@@ -50,6 +51,7 @@ impl Default for Triggers {
     fn default() -> Self {
         Self {
             unexplained_transaction: Action::Freeze,
+            unexplained_permit: Action::Alert,
             token_outflow: Action::Alert,
             audit_finding: Action::Alert,
             denials: Denials::default(),
@@ -67,16 +69,26 @@ impl Triggers {
     pub(crate) fn action(&self, kind: FindingKind) -> Action {
         match kind {
             FindingKind::UnexplainedTransaction => self.unexplained_transaction,
+            FindingKind::UnexplainedPermit => self.unexplained_permit,
             FindingKind::TokenOutflow => self.token_outflow,
             FindingKind::Audit => self.audit_finding,
             FindingKind::Denials => self.denials.action,
-            FindingKind::UnverifiedActivity | FindingKind::Bank => Action::Alert,
+            FindingKind::UnverifiedActivity
+            | FindingKind::Bank
+            | FindingKind::BalanceShortfall
+            | FindingKind::SharedTransaction => Action::Alert,
         }
     }
 
     /// Whether any trigger freezes.
     pub(crate) fn can_freeze(&self) -> bool {
-        [self.unexplained_transaction, self.token_outflow, self.audit_finding, self.denials.action]
-            .contains(&Action::Freeze)
+        [
+            self.unexplained_transaction,
+            self.unexplained_permit,
+            self.token_outflow,
+            self.audit_finding,
+            self.denials.action,
+        ]
+        .contains(&Action::Freeze)
     }
 }

@@ -14,7 +14,7 @@ const APPLIED_BLOCKS_MAX: u64 = 4_096;
 
 /// The hashes of this many recent final blocks are kept, and of one in this many older ones. A reorganisation of final
 /// blocks is therefore undone exactly if it is short, and with up to this many blocks too many otherwise.
-const KEPT_BLOCKS: u64 = 1_024;
+pub(super) const KEPT_BLOCKS: u64 = 1_024;
 
 /// The longest that a block may wait to be called final. Ethereum needs 15 minutes, and the large rollups under an hour.
 const FINALITY_WAIT_MAX_HOURS: u64 = 2;
@@ -131,7 +131,9 @@ impl Scan<'_> {
             let parent = self.store.block(lane, source.name(), number - 1)?.map(|block| block.hash);
             let read = self.examine(source, number..=number).and_then(|blocks| {
                 self.record_sightings(source, &blocks)?;
-                Ok((self.records(source, &blocks)?.pop(), blocks.first().map(|one| one.block.header)))
+                let mut records = self.records(source, &blocks)?;
+                self.record_permits(source, &blocks, &records)?;
+                Ok((records.pop(), blocks.first().map(|one| one.block.header)))
             });
             match read {
                 Ok((Some(records), Some(header))) if Some(header.parent) == parent => {
@@ -182,6 +184,7 @@ impl Scan<'_> {
                 self.report(FindingKind::UnverifiedActivity, address, &tx.to_string(), Some(tx), detail)?;
             }
         }
+        self.store.put_flows(block.number, &records.flows)?;
         records.tokens.iter().zip(0..).try_for_each(|(activity, position)| self.add_activity(block, position, activity))
     }
 
@@ -197,6 +200,7 @@ impl Scan<'_> {
         if lane == Lane::Tip {
             self.store.undo_nonce_checks_after(kept.number)?;
             self.store.undo_activity_after(kept.number)?;
+            self.store.run("DELETE FROM evm_flows WHERE chain = ?1 AND block > ?2", params![Int(kept.number)])?;
             if let Some(past) = self.store.lane(Lane::Past)? {
                 self.store.set_lane(Lane::Past, Position { last: past.last.min(kept.number), ..past })?;
             }

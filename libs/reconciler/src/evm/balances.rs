@@ -1,17 +1,20 @@
 //! Reads the balances of the watched addresses, each asset at one block that all endpoints agree on.
 
 use super::heads::{Source, TIP_BLOCKS};
-use super::store::{Store, address};
-use super::watch::{self, Unit};
+use super::lanes::FLOWS_AFTER;
+use super::readings::READINGS_DROPPED;
+use super::store::{Int, Store, address};
+use super::watch::{self, COIN, Unit};
 use crate::chain::AddressBalance;
 use alloy_primitives::{Address, Bytes, U256, hex};
 use anyhow::{Context as _, ensure};
+use rusqlite::params;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
+use tally_chain_rpc::RpcError;
 use tally_chain_rpc::evm::{self, Hex, Quantity};
 use tally_domain::balances::Balance;
-use tally_domain::facts::Amount;
 use tally_domain::{DerivationPath, KeyName};
 use tally_policy::Bundle;
 use tally_settlement::evm::{BalanceCall, Header, Log, MULTICALL, TRANSFER_TOPIC, TokenEvent};
@@ -21,7 +24,7 @@ use tally_settlement::evm::{BalanceCall, Header, Log, MULTICALL, TRANSFER_TOPIC,
 const ADDRESSES_AT_ONCE: usize = 500;
 
 /// How often more addresses than that are read anew. Coins can arrive through an internal call, which no block or log
-/// shows. A token's logs show every change, unless the token rebases.
+/// shows. Of a token, this concerns only empty addresses that no log has named, which cannot lose anything.
 const COIN_INTERVAL: Duration = Duration::from_secs(15 * 60);
 const TOKEN_INTERVAL: Duration = Duration::from_secs(6 * 60 * 60);
 
@@ -44,6 +47,8 @@ struct Owner {
     address: Address,
     key: KeyName,
     path: DerivationPath,
+    /// Whether some blocks were scanned without it.
+    is_late: bool,
 }
 
 impl Snapshots {
@@ -55,13 +60,15 @@ impl Snapshots {
         each: &mut dyn FnMut(AddressBalance),
     ) -> anyhow::Result<Vec<Balance>> {
         // The join omits a key whose addresses are still being derived.
-        let query = "SELECT address, key, path FROM evm_addresses JOIN evm_keys USING (chain, key) WHERE chain = ?1";
+        let query =
+            "SELECT address, key, path, is_late FROM evm_addresses JOIN evm_keys USING (chain, key) WHERE chain = ?1";
         let owners = store.rows(query, &[], |row| {
             let (key, path) = (row.get_ref("key")?.as_str()?, row.get_ref("path")?.as_str()?);
             Ok(Owner {
                 address: address(row, "address")?,
                 key: KeyName::parse(key)?,
                 path: DerivationPath::parse(path)?,
+                is_late: row.get("is_late")?,
             })
         })?;
         if let Some(source) = sources.iter().find(|source| source.head().is_none()) {
@@ -69,23 +76,72 @@ impl Snapshots {
         }
         let mut symbols = BTreeSet::new();
         let mut totals = Vec::new();
+        let mut failure = None;
+        store.set_mark(READINGS_DROPPED, 0)?;
         // A coin that also has an ERC-20 interface is listed twice under one symbol.
         for (token, unit) in watch::assets(bundle, store.chain).filter(|(_, unit)| symbols.insert(unit.symbol.clone()))
         {
-            let snapshot = refresh(self.0.remove(&token), sources, token, &owners);
-            let snapshot = snapshot.with_context(|| format!("cannot read the balances of {}", unit.symbol))?;
-            totals.extend(snapshot.totals(store.chain, &unit, &owners, each));
-            self.0.insert(token, snapshot);
+            let read = refresh(self.0.remove(&token), sources, token, &owners).and_then(|snapshot| {
+                snapshot.open_books(store, sources, token, &unit, &owners)?;
+                store.atomically(|| store.put_readings(token.unwrap_or(COIN), snapshot.block, &snapshot.amounts))?;
+                Ok(snapshot)
+            });
+            match read.with_context(|| format!("cannot read the balances of {}", unit.symbol)) {
+                Ok(snapshot) => {
+                    totals.extend(snapshot.totals(store.chain, &unit, &owners, each));
+                    self.0.insert(token, snapshot);
+                }
+                // One broken token must not hide a loss of the others.
+                Err(error) => failure = failure.or(Some(error)),
+            }
         }
-        Ok(totals)
+        failure.map_or(Ok(totals), Err)
     }
 }
 
 impl Snapshot {
+    /// Reads each key's balances at its starting block, once. If that state is gone, this snapshot is the opening.
+    fn open_books(
+        &self,
+        store: Store<'_>,
+        sources: &[Source],
+        token: Option<Address>,
+        unit: &Unit,
+        owners: &[Owner],
+    ) -> anyhow::Result<()> {
+        let asset = token.unwrap_or(COIN);
+        let flows_after = store.mark(FLOWS_AFTER)?.unwrap_or_default();
+        for (key, start) in store.unopened_keys(asset, self.block.number)? {
+            let scanned = owners.iter().filter(|owner| owner.key == key && !owner.is_late);
+            let addresses: Vec<_> = scanned.map(|owner| owner.address).collect();
+            // The key's addresses were still being derived when `owners` was read.
+            if addresses.is_empty() {
+                continue;
+            }
+            let read = || {
+                let block = common_header(sources, start)?.context("the endpoints disagree about that block")?;
+                let amounts = read_at(sources, token, block, &addresses)?;
+                store.atomically(|| store.put_readings(asset, block, &amounts))
+            };
+            let is_lasting =
+                |error: &anyhow::Error| error.downcast_ref::<RpcError>().is_some_and(|rpc| !rpc.is_unavailable());
+            let cause = match (flows_after <= start).then(read) {
+                None => Some("release 0.3.0 has scanned the earlier blocks".into()),
+                Some(Ok(())) => None,
+                Some(Err(error)) if is_lasting(&error) => Some(format!("{error:#}")),
+                Some(Err(error)) => return Err(error.context(format!("at the starting block {start}"))),
+            };
+            let block = if cause.is_some() { self.block.number } else { start };
+            let row = params![key.as_str(), asset.as_slice(), unit.symbol, Int(block), cause];
+            store.run("INSERT OR REPLACE INTO evm_openings VALUES (?1, ?2, ?3, ?4, ?5, ?6)", row)?;
+        }
+        Ok(())
+    }
+
     fn totals(&self, chain: &str, unit: &Unit, owners: &[Owner], each: &mut dyn FnMut(AddressBalance)) -> Vec<Balance> {
-        let format = |amount: U256| Amount(amount.to_be_bytes()).format(unit.decimals);
+        let format = |amount: U256| unit.whole(amount);
         let mut sums = BTreeMap::<&KeyName, (Option<U256>, u64)>::new();
-        for Owner { address, key, path } in owners {
+        for Owner { address, key, path, .. } in owners {
             let amount = self.amounts.get(address).copied().unwrap_or_default();
             let (sum, count) = sums.entry(key).or_insert((Some(U256::ZERO), 0));
             (*sum, *count) = (sum.and_then(|sum| sum.checked_add(amount)), *count + 1);
@@ -127,6 +183,7 @@ fn refresh(
     let block = newest_common_block(sources)?;
     let mut snapshot = match (previous, token) {
         (Some(mut old), Some(token)) if old.block.number <= block.number => {
+            old.amounts.retain(|_, amount| amount.is_zero());
             forget_touched(&mut old, sources, token, block.number)?;
             Snapshot { block, ..old }
         }
@@ -134,16 +191,28 @@ fn refresh(
     };
     let unread = owners.iter().map(|owner| owner.address).filter(|address| !snapshot.amounts.contains_key(address));
     let unread: Vec<_> = unread.collect();
+    snapshot.amounts.extend(read_at(sources, token, block, &unread)?);
+    Ok(snapshot)
+}
+
+/// The balances that all endpoints state for a block.
+fn read_at(
+    sources: &[Source],
+    token: Option<Address>,
+    block: Header,
+    addresses: &[Address],
+) -> anyhow::Result<HashMap<Address, U256>> {
+    let mut all = HashMap::new();
     let readers = sources.iter().map(|source| Reader::new(source, token, block.number));
     let readers = readers.collect::<anyhow::Result<Vec<_>>>()?;
-    for part in unread.chunks(ADDRESSES_AT_ONCE) {
+    for part in addresses.chunks(ADDRESSES_AT_ONCE) {
         let answers = readers.iter().map(|reader| reader.read(part)).collect::<anyhow::Result<Vec<_>>>()?;
         let amounts = the_same(answers).with_context(|| format!("the endpoints disagree at block {}", block.number))?;
-        snapshot.amounts.extend(part.iter().copied().zip(amounts));
+        all.extend(part.iter().copied().zip(amounts));
     }
     let is_unchanged = common_header(sources, block.number)? == Some(block);
     ensure!(is_unchanged, "block {} was replaced while they were read", block.number);
-    Ok(snapshot)
+    Ok(all)
 }
 
 /// Removes the addresses that any endpoint shows in a transfer after the snapshot's block.

@@ -3,7 +3,7 @@
 use super::Scan;
 use super::heads::Source;
 use super::lanes::{Lane, Position, StoredBlock, read_block};
-use super::records::Records;
+use super::records::{Examined, Records};
 use super::store::{AGREED, Int};
 use anyhow::ensure;
 use rusqlite::params;
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tally_settlement::evm::Header;
 
 /// An endpoint gets no further batch after this time, so that the other endpoints and the judge have their turn.
-const TURN: Duration = Duration::from_secs(2);
+pub(super) const TURN: Duration = Duration::from_secs(2);
 
 /// The most blocks in one batch, and the number of transactions that a batch aims at. Both bound the memory.
 const BATCH_BLOCKS_MAX: u64 = 32;
@@ -33,11 +33,17 @@ impl Scan<'_> {
         let mut progress = Progress::default();
         let mut has_rewound = false;
         while last.number < goal && !progress.has_sighting {
-            let blocks = self.examine(source, last.number + 1..=goal.min(last.number + source.batch_blocks.get()))?;
+            if source.is_stalled(lane) {
+                return self.look_out(lane, source, last, goal);
+            }
+            let blocks = self.next_batch(source, last, goal)?;
             progress.has_sighting = self.record_sightings(source, &blocks)?;
+            // The freeze must not wait for logs. The next pass reads these blocks again.
+            if progress.has_sighting {
+                break;
+            }
             let headers = || blocks.iter().map(|examined| examined.block.header);
-            let parents = std::iter::once(last.hash).chain(headers().map(|header| header.hash));
-            if headers().zip(parents).any(|(header, parent)| header.parent != parent) {
+            if !is_chain(last, &blocks) {
                 ensure!(
                     !has_rewound,
                     "endpoint `{name}` returned blocks after {} that do not form a chain",
@@ -46,21 +52,38 @@ impl Scan<'_> {
                 (last, has_rewound) = (self.rewind(lane, source, goal)?, true);
                 continue;
             }
-            let records = self.records(source, &blocks)?;
+            let asked = Instant::now();
+            let records = self.records(source, &blocks).and_then(|records| {
+                progress.has_sighting = self.record_permits(source, &blocks, &records)?;
+                Ok(records)
+            });
+            let records = match records {
+                Ok(records) => records,
+                Err(error) => {
+                    source.stall(lane, &error, asked);
+                    return self.look_out(lane, source, last, goal);
+                }
+            };
             self.store.atomically(|| {
                 headers()
                     .zip(&records)
                     .try_for_each(|(header, one)| self.store.put_block(lane, name, header.into(), one))
             })?;
             last = headers().next_back().map_or(last, StoredBlock::from);
-            let largest = blocks.iter().map(|examined| examined.block.transaction_count() as u64).max();
-            let fitting = BATCH_TRANSACTIONS / largest.unwrap_or_default().max(1);
-            source.batch_blocks.set(fitting.min(2 * source.batch_blocks.get()).clamp(1, BATCH_BLOCKS_MAX));
             if began.elapsed() > TURN {
                 break;
             }
         }
         Ok(Progress { blocks_left: goal.saturating_sub(last.number), ..progress })
+    }
+
+    /// Reads some blocks after `last`, and adapts the size of the next batch to theirs.
+    pub(super) fn next_batch(&self, source: &Source, last: StoredBlock, goal: u64) -> anyhow::Result<Vec<Examined>> {
+        let blocks = self.examine(source, last.number + 1..=goal.min(last.number + source.batch_blocks.get()))?;
+        let largest = blocks.iter().map(|examined| examined.block.transaction_count() as u64).max();
+        let fitting = BATCH_TRANSACTIONS / largest.unwrap_or_default().max(1);
+        source.batch_blocks.set(fitting.min(2 * source.batch_blocks.get()).clamp(1, BATCH_BLOCKS_MAX));
+        Ok(blocks)
     }
 
     /// Returns the block after which the scan of an endpoint continues.
@@ -123,8 +146,15 @@ impl Scan<'_> {
     }
 }
 
+/// Whether each block is the child of the one before it.
+pub(super) fn is_chain(first: StoredBlock, blocks: &[Examined]) -> bool {
+    let headers = || blocks.iter().map(|examined| examined.block.header);
+    let parents = std::iter::once(first.hash).chain(headers().map(|header| header.hash));
+    headers().zip(parents).all(|(header, parent)| header.parent == parent)
+}
+
 /// Returns the last of these ascending blocks that the endpoint still has. It then also has all earlier ones.
-fn last_kept(source: &Source, mut blocks: &[StoredBlock]) -> anyhow::Result<Option<StoredBlock>> {
+pub(super) fn last_kept(source: &Source, mut blocks: &[StoredBlock]) -> anyhow::Result<Option<StoredBlock>> {
     let mut kept = None;
     while let Some((earlier, [middle, later @ ..])) = blocks.split_at_checked(blocks.len() / 2) {
         if source.header(middle.number)?.hash == middle.hash {

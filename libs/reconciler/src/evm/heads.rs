@@ -1,15 +1,17 @@
 //! The endpoints of a chain, and their heads.
 
 use super::Doubts;
+use super::lanes::Lane;
 use crate::config::ChainConfig;
 use alloy_primitives::Address;
 use anyhow::{anyhow, bail, ensure};
 use serde_json::json;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
-use tally_chain_rpc::evm::Quantity;
+use tally_chain_rpc::evm::{self, Quantity};
 use tally_chain_rpc::{Endpoint, RpcError};
 use tally_cli_support::clock::now;
 use tally_settlement::evm::Header;
@@ -41,10 +43,18 @@ pub(super) struct Source {
     pub(super) is_final_by_tag: bool,
     /// The number of blocks to ask for in the next batch.
     pub(super) batch_blocks: Cell<u64>,
+    /// The last failure of each lane to get logs or receipts.
+    pub(super) stalls: RefCell<HashMap<Lane, Stall>>,
     /// The question for its head, until it is answered.
     asked: Option<Receiver<anyhow::Result<Heads>>>,
     /// Why its head could not be read the last time.
     failure: Option<String>,
+}
+
+/// Why a lane cannot advance at an endpoint that does serve blocks.
+pub(super) struct Stall {
+    pub(super) cause: String,
+    pub(super) retry_at: Instant,
 }
 
 /// An endpoint's head, and its block with the tag `finalized` if the configuration relies on that.
@@ -56,7 +66,16 @@ struct Heads {
 impl Source {
     pub(super) fn new(endpoint: Endpoint) -> Self {
         let (endpoint, head, batch_blocks) = (Arc::new(endpoint), Cell::new(None), Cell::new(1));
-        Self { endpoint, head, final_block: 0, is_final_by_tag: false, batch_blocks, asked: None, failure: None }
+        Self {
+            endpoint,
+            head,
+            final_block: 0,
+            is_final_by_tag: false,
+            batch_blocks,
+            stalls: RefCell::default(),
+            asked: None,
+            failure: None,
+        }
     }
 
     pub(super) fn name(&self) -> &str {
@@ -94,8 +113,7 @@ impl Source {
 
     /// The number of nonces that an address had used at the end of a block.
     pub(super) fn count(&self, address: Address, block: u64) -> Result<u64, RpcError> {
-        let params = json!([format!("{address:#x}"), Quantity(block)]);
-        self.endpoint.call("eth_getTransactionCount", params).map(|Quantity(count)| count)
+        evm::count_at(&self.endpoint, address, block)
     }
 
     fn ask(&mut self, chain_id: u64, wants_finalized: bool) {

@@ -1,7 +1,8 @@
 //! The progress of a scan, and the stored blocks.
 //!
 //! A *lane* is a range of blocks that every endpoint is asked for. The tip lane follows the head. The past lane exists
-//! while final blocks are scanned again, so that a new address does not interrupt the watch over the others.
+//! while final blocks are scanned again, so that a new address does not interrupt the watch over the others. Each
+//! has a *lookout*, which searches the blocks ahead of it for signatures while it waits for logs or receipts.
 
 use super::records::Records;
 use super::store::{AGREED, Int, Store, number};
@@ -11,13 +12,18 @@ use rusqlite::{Row, ToSql, params};
 use tally_domain::UnixMillis;
 use tally_settlement::evm::Header;
 
+/// The mark with the last block that release 0.3.0 has made final. It has not recorded what blocks move.
+pub(super) const FLOWS_AFTER: &str = "flows after";
+
 /// The `last` block of the tip lane.
 const NO_END: u64 = i64::MAX.cast_unsigned();
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Lane {
     Tip = 0,
     Past = 1,
+    TipLookout = 2,
+    PastLookout = 3,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -52,6 +58,24 @@ pub(super) fn read_block(row: &Row<'_>) -> anyhow::Result<StoredBlock> {
 }
 
 impl Store<'_> {
+    /// Continues a scan of release 0.3.0. Its unfinished blocks are read again, and requests that share a transaction
+    /// are settled again.
+    pub(super) fn upgrade(self) -> anyhow::Result<()> {
+        self.atomically(|| {
+            if self.mark(FLOWS_AFTER)?.is_some() {
+                return Ok(());
+            }
+            let finished = self.lane(Lane::Past)?.or(self.lane(Lane::Tip)?).map_or(0, |lane| lane.agreed);
+            self.rescan_after(finished)?;
+            self.run(
+                "UPDATE evm_requests SET is_due = 1 WHERE chain = ?1 AND (address, digest) IN (
+                     SELECT address, digest FROM evm_requests WHERE chain = ?1 GROUP BY 1, 2 HAVING count(*) > 1)",
+                &[],
+            )?;
+            self.set_mark(FLOWS_AFTER, finished)
+        })
+    }
+
     pub(super) fn lane(self, lane: Lane) -> anyhow::Result<Option<Position>> {
         let read = |row: &Row<'_>| Ok(Position { agreed: number(row, "agreed")?, last: number(row, "last")? });
         Ok(self.rows("SELECT * FROM evm_lanes WHERE chain = ?1 AND lane = ?2", params![lane], read)?.pop())
@@ -96,6 +120,8 @@ impl Store<'_> {
     pub(super) fn rescan_after(self, block: u64) -> anyhow::Result<()> {
         let Some(tip) = self.lane(Lane::Tip)? else { return Ok(()) };
         self.forget_all_after(Lane::Tip, block.max(tip.agreed))?;
+        self.forget_all_after(Lane::TipLookout, block)?;
+        self.forget_all_after(Lane::PastLookout, block)?;
         if block < tip.agreed && self.last_block(Lane::Tip, AGREED)?.is_some() {
             let agreed = self.lane(Lane::Past)?.map_or(block, |past| past.agreed.min(block));
             self.restart_lane(Lane::Past, Position { agreed, last: tip.agreed })?;
@@ -148,6 +174,9 @@ impl Store<'_> {
 
     /// Forgets what a source has shown after a block.
     pub(super) fn forget_after(self, lane: Lane, source: &str, block: u64) -> anyhow::Result<()> {
+        if lane == Lane::Tip {
+            self.check_books_again_after(block)?;
+        }
         let blocks = "DELETE FROM evm_blocks WHERE chain = ?1 AND lane = ?2 AND source = ?3 AND number > ?4";
         if self.run(blocks, params![lane, source, Int(block)])? > 0 && lane == Lane::Tip {
             self.run(

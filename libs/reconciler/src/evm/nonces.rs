@@ -74,7 +74,12 @@ impl Scan<'_> {
         let mut answers = Vec::new();
         for source in self.sources {
             let counts = source.endpoint.batch::<Quantity>(&calls)?.into_iter().map(|count| Ok(count?.0));
-            answers.push(counts.collect::<anyhow::Result<Vec<u64>>>()?);
+            let counts = counts.collect::<anyhow::Result<Vec<u64>>>()?;
+            // A zero can mean that the state is gone. `count` then fails, and does so for any address.
+            if let Some(((address, _), _)) = chosen.iter().zip(&counts).find(|(_, count)| **count == 0) {
+                source.count(*address, block)?;
+            }
+            answers.push(counts);
         }
         self.store.atomically(|| {
             let mut has_more = chosen.len() as u64 == SAMPLES_MAX && chosen.iter().all(|(_, is_due)| *is_due);

@@ -1,23 +1,29 @@
 //! Reads what an endpoint shows about watched addresses in a range of blocks.
 
 use super::Scan;
+use super::flows::{AccountFlow, Flows};
 use super::heads::{GET_BLOCK, Source};
 use super::store::{Int, Store};
 use alloy_primitives::{Address, B256, U256};
 use anyhow::{Context as _, ensure};
 use rusqlite::params;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
+use std::collections::{BTreeSet, HashMap};
 use std::ops::RangeInclusive;
 use tally_chain_rpc::Kind;
 use tally_chain_rpc::evm::{self, Quantity};
-use tally_settlement::evm::{Block, Execution, Log, Receipt, Shown, TOKEN_TOPICS, TokenActivity, TokenEvent, text};
+use tally_settlement::evm::{
+    Block, Deposit, Execution, Log, Receipt, Shown, TOKEN_TOPICS, TokenActivity, TokenEvent, text,
+};
 
 /// What one block contains about watched addresses. Honest endpoints produce the same records.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Records {
     pub(super) uses: Vec<Use>,
     pub(super) tokens: Vec<TokenActivity>,
+    #[serde(default)]
+    pub(super) flows: Vec<AccountFlow>,
 }
 
 /// A transaction or an authorization of a watched address.
@@ -36,6 +42,9 @@ pub(super) enum UseKind {
     Transaction {
         #[serde(with = "text")]
         digest: B256,
+        /// The first half of its signature. Release 0.3.0 has not stored it.
+        #[serde(default, with = "text")]
+        r: B256,
         execution: Execution,
     },
     Authorization {
@@ -51,6 +60,18 @@ pub(super) enum UseKind {
 pub(super) struct Examined {
     pub(super) block: Block,
     pub(super) shown: Vec<Shown>,
+    deposits: Vec<Deposit>,
+}
+
+impl Examined {
+    /// The transactions whose receipts are needed.
+    fn transactions(&self) -> impl Iterator<Item = B256> {
+        let own = self.shown.iter().filter_map(|shown| match shown {
+            Shown::Transaction(signed) => Some(signed.transaction),
+            _ => None,
+        });
+        own.chain(self.deposits.iter().map(|deposit| deposit.transaction))
+    }
 }
 
 impl Store<'_> {
@@ -76,51 +97,66 @@ impl Scan<'_> {
         let blocks = source.endpoint.batch::<Block>(&calls)?.into_iter().zip(numbers).map(|(block, number)| {
             let block = block?;
             source.check_number(&block.header, number)?;
-            let shown = block.examine(self.chain_id, |address| self.watch.covers(address, number));
-            Ok(Examined { block, shown })
+            let is_watched = |address: &Address| self.watch.covers(address, number);
+            Ok(Examined {
+                shown: block.examine(self.chain_id, is_watched),
+                deposits: block.deposits(is_watched),
+                block,
+            })
         });
         blocks.collect()
     }
 
     /// Adds the receipts and the token logs of consecutive blocks.
     pub(super) fn records(&self, source: &Source, blocks: &[Examined]) -> anyhow::Result<Vec<Records>> {
-        let changed = || changed(source);
-        let calls = blocks.iter().flat_map(|block| &block.shown).filter_map(|shown| match shown {
-            Shown::Transaction(signed) => Some(("eth_getTransactionReceipt", json!([signed.transaction.to_string()]))),
-            _ => None,
-        });
-        let mut receipts = source.endpoint.batch::<Receipt>(&calls.collect::<Vec<_>>())?.into_iter();
-        let mut all = Vec::new();
-        for Examined { block, shown } in blocks {
-            let uses = shown.iter().map(|shown| {
-                let (signed, kind) = match shown {
-                    Shown::Transaction(signed) => {
-                        let Receipt { block_hash, execution, .. } = receipts.next().with_context(changed)??;
-                        ensure!(block_hash == block.header.hash, changed());
-                        (signed, UseKind::Transaction { digest: signed.digest, execution })
-                    }
-                    Shown::Authorization(signed) => (signed, UseKind::Authorization { digest: signed.digest }),
-                    Shown::Unverified { address, nonce, transaction, reason } => {
-                        let kind = UseKind::Unverified { reason: reason.clone() };
-                        return Ok(Use { address: *address, nonce: *nonce, transaction: *transaction, kind });
-                    }
-                };
-                Ok(Use { address: signed.signer, nonce: Some(signed.nonce), transaction: signed.transaction, kind })
-            });
-            all.push(Records { uses: uses.collect::<anyhow::Result<_>>()?, tokens: Vec::new() });
+        let hashes: BTreeSet<_> = blocks.iter().flat_map(Examined::transactions).collect();
+        let calls: Vec<_> = hashes.iter().map(receipt_call).collect();
+        let receipts = hashes.into_iter().zip(source.endpoint.batch::<Receipt>(&calls)?);
+        let receipts = receipts.map(|(hash, receipt)| Ok((hash, receipt?))).collect::<anyhow::Result<_>>()?;
+        let logs = self.token_logs(source, blocks)?;
+        let is_in_blocks = |log: &Log| blocks.iter().any(|examined| examined.block.header.hash == log.block_hash);
+        ensure!(logs.iter().all(is_in_blocks), changed(source));
+        blocks.iter().map(|block| self.records_of(block, &receipts, &logs).with_context(|| changed(source))).collect()
+    }
+
+    /// Returns `None` if a receipt is of another block.
+    fn records_of(&self, examined: &Examined, receipts: &HashMap<B256, Receipt>, logs: &[Log]) -> Option<Records> {
+        let Examined { block, shown, deposits } = examined;
+        let receipt = |hash| receipts.get(&hash).filter(|receipt| receipt.block_hash == block.header.hash);
+        let mut flows = Flows::new(self.watch, block.header.number);
+        let mut uses = Vec::new();
+        for shown in shown {
+            let (signed, kind) = match shown {
+                Shown::Transaction(signed) => {
+                    let receipt = receipt(signed.transaction)?;
+                    flows.add_transaction(signed, receipt);
+                    let execution = receipt.execution.clone();
+                    (signed, UseKind::Transaction { digest: signed.digest, r: signed.r, execution })
+                }
+                Shown::Authorization(signed) => (signed, UseKind::Authorization { digest: signed.digest }),
+                Shown::Unverified { address, nonce, transaction, reason } => {
+                    let kind = UseKind::Unverified { reason: reason.clone() };
+                    uses.push(Use { address: *address, nonce: *nonce, transaction: *transaction, kind });
+                    continue;
+                }
+            };
+            uses.push(Use { address: signed.signer, nonce: Some(signed.nonce), transaction: signed.transaction, kind });
         }
-        for log in self.token_logs(source, blocks)? {
-            let found = blocks.iter().zip(&mut all).find(|(examined, _)| examined.block.header.hash == log.block_hash);
-            let (Examined { block, .. }, records) = found.with_context(changed)?;
-            self.add_log(block, &log, &mut records.tokens);
+        for deposit in deposits {
+            flows.add_deposit(deposit, receipt(deposit.transaction)?);
+        }
+        let mut tokens = Vec::new();
+        for log in logs.iter().filter(|log| log.block_hash == block.header.hash) {
+            self.add_log(block, log, &mut tokens);
+            flows.add_log(log);
         }
         // A direct `transfer` by the owner is judged by its signature, and changes no allowance.
         let is_own_transfer = |one: &TokenActivity| {
             let is_transfer = |event: &TokenEvent| matches!(event, TokenEvent::Transfer { .. });
             one.sender == one.owner && one.callee == one.token && one.events.iter().all(is_transfer)
         };
-        all.iter_mut().for_each(|records| records.tokens.retain(|one| !is_own_transfer(one)));
-        Ok(all)
+        tokens.retain(|one| !is_own_transfer(one));
+        Some(Records { uses, tokens, flows: flows.finish() })
     }
 
     /// The logs of listed tokens, about any owner. No endpoint accepts a filter with 100,000 owners.
@@ -133,7 +169,9 @@ impl Scan<'_> {
         let numbers = first.block.header.number..=last.block.header.number;
         let mut logs = match evm::logs::<Log>(&source.endpoint, &filter, numbers) {
             // Anybody can fill one block with more logs of a token than an endpoint returns at once.
-            Err(error) if error.kind == Kind::TooLarge && blocks.len() == 1 => logs_of_receipts(source, &first.block)?,
+            Err(error) if error.kind == Kind::TooLarge && blocks.len() == 1 => {
+                logs_of_receipts(source, &first.block, first.block.transaction_hashes()?)?
+            }
             Err(error) if error.kind == Kind::TooLarge => {
                 let each = blocks.chunks(1).map(|block| self.token_logs(source, block));
                 each.collect::<anyhow::Result<Vec<_>>>()?.concat()
@@ -144,7 +182,7 @@ impl Scan<'_> {
         Ok(logs)
     }
 
-    fn add_log(&self, block: &Block, log: &Log, activities: &mut Vec<TokenActivity>) {
+    pub(super) fn add_log(&self, block: &Block, log: &Log, activities: &mut Vec<TokenActivity>) {
         let (token, transaction) = (log.contract, log.transaction);
         let Some((owner, event)) = log.token_event() else { return };
         // Anybody can cause a transfer of zero from any address.
@@ -163,16 +201,19 @@ impl Scan<'_> {
     }
 }
 
-/// All logs of a block, from the receipts of its transactions.
-fn logs_of_receipts(source: &Source, block: &Block) -> anyhow::Result<Vec<Log>> {
+fn receipt_call(transaction: &B256) -> (&'static str, Value) {
+    ("eth_getTransactionReceipt", json!([transaction.to_string()]))
+}
+
+/// All logs of these transactions of a block, from their receipts.
+pub(super) fn logs_of_receipts(source: &Source, block: &Block, transactions: Vec<B256>) -> anyhow::Result<Vec<Log>> {
     #[derive(Deserialize)]
     struct Logs {
         #[serde(rename = "blockHash", with = "text")]
         block_hash: B256,
         logs: Vec<Log>,
     }
-    let call = |hash: B256| ("eth_getTransactionReceipt", json!([hash.to_string()]));
-    let calls: Vec<_> = block.transaction_hashes()?.into_iter().map(call).collect();
+    let calls: Vec<_> = transactions.iter().map(receipt_call).collect();
     let mut all = Vec::new();
     for receipt in source.endpoint.batch::<Logs>(&calls)? {
         let Logs { block_hash, logs } = receipt?;

@@ -52,6 +52,10 @@ fn read(store: Store<'_>, watch: &mut Watch, wallet: &Wallet, request: &SignedRe
         // The logs were unavailable while the blocks that may contain this request were scanned.
         if is_new && newest.is_some_and(|newest| request.signed_at < newest.time) {
             store.rescan_after(last_block_before(store, request.signed_at)?.max(watch.start()))?;
+            let last_read = store.value("SELECT max(request) FROM evm_requests WHERE chain = ?1", &[])?;
+            if last_read < Some(request.row.0) {
+                store.await_allowances()?;
+            }
         }
     }
     let (Some(signer), [(_, digest)]) = (signer, digests.as_slice()) else { return Ok(()) };

@@ -2,12 +2,14 @@
 
 use super::Scan;
 use super::records::{Use, UseKind};
-use super::store::{AGREED, Int, address, json, number, optional_number};
+use super::store::{self, AGREED, Int, address, json, number, optional_number};
+use crate::acceptances::{self, Shortfall};
+use crate::duplicates::settle_once;
 use crate::model::{RequestRow, Settlement, Status};
 use crate::state;
 use alloy_primitives::{Address, B256};
-use rusqlite::params;
-use tally_settlement::evm::{Expected, Outcome};
+use rusqlite::{Connection, params};
+use tally_settlement::evm::{Execution, Expected, Outcome};
 
 /// The number of requests in one transaction, during which other chains cannot write.
 const REQUESTS_AT_ONCE: u64 = 500;
@@ -39,6 +41,15 @@ impl Seen {
 
 fn without_transaction(status: Status, detail: &str) -> Option<Settlement> {
     Some(Settlement { status, transaction: String::new(), block: None, detail: detail.into() })
+}
+
+/// Has the next pass apply new acceptances.
+pub(crate) fn settle_unknown_again(db: &Connection) -> anyhow::Result<()> {
+    store::create_tables(db)?;
+    let update =
+        "UPDATE evm_requests SET is_due = 1 WHERE request IN (SELECT request FROM settlements WHERE status = ?)";
+    db.execute(update, [Status::Unknown.as_str()])?;
+    Ok(())
 }
 
 impl Scan<'_> {
@@ -86,21 +97,13 @@ impl Scan<'_> {
             Ok(Seen { is_final, block: number(row, "block")?, used: json(row, "body")? })
         })?;
         let transactions = seen.iter().filter_map(|one| match &one.used.kind {
-            UseKind::Transaction { digest, execution } => Some((one, *digest == request.digest, execution)),
+            UseKind::Transaction { digest, execution, .. } => Some((one, *digest == request.digest, execution)),
             _ => None,
         });
         let best = transactions.max_by_key(|(one, is_own, _)| (one.is_final, *is_own));
         Ok(match best {
-            Some((one, true, execution)) if one.is_final => {
-                match request.expected.outcome(execution, |token| self.watch.tokens.contains_key(token)) {
-                    Outcome::Paid => one.settlement(Status::Paid, ""),
-                    Outcome::Failed(reason) => one.settlement(Status::Failed, reason),
-                    Outcome::Unclear(reason) => one.settlement(Status::Unknown, reason),
-                }
-            }
-            Some((one, false, _)) if one.is_final => {
-                one.settlement(Status::Failed, "another transaction has used its nonce")
-            }
+            Some((one, true, execution)) if one.is_final => self.of_mined(request, one, execution)?,
+            Some((one, false, _)) if one.is_final => one.settlement(Status::Failed, Settlement::NONCE_USED),
             _ => self.of_used_nonce(request, &seen)?.or_else(|| {
                 let (one, is_own, _) = best?;
                 one.settlement(
@@ -109,6 +112,55 @@ impl Scan<'_> {
                 )
             }),
         })
+    }
+
+    /// The settlement of a request whose own transaction is final.
+    fn of_mined(&self, request: &Due, mined: &Seen, execution: &Execution) -> anyhow::Result<Option<Settlement>> {
+        let settlement = match request.expected.outcome(execution, |token| self.watch.tokens.contains_key(token)) {
+            Outcome::Failed(reason) => return Ok(mined.settlement(Status::Failed, reason)),
+            Outcome::Paid => mined.settlement(Status::Paid, ""),
+            Outcome::Unclear(reason) => match self.accepted_difference(request, mined, execution)? {
+                Some(detail) => mined.settlement(Status::Paid, detail),
+                None => {
+                    mined.settlement(Status::Unknown, format!("{reason}, and explain it with `tally reconcile accept`"))
+                }
+            },
+        };
+        let owner = self.owner_of(request, &mined.used)?;
+        settlement.map(|one| settle_once(self.store.db, self.store.chain, request.row, owner, one)).transpose()
+    }
+
+    /// Of the requests with this digest, the one whose signature was mined, as the sender sees it too. If no log has
+    /// that signature, it is the first request that is not known to have another.
+    fn owner_of(&self, request: &Due, mined: &Use) -> anyhow::Result<RequestRow> {
+        let UseKind::Transaction { r, .. } = mined.kind else { return Ok(request.row) };
+        let query =
+            "SELECT request FROM evm_requests e INDEXED BY evm_requests_by_digest JOIN requests ON row = request
+                     LEFT JOIN log_signatures USING (intent_digest) WHERE e.chain = ?1 AND address = ?2 AND digest = ?3
+                     ORDER BY r IS NOT ?4, r IS NOT NULL, request LIMIT 1";
+        let owner = self.store.value(query, params![request.address.as_slice(), request.digest.0, r.0])?;
+        Ok(owner.map_or(request.row, RequestRow))
+    }
+
+    /// Describes the difference, if every payee has received something and a person has accepted the rest.
+    fn accepted_difference(
+        &self,
+        request: &Due,
+        mined: &Seen,
+        execution: &Execution,
+    ) -> anyhow::Result<Option<String>> {
+        let of_request = acceptances::of_request(self.store.db, request.row, &mined.used.transaction.to_string())?;
+        let mut note = of_request.as_ref().map(|accepted| accepted.note.clone());
+        for (token, percent) in request.expected.shortfalls(execution) {
+            let Some(unit) = self.watch.tokens.get(&token) else { continue };
+            let shortfall = Shortfall { chain: self.store.chain, asset: &unit.symbol, percent };
+            if let Some(accepted) = shortfall.acceptance(self.store.db)? {
+                note.get_or_insert(accepted.note);
+            } else if of_request.is_none() || percent >= 100.0 {
+                return Ok(None);
+            }
+        }
+        Ok(note.map(|note| format!("a payee has received another amount than was signed, which is accepted: {note}")))
     }
 
     /// The settlement of a request whose nonce is used, although no final transaction with it was seen.

@@ -10,10 +10,10 @@ use super::store::Int;
 use super::watch::Key;
 use crate::model::{FindingKind, Sighting};
 use crate::state;
+use alloy_primitives::{Address, B256};
 use anyhow::Context as _;
 use rusqlite::params;
 use serde_json::json;
-use tally_domain::facts::Amount;
 use tally_domain::{Digest, UnixMillis};
 use tally_settlement::evm::{Receipt, Shown, Signed};
 
@@ -25,21 +25,31 @@ enum Objection {
     Contested(String),
 }
 
+/// A verified signature, and where an endpoint shows it.
+pub(super) struct Evidence {
+    pub(super) signer: Address,
+    pub(super) digest: B256,
+    pub(super) transaction: B256,
+    pub(super) block: u64,
+    pub(super) is_permit: bool,
+    pub(super) detail: String,
+}
+
 impl Scan<'_> {
     /// Returns whether a sighting is new.
     pub(super) fn record_sightings(&self, source: &Source, blocks: &[Examined]) -> anyhow::Result<bool> {
         let mut is_any_new = false;
-        for Examined { block, shown } in blocks {
+        for Examined { block, shown, .. } in blocks {
             for one in shown {
                 let (Shown::Transaction(signed) | Shown::Authorization(signed)) = one else { continue };
                 let Some(key) = self.watch.key_of(&signed.signer) else { continue };
-                if self.is_known(key, signed)? {
+                if self.is_known(key, signed.signer, signed.digest)? {
                     continue;
                 }
                 let (number, is_transaction) = (block.header.number, matches!(one, Shown::Transaction(_)));
                 let reason = match self.objection(source, key, signed, number, is_transaction)? {
                     None => {
-                        self.record_sighting(source, key, signed, number)?;
+                        self.record_sighting(source, key, self.evidence(signed, number))?;
                         is_any_new = true;
                         continue;
                     }
@@ -62,10 +72,10 @@ impl Scan<'_> {
 
     /// Whether the logs have the signature, or it has already been sighted. A digest does not cover its sender, so a
     /// thief can sign the digest of a logged request with another address.
-    fn is_known(&self, key: &Key, signed: &Signed) -> anyhow::Result<bool> {
+    pub(super) fn is_known(&self, key: &Key, signer: Address, digest: B256) -> anyhow::Result<bool> {
         let query = "SELECT 1 FROM sightings WHERE chain = ?1 AND key = ?2 AND digest = ?3 AND address = ?4";
-        let params = params![key.name.as_str(), signed.digest.0, signed.signer.to_string()];
-        Ok(self.store.is_logged(signed.signer, signed.digest)? || self.store.value::<bool>(query, params)?.is_some())
+        let params = params![key.name.as_str(), digest.0, signer.to_string()];
+        Ok(self.store.is_logged(signer, digest)? || self.store.value::<bool>(query, params)?.is_some())
     }
 
     fn objection(
@@ -108,17 +118,21 @@ impl Scan<'_> {
         Ok(is_unconfirmed.then(|| Objection::Contested(reason.into())))
     }
 
-    fn record_sighting(&self, source: &Source, key: &Key, signed: &Signed, block: u64) -> anyhow::Result<()> {
+    fn evidence(&self, signed: &Signed, block: u64) -> Evidence {
+        let Signed { signer, digest, transaction, transfer, .. } = *signed;
+        let amount =
+            transfer.and_then(|one| Some(format!(" ({})", self.watch.tokens.get(&one.token)?.text(one.amount))));
+        let detail = format!("{}{}", signed.description, amount.unwrap_or_default());
+        Evidence { signer, digest, transaction, block, is_permit: false, detail }
+    }
+
+    pub(super) fn record_sighting(&self, source: &Source, key: &Key, signed: Evidence) -> anyhow::Result<()> {
         let start_time = match self.store.start_time(&key.name)? {
             Some(time) => time,
             // Time zero asks for the most complete logs.
             None => source.header(key.start).map_or(UnixMillis(0), |header| header.time),
         };
         let owner = self.store.owners(signed.signer)?.into_iter().find(|(name, _)| *name == key.name);
-        let amount = signed.transfer.and_then(|transfer| {
-            let unit = self.watch.tokens.get(&transfer.token)?;
-            Some(format!(" ({} {})", Amount(transfer.amount.to_be_bytes()).format(unit.decimals), unit.symbol))
-        });
         let sighting = Sighting {
             key: key.name.clone(),
             path: owner.map(|(_, path)| path).context("the state file lacks a watched address")?,
@@ -126,9 +140,10 @@ impl Scan<'_> {
             digest: Digest(signed.digest.0),
             address: signed.signer.to_string(),
             transaction: signed.transaction.to_string(),
-            block,
+            block: signed.block,
             start_time,
-            detail: format!("{}{}", signed.description, amount.unwrap_or_default()),
+            is_permit: signed.is_permit,
+            detail: signed.detail,
         };
         state::record_sighting(self.store.db, &sighting)
     }

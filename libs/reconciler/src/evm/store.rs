@@ -68,6 +68,25 @@ CREATE INDEX IF NOT EXISTS evm_activity_to_judge ON evm_activity (chain, key, bl
 CREATE TABLE IF NOT EXISTS evm_allowances (
     chain TEXT, token BLOB, owner BLOB, body TEXT NOT NULL, PRIMARY KEY (chain, token, owner));
 
+-- What final blocks have moved. An `asset` is a token's contract, or the zero address for the native coin.
+CREATE TABLE IF NOT EXISTS evm_flows (
+    chain TEXT, asset BLOB, address BLOB, block INTEGER, body TEXT NOT NULL,
+    PRIMARY KEY (chain, asset, address, block)) WITHOUT ROWID;
+
+-- Balances, as all endpoints have stated them for the block with this hash.
+CREATE TABLE IF NOT EXISTS evm_readings (
+    chain TEXT, asset BLOB, address BLOB, block INTEGER, hash BLOB NOT NULL, amount BLOB NOT NULL,
+    is_checked INTEGER NOT NULL, PRIMARY KEY (chain, asset, address, block)) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS evm_readings_by_block ON evm_readings (chain, is_checked, block);
+
+-- The block of the first reading of a key's balances. `cause` says why that is not the starting block.
+CREATE TABLE IF NOT EXISTS evm_openings (
+    chain TEXT, key TEXT, asset BLOB, symbol TEXT NOT NULL, block INTEGER NOT NULL, cause TEXT,
+    PRIMARY KEY (chain, key, asset));
+
+CREATE TRIGGER IF NOT EXISTS evm_request_added AFTER INSERT ON evm_requests BEGIN
+    UPDATE evm_requests SET is_due = 1 WHERE chain = new.chain AND address = new.address AND digest = new.digest;
+END;
 CREATE TRIGGER IF NOT EXISTS evm_use_added AFTER INSERT ON evm_uses BEGIN
     UPDATE evm_requests SET is_due = 1 WHERE chain = new.chain AND address = new.address AND nonce = new.nonce;
     UPDATE evm_requests SET is_due = 1 WHERE chain = new.chain AND address = new.address AND digest = new.digest;
@@ -120,6 +139,15 @@ impl<'a> Store<'a> {
     /// The only column of a query with at most one row. `NULL` is `None`.
     pub(super) fn value<T: FromSql>(self, query: &str, params: &[&dyn ToSql]) -> anyhow::Result<Option<T>> {
         Ok(self.rows(query, params, |row| Ok(row.get::<_, Option<T>>(0)?))?.pop().flatten())
+    }
+
+    /// A stored position or flag of this chain.
+    pub(super) fn mark(self, name: &str) -> anyhow::Result<Option<u64>> {
+        Ok(crate::state::mark(self.db, &format!("{} {name}", self.chain))?.map(i64::cast_unsigned))
+    }
+
+    pub(super) fn set_mark(self, name: &str, value: u64) -> anyhow::Result<()> {
+        crate::state::set_mark(self.db, &format!("{} {name}", self.chain), value.cast_signed())
     }
 
     /// Runs `work` in one transaction. It must make no network call.

@@ -7,14 +7,21 @@ use super::store::{AGREED, Int, Store, address, json, number};
 use crate::model::FindingKind;
 use alloy_primitives::{Address, U256};
 use rusqlite::params;
-use tally_domain::facts::Amount;
 use tally_domain::{KeyName, UnixMillis};
 use tally_settlement::evm::{Grant, GrantKind, Origin, TokenActivity, TokenEvent, TokenLedger, Unexplained};
 
 /// The number of activities in one transaction, during which other chains cannot write.
 const ACTIVITIES_AT_ONCE: u64 = 200;
 
+/// The mark that is 1 unless a rescan may still find an allowance that the cluster has signed.
+const ALLOWANCES_KNOWN: &str = "allowances known";
+
 impl Store<'_> {
+    /// Postpones the judgement of token logs until the rescan has ended.
+    pub(super) fn await_allowances(self) -> anyhow::Result<()> {
+        self.set_mark(ALLOWANCES_KNOWN, 0)
+    }
+
     pub(super) fn undo_activity_after(self, block: u64) -> anyhow::Result<()> {
         let delete = "DELETE FROM evm_activity WHERE chain = ?1 AND block > ?2 RETURNING token, owner";
         let mut ledgers =
@@ -82,9 +89,11 @@ impl Scan<'_> {
     }
 
     pub(super) fn judge_tokens(&self, has_all_logs: &dyn Fn(&KeyName) -> bool) -> anyhow::Result<()> {
-        // An earlier block may still turn out to have an allowance.
-        if self.store.lane(Lane::Past)?.is_some() {
-            return Ok(());
+        if self.store.mark(ALLOWANCES_KNOWN)? != Some(1) {
+            if self.store.lane(Lane::Past)?.is_some() {
+                return Ok(());
+            }
+            self.store.set_mark(ALLOWANCES_KNOWN, 1)?;
         }
         let query = "SELECT block, time_ms, body FROM evm_activity INDEXED BY evm_activity_to_judge
                      WHERE chain = ?1 AND key = ?2 AND NOT is_judged ORDER BY block, position LIMIT ?3";
@@ -169,14 +178,14 @@ impl Scan<'_> {
     fn report_unexplained(&self, block: u64, activity: &TokenActivity, all: &[Unexplained]) -> anyhow::Result<()> {
         let TokenActivity { token, owner, transaction, .. } = *activity;
         let (Some(first), Some(unit)) = (all.first(), self.watch.tokens.get(&token)) else { return Ok(()) };
-        let text = |amount: U256| format!("{} {}", Amount(amount.to_be_bytes()).format(unit.decimals), unit.symbol);
         let (kind, what) = match *first {
             Unexplained::Outflow { to, amount } => {
-                (FindingKind::TokenOutflow, format!("{} left {owner} for {to}", text(amount)))
+                (FindingKind::TokenOutflow, format!("{} left {owner} for {to}", unit.text(amount)))
             }
-            Unexplained::Approval { spender, amount } => {
-                (FindingKind::UnverifiedActivity, format!("{spender} was allowed to spend {} of {owner}", text(amount)))
-            }
+            Unexplained::Approval { spender, amount } => (
+                FindingKind::UnverifiedActivity,
+                format!("{spender} was allowed to spend {} of {owner}", unit.text(amount)),
+            ),
         };
         let more = if all.len() > 1 { format!(" (and {} more like it)", all.len() - 1) } else { String::new() };
         let detail = format!("{what} in block {block}{more}, and nothing that the cluster has signed explains it");

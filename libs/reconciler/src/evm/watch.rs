@@ -4,18 +4,21 @@ use super::Doubts;
 use super::store::{Int, Store, address, number, optional_number};
 use crate::chain::{KeyCoverage, Pass};
 use crate::config::{ChainConfig, KeyOnChain, PathRange};
-use alloy_primitives::{Address, B256};
+use alloy_primitives::{Address, B256, U256};
 use anyhow::Context as _;
 use rusqlite::params;
 use std::collections::{BTreeMap, HashMap};
 use tally_chains::Wallet;
-use tally_domain::facts::AssetRef;
+use tally_domain::facts::{Amount, AssetRef};
 use tally_domain::{DerivationPath, Digest, KeyName, UnixMillis};
 use tally_policy::Bundle;
 use tally_settlement::evm::Parent;
 
 /// The number of addresses that are stored in one transaction, during which other chains cannot write.
 const STORED_AT_ONCE: usize = 5_000;
+
+/// Stands for the native coin where an asset is named by its contract.
+pub(super) const COIN: Address = Address::ZERO;
 
 pub(super) struct Watch {
     /// The keys whose addresses have been derived, the earliest starting block first.
@@ -24,6 +27,8 @@ pub(super) struct Watch {
     addresses: HashMap<Address, usize>,
     /// The listed ERC-20 tokens.
     pub(super) tokens: BTreeMap<Address, Unit>,
+    /// The native coin, if it is listed.
+    pub(super) coin: Option<Unit>,
 }
 
 pub(super) struct Key {
@@ -36,6 +41,18 @@ pub(super) struct Key {
 pub(super) struct Unit {
     pub(super) symbol: String,
     pub(super) decimals: u8,
+}
+
+impl Unit {
+    /// An amount in whole units.
+    pub(super) fn whole(&self, amount: U256) -> String {
+        Amount(amount.to_be_bytes()).format(self.decimals)
+    }
+
+    /// An amount with its symbol.
+    pub(super) fn text(&self, amount: U256) -> String {
+        format!("{} {}", self.whole(amount), self.symbol)
+    }
 }
 
 impl Watch {
@@ -70,6 +87,7 @@ impl Watch {
         let mut watch = current.map_or_else(|| Self::load(store), Ok)?;
         let listed = assets(pass.bundle, store.chain).filter_map(|(token, unit)| Some((token?, unit)));
         watch.tokens = listed.collect();
+        watch.coin = assets(pass.bundle, store.chain).find_map(|(token, unit)| token.is_none().then_some(unit));
         store.atomically(|| watch.store_tokens(store))?;
         Ok(watch)
     }
@@ -78,7 +96,7 @@ impl Watch {
         let keys = store.rows("SELECT key, start FROM evm_keys WHERE chain = ?1 ORDER BY start, key", &[], |row| {
             Ok(Key { name: KeyName::parse(row.get_ref("key")?.as_str()?)?, start: number(row, "start")? })
         })?;
-        let mut watch = Self { keys, addresses: HashMap::new(), tokens: BTreeMap::new() };
+        let mut watch = Self { keys, addresses: HashMap::new(), tokens: BTreeMap::new(), coin: None };
         store.rows("SELECT address, key FROM evm_addresses WHERE chain = ?1", &[], |row| {
             watch.insert(address(row, "address")?, row.get_ref("key")?.as_str()?);
             Ok(())
@@ -97,6 +115,9 @@ impl Watch {
             return Ok(());
         }
         let has_new = tokens.iter().any(|token| !stored.contains(token));
+        if has_new {
+            store.await_allowances()?;
+        }
         store.rescan_after(if has_new { self.start() } else { u64::MAX })?;
         store.run("UPDATE evm_chains SET tokens = ?2 WHERE chain = ?1", params![tokens.join(" ")])?;
         store.run("UPDATE evm_requests SET is_due = 1 WHERE chain = ?1 AND is_grant", &[])?;
@@ -133,6 +154,10 @@ impl Watch {
     /// The earliest starting block.
     pub(super) fn start(&self) -> u64 {
         self.keys.first().map_or(0, |key| key.start)
+    }
+
+    pub(super) fn unit(&self, asset: Address) -> Option<&Unit> {
+        if asset == COIN { self.coin.as_ref() } else { self.tokens.get(&asset) }
     }
 
     pub(super) fn key_of(&self, address: &Address) -> Option<&Key> {
@@ -207,23 +232,33 @@ fn forget_removed(store: Store<'_>, config: &ChainConfig) -> anyhow::Result<()> 
 }
 
 fn has_paths(wallet: &Wallet, key: &KeyOnChain) -> bool {
-    let is_root = |range: &PathRange| matches!(range, PathRange::One(path) if path.is_root());
     let is_ecdsa = wallet.scheme == tally_domain::Scheme::EcdsaSecp256k1;
-    is_ecdsa && (wallet.chain_code.is_some() || key.paths.iter().all(is_root))
+    is_ecdsa && (wallet.chain_code.is_some() || key.paths.iter().all(PathRange::is_root))
 }
 
 /// Derives and stores the configured addresses, unless they are stored. Returns whether it did.
 fn derive(store: Store<'_>, key: &KeyOnChain, wallet: &Wallet) -> anyhow::Result<bool> {
     let ranges: Vec<_> = key.paths.iter().map(ToString::to_string).collect();
-    let settings = format!("{} {} {}", hex::encode(&wallet.public_key), key.starting_block, ranges.join(" "));
+    let history = format!("{} {} ", hex::encode(&wallet.public_key), key.starting_block);
+    let settings = format!("{history}{}", ranges.join(" "));
     let (name, start) = (key.name.as_str(), Int(key.starting_block));
     let stored = store.value::<String>("SELECT settings FROM evm_keys WHERE chain = ?1 AND key = ?2", params![name])?;
     if stored.as_ref() == Some(&settings) {
         return Ok(false);
     }
     store.atomically(|| {
+        store.run("DELETE FROM evm_openings WHERE chain = ?1 AND key = ?2", params![name])?;
         store.run("DELETE FROM evm_keys WHERE chain = ?1 AND key = ?2", params![name])?;
-        store.run("DELETE FROM evm_addresses WHERE chain = ?1 AND key = ?2", params![name])
+        store.run("DELETE FROM evm_addresses WHERE chain = ?1 AND key = ?2", params![name])?;
+        // New paths alone leave the readings valid. They bring no signed allowance either, because a path is watched
+        // from its first signature.
+        if !stored.is_some_and(|stored| stored.starts_with(&history)) {
+            let unwatched = "DELETE FROM evm_readings
+                             WHERE chain = ?1 AND address NOT IN (SELECT address FROM evm_addresses WHERE chain = ?1)";
+            store.run(unwatched, &[])?;
+            store.await_allowances()?;
+        }
+        Ok(())
     })?;
     let mut count = 0;
     for range in &key.paths {

@@ -18,7 +18,7 @@ use tally_domain::activation::{BundleCertificate, BundleVote};
 use tally_domain::boot::{BadSignedMessage, SignedMessage};
 use tally_domain::restored::Acceptance;
 use tally_domain::roster::Roster;
-use tally_domain::{Digest, Freeze, HsmKeyRecord, KeyName, Reason, Scope, UnixMillis};
+use tally_domain::{Digest, ExactPurpose, Freeze, HsmKeyRecord, KeyName, Reason, Scope, UnixMillis};
 
 /// Applies entries to one log's cursor and to the state that all logs share.
 pub(super) struct Reader<'a> {
@@ -69,17 +69,19 @@ impl Reader<'_> {
             EventBody::RestoreAccepted { message } => self.restore(&message),
             EventBody::Frozen { message } => self.freeze(&message),
             EventBody::KeyActive { certificate } => {
-                let name = certificate.unverified_record().map(|record| record.name);
-                self.key(name, false, |roster| certificate.verify(roster).map(Record::Threshold))
+                let claimed = certificate.unverified_record().map(|record| (record.name, record.purpose.into()));
+                self.key(claimed, false, |roster| certificate.verify(roster).map(Record::Threshold))
             }
             EventBody::EpochActive { certificate } => {
-                let name = certificate.holders.unverified_record().map(|record| record.name);
-                self.key(name, true, |roster| certificate.verify(roster).map(|vote| Record::Threshold(vote.record)))
+                let claimed =
+                    certificate.holders.unverified_record().map(|record| (record.name, record.purpose.into()));
+                self.key(claimed, true, |roster| certificate.verify(roster).map(|vote| Record::Threshold(vote.record)))
             }
             EventBody::HsmKeyActive { certificate } => {
                 let signed = certificate.signed_records.first().and_then(|message| message.signed.as_ref());
-                let name = signed.and_then(|signed| Some(HsmKeyRecord::from_bytes(&signed.payload).ok()?.name));
-                self.key(name, true, |roster| certificate.verify(roster).map(Record::Hsm))
+                let record = signed.and_then(|signed| HsmKeyRecord::from_bytes(&signed.payload).ok());
+                let claimed = record.map(|record| (record.name, record.purpose));
+                self.key(claimed, true, |roster| certificate.verify(roster).map(Record::Hsm))
             }
             EventBody::Content { id, chunk } if chunk.len() <= CONTENT_CHUNK_BYTES => {
                 tables::add_chunk(self.db, self.machine, self.index(), id, &chunk)
@@ -239,15 +241,21 @@ impl Reader<'_> {
     /// Adds the record of a watched key. A new machine also logs certificates from earlier rosters.
     fn key(
         &mut self,
-        claimed: Option<KeyName>,
+        claimed: Option<(KeyName, ExactPurpose)>,
         is_voted: bool,
         verify: impl Fn(&Roster) -> Result<Record, BadSignedMessage>,
     ) -> anyhow::Result<()> {
-        let Some(name) = claimed.filter(|name| self.keys.names.contains(name)) else { return Ok(()) };
+        let Some((name, purpose)) = claimed else { return Ok(()) };
+        if matches!(purpose, ExactPurpose::Transaction | ExactPurpose::Raw) {
+            tables::execute(self.db, "INSERT OR IGNORE INTO log_paying_keys VALUES (?)", [name.as_str()])?;
+        }
+        if !self.keys.names.contains(&name) {
+            return Ok(());
+        }
         let verify = |roster: &Roster| roster.verify_with_history(|past| Ok((verify(past)?, past.voters())));
         match self.check::<_, BadSignedMessage>(self.active_bundle(), verify)? {
             Ok((record, roster)) => match self.keys.add(record, &roster, is_voted, self.time()) {
-                true => Ok(()),
+                true => self.keys.find_creation(self.db, &name),
                 false => {
                     let detail = format!("the logs have certificates of key {name} that contradict each other");
                     report(self.db, format!("key/{name}"), [&name], detail)

@@ -28,6 +28,9 @@ pub(super) struct History {
     pub(super) gap: Option<Gap>,
     /// Whether the logs have certificates that contradict each other.
     pub(super) is_disputed: bool,
+    /// Whether no log has the request that created the key. A rebuilt cluster logs only the certificate.
+    #[serde(default)]
+    lacks_creation: bool,
 }
 
 /// One generation of a key's shares.
@@ -94,10 +97,11 @@ impl Keys {
     }
 
     pub(super) fn watched(&self) -> Vec<WatchedKey> {
-        let watched = |(name, History { record, .. }): (&KeyName, &History)| WatchedKey {
+        let watched = |(name, History { record, lacks_creation, .. }): (&KeyName, &History)| WatchedKey {
             name: name.clone(),
             tenant: record.tenant().clone(),
             wallet: record.wallet(),
+            is_from_outside: *lacks_creation || matches!(record, Record::Threshold(key) if key.imported),
         };
         self.histories.iter().map(watched).collect()
     }
@@ -110,7 +114,13 @@ impl Keys {
         };
         let holders: BTreeSet<_> = nodes.iter().filter_map(|node| roster.node(node)).map(Machine::of).collect();
         self.changed.insert(record.name().clone());
-        let first = || History { record: record.clone(), epochs: BTreeMap::new(), gap: None, is_disputed: false };
+        let first = || History {
+            record: record.clone(),
+            epochs: BTreeMap::new(),
+            gap: None,
+            is_disputed: false,
+            lacks_creation: true,
+        };
         let history = self.histories.entry(record.name().clone()).or_insert_with(first);
         let new = Epoch { holders: holders.clone(), threshold, is_voted, began_ms: time.0 };
         let epoch = history.epochs.entry(number).or_insert(new);
@@ -126,6 +136,20 @@ impl Keys {
         let agrees = history.record.is_same_key(&record) && (&epoch.holders, epoch.threshold) == (&holders, threshold);
         history.is_disputed |= !agrees;
         agrees
+    }
+
+    /// Looks for the request that created a key. A holder logs it before the certificate.
+    pub(super) fn find_creation(&mut self, db: &Connection, name: &KeyName) -> anyhow::Result<()> {
+        if let Some(history) = self.histories.get_mut(name).filter(|history| history.lacks_creation) {
+            let request = match &history.record {
+                Record::Threshold(key) => key.request_id,
+                Record::Hsm(key) => key.request_id,
+            };
+            let mut query = db.prepare_cached("SELECT 1 FROM log_creations WHERE key = ? AND request_id = ?")?;
+            history.lacks_creation = !query.exists((name.as_str(), request.0))?;
+            self.changed.insert(name.clone());
+        }
+        Ok(())
     }
 
     /// Notes that the digests of a signed request are unknown.

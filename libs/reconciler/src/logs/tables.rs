@@ -50,6 +50,11 @@ const SCHEMA: &str = "
     CREATE TABLE IF NOT EXISTS log_bundles (digest BLOB PRIMARY KEY, previous BLOB, version BLOB NOT NULL);
     CREATE INDEX IF NOT EXISTS log_bundles_by_previous ON log_bundles (previous);
     CREATE INDEX IF NOT EXISTS log_bundles_by_version ON log_bundles (version);
+    CREATE TABLE IF NOT EXISTS log_creations (key TEXT, request_id BLOB, PRIMARY KEY (key, request_id));
+    -- The first half of a request's signature, on one node's word. It only tells requests with the same digest apart.
+    CREATE TABLE IF NOT EXISTS log_signatures (intent_digest BLOB, r BLOB, PRIMARY KEY (intent_digest, r)) WITHOUT ROWID;
+    -- All keys that can sign transactions, on one node's word. The report names those that are not watched.
+    CREATE TABLE IF NOT EXISTS log_paying_keys (key TEXT PRIMARY KEY);
     CREATE TABLE IF NOT EXISTS log_state (name TEXT PRIMARY KEY, json TEXT NOT NULL);
 ";
 
@@ -98,6 +103,11 @@ pub(crate) fn signed(
     )?;
     let rows = select.query_map(params![digest.0, path.to_string(), key.as_str()], |row| row.get(0).map(RequestRow))?;
     Ok(rows.collect::<Result<_, _>>()?)
+}
+
+/// The names of the cluster's keys that can sign transactions, whether they are watched or not.
+pub(crate) fn paying_keys(db: &Connection) -> anyhow::Result<Vec<String>> {
+    crate::state::select(db, "SELECT key FROM log_paying_keys", [], |row| Ok(row.get(0)?))
 }
 
 /// Whether a node has frozen `key` at the request of `client`, with `marker` in the note. It may have been lifted.

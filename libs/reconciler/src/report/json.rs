@@ -1,10 +1,10 @@
 //! Writes the complete report as one JSON document. The long lists are streamed, with one element on each line.
 
-use super::Report;
 use super::requests::{self, Line, Standing};
+use super::{Report, differences, unwatched};
 use crate::state::{self, StoredFinding};
 use crate::watcher::ChainStatus;
-use crate::{freeze, logs};
+use crate::{acceptances, freeze, logs};
 use rusqlite::Connection;
 use serde_json::{Value, json};
 use std::fmt::Display;
@@ -47,8 +47,10 @@ pub(super) fn write(report: &Report, db: &Connection, out: &mut dyn Write) -> an
         ("cluster", json!(report.cluster)),
         ("dry_run", json!(report.is_dry_run)),
         ("doubts", json!(doubts)),
+        ("unwatched", json!(unwatched::list(report, db)?)),
+        ("accepted_assets", json!(acceptances::assets(db)?)),
         ("warnings", json!(report.warnings)),
-        ("chains", report.chains.iter().map(|status| chain(report, status)).collect()),
+        ("chains", report.chains.iter().map(chain).collect()),
         ("accounts", json!(report.accounts)),
         ("logs", json!(report.view.positions)),
     ] {
@@ -57,6 +59,7 @@ pub(super) fn write(report: &Report, db: &Connection, out: &mut dyn Write) -> an
     let holdings = || report.chains.iter().filter_map(|chain| chain.holdings.as_deref());
     list(out, "balances", |list| holdings().flat_map(|h| &h.totals).try_for_each(|total| list.push(balance(total))))?;
     list(out, "address_balances", |list| holdings().try_for_each(|h| h.each_address(|line| list.push(line))))?;
+    list(out, "differences", |list| differences::each(db, |difference| list.push(json!(difference))))?;
     list(out, "findings", |list| {
         let mut query = db.prepare("SELECT * FROM findings ORDER BY rowid")?;
         query.query_and_then([], state::read_finding)?.try_for_each(|stored| list.push(finding(db, stored?)?))
@@ -65,9 +68,10 @@ pub(super) fn write(report: &Report, db: &Connection, out: &mut dyn Write) -> an
     Ok(writeln!(out, "  \"counts\": {}\n}}", json!(counts))?)
 }
 
-fn chain(report: &Report, ChainStatus { id, coverage, .. }: &ChainStatus) -> Value {
+fn chain(ChainStatus { id, coverage, .. }: &ChainStatus) -> Value {
     let keys = coverage.keys.iter().map(|key| {
-        let paths: Vec<_> = report.paths.get(&key.key).into_iter().flatten().map(ToString::to_string).collect();
+        let planned = coverage.plan.keys.iter().filter(|planned| planned.name == key.key);
+        let paths: Vec<_> = planned.flat_map(|planned| &planned.paths).map(ToString::to_string).collect();
         json!({
             "key": key.key, "starting_block": key.starting_block, "paths": paths,
             "configured_addresses": key.configured_addresses, "logged_addresses": key.logged_addresses,
@@ -105,6 +109,8 @@ fn request(db: &Connection, line: Line, now: UnixMillis) -> anyhow::Result<Value
         "request_id": line.id, "tenant": line.tenant, "key": line.key, "chain": line.chain, "kind": line.kind,
         "note": logs::request(db, line.row)?.intent.note, "signed_at": line.signed_at.to_string(),
         "status": line.standing, "transaction": line.transaction, "block": line.block, "detail": line.detail,
+        "may_move_value": line.may_move_value(),
+        "accepted": acceptances::of_request(db, line.row, line.transaction.as_deref().unwrap_or_default())?,
         "age_seconds": is_open.then(|| now.minus(line.signed_at.0).0 / 1_000),
     }))
 }

@@ -49,6 +49,17 @@ pub(super) struct Line {
     pub(super) detail: String,
 }
 
+impl Line {
+    /// Only a plain message is known to move nothing.
+    pub(super) fn may_move_value(&self) -> bool {
+        self.kind != "message"
+    }
+
+    pub(super) fn is_replaced(&self) -> bool {
+        [Settlement::NONCE_USED, Settlement::COIN_SPENT].contains(&self.detail.as_str())
+    }
+}
+
 /// Passes each request of a watched key to `each`, in the order of the logs, and counts them.
 pub(super) fn each(
     report: &Report,
@@ -62,7 +73,7 @@ pub(super) fn each(
     let (mut rows, mut counts) = (query.query([])?, Counts::default());
     while let Some(row) = rows.next()? {
         let key = KeyName::parse(&row.get::<_, String>("key")?)?;
-        if !report.paths.contains_key(&key) {
+        if !report.keys.contains(&key) {
             continue;
         }
         let (chain, kind): (String, String) = (row.get("chain")?, row.get("kind")?);
@@ -117,7 +128,7 @@ fn standing(
         }
         // A transaction that was signed as a raw digest names no chain.
         (Some(Status::Pending), _) if chain.is_empty() => false,
-        _ if chain.starts_with("solana:") || chain.starts_with("tron:") => {
+        _ if super::unwatched::is_unsupported(chain) => {
             return (Standing::NotCovered, Some("Solana and Tron are not reconciled yet"));
         }
         _ if TRANSACTION_KINDS.contains(&kind) => {

@@ -1,7 +1,7 @@
 use super::requests::{self, Standing};
 use super::*;
 use crate::chain::Coverage;
-use crate::model::Settlement;
+use crate::model::{Settlement, Status};
 use crate::state;
 use tally_domain::Digest;
 
@@ -16,14 +16,14 @@ fn report(progress: Progress) -> Report {
         cluster: ClusterId::parse("test").unwrap(),
         is_dry_run: false,
         interval: Duration::from_secs(3_600),
-        paths: [(hot(), Vec::new())].into(),
+        keys: [hot()].into(),
         chains: vec![ChainStatus {
             id,
             keys: vec![hot()],
             coverage,
             progress,
             updated: Instant::now(),
-            holdings: None,
+            holdings: Some(Default::default()),
         }],
         accounts: Vec::new(),
         bank_doubts: Vec::new(),

@@ -1,13 +1,16 @@
 //! The report for people: counts, and the details of what needs attention.
 
+use super::differences::{self, Difference};
 use super::requests::{self, Counts, Line, Standing};
-use super::{Report, Verdict};
+use super::{Report, Verdict, unwatched};
+use crate::acceptances::{self, AcceptedAsset};
 use crate::alerts::one_line;
 use crate::freeze::{self, FreezeRecord};
 use crate::logs;
 use crate::state::{self, StoredFinding};
 use crate::watcher::ChainStatus;
 use rusqlite::Connection;
+use std::collections::VecDeque;
 use tally_cli_support::clock::now;
 use tally_domain::balances::Balance;
 use tally_domain::time::format_duration;
@@ -44,13 +47,41 @@ impl Section {
     }
 }
 
+/// The newest requests with a status that never ends, so that old ones do not hide them.
+#[derive(Default)]
+struct Newest {
+    lines: VecDeque<Line>,
+    omitted: u64,
+}
+
+impl Newest {
+    fn push(&mut self, line: Line) {
+        self.omitted += u64::from(self.lines.len() == SECTION_MAX);
+        self.lines.push_front(line);
+        self.lines.truncate(SECTION_MAX);
+    }
+
+    fn section(&self, db: &Connection) -> anyhow::Result<Section> {
+        let entries = self.lines.iter().map(|line| request(db, line)).collect::<anyhow::Result<_>>()?;
+        Ok(Section { entries, omitted: self.omitted })
+    }
+}
+
 pub(super) fn render(report: &Report, db: &Connection) -> anyhow::Result<String> {
-    let (mut unknown, mut outstanding, mut findings) = (Section::default(), Section::default(), Section::default());
-    let counts = requests::each(report, db, |line| match line.standing {
-        Standing::Unknown => unknown.push(|| request(db, &line)),
-        Standing::Outstanding => outstanding.push(|| request(db, &line)),
-        Standing::Paid | Standing::Failed | Standing::NotCovered => Ok(()),
+    let [mut outstanding, mut findings]: [Section; 2] = Default::default();
+    let [mut unknown, mut unpaid, mut replaced, mut uncovered]: [Newest; 4] = Default::default();
+    let counts = requests::each(report, db, |line| {
+        match line.standing {
+            Standing::Outstanding => outstanding.push(|| request(db, &line))?,
+            Standing::Unknown => unknown.push(line),
+            Standing::Failed if line.is_replaced() => replaced.push(line),
+            Standing::Failed => unpaid.push(line),
+            Standing::NotCovered if line.may_move_value() => uncovered.push(line),
+            Standing::Paid | Standing::NotCovered => {}
+        }
+        Ok(())
     })?;
+    let unwatched = unwatched::list(report, db)?.into_iter().map(|one| format!("{}: {}", one.subject, one.detail));
     let mut query = db.prepare("SELECT * FROM findings WHERE accepted_ms IS NULL ORDER BY action DESC, rowid")?;
     query.query_and_then([], state::read_finding)?.try_for_each(|stored| findings.push(|| finding(db, &stored?)))?;
     let headline = match report.verdict(db)? {
@@ -69,9 +100,15 @@ pub(super) fn render(report: &Report, db: &Connection) -> anyhow::Result<String>
         ("Findings (`tally reconcile accept` records an explanation)", findings),
         ("Doubts", Section::of(report.doubts().iter().map(|doubt| format!("{}: {}", doubt.subject, doubt.detail)))),
         ("Warnings", Section::of(report.warnings.iter().cloned())),
-        ("Unknown requests", unknown),
+        ("Not watched", Section::of(unwatched)),
+        ("Signatures that may move value and are not covered", uncovered.section(db)?),
+        ("Failed requests", unpaid.section(db)?),
+        ("Failed requests that another transaction has replaced", replaced.section(db)?),
+        ("Unknown requests", unknown.section(db)?),
         ("Outstanding requests", outstanding),
         ("Balances", Section::of(totals.filter(|total| total.amount.as_deref() != Some("0")).map(balance))),
+        ("Unexplained increases and accepted decreases", changes(db)?),
+        ("Accepted assets", Section::of(acceptances::assets(db)?.iter().map(accepted_asset))),
         ("Covered", Section::of(coverage(report))),
     ] {
         text += &section.render(heading);
@@ -92,13 +129,27 @@ fn finding(db: &Connection, StoredFinding { id, finding, .. }: &StoredFinding) -
 fn request(db: &Connection, line: &Line) -> anyhow::Result<String> {
     let age = format_duration(now().minus(line.signed_at.0).0 / 1_000 * 1_000);
     let note = logs::request(db, line.row)?.intent.note;
+    let accepted = acceptances::of_request(db, line.row, line.transaction.as_deref().unwrap_or_default())?;
     let parts = [
         Some(format!("{} by key {}, signed {age} ago", line.id, line.key)),
         (!note.is_empty()).then(|| format!("note {note:?}")),
         line.block.map(|block| format!("in block {block}")),
         (!line.detail.is_empty()).then(|| line.detail.clone()),
+        accepted.map(|accepted| format!("accepted: {}", accepted.note)),
     ];
     Ok(parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
+}
+
+fn changes(db: &Connection) -> anyhow::Result<Section> {
+    let mut section = Section::default();
+    differences::each(db, |Difference { key, chain, address, asset, block, amount }| {
+        section.push(|| Ok(format!("{key} on {chain}: {amount} {asset} at {address} by block {block}")))
+    })?;
+    Ok(section)
+}
+
+fn accepted_asset(AcceptedAsset { chain, asset, percent, accepted }: &AcceptedAsset) -> String {
+    format!("{asset} on {chain}, shortfalls of up to {percent} %: {}", accepted.note)
 }
 
 fn balance(Balance { key, chain, asset, amount, block, .. }: &Balance) -> String {

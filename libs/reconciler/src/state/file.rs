@@ -12,8 +12,9 @@ use tally_domain::ClusterId;
 /// Marks a SQLite file as a reconciler's state: "TREC".
 const APPLICATION_ID: i32 = 0x5452_4543;
 
-/// The version of the tables of all parts.
-const VERSION: i32 = 1;
+/// The version of the tables of all parts. Release 0.3.0 has version 1. It must not continue a later file, because the
+/// blocks that it scanned would be missing from the check of balances.
+const VERSION: i32 = 2;
 
 /// How long a writer waits for another. The longest transaction stores the addresses of a new range.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -58,7 +59,7 @@ fn initialize(path: &Path, cluster: &ClusterId) -> anyhow::Result<()> {
         db.pragma_update(None, "journal_mode", "WAL")?;
         let transaction = db.unchecked_transaction()?;
         db.pragma_update(None, "application_id", APPLICATION_ID)?;
-        db.pragma_update(None, "user_version", VERSION)?;
+        db.pragma_update(None, "user_version", 1)?;
         db.execute_batch(super::TABLES)?;
         db.execute("INSERT INTO cluster VALUES (?)", [cluster.as_str()])?;
         transaction.commit()?;
@@ -66,6 +67,12 @@ fn initialize(path: &Path, cluster: &ClusterId) -> anyhow::Result<()> {
     check_version(&db)?;
     let owner: String = db.query_row("SELECT name FROM cluster", [], |row| row.get(0))?;
     ensure!(owner == cluster.as_str(), "it belongs to cluster {owner}, not {cluster}; set `state` to another file");
+    if !is_current(&db)? {
+        let transaction = db.unchecked_transaction()?;
+        db.execute_batch(super::VERSION_2)?;
+        db.pragma_update(None, "user_version", VERSION)?;
+        transaction.commit()?;
+    }
     Ok(())
 }
 
@@ -88,12 +95,17 @@ fn open(path: &Path) -> anyhow::Result<Connection> {
     Ok(db)
 }
 
+/// Whether the file has all tables. Only the holder of the lock upgrades it, because an older program may be using it.
+pub(crate) fn is_current(db: &Connection) -> anyhow::Result<bool> {
+    Ok(db.pragma_query_value(None, "user_version", |row| row.get::<_, i32>(0))? == VERSION)
+}
+
 fn check_version(db: &Connection) -> anyhow::Result<()> {
     let pragma = |name| db.pragma_query_value(None, name, |row| row.get::<_, i32>(0));
     ensure!(pragma("application_id")? == APPLICATION_ID, REBUILD);
     let version = pragma("user_version")?;
     ensure!(
-        version == VERSION,
+        (1..=VERSION).contains(&version),
         "it has version {version}, and this program reads version {VERSION}; use the `tally` that wrote it, or set \
          `state` to a new file, which is then rebuilt"
     );
@@ -121,7 +133,7 @@ mod tests {
         assert_eq!(open_error(&path, "prod"), None);
         assert!(open_error(&path, "test").unwrap().contains("belongs to cluster prod"));
         db.pragma_update(None, "user_version", VERSION + 1).unwrap();
-        assert!(open_error(&path, "prod").unwrap().contains("it has version 2"));
+        assert!(open_error(&path, "prod").unwrap().contains("it has version 3"));
     }
 
     #[test]

@@ -29,6 +29,10 @@ impl Reader<'_> {
         };
         let is_verified = tables::intent(self.db, digest)?.is_some_and(|known| known.is_verified)
             || self.check(self.active_bundle(), verify)?.is_ok();
+        if matches!(intent.action, Action::CreateKey | Action::CreateHsmKey) && is_verified {
+            let row = (intent.key.as_str(), intent.request_id.0);
+            tables::execute(self.db, "INSERT OR IGNORE INTO log_creations VALUES (?, ?)", row)?;
+        }
         if intent.action != Action::Freeze {
             tables::add_intent(self.db, digest, &envelope.payload, is_verified, self.time())
         } else if is_verified {
@@ -75,7 +79,15 @@ impl Reader<'_> {
         key: &KeyName,
         signatures: &[LoggedSignature],
     ) -> anyhow::Result<()> {
-        if !self.keys.names.contains(key) || tables::is_signed(self.db, digest)? {
+        if !self.keys.names.contains(key) {
+            return Ok(());
+        }
+        if let [only] = signatures
+            && let Some(r) = only.signature.first_chunk::<32>()
+        {
+            tables::execute(self.db, "INSERT OR IGNORE INTO log_signatures VALUES (?, ?)", [&digest.0, r])?;
+        }
+        if tables::is_signed(self.db, digest)? {
             return Ok(());
         }
         if let Some(Record::Hsm(record)) = self.keys.get(key).map(|key| key.record.clone()) {
