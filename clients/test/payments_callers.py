@@ -6,6 +6,7 @@ import secrets
 import shutil
 import signal
 import time
+from contextlib import ExitStack
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any
@@ -14,7 +15,7 @@ import cluster
 import settlement
 from agents import Agent, Reply
 from payments_chain import Chain
-from payments_endpoints import SEND, Endpoints
+from payments_endpoints import Endpoints
 from payments_ledger import START_OF_PASS, UNPAID, Claim, Ledger, Report, Stop
 from settlement import CHAIN, Key, Program, Reconciler
 from settlement_send import Sender, pay
@@ -27,18 +28,34 @@ WITHDRAWAL_PATH = "m/7/7"
 CARDS = ("4242424242424242", "5555555555554444")
 
 
-def call_agent(node: str, key: Key, path: str, idempotency_key: str, body: Any) -> Reply:
-    """Calls a new agent, which remembers nothing and asks `node` first."""
-    shared = cluster.shared()
-    text = shared.profile.read_text()
-    urls = re.findall(r'"(https://[^"]+)"', text)
-    urls.insert(0, urls.pop(cluster.NODES.index(node)))
-    profile = shared.profile.with_name(f"{node}-first.toml")
-    profile.write_text(re.sub(r"endpoints = \[[^]]*]", f"endpoints = {json.dumps(urls)}", text))
-    agent = Agent(shared.programs, profile, shared.folder, f"[keys.{key.name}]\n[domains.cards]\nforward = true\n")
-    agent.environment = shared.environment
-    with agent:
-        return agent.call("POST", f"/v1/{path}", body, {"Idempotency-Key": idempotency_key})
+class Agents:
+    """For each node, an agent that asks that node first. It starts when it is needed."""
+
+    def __init__(self, stack: ExitStack, key: Key) -> None:
+        self._stack = stack
+        self._settings = f"[keys.{key.name}]\n[domains.cards]\nforward = true\n"
+        self._running: dict[str, Agent] = {}
+
+    def call(self, node: str, path: str, idempotency_key: str, body: Any) -> Reply:
+        if node not in self._running:
+            self._running[node] = self._start(node)
+        return self._running[node].call("POST", f"/v1/{path}", body, {"Idempotency-Key": idempotency_key})
+
+    def kill(self) -> None:
+        for agent in self._running.values():
+            agent.kill()
+        self._running.clear()
+
+    def _start(self, node: str) -> Agent:
+        shared = cluster.shared()
+        text = shared.profile.read_text()
+        urls = re.findall(r'"(https://[^"]+)"', text)
+        urls.insert(0, urls.pop(cluster.NODES.index(node)))
+        profile = shared.profile.with_name(f"{node}-first.toml")
+        profile.write_text(re.sub(r"endpoints = \[[^]]*]", f"endpoints = {json.dumps(urls)}", text))
+        agent = Agent(shared.programs, profile, shared.folder, self._settings)
+        agent.environment = shared.environment
+        return self._stack.enter_context(agent)
 
 
 class Outbox:
@@ -153,7 +170,8 @@ class Outbox:
 class Withdrawals:
     """An application that has the agent sign its transactions, and broadcasts them itself."""
 
-    def __init__(self, chain: Chain, ledger: Ledger) -> None:
+    def __init__(self, chain: Chain, agents: Agents, ledger: Ledger) -> None:
+        self._agents = agents
         self._chain = chain
         self._ledger = ledger
         self._bodies: dict[str, Any] = {}
@@ -169,7 +187,7 @@ class Withdrawals:
             fields = {"to": terms.payee, "value": str(terms.units)}
             transaction = self._chain.anvil.complete(key.address(WITHDRAWAL_PATH), fields)
             self._bodies[name] = {"path": WITHDRAWAL_PATH, "note": name, "transaction": transaction}
-        reply = call_agent(node, key, f"keys/{key.name}/sign/evm-transaction", name, self._bodies[name])
+        reply = self._agents.call(node, f"keys/{key.name}/sign/evm-transaction", name, self._bodies[name])
         self.undecided.discard(name)
         if reply.status == 200:
             self._broadcast(name, reply.json["signed_transaction"])
@@ -183,12 +201,9 @@ class Withdrawals:
         return reply.json["detail"]
 
     def _broadcast(self, name: str, raw: str) -> None:
-        anvil = self._chain.anvil
-        if (
-            anvil.nonce(self._chain.key.address(WITHDRAWAL_PATH), "pending")
-            == self._bodies[name]["transaction"]["nonce"]
-        ):
-            anvil.rpc(SEND, raw)
+        next_nonce = self._chain.anvil.nonce(self._chain.key.address(WITHDRAWAL_PATH), "pending")
+        if next_nonce == self._bodies[name]["transaction"]["nonce"]:
+            self._chain.anvil.broadcast(raw)
 
 
 @dataclass
@@ -203,8 +218,8 @@ class Order:
 class Shop:
     """Charges cards, with `tally` or through the agent."""
 
-    def __init__(self, key: Key, ledger: Ledger) -> None:
-        self._key = key
+    def __init__(self, agents: Agents, ledger: Ledger) -> None:
+        self._agents = agents
         self._ledger = ledger
         self._orders: dict[str, Order] = {}
         shared = cluster.shared()
@@ -225,7 +240,7 @@ class Shop:
         if order.uses_agent:
             body = {"token": order.token, "route": "pay", "amount_minor": order.euros * 100, "currency": "EUR"}
             body["values"] = {"reference": name}
-            answer = call_agent(node, self._key, "domains/cards/forward", name, body).json
+            answer = self._agents.call(node, "domains/cards/forward", name, body).json
             order.request_id = answer.get("request_id") or order.request_id
         else:
             answer = self._forward(name, f"--request-id {order.request_id}")

@@ -238,6 +238,9 @@ class Checker:
             (covered,) = document["chains"]
             losses = self._truth.losses_until(covered["last_block_hash"])
             final_block = covered["final_block"]
+            # With `--follow`, balances are read less often than blocks, and the report says when.
+            read_at = min((row["block"] for row in document["balances"]), default=final_block)
+            losses = [loss for loss in losses if loss.kind != "silent" or loss.block <= read_at]
         else:
             return
         for loss in losses:

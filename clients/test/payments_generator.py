@@ -213,13 +213,19 @@ class Generator:
     def retries(self) -> None:
         """A caller of the agent loses a response, and repeats its call at other nodes."""
         withdrawal = self.name("withdrawal")
-        self.maybe(0.7, "nodes_down", self.pick(*NODES))
+        absent = self.pick(*NODES)
+        self.maybe(0.7, "nodes_down", absent)
         self.add("withdrawals.call", withdrawal, self.pick(*NODES))
         self.add("chain.mine", 1)
-        self.add("nodes_down", *self.random.sample(NODES, self.pick(0, 0, 1)))
+        others = [node for node in NODES if node != absent]
+        self.add("nodes_down")
         self.add(self.pick("freeze", "let_intents_expire", "work"))
+        # An agent stays with the node that has answered, until that one fails.
+        self.add("nodes_down", *self.random.sample(others, self.pick(0, 1, 1, 2)))
         for node in self.random.sample(NODES, len(NODES)):
+            self.maybe(0.2, "agents.kill")
             self.add("withdrawals.call", withdrawal, node)
+        self.add("nodes_down")
         self.add("unfreeze")
 
     def cards(self) -> None:
@@ -235,6 +241,7 @@ class Generator:
                 self.add("shop.retry", order, self.pick(*NODES))
             else:
                 self.add("shop.repeat", order, self.pick(order, other, "a mistyped ID"))
+            self.maybe(0.3, "agents.kill")
 
     def end_episode(self) -> None:
         self.maybe(0.3, "books.reconcile")

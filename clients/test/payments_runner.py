@@ -1,6 +1,5 @@
 """Runs a history on a new cluster and chain, with the checker after each step. It then ends all faults."""
 
-import json
 import os
 import time
 from collections import Counter
@@ -11,7 +10,7 @@ from typing import Any
 
 import cluster
 import settlement
-from payments_callers import WITHDRAWAL_PATH, Books, Outbox, Shop, Withdrawals
+from payments_callers import WITHDRAWAL_PATH, Agents, Books, Outbox, Shop, Withdrawals
 from payments_chain import THIEF, TOKENS, Chain
 from payments_checker import Checker, Truth, require
 from payments_endpoints import Endpoints
@@ -25,7 +24,6 @@ FILES = {
     "assets.toml": "".join(ASSET.format(symbol, CHAIN, TOKENS[symbol]) for symbol in ("QRK", "ODD", "FEE")),
     "wallets.toml": f'[[key]]\nname = "{KEY}"\ntreasury = ["m"]\nmax_index = {len(DEPOSIT_PATHS) - 1}\n',
 }
-OPERATOR_NOTE = "by-the-operator"
 # An intent is valid for five minutes.
 CLOCK_STEP_SECONDS = 6 * 60
 # With this many starts, a sender has completed two passes that began after the last step.
@@ -66,6 +64,7 @@ class Runner:
         }
         self.nodes = stack.enter_context(cluster.share(nodes))
         self.down: set[str] = set()
+        self.manual_freezes: set[str] = set()
         self.key = Key(KEY)
         self.ledger = Ledger()
 
@@ -79,8 +78,9 @@ class Runner:
         self.first = Outbox("first", self.chain, self.endpoints, self.ledger, history.bump_after)
         self.second = Outbox("second", self.chain, self.endpoints, self.ledger, history.bump_after)
         self.outboxes = (self.first, self.second)
-        self.withdrawals = Withdrawals(self.chain, self.ledger)
-        self.shop = Shop(self.key, self.ledger)
+        self.agents = Agents(stack, self.key)
+        self.withdrawals = Withdrawals(self.chain, self.agents, self.ledger)
+        self.shop = Shop(self.agents, self.ledger)
         self.books = Books(self.chain, self.endpoints, self.ledger, self.down)
         for caller in (*self.outboxes, self.books):
             stack.callback(caller.kill)
@@ -141,7 +141,7 @@ class Runner:
         cluster.wait_for("libfaketime to read the file", lambda: time.monotonic() > noticed)
 
     def freeze(self) -> None:
-        self.nodes.tally(f"freeze --key {KEY} --note {OPERATOR_NOTE}")
+        self.manual_freezes.add(self.nodes.tally(f"freeze --key {KEY}")["id"])
         self.ledger.stops.append(Stop(None, time.monotonic()))
 
     def unfreeze(self) -> None:
@@ -153,8 +153,7 @@ class Runner:
             freezes = self.key.freezes()
             if freezes:
                 lifted = self.nodes.tally(f"unfreeze --key {KEY}", codes=range(7)).get("freezes", [])
-                automatic = (each["id"] for each in freezes + lifted if OPERATOR_NOTE not in json.dumps(each))
-                self.ledger.automatic_freezes.update(automatic)
+                self.ledger.automatic_freezes |= {each["id"] for each in freezes + lifted} - self.manual_freezes
             return not freezes
 
         # The reconciler may add a freeze meanwhile.

@@ -6,7 +6,9 @@ use crate::packages::run_script;
 /// With `TALLY_LONG_RUN` set, as by `cargo xtask long settlement`, the script also runs its slow tests.
 #[test]
 fn payments_land_once_and_are_reconciled() {
-    run_script("settlement.py", |python| python.env("ANVIL", stock::anvil()));
+    run_script("settlement.py", |python| {
+        python.env("ANVIL", stock::anvil()).env("LIBFAKETIME", programs::libfaketime())
+    });
 }
 
 /// Runs a few seeds, or those that `TALLY_PAYMENTS_SEED` and `TALLY_PAYMENTS_SECONDS` select.
