@@ -117,6 +117,15 @@ class BankStatements(unittest.TestCase):
         notification = save(statement(4, 993).replace("BkToCstmrStmt", "BkToCstmrDbtCdtNtfctn"))
         self.assertIn("camt.054", str(reconciler.run(f"--statement {notification}")))
 
+        reconciler.delete_state()
+        replay = save(statement(40, 993, (-10, "REF-5", transaction("INV-0"))))
+        report = reconciler.run(f"--statement {replay}")
+        self.assertEqual((report["verdict"], report["findings"]), ("unknown", []))
+        [doubt] = report["doubts"]
+        reconciler.run(f"accept {doubt['subject'].removeprefix('debit ')} --note checked")
+        report = reconciler.run()
+        self.assertEqual((report["verdict"], report["findings"][0]["accepted"]["note"]), ("reconciled", "checked"))
+
 
 if __name__ == "__main__":
     settlement.main(sys.modules[__name__])

@@ -4,12 +4,13 @@
 //! matches only those keys again.
 
 mod coverage;
+mod early_files;
 mod import;
 mod settle;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use coverage::{AccountCoverage, coverage};
+pub(crate) use coverage::{AccountCoverage, coverage, record_doubt_as_finding};
 pub(crate) use import::import;
 pub(crate) use settle::settle;
 
@@ -34,6 +35,7 @@ const TABLES: &str = "
     CREATE TABLE IF NOT EXISTS bank_entries (id TEXT PRIMARY KEY) WITHOUT ROWID;
     CREATE TABLE IF NOT EXISTS bank_bookings (key TEXT NOT NULL, booking TEXT NOT NULL);
     CREATE INDEX IF NOT EXISTS bank_bookings_by_key ON bank_bookings (key);
+    CREATE INDEX IF NOT EXISTS bank_bookings_by_entry ON bank_bookings (booking ->> '$[0].id');
     -- Several requests can sign one file, for example with the keys of two signatories.
     CREATE TABLE IF NOT EXISTS bank_files (
         row INTEGER PRIMARY KEY, digest TEXT NOT NULL UNIQUE, message_id TEXT NOT NULL, signed_day INTEGER NOT NULL);
@@ -43,6 +45,12 @@ const TABLES: &str = "
         row INTEGER PRIMARY KEY, file INTEGER NOT NULL, key TEXT NOT NULL, content TEXT NOT NULL, tally TEXT NOT NULL);
     CREATE INDEX IF NOT EXISTS bank_orders_by_key ON bank_orders (key);
     CREATE INDEX IF NOT EXISTS bank_orders_by_file ON bank_orders (file);
+    -- How many of a file's transfers that were due on one date are debited to one account.
+    CREATE TABLE IF NOT EXISTS bank_debits (
+        file INTEGER NOT NULL, account TEXT NOT NULL, currency TEXT NOT NULL, due TEXT NOT NULL,
+        transfers INTEGER NOT NULL);
+    CREATE INDEX IF NOT EXISTS bank_debits_by_file ON bank_debits (file);
+    CREATE INDEX IF NOT EXISTS bank_debits_by_date ON bank_debits (account, currency, due);
     CREATE TABLE IF NOT EXISTS bank_changed_keys (key TEXT PRIMARY KEY) WITHOUT ROWID;
     CREATE TABLE IF NOT EXISTS bank_changed_files (file INTEGER PRIMARY KEY);
     -- Findings that wait for complete logs. `source` is the key or the file that withdraws them when it changes.

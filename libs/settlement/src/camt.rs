@@ -10,6 +10,7 @@
 //! Every result depends on the set of statements and files only, and not on their order.
 
 mod account;
+mod charges;
 mod continuity;
 mod entry;
 mod error;
@@ -27,7 +28,7 @@ pub use error::BadStatement;
 pub use matching::{Matched, Tally, match_bookings};
 pub use order::{Key, Order, orders};
 pub use page::{Page, read};
-pub use progress::{FileState, Progress, progress};
+pub use progress::{Debited, FileState, Progress, progress};
 pub use statement::{Entry, Span, Statement};
 pub use value::{Day, Money};
 pub use xml::{DEPTH_MAX, ELEMENTS_MAX, FILE_MAX_BYTES};

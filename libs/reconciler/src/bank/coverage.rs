@@ -1,7 +1,10 @@
 //! The accounts and periods that the imported statements cover, and what is missing from them.
 
+use super::early_files::{self, Uncovered};
 use super::{create_tables, json, rows};
-use crate::model::Doubt;
+use crate::config::Action;
+use crate::model::{Doubt, Finding};
+use crate::state;
 use rusqlite::Connection;
 use serde::{Deserialize, Serialize};
 use tally_settlement::camt;
@@ -10,7 +13,7 @@ use tally_settlement::camt;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Coverage {
     pub(crate) accounts: Vec<AccountCoverage>,
-    /// At most one for each account.
+    /// At most one for the statements of each account, and those about files that were due before them.
     pub(crate) doubts: Vec<Doubt>,
 }
 
@@ -57,7 +60,31 @@ pub(crate) fn coverage(db: &Connection) -> anyhow::Result<Coverage> {
             coverage.doubts.push(Doubt { subject, detail: summary.doubts.join(". Also, ") });
         }
     }
+    coverage.doubts.extend(early(db, &coverage.accounts)?.iter().map(early_files::doubt));
     Ok(coverage)
+}
+
+/// If `id` names the doubt about an early file, makes it a finding, which the caller accepts in the same transaction.
+pub(crate) fn record_doubt_as_finding(db: &Connection, id: &str) -> anyhow::Result<()> {
+    if let Some(finding) = early(db, &coverage(db)?.accounts)?.iter().find(|finding| finding.id() == id) {
+        state::record_finding(db, finding)?;
+        // The doubt has had its alert, so the triggers must not send another.
+        db.execute("UPDATE findings SET action = ? WHERE id = ?", [Action::Alert.as_str(), id])?;
+    }
+    Ok(())
+}
+
+fn early(db: &Connection, accounts: &[AccountCoverage]) -> anyhow::Result<Vec<Finding>> {
+    let mut files = Vec::new();
+    for AccountCoverage { account, currency, periods, .. } in accounts {
+        // Every period counts, because equal balances can hide missing statements between two of them.
+        let mut after = None;
+        for period in periods {
+            files.extend(early_files::open(db, &Uncovered { account, currency, after, before: &period.from })?);
+            after = Some(period.to.as_str());
+        }
+    }
+    Ok(files)
 }
 
 fn summarise(db: &Connection, account: &str, currency: &str, total: i128) -> anyhow::Result<Summary> {

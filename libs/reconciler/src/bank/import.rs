@@ -1,11 +1,11 @@
-//! Stores the statements of a file. Whatever is already stored is left as it is.
+//! Stores the statements of a file. A stored entry changes only if the file names more of its creditors.
 
 use super::{create_tables, json, rows};
 use anyhow::{Context as _, bail};
 use rusqlite::{Connection, params};
 use std::io::Read as _;
 use std::path::Path;
-use tally_settlement::camt::{self, BadStatement, FILE_MAX_BYTES, Key, Page, Statement};
+use tally_settlement::camt::{self, BadStatement, Booking, Entry, FILE_MAX_BYTES, Key, Page, Statement};
 
 /// The most pages of one account that can wait for the rest of their statements. Each new page is compared with them.
 const WAITING_PAGES_MAX: u32 = 1_000;
@@ -39,7 +39,8 @@ fn add_page(db: &Connection, page: Page) -> anyhow::Result<()> {
     let query = "SELECT digest, adds_up FROM bank_pages WHERE name = ?";
     let namesakes: Vec<(String, Option<bool>)> = rows(db, query, [&name], |row| row.try_into())?;
     if namesakes.iter().any(|(stored, _)| *stored == digest) {
-        return Ok(());
+        let entries = Statement::assemble(&[page]).map(|statement| statement.entries).unwrap_or_default();
+        return entries.iter().try_for_each(|(entry, bookings)| add_creditors(db, entry, bookings));
     }
     // A statement that does not add up is a doubt until a complete one is imported, so that one must be accepted.
     if namesakes.iter().any(|(_, adds_up)| *adds_up != Some(false)) {
@@ -96,20 +97,45 @@ fn add_statement(db: &Connection, account: &str, currency: &str, statement: &Sta
     let query = "SELECT total FROM bank_accounts WHERE account = ? AND currency = ?";
     let mut total: i128 = db.query_row(query, [account, currency], |row| json(row, 0))?;
     let mut add_entry = db.prepare("INSERT OR IGNORE INTO bank_entries VALUES (?)")?;
-    let mut add_booking = db.prepare("INSERT INTO bank_bookings VALUES (?, ?)")?;
-    let mut mark_key = db.prepare("INSERT OR IGNORE INTO bank_changed_keys VALUES (?)")?;
     for (entry, bookings) in &statement.entries {
         if add_entry.execute([&entry.id])? == 0 {
-            continue;
-        }
-        total += entry.amount.units;
-        for booking in bookings {
-            let Some(Key(key)) = Key::of(booking) else { continue };
-            add_booking.execute([&key, &serde_json::to_string(&(entry, booking))?])?;
-            mark_key.execute([&key])?;
+            add_creditors(db, entry, bookings)?;
+        } else {
+            total += entry.amount.units;
+            add_bookings(db, entry, bookings)?;
         }
     }
     let update = "UPDATE bank_accounts SET total = ? WHERE account = ? AND currency = ?";
     db.execute(update, [&total.to_string(), account, currency])?;
+    Ok(())
+}
+
+fn add_bookings(db: &Connection, entry: &Entry, bookings: &[Booking]) -> anyhow::Result<()> {
+    let mut insert = db.prepare_cached("INSERT INTO bank_bookings VALUES (?, ?)")?;
+    for booking in bookings {
+        let Some(Key(key)) = Key::of(booking) else { continue };
+        insert.execute([&key, &serde_json::to_string(&(entry, booking))?])?;
+        mark_key(db, &key)?;
+    }
+    Ok(())
+}
+
+/// Replaces the bookings of a stored entry if these name more creditors, as a statement with more details does.
+fn add_creditors(db: &Connection, entry: &Entry, bookings: &[Booking]) -> anyhow::Result<()> {
+    let query = "SELECT booking -> 1 FROM bank_bookings WHERE booking ->> '$[0].id' = ?";
+    let stored: Vec<Booking> = rows(db, query, [&entry.id], |row| json(row, 0))?;
+    let creditors = |bookings: &[Booking]| bookings.iter().flat_map(Booking::paid_ibans).count();
+    if creditors(bookings) <= creditors(&stored) {
+        return Ok(());
+    }
+    let delete = "DELETE FROM bank_bookings WHERE booking ->> '$[0].id' = ? RETURNING key";
+    for key in rows(db, delete, [&entry.id], |row| row.get::<_, String>(0))? {
+        mark_key(db, &key)?;
+    }
+    add_bookings(db, entry, bookings)
+}
+
+fn mark_key(db: &Connection, key: &str) -> anyhow::Result<()> {
+    db.prepare_cached("INSERT OR IGNORE INTO bank_changed_keys VALUES (?)")?.execute([key])?;
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Files newly signed payment files, matches the keys that have changed, and records the results.
 
-use super::{create_tables, json, rows};
+use super::{create_tables, early_files, json, rows};
 use crate::model::{Finding, FindingKind, RequestRow, Settlement, SignedRequest, Status};
 use crate::{logs, state};
 use rusqlite::{Connection, params};
@@ -13,6 +13,12 @@ use tally_tokenization::plaintext::contains_pan;
 /// The name of the mark that holds the last request that has been filed.
 const POSITION: &str = "bank requests";
 
+/// The name of the mark that holds the format of the stored orders.
+const FORMAT_MARK: &str = "bank order format";
+
+/// Orders with their creditors and execution dates. Those of release 0.3.0 have neither, and no mark.
+const FORMAT: i64 = 2;
+
 /// Settles the payment files that new statements or new log entries concern. Findings wait until `has_all_logs`,
 /// because a missing log could hold the file that explains a debit.
 pub(crate) fn settle(db: &Connection, has_all_logs: bool) -> anyhow::Result<()> {
@@ -21,6 +27,7 @@ pub(crate) fn settle(db: &Connection, has_all_logs: bool) -> anyhow::Result<()> 
     if !db.prepare("SELECT 1 FROM bank_accounts")?.exists([])? {
         return Ok(());
     }
+    discard_outdated_orders(db)?;
     file_new_requests(db)?;
     let transaction = db.unchecked_transaction()?;
     for key in rows(db, "DELETE FROM bank_changed_keys RETURNING key", [], |row| row.get::<_, String>(0))? {
@@ -32,6 +39,18 @@ pub(crate) fn settle(db: &Connection, has_all_logs: bool) -> anyhow::Result<()> 
     if has_all_logs {
         record_findings(db)?;
     }
+    Ok(transaction.commit()?)
+}
+
+/// The requests are then filed and matched again. Statements, settlements and findings stay.
+fn discard_outdated_orders(db: &Connection) -> anyhow::Result<()> {
+    if state::mark(db, FORMAT_MARK)? == Some(FORMAT) {
+        return Ok(());
+    }
+    let transaction = db.unchecked_transaction()?;
+    db.execute_batch("DELETE FROM bank_orders; DELETE FROM bank_requests")?;
+    state::set_mark(db, POSITION, 0)?;
+    state::set_mark(db, FORMAT_MARK, FORMAT)?;
     Ok(transaction.commit()?)
 }
 
@@ -117,6 +136,7 @@ fn match_key(db: &Connection, key: &str) -> anyhow::Result<()> {
 fn settle_file(db: &Connection, file: i64) -> anyhow::Result<()> {
     let query = "SELECT content, tally FROM bank_orders WHERE file = ?";
     let progress = camt::progress(&rows(db, query, [file], |row| Ok((json(row, 0)?, json(row, 1)?)))?);
+    early_files::record_debits(db, file, &progress)?;
     let transaction = progress.latest.map(|(day, reference)| transaction_id(day, &reference)).unwrap_or_default();
     let query = "SELECT digest, message_id FROM bank_files WHERE row = ?";
     let (digest, message_id): (String, String) = db.query_row(query, [file], |row| row.try_into())?;

@@ -1,5 +1,7 @@
 //! Tests of the bank statements, through a database. Amounts are whole euros, and days are those of March 2030.
 
+mod creditors;
+mod early_files;
 mod matching;
 mod statements;
 
@@ -16,6 +18,7 @@ use tally_domain::{
 const OURS: &str = "DE89370400440532013000";
 const ANNA: &str = "NL91ABNA0417164300";
 const BEN: &str = "GB29NWBK60161331926819";
+const THIEF: &str = "FR1420041010050500013M02606";
 
 /// Noon on the last day of February 2030.
 const DAY_ZERO_MS: i64 = 1_898_510_400_000;
@@ -37,6 +40,10 @@ fn payment(id: &str, transfers: &[(&str, i64, &str)]) -> String {
         transfers.len(),
         transfers.iter().map(transfer).collect::<String>()
     )
+}
+
+fn wages() -> [String; 1] {
+    [payment("F", &[("A", 100, ANNA), ("B", 200, BEN)])]
 }
 
 fn signed_amount(amount: i64) -> String {

@@ -2,10 +2,36 @@
 
 use super::value::printable;
 use super::xml::Element;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::{Account, Agent};
 
 /// The fewest characters of a bare account number that are compared with the end of an IBAN.
 const NUMBER_MIN_CHARS: usize = 5;
+
+/// The accounts that an order pays. They are grouped by the suffix that all names of an account share, because a block
+/// can have 25,000.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Creditors(BTreeMap<String, BTreeSet<String>>);
+
+impl Creditors {
+    pub(super) fn new<'a>(accounts: impl IntoIterator<Item = &'a Account>) -> Self {
+        let mut creditors = Self::default();
+        for account in accounts {
+            creditors.0.entry(account.suffix()).or_default().insert(account.to_string());
+        }
+        creditors
+    }
+
+    pub(super) fn include(&self, iban: &str) -> bool {
+        let alike = Account::iban(iban).and_then(|account| self.0.get(&account.suffix()));
+        alike.is_some_and(|names| names.contains(iban) || names.iter().any(|name| may_match(iban, name)))
+    }
+
+    pub(super) fn are_only(&self, iban: &str) -> bool {
+        self.0.values().flatten().all(|name| may_match(iban, name))
+    }
+}
 
 /// Reads an account: its canonical name if it has an IBAN or names its bank, and otherwise its number.
 pub(super) fn read(account: &Element) -> Option<String> {

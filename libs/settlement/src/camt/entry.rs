@@ -1,9 +1,11 @@
 //! Reads an `Ntry` element, and splits it into the transfers and batches that it books.
 
+use super::charges::Charges;
 use super::value::{self, Day, Money, fingerprint, has_code, printable, reference};
 use super::xml::Element;
 use super::{BadStatement, account};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// Which way money has moved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -28,6 +30,17 @@ pub struct Booking {
     pub(super) amounts: Vec<Money>,
     /// The code of a return's reason.
     pub(super) reason: Option<String>,
+    /// The creditors in a batch's details, if those lack amounts or transfers. Release 0.3.0 did not store them.
+    #[serde(default)]
+    pub(super) batch_creditors: BTreeSet<String>,
+}
+
+impl Booking {
+    /// The IBANs that a debit has paid, as far as the statement names them. In a return, banks may swap the parties.
+    pub fn paid_ibans(&self) -> impl Iterator<Item = &str> {
+        let named = self.creditor.iter().chain(&self.batch_creditors).map(String::as_str);
+        named.filter(|name| self.direction == Direction::Debit && account::is_iban(name))
+    }
 }
 
 /// An entry with the status `BOOK`.
@@ -44,7 +57,7 @@ pub(super) struct BookedEntry {
 /// A booking, with the charges that its own element lists.
 struct Part {
     booking: Booking,
-    charges: i128,
+    charges: Charges,
 }
 
 impl BookedEntry {
@@ -59,7 +72,7 @@ impl BookedEntry {
         // The indicator of a reversal is that of the reversal itself, and not of the original entry.
         let sign = value::sign(entry.required("CdtDbtInd")?)?;
         let is_return = value::flag(entry, "RvslInd")? == Some(true) || has_return_code(entry);
-        let charges = charges(entry, &amount.currency)?;
+        let charges = Charges::read(entry, &amount.currency)?;
         let reader = Reader { entry, amount: &amount, sign, is_return, charges };
         let mut bookings = reader.bookings()?;
         bookings.sort();
@@ -84,7 +97,7 @@ struct Reader<'a> {
     amount: &'a Money,
     sign: i128,
     is_return: bool,
-    charges: i128,
+    charges: Charges,
 }
 
 impl Reader<'_> {
@@ -94,10 +107,11 @@ impl Reader<'_> {
             parts.extend(self.parts(details)?);
         }
         if parts.len() != 1 && (parts.is_empty() || parts.iter().any(|part| part.booking.amounts.is_empty())) {
-            parts = vec![Part { booking: self.anonymous(Vec::new()), charges: 0 }];
+            parts = vec![Part { booking: self.anonymous(Vec::new()), charges: Charges::default() }];
         }
         // Banks list the same charges on the entry, on its transactions, or on both.
-        let charges = self.charges.max(parts.iter().map(|part| part.charges).sum());
+        let of_parts = parts.iter().map(|part| part.charges).fold(Charges::default(), Charges::plus);
+        let charges = if self.charges.gross > of_parts.gross { self.charges } else { of_parts };
         let mut bookings: Vec<_> = parts.into_iter().map(|part| part.booking).collect();
         if let [only] = bookings.as_mut_slice() {
             let instructed = self.entry.at("AmtDtls/InstdAmt/Amt").map(Money::read).transpose()?;
@@ -112,11 +126,12 @@ impl Reader<'_> {
             }
         }
         // The details must explain a debit. Otherwise a signed transfer could hide a larger amount.
+        let charged = charges.net.max(0);
         match self.unexplained(&bookings).filter(|_| self.sign < 0) {
-            Some(rest) if rest > charges => {
-                bookings.push(self.anonymous(vec![Money { units: rest - charges, ..self.amount.clone() }]));
+            Some(rest) if rest > charged => {
+                bookings.push(self.anonymous(vec![Money { units: rest - charged, ..self.amount.clone() }]));
             }
-            Some(rest) if rest < -charges => bookings = vec![self.anonymous(vec![self.amount.clone()])],
+            Some(rest) if rest < -charges.gross => bookings = vec![self.anonymous(vec![self.amount.clone()])],
             _ => {}
         }
         Ok(bookings)
@@ -148,12 +163,17 @@ impl Reader<'_> {
         let mut booking = Booking {
             block_id: id(batch, "PmtInfId").or_else(|| shared(|booking| &booking.block_id)),
             message_id: id(batch, "MsgId").or_else(|| shared(|booking| &booking.message_id)),
+            batch_creditors: parts.iter().flat_map(|part| part.booking.paid_ibans()).map(String::from).collect(),
             ..self.anonymous(total.into_iter().collect())
         };
         if self.sign > 0 && parts.iter().any(|part| part.booking.direction == Direction::Return) {
             booking.direction = Direction::Return;
         }
-        Ok(if batch.is_none() && parts.is_empty() { Vec::new() } else { vec![Part { booking, charges: 0 }] })
+        Ok(if batch.is_none() && parts.is_empty() {
+            Vec::new()
+        } else {
+            vec![Part { booking, charges: Charges::default() }]
+        })
     }
 
     fn transaction(&self, transaction: &Element, batch: Option<&Element>) -> Result<Part, BadStatement> {
@@ -176,8 +196,9 @@ impl Reader<'_> {
             creditor: transaction.at("RltdPties/CdtrAcct").and_then(account::read),
             amounts,
             reason: transaction.text_at("RtrInf/Rsn/Cd").map(printable),
+            batch_creditors: BTreeSet::new(),
         };
-        let charges = charges(transaction, &self.amount.currency)?;
+        let charges = Charges::read(transaction, &self.amount.currency)?;
         if sign > 0 || transaction.at("AmtDtls/InstdAmt").is_none() {
             self.add_amount_without(charges, &mut booking);
         }
@@ -185,9 +206,9 @@ impl Reader<'_> {
     }
 
     /// Adds the amount before charges as another reading. Few statements say whether an amount includes them.
-    fn add_amount_without(&self, charges: i128, booking: &mut Booking) {
+    fn add_amount_without(&self, charges: Charges, booking: &mut Booking) {
         let booked = booking.amounts.iter().find(|amount| amount.currency == self.amount.currency);
-        let change = if booking.direction == Direction::Debit { -charges } else { charges };
+        let change = if booking.direction == Direction::Debit { -charges.net } else { charges.net };
         let net = booked.map(|amount| Money { units: amount.units + change, ..amount.clone() });
         let net = net.filter(|net| net.units > 0 && !booking.amounts.contains(net));
         booking.amounts.extend(net);
@@ -203,6 +224,7 @@ impl Reader<'_> {
             creditor: None,
             amounts,
             reason: None,
+            batch_creditors: BTreeSet::new(),
         }
     }
 }
@@ -222,20 +244,4 @@ fn has_return_code(element: &Element) -> bool {
 
 fn id(parent: Option<&Element>, name: &str) -> Option<String> {
     reference(&parent?.text_at(name)?.to_uppercase())
-}
-
-/// The charges in the account's currency that may be part of the booked amount.
-fn charges(parent: &Element, currency: &str) -> Result<i128, BadStatement> {
-    let mut sum = 0;
-    for charges in parent.all("Chrgs") {
-        // Version 02 repeats `Chrgs`. Later versions have one, with records or only a total.
-        let records: Vec<_> = if charges.at("Rcrd").is_some() { charges.all("Rcrd").collect() } else { vec![charges] };
-        for record in records {
-            let amount = record.at("Amt").or_else(|| record.at("TtlChrgsAndTaxAmt")).map(Money::read).transpose()?;
-            if value::flag(record, "ChrgInclInd")? != Some(false) {
-                sum += amount.filter(|amount| amount.currency == currency).map_or(0, |amount| amount.units);
-            }
-        }
-    }
-    Ok(sum)
 }

@@ -1,6 +1,6 @@
 //! Matches the bookings of one key against its orders. Where several readings remain, it says so and picks none.
 
-use super::account;
+use super::account::{self, Creditors};
 use super::entry::{Booking, Direction};
 use super::order::Order;
 use super::statement::Entry;
@@ -19,6 +19,15 @@ pub struct Tally {
     pub(super) is_ambiguous: bool,
     /// The date and the bank's reference of the latest booking.
     pub(super) latest: Option<(Day, String)>,
+    /// The account and the currency of a statement that has a debit.
+    pub(super) debited_account: Option<(String, String)>,
+}
+
+impl Tally {
+    fn count_debit(&mut self, entry: &Entry) {
+        self.debits += 1;
+        self.debited_account = Some((entry.account.clone(), entry.amount.currency.clone()));
+    }
 }
 
 /// The result for one key.
@@ -90,7 +99,7 @@ impl<'a, 'o> Matcher<'a, 'o> {
             && (has_id || self.all(&candidates, |o| names_file(booking, o) || names_creditor(booking, o)));
         match booking.direction {
             Direction::Debit if is_identified => {}
-            Direction::Debit if candidates.is_empty() => self.alert(same, self.mismatch(entry, booking)),
+            Direction::Debit if candidates.is_empty() => self.alert(same, &self.mismatch(entry, booking)),
             Direction::Debit => {
                 self.update(&candidates, |tally| tally.is_maybe_debited = true);
                 self.alert(same, "has the amount of a signed transfer, but no ID that confirms it");
@@ -118,7 +127,7 @@ impl<'a, 'o> Matcher<'a, 'o> {
     /// The orders that fit a booking, sorted.
     fn candidates(&self, entry: &Entry, booking: &Booking) -> Vec<usize> {
         let with_amount = || booking.amounts.iter().filter_map(|amount| self.by_amount.get(amount));
-        let fits = |signed: &Signed| is_possible(entry, signed) && !has_other_creditor(booking, &signed.2);
+        let fits = |signed: &Signed| is_possible(entry, signed) && other_creditor(booking, &signed.2).is_none();
         let with_creditor = with_amount().filter_map(|orders| orders.get(booking.creditor.as_deref()?));
         let mut found = self.filter(with_creditor.flatten().copied(), fits);
         if found.is_empty() {
@@ -137,27 +146,29 @@ impl<'a, 'o> Matcher<'a, 'o> {
     }
 
     /// Says why a debit has no candidate.
-    fn mismatch(&self, entry: &Entry, booking: &Booking) -> &'static str {
+    fn mismatch(&self, entry: &Entry, booking: &Booking) -> String {
         let with_amount = booking.amounts.iter().filter_map(|amount| self.by_amount.get(amount));
         let nearest = with_amount.flat_map(BTreeMap::values).flatten().next().and_then(|i| self.orders.get(*i));
         match nearest {
             _ if self.orders.is_empty() || (booking.end_to_end_id.is_none() && booking.block_id.is_none()) => {
-                "is in no signed payment file"
+                "is in no signed payment file".into()
             }
-            None => "has the ID of a signed payment, but another amount or currency",
+            None => "has the ID of a signed payment, but another amount or currency".into(),
             Some((_, _, order)) if !account::may_match(&entry.account, &order.debtor) => {
-                "has the ID and amount of a payment that was signed for another account"
+                "has the ID and amount of a payment that was signed for another account".into()
             }
-            Some((_, _, order)) if has_other_creditor(booking, order) => {
-                "has the ID and amount of a signed payment, but went to another creditor account"
-            }
-            Some(_) => "has the ID and amount of a signed payment, but was booked before that was signed",
+            Some((_, _, order)) => match other_creditor(booking, order) {
+                Some(iban) => {
+                    format!("has the ID and amount of a signed payment, but went to another creditor account: {iban}")
+                }
+                None => "has the ID and amount of a signed payment, but was booked before that was signed".into(),
+            },
         }
     }
 
     fn assign_debits(&mut self, candidates: Vec<usize>, mut debits: Vec<&'a Booked>) {
         if let [only] = candidates[..] {
-            debits.iter().for_each(|(entry, _)| self.record(only, entry, |tally| tally.debits += 1));
+            debits.iter().for_each(|(entry, _)| self.record(only, entry, |tally| tally.count_debit(entry)));
             return;
         }
         let is_within = |(others, _): &mut (Vec<usize>, _)| others.iter().all(|i| candidates.binary_search(i).is_ok());
@@ -169,7 +180,7 @@ impl<'a, 'o> Matcher<'a, 'o> {
         self.alert(&surplus, "was booked more often than it was signed");
         if debits.len() == open.len() && self.are_interchangeable(&candidates) {
             for (index, (entry, _)) in open.into_iter().zip(debits) {
-                self.record(index, entry, |tally| tally.debits += 1);
+                self.record(index, entry, |tally| tally.count_debit(entry));
             }
         } else {
             self.unassigned.push((open, debits));
@@ -215,7 +226,7 @@ impl<'a, 'o> Matcher<'a, 'o> {
         }
     }
 
-    fn record(&mut self, index: usize, entry: &Entry, count: fn(&mut Tally)) {
+    fn record(&mut self, index: usize, entry: &Entry, count: impl Fn(&mut Tally)) {
         self.update(&[index], |tally| {
             count(tally);
             tally.latest = tally.latest.take().max(Some((entry.day, entry.reference.clone())));
@@ -235,10 +246,11 @@ fn is_possible(entry: &Entry, (_, signed, order): &Signed) -> bool {
     entry.day.next() >= *signed && account::may_match(&entry.account, &order.debtor)
 }
 
-/// Whether a debit has certainly gone to another account. In a return, banks may swap the parties.
-fn has_other_creditor(booking: &Booking, order: &Order) -> bool {
-    let are_ibans = booking.creditor.as_deref().is_some_and(account::is_iban) && account::is_iban(&order.creditor);
-    booking.direction == Direction::Debit && are_ibans && !names_creditor(booking, order)
+/// An IBAN that a debit has paid against the order.
+fn other_creditor<'a>(booking: &'a Booking, order: &Order) -> Option<&'a str> {
+    // A single transaction pays the whole amount to its creditor, which leaves nothing for the others of a block.
+    let fits = if booking.creditor.is_some() { Creditors::are_only } else { Creditors::include };
+    booking.paid_ibans().find(|iban| !fits(&order.creditors, iban))
 }
 
 fn names_creditor(booking: &Booking, order: &Order) -> bool {

@@ -1,7 +1,8 @@
 //! What a signed payment file tells the bank to do, and the keys under which bookings can refer to it.
 
+use super::account::Creditors;
 use super::entry::{Booking, Direction};
-use super::value::{Money, fingerprint, printable, reference};
+use super::value::{Day, Money, fingerprint, printable, reference};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 use tally_domain::facts::{Amount, PaymentFacts};
@@ -46,7 +47,10 @@ pub struct Order {
     pub(super) debtor: String,
     /// The creditor's account. For a block, a fingerprint of who receives what.
     pub(super) creditor: String,
+    pub(super) creditors: Creditors,
     pub(super) amount: Money,
+    /// The requested execution date.
+    pub(super) execution: Option<Day>,
 }
 
 /// The orders of a file, each with its key. A transfer without an `EndToEndId` can appear under two keys.
@@ -68,7 +72,10 @@ pub fn orders(file: &PaymentFacts) -> Vec<(Key, Order)> {
             message_id: id(&file.message_id),
             debtor: block.debtor.to_string(),
             creditor: fingerprint(&payees.collect::<Vec<_>>()),
+            // They are added below, so that the transfers do not each copy them.
+            creditors: Creditors::default(),
             amount: money(sum),
+            execution: Day::parse(&block.execution_date),
         };
         let block_key = whole.block_id.as_deref().map(Key::block);
         for (transfer, position) in block.transfers.iter().zip(start..) {
@@ -76,18 +83,20 @@ pub fn orders(file: &PaymentFacts) -> Vec<(Key, Order)> {
                 transfers: position..position + 1,
                 label: Some(printable(&transfer.end_to_end_id)),
                 creditor: transfer.creditor.to_string(),
+                creditors: Creditors::new([&transfer.creditor]),
                 amount: money(transfer.amount),
                 ..whole.clone()
             };
             let end_to_end_id = id(&transfer.end_to_end_id);
-            // A block's only transfer stands for the block, so that its creditor is compared.
+            // A block's only transfer stands for the block.
             if end_to_end_id.is_none() || block.transfers.len() == 1 {
                 orders.extend(block_key.clone().map(|key| (key, order.clone())));
             }
             orders.push((end_to_end_id.map_or_else(|| Key::amount(&order.amount), |id| Key::transfer(&id)), order));
         }
         start = whole.transfers.end;
-        orders.extend(block_key.filter(|_| block.transfers.len() > 1).map(|key| (key, whole)));
+        let creditors = Creditors::new(block.transfers.iter().map(|transfer| &transfer.creditor));
+        orders.extend(block_key.filter(|_| block.transfers.len() > 1).map(|key| (key, Order { creditors, ..whole })));
     }
     orders
 }

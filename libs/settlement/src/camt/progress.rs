@@ -3,6 +3,7 @@
 use super::matching::Tally;
 use super::order::Order;
 use super::value::Day;
+use std::collections::BTreeMap;
 
 /// The most transfers that a description names for each state. A file can have 25,000.
 const NAMED_MAX: usize = 20;
@@ -34,6 +35,19 @@ pub struct Progress {
     /// The number of debits beyond one for each transfer. A return does not lower it, because sending a transfer again
     /// needs a new signature.
     pub repeated_debits: u64,
+    /// The number of debited transfers, for each account and execution date.
+    pub debited: BTreeMap<Debited, usize>,
+}
+
+/// Where transfers were debited, and when the file asked for that.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Debited {
+    /// The account, as its statements name it.
+    pub account: String,
+    /// The account's currency.
+    pub currency: String,
+    /// The requested execution date, if it can be read.
+    pub execution: Option<Day>,
 }
 
 #[derive(Clone, Default)]
@@ -57,7 +71,12 @@ impl Transfer<'_> {
 pub fn progress(orders: &[(Order, Tally)]) -> Progress {
     let count = orders.iter().map(|(order, _)| order.transfers.end).max().unwrap_or(0);
     let mut transfers = vec![Transfer::default(); count];
+    let mut debited = BTreeMap::<_, usize>::new();
     for (order, tally) in orders {
+        if let Some((account, currency)) = tally.debited_account.clone() {
+            *debited.entry(Debited { account, currency, execution: order.execution }).or_default() +=
+                order.transfers.len();
+        }
         for transfer in transfers.get_mut(order.transfers.clone()).unwrap_or_default() {
             transfer.order = transfer.order.or(order.label.is_some().then_some(order));
             transfer.tally.debits += tally.debits;
@@ -82,6 +101,7 @@ pub fn progress(orders: &[(Order, Tally)]) -> Progress {
         detail: lists.into_iter().flatten().collect::<Vec<_>>().join("; "),
         latest: orders.iter().filter_map(|(_, tally)| tally.latest.as_ref()).max().cloned(),
         repeated_debits: transfers.iter().map(|transfer| u64::from(transfer.tally.debits.saturating_sub(1))).sum(),
+        debited,
     }
 }
 

@@ -86,7 +86,7 @@ impl Day {
         Self::parse(element.text()).ok_or_else(|| element.invalid("a date such as 2026-03-31"))
     }
 
-    fn parse(text: &str) -> Option<Self> {
+    pub(super) fn parse(text: &str) -> Option<Self> {
         let (date, rest) = text.split_at_checked("2026-03-31".len())?;
         let [year, month, day] = date.split('-').collect::<Vec<_>>()[..] else { return None };
         let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;

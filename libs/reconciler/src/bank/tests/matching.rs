@@ -17,10 +17,6 @@ fn invoice() -> [String; 1] {
     [payment("F", &[("inv-1", 100, ANNA)])]
 }
 
-fn wages() -> [String; 1] {
-    [payment("F", &[("A", 100, ANNA), ("B", 200, BEN)])]
-}
-
 #[test]
 fn file_is_pending_then_paid_and_then_failed_after_returns() {
     let bank = Bank::new();
@@ -76,6 +72,21 @@ fn listed_charges_and_letter_case_do_not_prevent_a_match() {
     ] {
         let (bank, statuses) = run(&invoice(), &[(2, -105, form.clone())]);
         assert_eq!((statuses, bank.findings()), (vec![Some(Paid)], vec![]), "{form}");
+    }
+}
+
+#[test]
+fn credited_charge_lowers_a_debit_and_explains_no_excess() {
+    let id = with_id("inv-1");
+    let refund = format!("<Chrgs>{}</Chrgs>", signed_amount(5));
+    let both = format!("<Chrgs><Rcrd>{}</Rcrd><Rcrd>{}</Rcrd></Chrgs>", signed_amount(-8), signed_amount(5));
+    for (charges, booked) in [(refund, -95), (both, -103)] {
+        let stated = details(&format!("{id}{}{charges}", signed_amount(-100)));
+        for form in [format!("{charges}{}", details(&id)), details(&format!("{id}{charges}")), stated.clone()] {
+            let (bank, statuses) = run(&invoice(), &[(2, booked, form.clone())]);
+            assert_eq!((statuses, bank.findings()), (vec![Some(Paid)], vec![]), "{form}");
+        }
+        run(&invoice(), &[(2, -105, stated)]).0.assert_findings(&["is in no signed payment file"]);
     }
 }
 
@@ -219,7 +230,7 @@ fn sample_statements_settle_their_payments() {
         payment("WAGES", &[("WAGE-1", 100, ANNA), ("WAGE-2", 150, BEN)]),
         payment("G", &[("USD-1", 5000, BEN)]).replace("EUR", "USD"),
     ];
-    let requests = files.map(|file| bank.sign(1, &file));
+    let requests = files.map(|file| bank.sign(4, &file));
     bank.import(include_str!("../../../../settlement/tests/samples/camt.053.001.02.xml"));
     bank.import(include_str!("../../../../settlement/tests/samples/camt.053.001.08.xml"));
     assert_eq!(requests.map(|request| bank.status(request)), [Some(Paid), Some(Pending), Some(Paid)]);

@@ -57,7 +57,7 @@ fn overlapping_statements_that_disagree_are_a_doubt() {
 #[test]
 fn equal_entries_in_two_statements_of_one_day_both_count() {
     let bank = Bank::new();
-    bank.sign(1, &payment("F", &[("A", 100, ANNA)]));
+    bank.sign(2, &payment("F", &[("A", 100, ANNA)]));
     for (number, opening) in [(2, 900), (1, 1000)] {
         let balances = balance("OPBD", 2, opening) + &balance("CLBD", 2, opening - 100);
         bank.import(&document(&format!("<Id>S</Id><LglSeqNb>{number}</LglSeqNb>{balances}"), &[debit(2, 100, "A")]));
@@ -101,7 +101,7 @@ fn paginated_statement_counts_once_all_pages_are_imported() {
                 document(&head, &[debit(2, 100, "A")]).replace("<Stmt>", &place)
             };
             let bank = Bank::new();
-            let request = bank.sign(1, &payment("F", &[("A", 100, ANNA); 3]));
+            let request = bank.sign(2, &payment("F", &[("A", 100, ANNA); 3]));
             for number in [3, 1, 3] {
                 bank.import(&page(number));
             }
