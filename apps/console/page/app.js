@@ -968,6 +968,7 @@ var errors = {
     "The request does not exist on this node, or you do not have access to it.",
     "本节点没有该请求，或你无权查看。"
   ],
+  REQUEST_UNKNOWN: ["Some nodes did not respond, so the request may exist.", "部分节点未响应，该请求可能存在。"],
   REQUEST_ID_CONFLICT: ["The request ID was already used for a different request.", "该请求编号已用于另一个请求。"],
   MALFORMED: ["The request is not correctly encoded.", "请求的编码不正确。"],
   OVERSIZED: ["The request is too large.", "请求过大。"],
@@ -5350,7 +5351,7 @@ var policy2 = {
       "密钥 {0} 属于 {1}（networks.toml），而此请求针对 {2}"
     ],
     ["its blockhash would expire first: build it with a durable nonce", "其区块哈希会先过期：请使用持久 nonce 构建"],
-    ["the transaction expired at {time}: build it again", "交易已于 {0} 过期：请重新构建"],
+    ["the transaction expired at {time}", "交易已于 {0} 过期"],
     [
       "the transaction expires at {time}, more than 24 hours from now: set an earlier `expiration`",
       "交易于 {0} 过期，距今超过 24 小时：请设置更早的 expiration"
@@ -5575,6 +5576,7 @@ var tron = {
     ["{name} pays {code} {id} units of the TRC-10 token {text}", "{0} 向 {1} 支付 {2} 个最小单位的 TRC-10 代币 {3}"],
     ["{tronEffect}{callValue?}{callToken?}{foreign?}{permission?}{memo?}", "{0}{1}{2}{3}{4}{5}"],
     ["an address of 21 bytes that begins with 0x41", "以 0x41 开头的 21 字节地址"],
+    ["at least 1000000 (1 TRX)", "不小于 1000000（1 TRX）的数"],
     ["BANDWIDTH or ENERGY", " BANDWIDTH 或 ENERGY"],
     ["another account than `owner_address`", " owner_address 以外的账户"],
     [

@@ -4,12 +4,16 @@ use super::address::{self, Account, PREFIX};
 use super::opaque::{self, Opaque};
 use super::wire::{Delegate, Parsed, Transfer, Trigger, not_negative, positive};
 use super::{BadTron, types};
+use tally_domain::Edition;
 
 /// The selector of the TRC-20 function `transfer(address,uint256)`.
 pub(super) const TRANSFER_SELECTOR: [u8; 4] = [0xa9, 0x05, 0x9c, 0xbb];
 
 /// The blocks for which `lock` locks a delegation that states no period: three days.
 const LOCK_DEFAULT_BLOCKS: u64 = 86_400;
+
+/// The smallest delegation that Tron executes: 1 TRX.
+const DELEGATION_MIN_SUN: i64 = 1_000_000;
 
 /// What a contract does.
 pub(super) enum Effect {
@@ -30,7 +34,7 @@ pub(super) struct Loan {
     pub(super) lock_blocks: u64,
 }
 
-pub(super) fn effect(tx: &Parsed) -> Result<Effect, BadTron> {
+pub(super) fn effect(edition: Edition, tx: &Parsed) -> Result<Effect, BadTron> {
     match tx.name.as_str() {
         types::TRANSFER => {
             let Transfer { owner_address, to_address, amount } = tx.parameter()?;
@@ -38,7 +42,7 @@ pub(super) fn effect(tx: &Parsed) -> Result<Effect, BadTron> {
             Ok(Effect::Payment { token: None, to, amount: positive("amount", amount)?.into() })
         }
         types::TRIGGER => call(&tx.parameter()?),
-        types::DELEGATE | types::UNDELEGATE => loan(tx).map(Effect::Loan),
+        types::DELEGATE | types::UNDELEGATE => loan(edition, tx).map(Effect::Loan),
         _ => opaque::other(tx).map(Effect::Opaque),
     }
 }
@@ -63,11 +67,14 @@ pub(super) fn address_and_amount(arguments: &[u8]) -> Option<(Account, &[u8; 32]
     Some((account.try_into().ok()?, amount.try_into().ok()?))
 }
 
-fn loan(tx: &Parsed) -> Result<Loan, BadTron> {
+fn loan(edition: Edition, tx: &Parsed) -> Result<Loan, BadTron> {
     let Delegate { owner_address, resource, balance, receiver_address, lock, lock_period } = tx.parameter()?;
     let is_delegation = tx.name == types::DELEGATE;
     if !is_delegation && (lock || lock_period != 0) {
         return Err(BadTron::NotCanonical { message: tx.name.clone() });
+    }
+    if edition >= Edition::Four && is_delegation && balance < DELEGATION_MIN_SUN {
+        return Err(BadTron::Field { field: "balance", want: "at least 1000000 (1 TRX)" });
     }
     Ok(Loan {
         method: if is_delegation { "delegate" } else { "undelegate" },

@@ -27,7 +27,7 @@ pub(super) fn decode(context: Context<'_>, content: &[u8]) -> Result<Decoded, Ch
 fn facts(context: Context<'_>, tx: &Parsed, fee: u64) -> Result<Facts, ChainError> {
     let opaque = |opaque| Ok(Facts::Opaque(opaque_facts(context, tx, fee, opaque)));
     let (mut payouts, mut delegation, mut hints) = (Vec::new(), None, Vec::new());
-    match contract::effect(tx)? {
+    match contract::effect(context.edition, tx)? {
         effect if tx.permission_id != 0 => return opaque(opaque::under_permission(tx, effect)),
         Effect::Opaque(other) => return opaque(other),
         Effect::Loan(loan) if context.receiving_paths.is_empty() => return opaque(opaque::foreign_loan(tx, &loan)),

@@ -13,7 +13,7 @@ pub(super) const SAFE_TX: &str = "SafeTx(address to,uint256 value,bytes data,uin
      baseGas,uint256 gasPrice,address gasToken,address refundReceiver,uint256 nonce)";
 
 /// Safe's `MultiSend` and `MultiSendCallOnly`, which make several calls for a Safe that delegates to them: versions
-/// 1.1.1 to 1.5.0 at every address that `safe-deployments` names. A contract at any other address is not trusted.
+/// 1.1.1 to 1.5.0 from `safe-deployments`. A contract that is not here or in the next list is not trusted.
 const MULTI_SEND: [Address; 11] = [
     address!("0x8D29bE29923b68abfDD21e541b9374737B49cdAD"),
     address!("0xA238CBeb142c10Ef7Ad8442C6D1f9E89e07e7761"),
@@ -27,6 +27,10 @@ const MULTI_SEND: [Address; 11] = [
     address!("0x218543288004CD07832472D464648173c77D7eB7"),
     address!("0xA83c336B20401Af773B6219BA5027174338D1836"),
 ];
+
+/// Version 1.4.1 of both contracts on zkSync. They count from edition 4, because all nodes must show the same text.
+const MULTI_SEND_FROM_EDITION_FOUR: [Address; 2] =
+    [address!("0x309D0B190FeCCa8e1D5D8309a16F7e3CB133E885"), address!("0x0408EF011960d02349d50286D20531229BCef773")];
 
 /// Maximum number of calls in a batch before edition 3, because each is shown to approvers.
 const CALLS_MAX: usize = 256;
@@ -47,11 +51,15 @@ pub(super) fn transaction(
         let is_clear = calls.len() <= calls_max && calls.iter().all(|call| call.to != Address::ZERO);
         is_clear.then(|| calls.iter().map(|call| describe(edition, chain, safe, *call)).collect())
     };
-    let is_multi_send = call.delegated && MULTI_SEND.contains(&call.to);
+    let is_multi_send = call.delegated && is_official_multi_send(edition, call.to);
     Some(match is_multi_send.then(|| multi_send_calls(call.input, describe_all)).flatten() {
         Some(calls) => SafeTransaction { multisend_address: lower_hex(call.to), calls },
         None => SafeTransaction { multisend_address: String::new(), calls: vec![describe(edition, chain, safe, call)] },
     })
+}
+
+fn is_official_multi_send(edition: Edition, contract: Address) -> bool {
+    MULTI_SEND.contains(&contract) || (edition >= Edition::Four && MULTI_SEND_FROM_EDITION_FOUR.contains(&contract))
 }
 
 /// The one call that a `SafeTx` message names.

@@ -102,3 +102,16 @@ fn batch_through_the_official_safe_contract_is_decoded_call_by_call() {
         assert!(matches!(one.calls[0].effect, Facts::Opaque(_)), "{one:?}");
     }
 }
+
+#[test]
+fn zksync_contracts_of_version_1_4_1_are_known_from_edition_four() {
+    let data = multi_send(&packed(0, USDC, &transfer(5)));
+    for contract in ["0x309d0b190fecca8e1d5d8309a16f7e3cb133e885", "0x0408ef011960d02349d50286d20531229bcef773"] {
+        let content = safe_tx(contract, 1, &data).to_string().into_bytes();
+        for (edition, expected) in [(Edition::Three, ""), (Edition::Four, contract)] {
+            let decoded = decode_as(edition, PayloadKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", &content);
+            let Facts::TypedData(typed) = decoded.unwrap().facts else { panic!("typed data") };
+            assert_eq!(typed.safe.unwrap().multisend_address, expected);
+        }
+    }
+}

@@ -8,6 +8,7 @@ export const tron: Rules = {
     ["{name} pays {code} {id} units of the TRC-10 token {text}", "{0} 向 {1} 支付 {2} 个最小单位的 TRC-10 代币 {3}"],
     ["{tronEffect}{callValue?}{callToken?}{foreign?}{permission?}{memo?}", "{0}{1}{2}{3}{4}{5}"],
     ["an address of 21 bytes that begins with 0x41", "以 0x41 开头的 21 字节地址"],
+    ["at least 1000000 (1 TRX)", "不小于 1000000（1 TRX）的数"],
     ["BANDWIDTH or ENERGY", " BANDWIDTH 或 ENERGY"],
     ["another account than `owner_address`", " owner_address 以外的账户"],
     [

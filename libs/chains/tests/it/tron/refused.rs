@@ -60,6 +60,20 @@ fn values_that_the_chain_refuses_are_named() {
 }
 
 #[test]
+fn delegation_below_one_trx_is_refused_from_edition_four() {
+    for (edition, name, sun, refusal) in [
+        (Edition::Four, "delegate", TRX - 1, Some(Reason::TxUnparseable)),
+        (Edition::Four, "delegate", TRX, None),
+        (Edition::Four, "undelegate", 1, None),
+        (Edition::Three, "delegate", 1, None),
+    ] {
+        let content = rebuilt(name, |raw| fields(raw)["balance"] = sun.into());
+        let decoded = wallet("m").decode(edition, WalletFormat::TronTransaction, ExactNetwork::Tron.chain(), &content);
+        assert_eq!(decoded.err().map(|error| error.reason()), refusal, "{name} {sun}");
+    }
+}
+
+#[test]
 fn oversized_content_says_how_much_fits() {
     let longest = rebuilt("trx", |raw| raw["data"] = "61".repeat(tron::MEMO_MAX_BYTES).into());
     assert_eq!(spend(&longest, "m", &[]).memos[0].len(), tron::MEMO_MAX_BYTES);
