@@ -196,6 +196,9 @@ fn advice(status: u16, code: &str) -> &'static str {
         (_, "ExpiredToken" | "InvalidToken" | "InvalidAccessKeyId" | "SignatureDoesNotMatch") => {
             "; check or renew the credentials"
         }
+        (501, _) | (_, "NotImplemented") => {
+            "; use a store that supports conditional writes (If-None-Match) and SHA-256 checksums"
+        }
         (300..400, _) | (_, "AuthorizationQueryParametersError") => "; use the endpoint and region of the bucket",
         (403, _) => "; check the clock, and that the credentials allow s3:PutObject, s3:GetObject and s3:ListBucket",
         _ => "",

@@ -78,6 +78,15 @@ fn upload_is_conditional_and_is_repeated_while_the_store_is_busy() {
 }
 
 #[test]
+fn store_without_conditional_writes_is_explained() {
+    let server = Server::new();
+    let requests = server.answer(vec![error(501, "NotImplemented")]);
+    let error = S3::new(server.config.clone()).unwrap().put("x", b"").unwrap_err();
+    assert!(error.to_string().contains("conditional writes"), "{error}");
+    requests.join().unwrap();
+}
+
+#[test]
 fn doubtful_responses_mean_unavailable_and_reveal_no_secret() {
     let server = Server::new();
     let s3 = S3::new(server.config.clone()).unwrap();

@@ -39,7 +39,7 @@ impl<'a> Reply<'a> {
             (403 | 404, _) => Self::NotRegistered,
             (409, Some(known)) if known > size => Self::Conflict(known),
             (409, Some(known)) if known != old_size => Self::KnownSize(known),
-            // For equal sizes with different roots, the specification has 409, and litewitness answers 422.
+            // For equal sizes with different roots, the specification has 422. Its earlier versions had 409.
             (409, Some(_)) if old_size == size => Self::Conflict(size),
             (409, None) if old_size == size && !text.starts_with('<') => Self::Conflict(size),
             (422, _) if old_size > 0 => Self::Conflict(old_size),
