@@ -47,7 +47,7 @@ class Books(ChainTest):
         self.assertIn("which is 100 QRK", report["findings"][0]["detail"])
         self.chain.reorganise(1)
         self.accept(report["findings"][0]["id"])
-        self.assertEqual(self.reconciler.run()["verdict"], "reconciled")
+        self.assertRegex(cluster.shared().run(self.reconciler.arguments()), "Accepted findings\n.*accepted: known")
 
     def test_fees_reverts_and_reorganisations_add_up_and_a_loss_of_one_wei_does_not(self) -> None:
         self.pay(to=QUIRKY, value=ETHER)
@@ -81,7 +81,9 @@ class Books(ChainTest):
             self.chain.transact(to=QUIRKY, data=call_data("setFee(uint256)", fee))
             payments.append(self.pay(**transfer(VENDOR, TOKEN, QUIRKY)))
         self.chain.finalise()
-        self.assertEqual(statuses(self.reconciler.run(), *payments), ["unknown"] * 3)
+        report = self.reconciler.run()
+        self.assertEqual(statuses(report, *payments), ["unknown"] * 3)
+        self.assertIn("received 1 % too little", json.dumps(report["requests"]))
         self.accept(f"{payments[0]['request_id']} {payments[2]['request_id']}")
         report = self.reconciler.run()
         self.assertEqual((report["verdict"], statuses(report, *payments)), ("unknown", ["paid", "unknown", "unknown"]))

@@ -149,7 +149,11 @@ fn accept_asset(db: &Connection, limit: Shortfall<'_>, note: &str) -> anyhow::Re
         ))
     );
     limit.accept(db, note)?;
-    let text = format!("ACCEPTED shortfalls of up to {percent} % for {asset} on {chain}");
+    let text = if percent > 0.0 {
+        format!("ACCEPTED shortfalls of up to {percent} % for {asset} on {chain}")
+    } else {
+        format!("ENDED the acceptance of new shortfalls for {asset} on {chain}")
+    };
     let document = json!({ "verdict": "accepted", "chain": chain, "asset": asset, "percent": percent, "note": note });
     Ok(CommandOutput::success(text, document))
 }

@@ -74,9 +74,13 @@ impl Report {
         });
         let chains = self.chains.iter().filter_map(|chain| {
             let detail = match chain.progress {
-                Progress::Starting => "starting".into(),
+                Progress::Starting => "starting, which includes deriving any new addresses".into(),
                 Progress::CatchingUp { blocks_left } => format!("catching up; {blocks_left} blocks are left"),
-                Progress::Current if chain.holdings.is_none() && is_evm(&chain.id) => "reading the balances".into(),
+                Progress::Current if chain.holdings.is_none() && is_evm(&chain.id) => {
+                    let addresses =
+                        chain.coverage.keys.iter().map(|key| key.configured_addresses + key.logged_addresses);
+                    format!("reading the balances of {} addresses", addresses.sum::<u64>())
+                }
                 Progress::Current | Progress::Failed(_) => return None,
             };
             Some(Doubt { subject: format!("scan of {}", chain.id), detail })

@@ -63,7 +63,8 @@ pub(super) fn open(db: &Connection, days: &Uncovered<'_>) -> anyhow::Result<Vec<
 pub(super) fn doubt(early: &Finding) -> Doubt {
     let id = early.id();
     let detail = format!(
-        "{}; import the earlier statements, or check with the bank and run `tally reconcile accept {id}`",
+        "{}; import the earlier statements, or check with the bank and run `tally reconcile accept {id} --config FILE \
+         --note TEXT`",
         early.detail
     );
     Doubt { subject: format!("debit {id}"), detail }

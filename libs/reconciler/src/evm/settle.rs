@@ -43,6 +43,12 @@ fn without_transaction(status: Status, detail: &str) -> Option<Settlement> {
     Some(Settlement { status, transaction: String::new(), block: None, detail: detail.into() })
 }
 
+fn with_advice(reason: &str, request: &Due, execution: &Execution) -> String {
+    let largest = request.expected.shortfalls(execution).into_iter().map(|(_, percent)| percent).reduce(f64::max);
+    let size = largest.map(|percent| format!(" A payee has received {percent} % too little.")).unwrap_or_default();
+    format!("{reason}.{size} Explain it with `tally reconcile accept --config FILE REQUEST_ID --note TEXT`")
+}
+
 /// Has the next pass apply new acceptances.
 pub(crate) fn settle_unknown_again(db: &Connection) -> anyhow::Result<()> {
     store::create_tables(db)?;
@@ -121,9 +127,7 @@ impl Scan<'_> {
             Outcome::Paid => mined.settlement(Status::Paid, ""),
             Outcome::Unclear(reason) => match self.accepted_difference(request, mined, execution)? {
                 Some(detail) => mined.settlement(Status::Paid, detail),
-                None => {
-                    mined.settlement(Status::Unknown, format!("{reason}, and explain it with `tally reconcile accept`"))
-                }
+                None => mined.settlement(Status::Unknown, with_advice(&reason, request, execution)),
             },
         };
         let owner = self.owner_of(request, &mined.used)?;

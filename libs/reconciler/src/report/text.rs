@@ -68,7 +68,7 @@ impl Newest {
 }
 
 pub(super) fn render(report: &Report, db: &Connection) -> anyhow::Result<String> {
-    let [mut outstanding, mut findings]: [Section; 2] = Default::default();
+    let mut outstanding = Section::default();
     let [mut unknown, mut unpaid, mut replaced, mut uncovered]: [Newest; 4] = Default::default();
     let counts = requests::each(report, db, |line| {
         match line.standing {
@@ -82,8 +82,6 @@ pub(super) fn render(report: &Report, db: &Connection) -> anyhow::Result<String>
         Ok(())
     })?;
     let unwatched = unwatched::list(report, db)?.into_iter().map(|one| format!("{}: {}", one.subject, one.detail));
-    let mut query = db.prepare("SELECT * FROM findings WHERE accepted_ms IS NULL ORDER BY action DESC, rowid")?;
-    query.query_and_then([], state::read_finding)?.try_for_each(|stored| findings.push(|| finding(db, &stored?)))?;
     let headline = match report.verdict(db)? {
         Verdict::Reconciled => "RECONCILED",
         Verdict::Findings => "FINDINGS",
@@ -97,7 +95,10 @@ pub(super) fn render(report: &Report, db: &Connection) -> anyhow::Result<String>
     );
     let totals = report.chains.iter().flat_map(|chain| &chain.holdings).flat_map(|holdings| &holdings.totals);
     for (heading, section) in [
-        ("Findings (`tally reconcile accept` records an explanation)", findings),
+        (
+            "Findings (explain one with `tally reconcile accept --config FILE ID --note TEXT`)",
+            findings(db, "accepted_ms IS NULL ORDER BY action DESC, rowid")?,
+        ),
         ("Doubts", Section::of(report.doubts().iter().map(|doubt| format!("{}: {}", doubt.subject, doubt.detail)))),
         ("Warnings", Section::of(report.warnings.iter().cloned())),
         ("Not watched", Section::of(unwatched)),
@@ -108,6 +109,7 @@ pub(super) fn render(report: &Report, db: &Connection) -> anyhow::Result<String>
         ("Outstanding requests", outstanding),
         ("Balances", Section::of(totals.filter(|total| total.amount.as_deref() != Some("0")).map(balance))),
         ("Unexplained increases and accepted decreases", changes(db)?),
+        ("Accepted findings", findings(db, "accepted_ms IS NOT NULL ORDER BY accepted_ms DESC")?),
         ("Accepted assets", Section::of(acceptances::assets(db)?.iter().map(accepted_asset))),
         ("Covered", Section::of(coverage(report))),
     ] {
@@ -116,14 +118,22 @@ pub(super) fn render(report: &Report, db: &Connection) -> anyhow::Result<String>
     Ok(text)
 }
 
-fn finding(db: &Connection, StoredFinding { id, finding, .. }: &StoredFinding) -> anyhow::Result<String> {
+fn findings(db: &Connection, selection: &str) -> anyhow::Result<Section> {
+    let mut section = Section::default();
+    let mut query = db.prepare(&format!("SELECT * FROM findings WHERE {selection}"))?;
+    query.query_and_then([], state::read_finding)?.try_for_each(|stored| section.push(|| finding(db, &stored?)))?;
+    Ok(section)
+}
+
+fn finding(db: &Connection, StoredFinding { id, finding, accepted, .. }: &StoredFinding) -> anyhow::Result<String> {
     let freezes = freeze::records(db, id)?.into_iter().map(|FreezeRecord { key, state, error }| {
         let error = error.map(|error| format!(", NOT FROZEN: {error}")).unwrap_or_default();
         // The record says what the reconciler has done. The key may have been unfrozen since.
         let verb = if state.ends_with("frozen") { "was " } else { "" };
         format!(" [key {key}: {verb}{}{error}]", state.replace('_', " "))
     });
-    Ok(format!("{id} {}{}: {}", finding.kind.as_str(), freezes.collect::<String>(), finding.detail))
+    let note = accepted.as_ref().map(|(_, note)| format!(" [accepted: {note}]")).unwrap_or_default();
+    Ok(format!("{id} {}{}{note}: {}", finding.kind.as_str(), freezes.collect::<String>(), finding.detail))
 }
 
 fn request(db: &Connection, line: &Line) -> anyhow::Result<String> {

@@ -2,10 +2,11 @@
 
 use super::Report;
 use crate::chain::is_evm;
-use crate::logs;
 use crate::model::Unwatched;
+use crate::{logs, state};
 use rusqlite::Connection;
 use std::collections::BTreeSet;
+use tally_domain::KeyName;
 
 pub(super) fn list(report: &Report, db: &Connection) -> anyhow::Result<Vec<Unwatched>> {
     let mut keys = BTreeSet::from_iter(logs::paying_keys(db)?);
@@ -15,6 +16,13 @@ pub(super) fn list(report: &Report, db: &Connection) -> anyhow::Result<Vec<Unwat
         chains.extend(bundle.assets.0.keys().map(|(chain, _)| chain.clone()));
     }
     keys.retain(|name| !report.chains.iter().flat_map(|chain| &chain.keys).any(|key| key.as_str() == name));
+    // Statements reconcile a key that signs payment files.
+    let bank_keys = "SELECT key FROM requests GROUP BY key HAVING min(kind = 'iso20022')";
+    for key in state::select(db, bank_keys, [], |row| Ok(KeyName::parse(row.get_ref(0)?.as_str()?)?))? {
+        if report.keys.contains(&key) {
+            keys.remove(key.as_str());
+        }
+    }
     chains.retain(|id| report.chains.iter().all(|chain| chain.id != *id));
     let (unsupported, others): (BTreeSet<_>, BTreeSet<_>) = chains.into_iter().partition(|id| is_unsupported(id));
     let groups = [
