@@ -107,7 +107,16 @@ class Cluster:
             return
         pids = self.directory / "pids"
         os.kill(int(dict(line.split() for line in pids.read_text().splitlines())[node]), signal.SIGKILL)
-        wait_for(f"the end of {node}", lambda: not pids.exists() or node not in pids.read_text())
+
+        def is_unlisted() -> bool:
+            try:
+                listed = pids.read_text()
+            except FileNotFoundError:
+                return True
+            # The file is empty while it is being rewritten.
+            return bool(listed) and node not in listed
+
+        wait_for(f"the end of {node}", is_unlisted)
 
     def restart(self, node: str, **variables: str) -> subprocess.Popen[bytes]:
         """Starts a node that is not running, with further environment variables. See also `wait_until_ready`."""

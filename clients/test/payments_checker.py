@@ -237,7 +237,7 @@ class Checker:
         elif is_reconciled:
             (covered,) = document["chains"]
             losses = self._truth.losses_until(covered["last_block_hash"])
-            final_block = covered["final_block"]
+            final_block = covered["final_block"] or 0
             # With `--follow`, balances are read less often than blocks, and the report says when.
             read_at = min((row["block"] for row in document["balances"]), default=final_block)
             losses = [loss for loss in losses if loss.kind != "silent" or loss.block <= read_at]
@@ -263,5 +263,5 @@ class Checker:
         if report["verdict"] != "reconciled":
             return
         for transfer in self._truth.transfers:
-            is_due = transfer.block <= report["chains"][0]["final_block"]
+            is_due = transfer.block <= (report["chains"][0]["final_block"] or 0)
             require(transfer.transaction in settled or not is_due, f"reconciled, but no request is paid by {transfer}")
