@@ -9,8 +9,10 @@ use crate::harness::vault::{found_in_files, verify_audit_logs};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
+use tally_client::BoundCard;
 use tally_domain::digest::{Digest, TaggedHash};
 use tally_domain::token::{CardToken, Reuse};
+use tally_domain::{RequestId, SecretBytes};
 use tally_tokenization::DomainSpec;
 
 /// Lines of the file. `cargo xtask long` imports a million.
@@ -257,7 +259,13 @@ async fn check_unsalted_import_resumes_and_is_not_logged(cluster: &Cluster) {
         assert_eq!(written.lines().next() == earlier.lines().next(), is_resumed);
     }
     let entries = crate::signing::export_logs(cluster).await.remove(0).entries.concat();
-    for hash in [&digest.0[..], &id[..16]] {
+    // Release 0.3.0 logged these two, which the holder of the intent key can compute for a guessed file.
+    let client = cluster.client("payouts-1");
+    let request = RequestId::from_slice(&id[..16]).unwrap();
+    let keyed =
+        BoundCard::new(client.profile(), request, SecretBytes::new(digest.0.to_vec()), None).unwrap().commitment();
+    let keyed_id = TaggedHash::new("tally/v1/token-import").field(b"cards").field(&keyed.0).finish().0;
+    for hash in [&digest.0[..], &id[..16], &keyed.0[..], &keyed_id[..16]] {
         assert!(found_in_files(cluster, hash).is_empty() && !entries.windows(hash.len()).any(|bytes| bytes == hash));
     }
 }

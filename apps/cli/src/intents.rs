@@ -1,6 +1,8 @@
 //! Stores signed intents next to the profile while their outcome is unknown. A request ID permanently identifies one
 //! intent, including its timestamps. A retry with the same ID must therefore send exactly the same bytes.
 
+mod salts;
+
 use anyhow::Context as _;
 use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
@@ -96,6 +98,7 @@ impl IntentStore {
         id: Option<RequestId>,
         sign: impl FnOnce(RequestParams) -> anyhow::Result<SignedIntent>,
     ) -> anyhow::Result<PreparedIntent> {
+        self.erase_expired_salts();
         let Some(id) = id else {
             let intent = sign(params)?;
             self.prune(client);
@@ -126,7 +129,7 @@ impl IntentStore {
     }
 
     /// Deletes the stored intent after a final outcome, unless the user specified the ID in order to repeat the
-    /// request.
+    /// request. Its salt is erased in either case.
     ///
     /// An intent whose validity is too long is always deleted. Nodes never accept it, so a retry must sign a new one.
     pub fn finish<T>(&self, prepared: &PreparedIntent, outcome: Result<T, ClientError>) -> Result<T, RequestFailure> {
@@ -141,7 +144,17 @@ impl IntentStore {
             // A leftover file is harmless.
             let _ = std::fs::remove_file(&path);
         }
+        let is_pending = retryable || outcome.as_ref().is_err_and(|e| e.exit() == Exit::Unavailable);
+        if !is_pending || !path.exists() {
+            self.erase_salt(&prepared.intent);
+        }
         outcome.map_err(|error| RequestFailure { request_id, can_retry: retryable && path.exists(), error })
+    }
+
+    /// Deletes an intent that no node has received, so that its ID can store a corrected one.
+    pub fn discard(&self, id: RequestId) -> anyhow::Result<()> {
+        let path = self.path(id);
+        std::fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))
     }
 
     /// Writes and syncs the intent. This happens before anything is sent.
@@ -206,7 +219,7 @@ pub mod tests {
         Profile::load(&dir.join("profile.toml")).unwrap()
     }
 
-    fn refused(reason: Reason) -> Result<(), ClientError> {
+    pub fn refused(reason: Reason) -> Result<(), ClientError> {
         let (endpoint, metadata) = ("https://127.0.0.1:1".to_owned(), Default::default());
         let (code, retry_after) = (Code::InvalidArgument, None);
         Err(ClientError::Refused(Box::new(Refused { endpoint, reason, code, metadata, retry_after })))

@@ -2,7 +2,7 @@
 //! argument.
 //!
 //! An intent is recorded in the audit log, so it contains only a commitment to the PAN. `BoundCard` holds the PAN
-//! itself, bound to the request ID, and is sent alongside the intent.
+//! itself with the commitment's salt, and is sent alongside the intent.
 
 mod details;
 mod export;
@@ -63,7 +63,8 @@ pub struct Common {
     domain: KeyName,
     /// The request ID (idempotency key), as 32 hex digits or a UUID. Defaults to a new ID.
     ///
-    /// Retries work as described in `tally sign --help`.
+    /// Retries work as described in `tally sign --help`. Once a `create` or `search` has an outcome or has expired, a
+    /// retry runs as a new request. A request with a CVV takes no ID.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]
     request_id: Option<RequestId>,
     /// A free-text note to record with the request in the audit logs.
@@ -177,24 +178,36 @@ impl Token {
 impl Create {
     async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let Common { domain, request_id, note } = self.common;
-        let id = request_id_or_new(client, request_id)?;
         let (number, details) = self.details.read_card()?;
         let has_details = !details.is_empty();
-        let card = match has_details {
-            true => BoundCard::with_details(number, self.subject, details)?,
-            false => BoundCard::new(client.profile(), id, number, self.subject)?,
+        let has_cvv = details.cvv.is_some();
+        if has_cvv && request_id.is_some() {
+            return Err(
+                UsageError("a request with a CVV cannot be repeated, so it takes no --request-id".into()).into()
+            );
+        }
+        let params = |card: &BoundCard| {
+            RequestParams::tokens(domain.clone(), "", Call::Tokenize { card: card.commitment() }).note(&note)
         };
-        let params = RequestParams::tokens(domain.clone(), "", Call::Tokenize { card: card.commitment() });
-        let prepared = store.prepare(client, params.note(&note).request_id(id), request_id)?;
+        let (prepared, card) = if has_cvv {
+            // Together with the intent, a stored salt would be a recoverable copy of the CVV.
+            let card = BoundCard::with_details(number, self.subject, details)?;
+            (store.prepare(client, params(&card), None)?, card)
+        } else {
+            store.prepare_salted(client, request_id, |salt| {
+                let card = BoundCard::with_details(number, self.subject, details)?.with_salt(*salt);
+                Ok((params(&card), card))
+            })?
+        };
         let issued = store.finish(&prepared, client.tokenize(&prepared.intent, &card).await);
-        let issued = if has_details { issued.map_err(not_repeatable) } else { issued }?;
+        let issued = if has_cvv { issued.map_err(not_repeatable) } else { issued }?;
         let status = if issued.created { "new" } else { "existing" };
         let mut fields = vec![field("token", format!("{} ({status})", issued.token))];
         if has_details && !issued.created {
             fields.push(field("details", "not stored, because the card is known; use `tally token update`"));
         }
         let document = json!({ "token": issued.token.as_str(), "created": issued.created });
-        Ok(render(&domain, &id, &issued.by, fields, document))
+        Ok(render(&domain, &prepared.intent.request_id(), &issued.by, fields, document))
     }
 }
 
@@ -227,17 +240,19 @@ impl Reveal {
 impl Search {
     async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let Common { domain, request_id, note } = self.common;
-        let id = request_id_or_new(client, request_id)?;
-        let card = BoundCard::new(client.profile(), id, card_number(&text_on_stdin()?)?, self.subject)?;
-        let params = RequestParams::tokens(domain.clone(), "", Call::Search { card: card.commitment() });
-        let prepared = store.prepare(client, params.note(&note).request_id(id), request_id)?;
+        let number = card_number(&text_on_stdin()?)?;
+        let (prepared, card) = store.prepare_salted(client, request_id, |salt| {
+            let card = BoundCard::with_random_salt(number, self.subject)?.with_salt(*salt);
+            let params = RequestParams::tokens(domain.clone(), "", Call::Search { card: card.commitment() });
+            Ok((params.note(&note), card))
+        })?;
         let found = store.finish(&prepared, client.search(&prepared.intent, &card).await)?;
         let mut fields: Vec<String> = found.tokens.iter().map(|token| field("token", token)).collect();
         if fields.is_empty() {
             fields.push(field("token", "none"));
         }
         let tokens: Vec<&str> = found.tokens.iter().map(CardToken::as_str).collect();
-        Ok(render(&domain, &id, &found.by, fields, json!({ "tokens": tokens })))
+        Ok(render(&domain, &prepared.intent.request_id(), &found.by, fields, json!({ "tokens": tokens })))
     }
 }
 

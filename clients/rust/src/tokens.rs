@@ -39,8 +39,8 @@ impl BoundCard {
     /// Binds a card number to a request. The salt is derived from a signature by the intent key. The same request
     /// therefore always produces the same commitment, and another process can repeat it.
     ///
-    /// Anyone who has both the intent key and the audit log can derive the salt too, and can then find the card number
-    /// by guessing. Prefer [`BoundCard::with_random_salt`] unless a retry must survive a restart of your program.
+    /// **Warning:** anyone who ever has both the intent key and the audit log can derive the salt too, and can then
+    /// find the card number by guessing. Use [`BoundCard::with_random_salt`] instead.
     ///
     /// # Errors
     /// [`ClientError::Order`] when the subject looks like a card number, because subjects are not protected as card
@@ -80,14 +80,18 @@ impl BoundCard {
         Ok(Self { salt: random_salt()?, number, subject, details })
     }
 
-    /// Replaces the salt, so that another process can build the same commitment. The salt must be unpredictable, and
-    /// must never be stored: together with the audit log, it lets its holder find the card number and the CVV by guessing.
+    /// Replaces the salt, so that another process can build the same commitment. The salt must be unpredictable.
+    /// Together with the audit log, it lets anyone find the card number and the CVV by guessing. Store it only until
+    /// the request ends, and never for a card with a CVV.
     #[must_use]
     pub fn with_salt(self, salt: [u8; SALT_BYTES]) -> Self {
         Self { salt: Zeroizing::new(salt), ..self }
     }
 
     /// Binds a subject without a card number, for deleting all of that subject's cards.
+    ///
+    /// **Warning:** the salt is derived as in [`BoundCard::new`], so the intent key and the audit log confirm a guessed
+    /// subject. To avoid that, pass an empty number to [`BoundCard::with_random_salt`].
     ///
     /// # Errors
     /// As [`BoundCard::new`].
@@ -186,10 +190,9 @@ impl Client {
     ///
     /// # async fn example(client: tally_client::Client)
     /// # -> Result<(), Box<dyn std::error::Error>> {
-    /// let id = client.new_request_id()?;
-    /// let card = BoundCard::new(client.profile(), id, SecretBytes::new(b"4242424242424242".to_vec()), None)?;
+    /// let card = BoundCard::with_random_salt(SecretBytes::new(b"4242424242424242".to_vec()), None)?;
     /// let call = Call::Tokenize { card: card.commitment() };
-    /// let params = RequestParams::tokens(KeyName::parse("cards")?, "", call).request_id(id);
+    /// let params = RequestParams::tokens(KeyName::parse("cards")?, "", call);
     /// let token = client.tokenize(&client.sign_intent(params)?, &card).await?.token;
     /// # Ok(()) }
     /// ```

@@ -10,11 +10,13 @@ use crate::response::{
     unwrapped,
 };
 use crate::timeouts::{CREATE_KEY, READ, Timeouts};
+use crate::tokens::random_salt;
 use tally_domain::digest::TaggedHash;
 use tally_domain::wrap::{SALT_BYTES, commitment};
 use tally_domain::{Digest, KeyName, RequestId, SecretBytes};
 use tally_proto::v1;
 use tally_proto::v1::key_wrap_service_client::KeyWrapServiceClient;
+use zeroize::Zeroizing;
 
 /// Wrapping normally takes a millisecond, but a hung HSM delays it until the HSM call's deadline.
 const WRAP: Timeouts = Timeouts::new(10, 30, ProbeTimeouts::DEFAULT);
@@ -22,13 +24,16 @@ const WRAP: Timeouts = Timeouts::new(10, 30, ProbeTimeouts::DEFAULT);
 /// A plaintext to be wrapped, bound to one request. The intent holds only a salted hash of the plaintext, which is sent
 /// in a separate field of the call.
 pub struct BoundPlaintext {
-    salt: [u8; SALT_BYTES],
+    salt: Zeroizing<[u8; SALT_BYTES]>,
     plaintext: SecretBytes,
 }
 
 impl BoundPlaintext {
-    /// Binds a plaintext to a request. The salt is derived from a signature by the intent key, so nobody else can
-    /// compute it. The same request always produces the same commitment, so the salt need not be stored.
+    /// Binds a plaintext to a request. The salt is derived from a signature by the intent key. The same request
+    /// therefore always produces the same commitment, and another process can repeat it.
+    ///
+    /// **Warning:** anyone who ever has both the intent key and the audit log can derive the salt too, and can then
+    /// confirm a guess of the plaintext. Use [`BoundPlaintext::with_random_salt`] instead.
     ///
     /// # Errors
     /// [`ClientError::Order`] when the profile has no intent key.
@@ -36,7 +41,23 @@ impl BoundPlaintext {
         let salt_input = TaggedHash::new("tally/v1/wrap-salt-for").field(&request.0).finish();
         let signed = SecretBytes::new(profile.intent_key()?.sign(&salt_input.0));
         let salt = TaggedHash::new("tally/v1/wrap-salt").field(signed.expose()).finish().0;
-        Ok(Self { salt, plaintext })
+        Ok(Self { salt: Zeroizing::new(salt), plaintext })
+    }
+
+    /// Binds a plaintext with a random salt. Nobody can test guesses against the commitment once this value is dropped.
+    /// A retry needs this same value.
+    ///
+    /// # Errors
+    /// [`ClientError::Randomness`].
+    pub fn with_random_salt(plaintext: SecretBytes) -> Result<Self, ClientError> {
+        Ok(Self { salt: random_salt()?, plaintext })
+    }
+
+    /// Replaces the salt, so that another process can build the same commitment. The salt must be unpredictable. Store
+    /// it only until the request ends: together with the audit log, it confirms a guess of the plaintext.
+    #[must_use]
+    pub fn with_salt(self, salt: [u8; SALT_BYTES]) -> Self {
+        Self { salt: Zeroizing::new(salt), ..self }
     }
 
     /// The commitment that the intent holds.
@@ -46,7 +67,7 @@ impl BoundPlaintext {
 }
 
 impl Client {
-    /// Generates a request ID. A plaintext must be bound to one before the intent is built.
+    /// Generates a random request ID.
     ///
     /// # Errors
     /// [`ClientError::Randomness`].
@@ -92,10 +113,8 @@ impl Client {
     /// # async fn example(client: tally_client::Client, secret: tally_domain::SecretBytes)
     /// # -> Result<(), Box<dyn std::error::Error>> {
     /// let context = EncryptionContext::from_pairs([("app".to_owned(), "demo".to_owned())])?;
-    /// // The plaintext is bound to the request ID, so the ID comes first.
-    /// let id = client.new_request_id()?;
-    /// let plaintext = BoundPlaintext::new(client.profile(), id, secret)?;
-    /// let params = RequestParams::wrap(KeyName::parse("vault")?, context, &plaintext).request_id(id);
+    /// let plaintext = BoundPlaintext::with_random_salt(secret)?;
+    /// let params = RequestParams::wrap(KeyName::parse("vault")?, context, &plaintext);
     /// let blob = client.wrap(&client.sign_intent(params)?, &plaintext).await?.blob;
     /// # Ok(()) }
     /// ```

@@ -134,10 +134,10 @@ impl Import {
         (out_path, rejects_path): (&Path, &Path),
     ) -> anyhow::Result<CommandOutput> {
         check_files([&self.file, out_path, rejects_path])?;
-        let (identity, unsalted_id) = identify(client, domain, &seen.digest, &self.said)?;
+        let (salted_id, unsalted_id) = identify(client, domain, &seen.digest, &self.said)?;
         // Releases up to 0.2.0 named the result files by the unsalted ID. They did not read the JSON layout.
         let is_earlier_import = !survey.is_stripe_json && has_heading(out_path, &heading(unsalted_id));
-        let import_id = if is_earlier_import { unsalted_id } else { identity.id };
+        let import_id = if is_earlier_import { unsalted_id } else { salted_id };
         let heading = heading(import_id);
         let (mut out, last_done_line, _) = open_for_resume(out_path, &heading, None)?;
         let (mut rejects, _, rejected_before) = open_for_resume(rejects_path, &heading, Some(last_done_line))?;
@@ -147,8 +147,11 @@ impl Import {
         if rows_max > ROWS_MAX {
             return Err(UsageError(format!("the file has more than {ROWS_MAX} cards; split it")).into());
         }
-        let call = Call::TokenizeMany { rows_max, import: Some(identity) };
-        let intent = client.sign_intent(RequestParams::tokens(domain.clone(), "", call).note(&self.note))?;
+        // Nothing in the audit log may follow from the file, so the node knows each run only by its random request ID.
+        let request_id = client.new_request_id()?;
+        let identity = ImportIdentity { id: request_id, source: Digest::of(&request_id.0) };
+        let params = RequestParams::tokens(domain.clone(), "", Call::TokenizeMany { rows_max, import: Some(identity) });
+        let intent = client.sign_intent(params.note(&self.note).request_id(request_id))?;
         let mut stream = client.tokenize_many(&intent).await?;
         if survey.stats.has_details && !stream.accepts_details() {
             return Err(domain::details_unsupported_error(&survey.parser).into());
@@ -172,6 +175,7 @@ impl Import {
         let exit = if rejected == 0 { Exit::Done } else { Exit::Other };
         let mut text = vec![
             format!("PERMITTED by rule {}", stream.rule),
+            field("request", request_id),
             field("tokens", format!("{}, {} of them new, in {}", counts.tokens, counts.created, out_path.display())),
             field("rejected", format!("{rejected}, in {}", rejects_path.display())),
             field("earlier lines", last_done_line),
@@ -183,7 +187,7 @@ impl Import {
         text.extend(survey.column_lines());
         let document = json!({
             "verdict": "permitted", "rule": stream.rule, "import": import_id.to_string(), "tokens": counts.tokens,
-            "created": counts.created, "already_stored": known,
+            "created": counts.created, "already_stored": known, "request_id": request_id.to_string(),
             "rejected": rejected, "lines_before": last_done_line,
             "columns": survey.columns(), "left_out": survey.stats.skipped,
         });
@@ -216,19 +220,19 @@ fn heading(id: RequestId) -> String {
     format!("import,{id}\n")
 }
 
-/// Returns the identity of the import for the audit log, and its unsalted ID.
+/// Returns the salted and the unsalted ID, by which a later run recognises the result files. Neither is sent to a node.
 ///
-/// A plain hash of a small file would let a reader of the log or the result files find its card numbers by trying
-/// them. The identity is therefore salted with a secret that is derived from the client's intent key.
+/// A plain hash of a small file would let a reader of the result files find its card numbers by guessing. The salt is
+/// derived from the client's intent key, because a random one would have to be stored with those files.
 fn identify(
     client: &Client,
     domain: &KeyName,
     file: &Digest,
     options: &ColumnOptions,
-) -> anyhow::Result<(ImportIdentity, RequestId)> {
+) -> anyhow::Result<(RequestId, RequestId)> {
     let unsalted_id = import_id(domain, file, options)?;
     let source = BoundCard::new(client.profile(), unsalted_id, SecretBytes::new(file.0.to_vec()), None)?.commitment();
-    Ok((ImportIdentity { id: import_id(domain, &source, options)?, source }, unsalted_id))
+    Ok((import_id(domain, &source, options)?, unsalted_id))
 }
 
 /// Derives the import ID from the domain, a digest of the file and the column options.

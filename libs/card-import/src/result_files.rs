@@ -2,7 +2,7 @@
 //! and the last line shows its progress.
 
 use anyhow::Context as _;
-use std::fs::{File, OpenOptions};
+use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
@@ -36,6 +36,13 @@ pub fn open_for_resume(path: &Path, heading: &str, last: Option<u64>) -> anyhow:
         .mode(0o600)
         .open(path)
         .with_context(|| format!("cannot write {path_text}"))?;
+    // Two runs at once would send each card twice, and mix their lines.
+    match file.try_lock() {
+        Err(TryLockError::WouldBlock) => {
+            return Err(UsageError(format!("another import is writing {path_text}")).into());
+        }
+        locked => locked.with_context(|| format!("cannot lock {path_text}"))?,
+    }
     let mut text = Zeroizing::new(String::new());
     // An unrelated file may contain card numbers, so neither change it nor show its content.
     let unrelated_file = || {

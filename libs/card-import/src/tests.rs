@@ -467,7 +467,9 @@ fn different_import_may_reuse_an_output_file_that_has_no_results() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("out.csv");
     let (first, second) = ("import,0a\n", "import,0b\n");
-    drop(open_for_resume(&path, first, None).unwrap());
+    let running = open_for_resume(&path, first, None).unwrap();
+    assert!(open_for_resume(&path, first, None).unwrap_err().to_string().contains("another import is writing"));
+    drop(running);
     drop(open_for_resume(&path, second, None).unwrap());
     std::fs::write(&path, format!("{second}2,tok_a\n")).unwrap();
     assert!(open_for_resume(&path, first, None).is_err(), "tokens are not written over");

@@ -91,9 +91,9 @@ pub enum Call {
 /// An imported file, which may take several streams.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Import {
-    /// Names the import; the same in all of its streams.
+    /// Names the progress that the node records. Streams with the same ID share it.
     pub id: RequestId,
-    /// SHA-256 of the file, so that an import cannot be resumed with a different file.
+    /// Must be the same in all streams with this ID. It is logged, so it must not let anyone test a guess of the file.
     pub source: Digest,
 }
 

@@ -1,6 +1,4 @@
 //! Reads a card's number and details from standard input. Only the expiry date can be an argument.
-//!
-//! The commitment to details has a random salt that is never stored, so a second process cannot repeat the request.
 
 use serde::Deserialize;
 use std::path::Path;
@@ -14,7 +12,7 @@ use zeroize::Zeroizing;
 
 /// The options that give a card's details.
 #[derive(Debug, clap::Args)]
-#[group(id = "card_details", multiple = false, conflicts_with = "request_id")]
+#[group(id = "card_details", multiple = false)]
 pub struct DetailsArgs {
     /// The card's expiry date, as YYYY-MM or MM/YY.
     #[arg(long, value_name = "DATE")]

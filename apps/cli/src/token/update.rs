@@ -1,4 +1,6 @@
 //! `tally token update`: changes the details of a stored card.
+//!
+//! Its salt is never stored, so a second process cannot repeat the request. Making the same change again does no harm.
 
 use super::details::{DetailsArgs, not_repeatable};
 use super::{Common, render};
@@ -13,7 +15,7 @@ use tally_tokenization::Call;
 
 /// `tally token update`
 #[derive(Debug, clap::Args)]
-#[command(mut_arg("request_id", |arg| arg.hide(true)))]
+#[command(mut_arg("request_id", |arg| arg.hide(true).conflicts_with("card_details")))]
 pub struct Update {
     /// The card token.
     token: CardToken,

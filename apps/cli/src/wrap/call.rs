@@ -24,7 +24,8 @@ struct Common {
     context: Vec<(String, String)>,
     /// The request ID (idempotency key), as 32 hex digits or a UUID. Defaults to a new ID.
     ///
-    /// Retries work as described in `tally sign --help`.
+    /// Retries work as described in `tally sign --help`. Once a `tally wrap wrap` has an outcome or has expired, a
+    /// retry runs as a new request.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]
     request_id: Option<RequestId>,
     /// A free-text note to record with the request in the audit logs.
@@ -140,14 +141,10 @@ impl Seal {
         let Self { common, input, out } = self;
         text::check_new(out.as_deref())?;
         let plaintext: SecretBytes = text::plaintext(&input)?;
-        let id = match common.request_id {
-            Some(id) => id,
-            None => client.new_request_id()?,
-        };
-        let plain = BoundPlaintext::new(client.profile(), id, plaintext)?;
-        let params =
-            RequestParams::wrap(common.name.clone(), common.context()?, &plain).note(&common.note).request_id(id);
-        let prepared = store.prepare(client, params, common.request_id)?;
+        let (prepared, plain) = store.prepare_salted(client, common.request_id, |salt| {
+            let plain = BoundPlaintext::with_random_salt(plaintext)?.with_salt(*salt);
+            Ok((RequestParams::wrap(common.name.clone(), common.context()?, &plain).note(&common.note), plain))
+        })?;
         let wrapped = store.finish(&prepared, client.wrap(&prepared.intent, &plain).await)?;
         write_if_file(out.as_deref(), &wrapped.blob)?;
         Ok(show::wrap_result(&common.name, &prepared.intent, &wrapped, out.as_deref(), None))

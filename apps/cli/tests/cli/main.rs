@@ -18,5 +18,6 @@ mod intents;
 mod manual;
 mod policy;
 mod recipient;
+mod salts;
 mod setup;
 mod world;

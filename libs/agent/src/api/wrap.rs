@@ -17,18 +17,32 @@ const PREFIX: &str = "tally-wrap:v1:";
 /// A key for AES-256.
 const DATA_KEY_DEFAULT_BYTES: usize = 32;
 
-pub(super) async fn wrap(call: &Call<'_>, mut body: Body) -> Outcome {
+pub(super) async fn wrap(call: &mut Call<'_>, mut body: Body) -> Outcome {
     let plaintext = SecretBytes::new(required(body.base64("plaintext")?, "plaintext")?);
-    let (context, length) = (context(body)?, plaintext.len());
-    if !(1..=PLAINTEXT_MAX_BYTES).contains(&length) {
+    let context = context(body)?;
+    if !(1..=PLAINTEXT_MAX_BYTES).contains(&plaintext.len()) {
         return Err(must_be("plaintext", "1 to 4096 bytes; encrypt larger data with a data key"));
     }
-    let plaintext = BoundPlaintext::new(call.agent.client.profile(), call.id, plaintext)?;
+    match wrap_once(call, &context, &plaintext).await {
+        // Wrapping twice is harmless, so a call that cannot be repeated becomes a new request.
+        Err(problem) if call.has_lost_salt(&problem) => {
+            call.id = call.agent.client.new_request_id()?;
+            wrap_once(call, &context, &plaintext).await
+        }
+        outcome => outcome,
+    }
+}
+
+async fn wrap_once(call: &Call<'_>, context: &EncryptionContext, plaintext: &SecretBytes) -> Outcome {
     call.run(
-        |_| Ok((RequestParams::wrap(call.name.clone(), context.clone(), &plaintext), ())),
-        async |client, intent, ()| client.wrap(intent, &plaintext).await,
+        |stamp| {
+            let bound = BoundPlaintext::with_random_salt(SecretBytes::new(plaintext.expose().to_vec()))?;
+            let bound = bound.with_salt(*stamp.salt);
+            Ok((RequestParams::wrap(call.name.clone(), context.clone(), &bound), bound))
+        },
+        async |client, intent, bound| client.wrap(intent, bound).await,
         |_, wrapped| {
-            verify::wrapped(&call.name, &wrapped.blob, length)?;
+            verify::wrapped(&call.name, &wrapped.blob, plaintext.len())?;
             Ok(json!({ "rule": wrapped.by.rule, "wrapped": encode(&wrapped.blob) }))
         },
     )

@@ -101,7 +101,7 @@ async fn send(agent: &Agent, kek: &KeyName, id: RequestId, call: KekCall) -> Res
     match operation {
         Operation::Encrypt { plaintext, version } => {
             let bytes = plaintext.len();
-            let plaintext = BoundPlaintext::new(client.profile(), id, plaintext)?;
+            let plaintext = BoundPlaintext::with_random_salt(plaintext)?;
             let intent = intent(WrapCall::Wrap { commitment: plaintext.commitment(), version })?;
             ciphertext_data(kek, &client.wrap(&intent, &plaintext).await?, bytes)
         }

@@ -53,10 +53,9 @@ impl Token {
             measure_with_baseline(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
                 let (domain, tokens) = (Arc::clone(&worker_domain), Arc::clone(&tokens));
                 async move {
-                    let id = c.new_request_id()?;
-                    let card = BoundCard::new(c.profile(), id, synthetic_pan(start.wrapping_add(number)), None)?;
+                    let card = BoundCard::with_random_salt(synthetic_pan(start.wrapping_add(number)), None)?;
                     let call = Call::Tokenize { card: card.commitment() };
-                    let params = RequestParams::tokens((*domain).clone(), "", call).request_id(id);
+                    let params = RequestParams::tokens((*domain).clone(), "", call);
                     let issued = c.tokenize(&c.seal(params)?, &card).await?;
                     tokens.lock().push(issued.token);
                     Ok(())

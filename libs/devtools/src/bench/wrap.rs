@@ -33,9 +33,8 @@ impl Wrap {
             measure_with_baseline(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
                 let target = Arc::clone(&target);
                 async move {
-                    let id = c.new_request_id()?;
-                    let plain = BoundPlaintext::new(c.profile(), id, sample_plaintext(number, bytes))?;
-                    let params = RequestParams::wrap(target.0.clone(), target.1.clone(), &plain).request_id(id);
+                    let plain = BoundPlaintext::with_random_salt(sample_plaintext(number, bytes))?;
+                    let params = RequestParams::wrap(target.0.clone(), target.1.clone(), &plain);
                     c.wrap(&c.seal(params)?, &plain).await.map(|_| ())
                 }
             })

@@ -28,8 +28,8 @@ pub async fn run(tour: &Tour) -> StepReport {
 
     let card_token = tokenize(client, &domain).await?;
     lines.push(format!("a card ending in 4242: {}", card_token.as_str()));
-    let (id, card) = bind_card(client)?;
-    let search = RequestParams::tokens(domain.clone(), "", Call::Search { card: card.commitment() }).request_id(id);
+    let card = bind_card()?;
+    let search = RequestParams::tokens(domain.clone(), "", Call::Search { card: card.commitment() });
     let found = client.search(&client.sign_intent(search)?, &card).await?;
     ensure!(found.tokens == [card_token.clone()], "the card's token was not found");
     let masked = reveal(client, &domain, &card_token, Form::Masked, "support").await?;
@@ -89,14 +89,13 @@ pub async fn create_domain(client: &Client) -> anyhow::Result<(KeyName, String, 
     Ok((domain.name, domain.home.to_string(), rule))
 }
 
-fn bind_card(client: &Client) -> anyhow::Result<(tally_domain::RequestId, BoundCard)> {
-    let id = client.new_request_id()?;
-    Ok((id, BoundCard::new(client.profile(), id, SecretBytes::new(CARD.as_bytes().to_vec()), None)?))
+fn bind_card() -> anyhow::Result<BoundCard> {
+    Ok(BoundCard::with_random_salt(SecretBytes::new(CARD.as_bytes().to_vec()), None)?)
 }
 
 pub async fn tokenize(client: &Client, domain: &KeyName) -> anyhow::Result<CardToken> {
-    let (id, card) = bind_card(client)?;
-    let params = RequestParams::tokens(domain.clone(), "", Call::Tokenize { card: card.commitment() }).request_id(id);
+    let card = bind_card()?;
+    let params = RequestParams::tokens(domain.clone(), "", Call::Tokenize { card: card.commitment() });
     Ok(client.tokenize(&client.sign_intent(params)?, &card).await?.token)
 }
 

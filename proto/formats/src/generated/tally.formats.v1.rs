@@ -446,7 +446,8 @@ pub struct TokenCallBody {
     /// The maximum number of rows, for a stream.
     #[prost(uint32, tag = "7")]
     pub rows_max: u32,
-    /// The 16-byte ID of the import, if the stream is part of one. `source` is the SHA-256 of the imported file.
+    /// The 16-byte ID of the import, if the stream is part of one. `source` is 32 bytes that all its streams share.
+    /// Both are logged, so do not derive them from the cards.
     #[prost(bytes = "vec", tag = "8")]
     pub import: ::prost::alloc::vec::Vec<u8>,
     /// The SHA-256 of the imported file, if the stream is part of an import.
