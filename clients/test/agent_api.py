@@ -300,20 +300,32 @@ class Retries(AgentTest):
             PAY: payment(10, nonce=5),
             JWT: {"claims": {"aud": "ledger"}, "lifetime_seconds": 900},
             "keys/vault/data-key": {"context": CONTEXT},
-            "keys/vault/wrap": {"plaintext": "c2VjcmV0", "context": CONTEXT},
             "domains/cards/reveal": {"token": token, "purpose": "support"},
             "domains/cards/forward": charge | {"values": {"reference": "agent-order"}},
         }
         before = cluster.shared().signatures("hot")
         results = {path: self.post(path, body, path).json for path, body in calls.items()}
+        secret = {"plaintext": "c2VjcmV0", "context": CONTEXT}
+        wrapped = self.post("keys/vault/wrap", secret, "secret").json
+        self.assertEqual(self.post("keys/vault/wrap", secret, "secret").json, wrapped)
+        self.problem("keys/vault/wrap", secret | {"plaintext": "b3RoZXI="}, 422, "IDEMPOTENCY_KEY_REUSED", "secret")
         self.restart()
         self.problem(PAY, payment(11, nonce=5), 422, "IDEMPOTENCY_KEY_REUSED", PAY)
         self.assertEqual({path: self.post(path, body, path).json for path, body in calls.items()}, results)
         self.problem("domains/cards/tokenize", {"number": CARD}, 422, "IDEMPOTENCY_KEY_REUSED", "card-2")
+        self.assertNotEqual(self.post("keys/vault/wrap", secret, "secret").json["request_id"], wrapped["request_id"])
         self.assertCountEqual(cluster.shared().signatures("hot"), [*before, results[PAY]["request_id"]])
         charges = [sent for sent in cluster.shared().processor.charges if sent["reference"] == "agent-order"]
         self.assertEqual([(sent["amount"], sent["card"]) for sent in charges], [(1250, CARD)])
         self.assertEqual(results["domains/cards/forward"]["status"], 200)
+
+    def test_repeats_must_name_a_sent_forward(self) -> None:
+        token = self.post("domains/cards/tokenize", {"number": CARD}).json["token"]
+        charge = {"token": token, "route": "pay", "amount_minor": 1, "currency": "EUR", "values": {"reference": "lost"}}
+        charge["repeats"] = "ab" * 16
+        self.assertIn("`repeats`", self.post("domains/cards/forward", charge, "lost", 400).json["detail"])
+        sent = self.post("domains/cards/forward", charge | {"skip_repeats_check": True}, "lost").json
+        self.assertEqual(sent["idempotency_key"].replace("-", ""), charge["repeats"])
 
     def test_a_pending_payment_survives_a_crash_and_is_signed_when_approved(self) -> None:
         body = payment(2_000, nonce=6) | {"valid_for_seconds": 3_600}

@@ -1,5 +1,7 @@
 //! Forwards on real nodes: the request that a processor receives, what comes back, and the controls that apply.
 
+mod repeats;
+
 use crate::freezes::{freeze, key_scope, unfreeze};
 use crate::harness::approvers::{submit_approval, wait_for_verdicts};
 use crate::harness::cards::{self, CANARY, create_domain, nth_card};
@@ -130,6 +132,8 @@ async fn a_card_is_charged_once_per_intent_and_never_comes_back() {
 
     refusals_send_nothing(&cluster, &processor, &token).await;
     unknown_outcomes_stay_unknown(&client, &processor, &token).await;
+    repeats::only_a_sent_forward_is_repeated(&cluster, &processor, &token).await;
+    repeats::the_node_checks_for_older_clients(&cluster, &token).await;
     responses_have_no_card_data(&client, &processor, &token).await;
     the_command_line_charges_once(&cluster, &processor, &token);
     let show = format!("tally request show {}", first.intent().request_id());

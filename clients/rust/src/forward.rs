@@ -6,12 +6,12 @@ use crate::error::ClientError;
 use crate::liveness::ProbeTimeouts;
 use crate::params::{CARD_NUMBER_HINT, RequestParams, SignedIntent, random_request_id};
 use crate::profile::Profile;
-use crate::response::{BadField, DoneBy, done_by};
+use crate::response::{BadField, DoneBy, RequestInfo, RequestState, done_by};
 use crate::timeouts::Timeouts;
 use std::collections::BTreeMap;
 use tally_domain::digest::TaggedHash;
 use tally_domain::token::{CardAmount, CardToken};
-use tally_domain::{KeyName, Purpose, RequestId, RouteName, SecretBytes, Subject};
+use tally_domain::{KeyName, Purpose, Reason, RequestId, RouteName, SecretBytes, Subject};
 use tally_proto::v1;
 use tally_proto::v1::forward_service_client::ForwardServiceClient;
 use tally_tokenization::actions::{ForwardCall, values_commitment};
@@ -32,6 +32,7 @@ pub struct Forward {
     subject: Option<Subject>,
     values: BTreeMap<String, String>,
     repeats: Option<RequestId>,
+    skips_repeats_check: bool,
 }
 
 /// A forward with its signed intent. Sending it again never charges the card again.
@@ -64,7 +65,16 @@ pub struct Forwarded {
 impl Forward {
     /// Sends the card behind `token` through a route of the active bundle.
     pub fn new(domain: KeyName, token: CardToken, route: RouteName) -> Self {
-        Self { domain, token, route, amount: None, subject: None, values: BTreeMap::new(), repeats: None }
+        Self {
+            domain,
+            token,
+            route,
+            amount: None,
+            subject: None,
+            values: BTreeMap::new(),
+            repeats: None,
+            skips_repeats_check: false,
+        }
     }
 
     /// Sets the amount, which rules and limits see.
@@ -85,12 +95,24 @@ impl Forward {
 
     /// Gives the processor the idempotency key of an earlier request, whose outcome is unknown. A processor that
     /// still knows the key returns its first response. The node counts this as a new forward.
+    ///
+    /// `earlier` must be a forward that the home node has sent, with the same card token, route, amount and currency.
+    /// If a repetition is in doubt too, name the first request again.
     pub fn repeats(self, earlier: RequestId) -> Self {
         Self { repeats: Some(earlier), ..self }
     }
 
+    /// Accepts the ID in [`Forward::repeats`] without comparing it with the home node's records, for use after a
+    /// restore has lost them. **A wrong ID then charges the card again.**
+    pub fn skip_repeats_check(self) -> Self {
+        Self { skips_repeats_check: true, ..self }
+    }
+
     /// The parameters of the intent with this request ID. Use them to add a note or a validity period, sign them, and
     /// pass the intent to [`Forward::with_intent`].
+    ///
+    /// The commitment's salt is derived from the intent key. Anyone who has that key and the audit log can confirm a
+    /// guess of the subject and the values, so never put card data into them.
     ///
     /// # Errors
     /// [`ClientError::Order`] if the subject looks like a card number, or the profile has no intent key.
@@ -144,7 +166,8 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`]. After `FORWARD_IN_DOUBT`, only the processor knows the outcome. After an error that
-    /// [is transient](ClientError::is_transient), repeat the call to learn it.
+    /// [is transient](ClientError::is_transient), repeat the call to learn it. [`ClientError::Order`] or
+    /// `ROUTE_VALUE_INVALID` if [`Forward::repeats`] names a wrong request.
     ///
     /// # Examples
     /// ```
@@ -165,16 +188,48 @@ impl Client {
     /// ```
     pub async fn forward(&self, signed: &SignedForward) -> Result<Forwarded, ClientError> {
         let SignedForward { intent, salt, forward } = signed;
+        let repeats_check = match forward.repeats {
+            None => v1::RepeatsCheck::Unspecified,
+            Some(_) if forward.skips_repeats_check => v1::RepeatsCheck::Skipped,
+            Some(earlier) => {
+                self.check_repeats(&forward.domain, earlier, intent.request_id()).await?;
+                v1::RepeatsCheck::Required
+            }
+        };
         let values = forward.values.clone().into_iter().map(|(name, value)| v1::ForwardValue { name, value });
         let request = v1::ForwardRequest {
             intent: Some(intent.to_wire()),
             salt: salt.to_vec(),
             subject: forward.subject.as_ref().map(ToString::to_string).unwrap_or_default(),
             values: values.collect(),
+            repeats_check: repeats_check.into(),
         };
         let send = |c, r: v1::ForwardRequest| async move { ForwardServiceClient::new(c).forward(r).await };
         let (client, _lane) = self.for_slow_call()?;
         client.call_home(&forward.domain, FORWARD, request, send, forwarded).await
+    }
+
+    /// Nodes of 0.3.0 ignore `repeats_check`, so the client checks as much as a lookup shows.
+    async fn check_repeats(&self, domain: &KeyName, earlier: RequestId, own: RequestId) -> Result<(), ClientError> {
+        if self.completed(earlier).await?.is_some_and(|sent| sent.action == "forward" && sent.key == *domain) {
+            return Ok(());
+        }
+        // Once this forward is sent, the call only fetches its outcome, which an error here would hide.
+        if self.completed(own).await?.is_some() {
+            return Ok(());
+        }
+        let want = "it must name a forward that was sent in this token domain, and is not archived. Compare the ID \
+                    with your records, and skip this check only if a restore has lost that forward";
+        Err(ClientError::Order { field: "repeats", want })
+    }
+
+    async fn completed(&self, id: RequestId) -> Result<Option<RequestInfo>, ClientError> {
+        // Boxed, so that ordinary forwards do not carry the lookup's large future.
+        match Box::pin(self.find_request(id)).await {
+            Ok(found) => Ok(matches!(found.state, RequestState::Completed(_)).then_some(found)),
+            Err(error) if error.refused().is_some_and(|refused| refused.reason == Reason::RequestNotFound) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 }
 

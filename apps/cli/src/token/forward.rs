@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, Progress, UsageError, field};
 use tally_client::forward::Forwarded;
-use tally_client::{Client, Exit};
+use tally_client::{Client, ClientError, Exit};
 use tally_domain::decimal::parse_units;
 use tally_domain::facts::currency::Currency;
 use tally_domain::token::{CardAmount, CardToken};
@@ -36,8 +36,15 @@ pub struct Forward {
     #[arg(long = "value", value_name = "NAME=TEXT")]
     values: Vec<String>,
     /// Give the processor the idempotency key of this earlier request, whose outcome is unknown.
+    ///
+    /// It must be a forward that the home node has sent, with the same card token, route, amount and currency.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]
     repeats: Option<RequestId>,
+    /// Do not compare --repeats with the home node's records. A wrong ID then charges the card again.
+    ///
+    /// Use this after a restore has lost the earlier forward.
+    #[arg(long, requires = "repeats")]
+    skip_repeats_check: bool,
     /// The validity period of the request, such as 30m or 8h. Defaults to 5m.
     ///
     /// Any approvals must arrive within this period. The maximum is 24h, or 10m for a request that needs no approval.
@@ -58,6 +65,9 @@ impl Forward {
         if let Some(earlier) = self.repeats {
             forward = forward.repeats(earlier);
         }
+        if self.skip_repeats_check {
+            forward = forward.skip_repeats_check();
+        }
         let mut names = BTreeSet::new();
         for pair in &self.values {
             let pair = pair.split_once('=').filter(|(name, _)| names.insert(*name));
@@ -69,6 +79,7 @@ impl Forward {
         if let Some(ms) = self.valid_for {
             params = params.valid_for(ms);
         }
+        let is_first_run = store.find(client, id)?.is_none();
         // The intent is always kept, so that the command can be repeated to read the response again.
         let prepared = store.prepare(client, params, Some(id))?;
         let signed = forward.with_intent(client.profile(), prepared.intent.clone())?;
@@ -76,6 +87,9 @@ impl Forward {
         let progress = Progress::start(&format!("forwarding request {id}"), None);
         let outcome = client.forward(&signed).await;
         drop(progress);
+        if is_first_run && matches!(outcome, Err(ClientError::Order { .. })) {
+            store.discard(id)?;
+        }
         let response = store.finish(&prepared, outcome)?;
         let exit = if (200..300).contains(&response.status) { Exit::Done } else { Exit::Other };
         Ok(render(&domain, &id, &response.by, lines(&response), json!(response)).exit_with(exit))

@@ -9,6 +9,7 @@
 //! A repeated intent finds the stored result and never gets to step 3. If that result is still provisional, the node
 //! stopped during step 3, and the outcome is unknown.
 
+mod repeats;
 mod result;
 mod send;
 
@@ -25,14 +26,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::reason::Class;
-use tally_domain::{ExactReason, Intent, Reason, Refusal, Subject, Tenant};
+use tally_domain::{ExactReason, Intent, Reason, Refusal, Subject};
 use tally_ports::store::tokens::TokenRow;
 use tally_proto::v1;
 use tally_routes::Route;
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::card_actions::{admit_forward, invalid_value};
 use tally_signer::request::ClearedPermit;
-use tally_tokenization::actions::{CardAction, ForwardCall, values_commitment};
+use tally_tokenization::actions::{ForwardCall, values_commitment};
 use tokio::sync::Semaphore;
 
 /// The number of forwards that may be deciding, collecting votes or decrypting at once. Forwards take none of the
@@ -122,7 +123,7 @@ fn admit(
     let route = bundle.route(&call.route).ok_or(Reason::Bug)?.clone();
     let (subject, values) = committed_values(call, request)?;
     route.check_values(&values).map_err(|bad| invalid_value(bad.field, bad.detail))?;
-    check_repeats_the_first(ctx, &permit.intent().tenant, call)?;
+    repeats::check(ctx, permit.intent(), call, request.repeats_check(), bundle.edition())?;
     loaded.check_subject(subject.as_ref())?;
     let row = vault::call::usable_row(&ctx.vault, &loaded, &call.token, false)?;
     vault::check_subject_matches(&row, subject.as_ref())?;
@@ -131,19 +132,6 @@ fn admit(
         return Err(ExactReason::CVV_MISSING.into());
     }
     Ok((permit, Forward { loaded, row, route, values }))
-}
-
-/// Checks that `repeats` names a request whose own ID was the idempotency key. If that request itself had `repeats`,
-/// the processor has never seen its ID, and would charge the card again.
-fn check_repeats_the_first(ctx: &ForwardContext, tenant: &Tenant, call: &ForwardCall) -> Result<(), Refusal> {
-    let Some(earlier) = call.repeats else { return Ok(()) };
-    let earlier = pipeline::request::card_action_intent(ctx, tenant, earlier)?;
-    match earlier.as_ref().and_then(CardAction::of) {
-        Some(Ok(CardAction::Forward(ForwardCall { repeats: Some(first), .. }))) => {
-            Err(invalid_value("repeats".into(), format!("names a repetition; name the first request, {first}")))
-        }
-        _ => Ok(()),
-    }
 }
 
 /// Reads the subject and the values, and checks them against the intent's commitment.

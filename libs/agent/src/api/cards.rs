@@ -108,6 +108,11 @@ fn read_forward(call: &Call<'_>, mut body: Body) -> Result<Forward, Problem> {
     let forward = amount.into_iter().fold(Forward::new(call.name.clone(), token, route), Forward::amount);
     let forward = subject(&mut body)?.into_iter().fold(forward, Forward::subject);
     let forward = repeats.into_iter().fold(forward, Forward::repeats);
+    let forward = match body.boolean("skip_repeats_check")? {
+        Some(true) if repeats.is_none() => return Err(Problem::invalid("`skip_repeats_check` needs `repeats`")),
+        Some(true) => forward.skip_repeats_check(),
+        Some(false) | None => forward,
+    };
     let forward = body.pairs("values")?.into_iter().fold(forward, |forward, (name, text)| forward.value(name, text));
     body.finish()?;
     Ok(forward)
