@@ -176,7 +176,7 @@ func refusal(reason, description string, metadata map[string]string) *RefusedErr
 	if reason == "REQUEST_ID_CONFLICT" {
 		// The node advises to generate a new ID, which could pay twice.
 		e.Description = "This request ID belongs to an earlier request, which may have been carried out or may still be. " +
-			"Look it up, and cancel it if it is unfinished, before you use a new ID."
+			"Look it up. Use a new ID for the same operation only after its cancellation has succeeded."
 	}
 	// These are never retried. After a further attempt that got no response, NOT_SENT would no longer be true.
 	switch e.ExactReason {

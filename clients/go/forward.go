@@ -27,7 +27,10 @@ type ForwardParams struct {
 	// Values holds the route's other parameters.
 	Values map[string]string
 	// Repeats is the ID of an earlier request, whose idempotency key the processor receives instead of this request's.
+	// It must be a forward that the home node has sent, with the same token, route, amount and currency.
 	Repeats string
+	// SkipRepeatsCheck omits that check, for use after a restore. A wrong ID then charges the card again.
+	SkipRepeatsCheck bool
 }
 
 // SignedForward is a forward that is ready to send. Store its fields until the outcome is known, because only these
@@ -84,13 +87,21 @@ func (p ForwardParams) intent() (intent, error) {
 	if p.Amount > amountMax || p.Amount > 0 && p.Currency == "" {
 		return intent{}, usage("an amount has at most 12 digits, and needs a currency")
 	}
+	if p.SkipRepeatsCheck && p.Repeats == "" {
+		return intent{}, usage("SkipRepeatsCheck needs Repeats")
+	}
 	var repeats []byte
+	var check int
 	if p.Repeats != "" {
 		id, err := parseRequestID(p.Repeats)
 		if err != nil {
 			return intent{}, err
 		}
 		repeats = id[:]
+		check = repeatsCheckRequired
+	}
+	if p.SkipRepeatsCheck {
+		check = repeatsCheckSkipped
 	}
 	hashed, values := [][]byte{[]byte(p.Subject)}, []contract.Fields{}
 	for _, name := range slices.Sorted(maps.Keys(p.Values)) {
@@ -101,7 +112,7 @@ func (p ForwardParams) intent() (intent, error) {
 		digest := commitment("tally/v1/forward-values", s.random[:], hashed...)
 		content := contract.Numbered("forward", contract.Numbered(p.Token, p.Route, p.Amount, p.Currency, digest, repeats))
 		body := contract.Fields{"action": actionReveal, "kind": kindExact, "purpose": purposeTokenize, "content": content}
-		return body, contract.Fields{"salt": s.random[:], "subject": p.Subject, "values": values}
+		return body, contract.Fields{"salt": s.random[:], "subject": p.Subject, "values": values, "repeats_check": check}
 	}}, nil
 }
 
@@ -115,6 +126,9 @@ func (c *Client) Forward(ctx context.Context, signed *SignedForward, opts ...Opt
 	o, _, err := resolve(opts)
 	if err != nil {
 		return nil, err
+	}
+	if err := c.checkRepeats(ctx, signed); err != nil {
+		return nil, annotate(ctx, err, signed.RequestID)
 	}
 	r := forwardRPC(signed.Domain)
 	r.total = cmp.Or(o.timeout, r.total)

@@ -45,7 +45,7 @@ func (c *Client) Proof(ctx context.Context, requestID string, cosignatures int, 
 	r := rpc{service: "AuditService", method: "GetProof", timeouts: signTimeouts}
 	fields := contract.Fields{"tenant": c.tenant, "request_id": id[:], "min_cosignatures": cosignatures}
 	for deadline := time.Now().Add(wait); ; {
-		var failures []error
+		var failures lookupFailures
 		for _, node := range c.nodes.all {
 			response, err := c.nodes.once(ctx, node, r, contract.Encode("GetProofRequest", fields))
 			if err == nil {
@@ -55,9 +55,13 @@ func (c *Client) Proof(ctx context.Context, requestID string, cosignatures int, 
 				}
 				err = wrongAnswer("", "%s did not return the proof that was requested", node.endpoint)
 			}
-			failures = append(failures, err)
+			failures.add(node.endpoint, err)
 		}
-		best := slices.MinFunc(failures, func(a, b error) int { return cmp.Compare(proofErrorRank(a), proofErrorRank(b)) })
+		best := failures.combined()
+		if !failures.onlyUnreachable() {
+			byRank := func(a, b error) int { return cmp.Compare(proofErrorRank(a), proofErrorRank(b)) }
+			best = slices.MinFunc(failures.causes, byRank)
+		}
 		if refusalIn(best).class != classUnavailable || !pause(ctx, deadline) {
 			return nil, annotate(ctx, best, id.String())
 		}
@@ -81,8 +85,6 @@ func proofErrorRank(err error) int {
 		return 0
 	case refused.ExactReason == "NO_PROOF":
 		return 3
-	case refused.ExactReason == "REQUEST_NOT_FOUND":
-		return 4
 	case refused.class == classUnavailable:
 		return 1
 	}

@@ -48,12 +48,15 @@ type Request struct {
 	Approvers, ApprovedBy []string
 	// Metadata has the rule of a waiting request and the approvals that it lacks, as in [NeedsApprovalError].
 	Metadata map[string]string
+	// Silent lists the endpoints that did not answer, if no node returned a signature. They may know a later state.
+	Silent []string
 
 	intentDigest []byte
 	signed       *Signed
 }
 
-// Request returns the most advanced status that any node reports, since a node may have missed the request.
+// Request returns the most advanced status that any node reports, since a node may have missed the request. It fails
+// with REQUEST_NOT_FOUND only if every node says so, and with an [UnavailableError] if a silent node may have it.
 func (c *Client) Request(ctx context.Context, requestID string) (*Request, error) {
 	id, err := parseRequestID(requestID)
 	if err != nil {
@@ -67,17 +70,14 @@ func (c *Client) findRequest(ctx context.Context, id requestID) (*Request, error
 	r := rpc{service: "SigningService", method: "GetRequest", timeouts: readTimeouts}
 	query := contract.Encode("GetRequestRequest", contract.Fields{"tenant": c.tenant, "request_id": id[:]})
 	var best *Request
-	var failure error
+	var failures lookupFailures
 	for _, node := range c.nodes.all {
 		response, err := c.nodes.once(ctx, node, r, query)
 		if err == nil && !bytes.Equal(response.Message("request").Bytes("request_id"), id[:]) {
 			err = wrongAnswer("", "%s described another request", node.endpoint)
 		}
 		if err != nil {
-			// Prefer an unreachable node's error, because that node may have the request.
-			if failure == nil || refusalIn(err).class == classUnavailable {
-				failure = err
-			}
+			failures.add(node.endpoint, err)
 			continue
 		}
 		request := decodeRequest(id, response.Message("request"))
@@ -89,8 +89,9 @@ func (c *Client) findRequest(ctx context.Context, id requestID) (*Request, error
 		}
 	}
 	if best == nil {
-		return nil, failure
+		return nil, failures.combined()
 	}
+	best.Silent = failures.silent
 	return best, nil
 }
 

@@ -98,6 +98,13 @@ func (c *Client) Sign(ctx context.Context, p SignParams, check func(*Signed) boo
 		signed, err = c.awaitSignature(ctx, id, i, o.wait, mismatch)
 	case refused.class == classApproval && o.wait > 0:
 		signed, err = c.awaitSignature(ctx, id, i, o.wait, mismatch)
+	case refused.Metadata["may_be_signed"] != "":
+		// The node may have missed an earlier call with this ID. If the lookup fails, the denial already states the doubt.
+		mismatch = err
+		if earlier, lookupErr := c.findRequest(ctx, id); lookupErr == nil && earlier.signed != nil {
+			signed = earlier.signed
+			err = nil
+		}
 	}
 	if err == nil && !check(signed) {
 		err = mismatch
@@ -191,22 +198,35 @@ func (c *Client) awaitSignature(
 			return nil, refusal("ALREADY_SIGNED", text, nil)
 		case isOtherContent:
 			return nil, mismatch
-		case request.State == StateRefused && isKnown && earlier.refused.Reason == request.Reason:
-			return nil, refusal(request.Reason, earlier.refused.Description, maps.Clone(earlier.refused.Metadata))
 		case request.State == StateRefused:
-			const text = "The request with this ID has ended without a signature. See `tally policy explain ID`."
-			return nil, refusal(request.Reason, text, nil)
+			return nil, refusalOf(request, earlier.refused)
 		case request.State == StateWaiting:
 			request.Metadata["asked"] = strings.Join(request.Approvers, ", ")
 			last = refusal("APPROVALS_REQUIRED", pending, request.Metadata)
 		default:
-			inDoubt := refusal("IN_DOUBT", "The request has no result yet. Ask again, or cancel it and use a new ID.", nil)
+			const text = "The request has no result yet. Use a new request ID only after its cancellation has succeeded."
+			inDoubt := refusal("IN_DOUBT", text, nil)
 			inDoubt.class, last = classUnavailable, inDoubt
 		}
 		if !pause(ctx, deadline) {
 			return nil, last
 		}
 	}
+}
+
+// refusalOf returns the error of a refused request. Only the error of the first call, which may be nil, has the details.
+func refusalOf(request *Request, first *RefusedError) error {
+	description := "The request with this ID was refused. See `tally policy explain ID`."
+	metadata := map[string]string{}
+	if first != nil && first.Reason == request.Reason {
+		description = first.Description
+		maps.Copy(metadata, first.Metadata)
+	}
+	if len(request.Silent) > 0 {
+		const text = "The request may have been signed, because these nodes did not answer: "
+		metadata["may_be_signed"] = text + strings.Join(request.Silent, ", ") + "."
+	}
+	return refusal(request.Reason, description, metadata)
 }
 
 func decodeSigned(id requestID, response contract.Message) *Signed {

@@ -48,6 +48,10 @@ def stored(**fields: Any) -> Any:
     return answering(request={"request_id": bytes.fromhex(ID), **fields})
 
 
+def not_found(_: Any, context: grpc.ServicerContext) -> None:
+    refuse(context, "REQUEST_NOT_FOUND")
+
+
 class Retries(Scripted):
     def test_an_unfinished_request_is_resumed_with_its_envelope(self) -> None:
         seen, once = [], {"request_id": str(uuid.uuid4())}
@@ -140,6 +144,49 @@ class Retries(Scripted):
         states = [stored(state=2, reason="EXPIRED"), stored(state=3)]
         client = self.client(*(self.node(Sign=refusing(["REQUEST_ID_CONFLICT"], []), GetRequest=s) for s in states))
         self.assertRaisesRegex(tally.Refused, "ALREADY_SIGNED", client.sign, HELLO, accept, request_id=ID)
+
+    def test_a_request_is_not_found_only_if_every_node_says_so(self) -> None:
+        empty = self.node(GetRequest=not_found, GetProof=not_found)
+        self.assertRaisesRegex(tally.Refused, "^REQUEST_NOT_FOUND", self.client(empty).request, ID)
+        for silent in (closed_port(), self.node(GetRequest=lambda _, context: refuse(context, "TAMPERED"))):
+            client = self.client(empty, silent)
+            for call in (client.request, client.cancel):
+                self.assertRaisesRegex(tally.Unavailable, f"REQUEST_UNKNOWN\n  silent: {silent}\n", call, ID)
+        self.assertRaisesRegex(tally.Unavailable, "REQUEST_UNKNOWN", self.client(empty, closed_port()).proof, ID)
+        self.assertRaises(tally.Unreachable, self.client(closed_port()).request, ID)
+
+    def test_a_refusal_names_the_silent_nodes_that_may_have_signed(self) -> None:
+        node = self.node(Sign=refusing(["REQUEST_ID_CONFLICT"], []), GetRequest=stored(state=2, reason="FROZEN"))
+        with self.assertRaisesRegex(tally.Denied, f"may_be_signed: .*{closed_port()}"):
+            self.client(node, closed_port()).sign(HELLO, accept, request_id=ID)
+
+    def test_a_signature_that_the_denying_node_has_missed_is_returned(self) -> None:
+        missed = self.node(Sign=lambda _, context: refuse(context, "FROZEN", may_be_signed="yes"), GetRequest=not_found)
+        client = self.client(missed, self.node(GetRequest=stored(state=3, result={"rule": "small"})))
+        self.assertEqual(client.sign(HELLO, accept, request_id=ID).rule, "small")
+        self.assertRaises(tally.Denied, client.sign, HELLO, lambda _: False, request_id=ID)
+        self.assertRaises(tally.Denied, self.client(missed).sign, HELLO, accept, request_id=ID)
+
+    def test_repeats_must_name_a_sent_forward(self) -> None:
+        own, known, seen = "08" * 16, {}, []
+
+        def look_up(query: Any, context: grpc.ServicerContext) -> Any:
+            fields = known.get(query.request_id.hex()) or not_found(query, context)
+            return {"request": {"request_id": query.request_id, **fields}}
+
+        client = self.client(GetRequest=look_up, Forward=refusing([], seen, answering(status=200)))
+        again = dataclasses.replace(FORWARD, repeats=ID)
+        signed = client.sign_forward(again, request_id=own)
+        sent = {"state": 3, "action": "forward", "key": "cards"}
+        for wrong in (None, sent | {"state": 2}, sent | {"action": "reveal"}, sent | {"key": "other"}):
+            known = {ID: wrong}
+            self.assertRaisesRegex(tally.UsageError, "`repeats`", client.forward, signed)
+            self.assertRaisesRegex(tally.UsageError, "`repeats`", client.forward, again, request_id=own)
+        client.forward(client.sign_forward(dataclasses.replace(again, skip_repeats_check=True)))
+        for request_id in (ID, own):
+            known = {request_id: sent}
+            client.forward(signed)
+        self.assertEqual([message("ForwardRequest").FromString(one).repeats_check for one in seen], [2, 1, 1])
 
     def test_a_request_names_the_approvals_that_count(self) -> None:
         alice, bob = ({"person": name, "verdict": "approved"} for name in ("alice", "bob"))

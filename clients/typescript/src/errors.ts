@@ -22,8 +22,12 @@ export class UsageError extends TallyError {}
 export class WrongAnswer extends TallyError {}
 
 /** The metadata that names the cause of a refusal, and the way out. */
-const explanation = ({ detail, hint }: Record<string, string>) =>
-  (detail ? ` Detail: ${detail}` : "") + (hint ? ` Hint: ${hint}` : "");
+const EXPLANATIONS = { silent: "No answer from", detail: "Detail", hint: "Hint", may_be_signed: "Warning" };
+
+const explanation = (metadata: Record<string, string>) =>
+  Object.entries(EXPLANATIONS)
+    .map(([name, label]) => (metadata[name] ? ` ${label}: ${metadata[name]}` : ""))
+    .join("");
 
 /** A node refused the call. `reason` is a code from docs/reference/errors.md, and `metadata` has the details. */
 export class Refused extends TallyError {
@@ -72,7 +76,7 @@ const RETRIED = [Code.Unavailable, Code.DeadlineExceeded, Code.Aborted];
 /** Replaces the node's advice to generate a new ID, which could pay twice. */
 const CONFLICT =
   "This request ID belongs to an earlier request, which may have been carried out or may still be. " +
-  "Look it up, and cancel it if it is unfinished, before you use a new ID.";
+  "Look it up. Use a new ID for the same operation only after its cancellation has succeeded.";
 
 export function refusal(
   reason: string,
@@ -98,6 +102,27 @@ export function unreachable(cause: string, endpoint: string): Refused {
   return Object.assign(new Unreachable("UNREACHABLE", `${endpoint}: ${cause}; ${advice}`, {}, endpoint), {
     isRetried: true,
   });
+}
+
+const UNKNOWN =
+  "It is unknown whether the request exists, because some nodes did not answer. " +
+  "It may have been carried out. Ask again when those nodes are back.";
+
+const isSilence = ({ reason }: Refused) => reason !== "REQUEST_NOT_FOUND";
+
+/** The endpoints whose error leaves open whether they have the request. */
+export const silentNodes = (errors: Refused[]): string[] => errors.filter(isSilence).map(({ endpoint }) => endpoint);
+
+/** Combines the errors of all endpoints. A request is not found only if each of them says so. */
+export function lookupError(errors: Refused[]): Refused {
+  const silent = silentNodes(errors);
+  const answer = errors.find((error) => !(error instanceof Unavailable));
+  // Either no node has the request, or none could be asked and one gives a lasting cause.
+  if (answer && (silent.length === 0 || silent.length === errors.length)) return answer;
+  const detail = errors.find(isSilence)?.description ?? "";
+  const metadata = { exact_reason: "REQUEST_UNKNOWN", silent: silent.join(", "), detail };
+  if (errors.every((error) => error instanceof Unreachable)) return new Unreachable("UNREACHABLE", UNKNOWN, metadata);
+  return refusal("PARTICIPANTS", UNKNOWN, metadata);
 }
 
 /** Adds the request ID to the errors of a call. */

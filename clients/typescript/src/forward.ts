@@ -4,11 +4,12 @@ import { randomBytes } from "node:crypto";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { checkLogged } from "./cards.js";
 import { parseArgument, UsageError, withRequestId } from "./errors.js";
-import { ForwardRequestSchema } from "./gen/tally/v1/forward_pb.js";
+import { ForwardRequestSchema, RepeatsCheck } from "./gen/tally/v1/forward_pb.js";
 import { IntentAction, IntentKind, KeyPurpose } from "./gen/tally/v1/types_pb.js";
 import { idBytes, type Options, signFields } from "./intent.js";
 import type { Nodes } from "./nodes.js";
 import type { Profile } from "./profile.js";
+import { checkRepeats } from "./repeats.js";
 import { exposed, Secret } from "./secret.js";
 import { SALT_BYTES, untilApproved } from "./sender.js";
 import { encodeFields, taggedHash } from "./wire.js";
@@ -32,8 +33,11 @@ export interface Forward {
   subject?: string;
   /** The values of the route's parameters. */
   values?: Record<string, string>;
-  /** The ID of an earlier request, whose idempotency key the processor receives instead of this request's. */
+  /** The ID of an earlier request, whose idempotency key the processor receives instead of this request's. It must be
+   * a forward that the home node has sent, with the same token, route, amount and currency. */
   repeats?: string;
+  /** Accepts `repeats` without that check, for use after a restore. A wrong ID then charges the card again. */
+  skipRepeatsCheck?: boolean;
 }
 
 /** A signed forward. Store it until the outcome is known, because only these bytes can repeat it. */
@@ -60,7 +64,7 @@ export interface Forwarded {
 }
 
 export function signForward(profile: Profile, forward: Forward, options: Options): SignedForward {
-  const { domain, token, route, amount, currency = "", subject = "", repeats } = forward;
+  const { domain, token, route, amount, currency = "", subject = "", repeats, skipRepeatsCheck = false } = forward;
   checkLogged({ domain, token, route, currency, note: options.note ?? "" });
   if (typeof subject !== "string") throw new UsageError("`subject` must be a string");
   if ((amount === undefined) !== (currency === ""))
@@ -68,14 +72,18 @@ export function signForward(profile: Profile, forward: Forward, options: Options
   if (amount !== undefined && !(Number.isInteger(amount) && amount >= 0 && amount < AMOUNT_LIMIT)) {
     throw new UsageError("`amount` must be a whole number of the currency's minor unit, such as 1250 for 12.50 EUR");
   }
+  if (typeof skipRepeatsCheck !== "boolean" || (skipRepeatsCheck && !repeats)) {
+    throw new UsageError("`skipRepeatsCheck` must be a boolean, and needs `repeats`");
+  }
   const [salt, entries] = [randomBytes(SALT_BYTES), sortedEntries("values", forward.values ?? {})];
   const commitment = taggedHash("tally/v1/forward-values", salt, subject, ...entries.flat());
   const body = encodeFields(token, route, amount ?? 0, currency, commitment, repeats ? idBytes(repeats) : "");
   const fields = { action: IntentAction.REVEAL, key: domain, kind: IntentKind.KEY_END, purpose: KeyPurpose.TOKENIZE };
   const { requestId, intent } = signFields(profile, { ...fields, content: encodeFields("forward", body) }, options);
   const values = entries.map(([name, value]) => ({ name, value }));
-  const request = toBinary(ForwardRequestSchema, create(ForwardRequestSchema, { intent, salt, subject, values }));
-  return { requestId, domain, request: new Secret(request) };
+  const request = create(ForwardRequestSchema, { intent, salt, subject, values });
+  if (repeats) request.repeatsCheck = skipRepeatsCheck ? RepeatsCheck.SKIPPED : RepeatsCheck.REQUIRED;
+  return { requestId, domain, request: new Secret(toBinary(ForwardRequestSchema, request)) };
 }
 
 export async function sendForward(nodes: Nodes, signed: StoredForward, options: Options): Promise<Forwarded> {
@@ -90,6 +98,7 @@ export async function sendForward(nodes: Nodes, signed: StoredForward, options: 
     );
   }
   const request = parseArgument("`request` is not a signed forward", () => fromBinary(ForwardRequestSchema, bytes));
+  await withRequestId(requestId, () => checkRepeats(nodes, request));
   const attempt = () => nodes.call(domain, (service, call) => service.forward(request, call), timeoutMs, ATTEMPT_MS);
   const response = await withRequestId(requestId, () => untilApproved(waitMs, attempt));
   const { rule, status, withheld, unreadable, idempotencyKey } = response;

@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { fromBinary } from "@bufbuild/protobuf";
-import { holds, Refused, Unavailable, UsageError, WrongAnswer } from "./errors.js";
+import { holds, lookupError, Refused, Unavailable, UsageError, WrongAnswer } from "./errors.js";
 import type { GetProofResponse } from "./gen/tally/v1/audit_pb.js";
 import { EnvelopeSchema } from "./gen/tally/v1/types_pb.js";
 import { idBytes, preAuthentication } from "./intent.js";
@@ -42,6 +42,13 @@ function rank(error: Refused | WrongAnswer): number {
   );
 }
 
+function mostUseful(errors: (Refused | WrongAnswer)[]): Refused | WrongAnswer {
+  const knowsNothing = (error: unknown): error is Refused =>
+    error instanceof Refused && ["REQUEST_NOT_FOUND", "UNREACHABLE"].includes(error.reason);
+  if (errors.every(knowsNothing)) return lookupError(errors);
+  return errors.reduce((best, error) => (rank(error) < rank(best) ? error : best));
+}
+
 /** Whether the proof's log entry names this request, and the intent that came with it. */
 function isAbout({ proof, intent }: GetProofResponse, tenant: string, requestId: Uint8Array): boolean {
   const [, entry = ""] = /^c2sp\.org\/tlog-proof@v1\nextra (\S+)\n/.exec(proof) ?? [];
@@ -76,11 +83,11 @@ export async function fetchProof(nodes: Nodes, id: string, options: ProofOptions
         return { text: response.proof, intent, cosignatures: response.cosignatures };
       } catch (error) {
         if (!(error instanceof Refused || error instanceof WrongAnswer)) throw error;
-        error.requestId = hex(query.requestId);
         errors.push(error);
       }
     }
-    const [best] = errors.sort((a, b) => rank(a) - rank(b));
+    const best = mostUseful(errors);
+    best.requestId = hex(query.requestId);
     const remaining = deadline - performance.now();
     if (!(best instanceof Unavailable) || remaining <= 0) throw best;
     await sleep(Math.min(POLL_MS, remaining));

@@ -1,7 +1,7 @@
 // Looks up and cancels requests, and reports their outcomes.
 
 import { create, toBinary } from "@bufbuild/protobuf";
-import { Unavailable, UsageError } from "./errors.js";
+import { lookupError, Refused, silentNodes, Unavailable, UsageError, unreachable } from "./errors.js";
 import { OutcomeBodySchema } from "./gen/tally/v1/activity_pb.js";
 import { CancellationBodySchema, type Request as ProtoRequest, type SignResponse } from "./gen/tally/v1/signing_pb.js";
 import { IntentAction } from "./gen/tally/v1/types_pb.js";
@@ -54,6 +54,8 @@ export interface Request {
   /** While the request is pending, its `rule` and the approvals that it lacks, as in `NeedsApproval`. */
   metadata?: Record<string, string>;
   signed?: Signed;
+  /** If no node returned a signature, the endpoints that did not answer. They may know a later state. */
+  silent?: string[];
 }
 
 export function decodeSigned(requestId: string, response: SignResponse): Signed {
@@ -90,14 +92,17 @@ function decodeRequest(requestId: string, proto: ProtoRequest): Request {
 
 export async function findRequest(nodes: Nodes, id: string): Promise<Request> {
   const query = { tenant: nodes.profile.names.tenant, requestId: idBytes(id) };
-  const [statuses, errors] = [[] as Request[], [] as unknown[]];
+  const statuses: Request[] = [];
+  const errors: Refused[] = [];
   for (const link of nodes.links) {
     try {
       const { request } = await nodes.once(link, (service, call) => service.getRequest(query, call), READ_MS);
-      const status = request && decodeRequest(hex(query.requestId), request);
-      if (status?.signed) return status;
-      if (status) statuses.push(status);
+      if (!request) throw unreachable("the response is empty", link.endpoint);
+      const status = decodeRequest(hex(query.requestId), request);
+      if (status.signed) return status;
+      statuses.push(status);
     } catch (error) {
+      if (!(error instanceof Refused)) throw error;
       errors.push(error);
     }
   }
@@ -105,9 +110,8 @@ export async function findRequest(nodes: Nodes, id: string): Promise<Request> {
   statuses.sort((one, other) => other.approvedBy.length - one.approvedBy.length);
   const order = ["completed", "refused", "waiting", "received"];
   const [best] = order.flatMap((state) => statuses.filter((status) => status.state === state));
-  if (best) return best;
-  // Prefer `Unavailable`, because an unreachable node may have the request.
-  throw errors.find((error) => error instanceof Unavailable) ?? errors[0];
+  if (!best) throw lookupError(errors);
+  return { ...best, silent: silentNodes(errors) };
 }
 
 export async function cancel(nodes: Nodes, id: string): Promise<void> {

@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { type CallOptions, Code, ConnectError } from "@connectrpc/connect";
-import { NeedsApproval, refusal, Unavailable, withRequestId, wrongSignature } from "./errors.js";
+import { NeedsApproval, Refused, refusal, Unavailable, withRequestId, wrongSignature } from "./errors.js";
 import { fittedFields, type IntentFields, isLarge, type RequestParams, type TransactionOptions } from "./intent.js";
 import { LARGE_ATTEMPT_MS, LARGE_CALL_MS, type Service } from "./nodes.js";
 import { decodeSigned, findRequest, type Request, type Signed } from "./requests.js";
@@ -12,7 +12,9 @@ import { fingerprintOf, hasReason, POLL_MS, requestIdOf, type Sender } from "./s
 const CHUNK_BYTES = 1024 * 1024;
 
 const COMPLETED = "A request with this ID was completed, but no node returns its signature. See `tally request proof`.";
-const ENDED = "The request with this ID has ended without a signature. See `tally policy explain ID`.";
+const ENDED = "The request with this ID was refused. See `tally policy explain ID`.";
+const MAY_BE_SIGNED = "The request may have been signed, because these nodes did not answer";
+const NO_RESULT = "The request has no result yet. Use a new request ID only after its cancellation has succeeded.";
 const PENDING = "The request is pending approval.";
 const PENDING_UNKNOWN =
   "An earlier request with this ID is pending approval. This client did not send it, and cannot compare the content. " +
@@ -34,7 +36,11 @@ export async function sign(
     sender.remember(requestId, fingerprintOf(fields), error);
     // A retry has new timestamps, so the nodes see a different intent with the same ID.
     if (hasReason(error, "REQUEST_ID_CONFLICT")) mismatch = error;
-    else if (!(error instanceof NeedsApproval && waitMs > 0)) throw error;
+    else if (!(error instanceof NeedsApproval && waitMs > 0)) {
+      if (!(error instanceof Refused && error.metadata.may_be_signed)) throw error;
+      mismatch = error;
+      return signedDespite(sender, requestId, error);
+    }
     return waitForResult(sender, requestId, fields, waitMs, mismatch);
   };
   return withRequestId(requestId, async () => {
@@ -70,6 +76,15 @@ async function upload(service: Service, sha256: Uint8Array, content: Uint8Array,
   }
 }
 
+/** Returns the signature of an earlier call that the denying node has missed, or throws the denial. */
+async function signedDespite(sender: Sender, requestId: string, denial: Refused): Promise<Signed> {
+  const { signed } = await findRequest(sender.nodes, requestId).catch((cause) => {
+    throw Object.assign(denial, { cause });
+  });
+  if (!signed) throw denial;
+  return signed;
+}
+
 async function waitForResult(sender: Sender, requestId: string, fields: IntentFields, ms: number, mismatch: Error) {
   const [deadline, earlier] = [performance.now() + ms, sender.unsigned.get(requestId)];
   const isOtherContent = earlier !== undefined && earlier.fingerprint !== fingerprintOf(fields);
@@ -84,7 +99,9 @@ async function waitForResult(sender: Sender, requestId: string, fields: IntentFi
       if (isOtherContent || !["", fields.key].includes(status.key)) throw mismatch;
       if (status.state === "refused") {
         const first = earlier?.error.reason === status.reason ? earlier?.error : undefined;
-        throw refusal(status.reason, first?.description ?? ENDED, { ...first?.metadata }, first?.endpoint);
+        const metadata = { ...first?.metadata };
+        if (status.silent?.length) metadata.may_be_signed = `${MAY_BE_SIGNED}: ${status.silent.join(", ")}.`;
+        throw refusal(status.reason, first?.description ?? ENDED, metadata, first?.endpoint);
       }
     }
     const remaining = deadline - performance.now();
@@ -98,4 +115,4 @@ async function waitForResult(sender: Sender, requestId: string, fields: IntentFi
 const unfinished = ({ state, approvers, metadata }: Request, description: string) =>
   state === "waiting"
     ? refusal("APPROVALS_REQUIRED", description, { ...metadata, asked: approvers.join(", ") })
-    : new Unavailable("IN_DOUBT", "The request was received but has no result. Cancel it, then use a new request ID.");
+    : new Unavailable("IN_DOUBT", NO_RESULT);

@@ -4,7 +4,9 @@ from importlib.resources import files
 from typing import Any
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
+from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import DecodeError
+from google.protobuf.unknown_fields import UnknownFieldSet
 
 from .errors import UsageError, WrongAnswer
 
@@ -58,6 +60,12 @@ def encode_numbered(*fields: bytes | int) -> bytes:
         for number, value in enumerate(fields, 1)
         if value
     )
+
+
+def decode_numbered(encoded: bytes) -> dict[int, Any]:
+    """Returns the fields of a message that the descriptor set lacks, by number."""
+    items: Any = UnknownFieldSet(Empty.FromString(encoded))
+    return {item.field_number: item.data for item in items}
 
 
 def _varint(number: int) -> bytes:

@@ -2,13 +2,14 @@
 
 import re
 import time
+from dataclasses import replace
 from typing import Any, Literal
 
 from ._contract import decode, encode
 from ._nodes import READ_SECONDS
 from ._session import Session, about
 from ._steps import Steps
-from .errors import Refused, Unavailable, UsageError, WrongAnswer
+from .errors import Refused, Unavailable, UsageError, WrongAnswer, lookup_error, silent_nodes
 from .intent import CANCELLATION_TYPE, Action, envelope, id_bytes
 from .profile import Profile
 from .results import Request, decode_request
@@ -28,26 +29,30 @@ _CANCELLED_ACTIONS = {
 
 
 def request(session: Session, /, request_id: str) -> Steps[Request]:
-    """Returns a request's state. Asks each node, since one may have missed it. Does not verify the signature."""
+    """Returns a request's state. Asks each node, since one may have missed it. Does not verify the signature.
+
+    Raises REQUEST_NOT_FOUND only if every node says so, and `Unavailable` if a silent node may have the request.
+    """
     wanted = id_bytes(request_id)
     query = encode("GetRequestRequest", tenant=session.profile.tenant, request_id=wanted)
-    statuses, errors = [], []
+    statuses: list[Request] = []
+    errors: dict[str, Refused] = {}
     with about(wanted.hex()):
         for endpoint in session.nodes.endpoints:
             try:
                 response = yield from session.nodes.once(endpoint, "GetRequest", query, READ_SECONDS)
             except Refused as error:
-                errors.append(error)
+                errors[endpoint] = error
                 continue
             if response.request.request_id != wanted:
                 raise WrongAnswer(f"{endpoint} returned another request than the one asked for")
             if (status := decode_request(response.request)).signed:
                 return status
             statuses.append(status)
-        if statuses:
-            return max(statuses, key=lambda status: (_STATE_ORDER.index(status.state), len(status.approved_by)))
-        # Prefer `Unavailable`, because an unreachable node may have the request.
-        raise max(errors, key=lambda error: isinstance(error, Unavailable))
+        if not statuses:
+            raise lookup_error(errors)
+    best = max(statuses, key=lambda status: (_STATE_ORDER.index(status.state), len(status.approved_by)))
+    return replace(best, silent=silent_nodes(errors))
 
 
 def cancel(session: Session, /, request_id: str) -> Steps[None]:

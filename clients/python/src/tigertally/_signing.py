@@ -15,7 +15,9 @@ from .results import Request, Signed, decode_signed
 Check = Callable[[Signed], bool]
 
 _COMPLETED = "A request with this ID was completed, but no node returns its signature. See `tally request proof`."
-_ENDED = "The request with this ID has ended without a signature. See `tally policy explain ID`."
+_ENDED = "The request with this ID was refused. See `tally policy explain ID`."
+_MAY_BE_SIGNED = "The request may have been signed, because these nodes did not answer: {}."
+_NO_RESULT = "The request has no result yet. Use a new request ID only after its cancellation has succeeded."
 _PENDING = "The request is pending approval."
 _PENDING_UNKNOWN = (
     "An earlier request with this ID is pending approval. This client did not send it, and cannot compare the content. "
@@ -43,7 +45,7 @@ def sign(session: Session, /, order: RequestParams, check: Check, **options: Unp
             if error.reason == "REQUEST_ID_CONFLICT":
                 mismatch = error
             elif not (isinstance(error, NeedsApproval) and options.get("wait")):
-                raise
+                return (yield from _signed_despite(session, request_id, error, check))
             signed = yield from _wait(session, request_id, draft, options.get("wait", 0), mismatch)
         if not check(signed):
             raise mismatch
@@ -94,6 +96,19 @@ def false_on_error(check: Check) -> Check:
     return checked
 
 
+def _signed_despite(session: Session, request_id: str, denial: Refused, check: Check) -> Steps[Signed]:
+    """Returns the signature of an earlier call that the denying node has missed, or raises the denial."""
+    if "may_be_signed" not in denial.metadata:
+        raise denial
+    try:
+        status = yield from _requests.request(session, request_id)
+    except Refused as error:
+        raise denial from error
+    if not (status.signed and check(status.signed)):
+        raise denial
+    return status.signed
+
+
 def _wait(session: Session, request_id: str, draft: Draft, seconds: float, mismatch: TallyError) -> Steps[Signed]:
     deadline, earlier = time.monotonic() + seconds, session.unsigned.get(request_id)
     is_other_content = earlier is not None and earlier.fingerprint != draft.fingerprint()
@@ -107,9 +122,10 @@ def _wait(session: Session, request_id: str, draft: Draft, seconds: float, misma
             if is_other_content or status.key not in ("", draft.intent["key"]):
                 raise mismatch
             if status.state == "refused":
+                doubt = {"may_be_signed": _MAY_BE_SIGNED.format(", ".join(status.silent))} if status.silent else {}
                 if earlier and (first := earlier.error).reason == status.reason:
-                    raise refusal(first.reason, first.description, first.metadata, first.endpoint)
-                raise refusal(status.reason, _ENDED, {}, "")
+                    raise refusal(first.reason, first.description, first.metadata | doubt, first.endpoint)
+                raise refusal(status.reason, _ENDED, doubt, "")
             last_error = _pending_error(status, _PENDING if earlier else _PENDING_UNKNOWN)
         except Unavailable as error:
             last_error = error
@@ -121,4 +137,4 @@ def _wait(session: Session, request_id: str, draft: Draft, seconds: float, misma
 def _pending_error(status: Request, description: str) -> Refused:
     if status.state == "waiting":
         return refusal("APPROVALS_REQUIRED", description, {**status.metadata, "asked": ", ".join(status.approvers)}, "")
-    return Unavailable("IN_DOUBT", "The request was received but has no result. Cancel it, then use a new request ID.")
+    return Unavailable("IN_DOUBT", _NO_RESULT)

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Unpack
 
+from . import _repeats
 from ._contract import encode, encode_numbered
 from ._encoding import base64url, tagged_hash
 from ._session import Draft, Seed, Session, about
@@ -61,7 +62,12 @@ class Forward:
     """The customer. The node refuses a card that belongs to another."""
     values: Mapping[str, str] = field(default_factory=dict, repr=False)
     repeats: str = ""
-    """The ID of an earlier request, whose idempotency key the processor receives instead of this request's."""
+    """The ID of an earlier request, whose idempotency key the processor receives instead of this request's.
+
+    It must be a forward that the home node has sent, with the same token, route, amount and currency.
+    """
+    skip_repeats_check: bool = False
+    """Accepts `repeats` without that check, for use after a restore. A wrong ID then charges the card again."""
 
 
 @dataclass(frozen=True)
@@ -132,12 +138,16 @@ def forward(session: Session, /, signed: Forward | SignedForward, **options: Unp
         if "request_id" not in options:
             raise UsageError("a forward needs a `request_id`, because repeating it under a new ID would charge again")
         _refuse_card_numbers(options, signed.domain, signed.token, signed.route)
+        if signed.repeats and not signed.skip_repeats_check:
+            yield from _repeats.check(session, signed.domain, signed.repeats, options["request_id"])
         answer = yield from session.submit(lambda seed: forward_draft(signed, seed.salt), options)
         request_id, response = answer.request_id, answer.response
     elif options.keys() - {"wait", "timeout"}:
         raise UsageError("a signed forward takes only `wait` and `timeout`; pass other options to `sign_forward`")
     else:
         request_id, wait, timeout = signed.request_id, options.get("wait", 0), options.get("timeout")
+        if earlier_id := _repeats.id_to_check(signed.request):
+            yield from _repeats.check(session, signed.domain, earlier_id, request_id)
         with about(request_id):
             response = yield from session.send(signed.domain, "Forward", signed.request, wait, timeout)
     with about(request_id):
@@ -181,6 +191,8 @@ def forward_draft(forward: Forward, salt: bytes) -> Draft:
         raise UsageError("`amount` must be a whole number of the currency's minor unit, such as 1250 for 12.50 EUR")
     if not all(isinstance(value, str) for value in forward.values.values()):
         raise UsageError("every entry of `values` must be a string")
+    if not isinstance(forward.skip_repeats_check, bool) or (forward.skip_repeats_check and not forward.repeats):
+        raise UsageError("`skip_repeats_check` must be a boolean, and needs `repeats`")
     values = sorted(forward.values.items())
     body = encode_numbered(
         forward.token.encode(),
@@ -192,7 +204,10 @@ def forward_draft(forward: Forward, salt: bytes) -> Draft:
     )
     named = [{"name": name, "value": value} for name, value in values]
     intent = _fields(Action.REVEAL, forward.domain, KIND_EXACT, encode_numbered(b"forward", body))
-    return Draft("Forward", intent, {"salt": salt, "subject": forward.subject, "values": named})
+    beside: dict[str, object] = {"salt": salt, "subject": forward.subject, "values": named}
+    if forward.repeats:
+        beside["repeats_check"] = _repeats.CHECK_SKIPPED if forward.skip_repeats_check else _repeats.CHECK_REQUIRED
+    return Draft("Forward", intent, beside)
 
 
 def _fields(action: Action, domain: str, kind: int, content: bytes) -> dict[str, object]:

@@ -13,7 +13,11 @@ _RETRIED = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc
 # Replaces the node's advice to generate a new ID, which could pay twice.
 _CONFLICT = (
     "This request ID belongs to an earlier request, which may have been carried out or may still be. "
-    "Look it up, and cancel it if it is unfinished, before you use a new ID."
+    "Look it up. Use a new ID for the same operation only after its cancellation has succeeded."
+)
+_UNKNOWN = (
+    "It is unknown whether the request exists, because some nodes did not answer. "
+    "It may have been carried out. Ask again when those nodes are back."
 )
 
 
@@ -107,6 +111,25 @@ def unreachable(cause: str, endpoint: str) -> Refused:
     error = Unreachable("UNREACHABLE", f"{endpoint}: {cause}; {advice}", {}, endpoint)
     error.is_retried = True
     return error
+
+
+def silent_nodes(errors: Mapping[str, Refused]) -> tuple[str, ...]:
+    """The endpoints whose error leaves open whether they have the request."""
+    return tuple(endpoint for endpoint, error in errors.items() if error.reason != "REQUEST_NOT_FOUND")
+
+
+def lookup_error(errors: Mapping[str, Refused]) -> Refused:
+    """Combines the errors of all endpoints. A request is not found only if each of them says so."""
+    silent = silent_nodes(errors)
+    if not silent:
+        return next(iter(errors.values()))
+    denials = [error for error in errors.values() if not isinstance(error, Unavailable)]
+    if denials and len(silent) == len(errors):
+        return denials[0]
+    metadata = {"exact_reason": "REQUEST_UNKNOWN", "silent": ", ".join(silent), "detail": errors[silent[0]].description}
+    if all(isinstance(error, Unreachable) for error in errors.values()):
+        return Unreachable("UNREACHABLE", _UNKNOWN, metadata)
+    return refusal("PARTICIPANTS", _UNKNOWN, metadata, "")
 
 
 def from_rpc_error(call: grpc.Call, endpoint: str) -> Refused:

@@ -5,15 +5,13 @@ import time
 from dataclasses import dataclass, field
 from typing import Any
 
-from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import DecodeError
-from google.protobuf.unknown_fields import UnknownFieldSet
 
-from ._contract import decode, encode
+from ._contract import decode, decode_numbered, encode
 from ._nodes import POLL_SECONDS
 from ._session import Session, about
 from ._steps import Sleep, Steps
-from .errors import Refused, Unavailable, UsageError, WrongAnswer
+from .errors import Refused, Unavailable, UsageError, WrongAnswer, lookup_error
 from .intent import id_bytes
 
 # The timeout of one call, in which a node may read its archive.
@@ -48,17 +46,19 @@ def fetch_proof(session: Session, /, request_id: str, *, cosignatures: int = 0, 
     query = encode("GetProofRequest", tenant=tenant, request_id=wanted, min_cosignatures=cosignatures)
     with about(wanted.hex()):
         while True:
-            errors = []
+            errors: dict[str, Refused] = {}
             for endpoint in session.nodes.endpoints:
                 try:
                     response = yield from session.nodes.once(endpoint, "GetProof", query, _PROOF_SECONDS)
                 except Refused as error:
-                    errors.append(error)
+                    errors[endpoint] = error
                     continue
                 if not _is_about(response, tenant, wanted) or response.cosignatures < cosignatures:
                     raise WrongAnswer(f"{endpoint} did not return the proof that was asked for")
                 return Proof(response.proof, response.intent or None, response.cosignatures)
-            best, remaining = min(errors, key=_rank), deadline - time.monotonic()
+            is_unknown = all(error.reason in ("REQUEST_NOT_FOUND", "UNREACHABLE") for error in errors.values())
+            best = lookup_error(errors) if is_unknown else min(errors.values(), key=_rank)
+            remaining = deadline - time.monotonic()
             if not isinstance(best, Unavailable) or remaining <= 0:
                 raise best
             yield Sleep(min(POLL_SECONDS, remaining))
@@ -70,17 +70,11 @@ def _is_about(response: Any, tenant: str, request_id: bytes) -> bool:
         return False
     try:
         entry = base64.b64decode(response.proof.removeprefix(_HEADER).partition("\n")[0], validate=True)
-        completed = _fields(_fields(entry)[_COMPLETED])
+        completed = decode_numbered(decode_numbered(entry)[_COMPLETED])
     except (DecodeError, KeyError, TypeError, ValueError):
         return False
     names = (completed.get(_TENANT), completed.get(_REQUEST_ID))
     return response.proof.startswith(_HEADER) and names == (tenant.encode(), request_id)
-
-
-def _fields(encoded: bytes) -> dict[int, Any]:
-    """Reads a message of the audit log, which the descriptor set lacks."""
-    items: Any = UnknownFieldSet(Empty.FromString(encoded))
-    return {item.field_number: item.data for item in items}
 
 
 def _rank(error: Refused) -> int:

@@ -52,6 +52,8 @@ class Request:
     """The name of the action, such as "sign" or "reveal"."""
     metadata: Mapping[str, str] = field(default_factory=dict, compare=False)
     """While the request is pending, its `rule` and the approvals that it lacks, as in `NeedsApproval`."""
+    silent: tuple[str, ...] = field(default=(), compare=False)
+    """If no node returned a signature, the endpoints that did not answer. They may know a later state."""
 
 
 def decode_signed(request_id: str, response: Any) -> Signed:
