@@ -263,6 +263,22 @@ class Addresses(ChainTest):
         self.assertEqual(report["chains"][0]["keys"][0]["paths"], ["m", "m/0/0-9"])
         key.unfreeze()
 
+    def test_a_theft_is_found_while_new_addresses_are_derived(self) -> None:
+        reconciler = Reconciler(self.chain, self.key)
+        self.reconciled(reconciler)
+        theft = self.spend(self.key.steal())
+        reconciler.config["key"][0]["paths"] = ["m", "m/0/0-900000"]
+        with reconciler.follow():
+            report = reconciler.wait_for_report("the theft", lambda new: findings(new) and new["chains"][0]["keys"])
+        self.assertEqual(findings(report), [("unexplained_transaction", theft)])
+        self.assertEqual(report["chains"][0]["keys"][0]["configured_addresses"], 1)
+        # The unfinished derivation is discarded, and this one has two parts.
+        reconciler.config["key"][0]["paths"] = ["m", "m/1/0-5000", "m/2"]
+        with reconciler.follow():
+            reconciler.wait_for_report(
+                "all addresses", lambda new: [key["configured_addresses"] for key in new["chains"][0]["keys"]] == [5003]
+            )
+
     def test_a_path_outside_the_ranges_is_watched_from_the_starting_block(self) -> None:
         chain, thief = self.chain, self.key.steal("m/7/7")
         chain.fund(thief.address)

@@ -6,6 +6,7 @@
 mod agree;
 mod balances;
 mod books;
+mod derive;
 mod flows;
 mod follow;
 mod heads;
@@ -158,7 +159,7 @@ impl Chain for EvmChain {
 impl Scan<'_> {
     /// Does a bounded part of the scan, and returns roughly how many blocks are left.
     fn advance(&self) -> anyhow::Result<u64> {
-        let mut blocks_left = 0;
+        let mut blocks_left = u64::from(self.watch.is_deriving);
         let mut common = None;
         for lane in [Lane::Tip, Lane::Past] {
             let Some(position) = self.store.lane(lane)? else { continue };

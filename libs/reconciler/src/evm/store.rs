@@ -25,6 +25,12 @@ CREATE INDEX IF NOT EXISTS evm_addresses_to_sample ON evm_addresses (chain, is_d
     WHERE sample IS NULL;
 CREATE INDEX IF NOT EXISTS evm_addresses_sampled ON evm_addresses (chain, sampled_at) WHERE sample IS NOT NULL;
 
+-- An unfinished derivation of a key's addresses, and those that it has found.
+CREATE TABLE IF NOT EXISTS evm_derivations (
+    chain TEXT, key TEXT, settings TEXT NOT NULL, done INTEGER NOT NULL, PRIMARY KEY (chain, key));
+CREATE TABLE IF NOT EXISTS evm_derived (
+    chain TEXT, key TEXT, address BLOB, path TEXT NOT NULL, PRIMARY KEY (chain, key, address)) WITHOUT ROWID;
+
 CREATE TABLE IF NOT EXISTS evm_lanes (
     chain TEXT, lane INTEGER, agreed INTEGER NOT NULL, last INTEGER NOT NULL, PRIMARY KEY (chain, lane));
 

@@ -1,21 +1,17 @@
 //! The keys, addresses and tokens that are watched on a chain.
 
 use super::Doubts;
+use super::derive::{self, Derivation};
 use super::store::{Int, Store, address, number, optional_number};
 use crate::chain::{KeyCoverage, Pass};
 use crate::config::{ChainConfig, KeyOnChain, PathRange};
 use alloy_primitives::{Address, B256, U256};
-use anyhow::Context as _;
 use rusqlite::params;
 use std::collections::{BTreeMap, HashMap};
 use tally_chains::Wallet;
 use tally_domain::facts::{Amount, AssetRef};
 use tally_domain::{DerivationPath, Digest, KeyName, UnixMillis};
 use tally_policy::Bundle;
-use tally_settlement::evm::Parent;
-
-/// The number of addresses that are stored in one transaction, during which other chains cannot write.
-const STORED_AT_ONCE: usize = 5_000;
 
 /// Stands for the native coin where an asset is named by its contract.
 pub(super) const COIN: Address = Address::ZERO;
@@ -29,6 +25,8 @@ pub(super) struct Watch {
     pub(super) tokens: BTreeMap<Address, Unit>,
     /// The native coin, if it is listed.
     pub(super) coin: Option<Unit>,
+    /// Whether some key still waits for its new addresses.
+    pub(super) is_deriving: bool,
 }
 
 pub(super) struct Key {
@@ -68,12 +66,19 @@ impl Watch {
             store.atomically(|| forget_removed(store, config))?;
         }
         let mut current = current;
+        let mut is_deriving = false;
         for key in &config.keys {
             let record = pass.keys.iter().find(|record| record.name == key.name);
             let (name, topic) = (&key.name, format!("key {}", key.name));
             match record.map(|record| record.wallet.as_ref().filter(|wallet| has_paths(wallet, key))) {
-                Some(Some(wallet)) if derive(store, key, wallet)? => current = None,
-                Some(Some(_)) => {}
+                Some(Some(wallet)) => match derive::advance(store, key, wallet)? {
+                    Derivation::Unchanged => {}
+                    Derivation::Replaced => current = None,
+                    Derivation::Unfinished { done, total } => {
+                        is_deriving = true;
+                        doubts.add(store.chain, &topic, format!("{done} of its {total} addresses are derived"));
+                    }
+                },
                 Some(None) => {
                     let detail = format!(
                         "key `{name}` has no EVM addresses at its `paths`: that needs an ecdsa-secp256k1 key, and a \
@@ -86,6 +91,7 @@ impl Watch {
         }
         let mut watch = current.map_or_else(|| Self::load(store), Ok)?;
         let listed = assets(pass.bundle, store.chain).filter_map(|(token, unit)| Some((token?, unit)));
+        watch.is_deriving = is_deriving;
         watch.tokens = listed.collect();
         watch.coin = assets(pass.bundle, store.chain).find_map(|(token, unit)| token.is_none().then_some(unit));
         store.atomically(|| watch.store_tokens(store))?;
@@ -96,7 +102,8 @@ impl Watch {
         let keys = store.rows("SELECT key, start FROM evm_keys WHERE chain = ?1 ORDER BY start, key", &[], |row| {
             Ok(Key { name: KeyName::parse(row.get_ref("key")?.as_str()?)?, start: number(row, "start")? })
         })?;
-        let mut watch = Self { keys, addresses: HashMap::new(), tokens: BTreeMap::new(), coin: None };
+        let mut watch =
+            Self { keys, addresses: HashMap::new(), tokens: BTreeMap::new(), coin: None, is_deriving: false };
         store.rows("SELECT address, key FROM evm_addresses WHERE chain = ?1", &[], |row| {
             watch.insert(address(row, "address")?, row.get_ref("key")?.as_str()?);
             Ok(())
@@ -234,75 +241,4 @@ fn forget_removed(store: Store<'_>, config: &ChainConfig) -> anyhow::Result<()> 
 fn has_paths(wallet: &Wallet, key: &KeyOnChain) -> bool {
     let is_ecdsa = wallet.scheme == tally_domain::Scheme::EcdsaSecp256k1;
     is_ecdsa && (wallet.chain_code.is_some() || key.paths.iter().all(PathRange::is_root))
-}
-
-/// Derives and stores the configured addresses, unless they are stored. Returns whether it did.
-fn derive(store: Store<'_>, key: &KeyOnChain, wallet: &Wallet) -> anyhow::Result<bool> {
-    let ranges: Vec<_> = key.paths.iter().map(ToString::to_string).collect();
-    let history = format!("{} {} ", hex::encode(&wallet.public_key), key.starting_block);
-    let settings = format!("{history}{}", ranges.join(" "));
-    let (name, start) = (key.name.as_str(), Int(key.starting_block));
-    let stored = store.value::<String>("SELECT settings FROM evm_keys WHERE chain = ?1 AND key = ?2", params![name])?;
-    if stored.as_ref() == Some(&settings) {
-        return Ok(false);
-    }
-    store.atomically(|| {
-        store.run("DELETE FROM evm_openings WHERE chain = ?1 AND key = ?2", params![name])?;
-        store.run("DELETE FROM evm_keys WHERE chain = ?1 AND key = ?2", params![name])?;
-        store.run("DELETE FROM evm_addresses WHERE chain = ?1 AND key = ?2", params![name])?;
-        // New paths alone leave the readings valid. They bring no signed allowance either, because a path is watched
-        // from its first signature.
-        if !stored.is_some_and(|stored| stored.starts_with(&history)) {
-            let unwatched = "DELETE FROM evm_readings
-                             WHERE chain = ?1 AND address NOT IN (SELECT address FROM evm_addresses WHERE chain = ?1)";
-            store.run(unwatched, &[])?;
-            store.await_allowances()?;
-        }
-        Ok(())
-    })?;
-    let mut count = 0;
-    for range in &key.paths {
-        count += store_range(store, name, wallet, range)?;
-    }
-    store.atomically(|| {
-        store.run(
-            "INSERT INTO evm_keys VALUES (?1, ?2, ?3, ?4, NULL, ?5, 0)",
-            params![name, settings, start, Int(count)],
-        )?;
-        // The logs are read again, for the addresses outside the ranges.
-        store.run("UPDATE evm_chains SET request = 0 WHERE chain = ?1", &[])?;
-        store.rescan_after(key.starting_block)
-    })?;
-    Ok(true)
-}
-
-/// Returns the number of addresses that were added.
-fn store_range(store: Store<'_>, key: &str, wallet: &Wallet, range: &PathRange) -> anyhow::Result<u64> {
-    let (PathRange::One(top) | PathRange::Children { parent: top, .. }) = range;
-    let no_address = || format!("key `{key}` has no EVM address at {range}; correct its `paths`");
-    let top = Parent::at(wallet, top).with_context(no_address)?;
-    let mut derived = range.paths().map(|path| {
-        let address = match range {
-            PathRange::One(_) => Some(top.address()),
-            PathRange::Children { .. } => path.steps().last().and_then(|index| top.child(*index)),
-        };
-        Ok((address.with_context(no_address)?, path))
-    });
-    let mut count = 0;
-    loop {
-        let part = derived.by_ref().take(STORED_AT_ONCE).collect::<anyhow::Result<Vec<_>>>()?;
-        if part.is_empty() {
-            return Ok(count);
-        }
-        store.atomically(|| {
-            part.iter().try_for_each(|(address, path)| {
-                count += store.run(
-                    "INSERT OR IGNORE INTO evm_addresses (chain, address, key, path)
-                     VALUES (?1, ?2, ?3, ?4)",
-                    params![address.as_slice(), key, path.to_string()],
-                )? as u64;
-                Ok(())
-            })
-        })?;
-    }
 }
