@@ -100,7 +100,7 @@ impl Evaluator<'_> {
             Expiry::Never => None,
             Expiry::Blockhash => Some("its blockhash would expire first: build it with a durable nonce".to_owned()),
             Expiry::At(time) if time <= self.now => {
-                return deny(Reason::BlockhashExpired, format!("the transaction expired at {time}: build it again"));
+                return deny(Reason::BlockhashExpired, format!("the transaction expired at {time}"));
             }
             Expiry::At(time) if time > self.now.plus(EXPIRY_AHEAD_MAX_MS + CLOCK_TOLERANCE_MS) => {
                 return deny(

@@ -51,7 +51,7 @@ pub fn check_after_restore(intent: &Intent, restored_at: Option<UnixMillis>) -> 
             "detail",
             format!(
                 "this node was restored at {at}, and signs no earlier request that is valid for more than a day; if \
-                 the other nodes cannot sign it, cancel it and submit it with a new request ID"
+                 the other nodes cannot sign it, cancel it, and use a new request ID only after that has succeeded"
             ),
         )),
     }

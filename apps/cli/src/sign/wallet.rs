@@ -183,7 +183,11 @@ impl WalletOptions {
 fn blockhash_note(file: &Path) -> String {
     match file.metadata().and_then(|file| file.modified()).ok().and_then(|modified_at| modified_at.elapsed().ok()) {
         Some(age) if age > Duration::from_millis(BLOCKHASH_LIFETIME_MS) => {
-            format!("ITS BLOCKHASH HAS EXPIRED: the file is {} seconds old; rebuild the transaction", age.as_secs())
+            format!(
+                "ITS BLOCKHASH HAS EXPIRED: the file is {} seconds old; rebuild the transaction only if the chain \
+                 has not executed it",
+                age.as_secs()
+            )
         }
         _ => "submit the transaction immediately: its blockhash expires about 40 seconds after it was fetched".into(),
     }

@@ -32,6 +32,7 @@ export const errors = {
     "The request does not exist on this node, or you do not have access to it.",
     "本节点没有该请求，或你无权查看。",
   ],
+  REQUEST_UNKNOWN: ["Some nodes did not respond, so the request may exist.", "部分节点未响应，该请求可能存在。"],
   REQUEST_ID_CONFLICT: ["The request ID was already used for a different request.", "该请求编号已用于另一个请求。"],
   MALFORMED: ["The request is not correctly encoded.", "请求的编码不正确。"],
   OVERSIZED: ["The request is too large.", "请求过大。"],

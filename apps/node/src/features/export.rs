@@ -72,7 +72,7 @@ struct OpenExport {
 /// Decides an export, and checks that it can succeed before it uses any limit budget.
 fn admit(ctx: &VaultContext, verified: VerifiedIntent, previous: Option<&[u8]>) -> Admitted<OpenExport> {
     if previous.is_some() {
-        let detail = "an intent can start only one export; use a new request ID";
+        let detail = "an intent can start only one export; use a new request ID only to export the cards again";
         return Err(Refusal::new(Reason::RequestIdConflict).with("detail", detail));
     }
     let bundle = ctx.bundle();

@@ -115,7 +115,7 @@ reasons! {
     /// The transaction cannot be read at all.
     TxUnparseable = "TX_UNPARSEABLE", InvalidArgument, "The content is not an unsigned transaction of a supported type. Check its encoding.";
     /// The transaction's type is known, and never signed.
-    TxType = "TX_TYPE", InvalidArgument, "The nodes do not sign transactions of this type. Rebuild the transaction with a supported type.";
+    TxType = "TX_TYPE", InvalidArgument, "The nodes do not sign transactions of this type. Use a supported type.";
     /// Typed data is not well-formed.
     TypedDataInvalid = "TYPED_DATA_INVALID", InvalidArgument, "The content is not valid EIP-712 typed data, or \
          wallets could interpret it differently. Correct the typed data.";
@@ -137,8 +137,9 @@ reasons! {
     FeeTooHigh = "FEE_TOO_HIGH", PermissionDenied, "The fee exceeds the maximum for this key. Check the transaction, or raise the maximum in networks.toml.";
     /// A Solana or Tron transaction has expired, or will expire before signing.
     BlockhashExpired = "BLOCKHASH_EXPIRED", FailedPrecondition, "The transaction has expired, or will expire before \
-         signing. Rebuild it. A Solana blockhash lasts less than 40 seconds, so use a durable nonce if the transaction \
-         needs approval. On Tron, set a later expiration time.";
+         signing. Rebuild it only after cancelling this request has succeeded, or the chain shows that it has expired \
+         without being executed. A Solana blockhash lasts less than 40 seconds, so use a durable nonce if the \
+         transaction needs approval. On Tron, set a later expiration time.";
     /// The transaction is for another chain than the intent says, or the key is for another one.
     ChainMismatch = "CHAIN_MISMATCH", InvalidArgument, "The chain in the intent does not match the transaction or the key. Send a request for the correct chain.";
     /// t, n, path or another parameter out of range.
@@ -162,15 +163,16 @@ reasons! {
          permits it. Change the request or the policy.";
     /// A rule reads a risk provider's attestation, and the request has no valid one.
     StatementMissing = "STATEMENT_MISSING", PermissionDenied, "The policy requires an attestation from a risk \
-         provider, and the request has no valid one. Get an attestation, and send it with a new request.";
+         provider, and the request has no valid one. Send one with a new request. If this call was a retry, do so only \
+         after cancelling this request has succeeded.";
     /// The request needs more approvals.
     ApprovalsRequired = "APPROVALS_REQUIRED", FailedPrecondition, "The request needs more approvals. Ask approvers from the required groups to approve it.";
     /// An eligible approver has rejected the request.
-    Rejected = "REJECTED", PermissionDenied, "An approver has rejected this request, which is final. To ask again, \
-         send a new request with a new request ID.";
+    Rejected = "REJECTED", PermissionDenied, "An approver has rejected this request, which is final. Ask again \
+         with a new request ID only after cancelling this request has succeeded: a rejection can come too late.";
     /// The client has cancelled the request.
-    Cancelled = "CANCELLED", FailedPrecondition, "The client has cancelled this request, which is final. If it is \
-         still needed, send a new request with a new request ID.";
+    Cancelled = "CANCELLED", FailedPrecondition, "The client has cancelled this request, which is final. Use a new \
+         request ID only if the call that cancelled it has succeeded. That call can be repeated.";
     /// The request is signed, so it cannot be cancelled.
     AlreadySigned = "ALREADY_SIGNED", FailedPrecondition, "The request cannot be cancelled or repeated, because it is \
          completed or enough signers have released their partial signatures. Get the result with `tally request \
@@ -237,7 +239,8 @@ reasons! {
     BundleWaits = "BUNDLE_WAITS", FailedPrecondition, "The bundle is still time-locked, or is a renewal that is \
          scheduled for later or held while another bundle is pending. Check `tally policy status`, and wait.";
     /// A node has vetoed the bundle.
-    BundleVetoed = "BUNDLE_VETOED", FailedPrecondition, "The bundle has been vetoed and will not become active. Give its replacement the next version number.";
+    BundleVetoed = "BUNDLE_VETOED", FailedPrecondition, "The bundle has been vetoed, and can become active only if the \
+         veto came too late. Give its replacement the next version number.";
     /// The bundle is active, or can no longer become active.
     BundleSettled = "BUNDLE_SETTLED", FailedPrecondition, "The bundle is already active or has been superseded, so \
          it cannot be activated or vetoed. Check `tally policy history`.";
@@ -368,9 +371,11 @@ reasons! {
     RequestNotFound = "REQUEST_NOT_FOUND", NotFound, "This node has no request with that ID for this tenant. Check the ID and the tenant, or try another node.";
     /// The request id names another intent.
     RequestIdConflict = "REQUEST_ID_CONFLICT", AlreadyExists, "The request ID is an idempotency key, and was already \
-         used for a different intent. Generate a new ID for each new request.";
+         used for a different intent. That request may have been carried out. Use a new ID only for a separate \
+         operation, or after cancelling that request has succeeded.";
     /// The intent has expired.
-    Expired = "EXPIRED", FailedPrecondition, "The intent has expired. Sign a new one with a new request ID.";
+    Expired = "EXPIRED", FailedPrecondition, "The intent has expired, but an earlier call may have carried it out. Use \
+         a new request ID only if doing it twice is harmless, or after cancelling this request has succeeded.";
     /// The intent is not valid yet.
     TooEarly = "TOO_EARLY", FailedPrecondition, "The intent is not valid yet. Wait, or check the clocks.";
     /// A node's clock is off.

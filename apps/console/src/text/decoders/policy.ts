@@ -89,7 +89,7 @@ export const policy: Rules = {
       "密钥 {0} 属于 {1}（networks.toml），而此请求针对 {2}",
     ],
     ["its blockhash would expire first: build it with a durable nonce", "其区块哈希会先过期：请使用持久 nonce 构建"],
-    ["the transaction expired at {time}: build it again", "交易已于 {0} 过期：请重新构建"],
+    ["the transaction expired at {time}", "交易已于 {0} 过期"],
     [
       "the transaction expires at {time}, more than 24 hours from now: set an earlier `expiration`",
       "交易于 {0} 过期，距今超过 24 小时：请设置更早的 expiration",

@@ -50,7 +50,8 @@ pub async fn signing_key(ctx: &HsmBackupContext, id: ObjectId, scheme: ExactHsmS
         // store looks the same, and in that case the key is in use.
         Err(HsmError::KeyExists { .. }) => match ctx.hsm.create_signing_key(id, scheme).await {
             Err(HsmError::Configuration { .. }) => {
-                let detail = "this request was interrupted before its key was backed up: retry with a new request ID";
+                let detail = "this request was interrupted before its key was backed up: retry with a new request \
+                              ID if `tally key list` does not show the key";
                 return Err(Refusal::new(Reason::RequestIdConflict).with("detail", detail));
             }
             found => found,

@@ -76,8 +76,10 @@ impl Work for OpenStream {
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
         if running.previous_result.is_some() {
-            return Err(Refusal::new(Reason::RequestIdConflict)
-                .with("detail", "an intent can open only one stream; use a new request ID"));
+            return Err(Refusal::new(Reason::RequestIdConflict).with(
+                "detail",
+                "an intent can open only one stream; use a new request ID for the rows that got no response",
+            ));
         }
         running.record(cleared.open_stream_batch(now())).await?;
         running.announce_if_approved(STREAM_OPENED);

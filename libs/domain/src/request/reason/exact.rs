@@ -192,6 +192,15 @@ impl ExactReason {
                    import-request` again, and split the wallet again.",
     };
 
+    /// No node that answered knows the request, and others did not answer. Only clients produce this error. The
+    /// metadata has `silent`.
+    pub const REQUEST_UNKNOWN: Self = Self {
+        code: "REQUEST_UNKNOWN",
+        category: Reason::Participants,
+        sentence: "It is unknown whether the request exists, because some nodes did not answer. It may have been \
+                   carried out. Ask again when those nodes are back.",
+    };
+
     /// Every exact reason that this version knows.
     pub const ALL: &'static [Self] = &[
         Self::LIMIT_BLOCKED,
@@ -215,6 +224,7 @@ impl ExactReason {
         Self::ONE_TIME_KEY_GONE,
         Self::KEY_ALREADY_HELD,
         Self::IMPORT_INVALID,
+        Self::REQUEST_UNKNOWN,
         #[cfg(test)]
         tests::EXAMPLE,
     ];

@@ -41,6 +41,9 @@ pub enum Cause {
 }
 
 impl Refusal {
+    /// The metadata entry with which a denial warns that other nodes may have signed the request.
+    pub const MAY_BE_SIGNED_KEY: &'static str = "may_be_signed";
+
     /// Creates an error without details.
     pub fn new(reason: Reason) -> Self {
         Self { reason, cause: None, metadata: BTreeMap::new() }
