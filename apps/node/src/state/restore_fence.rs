@@ -59,13 +59,18 @@ pub fn check(ctx: &Core, not_before: UnixMillis) -> Result<(), Refusal> {
         return Err(ExactReason::LOG_UNCONFIRMED.into());
     }
     ctx.check_not_fenced()?;
-    match ctx.fences.restored_at().max(ctx.restore_fence.backup_restored_at) {
-        Some(at) if may_predate(not_before, at) => Err(Refusal::from(ExactReason::FORWARD_IN_DOUBT).with(
+    match restored_since(ctx, not_before) {
+        Some(at) => Err(Refusal::from(ExactReason::FORWARD_IN_DOUBT).with(
             "detail",
             format!("the home node was restored at {at}, and cannot know whether it sent an earlier request"),
         )),
-        Some(_) | None => Ok(()),
+        None => Ok(()),
     }
+}
+
+/// The time of this home node's last restore, if an intent that is valid from `not_before` may predate it.
+pub fn restored_since(ctx: &Core, not_before: UnixMillis) -> Option<UnixMillis> {
+    ctx.fences.restored_at().max(ctx.restore_fence.backup_restored_at).filter(|at| may_predate(not_before, *at))
 }
 
 /// The write that records a restore from a backup.

@@ -19,19 +19,25 @@ use std::sync::Arc;
 use tally_audit::event::EventBody;
 use tally_domain::cancel::{BadCancellation, Cancellation};
 use tally_domain::dsse::Envelope;
-use tally_domain::key::change::ShareChange;
+use tally_domain::key::change::{ShareChange, join_names};
 use tally_domain::key::end::{KeyRetirement, RetirementCertificate};
-use tally_domain::{ClientId, Edition, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis};
+use tally_domain::{Action, ClientId, Edition, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis};
 use tally_ports::store::{
     ApprovalWrite, AttemptState, CancellationRow, Conflict, RequestState, ReserveId, StoreError, Write, WriteBatch,
 };
 use tally_proto::v1;
 use tally_tokenization::actions::ForwardCall;
 
+/// The metadata entry of the error that carries [`CancelResponse::Restored`]. A leader of 0.3.0 counts an error as no
+/// answer, whereas it would take any response for a promise or a release.
+const RESTORED_KEY: &str = "restored";
+
 /// A node's answer to a cancellation.
 enum CancelResponse {
     /// The node promises never to release anything for the request.
     Promised,
+    /// The node promises the same, but was restored from an older copy, and may have forgotten that it has signed.
+    Restored,
     /// The node had released its part of the result before the cancellation arrived.
     Released,
     /// The node has the request's result.
@@ -54,8 +60,11 @@ pub async fn cancel(ctx: &Arc<Pipeline>, caller: &ClientId, envelope: Envelope) 
     let own_response = store_cancellation(ctx, &envelope, &cancellation).await?;
     let name = (cancellation.tenant.clone(), cancellation.request_id);
     let (mut promised, mut released) = (0, 0);
+    let mut restored = 0;
     let mut has_result = false;
+    let mut silent = executing_nodes.clone();
     for (peer, response) in collect_responses(ctx, &envelope, &cancellation, own_response).await {
+        silent.retain(|node| *node != peer);
         match response {
             CancelResponse::Completed(result) => {
                 has_result = true;
@@ -63,10 +72,15 @@ pub async fn cancel(ctx: &Arc<Pipeline>, caller: &ClientId, envelope: Envelope) 
             }
             CancelResponse::Promised if executing_nodes.contains(&peer) => promised += 1,
             CancelResponse::Released if executing_nodes.contains(&peer) => released += 1,
-            CancelResponse::Promised | CancelResponse::Released => {}
+            CancelResponse::Restored if executing_nodes.contains(&peer) => restored += 1,
+            CancelResponse::Promised | CancelResponse::Restored | CancelResponse::Released => {}
         }
     }
-    outcome(has_result, ResponseCounts { executing_nodes: executing_nodes.len(), needed, promised, released })?;
+    let counts = ResponseCounts { executing_nodes: executing_nodes.len(), needed, promised, restored, released };
+    outcome(has_result, counts).map_err(|refusal| match refusal.reason {
+        Reason::InDoubt if !silent.is_empty() => refusal.with("silent", join_names(&silent)),
+        _ => refusal,
+    })?;
     tracing::info!(client = %caller, nodes = promised, "a request is cancelled");
     Ok(name)
 }
@@ -76,13 +90,14 @@ struct ResponseCounts {
     executing_nodes: usize,
     needed: usize,
     promised: usize,
+    restored: usize,
     released: usize,
 }
 
 /// Decides whether the cancellation succeeded. Once the result exists, the counts of releases and promises are
 /// irrelevant, so the error omits them.
 fn outcome(has_result: bool, counts: ResponseCounts) -> Result<(), Refusal> {
-    let ResponseCounts { executing_nodes, needed, promised, released } = counts;
+    let ResponseCounts { executing_nodes, needed, promised, restored, released } = counts;
     let with_counts = |reason| {
         let refusal = Refusal::new(reason).with("cancelled_at", promised.to_string());
         refusal.with("needed", needed.to_string()).with("released_at", released.to_string())
@@ -94,13 +109,31 @@ fn outcome(has_result: bool, counts: ResponseCounts) -> Result<(), Refusal> {
     if executing_nodes.saturating_sub(released) < needed {
         return Err(with_counts(Reason::AlreadySigned));
     }
-    if promised < needed { Err(with_counts(Reason::InDoubt)) } else { Ok(()) }
+    // Otherwise nothing could be cancelled once t holders have been restored, even years apart.
+    let no_holder_knows_a_signature = executing_nodes > 1 && promised + restored == executing_nodes;
+    if promised >= needed || no_holder_knows_a_signature {
+        return Ok(());
+    }
+    if restored == 0 {
+        let detail = "the cancellation has not succeeded, because too few nodes have confirmed it; repeat it when they \
+                      are running, and use no new request ID until then";
+        return Err(with_counts(Reason::InDoubt).with("detail", detail));
+    }
+    let detail = "the cancellation has not succeeded, because a restored node may have forgotten a signature; repeat \
+                  it when all holders of the key are running. If it still fails, look for the transaction on the \
+                  chain, and pay again only with the same nonce or coins, or after it has expired";
+    Err(with_counts(Reason::InDoubt).with("detail", detail))
+}
+
+/// Whether a peer's error says that it has stored a cancellation, and was restored.
+pub(super) fn is_from_restored_node(refusal: &Refusal) -> bool {
+    refusal.reason == Reason::InDoubt && refusal.metadata.contains_key(RESTORED_KEY)
 }
 
 /// Stores a cancellation received from a peer, and answers it.
 ///
 /// # Errors
-/// A [`Refusal`] when the cancellation is not valid.
+/// A [`Refusal`] when the cancellation is not valid; `IN_DOUBT` if this node may have forgotten a signature.
 pub async fn on_cancellation(
     ctx: &Arc<Pipeline>,
     envelope: &Envelope,
@@ -109,6 +142,7 @@ pub async fn on_cancellation(
     tracing::Span::current().record("request", cancellation.request_id.to_string());
     Ok(match store_cancellation(ctx, envelope, &cancellation).await? {
         CancelResponse::Promised => v1::AnnounceApprovalResponse { never: true, ..Default::default() },
+        CancelResponse::Restored => return Err(Refusal::new(Reason::InDoubt).with(RESTORED_KEY, "true")),
         CancelResponse::Released => v1::AnnounceApprovalResponse::default(),
         CancelResponse::Completed(result) => v1::AnnounceApprovalResponse { result, ..Default::default() },
     })
@@ -206,7 +240,24 @@ async fn store_cancellation(
         return Ok(CancelResponse::Released);
     }
     check_not_forwarded_before_restore(ctx, cancellation)?;
-    Ok(CancelResponse::Promised)
+    Ok(if may_have_signed_before_restore(ctx, cancellation)? {
+        CancelResponse::Restored
+    } else {
+        CancelResponse::Promised
+    })
+}
+
+fn may_have_signed_before_restore(ctx: &Pipeline, cancellation: &Cancellation) -> Result<bool, Refusal> {
+    if cancellation.action != Action::Sign {
+        return Ok(false);
+    }
+    if ctx.hsm_keys.get(&cancellation.key).is_none() {
+        return Ok(ctx.fences.restored_at().is_some());
+    }
+    // No other node can answer for a home node, so it goes by the intent's age. An unknown intent may be of any age.
+    let intent = request::stored_intent(ctx, &cancellation.tenant, cancellation.request_id)?;
+    let not_before = intent.map_or(UnixMillis(0), |intent| intent.not_before);
+    Ok(restore_fence::restored_since(ctx, not_before).is_some())
 }
 
 /// Checks that a home node has not lost the record of a forward that it sent. Its promise would make the client charge
@@ -303,6 +354,9 @@ async fn collect_responses(
             if response.as_ref().is_err_and(|refusal| refusal.reason == Reason::AlreadySigned) {
                 return Some((peer, CancelResponse::Released));
             }
+            if response.as_ref().is_err_and(is_from_restored_node) {
+                return Some((peer, CancelResponse::Restored));
+            }
             let response = response.inspect_err(|refusal| {
                 tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), "the peer did not accept a cancellation");
             });
@@ -335,7 +389,7 @@ mod tests {
     use super::*;
 
     fn counts(promised: usize, released: usize) -> ResponseCounts {
-        ResponseCounts { executing_nodes: 3, needed: 2, promised, released }
+        ResponseCounts { executing_nodes: 3, needed: 2, promised, restored: 0, released }
     }
 
     #[test]
@@ -348,5 +402,14 @@ mod tests {
         let doubt = outcome(false, counts(1, 1)).unwrap_err();
         assert_eq!((doubt.reason, &*doubt.metadata["cancelled_at"]), (Reason::InDoubt, "1"));
         assert!(outcome(false, counts(2, 1)).is_ok());
+    }
+
+    #[test]
+    fn restored_holders_count_only_if_all_holders_promise_and_a_restored_home_node_never_does() {
+        let succeeds = |restored, counts| outcome(false, ResponseCounts { restored, ..counts }).is_ok();
+        assert!(!succeeds(1, counts(1, 0)));
+        assert!(!succeeds(1, counts(1, 1)));
+        assert!(succeeds(2, counts(1, 0)));
+        assert!(!succeeds(1, ResponseCounts { executing_nodes: 1, needed: 1, ..counts(0, 0) }));
     }
 }

@@ -105,6 +105,7 @@ async fn announce_to(ctx: &Arc<Pipeline>, peer: &NodeName) {
                     tracing::warn!(peer = %peer, request = %name.1, reason = refusal.reason.as_str(), "the peer's result was not accepted");
                 }
             }
+            Err(refusal) if cancel::is_from_restored_node(&refusal) => ctx.approvals.record_ack(&name, peer, version),
             Err(refusal) if refusal.reason == Reason::Signers || refusal.reason == Reason::Deadline => return,
             Err(refusal) if ctx.approvals.record_refusal(&name, peer, refusal.reason.as_str()) => {
                 tracing::warn!(peer = %peer, request = %name.1, reason = refusal.reason.as_str(), "the peer did not accept the pending request");

@@ -1,4 +1,4 @@
-//! Finds the exact action of a stored request. The store records only its category.
+//! Finds a stored request's intent in the audit log. The request's row has neither its exact action nor its times.
 
 use crate::pipeline::state::Pipeline;
 use tally_audit::event::{Event, EventBody};
@@ -26,9 +26,21 @@ pub fn card_action_intent(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -
 pub fn exact_intent(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -> Result<Option<Intent>, Refusal> {
     let Some(origin) = ctx.audit_log.store().origin(tenant, &request)? else { return Ok(None) };
     let is_category = matches!(origin.action, Action::Reveal | Action::Tokenize | Action::CreateKey);
-    let first_entry = origin.first_entry.filter(|_| is_category);
+    if !is_category {
+        return Ok(None);
+    }
+    let is_exact = |intent: &Intent| CardAction::of(intent).is_some() || ImportParams::of(intent).is_some();
+    Ok(stored_intent(ctx, tenant, request)?.filter(is_exact))
+}
+
+/// The intent of any request, if the node's store has it.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub fn stored_intent(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -> Result<Option<Intent>, Refusal> {
+    let Some(origin) = ctx.audit_log.store().origin(tenant, &request)? else { return Ok(None) };
     let first_stored = ctx.audit_log.first_stored()?;
-    let Some(first_entry) = first_entry.filter(|entry| *entry >= first_stored) else { return Ok(None) };
+    let Some(first_entry) = origin.first_entry.filter(|entry| *entry >= first_stored) else { return Ok(None) };
     let intent = |entry: &Vec<u8>| match Event::from_entry(entry).ok()?.body {
         EventBody::IntentReceived { envelope, digest, .. } if digest == origin.intent_digest => {
             Intent::read_unverified(&envelope).ok()
@@ -36,6 +48,5 @@ pub fn exact_intent(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -> Resu
         _ => None,
     };
     let entries = ctx.audit_log.entries(first_entry, BATCH_ENTRIES)?;
-    let is_exact = |intent: &Intent| CardAction::of(intent).is_some() || ImportParams::of(intent).is_some();
-    Ok(entries.iter().find_map(intent).filter(is_exact))
+    Ok(entries.iter().find_map(intent))
 }
