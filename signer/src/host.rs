@@ -105,6 +105,11 @@ pub trait Host {
     fn attempts(&self, intent: &Intent) -> Result<Vec<AttemptRow>, Refusal>;
     /// The intent and attempts that other nodes had recorded under this request ID, as received in state sync.
     fn inherited_request(&self, intent: &Intent) -> Result<Option<InheritedRequest>, Refusal>;
+    /// Whether the holders before a reshare may have signed the request: this node has copied its ID from them, or has
+    /// not finished copying.
+    fn depends_on_former_holders(&self, _intent: &Intent) -> Result<bool, Refusal> {
+        Ok(false)
+    }
     /// Refuses with `CANCELLED` if the client has cancelled the request.
     fn check_not_cancelled(&self, intent: &Intent) -> Result<(), Refusal>;
     /// When this node last found that it had been restored from an older copy.

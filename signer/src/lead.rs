@@ -5,6 +5,7 @@
 //! sign -> attempts -> recover           resumes earlier attempts
 //!                  -> direct            no session, with a presignature that was made ahead of time
 //!                  -> attempt -> voters, budget, assemble, session
+//!      -> inquiry                       asks the other holders before a denial
 //! ```
 
 mod assemble;
@@ -13,6 +14,7 @@ mod attempts;
 mod direct;
 mod epochs;
 mod host;
+mod inquiry;
 mod partitions;
 mod recover;
 mod rivals;
@@ -20,6 +22,7 @@ mod voters;
 
 pub use assemble::signer_set;
 pub use host::{Audience, LeaderHost};
+pub use inquiry::Inquiry;
 pub use voters::{NoVote, read_vote};
 
 use crate::admit;
@@ -31,6 +34,7 @@ use crate::result;
 use crate::session::concat_batches;
 use crate::sign_permit::Permit;
 use direct::DirectAttempt;
+use inquiry::Finding;
 use rand_core::Rng as _;
 use recover::RecoveryState;
 use std::collections::BTreeSet;
@@ -44,6 +48,19 @@ use tally_ports::store::{AttemptState, Write, WriteBatch};
 const CONTENTION_TRIES_MAX: u32 = 8;
 const CONTENTION_PAUSE_MS: Range<u64> = 20..160;
 
+/// Why [`lead`] has no result.
+enum Stop {
+    /// This node would deny the request, and has not logged that.
+    Deferred(Refusal),
+    Refused(Refusal),
+}
+
+impl From<Refusal> for Stop {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
 /// Leads a signature with a threshold key and returns the result's bytes. The same intent gets the same bytes, for
 /// ever.
 ///
@@ -55,19 +72,59 @@ pub async fn sign(
     origin: &IntentSender,
 ) -> Result<Vec<u8>, Refusal> {
     crate::member::check_signer(host.bundle().roster(), host.name())?;
+    let stop = match lead(host, verified, origin, Inquiry::NotMade).await {
+        Ok(bytes) => return Ok(bytes),
+        Err(Stop::Refused(refusal)) if !inquiry::is_denial(&refusal) => return Err(refusal),
+        Err(stop) => stop,
+    };
+    // Boxed, so that a signature does not carry the state of a denial.
+    Box::pin(deny_unless_signed(host, verified, origin, stop)).await
+}
+
+/// Returns the result if another holder has it, and otherwise the denial.
+async fn deny_unless_signed(
+    host: &impl LeaderHost,
+    verified: &VerifiedIntent,
+    origin: &IntentSender,
+    stop: Stop,
+) -> Result<Vec<u8>, Refusal> {
+    let doubt = match inquiry::ask_holders(host, verified, origin).await? {
+        Finding::Signed(bytes) => return Ok(bytes),
+        Finding::Doubt(doubt) => Some(doubt),
+        Finding::NotSigned => None,
+    };
+    let outcome = match stop {
+        // The answers can take seconds, and the logged decision must hold at the time of its entry.
+        Stop::Deferred(_) => Box::pin(lead(host, verified, origin, Inquiry::Made)).await,
+        Stop::Refused(_) => Err(stop),
+    };
+    outcome.map_err(|(Stop::Deferred(refusal) | Stop::Refused(refusal))| inquiry::with_doubt(refusal, doubt))
+}
+
+/// Decides on the request, and makes attempts at it.
+async fn lead(
+    host: &impl LeaderHost,
+    verified: &VerifiedIntent,
+    origin: &IntentSender,
+    inquiry: Inquiry,
+) -> Result<Vec<u8>, Stop> {
     let intent = verified.intent();
     // The search is kept with the permit. Otherwise each try would collide with the same reservations again.
     let mut earlier_try = None;
     for _ in 0..CONTENTION_TRIES_MAX {
         let guard = host.lock(intent).await;
-        host.check_deadline()?;
+        // A denial is logged even if its caller has given up during the inquiry. Each attempt checks again.
+        if inquiry == Inquiry::NotMade {
+            host.check_deadline()?;
+        }
         match host.stored_result(verified) {
             Ok(Some(bytes)) => return Ok(bytes),
             Ok(None) => {}
+            Err(refusal) if inquiry.defers(&refusal) => return Err(Stop::Deferred(refusal)),
             Err(refusal) => {
                 return match recover::result_despite_conflict(host, verified).await {
                     Some(bytes) => Ok(bytes),
-                    None => Err(host.log_refusal(verified, origin, refusal).await),
+                    None => Err(host.log_refusal(verified, origin, refusal).await.into()),
                 };
             }
         }
@@ -79,14 +136,14 @@ pub async fn sign(
         }
         let (permit, mut budget_search, direct_attempt) = match earlier_try.take() {
             Some((permit, budget_search)) => (permit, budget_search, None),
-            None => decide(host, verified, origin).await?,
+            None => decide(host, verified, origin, inquiry).await?,
         };
         match attempts::run(host, &permit, origin, &mut budget_search, direct_attempt).await {
             // The key has new shares, so decide again immediately.
             Err(_) if check_still_active(host, &permit).is_err() => continue,
             Err(refusal) if refusal.reason == Reason::Contention => earlier_try = Some((permit, budget_search)),
             Err(refusal) if refusal.reason == Reason::VelocityLimit => {
-                return Err(host.log_budget_exhausted(&permit, origin, &budget_search, refusal).await);
+                return Err(host.log_budget_exhausted(&permit, origin, &budget_search, refusal).await.into());
             }
             Err(refusal) if refusal.reason == Reason::RequestIdConflict && host.former_holders(intent)?.is_empty() => {
                 // Other nodes have bound this request ID to a different intent, which may already have a result.
@@ -94,16 +151,16 @@ pub async fn sign(
                 // holders of earlier shares may have signed the request.
                 let release_id = Write::FreeId { tenant: intent.tenant.clone(), request: intent.request_id };
                 host.commit(WriteBatch { writes: vec![release_id], log_entries: Vec::new() }).await?;
-                return Err(refusal);
+                return Err(refusal.into());
             }
-            outcome => return outcome,
+            outcome => return outcome.map_err(Stop::Refused),
         }
         drop(guard);
         let Range { start, end } = CONTENTION_PAUSE_MS;
         let pause = start + host.rng().next_u64() % (end - start);
         host.pause(Duration::from_millis(pause)).await;
     }
-    Err(Reason::Contention.into())
+    Err(Stop::Refused(Reason::Contention.into()))
 }
 
 /// Completes an earlier attempt, if the peers are reachable. This applies if this node released its partial signature,
@@ -148,13 +205,14 @@ async fn decide(
     host: &impl LeaderHost,
     verified: &VerifiedIntent,
     origin: &IntentSender,
-) -> Result<(Permit, BudgetSearch, Option<Box<DirectAttempt>>), Refusal> {
+    inquiry: Inquiry,
+) -> Result<(Permit, BudgetSearch, Option<Box<DirectAttempt>>), Stop> {
     let _stage = host.begin_stage("admit");
-    let (mut permit, mut has_rival) = (admit_now(host, verified, origin).await?, false);
+    let (mut permit, mut has_rival) = (admit_now(host, verified, origin, inquiry).await?, false);
     if rivals::are_possible(host, &permit) {
         has_rival = rivals::exist(host, &permit).await;
         // The answers can take seconds, and the logged decision must hold at the time of its entry.
-        permit = admit_now(host, verified, origin).await?;
+        permit = admit_now(host, verified, origin, inquiry).await?;
     }
     let mut search = budget_search(host, &permit);
     search.has_rival = has_rival;
@@ -172,22 +230,25 @@ async fn decide(
         match host.commit_permit(&permit, origin, batch).await {
             // This node has voted for another leader's reservation meanwhile. A session finds other ranges.
             Err(refusal) if has_limit && refusal.reason == Reason::Contention => {}
-            committed => return committed.map(|()| (permit, search, Some(direct_attempt))),
+            Err(refusal) => return Err(refusal.into()),
+            Ok(()) => return Ok((permit, search, Some(direct_attempt))),
         }
     }
     host.commit_permit(&permit, origin, host.permit_batch(&permit, origin, Vec::new())).await?;
     Ok((permit, search, None))
 }
 
-/// Admits the request under the present bundle and key record. Logs only a refusal.
+/// Admits the request under the present bundle and key record. Logs only a refusal that is not deferred.
 async fn admit_now(
     host: &impl LeaderHost,
     verified: &VerifiedIntent,
     origin: &IntentSender,
-) -> Result<Permit, Refusal> {
+    inquiry: Inquiry,
+) -> Result<Permit, Stop> {
     let (key, bundle) = (host.key(&verified.intent().key), host.bundle());
     let admit = |verified| admit_locally(host, verified, key.as_ref(), &bundle);
-    host.decide_with_approvals(verified, origin, admit).await
+    let decision = host.decide_with_approvals(verified, origin, inquiry, admit).await;
+    decision.map_err(|refusal| if inquiry.defers(&refusal) { Stop::Deferred(refusal) } else { Stop::Refused(refusal) })
 }
 
 /// Starts a search for free budget. Each node starts in its own partition of a limit bucket, to avoid colliding with

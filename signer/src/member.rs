@@ -1,9 +1,10 @@
 //! A node's answers to a leader. It joins a session (`join`), signs without one (`direct`), votes without signing
-//! (`vote`), reports its attempts (`report`), or stores a result. It does not trust the leader, and admits each request
-//! independently.
+//! (`vote`), reports its attempts (`report`), says whether a request is signed (`outcome`), or stores a result. It
+//! does not trust the leader, and admits each request independently.
 
 mod direct;
 mod join;
+mod outcome;
 mod report;
 mod vote;
 
@@ -11,6 +12,7 @@ pub(crate) use direct::record_failure;
 pub use direct::{ExchangedPartial, exchange_partials};
 pub(crate) use join::read_signer_set;
 pub use join::{JoinedSession, Proposal, ProposalResponse, ProposedPresignature, join};
+pub use outcome::{Outcome, outcome};
 pub(crate) use report::own_reports;
 pub use report::{Reports, report};
 pub use vote::{PendingVote, VoteOutcome, begin_vote, vote};

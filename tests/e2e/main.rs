@@ -131,6 +131,7 @@ mod reloads;
 mod renewals;
 mod replicas;
 mod reserves;
+mod retries;
 mod risk_providers;
 mod rollback;
 mod rpc;

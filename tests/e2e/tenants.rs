@@ -8,7 +8,7 @@ use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::*;
 use crate::harness::vault::verify_audit_logs;
 use crate::harness::{admins, raw};
-use Expected::{AcmeData, ClusterData, NoAcmeData, NotFound, Refusal};
+use Expected::{AcmeData, AsIfAbsent, ClusterData, NoAcmeData, NotFound, Refusal};
 use method_requests::{Objects, create_objects};
 use prost::Message as _;
 use std::collections::BTreeMap;
@@ -36,6 +36,8 @@ enum Expected {
     AcmeData,
     /// A successful response without any of acme's objects.
     NoAcmeData,
+    /// A successful response, identical to that for a nonexistent object.
+    AsIfAbsent,
     /// A response about the cluster, which everyone may see.
     ClusterData,
     /// This error, whichever object is requested.
@@ -58,10 +60,11 @@ const NO_NAME: Expected = NotFound(Reason::PolicyDenied);
 /// tenant's auditor.
 type Row = (&'static str, [Expected; 3]);
 
-const TABLE: [Row; 105] = [
+const TABLE: [Row; 107] = [
     ("SigningService/Sign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/BatchSign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/GetRequest", [NO_REQUEST, AcmeData, NO_REQUEST]),
+    ("SigningService/ListUsedIds", [AsIfAbsent, ClusterData, AsIfAbsent]),
     ("SigningService/ListRequests", [NoAcmeData, AcmeData, NoAcmeData]),
     ("SigningService/CancelRequest", [NO_KEY, AcmeData, NO_KEY]),
     ("SigningService/WatchRequests", [NoAcmeData, AcmeData, NoAcmeData]),
@@ -143,6 +146,7 @@ const TABLE: [Row; 105] = [
     ("PeerService/CheckReservations", [NO_NODE; 3]),
     ("PeerService/Deliver", [NO_NODE; 3]),
     ("PeerService/Recover", [NO_NODE; 3]),
+    ("PeerService/ReadOutcome", [NO_NODE; 3]),
     ("PeerService/Complete", [NO_NODE; 3]),
     ("PeerService/HandResult", [NO_NODE; 3]),
     ("PeerService/FetchKey", [NO_NODE; 3]),
@@ -250,6 +254,10 @@ impl Caller {
             let fits = match gets {
                 AcmeData => mentions_acme(&response),
                 NoAcmeData => reported.starts_with("answer") && !mentions_acme(&response),
+                AsIfAbsent => {
+                    let of_none = self.requests_for(method, none).swap_remove(nth);
+                    reported.starts_with("answer") && reported == self.response_to(node, method, of_none, gets).await.0
+                }
                 ClusterData => reported.starts_with("answer"),
                 Refusal(reason) => reported.contains(reason.as_str()),
                 NotFound(reason) => {

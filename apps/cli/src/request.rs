@@ -10,7 +10,7 @@ use tally_cli_support::formatting::utc;
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, Printer, field, merge};
 use tally_cli_support::proof::{ProofFiles, ProofWait};
-use tally_client::{Client, RequestDetails, RequestInfo, RequestState};
+use tally_client::{Client, RequestDetails, RequestInfo, RequestReport, RequestState};
 use tally_domain::key::import::ImportParams;
 use tally_domain::outcome::Progress;
 use tally_domain::{Action, ClientId, Reason, RequestId};
@@ -22,7 +22,7 @@ const APPROVED: &str = "approved";
 /// `tally request ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Request {
-    /// Show a request, as reported by the first node that knows it.
+    /// Show a request, as reported by the node that knows most about it.
     Show {
         /// The request ID, as 32 hex digits or a UUID.
         #[arg(value_parser = input::request_id)]
@@ -86,7 +86,7 @@ impl Request {
     pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Show { id } => {
-                let request = client.find_request(id).await?;
+                let RequestReport { request, silent, .. } = client.request_report(id).await?;
                 let details = list::details_of(client, &request).await;
                 let document = merge(to_json(&request), json!({ "details": details.as_ref().map(list::details_json) }));
                 let document = match details.as_ref().and_then(|details| list::reported_outcome(&request, details)) {
@@ -95,7 +95,12 @@ impl Request {
                     }
                     None => document,
                 };
-                Ok(CommandOutput::success(detailed_text(&request, details.as_ref()), document))
+                let text = detailed_text(&request, details.as_ref());
+                if silent.is_empty() {
+                    return Ok(CommandOutput::success(text, document));
+                }
+                let warning = field("silent", format!("{}; the request may be completed there", silent.join(", ")));
+                Ok(CommandOutput::success(format!("{text}\n{warning}"), merge(document, json!({ "silent": silent }))))
             }
             Self::Cancel { id, dry_run: true } => {
                 let request = client.find_request(id).await?;

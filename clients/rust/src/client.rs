@@ -13,12 +13,12 @@ use crate::lanes::{Lane, Lanes};
 use crate::liveness::{HungNodes, ProbeTimeouts, detect_hang, is_disk_stall};
 use crate::params::{RequestParams, SignedIntent};
 use crate::profile::Profile;
-use crate::response::{self, BadField, Child, CreatedKey, KeyInfo, NodeInfo, RequestInfo, RequestPage, Signed};
+use crate::response::{self, BadField, Child, CreatedKey, KeyInfo, NodeInfo, RequestPage, Signed};
 use crate::retry::{ATTEMPTS_MAX, RetryPlan};
 use crate::timeouts::{CREATE_KEY, READ, Timeouts};
 use crate::witnesses::Witnesses;
 use std::sync::Arc;
-use tally_domain::{DerivationPath, ExactReason, KeyName, Reason, RequestId};
+use tally_domain::{DerivationPath, ExactReason, KeyName, Reason};
 use tally_proto::v1;
 use tally_proto::v1::key_service_client::KeyServiceClient;
 use tally_proto::v1::node_service_client::NodeServiceClient;
@@ -198,64 +198,6 @@ impl Client {
         let send = |c, r: v1::CreateKeyRequest| async move { KeyServiceClient::new(c).create_key(r).await };
         let read = |r: v1::CreateKeyResponse| Ok(CreatedKey { key: response::key(r.key)?, rule: r.rule });
         self.signers().call(CREATE_KEY, request, send, read).await
-    }
-
-    /// Returns a request's state at the first node that responds.
-    ///
-    /// # Errors
-    /// [`ClientError`].
-    pub async fn request(&self, id: RequestId) -> Result<RequestInfo, ClientError> {
-        let request = v1::GetRequestRequest { tenant: self.tenant(), request_id: id.0.to_vec() };
-        let send = |c, r: v1::GetRequestRequest| async move {
-            SigningServiceClient::new(c).max_decoding_message_size(SUMMARY_MAX_BYTES).get_request(r).await
-        };
-        self.call(READ, request, send, |r| response::request(r.request)).await
-    }
-
-    /// Returns the most informative report of a request among the endpoints.
-    ///
-    /// A node that was unreachable when the request arrived does not know it. A node that only voted does not know why
-    /// it was refused. Only the leader knows why it is not signed yet.
-    ///
-    /// # Errors
-    /// [`ClientError`]; `REQUEST_NOT_FOUND` only if no node that answers knows the request.
-    ///
-    /// # Examples
-    /// ```
-    /// use tally_client::RequestState;
-    ///
-    /// # async fn example(client: tally_client::Client, intent: tally_client::SignedIntent)
-    /// # -> Result<(), Box<dyn std::error::Error>> {
-    /// let request = client.find_request(intent.request_id()).await?;
-    /// if let RequestState::Completed(Some(signed)) = request.state {
-    ///     println!("{:02x?}", signed.signature);
-    /// }
-    /// # Ok(()) }
-    /// ```
-    pub async fn find_request(&self, id: RequestId) -> Result<RequestInfo, ClientError> {
-        let mut not_found = None;
-        let mut failure = None;
-        let mut best: Option<RequestInfo> = None;
-        for index in 0..self.links.len() {
-            let Some(node_client) = self.only(index) else { continue };
-            match node_client.once().request(id).await {
-                Err(e) if e.refused().is_some_and(|r| r.reason == Reason::RequestNotFound) => not_found = Some(e),
-                Err(e) if e.is_transient() => failure = Some(e),
-                Err(e) => return Err(e),
-                // This node may have archived a signature that another still has.
-                Ok(info) if info.lacks_signature() => best = Some(info),
-                Ok(info) if info.state.is_final() => {
-                    let is_refused = matches!(info.state, crate::RequestState::Refused(_));
-                    return Ok(best.filter(|best| is_refused && best.lacks_signature()).unwrap_or(info));
-                }
-                Ok(info) if best.as_ref().is_none_or(|best| info.is_more_informative_than(best)) => best = Some(info),
-                Ok(_) => {}
-            }
-        }
-        if let Some(best) = best {
-            return Ok(best);
-        }
-        Err(not_found.or(failure).unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }))
     }
 
     /// The tenant's requests, newest first, from `page` on.
@@ -509,7 +451,7 @@ impl Client {
     }
 }
 
-fn has_reason(error: &ClientError, reason: Reason) -> bool {
+pub(crate) fn has_reason(error: &ClientError, reason: Reason) -> bool {
     error.refused().is_some_and(|refused| refused.reason == reason)
 }
 

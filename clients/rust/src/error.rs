@@ -4,9 +4,12 @@ use crate::profile::ProfileError;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tally_domain::UnixMillis;
-use tally_domain::reason::{Class, ERROR_DOMAIN, ExactReason, Reason};
+use tally_domain::reason::{Class, ERROR_DOMAIN, ExactReason, Reason, Refusal};
 use tonic::Code;
 use tonic_types::StatusExt as _;
+
+/// The metadata entry of `REQUEST_NOT_FOUND` that lists the endpoints, if all of them have given that answer.
+pub(crate) const ANSWERED_KEY: &str = "answered";
 
 /// The exit codes of the `tally` command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,12 +123,26 @@ pub struct Refused {
 impl Refused {
     /// Describes the problem and how to resolve it.
     pub fn sentence(&self) -> &'static str {
+        if self.reason == Reason::RequestNotFound && self.metadata.contains_key(ANSWERED_KEY) {
+            return "Every node of the profile has answered, and none has a request with that ID for this tenant. Check \
+                    the ID and the tenant.";
+        }
         ExactReason::of(self.reason, &self.metadata).map_or(self.reason.sentence(), ExactReason::sentence)
     }
 
     /// The reason code as text, even if [`Reason`] has no variant for it or this version does not know it.
     pub fn exact_reason(&self) -> &str {
         ExactReason::code_in(&self.metadata).unwrap_or(self.reason.as_str())
+    }
+
+    /// The end of the message, if the request's outcome is in doubt. Programs often show only the message.
+    fn doubt(&self) -> String {
+        let entry = |name: &str| self.metadata.get(name);
+        match (entry(Refusal::MAY_BE_SIGNED_KEY), entry("silent").zip(entry("detail"))) {
+            (Some(warning), _) => format!(" {warning}"),
+            (None, Some((silent, detail))) => format!(" No answer came from {silent}: {detail}"),
+            (None, None) => String::new(),
+        }
     }
 
     /// For `HOME_NODE`, the address of the node that has the key.
@@ -157,7 +174,7 @@ pub enum ClientError {
         want: &'static str,
     },
     /// A node returned a denial or error with a known reason code.
-    #[error("{}: {}", .0.exact_reason(), .0.sentence())]
+    #[error("{}: {}{}", .0.exact_reason(), .0.sentence(), .0.doubt())]
     Refused(Box<Refused>),
     /// A node answered with a reason that this version does not know.
     #[error(

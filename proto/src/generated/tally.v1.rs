@@ -1410,6 +1410,53 @@ pub struct GetRequestRequest {
 pub struct GetRequestResponse {
     #[prost(message, optional, tag = "1")]
     pub request: ::core::option::Option<Request>,
+    /// The expiry time in the request's intent, which lets its client build that intent again. 0 for other clients, and if
+    /// the node's store does not have the intent.
+    #[prost(uint64, tag = "2")]
+    pub intent_expires_at_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListUsedIdsRequest {
+    /// The key that the requests would have used.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// At most 128 request IDs of the caller's tenant, 16 bytes each.
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    pub request_ids: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListUsedIdsResponse {
+    /// The name of this node.
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub used: ::prost::alloc::vec::Vec<UsedId>,
+    /// True if this node was restored from an older copy, and may therefore have forgotten requests.
+    #[prost(bool, tag = "3")]
+    pub restored: bool,
+    /// The nodes that must be asked to rule out a signature with the key. Empty unless this node holds the key.
+    #[prost(message, repeated, tag = "4")]
+    pub holder_sets: ::prost::alloc::vec::Vec<HolderSet>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsedId {
+    #[prost(bytes = "vec", tag = "1")]
+    pub request_id: ::prost::alloc::vec::Vec<u8>,
+    /// The digest of the intent that has the ID. Empty if the sources of a state sync disagreed on it.
+    #[prost(bytes = "vec", tag = "2")]
+    pub intent_digest: ::prost::alloc::vec::Vec<u8>,
+}
+/// The holders of a threshold key in one epoch, or the home node of an HSM key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HolderSet {
+    #[prost(string, repeated, tag = "1")]
+    pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Any this many of the nodes include one that took part in each signature.
+    #[prost(uint32, tag = "2")]
+    pub needed: u32,
+    /// True for the holders before a reshare. They are listed until this node has copied their request IDs.
+    #[prost(bool, tag = "3")]
+    pub former: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRequestsRequest {
@@ -1673,6 +1720,32 @@ pub mod signing_service_client {
                 .insert(GrpcMethod::new("tally.v1.SigningService", "GetRequest"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns those of the given request IDs that this node knows to be used, also from tombstones and from a state sync.
+        /// A node refuses the call while it is fenced or in state sync.
+        pub async fn list_used_ids(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListUsedIdsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListUsedIdsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.SigningService/ListUsedIds",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.SigningService", "ListUsedIds"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists the tenant's requests, newest first.
         pub async fn list_requests(
             &mut self,
@@ -1792,6 +1865,15 @@ pub mod signing_service_server {
             request: tonic::Request<super::GetRequestRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetRequestResponse>,
+            tonic::Status,
+        >;
+        /// Returns those of the given request IDs that this node knows to be used, also from tombstones and from a state sync.
+        /// A node refuses the call while it is fenced or in state sync.
+        async fn list_used_ids(
+            &self,
+            request: tonic::Request<super::ListUsedIdsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListUsedIdsResponse>,
             tonic::Status,
         >;
         /// Lists the tenant's requests, newest first.
@@ -2027,6 +2109,51 @@ pub mod signing_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetRequestSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.SigningService/ListUsedIds" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListUsedIdsSvc<T: SigningService>(pub Arc<T>);
+                    impl<
+                        T: SigningService,
+                    > tonic::server::UnaryService<super::ListUsedIdsRequest>
+                    for ListUsedIdsSvc<T> {
+                        type Response = super::ListUsedIdsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListUsedIdsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SigningService>::list_used_ids(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListUsedIdsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -4891,6 +5018,9 @@ pub struct ForwardRequest {
     /// The values of the route's parameters, as text, each name once. The amount and the currency are in the intent.
     #[prost(message, repeated, tag = "4")]
     pub values: ::prost::alloc::vec::Vec<ForwardValue>,
+    /// Whether the node checks the request that the intent names in `repeats`. Nodes of 0.3.0 ignore this field.
+    #[prost(enumeration = "RepeatsCheck", tag = "5")]
+    pub repeats_check: i32,
 }
 /// A value that a caller supplies to a route, or that a processor has returned.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4923,6 +5053,41 @@ pub struct ForwardResponse {
     /// The idempotency key that the processor received.
     #[prost(string, tag = "7")]
     pub idempotency_key: ::prost::alloc::string::String,
+}
+/// The check that `repeats` names a forward that the node has sent, with the same card token, route, amount and
+/// currency. If it fails, the node returns ROUTE_VALUE_INVALID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RepeatsCheck {
+    /// The node checks if the active bundle has edition 4 or later.
+    Unspecified = 0,
+    /// The node checks under every edition.
+    Required = 1,
+    /// The node does not check, for example because a restore has lost the earlier forward. A wrong ID then charges the
+    /// card again. The node still refuses the ID of a request that it knows to be a repetition itself.
+    Skipped = 2,
+}
+impl RepeatsCheck {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REPEATS_CHECK_UNSPECIFIED",
+            Self::Required => "REPEATS_CHECK_REQUIRED",
+            Self::Skipped => "REPEATS_CHECK_SKIPPED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REPEATS_CHECK_UNSPECIFIED" => Some(Self::Unspecified),
+            "REPEATS_CHECK_REQUIRED" => Some(Self::Required),
+            "REPEATS_CHECK_SKIPPED" => Some(Self::Skipped),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod forward_service_client {
@@ -9382,6 +9547,27 @@ pub struct RecoveredAttempt {
     pub certificate: ::core::option::Option<Certificate>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadOutcomeRequest {
+    #[prost(message, optional, tag = "1")]
+    pub intent: ::core::option::Option<Envelope>,
+    /// The key's epoch at the leader.
+    #[prost(uint32, tag = "2")]
+    pub epoch: u32,
+}
+/// At most one field is set. None is set if the peer's records may be incomplete.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadOutcomeResponse {
+    /// The encoded result of this intent.
+    #[prost(bytes = "vec", tag = "1")]
+    pub result: ::prost::alloc::vec::Vec<u8>,
+    /// The peer's records show that a signature may exist under the request ID.
+    #[prost(bool, tag = "2")]
+    pub may_be_signed: bool,
+    /// The peer has taken part in no signature under the request ID.
+    #[prost(bool, tag = "3")]
+    pub not_signed: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CompleteRequest {
     #[prost(message, optional, tag = "1")]
     pub intent: ::core::option::Option<Envelope>,
@@ -9947,6 +10133,32 @@ pub mod peer_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("tally.v1.PeerService", "Recover"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns whether a request is signed, as far as the peer knows. A leader asks before it denies the request. The call
+        /// changes nothing at the peer.
+        pub async fn read_outcome(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadOutcomeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadOutcomeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/ReadOutcome",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "ReadOutcome"));
             self.inner.unary(req, path, codec).await
         }
         /// Announces the result of a completed request.
@@ -10608,6 +10820,15 @@ pub mod peer_service_server {
             &self,
             request: tonic::Request<super::RecoverRequest>,
         ) -> std::result::Result<tonic::Response<super::RecoverResponse>, tonic::Status>;
+        /// Returns whether a request is signed, as far as the peer knows. A leader asks before it denies the request. The call
+        /// changes nothing at the peer.
+        async fn read_outcome(
+            &self,
+            request: tonic::Request<super::ReadOutcomeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadOutcomeResponse>,
+            tonic::Status,
+        >;
         /// Announces the result of a completed request.
         async fn complete(
             &self,
@@ -11270,6 +11491,51 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RecoverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.PeerService/ReadOutcome" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadOutcomeSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ReadOutcomeRequest>
+                    for ReadOutcomeSvc<T> {
+                        type Response = super::ReadOutcomeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadOutcomeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::read_outcome(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadOutcomeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -13734,7 +14000,8 @@ pub struct TokenCallBody {
     /// The maximum number of rows, for a stream.
     #[prost(uint32, tag = "7")]
     pub rows_max: u32,
-    /// The 16-byte ID of the import, if the stream is part of one. `source` is the SHA-256 of the imported file.
+    /// The 16-byte ID of the import, if the stream is part of one. `source` is 32 bytes that all its streams share.
+    /// Both are logged, so do not derive them from the cards.
     #[prost(bytes = "vec", tag = "8")]
     pub import: ::prost::alloc::vec::Vec<u8>,
     #[prost(bytes = "vec", tag = "9")]

@@ -1,9 +1,10 @@
 //! The effects that only a leader needs: waiting, calling peers, and running its session.
 
+use super::Inquiry;
 use crate::direct::PartialExchange;
 use crate::host::{Host, SessionKey};
 use crate::intent::VerifiedIntent;
-use crate::member::{Proposal, ProposalResponse, Reports, VoteOutcome};
+use crate::member::{Outcome, Proposal, ProposalResponse, Reports, VoteOutcome};
 use crate::reservations::BudgetSearch;
 use crate::result::SignResult;
 use crate::session::FailedSession;
@@ -12,7 +13,7 @@ use crate::sign_session::SignInputs;
 use std::time::Duration;
 use tally_audit::event::IntentSender;
 use tally_domain::key::KeyRecord;
-use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Refusal, Reservations};
+use tally_domain::{Attempt, Epoch, Intent, KeyName, NodeName, PartyIndex, Refusal, Reservations};
 use tally_mpc::Presigned;
 
 /// The nodes to which a result is announced.
@@ -36,12 +37,13 @@ pub trait LeaderHost: Host {
     /// Waits.
     async fn pause(&self, time: Duration);
 
-    /// Runs `admit`, with the approvals stored on this node if the request needs any. Logs a refusal. A request that
-    /// lacks approvals is then pending approval.
+    /// Runs `admit`, with the approvals stored on this node if the request needs any. Logs a refusal, unless `inquiry`
+    /// defers it. A request that lacks approvals is then pending approval.
     async fn decide_with_approvals(
         &self,
         verified: &VerifiedIntent,
         origin: &IntentSender,
+        inquiry: Inquiry,
         admit: impl Fn(VerifiedIntent) -> Result<Permit, Refusal>,
     ) -> Result<Permit, Refusal>;
     /// Registers the request ID and logs the intent, without a decision.
@@ -78,6 +80,13 @@ pub trait LeaderHost: Host {
     async fn probe(&self, peers: &[NodeName]);
     /// Asks peers for their attempts at a request.
     async fn request_reports(&self, peers: &[NodeName], verified: &VerifiedIntent) -> Vec<Result<Reports, Refusal>>;
+    /// Has a peer run [`outcome`](crate::member::outcome()).
+    async fn request_outcome(
+        &self,
+        peer: &NodeName,
+        verified: &VerifiedIntent,
+        epoch: Epoch,
+    ) -> Result<Outcome, Refusal>;
     /// Sends peers a proposal, with the permit's intent, approvals and bundle.
     async fn propose(
         &self,

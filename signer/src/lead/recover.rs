@@ -118,7 +118,7 @@ fn check_not_archived(
 
 /// Fetches the peers' result when this node has bound the request ID to another intent, but has abandoned all attempts
 /// at it. A leader that [votes before it asks](crate::direct) finds out too late that the ID is taken, and can no
-/// longer free the ID.
+/// longer free the ID. Unlike the [inquiry](super::inquiry), this also works with peers of 0.3.0.
 pub(super) async fn result_despite_conflict(host: &impl LeaderHost, verified: &VerifiedIntent) -> Option<Vec<u8>> {
     let rows = host.attempts(verified.intent()).ok()?;
     if rows.is_empty() || !rows.iter().all(|row| matches!(row.state, AttemptState::Abandoned(_))) {
@@ -134,7 +134,11 @@ pub(super) async fn result_despite_conflict(host: &impl LeaderHost, verified: &V
         .find(|result| verify_result(host, &sign_request, result).is_ok())
 }
 
-fn verify_result(host: &impl LeaderHost, sign_request: &SignRequest, result: &[u8]) -> Result<SignResult, Refusal> {
+pub(super) fn verify_result(
+    host: &impl LeaderHost,
+    sign_request: &SignRequest,
+    result: &[u8],
+) -> Result<SignResult, Refusal> {
     in_any_epoch(host, sign_request, |sign_request| check(result, sign_request, host.bundle().roster()))
 }
 

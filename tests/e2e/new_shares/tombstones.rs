@@ -11,6 +11,8 @@ use tally_domain::{HsmScheme, Purpose, Reason, Scheme};
 async fn assert_tombstone_at(cluster: &Cluster, i: usize, intent: &SignedIntent) {
     let (client, id) = (cluster.at(i), intent.request_id());
     assert_eq!(client.request(id).await.unwrap().state, RequestState::Completed(None));
+    let used_ids = client.used_ids(&intent.intent().key, &[id]).await.unwrap();
+    assert_eq!(used_ids.used, [(id, Some(intent.intent().digest()))]);
     let refused = signature(cluster, i, intent).await.unwrap_err().refused().unwrap().clone();
     assert_eq!(refused.reason, Reason::AlreadySigned);
     assert!(refused.metadata["detail"].contains(&format!("tally request proof {id}")), "{refused:?}");

@@ -141,6 +141,11 @@ impl Caller {
             }
             "CancelRequest" => return objects.signing_keys.map(|name| self.cancel_request(name)).into(),
             "GetRequest" => self.named(objects.request),
+            "ListUsedIds" => {
+                let request_ids = vec![objects.request.0.to_vec()];
+                let query = |name: &str| v1::ListUsedIdsRequest { key: name.into(), request_ids: request_ids.clone() };
+                return objects.signing_keys.map(|name| query(name).encode_to_vec()).into();
+            }
             "GetSummary" => self.named(objects.pending_request),
             "ListRequests" | "ListPending" => v1::ListRequestsRequest { tenant, ..Default::default() }.encode_to_vec(),
             "WatchRequests" => v1::WatchRequestsRequest { tenant, cursor: "node-1/0".into() }.encode_to_vec(),

@@ -321,6 +321,7 @@ impl Cluster {
             | Body::Exchange { .. }
             | Body::CheckReservations { .. }
             | Body::Recover { .. }
+            | Body::Outcome { .. }
             | Body::Probe { .. }
             | Body::SyncPage { .. }
             | Body::Complete { .. } => {
@@ -332,6 +333,7 @@ impl Cluster {
             | Body::ExchangeReply { rpc, .. }
             | Body::CheckReservationsReply { rpc, .. }
             | Body::RecoverReply { rpc, .. }
+            | Body::OutcomeReply { rpc, .. }
             | Body::ProbeReply { rpc }
             | Body::SyncPageReply { rpc, .. } => {
                 self.running_node(&to).replies.entry((rpc, from)).or_insert(body);

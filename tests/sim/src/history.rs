@@ -183,6 +183,8 @@ impl History {
             | Body::SyncPageReply { .. }
             | Body::Recover { .. }
             | Body::RecoverReply { .. }
+            | Body::Outcome { .. }
+            | Body::OutcomeReply { .. }
             | Body::Freeze { .. }
             | Body::Unfreeze { .. } => {}
         }

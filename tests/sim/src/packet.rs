@@ -5,9 +5,9 @@ use std::sync::Arc;
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
-use tally_domain::{Digest, NodeName, Refusal, Reservations};
+use tally_domain::{Digest, Epoch, NodeName, Refusal, Reservations};
 use tally_signer::direct::PartialExchange;
-use tally_signer::member::{Proposal, ProposalResponse, Reports, VoteOutcome};
+use tally_signer::member::{Outcome, Proposal, ProposalResponse, Reports, VoteOutcome};
 use tally_signer::presign::PresignParams;
 
 /// A proposal to sign together, with its request.
@@ -43,6 +43,8 @@ pub(crate) enum Body {
     CheckReservationsReply { rpc: u64, in_use: bool },
     Recover { rpc: u64, envelope: Arc<Envelope> },
     RecoverReply { rpc: u64, response: Result<Reports, Refusal> },
+    Outcome { rpc: u64, envelope: Arc<Envelope>, epoch: Epoch },
+    OutcomeReply { rpc: u64, response: Result<Outcome, Refusal> },
     Probe { rpc: u64 },
     ProbeReply { rpc: u64 },
     SyncPage { rpc: u64, cursor: Vec<u8> },

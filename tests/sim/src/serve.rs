@@ -93,6 +93,13 @@ impl SimHost {
                 let response = async { member::report(self, &self.verify_intent(&envelope)?).await }.await;
                 reply(Body::RecoverReply { rpc, response });
             }
+            Body::Outcome { rpc, envelope, epoch } => {
+                let response = match self.with(|cluster, node| cluster.journal(node).is_syncing()) {
+                    true => Err(Reason::Learning.into()),
+                    false => self.verify_intent(&envelope).and_then(|verified| member::outcome(self, &verified, epoch)),
+                };
+                reply(Body::OutcomeReply { rpc, response });
+            }
             Body::SyncPage { rpc, cursor } => {
                 reply(Body::SyncPageReply {
                     rpc,

@@ -25,6 +25,7 @@ mod serve;
 mod service;
 mod signatures;
 mod token;
+mod used_ids;
 mod visibility;
 mod watch;
 mod wrap;

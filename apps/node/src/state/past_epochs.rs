@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tally_domain::key::KeyRecord;
 use tally_domain::{KeyName, Refusal, RequestId};
-use tally_ports::store::{EpochRow, Store};
+use tally_ports::store::{EpochRow, Store, UNTIL_COPIED};
 
 /// The cache, by key.
 #[derive(Default)]
@@ -47,6 +47,16 @@ impl PastEpochs {
         let first_seen =
             if store.inherited_request((&any.record.tenant, &request))?.is_some() { None } else { first_seen };
         Ok(reshared.iter().filter(|row| first_seen <= row.query_until()).map(|row| row.record.clone()).collect())
+    }
+
+    /// Returns the key's earlier records from whose holders this node has not copied all request IDs yet.
+    ///
+    /// # Errors
+    /// `STORAGE`, `TAMPERED`.
+    pub fn not_copied(&self, key: &KeyName, store: &dyn Store) -> Result<Vec<KeyRecord>, Refusal> {
+        let reshared = self.reshared(key, store)?;
+        let not_copied = reshared.iter().filter(|row| row.query_until() == Some(UNTIL_COPIED));
+        Ok(not_copied.map(|row| row.record.clone()).collect())
     }
 
     /// Invalidates the cache of [`Self::reshared`] for a key.

@@ -129,7 +129,7 @@ pub enum RequestState {
 }
 
 impl RequestState {
-    /// Whether the state is final, so that there is no need to query other nodes.
+    /// Whether the state is final at this node. Others may have signed before a rejection or cancellation arrived.
     pub(crate) fn is_final(&self) -> bool {
         match self {
             Self::Completed(_) => true,
@@ -142,11 +142,12 @@ impl RequestState {
     fn rank(&self) -> u8 {
         match self {
             Self::Received => 0,
+            Self::Refused(_) if self.is_final() => 5,
             Self::Refused(_) => 1,
             Self::AwaitingApproval(Some(pending)) if pending.reason.is_some() => 4,
             Self::AwaitingApproval(Some(pending)) if pending.state == "approved" => 3,
             Self::AwaitingApproval(_) => 2,
-            Self::Completed(_) => 5,
+            Self::Completed(_) => 6,
         }
     }
 }
@@ -162,8 +163,8 @@ impl RequestInfo {
     pub(crate) fn is_more_informative_than(&self, other: &Self) -> bool {
         let after = |a: &Self, b: &Self| a.updated_at > b.updated_at.plus(CLOCK_TOLERANCE_MS);
         match (&self.state, &other.state) {
-            (RequestState::Received, RequestState::Refused(_)) => after(self, other),
-            (RequestState::Refused(_), RequestState::Received) => !after(other, self),
+            (RequestState::Received, RequestState::Refused(_)) if !other.state.is_final() => after(self, other),
+            (RequestState::Refused(_), RequestState::Received) if !self.state.is_final() => !after(other, self),
             (this, other) => this.rank() > other.rank(),
         }
     }

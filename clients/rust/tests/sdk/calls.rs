@@ -302,11 +302,16 @@ async fn request_lookup_falls_back_to_other_nodes() {
     let state = two_nodes.find_request(id).await.unwrap().state;
     assert_eq!(state, tally_client::RequestState::Refused("POLICY_DENIED".into()));
     let not_found = |e: ClientError| e.refused().is_some_and(|r| r.reason == Reason::RequestNotFound);
-    // With `request`, the first node's answer is final.
-    assert!(not_found(client.request(id).await.unwrap_err()));
+    assert_eq!(client.request(id).await.unwrap().request_id, id);
     assert!(not_found(client.only(1).unwrap().find_request(id).await.unwrap_err()));
     let unavailable = client.only(0).unwrap().find_request(id).await.unwrap_err();
     assert!(matches!(unavailable, ClientError::Unreachable { .. }), "{unavailable:?}");
+    // A silent node may know the request, or know more about it.
+    assert_eq!(client.request_report(id).await.unwrap().silent, endpoints[..1]);
+    files.profile(&endpoints[..2]);
+    let error = Client::new(Profile::load(&files.path()).unwrap()).unwrap().find_request(id).await.unwrap_err();
+    assert_eq!((error.refused().unwrap().exact_reason(), error.exit()), ("REQUEST_UNKNOWN", Exit::Unavailable));
+    assert!(error.to_string().contains(&format!("No answer came from {}:", endpoints[0])), "{error}");
     // Any other error is final, and no other node is tried.
     let denying = refusing([(Code::PermissionDenied, Reason::Acl)]);
     files.profile(&[start(&files, &denying).await, endpoints[2].clone()]);

@@ -138,8 +138,18 @@ impl SigningService for Script {
     async fn get_request(&self, _: Request<v1::GetRequestRequest>) -> Result<Response<v1::GetRequestResponse>, Status> {
         match self.refusal() {
             Some(refusal) => Err(refusal),
-            None => Ok(Response::new(v1::GetRequestResponse { request: self.stored_request.lock().unwrap().clone() })),
+            None => Ok(Response::new(v1::GetRequestResponse {
+                request: self.stored_request.lock().unwrap().clone(),
+                ..Default::default()
+            })),
         }
+    }
+
+    async fn list_used_ids(
+        &self,
+        _: Request<v1::ListUsedIdsRequest>,
+    ) -> Result<Response<v1::ListUsedIdsResponse>, Status> {
+        Err(Status::unimplemented("not here"))
     }
 
     async fn list_requests(

@@ -10,13 +10,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::IntentSender;
-use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal, Reservations};
+use tally_domain::{Attempt, Epoch, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal, Reservations};
 use tally_mpc::Presigned;
 use tally_signer::admit::{Permit, SignRequest, VerifiedIntent};
 use tally_signer::direct::PartialExchange;
 use tally_signer::host::{Host as _, SessionKey};
-use tally_signer::lead::{Audience, LeaderHost};
-use tally_signer::member::{Proposal, ProposalResponse, Reports, VoteOutcome};
+use tally_signer::lead::{Audience, Inquiry, LeaderHost};
+use tally_signer::member::{Outcome, Proposal, ProposalResponse, Reports, VoteOutcome};
 use tally_signer::reservations::BudgetSearch;
 use tally_signer::result::SignResult;
 use tally_signer::session::FailedSession;
@@ -80,6 +80,7 @@ impl LeaderHost for SimHost {
         &self,
         verified: &VerifiedIntent,
         origin: &IntentSender,
+        inquiry: Inquiry,
         admit: impl Fn(VerifiedIntent) -> Result<Permit, Refusal>,
     ) -> Result<Permit, Refusal> {
         match self.with(|cluster, node| cluster.with_stored_approvals(node, verified)).and_then(admit) {
@@ -88,6 +89,7 @@ impl LeaderHost for SimHost {
                 self.write(|cluster, node| cluster.store_pending(node, verified, origin, &missing)).await?;
                 Err(missing)
             }
+            Err(refusal) if inquiry.defers(&refusal) => Err(refusal),
             Err(refusal) => Err(self.log_refusal(verified, origin, refusal).await),
         }
     }
@@ -148,6 +150,20 @@ impl LeaderHost for SimHost {
             _ => panic!("unexpected response type"),
         };
         self.call(peers, |rpc| Body::Recover { rpc, envelope: envelope.clone() }, read).await
+    }
+
+    async fn request_outcome(
+        &self,
+        peer: &NodeName,
+        verified: &VerifiedIntent,
+        epoch: Epoch,
+    ) -> Result<Outcome, Refusal> {
+        let envelope = Arc::new(verified.envelope().clone());
+        let read = |reply| match reply {
+            Body::OutcomeReply { response, .. } => response,
+            _ => panic!("unexpected response type"),
+        };
+        self.call_one(peer, |rpc| Body::Outcome { rpc, envelope: envelope.clone(), epoch }, read).await
     }
 
     async fn propose(

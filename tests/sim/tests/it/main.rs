@@ -10,6 +10,7 @@
 
 mod approvals;
 mod byzantine;
+mod denials;
 mod engine_switch;
 mod forgotten_votes;
 mod freezes;

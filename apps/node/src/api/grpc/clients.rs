@@ -3,7 +3,7 @@
 use super::serve::{RunMode, run_with_bundle_retry, serve, span};
 use super::service::service;
 use super::visibility::{Visibility, visibility};
-use super::{FROZEN, bans, check_same_tenant, client, is_frozen, load, refused, requests, signatures, watch};
+use super::{FROZEN, bans, check_same_tenant, client, is_frozen, load, refused, requests, signatures, used_ids, watch};
 use crate::api::health::{self, certificates, refresh};
 use crate::clock::now;
 use crate::features::shares::key_signers;
@@ -14,6 +14,7 @@ use crate::net::wire::reply::status;
 use crate::node::Node;
 use crate::pipeline::Call;
 use crate::pipeline::approval::{self, cancel};
+use crate::pipeline::request::stored_intent;
 use crate::state::hsm_keys::HsmKeyEntry;
 use prost::Message as _;
 use std::sync::Arc;
@@ -50,6 +51,7 @@ service!(SigningService for ClientApi {
     batch_sign(tonic::Streaming<v1::BatchSignRequest>) -> signatures::ResponseStream;
     watch_requests(v1::WatchRequestsRequest) -> watch::RequestStream;
     get_request(v1::GetRequestRequest) -> v1::GetRequestResponse;
+    list_used_ids(v1::ListUsedIdsRequest) -> v1::ListUsedIdsResponse;
     cancel_request(v1::CancelRequestRequest) -> v1::CancelRequestResponse;
     list_requests(v1::ListRequestsRequest) -> v1::ListRequestsResponse;
 } with {
@@ -94,7 +96,18 @@ impl ClientApi {
         check_same_tenant(&client, &tenant)?;
         let request = requests::get(&self.0, &client.id, &tenant, id).await.map_err(|r| status(&r))?;
         let request = request.ok_or_else(|| refused(Reason::RequestNotFound))?;
-        Ok(Response::new(v1::GetRequestResponse { request: Some(request) }))
+        let intent = stored_intent(&self.0, &tenant, id).map_err(|r| status(&r))?;
+        let own_intent = intent.filter(|intent| intent.client == client.id);
+        let intent_expires_at_ms = own_intent.map_or(0, |intent| intent.expires_at.0);
+        Ok(Response::new(v1::GetRequestResponse { request: Some(request), intent_expires_at_ms }))
+    }
+
+    async fn list_used_ids(
+        &self,
+        request: Request<v1::ListUsedIdsRequest>,
+    ) -> Result<Response<v1::ListUsedIdsResponse>, Status> {
+        let client = client(&self.0, &request)?;
+        used_ids::list(&self.0, &client.tenant, request.get_ref()).map(Response::new).map_err(|r| status(&r))
     }
 
     async fn cancel_request(

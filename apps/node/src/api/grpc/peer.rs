@@ -63,6 +63,7 @@ service!(PeerService for PeerApi {
     check_reservations(v1::CheckReservationsRequest) -> v1::CheckReservationsResponse;
     deliver(v1::DeliverRequest) -> v1::DeliverResponse;
     recover(v1::RecoverRequest) -> v1::RecoverResponse;
+    read_outcome(v1::ReadOutcomeRequest) -> v1::ReadOutcomeResponse;
     complete(v1::CompleteRequest) -> v1::CompleteResponse;
     hand_result(v1::CompleteRequest) -> v1::CompleteResponse;
     announce_key(v1::AnnounceKeyRequest) -> v1::AnnounceKeyResponse;
@@ -127,6 +128,14 @@ impl PeerApi {
         let node = self.0.clone();
         let work = async move { sign::join::recover(&node.sign, from, request.into_inner()).await };
         await_response(tokio::spawn(work)).await
+    }
+
+    async fn read_outcome(
+        &self,
+        request: Request<v1::ReadOutcomeRequest>,
+    ) -> Result<Response<v1::ReadOutcomeResponse>, Status> {
+        leader(&self.0, &request)?;
+        sign::join::read_outcome(&self.0.sign, request.into_inner()).map(Response::new).map_err(|r| status(&r))
     }
 
     async fn announce_key(

@@ -176,6 +176,15 @@ impl Host for NodeHost {
         Ok(self.ctx.store.inherited_request((&intent.tenant, &intent.request_id))?)
     }
 
+    fn depends_on_former_holders(&self, intent: &Intent) -> Result<bool, Refusal> {
+        let store = &*self.ctx.store;
+        if !self.ctx.past_epochs.not_copied(&intent.key, store)?.is_empty() {
+            return Ok(true);
+        }
+        let is_known = store.request(&intent.tenant, &intent.request_id)?.is_some();
+        Ok(is_known && !self.ctx.past_epochs.former_holders(&intent.key, intent.request_id, store)?.is_empty())
+    }
+
     fn check_not_cancelled(&self, intent: &Intent) -> Result<(), Refusal> {
         cancel::check_not_cancelled(&self.ctx, &intent.tenant, intent.request_id)
     }

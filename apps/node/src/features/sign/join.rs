@@ -19,8 +19,9 @@ use crate::pipeline::request::{self, offload};
 use crate::pipeline::state::last_signed::SigningRole;
 use std::sync::Arc;
 use tally_audit::event::IntentSender;
-use tally_domain::{Attempt, Digest, Epoch, NodeName, Refusal, Reservations};
+use tally_domain::{Attempt, Digest, Epoch, NodeName, Reason, Refusal, Reservations};
 use tally_proto::v1;
+use tally_signer::admit;
 use tally_signer::direct::PartialExchange;
 use tally_signer::host::Host as _;
 use tally_signer::member::{self, ExchangedPartial, JoinedSession, Proposal, ProposalResponse, VoteOutcome};
@@ -165,4 +166,18 @@ pub async fn recover(
     let reports = member::report(&NodeHost::new(ctx), &verified).await?;
     let attempts = reports.attempts.into_iter().map(messages::report_to_proto).collect();
     Ok(v1::RecoverResponse { result: reports.result.unwrap_or_default(), attempts, leaf: ctx.last_log_entry() })
+}
+
+/// Says whether a request is signed. Unlike the other calls, it fetches no content and does not log an invalid intent.
+///
+/// # Errors
+/// A [`Refusal`].
+pub fn read_outcome(
+    ctx: &Arc<SignContext>,
+    request: v1::ReadOutcomeRequest,
+) -> Result<v1::ReadOutcomeResponse, Refusal> {
+    let verified = admit::verify_intent(&ctx.bundle(), wire::envelope_from_proto(request.intent)?)?;
+    // The results of other requests, such as forwards, stay at their home node.
+    ctx.keys.get(&verified.intent().key).ok_or(Reason::KeyNotFound)?;
+    member::outcome(&NodeHost::new(ctx), &verified, Epoch(request.epoch)).map(messages::outcome_to_proto)
 }

@@ -12,7 +12,7 @@ use tally_domain::{Digest, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::Permit;
 use tally_signer::direct::{Offer, Reply};
-use tally_signer::member::{Proposal, ProposalResponse, ProposedPresignature, Reports};
+use tally_signer::member::{Outcome, Proposal, ProposalResponse, ProposedPresignature, Reports};
 use tally_signer::recovery::{AttemptOutcome, AttemptReport};
 
 pub(super) fn proposal_to_proto(permit: &Permit, proposal: &Proposal) -> v1::ProposeSignRequest {
@@ -115,4 +115,24 @@ pub(super) fn reports_from_proto(peer: &NodeName, response: v1::RecoverResponse)
     };
     let result = Some(response.result).filter(|result| !result.is_empty());
     Reports { result, attempts: response.attempts.into_iter().filter_map(read).collect() }
+}
+
+pub(super) fn outcome_to_proto(outcome: Outcome) -> v1::ReadOutcomeResponse {
+    let mut response = v1::ReadOutcomeResponse::default();
+    match outcome {
+        Outcome::Signed(result) => response.result = result,
+        Outcome::MayBeSigned => response.may_be_signed = true,
+        Outcome::NotSigned => response.not_signed = true,
+        Outcome::Unknown => {}
+    }
+    response
+}
+
+pub(super) fn outcome_from_proto(response: v1::ReadOutcomeResponse) -> Outcome {
+    match response {
+        v1::ReadOutcomeResponse { result, .. } if !result.is_empty() => Outcome::Signed(result),
+        v1::ReadOutcomeResponse { may_be_signed: true, .. } => Outcome::MayBeSigned,
+        v1::ReadOutcomeResponse { not_signed: true, .. } => Outcome::NotSigned,
+        _ => Outcome::Unknown,
+    }
 }

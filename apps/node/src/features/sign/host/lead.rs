@@ -21,21 +21,22 @@ use futures_util::future::join_all;
 use std::time::Duration;
 use tally_audit::event::IntentSender;
 use tally_domain::key::KeyRecord;
-use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal, Reservations};
+use tally_domain::{Attempt, Epoch, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal, Reservations};
 use tally_mpc::Presigned;
 use tally_ports::store::{EpochState, WriteBatch};
 use tally_proto::v1;
 use tally_signer::admit::{Permit, SignRequest, VerifiedIntent};
 use tally_signer::direct::PartialExchange;
 use tally_signer::host::SessionKey;
-use tally_signer::lead::{Audience, LeaderHost};
-use tally_signer::member::{Proposal, ProposalResponse, Reports, VoteOutcome};
+use tally_signer::lead::{Audience, Inquiry, LeaderHost};
+use tally_signer::member::{Outcome, Proposal, ProposalResponse, Reports, VoteOutcome};
 use tally_signer::presign::{self, PresignHost, PresignParams};
 use tally_signer::reservations::BudgetSearch;
 use tally_signer::result::SignResult;
 use tally_signer::session::{FailedSession, SessionError};
 use tally_signer::sign_session::{SignInputs, SignSession};
 use tally_signer::size;
+use tonic::{Code, Response};
 use tracing::Instrument as _;
 
 impl LeaderHost for NodeHost {
@@ -53,12 +54,14 @@ impl LeaderHost for NodeHost {
         &self,
         verified: &VerifiedIntent,
         origin: &IntentSender,
+        inquiry: Inquiry,
         admit: impl Fn(VerifiedIntent) -> Result<Permit, Refusal>,
     ) -> Result<Permit, Refusal> {
         match approval::decide_with_approvals(&self.ctx, verified, admit).await {
             Ok(permit) => {
                 self.time_limit.admit(&self.ctx.long_requests, permit.subject().jobs().count()).map(|()| permit)
             }
+            Err(refusal) if inquiry.defers(&refusal) => Err(refusal),
             Err(refusal) => Err(approval::queue_or_refuse(&self.ctx, verified, origin.clone(), refusal).await),
         }
     }
@@ -134,6 +137,30 @@ impl LeaderHost for NodeHost {
             Ok(messages::reports_from_proto(peer, response))
         }))
         .await
+    }
+
+    async fn request_outcome(
+        &self,
+        peer: &NodeName,
+        verified: &VerifiedIntent,
+        epoch: Epoch,
+    ) -> Result<Outcome, Refusal> {
+        let intent = Some(wire::envelope_to_proto(verified.envelope()));
+        let request = stall::request(v1::ReadOutcomeRequest { intent, epoch: epoch.0 }, true);
+        let ctx = self.ctx.clone();
+        let peer = peer.clone();
+        // The task outlives a leader that has enough answers. A peer closes a connection with many cancelled calls.
+        let call = tokio::spawn(async move {
+            let call = ctx.peers.call_with_probe(&peer, |mut p| async move {
+                match p.read_outcome(request).await {
+                    // A node of 0.3.0 cannot answer, but must not count as unreachable.
+                    Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(Default::default())),
+                    response => response,
+                }
+            });
+            call.await.map(messages::outcome_from_proto)
+        });
+        call.await.unwrap_or(Err(Reason::Bug.into()))
     }
 
     async fn propose(
