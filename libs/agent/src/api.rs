@@ -3,6 +3,7 @@
 mod body;
 mod call;
 mod cards;
+mod earlier;
 mod ledger;
 mod lookup;
 mod payments;
@@ -126,12 +127,12 @@ async fn submit(agent: &Agent, name: &str, operation: Operation, request: &Reque
         _ => served_key(agent, name),
     }?;
     let mut body = Body::parse(&request.body)?;
-    let call = Call::new(agent, name, key, &mut body)?;
+    let mut call = Call::new(agent, name, key, &mut body)?;
     // Each future is boxed, so that a call holds only the state of its own operation.
     let mut result = match operation {
         Operation::Sign(content) => Box::pin(sign::sign(&call, content, body)).await,
         Operation::SignJwt => Box::pin(sign::jwt(&call, body)).await,
-        Operation::Wrap => Box::pin(wrap::wrap(&call, body)).await,
+        Operation::Wrap => Box::pin(wrap::wrap(&mut call, body)).await,
         Operation::Unwrap => Box::pin(wrap::unwrap(&call, body)).await,
         Operation::DataKey => Box::pin(wrap::data_key(&call, body)).await,
         Operation::Tokenize => Box::pin(cards::tokenize(&call, body)).await,

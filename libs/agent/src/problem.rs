@@ -8,15 +8,26 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use tally_client::{ClientError, Exit, Refused};
 use tally_domain::reason::Class;
-use tally_domain::{Reason, RequestId};
+use tally_domain::{Reason, Refusal, RequestId};
 use tally_tokenization::scrub::scrub;
 
 /// The delay for a retry if no node has named one. The SDK has already retried for some seconds.
 const RETRY_AFTER_SECONDS: u64 = 2;
 
 /// The metadata that says why a request was denied, in the order in which `detail` repeats it.
-const EXPLANATION: [&str; 9] =
-    ["rule", "condition", "opaque", "missing_1", "limit", "rule_error", "rejected_by", "field", "detail"];
+const EXPLANATION: [&str; 11] = [
+    "rule",
+    "condition",
+    "opaque",
+    "missing_1",
+    "limit",
+    "rule_error",
+    "rejected_by",
+    "field",
+    "silent",
+    "detail",
+    Refusal::MAY_BE_SIGNED_KEY,
+];
 
 /// Why a call has no result. A pending approval is a problem with status 202.
 #[derive(Debug, Clone)]

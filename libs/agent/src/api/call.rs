@@ -2,18 +2,18 @@
 //!
 //! The request ID is a hash of the idempotency key, and the nodes bind it to the digest of the first intent. A retry
 //! must therefore send that same intent, including its times. The ledger supplies them. If the ledger has lost them,
-//! the agent asks the nodes for the request, and tries each second around its arrival until the digests match. A match
-//! proves that the content is the same.
+//! the agent asks the nodes for the first intent's times, and builds it again. Matching digests prove that the content
+//! is the same.
 
 use super::body::Body;
+use super::earlier::Earlier;
 use super::ledger::{Entry, Stamp};
 use crate::Agent;
 use crate::problem::Problem;
-use futures_util::future::join_all;
 use http::header::HeaderName;
 use http::{HeaderMap, StatusCode};
 use tally_cli_support::clock::now;
-use tally_client::{Client, ClientError, Exit, RequestInfo, RequestParams, RequestState, SignedIntent};
+use tally_client::{Client, ClientError, Exit, RequestParams, SignedIntent};
 use tally_domain::digest::TaggedHash;
 use tally_domain::{KeyName, Reason, RequestId, UnixMillis};
 use zeroize::Zeroizing;
@@ -26,9 +26,11 @@ const KEY_MAX_BYTES: usize = 255;
 /// From enough time for one attempt, to the longest approval window that a rule can have.
 const VALID_FOR_SECONDS: std::ops::RangeInclusive<u64> = 10..=7 * 24 * 60 * 60;
 
-/// How far an intent's time may lie from its arrival at a node. It covers the longest validity without approvals, and
-/// any clock error that nodes tolerate.
+/// How far an intent's time may lie from its arrival at a node, if no node reports that time. It covers the longest
+/// validity without approvals, and any clock error that nodes tolerate.
 const SEARCH_SECONDS: u64 = 10 * 60;
+
+const KEY_REUSED: &str = "IDEMPOTENCY_KEY_REUSED";
 
 const SECOND_MS: u64 = 1_000;
 
@@ -123,12 +125,12 @@ impl<'a> Call<'a> {
             }
             let mut reply = Box::pin(send(client, &built.intent, &built.attached)).await;
             if let Err(error) = &reply
-                && let Some((node, earlier)) = Box::pin(self.earlier_request(&built.intent, error)).await?
+                && let Some(earlier) = Box::pin(self.earlier_request(&built.intent, error)).await?
             {
-                if let Some(rebuilt) = rebuild(&earlier, &built.stamp, &sign).await {
+                if let Some(rebuilt) = Box::pin(rebuild(client, &earlier, &built, &sign)).await {
                     built = rebuilt;
                     self.remember(&built);
-                    reply = Box::pin(send(&client.rotated(node), &built.intent, &built.attached)).await;
+                    reply = Box::pin(send(&client.rotated(earlier.node), &built.intent, &built.attached)).await;
                 } else if !has_reason(error, Reason::ApprovalsRequired) {
                     // One node's report must not end a pending request. Otherwise the entry goes, so that a retry with
                     // the right body is not compared with this one.
@@ -147,60 +149,50 @@ impl<'a> Call<'a> {
         outcome.await.map_err(|problem| problem.for_request(self.id))
     }
 
+    /// Whether the call has failed because its ID belongs to an intent whose salt this agent does not have.
+    pub(super) fn has_lost_salt(&self, problem: &Problem) -> bool {
+        problem.reason == KEY_REUSED && self.agent.ledger.get(self.id, now()).is_none()
+    }
+
     fn remember<Attached>(&self, Built { stamp, intent, .. }: &Built<Attached>) {
         let intent = intent.intent();
         let entry = Entry { stamp: stamp.clone(), intent_digest: intent.digest(), expires_at: intent.expires_at };
         self.agent.ledger.put(self.id, entry);
     }
 
-    /// After an error, looks for an earlier intent with this request ID, and returns it with the index of its node.
+    /// After an error, looks for an earlier request with this ID.
     ///
     /// A conflict is not the only sign of one. A node that has missed the earlier request judges the new intent by
     /// itself, and could report an exceeded limit for a payment that is already signed.
-    async fn earlier_request(
-        &self,
-        sent: &SignedIntent,
-        error: &ClientError,
-    ) -> Result<Option<(usize, RequestInfo)>, Problem> {
+    async fn earlier_request(&self, sent: &SignedIntent, error: &ClientError) -> Result<Option<Earlier>, Problem> {
         let is_conflict = has_reason(error, Reason::RequestIdConflict);
         let is_given = matches!(self.idempotency_key, IdempotencyKey::Given(_));
         if !is_given || error.refused().is_none() || error.exit() == Exit::Unavailable {
             return Ok(None);
         }
-        let client = &self.agent.client;
-        // A denial need not wait for a node that hangs.
-        let node = |index| if is_conflict { client.pinned(index) } else { client.only(index).map(|node| node.once()) };
-        let nodes: Vec<_> = (0..).map_while(node).collect();
-        let reports = join_all(nodes.iter().map(|node| node.request(self.id))).await;
-        let is_incomplete = reports.iter().any(|report| report.as_ref().is_err_and(ClientError::is_transient));
-        let digest = sent.intent().digest();
-        let found = reports.into_iter().enumerate().filter_map(|(index, report)| Some((index, report.ok()?)));
-        // Of equally advanced requests, the error tells whether this intent or another holds the ID.
-        let best = found
-            .filter_map(|(index, info)| Some((progress(&info.state)?, index, info)))
-            .max_by_key(|(progress, _, info)| (*progress, (info.intent_digest == digest) != is_conflict));
-        match best {
-            Some((_, index, info)) if is_conflict || info.intent_digest != digest => Ok(Some((index, info))),
-            None if is_conflict && is_incomplete => {
-                let detail = "The Idempotency-Key has been used, and the node that knows its request is unreachable.";
-                Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "NODES_UNAVAILABLE", detail))
-            }
-            _ => Ok(None),
-        }
+        Earlier::find(&self.agent.client, sent, is_conflict).await
     }
 }
 
 /// Finds the stamp that gives the intent of an earlier request. There is none if the content differs.
 async fn rebuild<Attached>(
-    earlier: &RequestInfo,
-    stamp: &Stamp,
+    client: &Client,
+    earlier: &Earlier,
+    sent: &Built<Attached>,
     sign: &impl Fn(Stamp) -> Result<Built<Attached>, ClientError>,
 ) -> Option<Built<Attached>> {
-    let arrival = whole_second(earlier.received_at);
-    let nearby = (0..=SEARCH_SECONDS).flat_map(|s| [arrival.minus(s * SECOND_MS), arrival.plus((s + 1) * SECOND_MS)]);
-    for issued_at in std::iter::once(stamp.issued_at).chain(nearby) {
-        let built = sign(Stamp { issued_at, salt: stamp.salt.clone() }).ok()?;
-        if built.intent.intent().digest() == earlier.intent_digest {
+    let validity_ms = sent.intent.intent().expires_at.0.saturating_sub(sent.stamp.issued_at.0);
+    let mut times = vec![sent.stamp.issued_at];
+    times.extend(earlier.expiries.iter().map(|expiry| expiry.minus(validity_ms)));
+    if earlier.expiries.is_empty() {
+        times.extend(earlier.likely_expiry(client).await.map(|expiry| expiry.minus(validity_ms)));
+        let arrival = whole_second(earlier.request.received_at);
+        let nearby = |s: u64| [arrival.minus(s * SECOND_MS), arrival.plus((s + 1) * SECOND_MS)];
+        times.extend((0..=SEARCH_SECONDS).flat_map(nearby));
+    }
+    for issued_at in times {
+        let rebuilt = sign(Stamp { issued_at, salt: sent.stamp.salt.clone() }).ok();
+        if let Some(built) = rebuilt.filter(|built| built.intent.intent().digest() == earlier.request.intent_digest) {
             return Some(built);
         }
         tokio::task::yield_now().await;
@@ -208,21 +200,11 @@ async fn rebuild<Attached>(
     None
 }
 
-/// Ranks the states of a request. Returns `None` for one that does not bind its ID.
-fn progress(state: &RequestState) -> Option<u8> {
-    match state {
-        RequestState::Refused(reason) if reason == Reason::ValidityTooLong.as_str() => None,
-        RequestState::Refused(_) => Some(0),
-        RequestState::Received => Some(1),
-        RequestState::AwaitingApproval(_) => Some(2),
-        RequestState::Completed(_) => Some(3),
-    }
-}
-
 fn key_reused() -> Problem {
-    let detail = "This Idempotency-Key belongs to a request with other content, or to a tokenization whose salt the \
-         agent no longer has. That request may have been carried out: look it up by `request_id` before you use a new key.";
-    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "IDEMPOTENCY_KEY_REUSED", detail)
+    let detail = "This Idempotency-Key belongs to a request with other content, or to a tokenization whose \
+         salt the agent no longer has. That request may have been carried out: look it up by `request_id`. Use a new \
+         key only if carrying out both is harmless, or after cancelling that request has succeeded.";
+    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, KEY_REUSED, detail)
 }
 
 fn has_reason(error: &ClientError, reason: Reason) -> bool {

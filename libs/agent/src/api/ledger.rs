@@ -16,7 +16,7 @@ const ENTRIES_MAX: usize = 16 * 1024;
 pub(super) struct Stamp {
     /// A whole second, so that few values have to be tried after a restart.
     pub(super) issued_at: UnixMillis,
-    /// Hides a card number in its commitment.
+    /// Hides a card number or a plaintext in its commitment.
     pub(super) salt: Zeroizing<[u8; 32]>,
 }
 
