@@ -74,7 +74,7 @@ impl Report {
         });
         let chains = self.chains.iter().filter_map(|chain| {
             let detail = match chain.progress {
-                Progress::Starting => "starting, which includes deriving any new addresses".into(),
+                Progress::Starting => "starting".into(),
                 Progress::CatchingUp { blocks_left } => format!("catching up; {blocks_left} blocks are left"),
                 Progress::Current if chain.holdings.is_none() && is_evm(&chain.id) => {
                     let addresses =

@@ -263,7 +263,7 @@ pub struct ImportImage {
     /// The 16-byte ID of the import.
     #[prost(bytes = "vec", tag = "1")]
     pub import: ::prost::alloc::vec::Vec<u8>,
-    /// SHA-256 of the imported file.
+    /// The 32 bytes that the streams of the import share.
     #[prost(bytes = "vec", tag = "2")]
     pub source: ::prost::alloc::vec::Vec<u8>,
     /// The number of input lines processed so far.

@@ -450,7 +450,7 @@ pub struct TokenCallBody {
     /// Both are logged, so do not derive them from the cards.
     #[prost(bytes = "vec", tag = "8")]
     pub import: ::prost::alloc::vec::Vec<u8>,
-    /// The SHA-256 of the imported file, if the stream is part of an import.
+    /// The 32 bytes that the streams of an import share.
     #[prost(bytes = "vec", tag = "9")]
     pub source: ::prost::alloc::vec::Vec<u8>,
 }

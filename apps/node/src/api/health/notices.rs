@@ -14,6 +14,7 @@ const DEFECTS: &[(Edition, &str)] = &[
     (Edition::Four, "a limit can count a request twice, or refuse a slow one"),
     (Edition::Four, "a malicious holder can certify a new key that has no shares"),
     (Edition::Four, "an old share can stay in memory after a refresh"),
+    (Edition::Four, "an old client's wrong `repeats` can charge a card twice"),
     (Edition::Three, "some permissive changes skip the time lock"),
     (Edition::Three, "a new bundle can permit a rejected card reveal"),
 ];

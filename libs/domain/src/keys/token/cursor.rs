@@ -53,7 +53,7 @@ pub struct ImportRow {
     pub domain: TokenDomain,
     /// The ID of the request that started the import, which identifies it.
     pub import: RequestId,
-    /// SHA-256 of the imported file, so that the import cannot be resumed with a different file.
+    /// A value of the client, which every later stream of the import must repeat.
     pub file_digest: [u8; 32],
     /// The number of input lines processed so far.
     pub lines: u64,
