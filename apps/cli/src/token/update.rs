@@ -15,7 +15,8 @@ use tally_tokenization::Call;
 
 /// `tally token update`
 #[derive(Debug, clap::Args)]
-#[command(mut_arg("request_id", |arg| arg.hide(true).conflicts_with("card_details")))]
+#[command(mut_arg("request_id", |arg| arg.hide(true)))]
+#[command(mut_group("card_details", |group| group.conflicts_with("request_id")))]
 pub struct Update {
     /// The card token.
     token: CardToken,
