@@ -208,7 +208,8 @@ async fn decide(
     inquiry: Inquiry,
 ) -> Result<(Permit, BudgetSearch, Option<Box<DirectAttempt>>), Stop> {
     let _stage = host.begin_stage("admit");
-    let (mut permit, mut has_rival) = (admit_now(host, verified, origin, inquiry).await?, false);
+    let mut permit = admit_now(host, verified, origin, inquiry).await?;
+    let mut has_rival = false;
     if rivals::are_possible(host, &permit) {
         has_rival = rivals::exist(host, &permit).await;
         // The answers can take seconds, and the logged decision must hold at the time of its entry.

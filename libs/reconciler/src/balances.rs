@@ -32,7 +32,8 @@ pub(crate) struct Holdings {
 pub(crate) fn read(chain: &mut dyn Chain, pass: &Pass<'_>, state: &Path) -> anyhow::Result<Holdings> {
     chain.read_heads()?;
     let id = chain.id().to_owned();
-    let (mut file, mut written) = (BufWriter::new(tempfile::tempfile_in(state.parent().unwrap_or(state))?), Ok(()));
+    let mut file = BufWriter::new(tempfile::tempfile_in(state.parent().unwrap_or(state))?);
+    let mut written = Ok(());
     let totals = chain.balances(pass, &mut |AddressBalance { key, path, address, asset, amount }| {
         let line = json!({
             "key": key, "chain": id, "path": path.to_string(), "address": address, "asset": asset, "amount": amount,

@@ -4,7 +4,8 @@
 //! activated that record, too few honest nodes would have a share of it. A key is therefore activated from a
 //! peer's certificate only after every other holder has confirmed that it still has the record. None can replace it
 //! afterwards, because that needs a new session with this node. For the same reason, a generated key needs no
-//! confirmation if this node knows that it has joined no later session.
+//! confirmation if this node knows that it has joined no later session. A holder that has lost the record with its disk
+//! has replaced nothing, and counts as confirming.
 //!
 //! From edition 4, a node *keeps* a generated share once it may have signed the record, and joins no later session.
 
