@@ -3,10 +3,11 @@
 
 use crate::harness::approvers::poll_request;
 use crate::harness::cluster::{Cluster, ClusterSpec};
-use crate::harness::raw;
 use crate::harness::requests::*;
-use crate::harness::telemetry;
+use crate::harness::states::wait_all_connected;
+use crate::harness::{cards, raw, telemetry, vault};
 use crate::signing::export_logs;
+use serde_json::json;
 use std::collections::BTreeSet;
 use tally_audit::verify::verify_together;
 use tally_client::{Client, ClientError, Frozen, RequestParams, SignedIntent, Unfrozen};
@@ -400,4 +401,70 @@ async fn restarted_witnesses_vote_to_unfreeze_a_key() {
     cluster.kill(2);
     unfreeze(&cluster.at(3), &key_scope("fast"), &[&frozen]).await.unwrap();
     sign(&cluster.at(0), message_params("thawed")).await.unwrap();
+}
+
+async fn restart(cluster: &mut Cluster, i: usize) {
+    cluster.kill(i);
+    cluster.launch(i, &[]);
+    cluster.wait_serving(i).await;
+}
+
+/// The witness is down while the keys are created, and their home node is down when the witness returns.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_without_records_freezes_keys_and_names_those_that_are_not_stopped() {
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: None });
+    cluster.set_client_tenant("payouts-2", "other", r#"["payouts", "operators"]"#);
+    let mut cluster = cluster.started().await;
+    cluster.kill(3);
+    let client = cluster.at(0);
+    create_fast(&client).await;
+    create_jwt(&client).await;
+    vault::create_kek(&client, "vault", 0).await.unwrap();
+    cards::create_domain(&client, &cards::spec("cards", cards::hybrid())).await.unwrap();
+    let is_certified = async |c: Client| c.domains().await.unwrap().into_iter().find(|one| one.state != "pending");
+    poll_request(&cluster, 1, "has the token domain's certificate", is_certified).await;
+    cluster.kill(0);
+    cluster.launch(3, &[]);
+    cluster.wait_serving(3).await;
+
+    let witness = cluster.at(3);
+    let frozen = freeze(&witness, &key_scope("fast")).await.unwrap();
+    assert!(witness.unstopped(&frozen).await.is_all_stopped());
+    let frozen = freeze(&witness, &key_scope("cards")).await.unwrap();
+    assert_eq!(witness.not_yet_stopped(&frozen).await.unwrap(), [key("cards")]);
+    let frozen = freeze(&witness, &Scope::All).await.unwrap();
+    let unstopped = witness.unstopped(&frozen).await;
+    assert_eq!(unstopped.names, ["cards", "jwt", "vault"].map(key).into());
+    assert!(unstopped.is_complete && !unstopped.has_hidden);
+    let report = cluster.run_json(5, "tally freeze --key cards");
+    assert_eq!((&report["not_yet_stopped"], &report["not_known"]), (&json!(["cards"]), &json!(false)));
+
+    // Another tenant gets no names, and no all-clear either.
+    let other = cluster.client_at("payouts-2", 3);
+    assert_eq!(reason(freeze(&other, &key_scope("cards")).await), Reason::KeyNotFound);
+    assert_eq!(reason(other.not_yet_stopped(&frozen).await), Reason::Participants);
+    let text = cluster.run_text(5, "tally freeze --profile payouts-2/profile.toml");
+    assert!(text.contains("NOT YET STOPPED  keys of other tenants:") && !text.contains("vault"), "{text}");
+
+    // The witness alone knows of no HSM key, and cannot rule one out.
+    [1, 2, 4].into_iter().for_each(|i| cluster.kill(i));
+    let report = cluster.run_json(5, "tally freeze");
+    assert_eq!(report["not_known"], true);
+    assert_eq!(report["not_yet_stopped"], json!(["fast", Scope::All.to_string()]));
+    cluster.kill(3);
+    assert!(!witness.unstopped(&frozen).await.is_all_stopped(), "silence is no all-clear");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_freezes_at_the_next_node_if_the_first_cannot_find_the_key() {
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: None }).started().await;
+    wait_all_connected(&cluster).await;
+    create_fast(&cluster.at(0)).await;
+    freeze(&cluster.at(4), &key_scope("fast")).await.unwrap();
+    // Only the second witness is left with the key's record, and it has no certificate to pass on.
+    (0..3).for_each(|i| cluster.kill(i));
+    restart(&mut cluster, 3).await;
+    let client = cluster.client("payouts-1").rotated(3);
+    assert_eq!(freeze(&client, &key_scope("fast")).await.unwrap().freeze.name.by.as_str(), "node-5");
+    assert_eq!(reason(freeze(&client, &key_scope("nothing")).await), Reason::KeyNotFound);
 }

@@ -12,7 +12,7 @@ use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, Progress, field, merge};
 use tally_cli_support::profile::ProfileArg;
 use tally_client::{
-    Acknowledgements, Client, ClientError, Code, Exit, FreezeInfo, Frozen, Refused, RequestParams, Unfrozen,
+    Acknowledgements, Client, ClientError, Code, Exit, FreezeInfo, Refused, RequestParams, Unfrozen, Unstopped,
 };
 use tally_domain::freeze::{LIFTS_MAX, UnfreezeSpec};
 use tally_domain::{Action, FreezeName, KeyName, NodeName, Reason, RequestId, Scope};
@@ -75,7 +75,7 @@ impl Freeze {
         let frozen = client.freeze(&prepared.intent).await;
         drop(progress);
         let frozen = store.finish(&prepared, frozen)?;
-        let usable_keys = still_usable_keys(&frozen, client.not_yet_stopped(&frozen).await);
+        let unstopped = client.unstopped(&frozen).await;
         let frozen_by = &frozen.freeze.name.by;
         let mut lines = vec![
             match &frozen.rule {
@@ -87,31 +87,39 @@ impl Freeze {
             field("since", utc(frozen.freeze.time)),
         ];
         lines.extend(delivery_lines(&frozen.told));
-        if !usable_keys.is_empty() {
-            let others =
-                "still usable by nodes that have not received the freeze; `tally node status` shows which nodes";
-            lines.push(field("NOT YET STOPPED", format!("{}: {others}", usable_keys.join(", "))));
-        }
+        lines.extend(unstopped_lines(&scope, &unstopped));
         lines.push(field("to unfreeze", format!("tally unfreeze{}", scope_option(&scope))));
+        let mut not_yet_stopped: Vec<_> = unstopped.names.iter().map(KeyName::to_string).collect();
+        // Scripts take an empty list for success, so the scope stands for what cannot be named.
+        if unstopped.has_hidden || !unstopped.is_complete {
+            not_yet_stopped.push(scope.to_string());
+        }
         let result = json!({
             "verdict": "frozen", "rule": frozen.rule, "request_id": prepared.intent.request_id().to_string(),
-            "acknowledged": frozen.told.acknowledged, "waiting": frozen.told.waiting, "not_yet_stopped": usable_keys,
+            "acknowledged": frozen.told.acknowledged, "waiting": frozen.told.waiting, "not_yet_stopped": not_yet_stopped,
+            "other_tenants_not_stopped": unstopped.has_hidden, "not_known": !unstopped.is_complete,
         });
         let document = merge(json!(frozen.freeze), result);
-        let exit = if usable_keys.is_empty() { Exit::Done } else { Exit::Unavailable };
+        let exit = if unstopped.is_all_stopped() { Exit::Done } else { Exit::Unavailable };
         Ok(CommandOutput::with_exit(exit, lines.join("\n"), document))
     }
 }
 
-/// Returns the keys that a freeze does not stop yet. If that query failed, returns the whole scope, unless a majority
-/// of nodes has the freeze.
-fn still_usable_keys(frozen: &Frozen, usable_keys: Result<Vec<KeyName>, ClientError>) -> Vec<String> {
-    let nodes_with_freeze = 1 + frozen.told.acknowledged.len();
-    match usable_keys {
-        Ok(keys) => keys.iter().map(KeyName::to_string).collect(),
-        Err(_) if nodes_with_freeze > frozen.told.waiting.len() => Vec::new(),
-        Err(_) => vec![frozen.freeze.scope.to_string()],
+/// Says what a freeze does not stop yet, or may not stop. There is no line if it stops everything.
+fn unstopped_lines(scope: &Scope, unstopped: &Unstopped) -> Vec<String> {
+    let mut usable: Vec<_> = unstopped.names.iter().map(KeyName::as_str).collect();
+    if unstopped.has_hidden {
+        usable.push("keys of other tenants");
     }
+    let mut lines = Vec::new();
+    if !usable.is_empty() {
+        let why = "still usable by nodes that have not received the freeze; `tally node status` shows which nodes";
+        lines.push(format!("{}: {why}", usable.join(", ")));
+    }
+    if !unstopped.is_complete {
+        lines.push(format!("not known for {scope}: too few nodes could tell what the others can still use"));
+    }
+    lines.iter().map(|line| field("NOT YET STOPPED", line)).collect()
 }
 
 impl Unfreeze {

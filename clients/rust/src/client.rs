@@ -120,6 +120,11 @@ impl Client {
         Some(Self { all_links: node_client.links.clone().into(), ..node_client })
     }
 
+    /// A client for each endpoint, which calls it once.
+    pub(crate) fn each_node(&self) -> impl Iterator<Item = Self> {
+        (0..).map_while(|index| Some(self.only(index)?.once()))
+    }
+
     /// Returns a client that skips known witnesses, which do not sign. If all endpoints are witnesses, it keeps them,
     /// so that the caller gets `NOT_A_SIGNER`.
     pub(crate) fn signers(&self) -> Self {

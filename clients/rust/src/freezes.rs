@@ -1,17 +1,18 @@
 //! Imposes, lifts and lists freezes.
 
-use crate::client::Client;
+use crate::client::{Client, has_reason};
 use crate::error::ClientError;
 use crate::params::SignedIntent;
-use crate::response::{self, FreezeInfo, Frozen, KeyBacking, KeyInfo, Unfrozen};
+use crate::response::{self, FreezeInfo, Frozen, Unfrozen};
 use crate::timeouts::{FREEZE, QUORUM_CALL, READ};
 use std::collections::BTreeSet;
-use tally_domain::{FreezeName, KeyName, NodeName};
+use tally_domain::{FreezeName, Reason};
 use tally_proto::v1;
 use tally_proto::v1::freeze_service_client::FreezeServiceClient;
 
 impl Client {
-    /// Imposes a freeze at the first node that responds. That node announces it to the others.
+    /// Imposes a freeze at the first node that responds and knows the key. That node announces it to the others.
+    /// [`Client::unstopped`] tells whether enough of them have received it.
     ///
     /// # Errors
     /// [`ClientError`]. After [`ClientError::Deadline`] or [`ClientError::Unreachable`], the freeze may have taken
@@ -26,38 +27,35 @@ impl Client {
     /// # -> Result<(), Box<dyn std::error::Error>> {
     /// let intent = client.sign_intent(RequestParams::freeze(&Scope::All)?)?;
     /// let frozen = client.freeze(&intent).await?;
-    /// for key in client.not_yet_stopped(&frozen).await? {
-    ///     eprintln!("{key} can still sign");
+    /// let unstopped = client.unstopped(&frozen).await;
+    /// if !unstopped.is_all_stopped() {
+    ///     eprintln!("not yet stopped: {unstopped:?}");
     /// }
     /// # Ok(()) }
     /// ```
     pub async fn freeze(&self, intent: &SignedIntent) -> Result<Frozen, ClientError> {
+        let not_found = match self.freeze_at_first_node(intent).await {
+            Err(error) if has_reason(&error, Reason::KeyNotFound) => error,
+            outcome => return outcome,
+        };
+        // That node may lack the key's record, and be cut off from the nodes that have it.
+        let asked = not_found.refused().map(|refused| refused.endpoint.as_str());
+        for node in self.each_node() {
+            if node.endpoints().next() == asked {
+                continue;
+            }
+            match node.freeze_at_first_node(intent).await {
+                Err(error) if error.is_transient() || has_reason(&error, Reason::KeyNotFound) => {}
+                outcome => return outcome,
+            }
+        }
+        Err(not_found)
+    }
+
+    async fn freeze_at_first_node(&self, intent: &SignedIntent) -> Result<Frozen, ClientError> {
         let request = v1::FreezeRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::FreezeRequest| async move { FreezeServiceClient::new(c).freeze(r).await };
         self.call(FREEZE, request, send, response::frozen).await
-    }
-
-    /// Returns the keys that a new freeze does not stop yet, because their home node, or enough share holders to sign,
-    /// have not acknowledged it. The freeze is resent to those nodes until they have it.
-    ///
-    /// # Errors
-    /// [`ClientError`].
-    pub async fn not_yet_stopped(&self, frozen: &Frozen) -> Result<Vec<KeyName>, ClientError> {
-        if frozen.told.waiting.is_empty() {
-            return Ok(Vec::new());
-        }
-        let keys = match frozen.freeze.scope.key() {
-            Some(key) => vec![self.key(key).await?],
-            None => self.keys().await?,
-        };
-        let is_unfrozen = |node: &NodeName| frozen.told.waiting.contains(node);
-        let usable = |key: &KeyInfo| match &key.backing {
-            KeyBacking::Threshold { threshold, participants, .. } => {
-                participants.iter().filter(|node| is_unfrozen(node)).count() >= usize::from(threshold.t())
-            }
-            KeyBacking::Hsm { home, .. } | KeyBacking::Kek { home, .. } => is_unfrozen(home),
-        };
-        Ok(keys.into_iter().filter(usable).map(|key| key.name).collect())
     }
 
     /// The names of `freeze` and of its duplicates that are in force, for [`crate::RequestParams::unfreeze`].

@@ -5443,6 +5443,28 @@ pub struct ListFreezesResponse {
     #[prost(message, repeated, tag = "1")]
     pub freezes: ::prost::alloc::vec::Vec<Freeze>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListUnstoppedRequest {
+    /// A freeze in force at this node.
+    #[prost(message, optional, tag = "1")]
+    pub freeze: ::core::option::Option<FreezeName>,
+    /// The nodes that have not acknowledged it.
+    #[prost(string, repeated, tag = "2")]
+    pub waiting: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The freeze stops everything in its scope only if `complete` is set, and no other field is.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListUnstoppedResponse {
+    /// The keys, KEKs and token domains that the waiting nodes can use on their own, and that the caller may see.
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether they can also use some that the caller may not see.
+    #[prost(bool, tag = "2")]
+    pub has_hidden: bool,
+    /// Whether enough nodes have answered to rule out any others.
+    #[prost(bool, tag = "3")]
+    pub complete: bool,
+}
 /// A freeze in force.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Freeze {
@@ -5669,6 +5691,32 @@ pub mod freeze_service_client {
                 .insert(GrpcMethod::new("tally.v1.FreezeService", "ListFreezes"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the keys, KEKs and token domains that a freeze does not stop yet. Call it if a freeze's `told.waiting` is not
+        /// empty. An error means that this is not known.
+        pub async fn list_unstopped(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListUnstoppedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListUnstoppedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.FreezeService/ListUnstopped",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.FreezeService", "ListUnstopped"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -5704,6 +5752,15 @@ pub mod freeze_service_server {
             request: tonic::Request<super::ListFreezesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListFreezesResponse>,
+            tonic::Status,
+        >;
+        /// Lists the keys, KEKs and token domains that a freeze does not stop yet. Call it if a freeze's `told.waiting` is not
+        /// empty. An error means that this is not known.
+        async fn list_unstopped(
+            &self,
+            request: tonic::Request<super::ListUnstoppedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListUnstoppedResponse>,
             tonic::Status,
         >;
     }
@@ -5905,6 +5962,51 @@ pub mod freeze_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListFreezesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.FreezeService/ListUnstopped" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListUnstoppedSvc<T: FreezeService>(pub Arc<T>);
+                    impl<
+                        T: FreezeService,
+                    > tonic::server::UnaryService<super::ListUnstoppedRequest>
+                    for ListUnstoppedSvc<T> {
+                        type Response = super::ListUnstoppedResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListUnstoppedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as FreezeService>::list_unstopped(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListUnstoppedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -9636,6 +9738,28 @@ pub struct FetchFreezesResponse {
     #[prost(message, repeated, tag = "1")]
     pub freezes: ::prost::alloc::vec::Vec<Statement>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchUnstoppedRequest {
+    /// The frozen key. Empty for the whole cluster.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// The nodes that have not acknowledged the freeze.
+    #[prost(string, repeated, tag = "2")]
+    pub waiting: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchUnstoppedResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<UnstoppedKey>,
+}
+/// A key, KEK or token domain that a freeze does not stop yet.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnstoppedKey {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProposeUnfreezeRequest {
     #[prost(message, optional, tag = "1")]
@@ -10313,6 +10437,31 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "FetchFreezes"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the keys, KEKs and token domains that some nodes can use on their own, according to the peer's records.
+        pub async fn fetch_unstopped(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FetchUnstoppedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchUnstoppedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/FetchUnstopped",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "FetchUnstopped"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns one page of state sync data for a new machine. The peer responds only once its active bundle lists that
         /// machine.
         pub async fn hand_over(
@@ -10877,6 +11026,14 @@ pub mod peer_service_server {
             request: tonic::Request<super::FetchFreezesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::FetchFreezesResponse>,
+            tonic::Status,
+        >;
+        /// Returns the keys, KEKs and token domains that some nodes can use on their own, according to the peer's records.
+        async fn fetch_unstopped(
+            &self,
+            request: tonic::Request<super::FetchUnstoppedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchUnstoppedResponse>,
             tonic::Status,
         >;
         /// Returns one page of state sync data for a new machine. The peer responds only once its active bundle lists that
@@ -11806,6 +11963,51 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchFreezesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.PeerService/FetchUnstopped" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchUnstoppedSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::FetchUnstoppedRequest>
+                    for FetchUnstoppedSvc<T> {
+                        type Response = super::FetchUnstoppedResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchUnstoppedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::fetch_unstopped(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchUnstoppedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -221,6 +221,11 @@ impl Caller {
                     .into();
             }
             "ListKeys" | "ListFreezes" | "CheckImport" => Vec::new(),
+            "ListUnstopped" => {
+                let freeze = v1::FreezeName { node: objects.freeze.by.to_string(), id: objects.freeze.id.0.to_vec() };
+                let waiting = vec!["node-1".into(), "node-2".into()];
+                v1::ListUnstoppedRequest { freeze: Some(freeze), waiting }.encode_to_vec()
+            }
             "Freeze" => self.intent_request(RequestParams::freeze(&scope(objects.signing_keys[0])).unwrap()),
             "Unfreeze" => self.intent_request(
                 RequestParams::unfreeze(&scope(objects.frozen), [objects.freeze.clone()].into()).unwrap(),

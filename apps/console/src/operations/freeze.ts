@@ -2,7 +2,7 @@
 
 import { call, type Session } from "../api.js";
 import { type Child, field, fill, h, redraw, StatusArea } from "../dom.js";
-import { formatError, t } from "../i18n.js";
+import { formatError, formatList, t } from "../i18n.js";
 import { send, sign } from "../passkey.js";
 import { freeze, INTENT } from "../payloads.js";
 import { withUnnotified } from "../stop-form.js";
@@ -16,22 +16,46 @@ interface Matches {
   count: number;
 }
 
+/** What the nodes without the freeze can still use. Unless the report is `complete`, there may be more. */
+interface Unstopped {
+  names: string[];
+  has_hidden: boolean;
+  complete: boolean;
+}
+
+interface Frozen {
+  not_told: string[];
+  unstopped: Unstopped;
+}
+
 /** Typing pauses for this long before a search, so that a word costs one call. */
 const SEARCH_DELAY_MS = 150;
+
+/** Empty if the freeze is known to stop everything in its scope. */
+function warnings({ names, has_hidden, complete }: Unstopped): string[] {
+  const usable = has_hidden ? [...names, t("opsHiddenKeys")] : names;
+  return [
+    ...(usable.length > 0 ? [t("opsNotStopped", formatList(usable))] : []),
+    ...(complete ? [] : [t("opsStopNotKnown")]),
+  ];
+}
 
 function confirmation(session: Session, key: string, authority: Authority): Child {
   const [first, ...others] = usableClients(authority);
   if (!first) return whoCan(session, authority, "Freeze");
   const fields = new IntentFields(session, [first, ...others]);
+  const status = new StatusArea();
   const submit = async () => {
     const payloads = [freeze(session, fields.client, key, fields.note)];
-    const { not_told } = await send<{ not_told: string[] }>("stop", payloads, await sign(session, INTENT, payloads));
-    redraw(withUnnotified(t("youFroze"), not_told));
+    const { not_told, unstopped } = await send<Frozen>("stop", payloads, await sign(session, INTENT, payloads));
+    const problems = warnings(unstopped);
+    if (problems.length > 0) status.show("bad", withUnnotified(problems.join(t("sentenceGap")), not_told));
+    else redraw(withUnnotified(t("youFroze"), not_told));
   };
   return [
     notice("warn", key ? t("opsFreezeKeyEffect", key) : t("opsFreezeAllEffect")),
     h("p", "", t("opsFreezeAfter")),
-    signingForm(new StatusArea(), [fields.render()], t("opsFreezeScope", scopeName(key)), "danger", submit),
+    signingForm(status, [fields.render()], t("opsFreezeScope", scopeName(key)), "danger", submit),
   ];
 }
 

@@ -66,6 +66,15 @@ export const operations = {
   ],
   onBehalfOf: ["On behalf of", "代表"],
   youFroze: ["The freeze is in effect.", "已冻结。"],
+  opsNotStopped: [
+    "The freeze is recorded, but has not yet stopped {0}. Nodes that have not received it can still use them.",
+    "冻结已记录，但尚未停用：{0}。未收到冻结的节点仍可使用它们。",
+  ],
+  opsHiddenKeys: ["keys that you may not see", "你无权查看的密钥"],
+  opsStopNotKnown: [
+    "Too few nodes have answered, so it is not known whether the freeze stops everything.",
+    "响应的节点太少，无法确定冻结是否已全面生效。",
+  ],
   notNotified: ["Nodes not yet notified: {0}.", "尚未通知：{0}。"],
   "remedy bundle_expiry": ["Have the admins renew it on the Policy screen.", "请管理员在“策略”页面续期。"],
   "remedy renewal_void": [

@@ -12,7 +12,7 @@ const frozenKeys = async (user) => (await user.call("nodes")).freezes.map(({ key
 const cardText = (user, title) =>
   user.page.locator("section", { has: user.page.getByRole("heading", { name: title }) }).innerText();
 
-async function freeze(user, key, note = "") {
+async function freeze(user, key, note = "", outcome = "The freeze is in effect") {
   await user.press("Freeze…");
   await user.fillField("Find a key by name", key.toUpperCase());
   // The search's result replaces the list of all keys, which could swallow a click.
@@ -21,7 +21,24 @@ async function freeze(user, key, note = "") {
   await user.expectText(`Every node will refuse every use of ${key}`);
   await user.fillField("Note (optional)", note);
   await user.press(`Freeze key ${key}`);
-  await user.expectText("The freeze is in effect");
+  await user.expectText(outcome);
+}
+
+/** The nodes of this cluster stay up, so the test changes the node's report on its way to the page. */
+async function incompleteFreezeGivesNoAllClear(world) {
+  const oscar = await world.open("oscar", "nodes");
+  const reports = [];
+  const changeReport = async (route) => {
+    const headers = { ...(await route.request().allHeaders()), "sec-fetch-site": "same-origin" };
+    reports.push(await (await route.fetch({ headers })).json());
+    const unstopped = { names: ["spare"], has_hidden: true, complete: false };
+    await route.fulfill({ json: { not_told: ["node-2"], unstopped } });
+  };
+  await oscar.page.route("**/api/stop", changeReport, { times: 1 });
+  await freeze(oscar, "spare", "", /not yet stopped spare and keys that you may not see.*not known.*node-2/);
+  assert.deepEqual(reports, [{ not_told: [], unstopped: { names: [], has_hidden: false, complete: true } }]);
+  await oscar.press("Close");
+  await world.cluster.tally("unfreeze --key spare");
 }
 
 async function machineIsShownWithoutSecrets(world) {
@@ -124,6 +141,7 @@ export default async function (world) {
   await userWhoMayOnlyFreeze(world);
   await unfreezeLiftsOnlyWhatWasShown(world);
   await unfreezeWithApproval(world);
+  await incompleteFreezeGivesNoAllClear(world);
   await world.cluster.tally("audit export --out operations-logs");
   await world.cluster.tally("audit verify operations-logs --bundle policy.bundle");
 }

@@ -2,7 +2,9 @@
 //! nodes, each of which decides independently.
 
 pub mod gossip;
+mod owner;
 mod state;
+pub mod unstopped;
 
 use crate::clock::now;
 use crate::net::wire;
@@ -58,7 +60,13 @@ impl FreezeContext {
 /// # Errors
 /// A [`Refusal`].
 pub async fn freeze(ctx: Arc<FreezeContext>, call: Call) -> Result<v1::FreezeResponse, Refusal> {
-    let (signed_freeze, rule) = pipeline::run(&ctx, call.verify(Action::Freeze).await?, admit).await?;
+    let request = call.verify(Action::Freeze).await?;
+    let key_owner = match FreezeSpec::from_bytes(&request.verified.intent().content) {
+        Ok(FreezeSpec { scope: Scope::Key(key) }) => owner::find(&ctx, &key).await,
+        Ok(FreezeSpec { scope: Scope::All }) | Err(_) => None,
+    };
+    let (signed_freeze, rule) =
+        pipeline::run(&ctx, request, |ctx, verified, _| admit(ctx, verified, key_owner.as_ref())).await?;
     let acks = announce_to_all(&ctx, &FreezeItem::Freeze(signed_freeze.name())).await;
     Ok(v1::FreezeResponse { freeze: Some(wire::freeze_to_proto(&signed_freeze)), rule, told: Some(acks) })
 }
@@ -71,9 +79,8 @@ fn check_not_lifted(ctx: &FreezeContext, signed_freeze: &SignedFreeze) -> Result
     Ok(())
 }
 
-fn admit(ctx: &FreezeContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<FreezeWork> {
-    let key_owner = key_tenant(ctx, &verified.intent().key);
-    let permit = admit_freeze(verified, key_owner.as_ref(), ctx.name(), &ctx.bundle(), now())?;
+fn admit(ctx: &FreezeContext, verified: VerifiedIntent, key_owner: Option<&Tenant>) -> Admitted<FreezeWork> {
+    let permit = admit_freeze(verified, key_owner, ctx.name(), &ctx.bundle(), now())?;
     check_capacity(ctx, &permit.intent().tenant, &permit.operation().scope)?;
     Ok((permit, FreezeWork))
 }

@@ -69,6 +69,7 @@ service!(PeerService for PeerApi {
     announce_key(v1::AnnounceKeyRequest) -> v1::AnnounceKeyResponse;
     announce_freeze(v1::AnnounceFreezeRequest) -> v1::AnnounceFreezeResponse;
     fetch_freezes(v1::FetchFreezesRequest) -> v1::FetchFreezesResponse;
+    fetch_unstopped(v1::FetchUnstoppedRequest) -> v1::FetchUnstoppedResponse;
     hand_over(v1::HandOverRequest) -> v1::HandOverResponse;
     propose_unfreeze(v1::ProposeUnfreezeRequest) -> v1::ProposeUnfreezeResponse;
     fetch_epoch(v1::FetchEpochRequest) -> v1::FetchEpochResponse;
@@ -170,6 +171,14 @@ impl PeerApi {
     ) -> Result<Response<v1::FetchFreezesResponse>, Status> {
         peer(&self.0, &request)?;
         Ok(Response::new(freeze::gossip::page(&self.0.freeze, request.get_ref().skip)))
+    }
+
+    async fn fetch_unstopped(
+        &self,
+        request: Request<v1::FetchUnstoppedRequest>,
+    ) -> Result<Response<v1::FetchUnstoppedResponse>, Status> {
+        peer(&self.0, &request)?;
+        freeze::unstopped::for_peer(&self.0.freeze, request.get_ref()).map(Response::new).map_err(|r| status(&r))
     }
 
     // Serves a page of state sync. It is not named `Fetch...`, because those calls are served before a starting node

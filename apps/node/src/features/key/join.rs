@@ -78,8 +78,8 @@ fn start_session<S: KeySource>(
 /// `KEY_NOT_FOUND`, `KEY_NOT_ACTIVE`, `STORAGE`, `TAMPERED`.
 pub fn fetch_key(ctx: &KeyContext, request: &v1::FetchKeyRequest) -> Result<v1::FetchKeyResponse, Refusal> {
     let name = tally_domain::KeyName::parse(&request.name).map_err(|_| Reason::KeyNotFound)?;
-    // A home node that has lost the record of a retired or destroyed key needs it to find the key in its HSM.
-    if let Some(certificate) = ctx.retirements.get(&name).and_then(|_| ctx.hsm_keys.get(&name)?.certificate) {
+    // A node without the record of an HSM key needs it to freeze the key, or to destroy the key in its HSM.
+    if let Some(certificate) = ctx.hsm_keys.get(&name).and_then(|entry| entry.certificate) {
         return Ok(v1::FetchKeyResponse {
             certificate: certificate.signed_records.iter().map(wire::signed_message_to_proto).collect(),
         });

@@ -12,20 +12,25 @@ use serde_json::json;
 use std::sync::Arc;
 use tally_domain::dsse::Envelope;
 use tally_domain::intent::PAYLOAD_TYPE;
-use tally_domain::{Action, Intent, Reason, Refusal};
+use tally_domain::{Action, Intent, KeyName, Reason, Refusal, Scope, Tenant};
 
 /// Freezes, or vetoes a proposal.
 pub async fn freeze_or_veto(node: &Arc<Node>, user: &ConsoleUser, signed: SignedPayloads) -> ApiResult {
     let envelope = signed.envelope(user, PAYLOAD_TYPE)?;
     let Intent { client, action, .. } = Intent::read_unverified(&envelope).map_err(Refusal::from)?;
     let call = Call { ctx: node.pipeline.clone(), client, envelope };
-    let acks = match action {
-        Action::VetoPolicy => {
-            retry_on_new_bundle(&node.bundles, || bundle::veto::veto(node.bundles.clone(), call.clone())).await?.told
-        }
-        _ => retry_on_new_bundle(&node.bundles, || freeze::freeze(node.freeze.clone(), call.clone())).await?.told,
-    };
-    Ok(json!({ "not_told": acks.map(|acks| acks.waiting).unwrap_or_default() }))
+    if action == Action::VetoPolicy {
+        let vetoed =
+            retry_on_new_bundle(&node.bundles, || bundle::veto::veto(node.bundles.clone(), call.clone())).await?;
+        return Ok(json!({ "not_told": vetoed.told.map(|acks| acks.waiting).unwrap_or_default() }));
+    }
+    let frozen = retry_on_new_bundle(&node.bundles, || freeze::freeze(node.freeze.clone(), call.clone())).await?;
+    let scope = frozen.freeze.and_then(|freeze| Scope::from_text(&freeze.key)).ok_or(Reason::Bug)?;
+    let waiting = frozen.told.ok_or(Reason::Bug)?.waiting;
+    let is_visible = |tenant: &Tenant, key: &KeyName| user.sees_key(tenant, key);
+    let report = freeze::unstopped::report(&node.freeze, &scope, &waiting, is_visible).await;
+    let unstopped = json!({ "names": report.names, "has_hidden": report.has_hidden, "complete": report.complete });
+    Ok(json!({ "not_told": waiting, "unstopped": unstopped }))
 }
 
 /// Lifts freezes, or leaves the request pending if it needs approvals.
