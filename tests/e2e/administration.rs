@@ -1,10 +1,12 @@
-//! Random administration: no sequence of commands and tolerated faults may leave a cluster stuck.
+//! Random administration: no sequence of commands and tolerated faults may leave a cluster stuck, or
+//! let it use a key that a freeze was reported to stop.
 //!
 //! A seed gives a *history* of commands and faults, which runs on real processes while clients sign. The checker then
 //! requires a working cluster. The seed fixes what is done, but not how the concurrent parts interleave.
 
 mod checker;
 mod faults;
+mod freezes;
 mod generator;
 mod history;
 mod known_splits;

@@ -1,12 +1,12 @@
 //! What must hold after the faults have ended. The checker uses only public calls and the command line.
 
+use super::freezes;
 use super::history::{Change, HOME, SIGNERS};
 use super::ledger::note;
 use super::operations::{self, Failure, Outcome};
 use super::runbooks::{self, Health, Requirement, Verdict, Violation, require};
-use super::site::Site;
+use super::site::{DOMAIN, KEK, Site};
 use super::traffic::{self, PAYMENTS_MAX};
-use crate::freezes::freeze;
 use crate::harness::admins::TestBundle;
 use crate::harness::requests::{pay, recover_public_key, sign, verify_ed25519};
 use crate::harness::{cards, vault};
@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_audit::event::{Event, EventBody};
 use tally_client::{KeyBacking, ProposalInfo, RequestParams};
 use tally_domain::quorum::Tolerance;
-use tally_domain::{KeyName, Purpose, Reason, Scheme, Scope};
+use tally_domain::{KeyName, Purpose, Reason, Scheme};
 
 pub async fn check(site: &mut Site) -> Verdict {
     note("the faults have ended");
@@ -25,7 +25,9 @@ pub async fn check(site: &mut Site) -> Verdict {
     have_one_chain(&activated).map_err(|failure| Violation::new(site, Requirement::OneChain, failure))?;
     vetoes_hold(site, &activated).map_err(|failure| Violation::new(site, Requirement::VetoesHold, failure))?;
 
-    require(site, Requirement::FreezesLift, async |site| Ok(freeze(&site.cluster.at(0), &Scope::All).await?)).await?;
+    freezes::check_promises(site).await?;
+    freeze_through_each_node(site).await?;
+    freezes::check_promises(site).await?;
     require(site, Requirement::FreezesLift, lift_freezes).await?;
     for name in require(site, Requirement::KeysSign, key_names).await? {
         require(site, Requirement::KeysSign, async |site| key_signs(site, &name).await).await?;
@@ -85,9 +87,22 @@ fn vetoes_hold(site: &Site, activated: &[ProposalInfo]) -> Outcome {
     })
 }
 
+/// The witnesses are restarted first, so that they have no record of the keys that they freeze.
+async fn freeze_through_each_node(site: &mut Site) -> Verdict {
+    site.run_all_but(&(SIGNERS..site.machines.len()).collect()).await;
+    site.end_faults().await;
+    let targets = [None, Some(KEK), Some(DOMAIN), Some("hot"), Some("fast")];
+    for (node, target) in site.running().into_iter().zip(targets) {
+        let freeze =
+            async |site: &Site| freezes::freeze(&site.directory(), &site.cluster.at(node), target, &site.ledger).await;
+        require(site, Requirement::FreezesReach, freeze).await?;
+    }
+    Ok(())
+}
+
 async fn lift_freezes(site: &Site) -> Outcome {
     for node in site.running() {
-        operations::unfreeze_all(&site.cluster.at(node)).await?;
+        operations::unfreeze_all(&site.cluster.at(node), &site.ledger).await?;
     }
     for node in site.running() {
         ensure(site.cluster.at(node).freezes().await?.is_empty(), format!("node {node} is still frozen"))?;
@@ -136,13 +151,13 @@ async fn data_opens(site: &Site) -> Outcome {
     let home = site.cluster.at(HOME);
     let stored = site.ledger.entries().cards.clone();
     for (token, card) in stored {
-        assert_eq!(cards::reveal(&home, "cards", &token).await?, card);
+        assert_eq!(cards::reveal(&home, DOMAIN, &token).await?, card);
     }
     let wrapped = site.ledger.entries().wrapped.clone();
     for (blob, plaintext) in wrapped {
-        assert_eq!(vault::bytes(vault::unwrap_with(&home, "vault", vault::ledger(), &blob).await)?, plaintext);
+        assert_eq!(vault::bytes(vault::unwrap_with(&home, KEK, vault::ledger(), &blob).await)?, plaintext);
     }
-    Ok(())
+    freezes::forward(site, &home).await
 }
 
 /// Asks for the rest of the budget, so that any usage which the nodes have forgotten exceeds the limit.

@@ -1,6 +1,7 @@
 //! Makes the history of a seed. It stays within the faults that the trust model tolerates.
 
 use super::history::*;
+use super::site::{DOMAIN, KEK};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeSet;
@@ -19,6 +20,16 @@ const CLOCK_STEPS_S: [i64; 9] = [0, 0, -3, 3, -20, 20, -3_600, 3_600, 40 * 86_40
 /// A history concentrates on one subject or mixes both. An even mix alone would seldom put related commands together.
 const POLICY_SHARES: [f64; 3] = [0.2, 0.5, 0.9];
 
+/// Few histories concentrate on freezes, because a freeze refuses most other commands on keys.
+const FREEZE_SHARES: [f64; 3] = [0.1, 0.1, 0.7];
+
+/// The probabilities that a command freezes or unfreezes, and that any other is about the policy.
+#[derive(Clone, Copy)]
+struct Shares {
+    freeze: f64,
+    policy: f64,
+}
+
 /// The first `episodes` episodes of a seed's history.
 pub fn generate(seed: u64, episodes: usize) -> History {
     let mut rng = StdRng::seed_from_u64(seed);
@@ -30,10 +41,10 @@ pub fn generate(seed: u64, episodes: usize) -> History {
         let episode = rng.random_range(1..EPISODES);
         Loss { kind, node: rng.random_range(0..nodes), copied_before: rng.random_range(0..episode), episode }
     });
-    let policy_share = pick(&mut rng, &POLICY_SHARES);
+    let shares = Shares { freeze: pick(&mut rng, &FREEZE_SHARES), policy: pick(&mut rng, &POLICY_SHARES) };
     let mut history = History { seed, nodes, start, has_presignatures, loss, episodes: Vec::new() };
     for _ in 0..episodes {
-        let episode = episode(&mut rng, &history, policy_share);
+        let episode = episode(&mut rng, &history, shares);
         history.episodes.push(episode);
     }
     history
@@ -43,12 +54,14 @@ fn pick<T: Clone>(rng: &mut StdRng, choices: &[T]) -> T {
     choices[rng.random_range(0..choices.len())].clone()
 }
 
-fn episode(rng: &mut StdRng, history: &History, policy_share: f64) -> Episode {
-    let down = down(rng, history, policy_share);
+fn episode(rng: &mut StdRng, history: &History, shares: Shares) -> Episode {
+    let down = down(rng, history, shares);
     let up: Vec<_> = (0..history.nodes).filter(|node| !down.contains(node)).collect();
     let mut commands = Vec::new();
     for _ in 0..rng.random_range(1..=3) {
-        commands.push(if rng.random_bool(policy_share) {
+        commands.push(if rng.random_bool(shares.freeze) {
+            Command { via: pick(rng, &up), operation: freeze_operation(rng) }
+        } else if rng.random_bool(shares.policy) {
             Command { via: pick(rng, &up), operation: policy_operation(rng, history.start) }
         } else {
             Command { via: pick(rng, &up) % SIGNERS, operation: key_operation(rng, history) }
@@ -59,14 +72,22 @@ fn episode(rng: &mut StdRng, history: &History, policy_share: f64) -> Episode {
 }
 
 /// Most commands on keys are refused at once if a node is down, so those histories have fewer outages.
-fn down(rng: &mut StdRng, history: &History, policy_share: f64) -> BTreeSet<usize> {
+fn down(rng: &mut StdRng, history: &History, shares: Shares) -> BTreeSet<usize> {
     let before = history.episodes.last().map(|episode| episode.down.clone()).unwrap_or_default();
     if before.is_empty() {
-        let count = if rng.random_bool(policy_share / 2.0) { rng.random_range(1..history.nodes) } else { 0 };
+        let count = if rng.random_bool(shares.freeze.max(shares.policy / 2.0)) {
+            rng.random_range(1..history.nodes)
+        } else {
+            0
+        };
         return (0..count).map(|_| rng.random_range(0..history.nodes)).collect();
     }
     // If the two sides take turns, neither hears of the other, as in a partition.
     let other_side = (0..history.nodes).filter(|node| !before.contains(node)).collect();
+    let mut last_commands = history.episodes.last().into_iter().flat_map(|episode| &episode.commands);
+    if last_commands.any(|command| matches!(command.operation, Operation::Freeze(_))) {
+        return other_side;
+    }
     pick(rng, &[before, other_side, BTreeSet::new(), BTreeSet::new()])
 }
 
@@ -84,6 +105,15 @@ fn policy_operation(rng: &mut StdRng, start: Start) -> Operation {
     Operation::Propose { change, skipped_versions: rng.random_range(0..3) }
 }
 
+fn freeze_operation(rng: &mut StdRng) -> Operation {
+    match rng.random_range(0..10) {
+        0..4 => Operation::Unfreeze,
+        4..6 => Operation::Freeze(None),
+        6..8 => Operation::Freeze(Some(pick(rng, &[KEK, DOMAIN]))),
+        _ => Operation::Freeze(Some(pick(rng, &KEYS))),
+    }
+}
+
 fn key_operation(rng: &mut StdRng, history: &History) -> Operation {
     let lost = history.loss.map(|loss| loss.node);
     let known_keys = if rng.random_bool(0.6) { &KEYS[..3] } else { &KEYS };
@@ -93,13 +123,11 @@ fn key_operation(rng: &mut StdRng, history: &History) -> Operation {
         Start::LegacyEngine => Scheme::Ed25519,
         Start::NativeEngine | Start::Newest => pick(rng, &[Scheme::Ed25519, Scheme::EcdsaSecp256k1]),
     };
-    match rng.random_range(0..17) {
-        0..2 => Operation::Freeze(rng.random_bool(0.8).then_some(key)),
-        2..4 => Operation::Unfreeze,
-        4..6 => Operation::Create("made", scheme),
-        6..8 => Operation::Import("imported", scheme),
-        8..11 => Operation::Refresh(key),
-        11..14 => {
+    match rng.random_range(0..13) {
+        0..2 => Operation::Create("made", scheme),
+        2..4 => Operation::Import("imported", scheme),
+        4..7 => Operation::Refresh(key),
+        7..10 => {
             let mut choices =
                 vec![(2, vec![0, 1, 2]), (3, vec![0, 1, 2]), (2, vec![0, 1]), (2, vec![0, 2]), (2, vec![1, 2])];
             // A key must keep t shares after the loss.
@@ -107,9 +135,9 @@ fn key_operation(rng: &mut StdRng, history: &History) -> Operation {
             let (t, holders) = pick(rng, &choices);
             Operation::Reshare { key, t, holders }
         }
-        14 => Operation::Retire(pick(rng, &KEYS[2..])),
+        10 => Operation::Retire(pick(rng, &KEYS[2..])),
         // A card that is newer than the last backup or disk copy is lost with its home node.
-        15 if lost != Some(HOME) => Operation::StoreCard,
+        11 if lost != Some(HOME) => Operation::StoreCard,
         _ => Operation::WrapKey,
     }
 }

@@ -74,7 +74,7 @@ pub enum Operation {
     },
     /// Vetoes the newest pending bundle.
     Veto,
-    /// Freezes a key, or the whole cluster.
+    /// Freezes a key, KEK or token domain, or the whole cluster.
     Freeze(Option<&'static str>),
     Unfreeze,
     Create(&'static str, Scheme),

@@ -6,11 +6,27 @@ use std::sync::{Mutex, MutexGuard};
 use tally_client::SignedIntent;
 use tally_domain::activation::BundleName;
 use tally_domain::token::CardToken;
-use tally_domain::{KeyName, RequestId};
+use tally_domain::{KeyName, RequestId, Scope};
 
 /// Prints a line of the history, with a time to compare with the nodes' logs. Even a test that hangs then shows it.
 pub fn note(event: impl Display) {
     println!("{} {event}", crate::harness::admins::now());
+}
+
+/// A report of `tally freeze` that everything in a scope is stopped, apart from what it has named.
+#[derive(Clone)]
+pub struct Promise {
+    /// The freeze's ID.
+    pub freeze: String,
+    pub scope: Scope,
+    pub except: BTreeSet<KeyName>,
+    pub began_after_loss: bool,
+}
+
+impl Promise {
+    pub fn covers(&self, name: &KeyName) -> bool {
+        self.scope.covers(name) && !self.except.contains(name)
+    }
 }
 
 #[derive(Default)]
@@ -26,6 +42,11 @@ pub struct Entries {
     pub retiring: BTreeSet<KeyName>,
     /// The bundles whose veto has succeeded.
     pub vetoes: Vec<BundleName>,
+    pub promises: Vec<Promise>,
+    /// The IDs of the freezes whose lifting was requested, with any outcome.
+    pub lifting: BTreeSet<String>,
+    /// Whether a node has lost its disk or machine.
+    pub has_loss: bool,
     pub cards: Vec<(CardToken, String)>,
     /// Each wrapped key, and its plaintext.
     pub wrapped: Vec<(Vec<u8>, Vec<u8>)>,
@@ -34,6 +55,13 @@ pub struct Entries {
     pub commands_succeeded: usize,
     pub commands_failed: usize,
     last_number: u64,
+}
+
+impl Entries {
+    /// A promise ends when somebody asks to lift its freeze, or when a node that may have stored it loses its data.
+    pub fn is_binding(&self, promise: &Promise) -> bool {
+        !self.lifting.contains(&promise.freeze) && promise.began_after_loss == self.has_loss
+    }
 }
 
 impl Ledger {

@@ -8,6 +8,7 @@ use super::site::{Machine, Site};
 use crate::backups::rebuild::grant;
 use crate::harness::admins::TestBundle;
 use crate::harness::custody::backup_dir;
+use crate::harness::processor;
 use crate::rollback::copy;
 use std::sync::Arc;
 use tally_client::Client;
@@ -31,6 +32,7 @@ pub fn copy_disk(site: &mut Site, node: usize) {
 pub fn begin(site: &mut Site, Loss { kind, node, .. }: Loss) -> Recovery {
     site.kill(node);
     site.lost = Some(node);
+    site.ledger.entries().has_loss = true;
     note(format!("node {node} loses its {kind:?}"));
     if kind == LossKind::Disk {
         copy(&site.cluster.file(DISK_COPY), &site.cluster.nodes[node].dir.join("data"));
@@ -38,6 +40,7 @@ pub fn begin(site: &mut Site, Loss { kind, node, .. }: Loss) -> Recovery {
         return Recovery::Restore { node };
     }
     let machine = site.cluster.new_machine(node, site.cluster.nodes[node].role);
+    processor::configure(&site.cluster, "test", &site.processor);
     site.machines[node] = Machine::NotEnrolled;
     let role = if site.cluster.nodes[node].role == "witness" { ",witness" } else { "" };
     let consent = format!("--accept-node {}={},{}{role}", machine.name, machine.identity, machine.tls_spki_sha256);

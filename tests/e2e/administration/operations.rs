@@ -1,8 +1,9 @@
 //! The commands of admins and operators. Any of them may fail; the ledger records what the cluster has confirmed.
 
+use super::freezes;
 use super::history::{Change, Command, HOME, Operation};
 use super::ledger::{Ledger, note};
-use crate::freezes::{freeze, key_scope};
+use super::site::{DOMAIN, KEK};
 use crate::harness::admins::{self, ALICE, BOB, DAY_MS, TestBundle};
 use crate::harness::cluster::bundle_toml_with;
 use crate::harness::requests::key;
@@ -10,12 +11,13 @@ use crate::harness::secrets::Secrets;
 use crate::harness::{cards, vault};
 use crate::key_import;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tally_client::{Client, ClientError, KeyBacking, RequestParams};
 use tally_domain::activation::BundleName;
 use tally_domain::key::change::{ShareChange, ShareChangeParams};
-use tally_domain::{EcdsaEngine, Edition, KeySpec, Purpose, Scheme, Scope, Threshold};
+use tally_domain::{EcdsaEngine, Edition, FreezeName, KeySpec, Purpose, Scheme, Scope, Threshold};
 use tally_policy::{SignedBundle, Validity};
 
 /// About two episodes: the life of a short-lived bundle, and the wait of a scheduled renewal.
@@ -40,8 +42,8 @@ impl From<ClientError> for Failure {
     }
 }
 
-pub async fn run(client: Client, ledger: Arc<Ledger>, command: Command) {
-    match perform(&client, &ledger, &command).await {
+pub async fn run(directory: PathBuf, client: Client, ledger: Arc<Ledger>, command: Command) {
+    match perform(&directory, &client, &ledger, &command).await {
         Ok(()) => {
             ledger.entries().commands_succeeded += 1;
             note(format!("  {command:?}: done"));
@@ -53,7 +55,7 @@ pub async fn run(client: Client, ledger: Arc<Ledger>, command: Command) {
     }
 }
 
-async fn perform(client: &Client, ledger: &Ledger, command: &Command) -> Outcome {
+async fn perform(directory: &Path, client: &Client, ledger: &Ledger, command: &Command) -> Outcome {
     let node = &client.pinned(command.via).unwrap();
     match command.operation {
         Operation::Propose { change, skipped_versions } => {
@@ -67,8 +69,8 @@ async fn perform(client: &Client, ledger: &Ledger, command: &Command) -> Outcome
             node.veto(&node.sign_intent(RequestParams::veto_policy(name)?)?).await?;
             ledger.entries().vetoes.push(name);
         }
-        Operation::Freeze(name) => drop(freeze(node, &name.map_or(Scope::All, key_scope)).await?),
-        Operation::Unfreeze => unfreeze_all(node).await?,
+        Operation::Freeze(name) => freezes::freeze(directory, node, name, ledger).await?,
+        Operation::Unfreeze => unfreeze_all(node, ledger).await?,
         Operation::Create(name, scheme) => {
             let intent = node.sign_intent(RequestParams::create_key(key(name), key_spec(scheme)))?;
             let intent = ledger.entries().creations.entry(key(name)).or_insert(intent).clone();
@@ -150,12 +152,13 @@ pub fn successor(active: &TestBundle, version: u64, change: Change, ledger: &Led
     signed
 }
 
-pub async fn unfreeze_all(node: &Client) -> Outcome {
-    let mut scopes: BTreeMap<Scope, BTreeSet<_>> = BTreeMap::new();
+pub async fn unfreeze_all(node: &Client, ledger: &Ledger) -> Outcome {
+    let mut scopes: BTreeMap<Scope, BTreeSet<FreezeName>> = BTreeMap::new();
     for freeze in node.freezes().await? {
         scopes.entry(freeze.scope).or_default().insert(freeze.name);
     }
     for (scope, names) in scopes {
+        ledger.entries().lifting.extend(names.iter().map(|name| name.id.to_string()));
         node.unfreeze(&node.sign_intent(RequestParams::unfreeze(&scope, names)?)?).await?;
     }
     Ok(())
@@ -176,14 +179,14 @@ pub async fn change_shares(node: &Client, name: &str, change: ShareChange) -> Ou
 
 pub async fn store_card(client: &Client, ledger: &Ledger) -> Outcome {
     let card = cards::nth_card(ledger.unique_number());
-    let token = cards::tokenize(client, "cards", &card).await?.token;
+    let token = cards::tokenize_with(client, DOMAIN, (&card, None), cards::expiring("2031-04")).await?.token;
     ledger.entries().cards.push((token, card));
     Ok(())
 }
 
 pub async fn wrap_key(client: &Client, ledger: &Ledger) -> Outcome {
     let plaintext = format!("data key {}", ledger.unique_number()).into_bytes();
-    let blob = vault::wrap(client, "vault", &plaintext).await?.blob;
+    let blob = vault::wrap(client, KEK, &plaintext).await?.blob;
     ledger.entries().wrapped.push((blob, plaintext));
     Ok(())
 }

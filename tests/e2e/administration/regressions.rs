@@ -79,7 +79,7 @@ async fn pending_import_shows_no_addresses() {
     let mut site = Site::start(&history, &programs::path("tallyd")).await;
     let pause = site.cluster.pause_at(2, "share.after");
     let command = Command { via: 1, operation: Operation::Import("imported", tally_domain::Scheme::Ed25519) };
-    let import = tokio::spawn(super::operations::run(site.client(), site.ledger.clone(), command));
+    let import = tokio::spawn(super::operations::run(site.directory(), site.client(), site.ledger.clone(), command));
     pause.wait_reached().await;
     import.abort();
     site.kill(2);

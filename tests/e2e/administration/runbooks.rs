@@ -27,6 +27,8 @@ pub enum Requirement {
     BundleActivates,
     OneChain,
     VetoesHold,
+    FreezesReach,
+    FreezesHold,
     FreezesLift,
     KeysSign,
     DataOpens,

@@ -4,7 +4,7 @@ use super::history::{Episode, History, LossKind};
 use super::ledger::note;
 use super::runbooks::Verdict;
 use super::site::Site;
-use super::{checker, losses, operations, traffic};
+use super::{checker, freezes, losses, operations, traffic};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
@@ -23,7 +23,10 @@ pub async fn run(site: &mut Site, history: &History) -> Verdict {
         }
         let recovery = history.loss.filter(|loss| loss.episode == number).map(|loss| losses::begin(site, loss));
         site.run_all_but(&episode.down).await;
+        // A node that has just started may have missed a freeze, and may not reach the nodes that have it.
+        freezes::check_promises(site).await?;
         commands.push(run_episode(site, episode, recovery.as_ref()).await);
+        freezes::check_promises(site).await?;
         checker::outage_is_reported(site)?;
         if let Some(recovery) = recovery {
             recovery.finish(site).await?;
@@ -42,7 +45,7 @@ async fn run_episode(site: &mut Site, episode: &Episode, recovery: Option<&losse
     let armed: Vec<_> = episode.faults.iter().map(|fault| (*fault, site.arm(*fault))).collect();
     let mut commands = JoinSet::new();
     for command in &episode.commands {
-        commands.spawn(operations::run(site.client(), site.ledger.clone(), command.clone()));
+        commands.spawn(operations::run(site.directory(), site.client(), site.ledger.clone(), command.clone()));
     }
     if let (Some(losses::Recovery::Replacement { machine, .. }), Some(via)) = (recovery, site.running().pop()) {
         commands.spawn(losses::propose_machine(site.cluster.at(via), machine.clone()));

@@ -5,13 +5,17 @@ use super::ledger::{Ledger, note};
 use super::operations;
 use super::traffic::{PAYMENT_USDC, PAYMENTS_MAX};
 use crate::harness::cluster::{Cluster, ClusterSpec, NATIVE_ENGINE};
+use crate::harness::processor::{self, TestProcessor, Tls};
 use crate::harness::requests::{create, key};
 use crate::harness::states::wait_all_connected;
 use crate::harness::{admins, cards, released, vault};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tally_client::Client;
 use tally_domain::{Purpose, Scheme};
+
+pub const KEK: &str = "vault";
+pub const DOMAIN: &str = "cards";
 
 const IMPORT_RULE: &str = r#"
 @id("imports")
@@ -31,6 +35,7 @@ pub enum Machine {
 
 pub struct Site {
     pub cluster: Cluster,
+    pub processor: TestProcessor,
     pub machines: Vec<Machine>,
     pub ledger: Arc<Ledger>,
     /// The node that has lost its disk or machine. No other node may need a repair.
@@ -42,8 +47,10 @@ pub struct Site {
 impl Site {
     pub async fn start(history: &History, program: &Path) -> Self {
         let History { seed, nodes, start, has_presignatures, loss, .. } = *history;
-        let (cluster, machines) = (prepare(history, program), vec![Machine::Down; nodes]);
-        let mut site = Self { cluster, machines, ledger: Arc::default(), lost: None, unaccepted: None };
+        let processor = TestProcessor::start(Tls::Modern).unwrap();
+        let cluster = prepare(history, program, &processor);
+        let machines = vec![Machine::Down; nodes];
+        let mut site = Self { cluster, processor, machines, ledger: Arc::default(), lost: None, unaccepted: None };
         note(format!("seed {seed}: {nodes} nodes, {start:?}, presignatures: {has_presignatures}, {loss:?}"));
         let needs_backups = loss.is_some_and(|loss| loss.kind == LossKind::Machine && loss.node == HOME);
         if needs_backups {
@@ -68,14 +75,18 @@ impl Site {
         ] {
             self.ledger.record_key(&key(name), &create(&client, name, scheme, purpose).await);
         }
-        vault::create_kek(&client, "vault", HOME).await.unwrap();
-        cards::create_domain(&client, &cards::spec("cards", cards::hybrid())).await.unwrap();
+        vault::create_kek(&client, KEK, HOME).await.unwrap();
+        cards::create_domain(&client, &cards::spec(DOMAIN, cards::hybrid())).await.unwrap();
         operations::wrap_key(&client, &self.ledger).await.unwrap();
         operations::store_card(&client, &self.ledger).await.unwrap();
     }
 
     pub fn client(&self) -> Client {
         self.cluster.client("payouts-1")
+    }
+
+    pub fn directory(&self) -> PathBuf {
+        self.cluster.dir.path().to_owned()
     }
 
     pub fn running(&self) -> Vec<usize> {
@@ -97,13 +108,16 @@ impl Drop for Site {
     }
 }
 
-fn prepare(history: &History, program: &Path) -> Cluster {
+fn prepare(history: &History, program: &Path, processor: &TestProcessor) -> Cluster {
     // Each client has its own budget, so that the checker can pay after the traffic has reached the limit.
     let max = PAYMENTS_MAX as u128 * PAYMENT_USDC;
     let limits = format!("[[limit]]\nid = 'day'\nasset = 'USDC'\nmax = '{max}'\nper = '24h'\nby = ['client']\n");
     let spec = ClusterSpec { signers: SIGNERS, witnesses: history.nodes - SIGNERS, limits: Some(&limits) };
     let mut cluster =
         Cluster::prepare_with_program(program, spec).with_rules(released::KEY_RULES).with_rules(IMPORT_RULE);
+    cluster = cluster.with_rules(processor::FORWARD_RULE);
+    processor::write_routes(&cluster.file("policy"), DOMAIN, processor);
+    processor::configure(&cluster, "test", processor);
     match history.start {
         Start::LegacyEngine => cluster = cluster.with_edition(3),
         Start::NativeEngine => {
