@@ -7,14 +7,15 @@ mod method_requests;
 use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::*;
 use crate::harness::vault::verify_audit_logs;
+use crate::harness::wait::wait_for;
 use crate::harness::{admins, raw};
 use Expected::{AcmeData, AsIfAbsent, ClusterData, NoAcmeData, NotFound, Refusal};
 use method_requests::{Objects, create_objects};
 use prost::Message as _;
 use std::collections::BTreeMap;
-use tally_client::{Client, RequestParams, RequestState};
+use tally_client::{Client, RequestParams, RequestState, Tenants};
 use tally_domain::dsse::SigningKey;
-use tally_domain::{HsmScheme, Purpose, Reason, RequestId};
+use tally_domain::{HsmScheme, Purpose, Reason, RequestId, UnixMillis};
 use tally_proto::v1;
 use tally_proto::v1::batch_sign_response::Outcome;
 use tally_tokenization::Call;
@@ -60,7 +61,7 @@ const NO_NAME: Expected = NotFound(Reason::PolicyDenied);
 /// tenant's auditor.
 type Row = (&'static str, [Expected; 3]);
 
-const TABLE: [Row; 107] = [
+const TABLE: [Row; 109] = [
     ("SigningService/Sign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/BatchSign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/GetRequest", [NO_REQUEST, AcmeData, NO_REQUEST]),
@@ -118,6 +119,7 @@ const TABLE: [Row; 107] = [
     ("FreezeService/Freeze", [NO_KEY, NO_RULE, NO_KEY]),
     ("FreezeService/Unfreeze", [NO_KEY, NO_RULE, NO_KEY]),
     ("FreezeService/ListFreezes", [NoAcmeData, AcmeData, AcmeData]),
+    ("FreezeService/ListUnstopped", [NoAcmeData, AcmeData, AcmeData]),
     ("PolicyService/GetActive", [ClusterData, ClusterData, ClusterData]),
     ("PolicyService/Propose", [Refusal(Reason::BundleInvalid); 3]),
     ("PolicyService/Activate", [Refusal(Reason::BundleNotFound); 3]),
@@ -153,6 +155,7 @@ const TABLE: [Row; 107] = [
     ("PeerService/AnnounceKey", [NO_NODE; 3]),
     ("PeerService/AnnounceFreeze", [NO_NODE; 3]),
     ("PeerService/FetchFreezes", [NO_NODE; 3]),
+    ("PeerService/FetchUnstopped", [NO_NODE; 3]),
     ("PeerService/ProposeUnfreeze", [NO_NODE; 3]),
     ("PeerService/FetchEpoch", [NO_NODE; 3]),
     ("PeerService/ProposeShares", [NO_NODE; 3]),
@@ -351,6 +354,7 @@ async fn every_method_enforces_tenant_isolation() {
     let [stranger, reader, auditor] = callers.each_ref().map(|caller| &caller.client);
     only_the_requester_sees_message_signatures(&owner, reader, of.request).await;
     limit_usage_of_other_tenants_is_hidden(&cluster, stranger, reader, auditor).await;
+    report_omits_shared_limits(&owner, reader, auditor).await;
     let serial = async |client: &Client| client.node().await.unwrap().hsm.serial;
     assert_eq!(serial(stranger).await, "");
     assert_ne!(serial(auditor).await, "");
@@ -370,6 +374,23 @@ async fn only_the_requester_sees_message_signatures(owner: &Client, reader: &Cli
     let listed = reader.requests(100, None).await.unwrap().requests;
     let given = |id| listed.iter().any(|r| r.request_id == id && matches!(r.state, RequestState::Completed(Some(_))));
     assert_eq!([given(token), given(paid.request_id())], [false, true]);
+}
+
+/// A payment that exceeds both limits puts their use into the report.
+async fn report_omits_shared_limits(owner: &Client, reader: &Client, auditor: &Client) {
+    let much = RequestParams::sign_evm(key("acme-pay"), "eip155:1", usdc(1, 1, 800_000_000));
+    assert_eq!(reason(sign(owner, much).await), Reason::VelocityLimit);
+    let limits = async |client: &Client, tenants| {
+        let indexed = async || {
+            let report = client.report(tenants, UnixMillis(0)..admins::now().plus(1), "en").await.unwrap();
+            let table = report.found.tables.into_iter().find(|table| table.id == "limits")?;
+            let ids: Vec<_> = table.rows.into_iter().map(|row| row.cells[0].clone()).collect();
+            (!ids.is_empty()).then_some(ids)
+        };
+        wait_for("the report has the denial", indexed).await
+    };
+    assert_eq!(limits(auditor, Tenants::All).await, ["all-vendors-day", "vendor-day"]);
+    assert_eq!(limits(reader, Tenants::Own).await, ["vendor-day"]);
 }
 
 /// acme has used 250 of the vendor's daily limit of 1,000.

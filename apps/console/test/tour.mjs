@@ -295,7 +295,7 @@ async function rulesChangeByFormAndAsText() {
   await trialUser.expectText("Test cases that fail with this draft: 1");
   assert.match(await trialUser.text(), /a small payment\s+permit.*\s+deny.*VELOCITY_LIMIT/);
   await trialUser.press("Replay the last 30 days");
-  await trialUser.expectText(/requests, [1-9] would have a different outcome: [1-9] more restrictive/);
+  await trialUser.expectText(/requests in your views, [1-9] would have a different outcome: [1-9] more restrictive/);
   await trialUser.checkAccessibility("rules");
   await trialUser.press("Discard");
   await trialUser.page.getByText("Draft of version").waitFor({ state: "detached" });

@@ -111,6 +111,13 @@ max = "86_420"
 per = "24h"
 
 [[limit]]
+id = "all-tenants-day"
+action = "sign"
+asset = "USDC"
+count = 100_000
+per = "24h"
+
+[[limit]]
 id = "card-eur-day"
 domain = "cards"
 action = "forward"

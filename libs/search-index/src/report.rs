@@ -27,6 +27,9 @@ const SCREEN_ROWS_MAX: usize = 200;
 /// The remark under payments that are summed over all keys.
 const ALL_KEYS_REMARK: &str = "There are too many keys to list here. The saved report lists each key.";
 
+/// The remark under a table without rows.
+const EMPTY_REMARK: &str = "Nothing in this period.";
+
 /// Whether a report has the payments of each key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyRows {
@@ -97,6 +100,19 @@ impl Report {
                 && let Some(translated) = meanings.get(code)
             {
                 meaning.clone_from(translated);
+            }
+        }
+        self
+    }
+
+    /// Keeps only those limits in the report whose use the reader may see.
+    #[must_use]
+    pub fn with_limits(mut self, is_visible: impl Fn(&str) -> bool) -> Self {
+        for table in self.tables.iter_mut().filter(|table| table.id == "limits") {
+            table.codes.retain(|row| row.first().is_some_and(|id| is_visible(id)));
+            table.rows.clone_from(&table.codes);
+            if table.rows.is_empty() {
+                table.remark = self.language.translate(EMPTY_REMARK);
             }
         }
         self
@@ -231,7 +247,7 @@ fn tables(counts: Counts, payment_rows: Vec<Vec<String>>, root: &LogRoot, langua
         id,
         title: language.translate(title),
         columns: columns.iter().map(|column| language.translate(column)).collect(),
-        remark: if rows.is_empty() { language.translate("Nothing in this period.") } else { String::new() },
+        remark: if rows.is_empty() { language.translate(EMPTY_REMARK) } else { String::new() },
         rows: rows.iter().map(|row| translated(id, row, language)).collect(),
         codes: rows,
         bars,

@@ -184,8 +184,8 @@ export const policy = {
   expected: ["Expected", "预期"],
   replay: ["Replay the last 30 days", "回放最近 30 天"],
   replayed: [
-    "Of {0} requests, {1} would have a different outcome: {2} more restrictive, {3} more permissive.",
-    "{0} 个请求中有 {1} 个结果与当时不同：{2} 个更严格，{3} 个更宽松。",
+    "Of the {0} requests in your views, {1} would have a different outcome: {2} more restrictive, {3} more permissive.",
+    "你可查看的 {0} 个请求中有 {1} 个结果与当时不同：{2} 个更严格，{3} 个更宽松。",
   ],
   adminsOnly: [
     "Only admins can sign a draft. Save it as a file and send it to them.",

@@ -152,13 +152,54 @@ async function ownDataIsShown(user, own) {
     assert.equal((await user.call(name, body)).status, 200, name);
 }
 
-async function replayListsOnlyVisibleRequests(dana, { acme, globex }) {
-  const { files } = await dana.call("policy_files");
-  const denyAll = `${files["policy.cedar"]}\n@id("nothing") forbid (principal, action == Action::"sign", resource);`;
-  const { checked } = await dana.call("draft", { files: [{ ...files, "policy.cedar": denyAll }, []] });
-  const replay = JSON.stringify(await dana.call("replay", { file: checked.file }));
-  assert.match(replay, patternOf(acme));
-  assert.doesNotMatch(replay, patternOf(globex));
+/** Replays a draft that appends texts to the policy's files. */
+async function replayWith(user, additions) {
+  const { files } = await user.call("policy_files");
+  for (const [name, text] of Object.entries(additions)) files[name] += `\n${text}\n`;
+  const { checked, problem } = await user.call("draft", { files: [files, []] });
+  assert(checked, problem);
+  const replay = await user.call("replay", { file: checked.file });
+  assert.equal(replay.status, 200);
+  return replay;
+}
+
+async function replayCoversOnlyVisibleRequests(dana, { acme, globex }) {
+  const forbid = (resource) => ({
+    "policy.cedar": `@id("guess") forbid (principal, action == Action::"sign", ${resource});`,
+  });
+  const denyAll = JSON.stringify(await replayWith(dana, forbid("resource")));
+  assert.match(denyAll, patternOf(acme));
+  assert.doesNotMatch(denyAll, patternOf(globex));
+  const unchanged = await replayWith(dana, {});
+  assert.deepEqual(await replayWith(dana, forbid('resource == Key::"globex-wallet"')), unchanged);
+  const limit = '[[limit]]\nid = "guess"\nkey = "globex-wallet"\nasset = "USDC"\nmax = "642"\nper = "24h"';
+  assert.deepEqual(await replayWith(dana, { "limits.toml": limit }), unchanged);
+}
+
+/** The remaining budget of a shared limit depends on the payments of every tenant. */
+async function approverSeesNoSharedBudget(world) {
+  const gina = await world.user("gina");
+  const { pending } = await gina.call("request", { tenant: "globex", id: world.ids.globexPending });
+  assert.deepEqual(
+    pending.limits.map(({ limit }) => limit),
+    ["globex-usdc-day"],
+  );
+}
+
+/** The page is given another tenant's request, so that it signs an approval of it. */
+async function refusedApprovalRevealsNoRequest(world) {
+  const id = world.ids.globexPending;
+  const { status, ...request } = await (await world.user("gina")).call("request", { tenant: "globex", id });
+  request.pending.asked.push("dana");
+  const { page } = await world.user("dana");
+  await page.route("**/api/request", (route) => route.fulfill({ json: request }));
+  const dana = await world.open("dana", `request/globex/${id}`);
+  const [response] = await Promise.all([page.waitForResponse("**/api/say"), dana.press("Approve")]);
+  assert.deepEqual(
+    (await response.json()).faults.map(({ reason }) => reason),
+    ["REQUEST_NOT_FOUND"],
+  );
+  await page.unroute("**/api/request");
 }
 
 export default async function (world) {
@@ -187,7 +228,9 @@ export default async function (world) {
     ["nora", globex],
   ])
     faults.push(...(await callFaults(await world.user(person), person, other)));
-  await replayListsOnlyVisibleRequests(await world.user("dana"), tenants);
+  await replayCoversOnlyVisibleRequests(await world.user("dana"), tenants);
+  await approverSeesNoSharedBudget(world);
+  await refusedApprovalRevealsNoRequest(world);
   for (const scope of frozen) await world.cluster.tally(`unfreeze ${scope}`);
   assert(faults.length === 0, faults.join("\n"));
 }

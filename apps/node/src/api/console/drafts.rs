@@ -15,6 +15,7 @@ use super::webauthn::PasskeyResponse;
 use crate::blocking;
 use crate::clock::now;
 use crate::features::bundle::{self, propose};
+use crate::features::log::history::LoggedDecision;
 use crate::features::log::replay::replay_with;
 use crate::node::Node;
 use files::StoredDraft;
@@ -23,9 +24,9 @@ use review::LoadedDraft;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use tally_domain::Reason;
 use tally_domain::dsse::Signature;
 use tally_domain::passkey::PasskeySignature;
-use tally_domain::{Reason, RequestId, Tenant};
 use tally_policy::renewal::BACKDATE_MS;
 use tally_policy::{Bundle, BundleVerifyError, Edit, Files, Screen, SignedBundle, Validity};
 use tokio::sync::Mutex;
@@ -163,22 +164,30 @@ fn describe(node: &Node, active: &Bundle, signed: SignedBundle, stored: &[Stored
     }
 }
 
-/// Replays the last 30 days of requests under a draft. Lists the changed decisions that the user may see.
+/// Replays under a draft those requests of the last 30 days that the user's views cover.
 pub async fn replay(node: &Arc<Node>, user: ConsoleUser, Draft { file }: Draft) -> ApiResult {
     user.check_access(Screen::Rules)?;
     let (guard, node) = (REPLAYING.try_lock().map_err(|_| Reason::Overloaded)?, node.clone());
     run_blocking(move || {
-        let (_replay_guard, draft, mut visible) = (guard, bundle::simulate::load_draft(&node.bundles, &file.0)?, Vec::new());
-        let counts = replay_with(&node.log, &draft, now().minus(REPLAY_WINDOW_MS), |change| {
-            let name = Tenant::parse(&change.tenant).ok().zip(RequestId::from_slice(&change.request_id));
-            let row = name.map(|(tenant, id)| node.store.request(&tenant, &id)).transpose()?.flatten();
-            if visible.len() < CHANGES_SHOWN && row.is_some_and(|row| user.access.views(&row.reserved_id.tenant, &row.reserved_id.key)) {
-                visible.push(json!({ "time": change.time_ms, "summary": change.summary, "was": change.was, "is": change.now }));
+        let _replay_guard = guard;
+        let draft = bundle::simulate::load_draft(&node.bundles, &file.0)?;
+        let is_visible = |logged: &LoggedDecision| {
+            logged.intent.as_ref().is_some_and(|intent| user.access.views(&intent.tenant, &intent.key))
+        };
+        let mut shown = Vec::new();
+        let counts = replay_with(&node.log, &draft, now().minus(REPLAY_WINDOW_MS), is_visible, |change| {
+            if shown.len() < CHANGES_SHOWN {
+                shown.push(json!({
+                    "time": change.time_ms, "summary": change.summary, "was": change.was, "is": change.now,
+                }));
             }
             Ok(true)
         })?;
         let changed = counts.tightened + counts.loosened + counts.otherwise;
-        Ok(json!({ "requests": counts.requests, "changed": changed, "tightened": counts.tightened, "loosened": counts.loosened, "shown": visible }))
+        Ok(json!({
+            "requests": counts.requests, "changed": changed, "tightened": counts.tightened,
+            "loosened": counts.loosened, "shown": shown,
+        }))
     })
     .await
 }

@@ -23,7 +23,7 @@ use tally_domain::cancel::{CANCELLATION_TYPE, Cancellation};
 use tally_domain::dsse::Envelope;
 use tally_domain::passkey::mnemonic;
 use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant};
-use tally_ports::store::PendingApprovalRow;
+use tally_ports::store::{NamedBucket, PendingApprovalRow};
 use tally_proto::v1;
 
 /// Maximum requests in one page of the list. Each is decoded and evaluated for every call.
@@ -115,12 +115,13 @@ pub async fn get(node: &Arc<Node>, user: &ConsoleUser, RequestRef { tenant, id }
             })
             .transpose()
     });
-    let (history, advice, entry) = match lookup.await.map(|indexed| indexed.found) {
+    let (mut history, advice, entry) = match lookup.await.map(|indexed| indexed.found) {
         Ok(Some((history, advice, entry))) => (history, advice, Some(entry)),
         _ if may_decide => (Vec::new(), None, None),
         Ok(None) => return Err(Reason::RequestNotFound.into()),
         Err(refusal) => return Err(refusal.into()),
     };
+    history.retain(|event| !event.kind.starts_with("limit.") || user.sees_limit_use(&event.who));
     let pending = match pending {
         Some((row, pending)) => Some(pending_json(node, user, &row, pending, json!(advice)).await),
         None => None,
@@ -144,9 +145,10 @@ async fn pending_json(
     let approval_expiry = approval::approval_expiry(node, row, &user.user_name).await.unwrap_or(row.expires_at);
     let intent =
         Envelope::decode(row.intent.as_slice()).ok().and_then(|envelope| Intent::read_unverified(&envelope).ok());
-    let evaluation = intent
-        .as_ref()
-        .and_then(|intent| simulate(&node.bundles, intent, &user.bundle, simulate::DetailLevel::Rules, |_| true).ok());
+    let sees_usage = |bucket: &NamedBucket| user.sees_limit_use(bucket.limit.as_str());
+    let evaluation = intent.as_ref().and_then(|intent| {
+        simulate(&node.bundles, intent, &user.bundle, simulate::DetailLevel::Rules, sees_usage).ok()
+    });
     let limits = user.bundle.limit_summaries();
     let charge = |c: &v1::LimitCharge| {
         let mut scope = limits.iter().filter(|limit| limit.id.as_str() == c.limit).flat_map(|limit| &limit.scope);
@@ -184,13 +186,17 @@ pub async fn submit_decisions(node: &Arc<Node>, user: &ConsoleUser, signed: Sign
     node.check_can_participate()?;
     let mut errors = Vec::new();
     for envelope in signed.envelopes(user, APPROVAL_TYPE)? {
-        let (tenant, _) = Approval::claimed_request(&envelope).map_err(|_| Refusal::malformed("approval"))?;
+        let (tenant, id) = Approval::claimed_request(&envelope).map_err(|_| Refusal::malformed("approval"))?;
         errors.push(match approval::submit(node, &tenant, envelope).await {
             Ok(row) => {
                 approved::lead_if_approved(&node.sign, &row).await;
                 Value::Null
             }
-            Err(refusal) => ApiError::from(refusal).to_http().1,
+            Err(refusal) => {
+                // The reason would reveal that the request exists, and its state, to a user who may not see it.
+                let lookup = get(node, user, RequestRef { tenant, id: id.to_string() }).await;
+                lookup.err().unwrap_or_else(|| ApiError::from(refusal)).to_http().1
+            }
         });
     }
     Ok(json!({ "faults": errors }))

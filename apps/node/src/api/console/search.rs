@@ -99,5 +99,8 @@ async fn build_report(
     key_rows: KeyRows,
 ) -> Result<QueryResult<Option<Report>>, Refusal> {
     let period = Period { since: UnixMillis(since), until: UnixMillis(until) };
-    activity::report(&node.activity, Scope::ConsoleUser(user.access), period, language, key_rows).await
+    let scope = Scope::ConsoleUser(user.access.clone());
+    let result = activity::report(&node.activity, scope, period, language, key_rows).await?;
+    let found = result.found.map(|report| report.with_limits(|id| user.sees_limit_use(id)));
+    Ok(QueryResult { found, ..result })
 }

@@ -65,14 +65,23 @@ pub fn replay(
     caller: &Caller,
     out: &mpsc::Sender<Result<v1::ReplayResponse, Status>>,
 ) -> Result<v1::ReplayCounts, Refusal> {
-    let counts = replay_with(ctx, draft, since, |change| {
-        check_still_auditor(ctx, caller)?;
-        Ok(out.blocking_send(Ok(v1::ReplayResponse { part: Some(Part::Change(change)) })).is_ok())
-    })?;
+    let counts = replay_with(
+        ctx,
+        draft,
+        since,
+        |_| true,
+        |change| {
+            check_still_auditor(ctx, caller)?;
+            Ok(out.blocking_send(Ok(v1::ReplayResponse { part: Some(Part::Change(change)) })).is_ok())
+        },
+    )?;
     check_still_auditor(ctx, caller).map(|()| counts)
 }
 
 /// Passes each decision that the draft changes to `on_change`, until that returns `false`. This blocks.
+///
+/// A request for which `is_visible` does not hold is not counted, and does not fill the draft's limits either. The
+/// author of a draft could otherwise find its amount by trying out limits.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`, and the errors of `on_change`.
@@ -80,6 +89,7 @@ pub fn replay_with(
     ctx: &LogContext,
     draft: &Arc<Bundle>,
     since: UnixMillis,
+    is_visible: impl Fn(&LoggedDecision) -> bool,
     mut on_change: impl FnMut(v1::ReplayChange) -> Result<bool, Refusal>,
 ) -> Result<v1::ReplayCounts, Refusal> {
     let longest_ms = draft.limit_summaries().iter().map(|limit| horizon_ms(limit.window_ms)).max().unwrap_or(0);
@@ -92,7 +102,11 @@ pub fn replay_with(
         let Some(timeline) = timeline.filter(|timeline| timeline.decision_index == entry.index) else {
             return Ok(true);
         };
-        replay.replay_request(&entry, timeline, entry.time >= since).map_or(Ok(true), &mut on_change)
+        let RequestEvent::Decided(logged) = &entry.event else { return Ok(true) };
+        if !is_visible(logged) {
+            return Ok(true);
+        }
+        replay.replay_request(&entry, logged, timeline, entry.time >= since).map_or(Ok(true), &mut on_change)
     })?;
     let assumes = ASSUMPTIONS.map(str::to_owned).to_vec();
     Ok(v1::ReplayCounts { assumes, ..replay.counts })
@@ -103,10 +117,10 @@ impl Replay<'_> {
     fn replay_request(
         &mut self,
         entry: &RequestEntry,
+        logged: &LoggedDecision,
         timeline: &Timeline,
         is_reported: bool,
     ) -> Option<v1::ReplayChange> {
-        let RequestEvent::Decided(logged) = &entry.event else { return None };
         let original = timeline.outcome(logged);
         let draft_decision = self.decide_under_draft(entry, logged, timeline, original.as_ref());
         if !is_reported {

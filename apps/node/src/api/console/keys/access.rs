@@ -1,6 +1,7 @@
 //! Decides which keys, KEKs and token domains a console user may see.
 
 use crate::api::console::sessions::ConsoleUser;
+use crate::api::visibility::is_shared_limit;
 use crate::node::Node;
 use crate::pipeline::request::tenants::key_tenant;
 use tally_domain::{KeyName, Tenant};
@@ -16,6 +17,16 @@ impl ConsoleUser {
     pub fn sees_whole_tenant(&self, tenant: &Tenant) -> bool {
         let covers = |view: &View| view.keys.is_none() && view.tenants.as_ref().is_none_or(|all| all.contains(tenant));
         self.access.views.iter().any(covers) || self.operates_client_of(tenant)
+    }
+
+    /// Whether the user may see everything of every tenant, and therefore what the tenants share.
+    pub fn sees_every_tenant(&self) -> bool {
+        self.bundle.roster().clients.iter().all(|client| self.sees_whole_tenant(&client.tenant))
+    }
+
+    /// Whether the user may see how much of a limit was used, beside a request that the user may see.
+    pub fn sees_limit_use(&self, id: &str) -> bool {
+        !is_shared_limit(&self.bundle, id) || self.sees_every_tenant()
     }
 
     fn operates_client_of(&self, tenant: &Tenant) -> bool {

@@ -84,20 +84,16 @@ pub fn archive(node: &Node, has_store: bool) -> Option<Value> {
 pub fn sees_sink(node: &Node, user: &ConsoleUser, name: &str) -> bool {
     let Some(sink) = node.config.sinks.iter().find(|sink| sink.name.as_str() == name) else {
         // A reload has added it, so its tenants are not in the configuration that the node started with.
-        return sees_every_tenant(user);
+        return user.sees_every_tenant();
     };
     let is_visible =
         |tenant: &String| tenant == "*" || Tenant::parse(tenant).is_ok_and(|tenant| user.sees_whole_tenant(&tenant));
     sink.tenants.is_empty() || sink.tenants.iter().any(is_visible)
 }
 
-fn sees_every_tenant(user: &ConsoleUser) -> bool {
-    user.bundle.roster().clients.iter().all(|client| user.sees_whole_tenant(&client.tenant))
-}
-
 /// The sinks in the order of the configuration. A sink's name can reveal a tenant, so few users get it.
 pub fn sinks(node: &Node, user: &ConsoleUser) -> Vec<Value> {
-    let sees_names = sees_every_tenant(user);
+    let sees_names = user.sees_every_tenant();
     let to_json = |sink: &v1::SinkStatus| {
         json!({
             "name": sees_names.then_some(&sink.name), "kind": sink.kind, "behind": sink.behind_leaves,

@@ -5,7 +5,6 @@ use crate::api::console::sessions::ConsoleUser;
 use crate::api::visibility::tenant_for_field;
 use crate::clock::now;
 use crate::node::Node;
-use crate::pipeline::request::tenants;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +37,7 @@ pub fn limit_use(node: &Node, user: &ConsoleUser) -> ApiResult {
     crate::blocking::run(|| {
         let (summaries, at) = (user.bundle.limit_summaries(), now());
         let limits: BTreeMap<_, _> = summaries.iter().map(|limit| (&limit.id, limit)).collect();
-        let sees_all = tenants::in_roster(user.bundle.roster()).iter().all(|tenant| user.sees_whole_tenant(tenant));
+        let sees_all = user.sees_every_tenant();
         let buckets = node.store.named_buckets(BUCKETS_MAX).map_err(Refusal::from)?;
         let mut all = Vec::new();
         for bucket in &buckets {
