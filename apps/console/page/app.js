@@ -1567,6 +1567,15 @@ var operations = {
   ],
   onBehalfOf: ["On behalf of", "代表"],
   youFroze: ["The freeze is in effect.", "已冻结。"],
+  opsNotStopped: [
+    "The freeze is recorded, but has not yet stopped {0}. Nodes that have not received it can still use them.",
+    "冻结已记录，但尚未停用：{0}。未收到冻结的节点仍可使用它们。"
+  ],
+  opsHiddenKeys: ["keys that you may not see", "你无权查看的密钥"],
+  opsStopNotKnown: [
+    "Too few nodes have answered, so it is not known whether the freeze stops everything.",
+    "响应的节点太少，无法确定冻结是否已全面生效。"
+  ],
   notNotified: ["Nodes not yet notified: {0}.", "尚未通知：{0}。"],
   "remedy bundle_expiry": ["Have the admins renew it on the Policy screen.", "请管理员在“策略”页面续期。"],
   "remedy renewal_void": [
@@ -2494,8 +2503,8 @@ var policy = {
   expected: ["Expected", "预期"],
   replay: ["Replay the last 30 days", "回放最近 30 天"],
   replayed: [
-    "Of {0} requests, {1} would have a different outcome: {2} more restrictive, {3} more permissive.",
-    "{0} 个请求中有 {1} 个结果与当时不同：{2} 个更严格，{3} 个更宽松。"
+    "Of the {0} requests in your views, {1} would have a different outcome: {2} more restrictive, {3} more permissive.",
+    "你可查看的 {0} 个请求中有 {1} 个结果与当时不同：{2} 个更严格，{3} 个更宽松。"
   ],
   adminsOnly: [
     "Only admins can sign a draft. Save it as a file and send it to them.",
@@ -6382,8 +6391,8 @@ function facts(request3, text) {
   const { client, key, headline, payments: payments3, lines } = text;
   const ofKind = (kind) => lines.filter((line) => line.kind === kind);
   const hasCalls = lines.some((line) => line.text.startsWith("the Safe calls "));
-  const warnings2 = new Set(hasCalls ? [] : [...warningLines(text, "bad"), ...warningLines(text, "warn")]);
-  const details2 = lines.filter((line) => !PLACED.includes(line.kind) && !warnings2.has(line));
+  const warnings3 = new Set(hasCalls ? [] : [...warningLines(text, "bad"), ...warningLines(text, "warn")]);
+  const details2 = lines.filter((line) => !PLACED.includes(line.kind) && !warnings3.has(line));
   const tokens = new Map(payments3.flatMap(({ token }) => token ? [[token.contract, token.symbol]] : []));
   const approvers = formatList(request3.asked.filter((person) => !request3.approved.includes(person)));
   const limits = request3.limits.filter((limit) => remainingAfter(limit) >= 0n);
@@ -9757,19 +9766,29 @@ var verdict = (health) => problems(health).length > 0 ? "bad" : health.findings.
 
 // src/operations/freeze.ts
 var SEARCH_DELAY_MS = 150;
+function warnings2({ names, has_hidden, complete }) {
+  const usable = has_hidden ? [...names, t("opsHiddenKeys")] : names;
+  return [
+    ...usable.length > 0 ? [t("opsNotStopped", formatList(usable))] : [],
+    ...complete ? [] : [t("opsStopNotKnown")]
+  ];
+}
 function confirmation(session, key, authority) {
   const [first, ...others] = usableClients(authority);
   if (!first) return whoCan(session, authority, "Freeze");
   const fields2 = new IntentFields(session, [first, ...others]);
+  const status = new StatusArea();
   const submit2 = async () => {
     const payloads = [freeze(session, fields2.client, key, fields2.note)];
-    const { not_told } = await send("stop", payloads, await sign(session, INTENT, payloads));
-    redraw(withUnnotified(t("youFroze"), not_told));
+    const { not_told, unstopped } = await send("stop", payloads, await sign(session, INTENT, payloads));
+    const problems2 = warnings2(unstopped);
+    if (problems2.length > 0) status.show("bad", withUnnotified(problems2.join(t("sentenceGap")), not_told));
+    else redraw(withUnnotified(t("youFroze"), not_told));
   };
   return [
     notice("warn", key ? t("opsFreezeKeyEffect", key) : t("opsFreezeAllEffect")),
     h("p", "", t("opsFreezeAfter")),
-    signingForm(new StatusArea(), [fields2.render()], t("opsFreezeScope", scopeName(key)), "danger", submit2)
+    signingForm(status, [fields2.render()], t("opsFreezeScope", scopeName(key)), "danger", submit2)
   ];
 }
 function openFreezeDialog(session) {
@@ -10173,7 +10192,7 @@ var renderFinding = (finding) => [
 ];
 function verdictNotices(health) {
   const problems2 = [...outages(health), ...health.findings.filter(isCritical).map(renderFinding)];
-  const warnings2 = health.findings.filter((finding) => !isCritical(finding)).map(renderFinding);
+  const warnings3 = health.findings.filter((finding) => !isCritical(finding)).map(renderFinding);
   const isHealthy = verdict(health) !== "bad";
   return [
     notice(
@@ -10181,7 +10200,7 @@ function verdictNotices(health) {
       h("div", "verdict", t(isHealthy ? "healthy" : "attention")),
       bulletList(problems2)
     ),
-    warnings2.length > 0 && notice("warn", bulletList(warnings2))
+    warnings3.length > 0 && notice("warn", bulletList(warnings3))
   ];
 }
 function freezeCard(session, { health, frozen }) {
@@ -10713,10 +10732,10 @@ function healthCard({ node }, { value, error }) {
   const heading2 = [t("overviewHealth"), operationsLink()];
   if (!value) return card(heading2, failure(error));
   const line = (tone, label) => (text) => h("li", "split", userText(text), " ", badge(tone, label));
-  const warnings2 = value.findings.filter(({ severity: severity2 }) => severity2 !== "critical").map(findingTitle);
+  const warnings3 = value.findings.filter(({ severity: severity2 }) => severity2 !== "critical").map(findingTitle);
   const lines = [
     ...[...new Set(problems(value))].map(line("bad", t("overviewProblem"))),
-    ...[...new Set(warnings2)].map(line("warn", t("overviewWarning")))
+    ...[...new Set(warnings3)].map(line("warn", t("overviewWarning")))
   ];
   const more = lines.length > LINES_SHOWN && h("li", "soft", t("overviewMore", lines.length - LINES_SHOWN));
   const nodes2 = value.nodes.map(({ name, state: state2 }) => h("li", "", badge(state2 === "well" ? "good" : "bad", name)));
