@@ -35,7 +35,7 @@ async function incompleteFreezeGivesNoAllClear(world) {
     await route.fulfill({ json: { not_told: ["node-2"], unstopped } });
   };
   await oscar.page.route("**/api/stop", changeReport, { times: 1 });
-  await freeze(oscar, "spare", "", /not yet stopped spare and keys that you may not see.*not known.*node-2/);
+  await freeze(oscar, "spare", "", /not yet stopped spare, keys that you may not see.*not known.*node-2/);
   assert.deepEqual(reports, [{ not_told: [], unstopped: { names: [], has_hidden: false, complete: true } }]);
   await oscar.press("Close");
   await world.cluster.tally("unfreeze --key spare");
