@@ -41,7 +41,7 @@ pub(crate) use address::{
 pub(crate) use assets::{Asset, AssetAmount, Assets};
 pub(crate) use batches::{BatchReading, KIND_FORM};
 pub(crate) use contracts::{CALLS, Call, Contracts, is_call};
-pub(crate) use durations::{DAY_MS, milliseconds};
+pub(crate) use durations::{DAY_MS, HOUR_MS, milliseconds};
 pub(crate) use groups::{Approver, Groups};
 pub(crate) use keys::KeyNames;
 pub(crate) use limits::{Cap, GroupBy, Limit, Scope, exact_units, numbers as limit_numbers};
@@ -66,7 +66,7 @@ pub use durations::format_duration;
 pub use header::{
     BUNDLE_TYPE, Header, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, VALIDITY_MAX_MS, VERSION_STEP_MAX, Validity,
 };
-pub use limits::LIMITS_MAX;
+pub use limits::{LIMITS_MAX, LimitDecimals};
 pub use quorums::{APPROVALS_MAX, Quorum};
 pub use recipients::Recipient;
 pub use roster::{earlier_entry, read_roster, with_nodes, with_nodes_and_voting};

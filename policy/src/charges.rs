@@ -215,28 +215,22 @@ fn is_listed(bundle: &Bundle, list: &str, to: &str) -> bool {
     bundle.lists.get(list).is_none_or(|entries| entry.is_some_and(|entry| entries.contains(&entry)))
 }
 
-/// Returns one activity's charge on a matching limit.
+/// Returns one activity's charge on a matching limit. An inherited unit may be larger than the asset's smallest, and
+/// the charge is then rounded up.
 fn charge_amount(limit: &Limit, activity: &Activity<'_>) -> Result<u128, OverLimit> {
     match (limit.cap, &activity.outflow) {
         (Cap::Count(_), Outflow::Cards(cards)) => Ok((*cards).into()),
         (Cap::Count(_), _) => Ok(1),
         (Cap::Amount { .. }, Outflow::Nothing | Outflow::Cards(_)) => Ok(0),
-        (Cap::Amount { decimals, .. }, Outflow::CardCharge(amount)) => {
-            to_limit_units(u128::from(amount.minor_units).into(), amount.currency.decimals(), decimals)
-                .ok_or_else(|| OverLimit::Amount { limit: limit.id.clone() })
-        }
+        (Cap::Amount { decimals, .. }, Outflow::CardCharge(amount)) => Amount::from(u128::from(amount.minor_units))
+            .rescale(amount.currency.decimals(), decimals)
+            .ok_or_else(|| OverLimit::Amount { limit: limit.id.clone() }),
         (Cap::Amount { .. }, Outflow::Unknown { .. }) => Err(OverLimit::Unknown { limit: limit.id.clone() }),
         (
             Cap::Amount { decimals: limit_decimals, .. },
             Outflow::Asset { decimals, amount, .. } | Outflow::Fee { decimals, amount, .. },
-        ) => to_limit_units(*amount, *decimals, limit_decimals)
-            .ok_or_else(|| OverLimit::Amount { limit: limit.id.clone() }),
+        ) => amount.rescale(*decimals, limit_decimals).ok_or_else(|| OverLimit::Amount { limit: limit.id.clone() }),
     }
-}
-
-/// Converts an amount to a limit's units, which have at least as many decimals. Returns `None` on overflow.
-fn to_limit_units(amount: Amount, decimals: u8, limit_decimals: u8) -> Option<u128> {
-    amount.rescale(decimals, limit_decimals).filter(|units| *units == 0 || limit_decimals >= decimals)
 }
 
 /// Returns the names of the limit buckets that a request counts against.

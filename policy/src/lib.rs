@@ -58,9 +58,9 @@ pub use audit_rules::{AuditBundle, AuditRules};
 pub use bundle::rules::{DEPTH_MAX, Effect, RULE_MAX_BYTES, RULES_MAX, Rule};
 pub use bundle::vocabulary::SCHEMA;
 pub use bundle::{
-    APPROVALS_MAX, Admins, BUNDLE_MAX_BYTES, BUNDLE_TYPE, Bundle, FILES_MAX, Files, Header, LIMITS_MAX, Quorum,
-    SignedBundle, Summary, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, Trust, VALIDITY_MAX_MS, VERSION_STEP_MAX, Validity,
-    check_bundle_size, earlier_entry, format_duration, read_roster, signed_bundle_max_bytes, with_nodes,
+    APPROVALS_MAX, Admins, BUNDLE_MAX_BYTES, BUNDLE_TYPE, Bundle, FILES_MAX, Files, Header, LIMITS_MAX, LimitDecimals,
+    Quorum, SignedBundle, Summary, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, Trust, VALIDITY_MAX_MS, VERSION_STEP_MAX,
+    Validity, check_bundle_size, earlier_entry, format_duration, read_roster, signed_bundle_max_bytes, with_nodes,
     with_nodes_and_voting,
 };
 pub use bundle::{Ceremony, CeremonyState, ClosedCeremony, DeclaredPaths};

@@ -1,6 +1,6 @@
 //! Velocity limits, prepared for display.
 
-use crate::bundle::{Bundle, Cap, GroupBy, Limit};
+use crate::bundle::{Bundle, GroupBy, Limit};
 use tally_domain::LimitId;
 
 /// A limit of a bundle.
@@ -31,10 +31,7 @@ fn summarize(limit: &Limit) -> LimitSummary {
     LimitSummary {
         id: limit.id.clone(),
         max: limit.cap.units(),
-        decimals: match limit.cap {
-            Cap::Amount { decimals, .. } => Some(decimals),
-            Cap::Count(_) => None,
-        },
+        decimals: limit.cap.decimals(),
         window_ms: limit.window_ms,
         scope: limit.scope.fields().map(|(name, value)| (name, value.to_owned())).collect(),
         by: limit.by.iter().copied().map(GroupBy::as_str).collect(),

@@ -119,3 +119,40 @@ async fn replaced_payment_is_charged_to_a_limit_once_at_its_largest_amount() {
     assert_eq!(reason(sign(&cluster.at(0), usdc_authorization(2, 1)).await), Reason::VelocityLimit);
     verify_together(tally_node::load_bundle(&policy).unwrap().roster(), &export_logs(&cluster).await).unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_used_up_limit_keeps_its_count_when_the_edition_rises_and_a_chain_joins_and_leaves() {
+    const BNB_CHAIN: &str = "[[asset]]\nsymbol = 'BNB'\nchain = 'eip155:56'\ndecimals = 18\n[[asset]]\nsymbol = 'USDC'\n\
+        chain = 'eip155:56'\ncontract = '0x8ac76a51cc950d9822d68b83fe1ad97b32cd580d'\ndecimals = 18\n";
+    let spec = ClusterSpec { signers: 3, witnesses: 0, limits: Some(DAILY_LIMIT) };
+    let mut cluster = Cluster::prepare_with(spec).with_edition(3);
+    let first = sign_first(&cluster, 30 * DAY_MS);
+    (0..3).for_each(|i| cluster.launch(i, &[]));
+    cluster.wait_all_serving().await;
+    create_hot(&cluster.client("payouts-1")).await;
+    sign(&cluster.at(0), usdc_transfer(0, 97, 20)).await.unwrap();
+    let newest = Some(tally_domain::Edition::NEWEST.number());
+    let all_read_it = async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|p| p.edition == newest));
+    poll_request(&cluster, 0, "it knows the editions of its peers", all_read_it).await;
+
+    let assets = String::from_utf8(first.files["assets.toml"].clone()).unwrap();
+    let with_chain = format!("{assets}\n{BNB_CHAIN}");
+    let raised = first.next(2, ("bundle.toml", "edition = 3", "edition = 4"), &[ALICE, BOB]);
+    let joined = raised.next(3, ("assets.toml", &assets, &with_chain), &[ALICE, BOB]);
+    let left = joined.next(4, ("assets.toml", &with_chain, &assets), &[ALICE, BOB]);
+    for (nonce, bundle) in [(1, &raised), (2, &joined), (3, &left)] {
+        admins::propose(&cluster.at(0), bundle).await.unwrap();
+        for i in 0..3 {
+            wait_active(&cluster, i, bundle).await;
+        }
+        cluster.kill(2);
+        cluster.launch(2, &[]);
+        cluster.wait_all_serving().await;
+        // Each bundle leaves exactly one USDC less.
+        let too_much = usdc_transfer(10 + nonce, 5 - u128::from(nonce), 20);
+        assert_eq!(reason(sign(&cluster.at(2), too_much).await), Reason::VelocityLimit);
+        sign(&cluster.at(2), usdc_transfer(nonce, 1, 20)).await.unwrap();
+    }
+    assert_eq!(reason(sign(&cluster.at(0), usdc_transfer(4, 1, 20)).await), Reason::VelocityLimit);
+    verify_logs(&cluster, &[&first, &raised, &joined, &left]).await;
+}

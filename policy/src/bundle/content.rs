@@ -4,7 +4,7 @@ use super::accounts::AccountIndex;
 use super::console::{Console, PasskeyHolders};
 use super::header::{BundleSettings, Header, files_digest};
 use super::keys::KeyNames;
-use super::limits::{self, Limit};
+use super::limits::{self, Limit, LimitDecimals};
 use super::rules::{Definitions, Rules, coverage_warnings, explain_later_field};
 use super::vocabulary::Vocabulary;
 use super::warnings::{WARNINGS_MAX, Warnings};
@@ -73,10 +73,11 @@ fn read(files: &Files, signed: Option<Header>, purpose: LoadFor) -> Result<Bundl
         vocabulary: &vocabulary,
         warnings: &warnings,
     };
-    let limits: Vec<Limit> = match files.contains_key(LIMITS) {
+    let mut limits: Vec<Limit> = match files.contains_key(LIMITS) {
         true => limits::load(LIMITS, parse::text(files, LIMITS)?, &definitions)?,
         false => Vec::new(),
     };
+    limits::apply_decimals(&mut limits, &header.limit_decimals, edition)?;
     let definitions = Definitions {
         roster: &roster,
         groups: &client_groups,
@@ -165,6 +166,7 @@ fn header(
         previous: None,
         validity: None,
         time_lock_ms: settings.time_lock_ms,
+        limit_decimals: LimitDecimals::new(),
     };
     let Some(signed) = signed else { return Ok(from_files) };
     let differs = |file, what| Err(BundleError::in_file(file, Problem::HeaderDiffers { what }));

@@ -2,13 +2,13 @@
 
 use super::durations::{self, DAY_MS, HOUR_MS};
 use super::parse::{self, Source};
-use super::{BUNDLE, Files};
+use super::{BUNDLE, Files, LimitDecimals};
 use crate::error::{BundleError, Problem};
 use prost::Message as _;
 use tally_domain::digest::TaggedHash;
 use tally_domain::dsse::{Envelope, content_digest};
-use tally_domain::{ClusterId, Digest, EcdsaEngine, Edition, UnixMillis};
-use tally_formats::{BundleBody, BundleFileBody};
+use tally_domain::{ClusterId, Digest, EcdsaEngine, Edition, LimitId, UnixMillis};
+use tally_formats::{BundleBody, BundleFileBody, LimitUnitBody};
 
 /// DSSE payload type of a bundle.
 pub const BUNDLE_TYPE: &str = "application/vnd.tally.bundle.v1+protobuf";
@@ -50,6 +50,8 @@ pub struct Header {
     pub validity: Option<Validity>,
     /// The time lock on a permissive change to this bundle.
     pub time_lock_ms: u64,
+    /// The units that limits inherit from the previous bundle.
+    pub limit_decimals: LimitDecimals,
 }
 
 /// A bundle's validity period.
@@ -173,6 +175,8 @@ impl Header {
     pub(super) fn pack(&self, files: &Files) -> Envelope {
         let file =
             |(path, content): (&String, &Vec<u8>)| BundleFileBody { path: path.clone(), content: content.clone() };
+        let unit =
+            |(id, decimals): (&LimitId, &u8)| LimitUnitBody { limit: id.to_string(), decimals: (*decimals).into() };
         let body = BundleBody {
             format: FORMAT,
             cluster: self.cluster.as_str().into(),
@@ -182,6 +186,7 @@ impl Header {
             not_after_ms: self.validity.map_or(0, |v| v.not_after.0),
             loosening_delay_ms: self.time_lock_ms,
             files: files.iter().map(file).collect(),
+            limit_units: self.limit_decimals.iter().map(unit).collect(),
         };
         Envelope { payload: body.encode_to_vec(), payload_type: BUNDLE_TYPE.into(), signatures: Vec::new() }
     }

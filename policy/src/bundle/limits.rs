@@ -1,13 +1,17 @@
 //! `limits.toml`: velocity limits, which cap activity within a time window regardless of the rule that permits it.
 //!
 //! A *movement* is one transfer of one asset to one payee. The file gives `max` in whole units, such as ETH. It is
-//! converted to integer *accounting units*: the asset's smallest unit on any listed chain, such as wei.
+//! converted to integer *accounting units*: the asset's smallest unit on any listed chain, such as wei. From
+//! edition 4, a limit keeps the unit that it had in the previous bundle.
 
 mod applies;
 mod forwards;
 mod keys;
+mod units;
 
 pub(super) use keys::check_keys;
+pub use units::LimitDecimals;
+pub(super) use units::apply_decimals;
 
 use super::actions::{self, FEE, RuleAction};
 use super::address;

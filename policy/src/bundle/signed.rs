@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use tally_domain::dsse::{Envelope, Signature, SigningKey, content_digest, pae};
 use tally_domain::passkey::SignatureWeight;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_domain::{ClusterId, Digest, EcdsaEngine, UnixMillis};
-use tally_formats::BundleBody;
+use tally_domain::{ClusterId, Digest, EcdsaEngine, LimitId, UnixMillis};
+use tally_formats::{BundleBody, LimitUnitBody};
 
 /// The basis on which a bundle is trusted.
 #[derive(Clone, Copy)]
@@ -44,8 +44,12 @@ impl SignedBundle {
     pub fn pack(files: &Files, previous: Option<&Bundle>, validity: Validity) -> Result<Self, BundleVerifyError> {
         let loaded = Bundle::load(files)?;
         loaded.check_size(files, previous)?;
-        let header =
-            Header { previous: previous.map(Bundle::digest), validity: Some(validity), ..loaded.header().clone() };
+        let header = Header {
+            previous: previous.map(Bundle::digest),
+            validity: Some(validity),
+            limit_decimals: previous.map(|previous| loaded.inherited_decimals(previous)).unwrap_or_default(),
+            ..loaded.header().clone()
+        };
         check_validity(&header, loaded.max_validity_ms())?;
         let packed = Self { envelope: header.pack(files), header };
         if let Some(previous) = previous {
@@ -170,6 +174,7 @@ impl SignedBundle {
         check_successor(&self.header, self.digest(), previous)?;
         let bundle = self.load()?;
         bundle.check_engine_follows(previous)?;
+        bundle.check_units_follow(previous)?;
         Ok(bundle)
     }
 
@@ -184,7 +189,10 @@ impl SignedBundle {
         drop(self.envelope);
         let bundle = content::load(&files, Some(self.header.clone()), LoadFor::Audit { digest })?;
         check_validity(&self.header, bundle.max_validity_ms())?;
-        previous.map_or(Ok(()), |previous| bundle.check_engine_follows(previous))?;
+        if let Some(previous) = previous {
+            bundle.check_engine_follows(previous)?;
+            bundle.check_units_follow(previous)?;
+        }
         Ok(bundle)
     }
 
@@ -261,7 +269,8 @@ fn body(payload: &[u8]) -> Result<BundleBody, BundleVerifyError> {
     if body.format != FORMAT {
         return Err(BundleVerifyError::UnknownFormat { found: body.format, known: FORMAT });
     }
-    let sorted = body.files.is_sorted_by(|a, b| a.path < b.path);
+    let sorted =
+        body.files.is_sorted_by(|a, b| a.path < b.path) && body.limit_units.is_sorted_by(|a, b| a.limit < b.limit);
     if !sorted || body.files.len() > FILES_MAX || body.encode_to_vec() != payload {
         return Err(BundleVerifyError::NotCanonical);
     }
@@ -274,12 +283,15 @@ fn header(body: &BundleBody) -> Result<Header, BundleVerifyError> {
         bytes => Some(Digest::from_slice(bytes).ok_or(BundleVerifyError::NotCanonical)?),
     };
     let validity = Validity { not_before: UnixMillis(body.not_before_ms), not_after: UnixMillis(body.not_after_ms) };
+    let unit = |unit: &LimitUnitBody| LimitId::parse(&unit.limit).ok().zip(u8::try_from(unit.decimals).ok());
+    let limit_decimals = body.limit_units.iter().map(unit).collect::<Option<_>>();
     Ok(Header {
         cluster: ClusterId::parse(&body.cluster).map_err(|_| BundleVerifyError::NotCanonical)?,
         version: body.version,
         previous,
         validity: Some(validity),
         time_lock_ms: body.loosening_delay_ms,
+        limit_decimals: limit_decimals.ok_or(BundleVerifyError::NotCanonical)?,
     })
 }
 

@@ -3,10 +3,16 @@
 use super::{Change, Direction, Step};
 use crate::bundle::{Bundle, Cap, GroupBy, LIMITS, Limit, format_duration};
 use crate::edit::tables::LIMIT;
-use tally_domain::ClientId;
 use tally_domain::facts::Amount;
+use tally_domain::{ClientId, Currency, Edition};
 
 use Direction::{Permissive, Restrictive};
+
+const RENAMED: &str = "the limit gets a new ID, which restarts its count";
+const OTHER_GROUPING: &str = "the limit counts by other fields, which restarts its count";
+const SMALLER_UNIT: &str = "the limit counts in a smaller unit, which restarts its count";
+const OTHER_ACCOUNT_FORM: &str =
+    "the new edition identifies some bank accounts differently, which restarts the count for those payees";
 
 pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let find = |limits: &'_ [Limit], limit: &Limit| limits.iter().position(|l| l.id == limit.id);
@@ -19,6 +25,7 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
             None if limit.scope.route.as_ref().is_some_and(|name| new.routes().all(|r| r.name().as_str() != name)) => {
                 (Restrictive, "a limit is removed with the only route it applied to".into())
             }
+            None if is_renamed(limit, old, new) => (Permissive, RENAMED.into()),
             None => (Permissive, "a limit is removed".into()),
         };
         let removed_client = removed_client.and_then(|client| ClientId::parse(client).ok());
@@ -29,9 +36,19 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     };
     let mut all: Vec<_> = removed.map(deleted).collect();
     for limit in &new.limits {
+        let limit = &Limit { cap: new.inherited_cap(limit, old).unwrap_or(limit.cap), ..limit.clone() };
         let previous = find(&old.limits, limit).and_then(|at| old.limits.get(at));
         let (direction, description) = match previous {
             None => (Restrictive, "a limit is added"),
+            Some(previous) if previous.by != limit.by => (Permissive, OTHER_GROUPING),
+            // A count has no decimals, and so has the largest unit.
+            Some(previous) if previous.cap.decimals() < limit.cap.decimals() => (Permissive, SMALLER_UNIT),
+            Some(previous) if previous.cap.decimals() > limit.cap.decimals() => (
+                Permissive,
+                "the limit counts in a larger unit; budgets in use are blocked for up to its window, unless the limit \
+                 gets a new ID, which restarts its count",
+            ),
+            Some(_) if renames_accounts(limit, old, new) => (Permissive, OTHER_ACCOUNT_FORM),
             Some(previous) if previous == limit => continue,
             Some(previous) if is_lower(previous, limit) => (Restrictive, "the limit is lower"),
             Some(previous) if is_lower(limit, previous) => (Permissive, "the limit is higher"),
@@ -43,19 +60,35 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
             Some(_) => (Permissive, "the limit's scope or window has changed"),
         };
         let change = Change::new(direction, LIMITS, limit.id.as_str(), description).made_by(Step::Row(LIMIT));
-        let change = change.may_restrict(previous.is_some_and(|previous| !is_lower(limit, previous)));
+        let change =
+            change.may_restrict(previous.is_some_and(|previous| previous != limit && !is_lower(limit, previous)));
         all.push(change.with_before_after(previous.map(describe), Some(describe(limit))));
     }
     all
 }
 
+/// Whether the change lets a limit's budget be spent again.
+pub(crate) fn restarts(change: &Change) -> bool {
+    [RENAMED, OTHER_GROUPING, SMALLER_UNIT, OTHER_ACCOUNT_FORM].contains(&change.description.as_str())
+}
+
+/// Whether a new limit has the scope of this removed one.
+fn is_renamed(removed: &Limit, old: &Bundle, new: &Bundle) -> bool {
+    let mut added = new.limits.iter().filter(|limit| old.limits.iter().all(|other| other.id != limit.id));
+    added.any(|limit| limit.scope == removed.scope)
+}
+
+/// Whether the limit counts by bank account, and only one of the bundles has edition 1, which takes accounts as written.
+fn renames_accounts(limit: &Limit, old: &Bundle, new: &Bundle) -> bool {
+    (old.edition() == Edition::One) != (new.edition() == Edition::One)
+        && limit.by.contains(&GroupBy::To)
+        && new.full_rules().iter().any(|rule| rule.actions().contains(&"sign_payment"))
+        && limit.scope.asset.as_deref().is_none_or(|asset| Currency::parse(asset).is_some())
+}
+
 /// Whether `new` differs from `old` only by a smaller budget in the same units.
 fn is_lower(old: &Limit, new: &Limit) -> bool {
-    let same_units = match (old.cap, new.cap) {
-        (Cap::Amount { decimals: a, .. }, Cap::Amount { decimals: b, .. }) => a == b,
-        (Cap::Count(_), Cap::Count(_)) => true,
-        (Cap::Amount { .. }, Cap::Count(_)) | (Cap::Count(_), Cap::Amount { .. }) => false,
-    };
+    let same_units = old.cap.decimals() == new.cap.decimals();
     same_units && new.cap.units() < old.cap.units() && Limit { cap: new.cap, ..old.clone() } == *new
 }
 

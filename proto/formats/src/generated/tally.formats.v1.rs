@@ -26,6 +26,19 @@ pub struct BundleBody {
     /// The policy files, sorted by path.
     #[prost(message, repeated, tag = "8")]
     pub files: ::prost::alloc::vec::Vec<BundleFileBody>,
+    /// The limits that count in a unit of an earlier bundle, sorted by ID. Requires bundle edition 4.
+    #[prost(message, repeated, tag = "9")]
+    pub limit_units: ::prost::alloc::vec::Vec<LimitUnitBody>,
+}
+/// The accounting unit that a limit has inherited.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LimitUnitBody {
+    /// The limit's ID.
+    #[prost(string, tag = "1")]
+    pub limit: ::prost::alloc::string::String,
+    /// Ten to this power of accounting units make one whole unit of the asset.
+    #[prost(uint32, tag = "2")]
+    pub decimals: u32,
 }
 /// One file of a policy bundle.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -36,7 +36,7 @@ pub fn load_draft(ctx: &BundleContext, bytes: &[u8]) -> Result<Arc<Bundle>, Refu
     let signed = SignedBundle::from_bytes(bytes).map_err(|e| refusal(&e))?;
     let bundle = signed.verify(Trust::PreviouslyVerified(signed.digest()), now()).map_err(|e| refusal(&e))?;
     check_cluster(&bundle.header().cluster, &ctx.boot.cluster)?;
-    Ok(Arc::new(bundle.without_validity()))
+    Ok(Arc::new(bundle.without_validity().with_units_of(&ctx.bundle())))
 }
 
 /// Checks that a draft names this cluster. A draft has no signatures and no predecessor to check.
