@@ -2,7 +2,8 @@
 
 use crate::attestations::UnjustifiedPermit;
 use crate::bundle::{Bundle, Header, SignedBundle};
-use crate::{BundleVerifyError, changes, is_restrictive, was_restrictive_in_0_1};
+use crate::diff::changes_for_audit;
+use crate::{BundleVerifyError, is_restrictive, was_restrictive_in_0_1};
 use std::collections::BTreeSet;
 use tally_domain::passkey::ApproverKey;
 use tally_domain::roster::Roster;
@@ -63,10 +64,10 @@ impl AuditBundle {
         crate::renewal::is_supported(&self.0).then(|| self.0.files_digest())
     }
 
-    /// Whether the change is restrictive under the current rules, or under those of version 0.1, which may have written
-    /// the log.
+    /// Whether the change is restrictive for some version that supports the predecessor's edition, and so may have
+    /// written the log.
     pub fn is_restrictive_change_of(&self, predecessor: &Self) -> bool {
-        let changes = changes(&predecessor.0, &self.0);
+        let changes = changes_for_audit(&predecessor.0, &self.0);
         is_restrictive(&changes) || predecessor.0.edition() < Edition::Three && was_restrictive_in_0_1(&changes)
     }
 }

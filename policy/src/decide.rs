@@ -258,8 +258,8 @@ impl Evaluator<'_> {
         match self.evaluate("sign_opaque", record) {
             permitted @ (Decision::Permit { .. } | Decision::NeedsApproval(_)) => permitted,
             Decision::Deny(denied) => {
-                let denials = (denied.forbidden_by.len(), denied.errors.len(), denied.rejected_by.len());
-                let only_lacks_permit = denials == (0, 0, 0) && denied.attestation.is_none();
+                let only_lacks_permit =
+                    !denied.overrides_permits() && denied.rejected_by.is_empty() && denied.attestation.is_none();
                 let reason = if only_lacks_permit { Reason::TxOpaque } else { denied.reason };
                 let why_opaque = Some(hints::with_names(why, &facts.instructions));
                 Decision::Deny(Denial { reason, why_opaque, ..denied })
@@ -280,7 +280,7 @@ impl Evaluator<'_> {
         let Some(request) = self.request(action, fields) else {
             return deny_with_error(format!("the facts do not fit the schema of action `{action}`"));
         };
-        let (rules, Some(entities)) = (&self.bundle.rules, self.bundle.decision_entities()) else {
+        let (rules, Some(entities)) = (&self.bundle.rules, self.bundle.entities_for(action)) else {
             return deny_with_error("the bundle's lists cannot be indexed".into());
         };
         let result = rules.evaluate(&request, entities, |record| self.attestations.is_missing(record));
@@ -338,6 +338,11 @@ impl Denial {
     /// Whether the denial comes from a built-in check that no rule can override. `errors` then describes that check.
     pub fn is_builtin_check(&self) -> bool {
         [Reason::TxUnsafe, Reason::FeeTooHigh, Reason::ChainMismatch, Reason::BlockhashExpired].contains(&self.reason)
+    }
+
+    /// Whether a forbid or an evaluation error caused the denial, so that no permit could lift it.
+    fn overrides_permits(&self) -> bool {
+        !self.forbidden_by.is_empty() || !self.errors.is_empty()
     }
 
     fn with_reason(reason: Reason) -> Self {

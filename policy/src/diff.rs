@@ -9,7 +9,8 @@
 //! Any change that this module does not explicitly classify as restrictive is permissive. So is a change that may
 //! remove a client's right to freeze or veto ([`RevokedRight`]).
 //!
-//! The old bundle's edition selects the classification, because all nodes are known to support that edition.
+//! The old bundle's edition selects the classification, because all nodes are known to support that edition. Only the
+//! loss of a freeze or a veto is found by the newest analysis under every edition.
 //!
 //! A *view* grants a group of console users read access to requests or screens.
 
@@ -18,6 +19,7 @@ mod cards;
 mod ceremonies;
 mod clients;
 mod console;
+mod engine_check;
 mod limits;
 mod lists;
 mod nodes;
@@ -28,6 +30,7 @@ mod rules;
 pub(crate) mod static_match;
 mod step;
 
+pub(crate) use limits::restarts;
 pub(crate) use lists::{difference, dropped_payees};
 pub(crate) use step::Step;
 
@@ -36,11 +39,13 @@ pub use nodes::node_change;
 pub use payees::{AddressChange, returning_payees};
 pub use protective_rights::RevokedRight;
 
-use crate::bundle::{ASSETS, BUNDLE, Bundle, CONTRACTS, GROUPS, NETWORKS, ROSTER, SOURCES, WALLETS, format_duration};
+use crate::bundle::{
+    ASSETS, BUNDLE, Bundle, CONTRACTS, GROUPS, NETWORKS, POLICY, ROSTER, SOURCES, WALLETS, format_duration,
+};
 use crate::edit::tables::PROVIDER;
 use protective_rights::ProtectiveRights;
 use std::collections::BTreeSet;
-use tally_domain::{ClientId, EcdsaEngine, RiskProviderName};
+use tally_domain::{ClientId, EcdsaEngine, Edition, RiskProviderName};
 
 /// The maximum number of list entries or affected clients that a change's description names. The rest are elided.
 const LISTED_ENTRIES_MAX: usize = 3;
@@ -101,11 +106,32 @@ pub struct Change {
 /// Returns all changes from `old` to `new`, file by file. Differences that affect no decision are ignored: comments,
 /// descriptions, order, test cases, version and validity.
 pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
-    let rights = ProtectiveRights::from_bundles(old, new);
-    let mut all = rules::changes(old, new, &rights);
+    changes_under(old, new, old.edition())
+}
+
+/// As [`changes`], if the old bundle had this edition.
+pub(crate) fn changes_under(old: &Bundle, new: &Bundle, edition: Edition) -> Vec<Change> {
+    let mut analyses = vec![edition, Edition::NEWEST];
+    analyses.dedup();
+    let mut all = compare_files(old, new, edition, &ProtectiveRights::from_bundles(old, new, &analyses));
+    if edition >= Edition::Four {
+        all.extend(bank_aliases(old, new));
+    }
+    all.extend(engine_check::overlooked_loss(old, new, &all));
+    all
+}
+
+/// The changes as the oldest version that supports the old bundle's edition finds them, without the checks that need
+/// the lists' indexes. Every change that some node may rightly have logged as restrictive is restrictive here.
+pub(crate) fn changes_for_audit(old: &Bundle, new: &Bundle) -> Vec<Change> {
+    compare_files(old, new, old.edition(), &ProtectiveRights::from_bundles(old, new, &[old.edition()]))
+}
+
+fn compare_files(old: &Bundle, new: &Bundle, edition: Edition, rights: &ProtectiveRights<'_>) -> Vec<Change> {
+    let mut all = rules::changes(old, new, edition, rights);
     all.extend(limits::changes(old, new));
-    all.extend(lists::changes(old, new, &rights));
-    all.extend(people::approvers(old, new, &rights));
+    all.extend(lists::changes(old, new, edition, rights));
+    all.extend(people::approvers(old, new, rights));
     let file_changes = [
         (old.assets != new.assets, ASSETS, "assets or their decimals have changed"),
         (!old.contracts.has_same_abis(&new.contracts), CONTRACTS, "contracts or their ABIs have changed"),
@@ -118,9 +144,9 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     all.extend(ceremonies::changes(old, new));
     all.extend(risk_providers(old, new));
     all.extend(cards::changes(old, new));
-    all.extend(console::changes(old, new, &rights));
+    all.extend(console::changes(old, new, rights));
     all.extend(nodes::roster_changes(old.roster(), new.roster()));
-    all.extend(clients::changes(old, new, &rights));
+    all.extend(clients::changes(old, new, edition, rights));
     all.extend(people::admins(old.admins(), new.admins()));
     let (before, after) = (old.header().time_lock_ms, new.header().time_lock_ms);
     if before != after {
@@ -151,6 +177,18 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
         }
     }
     all
+}
+
+/// A payment must be permitted under each identifier that the bundle has for its accounts and its bank. Deleting a
+/// permit or an entry can drop one, and so lift a denial.
+fn bank_aliases(old: &Bundle, new: &Bundle) -> Vec<Change> {
+    let dropped: Vec<_> = old.accounts.dropped_aliases(&new.accounts).map(ToString::to_string).collect();
+    let accounts = (!dropped.is_empty()).then(|| {
+        format!("payments are no longer checked under these other identifiers: {}", join_first(dropped.into_iter()))
+    });
+    let banks = old.accounts.banks_matter_differently(&new.accounts, new.rules.list());
+    let banks = banks.then(|| "the rules name other BICs, which changes `context.payment.banks`".to_owned());
+    accounts.into_iter().chain(banks).map(|text| Change::new(Direction::Permissive, POLICY, "", text)).collect()
 }
 
 /// A change of engine gives other code access to every ECDSA share, so operators get time to veto it.

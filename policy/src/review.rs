@@ -2,12 +2,14 @@
 //! console all show this one review. It advises admins, and has no effect on what nodes accept.
 
 mod advice;
+mod editions;
 
 use crate::bundle::rules::{Effect, Rule};
 use crate::bundle::{Bundle, Files};
 use crate::cases::{Case, CaseReport};
 use crate::diff::static_match::{Holds, rule_matches};
 use crate::error::BundleError;
+use tally_domain::Edition;
 use tally_domain::roster::RosterClient;
 
 const NOBODY_CAN_UNFREEZE: &str = "nobody can unfreeze: a freeze would last until a time-locked bundle corrects \
@@ -31,7 +33,15 @@ impl Review {
         let nobody_can_unfreeze = is_possible(bundle, "freeze") && !is_possible(bundle, "unfreeze");
         let mut warnings = Vec::from_iter(nobody_can_unfreeze.then(|| NOBODY_CAN_UNFREEZE.to_owned()));
         warnings.extend(advice::warnings(bundle, files));
+        warnings.extend(editions::defects(bundle));
         Self { cases, warnings, nobody_can_unfreeze }
+    }
+
+    /// Reviews a draft, and its changes to the `previous` bundle if that is known.
+    pub fn of_draft(previous: Option<&Bundle>, draft: &Bundle, files: &Files) -> Self {
+        let mut review = Self::new(draft, files);
+        review.warnings.extend(previous.into_iter().flat_map(|previous| editions::of_change(previous, draft)));
+        review
     }
 
     /// The cases that ran and did not get the expected decision.
@@ -49,11 +59,12 @@ impl Review {
 /// as on its key or time, is assumed to hold for some requests and not for others.
 fn is_possible(bundle: &Bundle, action: &str) -> bool {
     let rules = |effect| bundle.full_rules().iter().filter(move |rule| rule.effect == effect);
+    let matches = |rule: &Rule, client: &RosterClient| rule_matches(rule, client, action, Edition::NEWEST);
     let can_use = |rule: &Rule, client: &RosterClient| {
-        rule_matches(rule, client, action) != Holds::Never && bundle.unsatisfiable_for(rule, &client.id).is_empty()
+        matches(rule, client) != Holds::Never && bundle.unsatisfiable_for(rule, &client.id).is_empty()
     };
     bundle.roster().clients.iter().any(|client| {
         rules(Effect::Permit).any(|rule| can_use(rule, client))
-            && rules(Effect::Forbid).all(|rule| rule_matches(rule, client, action) != Holds::Always)
+            && rules(Effect::Forbid).all(|rule| matches(rule, client) != Holds::Always)
     })
 }

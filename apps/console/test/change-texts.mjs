@@ -44,6 +44,7 @@ const NEVER_SHOWN = [
   // Names of files and fields.
   ...["lists", "lists/{}.txt", "max_validity", "ecdsa_engine", "tls_spki_sha256", "groups", "pages_needed"],
   ...["passkeys", "persons", "clients", "keys", "principal", "entity", "op", "id"],
+  ...["Client", "Key", "key-{}", "freeze", "veto_policy", "sign_payment", "version", "hour", "weekday"],
   // Parts of a change's `before` and `after`, which the node does not send to the console.
   ...["the main networks, and every EVM chain", "max {}", "count {}", ", by {}", " and "],
   ...["faulty = {}, restored = {}", "{} at {}\\nidentity {}\\nTLS {}", "{} per {}{}{}"],

@@ -5,8 +5,8 @@
 //! with a clearing number.
 
 use super::content::LoadFor;
-use super::rules::Rules;
-use super::rules::reads_field;
+use super::rules::expression::{operation, path};
+use super::rules::{Rule, Rules, reads_field};
 use super::vocabulary::EXACT_FIELDS;
 use crate::bundle::{Files, LIMITS, Limit, ListEntry, Lists, POLICY};
 use crate::error::{BundleError, Problem};
@@ -108,6 +108,29 @@ impl AccountIndex {
     pub(crate) fn banks(&self, account: &Account, given: Option<&Agent>) -> BTreeSet<String> {
         let matching_bics = self.banks.iter().filter(|bic| account.matches_bic(bic)).cloned();
         account.banks(given).into_iter().chain(matching_bics).collect()
+    }
+
+    /// Returns the identifiers that `next` no longer has, although it has another one that may be of the same account.
+    pub(crate) fn dropped_aliases<'a>(&'a self, next: &'a Self) -> impl Iterator<Item = &'a Account> {
+        self.by_suffix.iter().flat_map(move |(suffix, accounts)| {
+            let dropped = next.by_suffix.get(suffix).into_iter().flat_map(|kept| accounts.difference(kept));
+            dropped.filter(|account| next.aliases(account).next().is_some())
+        })
+    }
+
+    /// Whether a rule can notice that `next` has other BICs. A rule that only looks for given banks cannot, because it
+    /// names those itself.
+    pub(crate) fn banks_matter_differently(&self, next: &Self, rules: &[Rule]) -> bool {
+        let is_banks = |expression: &Value| path(expression).is_some_and(|path| path == ["payment", "banks"]);
+        let reads_whole_set = |rule: &Rule| {
+            let lookups = rule.expressions().filter_map(operation).filter(|(operator, operands)| {
+                matches!(*operator, "contains" | "containsAny" | "containsAll")
+                    && operands.get("left").is_some_and(is_banks)
+                    || *operator == "containsAny" && operands.get("right").is_some_and(is_banks)
+            });
+            rule.expressions().filter(|expression| is_banks(expression)).count() > lookups.count()
+        };
+        self.banks != next.banks && rules.iter().any(reads_whole_set)
     }
 
     /// Returns the other identifiers in the bundle that may refer to the same account.

@@ -1,7 +1,8 @@
 //! Analyses how rules use a list or a client group, from their Cedar JSON. This shows whether adding or removing an
 //! entry can only deny more.
 
-use super::rules::{Effect, Rule};
+use super::rules::expression::operation;
+use super::rules::{Effect, Rule, can_lift_denial};
 use super::{Bundle, Limit};
 use serde_json::Value;
 use tally_domain::Edition;
@@ -42,9 +43,37 @@ impl SetName<'_> {
         rules.iter().map(|rule| use_by_rule(rule, self, edition)).fold(NameUse::Unused, NameUse::combine)
     }
 
+    /// How changing its members affects the rules and limits of both bundles, because either may be active with the
+    /// new members.
+    pub(crate) fn use_for_change(self, old: &Bundle, new: &Bundle, edition: Edition) -> NameUse {
+        let use_in = |bundle: &Bundle| {
+            let rules = bundle.rules.list();
+            let can_lift = |rule| self.is_mentioned_in(rule) && can_lift_denial(rule, self, &bundle.risk_providers);
+            match self {
+                _ if edition >= Edition::Four && rules.iter().any(can_lift) => NameUse::Mixed,
+                Self::List(name) => list_use(name, rules, &bundle.limits, edition),
+                Self::Group(_) => self.used_by(rules, edition),
+            }
+        };
+        use_in(old).combine(use_in(new))
+    }
+
     /// Whether the rule names it at all.
     pub(crate) fn is_mentioned_in(self, rule: &Rule) -> bool {
-        !mentions(&rule.ast, self).is_empty()
+        self.occurs_in(&rule.ast)
+    }
+
+    /// Whether this part of a rule names it.
+    pub(crate) fn occurs_in(self, part: &Value) -> bool {
+        !mentions(part, self).is_empty()
+    }
+
+    /// Whether the rule may test the membership of anything but the requesting client.
+    pub(crate) fn is_tested_for_others(self, rule: &Rule) -> bool {
+        rule.expressions().filter_map(operation).any(|(operator, operands)| {
+            let is_principal = operands.get("left").and_then(|left| left.get("Var")).is_some_and(|v| v == "principal");
+            matches!(operator, "in" | "is") && !is_principal && self.occurs_in(operands)
+        })
     }
 
     fn matches(self, kind: Option<&str>, id: Option<&str>) -> bool {
@@ -57,23 +86,19 @@ impl SetName<'_> {
 }
 
 fn use_by_rule(rule: &Rule, name: SetName<'_>, edition: Edition) -> NameUse {
-    let conditions = rule.ast.get("conditions").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-    let polarity = |condition: &Value| match condition.get("kind").and_then(Value::as_str) {
-        Some("when") => Polarity::Positive,
-        _ => Polarity::Other,
-    };
-    let used =
-        |condition: &Value| uses(condition.get("body").unwrap_or(&Value::Null), name, polarity(condition), edition);
+    let in_clauses = rule.clauses().flat_map(|clause| {
+        uses(clause.body, name, if clause.is_when { Polarity::Positive } else { Polarity::Other }, edition)
+    });
     // A group in the rule's `principal` scope is a positive use, because the scope matches only its members.
     let scope =
         mentions(rule.ast.get("principal").unwrap_or(&Value::Null), name).into_iter().map(|_| Polarity::Positive);
-    let polarities: Vec<Polarity> = scope.chain(conditions.iter().flat_map(used)).collect();
+    let polarities: Vec<Polarity> = scope.chain(in_clauses).collect();
     match rule.effect {
         _ if polarities.is_empty() => NameUse::Unused,
         _ if polarities.contains(&Polarity::Other) => NameUse::Mixed,
         // After an entry is removed, Cedar might skip a subexpression that fails, and so permit a request that the
-        // failure denied.
-        Effect::Permit if can_fail(&rule.ast) => NameUse::Mixed,
+        // failure denied. From edition 4, `can_lift_denial` finds the rules in which that can happen.
+        Effect::Permit if edition < Edition::Four && rule.can_fail(edition) => NameUse::Mixed,
         Effect::Permit => NameUse::Allow,
         Effect::Forbid => NameUse::Deny,
     }
@@ -137,17 +162,10 @@ impl Bundle {
     pub(crate) fn is_deny_list(&self, name: &str) -> bool {
         list_use(name, self.rules.list(), &self.limits, self.edition()) == NameUse::Deny
     }
-}
 
-/// Whether evaluation can fail, other than on a missing attestation. In strict mode only arithmetic can, by overflow.
-/// An error denies the request, so removing such a permit could allow more.
-pub(crate) fn can_fail(ast: &Value) -> bool {
-    match ast {
-        Value::Object(fields) => {
-            let arithmetic = fields.keys().any(|key| matches!(key.as_str(), "+" | "-" | "*" | "neg"));
-            arithmetic || fields.values().any(can_fail)
-        }
-        Value::Array(items) => items.iter().any(can_fail),
-        _ => false,
+    /// Whether some permit requires membership of the list. No restrictive change can make this true: none adds or edits
+    /// a permit, and other rules have no say.
+    pub(crate) fn is_allow_list(&self, name: &str) -> bool {
+        self.rules.list().iter().any(|rule| use_by_rule(rule, SetName::List(name), Edition::Four) == NameUse::Allow)
     }
 }

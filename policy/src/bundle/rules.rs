@@ -7,6 +7,8 @@ mod comparisons;
 mod conditions;
 mod contradictions;
 mod coverage;
+pub(crate) mod expression;
+mod failures;
 mod field_uses;
 mod later_actions;
 mod later_fields;
@@ -16,13 +18,17 @@ mod ranges;
 mod references;
 mod risk_providers;
 mod scopes;
+mod set_comparisons;
+mod short_circuit;
 mod source;
 
 pub(crate) use coverage::coverage_warnings;
+pub(crate) use failures::can_fail;
 pub(crate) use field_uses::FieldUses;
 pub(crate) use later_fields::{explain_later_field, is_visible, reads_field, without_later_fields};
 pub(crate) use literals::{Band, Literals};
 pub(crate) use references::Definitions;
+pub(crate) use short_circuit::can_lift_denial;
 pub(crate) use source::{numbers as rule_numbers, rule_spans};
 
 use crate::bundle::actions::{self, RuleAction, Timing};
@@ -68,6 +74,8 @@ pub enum Effect {
 pub(crate) struct Rules {
     pub(crate) literals: Literals,
     pub(crate) field_uses: FieldUses,
+    /// Whether a rule that may apply to a freeze or a veto names an address.
+    pub(crate) protection_names_address: bool,
     list: Vec<Rule>,
     scopes: Scopes,
     conditions: Conditions,
@@ -177,6 +185,7 @@ impl Rules {
             let rule = rules.build_rule(text, d).map_err(|problem| file.error(d.start, problem))?;
             rules.literals.add(&rule.ast);
             rules.field_uses.add(&rule.ast);
+            rules.protection_names_address |= rule.may_be_protective() && !rule.entities("Address").is_empty();
             rules.list.push(rule);
         }
         Ok(rules)
@@ -198,7 +207,7 @@ impl Rules {
 
     /// The keys that rules name, once per mention.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
-        self.list.iter().flat_map(|rule| references::entity_ids("Key", &rule.ast))
+        self.list.iter().flat_map(|rule| rule.entities("Key"))
     }
 
     /// Whether any permit's scope lets somebody use the key. Also true for a bundle without permits, which is only a
@@ -304,7 +313,23 @@ impl Rule {
 
     /// The lists that it names.
     pub(crate) fn lists(&self) -> Vec<&str> {
-        references::entity_ids("List", &self.ast)
+        self.entities("List")
+    }
+
+    /// The IDs of the entities of this type that it names anywhere.
+    pub(crate) fn entities(&self, kind: &str) -> Vec<&str> {
+        references::entity_ids(kind, &self.ast)
+    }
+
+    /// Whether its scope covers a freeze or a veto.
+    pub(crate) fn may_be_protective(&self) -> bool {
+        let named = self.actions();
+        named.is_empty() || named.into_iter().filter_map(actions::find).any(RuleAction::is_protective)
+    }
+
+    /// Whether evaluating it may fail, by the analysis of this edition.
+    pub(crate) fn can_fail(&self, edition: Edition) -> bool {
+        self.clauses().any(|clause| can_fail(clause.body, edition))
     }
 
     /// The actions that its scope names.
@@ -497,9 +522,8 @@ fn check_references(
                 confusable.map_or(finding.problem, |(_, character)| Problem::ConfusableCharacter { character }),
             );
             match finding.error_since {
-                Some(Edition::One) => return Err(error),
-                Some(_) => definitions.warnings.error_or_warn(error)?,
-                None => definitions.warnings.warn(error),
+                Some(since) if definitions.warnings.edition() >= since => return Err(error),
+                Some(_) | None => definitions.warnings.warn(error),
             }
         }
     }

@@ -2,7 +2,7 @@
 
 mod fields;
 
-pub(crate) use fields::{ALLOWANCE_METHODS, Form, SERVICES, TRANSFER_METHODS, TYPES, field_form};
+pub(crate) use fields::{ALLOWANCE_METHODS, FIELDS, Form, SERVICES, TRANSFER_METHODS, TYPES, field_form};
 
 use crate::bundle::risk_providers::LATER_RECORDS;
 use crate::bundle::rules::without_later_fields;

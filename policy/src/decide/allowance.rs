@@ -103,10 +103,13 @@ impl Evaluator<'_> {
         };
         let unlimited = allowance.cap == AllowanceCap::Unlimited;
         let record = self.record(grant, allowance, ("", ""), amount, unlimited);
+        let is_binding = |denial: &Denial| match self.bundle.edition() {
+            Edition::One | Edition::Two | Edition::Three => !denial.forbidden_by.is_empty(),
+            Edition::Four => denial.overrides_permits(),
+        };
         match self.evaluate("sign_allowance", record) {
-            Decision::Deny(Denial { forbidden_by, .. }) if forbidden_by.is_empty() => self.opaque(unknown),
-            Decision::Permit { .. } | Decision::NeedsApproval(_) => self.opaque(unknown),
-            forbidden => forbidden,
+            Decision::Deny(denial) if is_binding(&denial) => Decision::Deny(denial),
+            _ => self.opaque(unknown),
         }
     }
 

@@ -11,8 +11,8 @@ use crate::bundle::rules::{Rule, reads_field};
 use crate::transfers::{Transfer, Transfers, path_text};
 use cedar_policy::RestrictedExpression;
 use std::collections::BTreeSet;
-use tally_domain::Reason;
 use tally_domain::facts::{AssetRef, OpaqueFacts, Payee, TransactionFacts};
+use tally_domain::{Edition, Reason};
 
 impl Evaluator<'_> {
     pub(super) fn transaction(&self, tx: &TransactionFacts) -> Decision {
@@ -114,16 +114,21 @@ impl Evaluator<'_> {
     }
 
     /// Such a payee is often a token account given by mistake, and the funds are then lost. A rule for ordinary
-    /// withdrawals must therefore not permit it: the rule has to ask approvers, or consider the case itself.
+    /// withdrawals must therefore not permit it: the rule has to consider the case itself. Under edition 3 it may ask
+    /// approvers instead, although adding that requirement is a restrictive change.
     fn choose_program_permit(&self, to: &str, permits: &[&Rule]) -> Decision {
-        let is_aware = |rule: &&Rule| !rule.approvals.is_empty() || reads_field(&rule.ast, "tx", "to_program");
+        let approvals_suffice = self.bundle.edition() < Edition::Four;
+        let is_aware = |rule: &&Rule| {
+            approvals_suffice && !rule.approvals.is_empty() || reads_field(&rule.ast, "tx", "to_program")
+        };
         let aware: Vec<_> = permits.iter().copied().filter(is_aware).collect();
         if !aware.is_empty() {
             return self.choose_permit(&aware);
         }
+        let with_approvals = if approvals_suffice { "has @approvals or " } else { "" };
         let why = format!(
             "the payee {to} has no private key: if it is a token account, the funds would be lost; if it is a \
-             program's address, permit the payment with a rule that has @approvals or reads `context.tx.to_program`, \
+             program's address, permit the payment with a rule that {with_approvals}reads `context.tx.to_program`, \
              or name the address under `program_owners` in networks.toml"
         );
         Decision::Deny(*builtin_denial(Reason::TxUnsafe, why))

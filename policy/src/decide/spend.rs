@@ -133,7 +133,12 @@ impl Evaluator<'_> {
 
     fn check_payee(&self, chain: &str, payout: &Payout, one: &Transfer<'_>) -> Result<(), Box<Denial>> {
         let (to, asset) = (&payout.to, self.bundle.assets.find(chain, &payout.asset));
-        let is_listed = || self.bundle.lists.values().any(|list| list.contains(&ListEntry::Address(to.clone())));
+        let any_list_vouches = self.bundle.edition() < Edition::Four;
+        let is_listed = || {
+            let entry = ListEntry::Address(to.clone());
+            let mut lists = self.bundle.lists.iter().filter(|(_, entries)| entries.contains(&entry));
+            lists.any(|(name, _)| any_list_vouches || self.bundle.is_allow_list(name))
+        };
         let why = match (one.payee, asset.zip(payout.decimals), one.to_path) {
             (_, Some((asset, stated)), _) if asset.decimals != stated => {
                 format!(
@@ -144,7 +149,8 @@ impl Evaluator<'_> {
             // The owner is unknown, so the payment would bypass wallet block lists and per-payee limits.
             (Payee::TokenAccount, ..) if !is_listed() => format!(
                 "the owner of token account {to} is unknown: name it as a payee of the request (--payee), let \
-                 the transaction create it if it is missing, or put it into a list"
+                 the transaction create it if it is missing, or put it into a list{}",
+                if any_list_vouches { "" } else { " that a permit requires" }
             ),
             // From edition 3, a rule can permit such a payee.
             _ if self.bundle.edition() < Edition::Three && self.is_unlisted_program(one) => format!(

@@ -6,11 +6,12 @@ use crate::bundle::name_use::{NameUse, SetName};
 use crate::bundle::{Bundle, ROSTER};
 use crate::edit::tables::CLIENT;
 use std::collections::BTreeSet;
+use tally_domain::Edition;
 use tally_domain::roster::{AUDITORS, RosterClient};
 
 use Direction::{Permissive, Restrictive};
 
-pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>) -> Vec<Change> {
+pub(super) fn changes(old: &Bundle, new: &Bundle, edition: Edition, rights: &ProtectiveRights<'_>) -> Vec<Change> {
     let removed = old.roster().clients.iter().filter(|old_client| new.roster().client(&old_client.id).is_none());
     let deleted = |old_client: &RosterClient| {
         let change = Change::new(
@@ -28,7 +29,7 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>)
                 let description = format!("the client is added ({})", describe(new_client));
                 all.push(Change::new(Permissive, ROSTER, new_client.id.as_str(), description));
             }
-            Some(old_client) => all.extend(client_changes(old_client, new_client, old, new, rights)),
+            Some(old_client) => all.extend(client_changes(old_client, new_client, old, new, edition, rights)),
         }
     }
     all
@@ -44,6 +45,7 @@ fn client_changes(
     new_client: &RosterClient,
     old: &Bundle,
     new: &Bundle,
+    edition: Edition,
     rights: &ProtectiveRights<'_>,
 ) -> Vec<Change> {
     // The pattern is exhaustive, so a new roster field does not compile until it is handled here. The operators'
@@ -72,15 +74,8 @@ fn client_changes(
     all.extend((&before - &after).iter().map(tls_key_removal));
     all.extend((&after - &before).iter().map(|key| change(Permissive, format!("TLS key {key} is added"))));
     let (before, after) = (set(&old_client.groups), set(groups));
-    let group_use = |group| {
-        let group = SetName::Group(group);
-        group.used_by(old.rules.list(), old.edition()).combine(group.used_by(new.rules.list(), old.edition()))
-    };
-    let revoked = |group| {
-        let mut revoked = rights.affected_through(SetName::Group(group), old, new);
-        revoked.retain(|revoked| revoked.client == *id);
-        revoked
-    };
+    let group_use = |group| SetName::Group(group).use_for_change(old, new, edition);
+    let revoked = |group| rights.affected_by_membership(id, SetName::Group(group), old, new);
     for group in &before - &after {
         // Leaving a group that a forbid names lets the client do more.
         let is_restrictive = matches!(group_use(group), NameUse::Unused | NameUse::Allow);

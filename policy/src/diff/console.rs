@@ -1,6 +1,6 @@
 //! Compares `console.toml` in two bundles: console URLs, passkeys and views (grants of read access to user groups).
-//! Removals are restrictive, and additions are permissive. From edition 3 on, a removal is permissive too if a
-//! user may need that URL or passkey to freeze or veto.
+//! Removals are restrictive, and additions are permissive. A removal is permissive too if a user may need
+//! that URL or passkey to freeze or veto.
 
 use super::protective_rights::ProtectiveRights;
 use super::{Change, Direction, Step};
@@ -51,7 +51,10 @@ pub(super) fn changes(active: &Bundle, next: &Bundle, rights: &ProtectiveRights<
             );
         }
         let has_passkey = |one: &EnrolledPasskey| {
-            counterpart.is_some_and(|counterpart| counterpart.passkeys.iter().any(|other| covers(other, one, edition)))
+            let id_matters =
+                edition >= Edition::Three || !rights.held_through_passkeys(active, |user| *user == one.user).is_empty();
+            counterpart
+                .is_some_and(|counterpart| counterpart.passkeys.iter().any(|other| covers(other, one, id_matters)))
         };
         for one in this.passkeys.iter().filter(|one| !has_passkey(one)) {
             let kind = if one.passkey.synced { "synced" } else { "device-bound" };
@@ -86,9 +89,9 @@ pub(super) fn can_approve_or_sign(bundle: &Bundle, passkey: &EnrolledPasskey) ->
 }
 
 /// Whether `one` is the same passkey as `other`, with at least the same rights. The console looks passkeys up by ID, so
-/// changing the ID disables a passkey. Editions before 3 ignore that.
-fn covers(one: &EnrolledPasskey, other: &EnrolledPasskey, edition: Edition) -> bool {
+/// changing the ID disables a passkey. Editions before 3 ignore that, unless the passkey can freeze or veto.
+fn covers(one: &EnrolledPasskey, other: &EnrolledPasskey, id_matters: bool) -> bool {
     let is_same =
         (&one.user, &one.passkey.key, one.passkey.synced) == (&other.user, &other.passkey.key, other.passkey.synced);
-    is_same && (edition < Edition::Three || one.passkey.id == other.passkey.id) && one.admin >= other.admin
+    is_same && (!id_matters || one.passkey.id == other.passkey.id) && one.admin >= other.admin
 }

@@ -3,18 +3,17 @@
 
 use super::protective_rights::ProtectiveRights;
 use super::{Change, Direction, Step, join_first, payees};
-use crate::bundle::name_use::{NameUse, SetName, list_use};
+use crate::bundle::name_use::{NameUse, SetName};
 use crate::bundle::{Bundle, ListEntry};
 use std::collections::BTreeSet;
+use tally_domain::Edition;
 
-pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>) -> Vec<Change> {
+pub(super) fn changes(old: &Bundle, new: &Bundle, edition: Edition, rights: &ProtectiveRights<'_>) -> Vec<Change> {
     let names: BTreeSet<&String> = old.lists.keys().chain(new.lists.keys()).collect();
     let mut all = Vec::new();
     for name in names {
         let list = SetName::List(name);
-        let use_in = |bundle: &Bundle| list_use(name, bundle.rules.list(), &bundle.limits, old.edition());
-        // Consider the rules of both bundles, because either set of rules may use the list while its bundle is active.
-        let used = use_in(old).combine(use_in(new));
+        let used = list.use_for_change(old, new, edition);
         let change = |restrictive_use: NameUse, bundle: &Bundle, entries: &[&ListEntry], verb: &str| {
             let direction = if used == restrictive_use { Direction::Restrictive } else { Direction::Permissive };
             let shown = join_first(entries.iter().map(|entry| bundle.describe_entry(entry)));
@@ -23,12 +22,12 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>)
         };
         let (added, removed) = (difference(name, new, old), difference(name, old, new));
         if !added.is_empty() {
-            let may_deny = matches!(list.used_by(new.rules.list(), old.edition()), NameUse::Deny | NameUse::Mixed);
+            let may_deny = matches!(list.used_by(new.rules.list(), edition), NameUse::Deny | NameUse::Mixed);
             all.push(change(NameUse::Deny, new, &added, "added").made_by(Step::AddEntries).may_restrict(may_deny));
         }
         if !removed.is_empty() {
             let may_allow = used == NameUse::Mixed
-                && matches!(list.used_by(old.rules.list(), old.edition()), NameUse::Allow | NameUse::Mixed);
+                && matches!(list.used_by(old.rules.list(), edition), NameUse::Allow | NameUse::Mixed);
             let step = if may_allow { Step::BlockEntries } else { Step::RemoveEntries };
             all.push(change(NameUse::Allow, old, &removed, "removed").made_by(step).may_restrict(may_allow));
         }

@@ -2,19 +2,18 @@
 
 use super::protective_rights::ProtectiveRights;
 use super::{Change, Direction, Step};
-use crate::bundle::name_use::can_fail;
 use crate::bundle::rules::{Effect, Rule};
 use crate::bundle::{Bundle, POLICY, Quorum, format_duration};
 use std::collections::BTreeSet;
-use tally_domain::ClientId;
+use tally_domain::{ClientId, Edition};
 
 use Direction::{Permissive, Restrictive};
 
-pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>) -> Vec<Change> {
+pub(super) fn changes(old: &Bundle, new: &Bundle, edition: Edition, rights: &ProtectiveRights<'_>) -> Vec<Change> {
     let (before, after) = (old.rules.list(), new.rules.list());
     let find = |rules: &'_ [Rule], id: &str| rules.iter().position(|r| r.id == id);
     let removed = before.iter().filter(|rule| find(after, &rule.id).is_none());
-    let mut all: Vec<_> = removed.map(|rule| removal_change(rule, new, rights)).collect();
+    let mut all: Vec<_> = removed.map(|rule| removal_change(rule, new, edition, rights)).collect();
     for rule in after {
         let previous = find(before, &rule.id).and_then(|index| before.get(index));
         all.extend(previous.and_then(|previous| approval_window(previous, rule)));
@@ -51,7 +50,7 @@ fn approval_window(old: &Rule, new: &Rule) -> Option<Change> {
     })
 }
 
-fn removal_change(rule: &Rule, new: &Bundle, rights: &ProtectiveRights<'_>) -> Change {
+fn removal_change(rule: &Rule, new: &Bundle, edition: Edition, rights: &ProtectiveRights<'_>) -> Change {
     let removed_client = only_client(rule).filter(|client| new.roster().clients.iter().all(|c| c.id != *client));
     let (direction, description) = match (rule.effect, removed_client.clone()) {
         // No client remains whose requests the rule could have denied, by matching or by failing.
@@ -62,7 +61,7 @@ fn removal_change(rule: &Rule, new: &Bundle, rights: &ProtectiveRights<'_>) -> C
             (Restrictive, format!("a permit is removed with {client}, the only client it applied to"))
         }
         (Effect::Forbid, None) => (Permissive, "a forbid is removed".into()),
-        (Effect::Permit, None) if can_fail(&rule.ast) => (
+        (Effect::Permit, None) if rule.can_fail(edition) => (
             Permissive,
             "a permit is removed whose evaluation could fail, and such a failure denies the request".into(),
         ),

@@ -1,9 +1,11 @@
 //! Determines statically, from a rule's Cedar JSON, whether it matches a client's requests for an action. The client,
 //! its groups and the action are known. The request's facts are unknown and may have any value.
 
-use crate::bundle::name_use::can_fail;
-use crate::bundle::rules::Rule;
+use crate::bundle::actions;
+use crate::bundle::rules::expression::{Clause, operation};
+use crate::bundle::rules::{Rule, can_fail};
 use serde_json::Value;
+use tally_domain::Edition;
 use tally_domain::roster::RosterClient;
 
 /// Whether a rule or expression is true for all, possibly some, or none of the requests. `Always` and `Never` also say
@@ -17,13 +19,14 @@ pub(crate) enum Holds {
 
 use Holds::{Always, Maybe, Never};
 
-/// Whether the rule matches this client's requests for this action. Action groups are not expanded, so pass only an
-/// action that is in no group.
-pub(crate) fn rule_matches(rule: &Rule, client: &RosterClient, action: &str) -> Holds {
-    let request = PartialRequest { client, action };
-    let scope = ["principal", "action", "resource"].map(|variable| request.scope(variable, &rule.ast));
-    let conditions = rule.ast.get("conditions").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-    let parts = scope.into_iter().chain(conditions.iter().map(|condition| request.condition(condition)));
+/// Whether the rule matches this client's requests for this action, by the analysis of this edition. The action must be
+/// in no action group, and its resource must be a key.
+///
+/// Only the analysis of edition 4 is sound. The earlier one says how released versions classify a change.
+pub(crate) fn rule_matches(rule: &Rule, client: &RosterClient, action: &str, edition: Edition) -> Holds {
+    let request = PartialRequest { client, action, edition };
+    let scope = ["principal", "action", "resource"].map(|variable| (request.scope(variable, &rule.ast), false));
+    let parts = scope.into_iter().chain(rule.clauses().map(|clause| request.clause(&clause)));
     parts.fold((Always, false), and).0
 }
 
@@ -54,37 +57,42 @@ fn from_bool(result: bool) -> Holds {
 struct PartialRequest<'a> {
     client: &'a RosterClient,
     action: &'a str,
+    edition: Edition,
 }
 
 impl PartialRequest<'_> {
-    fn scope(&self, variable: &str, ast: &Value) -> (Holds, bool) {
-        let Some(constraint) = ast.get(variable) else { return (Maybe, false) };
-        let operator = constraint.get("op").and_then(Value::as_str).unwrap_or_default();
-        let one = constraint.get("entity").map(|entity| self.is_in(variable, entity));
-        let result = match (operator, one, constraint.get("entities").and_then(Value::as_array)) {
-            ("All" | "all", ..) => Always,
-            ("==" | "in", Some(result), _) => result,
-            ("in", None, Some(entities)) => any(entities.iter().map(|entity| self.is_in(variable, entity))),
-            _ => Maybe,
-        };
-        (result, false)
+    fn is_sound(&self) -> bool {
+        self.edition >= Edition::Four
     }
 
-    fn condition(&self, condition: &Value) -> (Holds, bool) {
-        let (Some(kind), Some(body)) = (condition.get("kind").and_then(Value::as_str), condition.get("body")) else {
-            return (Maybe, true);
-        };
-        let result = self.expression(body);
-        (if kind == "when" { result } else { not(result) }, can_fail(body))
+    fn scope(&self, variable: &str, ast: &Value) -> Holds {
+        let Some(constraint) = ast.get(variable) else { return Maybe };
+        let operator = constraint.get("op").and_then(Value::as_str).unwrap_or_default();
+        match (operator, constraint.get("entity"), constraint.get("entities").and_then(Value::as_array)) {
+            ("All" | "all", ..) => Always,
+            ("==", Some(entity), _) => self.equals(variable, entity),
+            ("in", Some(entity), _) => self.is_in(variable, entity),
+            ("in", None, Some(entities)) => any(entities.iter().map(|entity| self.is_in(variable, entity))),
+            ("is", ..) if self.is_sound() => {
+                let within = constraint.get("in").map(|within| within.get("entity").unwrap_or(&Value::Null));
+                let is_member = within.map_or(Always, |entity| self.is_in(variable, entity));
+                and((has_type(variable, constraint), false), (is_member, false)).0
+            }
+            _ => Maybe,
+        }
+    }
+
+    fn clause(&self, clause: &Clause<'_>) -> (Holds, bool) {
+        let result = self.expression(clause.body);
+        (if clause.is_when { result } else { not(result) }, can_fail(clause.body, self.edition))
     }
 
     fn expression(&self, expression: &Value) -> Holds {
-        let only = expression.as_object().filter(|fields| fields.len() == 1).and_then(|fields| fields.iter().next());
-        let Some((operator, operands)) = only else { return Maybe };
+        let Some((operator, operands)) = operation(expression) else { return Maybe };
         let part = |side: &str| operands.get(side).unwrap_or(&Value::Null);
         let (left, right) = (part("left"), part("right"));
-        let holds = |part: &Value| (self.expression(part), can_fail(part));
-        match operator.as_str() {
+        let holds = |part: &Value| (self.expression(part), can_fail(part, self.edition));
+        match operator {
             "Value" => operands.as_bool().map_or(Maybe, from_bool),
             "&&" => and(holds(left), holds(right)).0,
             // De Morgan's law: `a || b` equals `!(!a && !b)`.
@@ -98,6 +106,8 @@ impl PartialRequest<'_> {
                 Never => self.expression(part("else")),
                 Maybe => Maybe,
             },
+            // The remaining operators evaluate all of their operands.
+            _ if self.is_sound() && can_fail(expression, self.edition) => Maybe,
             "==" => self.equality(left, right),
             "!=" => not(self.equality(left, right)),
             "in" => match (variable(left), right.get("Set").and_then(Value::as_array)) {
@@ -107,28 +117,50 @@ impl PartialRequest<'_> {
                 (Some(variable), None) => literal(right).map_or(Maybe, |entity| self.is_in(variable, entity)),
                 (None, _) => Maybe,
             },
+            "has" if self.is_sound() && variable(left) == Some("context") => {
+                let record = actions::find(self.action).map(|action| action.record);
+                part("attr").as_str().map_or(Maybe, |name| from_bool(name == "now" || Some(name) == record))
+            }
             _ => Maybe,
         }
     }
 
     fn equality(&self, left: &Value, right: &Value) -> Holds {
         match (variable(left), literal(right), variable(right), literal(left)) {
-            (Some(variable), Some(entity), ..) | (_, _, Some(variable), Some(entity)) => self.is_in(variable, entity),
+            (Some(variable), Some(entity), ..) | (_, _, Some(variable), Some(entity)) => self.equals(variable, entity),
             _ => Maybe,
         }
     }
 
-    /// Whether the variable equals this entity or is in it. No client is a group, so one check serves both.
+    /// Whether the variable equals this entity. A client never equals one of its groups.
+    fn equals(&self, variable: &str, entity: &Value) -> Holds {
+        match (variable, type_and_id(entity)) {
+            ("principal", Some(("Group", _))) if self.is_sound() => Never,
+            _ => self.is_in(variable, entity),
+        }
+    }
+
+    /// Whether the variable equals this entity or is in it.
     fn is_in(&self, variable: &str, entity: &Value) -> Holds {
-        let entity = entity.get("__entity").unwrap_or(entity);
-        let text = |field: &str| entity.get(field).and_then(Value::as_str);
-        match (variable, text("type"), text("id")) {
-            ("principal", Some("Client"), Some(id)) => from_bool(self.client.id.as_str() == id),
-            ("principal", Some("Group"), Some(id)) => from_bool(self.client.groups.iter().any(|group| group == id)),
-            ("action", Some("Action"), Some(id)) => from_bool(self.action == id),
+        match (variable, type_and_id(entity)) {
+            ("principal", Some(("Client", id))) => from_bool(self.client.id.as_str() == id),
+            ("principal", Some(("Group", id))) => from_bool(self.client.groups.iter().any(|group| group == id)),
+            ("action", Some(("Action", id))) => from_bool(self.action == id),
+            ("resource", Some(("Domain", _))) if self.is_sound() => Never,
             _ => Maybe,
         }
     }
+}
+
+/// Whether the variable has the type that an `is` in the scope names.
+fn has_type(variable: &str, constraint: &Value) -> Holds {
+    let own = if variable == "principal" { "Client" } else { "Key" };
+    constraint.get("entity_type").and_then(Value::as_str).map_or(Maybe, |named| from_bool(named == own))
+}
+
+fn type_and_id(entity: &Value) -> Option<(&str, &str)> {
+    let entity = entity.get("__entity").unwrap_or(entity);
+    Some((entity.get("type")?.as_str()?, entity.get("id")?.as_str()?))
 }
 
 fn any(all: impl Iterator<Item = Holds>) -> Holds {

@@ -27,6 +27,7 @@ pub(crate) enum Step {
     AddEntries,
     /// Removes the entries that the new bundle removes from the list.
     RemoveEntries,
-    /// Forbids paying those entries instead. This is restrictive even if removing them is not.
+    /// Forbids those entries instead, in the fields that rules test against the list.
+    /// This is restrictive even if removing them is not.
     BlockEntries,
 }

@@ -17,6 +17,15 @@ pub enum CoverageGap {
         /// How to have them counted.
         remedy: &'static str,
     },
+    /// The permit allows allowances, which a limit on transfers does not count.
+    #[error(
+        "grants allowances, which limit `{limit}` does not count, so a spender could take more than that limit; add a \
+         limit with `action = \"sign_allowance\"`"
+    )]
+    Allowances {
+        /// The limit that counts only the action `sign`.
+        limit: LimitId,
+    },
     /// No amount limit counts the funding of deposit addresses.
     #[error(
         "funds deposit addresses with {asset}, and no amount limit counts that, so a thief could move the treasury to \

@@ -215,6 +215,14 @@ pub enum Problem {
         /// The other spelling.
         other: String,
     },
+    /// A comparison with a group or a list, where a test of membership was meant.
+    #[error("no member ever equals `{kind}::\"{name}\"`; use `in` to test membership")]
+    ComparedWithSet {
+        /// The entity's type.
+        kind: &'static str,
+        /// The name of the group or list.
+        name: String,
+    },
     /// A field that would have to equal two literals.
     #[error("`{field}` is never both `{one}` and `{other}`, so this condition never holds; use `||` to match either")]
     Contradiction {

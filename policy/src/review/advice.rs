@@ -3,6 +3,7 @@
 //! A permit is a Cedar `permit` rule. A quorum in this file is a rule's approval requirement, such as two approvers
 //! from one group. A client's operators are the approvers who run that client; they cannot approve its requests.
 
+use super::editions::is_solana;
 use crate::bundle::rules::Effect;
 use crate::bundle::{Bundle, Files};
 use crate::example::EXAMPLE;
@@ -59,7 +60,6 @@ fn rent_warnings(bundle: &Bundle) -> Vec<String> {
         return Vec::new();
     }
     let listed = || bundle.networks.keys().filter_map(|key| Some((key, bundle.networks.get(key)?)));
-    let is_solana = |chain: &str| ExactNetwork::of_chain(chain).map(ExactNetwork::main) == Some(ExactNetwork::Solana);
     let unpriced = listed().filter(|(_, network)| is_solana(&network.chain) && network.rent_per_byte.is_none());
     let mut subjects: Vec<_> = unpriced.map(|(key, _)| format!("Solana key `{key}`")).collect();
     // A key that the file does not name is on the main network.

@@ -34,7 +34,10 @@ pub fn run(old: &Path, new: &Path) -> anyhow::Result<CommandOutput> {
 
 fn output(old: BundleSource<'_>, new: BundleSource<'_>) -> CommandOutput {
     let (lines, json) = describe_draft(old, new);
-    review::append(CommandOutput::success(lines.join("\n"), json), &Review::new(new.bundle, new.files))
+    review::append(
+        CommandOutput::success(lines.join("\n"), json),
+        &Review::of_draft(Some(old.bundle), new.bundle, new.files),
+    )
 }
 
 /// As [`describe`], and offers two bundles if some changes need not wait for the time lock.

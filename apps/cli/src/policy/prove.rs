@@ -80,7 +80,7 @@ pub async fn run(dir: &Path, against: Option<&Path>) -> anyhow::Result<CommandOu
         }
     }
     drop(progress);
-    Ok(render(&draft, old.as_ref(), &findings, &Review::new(&draft, &files)))
+    Ok(render(&draft, old.as_ref(), &findings, &Review::of_draft(old.as_ref(), &draft, &files)))
 }
 
 struct Finding {

@@ -81,7 +81,7 @@ impl Sign {
             None => None,
         };
         let ceremonies = check_transcripts(&self.transcripts, previous.as_ref().map(|read| &read.bundle), &bundle)?;
-        let review = Review::new(&bundle, &files);
+        let review = Review::of_draft(previous.as_ref().map(|read| &read.bundle), &bundle, &files);
         if review.has_failed() {
             self.refuse_unless_ignored("the draft fails its review", &review)?;
         }

@@ -34,6 +34,12 @@ export const changes: Rules = {
       "删除一条求值可能出错的允许规则，而求值出错会使请求被拒绝",
     ],
     ["the rule's effect, scope or conditions have changed", "规则的效果、范围或条件有变更"],
+    ["the rules deny a freeze or a veto that they permitted", "规则将拒绝此前允许的冻结或否决"],
+    ["payments are no longer checked under these other identifiers: {code*}", "付款不再按以下其他账户标识检查：{0}"],
+    [
+      "the rules name other BICs, which changes `context.payment.banks`",
+      "规则中出现的 BIC 有变更，这会改变 `context.payment.banks`",
+    ],
     ["approvals change from {quorums} to {quorums}", "所需审批由“{0}”改为“{1}”"],
     ["the approval window changes from {duration} to {duration}", "审批时限由 {0}改为 {1}"],
 
@@ -46,6 +52,17 @@ export const changes: Rules = {
     [
       "the limit's window is longer; budgets in use are blocked for up to the difference, unless the limit gets a new ID",
       "限额的时间窗口变长；除非为该限额换用新的 ID，否则使用中的额度将暂时不可用，最长为新旧窗口之差",
+    ],
+    ["the limit gets a new ID, which restarts its count", "限额换用新的 ID，因而重新开始计数"],
+    ["the limit counts by other fields, which restarts its count", "限额改按其他字段统计，因而重新开始计数"],
+    ["the limit counts in a smaller unit, which restarts its count", "限额改用更小的单位统计，因而重新开始计数"],
+    [
+      "the limit counts in a larger unit; budgets in use are blocked for up to its window, unless the limit gets a new ID, which restarts its count",
+      "限额改用更大的单位统计；使用中的额度将暂时不可用，最长为一个时间窗口，除非为该限额换用新的 ID 并重新开始计数",
+    ],
+    [
+      "the new edition identifies some bank accounts differently, which restarts the count for those payees",
+      "新版策略格式对部分银行账户的识别方式不同，这些收款方因而重新开始计数",
     ],
     ["the limit's scope or window has changed", "限额的范围或时间窗口有变更"],
 

@@ -3,6 +3,7 @@
 //! A field's *form* is the kind of value that it holds, such as an address or a currency code. Rules are inspected in
 //! Cedar's JSON representation.
 
+use super::expression::path;
 use super::ranges::{canonical_operator, range};
 use super::references::{Definitions, Finding, entity_ids};
 use super::{canonical, paths};
@@ -328,17 +329,6 @@ pub(super) fn sides(operands: &Value) -> Option<(&Value, &Value)> {
         Some(_) => None,
         None => Some((operands.get("left")?, operands.get("right").or_else(|| operands.get("pattern"))?)),
     }
-}
-
-/// The names after `context` in `context.RECORD.FIELD`.
-pub(super) fn path(expression: &Value) -> Option<Vec<&str>> {
-    if let Some(variable) = expression.get("Var") {
-        return (variable.as_str()? == "context").then(Vec::new);
-    }
-    let link = expression.get(".")?;
-    let mut path = path(link.get("left")?)?;
-    path.push(link.get("attr")?.as_str()?);
-    Some(path)
 }
 
 /// Returns the literals that a field is compared with: a single one, or the members of a set. A pattern without `*`

@@ -1,6 +1,7 @@
 //! Finds rule conditions that can never hold, such as `context.tx.asset == "ETH" && context.tx.asset == "DAI"`.
 
-use super::comparisons::{path, sides};
+use super::comparisons::sides;
+use super::expression::path;
 use super::references::Finding;
 use crate::error::Problem;
 use serde_json::Value;

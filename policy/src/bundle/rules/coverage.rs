@@ -2,7 +2,8 @@
 //!
 //! The checks are heuristics. They take the keys and the values that a rule mentions as the only ones that it permits.
 
-use super::comparisons::{path, sides};
+use super::comparisons::sides;
+use super::expression::path;
 use super::{Effect, Rule, reads_field, rule_spans};
 use crate::bundle::actions::{CONSOLIDATE, FEE, FUND_DEPOSIT};
 use crate::bundle::{ArgType, Bundle, CALLS, Cap, Limit, POLICY, is_call};
@@ -32,6 +33,7 @@ fn gaps<'a>(bundle: &'a Bundle, rule: &'a Rule) -> impl Iterator<Item = Coverage
     rule.actions().into_iter().filter_map(move |action| {
         let check: fn(&Permit<'_>) -> Option<CoverageGap> = match action {
             FUND_DEPOSIT => |permit| permit.unlimited_funding(),
+            "sign_allowance" => |permit| permit.uncounted_allowances(),
             CONSOLIDATE => |permit| permit.incomplete_consolidation(),
             "sign" if bundle.wallets.keys().next().is_some() => |permit| permit.outdated_sweep(),
             "sign_typed_data" | "sign_opaque" | CALLS => |permit| permit.uncounted_batches(),
@@ -128,6 +130,26 @@ impl<'a> Permit<'a> {
                 }
             }),
         }
+    }
+
+    /// Looks for a token whose transfers are limited, and whose allowances the rule may permit without a limit.
+    fn uncounted_allowances(&self) -> Option<CoverageGap> {
+        let counting = self.limits(&[None, Some("sign_allowance")]);
+        let assets = compared_values(&self.rule.ast, "allowance", "asset");
+        let is_passed = |limit: &&Limit| {
+            let Some(asset) = limit.scope.asset.as_deref() else { return false };
+            let key = self.key.or(limit.scope.key.as_deref());
+            let counts = |other: &&Limit| {
+                other.scope.asset == limit.scope.asset
+                    && other.scope.key.as_deref().is_none_or(|other| Some(other) == key)
+            };
+            self.bundle.assets.is_on_evm(asset)
+                && !self.bundle.assets.is_native_coin(asset)
+                && (assets.is_empty() || assets.contains(&asset))
+                && !counting.iter().any(counts)
+        };
+        let limit = self.limits(&[Some("sign")]).into_iter().find(is_passed)?;
+        Some(CoverageGap::Allowances { limit: limit.id.clone() })
     }
 
     /// Checks the assets that the rule names. A rule for any asset needs a limit for each one whose payouts have one.

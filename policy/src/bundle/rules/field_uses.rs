@@ -5,7 +5,8 @@
 //! lies among those literals. Every other use, such as arithmetic or a comparison of two fields, may depend on the
 //! exact value.
 
-use super::comparisons::{path, sides};
+use super::comparisons::sides;
+use super::expression::path;
 use serde_json::Value;
 use std::collections::BTreeSet;
 

@@ -21,7 +21,7 @@ pub(crate) type Band = (Option<i64>, Option<i64>);
 
 impl Literals {
     /// Adds the literals of a rule, given as Cedar JSON.
-    pub(super) fn add(&mut self, rule: &Value) {
+    pub(crate) fn add(&mut self, rule: &Value) {
         match rule {
             Value::String(text) => {
                 self.decimals.extend(parse_decimal(text));
@@ -46,6 +46,11 @@ impl Literals {
     /// Whether a rule may depend on the value of a field with this name.
     pub(crate) fn has_field(&self, name: &str) -> bool {
         self.fields.contains(name)
+    }
+
+    /// The integers, in ascending order.
+    pub(crate) fn integers(&self) -> impl Iterator<Item = i64> {
+        self.integers.iter().copied()
     }
 
     /// Returns a decimal's band. Two decimals in the same band compare identically with every decimal in the rules.

@@ -42,6 +42,7 @@ pub(super) struct Finding {
 pub(super) fn findings(rule: &Value, definitions: &Definitions<'_>) -> Vec<Finding> {
     let mut found = contradictions(rule);
     collect(rule, definitions, &mut found);
+    found.extend(super::set_comparisons::findings(rule));
     found.extend(super::risk_providers::findings(rule, definitions.risk_providers));
     found
 }

@@ -48,7 +48,7 @@ impl LoadedDraft {
     /// Describes the draft's changes to the `active` bundle. Its own predecessor may be a first bundle in between.
     pub fn describe(&self, node: &Node, active: &Bundle, previous: &Bundle) -> ApiResult {
         let (draft, header) = (&self.bundle, self.signed.header());
-        let review = Review::new(draft, &self.files);
+        let review = Review::of_draft(Some(previous), draft, &self.files);
         // The review reports cases that cannot be read.
         let cases = Case::load_all(draft, &self.files).unwrap_or_default();
         let changed_cases = cases.iter().zip(review.cases.iter().flatten()).filter_map(|(case, is)| {
