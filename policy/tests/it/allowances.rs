@@ -524,3 +524,24 @@ fn allowance_rules_with_unknown_values_are_rejected() {
     change(&mut files, "assets.toml", "decimals = 0", "decimals = 1");
     assert!(load_error(&files).to_string().contains("number of decimals for NFTs"), "{}", load_error(&files));
 }
+
+#[test]
+fn from_edition_4_a_rule_that_fails_denies_an_allowance_of_an_unlisted_token() {
+    let unlimited = tx("approve", vec![allowance(AssetRef::Contract(STRANGER.into()), AllowanceCap::Unlimited)]);
+    for (effect, edition) in [("forbid", 3), ("forbid", 4), ("permit", 4)] {
+        let rules = format!(
+            r#"@id("opaque") permit (principal, action == Action::"sign_opaque", resource);
+               @id("short") {effect} (principal, action == Action::"sign_allowance", resource)
+               when {{ context.allowance.expires_minutes * 60 > 3600 }};"#
+        );
+        let mut files = example_with("policy.cedar", &rules);
+        files.insert("bundle.toml".into(), format!("version = 1\nedition = {edition}\n").into());
+        let bundle = bundle(&files);
+        let warnings = tally_policy::Review::new(&bundle, &files).warnings.concat();
+        assert_eq!(warnings.contains("rule `short` can fail to evaluate"), edition == 3);
+        match edition {
+            3 => assert_eq!(decision_for(&bundle, &unlimited), permit("opaque")),
+            _ => assert!(denied(decision_for(&bundle, &unlimited)).errors.concat().contains("overflow")),
+        }
+    }
+}

@@ -186,6 +186,25 @@ fn newer_format_versions_are_reported() {
 }
 
 #[test]
+fn a_successor_cannot_choose_the_unit_of_a_limit() {
+    use crate::limits::units::{BNB_CHAIN, activated, draft};
+    let first = activated(&draft(1, 4, &[]), None);
+    let honest = signed(&draft(2, 4, &[BNB_CHAIN]), Some(&first), &[]);
+    let edits: [fn(&mut Vec<LimitUnit>); 4] = [
+        Vec::clear,
+        |units| units[0].decimals = 7,
+        |units| units[0].decimals = 18,
+        |units| units.push(LimitUnit { limit: "vendor-hour".into(), decimals: 6 }),
+    ];
+    for edit in edits {
+        let mut forged = edited(&honest, |body| edit(&mut body.limit_units));
+        [ERIN, FRANK].into_iter().for_each(|seed| forged.sign(&key(seed)));
+        let error = refused_at(&forged, Trust::SuccessorOf(&first), EVENING).to_string();
+        assert!(error.starts_with("limits.toml: the unit of a limit here is not the one"), "{error}");
+    }
+}
+
+#[test]
 fn bundle_encoding_is_canonical() {
     let twice = |body: &mut Body| body.files.push(body.files.last().unwrap().clone());
     let unsorted = |body: &mut Body| body.files.reverse();
@@ -246,6 +265,16 @@ pub struct Body {
     loosening_delay_ms: u64,
     #[prost(message, repeated, tag = "8")]
     files: Vec<File>,
+    #[prost(message, repeated, tag = "9")]
+    limit_units: Vec<LimitUnit>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct LimitUnit {
+    #[prost(string, tag = "1")]
+    limit: String,
+    #[prost(uint32, tag = "2")]
+    decimals: u32,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

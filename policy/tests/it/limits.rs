@@ -1,5 +1,6 @@
 //! Limits: which match, what is charged, and what is refused when they are loaded.
 
+pub mod units;
 mod validation;
 
 use crate::common::bundle::*;

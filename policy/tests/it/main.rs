@@ -40,6 +40,7 @@ mod nodes;
 mod own_addresses;
 mod passkey_changes;
 mod payments;
+mod protection;
 mod psbts;
 mod reference;
 mod renewals;

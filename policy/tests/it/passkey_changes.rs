@@ -23,8 +23,9 @@ fn operator_can_veto(old: &Files, new: &Files) -> bool {
 #[test]
 fn changing_a_passkey_id_can_be_vetoed() {
     let renamed = |edition| with(&active(edition), &[("console.toml", "id = \"Zg\"", "id = \"Zw\"")]);
-    assert!(diff(&active(2), &renamed(2)).is_empty());
-    assert!(operator_can_veto(&active(3), &renamed(3)));
+    for edition in [2, 3] {
+        assert!(operator_can_veto(&active(edition), &renamed(edition)));
+    }
 }
 
 #[test]

@@ -537,3 +537,22 @@ fn rules_can_construct_decimals_only_from_literals() {
     let why = load_error(&files(rule)).to_string();
     assert!(why.contains("non-literal"), "{why}");
 }
+
+#[test]
+fn a_split_draft_stops_debiting_a_removed_account_and_still_pays_into_it() {
+    let rules = r#"@id("any") permit (principal, action == Action::"sign_payment", resource);
+        @id("own") forbid (principal, action == Action::"sign_payment", resource)
+        unless { context.payment.debtor in List::"own" };"#;
+    let listing = |accounts: &str| {
+        let mut files = crate::split::active(4);
+        files.retain(|path, _| !path.starts_with("tests/"));
+        crate::split::with(&files, &[("policy.cedar", "", rules), ("lists/own.txt", "", accounts)])
+    };
+    let (found, _) = crate::split::checked_split(&listing(&format!("{OURS}\n{UNKNOWN}")), &listing(OURS));
+    assert!(found.deferred.is_empty());
+    let first = found.pair.unwrap().first;
+    let mut payment = file(vec![vec![transfer_of(1, UNKNOWN)]]);
+    assert_eq!(pay(&first, payment.clone()), permit("any"));
+    payment.blocks[0].debtor = Account::parse(UNKNOWN).unwrap();
+    assert_eq!(denied(pay(&first, payment)).forbidden_by, ["removed-payment-debtor-2-sign_payment"]);
+}

@@ -273,3 +273,68 @@ fn first_edition_rejects_bitcoin_and_solana_features() {
     }
     assert!(policy_error(&rule("context.tx.method == \"consolidate\"")).contains("no method"));
 }
+
+/// The example under this edition, with only these rules.
+fn with_rules(edition: u8, rules: &str) -> Files {
+    let mut files = wallets();
+    files.insert("bundle.toml".into(), format!("version = 1\nedition = {edition}\n").into());
+    files.insert("policy.cedar".into(), rules.into());
+    files.insert("lists/accounts.txt".into(), OTHER.into());
+    files.remove("limits.toml");
+    files
+}
+
+fn review_warnings(old: &Files, new: &Files) -> String {
+    tally_policy::Review::of_draft(Some(&bundle(old)), &bundle(new), new).warnings.join("\n")
+}
+
+#[test]
+fn from_edition_4_only_a_list_that_a_permit_requires_vouches_for_a_token_account() {
+    let anyone = r#"@id("anyone") permit (principal, action == Action::"sign", resource == Key::"sol");"#;
+    for (effect, clause, vouches) in
+        [("permit", "when", true), ("permit", "unless", false), ("forbid", "when", false), ("forbid", "unless", false)]
+    {
+        let rules = format!(
+            r#"{anyone} @id("x") {effect} (principal, action == Action::"sign", resource == Key::"btc")
+               {clause} {{ context.tx.to in List::"accounts" }};"#
+        );
+        let [old, new] = [3, 4].map(|edition| with_rules(edition, &rules));
+        assert_eq!(verdict(&old, "sol", &usdc(OTHER, Payee::TokenAccount)), "anyone");
+        assert_eq!(
+            verdict(&new, "sol", &usdc(OTHER, Payee::TokenAccount)),
+            if vouches { "anyone" } else { "TX_UNSAFE" }
+        );
+        assert_eq!(review_warnings(&old, &old).contains("list `accounts` lets any Solana token account"), !vouches);
+        assert_eq!(review_warnings(&old, &new).contains("list `accounts` no longer vouches"), !vouches);
+        assert!(!review_warnings(&new, &new).contains("list `accounts`"));
+    }
+}
+
+#[test]
+fn from_edition_4_approvals_alone_do_not_permit_a_program_address() {
+    let program = SpendFacts { terms: solana_terms(None, None), ..usdc(OTHER, Payee::ProgramAddress) };
+    // Without a durable nonce, a payment that a rule permits with approvals expires first.
+    for (condition, expected) in [("true", "TX_UNSAFE"), ("context.tx.to_program", "BLOCKHASH_EXPIRED")] {
+        let rule = format!(
+            r#"@id("x") @approvals("1 of treasury") permit (principal, action == Action::"sign", resource == Key::"sol")
+               when {{ {condition} }};"#
+        );
+        let [old, new] = [3, 4].map(|edition| with_rules(edition, &rule));
+        assert_eq!([&old, &new].map(|files| verdict(files, "sol", &program)), ["BLOCKHASH_EXPIRED", expected]);
+        assert_eq!(review_warnings(&old, &old).contains("permit `x` lets approvers pay"), expected == "TX_UNSAFE");
+        assert_eq!(review_warnings(&old, &new).contains("permit `x` no longer allows"), expected == "TX_UNSAFE");
+    }
+}
+
+#[test]
+fn the_review_names_a_rule_for_an_instruction_that_gets_a_variant() {
+    for (name, is_affected) in [("Token.InitializeAccount3", true), ("Stake.Deactivate", false)] {
+        let rule = format!(
+            r#"@id("x") permit (principal, action == Action::"sign_opaque", resource == Key::"sol")
+               when {{ ["{name}"].containsAll(context.opaque.instructions) }};"#
+        );
+        let [old, new] = [3, 4].map(|edition| with_rules(edition, &rule));
+        assert_eq!(review_warnings(&old, &old).contains("permit `x` cannot tell who will control"), is_affected);
+        assert_eq!(review_warnings(&old, &new).contains("instruction in rule `x` has another name"), is_affected);
+    }
+}

@@ -111,6 +111,27 @@ fn restrictions_that_must_wait_are_named_with_the_reason() {
     }
 }
 
+#[test]
+fn a_removed_entry_is_blocked_in_the_tested_field_or_reported_as_delayed() {
+    for (action, tested, rule) in [
+        ("sign", "context.tx.from", Some("removed-tx-from-2-sign")),
+        ("consolidate", "context.tx.to", Some("removed-payees-2-consolidate")),
+        ("sign_allowance", "context.allowance.owner", Some("removed-allowance-owner-2-sign_allowance")),
+        ("sign_typed_data", "context.typed.contract", Some("removed-typed-contract-2-sign_typed_data")),
+        ("sign_opaque", "context.opaque.to", Some("removed-opaque-to-2-sign_opaque")),
+        ("sign", "(if context.tx.durable then context.tx.from else context.tx.to)", None),
+    ] {
+        let only = format!(
+            r#"@id("only") forbid (principal, action == Action::"{action}", resource) unless {{ {tested} in List::"own" }};"#
+        );
+        let draft = with(&active(4), &[("policy.cedar", "", &only), ("lists/own.txt", "", INK)]);
+        let (found, _) = checked_split(&with(&draft, &[("lists/own.txt", "", NEW)]), &draft);
+        assert_eq!(deferred(&found).is_empty(), rule.is_some(), "{tested}");
+        let first = found.pair.map(|pair| text(&pair.first_files, "policy.cedar")).unwrap_or_default();
+        assert!(rule.is_none_or(|id| first.contains(&format!("@id(\"{id}\")"))), "{tested}: {first}");
+    }
+}
+
 const RESTRICTIVE: [Replacement<'static>; 14] = [
     (
         "policy.cedar",
@@ -181,12 +202,21 @@ fn edition_3_time_locks_the_permissive_changes_that_edition_2_applies_immediatel
         );
         let without_passkey = Edit::RemovePasskey { id: "ZQ".into() }.apply(old.clone()).unwrap();
         let own = revokes_only_from(&changes(&bundle(&old), &bundle(&without_passkey)), &"operator".parse().unwrap());
-        assert_eq!(own, edition == 3, "a stolen passkey cannot veto its own removal");
+        assert!(own, "a stolen passkey cannot veto its own removal");
+        // These take away a freeze or a veto, which no edition does immediately.
         for draft in [
-            with(&old, &[("groups.toml", "name = \"carol\"", "name = \"carol\"\nclients = [\"operator\"]")]),
             Edit::RemovePerson { name: "bob".into() }.apply(old.clone()).unwrap(),
             without_passkey,
             with(&old, &[("console.toml", "node-2 =", "# node-2 =")]),
+            with(&old, &[("console.toml", "id = \"ZQ\"", "id = \"ZWU\"")]),
+        ] {
+            let found = changes(&bundle(&old), &bundle(&draft));
+            assert!(found.iter().any(|change| change.only_revokes_protection()), "{found:?}");
+            let logged = tally_policy::AuditBundle::from(bundle(&draft)).is_restrictive_change_of(&bundle(&old).into());
+            assert_eq!(logged, edition == 2);
+        }
+        for draft in [
+            with(&old, &[("groups.toml", "name = \"carol\"", "name = \"carol\"\nclients = [\"operator\"]")]),
             with(&old, &[("groups.toml", "passkeys = \"device-bound\"", "")]),
             with(&old, &[("lists/few.txt", NEW, "")]),
         ] {
