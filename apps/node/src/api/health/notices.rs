@@ -15,7 +15,12 @@ const DEFECTS: &[(Edition, &str)] = &[
     (Edition::Four, "a malicious holder can certify a new key that has no shares"),
     (Edition::Four, "an old share can stay in memory after a refresh"),
     (Edition::Four, "an old client's wrong `repeats` can charge a card twice"),
-    (Edition::Three, "some permissive changes skip the time lock"),
+    (Edition::Four, "some permissive changes skip the time lock"),
+    (Edition::Four, "a chain with other decimals can restart a limit's count"),
+    (Edition::Four, "a failing rule is ignored for allowances of unlisted tokens"),
+    (Edition::Four, "the text that approvers sign omits facts, and a payee's name can imitate it"),
+    (Edition::Four, "Solana rules can miss a stranger's account, or SOL that is lost by wrapping"),
+    (Edition::Four, "a payment file can hide a nested transfer"),
     (Edition::Three, "a new bundle can permit a rejected card reveal"),
 ];
 
@@ -53,10 +58,11 @@ mod tests {
     fn notices_name_only_the_defects_that_apply_and_leave_the_cluster_healthy() {
         assert_eq!((old_edition(Edition::NEWEST), legacy_engine(EcdsaEngine::Native)), (None, None));
         assert!(!legacy_engine(EcdsaEngine::Legacy).unwrap().is_critical());
-        for (edition, skips_time_lock) in [(Edition::One, true), (Edition::Two, true), (Edition::Three, false)] {
+        for (edition, permits_rejected) in [(Edition::One, true), (Edition::Two, true), (Edition::Three, false)] {
             let notice = old_edition(edition).unwrap();
             assert!(!notice.is_critical() && notice.message.contains("can split"), "{notice}");
-            assert_eq!(notice.message.contains("time lock"), skips_time_lock, "{notice}");
+            assert!(notice.message.contains("skip the time lock"), "{notice}");
+            assert_eq!(notice.message.contains("rejected card reveal"), permits_rejected, "{notice}");
         }
     }
 }
