@@ -17,7 +17,8 @@ pub fn decode_hsm(
     chain: &str,
     content: &[u8],
 ) -> Result<Decoded, ChainError> {
-    read(Edition::NEWEST, kind, scheme.into(), chain, content).and_then(solana::reject_disguised_transaction)
+    let edition = crate::edition_without_bundle(kind);
+    read(edition, kind, scheme.into(), chain, content).and_then(solana::reject_disguised_transaction)
 }
 
 /// Like [`decode_hsm`], but under the rules of the given edition. Nodes use this function.

@@ -14,7 +14,7 @@
 //!
 //! Informational elements are accepted but left out of the facts: addresses, ids and contact details of parties,
 //! ultimate debtor and creditor, remittance information, purpose, regulatory reporting, batch booking, the sender's own
-//! authorisations, and the ids that only the sender uses.
+//! authorisations, and the ids that only the sender uses. From edition 4, they must not contain parts of a payment.
 //!
 //! Everything else is rejected rather than treated as opaque, so that only payment rules can permit payments: cheques,
 //! equivalent amounts, exchange rates, intermediary and forwarding banks, account proxies, branches, separate charges
@@ -42,6 +42,7 @@
 mod encoding;
 mod fault;
 mod fields;
+mod nesting;
 mod pain001;
 mod parties;
 mod terms;
@@ -59,19 +60,29 @@ use tally_domain::facts::{Facts, PaymentFacts};
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::{Digest, Edition, Scheme};
 
-/// Decodes a payment file into facts under the newest bundle edition, independently of any key or signature scheme.
+/// The edition for programs without a bundle, which must read every file that nodes have signed. Edition 4 gives the
+/// same facts, but refuses more files.
+pub(crate) const LENIENT_EDITION: Edition = Edition::Three;
+
+/// Decodes a payment file into facts, independently of any bundle, key or signature scheme. Nodes may refuse a file that
+/// this accepts.
 ///
 /// # Errors
 /// [`ChainError::Empty`] or [`ChainError::Payment`].
 pub fn payment(content: &[u8]) -> Result<PaymentFacts, ChainError> {
-    payment_as(Edition::NEWEST, content)
+    payment_as(LENIENT_EDITION, content)
 }
 
 fn payment_as(edition: Edition, content: &[u8]) -> Result<PaymentFacts, ChainError> {
     if content.is_empty() {
         return Err(ChainError::Empty);
     }
-    Ok(pain001::facts(edition, xml::read(content)?)?)
+    let document = xml::read(content)?;
+    let nesting = if edition >= Edition::Four { nesting::check(&document) } else { Ok(()) };
+    // An unsupported element is the better explanation, so it is reported first.
+    let facts = pain001::facts(edition, document)?;
+    nesting?;
+    Ok(facts)
 }
 
 pub(crate) fn decode(edition: Edition, scheme: Scheme, content: &[u8]) -> Result<Decoded, ChainError> {

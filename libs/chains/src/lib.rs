@@ -72,7 +72,8 @@ pub struct Decoded {
 }
 
 /// Decodes an intent's content into facts and signing input, both from one parsed value. This uses the newest edition,
-/// for programs without a bundle, but accepts any gas limit, as older editions do. Nodes use [`decode_as`].
+/// for programs without a bundle, but accepts any gas limit and nested parts of payments, as older editions do. Nodes
+/// use [`decode_as`].
 ///
 /// `chain` is the intent's CAIP-2 chain: the chain id of the transaction or of the typed data's domain must be the
 /// same, and it is empty for anything else.
@@ -80,7 +81,11 @@ pub struct Decoded {
 /// # Errors
 /// [`ChainError`] when the content is not of that kind, is for another chain, or cannot be signed with that scheme.
 pub fn decode(kind: PayloadKind, scheme: Scheme, chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
-    read(Edition::NEWEST, kind, scheme, chain, content).and_then(solana::reject_disguised_transaction)
+    read(edition_without_bundle(kind), kind, scheme, chain, content).and_then(solana::reject_disguised_transaction)
+}
+
+fn edition_without_bundle(kind: PayloadKind) -> Edition {
+    if kind == PayloadKind::Iso20022 { iso20022::LENIENT_EDITION } else { Edition::NEWEST }
 }
 
 /// Like [`decode`], but under the rules of the given edition. Nodes use this function.

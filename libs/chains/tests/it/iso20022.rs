@@ -3,6 +3,7 @@
 
 mod accounts;
 mod forms;
+mod nesting;
 
 use sha2::Digest as _;
 use tally_chains::iso20022::{BadPayment, Fault, TRANSFERS_MAX, payment};
