@@ -278,7 +278,7 @@ def lookup_table() -> None:
     """A transaction with a lookup table stays opaque, and its instructions are named."""
     table = AddressLookupTableAccount(STRANGER, [USDC])
     message = MessageV0.try_compile(hot, [create(VENDOR), usdc(hot, VENDOR, 25)], [table], chain.latest_blockhash())
-    refused(sign(message, code=3), "TX_OPAQUE", "AssociatedToken.CreateIdempotent, Token.TransferChecked")
+    refused(sign(message, code=3), "TX_OPAQUE", "AssociatedToken.CreateIdempotent(OtherOwner), Token.TransferChecked")
 
 
 fund(hot, deposit, CUSTOMER.pubkey())

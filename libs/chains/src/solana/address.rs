@@ -28,6 +28,9 @@ pub(super) const RENT_SYSVAR: Key = known("SysvarRent111111111111111111111111111
 /// The mint of wrapped SOL. The balance of its token accounts is the SOL that they hold beyond their rent.
 pub(super) const WRAPPED_SOL: Key = known("So11111111111111111111111111111111111111112");
 
+/// Token-2022's own mint of wrapped SOL.
+pub(super) const WRAPPED_SOL_2022: Key = known("9pan9bMn5HatX4EJdBwg9VgCa7Uz5HL8N1m5D3NdXejP");
+
 /// The programs that verify signatures in their instruction data. The network charges for each of those signatures.
 pub(super) const PRECOMPILES: [Key; 3] = [
     known("Ed25519SigVerify111111111111111111111111111"),

@@ -5,28 +5,53 @@
 //!
 //! Approvers sign these texts, so their wording can change only with a new bundle edition.
 
+mod control;
+
 use super::address::{CLOCK_SYSVAR, RENT_SYSVAR, STAKE, SYSTEM, TOKEN, TOKEN_2022, VOTE, address};
 use super::message::{Instruction, Key, Message};
 use super::names::{self, Named, STAKE_AUTHORITIES, TOKEN_AUTHORITIES, UNKNOWN, VOTE_AUTHORITIES, nth};
 use super::owners::OwnAddresses;
+use control::{Control, Holder, INITIALIZERS};
+use tally_domain::Edition;
 
 /// An instruction's name for rules, and its description for approvers.
 pub(super) struct Effect {
     /// `Program.Instruction` with any variant, or the address of an unknown program.
     pub(super) name: String,
-    /// The accounts and amounts that matter, as the predicate of a sentence.
-    pub(super) detail: Option<String>,
+    /// The accounts and amounts that matter, as the predicates of sentences.
+    pub(super) details: Vec<String>,
+}
+
+impl Effect {
+    fn new(program: &str, name: &str, variant: Option<String>, details: Vec<String>) -> Self {
+        let variant = variant.map(|text| format!("({text})")).unwrap_or_default();
+        Self { name: format!("{program}.{name}{variant}"), details }
+    }
 }
 
 /// The variant of a name, and the detail.
 type Reading = (Option<String>, Option<String>);
 
 /// Describes the instruction at an index of the message.
-pub(super) fn of(message: &Message<'_>, own: &OwnAddresses<'_>, index: usize, instruction: &Instruction<'_>) -> Effect {
+pub(super) fn of(
+    edition: Edition,
+    message: &Message<'_>,
+    own: &OwnAddresses<'_>,
+    index: usize,
+    instruction: &Instruction<'_>,
+) -> Effect {
     let Some(Named { program, name, arguments }) = names::named(instruction) else {
-        return Effect { name: address(instruction.program), detail: None };
+        return Effect { name: address(instruction.program), details: Vec::new() };
     };
-    let reader = Reader { message, own, index, accounts: message.accounts_of(instruction).collect(), arguments };
+    let reader =
+        Reader { edition, message, own, index, accounts: message.accounts_of(instruction).collect(), arguments };
+    if edition >= Edition::Four
+        && let Some(Control { account, holders }) = reader.control(instruction.program, name)
+    {
+        let variant = holders.iter().find_map(|holder| reader.unless_ours(holder.key, holder.role.variant()));
+        let appointment = |holder: &Holder| reader.appoints_for(account, holder.key, holder.role.text());
+        return Effect::new(program, name, variant, holders.iter().map(appointment).collect());
+    }
     let (variant, detail) = match *instruction.program {
         SYSTEM => reader.system(name),
         STAKE => reader.stake(name),
@@ -34,10 +59,11 @@ pub(super) fn of(message: &Message<'_>, own: &OwnAddresses<'_>, index: usize, in
         TOKEN | TOKEN_2022 => reader.token(name),
         _ => (None, None),
     };
-    Effect { name: format!("{program}.{name}{}", variant.map(|text| format!("({text})")).unwrap_or_default()), detail }
+    Effect::new(program, name, variant, detail.into_iter().collect())
 }
 
 struct Reader<'a> {
+    edition: Edition,
     message: &'a Message<'a>,
     own: &'a OwnAddresses<'a>,
     index: usize,
@@ -50,10 +76,12 @@ impl Reader<'_> {
         match name {
             "Transfer" => (None, self.sends(self.account(1))),
             "WithdrawNonceAccount" => self.withdrawal(),
-            "CreateAccount" => self.creation(Some(0)),
+            "CreateAccount" => self.creation(self.account(1), Some(0)),
+            "CreateAccountAllowPrefund" if self.edition >= Edition::Four => self.creation(self.account(0), Some(0)),
             // The base key and the length-prefixed seed come first.
             "CreateAccountWithSeed" => {
-                self.creation(self.number(32).and_then(|length| usize::try_from(length).ok()?.checked_add(40)))
+                let at = self.number(32).and_then(|length| usize::try_from(length).ok()?.checked_add(40));
+                self.creation(self.account(1), at)
             }
             "InitializeNonceAccount" | "AuthorizeNonceAccount" => {
                 (self.unless_ours(self.bytes(0), "OtherAuthority"), Some(self.appoints(self.bytes(0), "authority")))
@@ -134,12 +162,17 @@ impl Reader<'_> {
 
     /// `at` is the offset of the lamports, which the size and the owning program follow. Anybody can initialize an
     /// account that the transaction leaves uninitialized, and take its SOL.
-    fn creation(&self, at: Option<usize>) -> Reading {
-        let (account, owner) = (self.account(1), at.and_then(|at| self.bytes::<32>(at.checked_add(16)?)));
+    fn creation(&self, account: Option<Key>, at: Option<usize>) -> Reading {
+        let owner = at.and_then(|at| self.bytes::<32>(at.checked_add(16)?));
         let initializes = |one: &Instruction<'_>| {
             let is_for_account = account.is_some() && self.message.accounts_of(one).next() == Some(account);
             let name = names::named(one).map_or(UNKNOWN, |named| named.name);
-            is_for_account && Some(*one.program) == owner && name.starts_with("Initialize")
+            let is_initializer = if self.edition >= Edition::Four {
+                INITIALIZERS.contains(&name)
+            } else {
+                name.starts_with("Initialize")
+            };
+            is_for_account && Some(*one.program) == owner && is_initializer
         };
         let is_initialized = self.message.instructions.iter().skip(self.index + 1).any(initializes);
         let detail = at.and_then(|at| self.number(at)).zip(owner).map(|(lamports, owner)| {
@@ -172,7 +205,11 @@ impl Reader<'_> {
     }
 
     fn appoints(&self, key: Option<Key>, role: &str) -> String {
-        format!("makes {} the {role} of {}", self.show(key), self.show(self.account(0)))
+        self.appoints_for(self.account(0), key, role)
+    }
+
+    fn appoints_for(&self, account: Option<Key>, key: Option<Key>, role: &str) -> String {
+        format!("makes {} the {role} of {}", self.show(key), self.show(account))
     }
 
     fn unless_ours(&self, key: Option<Key>, variant: &str) -> Option<String> {

@@ -11,7 +11,7 @@ use crate::chain::Context;
 use tally_domain::Edition;
 use tally_domain::facts::{Expiry, OpaqueFacts};
 
-/// The most instructions whose accounts and amounts a description gives. It is also part of a denial's metadata, which
+/// The most sentences about accounts and amounts in a description. It is also part of a denial's metadata, which
 /// gRPC limits to 8 KiB.
 const DETAILS_MAX: usize = 8;
 
@@ -21,8 +21,7 @@ pub(super) fn facts(
     own: &OwnAddresses<'_>,
     cause: OpaqueCause,
 ) -> OpaqueFacts {
-    let describe = |(index, instruction)| effect::of(message, own, index, instruction);
-    let effects: Vec<_> = message.instructions.iter().enumerate().map(describe).collect();
+    let effects = effects_under(context.edition, message, own);
     let (program, description, expiry) = if context.edition >= Edition::Three {
         let has_nonce = message.has_durable_nonce();
         let expiry = if has_nonce { Expiry::Never } else { Expiry::Blockhash };
@@ -37,12 +36,30 @@ pub(super) fn facts(
         }
     };
     let fee = if own.pays_fee(message) { Fee::of(message).lamports } else { 0 };
+    let unsigned_lines = if context.edition < Edition::Four {
+        unsigned_lines(&effects, &description, &effects_under(Edition::Four, message, own))
+    } else {
+        Vec::new()
+    };
     OpaqueFacts {
+        unsigned_lines,
         instructions: effects.into_iter().map(|effect| effect.name).collect(),
         fee_max: u128::from(fee).into(),
         expiry,
         ..OpaqueFacts::new(context.network.chain(), program.map(|key| address(&key)).unwrap_or_default(), description)
     }
+}
+
+fn effects_under(edition: Edition, message: &Message<'_>, own: &OwnAddresses<'_>) -> Vec<Effect> {
+    let describe = |(index, instruction)| effect::of(edition, message, own, index, instruction);
+    message.instructions.iter().enumerate().map(describe).collect()
+}
+
+/// The names and sentences of the `complete` effects that the signed ones and their description lack.
+fn unsigned_lines(signed: &[Effect], description: &str, complete: &[Effect]) -> Vec<String> {
+    let renamed = complete.iter().zip(signed).zip(1_usize..).filter(|((new, old), _)| new.name != old.name);
+    let names = renamed.map(|((new, _), number)| format!("instruction {number}: {}", new.name));
+    names.chain(sentences(complete).into_iter().filter(|sentence| !description.contains(sentence))).collect()
 }
 
 /// The program of all instructions apart from the first `skipped` and those of Compute Budget, if they have only one. A
@@ -66,14 +83,20 @@ fn description(message: &Message<'_>, effects: &[Effect], cause: OpaqueCause) ->
             }
         }
     }];
-    let mut details =
-        effects.iter().zip(1_usize..).filter_map(|(effect, number)| Some((number, effect.detail.as_ref()?)));
-    parts.extend(details.by_ref().take(DETAILS_MAX).map(|(number, detail)| format!("Instruction {number} {detail}")));
-    parts.extend(
-        details.next().map(|(number, _)| format!("Accounts and amounts are NOT SHOWN from instruction {number} on")),
-    );
+    parts.extend(sentences(effects));
     // The approval text reserves the semicolon for its own parts.
     parts.join(". ")
+}
+
+fn sentences(effects: &[Effect]) -> Vec<String> {
+    let numbered = effects.iter().zip(1_usize..);
+    let mut details = numbered.flat_map(|(effect, number)| effect.details.iter().map(move |detail| (number, detail)));
+    let shown = details.by_ref().take(DETAILS_MAX);
+    let mut sentences: Vec<_> = shown.map(|(number, detail)| format!("Instruction {number} {detail}")).collect();
+    sentences.extend(
+        details.next().map(|(number, _)| format!("Accounts and amounts are NOT SHOWN from instruction {number} on")),
+    );
+    sentences
 }
 
 fn edition_two_description(message: &Message<'_>, instruction: &Instruction<'_>) -> String {

@@ -3,7 +3,7 @@
 //! A *signer* here is a Solana account that signs the transaction, not a node. "Our" signers are the request's key or
 //! its children, at the derivation paths that the request names.
 
-use super::address::{TOKEN, TOKEN_2022, WRAPPED_SOL, address, associated_account, child};
+use super::address::{TOKEN, TOKEN_2022, WRAPPED_SOL, WRAPPED_SOL_2022, address, associated_account, child};
 use super::call::{Call, TokenTransfer};
 use super::fault::{BadSolana, Undecoded};
 use super::message::{Key, Message};
@@ -84,11 +84,24 @@ impl<'a> OwnAddresses<'a> {
     }
 }
 
-/// The owner and mint of an associated token account.
+/// What the address of an associated token account derives from.
 #[derive(Clone, Copy)]
 pub(super) struct TokenAccount {
     pub(super) owner: Key,
     pub(super) mint: Key,
+    program: Key,
+}
+
+impl TokenAccount {
+    /// Whether SOL at this address is wrapped. An account can exist only under the program that owns its mint, so SOL
+    /// at the address for the other program is lost.
+    pub(super) fn wraps_sol(&self, edition: Edition) -> bool {
+        if edition >= Edition::Four {
+            matches!((self.mint, self.program), (WRAPPED_SOL, TOKEN) | (WRAPPED_SOL_2022, TOKEN_2022))
+        } else {
+            self.mint == WRAPPED_SOL
+        }
+    }
 }
 
 /// The token accounts of a transaction whose address derives from a known owner and mint.
@@ -119,7 +132,7 @@ impl TokenAccounts {
                     if associated_account(&owner, &mint, &program) != Some(account) {
                         return Err(Undecoded::Refused(BadSolana::PayeeMismatch { payee: address(&owner) }.into()));
                     }
-                    proven.insert(account, TokenAccount { owner, mint });
+                    proven.insert(account, TokenAccount { owner, mint, program });
                     mints.insert((mint, program));
                 }
                 Call::TransferTokens(TokenTransfer { checked: Some((mint, _)), program, .. }) => {
@@ -129,8 +142,8 @@ impl TokenAccounts {
             }
         }
         let mut add_accounts_of = |owner: &Key| {
-            let derived = mints.iter().filter_map(|(mint, program)| {
-                Some((associated_account(owner, mint, program)?, TokenAccount { owner: *owner, mint: *mint }))
+            let derived = mints.iter().filter_map(|&(mint, program)| {
+                Some((associated_account(owner, &mint, &program)?, TokenAccount { owner: *owner, mint, program }))
             });
             let found: Vec<_> = derived.filter(|(account, _)| message.accounts.contains(account)).collect();
             let has_any = !found.is_empty();

@@ -2,12 +2,12 @@
 //!
 //! Approvers sign the texts that this module writes, so their wording can change only with a new bundle edition.
 
-use super::address::{TOKEN_2022, WRAPPED_SOL, address, is_on_curve};
+use super::address::{TOKEN_2022, address, is_on_curve};
 use super::call::{Call, TokenTransfer};
 use super::fault::{BadSolana, Undecoded};
 use super::fee::Fee;
 use super::message::{Key, Message};
-use super::owners::{OwnAddresses, TokenAccount, TokenAccounts};
+use super::owners::{OwnAddresses, TokenAccounts};
 use crate::chain::Context;
 use crate::wallet::memo;
 use std::collections::BTreeSet;
@@ -216,7 +216,7 @@ impl Payments<'_> {
             return (*to, Payee::Wallet);
         }
         match self.token_accounts.get(to) {
-            Some(TokenAccount { owner, mint: WRAPPED_SOL }) => (owner, kind_of(&owner)),
+            Some(account) if account.wraps_sol(self.context.edition) => (account.owner, kind_of(&account.owner)),
             _ if self.calls.contains(&Call::SyncNative { account: *to }) => (*to, Payee::TokenAccount),
             _ => (*to, kind_of(to)),
         }

@@ -1,6 +1,7 @@
 //! Transactions of Solana, compiled by hand. `tests/e2e/wallets` has those of Solana's own library, and runs them.
 //! The tests in this file decode under edition 2.
 
+mod control;
 mod editions;
 mod opaque;
 mod payments;
@@ -61,7 +62,12 @@ fn message(signers: &[Key], instructions: &[Instruction]) -> Vec<u8> {
     let mut compiled = vec![instructions.len() as u8];
     for (program, named, data) in instructions {
         compiled.extend([index(program), named.len() as u8]);
-        compiled.extend(named.iter().map(&mut index).chain([data.len() as u8]).chain(data.iter().copied()));
+        compiled.extend(named.iter().map(&mut index));
+        match data.len() {
+            length @ ..0x80 => compiled.push(length as u8),
+            length => compiled.extend([length as u8 | 0x80, (length >> 7) as u8]),
+        }
+        compiled.extend(data);
     }
     [&[signers.len() as u8, 0, 0, accounts.len() as u8], accounts.as_flattened(), &[9; 32], &compiled].concat()
 }
@@ -128,8 +134,9 @@ fn paid(content: &SolanaTransaction) -> Vec<(&'static str, u128, String, Payee)>
     facts(content).payouts.into_iter().map(|one| (one.method, one.amount, one.to, one.payee)).collect()
 }
 
-/// A request under edition 3. Its first signer pays the fee.
+/// A request, under edition 3 unless it names another. Its first signer pays the fee.
 struct Request {
+    edition: Edition,
     content: SolanaTransaction,
     receiving_paths: Vec<DerivationPath>,
 }
@@ -146,7 +153,11 @@ impl Request {
             signers: signing_paths.iter().map(|at| path(at)).collect(),
             ..SolanaTransaction::default()
         };
-        Self { content, receiving_paths: Vec::new() }
+        Self { edition: Edition::Three, content, receiving_paths: Vec::new() }
+    }
+
+    fn under(self, edition: Edition) -> Self {
+        Self { edition, ..self }
     }
 
     fn paying(mut self, receiving_path: &str) -> Self {
@@ -161,7 +172,7 @@ impl Request {
 
     fn decode(&self) -> Result<Decoded, ChainError> {
         let (format, content) = (WalletFormat::SolanaTransaction, self.content.to_bytes());
-        wallet().decode_with_receivers(Edition::Three, format, Network::Solana.chain(), &content, &self.receiving_paths)
+        wallet().decode_with_receivers(self.edition, format, Network::Solana.chain(), &content, &self.receiving_paths)
     }
 
     #[track_caller]

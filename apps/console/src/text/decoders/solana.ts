@@ -130,6 +130,10 @@ export const solana: Rules = {
   role: [
     ["authority", "授权方"],
     ["withdrawer", "提款授权方"],
+    ["owner", "所有者"],
+    ["signer", "签名者"],
+    ["collector", "佣金收款方"],
+    ["voter", "投票授权方"],
     ["{name} authority", " {0} 授权方"],
     ["{name}", " {0}"],
   ],

@@ -127,6 +127,42 @@ fn sol_in_a_wrapped_account_belongs_to_its_owner() {
     assert_eq!(payee(stranded), (address(&tokens_of(me)), Payee::ProgramAddress));
 }
 
+/// The associated account of a mint under either token program.
+fn associated(owner: Key, mint: Key, program: Key) -> Key {
+    let associated_token = key("ATokenGPvbdGVxr1b2hvZbsiqW5xWH25efTNsLJA8knL");
+    let hash = |bump: u8| {
+        Digest::of(&[&owner[..], &program, &mint, &[bump], &associated_token, b"ProgramDerivedAddress"].concat()).0
+    };
+    let is_off_curve = |key: &Key| curve25519_dalek::edwards::CompressedEdwardsY(*key).decompress().is_none();
+    (1..=u8::MAX).rev().map(hash).find(is_off_curve).unwrap()
+}
+
+#[test]
+fn sol_is_wrapped_only_under_the_program_that_owns_the_mint_from_edition_four() {
+    let wrapped_2022 = "9pan9bMn5HatX4EJdBwg9VgCa7Uz5HL8N1m5D3NdXejP";
+    for (edition, mint, program, is_wrapped) in [
+        (Edition::Four, WRAPPED_SOL, TOKEN, true),
+        (Edition::Four, WRAPPED_SOL, TOKEN_2022, false),
+        (Edition::Four, wrapped_2022, TOKEN, false),
+        (Edition::Four, wrapped_2022, TOKEN_2022, true),
+        (Edition::Three, WRAPPED_SOL, TOKEN_2022, true),
+        (Edition::Three, wrapped_2022, TOKEN_2022, false),
+    ] {
+        for owner in [own("m"), key(VENDOR)] {
+            let account = associated(owner, key(mint), key(program));
+            let mut transfer = sol(own("m"), account, 9);
+            transfer.1.push(key(program));
+            let mut request = Request::new(&[transfer]).with_payee(owner).under(edition);
+            request.content.mints.push(mint.into());
+            let read = request.facts();
+            assert_eq!(read.retained.len(), usize::from(is_wrapped && owner == own("m")));
+            let paid: Vec<_> = read.payouts.iter().chain(&read.retained).map(|one| (key(&one.to), one.payee)).collect();
+            let expected = if is_wrapped { (owner, Payee::Wallet) } else { (account, Payee::ProgramAddress) };
+            assert_eq!(paid, [expected], "edition {edition}, {mint} under {program}");
+        }
+    }
+}
+
 #[test]
 fn token_2022_has_accounts_of_its_own_and_may_withhold_a_fee() {
     // The account is the one that solders derives for the vendor and PYUSD.
