@@ -22,6 +22,7 @@ use crate::attestations::{MissingAttestation, VerifiedAttestations};
 use crate::bundle::rules::{Effect, Rule, is_visible};
 use crate::bundle::{Asset, BatchReading, Bundle, actions};
 use crate::charges::{charges_or_bucket, payments_in_bucket};
+use crate::outlay::Outlay;
 use crate::request::{DecisionRequest, PolicyAction};
 use crate::summary::MESSAGE_DISPLAY_MAX_BYTES;
 use cedar_policy::{Context, Request, RestrictedExpression};
@@ -159,8 +160,16 @@ fn is_too_long_to_show(bundle: &Bundle, request: &DecisionRequest<'_>) -> bool {
 
 fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approvals, now: UnixMillis) -> Decision {
     let attestations = VerifiedAttestations::verify_at(bundle, request.attestations, now);
-    let evaluator =
-        Evaluator { bundle, client: request.client, key: request.resource_name(), approvals, attestations, now };
+    let content = if let PolicyAction::Sign(facts) = request.action { Some(facts) } else { None };
+    let evaluator = Evaluator {
+        bundle,
+        client: request.client,
+        key: request.resource_name(),
+        content,
+        approvals,
+        attestations,
+        now,
+    };
     if let PolicyAction::Sign(facts) = request.action
         && let Err(denied) = evaluator.check_network(facts)
     {
@@ -225,6 +234,8 @@ struct Evaluator<'a> {
     bundle: &'a Bundle,
     client: &'a ClientId,
     key: &'a str,
+    /// The whole content of a request to sign.
+    content: Option<&'a Facts>,
     approvals: &'a Approvals,
     attestations: VerifiedAttestations<'a>,
     now: UnixMillis,
@@ -250,11 +261,16 @@ impl Evaluator<'_> {
         };
         let names = facts.instructions.iter().map(String::as_str);
         let names = names.chain(facts.instructions.is_empty().then_some(UNKNOWN_INSTRUCTION));
-        let record = vec![
+        let mut record = vec![
             ("chain".into(), text(&facts.chain)),
             ("to".into(), self.address(&facts.to)),
             ("instructions".into(), RestrictedExpression::new_set(names.map(text))),
         ];
+        let outlay = self.content.map(|content| Outlay::of(self.bundle, self.key, content)).unwrap_or_default();
+        match records::outlay(self.bundle, &facts.chain, outlay) {
+            Ok(amounts) => record.extend(amounts),
+            Err(too_large) => return deny_with_error(too_large),
+        }
         match self.evaluate("sign_opaque", record) {
             permitted @ (Decision::Permit { .. } | Decision::NeedsApproval(_)) => permitted,
             Decision::Deny(denied) => {

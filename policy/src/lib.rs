@@ -40,6 +40,7 @@ mod edit;
 mod error;
 mod example;
 mod limit_summary;
+mod outlay;
 mod payouts;
 pub mod renewal;
 mod request;
@@ -83,5 +84,6 @@ pub use review::Review;
 pub use split::{BundlePair, BundleSource, DeferredChange, Split, deferred_changes, interruptions, split};
 pub use summary::{
     ApprovalText, ClientText, MESSAGE_DISPLAY_MAX_BYTES, approval_text, approval_text_with, summary, summary_digest,
+    unsigned_facts,
 };
 pub use unsatisfiable::UnsatisfiableQuorum;

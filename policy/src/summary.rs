@@ -9,7 +9,9 @@ mod batch;
 mod call;
 mod cards;
 mod client_text;
+mod details;
 mod jwt;
+mod payment;
 mod safe;
 mod spend;
 mod wording;
@@ -20,11 +22,11 @@ use crate::attestations::VerifiedAttestations;
 use crate::bundle::{BatchReading, Bundle};
 use crate::request::{DecisionRequest, PolicyAction};
 use crate::transfers::{Flow, Transfer, Transfers};
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use tally_domain::digest::TaggedHash;
 use tally_domain::facts::{
-    AddressProof, Amount, AssetRef, CANCEL_NONCE, Expiry, Facts, OnBehalf, OpaqueFacts, PaymentFacts, ReservesFacts,
-    TransactionFacts,
+    AddressProof, Amount, AssetRef, CANCEL_NONCE, Expiry, Facts, OnBehalf, OpaqueFacts, ReservesFacts, TransactionFacts,
 };
 use tally_domain::{Digest, Edition, ExactNetwork, KeyName, UnixMillis};
 use wording::wording;
@@ -38,6 +40,31 @@ pub struct ApprovalText {
     pub digest: Digest,
 }
 
+/// Which facts a text has, and where it puts a client's words.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Layout {
+    /// What approvers sign under editions 1 to 3.
+    BeforeEditionFour,
+    /// It has every signed field apart from the exceptions in docs/concepts/approvals.md. A client's words stand on a
+    /// labelled line of their own.
+    Complete,
+}
+
+impl Layout {
+    /// The layout that approvers sign under this bundle.
+    fn of(bundle: &Bundle) -> Self {
+        if bundle.edition() >= Edition::Four { Self::Complete } else { Self::BeforeEditionFour }
+    }
+
+    /// Makes text that a client chose safe to show after a label.
+    fn client_words(self, text: &str) -> String {
+        match self {
+            Self::BeforeEditionFour => sanitize(text),
+            Self::Complete => client_text::escaped_words(text),
+        }
+    }
+}
+
 /// Returns a request's summary without the client-supplied text.
 pub fn approval_text(bundle: &Bundle, request: &DecisionRequest<'_>) -> ApprovalText {
     approval_text_with(bundle, request, &ClientText::default())
@@ -49,25 +76,46 @@ pub fn approval_text_with(
     request: &DecisionRequest<'_>,
     client_text: &ClientText<'_>,
 ) -> ApprovalText {
-    let mut text = administration::text(bundle, request).unwrap_or_else(|| request_text(bundle, request));
-    if bundle.edition() >= Edition::Two {
-        // Check at time zero, so that the text and its digest do not change when an attestation expires.
-        let attestations = VerifiedAttestations::verify_at(bundle, request.attestations, UnixMillis(0)).summary_lines();
-        attestations.iter().for_each(|line| text.extend(["\n", line]));
-        text.push_str(&client_text.lines(wording(bundle)));
-    }
+    let text = text_in(bundle, Layout::of(bundle), request, client_text);
     let digest = summary_digest(&text);
     ApprovalText { text, digest }
 }
 
+/// Returns the lines of the complete text that the signed text of an edition before 4 lacks. Approvers see them beside
+/// the signed text, and do not sign them.
+pub fn unsigned_facts(bundle: &Bundle, request: &DecisionRequest<'_>, client_text: &ClientText<'_>) -> String {
+    if Layout::of(bundle) == Layout::Complete {
+        return String::new();
+    }
+    let signed = text_in(bundle, Layout::BeforeEditionFour, request, client_text);
+    let signed: BTreeSet<_> = signed.lines().collect();
+    let complete = text_in(bundle, Layout::Complete, request, client_text);
+    complete.lines().filter(|line| !signed.contains(line)).collect::<Vec<_>>().join("\n")
+}
+
+fn text_in(bundle: &Bundle, layout: Layout, request: &DecisionRequest<'_>, client_text: &ClientText<'_>) -> String {
+    let mut text = administration::text(bundle, request).unwrap_or_else(|| request_text(bundle, layout, request));
+    if let (Layout::Complete, PolicyAction::Sign(facts)) = (layout, request.action) {
+        let parts = details::of_intent(bundle, facts, &client_text.path, client_text.content);
+        parts.iter().for_each(|part| text.extend(["\n  ", part]));
+    }
+    if bundle.edition() >= Edition::Two || layout == Layout::Complete {
+        // Check at time zero, so that the text and its digest do not change when an attestation expires.
+        let attestations = VerifiedAttestations::verify_at(bundle, request.attestations, UnixMillis(0)).summary_lines();
+        attestations.iter().for_each(|line| text.extend(["\n", line]));
+        text.push_str(&client_text.lines(wording(bundle), layout));
+    }
+    text
+}
+
 /// Describes the request itself. From edition 3 on, [`administration`] describes some actions in more detail.
-fn request_text(bundle: &Bundle, request: &DecisionRequest<'_>) -> String {
+fn request_text(bundle: &Bundle, layout: Layout, request: &DecisionRequest<'_>) -> String {
     let (client, key) = (request.client, request.key);
     match request.action {
         PolicyAction::Sign(facts) => {
             format!(
                 "client {client} asks to sign with key {key}\n{}",
-                summary(bundle, key, facts).replace("; ", "\n  ")
+                summary_in(bundle, layout, key, facts).replace("; ", "\n  ")
             )
         }
         PolicyAction::CreateKey(spec) => {
@@ -132,25 +180,33 @@ pub fn summary_digest(text: &str) -> Digest {
 /// Describes the facts on one line. Amounts are never rounded. They are in whole units (ETH rather than wei) if the
 /// bundle lists the asset.
 pub fn summary(bundle: &Bundle, key: &KeyName, facts: &Facts) -> String {
-    match (bundle.contracts.batches.read(facts), facts) {
+    summary_in(bundle, Layout::of(bundle), key, facts)
+}
+
+fn summary_in(bundle: &Bundle, layout: Layout, key: &KeyName, facts: &Facts) -> String {
+    let mut text = match (bundle.contracts.batches.read(facts), facts) {
         (Some(BatchReading::Decoded { batch, calls }), _) => batch::batch(bundle, key, facts, batch, calls),
         // Approvers still see the calls and the values of typed data.
         (Some(BatchReading::Opaque(o)), Facts::TypedData(typed)) => {
-            format!("{}; {}", opaque(bundle, &o, &o.description), allowance::typed_data(bundle, key, typed))
+            format!("{}; {}", opaque(bundle, &o, &o.description), allowance::typed_data(bundle, layout, key, typed))
         }
         (Some(BatchReading::Opaque(o)), _) => opaque(bundle, &o, &o.description),
-        (None, _) => content(bundle, key, facts),
+        (None, _) => content(bundle, layout, key, facts),
+    };
+    if layout == Layout::Complete {
+        details::of_facts(bundle, key, facts).iter().for_each(|part| text.extend(["; ", part]));
     }
+    text
 }
 
-fn content(bundle: &Bundle, key: &KeyName, facts: &Facts) -> String {
+fn content(bundle: &Bundle, layout: Layout, key: &KeyName, facts: &Facts) -> String {
     match facts {
         Facts::Transaction(tx) => transaction(bundle, key, tx),
         Facts::Message(m) => {
             let text = if m.text { "text " } else { "" };
             format!("{text}message of {} bytes{}", m.bytes, on_behalf(m.on_behalf.as_deref()))
         }
-        Facts::Spend(facts) => spend::spend(bundle, key, facts),
+        Facts::Spend(facts) => spend::spend(bundle, layout, key, facts),
         Facts::AddressProof(AddressProof { network, address, message, is_bip137 }) => {
             let text = if message.text { "text " } else { "" };
             let form = if *is_bip137 { "; BIP-137, which is valid on every Bitcoin network" } else { "" };
@@ -159,17 +215,17 @@ fn content(bundle: &Bundle, key: &KeyName, facts: &Facts) -> String {
         Facts::Reserves(ReservesFacts { chain, address, challenge, block }) => {
             let network = ExactNetwork::of_chain(chain).map_or(chain.as_str(), |network| network.name());
             let block = if block.is_empty() { String::new() } else { format!("; block {block}") };
-            let challenge = sanitize(challenge);
+            let challenge = layout.client_words(challenge);
             format!("proof of reserves for {address} on {network}, which moves nothing{block}; challenge: {challenge}")
         }
         Facts::Trial(run) => format!("trial message of key ceremony run {run}, which moves nothing"),
-        Facts::Jwt(facts) => jwt::jwt(facts),
+        Facts::Jwt(facts) => jwt::jwt(layout, facts),
         Facts::Raw(raw) => format!("raw digest of {} bytes, of {}", raw.bytes, wording(bundle).unknown_content),
         Facts::RawList(list) => format!("{} raw digests, each of {}", list.len(), wording(bundle).unknown_content),
-        Facts::Payment(payment) => payment_file(bundle, payment),
-        Facts::TypedData(typed) => allowance::typed_data(bundle, key, typed),
+        Facts::Payment(file) => payment::payment_file(bundle, layout, file),
+        Facts::TypedData(typed) => allowance::typed_data(bundle, layout, key, typed),
         Facts::Opaque(o) => match bundle.contracts.decode_call(o) {
-            Some(Ok(call)) => call::call(bundle, &call),
+            Some(Ok(call)) => call::call(bundle, layout, &call),
             Some(Err(why)) => opaque(bundle, o, &why),
             None => opaque(bundle, o, &o.description),
         },
@@ -181,7 +237,7 @@ fn opaque(bundle: &Bundle, facts: &OpaqueFacts, why: &str) -> String {
         return format!("opaque on {}, to {}: {}", sanitize(&facts.chain), sanitize(&facts.to), sanitize(why));
     };
     let mut parts = vec![format!("opaque on {network}: {}", sanitize(why))];
-    if bundle.edition() >= Edition::Three && !facts.instructions.is_empty() {
+    if has_instruction_lines(bundle, facts) {
         parts
             .extend(facts.instructions.iter().zip(1..).map(|(name, n)| format!("instruction {n}: {}", sanitize(name))));
         parts.push(format!("fee at most {}", amount_text(bundle, &facts.chain, &AssetRef::Native, facts.fee_max)));
@@ -192,6 +248,11 @@ fn opaque(bundle: &Bundle, facts: &OpaqueFacts, why: &str) -> String {
         }
     }
     parts.join("; ")
+}
+
+/// Whether the description of opaque content lists its instructions, its fee and its expiry.
+fn has_instruction_lines(bundle: &Bundle, facts: &OpaqueFacts) -> bool {
+    bundle.edition() >= Edition::Three && !facts.instructions.is_empty()
 }
 
 fn transaction(bundle: &Bundle, key: &KeyName, tx: &TransactionFacts) -> String {
@@ -279,22 +340,6 @@ fn on_behalf(other: Option<&OnBehalf>) -> String {
         "; NOT THIS KEY'S ACCOUNT: it is for {account}, and this key's address is {signer}. The signature is worth \
          nothing unless {account} is a contract that accepts this key (EIP-1271)"
     )
-}
-
-fn payment_file(bundle: &Bundle, p: &PaymentFacts) -> String {
-    let (count, total) = (p.count(), p.currency.format_amount(&p.total));
-    let mut text =
-        format!("payment file {} of {count} transfers, {total} {} in all", sanitize(&p.message_id), p.currency);
-    for block in &p.blocks {
-        for t in &block.transfers {
-            let amount = p.currency.format_amount(&t.amount);
-            let (day, name) = (sanitize(&block.execution_date), sanitize(&t.creditor_name));
-            // Writing to a string does not fail.
-            let _ = write!(text, "; {amount} on {day} from {} to {} ({name})", block.debtor, t.creditor);
-            text.push_str(&payee_suffix(bundle, t.creditor.as_str()));
-        }
-    }
-    text
 }
 
 /// Sanitizes untrusted text. Replaces characters that could break a line, hide part of it, change its direction or fake

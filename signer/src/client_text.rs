@@ -1,4 +1,4 @@
-//! The client-supplied text in an intent: its message and its note. Approvers see them beside the decoded facts. They
+//! What a client supplies in an intent: its content, path and note. Approvers see them beside the decoded facts. They
 //! are also used to explain a denial by a rule that requires readable text.
 
 use tally_chains::not_readable;
@@ -12,7 +12,13 @@ const IS_TEXT: &str = "message.text";
 pub(crate) fn client_text(edition: Edition, intent: &Intent) -> ClientText<'_> {
     let message = message(intent);
     let unreadable_reason = message.and_then(|message| not_readable(edition, message)).map(|why| why.to_string());
-    ClientText { message, why_not_text: unreadable_reason, note: &intent.note }
+    ClientText {
+        message,
+        why_not_text: unreadable_reason,
+        note: &intent.note,
+        path: intent.path.clone(),
+        content: intent.payload(),
+    }
 }
 
 fn message(intent: &Intent) -> Option<&[u8]> {

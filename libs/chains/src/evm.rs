@@ -19,10 +19,10 @@ pub use signed::SignedEvmTransaction;
 pub use unsupported::UnsupportedType;
 
 use crate::{ChainError, Decoded, ToSign};
-use alloy_primitives::{Address, B256, Signature, U256, address, hex};
+use alloy_primitives::{Address, B256, Signature, U256, address, hex, keccak256};
 use call::Effects;
 use tally_domain::facts::{
-    AllowanceCap, Amount, Facts, OpaqueFacts, TransactionFacts, UndecodedCall, split_attribution,
+    AllowanceCap, Amount, EvmCall, Facts, OpaqueFacts, TransactionFacts, UndecodedCall, split_attribution,
 };
 use tally_domain::{Digest, Edition};
 use unsigned::{CommonFields, UnsignedTransaction};
@@ -75,7 +75,11 @@ pub(crate) fn delegated_call(chain: &str, to: Address, input: &[u8]) -> Facts {
         Some(selector) => format!("delegatecall with selector {}", hex::encode_prefixed(selector)),
         None => "delegatecall without a selector".into(),
     };
-    opaque(chain, &CommonFields::of_call(to, U256::ZERO, input), None, why)
+    // The callee's code decides what the caller sends.
+    Facts::Opaque(OpaqueFacts {
+        value: None,
+        ..opaque(chain, &CommonFields::of_call(to, U256::ZERO, input), None, why)
+    })
 }
 
 /// Derives the policy facts from the same parsed value that the digest is computed from.
@@ -90,7 +94,7 @@ fn facts(edition: Edition, chain: &str, parts: &CommonFields<'_>) -> Facts {
             nonce: parts.nonce,
             attribution,
         }),
-        Err(why) => opaque(chain, parts, attribution(edition, parts.input), why),
+        Err(why) => Facts::Opaque(opaque(chain, parts, attribution(edition, parts.input), why)),
     }
 }
 
@@ -111,7 +115,7 @@ fn attribution(edition: Edition, input: &[u8]) -> Option<(&[u8], String)> {
     if edition >= Edition::Two { split_attribution(input) } else { None }
 }
 
-fn opaque(chain: &str, parts: &CommonFields<'_>, attributed: Option<(&[u8], String)>, why: String) -> Facts {
+fn opaque(chain: &str, parts: &CommonFields<'_>, attributed: Option<(&[u8], String)>, why: String) -> OpaqueFacts {
     let to = parts.to.map(lower_hex).unwrap_or_default();
     let call = call::is_nonstandard(parts).then(|| UndecodedCall {
         value: amount(parts.value),
@@ -120,7 +124,14 @@ fn opaque(chain: &str, parts: &CommonFields<'_>, attributed: Option<(&[u8], Stri
         nonce: parts.nonce,
         attribution: attributed.map(|(call, to)| (call.len(), to)),
     });
-    Facts::Opaque(OpaqueFacts { call, fee_max: fee_max(parts), ..OpaqueFacts::new(chain, to, why) })
+    let evm = EvmCall { nonce: parts.nonce, data_bytes: parts.input.len(), data_hash: keccak256(parts.input).0 };
+    OpaqueFacts {
+        call,
+        fee_max: fee_max(parts),
+        value: Some(amount(parts.value)),
+        evm: Some(Box::new(evm)),
+        ..OpaqueFacts::new(chain, to, why)
+    }
 }
 
 fn fee_max(parts: &CommonFields<'_>) -> Amount {
@@ -148,5 +159,5 @@ pub(crate) fn lower_hex(address: Address) -> String {
 
 /// Returns the transaction hash of a signed transaction: `0x` and hex digits.
 pub fn evm_transaction_hash(signed: &[u8]) -> String {
-    alloy_primitives::keccak256(signed).to_string()
+    keccak256(signed).to_string()
 }

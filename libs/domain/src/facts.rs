@@ -17,7 +17,7 @@ pub use allowance::{Allowance, AllowanceCap, Authorization, TypedDataFacts};
 pub use amount::Amount;
 pub use attribution::split_attribution;
 pub use batch::{BATCH_PAYMENTS_MAX, Batch, BatchContract, BatchKind};
-pub use call::{PERMIT2, STANDARD_SELECTORS, UndecodedCall};
+pub use call::{EvmCall, PERMIT2, STANDARD_SELECTORS, UndecodedCall};
 pub use jwt::JwtFacts;
 pub use payment::{CreditTransfer, PaymentBlock, PaymentFacts, PaymentTerms};
 pub use safe::{SafeCall, SafeTransaction};
@@ -218,10 +218,16 @@ pub struct OpaqueFacts {
     /// The name of each Solana instruction in order, such as `Stake.Deactivate`, or the Tron contract type. Empty on
     /// other chains. Rules and approvers see them from edition 3.
     pub instructions: Vec<String>,
-    /// The most that the key pays in fees, in the chain's native smallest unit. Only edition 3 uses it.
+    /// The most that the key pays in fees, in the chain's native smallest unit. It is used from edition 3.
     pub fee_max: Amount,
     /// When the chain stops accepting the transaction. Only edition 3 uses it.
     pub expiry: Expiry,
+    /// The native coin that the transaction itself sends, if the decoder knows it.
+    pub value: Option<Amount>,
+    /// What identifies the call, on EVM chains.
+    pub evm: Option<Box<EvmCall>>,
+    /// The memo of a Tron transaction. Before edition 4, the description ends with it too.
+    pub memo: Option<String>,
 }
 
 impl OpaqueFacts {

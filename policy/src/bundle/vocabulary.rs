@@ -74,16 +74,18 @@ pub(crate) struct Vocabulary {
 /// Parses a bundle's schema. This is a large part of the cost of loading a bundle, so all bundles without contracts and
 /// risk providers share one parsed copy of [`SCHEMA`] for their edition.
 fn parse_schema(text: &str, edition: Edition) -> Option<Arc<Schema>> {
-    fn parse(text: &str) -> Option<Arc<Schema>> {
-        Schema::from_cedarschema_str(text).ok().map(|(schema, _)| Arc::new(schema))
+    type Shared = LazyLock<Option<Arc<Schema>>>;
+    fn parse(text: &str, edition: Edition) -> Option<Arc<Schema>> {
+        Schema::from_cedarschema_str(&without_later_fields(text, edition)).ok().map(|(schema, _)| Arc::new(schema))
     }
-    static BUILT_IN: LazyLock<Option<Arc<Schema>>> = LazyLock::new(|| parse(SCHEMA));
-    static BUILT_IN_OLDER: LazyLock<Option<Arc<Schema>>> = LazyLock::new(|| parse(&without_later_fields(SCHEMA)));
-    match (text == SCHEMA, edition >= Edition::Three) {
-        (true, true) => BUILT_IN.clone(),
-        (true, false) => BUILT_IN_OLDER.clone(),
-        (false, true) => parse(text),
-        (false, false) => parse(&without_later_fields(text)),
+    static UP_TO_TWO: Shared = LazyLock::new(|| parse(SCHEMA, Edition::Two));
+    static THREE: Shared = LazyLock::new(|| parse(SCHEMA, Edition::Three));
+    static FOUR: Shared = LazyLock::new(|| parse(SCHEMA, Edition::Four));
+    match edition {
+        _ if text != SCHEMA => parse(text, edition),
+        Edition::One | Edition::Two => UP_TO_TWO.clone(),
+        Edition::Three => THREE.clone(),
+        Edition::Four => FOUR.clone(),
     }
 }
 

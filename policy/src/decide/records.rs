@@ -1,11 +1,13 @@
-//! Builds the Cedar context records for messages, JWTs, raw digests, keys, freezes and vetoes.
+//! Builds the Cedar context records for messages, JWTs, raw digests, opaque content, keys, freezes and vetoes.
 
-use super::{Fields, text};
+use super::{Fields, asset_decimal, text};
+use crate::bundle::Bundle;
+use crate::outlay::Outlay;
 use cedar_policy::RestrictedExpression;
-use tally_domain::facts::{JwtFacts, MessageFacts, RawFacts, ReservesFacts};
+use tally_domain::facts::{AssetRef, JwtFacts, MessageFacts, RawFacts, ReservesFacts};
 use tally_domain::key::change::ChangeFacts;
 use tally_domain::key::end::KeyShape;
-use tally_domain::{Backing, ExactHsmKeySpec, KeySpec, NodeName, Scope};
+use tally_domain::{Backing, Edition, ExactHsmKeySpec, KeySpec, NodeName, Scope};
 
 pub(super) fn message_record(message: &MessageFacts) -> Fields {
     let bytes = i64::try_from(message.bytes).unwrap_or(i64::MAX);
@@ -38,6 +40,15 @@ pub(super) fn jwt(jwt: &JwtFacts) -> Fields {
 
 pub(super) fn raw_record(raw: &RawFacts) -> Fields {
     vec![("bytes".into(), RestrictedExpression::new_long(i64::try_from(raw.bytes).unwrap_or(i64::MAX)))]
+}
+
+/// The value and the fee of opaque content. Each is absent unless it is known and `assets.toml` lists the native coin.
+/// An amount that is too large for a rule is an error, because leaving it out would get it past a forbid.
+pub(super) fn outlay(bundle: &Bundle, chain: &str, Outlay { value, fee }: Outlay) -> Result<Fields, String> {
+    let native = bundle.assets.find(chain, &AssetRef::Native).filter(|_| bundle.edition() >= Edition::Four);
+    let known =
+        [("value", value), ("fee", fee)].into_iter().filter_map(|(name, amount)| Some((name, amount?, native?)));
+    known.map(|(name, amount, native)| Ok((name.into(), asset_decimal(name, &amount, native)?))).collect()
 }
 
 /// An HSM key is presented as 1 of 1, because only its home node signs with it.

@@ -2,32 +2,21 @@
 //! a new bundle edition.
 
 use super::wording::{Wording, wording};
-use super::{amount_text, contract, movement_text, on_behalf, payee_suffix, safe, sanitize};
+use super::{Layout, amount_text, contract, movement_text, on_behalf, payee_suffix, safe, sanitize};
 use crate::bundle::Bundle;
 use crate::transfers::Transfers;
 use std::fmt::Write as _;
 use tally_domain::facts::{Allowance, AllowanceCap, AssetRef, Authorization, TypedDataFacts};
 use tally_domain::{KeyName, UnixMillis};
 
-pub(super) fn typed_data(bundle: &Bundle, key: &KeyName, typed: &TypedDataFacts) -> String {
-    let text_or = |text: &str, fallback: &str| if text.is_empty() { fallback.to_owned() } else { sanitize(text) };
-    let mut text = format!(
-        "typed data {} of {} for contract {} on {}",
-        sanitize(&typed.primary_type),
-        text_or(&typed.name, "a domain without a name"),
-        text_or(&typed.contract, "of any address"),
-        text_or(&typed.chain, "any chain")
-    );
-    if !typed.salt.is_empty() {
-        // Writing to a string does not fail.
-        let _ = write!(text, " with salt {}", sanitize(&typed.salt));
-    }
+pub(super) fn typed_data(bundle: &Bundle, layout: Layout, key: &KeyName, typed: &TypedDataFacts) -> String {
+    let mut text = heading(layout, typed);
     for allowance in &typed.allowances {
         // Writing to a string does not fail.
         let _ = write!(text, "; {}", self::allowance(bundle, &typed.chain, allowance));
     }
     if let Some(transaction) = typed.safe.as_deref() {
-        text.push_str(&safe::transaction(bundle, key, &typed.contract, transaction));
+        text.push_str(&safe::transaction(bundle, layout, key, &typed.contract, transaction));
     }
     match typed.authorization.as_deref() {
         Some(Authorization::Transfer { movement, after, before, .. }) => {
@@ -44,9 +33,31 @@ pub(super) fn typed_data(bundle: &Bundle, key: &KeyName, typed: &TypedDataFacts)
     }
     text.push_str(&on_behalf(typed.on_behalf.as_deref()));
     for (path, value) in &typed.fields {
-        let _ = write!(text, "; {} = {}", sanitize(path), sanitize(value));
+        let _ = write!(text, "; {} = {}", sanitize(path), layout.client_words(value));
     }
     text
+}
+
+/// Describes the type and the domain.
+fn heading(layout: Layout, typed: &TypedDataFacts) -> String {
+    let text_or = |text: &str, fallback: &str| if text.is_empty() { fallback.to_owned() } else { sanitize(text) };
+    let contract = text_or(&typed.contract, "of any address");
+    let salt = if typed.salt.is_empty() { String::new() } else { format!(" with salt {}", sanitize(&typed.salt)) };
+    let verifier = format!("for contract {contract} on {}{salt}", text_or(&typed.chain, "any chain"));
+    match layout {
+        Layout::BeforeEditionFour => {
+            let domain = text_or(&typed.name, "a domain without a name");
+            format!("typed data {} of {domain} {verifier}", sanitize(&typed.primary_type))
+        }
+        Layout::Complete => {
+            let names =
+                [("type name", &typed.primary_type), ("domain name", &typed.name), ("domain version", &typed.version)];
+            let given = names.into_iter().filter(|(_, name)| !name.is_empty());
+            let lines: String =
+                given.map(|(label, name)| format!("; {label}: {}", layout.client_words(name))).collect();
+            format!("typed data {verifier}{lines}")
+        }
+    }
 }
 
 /// Describes the period in which a payment can be submitted. Both bounds are exclusive.

@@ -1,9 +1,10 @@
 //! Displays client-supplied text: the message and the note. Both are shown in full, and escaped so that nothing in them
 //! can move the cursor, stay hidden or fake another line.
 
+use super::Layout;
 use super::wording::Wording;
 use std::fmt::Write as _;
-use tally_domain::Digest;
+use tally_domain::{DerivationPath, Digest};
 
 /// The largest message that can be approved, because approvers see all of it. It is no larger than the display limit
 /// for typed data.
@@ -22,11 +23,15 @@ pub struct ClientText<'a> {
     pub why_not_text: Option<String>,
     /// The intent's human-readable note.
     pub note: &'a str,
+    /// The intent's derivation path.
+    pub path: DerivationPath,
+    /// The content that the facts were decoded from.
+    pub content: &'a [u8],
 }
 
 impl ClientText<'_> {
     /// Returns the lines to display below the decoded facts.
-    pub(super) fn lines(&self, wording: &Wording) -> String {
+    pub(super) fn lines(&self, wording: &Wording, layout: Layout) -> String {
         let mut lines = String::new();
         if let Some(message) = self.message {
             // Writing to a string does not fail.
@@ -46,7 +51,8 @@ impl ClientText<'_> {
             }
         }
         if !self.note.is_empty() {
-            let _ = write!(lines, "\nnote of the client: {}", escaped(self.note));
+            let note = if layout == Layout::Complete { escaped_words(self.note) } else { escaped(self.note) };
+            let _ = write!(lines, "\nnote of the client: {note}");
         }
         lines
     }
@@ -83,6 +89,21 @@ fn escaped(text: &str) -> String {
     out
 }
 
+/// Like [`escaped`], for words that follow a label. It also escapes the semicolon, which separates the parts of a
+/// summary, and all white space but single spaces. Padding could make a terminal wrap the rest into a line of its own.
+pub(super) fn escaped_words(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for c in escaped(text).chars() {
+        let is_padding = c.is_whitespace() && (c != ' ' || out.ends_with(' '));
+        if is_padding || c == ';' {
+            out.extend(c.escape_unicode());
+        } else {
+            out.push(c);
+        }
+    }
+    out
+}
+
 /// Control characters, those that change the direction of what is around them, and what Unicode calls default ignorable
 /// (`DerivedCoreProperties.txt`), with the separators of lines and the anchors of annotations.
 fn is_invisible(c: char) -> bool {
@@ -101,7 +122,7 @@ mod tests {
 
     fn lines(message: &[u8]) -> String {
         ClientText { message: Some(message), ..ClientText::default() }
-            .lines(&EDITIONS_1_AND_2)
+            .lines(&EDITIONS_1_AND_2, Layout::BeforeEditionFour)
             .lines()
             .skip(2)
             .collect::<Vec<_>>()

@@ -1,25 +1,31 @@
 //! Describes for approvers the calls that a Safe (a multisig wallet contract) makes once enough of its owners have
 //! signed.
 
-use super::{call, effects, payee_suffix, sanitize, summary};
+use super::{Layout, call, details, effects, payee_suffix, sanitize, summary_in};
 use crate::bundle::Bundle;
 use std::fmt::Write as _;
 use tally_domain::KeyName;
 use tally_domain::facts::{Facts, SafeCall, SafeTransaction};
 
 /// Each call of the transaction of the Safe at the address `safe_address`.
-pub(super) fn transaction(bundle: &Bundle, key: &KeyName, safe_address: &str, safe: &SafeTransaction) -> String {
+pub(super) fn transaction(
+    bundle: &Bundle,
+    layout: Layout,
+    key: &KeyName,
+    safe_address: &str,
+    safe: &SafeTransaction,
+) -> String {
     let mut text = String::new();
     if !safe.multisend_address.is_empty() {
         let (count, batch_contract) = (safe.calls.len(), sanitize(&safe.multisend_address));
         // Writing to a string does not fail.
         let _ = write!(text, "; a batch of {count}, by delegatecall to Safe's own MultiSend {batch_contract}");
     }
-    safe.calls.iter().for_each(|one| text.push_str(&one_call(bundle, key, safe_address, one)));
+    safe.calls.iter().for_each(|one| text.push_str(&one_call(bundle, layout, key, safe_address, one)));
     text
 }
 
-fn one_call(bundle: &Bundle, key: &KeyName, safe_address: &str, call: &SafeCall) -> String {
+fn one_call(bundle: &Bundle, layout: Layout, key: &KeyName, safe_address: &str, call: &SafeCall) -> String {
     let to = format!("{}{}", sanitize(&call.to), payee_suffix(bundle, &call.to));
     let head = match call.is_delegatecall {
         true => format!(
@@ -32,7 +38,7 @@ fn one_call(bundle: &Bundle, key: &KeyName, safe_address: &str, call: &SafeCall)
         Facts::Transaction(tx) => format!("{head}: {}{}", sanitize(&tx.method), effects(bundle, key, tx)),
         Facts::Opaque(opaque) => {
             let why = match bundle.contracts.decode_call(opaque) {
-                Some(Ok(decoded)) => return format!("{head}{}", call::nested_call(bundle, &decoded)),
+                Some(Ok(decoded)) => return format!("{head}{}", call::nested_call(bundle, layout, &decoded)),
                 Some(Err(why)) => why,
                 None => opaque.description.clone(),
             };
@@ -41,8 +47,12 @@ fn one_call(bundle: &Bundle, key: &KeyName, safe_address: &str, call: &SafeCall)
             } else {
                 ""
             };
-            format!("{head}; what this does is not known: {}{self_call_note}", sanitize(&why))
+            let mut parts = vec![head, format!("what this does is not known: {}{self_call_note}", sanitize(&why))];
+            if layout == Layout::Complete {
+                parts.extend(details::of_inner_call(bundle, opaque));
+            }
+            parts.join("; ")
         }
-        other => format!("{head}: {}", summary(bundle, key, other)),
+        other => format!("{head}: {}", summary_in(bundle, layout, key, other)),
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! Approvers sign this text, so its wording can change only with a new bundle edition.
 
-use super::{amount_text, own_address_suffix, payee_suffix, sanitize, wording::wording};
+use super::{Layout, amount_text, own_address_suffix, payee_suffix, sanitize, wording::wording};
 use crate::bundle::Bundle;
 use crate::transfers::{Flow, Transfer, Transfers, path_text};
 use tally_domain::facts::{
@@ -14,7 +14,7 @@ use tally_domain::{Edition, KeyName};
 /// Lock times below this are block heights, and the rest are Unix times.
 const LOCKTIME_THRESHOLD: u32 = 500_000_000;
 
-pub(super) fn spend(bundle: &Bundle, key: &KeyName, spend: &SpendFacts) -> String {
+pub(super) fn spend(bundle: &Bundle, layout: Layout, key: &KeyName, spend: &SpendFacts) -> String {
     let (transfers, words) = (Transfers::of_spend(bundle, key.as_str(), spend), wording(bundle));
     let headline = match (transfers.decided().count(), spend.method_without_payee()) {
         (0, CANCEL_NONCE) => format!("cancels {} its nonce, and pays nobody", words.other_transaction),
@@ -32,7 +32,7 @@ pub(super) fn spend(bundle: &Bundle, key: &KeyName, spend: &SpendFacts) -> Strin
             format!("{} {}, at {}", moved(bundle, transfers.chain, one), words.change, path_text(one.to_path))
         }),
     );
-    parts.extend(spend.memos.iter().map(|memo| format!("memo: {}", sanitize(memo))));
+    parts.extend(spend.memos.iter().map(|memo| format!("memo: {}", layout.client_words(memo))));
     if bundle.edition() >= Edition::Three {
         parts.extend(spend.hints.iter().map(|hint| format!("hint: {}", sanitize(hint))));
     }

@@ -214,7 +214,7 @@ fn approvers_see_the_approval_text_and_the_clients_note() {
     let message = "I give my half of the boat to Ines.\n\u{202e}agreed by  all\n";
     let facts = || Facts::Message(MessageFacts { bytes: message.len() as u64, text: true, on_behalf: None });
     let client_text =
-        ClientText { message: Some(message.as_bytes()), why_not_text: None, note: "as agreed \u{200b}on Monday" };
+        ClientText { message: Some(message.as_bytes()), note: "as agreed \u{200b}on Monday", ..ClientText::default() };
     let render = |edition| {
         let fixture = ApprovalFixture::with(&messages_need_approval(edition), facts());
         let rendered = approval_text_with(&fixture.bundle, &fixture.request(), &client_text);

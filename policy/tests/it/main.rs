@@ -10,11 +10,14 @@
 
 mod common {
     pub mod bundle;
+    pub mod content;
     pub mod exchange;
     pub mod treasury;
 }
 
 mod allowances;
+mod approval_fields;
+mod approval_texts;
 mod approvals;
 mod audiences;
 mod batches;

@@ -55,7 +55,12 @@ pub(crate) fn decode(context: Context<'_>, content: &[u8]) -> Result<Decoded, Ch
         }
         (.., Some(index)) => {
             let why = format!("output {index} pays a script that has no address");
-            Facts::Opaque(OpaqueFacts { fee_max: u128::from(fee).into(), ..OpaqueFacts::new(network.chain(), "", why) })
+            let value = Some(output_total(&psbt).into());
+            Facts::Opaque(OpaqueFacts {
+                fee_max: u128::from(fee).into(),
+                value,
+                ..OpaqueFacts::new(network.chain(), "", why)
+            })
         }
     };
     Ok(Decoded { facts, jobs: Jobs::at_most(signatures_max(edition), jobs)?, account_nonce: None })
@@ -90,8 +95,11 @@ fn own_inputs<'c, 'a>(
 /// The whole fee. The part that anchors contribute is not deducted, so limits never count less than the key spends.
 fn fee(psbt: &Psbt<'_>, prevouts: &[Prevout]) -> Result<u64, BadPsbt> {
     let spent: u128 = prevouts.iter().map(|prevout| u128::from(prevout.output.value.to_sat())).sum();
-    let paid: u128 = psbt.tx.output.iter().map(|output| u128::from(output.value.to_sat())).sum();
-    Ok(spent.checked_sub(paid).and_then(|fee| u64::try_from(fee).ok()).ok_or(PsbtFault::Overspent)?)
+    Ok(spent.checked_sub(output_total(psbt)).and_then(|fee| u64::try_from(fee).ok()).ok_or(PsbtFault::Overspent)?)
+}
+
+fn output_total(psbt: &Psbt<'_>) -> u128 {
+    psbt.tx.output.iter().map(|output| u128::from(output.value.to_sat())).sum()
 }
 
 fn terms(psbt: &Psbt<'_>, prevouts: &[Prevout], inputs: &[OwnedInput<'_, '_>]) -> Result<SpendTerms, BadPsbt> {

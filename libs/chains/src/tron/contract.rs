@@ -43,7 +43,7 @@ pub(super) fn effect(edition: Edition, tx: &Parsed) -> Result<Effect, BadTron> {
         }
         types::TRIGGER => call(&tx.parameter()?),
         types::DELEGATE | types::UNDELEGATE => loan(edition, tx).map(Effect::Loan),
-        _ => opaque::other(tx).map(Effect::Opaque),
+        _ => opaque::other(edition, tx).map(Effect::Opaque),
     }
 }
 

@@ -7,6 +7,7 @@ use super::wire::{Parsed, Stake, TransferAsset, Trigger, not_negative};
 use super::{BadTron, types};
 use crate::excerpt::excerpt;
 use alloy_primitives::{U256, hex};
+use tally_domain::Edition;
 
 const APPROVE_SELECTOR: [u8; 4] = [0x09, 0x5e, 0xa7, 0xb3];
 
@@ -64,12 +65,18 @@ fn arguments_text(selector: [u8; 4], arguments: &[u8]) -> String {
 }
 
 /// Describes a contract that is neither a TRX transfer, a call nor a delegation.
-pub(super) fn other(tx: &Parsed) -> Result<Opaque, BadTron> {
+pub(super) fn other(edition: Edition, tx: &Parsed) -> Result<Opaque, BadTron> {
     let (to, detail) = match tx.name.as_str() {
         types::TRANSFER_ASSET => {
             let TransferAsset { asset_name, to_address, amount, .. } = tx.parameter()?;
-            let (to, token) = (address::read("to_address", &to_address)?, String::from_utf8_lossy(&asset_name));
-            let (payee, token) = (format_address(&to), excerpt(&token));
+            let to = address::read("to_address", &to_address)?;
+            let payee = format_address(&to);
+            // A token's ID is a number. Other text is the client's, and could pass for the rest of the description.
+            let token = if edition >= Edition::Four && !asset_name.iter().all(u8::is_ascii_digit) {
+                excerpt(&hex::encode_prefixed(&asset_name))
+            } else {
+                excerpt(&String::from_utf8_lossy(&asset_name))
+            };
             (Some(to), format!(" pays {payee} {amount} units of the TRC-10 token {token}"))
         }
         types::FREEZE | types::UNFREEZE => {

@@ -10,7 +10,7 @@ use crate::chain::Context;
 use crate::wallet::memo;
 use crate::{ChainError, Decoded, Job, Jobs, ToSign};
 use tally_domain::facts::{AssetRef, Delegation, Expiry, Facts, OpaqueFacts, Paths, Payout, SpendFacts, SpendTerms};
-use tally_domain::{DerivationPath, Digest, UnixMillis};
+use tally_domain::{DerivationPath, Digest, Edition, UnixMillis};
 
 pub(super) fn decode(context: Context<'_>, content: &[u8]) -> Result<Decoded, ChainError> {
     let (tx, path) = (Parsed::new(content)?, context.wallet.account.clone());
@@ -59,13 +59,16 @@ fn facts(context: Context<'_>, tx: &Parsed, fee: u64) -> Result<Facts, ChainErro
 
 fn opaque_facts(context: Context<'_>, tx: &Parsed, fee: u64, opaque: Opaque) -> OpaqueFacts {
     let Opaque { names, to, description } = opaque;
-    let memo = memo_text(tx).map(|memo| format!(", with the memo: {memo}")).unwrap_or_default();
+    let memo = memo_text(tx);
+    let described_memo = memo.as_ref().filter(|_| context.edition < Edition::Four);
+    let suffix = described_memo.map(|memo| format!(", with the memo: {memo}")).unwrap_or_default();
     let to = to.as_ref().map(format_address).unwrap_or_default();
     OpaqueFacts {
         instructions: names,
         fee_max: u128::from(fee).into(),
         expiry: Expiry::At(UnixMillis(tx.expiration)),
-        ..OpaqueFacts::new(context.network.chain(), to, description + &memo)
+        memo,
+        ..OpaqueFacts::new(context.network.chain(), to, description + &suffix)
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod banks;
 mod clearing;
+mod country;
 mod iban;
 mod names;
 

@@ -36,3 +36,14 @@ pub struct UndecodedCall {
     /// If there is an attribution (ERC-8021): the length of the call data without it, and its codes.
     pub attribution: Option<(usize, String)>,
 }
+
+/// What identifies an opaque EVM call or contract creation to approvers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EvmCall {
+    /// The sender's transaction counter. It is 0 for a call that a contract makes.
+    pub nonce: u64,
+    /// The length of the call data.
+    pub data_bytes: usize,
+    /// The Keccak-256 of the call data.
+    pub data_hash: [u8; 32],
+}

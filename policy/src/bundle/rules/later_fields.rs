@@ -1,42 +1,50 @@
-//! The fields that edition 3 adds to the records of older actions. The rules of an older bundle are validated and
-//! evaluated without them, as on nodes of version 0.2. A rule could otherwise notice them, through `has` or by
+//! The fields that editions 3 and 4 add to the records of older actions. The rules of an older bundle are validated and
+//! evaluated without them, as on the nodes of its release. A rule could otherwise notice them, through `has` or by
 //! comparing a whole record.
 
 use crate::error::{BundleError, Problem};
 use serde_json::Value;
 use tally_domain::Edition;
 
-/// The record and the name of each field.
-const EDITION_THREE_FIELDS: [(&str, &str); 5] = [
-    ("tx", "from_path"),
-    ("tx", "to_path"),
-    ("tx", "network_fee_units"),
-    ("tx", "to_program"),
-    ("opaque", "instructions"),
+/// The record and the name of each field, and the first edition that has it.
+const LATER_FIELDS: [(&str, &str, Edition); 7] = [
+    ("tx", "from_path", Edition::Three),
+    ("tx", "to_path", Edition::Three),
+    ("tx", "network_fee_units", Edition::Three),
+    ("tx", "to_program", Edition::Three),
+    ("opaque", "instructions", Edition::Three),
+    ("opaque", "value", Edition::Four),
+    ("opaque", "fee", Edition::Four),
 ];
 
 /// The declarations of those fields in the schema.
-const DECLARATIONS: [&str; 2] = [
-    "from_path: String,\n            to_path: String,\n            network_fee_units: Long,\n            to_program: Bool,",
-    ", instructions: Set<String>",
+const DECLARATIONS: [(&str, Edition); 3] = [
+    (
+        "from_path: String,\n            to_path: String,\n            network_fee_units: Long,\n            to_program: Bool,",
+        Edition::Three,
+    ),
+    (", instructions: Set<String>", Edition::Three),
+    (", value?: decimal, fee?: decimal", Edition::Four),
 ];
 
 /// Whether the rules of this edition see the field.
 pub(crate) fn is_visible(record: &str, field: &str, edition: Edition) -> bool {
-    edition >= Edition::Three || !EDITION_THREE_FIELDS.contains(&(record, field))
+    !LATER_FIELDS.into_iter().any(|(of, name, since)| edition < since && (of, name) == (record, field))
 }
 
-/// Removes the fields from a schema's text.
-pub(crate) fn without_later_fields(schema: &str) -> String {
-    DECLARATIONS.into_iter().fold(schema.to_owned(), |text, declaration| text.replacen(declaration, "", 1))
+/// Removes the fields that this edition lacks from a schema's text.
+pub(crate) fn without_later_fields(schema: &str, edition: Edition) -> String {
+    let later = DECLARATIONS.into_iter().filter(|(_, since)| edition < *since);
+    later.fold(schema.to_owned(), |text, (declaration, _)| text.replacen(declaration, "", 1))
 }
 
 /// Replaces Cedar's error about an unknown field with one that names the required edition.
 pub(crate) fn explain_later_field(error: BundleError, edition: Edition) -> BundleError {
     let Problem::Cedar { message, .. } = &error.problem else { return error };
-    let is_named = |(record, field): &(&str, &str)| message.contains(&format!("attribute `{record}.{field}`"));
-    match EDITION_THREE_FIELDS.into_iter().find(is_named).filter(|_| edition < Edition::Three) {
-        Some((_, field)) => BundleError { problem: Problem::SettingNeedsEditionThree { field }, ..error },
+    let is_named = |record, field| message.contains(&format!("attribute `{record}.{field}`"));
+    match LATER_FIELDS.into_iter().find(|(record, field, since)| edition < *since && is_named(*record, *field)) {
+        Some((_, what, Edition::Four)) => BundleError { problem: Problem::NeedsEditionFour { what }, ..error },
+        Some((_, field, _)) => BundleError { problem: Problem::SettingNeedsEditionThree { field }, ..error },
         None => error,
     }
 }

@@ -197,6 +197,8 @@ pub(crate) const FIELDS: &[(&str, Form)] = &[
     ("opaque.chain", Form::Chain),
     ("opaque.to", Form::Address),
     ("opaque.instructions", Form::Texts),
+    ("opaque.value", Form::Amount),
+    ("opaque.fee", Form::Amount),
     ("raw.bytes", COUNT),
     ("spec.backing", Form::Backing),
     ("spec.scheme", Form::Scheme),

@@ -112,7 +112,12 @@ impl Reader<'_> {
         let fee_max = self.fee(&chain, &row.fee)?;
         let value = row.value.as_ref().map_or(Ok(Amount::from(0)), |value| self.fee(&chain, value))?;
         let call = Some(UndecodedCall { value, input, fee_max, nonce: 0, attribution: None });
-        Ok(OpaqueFacts { call, fee_max, ..OpaqueFacts::new(chain.into_inner(), to, "a call that the case makes up") })
+        Ok(OpaqueFacts {
+            call,
+            fee_max,
+            value: Some(value),
+            ..OpaqueFacts::new(chain.into_inner(), to, "a call that the case makes up")
+        })
     }
 
     pub(super) fn transfer(&self, row: &TransferToml) -> Result<Facts, BundleError> {

@@ -2,11 +2,11 @@
 
 use super::Reader;
 use crate::bundle::KIND_FORM;
-use crate::error::BundleError;
+use crate::error::{BundleError, Problem};
 use tally_domain::facts::{
     Amount, BATCH_PAYMENTS_MAX, Batch, BatchContract, BatchKind, Expiry, OpaqueFacts, TransactionFacts,
 };
-use tally_domain::{ChainFamily, ExactNetwork};
+use tally_domain::{ChainFamily, Edition, ExactNetwork};
 use toml::Spanned;
 
 #[derive(serde::Deserialize)]
@@ -16,6 +16,8 @@ pub(super) struct OpaqueToml {
     to: Spanned<String>,
     instructions: Option<Spanned<Vec<String>>>,
     fee: Option<Spanned<String>>,
+    /// The native coin that the transaction sends. Without it, rules see no value.
+    value: Option<Spanned<String>>,
     /// Whether a Solana transaction with `instructions` has a durable nonce.
     #[serde(default)]
     durable: bool,
@@ -35,7 +37,11 @@ impl Reader<'_> {
         let instructions = row.instructions.as_ref().map(|all| self.since_three("instructions", all)).transpose()?;
         let is_solana = ExactNetwork::of_chain(chain).is_some_and(|network| network.family() == ChainFamily::Solana);
         let expires = instructions.is_some() && is_solana && !row.durable;
+        if let Some(value) = row.value.as_ref().filter(|_| self.bundle.edition() < Edition::Four) {
+            return Err(self.source.error(value, Problem::NeedsEditionFour { what: "value" }));
+        }
         Ok(OpaqueFacts {
+            value: row.value.as_ref().map(|value| self.fee(&row.chain, value)).transpose()?,
             instructions: instructions.map(|all| all.get_ref().clone()).unwrap_or_default(),
             fee_max: row.fee.as_ref().map_or(Ok(Amount::default()), |fee| self.fee(&row.chain, fee))?,
             expiry: if expires { Expiry::Blockhash } else { Expiry::Never },

@@ -1,0 +1,66 @@
+//! Describes a file of bank payments for approvers.
+
+use super::{Layout, payee_suffix, sanitize};
+use crate::bundle::Bundle;
+use tally_domain::facts::{CreditTransfer, PaymentBlock, PaymentFacts, PaymentTerms};
+
+pub(super) fn payment_file(bundle: &Bundle, layout: Layout, file: &PaymentFacts) -> String {
+    let id = layout.client_words(&file.message_id);
+    let total = file.currency.format_amount(&file.total);
+    let size = format!("{} transfers, {total} {} in all", file.count(), file.currency);
+    let mut parts = match layout {
+        Layout::BeforeEditionFour => vec![format!("payment file {id} of {size}")],
+        Layout::Complete => vec![format!("payment file of {size}"), format!("ID in the file: {id}")],
+    };
+    let mut described = 0;
+    for block in &file.blocks {
+        // Terms are stated once for each run of transfers, or those of a block would be repeated thousands of times.
+        for run in block.transfers.chunk_by(|a, b| a.terms == b.terms) {
+            if let (Layout::Complete, Some(first)) = (layout, run.first()) {
+                let numbers = format!("transfers {} to {}", described + 1, described + run.len());
+                let line = |(label, value): (_, &str)| format!("{label} of {numbers}: {}", layout.client_words(value));
+                parts.extend(terms(block, &first.terms).into_iter().map(line));
+            }
+            parts.extend(run.iter().flat_map(|one| transfer(bundle, layout, file, block, one)));
+            described += run.len();
+        }
+    }
+    parts.join("; ")
+}
+
+/// The label and the value of each term that the file sets.
+fn terms<'a>(block: &PaymentBlock, terms: &'a PaymentTerms) -> Vec<(&'static str, &'a str)> {
+    let PaymentTerms { service, other_services, instrument, charge_bearer, urgent } = terms;
+    let services = std::iter::once(service).chain(other_services);
+    let mut all: Vec<_> = services.map(|service| ("service level", service.as_str())).collect();
+    all.push(("local instrument", instrument));
+    all.push(("charge bearer", charge_bearer));
+    all.extend(urgent.then_some(("priority", "HIGH")));
+    all.extend(block.debtor_currency.map(|currency| ("currency of the paying account", currency.code())));
+    all.retain(|(_, value)| !value.is_empty());
+    all
+}
+
+fn transfer(
+    bundle: &Bundle,
+    layout: Layout,
+    file: &PaymentFacts,
+    block: &PaymentBlock,
+    transfer: &CreditTransfer,
+) -> Vec<String> {
+    let CreditTransfer { creditor, bank, .. } = transfer;
+    let amount = file.currency.format_amount(&transfer.amount);
+    let payment = format!("{amount} on {} from {} to {creditor}", sanitize(&block.execution_date), block.debtor);
+    let name = layout.client_words(&transfer.creditor_name);
+    let listed_name = payee_suffix(bundle, creditor.as_str());
+    if layout == Layout::BeforeEditionFour {
+        return vec![format!("{payment} ({name}){listed_name}")];
+    }
+    let mut parts = vec![format!("{payment}{listed_name}"), format!("name in the file: {name}")];
+    if let Some(bank) = bank {
+        parts.push(format!("bank {bank}"));
+        let warning = |country| format!("BANK IN ANOTHER COUNTRY than the account {creditor}: {bank} is in {country}");
+        parts.extend(creditor.foreign_country_of(bank).map(warning));
+    }
+    parts
+}
