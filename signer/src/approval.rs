@@ -21,7 +21,7 @@ use tally_domain::facts::Facts;
 use tally_domain::{Approval, ApproverName, Digest, Edition, Intent, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::{
     APPROVALS_MAX, ApprovalRequirement, ApprovalTarget, ApprovalText, Approvals, Bundle, Decision, DecisionRequest,
-    InvalidApproval, PolicyAction, approval_text_with, check_approval, decide, decide_approved,
+    InvalidApproval, PolicyAction, approval_text_with, check_approval, decide, decide_approved, unsigned_facts,
 };
 use tally_ports::store::{ApprovalRow, ApprovalWrite, PendingApprovalRow, Write, WriteBatch};
 use tally_tokenization::plaintext::contains_pan;
@@ -90,6 +90,11 @@ impl<'a> ApprovalQuery<'a> {
     /// The summary that approvers see.
     pub fn summary(&self, bundle: &Bundle) -> ApprovalText {
         approval_text_with(bundle, &self.request(), &client_text(bundle.edition(), self.verified.intent()))
+    }
+
+    /// The facts that the summary lacks under an edition before 4. Approvers see them, but do not sign them.
+    pub fn unsigned_facts(&self, bundle: &Bundle) -> String {
+        unsigned_facts(bundle, &self.request(), &client_text(bundle.edition(), self.verified.intent()))
     }
 
     /// Decides with the approvals that came with the request. All of them must be valid, because every member votes for

@@ -141,6 +141,8 @@ async fn approvals_survive_restarts_but_not_a_bundle_change() {
 
     let before = cluster.at(1).summary(recreated.request_id()).await.unwrap();
     assert_eq!(before.summary, "client payouts-1 asks to sign with key board\ntext message of 4 bytes");
+    let unsigned = cluster.at(1).pending_details(recreated.request_id()).await.unwrap().unsigned_facts;
+    assert_eq!(unsigned, format!("  SHA-256 {}\n  > anew", Digest::of(b"anew")));
     std::fs::write(cluster.dir.path().join("policy/bundle.toml"), "version = 2\n").unwrap();
     restart(&mut cluster).await;
     for i in 0..3 {

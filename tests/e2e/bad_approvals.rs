@@ -259,7 +259,7 @@ async fn only_requests_that_need_approval_are_pending_and_for_at_most_a_day() {
     client.sign(&intent).await.unwrap();
     assert_eq!(reason(client.summary(intent.request_id()).await), Reason::NotWaiting);
     let unknown = ApprovalServiceClient::new(raw::as_client(&cluster, 0).await)
-        .get_summary(v1::GetSummaryRequest { tenant: TENANT.into(), request_id: vec![1; 16] })
+        .get_summary(v1::GetSummaryRequest { tenant: TENANT.into(), request_id: vec![1; 16], ..Default::default() })
         .await;
     assert_eq!(raw::reason_and_code(unknown), (Code::NotFound, Reason::RequestNotFound));
     let elsewhere = ApprovalServiceClient::new(raw::as_client(&cluster, 0).await)

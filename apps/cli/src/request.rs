@@ -95,7 +95,9 @@ impl Request {
                     }
                     None => document,
                 };
-                let text = detailed_text(&request, details.as_ref());
+                let mut lines = vec![detailed_text(&request, details.as_ref())];
+                lines.extend(unsigned_lines(client, &request).await);
+                let text = lines.join("\n");
                 if silent.is_empty() {
                     return Ok(CommandOutput::success(text, document));
                 }
@@ -159,6 +161,15 @@ fn render_cancel_plan(request: &RequestInfo, caller: &ClientId) -> CommandOutput
     };
     let plan = json!({ "verdict": "nothing cancelled", "dry_run": true, "would_cancel": would_cancel });
     CommandOutput::success(format!("{headline}\n{}", request_text(request)), merge(to_json(request), plan))
+}
+
+/// The facts that the summary of a pending request lacks.
+async fn unsigned_lines(client: &Client, request: &RequestInfo) -> Vec<String> {
+    let RequestState::AwaitingApproval(Some(_)) = &request.state else { return Vec::new() };
+    match client.pending_details(request.request_id).await {
+        Ok(details) => approve::unsigned_lines(&details.unsigned_facts, details.request.node.as_str()),
+        Err(error) => vec![field("NOT SIGNED", format!("any facts that the text lacks are not known: {error}"))],
+    }
 }
 
 fn line(r: &RequestInfo) -> String {

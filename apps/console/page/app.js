@@ -432,6 +432,11 @@ var approvals = {
   approvalBackToList: ["Back to the list", "返回列表"],
   unnamed: ["Payee without a name in the policy", "策略中没有此收款方的名称"],
   approvalOwnAddress: ["This key's own address", "此密钥自己的地址"],
+  approvalUnsigned: ["Not signed", "未签名的信息"],
+  approvalUnsignedWhy: [
+    "This node decoded these facts too. They are not in the text that you sign, because the policy has an edition before 4.",
+    "此节点还解析出以下信息。由于策略的版次低于 4，它们不在您签名的文本中。"
+  ],
   approvalNameInFile: ["Name in the file: ", "文件中的名称："],
   approvalMorePayments: ["Show the remaining payments ({0})", "显示其余 {0} 笔付款"],
   approvalClient: ["{0} (tenant {1})", "{0}（租户 {1}）"],
@@ -2057,6 +2062,8 @@ var fields = {
   "s.field delegation.resource": ["the resource", "资源"],
   "s.field delegation.amount": ["the staked amount", "质押金额"],
   "s.field delegation.to": ["the destination", "目标地址"],
+  "s.field opaque.value": ["the value sent with the call", "随调用发送的金额"],
+  "s.field opaque.fee": ["the maximum fee", "最高手续费"],
   "s.field opaque.to": ["the destination", "目标地址"],
   "s.field delegation.lock_blocks": ["the lock period in blocks", "锁定区块数"],
   "s.field allowance.amount": ["the allowance", "代扣额度"],
@@ -4194,6 +4201,11 @@ var payments = {
   ],
   fileHeadline: [
     [
+      "payment file of {number} transfers, {number} {symbol} in all",
+      "付款文件，{0} 笔转账，共 {1} {2}",
+      "payment file (transfers: {0}, total: {1} {2})"
+    ],
+    [
       "payment file {text} of {number} transfers, {number} {symbol} in all",
       "付款文件 {0}，{1} 笔转账，共 {2} {3}",
       "payment file {0} (transfers: {1}, total: {2} {3})"
@@ -4202,7 +4214,27 @@ var payments = {
   execution: [["on {day} from {address}", "执行日期 {0}，付款账户 {1}"]],
   fileTransfer: [
     ["{number} {execution} to {payee} ({text}), which the policy calls {finalPolicyName}", "{0}{1}{2}{3}{4}"],
-    ["{number} {execution} to {payee} ({text})", "{0}{1}{2}{3}"]
+    ["{number} {execution} to {payee} ({text})", "{0}{1}{2}{3}"],
+    ["{number} {execution} to {payee}{called?}", "{0}{1}{2}{3}"]
+  ],
+  creditorName: [["name in the file: {text}", "文件中的名称：{0}"]],
+  creditorBank: [["bank {code}", "收款银行 {0}"]],
+  foreignBank: [
+    [
+      "BANK IN ANOTHER COUNTRY than the account {address}: {code} is in {name}",
+      "收款银行与账户 {0} 不在同一国家：{1} 位于 {2}"
+    ]
+  ],
+  termName: [
+    ["service level", "服务级别"],
+    ["local instrument", "本地支付工具"],
+    ["charge bearer", "费用承担方"],
+    ["priority", "优先级"],
+    ["currency of the paying account", "付款账户币种"]
+  ],
+  fileTerm: [
+    ["ID in the file: {text}", "文件中的编号：{0}"],
+    ["{termName} of transfers {id} to {id}: {text}", "第 {1} 至 {2} 笔转账的{0}：{3}"]
   ],
   unlimited: [
     ["all {nft}s of {asset}", "全部 {0}（{1}）"],
@@ -4290,6 +4322,7 @@ var signing = {
       "cancels {otherTransaction} nonce {id} on {chain}, and moves nothing",
       "取消 {2} 上 nonce 为 {1} 的{0}，不转移资产"
     ],
+    ["typed data for contract {verifier} on {chain}{salt?}", "{1} 上的结构化数据（合约：{0}{2}）"],
     [
       "typed data {code} of {domainName} for contract {verifier} on {chain}{salt?}",
       "{3} 上的结构化数据 {0}（签名域：{1}，合约：{2}{4}）"
@@ -4315,6 +4348,9 @@ var signing = {
   labelledText: [
     ["memo: {text}", "附言：{0}"],
     ["challenge: {text}", "挑战值：{0}"],
+    ["type name: {text}", "类型名称：{0}"],
+    ["domain name: {text}", "签名域名称：{0}"],
+    ["domain version: {text}", "签名域版本：{0}"],
     ["block {text}", "区块 {0}"],
     ["attributed to {text} (ERC-8021)", "来源应用标记为 {0}（ERC-8021）"]
   ],
@@ -4341,6 +4377,8 @@ var signing = {
   caution: [
     ["what this does is not known: {message}", "无法确定此调用的作用：{0}"],
     ["what it moves is not known", "无法确定它会转移哪些资产"],
+    ["MAY MOVE OTHER ASSETS", "可能还会转移其他资产"],
+    ["{amount} in all outputs, including any change", "全部输出共 {0}（含找零）"],
     ["DOES NOT EXPIRE once signed", "签名后永不过期"],
     [
       "DOES NOT EXPIRE once signed, until {nonceAuthority} advances the nonce account {address}",
@@ -4409,8 +4447,13 @@ var signing = {
     ["only its hash says what it is", "二进制内容，只能通过哈希值识别", "binary content, identified only by its hash"],
     ["its lines end with CR LF, as on Windows", "各行以 CR LF 结尾（Windows 格式）"],
     ["it ends with a newline", "以换行符结尾"],
-    ["{code} with nonce {id}", "{0}，nonce 为 {1}"]
+    ["{code} with nonce {id}", "{0}，nonce 为 {1}"],
+    ["nonce {id}", "nonce 为 {0}"],
+    ["call data of {number} bytes with Keccak-256 {code}", "{0} 字节的调用数据，Keccak-256 为 {1}"],
+    ["digest {code} at path {path}", "摘要 {0}，路径 {1}"],
+    ["paid from {codes}", "转出路径 {0}"]
   ],
+  signingPath: [["signing path {path}", "签名路径 {0}"]],
   jwtHeadline: [["JWT with a lifetime of {number} seconds, until {time}", "有效期 {0} 秒的 JWT，{1} 过期"]],
   claimName: [
     ["issuer", "签发者"],
@@ -4531,11 +4574,16 @@ var BELOW_HEADLINE = [
   "caution",
   "term",
   "spendTerm",
+  "signingPath",
   "headline"
 ];
-var BELOW = { fileHeadline: ["fileTransfer"], jwtHeadline: ["claim"] };
+var BELOW = {
+  fileHeadline: ["creditorName", "fileTerm", "fileTransfer", "creditorBank", "foreignBank", "signingPath"],
+  jwtHeadline: ["claim", "signingPath"]
+};
 var AFTER_ANY_REQUEST = ["note", "attestation"];
 var BELOW_WISH = [...AFTER_ANY_REQUEST, "irreversible", "consequence", "forwardAmount", "setting"];
+var PAYMENTS = ["payment", "fileTransfer"];
 var INDENT = "  ";
 var read = (rules3, text) => grammar.match(rules3, text) ?? { kind: "text", text };
 var textOf = (line, ...kinds) => find(line, ...kinds)[0]?.text ?? "";
@@ -4557,17 +4605,31 @@ function parseApprovalText(text) {
   const request3 = read(["signRequest", "request"], first);
   const [client = "", key = ""] = find(request3, "name").map((name) => name.text);
   if (request3.kind !== "signRequest") {
-    const lines = rest.map((line) => read(request3.kind === "request" ? BELOW_WISH : [], line));
-    return { client, key: "", headline: find(request3, "wish")[0] ?? request3, payments: [], lines };
+    const lines2 = rest.map((line) => read(request3.kind === "request" ? BELOW_WISH : [], line));
+    return { client, key: "", headline: find(request3, "wish")[0] ?? request3, payments: [], lines: lines2 };
   }
   const headline = read(HEADLINES, rest.shift() ?? "");
   const below = headline.kind === "text" ? [] : BELOW[headline.kind] ?? BELOW_HEADLINE;
   const all = rest.map(
     (line) => line.startsWith(INDENT) ? read(below, line.slice(INDENT.length)) : read(AFTER_ANY_REQUEST, line)
   );
-  const isPayment = ({ kind }) => kind === "payment" || kind === "fileTransfer";
-  const payments3 = all.filter(isPayment).map((line) => toPayment(line, textOf(headline, "symbol")));
-  return { client, key, headline, payments: payments3, lines: all.filter((line) => !isPayment(line)) };
+  const payments3 = [];
+  const lines = [];
+  for (const line of all) {
+    const last2 = payments3.at(-1);
+    if (PAYMENTS.includes(line.kind)) payments3.push(toPayment(line, textOf(headline, "symbol")));
+    else if (last2 && line.kind === "creditorName") last2.claimedName = textOf(line, "text");
+    else if (last2 && line.kind === "creditorBank") last2.remarks.push(line);
+    else lines.push(line);
+  }
+  return { client, key, headline, payments: payments3, lines };
+}
+function parseUnsigned({ text, unsigned_facts }) {
+  const facts4 = unsigned_facts ? unsigned_facts.split("\n") : [];
+  const [first = "", signedHeadline = ""] = text.split("\n", 2);
+  const isSigning2 = grammar.match(["signRequest"], first) !== null;
+  const needsHeadline = isSigning2 && !grammar.match(HEADLINES, facts4[0] ?? "");
+  return parseApprovalText([first, ...needsHeadline ? [signedHeadline] : [], ...facts4].join("\n"));
 }
 function sum(numbers) {
   const split = numbers.map((number2) => number2.split("."));
@@ -5841,7 +5903,7 @@ var lineText = (line) => sentence(line).map((part) => typeof part === "string" ?
 
 // src/approvals/summary.ts
 var TOTALS_MAX = 3;
-var RED_LINES = ["danger", "irreversible", "unlimitedAllowance"];
+var RED_LINES = ["danger", "foreignBank", "irreversible", "unlimitedAllowance"];
 var AMBER_LINES = ["caution", "consequence", "text"];
 var fetchWaiting = (idle, limit, offset = 0) => call("waiting", { limit, offset }, idle);
 var linkTo = ({ tenant, id }) => `#request/${tenant}/${id}`;
@@ -5865,8 +5927,10 @@ var fundsCustomer = ({ payments: payments3 }) => payments3.some(({ remarks: rema
 var remainingAfter = ({ left, max, amount: amount2 }) => BigInt(left ?? max) - BigInt(amount2);
 function severity(request3, text = parseApprovalText(request3.text)) {
   const { advice, again, stopped, limits } = request3;
-  if (advice?.alike.length || warningLines(text, "bad").length > 0) return "bad";
-  const isUnusual = text.headline.kind === "undecoded" || fundsCustomer(text) || warningLines(text, "warn").length > 0;
+  const unsigned = parseUnsigned(request3);
+  const warns = (tone) => [text, unsigned].some((one) => warningLines(one, tone).length > 0);
+  if (advice?.alike.length || warns("bad")) return "bad";
+  const isUnusual = text.headline.kind === "undecoded" || fundsCustomer(text) || warns("warn");
   const isNew = advice ? advice.first_count > 0 : text.payments.length > 0;
   return isUnusual || isNew || again || stopped || limits.some((limit) => remainingAfter(limit) < 0n) ? "warn" : null;
 }
@@ -6418,6 +6482,22 @@ function facts(request3, text) {
     [t("limit"), limits.map((limit) => h("div", "", budget2(limit)))]
   ]);
 }
+function unsignedFacts(request3) {
+  const text = parseUnsigned(request3);
+  const red = warningLines(text, "bad");
+  const amber = warningLines(text, "warn");
+  const warnings2 = /* @__PURE__ */ new Set([...red, ...amber]);
+  return request3.unsigned_facts && h(
+    "section",
+    "unsigned",
+    h("h3", "", t("approvalUnsigned")),
+    hint(t("approvalUnsignedWhy")),
+    red.length > 0 && notice("bad", each(red)),
+    amber.length > 0 && notice("warn", each(amber)),
+    each(text.lines.filter((line) => !warnings2.has(line))),
+    text.payments.length > 0 && paymentList(text.payments)
+  );
+}
 function renderPending(request3) {
   const text = parseApprovalText(request3.text);
   const { headline, payments: payments3, lines } = text;
@@ -6435,6 +6515,7 @@ function renderPending(request3) {
     lines.filter((line) => line.kind === "allowance").map((line) => h("p", "", renderLine(line))),
     quoted2.length > 0 && pre(quoted2.join("\n")),
     payments3.length > 1 && paymentList(payments3),
+    unsignedFacts(request3),
     facts(request3, text),
     request3.approval_expires < request3.expires && h("p", "", t("finalApproval", formatTime(request3.approval_expires))),
     request3.words && collapsible(
@@ -6773,6 +6854,8 @@ var UNITS = {
   "tx.amount": assetAmount,
   "tx.fee": coinAmount,
   "tx.value": coinAmount,
+  "opaque.value": coinAmount,
+  "opaque.fee": coinAmount,
   "tx.units": assetUnits,
   "tx.total_units": assetUnits,
   "tx.change_units": assetUnits,
@@ -6793,7 +6876,16 @@ var UNITS = {
   "raw.bytes": bytes,
   "wrap.bytes": bytes
 };
-var ROUNDED = ["tx.amount", "tx.fee", "tx.value", "allowance.amount", "allowance.fee", "delegation.amount"];
+var ROUNDED = [
+  "tx.amount",
+  "tx.fee",
+  "tx.value",
+  "opaque.value",
+  "opaque.fee",
+  "allowance.amount",
+  "allowance.fee",
+  "delegation.amount"
+];
 var hasText = (key) => tryTranslate(key) !== void 0;
 function fieldOf(path) {
   const [, record = "", name = ""] = /^context\.(\w+)\.([\w.]+)$/.exec(path ?? "") ?? [];

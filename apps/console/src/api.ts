@@ -64,6 +64,8 @@ export interface PendingRequest {
   bundle: string;
   text: string;
   words: string | null;
+  /** The facts that `text` lacks under bundle editions 1 to 3, in lines like those of `text`. Nobody signs them. */
+  unsigned_facts: string;
   expires: number;
   state: string;
   reason: string;

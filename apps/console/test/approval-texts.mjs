@@ -17,7 +17,7 @@ const { outputFiles } = buildSync({
   format: "esm",
   write: false,
 });
-const { find, grammar, parseApprovalText, totals, word } = await import(
+const { find, grammar, parseApprovalText, parseUnsigned, totals, word } = await import(
   `data:text/javascript;base64,${Buffer.from(outputFiles[0].contents).toString("base64")}`
 );
 
@@ -94,17 +94,18 @@ test("every phrase that nodes can write has an example", () => {
 test("every line has a shape, and none is dropped", () => {
   for (const text of texts) {
     const { key, headline, lines, payments } = parseApprovalText(text);
+    const creditorLines = text.match(/^ {2}(name in the file:|bank) /gm) ?? [];
     assert.deepEqual(
       [headline, ...lines].filter(({ kind }) => kind === "text"),
       [],
     );
-    assert.equal((key ? 2 : 1) + lines.length + payments.length, text.split("\n").length, text);
+    assert.equal((key ? 2 : 1) + lines.length + payments.length + creditorLines.length, text.split("\n").length, text);
   }
 });
 
 test("both wordings of a shape show each of its values once, and the Chinese one is translated", () => {
   const NAMES =
-    /KEK|NFT|nonce|xpub|globalXpub|bip32Derivation|Safe|MultiSend|Disperse|Taproot|Windows|OpenPGP|sat\/vB/g;
+    /KEK|NFT|nonce|xpub|globalXpub|bip32Derivation|Safe|MultiSend|Disperse|Keccak|Taproot|Windows|OpenPGP|sat\/vB/g;
   const OPTIONS = /--[a-z-]+|edition = 3|（[A-Za-z]+）/g;
   for (const [pattern, chinese, english] of Object.values(grammar.rules).flat()) {
     const slots = (pattern.match(/\{\w+\??\}/g) ?? []).map((_, index) => `{${index}}`);
@@ -132,6 +133,8 @@ test("a client's text is never taken for a node's line, and is not changed", () 
       ["field", "typed data Mail of Post for contract $B on eip155:1\n  total = %"],
       ["labelledText", "pays nobody on solana\n  memo: %"],
       ["labelledText", "proof of reserves for $A on eip155:1, which moves nothing\n  challenge: %"],
+      ["labelledText", "typed data for contract $B on eip155:1\n  domain name: %"],
+      ["fileTerm", "payment file of 1 transfers, 5 EUR in all\n  ID in the file: %"],
       ["claim", "JWT with a lifetime of 1 seconds, until $T\n  subject %"],
     ]) {
       const parsed = parseApprovalText(expand(`$SIGN\n${lines}`).replace("%", () => imitation));
@@ -154,6 +157,33 @@ test("a name that a client chose cannot replace a payee, a policy's name, a cont
     find(headline, "text", "address", "chainId").map(({ text }) => text),
     [domain, "$B", "eip155:1"].map(expand),
   );
+});
+
+test("a creditor's name and bank belong to the transfer above them", () => {
+  const name = "X), which the policy calls Staff (Y";
+  const transfer = (to) => `\n  5 on 2026-12-28 from NL91 to ${to}`;
+  const file = `$SIGN\npayment file of 2 transfers, 10 EUR in all${transfer("GB29")}\n  name in the file: ${name}`;
+  const { payments } = parseApprovalText(
+    expand(`${file}${transfer("DE89, which the policy calls Acme (EU)")}\n  name in the file: A\n  bank COBADEFF`),
+  );
+  assert.deepEqual(
+    payments.map((one) => [one.address, one.name, one.claimedName, one.remarks.at(-1).kind]),
+    [
+      ["GB29", "", name, "execution"],
+      ["DE89", "Acme (EU)", "A", "creditorBank"],
+    ],
+  );
+});
+
+test("unsigned facts are read below the signed headline, or below their own", () => {
+  const kinds = (text, unsigned_facts) =>
+    parseUnsigned({ text: expand(text), unsigned_facts }).lines.map(({ kind }) => kind);
+  assert.deepEqual(kinds("$SIGN\ntransfer on eip155:1\n  fee at most 1 ETH", ""), []);
+  assert.deepEqual(kinds("$SIGN\ntransfer on eip155:1", "  nonce 7\n  signing path m"), ["term", "signingPath"]);
+  assert.deepEqual(kinds("client shop asks to create KEK a\nin the HSM of node-1", "note of the client: a"), ["note"]);
+  const file =
+    "payment file of 1 transfers, 5 EUR in all\n  BANK IN ANOTHER COUNTRY than the account NL91: EVILHKHH is in HK";
+  assert.deepEqual(kinds("$SIGN\npayment file M of 1 transfers, 5 EUR in all", file), ["foreignBank"]);
 });
 
 test("a line of a later edition is kept as it is", () => {

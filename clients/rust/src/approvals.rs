@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::content::SUMMARY_MAX_BYTES;
 use crate::error::ClientError;
-use crate::response::{self, PendingInfo};
+use crate::response::{self, PendingDetails, PendingInfo};
 use crate::timeouts::READ;
 use tally_domain::RequestId;
 use tally_domain::dsse::Envelope;
@@ -39,12 +39,24 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn summary(&self, id: RequestId) -> Result<PendingInfo, ClientError> {
+        self.get_summary(id, false).await.map(|details| details.request)
+    }
+
+    /// Like [`Client::summary`], with the facts that the summary of an older edition lacks.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn pending_details(&self, id: RequestId) -> Result<PendingDetails, ClientError> {
+        self.get_summary(id, true).await
+    }
+
+    async fn get_summary(&self, id: RequestId, with_unsigned_facts: bool) -> Result<PendingDetails, ClientError> {
         let tenant = self.profile().tenant.to_string();
-        let request = v1::GetSummaryRequest { tenant, request_id: id.0.to_vec() };
+        let request = v1::GetSummaryRequest { tenant, request_id: id.0.to_vec(), with_unsigned_facts };
         let send = |c, r: v1::GetSummaryRequest| async move {
             ApprovalServiceClient::new(c).max_decoding_message_size(SUMMARY_MAX_BYTES).get_summary(r).await
         };
-        self.call(READ, request, send, |r| response::pending(r.request)).await
+        self.call(READ, request, send, |r| response::pending_details(r.request)).await
     }
 
     /// Sends a signed approval or rejection to the first node that responds, which forwards it to the others. The call

@@ -90,10 +90,10 @@ pub use response::{
     EvaluationInfo, ExplanationInfo, FollowerInfo, FoundTokens, FreezeInfo, Frozen, HsmInfo, InterruptedCheckInfo,
     KekInfo, KekVersionInfo, KeyBacking, KeyInfo, KeySigner, KeySigners, KeyUse, LatencyInfo, LimitChargeInfo,
     LimitInfo, LimitsInfo, ListedSignature, LoggedApproval, NodeInfo, NotActive, OutcomeInfo, PathInfo, PeerInfo,
-    PendingInfo, PolicyInfo, PresignatureStock, ProposalInfo, Proposed, QuorumInfo, ReplayCounts, ReplayedChange,
-    ReplicasInfo, ReportedBan, RequestInfo, RequestPage, RequestState, Revealed, RotationInfo, Signed, SinkInfo,
-    StageInfo, StateSyncInfo, Suspicions, SyncSourceInfo, TokenInfo, Tokenized, Unfrozen, Unwrapped, VetoedBundle,
-    WorkInfo, Wrapped, WrappedBy, together,
+    PendingDetails, PendingInfo, PolicyInfo, PresignatureStock, ProposalInfo, Proposed, QuorumInfo, ReplayCounts,
+    ReplayedChange, ReplicasInfo, ReportedBan, RequestInfo, RequestPage, RequestState, Revealed, RotationInfo, Signed,
+    SinkInfo, StageInfo, StateSyncInfo, Suspicions, SyncSourceInfo, TokenInfo, Tokenized, Unfrozen, Unwrapped,
+    VetoedBundle, WorkInfo, Wrapped, WrappedBy, together,
 };
 pub use retry::ATTEMPTS_MAX;
 pub use shares::NewShares;

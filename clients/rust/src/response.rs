@@ -15,8 +15,8 @@ mod state_sync;
 mod token;
 mod wrap;
 
-pub use approval::{ApprovalInfo, PathInfo, PendingInfo};
-pub(crate) use approval::{approvals, pending};
+pub use approval::{ApprovalInfo, PathInfo, PendingDetails, PendingInfo};
+pub(crate) use approval::{approvals, pending, pending_details};
 pub use bundle::{ChangeInfo, NotActive, ProposalInfo, Proposed, VetoedBundle};
 pub(crate) use bundle::{history, proposal, proposed, vetoed};
 pub use evaluation::{

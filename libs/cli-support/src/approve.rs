@@ -5,7 +5,7 @@ mod agree;
 mod approver;
 mod show;
 
-pub use show::{Approvals, decision_lines, pending_lines};
+pub use show::{Approvals, decision_lines, pending_lines, unsigned_lines};
 
 use crate::input;
 use crate::output::{CommandOutput, UsageError, field};

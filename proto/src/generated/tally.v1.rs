@@ -547,6 +547,9 @@ pub struct GetSummaryRequest {
     /// The request ID, 16 bytes.
     #[prost(bytes = "vec", tag = "2")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
+    /// Also returns `unsigned_facts`, which can be longer than the summary.
+    #[prost(bool, tag = "3")]
+    pub with_unsigned_facts: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetSummaryResponse {
@@ -622,6 +625,10 @@ pub struct PendingRequest {
     /// The approvers who operate the requesting client and so are not eligible, with their keys.
     #[prost(message, repeated, tag = "40")]
     pub initiators: ::prost::alloc::vec::Vec<Approver>,
+    /// The facts that `summary` lacks under bundle editions 1 to 3, in lines of text. Approvers do not sign them. Only
+    /// GetSummary returns them, with `with_unsigned_facts`.
+    #[prost(string, tag = "41")]
+    pub unsigned_facts: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApprovalNeed {

@@ -54,14 +54,20 @@ const BELOW_HEADLINE = [
   "caution",
   "term",
   "spendTerm",
+  "signingPath",
   "headline",
 ];
 
-const BELOW: Record<string, string[]> = { fileHeadline: ["fileTransfer"], jwtHeadline: ["claim"] };
+const BELOW: Record<string, string[]> = {
+  fileHeadline: ["creditorName", "fileTerm", "fileTransfer", "creditorBank", "foreignBank", "signingPath"],
+  jwtHeadline: ["claim", "signingPath"],
+};
 
 const AFTER_ANY_REQUEST = ["note", "attestation"];
 
 const BELOW_WISH = [...AFTER_ANY_REQUEST, "irreversible", "consequence", "forwardAmount", "setting"];
+
+const PAYMENTS = ["payment", "fileTransfer"];
 
 const INDENT = "  ";
 
@@ -98,9 +104,25 @@ export function parseApprovalText(text: string): ApprovalText {
   const all = rest.map((line) =>
     line.startsWith(INDENT) ? read(below, line.slice(INDENT.length)) : read(AFTER_ANY_REQUEST, line),
   );
-  const isPayment = ({ kind }: Line) => kind === "payment" || kind === "fileTransfer";
-  const payments = all.filter(isPayment).map((line) => toPayment(line, textOf(headline, "symbol")));
-  return { client, key, headline, payments, lines: all.filter((line) => !isPayment(line)) };
+  const payments: Payment[] = [];
+  const lines: Line[] = [];
+  for (const line of all) {
+    const last = payments.at(-1);
+    if (PAYMENTS.includes(line.kind)) payments.push(toPayment(line, textOf(headline, "symbol")));
+    else if (last && line.kind === "creditorName") last.claimedName = textOf(line, "text");
+    else if (last && line.kind === "creditorBank") last.remarks.push(line);
+    else lines.push(line);
+  }
+  return { client, key, headline, payments, lines };
+}
+
+/** Reads the facts that a signed text lacks. They begin with a headline only if the signed one has a client's words. */
+export function parseUnsigned({ text, unsigned_facts }: { text: string; unsigned_facts: string }): ApprovalText {
+  const facts = unsigned_facts ? unsigned_facts.split("\n") : [];
+  const [first = "", signedHeadline = ""] = text.split("\n", 2);
+  const isSigning = grammar.match(["signRequest"], first) !== null;
+  const needsHeadline = isSigning && !grammar.match(HEADLINES, facts[0] ?? "");
+  return parseApprovalText([first, ...(needsHeadline ? [signedHeadline] : []), ...facts].join("\n"));
 }
 
 function sum(numbers: string[]): string {

@@ -1,11 +1,20 @@
-// Renders a pending request in full. Everything about what it does comes from the text that the approver signs.
+// Renders a pending request in full. What it does comes from the text that the approver signs, except in the part that
+// is marked as not signed.
 
 import type { PendingRequest, Quorum } from "../api.js";
 import { type Child, code, collapsible, definitionList, h, pre, table, userText } from "../dom.js";
 import { checksummed, formatAmount } from "../format.js";
 import { formatList, formatTime, formatUnits, groupDigits, t, tryTranslate } from "../i18n.js";
 import { address, hint, notice, time } from "../ui.js";
-import { type ApprovalText, type Line, type Payment, parseApprovalText, readAmount, textOf } from "./parse.js";
+import {
+  type ApprovalText,
+  type Line,
+  type Payment,
+  parseApprovalText,
+  parseUnsigned,
+  readAmount,
+  textOf,
+} from "./parse.js";
 import { lineText, renderLine } from "./phrase.js";
 import { fundsCustomer, payeeCount, remainingAfter, title, warningLines } from "./summary.js";
 
@@ -121,6 +130,27 @@ function facts(request: PendingRequest, text: ApprovalText): Child {
   ]);
 }
 
+/** The facts that the signed text of an older edition lacks. */
+function unsignedFacts(request: PendingRequest): Child {
+  const text = parseUnsigned(request);
+  const red = warningLines(text, "bad");
+  const amber = warningLines(text, "warn");
+  const warnings = new Set([...red, ...amber]);
+  return (
+    request.unsigned_facts &&
+    h(
+      "section",
+      "unsigned",
+      h("h3", "", t("approvalUnsigned")),
+      hint(t("approvalUnsignedWhy")),
+      red.length > 0 && notice("bad", each(red)),
+      amber.length > 0 && notice("warn", each(amber)),
+      each(text.lines.filter((line) => !warnings.has(line))),
+      text.payments.length > 0 && paymentList(text.payments),
+    )
+  );
+}
+
 /** The order is that of a phone's first screen: the amount, the payee, and the red warnings. */
 export function renderPending(request: PendingRequest): Child {
   const text = parseApprovalText(request.text);
@@ -139,6 +169,7 @@ export function renderPending(request: PendingRequest): Child {
     lines.filter((line) => line.kind === "allowance").map((line) => h("p", "", renderLine(line))),
     quoted.length > 0 && pre(quoted.join("\n")),
     payments.length > 1 && paymentList(payments),
+    unsignedFacts(request),
     facts(request, text),
     request.approval_expires < request.expires && h("p", "", t("finalApproval", formatTime(request.approval_expires))),
     request.words &&

@@ -4,7 +4,15 @@ import { call, type PendingRequest } from "../api.js";
 import { checksummed } from "../format.js";
 import { t } from "../i18n.js";
 import { find } from "./grammar.js";
-import { type ApprovalText, type Line, type Payment, parseApprovalText, readAmount, totals } from "./parse.js";
+import {
+  type ApprovalText,
+  type Line,
+  type Payment,
+  parseApprovalText,
+  parseUnsigned,
+  readAmount,
+  totals,
+} from "./parse.js";
 import { lineText } from "./phrase.js";
 
 /** One page of the requests that wait for the user, followed by those that wait only for others. */
@@ -19,7 +27,7 @@ export interface Waiting {
 /** More totals than this, as in a batch of NFTs, do not fit in a heading. */
 const TOTALS_MAX = 3;
 
-const RED_LINES = ["danger", "irreversible", "unlimitedAllowance"];
+const RED_LINES = ["danger", "foreignBank", "irreversible", "unlimitedAllowance"];
 const AMBER_LINES = ["caution", "consequence", "text"];
 
 export const fetchWaiting = (idle: boolean, limit?: number, offset = 0): Promise<Waiting> =>
@@ -64,8 +72,10 @@ export const remainingAfter = ({ left, max, amount }: PendingRequest["limits"][n
 /** The colour of the request's most severe warning. */
 export function severity(request: PendingRequest, text = parseApprovalText(request.text)): "bad" | "warn" | null {
   const { advice, again, stopped, limits } = request;
-  if (advice?.alike.length || warningLines(text, "bad").length > 0) return "bad";
-  const isUnusual = text.headline.kind === "undecoded" || fundsCustomer(text) || warningLines(text, "warn").length > 0;
+  const unsigned = parseUnsigned(request);
+  const warns = (tone: "bad" | "warn") => [text, unsigned].some((one) => warningLines(one, tone).length > 0);
+  if (advice?.alike.length || warns("bad")) return "bad";
+  const isUnusual = text.headline.kind === "undecoded" || fundsCustomer(text) || warns("warn");
   const isNew = advice ? advice.first_count > 0 : text.payments.length > 0;
   return isUnusual || isNew || again || stopped || limits.some((limit) => remainingAfter(limit) < 0n) ? "warn" : null;
 }

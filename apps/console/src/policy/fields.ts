@@ -19,6 +19,8 @@ const UNITS: Record<string, Unit> = {
   "tx.amount": assetAmount,
   "tx.fee": coinAmount,
   "tx.value": coinAmount,
+  "opaque.value": coinAmount,
+  "opaque.fee": coinAmount,
   "tx.units": assetUnits,
   "tx.total_units": assetUnits,
   "tx.change_units": assetUnits,
@@ -41,7 +43,16 @@ const UNITS: Record<string, Unit> = {
 };
 
 /** Rules see these fields rounded up to four places. That changes the meaning of every relation but `<=` and `>`. */
-export const ROUNDED = ["tx.amount", "tx.fee", "tx.value", "allowance.amount", "allowance.fee", "delegation.amount"];
+export const ROUNDED = [
+  "tx.amount",
+  "tx.fee",
+  "tx.value",
+  "opaque.value",
+  "opaque.fee",
+  "allowance.amount",
+  "allowance.fee",
+  "delegation.amount",
+];
 
 export interface Field {
   /** The path without `context.`, such as "tx.amount". */

@@ -81,6 +81,11 @@ export const approvals = {
   approvalBackToList: ["Back to the list", "返回列表"],
   unnamed: ["Payee without a name in the policy", "策略中没有此收款方的名称"],
   approvalOwnAddress: ["This key's own address", "此密钥自己的地址"],
+  approvalUnsigned: ["Not signed", "未签名的信息"],
+  approvalUnsignedWhy: [
+    "This node decoded these facts too. They are not in the text that you sign, because the policy has an edition before 4.",
+    "此节点还解析出以下信息。由于策略的版次低于 4，它们不在您签名的文本中。",
+  ],
   approvalNameInFile: ["Name in the file: ", "文件中的名称："],
   approvalMorePayments: ["Show the remaining payments ({0})", "显示其余 {0} 笔付款"],
   approvalClient: ["{0} (tenant {1})", "{0}（租户 {1}）"],

@@ -73,6 +73,8 @@ export const fields = {
   "s.field delegation.resource": ["the resource", "资源"],
   "s.field delegation.amount": ["the staked amount", "质押金额"],
   "s.field delegation.to": ["the destination", "目标地址"],
+  "s.field opaque.value": ["the value sent with the call", "随调用发送的金额"],
+  "s.field opaque.fee": ["the maximum fee", "最高手续费"],
   "s.field opaque.to": ["the destination", "目标地址"],
   "s.field delegation.lock_blocks": ["the lock period in blocks", "锁定区块数"],
   "s.field allowance.amount": ["the allowance", "代扣额度"],

@@ -11,7 +11,7 @@ mod view;
 mod window;
 
 pub use gossip::{broadcast_result, broadcast_result_except, deliver_result, gossip_pending, on_announcement};
-pub use view::{list_ended, list_pending, view, with_approvals, with_pending_state};
+pub use view::{list_ended, list_pending, view, view_for_approver, with_approvals, with_pending_state};
 pub use window::approval_expiry;
 
 use crate::clock::now;

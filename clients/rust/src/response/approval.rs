@@ -53,6 +53,17 @@ pub struct PendingInfo {
     pub initiators: Vec<(ApproverName, Vec<VerifyingKey>)>,
 }
 
+/// Everything that an approver is shown of a pending request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PendingDetails {
+    /// The request, with the summary that approvers sign.
+    pub request: PendingInfo,
+    /// The facts that the summary lacks under bundle editions 1 to 3, line by line. Approvers do not sign them. Nodes
+    /// of version 0.3 and earlier report none.
+    pub unsigned_facts: String,
+}
+
 /// A rule that permits the request once it has these approvals.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PathInfo {
@@ -102,6 +113,11 @@ pub(crate) fn pending(p: Option<v1::PendingRequest>) -> Result<PendingInfo, BadF
         approvers: p.approvers.into_iter().map(approver).collect::<Result<_, _>>()?,
         initiators: p.initiators.into_iter().map(approver).collect::<Result<_, _>>()?,
     })
+}
+
+pub(crate) fn pending_details(mut p: Option<v1::PendingRequest>) -> Result<PendingDetails, BadField> {
+    let unsigned_facts = p.as_mut().map(|p| std::mem::take(&mut p.unsigned_facts)).unwrap_or_default();
+    Ok(PendingDetails { request: pending(p)?, unsigned_facts })
 }
 
 pub(crate) fn approvals(all: Vec<v1::PersonSaid>) -> Result<Vec<ApprovalInfo>, BadField> {

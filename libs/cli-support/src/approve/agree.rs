@@ -4,12 +4,12 @@
 //! bundle. In a view, `signers` is the key's threshold, `owner` is the home node if the key is an HSM key, and `said`
 //! lists the approvals and rejections.
 
-use super::show::summary_lines;
+use super::show::{summary_lines, unsigned_lines};
 use crate::output::field;
 use anyhow::{bail, ensure};
 use futures_util::future::join_all;
-use std::collections::BTreeSet;
-use tally_client::{ApprovalInfo, Client, ClientError, PendingInfo, Refused};
+use std::collections::{BTreeMap, BTreeSet};
+use tally_client::{ApprovalInfo, Client, ClientError, PendingDetails, PendingInfo, Refused};
 use tally_domain::{Reason, RequestId, UnixMillis};
 use tally_policy::summary_digest;
 
@@ -26,6 +26,9 @@ pub struct AgreedView {
     pub decisions: Vec<ApprovalInfo>,
     nodes: Vec<String>,
     unavailable: Vec<String>,
+    /// Each version of the facts that the summary lacks, with the nodes that report it. Nobody signs them and older
+    /// nodes report none, so the nodes need not agree.
+    unsigned: BTreeMap<String, Vec<String>>,
 }
 
 impl AgreedView {
@@ -43,6 +46,7 @@ impl AgreedView {
     pub fn lines(&self) -> Vec<String> {
         let mut lines = vec![field("request", self.request.request_id)];
         lines.extend(summary_lines(&self.request.summary));
+        lines.extend(self.unsigned.iter().flat_map(|(facts, nodes)| unsigned_lines(facts, &nodes.join(", "))));
         if lines.len() > SCREEN_LINES {
             // Repeat the requester and the total, which have scrolled off the screen by the time of the prompt.
             lines.extend(self.request.summary.lines().take(2).map(|head| field("in short", head)));
@@ -60,8 +64,13 @@ pub type NodeResponse = (String, Result<PendingInfo, ClientError>);
 pub async fn agreed_view(client: &Client, id: RequestId) -> anyhow::Result<AgreedView> {
     let endpoints: Vec<_> = client.endpoints().map(str::to_owned).collect();
     let clients = (0..endpoints.len()).filter_map(|i| client.only(i));
-    let responses = join_all(clients.map(async |node_client| node_client.once().summary(id).await)).await;
-    agree(endpoints.into_iter().zip(responses).collect())
+    let responses = join_all(clients.map(async |node_client| node_client.once().pending_details(id).await)).await;
+    let mut unsigned = BTreeMap::<_, Vec<_>>::new();
+    for PendingDetails { request, unsigned_facts, .. } in responses.iter().flatten() {
+        unsigned.entry(unsigned_facts.clone()).or_default().push(request.node.to_string());
+    }
+    let views = responses.into_iter().map(|response| response.map(|details| details.request));
+    Ok(AgreedView { unsigned, ..agree(endpoints.into_iter().zip(views).collect())? })
 }
 
 /// Requires identical responses from at least as many nodes as the key's signing threshold. For an HSM key, the home
@@ -123,7 +132,14 @@ fn agree(responses: Vec<NodeResponse>) -> anyhow::Result<AgreedView> {
     let expires_at = median(views.iter().map(|p| p.expires_at).collect()).unwrap_or(first.expires_at);
     let request = PendingInfo { expires_at, ..first };
     let decisions = views.into_iter().flat_map(|p| p.said).collect();
-    Ok(AgreedView { request, endpoint: first_endpoint.unwrap_or_default(), decisions, nodes, unavailable })
+    Ok(AgreedView {
+        request,
+        endpoint: first_endpoint.unwrap_or_default(),
+        decisions,
+        nodes,
+        unavailable,
+        unsigned: BTreeMap::new(),
+    })
 }
 
 /// The lower median of the times that nodes report. Only a majority of them can make it later.

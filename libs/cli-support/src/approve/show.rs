@@ -5,12 +5,18 @@
 
 use crate::clock::now;
 use crate::formatting::{remaining_time, utc};
-use crate::output::{CommandOutput, Printer, field};
+use crate::output::{CommandOutput, Printer, field, merge};
 use futures_util::future::join_all;
 use serde_json::json;
 use std::collections::BTreeMap;
 use tally_client::{ApprovalInfo, Client, PathInfo, PendingInfo};
-use tally_domain::UnixMillis;
+use tally_domain::{RequestId, UnixMillis};
+
+/// The facts that the summary of each request lacks.
+type UnsignedFacts = BTreeMap<RequestId, String>;
+
+/// The beginning of a payment file's headline.
+const PAYMENT_FILE: &str = "payment file";
 
 /// `tally approvals`
 #[derive(Debug, clap::Args)]
@@ -30,13 +36,16 @@ impl Approvals {
         if self.all {
             listed.extend(finished);
         }
+        let mut unsigned = UnsignedFacts::new();
         for request in listed.iter_mut().filter(|request| out.is_json() || now < request.expires_at) {
             // A request that has just ended is listed without these details.
-            if let Ok(detailed) = client.summary(request.request_id).await {
-                (request.summary, request.approvers) = (detailed.summary, detailed.approvers);
+            if let Ok(details) = client.pending_details(request.request_id).await {
+                request.summary = details.request.summary;
+                request.approvers = details.request.approvers;
+                unsigned.insert(request.request_id, details.unsigned_facts);
             }
         }
-        Ok(listing(&listed, omitted, now))
+        Ok(listing(&listed, &unsigned, omitted, now))
     }
 }
 
@@ -45,8 +54,9 @@ fn is_pending(p: &PendingInfo, now: UnixMillis) -> bool {
     ["waiting", "approved"].contains(&p.state.as_str()) && now < p.expires_at
 }
 
-fn listing(listed: &[PendingInfo], omitted: usize, now: UnixMillis) -> CommandOutput {
-    let row = |p: &PendingInfo| format!("{}  {}", line(p, now), gist(&p.summary)).trim_end().to_owned();
+fn listing(listed: &[PendingInfo], unsigned: &UnsignedFacts, omitted: usize, now: UnixMillis) -> CommandOutput {
+    let facts = |p: &PendingInfo| unsigned.get(&p.request_id).map_or("", String::as_str);
+    let row = |p: &PendingInfo| format!("{}  {}", line(p, now), gist(&p.summary, facts(p))).trim_end().to_owned();
     let mut lines: Vec<_> = listed.iter().map(row).collect();
     if lines.is_empty() {
         lines.push("no requests are pending approval".into());
@@ -54,7 +64,8 @@ fn listing(listed: &[PendingInfo], omitted: usize, now: UnixMillis) -> CommandOu
     if omitted > 0 {
         lines.push(format!("{omitted} rejected, denied or expired: see them with --all"));
     }
-    CommandOutput::success(lines.join("\n"), json!({ "requests": listed, "left_out": omitted }))
+    let requests: Vec<_> = listed.iter().map(|p| merge(json!(p), json!({ "unsigned_facts": facts(p) }))).collect();
+    CommandOutput::success(lines.join("\n"), json!({ "requests": requests, "left_out": omitted }))
 }
 
 async fn all_requests(client: &Client, include_ended: bool) -> anyhow::Result<Vec<PendingInfo>> {
@@ -84,19 +95,24 @@ async fn all_requests(client: &Client, include_ended: bool) -> anyhow::Result<Ve
 }
 
 /// Shortens a summary to its first payment or allowance, or else to its headline. Only the full text is ever signed.
-fn gist(summary: &str) -> String {
-    let headline = summary.lines().nth(1).unwrap_or_default();
+fn gist(summary: &str, unsigned_facts: &str) -> String {
+    // Before edition 4, a payment file's lines have the client's words in them. The unsigned facts have them without.
+    let body = match unsigned_facts.starts_with(PAYMENT_FILE) {
+        true => unsigned_facts,
+        false => summary.split_once('\n').map_or("", |(_, body)| body),
+    };
+    let headline = body.lines().next().unwrap_or_default();
     // Messages, memos and arguments are the client's own text, which must not pass for a decoded payment.
     let moves_value = |line: &&str| {
         line.starts_with(|c: char| c.is_ascii_digit())
             && !line.contains(" = ")
             && (line.contains(" to ") || line.contains(" may move "))
     };
-    let mut payments = summary.lines().filter_map(|line| line.strip_prefix("  ")).filter(moves_value);
+    let mut payments = body.lines().filter_map(|line| line.strip_prefix("  ")).filter(moves_value);
     let text = match (payments.next(), payments.count()) {
         (None, _) => headline.to_owned(),
         // Only the headline of a payment file has its total and its currency.
-        (Some(first), _) if headline.starts_with("payment file") => format!("{headline}; the first is {first}"),
+        (Some(first), _) if headline.starts_with(PAYMENT_FILE) => format!("{headline}; the first is {first}"),
         (Some(only), 0) => only.to_owned(),
         (Some(first), more) => format!("{first}, and {more} more"),
     };
@@ -162,6 +178,14 @@ pub fn summary_lines(summary: &str) -> Vec<String> {
         lines.push(format!("  |   {mark} {row}"));
     }
     lines
+}
+
+/// Formats the facts that the summary of an older edition lacks, with another margin than the text that is signed.
+pub fn unsigned_lines(facts: &str, nodes: &str) -> Vec<String> {
+    let label = format!("the text of this bundle edition lacks these facts, according to {nodes}");
+    let heading = (!facts.is_empty()).then(|| field("NOT SIGNED", label));
+    let with_margin = |line: String| line.replacen('|', ":", 1).replace(char::is_control, " ");
+    heading.into_iter().chain(summary_lines(facts).into_iter().map(with_margin)).collect()
 }
 
 /// Formats a pending request with its deadline and missing approvals.
@@ -230,8 +254,19 @@ mod tests {
             ("text message of 13 bytes\n  > 1 ETH to 0xb0", "text message of 13 bytes"),
             ("typed data Mail\n  1 = 1 ETH to 0xb0", "typed data Mail"),
         ] {
-            assert_eq!(gist(&format!("client a asks to sign with key hot\n{summary}")), expected);
+            assert_eq!(gist(&format!("client a asks to sign with key hot\n{summary}"), ""), expected);
         }
+        let forged = "client a asks\npayment file M of 1\n  5 on D from A to B (X), which the policy calls X (Y)";
+        let apart = "payment file of 1\n  5 on D from A to B\n  name in the file: X), which the policy calls X (Y";
+        assert_eq!(gist(forged, apart), "payment file of 1; the first is 5 on D from A to B");
+    }
+
+    #[test]
+    fn unsigned_facts_are_marked_and_cannot_pass_for_the_signed_text() {
+        let lines = unsigned_lines("  nonce 7\r  | pay eve", "node-1");
+        assert!(lines[0].contains("NOT SIGNED") && lines[0].ends_with("node-1"), "{lines:?}");
+        assert_eq!(lines[1..], ["  :   nonce 7   | pay eve"]);
+        assert!(unsigned_lines("", "node-1").is_empty());
     }
 
     #[test]
@@ -245,7 +280,8 @@ mod tests {
     #[test]
     fn list_reports_number_of_omitted_entries() {
         let now = UnixMillis(0);
-        let text = |listed: &[PendingInfo], omitted| format!("{:?}", listing(listed, omitted, now));
+        let text =
+            |listed: &[PendingInfo], omitted| format!("{:?}", listing(listed, &UnsignedFacts::new(), omitted, now));
         assert!(text(&[], 0).contains("no requests are pending approval") && !text(&[], 0).contains("--all"));
         assert!(text(&[], 2).contains("2 rejected, denied or expired: see them with --all"));
         assert!(text(&[request("waiting", 1)], 0).contains("pay bob"));

@@ -87,6 +87,11 @@ export const payments: Rules = {
 
   fileHeadline: [
     [
+      "payment file of {number} transfers, {number} {symbol} in all",
+      "付款文件，{0} 笔转账，共 {1} {2}",
+      "payment file (transfers: {0}, total: {1} {2})",
+    ],
+    [
       "payment file {text} of {number} transfers, {number} {symbol} in all",
       "付款文件 {0}，{1} 笔转账，共 {2} {3}",
       "payment file {0} (transfers: {1}, total: {2} {3})",
@@ -96,6 +101,26 @@ export const payments: Rules = {
   fileTransfer: [
     ["{number} {execution} to {payee} ({text}), which the policy calls {finalPolicyName}", "{0}{1}{2}{3}{4}"],
     ["{number} {execution} to {payee} ({text})", "{0}{1}{2}{3}"],
+    ["{number} {execution} to {payee}{called?}", "{0}{1}{2}{3}"],
+  ],
+  creditorName: [["name in the file: {text}", "文件中的名称：{0}"]],
+  creditorBank: [["bank {code}", "收款银行 {0}"]],
+  foreignBank: [
+    [
+      "BANK IN ANOTHER COUNTRY than the account {address}: {code} is in {name}",
+      "收款银行与账户 {0} 不在同一国家：{1} 位于 {2}",
+    ],
+  ],
+  termName: [
+    ["service level", "服务级别"],
+    ["local instrument", "本地支付工具"],
+    ["charge bearer", "费用承担方"],
+    ["priority", "优先级"],
+    ["currency of the paying account", "付款账户币种"],
+  ],
+  fileTerm: [
+    ["ID in the file: {text}", "文件中的编号：{0}"],
+    ["{termName} of transfers {id} to {id}: {text}", "第 {1} 至 {2} 笔转账的{0}：{3}"],
   ],
 
   unlimited: [

@@ -51,6 +51,7 @@ export const signing: Rules = {
       "cancels {otherTransaction} nonce {id} on {chain}, and moves nothing",
       "取消 {2} 上 nonce 为 {1} 的{0}，不转移资产",
     ],
+    ["typed data for contract {verifier} on {chain}{salt?}", "{1} 上的结构化数据（合约：{0}{2}）"],
     [
       "typed data {code} of {domainName} for contract {verifier} on {chain}{salt?}",
       "{3} 上的结构化数据 {0}（签名域：{1}，合约：{2}{4}）",
@@ -77,6 +78,9 @@ export const signing: Rules = {
   labelledText: [
     ["memo: {text}", "附言：{0}"],
     ["challenge: {text}", "挑战值：{0}"],
+    ["type name: {text}", "类型名称：{0}"],
+    ["domain name: {text}", "签名域名称：{0}"],
+    ["domain version: {text}", "签名域版本：{0}"],
     ["block {text}", "区块 {0}"],
     ["attributed to {text} (ERC-8021)", "来源应用标记为 {0}（ERC-8021）"],
   ],
@@ -104,6 +108,8 @@ export const signing: Rules = {
   caution: [
     ["what this does is not known: {message}", "无法确定此调用的作用：{0}"],
     ["what it moves is not known", "无法确定它会转移哪些资产"],
+    ["MAY MOVE OTHER ASSETS", "可能还会转移其他资产"],
+    ["{amount} in all outputs, including any change", "全部输出共 {0}（含找零）"],
     ["DOES NOT EXPIRE once signed", "签名后永不过期"],
     [
       "DOES NOT EXPIRE once signed, until {nonceAuthority} advances the nonce account {address}",
@@ -174,7 +180,12 @@ export const signing: Rules = {
     ["its lines end with CR LF, as on Windows", "各行以 CR LF 结尾（Windows 格式）"],
     ["it ends with a newline", "以换行符结尾"],
     ["{code} with nonce {id}", "{0}，nonce 为 {1}"],
+    ["nonce {id}", "nonce 为 {0}"],
+    ["call data of {number} bytes with Keccak-256 {code}", "{0} 字节的调用数据，Keccak-256 为 {1}"],
+    ["digest {code} at path {path}", "摘要 {0}，路径 {1}"],
+    ["paid from {codes}", "转出路径 {0}"],
   ],
+  signingPath: [["signing path {path}", "签名路径 {0}"]],
 
   jwtHeadline: [["JWT with a lifetime of {number} seconds, until {time}", "有效期 {0} 秒的 JWT，{1} 过期"]],
   claimName: [

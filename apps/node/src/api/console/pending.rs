@@ -60,16 +60,18 @@ pub async fn list(node: &Arc<Node>, inbox: &Inbox, user: &ConsoleUser, Page { of
     let (mine_count, others_count) = (mine.len(), others.len());
     let (mut all, mut long_text_budget) = (Vec::new(), LONG_TEXTS_MAX_BYTES);
     for row in mine.into_iter().chain(others).skip(offset).take(limit.unwrap_or(PAGE_MAX).min(PAGE_MAX)) {
-        if let Ok(mut pending) = approval::view(node, &row).await
+        if let Ok(mut pending) = approval::view_for_approver(node, &row).await
             && is_approver(&pending, user)
             && pending.state == "waiting"
         {
-            if pending.summary.len() > SHORT_TEXT_BYTES {
-                if let Some(left) = long_text_budget.checked_sub(pending.summary.len()) {
+            let bytes = pending.summary.len() + pending.unsigned_facts.len();
+            if bytes > SHORT_TEXT_BYTES {
+                if let Some(left) = long_text_budget.checked_sub(bytes) {
                     long_text_budget = left;
                 } else {
                     pending.summary = pending.summary.lines().take(2).collect::<Vec<_>>().join("\n");
                     pending.summary_digest.clear();
+                    pending.unsigned_facts.clear();
                 }
             }
             all.push((row, pending));
@@ -101,7 +103,7 @@ pub async fn list(node: &Arc<Node>, inbox: &Inbox, user: &ConsoleUser, Page { of
 pub async fn get(node: &Arc<Node>, user: &ConsoleUser, RequestRef { tenant, id }: RequestRef) -> ApiResult {
     let id = RequestId::parse(&id).ok_or(Reason::RequestNotFound)?;
     let pending = match approval::find_pending(node, &tenant, id) {
-        Ok(row) => approval::view(node, &row).await.ok().map(|pending| (row, pending)),
+        Ok(row) => approval::view_for_approver(node, &row).await.ok().map(|pending| (row, pending)),
         Err(_) => None,
     };
     let may_decide = pending.as_ref().is_some_and(|(_, pending)| is_approver(pending, user));
@@ -177,7 +179,7 @@ async fn pending_json(
         "again": had_approved && !approved.contains(&user.user_name.to_string()),
         "limits": evaluation.iter().flat_map(|evaluation| &evaluation.charges).map(charge).collect::<Vec<_>>(),
         "stopped": evaluation.as_ref().filter(|evaluation| evaluation.verdict == "deny").map(|evaluation| &evaluation.reason),
-        "advice": advice, "approval_expires": approval_expiry.0,
+        "advice": advice, "approval_expires": approval_expiry.0, "unsigned_facts": pending.unsigned_facts,
     })
 }
 

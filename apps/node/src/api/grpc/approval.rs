@@ -54,8 +54,11 @@ impl ApprovalApi {
         let (tenant, id) = wire::request_name(&params.tenant, &params.request_id).map_err(|r| status(&r))?;
         check_same_tenant(&client, &tenant)?;
         let row = approval::find_pending(&self.0, &tenant, id).map_err(|r| status(&r))?;
-        let request = approval::view(&self.0, &row).await.map_err(|r| status(&r))?;
-        Ok(Response::new(v1::GetSummaryResponse { request: Some(request) }))
+        let request = match params.with_unsigned_facts {
+            true => approval::view_for_approver(&self.0, &row).await,
+            false => approval::view(&self.0, &row).await,
+        };
+        Ok(Response::new(v1::GetSummaryResponse { request: Some(request.map_err(|r| status(&r))?) }))
     }
 
     async fn submit_approval(

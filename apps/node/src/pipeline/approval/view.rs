@@ -25,6 +25,20 @@ pub async fn view(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) -> Result<v1::P
     view_with(ctx, row, &approvals).await
 }
 
+/// Like [`view`], with the facts that the summary of an older edition lacks.
+///
+/// # Errors
+/// As [`view`].
+pub async fn view_for_approver(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) -> Result<v1::PendingRequest, Refusal> {
+    let approvals = stored_approvals(ctx, &row.tenant, row.request)?;
+    let encode = async {
+        let decoded = decode_row(ctx, row).await?;
+        let unsigned_facts = decoded.policy_query().unsigned_facts(&ctx.bundle());
+        Ok(v1::PendingRequest { unsigned_facts, ..pending_to_proto(ctx, row, &decoded, &approvals) })
+    };
+    offload_for_row(ctx, row, encode).await
+}
+
 async fn view_with(
     ctx: &Arc<Pipeline>,
     row: &PendingApprovalRow,
@@ -220,6 +234,7 @@ fn pending_to_proto(
         limit: blocker.limit,
         room_at_ms: blocker.available_at.map_or(0, |at| at.0),
         initiators: bundle.operators(&intent.client).iter().map(|(name, keys)| approver(name, keys)).collect(),
+        unsigned_facts: String::new(),
     }
 }
 
