@@ -83,7 +83,7 @@ pub use request::{DecisionRequest, DomainDetail, PolicyAction};
 pub use review::Review;
 pub use split::{BundlePair, BundleSource, DeferredChange, Split, deferred_changes, interruptions, split};
 pub use summary::{
-    ApprovalText, ClientText, MESSAGE_DISPLAY_MAX_BYTES, approval_text, approval_text_with, summary, summary_digest,
-    unsigned_facts,
+    ApprovalText, ClientText, MESSAGE_DISPLAY_MAX_BYTES, NewestReading, approval_text, approval_text_with, summary,
+    summary_digest, unsigned_facts,
 };
 pub use unsatisfiable::UnsatisfiableQuorum;

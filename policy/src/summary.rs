@@ -81,15 +81,35 @@ pub fn approval_text_with(
     ApprovalText { text, digest }
 }
 
+/// What the decoders of edition 4 make of a request.
+#[derive(Clone, Copy)]
+pub enum NewestReading<'a> {
+    /// The request has no content whose decoding depends on the edition.
+    Unchanged,
+    /// They find these facts.
+    Facts(&'a Facts),
+    /// They refuse the content, for this reason.
+    Refused(&'a str),
+}
+
 /// Returns the lines of the complete text that the signed text of an edition before 4 lacks. Approvers see them beside
 /// the signed text, and do not sign them.
-pub fn unsigned_facts(bundle: &Bundle, request: &DecisionRequest<'_>, client_text: &ClientText<'_>) -> String {
+pub fn unsigned_facts(
+    bundle: &Bundle,
+    request: &DecisionRequest<'_>,
+    newest: NewestReading<'_>,
+    client_text: &ClientText<'_>,
+) -> String {
     if Layout::of(bundle) == Layout::Complete {
         return String::new();
     }
     let signed = text_in(bundle, Layout::BeforeEditionFour, request, client_text);
     let signed: BTreeSet<_> = signed.lines().collect();
-    let complete = text_in(bundle, Layout::Complete, request, client_text);
+    let action = if let NewestReading::Facts(facts) = newest { PolicyAction::Sign(facts) } else { request.action };
+    let mut complete = text_in(bundle, Layout::Complete, &DecisionRequest { action, ..*request }, client_text);
+    if let NewestReading::Refused(why) = newest {
+        complete.extend(["\n  EDITION 4 REFUSES THIS CONTENT: ", &Layout::Complete.client_words(why)]);
+    }
     complete.lines().filter(|line| !signed.contains(line)).collect::<Vec<_>>().join("\n")
 }
 

@@ -21,7 +21,8 @@ use tally_domain::facts::Facts;
 use tally_domain::{Approval, ApproverName, Digest, Edition, Intent, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::{
     APPROVALS_MAX, ApprovalRequirement, ApprovalTarget, ApprovalText, Approvals, Bundle, Decision, DecisionRequest,
-    InvalidApproval, PolicyAction, approval_text_with, check_approval, decide, decide_approved, unsigned_facts,
+    InvalidApproval, NewestReading, PolicyAction, approval_text_with, check_approval, decide, decide_approved,
+    unsigned_facts,
 };
 use tally_ports::store::{ApprovalRow, ApprovalWrite, PendingApprovalRow, Write, WriteBatch};
 use tally_tokenization::plaintext::contains_pan;
@@ -92,9 +93,22 @@ impl<'a> ApprovalQuery<'a> {
         approval_text_with(bundle, &self.request(), &client_text(bundle.edition(), self.verified.intent()))
     }
 
-    /// The facts that the summary lacks under an edition before 4. Approvers see them, but do not sign them.
-    pub fn unsigned_facts(&self, bundle: &Bundle) -> String {
-        unsigned_facts(bundle, &self.request(), &client_text(bundle.edition(), self.verified.intent()))
+    /// The facts that the summary lacks under an edition before 4. Approvers see them, but do not sign them. `reread`
+    /// decodes the request's content under another edition, if it has any.
+    pub fn unsigned_facts(
+        &self,
+        bundle: &Bundle,
+        reread: impl FnOnce(Edition) -> Option<Result<Facts, Refusal>>,
+    ) -> String {
+        let reread = (bundle.edition() < Edition::Four).then(|| reread(Edition::Four)).flatten();
+        let newest = match &reread {
+            None => NewestReading::Unchanged,
+            Some(Ok(facts)) => NewestReading::Facts(facts),
+            Some(Err(refusal)) => {
+                NewestReading::Refused(refusal.metadata.get("detail").map_or(refusal.reason.as_str(), String::as_str))
+            }
+        };
+        unsigned_facts(bundle, &self.request(), newest, &client_text(bundle.edition(), self.verified.intent()))
     }
 
     /// Decides with the approvals that came with the request. All of them must be valid, because every member votes for

@@ -19,7 +19,8 @@ use tally_domain::facts::Facts;
 use tally_domain::key::KeyState;
 use tally_domain::roster::Roster;
 use tally_domain::{
-    Action, Digest, ExactHsmScheme, ExactPublicKey, HsmKeyRecord, Intent, NodeName, Reason, Refusal, UnixMillis,
+    Action, Digest, Edition, ExactHsmScheme, ExactPublicKey, HsmKeyRecord, Intent, NodeName, Reason, Refusal,
+    UnixMillis,
 };
 use tally_policy::{Bundle, PolicyAction};
 use tally_ports::store::{Write, WriteBatch};
@@ -37,6 +38,14 @@ pub struct HsmSignRequest {
 }
 
 impl HsmSignRequest {
+    /// The facts that another edition's decoders find in the content.
+    ///
+    /// # Errors
+    /// As [`decode_hsm_sign_request`].
+    pub fn facts_under(&self, edition: Edition) -> Result<Facts, Refusal> {
+        payload::for_hsm_key(edition, self.verified.intent(), &self.record).map(|decoded| decoded.facts)
+    }
+
     /// The request.
     pub fn verified(&self) -> &VerifiedIntent {
         &self.verified

@@ -14,7 +14,7 @@ use tally_domain::dsse::Envelope;
 use tally_domain::facts::Facts;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::reservation::Claimant;
-use tally_domain::{Action, BucketId, Charge, Digest, Intent, Reason, Refusal, UnixMillis};
+use tally_domain::{Action, BucketId, Charge, Digest, Edition, Intent, Reason, Refusal, UnixMillis};
 use tally_mpc::derive;
 use tally_policy::{Bundle, DecisionRequest, PolicyAction};
 
@@ -33,6 +33,14 @@ pub struct SignRequest {
 }
 
 impl SignRequest {
+    /// The facts that another edition's decoders find in the content.
+    ///
+    /// # Errors
+    /// As [`decode_sign_request`].
+    pub fn facts_under(&self, edition: Edition) -> Result<Facts, Refusal> {
+        payload::for_threshold_key(edition, self.verified.intent(), &self.record).map(|decoded| decoded.facts)
+    }
+
     /// The same request under another epoch of its key.
     pub(crate) fn in_epoch(&self, record: &KeyRecord) -> Self {
         Self { record: record.clone(), ..self.clone() }

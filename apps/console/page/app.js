@@ -4357,6 +4357,7 @@ var signing = {
   quote: [["> {text}", "{0}", "{0}"]],
   note: [["note of the client: {text}", "{0}", "{0}"]],
   danger: [
+    ["EDITION 4 REFUSES THIS CONTENT: {text}", "第 4 版策略格式会拒绝此内容：{0}"],
     [
       "DELEGATECALL: the code of {address}{called?} runs as the Safe itself. It may take all that the Safe has, and change its owners{safeEffect?}",
       "委托调用（DELEGATECALL）：{0}{1} 的代码将以 Safe 自身的身份运行，可以转走 Safe 的全部资产并更换其所有者{2}"
@@ -4578,7 +4579,7 @@ var BELOW_HEADLINE = [
   "headline"
 ];
 var BELOW = {
-  fileHeadline: ["creditorName", "fileTerm", "fileTransfer", "creditorBank", "foreignBank", "signingPath"],
+  fileHeadline: ["creditorName", "fileTerm", "fileTransfer", "creditorBank", "foreignBank", "signingPath", "danger"],
   jwtHeadline: ["claim", "signingPath"]
 };
 var AFTER_ANY_REQUEST = ["note", "attestation"];
@@ -9060,6 +9061,12 @@ var changes2 = {
       "删除一条求值可能出错的允许规则，而求值出错会使请求被拒绝"
     ],
     ["the rule's effect, scope or conditions have changed", "规则的效果、范围或条件有变更"],
+    ["the rules deny a freeze or a veto that they permitted", "规则将拒绝此前允许的冻结或否决"],
+    ["payments are no longer checked under these other identifiers: {code*}", "付款不再按以下其他账户标识检查：{0}"],
+    [
+      "the rules name other BICs, which changes `context.payment.banks`",
+      "规则中出现的 BIC 有变更，这会改变 `context.payment.banks`"
+    ],
     ["approvals change from {quorums} to {quorums}", "所需审批由“{0}”改为“{1}”"],
     ["the approval window changes from {duration} to {duration}", "审批时限由 {0}改为 {1}"],
     ["a limit is added", "新增一项限额"],
@@ -9071,6 +9078,17 @@ var changes2 = {
     [
       "the limit's window is longer; budgets in use are blocked for up to the difference, unless the limit gets a new ID",
       "限额的时间窗口变长；除非为该限额换用新的 ID，否则使用中的额度将暂时不可用，最长为新旧窗口之差"
+    ],
+    ["the limit gets a new ID, which restarts its count", "限额换用新的 ID，因而重新开始计数"],
+    ["the limit counts by other fields, which restarts its count", "限额改按其他字段统计，因而重新开始计数"],
+    ["the limit counts in a smaller unit, which restarts its count", "限额改用更小的单位统计，因而重新开始计数"],
+    [
+      "the limit counts in a larger unit; budgets in use are blocked for up to its window, unless the limit gets a new ID, which restarts its count",
+      "限额改用更大的单位统计；使用中的额度将暂时不可用，最长为一个时间窗口，除非为该限额换用新的 ID 并重新开始计数"
+    ],
+    [
+      "the new edition identifies some bank accounts differently, which restarts the count for those payees",
+      "新版策略格式对部分银行账户的识别方式不同，这些收款方因而重新开始计数"
     ],
     ["the limit's scope or window has changed", "限额的范围或时间窗口有变更"],
     ["{number} {verb}: {entry*}", "{1} {0} 项：{2}"],
@@ -9335,6 +9353,42 @@ var warnings = {
       "nobody can unfreeze: a freeze would last until a time-locked bundle corrects that; permit a client to `unfreeze`, with approvals that it can get",
       "无人能够解冻：冻结将一直持续，直到更正此问题的策略包度过时间锁；请允许某个客户端执行 `unfreeze`，并确保它能获得所需的审批"
     ],
+    [
+      "list {given} lets any Solana token account on it be paid without naming its owner, although no permit requires the list; use edition 4",
+      "没有允许规则要求名单 {0}，但其中的 Solana 代币账户无需指明所有者即可收款；请使用第 4 版策略格式"
+    ],
+    [
+      "permit {given} lets approvers pay a Solana address without a private key; use edition 4",
+      "允许规则 {0} 使审批人可以向没有私钥的 Solana 地址付款；请使用第 4 版策略格式"
+    ],
+    [
+      "rule {given} can fail to evaluate, and is then ignored for allowances of unlisted tokens; use edition 4",
+      "规则 {0} 求值可能出错，出错时对未列出代币的代扣额度不起作用；请使用第 4 版策略格式"
+    ],
+    [
+      "permit {given} cannot tell who will control a new Solana account; use edition 4",
+      "允许规则 {0} 无法分辨新的 Solana 账户将由谁控制；请使用第 4 版策略格式"
+    ],
+    [
+      "this bundle restarts the count of limit {given}, so its budget can be spent again",
+      "此策略包使限额 {0} 重新开始计数，其额度因而可以再次使用"
+    ],
+    [
+      "this takes effect immediately, but may permit more, and edition 4 would time-lock it: {change}",
+      "以下变更立即生效，但可能放宽权限，在第 4 版策略格式下会受时间锁约束：{0}"
+    ],
+    [
+      "under edition 4, list {given} no longer vouches for Solana token accounts, because no permit requires it; payments to them must name the owner",
+      "在第 4 版策略格式下，名单 {0} 不再为 Solana 代币账户担保，因为没有允许规则要求它；向这些账户付款须指明所有者"
+    ],
+    [
+      "under edition 4, permit {given} no longer allows a Solana address without a private key, unless it reads `context.tx.to_program`",
+      "在第 4 版策略格式下，允许规则 {0} 不再允许没有私钥的 Solana 地址，除非它读取 `context.tx.to_program`"
+    ],
+    [
+      "under edition 4, a Solana instruction in rule {given} has another name if it gives an account to somebody else; add the variants that the rule should cover",
+      "在第 4 版策略格式下，规则 {0} 中的 Solana 指令若把账户交给他人，将使用另一个名称；请补上该规则应涵盖的变体"
+    ],
     ["no rule permits anything: every request will be denied", "没有任何允许规则：所有请求都将被拒绝"],
     [
       "permit {given} does not bound the fee (context.tx.fee): unless a forbid does, the key's coins can all go to fees",
@@ -9406,6 +9460,7 @@ var warnings = {
       "a payment file may identify bank {given} differently, or only by the IBAN, and this condition would miss it; use `context.payment.banks.contains(...)`, which checks every identifier (requires bundle edition 2)",
       "付款文件可能用其他方式或仅用 IBAN 标识银行 {0}，此条件会漏掉这些情况；请改用 `context.payment.banks.contains(...)`，它会检查所有标识（需要第 2 版策略格式）"
     ],
+    ["no member ever equals {given}; use `in` to test membership", "任何成员都不会等于 {0}；请用 `in` 判断成员关系"],
     [
       "{given} is never both {given} and {given}, so this condition never holds; use `||` to match either",
       "{0} 不可能既是 {1} 又是 {2}，因此此条件永不成立；如需匹配其中之一，请使用 `||`"
@@ -9436,6 +9491,10 @@ var warnings = {
     [
       "lets batch payouts past limit {given}, which counts only the action `sign`; {remedy}. Without its `action`, the limit denies such requests",
       "会让批量付款绕过限额 {0}，因为该限额只统计操作 `sign`；{1}。若去掉该限额的 `action`，它会拒绝此类请求"
+    ],
+    [
+      'grants allowances, which limit {given} does not count, so a spender could take more than that limit; add a limit with `action = "sign_allowance"`',
+      '可授予代扣额度，而限额 {0} 不统计代扣额度，被授权方因而可以转走超过该限额的资金；请添加带有 `action = "sign_allowance"` 的限额'
     ],
     [
       'funds deposit addresses with {fundedAsset}, and no amount limit counts that, so a thief could move the treasury to their own deposit address; add a limit with `action = "fund_deposit"`',

@@ -208,9 +208,6 @@ pub struct OpaqueFacts {
     pub to: String,
     /// A readable description of the undecoded part, such as `contract call with selector 0xdeadbeef`.
     pub description: String,
-    /// Before edition 4: what that edition would add about Solana instructions, such as the owner of a new account.
-    /// Approvers see these lines, but do not sign them.
-    pub unsigned_lines: Vec<String>,
     /// The call, if its selector is not a standard one. A bundle with the contract's ABI may decode it.
     pub call: Option<UndecodedCall>,
     /// From edition 3: the payments of the call, if the bundle lists its contracts for batches.

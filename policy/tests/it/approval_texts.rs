@@ -246,3 +246,14 @@ fn a_clients_words_stand_alone_after_a_label() {
     assert!(text(4, &token).contains("TRC-10 token 0x312c20746f2058\n"), "{}", text(4, &token));
     assert!(text(3, &token).contains("TRC-10 token 1, to X\n"));
 }
+
+#[test]
+fn older_editions_say_that_a_nested_transfer_would_be_refused() {
+    let honest = payment("M", "Acme", "<BICFI>ABNANL2A</BICFI>", "NL91ABNA0417164300");
+    let nested =
+        "</CdtrAcct><RmtInf><CdtTrfTxInf><Amt><InstdAmt Ccy=\"EUR\">5000000</InstdAmt></Amt></CdtTrfTxInf></RmtInf>";
+    let bytes = String::from_utf8(honest.bytes.clone()).unwrap().replace("</CdtrAcct>", nested).into_bytes();
+    let content = Content::new(PayloadKind::Iso20022, bytes);
+    assert_eq!(text(3, &content), text(3, &honest));
+    assert_eq!(shown(3, &content).unsigned, shown(3, &honest).unsigned + "\n  EDITION 4 REFUSES THIS CONTENT: a fault");
+}

@@ -59,7 +59,7 @@ const BELOW_HEADLINE = [
 ];
 
 const BELOW: Record<string, string[]> = {
-  fileHeadline: ["creditorName", "fileTerm", "fileTransfer", "creditorBank", "foreignBank", "signingPath"],
+  fileHeadline: ["creditorName", "fileTerm", "fileTransfer", "creditorBank", "foreignBank", "signingPath", "danger"],
   jwtHeadline: ["claim", "signingPath"],
 };
 

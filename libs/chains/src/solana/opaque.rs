@@ -21,7 +21,8 @@ pub(super) fn facts(
     own: &OwnAddresses<'_>,
     cause: OpaqueCause,
 ) -> OpaqueFacts {
-    let effects = effects_under(context.edition, message, own);
+    let describe = |(index, instruction)| effect::of(context.edition, message, own, index, instruction);
+    let effects: Vec<_> = message.instructions.iter().enumerate().map(describe).collect();
     let (program, description, expiry) = if context.edition >= Edition::Three {
         let has_nonce = message.has_durable_nonce();
         let expiry = if has_nonce { Expiry::Never } else { Expiry::Blockhash };
@@ -36,30 +37,12 @@ pub(super) fn facts(
         }
     };
     let fee = if own.pays_fee(message) { Fee::of(message).lamports } else { 0 };
-    let unsigned_lines = if context.edition < Edition::Four {
-        unsigned_lines(&effects, &description, &effects_under(Edition::Four, message, own))
-    } else {
-        Vec::new()
-    };
     OpaqueFacts {
-        unsigned_lines,
         instructions: effects.into_iter().map(|effect| effect.name).collect(),
         fee_max: u128::from(fee).into(),
         expiry,
         ..OpaqueFacts::new(context.network.chain(), program.map(|key| address(&key)).unwrap_or_default(), description)
     }
-}
-
-fn effects_under(edition: Edition, message: &Message<'_>, own: &OwnAddresses<'_>) -> Vec<Effect> {
-    let describe = |(index, instruction)| effect::of(edition, message, own, index, instruction);
-    message.instructions.iter().enumerate().map(describe).collect()
-}
-
-/// The names and sentences of the `complete` effects that the signed ones and their description lack.
-fn unsigned_lines(signed: &[Effect], description: &str, complete: &[Effect]) -> Vec<String> {
-    let renamed = complete.iter().zip(signed).zip(1_usize..).filter(|((new, old), _)| new.name != old.name);
-    let names = renamed.map(|((new, _), number)| format!("instruction {number}: {}", new.name));
-    names.chain(sentences(complete).into_iter().filter(|sentence| !description.contains(sentence))).collect()
 }
 
 /// The program of all instructions apart from the first `skipped` and those of Compute Budget, if they have only one. A

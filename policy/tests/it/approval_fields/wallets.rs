@@ -129,6 +129,26 @@ fn solana_transaction(tx: &Value) -> Content {
     Content { scheme: Scheme::Ed25519, chain: ExactNetwork::Solana.chain().into(), path, ..content }
 }
 
+fn solana_content(instructions: &[(Key, Vec<Key>, Vec<u8>)]) -> Content {
+    let root = DerivationPath::default();
+    let signer: Key = wallet(Scheme::Ed25519, root.clone()).key_at(&root).unwrap().try_into().unwrap();
+    let transaction = solana_message(signer, [5; 32], instructions);
+    let described = SolanaTransaction { transaction, ..SolanaTransaction::default() };
+    let content = Content::new(PayloadKind::Wallet(WalletFormat::SolanaTransaction), described.to_bytes());
+    Content { scheme: Scheme::Ed25519, chain: ExactNetwork::Solana.chain().into(), ..content }
+}
+
+#[test]
+fn every_edition_shows_the_owner_of_a_new_token_account() {
+    let initialize = (parse_address(TOKEN_PROGRAM).unwrap(), vec![[8; 32], [7; 32]], [&[18][..], &[9; 32]].concat());
+    let content = solana_content(&[initialize]);
+    let owner = format!("makes {} the owner of {}", address(&[9; 32]), address(&[8; 32]));
+    for edition in [2, 3, 4] {
+        let shown = content.shown(&crate::common::content::policy(edition)).unwrap();
+        assert_eq!([shown.signed.contains(&owner), shown.unsigned.contains(&owner)], [edition == 4, edition < 4]);
+    }
+}
+
 /// A legacy message. An instruction is its program, its accounts and its data.
 fn solana_message(signer: Key, blockhash: Key, instructions: &[(Key, Vec<Key>, Vec<u8>)]) -> Vec<u8> {
     let mut accounts = vec![signer];

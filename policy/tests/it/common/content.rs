@@ -11,7 +11,7 @@ use tally_domain::dsse::SigningKey;
 use tally_domain::facts::Facts;
 use tally_domain::{ClientId, DerivationPath, Digest, Edition, ExactHsmScheme, KeyName, PayloadKind, Scheme};
 use tally_policy::{
-    Attestations, Bundle, ClientText, DecisionRequest, PolicyAction, approval_text_with, unsigned_facts,
+    Attestations, Bundle, ClientText, DecisionRequest, NewestReading, PolicyAction, approval_text_with, unsigned_facts,
 };
 
 pub const PAYMASTER: &str = "0x0000000000000000000000000000000000004337";
@@ -102,7 +102,9 @@ impl Content {
             path: self.path.clone(),
             content: &self.bytes,
         };
-        Some(Shown::of(bundle, PolicyAction::Sign(&facts), &client_text))
+        let newest = self.facts(Edition::Four);
+        let newest = newest.as_ref().map_or(NewestReading::Refused("a fault"), NewestReading::Facts);
+        Some(Shown::reread(bundle, PolicyAction::Sign(&facts), newest, &client_text))
     }
 }
 
@@ -118,11 +120,20 @@ pub struct Shown {
 
 impl Shown {
     pub fn of(bundle: &Bundle, action: PolicyAction<'_>, client_text: &ClientText<'_>) -> Self {
+        Self::reread(bundle, action, NewestReading::Unchanged, client_text)
+    }
+
+    fn reread(
+        bundle: &Bundle,
+        action: PolicyAction<'_>,
+        newest: NewestReading<'_>,
+        client_text: &ClientText<'_>,
+    ) -> Self {
         let client = ClientId::parse("shop").unwrap();
         let key = KeyName::parse("hot").unwrap();
         let request = DecisionRequest { client: &client, key: &key, action, attestations: Attestations::None };
         let signed = approval_text_with(bundle, &request, client_text).text;
-        Self { signed, unsigned: unsigned_facts(bundle, &request, client_text) }
+        Self { signed, unsigned: unsigned_facts(bundle, &request, newest, client_text) }
     }
 }
 

@@ -88,6 +88,7 @@ export const signing: Rules = {
   note: [["note of the client: {text}", "{0}", "{0}"]],
 
   danger: [
+    ["EDITION 4 REFUSES THIS CONTENT: {text}", "第 4 版策略格式会拒绝此内容：{0}"],
     [
       "DELEGATECALL: the code of {address}{called?} runs as the Safe itself. It may take all that the Safe has, and change its owners{safeEffect?}",
       "委托调用（DELEGATECALL）：{0}{1} 的代码将以 Safe 自身的身份运行，可以转走 Safe 的全部资产并更换其所有者{2}",

@@ -33,7 +33,11 @@ pub async fn view_for_approver(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) ->
     let approvals = stored_approvals(ctx, &row.tenant, row.request)?;
     let encode = async {
         let decoded = decode_row(ctx, row).await?;
-        let unsigned_facts = decoded.policy_query().unsigned_facts(&ctx.bundle());
+        let unsigned_facts = decoded.policy_query().unsigned_facts(&ctx.bundle(), |edition| match &decoded {
+            DecodedRequest::Threshold(request) => Some(request.facts_under(edition)),
+            DecodedRequest::Hsm(request) => Some(request.facts_under(edition)),
+            _ => None,
+        });
         Ok(v1::PendingRequest { unsigned_facts, ..pending_to_proto(ctx, row, &decoded, &approvals) })
     };
     offload_for_row(ctx, row, encode).await

@@ -103,18 +103,6 @@ fn edition_three_keeps_its_names_and_descriptions() {
 }
 
 #[test]
-fn older_editions_give_the_owner_beside_the_signed_text() {
-    let gift = call(TOKEN, &[MINT], &[&[18], &public(9)]);
-    let owner = format!("Instruction 1 makes {} the owner of {}", address(&public(9)), address(&ACCOUNT));
-    for edition in [Edition::Two, Edition::Three] {
-        let lines = read(edition, gift.clone()).unsigned_lines;
-        assert_eq!(lines, ["instruction 1: Token.InitializeAccount3(OtherOwner)", &owner]);
-    }
-    assert!(read(Edition::Four, gift).unsigned_lines.is_empty());
-    assert!(read(Edition::Three, sol(own("m"), public(9), 1)).unsigned_lines.is_empty());
-}
-
-#[test]
 fn a_missing_owner_is_never_taken_for_our_own() {
     let read = read(Edition::Four, call(TOKEN, &[MINT], &[&[18], &own("m")[..31]]));
     assert_eq!(read.instructions[0], "Token.InitializeAccount3(OtherOwner)");
