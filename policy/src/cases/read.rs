@@ -307,6 +307,8 @@ impl Reader<'_> {
         let currency = self.source.value(&row.currency, "currency", currency, Currency::parse)?;
         let amount = Amount::from(self.units(&row.amount, currency.decimals())?);
         let transfer = CreditTransfer {
+            bank_in_words: None,
+            creditor_currency: None,
             end_to_end_id: String::new(),
             amount,
             creditor_name: String::new(),

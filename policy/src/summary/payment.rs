@@ -62,5 +62,10 @@ fn transfer(
         let warning = |country| format!("BANK IN ANOTHER COUNTRY than the account {creditor}: {bank} is in {country}");
         parts.extend(creditor.foreign_country_of(bank).map(warning));
     }
+    let in_words = transfer.bank_in_words.as_deref().map(|words| layout.client_words(words));
+    parts
+        .extend(in_words.map(|words| format!("BANK WITHOUT A BIC, which may be in any country, in the file: {words}")));
+    let converted = transfer.creditor_currency.filter(|currency| *currency != file.currency);
+    parts.extend(converted.map(|currency| format!("the account {creditor} is in {currency}, so the bank converts")));
     parts
 }

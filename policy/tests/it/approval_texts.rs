@@ -257,3 +257,19 @@ fn older_editions_say_that_a_nested_transfer_would_be_refused() {
     assert_eq!(text(3, &content), text(3, &honest));
     assert_eq!(shown(3, &content).unsigned, shown(3, &honest).unsigned + "\n  EDITION 4 REFUSES THIS CONTENT: a fault");
 }
+
+#[test]
+fn a_bank_without_a_bic_and_another_currency_of_the_account_are_shown() {
+    let of_bank = |bank| text(4, &payment("M", "Acme", bank, "NL91ABNA0417164300"));
+    let named = of_bank("<Nm>Evil Bank</Nm><PstlAdr><TwnNm>Hong Kong</TwnNm><Ctry>HK</Ctry></PstlAdr>");
+    assert!(named.ends_with("BANK WITHOUT A BIC, which may be in any country, in the file: Evil Bank, Hong Kong, HK"));
+    assert!(!of_bank("<Othr><Id>NOTPROVIDED</Id></Othr>").contains("BANK"));
+    assert!(!of_bank("<BICFI>ABNANL2A</BICFI><Nm>ABN AMRO</Nm>").contains("BANK"));
+    for (currency, is_shown) in [("TRY", true), ("EUR", false)] {
+        let xml =
+            String::from_utf8(payment("M", "Acme", "<BICFI>ABNANL2A</BICFI>", "NL91ABNA0417164300").bytes).unwrap();
+        let xml = xml.replace("</CdtrAcct>", &format!("<Ccy>{currency}</Ccy></CdtrAcct>"));
+        let shown = text(4, &Content::new(PayloadKind::Iso20022, xml.into_bytes()));
+        assert_eq!(shown.contains(&format!("is in {currency}, so the bank converts")), is_shown);
+    }
+}

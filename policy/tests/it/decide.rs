@@ -457,6 +457,8 @@ fn any_facts() -> impl Strategy<Value = Facts> {
 fn payment(amount: Amount, code: String, to: String) -> Facts {
     let account = Account::iban("DE89370400440532013000").unwrap();
     let transfer = CreditTransfer {
+        bank_in_words: None,
+        creditor_currency: None,
         end_to_end_id: to.clone(),
         amount,
         creditor_name: to.clone(),

@@ -37,6 +37,8 @@ fn files(policy: &str) -> Files {
 
 fn transfer_of(cents: u128, to: &str) -> CreditTransfer {
     CreditTransfer {
+        bank_in_words: None,
+        creditor_currency: None,
         end_to_end_id: "E".into(),
         amount: Amount::from(cents),
         creditor_name: "Payee".into(),

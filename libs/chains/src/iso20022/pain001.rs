@@ -5,7 +5,7 @@
 
 use super::fault::{BadPayment, Fault, excerpt};
 use super::fields::{Fields, unsupported_attribute};
-use super::parties::{PARTY_INFORMATIONAL, account, agent, party};
+use super::parties::{PARTY_INFORMATIONAL, account, agent, agent_in_words, party};
 use super::terms::Terms;
 use super::value::{self, Decimal};
 use super::xml::Element;
@@ -221,15 +221,27 @@ impl Reader {
             // EqvtAmt, an amount in another currency than that of the transfer, is not read.
             let amount = Fields::read(transfer.required("Amt")?, |amount| amount.required("InstdAmt"))?;
             let amount = self.add(&amount)?;
-            let bank = agent(self.edition, self.version, transfer.optional("CdtrAgt")?)?;
+            let bank_element = transfer.optional("CdtrAgt")?;
+            let words = bank_element.as_ref().map(agent_in_words);
+            let bank = agent(self.edition, self.version, bank_element)?;
+            let bank_in_words = words.filter(|words| bank.is_none() && !words.is_empty());
             let creditor_name = Fields::read(transfer.required("Cdtr")?, |creditor| {
                 let name = value::name(&creditor.required("Nm")?)?;
                 creditor.skip_informational(&PARTY_INFORMATIONAL)?;
                 Ok(name)
             })?;
-            let (creditor, _) = account(self.edition, transfer.required("CdtrAcct")?, bank.as_ref())?;
+            let (creditor, creditor_currency) = account(self.edition, transfer.required("CdtrAcct")?, bank.as_ref())?;
             transfer.skip_informational(&["UltmtDbtr", "UltmtCdtr", "Purp", "RgltryRptg", "RltdRmtInf", "RmtInf"])?;
-            Ok(CreditTransfer { end_to_end_id, amount, creditor_name, creditor, bank, terms })
+            Ok(CreditTransfer {
+                end_to_end_id,
+                amount,
+                creditor_name,
+                creditor,
+                bank,
+                bank_in_words,
+                creditor_currency,
+                terms,
+            })
         })
     }
 

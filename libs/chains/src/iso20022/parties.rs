@@ -67,6 +67,18 @@ pub(super) fn agent(edition: Edition, version: Version, element: Option<Element>
     })
 }
 
+/// The texts of a bank's name, address and LEI. A bank may route a transfer by them if it has nothing else.
+pub(super) fn agent_in_words(agent: &Element) -> String {
+    let mut words = Vec::new();
+    let mut pending = vec![agent];
+    while let Some(element) = pending.pop() {
+        words.push(element.text.trim());
+        pending.extend(element.children.iter().rev().filter(|child| child.name != "Othr"));
+    }
+    words.retain(|text| !text.is_empty());
+    words.join(", ")
+}
+
 /// Reads a bank's member number in a clearing system. The file may omit the name of the system.
 fn clearing(edition: Edition, element: Element, bic: Option<&Agent>) -> Result<Agent, BadPayment> {
     Fields::read(element, |clearing| {

@@ -74,6 +74,8 @@ fn everything_that_a_bank_acts_on_is_in_the_facts() {
     );
     assert_eq!((&second.debtor, second.transfers.len()), (&account("CH9300762011623852957"), 1));
     let expected = CreditTransfer {
+        bank_in_words: None,
+        creditor_currency: None,
         end_to_end_id: "INV-1001".into(),
         amount: Amount::from(100_000),
         creditor_name: "Inkt B.V.".into(),

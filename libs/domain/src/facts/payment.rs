@@ -58,6 +58,10 @@ pub struct CreditTransfer {
     pub creditor: Account,
     /// Bank of the creditor, if the file names one.
     pub bank: Option<Agent>,
+    /// The name and address that the file gives for that bank instead of a BIC or a clearing number. Rules do not see it.
+    pub bank_in_words: Option<String>,
+    /// The currency of the creditor's account, if the file states one. Rules do not see it.
+    pub creditor_currency: Option<Currency>,
     /// Instructions to the bank on how to pay.
     pub terms: PaymentTerms,
 }

@@ -107,6 +107,10 @@ export const payments: Rules = {
   creditorBank: [["bank {code}", "收款银行 {0}"]],
   foreignBank: [
     [
+      "BANK WITHOUT A BIC, which may be in any country, in the file: {text}",
+      "收款银行没有 BIC，可能位于任何国家；文件中写的是：{0}",
+    ],
+    [
       "BANK IN ANOTHER COUNTRY than the account {address}: {code} is in {name}",
       "收款银行与账户 {0} 不在同一国家：{1} 位于 {2}",
     ],
@@ -119,6 +123,7 @@ export const payments: Rules = {
     ["currency of the paying account", "付款账户币种"],
   ],
   fileTerm: [
+    ["the account {address} is in {symbol}, so the bank converts", "账户 {0} 的币种为 {1}，银行将进行兑换"],
     ["ID in the file: {text}", "文件中的编号：{0}"],
     ["{termName} of transfers {id} to {id}: {text}", "第 {1} 至 {2} 笔转账的{0}：{3}"],
   ],
