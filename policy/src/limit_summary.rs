@@ -1,7 +1,8 @@
 //! Velocity limits, prepared for display.
 
+use crate::bundle::actions::{self, RuleAction};
 use crate::bundle::{Bundle, GroupBy, Limit};
-use tally_domain::LimitId;
+use tally_domain::{Currency, LimitId};
 
 /// A limit of a bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +19,8 @@ pub struct LimitSummary {
     pub scope: Vec<(&'static str, String)>,
     /// The grouping fields. Each combination of their values has its own limit bucket.
     pub by: Vec<&'static str>,
+    /// Whether each of its buckets counts the requests of only one key, token domain or client.
+    pub has_one_owner_per_bucket: bool,
 }
 
 impl Bundle {
@@ -35,5 +38,19 @@ fn summarize(limit: &Limit) -> LimitSummary {
         window_ms: limit.window_ms,
         scope: limit.scope.fields().map(|(name, value)| (name, value.to_owned())).collect(),
         by: limit.by.iter().copied().map(GroupBy::as_str).collect(),
+        has_one_owner_per_bucket: has_one_owner_per_bucket(limit),
     }
+}
+
+/// Card actions have no key, and other actions have no token domain. Counting by that field puts them all in one bucket.
+fn has_one_owner_per_bucket(Limit { scope, by, .. }: &Limit) -> bool {
+    let is_for_cards = scope.action.as_deref().map(|name| actions::find(name).is_some_and(RuleAction::is_on_domain));
+    let counts_keys = is_for_cards != Some(true) && scope.route.is_none();
+    let counts_cards = is_for_cards != Some(false)
+        && scope.to.is_none()
+        && scope.list.is_none()
+        && scope.asset.as_deref().is_none_or(|asset| Currency::parse(asset).is_some());
+    [&scope.key, &scope.domain, &scope.client].iter().any(|name| name.is_some())
+        || by.contains(&GroupBy::Client)
+        || (!counts_keys || by.contains(&GroupBy::Key)) && (!counts_cards || by.contains(&GroupBy::Domain))
 }

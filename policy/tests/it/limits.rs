@@ -219,6 +219,8 @@ fn one_limit_bucket_counts_an_asset_across_chains() {
 #[test]
 fn limits_apply_to_fiat_payments_as_to_coins() {
     let transfer = |cents: u128| CreditTransfer {
+        bank_in_words: None,
+        creditor_currency: None,
         end_to_end_id: "E".into(),
         amount: Amount::from(cents),
         creditor_name: "Payee".into(),
@@ -336,5 +338,25 @@ fn limits_are_parsed_strictly() {
     ] {
         let e = load_error(&limits(&text)).to_string();
         assert!(e.starts_with(start), "{text}{e}");
+    }
+}
+
+#[test]
+fn a_bucket_is_shared_if_the_limit_counts_requests_that_lack_its_grouping_field() {
+    for (lines, has_one_owner) in [
+        ("", false),
+        ("by = ['key']", false),
+        ("by = ['domain']", false),
+        ("by = ['key']\nasset = 'EUR'", false),
+        ("by = ['key', 'domain']", true),
+        ("by = ['client']", true),
+        ("key = 'hot'", true),
+        ("by = ['key']\nasset = 'USDC'", true),
+        ("by = ['key']\naction = 'sign'", true),
+        ("by = ['domain']\naction = 'reveal'", true),
+    ] {
+        let mut files = treasury();
+        files.insert("limits.toml".into(), format!("[[limit]]\nid = 'a'\ncount = 9\nper = '1h'\n{lines}").into());
+        assert_eq!(bundle(&files).limit_summaries()[0].has_one_owner_per_bucket, has_one_owner, "{lines}");
     }
 }

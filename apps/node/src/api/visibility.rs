@@ -111,12 +111,8 @@ impl Visibility {
 
 /// Whether the use of a limit may reveal one tenant's requests to another. A limit that the bundle no longer has may.
 pub fn is_shared_limit(bundle: &Bundle, id: &str) -> bool {
-    let separates_tenants = |limit: &LimitSummary| {
-        let mut fields = limit.scope.iter().map(|(field, _)| field).chain(&limit.by);
-        fields.any(|field| TENANT_FIELDS.contains(field))
-    };
     tenants::in_roster(bundle.roster()).len() > 1
-        && !bundle.limit_summaries().iter().any(|limit| limit.id.as_str() == id && separates_tenants(limit))
+        && !bundle.limit_summaries().iter().any(|limit| limit.id.as_str() == id && limit.has_one_owner_per_bucket)
 }
 
 /// The tenant that owns the client, key or domain named by a limit's field.
@@ -141,6 +137,7 @@ mod tests {
 
     fn limit(scope: &[(&'static str, &str)], by: &[&'static str]) -> LimitSummary {
         LimitSummary {
+            has_one_owner_per_bucket: true,
             id: LimitId::parse("daily").unwrap(),
             max: 10,
             decimals: None,
