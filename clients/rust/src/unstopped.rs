@@ -39,7 +39,7 @@ impl Client {
         if frozen.told.waiting.is_empty() {
             return Unstopped { is_complete: true, ..Unstopped::default() };
         }
-        // All nodes are asked, so that one of them cannot give a false all-clear.
+        // All nodes are asked, so that one of them cannot hide a key that the others know.
         let ask = |node: Self| async move { node.list_unstopped(frozen).await.ok() };
         let reports = join_all(self.each_node().map(ask).collect::<Vec<_>>()).await;
         let merge = |one: Unstopped, other: Unstopped| Unstopped {

@@ -32,9 +32,11 @@ pub async fn report(
 ) -> v1::ListUnstoppedResponse {
     let bundle = ctx.bundle();
     let nodes = || bundle.roster().nodes.iter().map(|node| node.name.clone());
+    // This node may not have the bundle yet that adds a waiting node, nor the keys that were created on it.
+    let knows_all_nodes = waiting.iter().all(|name| nodes().any(|node| node.as_str() == name));
     let waiting: Vec<_> = nodes().filter(|node| waiting.iter().any(|name| name == node.as_str())).collect();
     if waiting.is_empty() {
-        return v1::ListUnstoppedResponse { complete: true, ..Default::default() };
+        return v1::ListUnstoppedResponse { complete: knows_all_nodes, ..Default::default() };
     }
     let frozen: Vec<_> = nodes().filter(|node| node == ctx.name() || !waiting.contains(node)).collect();
     let answers = join_all(frozen.iter().map(|node| ask(ctx, node, scope, &waiting)).collect::<Vec<_>>()).await;
@@ -50,7 +52,7 @@ pub async fn report(
     v1::ListUnstoppedResponse {
         names: visible.iter().map(|key| key.name.to_string()).collect(),
         has_hidden: !hidden.is_empty(),
-        complete: is_complete(ctx, scope, &waiting, &informed),
+        complete: knows_all_nodes && is_complete(ctx, scope, &waiting, &informed),
     }
 }
 
