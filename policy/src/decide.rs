@@ -27,6 +27,7 @@ use crate::request::{DecisionRequest, PolicyAction};
 use crate::summary::MESSAGE_DISPLAY_MAX_BYTES;
 use cedar_policy::{Context, Request, RestrictedExpression};
 use records::{bundle_record, hsm_spec_record, key_record, message_record, raw_record, scope_record, spec_record};
+use std::cell::OnceCell;
 use tally_domain::facts::{AddressProof, Amount, AssetRef, Facts, OpaqueFacts};
 use tally_domain::{ApproverName, ClientId, Edition, ExactNetwork, LimitId, Reason, UnixMillis};
 
@@ -166,6 +167,7 @@ fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approval
         client: request.client,
         key: request.resource_name(),
         content,
+        outlay: OnceCell::new(),
         approvals,
         attestations,
         now,
@@ -236,6 +238,8 @@ struct Evaluator<'a> {
     key: &'a str,
     /// The whole content of a request to sign.
     content: Option<&'a Facts>,
+    /// Computing this reads all of the content, and each of its movements may need it.
+    outlay: OnceCell<Outlay>,
     approvals: &'a Approvals,
     attestations: VerifiedAttestations<'a>,
     now: UnixMillis,
@@ -266,8 +270,8 @@ impl Evaluator<'_> {
             ("to".into(), self.address(&facts.to)),
             ("instructions".into(), RestrictedExpression::new_set(names.map(text))),
         ];
-        let outlay = self.content.map(|content| Outlay::of(self.bundle, self.key, content)).unwrap_or_default();
-        match records::outlay(self.bundle, &facts.chain, outlay) {
+        let outlay = || self.content.map(|content| Outlay::of(self.bundle, self.key, content)).unwrap_or_default();
+        match records::outlay(self.bundle, &facts.chain, *self.outlay.get_or_init(outlay)) {
             Ok(amounts) => record.extend(amounts),
             Err(too_large) => return deny_with_error(too_large),
         }

@@ -4221,6 +4221,10 @@ var payments = {
   creditorBank: [["bank {code}", "收款银行 {0}"]],
   foreignBank: [
     [
+      "BANK WITHOUT A BIC, which may be in any country, in the file: {text}",
+      "收款银行没有 BIC，可能位于任何国家；文件中写的是：{0}"
+    ],
+    [
       "BANK IN ANOTHER COUNTRY than the account {address}: {code} is in {name}",
       "收款银行与账户 {0} 不在同一国家：{1} 位于 {2}"
     ]
@@ -4233,6 +4237,7 @@ var payments = {
     ["currency of the paying account", "付款账户币种"]
   ],
   fileTerm: [
+    ["the account {address} is in {symbol}, so the bank converts", "账户 {0} 的币种为 {1}，银行将进行兑换"],
     ["ID in the file: {text}", "文件中的编号：{0}"],
     ["{termName} of transfers {id} to {id}: {text}", "第 {1} 至 {2} 笔转账的{0}：{3}"]
   ],
@@ -5404,9 +5409,11 @@ var policy2 = {
       "关闭代币账户会将其全部 SOL 转给 {0}，金额未知：请转给账户的所有者，或从充值路径转到资金库路径"
     ],
     [
-      "the payee {code} has no private key: if it is a token account, the funds would be lost; if it is a program's address, permit the payment with a rule that has @approvals or reads `context.tx.to_program`, or name the address under `program_owners` in networks.toml",
-      "收款方 {0} 没有私钥：如果它是代币账户，资金将丢失；如果它是程序地址，请用带 @approvals 或读取 context.tx.to_program 的规则允许此付款，或将地址列入 networks.toml 的 program_owners"
+      "the payee {code} has no private key: if it is a token account, the funds would be lost; if it is a program's address, permit the payment with a rule that {clause}, or name the address under `program_owners` in networks.toml",
+      "收款方 {0} 没有私钥：如果它是代币账户，资金将丢失；如果它是程序地址，请用{1}的规则允许此付款，或将地址列入 networks.toml 的 program_owners"
     ],
+    ["has @approvals or reads `context.tx.to_program`", "带 @approvals 或读取 context.tx.to_program "],
+    ["reads `context.tx.to_program`", "读取 context.tx.to_program "],
     ["the file has no transfers", "文件中没有转账"],
     ["use the same identifier as the policy", "请使用与策略相同的标识"],
     [
@@ -5438,9 +5445,11 @@ var policy2 = {
       "转账声明 {0} 有 {1} 位小数，而 assets.toml 中为 {2} 位"
     ],
     [
-      "the owner of token account {code} is unknown: name it as a payee of the request (--payee), let the transaction create it if it is missing, or put it into a list",
-      "代币账户 {0} 的所有者未知：请将其指定为请求的收款方（--payee）、让交易在账户不存在时创建它，或将其加入名单"
+      "the owner of token account {code} is unknown: name it as a payee of the request (--payee), let the transaction create it if it is missing, or put it {clause}",
+      "代币账户 {0} 的所有者未知：请将其指定为请求的收款方（--payee）、让交易在账户不存在时创建它，或将其{1}"
     ],
+    ["into a list", "加入名单"],
+    ["into a list that a permit requires", "加入某条允许规则所要求的名单"],
     [
       "the payee {code} has no private key: if it is a token account, the tokens would be lost; if it is a program's address, name it under `program_owners` in networks.toml",
       "收款方 {0} 没有私钥：如果它是代币账户，代币将丢失；如果它是程序地址，请将其列入 networks.toml 的 program_owners"
@@ -6487,7 +6496,7 @@ function unsignedFacts(request3) {
   const text = parseUnsigned(request3);
   const red = warningLines(text, "bad");
   const amber = warningLines(text, "warn");
-  const warnings2 = /* @__PURE__ */ new Set([...red, ...amber]);
+  const warnings3 = /* @__PURE__ */ new Set([...red, ...amber]);
   return request3.unsigned_facts && h(
     "section",
     "unsigned",
@@ -6495,7 +6504,7 @@ function unsignedFacts(request3) {
     hint(t("approvalUnsignedWhy")),
     red.length > 0 && notice("bad", each(red)),
     amber.length > 0 && notice("warn", each(amber)),
-    each(text.lines.filter((line) => !warnings2.has(line))),
+    each(text.lines.filter((line) => !warnings3.has(line))),
     text.payments.length > 0 && paymentList(text.payments)
   );
 }
@@ -9078,6 +9087,10 @@ var changes2 = {
     [
       "the limit's window is longer; budgets in use are blocked for up to the difference, unless the limit gets a new ID",
       "限额的时间窗口变长；除非为该限额换用新的 ID，否则使用中的额度将暂时不可用，最长为新旧窗口之差"
+    ],
+    [
+      "an asset has another symbol, which restarts the count for that asset",
+      "某项资产改用其他符号，该资产因而重新开始计数"
     ],
     ["the limit gets a new ID, which restarts its count", "限额换用新的 ID，因而重新开始计数"],
     ["the limit counts by other fields, which restarts its count", "限额改按其他字段统计，因而重新开始计数"],

@@ -5,8 +5,8 @@
 //! with a clearing number.
 
 use super::content::LoadFor;
-use super::rules::expression::{operation, path};
-use super::rules::{Rule, Rules, reads_field};
+use super::rules::expression::{operands, operation, path};
+use super::rules::{Effect, Rule, Rules, reads_field};
 use super::vocabulary::EXACT_FIELDS;
 use crate::bundle::{Files, LIMITS, Limit, ListEntry, Lists, POLICY};
 use crate::error::{BundleError, Problem};
@@ -114,21 +114,27 @@ impl AccountIndex {
     pub(crate) fn dropped_aliases<'a>(&'a self, next: &'a Self) -> impl Iterator<Item = &'a Account> {
         self.by_suffix.iter().flat_map(move |(suffix, accounts)| {
             let dropped = next.by_suffix.get(suffix).into_iter().flat_map(|kept| accounts.difference(kept));
-            dropped.filter(|account| next.aliases(account).next().is_some())
+            // An identifier with a sort code stands in for another one, whose aliases need not be its own.
+            let keeps_sort_code = || next.by_suffix.get(suffix).into_iter().flatten().any(Account::has_sort_code);
+            dropped.filter(move |account| {
+                next.aliases(account).next().is_some()
+                    || account.naming_hint().is_some() && !account.has_sort_code() && keeps_sort_code()
+            })
         })
     }
 
     /// Whether a rule can notice that `next` has other BICs. A rule that only looks for given banks cannot, because it
-    /// names those itself.
+    /// names those itself. Further BICs only make it stricter if it requires all to be among given ones.
     pub(crate) fn banks_matter_differently(&self, next: &Self, rules: &[Rule]) -> bool {
-        let is_banks = |expression: &Value| path(expression).is_some_and(|path| path == ["payment", "banks"]);
+        let only_adds = next.banks.is_superset(&self.banks);
         let reads_whole_set = |rule: &Rule| {
             let lookups = rule.expressions().filter_map(operation).filter(|(operator, operands)| {
                 matches!(*operator, "contains" | "containsAny" | "containsAll")
                     && operands.get("left").is_some_and(is_banks)
                     || *operator == "containsAny" && operands.get("right").is_some_and(is_banks)
             });
-            rule.expressions().filter(|expression| is_banks(expression)).count() > lookups.count()
+            rule.expressions().filter(|expression| is_banks(expression)).count()
+                > lookups.count() + if only_adds { upper_bounds_on_banks(rule) } else { 0 }
         };
         self.banks != next.banks && rules.iter().any(reads_whole_set)
     }
@@ -138,6 +144,30 @@ impl AccountIndex {
         let candidates = self.by_suffix.get(&account.suffix()).into_iter().flatten();
         candidates.filter(move |other| *other != account && other.may_match(account))
     }
+}
+
+fn is_banks(expression: &Value) -> bool {
+    path(expression).is_some_and(|path| path == ["payment", "banks"])
+}
+
+/// Counts the conditions `[…].containsAll(context.payment.banks)` that a request must meet to get past the rule.
+fn upper_bounds_on_banks(rule: &Rule) -> usize {
+    // Otherwise an unmet condition could skip a part that denies the request.
+    let is_plain = match rule.effect {
+        Effect::Permit => !rule.can_fail(Edition::Four),
+        Effect::Forbid => rule.clauses().count() == 1,
+    };
+    let required = rule.clauses().filter(|clause| is_plain && clause.is_when == (rule.effect == Effect::Permit));
+    let mut pending: Vec<_> = required.map(|clause| clause.body).collect();
+    let mut count = 0;
+    while let Some(condition) = pending.pop() {
+        match operation(condition) {
+            Some(("&&", _)) => pending.extend(operands(condition)),
+            Some(("containsAll", sides)) => count += usize::from(sides.get("right").is_some_and(is_banks)),
+            _ => {}
+        }
+    }
+    count
 }
 
 /// Builds an error that points to the first occurrence of `found` in a file.

@@ -125,11 +125,15 @@ impl Evaluator<'_> {
         if !aware.is_empty() {
             return self.choose_permit(&aware);
         }
-        let with_approvals = if approvals_suffice { "has @approvals or " } else { "" };
+        let rule = if approvals_suffice {
+            "has @approvals or reads `context.tx.to_program`"
+        } else {
+            "reads `context.tx.to_program`"
+        };
         let why = format!(
             "the payee {to} has no private key: if it is a token account, the funds would be lost; if it is a \
-             program's address, permit the payment with a rule that {with_approvals}reads `context.tx.to_program`, \
-             or name the address under `program_owners` in networks.toml"
+             program's address, permit the payment with a rule that {rule}, or name the address under \
+             `program_owners` in networks.toml"
         );
         Decision::Deny(*builtin_denial(Reason::TxUnsafe, why))
     }

@@ -149,8 +149,8 @@ impl Evaluator<'_> {
             // The owner is unknown, so the payment would bypass wallet block lists and per-payee limits.
             (Payee::TokenAccount, ..) if !is_listed() => format!(
                 "the owner of token account {to} is unknown: name it as a payee of the request (--payee), let \
-                 the transaction create it if it is missing, or put it into a list{}",
-                if any_list_vouches { "" } else { " that a permit requires" }
+                 the transaction create it if it is missing, or put it {}",
+                if any_list_vouches { "into a list" } else { "into a list that a permit requires" }
             ),
             // From edition 3, a rule can permit such a payee.
             _ if self.bundle.edition() < Edition::Three && self.is_unlisted_program(one) => format!(

@@ -1,7 +1,7 @@
 //! Compares the velocity limits of two bundles, and classifies each change as restrictive or permissive.
 
 use super::{Change, Direction, Step};
-use crate::bundle::{Bundle, Cap, GroupBy, LIMITS, Limit, format_duration};
+use crate::bundle::{Asset, Bundle, Cap, GroupBy, LIMITS, Limit, format_duration};
 use crate::edit::tables::LIMIT;
 use tally_domain::facts::Amount;
 use tally_domain::{ClientId, Currency, Edition};
@@ -11,6 +11,7 @@ use Direction::{Permissive, Restrictive};
 const RENAMED: &str = "the limit gets a new ID, which restarts its count";
 const OTHER_GROUPING: &str = "the limit counts by other fields, which restarts its count";
 const SMALLER_UNIT: &str = "the limit counts in a smaller unit, which restarts its count";
+const OTHER_SYMBOL: &str = "an asset has another symbol, which restarts the count for that asset";
 const OTHER_ACCOUNT_FORM: &str =
     "the new edition identifies some bank accounts differently, which restarts the count for those payees";
 
@@ -48,6 +49,7 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
                 "the limit counts in a larger unit; budgets in use are blocked for up to its window, unless the limit \
                  gets a new ID, which restarts its count",
             ),
+            Some(previous) if renames_asset(previous, old, new) => (Permissive, OTHER_SYMBOL),
             Some(_) if renames_accounts(limit, old, new) => (Permissive, OTHER_ACCOUNT_FORM),
             Some(previous) if previous == limit => continue,
             Some(previous) if is_lower(previous, limit) => (Restrictive, "the limit is lower"),
@@ -69,13 +71,21 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
 
 /// Whether the change lets a limit's budget be spent again.
 pub(crate) fn restarts(change: &Change) -> bool {
-    [RENAMED, OTHER_GROUPING, SMALLER_UNIT, OTHER_ACCOUNT_FORM].contains(&change.description.as_str())
+    [RENAMED, OTHER_GROUPING, SMALLER_UNIT, OTHER_SYMBOL, OTHER_ACCOUNT_FORM].contains(&change.description.as_str())
 }
 
 /// Whether a new limit has the scope of this removed one.
 fn is_renamed(removed: &Limit, old: &Bundle, new: &Bundle) -> bool {
     let mut added = new.limits.iter().filter(|limit| old.limits.iter().all(|other| other.id != limit.id));
     added.any(|limit| limit.scope == removed.scope)
+}
+
+/// Whether the limit counts by asset, and an asset that it counted gets another symbol.
+fn renames_asset(limit: &Limit, old: &Bundle, new: &Bundle) -> bool {
+    let is_counted = |asset: &Asset| limit.scope.asset.as_ref().is_none_or(|symbol| *symbol == asset.symbol);
+    let mut counted = old.assets.0.iter().filter(|(_, asset)| is_counted(asset));
+    limit.by.contains(&GroupBy::Asset)
+        && counted.any(|(id, asset)| new.assets.0.get(id).is_some_and(|renamed| renamed.symbol != asset.symbol))
 }
 
 /// Whether the limit counts by bank account, and only one of the bundles has edition 1, which takes accounts as written.

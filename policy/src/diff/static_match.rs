@@ -26,8 +26,11 @@ use Holds::{Always, Maybe, Never};
 pub(crate) fn rule_matches(rule: &Rule, client: &RosterClient, action: &str, edition: Edition) -> Holds {
     let request = PartialRequest { client, action, edition };
     let scope = ["principal", "action", "resource"].map(|variable| (request.scope(variable, &rule.ast), false));
-    let parts = scope.into_iter().chain(rule.clauses().map(|clause| request.clause(&clause)));
-    parts.fold((Always, false), and).0
+    match scope.into_iter().fold((Always, false), and) {
+        // Most rules are for other actions, and their clauses would be analysed once for each client.
+        (Never, _) => Never,
+        scope => rule.clauses().map(|clause| request.clause(&clause)).fold(scope, and).0,
+    }
 }
 
 /// Computes `before && part`. Each pair holds a result and whether its evaluation can fail. Cedar short-circuits, so a

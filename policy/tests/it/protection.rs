@@ -152,6 +152,9 @@ fn dropping_another_identifier_of_an_account_or_a_bank_is_time_locked() {
     let listing = |accounts: &[&str]| with(&under(4, &listed), &[("lists/accounts.txt", "", &accounts.join("\n"))]);
     assert!(is_restrictive(&between(&listing(&accounts), &listing(&accounts[..2]))));
     assert!(!is_restrictive(&between(&listing(&accounts), &listing(&accounts[1..]))));
+    // Both may be the account GB29NWBK60161331926819, although they do not match each other.
+    let british = ["other:GBDSC:601613/31926819", "other:NWBKGB2L/926819"];
+    assert!(!is_restrictive(&between(&listing(&british), &listing(&british[..1]))));
 
     let named = permit("named", r#"context.payment.banks.contains("ABNANL2A")"#);
     for (condition, is_immediate) in [
@@ -161,5 +164,7 @@ fn dropping_another_identifier_of_an_account_or_a_bank_is_time_locked() {
         let kept = permit("kept", condition);
         let all = between(&under(4, &format!("{kept} {named}")), &under(4, &kept));
         assert_eq!(is_restrictive(&all), is_immediate, "{condition}");
+        let forbid = named.replace("permit", "forbid");
+        assert!(is_restrictive(&between(&under(4, &kept), &under(4, &format!("{kept} {forbid}")))), "{condition}");
     }
 }

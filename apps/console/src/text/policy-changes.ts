@@ -53,6 +53,10 @@ export const changes: Rules = {
       "the limit's window is longer; budgets in use are blocked for up to the difference, unless the limit gets a new ID",
       "限额的时间窗口变长；除非为该限额换用新的 ID，否则使用中的额度将暂时不可用，最长为新旧窗口之差",
     ],
+    [
+      "an asset has another symbol, which restarts the count for that asset",
+      "某项资产改用其他符号，该资产因而重新开始计数",
+    ],
     ["the limit gets a new ID, which restarts its count", "限额换用新的 ID，因而重新开始计数"],
     ["the limit counts by other fields, which restarts its count", "限额改按其他字段统计，因而重新开始计数"],
     ["the limit counts in a smaller unit, which restarts its count", "限额改用更小的单位统计，因而重新开始计数"],

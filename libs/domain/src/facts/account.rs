@@ -84,6 +84,11 @@ impl Account {
         names::is_same(&self.0, &other.0)
     }
 
+    /// Whether the name contains a British or Irish sort code, so that another name can certainly be the same account.
+    pub fn has_sort_code(&self) -> bool {
+        names::by_sort_code(&self.0).is_some()
+    }
+
     /// Describes the expected format if the account has an invalid clearing number.
     pub fn clearing_error(&self) -> Option<&'static str> {
         let (bank, _) = self.0.strip_prefix(NON_IBAN_PREFIX)?.split_once('/')?;

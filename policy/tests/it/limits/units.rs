@@ -98,3 +98,14 @@ fn allowances_that_no_limit_counts_get_a_warning() {
         assert!(!warnings.contains("deeds-are-lent"));
     }
 }
+
+#[test]
+fn another_symbol_restarts_a_count_by_asset() {
+    let old = draft(1, 4, &[("limits.toml", "by = [\"to\"]", "by = [\"asset\"]")]);
+    let mut new = old.clone();
+    for path in ["assets.toml", "policy.cedar"] {
+        new.insert(path.into(), crate::common::treasury::text(&old, path).replace("DEED", "TITLE").into());
+    }
+    let expected = ["an asset has another symbol, which restarts the count for that asset"];
+    assert_eq!(descriptions(&bundle(&old), &bundle(&new)), expected);
+}

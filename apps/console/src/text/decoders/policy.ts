@@ -70,9 +70,11 @@ export const policy: Rules = {
       "关闭代币账户会将其全部 SOL 转给 {0}，金额未知：请转给账户的所有者，或从充值路径转到资金库路径",
     ],
     [
-      "the payee {code} has no private key: if it is a token account, the funds would be lost; if it is a program's address, permit the payment with a rule that has @approvals or reads `context.tx.to_program`, or name the address under `program_owners` in networks.toml",
-      "收款方 {0} 没有私钥：如果它是代币账户，资金将丢失；如果它是程序地址，请用带 @approvals 或读取 context.tx.to_program 的规则允许此付款，或将地址列入 networks.toml 的 program_owners",
+      "the payee {code} has no private key: if it is a token account, the funds would be lost; if it is a program's address, permit the payment with a rule that {clause}, or name the address under `program_owners` in networks.toml",
+      "收款方 {0} 没有私钥：如果它是代币账户，资金将丢失；如果它是程序地址，请用{1}的规则允许此付款，或将地址列入 networks.toml 的 program_owners",
     ],
+    ["has @approvals or reads `context.tx.to_program`", "带 @approvals 或读取 context.tx.to_program "],
+    ["reads `context.tx.to_program`", "读取 context.tx.to_program "],
     ["the file has no transfers", "文件中没有转账"],
     ["use the same identifier as the policy", "请使用与策略相同的标识"],
     [
@@ -104,9 +106,11 @@ export const policy: Rules = {
       "转账声明 {0} 有 {1} 位小数，而 assets.toml 中为 {2} 位",
     ],
     [
-      "the owner of token account {code} is unknown: name it as a payee of the request (--payee), let the transaction create it if it is missing, or put it into a list",
-      "代币账户 {0} 的所有者未知：请将其指定为请求的收款方（--payee）、让交易在账户不存在时创建它，或将其加入名单",
+      "the owner of token account {code} is unknown: name it as a payee of the request (--payee), let the transaction create it if it is missing, or put it {clause}",
+      "代币账户 {0} 的所有者未知：请将其指定为请求的收款方（--payee）、让交易在账户不存在时创建它，或将其{1}",
     ],
+    ["into a list", "加入名单"],
+    ["into a list that a permit requires", "加入某条允许规则所要求的名单"],
     [
       "the payee {code} has no private key: if it is a token account, the tokens would be lost; if it is a program's address, name it under `program_owners` in networks.toml",
       "收款方 {0} 没有私钥：如果它是代币账户，代币将丢失；如果它是程序地址，请将其列入 networks.toml 的 program_owners",

@@ -57,11 +57,15 @@ pub(super) fn may_be_same(a: &str, b: &str) -> bool {
 /// Whether two names certainly belong to one account. A British or Irish IBAN is the bank's letters, the sort code and
 /// the number.
 pub(super) fn is_same(a: &str, b: &str) -> bool {
-    let by_sort_code = |text: &str| match DomesticAccount::read(text) {
+    a == b || by_sort_code(a).is_some_and(|account| by_sort_code(b) == Some(account))
+}
+
+/// The country, the sort code and the number of a British or Irish account.
+pub(super) fn by_sort_code(text: &str) -> Option<String> {
+    match DomesticAccount::read(text) {
         Some(account) => account.by_sort_code(),
         None => Some(format!("{}{}", text.get(..2)?, text.get(8..)?)).filter(|_| uses_sort_codes(text.get(..2))),
-    };
-    a == b || by_sort_code(a).is_some_and(|account| by_sort_code(b) == Some(account))
+    }
 }
 
 /// The end of the account's number, which is the same for all names that [`may_be_same`] accepts.
