@@ -66,6 +66,7 @@ pub(crate) const PARTS: &[Part] = &[
     Part { name: "fuzz/3", minutes: 50, run: |root| fuzz_part(root, 2) },
     Part { name: "administration", minutes: 25, run: administration },
     Part { name: "payments", minutes: 18, run: payments },
+    Part { name: "restrictive", minutes: 16, run: restrictive },
     Part { name: "speed", minutes: 150, run: speed::run },
 ];
 
@@ -127,6 +128,22 @@ fn payments(root: &Path) -> anyhow::Result<()> {
     /// How long new histories are started. One takes about half a minute.
     const SECONDS: &str = "900";
     cluster_tests(root, "settlement::random_histories", "TALLY_PAYMENTS_SECONDS", SECONDS)
+}
+
+fn restrictive(root: &Path) -> anyhow::Result<()> {
+    /// How long new families of bundles are generated. One takes about a second.
+    const SECONDS: &str = "900";
+    build::run(root, build::TESTS)?;
+    let mut nextest = build::nextest(root)?;
+    nextest.args([
+        "--profile",
+        "long",
+        "--test",
+        "it",
+        "--filterset",
+        "package(tally-policy) & test(/^restrictive::/)",
+    ]);
+    execute(root, nextest.env("TALLY_RESTRICTIVE_SECONDS", SECONDS))
 }
 
 fn import(root: &Path) -> anyhow::Result<()> {

@@ -47,6 +47,7 @@ mod protection;
 mod psbts;
 mod reference;
 mod renewals;
+mod restrictive;
 mod review;
 mod rights;
 mod risk_providers;
