@@ -1,7 +1,7 @@
 //! Analyses how rules use a list or a client group, from their Cedar JSON. This shows whether adding or removing an
 //! entry can only deny more.
 
-use super::rules::expression::operation;
+use super::rules::expression::{operation, path};
 use super::rules::{Effect, Rule, can_lift_denial};
 use super::{Bundle, Limit};
 use serde_json::Value;
@@ -163,9 +163,14 @@ impl Bundle {
         list_use(name, self.rules.list(), &self.limits, self.edition()) == NameUse::Deny
     }
 
-    /// Whether some permit requires membership of the list. No restrictive change can make this true: none adds or edits
-    /// a permit, and other rules have no say.
+    /// Whether some permit requires the payee of a transfer to be on the list. No restrictive change can make this true:
+    /// none adds or edits a permit, and other rules have no say.
     pub(crate) fn is_allow_list(&self, name: &str) -> bool {
-        self.rules.list().iter().any(|rule| use_by_rule(rule, SetName::List(name), Edition::Four) == NameUse::Allow)
+        let list = SetName::List(name);
+        let is_payee = |tested: &Value| path(tested).is_some_and(|path| path == ["tx", "to"]);
+        let tests_payee = |test: &Value| test.get("left").is_some_and(is_payee) && list.occurs_in(test);
+        let mut permits =
+            self.rules.list().iter().filter(|rule| use_by_rule(rule, list, Edition::Four) == NameUse::Allow);
+        permits.any(|rule| rule.expressions().filter_map(|expression| expression.get("in")).any(tests_payee))
     }
 }

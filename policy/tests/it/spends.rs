@@ -311,6 +311,13 @@ fn from_edition_4_only_a_list_that_a_permit_requires_vouches_for_a_token_account
 }
 
 #[test]
+fn a_list_of_paying_accounts_vouches_for_no_payee() {
+    let rules = r#"@id("anyone") permit (principal, action == Action::"sign", resource);
+        @id("x") permit (principal, action == Action::"sign", resource) when { context.tx.from in List::"accounts" };"#;
+    assert_eq!(verdict(&with_rules(4, rules), "sol", &usdc(OTHER, Payee::TokenAccount)), "TX_UNSAFE");
+}
+
+#[test]
 fn from_edition_4_approvals_alone_do_not_permit_a_program_address() {
     let program = SpendFacts { terms: solana_terms(None, None), ..usdc(OTHER, Payee::ProgramAddress) };
     // Without a durable nonce, a payment that a rule permits with approvals expires first.

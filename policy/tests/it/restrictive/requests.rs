@@ -310,6 +310,8 @@ fn payment_file(random: &Random) -> Facts {
     let amount = units(random, 2);
     let transfers = one_or_two(random, || CreditTransfer {
         end_to_end_id: String::new(),
+        bank_in_words: None,
+        creditor_currency: None,
         amount: amount.into(),
         creditor_name: String::new(),
         creditor: account(),
