@@ -157,7 +157,14 @@ async fn data_opens(site: &Site) -> Outcome {
     for (blob, plaintext) in wrapped {
         assert_eq!(vault::bytes(vault::unwrap_with(&home, KEK, vault::ledger(), &blob).await)?, plaintext);
     }
-    freezes::forward(site, &home).await
+    // For five minutes, a restored home node cannot tell a new forward from one that it has sent and forgotten.
+    let is_in_doubt = |error: &tally_client::ClientError| {
+        site.ledger.entries().has_loss && error.refused().is_some_and(|one| one.exact_reason() == "FORWARD_IN_DOUBT")
+    };
+    match freezes::forward(site, &home).await {
+        Err(error) if is_in_doubt(&error) => Ok(()),
+        outcome => Ok(outcome?),
+    }
 }
 
 /// Asks for the rest of the budget, so that any usage which the nodes have forgotten exceeds the limit.

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use serde_json::Value;
 use std::path::Path;
 use tally_client::forward::Forward;
-use tally_client::{Client, RequestParams};
+use tally_client::{Client, ClientError, RequestParams};
 use tally_domain::facts::currency::Currency;
 use tally_domain::token::CardAmount;
 use tally_domain::{KeyName, Scope};
@@ -99,7 +99,7 @@ fn signing_request(site: &Site, name: &KeyName) -> RequestParams {
 }
 
 /// Forwards the first card. Succeeds if the processor has received it, whatever the client is told.
-pub async fn forward(site: &Site, client: &Client) -> Outcome {
+pub async fn forward(site: &Site, client: &Client) -> Result<(), ClientError> {
     let (token, _) = site.ledger.entries().cards[0].clone();
     let reference = format!("order-{}-end", site.ledger.unique_number());
     let amount = CardAmount::new(100, Currency::parse("EUR").unwrap()).unwrap();
@@ -108,5 +108,5 @@ pub async fn forward(site: &Site, client: &Client) -> Outcome {
     if site.processor.received().iter().any(|request| request.body.contains(&reference)) {
         return Ok(());
     }
-    Err(outcome.expect_err("the processor has not received a successful forward").into())
+    Err(outcome.expect_err("the processor has not received a successful forward"))
 }
