@@ -466,5 +466,6 @@ async fn client_freezes_at_the_next_node_if_the_first_cannot_find_the_key() {
     restart(&mut cluster, 3).await;
     let client = cluster.client("payouts-1").rotated(3);
     assert_eq!(freeze(&client, &key_scope("fast")).await.unwrap().freeze.name.by.as_str(), "node-5");
-    assert_eq!(reason(freeze(&client, &key_scope("nothing")).await), Reason::KeyNotFound);
+    // Two witnesses cannot tell a typo from a key that they have forgotten.
+    assert_eq!(reason(freeze(&client, &key_scope("nothing")).await), Reason::Participants);
 }

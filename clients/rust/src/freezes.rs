@@ -1,14 +1,15 @@
 //! Imposes, lifts and lists freezes.
 
 use crate::client::{Client, has_reason};
-use crate::error::ClientError;
+use crate::error::{ClientError, Refused};
 use crate::params::SignedIntent;
 use crate::response::{self, FreezeInfo, Frozen, Unfrozen};
 use crate::timeouts::{FREEZE, QUORUM_CALL, READ};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::{FreezeName, Reason};
 use tally_proto::v1;
 use tally_proto::v1::freeze_service_client::FreezeServiceClient;
+use tonic::Code;
 
 impl Client {
     /// Imposes a freeze at the first node that responds and knows the key. That node announces it to the others.
@@ -40,16 +41,38 @@ impl Client {
         };
         // That node may lack the key's record, and be cut off from the nodes that have it.
         let asked = not_found.refused().map(|refused| refused.endpoint.as_str());
+        let mut silent = Vec::new();
         for node in self.each_node() {
             if node.endpoints().next() == asked {
                 continue;
             }
             match node.freeze_at_first_node(intent).await {
-                Err(error) if error.is_transient() || has_reason(&error, Reason::KeyNotFound) => {}
+                Err(error) if error.is_transient() => silent.extend(node.endpoints().map(str::to_owned)),
+                Err(error) if has_reason(&error, Reason::KeyNotFound) => {}
                 outcome => return outcome,
             }
         }
-        Err(not_found)
+        // Every majority has a node that knows the key.
+        if silent.len() * 2 < self.endpoints().count() {
+            return Err(not_found);
+        }
+        let detail = format!(
+            "the reachable nodes do not know the key, and {} did not answer; freeze the whole cluster, \
+             which needs no record of a key",
+            silent.join(", ")
+        );
+        Err(self.too_few_nodes(detail))
+    }
+
+    /// The error for a result that too few nodes could confirm.
+    pub(crate) fn too_few_nodes(&self, detail: String) -> ClientError {
+        ClientError::Refused(Box::new(Refused {
+            endpoint: self.endpoints().next().unwrap_or_default().to_owned(),
+            reason: Reason::Participants,
+            code: Code::Unavailable,
+            metadata: BTreeMap::from([("detail".to_owned(), detail)]),
+            retry_after: None,
+        }))
     }
 
     async fn freeze_at_first_node(&self, intent: &SignedIntent) -> Result<Frozen, ClientError> {

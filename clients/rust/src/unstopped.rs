@@ -1,15 +1,14 @@
 //! Finds out what a freeze does not stop yet.
 
 use crate::client::Client;
-use crate::error::{ClientError, Refused};
+use crate::error::ClientError;
 use crate::response::{BadField, Frozen, KeyBacking, KeyInfo};
 use crate::timeouts::READ;
 use futures_util::future::join_all;
-use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::{KeyName, NodeName, Reason};
+use std::collections::BTreeSet;
+use tally_domain::{KeyName, NodeName};
 use tally_proto::v1;
 use tally_proto::v1::freeze_service_client::FreezeServiceClient;
-use tonic::Code;
 
 /// What the nodes that have not acknowledged a freeze can still use on their own.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -63,13 +62,7 @@ impl Client {
             return Ok(unstopped.names.into_iter().collect());
         }
         let detail = "the freeze is in force, but the nodes that have not received it may still be able to use keys";
-        Err(ClientError::Refused(Box::new(Refused {
-            endpoint: self.endpoints().next().unwrap_or_default().to_owned(),
-            reason: Reason::Participants,
-            code: Code::Unavailable,
-            metadata: BTreeMap::from([("detail".to_owned(), detail.to_owned())]),
-            retry_after: None,
-        })))
+        Err(self.too_few_nodes(detail.into()))
     }
 
     async fn list_unstopped(&self, frozen: &Frozen) -> Result<Unstopped, ClientError> {
