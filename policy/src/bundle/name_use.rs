@@ -127,6 +127,10 @@ fn uses(expression: &Value, name: SetName<'_>, polarity: Polarity, edition: Edit
             let right = mentions(&part(operands, "right"), name).into_iter().map(|_| polarity);
             right.chain(mentions(&part(operands, "left"), name)).collect()
         }
+        "is" if edition >= Edition::Four && is_literal(&part(operands, "in")) => {
+            let set = mentions(&part(operands, "in"), name).into_iter().map(|_| polarity);
+            set.chain(mentions(&part(operands, "left"), name)).collect()
+        }
         _ => mentions(operands, name),
     });
     found.collect()
@@ -171,6 +175,6 @@ impl Bundle {
         let tests_payee = |test: &Value| test.get("left").is_some_and(is_payee) && list.occurs_in(test);
         let mut permits =
             self.rules.list().iter().filter(|rule| use_by_rule(rule, list, Edition::Four) == NameUse::Allow);
-        permits.any(|rule| rule.expressions().filter_map(|expression| expression.get("in")).any(tests_payee))
+        permits.any(|rule| rule.expressions().filter_map(operation).any(|(_, test)| tests_payee(test)))
     }
 }

@@ -120,6 +120,7 @@ fn a_list_is_changed_immediately_unless_that_can_skip_a_failure_or_a_missing_att
         ("forbid", "(RISKY || LISTED) && SMALL", true),
         ("forbid", "(LISTED || RISKY) && SMALL", false),
         ("forbid", "LISTED || FAILING } when { SMALL", false),
+        ("permit", r#"context.tx.to is Address in List::"some""#, true),
         ("permit", "LISTED && RISKY", true),
         ("permit", "FAILING && LISTED", true),
         ("permit", "RISKY && LISTED || SMALL", true),

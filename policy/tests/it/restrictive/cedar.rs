@@ -288,6 +288,8 @@ impl<'a> Writer<'a> {
             0 => format!("principal {} {client}", self.random.pick(&["==", "!=", "in"])),
             1 => format!("[{client}].contains(principal)"),
             2..=3 => self.membership(&client, "Group", GROUPS, position),
+            // Before edition 4, the classification does not look into `is ... in`.
+            4 if self.edition < 4 => self.membership("principal is Client", "Group", GROUPS, Position::Other),
             4 => self.membership("principal is Client", "Group", GROUPS, position),
             5 => {
                 let chosen = format!("(if {} then principal else {client})", self.test(Position::Other));

@@ -121,6 +121,23 @@ const PAYMENT: &[Field] = &[
     Long("payment.count", 2),
 ];
 
+const KEY_ACTIONS: &[Actions] = &[
+    actions(&["create_key", "import_key"], Class::Approvable, &[Text("spec.backing", &["threshold", "hsm"])]),
+    actions(&["retire_key", "destroy_key"], Class::Approvable, &[Long("key.n", 3)]),
+    actions(&["refresh_key", "repair_key", "reshare_key"], Class::Approvable, &[Long("shares.t", 3)]),
+    actions(&["create_kek", "change_kek"], Class::Approvable, &[Text("kek.change", &["create", "rotate"])]),
+    actions(&["generate_data_key", "wrap", "unwrap", "rewrap"], Class::Immediate, &[Long("wrap.bytes", 32)]),
+    actions(&["unfreeze"], Class::Approvable, FREEZE.fields),
+];
+const CARD_ACTIONS: &[Actions] = &[
+    actions(&["tokenize", "search_token", "update_card"], Class::Immediate, &[Long("token.rows", 5)]),
+    actions(&["show_token", "suspend_token", "resume_token", "delete_token"], Class::Immediate, &[]),
+    actions(&["reveal"], Class::Approvable, &[Text("token.form", &["full", "masked"])]),
+    actions(&["forward"], Class::Approvable, &[Decimal("forward.amount"), Text("forward.currency", &["EUR", "USD"])]),
+    actions(&["export"], Class::Approvable, &[Long("export.rows", 5)]),
+    actions(&["manage_domain"], Class::Approvable, &[Text("domain.change", &["create", "delete"])]),
+];
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Topic {
     /// Freezes and vetoes, which the other topics have too, but less often. It needs nothing of a later edition.
@@ -156,7 +173,7 @@ impl Topic {
     ];
 
     pub fn actions(self) -> &'static [Actions] {
-        use Class::{Approvable, Immediate, Signing};
+        use Class::{Approvable, Signing};
         match self {
             Self::Protection => &[FREEZE, VETO, PROTECTION, MESSAGE],
             Self::EvmTransfers => {
@@ -218,46 +235,8 @@ impl Topic {
                     ]
                 }
             }
-            Self::Keys => {
-                const {
-                    &[
-                        actions(
-                            &["create_key", "import_key"],
-                            Approvable,
-                            &[Text("spec.backing", &["threshold", "hsm"])],
-                        ),
-                        actions(&["retire_key", "destroy_key"], Approvable, &[Long("key.n", 3)]),
-                        actions(&["refresh_key", "repair_key", "reshare_key"], Approvable, &[Long("shares.t", 3)]),
-                        actions(
-                            &["create_kek", "change_kek"],
-                            Approvable,
-                            &[Text("kek.change", &["create", "rotate"])],
-                        ),
-                        actions(
-                            &["generate_data_key", "wrap", "unwrap", "rewrap"],
-                            Immediate,
-                            &[Long("wrap.bytes", 32)],
-                        ),
-                        actions(&["unfreeze"], Approvable, FREEZE.fields),
-                    ]
-                }
-            }
-            Self::Cards => {
-                const {
-                    &[
-                        actions(&["tokenize", "search_token", "update_card"], Immediate, &[Long("token.rows", 5)]),
-                        actions(&["show_token", "suspend_token", "resume_token", "delete_token"], Immediate, &[]),
-                        actions(&["reveal"], Approvable, &[Text("token.form", &["full", "masked"])]),
-                        actions(
-                            &["forward"],
-                            Approvable,
-                            &[Decimal("forward.amount"), Text("forward.currency", &["EUR", "USD"])],
-                        ),
-                        actions(&["export"], Approvable, &[Long("export.rows", 5)]),
-                        actions(&["manage_domain"], Approvable, &[Text("domain.change", &["create", "delete"])]),
-                    ]
-                }
-            }
+            Self::Keys => KEY_ACTIONS,
+            Self::Cards => CARD_ACTIONS,
         }
     }
 
