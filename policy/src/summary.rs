@@ -108,7 +108,8 @@ pub fn unsigned_facts(
     let action = if let NewestReading::Facts(facts) = newest { PolicyAction::Sign(facts) } else { request.action };
     let mut complete = text_in(bundle, Layout::Complete, &DecisionRequest { action, ..*request }, client_text);
     if let NewestReading::Refused(why) = newest {
-        complete.extend(["\n  EDITION 4 REFUSES THIS CONTENT: ", &Layout::Complete.client_words(why)]);
+        complete
+            .extend(["\n  EDITION 4 REFUSES THIS CONTENT: ", &Layout::Complete.client_words(&why.replace("; ", ", "))]);
     }
     complete.lines().filter(|line| !signed.contains(line)).collect::<Vec<_>>().join("\n")
 }

@@ -73,8 +73,8 @@ impl Evaluator<'_> {
         })
     }
 
-    /// Rules do not see the fee of an opaque transaction. A rule for harmless instructions could therefore spend the
-    /// balance on Solana's priority fee or on Tron's energy, so from edition 3 the fee cap applies.
+    /// A rule for harmless instructions that ignores the fee could spend the balance on Solana's priority fee or on
+    /// Tron's energy, so from edition 3 the fee cap applies.
     pub(super) fn opaque_transaction(&self, opaque: &OpaqueFacts) -> Decision {
         let default = match ExactNetwork::of_chain(&opaque.chain).map(ExactNetwork::main) {
             Some(ExactNetwork::Solana) => Some((FEE_CAP_LAMPORTS, "lamports")),

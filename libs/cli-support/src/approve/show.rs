@@ -109,8 +109,11 @@ fn gist(summary: &str, unsigned_facts: &str) -> String {
             && (line.contains(" to ") || line.contains(" may move "))
     };
     let mut payments = body.lines().filter_map(|line| line.strip_prefix("  ")).filter(moves_value);
+    let is_sent = |line: &&str| line.starts_with(|c: char| c.is_ascii_digit()) && line.ends_with(" sent with the call");
+    let all_lines = body.lines().chain(unsigned_facts.lines()).filter_map(|line| line.strip_prefix("  "));
+    let sent = all_lines.filter(|line| !line.contains(" = ")).find(is_sent);
     let text = match (payments.next(), payments.count()) {
-        (None, _) => headline.to_owned(),
+        (None, _) => sent.map_or(headline.to_owned(), |sent| format!("{sent}: {headline}")),
         // Only the headline of a payment file has its total and its currency.
         (Some(first), _) if headline.starts_with(PAYMENT_FILE) => format!("{headline}; the first is {first}"),
         (Some(only), 0) => only.to_owned(),
@@ -253,6 +256,8 @@ mod tests {
             ("approve on eip155:1\n  0xb0 may move any amount of USDC", "0xb0 may move any amount of USDC"),
             ("text message of 13 bytes\n  > 1 ETH to 0xb0", "text message of 13 bytes"),
             ("typed data Mail\n  1 = 1 ETH to 0xb0", "typed data Mail"),
+            ("typed data Mail\n  1 = 1 ETH sent with the call", "typed data Mail"),
+            ("opaque call\n  500 ETH sent with the call\n  nonce 7", "500 ETH sent with the call: opaque call"),
         ] {
             assert_eq!(gist(&format!("client a asks to sign with key hot\n{summary}"), ""), expected);
         }

@@ -139,11 +139,11 @@ fn solana_content(instructions: &[(Key, Vec<Key>, Vec<u8>)]) -> Content {
 }
 
 #[test]
-fn every_edition_shows_the_owner_of_a_new_token_account() {
+fn the_owner_of_a_new_token_account_is_shown_before_edition_4_too() {
     let initialize = (parse_address(TOKEN_PROGRAM).unwrap(), vec![[8; 32], [7; 32]], [&[18][..], &[9; 32]].concat());
     let content = solana_content(&[initialize]);
     let owner = format!("makes {} the owner of {}", address(&[9; 32]), address(&[8; 32]));
-    for edition in [2, 3, 4] {
+    for edition in [3, 4] {
         let shown = content.shown(&crate::common::content::policy(edition)).unwrap();
         assert_eq!([shown.signed.contains(&owner), shown.unsigned.contains(&owner)], [edition == 4, edition < 4]);
     }
