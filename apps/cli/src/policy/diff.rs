@@ -75,6 +75,7 @@ pub fn describe(old: &Bundle, new: &Bundle) -> (Vec<String>, Value) {
     let mut lines = vec![headline];
     lines.extend(changes.iter().flat_map(change_lines));
     lines.extend(plan);
+    lines.extend(changes.iter().filter_map(spare_protection_advice));
     let split = SplitAdvice::from_changes(&changes);
     lines.extend(split.lines(&delay));
     let listed: Vec<_> = changes.iter().map(change_json).collect();
@@ -83,6 +84,18 @@ pub fn describe(old: &Bundle, new: &Bundle) -> (Vec<String>, Value) {
         "split": split.json(), "nodes": nodes_json,
     });
     (lines, json)
+}
+
+/// An urgent forbid often covers every action, and then waits only because of the freezes and vetoes among them.
+fn spare_protection_advice(change: &Change) -> Option<String> {
+    let is_new_rule = change.file == "policy.cedar" && change.before.is_none() && change.after.is_some();
+    (is_new_rule && change.only_revokes_protection()).then(|| {
+        format!(
+            "Rule {} can take effect immediately if it spares freezes and vetoes. Add this as its first condition:\n      + \
+             unless {{ action in [Action::\"freeze\", Action::\"unfreeze\", Action::\"veto_policy\"] }}",
+            change.item
+        )
+    })
 }
 
 fn address_warning(payee: &AddressChange) -> String {
