@@ -146,6 +146,23 @@ fn entries_lost_in_an_accepted_restore_are_reported_as_forgotten_not_removed() {
     }
 }
 
+/// The peer was down during the start that the restore has erased, so it saw nothing wrong with the next one.
+#[test]
+fn the_acceptance_of_a_peer_that_has_seen_the_restored_start_counts() {
+    let w = World::new();
+    let (restart, _, second) = w.second_boot(1);
+    let starts =
+        [&w.boots[1].1, &second].map(|cert| Start::from_boot_cert(&BootCert::verify(cert, &w.roster).unwrap()));
+    let accepted =
+        Acceptance { node: node_name(1), entries_seen: 11, starts: starts.into(), accepted_at: UnixMillis(310_000) };
+    let message = accepted.sign(&w.boots[0].0, &w.boots[0].1);
+    let mut restored = before(200, timeline(&w, 1));
+    restored.extend([local_event(150), (300, restart), (311, EventBody::RestoreAccepted { message })]);
+    let reports = verify_together(&w.roster, &logs_with(&w, 1, restored)).unwrap();
+    let forgotten = WarningKind::LostInRestore { node: node_name(1), request: request(2), attempt: Attempt(1) };
+    assert_eq!(reports[0].warnings, [Warning { node: node_name(0), entry_index: 10, kind: forgotten }]);
+}
+
 #[test]
 fn whatever_the_clocks_say_an_acceptance_covers_only_what_the_peer_had_logged_before_it() {
     let w = World::new();

@@ -95,7 +95,10 @@ impl Walk<'_> {
         if acceptance.starts.is_empty() {
             return newest_first.find(|boot| boot.entry_index < acceptance.entries_seen);
         }
-        newest_first.take_while(|boot| !acceptance.starts.contains(&boot.start)).last()
+        let unseen = newest_first.take_while(|boot| !acceptance.starts.contains(&boot.start)).last();
+        // A peer that missed the lost start takes the current one for its successor. Counting that peer gives the node
+        // no new excuse, because it could restart before it logs the acceptance.
+        unseen.or_else(|| BOOTS.items(&self.cx.db, self.id).next_back())
     }
 
     /// Records a start. `self.state.time` is still the time of the previous entry.
