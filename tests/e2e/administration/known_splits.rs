@@ -1,9 +1,10 @@
 //! Tests the test: on the nodes of 0.3.0, whose votes can split, the checker must report a stuck cluster. After an
 //! update, it must get the same cluster working again.
 //!
-//! Each case takes the first seed whose history begins with two episodes that split the votes without a race.
+//! Each case joins two generated episodes that split the votes without a race. They come from different seeds, because
+//! a search for both in one history takes minutes.
 
-use super::generator::generate;
+use super::generator::{EPISODES, generate};
 use super::history::{Change, Command, Episode, History, Operation, Start};
 use super::runbooks::Requirement;
 use super::site::Site;
@@ -11,25 +12,36 @@ use super::{checker, runner};
 use crate::harness::{programs, released};
 
 /// Many times the seeds that are needed. The search fails if the generator can no longer produce a split.
-const SEEDS_MAX: u64 = 5_000_000;
+const SEEDS_MAX: u64 = 500_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rival_proposals_leave_the_release_stuck() {
-    assert_stuck(|nodes, first, second| {
-        let share_no_node = (0..nodes).all(|node| first.down.contains(&node) != second.down.contains(&node));
-        nodes == 3 && share_no_node && only_restricts(first) && only_restricts(second)
-    })
-    .await;
+    let first = find_episode(3, |first| !first.down.is_empty() && only_restricts(first));
+    let second = find_episode(3, |second| {
+        let share_no_node = (0..3).all(|node| first.down.contains(&node) != second.down.contains(&node));
+        share_no_node && only_restricts(second)
+    });
+    assert_stuck(3, [first, second]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn veto_after_votes_leaves_the_release_stuck() {
-    assert_stuck(|nodes, first, second| {
-        let only_vetoes = matches!(second.commands[..], [Command { operation: Operation::Veto, .. }]);
-        let has_one_proposal = first.commands.len() == 1 && only_restricts(first);
-        nodes == 5 && first.down.len() == 2 && second.down == first.down && has_one_proposal && only_vetoes
-    })
-    .await;
+    let first = find_episode(5, |first| first.down.len() == 2 && first.commands.len() == 1 && only_restricts(first));
+    let second = find_episode(5, |second| {
+        second.down == first.down && matches!(second.commands[..], [Command { operation: Operation::Veto, .. }])
+    });
+    assert_stuck(5, [first, second]).await;
+}
+
+/// The generated histories of the release on this many nodes, without a loss.
+fn histories(nodes: usize, episodes: usize) -> impl Iterator<Item = History> {
+    let all = (0..SEEDS_MAX).map(move |seed| generate(seed, episodes));
+    all.filter(move |history| history.nodes == nodes && history.start != Start::Newest && history.loss.is_none())
+}
+
+fn find_episode(nodes: usize, is_wanted: impl Fn(&Episode) -> bool) -> Episode {
+    let mut episodes = histories(nodes, EPISODES).flat_map(|history| history.episodes);
+    episodes.find(|episode| episode.faults.is_empty() && is_wanted(episode)).expect("no seed has this episode")
 }
 
 fn only_restricts(episode: &Episode) -> bool {
@@ -37,15 +49,9 @@ fn only_restricts(episode: &Episode) -> bool {
     operations.all(|operation| matches!(operation, Operation::Propose { change: Change::Restrictive, .. }))
 }
 
-async fn assert_stuck(splits: impl Fn(usize, &Episode, &Episode) -> bool) {
+async fn assert_stuck(nodes: usize, episodes: [Episode; 2]) {
     assert_eq!(released::newest(), "0.3.0", "later releases do not have these splits, so remove this module");
-    let is_wanted = |history: &History| {
-        history.start != Start::Newest
-            && history.loss.is_none_or(|loss| loss.copied_before >= history.episodes.len())
-            && history.episodes.iter().all(|episode| episode.faults.is_empty())
-            && splits(history.nodes, &history.episodes[0], &history.episodes[1])
-    };
-    let history = (0..SEEDS_MAX).map(|seed| generate(seed, 2)).find(is_wanted).expect("no seed has this split");
+    let history = History { episodes: episodes.into(), ..histories(nodes, 0).next().unwrap() };
     let mut site = Site::start(&history, &released::program("tallyd")).await;
     let violation = runner::run(&mut site, &history).await.expect_err("the checker has missed the split");
     println!("seed {}: {violation}", history.seed);
