@@ -382,3 +382,29 @@ fn task_of(body: &VoteBody) -> HomeTask {
         exclusion_key: body.exclusion_key,
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn home_node_whose_clock_ran_ahead_has_not_blocked_its_limit() {
+    const MINUTE_MS: u64 = 60_000;
+    let mut cluster = start_with_limits().await;
+    jwt(&cluster, 0).await;
+    (0..3).for_each(|i| cluster.stop(i));
+    cluster.launch(0, &[("TALLY_TEST_CLOCK_OFFSET_MS", &(5 * MINUTE_MS).to_string())]);
+    cluster.wait_serving(0).await;
+    let refusal = async |home: Client| {
+        let error = sign(&home, jwt_params("ahead").valid_for(9 * MINUTE_MS)).await.unwrap_err();
+        error.refused().unwrap().reason
+    };
+    assert_eq!(refusal(cluster.at(0)).await, Reason::Voters);
+    (1..3).for_each(|i| cluster.launch(i, &[]));
+    cluster.wait_all_serving().await;
+    let knows_clocks =
+        async || cluster.at(0).node().await.unwrap().peers.iter().all(|peer| peer.clock_offset_ms.is_some());
+    crate::harness::wait::wait_until("the heartbeats arrive", knows_clocks).await;
+    assert_eq!(refusal(cluster.at(0)).await, Reason::ClockSkew);
+
+    cluster.stop(0);
+    cluster.launch(0, &[]);
+    cluster.wait_serving(0).await;
+    assert_eq!(remaining_budget(&cluster.at(0)).await, 5);
+}

@@ -1,9 +1,10 @@
 //! Histories that the generator produces too seldom to guard against their faults.
 
 use super::history::{Change, Command, Episode, Fault, History, Loss, LossKind, Operation, Start};
-use super::runner;
 use super::site::Site;
+use super::{runner, traffic};
 use crate::harness::programs;
+use crate::harness::wait::wait_until;
 
 async fn run(start: Start, loss: Option<Loss>, episodes: Vec<Episode>) {
     let history = History { seed: 0, nodes: 3, start, has_presignatures: false, loss, episodes };
@@ -86,4 +87,30 @@ async fn pending_import_shows_no_addresses() {
     drop(pause);
     site.end_faults().await;
     assert!(site.cluster.at(2).key(&crate::harness::requests::key("imported")).await.is_err());
+}
+
+/// With a presignature, the leader votes before it asks a peer. No heartbeat has told it of the step.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_whose_clock_has_just_stepped_ahead_does_not_block_its_limit() {
+    let history =
+        History { seed: 0, nodes: 3, start: Start::Newest, has_presignatures: true, loss: None, episodes: vec![] };
+    let mut site = Site::start(&history, &programs::path("tallyd")).await;
+    let leader = site.cluster.at(0);
+    for _ in 0..3 {
+        traffic::pay(&leader, &site.ledger).await.unwrap();
+    }
+    site.cluster.wait_rounds(0, tally_node::timings::Task::Presign, 2).await;
+    let is_ahead = async || leader.node().await.unwrap().time > crate::harness::admins::now().plus(30_000);
+
+    (1..3).for_each(|peer| site.cluster.set_paused(peer, true));
+    site.inject(Fault::StepClock { node: 0, seconds: 50 }, None).await;
+    wait_until("the clock has stepped", async || is_ahead().await).await;
+    traffic::pay(&leader, &site.ledger).await.unwrap_err();
+
+    (1..3).for_each(|peer| site.cluster.set_paused(peer, false));
+    site.end_faults().await;
+    wait_until("the clock is correct", async || !is_ahead().await).await;
+    site.cluster.wait_rounds(0, tally_node::timings::Task::Housekeeping, 2).await;
+    crate::harness::states::wait_all_connected(&site.cluster).await;
+    traffic::pay(&leader, &site.ledger).await.unwrap();
 }

@@ -17,7 +17,7 @@ use crate::features::bundle::{self, BundleContext};
 use crate::features::log::{self, LogContext, checkpoint};
 use crate::features::retirement::{self, RetirementContext};
 use crate::features::shares::{self, SharesContext};
-use crate::net::links::{LastHeartbeat, clock_offset};
+use crate::net::links::{LastHeartbeat, PeerClock, clock_offset};
 use crate::net::wire;
 use crate::state::disk::commit;
 use crate::state::fences::UNCHECKED_HEARTBEATS_MAX;
@@ -251,6 +251,7 @@ async fn check_heartbeat(
     let heartbeat = heartbeat.ok_or_else(|| Refusal::new(Reason::Malformed).with("field", "greeting"))?;
     // Measure the offset first, because waiting for a lock or the disk would distort it.
     let clock_offset_ms = clock_offset(UnixMillis(heartbeat.time_ms), now());
+    let clock = PeerClock::received(UnixMillis(heartbeat.time_ms));
     let bundle = ctx.bundle();
     let roster = bundle.roster();
     let envelope = wire::envelope_from_proto(heartbeat.boot_cert.clone())?;
@@ -289,6 +290,7 @@ async fn check_heartbeat(
         status.bundle_digest = heartbeat.bundle_digest;
         status.bans = bans::parse_reported(&heartbeat.bans);
         status.clock_offset_ms = clock_offset_ms;
+        status.clock = Some(clock);
     });
     if has_newer_bundle && stored.is_ok() {
         let (ctx, peer) = (ctx.clone(), peer.clone());

@@ -1,6 +1,7 @@
 //! Links to the other nodes: one HTTP/2 connection each, made when it is needed, pinned to the roster's key.
 
 mod calls;
+mod clocks;
 mod distance;
 mod liveness;
 pub mod multiplexer;
@@ -8,6 +9,7 @@ pub mod rpc;
 mod stalls;
 
 pub use calls::Patience;
+pub use clocks::PeerClock;
 
 use crate::clock::now;
 use crate::net::coalesce::CoalescingStream;
@@ -88,8 +90,10 @@ pub struct PeerStatus {
     pub edition: Option<u32>,
     /// Digest of its bundle.
     pub bundle_digest: Vec<u8>,
-    /// Its clock minus ours.
+    /// Its clock minus ours, at its last heartbeat.
     pub clock_offset_ms: i64,
+    /// Its clock, or `None` before its first heartbeat.
+    pub clock: Option<PeerClock>,
     /// Whether the peer is fenced: it has lost state that it had signed, and is excluded from all work.
     pub fenced: bool,
     /// Whether the peer says that it is a new machine, which does not vote yet.

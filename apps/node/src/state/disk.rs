@@ -10,11 +10,16 @@ use crate::state::replicas::{ForwardToOwner, Replication};
 use crate::telemetry::metrics::names;
 use failpoint::{Failpoint, Moment};
 use std::time::Instant;
+use tally_domain::reservation::ISSUED_AT_TOLERANCE_MS;
 use tally_domain::{Reason, Refusal};
 use tally_ports::store::{Store, StoreError, Write, WriteBatch};
 
 /// The space that copies from peers leave free, or a tenth of a smaller disk. It holds 100,000 signatures.
 const RESERVED_BYTES: u64 = 1 << 30;
+
+/// How far a reservation's time may be ahead of every peer's clock. It is the voters' tolerance, and as much again for
+/// a delayed heartbeat. The pruning of a limit bucket allows for this error.
+const RESERVATION_AHEAD_MAX_MS: u64 = 2 * ISSUED_AT_TOLERANCE_MS;
 
 /// The free space of the data disk that data from peers may take, if this node cannot verify it.
 ///
@@ -33,6 +38,9 @@ pub enum CommitError {
     /// The batch contains a vote, a limit reservation or the release of a partial signature, but this node was restored
     /// from an older copy and may have lost earlier ones.
     Recovering,
+    /// The batch contains a limit reservation whose time no peer's clock has reached. No peer would vote for it, and it
+    /// would prune reservations that still count, which blocks the bucket until that time.
+    ClockAhead,
     /// This replica is a follower, and the owner did not confirm the batch.
     NotConfirmedByOwner,
     /// The store rejected the batch.
@@ -43,6 +51,9 @@ impl From<CommitError> for Refusal {
     fn from(error: CommitError) -> Self {
         match error {
             CommitError::Recovering => Reason::Recovering.into(),
+            CommitError::ClockAhead => {
+                Self::new(Reason::ClockSkew).with("detail", "this node's clock is ahead of the clocks of all its peers")
+            }
             CommitError::NotConfirmedByOwner => ForwardToOwner.into(),
             CommitError::Store(error) => {
                 let refusal = Self::from(error.clone());
@@ -83,6 +94,9 @@ pub async fn write(ctx: &Core, mut batch: WriteBatch) -> Result<(), CommitError>
     if batch.writes.iter().any(is_binding) && ctx.check_not_fenced().is_err() {
         return Err(CommitError::Recovering);
     }
+    if batch.writes.iter().any(|write| is_ahead_of_peers(ctx, write)) {
+        return Err(CommitError::ClockAhead);
+    }
     let cache_update = ctx.buckets.begin_write(BatchReservations::from_batch(&batch));
     let begin = Instant::now();
     let (queued, saved_peers) = ctx.fences.with_unsaved(|writes| {
@@ -96,6 +110,11 @@ pub async fn write(ctx: &Core, mut batch: WriteBatch) -> Result<(), CommitError>
     failpoint.pause(Moment::After).await;
     failpoint.crash_if_set(Moment::After);
     Ok(())
+}
+
+fn is_ahead_of_peers(ctx: &Core, write: &Write) -> bool {
+    let Write::ReserveBudget { reservations, .. } = write else { return false };
+    ctx.peers.latest_time().is_some_and(|time| time.plus(RESERVATION_AHEAD_MAX_MS) < reservations.issued_at())
 }
 
 /// Commits a write batch, bypassing the node's metrics and caches. Used during startup, for lease renewal, and for

@@ -1,6 +1,6 @@
 //! Drops segments whose retention has ended, and shrinks their requests to tombstones.
 
-use super::retention::{agreed_now, general_holds, holds, written_by};
+use super::retention::{general_holds, holds, written_by};
 use super::status::Held;
 use super::{ArchiveContext, Progress, copy, setup};
 use crate::blocking;
@@ -85,7 +85,7 @@ impl Remover {
     }
 
     async fn shrink(&mut self, ctx: &ArchiveContext, before_entry: u64) -> anyhow::Result<()> {
-        let (Some(now), true) = (agreed_now(ctx), general_holds(ctx)?.is_empty()) else {
+        let (Some(now), true) = (ctx.peers.agreed_time(), general_holds(ctx)?.is_empty()) else {
             self.shrunk_at = None;
             return Ok(());
         };

@@ -104,7 +104,7 @@ pub(super) fn general_holds(ctx: &ArchiveContext) -> Result<Vec<Hold>, Refusal> 
 
 /// Every reason to keep some of the entries before `end`, which have expired by this node's clock.
 pub(super) fn holds(ctx: &ArchiveContext, end: u64, retention_ms: u64) -> Result<Vec<Hold>, Refusal> {
-    let (mut holds, written, agreed) = (general_holds(ctx)?, written_by(ctx, end)?, agreed_now(ctx));
+    let (mut holds, written, agreed) = (general_holds(ctx)?, written_by(ctx, end)?, ctx.peers.agreed_time());
     if agreed.is_none_or(|now| now < written.plus(retention_ms)) {
         holds.push(Hold::Clock);
     }
@@ -119,17 +119,6 @@ pub(super) fn holds(ctx: &ArchiveContext, end: u64, retention_ms: u64) -> Result
         .extend(events::first_needed(&ctx.events)?.filter(|(_, entry)| *entry < end).map(|(sink, _)| Hold::Sink(sink)));
     holds.extend(pending_request(ctx, end)?.map(Hold::Request));
     Ok(holds)
-}
-
-/// The latest time that this node's clock and a majority of all clocks have reached, if that many are known. A minority
-/// of clocks that run ahead therefore shortens no retention.
-pub(super) fn agreed_now(ctx: &ArchiveContext) -> Option<UnixMillis> {
-    let peers = ctx.peers.by_reachability();
-    let heard =
-        peers.iter().map(|peer| ctx.peers.status(peer)).filter(|peer| peer.reachable && peer.incarnation.is_some());
-    let mut behind_ms: Vec<_> = heard.map(|peer| peer.clock_offset_ms.min(0).unsigned_abs()).chain([0]).collect();
-    behind_ms.sort_unstable();
-    behind_ms.get(peers.len().div_ceil(2)).map(|ms| now().minus(*ms))
 }
 
 /// A request that is pending approval, and whose intent or detached content is in the stored entries before `end`.

@@ -71,8 +71,8 @@ pub async fn certify(
             Ok((reservation, own_vote)) => {
                 collect_votes(ctx, verified, reservation, own_vote, work.approvals(), home_facts).await?
             }
-            // Another request on this node has reserved the same ranges first.
-            Err(refusal) if refusal.reason == Reason::Contention => VoteRound::Retry(refusal),
+            // Another request on this node has reserved the same ranges first, or a heartbeat is on its way.
+            Err(refusal) if matches!(refusal.reason, Reason::Contention | Reason::Voters) => VoteRound::Retry(refusal),
             Err(refusal) => return Err(refusal),
         };
         match outcome {
@@ -170,6 +170,7 @@ async fn reserve(
         Err(exhausted) => return Err(limits::refuse_exhausted(ctx, &claimant, work.charges(), exhausted)?),
     };
     limits::find_conflicts(ctx, work, &ranges)?;
+    check_peer_clock_known(ctx)?;
     let attempts = ctx.store.attempts(&work.task().tenant, &claimant.request)?;
     let attempt = Attempt(attempts.iter().map(|row| row.attempt.0).max().unwrap_or(0).saturating_add(1));
     let reservation = work.reserve(attempt, ranges, now())?;
@@ -178,6 +179,17 @@ async fn reserve(
     let batch = while_bundle_active(batch, reservation.body().bundle);
     commit(ctx, unless_frozen(batch, &verified.intent().key)).await?;
     Ok((reservation, vote))
+}
+
+/// A home node votes before it asks any peer, so only a heartbeat can show that its clock is not ahead.
+fn check_peer_clock_known(ctx: &Pipeline) -> Result<(), Refusal> {
+    let bundle = ctx.bundle();
+    let nodes = &bundle.roster().nodes;
+    if nodes.len() == 1 || ctx.peers.latest_time().is_some() {
+        return Ok(());
+    }
+    let peers: Vec<_> = nodes.iter().filter(|node| node.name != *ctx.name()).map(|node| node.name.as_str()).collect();
+    Err(Refusal::new(Reason::Voters).with("node", peers.join(",")))
 }
 
 /// Asks all other nodes for their votes, until there are enough or too many have refused.
