@@ -86,9 +86,10 @@ codec!(struct WalkState { frontier, time, incarnation, roster, bundles, counts, 
 /// What one log has recorded about a request.
 #[derive(Default)]
 struct RequestState {
-    /// Whether the node has voted as a signer, and whether one such vote was for an operation of a home node.
+    /// Whether the node has voted as a signer.
     has_voted: bool,
-    has_home_vote: bool,
+    /// The bundle of its last such vote for an operation of a home node.
+    home_vote_bundle: Option<Digest>,
     /// The latest issue time of limit reservations that the node has voted for.
     reserved_at: Option<UnixMillis>,
     /// The certified digest, if this node performs the request alone as a home node, under a limit.
@@ -99,7 +100,7 @@ struct RequestState {
     is_cancelled: bool,
 }
 codec!(struct RequestState {
-    has_voted, has_home_vote, reserved_at, home_task, signatures, has_used_kek, rejected_by, is_cancelled
+    has_voted, home_vote_bundle, reserved_at, home_task, signatures, has_used_kek, rejected_by, is_cancelled
 });
 
 impl<'a> Walk<'a> {
@@ -165,7 +166,7 @@ impl<'a> Walk<'a> {
 
     /// The faults of the log by itself, if it ends here.
     pub(super) fn findings(&self) -> Vec<Finding> {
-        let problem = self.check_checkpoint(&self.state.frontier).err();
+        let problem = self.check_checkpoint(&self.state.frontier).err().or_else(|| self.untrusted_policy());
         let first = problem.map(|problem| Finding { node: self.machine.node.clone(), entry_index: None, problem });
         first.into_iter().chain(self.state.findings.iter().cloned()).take(FINDINGS_MAX).collect()
     }

@@ -3,7 +3,7 @@
 use super::state::codec;
 use std::fmt;
 use tally_domain::time::format_duration;
-use tally_domain::{Attempt, KeyName, NodeName, RequestId};
+use tally_domain::{Attempt, Digest, KekNumber, KeyName, NodeName, RequestId};
 
 /// Something that is allowed but worth a look, and where.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +52,15 @@ pub enum WarningKind {
         version: u64,
         /// The node.
         node: NodeName,
+    },
+    /// The node started under a policy that is not one of the trusted bundles.
+    #[error(
+        "the node started under policy {bundle}, which the admins have not signed, so no approvals were checked until \
+         its next start; this is expected only in a development setup"
+    )]
+    UnsignedPolicy {
+        /// The policy's digest.
+        bundle: Digest,
     },
     /// The node's clock went back.
     #[error("the node's clock went back by {}", format_duration(*.ms))]
@@ -107,6 +116,14 @@ pub enum WarningKind {
         accepted_by: NodeName,
         /// Number of entries that the accepting node had seen.
         entries_seen: u64,
+    },
+    /// A KEK version changed its state without a request.
+    #[error("version {number} of KEK {kek} changed its state because of a restore; confirm that one took place")]
+    KekChangedByRestore {
+        /// The KEK.
+        kek: KeyName,
+        /// The version.
+        number: KekNumber,
     },
     /// The node did something that its log no longer has.
     #[error(
@@ -234,4 +251,6 @@ codec!(enum WarningKind {
     16 ReservedAgainAfterRestore { node, request, other },
     17 MissingBeforeRestore { node },
     18 Revote { version },
+    19 UnsignedPolicy { bundle },
+    20 KekChangedByRestore { kek, number },
 });

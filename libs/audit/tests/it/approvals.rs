@@ -124,10 +124,15 @@ fn rejection_is_final_and_every_decision_must_be_signed_by_its_approver() {
     let w = World::new();
     let intent = w.intent(1, NOTES);
     let (request, both) = (intent.request_id, ["alice", "bob"]);
-    let mut decisions = approve(&w, &intent, &both);
-    decisions.push(w.approver_decided(&intent, "carol", Verdict::Reject));
-    let found = check(&w, log(&w, &intent, decisions, &body(&w, &intent, &both)));
-    assert_eq!(only(found), ApprovalProblem::AfterRejection { request, approver: approver("carol") });
+    let good = log(&w, &intent, approve(&w, &intent, &both), &body(&w, &intent, &both));
+    let late = Problem::from(ApprovalProblem::AfterRejection { request, approver: approver("carol") });
+    // The log ends with the vote, the release and the signature. Only the last may follow a rejection.
+    for (entries_after, faults) in [(3, 2), (2, 1), (1, 0)] {
+        let mut log = good.clone();
+        log.insert(good.len() - entries_after, w.approver_decided(&intent, "carol", Verdict::Reject));
+        let problems: Vec<_> = check(&w, log).into_iter().map(|finding| finding.problem).collect();
+        assert_eq!(problems, vec![late.clone(); faults]);
+    }
 
     let one = |approval| vec![w.boot(0), w.received(&intent), EventBody::ApproverDecided { approval }];
     let forged = approval_of(&intent, "alice", Verdict::Approve).sign(&key_of("stranger"));

@@ -360,3 +360,18 @@ fn a_revote_is_in_the_log_of_each_voter() {
     let found = problems(&w, 0, vec![voted(&w, 0, 1, 2), EventBody::Bundle(revote)]);
     assert_eq!(found, [BundleProblem::BrokeRound { bundle: name(3) }]);
 }
+
+#[test]
+fn a_log_under_an_unsigned_policy_does_not_pass_as_one_under_the_trusted_bundle() {
+    let w = World::new();
+    let bundles = signed_bundles(&w);
+    let audit = |events| verify_partial(TrustedInputs::from(&w.roster).with_bundles(&bundles), &[w.export(0, events)]);
+    let never_active = BundleProblem::NotPinned { pinned: name(1).digest, found: bundle() };
+    assert_eq!(audit(vec![w.boot(0)]).unwrap_err()[0].problem, Problem::Bundle(never_active));
+
+    let (.., boot_cert) = w.second_boot(0);
+    let restart = EventBody::Boot { boot_cert, bundle: name(1).digest, version: "0.1.0".into(), machine: None };
+    let pinned = EventBody::Bundle(BundleEvent::Pinned { envelope: envelope(1) });
+    let reports = audit(vec![w.boot(0), restart, pinned]).unwrap();
+    assert_eq!(reports[0].warnings[0].kind, WarningKind::UnsignedPolicy { bundle: bundle() });
+}

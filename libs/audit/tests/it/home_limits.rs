@@ -3,7 +3,7 @@
 use crate::support::keks::*;
 use crate::support::resumed::{verify_log, verify_partial};
 use crate::support::world::*;
-use tally_audit::event::EventBody;
+use tally_audit::event::{CausingRequest, EventBody, TokensUsed};
 use tally_audit::verify::{EntryRef, ExportedLog, HomeProblem, Problem};
 use tally_domain::boot::BadSignedMessage;
 use tally_domain::vote::{BadCertificate, HomeTask, QuorumCertificate, VoteBody};
@@ -185,4 +185,40 @@ fn s_5_1_a_voter_whose_log_does_not_hold_its_vote_is_found() {
     let evidence_at = EntryRef { node: node_name(0), entry_index: 8 };
     let problem = Problem::VoteRemoved { voter: node_name(2), request: request(1), attempt: Attempt(1), evidence_at };
     assert_eq!(across(&w, &[home, emptied]), [problem]);
+}
+
+#[test]
+fn a_retry_under_another_bundle_may_need_no_votes() {
+    let w = World::new();
+    let (mut restart, ..) = w.second_boot(0);
+    let retry =
+        |restart| [voted(&w, 0, 1, &body(&w, 1, 0)), vec![restart, w.hsm_completed(&message(&w, 1), 7)]].concat();
+    let uncertified = Problem::Home(HomeProblem::Uncertified { request: request(1) });
+    assert_eq!(problems(&w, 0, retry(restart.clone())), [uncertified]);
+
+    let EventBody::Boot { bundle, .. } = &mut restart else { panic!("a boot") };
+    *bundle = Digest::of(b"without the limit");
+    assert_eq!(problems(&w, 0, retry(restart)), []);
+}
+
+#[test]
+fn a_card_reveal_under_a_limit_needs_its_quorum_certificate() {
+    let w = World::new();
+    let intent = Intent { action: Action::Reveal, ..w.intent(1, "cards") };
+    let body = task(&intent, intent.digest()).body(Attempt(1), reservations(0));
+    let reveal = EventBody::TokensUsed(TokensUsed {
+        cause: CausingRequest { tenant: tenant(), request_id: intent.request_id, intent_digest: intent.digest() },
+        action: intent.action,
+        domain: intent.key.clone(),
+        purpose: "audit".into(),
+        form: "full".into(),
+        tokens: Vec::new(),
+        rows: 1,
+        refused_rows: 0,
+        created_digest: None,
+    });
+    let mut log = vec![w.received(&intent), w.permitted(&intent), EventBody::Voted { vote: w.vote(0, &body) }, reveal];
+    assert_eq!(problems(&w, 0, log.clone()), [Problem::Home(HomeProblem::Uncertified { request: request(1) })]);
+    log.insert(3, certified(&w, &body, ALL));
+    assert_eq!(problems(&w, 0, log), []);
 }

@@ -50,12 +50,25 @@ impl Walk<'_> {
             self.state.bundles.joined_under = Some(bundle);
         }
         self.adopt_roster(bundle);
+        // Only a warning, because a development cluster may begin with a policy directory and pin a bundle later.
+        if self.cx.source.first().is_some() && self.cx.facts(&bundle).is_none() {
+            self.warn(WarningKind::UnsignedPolicy { bundle });
+        }
         match before {
             Some(before) if before != bundle && self.cx.facts(&before).is_some() => {
                 Err(BundleProblem::ChangedAtStart { at_stop: before, at_start: bundle }.into())
             }
             _ => Ok(()),
         }
+    }
+
+    /// The fault of a log in which no trusted bundle was ever active. None of its approvals were checked, so it must not
+    /// pass for lack of other findings.
+    pub(super) fn untrusted_policy(&self) -> Option<Problem> {
+        let pinned = self.cx.source.first()?;
+        let found = self.state.bundles.active?;
+        (self.state.roster.is_none() && self.state.findings.is_empty())
+            .then(|| BundleProblem::NotPinned { pinned, found }.into())
     }
 
     /// Takes the roster of the bundle that has become active.

@@ -45,10 +45,12 @@ impl Walk<'_> {
         operation_digest: Option<Digest>,
     ) -> Result<(), Problem> {
         let state = self.request(request);
+        // A later bundle may have removed the limit, so that a retry needs no votes.
+        let needs_votes = state.home_vote_bundle.is_some_and(|bundle| self.state.bundles.active == Some(bundle));
         match state.home_task {
             Some(certified) if operation_digest == Some(certified) => Ok(()),
             Some(_) => Err(HomeProblem::OperationMismatch { request: request.1 }.into()),
-            None if state.has_home_vote => Err(HomeProblem::Uncertified { request: request.1 }.into()),
+            None if needs_votes => Err(HomeProblem::Uncertified { request: request.1 }.into()),
             None => Ok(()),
         }
     }

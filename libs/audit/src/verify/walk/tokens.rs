@@ -34,6 +34,8 @@ impl Walk<'_> {
         let is_for_operation =
             |intent: &Intent| intent.action == operation.action && intent.exact_action() == operation.action.as_str();
         self.check_domain_intent(&operation.cause, &operation.domain, is_for_operation)?;
+        let request = (operation.cause.tenant.clone(), operation.cause.request_id);
+        self.check_limit_clearance(&request, Some(operation.cause.intent_digest))?;
         match operation.action {
             Action::Reveal | Action::RevealMany => self.check_reveal_approvals(&operation),
             _ => Ok(()),

@@ -29,7 +29,9 @@ impl Walk<'_> {
             OWN_VOTES.set(&self.cx.db, &request, &(self.id, body.attempt), &digest);
             self.update_request(&request, |state| {
                 state.has_voted = true;
-                state.has_home_vote |= body.home().is_some();
+                if body.home().is_some() {
+                    state.home_vote_bundle = Some(body.bundle);
+                }
             });
         }
         if let Some(reservations) = &body.reservations {
@@ -71,7 +73,7 @@ impl Walk<'_> {
         if let Some(intent) = self.intent(ballot.body.intent_digest) {
             self.record_own_signature(&intent.key, request_id);
         }
-        self.check_not_cancelled(&request)?;
+        self.check_not_rejected(&request)?;
         if !self.has_voted_for(&ballot) {
             return Err(Problem::ReleaseWithoutVote { request: request_id });
         }
