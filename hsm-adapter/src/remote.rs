@@ -9,7 +9,7 @@ mod supervisor;
 mod vault;
 
 use crate::config::{Config, Mode, Role};
-use crate::fault::config_error;
+use crate::fault::{Fault, config_error};
 use crate::health::Operation;
 use crate::hsm::CONNECT_TIMEOUT;
 use crate::pin::PinSource;
@@ -132,7 +132,16 @@ impl Hsm for RemoteHsm {
     }
 
     fn sign_identity(&self, message: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
-        self.call(Operation::Sign, &Request::SignIdentity { message: Bytes(&message) })
+        let response = self.call::<Vec<u8>>(Operation::Sign, &Request::SignIdentity { message: Bytes(&message) });
+        let identity = self.identity.clone();
+        Box::pin(async move {
+            // The module can corrupt its process, and a stored checkpoint with a wrong signature would stop the node.
+            let signature = response.await?;
+            match identity.verify(&message, &signature) {
+                Ok(()) => Ok(signature),
+                Err(_) => Err(Fault::bad_result("C_Sign", "a signature that does not verify").error),
+            }
+        })
     }
 
     fn create_sealing_key(&self, id: SealingKeyId) -> Pending<Result<(), HsmError>> {

@@ -189,7 +189,7 @@ fn run_until_stopped(config: &RemoteConfig, process_state: &ProcessState, runnin
     tracing::error!(why = reason, "the PKCS#11 module has failed");
     process_state.set_down(reason.clone());
     link.fail(&reason);
-    if link.is_pin_refused() {
+    if link.is_pin_refused() || process_state.has_reported_refused_pin() {
         process_state.set_pin_refused();
         return None;
     }

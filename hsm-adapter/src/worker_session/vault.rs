@@ -249,16 +249,20 @@ impl WorkerSession {
         }
     }
 
-    /// Wraps a session key and destroys the original. The caller must hold the exclusive object lock.
+    /// Wraps a session key and destroys the original. Checks that the result unwraps, because it becomes the key's only
+    /// copy. The caller must hold the exclusive object lock.
     fn wrap_and_destroy(&self, kek: KekId, key: ObjectHandle) -> Result<Vec<u8>, Fault> {
         let session = self.session()?;
-        let kek = self.wrapping_key(kek);
-        let wrapped = kek.and_then(|kek| Ok(session.wrap_key(&Mechanism::AesKeyWrap, kek, key)?));
+        let wrapped = self.wrapping_key(kek).and_then(|kek| Ok(session.wrap_key(&Mechanism::AesKeyWrap, kek, key)?));
         session.destroy_object(key)?;
-        match wrapped? {
-            wrapped if wrapped.len() == WRAPPED_BYTES => Ok(wrapped),
-            _ => Err(Fault::bad_result("C_WrapKey", "an unexpected output length")),
-        }
+        let result = StrictKey { kek, wrapped: wrapped? };
+        let unwrapped =
+            self.unwrap_data_key(&result, &non_extractable_template()).map_err(|fault| match fault.error {
+                HsmError::Integrity => Fault::bad_result("C_WrapKey", "a key that does not unwrap"),
+                _ => fault,
+            })?;
+        session.destroy_object(unwrapped)?;
+        Ok(result.wrapped)
     }
 
     fn wrapping_key(&self, kek: KekId) -> Result<ObjectHandle, Fault> {

@@ -7,7 +7,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, SecretBytes};
 use tally_hsm_adapter::{PinSource, RemoteConfig, RemoteHsm, hsmd_path, provision_remote};
-use tally_ports::hsm::{BreakerState, Hsm, HsmError, Isolation, KekId, ObjectId, PinState, SealParams, SealingKeyId};
+use tally_ports::hsm::{
+    BreakerState, Hsm, HsmError, Isolation, KekId, ObjectId, PinState, SealParams, SealingKeyId, StrictKey,
+    VaultHsm as _, VaultKey,
+};
 
 const KEY: SealingKeyId = SealingKeyId([1; 16]);
 
@@ -304,4 +307,62 @@ fn a_module_that_crashes_while_it_initialises_is_named() {
         message.contains(module) && message.contains("did not initialise") && message.contains("SIGABRT"),
         "{message}"
     );
+}
+
+#[test]
+fn corrupted_wrapping_of_a_strict_data_key_is_never_returned() {
+    let fixture = Fixture::new();
+    let hsm = fixture.provisioned();
+    let [old, new] = [1, 2].map(|n| KekId([n; 16]));
+    for kek in [old, new] {
+        wait(hsm.create_vault_key(VaultKey::Wrapping(kek))).unwrap();
+    }
+    let key = StrictKey { kek: old, wrapped: wait(hsm.create_strict_key(old)).unwrap() };
+    fixture.set_faults("C_WrapKey flip count=1");
+    let rewrapped = wait(hsm.rewrap_strict_key(key.clone(), new));
+    assert!(matches!(rewrapped, Err(HsmError::Device { .. })), "{rewrapped:?}");
+    wait(hsm.rewrap_strict_key(key, new)).unwrap();
+}
+
+#[test]
+fn s_4_5_pin_that_only_a_health_check_found_wrong_is_not_tried_by_a_new_process() {
+    let fixture = Fixture::new();
+    let hsm = fixture.provisioned();
+    // All sessions are lost, and the PIN has been changed.
+    fixture.set_faults("C_SignInit rv=0xb3\nC_GetSessionInfo rv=0xb3\nC_Login rv=0xa0");
+    assert_eq!(wait(hsm.status()).fault, Some(HsmError::PinRefused));
+    fixture.signal(&hsm, Signal::KILL);
+    wait_until("the supervisor to give up", || {
+        let status = wait(hsm.status());
+        status.process.is_none() && status.fault == Some(HsmError::PinRefused)
+    });
+    assert_eq!(fixture.count("C_Login"), 1);
+}
+
+/// Passes frames between the node and `hsmd`, and flips a bit in each response that consists of 64 bytes of data.
+const CORRUPTING_RELAY: &str = r#"
+import os, socket, subprocess, sys, threading
+ours, theirs = socket.socketpair()
+subprocess.Popen([sys.argv[1], "serve"], stdin=theirs)
+def forward():
+    while data := os.read(0, 4096):
+        ours.sendall(data)
+    os._exit(0)
+threading.Thread(target=forward).start()
+responses = ours.makefile("rb")
+while length := responses.read(4):
+    frame = bytearray(responses.read(int.from_bytes(length, "little")))
+    frame[-1] ^= frame[8:10] == bytes([2, 64])
+    os.write(0, length + frame)
+"#;
+
+#[test]
+fn node_does_not_trust_the_process_with_its_identity_signatures() {
+    let fixture = Fixture::new();
+    provision_remote(&fixture.config).unwrap();
+    let program =
+        fixture.script(&format!("exec python3 -c '{CORRUPTING_RELAY}' '{}'", fixture.config.program.display()));
+    let hsm = RemoteHsm::connect(RemoteConfig { program, ..fixture.config.clone() }).unwrap();
+    let error = wait(hsm.sign_identity(b"checkpoint".to_vec())).unwrap_err();
+    assert!(error.to_string().contains("does not verify"), "{error}");
 }

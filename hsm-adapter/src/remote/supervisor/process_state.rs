@@ -82,6 +82,11 @@ impl ProcessState {
         self.state.lock().availability = Availability::PinRefused;
     }
 
+    /// Whether the last status said that the PIN was rejected. On an idle HSM, no operation's error shows it.
+    pub fn has_reported_refused_pin(&self) -> bool {
+        self.state.lock().last_status.pin == PinState::Refused
+    }
+
     /// Requests shutdown, and wakes the supervisor.
     pub fn request_shutdown(&self) {
         self.state.lock().shutdown_requested = true;
