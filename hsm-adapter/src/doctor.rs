@@ -147,8 +147,9 @@ const CHECKS: &[Check] = &[
     required_check("AES-GCM size", "AES keys", gcm::message_size),
     optional_check("AES-GCM wrong tag", "an AES key", gcm::wrong_tag),
     optional_check("AES-GCM empty IV", "an AES key", gcm::empty_iv),
-    optional_check("AES-KW lengths", "two AES keys", wrap::value_len),
-    optional_check("AES-KW vector", "AES keys with published values", wrap::vector),
+    // A node starts without AES-KW, but not with one that fails its self-test.
+    required_check("AES-KW lengths", "two AES keys", wrap::value_len),
+    required_check("AES-KW vector", "AES keys with published values", wrap::vector),
     optional_check("AES-KW odd length", "an AES key and a secret", wrap::odd_length),
     optional_check("AES-KWP number", "keys with published values", wrap::kwp),
     optional_check("HMAC-SHA-256", "secrets with published values", hash::hmac),

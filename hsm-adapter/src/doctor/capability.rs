@@ -6,6 +6,9 @@ use crate::profile::Profile;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+/// The lowest of the vendors' own mechanism numbers, which the checks do not try.
+const CKM_VENDOR_DEFINED: u64 = 0x8000_0000;
+
 /// Returns the text of the file, or `None` if the HSM was not examined at all. Capabilities that were not observed come
 /// from the built-in profile of the HSM's model.
 pub fn render_file(observed: &BTreeMap<String, String>) -> Option<String> {
@@ -35,6 +38,8 @@ pub fn render_file(observed: &BTreeMap<String, String>) -> Option<String> {
     }
     if let Some(number) = observed.get("kwp_mechanism").and_then(|number| number.parse::<u64>().ok()) {
         write_setting("kwp_mechanism", &format!("{number:#06x}"), "");
+    } else if let Some(number) = built_in.kwp_mechanism.filter(|number| *number >= CKM_VENDOR_DEFINED) {
+        write_setting("kwp_mechanism", &format!("{number:#06x}"), "not observed: taken from the built-in profile");
     }
     match observed.get("restart") {
         Some(value) => write_setting("restart", value, ""),
@@ -60,5 +65,13 @@ mod tests {
             assert_eq!((profile.gcm_iv, profile.kwp_mechanism), (crate::profile::GcmIv::Token, Some(0x210b)), "{name}");
         }
         assert_eq!(render_file(&BTreeMap::new()), None);
+    }
+
+    #[test]
+    fn unobserved_key_wrap_is_kept_only_if_the_checks_could_not_try_it() {
+        for (manufacturer, expected) in [("Marvell", Some(0x8000_216f)), ("ACME", None)] {
+            let observed = [("manufacturer".into(), manufacturer.into()), ("model".into(), String::new())];
+            assert_eq!(Profile::parse(&render_file(&observed.into()).unwrap()).unwrap().kwp_mechanism, expected);
+        }
     }
 }

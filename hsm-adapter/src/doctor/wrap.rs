@@ -55,7 +55,8 @@ pub fn value_len(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
         UnwrapValueLen::Unavailable => (
             "unavailable",
             new_finding(Verdict::NotOffered, "the HSM does not support RFC 3394 key wrapping")
-                .with_advice("the node's KEKs cannot be replicated to or from another HSM"),
+                .with_advice("the node's KEKs cannot be replicated to or from another HSM")
+                .optional(),
         ),
     };
     target.record_capability("unwrap_value_len", value);
@@ -66,7 +67,7 @@ pub fn vector(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let len = target.call("C_WrapKey or C_UnwrapKey", probe::unwrap_value_len)?;
     let iv_mode = target.call("C_Encrypt", probe::gcm_iv)?;
     if len == UnwrapValueLen::Unavailable {
-        return Ok(vec![new_finding(Verdict::NotOffered, "see AES-KW lengths")]);
+        return Ok(vec![new_finding(Verdict::NotOffered, "see AES-KW lengths").optional()]);
     }
     let method = target.call("C_WrapKey or C_UnwrapKey", |s| selftest::key_wrap(s, iv_mode, len))?;
     Ok(vec![self_test_finding("RFC 3394, section 4.6", method)])

@@ -189,7 +189,7 @@ fn wrong_results_and_errors_are_distinguished_from_refusals() {
         let finding = findings_of(&report, check)[0];
         assert!(finding.verdict == verdict && finding.what.contains(expected), "{fault}: {finding:?}");
         assert!(finding.todo.is_some(), "{fault}: the finding has no advice");
-        assert_eq!(report.usable, Some(!finding.needed), "{fault}: {finding:?}");
+        assert_eq!(report.usable, Some(false), "{fault}: {finding:?}");
         // The next run removes only its own objects. Any that this run left behind need manual removal.
         fixture.set_faults("");
     }
