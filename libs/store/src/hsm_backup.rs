@@ -40,7 +40,8 @@ pub fn apply(c: &Connection, write: &BackupWrite) -> Result<(), StoreError> {
             objects.iter().try_for_each(|object| run(c, sql, params![object]).map(|_| ()))
         }
         BackupWrite::Restore { name, file, newest_manifest_at, image, wrapped_for_standby: transfers } => {
-            let sql = "INSERT INTO restored_key (name, file, seen) VALUES (?1, ?2, ?3)";
+            let sql = "INSERT INTO restored_key (name, file, seen) VALUES (?1, ?2, ?3)
+                       ON CONFLICT DO UPDATE SET file = ?2, done = 0";
             run(c, sql, params![name.as_str(), file.0, newest_manifest_at.0.cast_signed()])?;
             image.copies.iter().try_for_each(|copy| put_copy(c, copy))?;
             import::key(c, image, transfers)

@@ -50,7 +50,7 @@ pub enum BackupWrite {
     Generation(u64),
     /// Records that a manifest covering the backup copies of these keys was read back.
     Verified(Vec<[u8; 16]>),
-    /// Begins to restore a key whose record the store has: writes its versions.
+    /// Begins to restore a key whose record the store has: writes its versions, and removes the cards of an older state.
     Restore {
         /// The key.
         name: KeyName,

@@ -13,6 +13,23 @@ use tally_ports::store::StoreError;
 use tally_ports::store::hsm_backup::{CardImage, DomainImage, KeyImage, PageImage, RESTORE_SEAL_COUNT_MARGIN};
 use tally_ports::store::tokens::VaultConflict;
 
+/// The tables with the contents of a token domain. Each comes before those that it refers to.
+const DOMAIN_TABLES: [&str; 12] = [
+    "backup_key",
+    "backup_page",
+    "backup_row",
+    "fingerprint",
+    "token",
+    "token_subject",
+    "token_bucket",
+    "token_import",
+    "rotation",
+    "data_key",
+    "index_key",
+    "domain_kek",
+];
+
+/// Writes a key's versions. They replace an older state of the same key.
 pub fn key(c: &Connection, image: &KeyImage, transfers: &[(KekId, Vec<u8>)]) -> Result<(), StoreError> {
     let record = HsmKeyRecord::from_bytes(&image.record)
         .map_err(|e| damaged(format!("the record of a key in a backup: {e}")))?;
@@ -20,21 +37,30 @@ pub fn key(c: &Connection, image: &KeyImage, transfers: &[(KekId, Vec<u8>)]) -> 
         let transfer = transfers.iter().find(|(id, _)| v.object == id.0).map(|(_, transfer)| transfer);
         let sql = "INSERT INTO kek_version (kek, number, id, check_value, transfer, state, destroy_at, made_at,
                                             updated_at, wraps)
-                   VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?8, ?9)";
+                   VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?8, ?9)
+                   ON CONFLICT (id) DO UPDATE SET state = ?6, destroy_at = ?7, wraps = max(wraps, ?9),
+                       transfer = iif(?6 IN ('destroying', 'destroyed'), NULL, coalesce(?5, transfer))";
         let kek = record.name.as_str();
         let row =
             params![kek, v.number, v.object, v.check_value, transfer, v.state, v.destroy_at, v.created_at, v.wraps];
         run(c, sql, row)?;
     }
+    let sql = "DELETE FROM key_copy WHERE object IN
+               (SELECT id FROM kek_version WHERE kek = ?1 AND state IN ('destroying', 'destroyed'))";
+    run(c, sql, params![record.name.as_str()])?;
     image.domain.as_ref().map_or(Ok(()), |image| domain(c, &record, image))
 }
 
 fn domain(c: &Connection, record: &HsmKeyRecord, image: &DomainImage) -> Result<(), StoreError> {
     let (tenant, name, home) = (record.tenant.as_str(), record.name.as_str(), record.home.as_str());
     let sql = "INSERT INTO token_domain (tenant, name, record, home, reuse, state, made_at, updated_at)
-               VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?7)";
+               VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?7) ON CONFLICT DO UPDATE SET state = ?6";
     run(c, sql, params![tenant, name, image.record, home, image.reuse, image.state, image.created_at])?;
-    let id = c.last_insert_rowid();
+    let sql = "SELECT id FROM token_domain WHERE tenant = ?1 AND name = ?2";
+    let id: i64 = first(c, sql, [tenant, name], |row| column(row, 0))?.ok_or(VaultConflict::NoDomain)?;
+    for table in DOMAIN_TABLES {
+        run(c, &format!("DELETE FROM {table} WHERE domain = ?1"), params![id])?;
+    }
     for key in &image.keks {
         let sql = "INSERT INTO domain_kek (domain, number, kind, object, state, made_at, updated_at)
                    VALUES (?1, ?2, iif(?3, 2, 1), ?4, ?5, ?6, ?6)";
@@ -68,7 +94,12 @@ fn domain(c: &Connection, record: &HsmKeyRecord, image: &DomainImage) -> Result<
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)";
         run(c, sql, params![id, r.kind, r.target, r.state, r.after, r.done, r.shred, r.updated_at])?;
     }
-    Ok(())
+    // The older state still has copies of keys that were destroyed since. Their destruction removes those too.
+    let sql = "INSERT OR IGNORE INTO doomed_key (object, kind, since)
+               SELECT object, kind, made_at FROM domain_kek JOIN key_copy USING (object) WHERE domain = ?1 AND state = 4
+               UNION ALL
+               SELECT object, 3, made_at FROM index_key JOIN key_copy USING (object) WHERE domain = ?1 AND state = 4";
+    run(c, sql, params![id]).map(drop)
 }
 
 pub fn page(c: &Connection, name: &KeyName, page: &PageImage) -> Result<(), StoreError> {

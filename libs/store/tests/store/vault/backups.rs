@@ -99,13 +99,16 @@ impl BackupDir {
         }
     }
 
-    /// Restores into an empty store, the highest page twice as after a crash, and compares with `s`.
     fn assert_restores_to(&self, s: &SqliteStore) {
         let (_dir, path) = database();
-        let new = SqliteStore::open(&path).unwrap();
+        self.assert_restores_over(&SqliteStore::open(&path).unwrap(), s);
+    }
+
+    /// Restores into `new`, the highest page twice as after a crash, and compares with `s`.
+    fn assert_restores_over(&self, new: &SqliteStore, s: &SqliteStore) {
         let image = Box::new(self.key.clone());
         backup(
-            &new,
+            new,
             BackupWrite::Restore {
                 name: name(),
                 file: Digest::of(b"key"),
@@ -115,21 +118,21 @@ impl BackupDir {
             },
         );
         for page in self.key.pages.last().into_iter().chain(self.key.pages.iter().rev()) {
-            backup(&new, BackupWrite::RestorePage(name(), self.pages[&page.digest].clone()));
+            backup(new, BackupWrite::RestorePage(name(), self.pages[&page.digest].clone()));
         }
         let d = random();
         assert!(new.tokens(&d, None, 9_999).unwrap() == s.tokens(&d, None, 9_999).unwrap());
-        (0..CARDS / 3).for_each(|n| assert_eq!(of_card(&new, &d, 1, n), of_card(s, &d, 1, n)));
+        (0..CARDS / 3).for_each(|n| assert_eq!(of_card(new, &d, 1, n), of_card(s, &d, 1, n)));
         for import in [1, 2].map(helpers::request) {
             assert_eq!(new.import(&d, &import).unwrap().unwrap(), s.import(&d, &import).unwrap().unwrap());
         }
-        let [restored, original] = [&new, s].map(|s| s.data_keys(&d).unwrap().pop().unwrap());
+        let [restored, original] = [new, s].map(|s| s.data_keys(&d).unwrap().pop().unwrap());
         assert_eq!(
             (restored.tokens, restored.seal_count),
             (original.tokens, original.seal_count + RESTORE_SEAL_COUNT_MARGIN)
         );
         if restored.number == DataKeyNumber(1) {
-            assert_conflicts(&new, in_bucket(9_002), VaultConflict::Tokens(vec![(0, TokenConflict::BucketFull)]));
+            assert_conflicts(new, in_bucket(9_002), VaultConflict::Tokens(vec![(0, TokenConflict::BucketFull)]));
         }
     }
 }
@@ -163,6 +166,11 @@ fn backup_restores_the_vault_exactly_with_no_stale_rows() {
     assert_commits(&s, key(KeyWrite::Reseal { domain: d, rows: (0..CARDS / 2).map(reseal).collect() }));
     while !backup_dir.save(&s, vec![]) {}
     backup_dir.assert_restores_to(&s);
+
+    let (_older_dir, older) = replay::store();
+    fill(&older);
+    BackupDir::default().save_until_current(&older);
+    backup_dir.assert_restores_over(&older, &s);
 }
 
 #[test]
