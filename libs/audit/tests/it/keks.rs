@@ -158,6 +158,7 @@ fn kek_version_transitions_must_be_valid_requested_and_not_early() {
         changed.number = FIRST;
     }
     assert_eq!(after_creation(&w, other), mismatch);
+    assert_eq!(after_creation(&w, w.kek_change(1, KekChange::Destroy(FIRST, 86_400), soon)), mismatch);
 
     let later = KekEvent::DestructionScheduled { at: UnixMillis(1_000_000) };
     let early = [w.kek_change(1, KekChange::Destroy(FIRST, 0), later), vec![due(KekEvent::Destroying)]];
@@ -182,7 +183,7 @@ fn kek_is_used_only_on_its_home_node_and_under_its_name() {
 }
 
 #[test]
-fn restore_sets_initial_kek_versions_and_cannot_change_existing_ones() {
+fn restore_sets_initial_kek_versions_and_cannot_replace_or_revive_one() {
     let (w, kek) = (World::new(), key_name(VAULT));
     let restored = |key, state| {
         let (id, check_value) = kek_key(key);
@@ -196,5 +197,10 @@ fn restore_sets_initial_kek_versions_and_cannot_change_existing_ones() {
     assert_eq!(used(restored(1, KekState::Enabled)), []);
     assert!(matches!(used(restored(1, KekState::Destroyed))[..], [KekProblem::NotEnabled { .. }]));
     assert!(matches!(used(restored(7, KekState::Enabled))[..], [KekProblem::OtherKek { .. }]));
-    assert!(matches!(after_creation(&w, vec![restored(1, KekState::Enabled)])[..], [KekProblem::OutOfSequence { .. }]));
+    let disabled = [vec![restored(1, KekState::Disabled)], w.kek_call(1, generate_data_key(), 1, None)].concat();
+    assert!(matches!(after_creation(&w, disabled)[..], [KekProblem::NotEnabled { .. }]));
+    let revived = vec![restored(1, KekState::Destroyed), restored(1, KekState::Enabled)];
+    for entries in [vec![restored(7, KekState::Enabled)], revived] {
+        assert!(matches!(after_creation(&w, entries)[..], [KekProblem::OutOfSequence { .. }]));
+    }
 }

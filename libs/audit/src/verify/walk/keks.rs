@@ -8,7 +8,9 @@ use crate::verify::finding::{KekProblem, Problem};
 use crate::verify::ledger::Question;
 use crate::verify::machines::MachineId;
 use crate::verify::state::{Table, Tag, codec};
+use crate::verify::warning::WarningKind;
 use tally_domain::hsm_object::{KekId, KeyCheckValue};
+use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{
     Action, Intent, KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion, KeyName, WrapCall, WrapKind,
     WrapSpec,
@@ -62,16 +64,29 @@ impl Walk<'_> {
         self.check_administration(&(cause.tenant, cause.request_id))
     }
 
-    /// A restore introduces the first versions of a KEK to a log. It must not change a version that the log already
-    /// has.
+    /// A restore introduces versions of a KEK to a log, or brings those of an older disk copy up to date. It neither
+    /// replaces a version's key nor revives a destroyed one.
     pub(super) fn check_hsm_key_restore(&mut self, restored: HsmKeyRestored) -> Result<(), Problem> {
         let HsmKeyRestored { key: kek, versions, .. } = restored;
+        let is_gone = |state| matches!(state, KekState::Destroying | KekState::Destroyed);
         for (expected, version) in (1..).zip(versions) {
             let KekVersion { number, id, check_value, state, .. } = version;
-            if number != KekNumber(expected) || self.kek_version(&kek, number).is_some() {
+            let known = self.kek_version(&kek, number);
+            let continues = |known: &Version| {
+                known.id == id && known.check_value == check_value && (is_gone(state) || !is_gone(known.state))
+            };
+            if number != KekNumber(expected) || !known.as_ref().is_none_or(continues) {
                 return Err(KekProblem::OutOfSequence { kek, number }.into());
             }
-            self.add_kek_version(&kek, number, Version { id, check_value, state });
+            let version = Version { id, check_value, state };
+            match known {
+                None => self.add_kek_version(&kek, number, version),
+                Some(known) if known.state == state => {}
+                Some(_) => {
+                    VERSIONS.set(&self.cx.db, &(self.id, kek.clone(), number), &version);
+                    self.warn(WarningKind::KekChangedByRestore { kek: kek.clone(), number });
+                }
+            }
         }
         Ok(())
     }
@@ -80,11 +95,15 @@ impl Walk<'_> {
         let KekChanged { cause, kek, number, event } = changed;
         match (&cause, event) {
             (None, KekEvent::Destroying | KekEvent::Destroyed) => {}
+            (None, KekEvent::DestructionCancelled) => {
+                self.warn(WarningKind::KekChangedByRestore { kek: kek.clone(), number });
+            }
             (Some(cause), _) => {
                 let matches_intent = |intent: &Intent| match KekSpec::from_bytes(&intent.content) {
                     Ok(KekSpec::Change(change)) => {
                         intent.action == Action::ChangeKek
                             && change_causes_event(change, event)
+                            && keeps_delay(intent, change, event)
                             && change.version() == Some(number)
                     }
                     _ => false,
@@ -167,6 +186,12 @@ impl Walk<'_> {
             self.ask(Question::Kek { kek, first });
         }
     }
+}
+
+/// The delay of a destruction cannot start before its intent is valid.
+fn keeps_delay(intent: &Intent, change: KekChange, event: KekEvent) -> bool {
+    let KekEvent::DestructionScheduled { at } = event else { return true };
+    change.delay_ms().is_some_and(|delay| intent.not_before.plus(delay) <= at.plus(CLOCK_TOLERANCE_MS))
 }
 
 fn change_causes_event(change: KekChange, event: KekEvent) -> bool {
