@@ -63,6 +63,9 @@ pub struct PeerRecord {
     /// is kept here because the peer replaces its copy at the next signature.
     #[prost(message, optional, tag = "9")]
     pub unchecked_entry: Option<SignedMessage>,
+    /// Only in the node's own record: its encoded notes on what a restore has left to do.
+    #[prost(bytes = "vec", tag = "10")]
+    pub restore_notes: Vec<u8>,
 }
 
 /// The parts of [`SignedState`] whose signatures verify.

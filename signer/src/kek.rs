@@ -295,8 +295,9 @@ pub fn with_first_version(
 }
 
 /// Returns the next write batch for a version whose destruction is due. The first event is [`KekEvent::Destroying`],
-/// and [`KekEvent::Destroyed`] follows once the HSM has destroyed it. Returns `None` if the version's state does not
-/// allow the event. The store rejects the batch while the KEK is frozen.
+/// and [`KekEvent::Destroyed`] follows once the HSM has destroyed it. A restored node may instead record
+/// [`KekEvent::DestructionCancelled`], at any time. Returns `None` if the version's state does not allow the event. The
+/// store rejects the batch while the KEK is frozen.
 pub fn destroy_batch(
     kek: &KeyName,
     version: &KekVersion,
@@ -305,7 +306,7 @@ pub fn destroy_batch(
     now: UnixMillis,
 ) -> Option<(WriteBatch, KekVersion)> {
     let is_due = !matches!(version.state, KekState::PendingDestruction { at } if now < at);
-    let to = version.state.after(event).filter(|_| is_due)?;
+    let to = version.state.after(event).filter(|_| is_due || event == KekEvent::DestructionCancelled)?;
     let number = version.number;
     let entry = boot.log_entry(now, EventBody::KekChanged(KekChanged { cause: None, kek: kek.clone(), number, event }));
     let change = KekWrite::Change { kek: kek.clone(), number, from: version.state, to, at: now };

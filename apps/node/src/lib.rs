@@ -25,7 +25,7 @@ pub mod timings;
 
 pub use boot::debug_build::debug_build_warning;
 pub use boot::memory::{prevent_swapping, swap_risk};
-pub use boot::restore::{RestoreReport, request_restore, restore};
+pub use boot::restore::{RestoreReport, accept_loss, request_restore, restore};
 pub use boot::store_move::{Destination, MoveReport, move_store};
 pub use boot::upgrade::downgrade_store;
 pub use boot::{

@@ -112,13 +112,21 @@ struct Args {
     /// Anything that was deleted after that backup is restored too.
     #[arg(long, requires = "restore")]
     restore_older: bool,
+    /// Continue without a backup that is newer than the store, and without missing keys, and exit.
+    ///
+    /// Later cards and KEK versions are lost, and cards that were deleted since can be used again. Prefer --restore. The
+    /// newer files are kept in a subfolder of the backup directory.
+    ///
+    /// This node must be stopped.
+    #[arg(long, group = "has_dry_run")]
+    accept_loss: bool,
     /// Move the node's store between SQLite and PostgreSQL, verify that no data was lost, and exit.
     ///
     /// The PostgreSQL database is configured under `[store]`. All replicas must be stopped.
-    #[arg(long, value_name = "ENGINE", conflicts_with_all = ["init", "check_config", "accept_restore", "lift_ban", "consent", "restore", "restore_request"])]
+    #[arg(long, value_name = "ENGINE", group = "has_dry_run", conflicts_with_all = ["init", "check_config", "accept_restore", "lift_ban", "consent", "restore", "restore_request"])]
     store_to: Option<Destination>,
-    /// With --store-to, check that the store can be moved, without moving it.
-    #[arg(long, requires = "store_to")]
+    /// With --store-to, check that the store can be moved, without moving it. With --accept-loss, only list the loss.
+    #[arg(long, requires = "has_dry_run")]
     dry_run: bool,
     /// With --store-to, print the result of the verification as JSON.
     #[arg(long, requires = "store_to")]
@@ -162,6 +170,7 @@ impl Args {
             ("a second --lift-ban", self.lift_ban.as_ref().is_some_and(|values| values.len() > 2)),
             ("--restore-request", self.restore_request.is_some()),
             ("--restore", self.restore.is_some()),
+            ("--accept-loss", self.accept_loss),
             ("--store-to", self.store_to.is_some()),
             ("--downgrade-store", self.downgrade_store),
             ("--completion", self.completion.is_some()),
@@ -356,6 +365,11 @@ async fn run_with_secrets(args: &Args, config: Config) -> anyhow::Result<()> {
     if let Some(to) = args.store_to {
         let report = tally_node::move_store(&config, to, args.dry_run).await?;
         return print_line(&if args.json { report.to_json().to_string() } else { report.text() });
+    }
+    if args.accept_loss {
+        let start = start_step(&config);
+        tally_node::accept_loss(config, args.dry_run).await?.iter().try_for_each(|line| print_line(line))?;
+        return if args.dry_run { Ok(()) } else { print_steps(&[start]) };
     }
     if let Some(out) = &args.restore_request {
         print_line(&format!("request {}", tally_node::request_restore(&config, out).await?))?;

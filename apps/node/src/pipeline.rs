@@ -17,6 +17,7 @@ pub use running::RunningRequest;
 pub use verify::{Call, Request};
 
 use crate::net::deadline;
+use crate::state::old_state;
 use futures_util::future::OptionFuture;
 use limits::home;
 use request::decisions;
@@ -120,6 +121,7 @@ pub async fn run<W: Work>(
         let intent = request.verified.intent();
         let guard = ctx.inflight.take(&intent.tenant, intent.request_id).await;
         deadline::check()?;
+        old_state::check_intent(ctx, intent)?;
         let _action_lock = W::prepare(feature, intent).await;
         let previous_result = request.or_log(request::stored_result(ctx, &request.verified)).await?;
         // The owner replica checks a follower's work when it commits the write batch. A repeated response has no write

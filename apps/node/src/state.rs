@@ -13,6 +13,7 @@ pub mod hsm_keys;
 pub mod inbox;
 pub mod keys;
 pub mod last_written;
+pub mod old_state;
 pub mod past_epochs;
 mod peer_calls;
 pub mod replicas;
@@ -113,6 +114,8 @@ pub struct Core {
     pub fences: Fences,
     /// Decides for which forwards this node's store is certain to be complete.
     pub restore_fence: restore_fence::RestoreFence,
+    /// Decides whether the store may serve this node's own keys, and destroy anything.
+    pub old_state: old_state::OldState,
     /// This node was restored from an older copy, and its peers' operators have not accepted it.
     pub is_fenced: AtomicBool,
     /// Whether this machine is new, and does not vote yet.
@@ -152,6 +155,7 @@ impl Core {
             is_fenced: AtomicBool::new(!fences.may_resume()),
             fences,
             restore_fence: restore_fence::RestoreFence::load(&*store, &config.name)?,
+            old_state: old_state::OldState::load(&*store, &config.name)?,
             outbound: Arc::default(),
             past_epochs: PastEpochs::default(),
             buckets: BucketCache::default(),

@@ -2404,7 +2404,7 @@ pub struct SearchRequestsResponse {
     #[prost(uint64, tag = "3")]
     pub behind_leaves: u64,
     /// The results are complete for requests that the node first saw after this time. Older requests have passed the
-    /// node's retention period. 0 if the node has its whole audit log.
+    /// node's retention period, or may be missing because its machine is new or was restored. 0 if neither applies.
     #[prost(uint64, tag = "4")]
     pub complete_since_ms: u64,
 }
@@ -2505,8 +2505,9 @@ pub struct GetReportResponse {
     /// The number of audit log entries that are not indexed yet. If it is not 0, all other fields are empty.
     #[prost(uint64, tag = "4")]
     pub behind_leaves: u64,
-    /// The node has single requests after this time, and only daily totals before it. A period that begins or ends on
-    /// such a day is extended to the whole day in UTC. 0 if the node has its whole audit log.
+    /// As in SearchRequestsResponse. Requests that have passed the retention period still count, from daily totals. A
+    /// period that begins or ends on such a day is extended to the whole day in UTC. The summary's remark says if the
+    /// period may lack requests.
     #[prost(uint64, tag = "5")]
     pub complete_since_ms: u64,
 }
@@ -3400,6 +3401,14 @@ pub struct ReadEventsRequest {
     /// The tenants whose events to return. Empty selects all.
     #[prost(string, repeated, tag = "4")]
     pub tenants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If true, cursors end with `@` and a hash of the last log entry read. A restored or replaced node refuses such a
+    /// cursor if it lacks that entry. Nodes of 0.3.0 ignore this field.
+    #[prost(bool, tag = "5")]
+    pub hashed_cursors: bool,
+    /// The part of a cursor after `@`, if `since` has only the part before it. Nodes of 0.3.0 accept a hashed cursor only
+    /// in these two parts, and do not check the hash.
+    #[prost(string, tag = "6")]
+    pub since_hash: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadEventsResponse {
@@ -4181,7 +4190,8 @@ pub struct BackupItem {
     /// The epoch of a share, or the version of any other key.
     #[prost(uint64, tag = "3")]
     pub version: u64,
-    /// `backed-up`, `missing`, or `cannot-leave` if the key cannot be exported from its HSM.
+    /// `backed-up`, `missing`, `cannot-leave` if the key cannot be exported from its HSM, or `lost` if the machine lacks
+    /// the key and its operator has accepted that.
     #[prost(string, tag = "4")]
     pub state: ::prost::alloc::string::String,
     /// The reason that the item is not backed up, and the action to take.
@@ -4645,6 +4655,9 @@ pub struct FetchKeyIdsResponse {
     /// The `tombstones_after` value for the next page. Empty if this is the last page.
     #[prost(bytes = "vec", tag = "4")]
     pub next_tombstones: ::prost::alloc::vec::Vec<u8>,
+    /// True if the peer was restored from an older copy, so that its own requests may be incomplete.
+    #[prost(bool, tag = "5")]
+    pub restored: bool,
 }
 /// A request ID that has been used.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9314,6 +9327,21 @@ pub struct GreetRequest {
     /// The digest of the last acceptance by the peer's operator that the caller has in its audit log.
     #[prost(bytes = "vec", tag = "4")]
     pub heard: ::prost::alloc::vec::Vec<u8>,
+    /// Asks for the next page of `home_keys`, after this name. Empty for the first page.
+    #[prost(string, optional, tag = "5")]
+    pub home_keys_after: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// An active KEK, token domain or HSM key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HomeKeyRecord {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The encoded envelope of the intent that created it.
+    #[prost(bytes = "vec", tag = "2")]
+    pub intent: ::prost::alloc::vec::Vec<u8>,
+    /// The encoded quorum certificate of its record.
+    #[prost(bytes = "vec", tag = "3")]
+    pub certificate: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GreetResponse {
@@ -9337,6 +9365,10 @@ pub struct GreetResponse {
     /// A signed message that the peer's operator has accepted the caller after it was restored from an older copy.
     #[prost(message, optional, tag = "4")]
     pub acceptance: ::core::option::Option<Statement>,
+    /// A page of the keys whose home node is the caller, by name. A restored caller may have forgotten some. An empty page
+    /// is the last.
+    #[prost(message, repeated, tag = "5")]
+    pub home_keys: ::prost::alloc::vec::Vec<HomeKeyRecord>,
 }
 /// Records that a node has signed, returned to it so that it can detect a rollback. A node that sees its own signature
 /// over state that it does not have was restored from an older copy. Only signed data counts as evidence.
@@ -9848,6 +9880,9 @@ pub struct AnnounceApprovalResponse {
     /// In response to a cancellation, true if the peer has released nothing for the request and never will.
     #[prost(bool, tag = "2")]
     pub never: bool,
+    /// With `never`, for a signing request: the epoch of its threshold key at the peer. Otherwise 0.
+    #[prost(uint32, tag = "3")]
+    pub key_epoch: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TellBundleRequest {

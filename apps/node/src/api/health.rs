@@ -15,7 +15,7 @@ pub use expiry::bundle as bundle_expiry;
 pub use monitor::monitor;
 
 use crate::api::visibility::Visibility;
-use crate::features::{archive, backup, bundle};
+use crate::features::{archive, backup, bundle, hsm_backup, kek};
 use crate::node::Node;
 use crate::state::replicas;
 use std::time::Instant;
@@ -36,7 +36,10 @@ pub fn evaluate(node: &Node, visibility: &Visibility) -> Vec<Finding> {
     found.extend(cluster::peers(node));
     found.extend(cluster::keys(node, visibility));
     found.extend(cluster::blocked_limits(node, visibility));
+    found.extend(hsm_backup::health::outdated(&node.hsm_backup));
     if visibility.sees_all() {
+        found.extend(hsm_backup::health::absent_keys(&node.hsm_backup));
+        found.extend(kek::held::findings(&node.kek));
         found.extend(machine::sinks(node));
         found.extend(replicas::findings(node));
         found.extend(archive::status::findings(&node.archiver));

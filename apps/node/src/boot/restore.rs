@@ -11,12 +11,13 @@ use super::store::WritableStore;
 use crate::config::{Config, Mode};
 use crate::features::backup::state::StoredBackup;
 use crate::features::hsm_backup;
+use crate::features::hsm_backup::loss::{self, Loss};
 use crate::features::log::checkpoint;
 use crate::node::Node;
 use anyhow::{Context as _, ensure};
 use std::path::Path;
 use std::sync::Arc;
-use tally_domain::Digest;
+use tally_domain::{Digest, KeyName};
 use tally_medium::BackupDir;
 use tally_ports::hsm::{Hsm, SealingKeyId};
 use tally_recovery::{Grant, KEY_FILE_MAX_BYTES, KeyBits, Label, PrivateKey};
@@ -43,7 +44,7 @@ struct RestoreContext {
 /// The result of a restore.
 #[derive(Debug, Default)]
 pub struct RestoreReport {
-    /// A message for each key that was restored or needed no action.
+    /// A message for each key that was restored, needed no action, or is not in this backup.
     pub succeeded: Vec<String>,
     /// A message for each key that could not be restored. One failure does not block the other keys.
     pub failed: Vec<String>,
@@ -118,6 +119,11 @@ pub async fn restore(
     shares::restore(&context, &mut report).await;
     restore_hsm_keys(&context, allow_older, &mut report).await;
     let node = context.node;
+    for name in loss::unaccepted_keys(&node.hsm_backup)? {
+        report
+            .succeeded
+            .push(format!("key {name}: MISSING; restore a backup that has it, or run `tallyd --accept-loss`"));
+    }
     checkpoint::note(&node.log).await.context("cannot sign an audit log checkpoint")?;
     if report.failed.is_empty() {
         BackupDir::at(&node.config.data_dir).destroy(REQUEST_FILE)?;
@@ -132,17 +138,36 @@ async fn restore_hsm_keys(
     report: &mut RestoreReport,
 ) {
     let own_backups: Vec<_> = files.iter().filter(|stored| stored.label.node == *node.name()).cloned().collect();
-    let outcomes =
-        match hsm_backup::restore::restore_all(&node.hsm_backup, backup_dir, &own_backups, grant, allow_older).await {
-            Ok(outcomes) => outcomes,
-            Err(error) => return report.failed.push(format!("{error:#}")),
-        };
-    for (name, outcome) in outcomes {
-        match outcome {
-            Ok(message) => report.succeeded.push(format!("key {name}: {message}")),
-            Err(error) => report.failed.push(format!("key {name}: {error:#}")),
-        }
+    let record = |name: &KeyName, outcome: anyhow::Result<String>| match outcome {
+        Ok(message) => report.succeeded.push(format!("key {name}: {message}")),
+        Err(error) => report.failed.push(format!("key {name}: {error:#}")),
+    };
+    let outcome =
+        hsm_backup::restore::restore_all(&node.hsm_backup, backup_dir, &own_backups, grant, allow_older, record).await;
+    report.failed.extend(outcome.err().map(|error| format!("{error:#}")));
+}
+
+/// Lets a stopped node continue without its newer backup and its missing keys. Returns the lines to print.
+///
+/// # Errors
+/// An error message for the operator.
+pub async fn accept_loss(config: Config, dry_run: bool) -> anyhow::Result<Vec<String>> {
+    let (node, ..) = boot(config, None).await?;
+    hsm_backup::restore::check_finished(&node.hsm_backup)?;
+    let loss = Loss::find(&node.hsm_backup)?;
+    let mut lines = loss.lines();
+    if lines.is_empty() {
+        lines.push(
+            "nothing to accept: the backup is no newer than the store, and the node knows of no missing key".into(),
+        );
+    } else if dry_run {
+        lines.push("dry run: nothing was accepted".into());
+    } else {
+        let kept = loss.accept(&node.hsm_backup).await?;
+        lines.push("the loss is accepted".into());
+        lines.extend(kept.map(|kept| format!("the newer files are kept in {}", kept.dir().display())));
     }
+    Ok(lines)
 }
 
 async fn request_key(config: &Config, hsm: &dyn Hsm) -> anyhow::Result<PrivateKey> {

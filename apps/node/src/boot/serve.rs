@@ -170,6 +170,7 @@ async fn serve(config: Config, owned: Option<WritableStore>) -> anyhow::Result<(
         .serve_with_incoming_shutdown(connections, ready_to_close(node.clone()));
     let server = tokio::spawn(server);
     catch_up_with_peers(&node).await;
+    hsm_backup::compare::at_startup(&node.hsm_backup).await;
     console::serve(&node).await?;
     // Health checks wait at the startup gate like other calls, so their status must be set before it opens.
     grpc::health::report(&node, &health).await;

@@ -107,6 +107,7 @@ pub async fn with_backup_dir<T: Send + 'static>(
 }
 
 fn write(ctx: &BackupContext, target: &BackupTarget, draft: Draft) -> anyhow::Result<StoredBackup> {
+    anyhow::ensure!(!ctx.backups.inventory().is_key_replaced, "the configured recovery key has been replaced");
     scan::prepare(ctx, target)?;
     let backup = on_wiped_stack(|| Backup::seal(draft, &target.key, now(), &mut fresh_rng()))?;
     let failpoints = [Failpoint::BACKUP, Failpoint::for_backup(backup.label.kind)];

@@ -188,6 +188,7 @@ impl Export {
     /// A running export is not evaluated again. It ends when anything that its permit rested on has changed.
     fn check_still_permitted(&self, ctx: &VaultContext) -> Result<(), Refusal> {
         ctx.check_can_participate()?;
+        crate::state::old_state::check_serves(ctx)?;
         ctx.freezes.ledger().check(&self.cleared.intent().key)?;
         if ctx.bundle().digest() != self.cleared.verified().bundle() {
             return Err(Reason::BundleMismatch.into());

@@ -8,6 +8,7 @@
 //! Each heartbeat also returns the recipient's own latest signatures to it. A node whose log lacks anything that they
 //! cover fences itself: it keeps running, but refuses to vote or sign.
 
+mod home_keys;
 mod rollback;
 
 use crate::clock::now;
@@ -47,6 +48,7 @@ pub struct HeartbeatContext {
     retirement: Arc<RetirementContext>,
     /// The last starts of this node before this one.
     earlier_starts: Vec<Start>,
+    home_keys: home_keys::HomeKeyLists,
 }
 
 extends!(HeartbeatContext, core: Core);
@@ -69,6 +71,7 @@ impl HeartbeatContext {
             log: log.clone(),
             retirement: retirement.clone(),
             earlier_starts,
+            home_keys: home_keys::HomeKeyLists::default(),
         })
     }
 }
@@ -134,6 +137,7 @@ async fn exchange(ctx: &Arc<HeartbeatContext>, peer: &NodeName) -> Result<Follow
         signed: Some(rollback::signatures_for(ctx, peer)?),
         lacks: lost_state.clone(),
         heard: logged_acceptance,
+        home_keys_after: ctx.home_keys.position(peer),
     };
     let response = match ctx.peers.call(peer, |mut p| async move { p.greet(request).await }).await {
         Ok(response) => response,
@@ -157,6 +161,7 @@ async fn exchange(ctx: &Arc<HeartbeatContext>, peer: &NodeName) -> Result<Follow
     if let Some(signed) = response.signed {
         rollback::check_own_signatures(ctx, peer, signed)?;
     }
+    home_keys::receive(ctx, peer, response.home_keys).await;
     rollback::log_acceptance(ctx, peer, response.acceptance).await?;
     let has_unreported_loss = ctx.fences.with_peer(peer, |state| {
         state.fences_without_proof = false;
@@ -232,6 +237,7 @@ pub async fn handle_heartbeat(
         },
         signed: seen_entries.map(|_| rollback::signatures_for(ctx, peer)).transpose()?,
         acceptance: rollback::acceptance(ctx, peer),
+        home_keys: home_keys::page(ctx, peer, request.home_keys_after)?,
         refusal,
         shares: ctx.shares.list_version(),
         key_ends: ctx.retirements.digest().0.to_vec(),

@@ -2,7 +2,12 @@
 //! `create` creates keys with a wrapped backup copy, `writer` writes the files, and `status` reports what is backed up.
 //! Without `[recovery]`, no request waits for a backup.
 
+mod catch_up;
+pub mod compare;
 pub mod create;
+pub mod health;
+mod install;
+pub mod loss;
 pub mod restore;
 mod state;
 mod status;
@@ -13,7 +18,7 @@ pub use writer::maintain;
 
 use crate::features::backup::BackupContext;
 use crate::state::disk::commit;
-use crate::state::{Core, extends};
+use crate::state::{Core, extends, old_state};
 use state::HsmBackups;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +27,7 @@ use tally_ports::hsm::KekId;
 use tally_ports::store::hsm_backup::BackupWrite;
 use tally_ports::store::tokens::Vault;
 use tally_ports::store::{Write, WriteBatch};
+use tally_recovery::hsm_backup::Machine;
 
 /// How long a request waits for its backup, which takes three small files. This is below the ten-second timeout of a
 /// tokenization call.
@@ -45,6 +51,10 @@ impl HsmBackupContext {
     /// The backup's lag, and the requests that wait for it.
     pub fn hsm_backups(&self) -> &HsmBackups {
         &self.hsm_backups
+    }
+
+    fn machine(&self) -> Machine {
+        Machine::new(self.boot.cluster.clone(), self.name().clone(), self.hsm.identity())
     }
 }
 
@@ -80,10 +90,12 @@ pub async fn wait_until_verified(ctx: &HsmBackupContext, kek: &KeyName, version:
 /// Fails early if the backup directory is unusable, so that an operation is not left half done.
 ///
 /// # Errors
-/// `BACKUP_FAILED`.
+/// `BACKUP_FAILED`, `STORE_OUTDATED`.
 pub fn check_backup_dir(ctx: &HsmBackupContext) -> Result<(), Refusal> {
     ctx.check_not_follower()?;
-    if ctx.backup.backups().inventory().fault.is_some() { Err(backup_failed_error(ctx)) } else { Ok(()) }
+    old_state::check_serves(ctx)?;
+    let inventory = ctx.backup.backups().inventory();
+    if inventory.fault.is_some() || inventory.is_key_replaced { Err(backup_failed_error(ctx)) } else { Ok(()) }
 }
 
 fn backup_failed_error(ctx: &HsmBackupContext) -> Refusal {

@@ -1,5 +1,6 @@
 //! Changes this node's KEKs. `wrap` uses the KEKs, and `maintain` does their background maintenance.
 
+pub mod held;
 pub mod maintain;
 mod state;
 pub mod wrap;
@@ -12,6 +13,7 @@ use crate::pipeline::state::Pipeline;
 use crate::pipeline::{self, ActionLock, Admitted, Call, RunningRequest, Work};
 use crate::randomness::fresh_rng;
 use crate::state::extends;
+use crate::state::old_state::HeldDestruction;
 use rand::Rng as _;
 use state::Keks;
 use std::sync::Arc;
@@ -31,6 +33,8 @@ pub struct KekContext {
     pipeline: Arc<Pipeline>,
     hsm_backup: Arc<HsmBackupContext>,
     keks: Keks,
+    /// Only these can come from a restored state, because a restore needs a stopped node.
+    pending_at_start: Vec<HeldDestruction>,
 }
 
 extends!(KekContext, pipeline: Pipeline);
@@ -38,10 +42,12 @@ extends!(KekContext, pipeline: Pipeline);
 impl KekContext {
     /// Loads the state from the store.
     pub fn load(pipeline: &Arc<Pipeline>, hsm_backup: &Arc<HsmBackupContext>) -> anyhow::Result<Arc<Self>> {
+        let keks = Keks::load(&*pipeline.store)?;
         Ok(Arc::new(Self {
             pipeline: pipeline.clone(),
             hsm_backup: hsm_backup.clone(),
-            keks: Keks::load(&*pipeline.store)?,
+            pending_at_start: held::pending(&keks),
+            keks,
         }))
     }
 

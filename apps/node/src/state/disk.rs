@@ -2,16 +2,18 @@
 //! fault injection see all of them.
 
 pub mod failpoint;
+pub mod restore_notes;
 pub(super) mod scheduler;
 
-use crate::state::Core;
 use crate::state::buckets::BatchReservations;
 use crate::state::replicas::{ForwardToOwner, Replication};
+use crate::state::{Core, old_state};
 use crate::telemetry::metrics::names;
 use failpoint::{Failpoint, Moment};
 use std::time::Instant;
 use tally_domain::reservation::ISSUED_AT_TOLERANCE_MS;
-use tally_domain::{Reason, Refusal};
+use tally_domain::{ExactReason, Reason, Refusal};
+use tally_ports::store::tokens::VaultWrite;
 use tally_ports::store::{Store, StoreError, Write, WriteBatch};
 
 /// The space that copies from peers leave free, or a tenth of a smaller disk. It holds 100,000 signatures.
@@ -41,6 +43,8 @@ pub enum CommitError {
     /// The batch contains a limit reservation whose time no peer's clock has reached. No peer would vote for it, and it
     /// would prune reservations that still count, which blocks the bucket until that time.
     ClockAhead,
+    /// The batch uses or changes a token domain, but the store is older than its backup, or may be.
+    StoreOutdated,
     /// This replica is a follower, and the owner did not confirm the batch.
     NotConfirmedByOwner,
     /// The store rejected the batch.
@@ -54,6 +58,7 @@ impl From<CommitError> for Refusal {
             CommitError::ClockAhead => {
                 Self::new(Reason::ClockSkew).with("detail", "this node's clock is ahead of the clocks of all its peers")
             }
+            CommitError::StoreOutdated => ExactReason::STORE_OUTDATED.into(),
             CommitError::NotConfirmedByOwner => ForwardToOwner.into(),
             CommitError::Store(error) => {
                 let refusal = Self::from(error.clone());
@@ -93,6 +98,11 @@ pub async fn write(ctx: &Core, mut batch: WriteBatch) -> Result<(), CommitError>
         |write: &Write| matches!(write, Write::Vote { .. } | Write::ReserveBudget { .. } | Write::Release { .. });
     if batch.writes.iter().any(is_binding) && ctx.check_not_fenced().is_err() {
         return Err(CommitError::Recovering);
+    }
+    // Likewise for streams of cards that were open when it found a newer backup.
+    let is_of_domain = |write: &Write| matches!(write, Write::Vault(write) if !matches!(write, VaultWrite::Backup(_)));
+    if batch.writes.iter().any(is_of_domain) && old_state::check_serves(ctx).is_err() {
+        return Err(CommitError::StoreOutdated);
     }
     if batch.writes.iter().any(|write| is_ahead_of_peers(ctx, write)) {
         return Err(CommitError::ClockAhead);

@@ -6,6 +6,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::KeyState;
+use tally_domain::roster::Roster;
 use tally_domain::{HsmKeyRecord, KeyName, Material, NodeName, Reason, Refusal, Tenant};
 use tally_ports::store::Store;
 
@@ -22,6 +23,12 @@ impl HsmKeyEntry {
     /// Active, and able to sign, once a majority of nodes has confirmed the key's name; pending until then.
     pub fn state(&self) -> KeyState {
         if self.certificate.is_some() { KeyState::Active } else { KeyState::Pending }
+    }
+
+    /// Whether the home node's present machine has created the key, as its signature in the certificate shows.
+    pub fn is_of_present_machine(&self, roster: &Roster) -> bool {
+        let mut signed_records = self.certificate.iter().flat_map(|certificate| &certificate.signed_records);
+        signed_records.any(|signed| HsmKeyRecord::verify(signed, roster).is_ok_and(|(by, _)| by == self.record.home))
     }
 
     /// Whether this is a token domain, which shares the namespace of keys but is not a key.

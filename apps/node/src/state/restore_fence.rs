@@ -39,7 +39,7 @@ impl RestoreFence {
 }
 
 /// Whether a majority of nodes, counting this one, has seen this start and found that the log has lost nothing.
-fn is_confirmed(ctx: &Core) -> bool {
+pub(super) fn is_confirmed(ctx: &Core) -> bool {
     is_majority(ctx, &ctx.restore_fence.confirmed_by.borrow())
 }
 
@@ -73,6 +73,11 @@ pub fn restored_since(ctx: &Core, not_before: UnixMillis) -> Option<UnixMillis> 
     ctx.fences.restored_at().max(ctx.restore_fence.backup_restored_at).filter(|at| may_predate(not_before, *at))
 }
 
+/// Identifies the last restore of the disk and the last one from a backup. Empty if there was neither.
+pub fn last_restores(ctx: &Core) -> Vec<u64> {
+    [ctx.fences.restored_at(), ctx.restore_fence.backup_restored_at].into_iter().flatten().map(|at| at.0).collect()
+}
+
 /// The write that records a restore from a backup.
 ///
 /// # Errors
@@ -82,7 +87,7 @@ pub fn backup_restored(ctx: &Core) -> Result<Write, Refusal> {
     Ok(Write::PeerState { node: ctx.name().clone(), state: record.encode_to_vec() })
 }
 
-fn own_record(store: &dyn Store, node: &NodeName) -> Result<PeerRecord, Refusal> {
+pub(super) fn own_record(store: &dyn Store, node: &NodeName) -> Result<PeerRecord, Refusal> {
     PeerRecord::decode(store.peer_state(node)?.unwrap_or_default().as_slice()).map_err(|_| Reason::Tampered.into())
 }
 

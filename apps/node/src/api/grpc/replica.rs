@@ -84,6 +84,7 @@ async fn commit(node: &Node, prepared: PreparedBatch) -> Option<()> {
     let (tenant, request) = prepared.request()?;
     let _guard = node.inflight().try_take(&tenant, request)?;
     node.check_can_participate().and_then(|()| cancel::check_not_cancelled(node, &tenant, request)).ok()?;
+    crate::state::old_state::check_serves(node).ok()?;
     let stored = node.store.request(&tenant, &request).ok()?;
     let has_result = stored.as_ref().is_some_and(|row| matches!(row.state, RequestState::Completed(_)));
     if has_result || ownership.replica().store.revision().ok()? != prepared.revision {

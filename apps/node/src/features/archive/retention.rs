@@ -3,6 +3,7 @@
 use super::ArchiveContext;
 use crate::clock::now;
 use crate::features::events;
+use crate::state::old_state;
 use prost::Message as _;
 use std::fmt;
 use tally_audit::event::Event;
@@ -45,8 +46,10 @@ impl fmt::Display for Hold {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Edition => f.write_str("dropping needs `edition = 3` in the policy bundle"),
-            Self::Archive => f.write_str("dropping needs an archive that is reachable and intact"),
-            Self::Recovering => f.write_str("the node is fenced, or has not finished state sync"),
+            Self::Archive => f.write_str("dropping needs an archive that has no fault"),
+            Self::Recovering => f.write_str(
+                "the node is fenced, has not finished state sync, or cannot rule out that its store is an older copy",
+            ),
             Self::Upgrade => f.write_str("the node is still converting its store after an upgrade"),
             Self::Clock => f.write_str("the clocks of a majority of nodes do not confirm the entries' age"),
             Self::Limit { id, window_ms } => write!(f, "limit {id} has a window of {}", format_duration(*window_ms)),
@@ -96,7 +99,7 @@ pub(super) fn general_holds(ctx: &ArchiveContext) -> Result<Vec<Hold>, Refusal> 
     let all = [
         (ctx.bundle().edition() < Edition::Three, Hold::Edition),
         (ctx.config.archive.is_none() || ctx.status.lock().damage.is_some(), Hold::Archive),
-        (ctx.check_can_participate().is_err(), Hold::Recovering),
+        (ctx.check_can_participate().is_err() || !old_state::is_confirmed_current(ctx), Hold::Recovering),
         (is_converting, Hold::Upgrade),
     ];
     Ok(all.into_iter().filter_map(|(applies, hold)| applies.then_some(hold)).collect())

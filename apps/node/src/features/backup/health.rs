@@ -32,7 +32,9 @@ pub fn findings(ctx: &BackupContext) -> Vec<Finding> {
     let (name, items, same_key) = (ctx.name(), status::items(ctx), peers::with_same_recovery_key(ctx));
     let missing = items.iter().filter(|(_, item)| matches!(item.state, BackupItemState::Missing { .. })).count();
     let inventory = ctx.backups.inventory();
-    let is_faulty = inventory.fault.is_some() || inventory.files.values().any(|(_, stored)| stored.is_err());
+    let is_faulty = inventory.fault.is_some()
+        || inventory.hsm_backup_fault.is_some()
+        || inventory.files.values().any(|(_, stored)| stored.is_err());
     let messages = [
         (missing > 0).then(|| format!("{name} has no backup of {missing} of its shares and keys")),
         is_faulty.then(|| format!("the backup directory of {name} has a fault")),

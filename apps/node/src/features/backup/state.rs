@@ -64,14 +64,25 @@ pub struct BackupItem {
 /// The backup state of an item. The variants are ordered worst first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BackupItemState {
+    /// The cluster records the key for this node, but this machine does not have it.
+    Absent { reason: &'static str },
     /// The item needs a backup and has none.
     Missing { reason: String },
     /// The item has no backup yet, but nothing has failed and the node is about to write it.
     Due { reason: &'static str },
     /// The HSM does not allow the key to be exported.
     NotExportable { reason: String },
+    /// The key is absent, and the operator has accepted that.
+    Lost,
     /// The backup file has been written and read back.
     BackedUp { created_at: UnixMillis },
+}
+
+impl BackupItemState {
+    /// Whether `tally recovery status` fails because of it.
+    pub fn is_missing(&self) -> bool {
+        matches!(self, Self::Absent { .. } | Self::Missing { .. } | Self::Due { .. })
+    }
 }
 
 /// A backup file that the node no longer needs, but that can still be decrypted.
@@ -115,6 +126,10 @@ pub struct BackupInventory {
     pub is_scanned: bool,
     /// The reason why the backup directory is unusable.
     pub fault: Option<String>,
+    /// Why KEKs, token domains and HSM keys are not being backed up.
+    pub hsm_backup_fault: Option<String>,
+    /// Whether the directory shows that a later recovery key has replaced the configured one.
+    pub is_key_replaced: bool,
     /// The receipt of the last drill (a test decryption of the backups), with its file's length and modification time.
     pub drill: (FileStamp, Option<Receipt>),
     /// The reason why the drill's receipt is unreadable. The drill then counts as failed.

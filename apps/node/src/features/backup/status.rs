@@ -50,18 +50,23 @@ pub fn report(ctx: &BackupContext, is_visible: impl Fn(&str) -> bool) -> v1::Get
         same_key_peers,
         faults: inventory
             .fault
-            .iter()
+            .as_ref()
+            .or(inventory.hsm_backup_fault.as_ref())
+            .into_iter()
             .chain(&inventory.drill_fault)
             .chain(unreadable)
             .take(LISTED_MAX)
             .cloned()
             .collect(),
         item_count: items.len() as u64,
-        missing_count: items
-            .iter()
-            .filter(|(_, item)| matches!(item.state, BackupItemState::Missing { .. } | BackupItemState::Due { .. }))
-            .count() as u64,
-        items: items.into_iter().take(LISTED_MAX).map(item_to_proto).collect(),
+        missing_count: items.iter().filter(|(_, item)| item.state.is_missing()).count() as u64,
+        // A card import waits for the item of its token domain, so those are never left out.
+        items: items
+            .into_iter()
+            .enumerate()
+            .filter(|(position, (kind, _))| *position < LISTED_MAX || *kind == BackupKind::Domain)
+            .map(|(_, item)| item_to_proto(item))
+            .collect(),
         old_count: old.len() as u64,
         old: old.into_iter().take(LISTED_MAX).collect(),
         drill: drill.map_or("", |drill| drill.outcome.as_str()).into(),
@@ -116,7 +121,8 @@ fn item_to_proto((kind, BackupItem { name, version, state }): (BackupKind, Backu
     let (state, reason, made_ms) = match state {
         BackupItemState::BackedUp { created_at } => ("backed-up", String::new(), created_at.0),
         BackupItemState::Missing { reason } => ("missing", reason, 0),
-        BackupItemState::Due { reason } => ("missing", reason.into(), 0),
+        BackupItemState::Absent { reason } | BackupItemState::Due { reason } => ("missing", reason.into(), 0),
+        BackupItemState::Lost => ("lost", "it is lost, and the node's operator has accepted that".into(), 0),
         BackupItemState::NotExportable { reason } => ("cannot-leave", reason, 0),
     };
     v1::BackupItem { kind: kind.as_str().into(), name, version, state: state.into(), why: reason, made_ms }

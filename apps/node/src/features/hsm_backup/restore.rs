@@ -1,11 +1,13 @@
-//! Restores the keys of a node's former machines onto this one, which is not serving. Every step is repeatable, and a
-//! key counts as restored only after the last.
+//! Restores the keys of a node's former machines, or this machine's own newer backup, while the node is stopped. Every
+//! step is repeatable, and a key counts as restored only after the last.
 //!
 //! A manifest is a machine's signed list of its key files. A key file holds the key's image (its rows in the store),
 //! which includes wrapped copies of its HSM keys. A token domain's cards are in further files, called pages. The grant,
 //! which the custodians issue, decrypts these files.
 
-use super::record;
+use super::compare::OwnBackup;
+use super::install::install;
+use super::{catch_up, record};
 use crate::clock::now;
 use crate::features::backup::state::StoredBackup;
 use crate::features::hsm_backup::HsmBackupContext;
@@ -13,13 +15,12 @@ use crate::state::disk::commit;
 use crate::state::restore_fence;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use prost::Message as _;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use tally_audit::event::{EventBody, HsmKeyRestored};
 use tally_domain::hsm_key::HsmKeyCertificate;
-use tally_domain::{Digest, HsmKeyRecord, KeyName, SecretBytes, UnixMillis};
+use tally_domain::{Digest, HsmKeyRecord, KeyName, UnixMillis};
 use tally_medium::BackupDir;
-use tally_ports::hsm::{HomeKey, KekId, KeyCheckValue};
-use tally_ports::store::hsm_backup::{BackupWrite, KeyCopy, KeyImage, VersionImage};
+use tally_ports::store::hsm_backup::{BackupWrite, SavedFile, VersionImage};
 use tally_ports::store::{HsmKeyRow, StateSyncWrite, Write, WriteBatch};
 use tally_recovery::hsm_backup::{self, KeyFile, Machine, Manifest, Reader};
 use tally_recovery::{BackupKind, Decryptor, RecoveryError};
@@ -30,10 +31,10 @@ const PROGRESS_PAGES: usize = 100;
 const OLDER_BACKUP_ADVICE: &str = "restoring it may bring back data that has since been deleted. Use the newest \
      backup directory; if there is none, add --restore-older";
 
-/// Test message, signed with a restored key. No client message has this prefix.
-const PROBE: &[u8] = b"tally/v1/backup-probe";
+const UNFINISHED: &str = "the creation of this key had not finished. If `tally key list` shows it as active, start \
+     this node once and restore again; otherwise, nothing depends on the key";
 
-/// A key's file in a former machine's manifest.
+/// A key's file in a manifest.
 #[derive(Clone, Copy)]
 struct ManifestEntry {
     file: Digest,
@@ -41,6 +42,8 @@ struct ManifestEntry {
     signed_at: UnixMillis,
     /// When the newest manifest of any former machine in the backup directory was created.
     newest_at: UnixMillis,
+    /// Whether the manifest is this machine's.
+    is_own: bool,
 }
 
 /// Where the newest backup of a key is.
@@ -50,7 +53,7 @@ enum Source {
     /// A former machine wrote the backup, but a later machine left no manifest and may have changed the key.
     PossiblyOutdated(ManifestEntry),
     /// This machine has backed the key up itself.
-    ThisMachine,
+    ThisMachine(ManifestEntry),
     /// A machine has left files of the key, and no manifest. An older machine's backup would undo its changes.
     WithoutManifest,
 }
@@ -67,19 +70,20 @@ pub fn check_finished(ctx: &HsmBackupContext) -> anyhow::Result<()> {
     }
 }
 
-/// Restores each key that former machines backed up, and returns the outcome for each. `allow_older` permits a backup
-/// that may not be the newest.
+/// Restores each key that the store lacks or has in an older state, and reports each outcome. `allow_older` permits a
+/// backup that may not be the newest.
 ///
 /// # Errors
-/// When a manifest is forged or outdated; nothing is restored then.
+/// When a manifest is forged or outdated; nothing is restored then. Also when the store is still behind its backup.
 pub async fn restore_all(
     ctx: &HsmBackupContext,
     backup_dir: &BackupDir,
     files: &[StoredBackup],
     decryptor: &dyn Decryptor,
     allow_older: bool,
-) -> anyhow::Result<Vec<(KeyName, anyhow::Result<String>)>> {
-    let this_machine = Machine::new(ctx.boot.cluster.clone(), ctx.name().clone(), ctx.hsm.identity());
+    mut report: impl FnMut(&KeyName, anyhow::Result<String>),
+) -> anyhow::Result<()> {
+    let this_machine = ctx.machine();
     let newest_at = newest_manifest(&this_machine, files);
     if let Some(configured_dir) =
         ctx.backup.backups().target().map(|target| &target.backup_dir).filter(|_| !allow_older)
@@ -100,30 +104,51 @@ pub async fn restore_all(
     }
     let by_digest: HashMap<_, _> = files.iter().map(|stored| (stored.digest, &stored.file)).collect();
     let find = |digest| backup_dir.read(by_digest.get(&digest)?).ok();
-    let (reader, mut outcomes) = (Reader { find: &find, decryptor }, Vec::new());
+    let reader = Reader { find: &find, decryptor };
+    let own = OwnBackup::read(ctx, backup_dir, files)?;
+    let is_behind = catch_up::is_needed(ctx, &own)?;
+    let mut has_caught_up = true;
+    let in_store: HashSet<_> = ctx.vault_store.tracked_keys()?.into_iter().map(|key| key.name).collect();
     let started: HashMap<_, _> = ctx.vault_store.restores()?.into_iter().map(|row| (row.name.clone(), row)).collect();
     for (name, source) in sources(ctx, backup_dir, files, newest_at)? {
         let outcome = match (source, started.get(&name)) {
+            (Source::ThisMachine(entry), row)
+                if is_behind && row.is_none_or(|row| !row.done || row.file != entry.file) =>
+            {
+                let started = row.map(|row| row.file).filter(|file| *file == entry.file);
+                restore_key(ctx, &reader, &name, entry, started, allow_older)
+                    .await
+                    .inspect_err(|_| has_caught_up = false)
+            }
             (_, Some(row)) if row.done && row.newest_manifest_at < newest_at => Err(anyhow!(
                 "the key was already restored from an older backup, and two backups cannot be merged: restore this \
                  backup on another new machine, from a copy that excludes this machine's files"
             )),
             (_, Some(row)) if row.done => reencrypt_copies(ctx, decryptor, &name, "restored before").await,
-            (Source::ThisMachine, _) => {
-                reencrypt_copies(ctx, decryptor, &name, "its newest backup is this machine's own").await
+            (Source::ThisMachine(_), None) if in_store.contains(&name) => {
+                reencrypt_copies(ctx, decryptor, &name, "unchanged, because this backup is no newer than the store")
+                    .await
+            }
+            (Source::ThisMachine(_), None) if !allow_older => {
+                Ok("not restored: only an earlier backup of this machine has it, which needs --restore-older".into())
             }
             (Source::WithoutManifest, _) => Err(RecoveryError::NoManifest { key: name.clone() }.into()),
             (Source::PossiblyOutdated(_), None) if !allow_older => Err(anyhow!(
                 "this backup may be outdated, because a later machine of this node left no backup: \
                  {OLDER_BACKUP_ADVICE}"
             )),
-            (Source::FormerMachine(manifest_entry) | Source::PossiblyOutdated(manifest_entry), row) => {
-                restore_key(ctx, &reader, &name, manifest_entry, row.map(|row| row.file)).await
+            (Source::FormerMachine(entry) | Source::PossiblyOutdated(entry) | Source::ThisMachine(entry), row) => {
+                restore_key(ctx, &reader, &name, entry, row.map(|row| row.file), allow_older).await
             }
         };
-        outcomes.push((name, outcome));
+        report(&name, outcome);
     }
-    Ok(outcomes)
+    ensure!(
+        has_caught_up,
+        "the node refuses calls for its KEKs, token domains and HSM keys until a restore brings back the rest, or \
+         `tallyd --accept-loss` gives it up"
+    );
+    if is_behind { catch_up::continue_after(ctx, own.generation).await } else { Ok(()) }
 }
 
 /// The time of the newest manifest from another machine, or 0 if there is none.
@@ -184,9 +209,9 @@ fn sources(
             continue;
         };
         for (name, file) in &manifest.keys {
-            let manifest_entry = ManifestEntry { file: *file, signed_at: manifest.created_at, newest_at };
+            let manifest_entry = ManifestEntry { file: *file, signed_at: manifest.created_at, newest_at, is_own };
             sources.entry(name.clone()).or_insert(match (is_own, skipped) {
-                (true, _) => Source::ThisMachine,
+                (true, _) => Source::ThisMachine(manifest_entry),
                 (false, true) => Source::PossiblyOutdated(manifest_entry),
                 (false, false) => Source::FormerMachine(manifest_entry),
             });
@@ -202,8 +227,9 @@ async fn restore_key(
     name: &KeyName,
     manifest_entry: ManifestEntry,
     started: Option<Digest>,
+    allow_older: bool,
 ) -> anyhow::Result<String> {
-    let ManifestEntry { file, signed_at, .. } = manifest_entry;
+    let ManifestEntry { file, signed_at, is_own, .. } = manifest_entry;
     ensure!(
         started.is_none_or(|started| started == file),
         "the restore of this key was started from another backup: use that backup to finish it"
@@ -213,11 +239,13 @@ async fn restore_key(
         if key.image.retired || ctx.retirements.get(name).is_some() {
             return Ok("not restored: it is retired".into());
         }
-        let batch = name_registration_batch(ctx, &key)?.context(
-            "the creation of this key had not finished. If `tally key list` shows it as active, start this node \
-             once and restore again; otherwise, nothing depends on the key",
-        )?;
+        let Some(batch) = name_registration_batch(ctx, &key)? else {
+            // A machine keeps backing up such a key, so an error would keep the store from ever catching up.
+            ensure!(is_own, UNFINISHED);
+            return Ok(format!("not restored: {UNFINISHED}"));
+        };
         reader.pages(&key).try_for_each(|page| page.map(drop))?;
+        catch_up::check_continues_store(ctx, reader, &key, allow_older)?;
         begin(ctx, reader.decryptor, &key, manifest_entry, batch).await?;
     }
     for (done, page) in (1..).zip(reader.pages(&key)) {
@@ -226,12 +254,22 @@ async fn restore_key(
             tracing::info!(domain = %name, done, pages = key.image.pages.len(), "restoring cards");
         }
     }
-    let writes = vec![BackupWrite::Restored(name.clone()).into(), restore_fence::backup_restored(ctx)?];
+    let mut writes = vec![BackupWrite::Restored(name.clone()).into(), restore_fence::backup_restored(ctx)?];
+    if is_own {
+        // The next manifest replaces this one, and must list the key before all of its cards are written again.
+        let key = Some(SavedFile { digest: file, changes: 0 });
+        writes.push(BackupWrite::Saved { name: name.clone(), pages: Vec::new(), key }.into());
+    }
     commit(ctx, WriteBatch { writes, log_entries: Vec::new() }).await?;
     hsm_backup::check_recovery_key(&key.image, reader.decryptor.id())?;
     let lost = hsm_backup::keys_without_backup(&key.image);
-    let lost = if lost.is_empty() { String::new() } else { format!("; LOST, without a copy: {}", lost.join(", ")) };
-    Ok(format!("{} as of {signed_at}{lost}", if key.live_keys.is_empty() { "stays destroyed" } else { "restored" }))
+    let verdict = if is_own { "usable only if this HSM has created it" } else { "LOST" };
+    let lost =
+        if lost.is_empty() { String::new() } else { format!("; {verdict}, without a copy: {}", lost.join(", ")) };
+    let outcome = if key.live_keys.is_empty() { "stays destroyed" } else { "restored" };
+    let is_pending = |version: &VersionImage| version.destroy_at.is_some();
+    let held = if key.image.versions.iter().any(is_pending) { "; its pending destructions are held" } else { "" };
+    Ok(format!("{outcome} as of {signed_at}; any later cards, versions and deletions are lost{held}{lost}"))
 }
 
 /// Returns the write batch that registers the key's name here, which is empty if it is already registered. Returns
@@ -264,37 +302,6 @@ fn name_registration_batch(
     Ok(Some(WriteBatch { writes, log_entries: vec![ctx.log_entry(EventBody::HsmKeyActive { certificate })] }))
 }
 
-/// Installs in the HSMs each `wanted` copy that is encrypted to the grant's recovery key. Returns the image with those
-/// copies under this node's recovery key, and the KEKs wrapped under its transfer key.
-async fn install(
-    ctx: &HsmBackupContext,
-    decryptor: &dyn Decryptor,
-    key: &KeyFile,
-    wanted: impl Fn(&KeyCopy) -> bool,
-) -> anyhow::Result<(Box<KeyImage>, Vec<(KekId, Vec<u8>)>)> {
-    let recovery_key = &ctx
-        .backup
-        .backups()
-        .target()
-        .context("the node needs a [recovery] section in its configuration to restore this key")?
-        .key;
-    let (mut image, mut standby_copies) = (Box::new(key.image.clone()), Vec::new());
-    for copy in image.copies.iter_mut().filter(|copy| copy.recovery_key == decryptor.id().0 && wanted(copy)) {
-        let live = key
-            .live_keys
-            .iter()
-            .find(|live| copy.object == live.object())
-            .context("the backup file contains a copy that matches none of its live keys")?;
-        let carrier_key = decryptor.decrypt(&copy.carrier)?;
-        if recovery_key.id() != decryptor.id() {
-            (copy.recovery_key, copy.carrier) =
-                (recovery_key.id().0.to_vec(), recovery_key.encrypt(carrier_key.expose())?);
-        }
-        standby_copies.extend(install_in_hsms(ctx, key, *live, carrier_key, copy).await?);
-    }
-    Ok((image, standby_copies))
-}
-
 /// Installs the keys in the HSMs, then stores everything except the cards.
 async fn begin(
     ctx: &HsmBackupContext,
@@ -316,45 +323,4 @@ async fn begin(
             .into(),
     );
     Ok(commit(ctx, batch).await?)
-}
-
-/// Installs one key in the primary and standby HSMs, and checks it against the record. For a KEK with a standby,
-/// returns it wrapped under the transfer key.
-async fn install_in_hsms(
-    ctx: &HsmBackupContext,
-    file: &KeyFile,
-    key: HomeKey,
-    carrier: SecretBytes,
-    copy: &KeyCopy,
-) -> anyhow::Result<Option<(KekId, Vec<u8>)>> {
-    const STANDBY_REJECTED: &str = "the standby HSM did not accept the key";
-    let installed = ctx.hsm.restore_key(key, carrier, copy.wrapped.clone()).await?;
-    let recorded =
-        file.image.versions.iter().find(|version| version.object == copy.object).and_then(VersionImage::read);
-    // An HSM that generates its own IVs cannot compute a check value, and returns zeros.
-    let nonzero = |value: Option<KeyCheckValue>| value.filter(|value| value.0 != [0; 3]);
-    let check_values = nonzero(recorded.map(|version| version.check_value)).zip(nonzero(installed.check_value));
-    ensure!(
-        check_values.is_none_or(|(recorded, restored_value)| recorded == restored_value),
-        "the key restored to the HSM has another check value than the one recorded in the backup"
-    );
-    match (key, installed.wrapped_for_standby) {
-        (HomeKey::Kek(id), Some(standby_copy)) => {
-            let standby_value = ctx.hsm.replicate_kek(id, standby_copy.clone()).await.context(STANDBY_REJECTED)?;
-            ensure!(Some(standby_value) == installed.check_value, STANDBY_REJECTED);
-            return Ok(Some((id, standby_copy)));
-        }
-        (HomeKey::Vault(key), Some(standby_copy)) => {
-            ctx.hsm.replicate_vault_key(key, standby_copy).await.context(STANDBY_REJECTED)?
-        }
-        (HomeKey::Signing(id, scheme), _) => {
-            let probe = Digest::of(PROBE).0;
-            let signature = ctx.hsm.sign(id, scheme, probe.to_vec()).await?;
-            let verifies =
-                file.record.exact_public_key().is_some_and(|public| public.verify(&probe, &signature).is_ok());
-            ensure!(verifies, "a test signature by the key restored to the HSM does not match the recorded public key");
-        }
-        (HomeKey::Kek(_) | HomeKey::Vault(_), None) => {}
-    }
-    Ok(None)
 }

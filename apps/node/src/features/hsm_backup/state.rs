@@ -2,6 +2,7 @@
 
 use crate::clock::now;
 use parking_lot::Mutex;
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tally_domain::{KeyName, UnixMillis};
 use tokio::sync::{Notify, oneshot};
@@ -14,6 +15,8 @@ pub type Waiter = (KeyName, oneshot::Sender<()>);
 pub struct HsmBackups {
     waiting: Mutex<Vec<Waiter>>,
     complete_at: AtomicU64,
+    /// Whether this machine has each active key of this node. Only a restore changes that, while the node is stopped.
+    pub(super) is_present: Mutex<HashMap<KeyName, bool>>,
     /// Wakes the task.
     pub wake: Notify,
 }

@@ -4,6 +4,7 @@
 //! A drill is a test decryption of the backups. A grant is the file with which custodians let a node decrypt its
 //! backups. A manifest is a machine's signed list of its backup files.
 
+use super::loss;
 use super::writer::BackupWriter;
 use crate::features::backup::state::{BackupItem, BackupItemState, ObsoleteBackup, StoredBackup};
 use std::collections::HashSet;
@@ -41,6 +42,8 @@ pub struct DomainFacts {
 /// Publishes the backup task's current state to the node's status.
 pub(super) fn report(writer: &BackupWriter) {
     let ctx = &writer.ctx;
+    ctx.backup.backups().inventory().hsm_backup_fault.clone_from(&writer.fault);
+    let absent = loss::absent_keys(ctx);
     let mut former_files = ctx.backup.backups().files();
     former_files.retain(|stored| is_hsm_backup(stored.label.kind) && !writer.is_own_file(stored));
     let mut home_keys = ctx.hsm_keys.all();
@@ -50,7 +53,11 @@ pub(super) fn report(writer: &BackupWriter) {
         let item = |record: &HsmKeyRecord| BackupItem {
             name: record.name.to_string(),
             version: writer.facts.last_kek_version(&record.name).map_or(1, |number| number.0.into()),
-            state: state(writer, record, &former_files),
+            state: match &absent {
+                Ok(absent) if absent.contains(&record.name) => absent_state(writer, &record.name, &former_files),
+                Ok(_) => state(writer, record),
+                Err(error) => BackupItemState::Missing { reason: error.to_string() },
+            },
         };
         let items = home_keys.iter().map(|entry| &*entry.record).filter(|record| backup_kind(record) == kind).map(item);
         ctx.backup.backups().report(kind, items.collect(), Vec::new());
@@ -64,7 +71,20 @@ fn domain(writer: &BackupWriter, record: &HsmKeyRecord) -> Option<DomainFacts> {
     writer.facts.domain(&TokenDomain { tenant: record.tenant.clone(), name })
 }
 
-fn state(writer: &BackupWriter, record: &HsmKeyRecord, former_files: &[StoredBackup]) -> BackupItemState {
+fn absent_state(writer: &BackupWriter, name: &KeyName, former_files: &[StoredBackup]) -> BackupItemState {
+    if loss::is_accepted(&writer.ctx, name) {
+        return BackupItemState::Lost;
+    }
+    let is_restored = writer.tracked_keys.iter().any(|key| key.name == *name);
+    let reason = if !is_restored && former_files.iter().any(|stored| stored.label.name == name.as_str()) {
+        "it is not on this machine, but in an earlier backup: stop the node, and run `tallyd --restore`"
+    } else {
+        "it is not on this machine: stop the node, and restore a backup that has it, or run `tallyd --accept-loss`"
+    };
+    BackupItemState::Absent { reason }
+}
+
+fn state(writer: &BackupWriter, record: &HsmKeyRecord) -> BackupItemState {
     let (name, kind) = (&record.name, backup_kind(record));
     let missing = |reason: &str| BackupItemState::Missing { reason: reason.into() };
     if writer.ctx.backup.backups().target().is_none() {
@@ -76,15 +96,12 @@ fn state(writer: &BackupWriter, record: &HsmKeyRecord, former_files: &[StoredBac
     let Some(complete) = writer.complete_backups.get(name) else {
         let is_due = !writer.ctx.backup.backups().inventory().is_scanned
             || writer.tracked_keys.iter().any(|key| key.name == *name);
-        return match kind {
-            _ if is_due => BackupItemState::Due { reason: "the node is writing it" },
-            _ if former_files.iter().any(|stored| stored.label.name == name.as_str()) => {
-                missing("it is in the backup of a former machine: stop the node, and run `tallyd --restore`")
-            }
-            BackupKind::HsmSigningKey => BackupItemState::NotExportable {
+        return if is_due || kind != BackupKind::HsmSigningKey {
+            BackupItemState::Due { reason: "the node is writing it" }
+        } else {
+            BackupItemState::NotExportable {
                 reason: format!("the HSM that created it cannot export it: {SUCCESSOR_ADVICE}"),
-            },
-            _ => missing("it is not on this machine, nor in the backup directory"),
+            }
         };
     };
     if let Err(RecoveryError::FormerKey { needed }) = &complete.recovery_key_check {

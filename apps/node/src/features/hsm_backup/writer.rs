@@ -5,6 +5,7 @@
 //! of its pages. The manifest is this machine's signed list of key files, and its generation number increases with each
 //! version.
 
+use super::compare::{self, NEWER_REMEDY};
 use super::{KeyFacts, record, status};
 use crate::clock::now;
 use crate::features::backup;
@@ -12,6 +13,7 @@ use crate::features::backup::state::StoredBackup;
 use crate::features::hsm_backup::HsmBackupContext;
 use crate::features::hsm_backup::state::Waiter;
 use crate::randomness::fresh_rng;
+use crate::state::old_state::{self, StoreAge};
 use crate::telemetry::metrics::names;
 use crate::timings::{Task, timings};
 use anyhow::{Context as _, ensure};
@@ -76,7 +78,7 @@ pub(super) struct BackupWriter {
 /// Backs up until the runtime ends.
 pub async fn maintain(ctx: Arc<HsmBackupContext>, facts: Arc<dyn KeyFacts>) {
     let mut writer = BackupWriter {
-        machine: Machine::new(ctx.boot.cluster.clone(), ctx.name().clone(), ctx.hsm.identity()),
+        machine: ctx.machine(),
         ctx: ctx.clone(),
         facts,
         tracked_keys: Vec::new(),
@@ -161,28 +163,22 @@ impl BackupWriter {
     }
 
     /// Fails if the backup directory is newer than the store, because it then holds the only copy of data that the
-    /// store has lost. Key files carry the generation too, so a missing or unreadable manifest does not hide this.
+    /// store has lost.
     async fn check_not_newer_than_store(&self) -> anyhow::Result<()> {
-        let manifest = self.ctx.backup.backups().find(&self.machine.manifest_label());
-        if manifest.as_ref().zip(self.last_manifest.as_ref()).is_some_and(|(stored, (last, _))| stored.digest == *last)
-        {
-            return Ok(());
+        let backups = self.ctx.backup.backups();
+        let manifest = backups.find(&self.machine.manifest_label());
+        if manifest.zip(self.last_manifest.as_ref()).is_none_or(|(stored, (last, _))| stored.digest != *last) {
+            compare::with_inventory(&self.ctx).await?;
         }
-        let key_files =
-            self.own_files().filter(|stored| !matches!(stored.label.kind, BackupKind::Manifest | BackupKind::Cards));
-        let mut generation = key_files.map(|stored| stored.label.version).max().unwrap_or(0);
-        if let Some(stored) = manifest {
-            let file =
-                backup::with_backup_dir(&self.ctx.backup, move |_, target| Ok(target.backup_dir.read(&stored.file)?))
-                    .await?;
-            generation = generation.max(Manifest::verify(&file).map_or(0, |(_, manifest)| manifest.generation));
-        }
+        let files = backups.files();
+        let key_check = compare::check_recovery_key_is_latest(&self.ctx, &files);
+        backups.inventory().is_key_replaced = key_check.is_err();
+        key_check?;
         ensure!(
-            generation <= self.ctx.vault_store.backup_generation()?,
-            "the backup is newer than this node's database and was left unchanged: restore it on a new machine, or \
-             give this node an empty backup directory to continue without the later changes"
+            old_state::store_age(&self.ctx) != StoreAge::Outdated,
+            "the backup is newer than this node's database and was left unchanged: {NEWER_REMEDY}"
         );
-        Ok(())
+        compare::record_current(&self.ctx, &files).await
     }
 
     /// Writes a key's changed pages, and then the key file if no changed pages remain.

@@ -2,13 +2,14 @@
 //! HSM. A frozen KEK is skipped until the freeze is lifted.
 
 use crate::clock::now;
-use crate::features::kek::KekContext;
 use crate::features::kek::state::StandbyCopy;
+use crate::features::kek::{KekContext, held};
 use crate::state::backoff::Backoff;
 use crate::state::disk::commit;
+use crate::state::old_state;
 use std::sync::Arc;
 use std::time::Instant;
-use tally_domain::{KekEvent, KekState, KekVersion, KeyName, Refusal};
+use tally_domain::{Edition, KekEvent, KekState, KekVersion, KeyName, Refusal};
 use tally_ports::hsm::HsmError;
 use tally_signer::kek::destroy_batch;
 
@@ -28,15 +29,23 @@ impl KekMaintenance {
         if self.destruction_backoff.is_due(Instant::now()) {
             self.destroy_due(ctx).await;
         }
-        if self.replication_backoff.is_due(Instant::now()) {
+        // An older state would give the standby HSM keys that were destroyed since.
+        let may_be_old = ctx.check_not_fenced().is_err() || old_state::check_serves(ctx).is_err();
+        if !may_be_old && self.replication_backoff.is_due(Instant::now()) {
             self.replicate_pending(ctx).await;
         }
     }
 
     async fn destroy_due(&mut self, ctx: &Arc<KekContext>) {
+        // In this order: the heartbeats that confirm this start have already told the node of a restore.
+        let agreed = old_state::time_for_destruction(ctx);
+        if let Err(refusal) = hold_after_restore(ctx).await {
+            return tracing::warn!(%refusal, "cannot record the destructions that a restore holds; retrying");
+        }
+        let Some(agreed) = agreed else { return };
         for (kek, version) in ctx.keks.all() {
             let due = match version.state {
-                KekState::PendingDestruction { at } => at <= now(),
+                KekState::PendingDestruction { at } => at <= agreed && !held::is_held(ctx, &version),
                 KekState::Destroying => true,
                 KekState::Enabled | KekState::Disabled | KekState::Destroyed => false,
             };
@@ -74,6 +83,26 @@ impl KekMaintenance {
             }
         }
     }
+}
+
+/// Holds the destructions of a restored state. From edition 4, also cancels them.
+async fn hold_after_restore(ctx: &Arc<KekContext>) -> Result<(), Refusal> {
+    held::update(ctx).await?;
+    if ctx.bundle().edition() < Edition::Four {
+        return Ok(());
+    }
+    for (kek, version) in ctx.keks.all() {
+        if version.state.destroy_at().is_some()
+            && held::is_held(ctx, &version)
+            && ctx.freezes.ledger().check(&kek).is_ok()
+        {
+            // The store refuses the change if a client has changed the version meanwhile.
+            let _change_guard = ctx.keks.change_lock().await;
+            apply_event(ctx, &kek, version, KekEvent::DestructionCancelled).await?;
+            tracing::warn!(%kek, version = %version.number, "after a restore, the KEK version is disabled instead of destroyed");
+        }
+    }
+    Ok(())
 }
 
 /// Destroys a version. Records that the destruction is irreversible, destroys the key in every HSM, and records

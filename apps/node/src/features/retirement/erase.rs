@@ -6,6 +6,7 @@ use crate::features::retirement::gossip::own_record;
 use crate::features::shares::cleanup;
 use crate::net::wire::{self, reply};
 use crate::state::disk::commit;
+use crate::state::old_state;
 use crate::state::retirements::RetiredKey;
 use crate::timings::{Task, timings};
 use std::sync::Arc;
@@ -21,7 +22,8 @@ use tally_proto::v1;
 pub async fn maintain(ctx: Arc<RetirementContext>) {
     loop {
         let mut pause = timings().erase;
-        for retired in ctx.retirements.all() {
+        let may_destroy = old_state::time_for_destruction(&ctx).is_some();
+        for retired in ctx.retirements.all().into_iter().filter(|_| may_destroy) {
             if let Err(refusal) = erase(&ctx, &retired.vote.key).await
                 && refusal.reason != Reason::Frozen
             {

@@ -2,10 +2,10 @@
 //! sealing keys and copies request IDs. Outstanding work is read from the store, so it survives a restart.
 
 use super::{repair, request_ids};
-use crate::clock::now;
 use crate::features::shares::{SharesContext, epochs};
 use crate::net::wire::reply;
 use crate::state::disk::commit;
+use crate::state::old_state;
 use crate::timings::{Task, timings};
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,11 +52,13 @@ async fn process_key(
         epochs::catch_up(ctx, ctx.peers.by_reachability(), key).await;
     }
     let mut is_done = !is_behind();
+    let agreed = old_state::time_for_destruction(ctx);
     for EpochRow { record, state } in ctx.store.key_epochs(key)? {
         match state {
             EpochState::Prepared { request, expires_at, .. } => {
                 is_done = false;
-                if expires_at < now() || ctx.store.cancellation(&record.tenant, &request)?.is_some() {
+                let Some(agreed) = agreed else { continue };
+                if expires_at < agreed || ctx.store.cancellation(&record.tenant, &request)?.is_some() {
                     // A restored node may have lost its vote for this share, so check with a quorum before discarding
                     // it.
                     let peers_in_sync = epochs::catch_up(ctx, ctx.peers.by_reachability(), key).await;
@@ -73,6 +75,9 @@ async fn process_key(
             }
             _ => {}
         }
+    }
+    if agreed.is_none() {
+        return Ok(false);
     }
     erase_old(ctx, key).await.map(|()| is_done)
 }

@@ -11,6 +11,7 @@ use crate::features::vault::state::LoadedDomain;
 use crate::net::wire::reply;
 use crate::state::backoff::Backoff;
 use crate::state::disk::commit;
+use crate::state::old_state;
 use crate::timings::{Task, timings};
 use std::sync::Arc;
 use std::time::Instant;
@@ -61,6 +62,10 @@ pub async fn run_maintenance(ctx: Arc<VaultContext>) {
 }
 
 async fn round(ctx: &Arc<VaultContext>) -> Result<(), Refusal> {
+    // A rotation waits too, because it replaces rows and may end by destroying keys.
+    if old_state::time_for_destruction(ctx).is_none() {
+        return Ok(());
+    }
     destroy_marked_keys(ctx).await?;
     for row in ctx.vaults.store.token_domains()? {
         let Some(key_name) = home_key_name(ctx, &row.domain) else { continue };

@@ -65,6 +65,14 @@ impl ExactReason {
                    it has not reached a majority of nodes since it started. Retry when they are running.",
     };
 
+    /// The home node's store is older than its backup, or may be. The metadata has `node`.
+    pub const STORE_OUTDATED: Self = Self {
+        code: "STORE_OUTDATED",
+        category: Reason::Recovering,
+        sentence: "The home node was restored from an older copy, and its backup is newer or cannot be read. It uses no \
+                   KEK, token domain or HSM key until its operator has followed docs/runbooks/restore.md.",
+    };
+
     /// The route needs the card's CVV, and the home node does not hold it.
     pub const CVV_MISSING: Self = Self {
         code: "CVV_MISSING",
@@ -208,6 +216,7 @@ impl ExactReason {
         Self::NO_PROOF,
         Self::NOT_COSIGNED,
         Self::LOG_UNCONFIRMED,
+        Self::STORE_OUTDATED,
         Self::CVV_MISSING,
         Self::CARD_INCOMPLETE,
         Self::CARD_CHANGED,

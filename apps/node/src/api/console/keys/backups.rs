@@ -48,7 +48,9 @@ impl<'a> BackupStates<'a> {
         let mut home_keys = HashMap::new();
         for item in inventory.reported.values().flat_map(|(items, _)| items) {
             let state = match item.state {
-                BackupItemState::Missing { .. } => BackupState::Missing,
+                BackupItemState::Absent { .. } | BackupItemState::Lost | BackupItemState::Missing { .. } => {
+                    BackupState::Missing
+                }
                 BackupItemState::Due { .. } => BackupState::Due,
                 BackupItemState::NotExportable { .. } => BackupState::NotExportable,
                 BackupItemState::BackedUp { .. } => BackupState::BackedUp,
