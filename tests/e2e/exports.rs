@@ -76,12 +76,19 @@ async fn export_from_archives_is_extended_despite_a_kill_and_broken_connections(
     link.closes.store(true, SeqCst);
     cluster.run_text(0, export);
     assert!(link.interruptions.load(SeqCst) > 1 && read("logs").starts_with(&whole));
-    cluster.run_text(0, "tally audit verify logs --bundle policy");
+    let verified = cluster.run_json(0, "tally audit verify logs --bundle policy");
 
     for i in 0..3 {
         cluster.archive_log(i).await;
     }
     (0..3).for_each(|i| cluster.kill(i));
+    cluster.run_text(5, "tally audit export --out logs");
+    let outdated = cluster.run_json(0, "tally audit verify logs --bundle policy");
+    for i in 0..3 {
+        assert_eq!(verified["logs"][i]["export_incomplete"], false);
+        assert_eq!(outdated["logs"][i]["export_incomplete"], true);
+        assert_eq!(outdated["logs"][i]["exported_ms"], verified["logs"][i]["exported_ms"].as_u64().unwrap());
+    }
     let encrypted = format!("tally audit verify {} --bundle policy", cluster.archive_dir(0).display());
     assert!(cluster.run_json(2, &encrypted).to_string().contains("decrypt it with `tally-recover archive`"));
     cluster.run_text(0, &recover("offline"));

@@ -119,6 +119,10 @@ impl Archive {
             format!("entries {first} to {last} have no valid seal: the node was still writing them, or it was lost")
         }));
         let (entries, added, archived_at) = (exported.entries, exported.added, history.written_at);
+        if problems.is_empty() {
+            // An export from the node may be ahead of the archive.
+            exported.finish((entries == history.size).then_some(archived_at))?;
+        }
         let verdict = if problems.is_empty() { "" } else { "INCOMPLETE: " };
         let mut lines = vec![format!("{verdict}{entries} entries ({added} new), last archived at {archived_at}")];
         lines.extend(problems.iter().cloned().chain(warnings.iter().map(|warning| format!("warning: {warning}"))));

@@ -6,8 +6,10 @@
 
 mod error;
 mod files;
+mod record;
 
 pub use error::{Conflict, ExportError};
+pub use record::{ExportRecord, begin_all};
 
 use crate::Attachment;
 use crate::claim::Claim;
@@ -76,6 +78,7 @@ impl LogExport {
         let staging = BufWriter::with_capacity(files::BUFFER_BYTES, staging);
         let (committed, log) = (Position::default(), Frontier::new());
         let mut export = Self { dir, checkpoint: None, committed, staging_path, staging, log };
+        record::begin_if_exported(&export.dir)?;
         export.load()?;
         Ok(export)
     }
@@ -205,6 +208,7 @@ impl LogExport {
         if self.checkpoint.is_none() || self.log.size() > self.committed() {
             files::create_dir(&self.dir).at(&self.dir)?;
             let entries = self.lock_entries()?;
+            record::begin(&self.dir)?;
             self.append(entries, note).at(&self.dir)?;
         }
         Ok(Exported { dir: self.dir.clone(), entries: self.log.size(), added: self.log.size() - self.committed() })

@@ -4,6 +4,7 @@
 //! signature. A finding is a fault that makes verification fail.
 
 pub mod export;
+mod export_records;
 mod progress;
 mod render;
 mod transcript;
@@ -32,7 +33,8 @@ pub enum Audit {
     /// Verify exported audit logs offline.
     ///
     /// The command checks each log separately, and then checks the logs against each other. It exits with code 1 if it
-    /// finds a problem.
+    /// finds a problem, or if an export has found a conflict. It prints the time of each log's export, and warns if the
+    /// last export failed.
     Verify(Verify),
     /// Verify the proof of one signature offline.
     ///
@@ -48,7 +50,11 @@ impl Audit {
     /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, printer: Printer) -> anyhow::Result<CommandOutput> {
         match self {
-            Self::Export { out } => Ok(export::render(&export::export(&profile.client()?, &out).await?)),
+            Self::Export { out } => {
+                // An unusable profile is a failed export too.
+                tally_archive::export::begin_all(&out);
+                Ok(export::render(&export::export(&profile.client()?, &out).await?))
+            }
             Self::Verify(verify) => verify.run(printer),
             Self::Proof(check) => check.run(),
             Self::Origin => Ok(crate::witness::origins(&profile.client()?).await),

@@ -51,3 +51,28 @@ fn a_node_without_a_log_is_named_unless_the_check_is_partial() {
     let findings = damaged.json()["findings"].as_array().unwrap().clone();
     assert_eq!((damaged.code, findings.len()), (1, 1), "{findings:?}");
 }
+
+#[test]
+fn a_failed_export_is_a_warning_and_a_conflict_is_a_finding() {
+    let world = TestEnv::with_cluster(Stub::Exits);
+    let verify = |more: &[&str]| world.tally(&[&["audit", "verify", "logs", "--bundle", "d/policy"], more].concat());
+    (1..=5).for_each(|node| empty_log(&world, node));
+    std::fs::write(world.path("logs/node-2/export.time"), "1800000000000\n").unwrap();
+    let text = verify(&[]).stdout;
+    assert!(text.contains("at an unknown time") && text.contains("2027-01-15") && !text.contains("failed"), "{text}");
+
+    assert_ne!(world.tally(&["audit", "export", "--out", "logs", "--profile", "missing.toml"]).code, 0);
+    let warned = verify(&["--state", "state"]);
+    assert_eq!((warned.code, warned.stdout.matches("the last export failed").count()), (0, 5), "{}", warned.stdout);
+    let log = &verify(&["--json"]).json()["logs"][1];
+    assert_eq!(log["exported_ms"], 1_800_000_000_000_u64);
+    assert!(log["warnings"].to_string().contains("the last export failed"), "{log}");
+
+    std::fs::write(world.path("logs/node-3/conflicting-checkpoint.txt"), "").unwrap();
+    for options in [&["--partial"][..], &["--state", "state"]] {
+        let failed = verify(options);
+        assert!(failed.code == 1 && failed.stdout.contains("node-3/conflicting-checkpoint.txt"), "{}", failed.stdout);
+    }
+    std::fs::remove_dir_all(world.path("logs/node-1")).unwrap();
+    assert_eq!(verify(&["--json"]).json()["findings"].as_array().unwrap().len(), 2, "a conflict hides no finding");
+}

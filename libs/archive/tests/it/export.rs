@@ -5,8 +5,9 @@ use std::fs::{File, read, read_to_string, write};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use tally_archive::Attachment;
-use tally_archive::export::{Conflict, ExportError, Exported, LogExport, prepare};
+use tally_archive::export::{Conflict, ExportError, ExportRecord, Exported, LogExport, begin_all, prepare};
 use tally_archive::testing::Log;
+use tally_domain::UnixMillis;
 
 pub fn stage(out: &Path, log: &Log, size: usize) -> LogExport {
     let mut export = LogExport::open(out, "node-1").unwrap();
@@ -133,4 +134,30 @@ fn names_from_a_node_stay_in_the_folder_and_overwrite_nothing() {
         attach("stamps/a", log_size, byte).unwrap();
     }
     assert_eq!(read(out.join("node-1/stamps/a")).unwrap(), [2]);
+}
+
+#[test]
+fn export_is_incomplete_until_it_finishes_and_a_conflict_outlasts_a_later_success() {
+    let dir = tempfile::tempdir().unwrap();
+    let out = dir.path();
+    let log = Log::new(20);
+    let record = |name: &str| ExportRecord::read(&out.join(name)).unwrap();
+    let time = Some(UnixMillis(7));
+    let first = export(out, &log, 10).unwrap();
+    assert_eq!(record("node-1"), ExportRecord { time: None, is_incomplete: true, conflict: None });
+    first.finish(time).unwrap();
+    assert_eq!(record("node-1"), ExportRecord { time, is_incomplete: false, conflict: None });
+    drop(stage(out, &log, 15));
+    assert_eq!(record("node-1"), ExportRecord { time, is_incomplete: true, conflict: None });
+
+    export(out, &log, 5).unwrap_err();
+    export(out, &log, 20).unwrap().finish(None).unwrap();
+    let conflict = Some(out.join("node-1/conflicting-checkpoint.txt"));
+    assert_eq!(record("node-1"), ExportRecord { time, is_incomplete: false, conflict });
+
+    std::fs::rename(out.join("node-1"), out.join("node-1@old")).unwrap();
+    std::fs::create_dir(out.join("notes")).unwrap();
+    export(out, &log, 5).unwrap().finish(time).unwrap();
+    begin_all(out);
+    assert_eq!(["node-1", "node-1@old", "notes"].map(|name| record(name).is_incomplete), [true, false, false]);
 }

@@ -12,7 +12,7 @@ use std::path::Path;
 use tally_archive::Attachment;
 use tally_archive::export::{ExportError, LogExport, prepare};
 use tally_client::{Client, Exit, NodeInfo};
-use tally_domain::NodeName;
+use tally_domain::{NodeName, UnixMillis};
 
 /// The result of exporting one node's log.
 pub struct ExportResult {
@@ -54,6 +54,7 @@ pub async fn export(client: &Client, out: &Path) -> anyhow::Result<Vec<ExportRes
         Err(error) => (endpoint, node_for_endpoint(&nodes, endpoint), Err(error.into())),
     }))
     .await;
+    let time = crate::clock::now();
     // Fetch all checkpoints first. The logs are verified against each other, so they should end at about the same time.
     let sources =
         sources.into_iter().map(async |(endpoint, node, source)| (endpoint, node, with_checkpoint(source).await));
@@ -62,7 +63,7 @@ pub async fn export(client: &Client, out: &Path) -> anyhow::Result<Vec<ExportRes
     let mut logs = Vec::new();
     for (endpoint, node, source) in sources {
         let outcome = match source {
-            Ok((source, note)) => source.write(&note).await,
+            Ok((source, note)) => source.write(&note, time).await,
             Err(error) => Err(error),
         };
         logs.push(ExportResult { endpoint: endpoint.to_owned(), node, outcome });
@@ -105,11 +106,12 @@ impl LogSource {
         Ok(Self { client, node, export, attachments })
     }
 
-    async fn write(self, note: &str) -> anyhow::Result<Counts> {
+    async fn write(self, note: &str, time: UnixMillis) -> anyhow::Result<Counts> {
         let exported = download::extend(&self.client, &self.node, self.export, note).await?;
         let attached =
             self.attachments.and_then(|files| Ok(files.iter().try_for_each(|file| exported.attach(file))?));
         attached.context("the entries were saved, but not their cosignatures and time stamps")?;
+        exported.finish(Some(time))?;
         Ok(Counts { entries: exported.entries, added: exported.added })
     }
 }

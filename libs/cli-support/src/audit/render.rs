@@ -1,10 +1,12 @@
 //! Prints the result of `tally audit verify`. The lists of a report are streamed from the audit's state.
 
+use super::export_records;
 use crate::formatting::utc;
 use crate::output::{CommandOutput, Printer, field};
 use serde::ser::{Error as _, Serialize, SerializeMap as _, Serializer};
 use serde_json::{Value, json};
 use std::io::{self, Write};
+use tally_archive::export::ExportRecord;
 use tally_audit::verify::{ApprovalLine, Counts, PermitLine, RefusalLine, RetirementLine, Summary, Verified};
 use tally_client::Exit;
 use tally_domain::Approval;
@@ -37,22 +39,40 @@ fn verdict_name(approval: &Approval) -> &'static str {
 }
 
 /// Prints the report, followed by the text or the JSON members of `ending`.
-pub(super) fn print(printer: Printer, verified: &Verified<'_>, verbose: bool, ending: CommandOutput) -> io::Result<()> {
+pub(super) fn print(
+    printer: Printer,
+    verified: &Verified<'_>,
+    records: &[ExportRecord],
+    verbose: bool,
+    ending: CommandOutput,
+) -> io::Result<()> {
     let (mut out, (text, members)) = (io::BufWriter::new(io::stdout().lock()), ending.into_text_and_json());
     if printer.is_json() {
-        write_json(&mut out, verified, &members)?;
+        write_json(&mut out, verified, records, &members)?;
         writeln!(out)?;
     } else {
-        verified.logs.iter().try_for_each(|log| write_text(&mut out, verified, log, verbose))?;
+        for (log, record) in verified.logs.iter().zip(records) {
+            write_text(&mut out, verified, log, record, verbose)?;
+        }
         text.lines().skip_while(|line| line.is_empty()).try_for_each(|line| writeln!(out, "{line}"))?;
     }
     out.flush()
 }
 
-fn write_text(out: &mut impl Write, verified: &Verified<'_>, log: &Summary, verbose: bool) -> io::Result<()> {
+fn write_text(
+    out: &mut impl Write,
+    verified: &Verified<'_>,
+    log: &Summary,
+    record: &ExportRecord,
+    verbose: bool,
+) -> io::Result<()> {
     let former = if log.is_former_machine { " (former machine)" } else { "" };
     writeln!(out, "{}{former}: verified, {}", log.node, counts(log))?;
     let mut line = |name: &str, value: String| writeln!(out, "{}", field(name, value));
+    line("exported", record.time.map_or_else(|| "at an unknown time".into(), utc))?;
+    if let Some(warning) = export_records::warning(record) {
+        line("warning", warning)?;
+    }
     for RetirementLine { time, key, state, request_id, .. } in verified.retirements(log) {
         line(state.as_str(), format!("{key} at {}, request {request_id}", utc(time)))?;
     }
@@ -77,11 +97,17 @@ fn write_text(out: &mut impl Write, verified: &Verified<'_>, log: &Summary, verb
     verified.warnings(log).try_for_each(|warning| line("warning", warning.to_string()))
 }
 
-fn write_json(out: &mut impl Write, verified: &Verified<'_>, more: &Value) -> serde_json::Result<()> {
+fn write_json(
+    out: &mut impl Write,
+    verified: &Verified<'_>,
+    records: &[ExportRecord],
+    more: &Value,
+) -> serde_json::Result<()> {
     let mut serializer = serde_json::Serializer::pretty(out);
     let mut map = serializer.serialize_map(None)?;
     map.serialize_entry("verified", &true)?;
-    map.serialize_entry("logs", &Array(|| verified.logs.iter().map(|log| LogJson { verified, log })))?;
+    let logs = || verified.logs.iter().zip(records).map(|(log, record)| LogJson { verified, log, record });
+    map.serialize_entry("logs", &Array(logs))?;
     more.as_object().into_iter().flatten().try_for_each(|(name, value)| map.serialize_entry(name, value))?;
     map.end()
 }
@@ -98,16 +124,19 @@ impl<F: Fn() -> I, I: Iterator<Item: Serialize>> Serialize for Array<F> {
 struct LogJson<'a, 'v> {
     verified: &'a Verified<'v>,
     log: &'a Summary,
+    record: &'a ExportRecord,
 }
 
 impl Serialize for LogJson<'_, '_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self { verified, log } = *self;
+        let Self { verified, log, record } = *self;
         let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("node", &log.node)?;
         map.serialize_entry("entries", &log.entries)?;
         map.serialize_entry("root", &log.root.to_string())?;
         map.serialize_entry("former", &log.is_former_machine)?;
+        map.serialize_entry("exported_ms", &record.time.map(|time| time.0))?;
+        map.serialize_entry("export_incomplete", &record.is_incomplete)?;
         map.serialize_entry("approvals", &Array(|| verified.approvals(log).map(approval_json)))?;
         map.serialize_entry("intents", &log.counts.intents)?;
         map.serialize_entry("permits", &Array(|| verified.permits(log).map(permit_json)))?;
@@ -119,7 +148,8 @@ impl Serialize for LogJson<'_, '_> {
         map.serialize_entry("key_ends", &Array(|| verified.retirements(log).map(retirement_json)))?;
         map.serialize_entry("wraps", &log.counts.wraps)?;
         map.serialize_entry("cards", &log.counts.tokens)?;
-        map.serialize_entry("warnings", &Array(|| verified.warnings(log).map(|warning| warning.to_string())))?;
+        let warnings = || verified.warnings(log).map(|warning| warning.to_string());
+        map.serialize_entry("warnings", &Array(|| warnings().chain(export_records::warning(record))))?;
         // A document with a shortened list must not be valid JSON.
         verified.status().map_err(S::Error::custom)?;
         map.end()

@@ -1,5 +1,6 @@
 //! Verifies a ceremony's transcript against exported audit logs.
 
+use super::export_records::{self, with_conflicts};
 use super::progress::AuditProgress;
 use super::verify::{classify, load_trusted, open_logs};
 use crate::bundle::read;
@@ -39,13 +40,20 @@ pub fn verify_transcript(
 ) -> anyhow::Result<Report> {
     let (progress, files) = (AuditProgress::new(), open_logs(dir)?);
     let sources = sources(&files);
+    let records = export_records::read(&files)?;
     let audit = Audit::new(load_trusted(bundle)?, None, &progress).map_err(classify)?;
     let scanned = tally_auditor::scan(files, &progress).map_err(classify)?;
     let coverage = if is_partial { Coverage::Partial } else { Coverage::All };
-    let findings = audit.run(&scanned, coverage, EXPORT_SLACK_MS, |outcome| outcome.err());
+    let findings = audit.run(&scanned, coverage, EXPORT_SLACK_MS, |outcome| with_conflicts(outcome, &records).err());
     progress.clear();
     let Some(findings) = findings.map_err(classify)? else {
-        return AuditedLogs { scanned: &scanned, sources: &sources, bundle }.verify(folder, mode);
+        let mut report = AuditedLogs { scanned: &scanned, sources: &sources, bundle }.verify(folder, mode)?;
+        for ((node, _), record) in sources.iter().zip(&records) {
+            if let Some(warning) = export_records::warning(record) {
+                report.add("logs", Status::Note, format!("log of {node}: {warning}"));
+            }
+        }
+        return Ok(report);
     };
     let mut report = Report::default();
     findings.into_iter().for_each(|finding| report.add("logs", Status::Failed, finding));

@@ -1,5 +1,6 @@
 //! `tally audit verify`.
 
+use super::export_records::{self, with_conflicts};
 use super::progress::AuditProgress;
 use super::render;
 use super::transcript::{self, AuditedLogs};
@@ -12,7 +13,7 @@ use anyhow::Context as _;
 use serde_json::json;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
-use tally_archive::export::UNFINISHED_FILE;
+use tally_archive::export::{ExportRecord, UNFINISHED_FILE};
 use tally_audit::export::{CHECKPOINT_FILE, ENTRIES_FILE};
 use tally_audit::note::NOTE_MAX_BYTES;
 use tally_audit::verify::{Coverage, EXPORT_SLACK_MS, Summary, Verified, WarningKind};
@@ -85,6 +86,7 @@ impl Verify {
         let directories: Vec<_> = files.iter().filter_map(|log| log.path.parent()).map(Path::to_owned).collect();
         let folders = self.transcripts.iter().map(|dir| Folder::read(dir)).collect::<anyhow::Result<Vec<_>>>()?;
         let sources = transcript::sources(&files);
+        let records = export_records::read(&files)?;
         let audit = Audit::new(trusted, self.state.as_deref(), progress).map_err(classify)?;
         let logs = tally_auditor::scan(files, progress).map_err(classify)?;
         if let Some((node, size, root)) = root {
@@ -102,14 +104,14 @@ impl Verify {
         let coverage = if self.partial { Coverage::Partial } else { Coverage::All };
         let output = audit.run(&logs, coverage, self.end_tolerance.unwrap_or(EXPORT_SLACK_MS), |outcome| {
             progress.clear();
-            let verified = match outcome {
+            let verified = match with_conflicts(outcome, &records) {
                 Ok(verified) => verified,
                 Err(findings) => return Ok(render::findings(&findings)),
             };
             let audited = AuditedLogs { scanned: &logs, sources: &sources, bundle: &self.bundle };
             let findings = folders.iter().map(|folder| audited.check_against_entry(folder));
             match findings.collect::<anyhow::Result<Vec<_>>>()?.concat().as_slice() {
-                [] => self.report(out, &verified, directories, witness_check),
+                [] => self.report(out, &verified, &records, directories, witness_check),
                 findings => Ok(render::findings(findings)),
             }
         });
@@ -121,6 +123,7 @@ impl Verify {
         &self,
         out: Printer,
         verified: &Verified<'_>,
+        records: &[ExportRecord],
         directories: Vec<PathBuf>,
         witness_check: Option<WitnessCheck>,
     ) -> anyhow::Result<CommandOutput> {
@@ -140,7 +143,7 @@ impl Verify {
             let line = format!("transcript {}: verified, and agrees with ceremonies.toml", dir.display());
             ending = ending.append_if_success(&line).with_members(json!({ "transcripts": self.transcripts }));
         }
-        let printed = render::print(out, verified, self.verbose, ending);
+        let printed = render::print(out, verified, records, self.verbose, ending);
         verified.status().map_err(AuditError::from)?;
         match printed {
             // A broken pipe is what `| head` causes.
@@ -154,8 +157,11 @@ impl Verify {
 
 /// Verifies the logs of all nodes in a directory with the default options, and passes the outcome to `report`.
 pub fn verify<T>(dir: &Path, bundle: &Path, report: impl FnOnce(Outcome<'_>) -> T) -> anyhow::Result<T> {
-    let (audit, logs) = (Audit::new(load_trusted(bundle)?, None, &())?, tally_auditor::scan(open_logs(dir)?, &())?);
-    Ok(audit.run(&logs, Coverage::All, EXPORT_SLACK_MS, report)?)
+    let audit = Audit::new(load_trusted(bundle)?, None, &())?;
+    let files = open_logs(dir)?;
+    let records = export_records::read(&files)?;
+    let logs = tally_auditor::scan(files, &())?;
+    Ok(audit.run(&logs, Coverage::All, EXPORT_SLACK_MS, |outcome| report(with_conflicts(outcome, &records)))?)
 }
 
 fn witnessed_log(verified: &Verified<'_>, log: &Summary, dir: PathBuf) -> anyhow::Result<witness::VerifiedLog> {
