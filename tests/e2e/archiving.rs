@@ -1,6 +1,7 @@
 //! The node's archiving task: what it drops and when, and what it does when it or its archive fails.
 
 mod faults;
+mod recovery_key;
 mod repeats;
 mod retention;
 mod takeover;

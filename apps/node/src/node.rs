@@ -109,7 +109,7 @@ impl Node {
         let reshare = ReshareContext::new(&pipeline, &bans, &shares, &bundles, &sign, &key);
         let events = EventsContext::new(&pipeline, &bundles, &log, Sinks::new(store.clone()));
         let activity = ActivityContext::new(&pipeline, &log, &events);
-        let archiver = ArchiveContext::new(&pipeline, &log, &events);
+        let archiver = ArchiveContext::new(&pipeline, &backup, &log, &events);
         Ok(Self {
             sqlite: store.clone(),
             pipeline,

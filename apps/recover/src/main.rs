@@ -6,6 +6,7 @@
 //!
 //! Does not: open a socket, or need a node. It takes no secret as an argument and prints none.
 
+mod add_recipient;
 mod archive;
 mod canary;
 mod check;
@@ -74,6 +75,11 @@ enum Command {
     ///
     /// If a segment is missing or was changed, the command names it, exports the entries before it, and fails.
     Archive(archive::Archive),
+    /// Let another recovery key decrypt the archived audit log of a former machine.
+    ///
+    /// The command needs the recovery shares or the HSM of one present recipient. It adds one file to the archive, and
+    /// changes no other. A recipient cannot be removed.
+    AddRecipient(add_recipient::AddRecipient),
     /// Write man pages to a directory.
     Man { dir: std::path::PathBuf },
 }
@@ -96,6 +102,7 @@ fn run(command: Command) -> anyhow::Result<CommandOutput> {
         Command::Export(export) => export.run(),
         Command::Split(split) => split.run(),
         Command::Archive(archive) => archive.run(),
+        Command::AddRecipient(add) => add.run(),
         Command::Sign(sign) => sign.run(),
         Command::Man { dir } => {
             let written = std::fs::create_dir_all(&dir).and_then(|()| clap_mangen::generate_to(Args::command(), &dir));

@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
+use tally_archive::export::ExportRecord;
 use tally_archive::testing::{self, Log};
 use tally_archive::{Archive, Folder};
 
@@ -21,11 +22,16 @@ fn archive(dir: &Path, machine: u8) -> Archive {
     archive
 }
 
-/// Runs the command with the recovery shares of key 1 or 2, checks its exit code and output, and returns the output.
 #[track_caller]
 fn run(dir: &Path, key: u8, arguments: &str, code: i32, expected: &str) -> String {
+    recover(dir, key, &format!("archive {arguments}"), code, expected)
+}
+
+/// Runs a command with the recovery shares of key 1 or 2, checks its exit code and output, and returns the output.
+#[track_caller]
+fn recover(dir: &Path, key: u8, arguments: &str, code: i32, expected: &str) -> String {
     let mut command = Command::new(tally_checkout::program("tally-recover"));
-    command.current_dir(dir).stdin(Stdio::null()).arg("archive").args(arguments.split(' '));
+    command.current_dir(dir).stdin(Stdio::null()).args(arguments.split(' '));
     for share in [1, 2] {
         command.arg("--recovery-share").arg(fixture(&format!("format-1/node-{key}.part-{share}")));
     }
@@ -46,10 +52,37 @@ fn either_recipient_appends_to_an_export_and_a_missing_segment_is_named() {
     run(dir, 1, ". --out logs", 0, "node-1: 16 entries (16 new)");
     log.write(&archive, 32..40).unwrap();
     run(dir, 2, ". --out logs", 1, "the segment with entries 16 to 31 is missing");
+    let record = || ExportRecord::read(&dir.join("logs/node-1")).unwrap();
+    assert!(record().is_incomplete);
     log.write(&archive, 16..32).unwrap();
     std::fs::rename(dir.join(archive.directory()), dir.join("download")).unwrap();
     run(dir, 2, "download --out logs --json", 0, "\"added\": 24");
     assert_eq!(std::fs::read(dir.join("logs/node-1/entries.bin")).unwrap(), log.exported(40));
+    assert_eq!(record(), ExportRecord { time: Some(log.seal(40).written_at), is_incomplete: false, conflict: None });
+}
+
+#[test]
+fn old_recovery_shares_add_a_recipient_to_a_former_machines_archive() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
+    let former = testing::archive(Arc::new(Folder::at(dir)), 1);
+    former.create().unwrap();
+    former.add_recipient(&tally_medium::read_key(&fixture("format-1/recovery-key.4cfcd951.pem")).unwrap()).unwrap();
+    Log::new(16).write(&former, 0..16).unwrap();
+    std::fs::copy(fixture("format-1/recovery-key.ff524817.pem"), dir.join("new.pem")).unwrap();
+    archive(dir, 2);
+    let add = format!("add-recipient {} --recipient new.pem", former.directory());
+    let export = format!("{} --out logs", former.directory());
+
+    recover(dir, 1, "add-recipient . --recipient new.pem", 1, "has several archives");
+    recover(dir, 2, &add, 1, "node-2.part-1");
+    run(dir, 2, &export, 1, "node-2.part-1");
+    for _ in 0..2 {
+        recover(dir, 1, &add, 0, "is a recipient of");
+    }
+    assert_eq!(dir.join(former.directory()).join("keys").read_dir().unwrap().count(), 2);
+    run(dir, 2, &export, 0, "16 entries (16 new)");
+    run(dir, 1, &export, 0, "16 entries (0 new)");
 }
 
 #[test]

@@ -59,7 +59,7 @@ impl Archive {
         }
     }
 
-    fn path(&self, name: &str) -> String {
+    pub(crate) fn path(&self, name: &str) -> String {
         format!("{}/{name}", self.directory)
     }
 

@@ -116,6 +116,16 @@ pub struct OfflineArchive {
     archive: Archive,
 }
 
+impl OfflineArchive {
+    /// As [`Archive::add_recipient`].
+    ///
+    /// # Errors
+    /// [`ArchiveError`].
+    pub fn add_recipient(&self, recipient: &RecoveryKey) -> Result<(), ArchiveError> {
+        self.archive.add_recipient(recipient)
+    }
+}
+
 /// The sorted names in a directory. Hidden files are unfinished writes, or were added by a file manager.
 fn list(dir: &Path) -> Result<Vec<String>, ArchiveError> {
     let entries = match std::fs::read_dir(dir).and_then(Iterator::collect::<Result<Vec<_>, _>>) {

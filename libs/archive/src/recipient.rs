@@ -26,11 +26,26 @@ impl Archive {
         };
         let plaintext = SecretBytes::new([CONTEXT, self.key.secret().expose()].concat());
         let encrypted = BASE64_STANDARD.encode(recipient.encrypt(plaintext.expose()).map_err(ArchiveError::invalid)?);
-        let name = format!("{KEYS_DIR}/{}.pem", hex::encode(self.key.short::<8>("recipient", pem.as_bytes())));
+        let name = self.key_file_name(recipient);
         self.put(&name, file(&encrypted).as_bytes(), 0..KEY_FILE_MAX_BYTES as u64, |stored| {
             let expected = field(&stored, "archive-key").map(file).unwrap_or_else(|| file(""));
             aws_lc_rs::constant_time::verify_slices_are_equal(expected.as_bytes(), &stored).is_ok()
         })
+    }
+
+    /// Whether a key file was written for a recovery key. The file may be damaged.
+    ///
+    /// # Errors
+    /// [`ArchiveError::Unavailable`].
+    pub fn had_recipient(&self, recipient: &RecoveryKey) -> Result<bool, ArchiveError> {
+        match self.storage.get(&self.path(&self.key_file_name(recipient)), 0..KEY_FILE_MAX_BYTES as u64) {
+            Err(ArchiveError::Missing { .. }) => Ok(false),
+            outcome => outcome.map(|_| true),
+        }
+    }
+
+    fn key_file_name(&self, recipient: &RecoveryKey) -> String {
+        format!("{KEYS_DIR}/{}.pem", hex::encode(self.key.short::<8>("recipient", recipient.to_pem().as_bytes())))
     }
 }
 

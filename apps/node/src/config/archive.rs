@@ -30,6 +30,10 @@ pub struct Archive {
     /// The files of 1 to 16 recovery keys, as written by `tally-recover keygen`. The custodians of any one of them can
     /// decrypt the archive.
     pub recipients: Vec<PathBuf>,
+    /// If `true`, the node's new `[recovery]` key is deliberately not a recipient, although a former one was. By
+    /// default, the node then reports a fault and drops nothing.
+    #[serde(default)]
+    pub without_recovery_key: bool,
     /// How long archived entries also stay on the node, such as `90d`. At least `1d` in production. By default, the
     /// node drops nothing.
     pub retention: Option<Period>,

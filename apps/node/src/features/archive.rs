@@ -5,6 +5,7 @@
 //! from the store's marks. Nothing else in the node waits for this task.
 
 mod copy;
+mod recovery_key;
 mod removal;
 mod retention;
 mod scrub;
@@ -14,6 +15,7 @@ pub mod status;
 pub use setup::{allow_new_archive, check};
 
 use crate::config;
+use crate::features::backup::BackupContext;
 use crate::features::events::EventsContext;
 use crate::features::log::LogContext;
 use crate::pipeline::state::Pipeline;
@@ -30,6 +32,7 @@ use tally_ports::store::{ArchiveMarks, ArchiveWrite, Write, WriteBatch};
 /// The state and handles for archiving and retention.
 pub struct ArchiveContext {
     pipeline: Arc<Pipeline>,
+    backup: Arc<BackupContext>,
     log: Arc<LogContext>,
     events: Arc<EventsContext>,
     status: Mutex<Status>,
@@ -38,9 +41,15 @@ pub struct ArchiveContext {
 extends!(ArchiveContext, pipeline: Pipeline);
 
 impl ArchiveContext {
-    pub fn new(pipeline: &Arc<Pipeline>, log: &Arc<LogContext>, events: &Arc<EventsContext>) -> Arc<Self> {
+    pub fn new(
+        pipeline: &Arc<Pipeline>,
+        backup: &Arc<BackupContext>,
+        log: &Arc<LogContext>,
+        events: &Arc<EventsContext>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             pipeline: pipeline.clone(),
+            backup: backup.clone(),
             log: log.clone(),
             events: events.clone(),
             status: Mutex::default(),
@@ -154,11 +163,15 @@ impl Archiver {
             if self.probed_at.is_none() {
                 ctx.with_archive(setup::write_recipients).await?;
             }
+            let lacks_recovery_key = recovery_key::is_left_out(ctx).await?;
+            ctx.status.lock().lacks_recovery_key = lacks_recovery_key;
             self.probed_at = Some(Instant::now());
         }
         let copied = self.copier.step(ctx).await?;
         let checked = self.scrub.step(ctx).await?;
-        let dropped = self.remover.step(ctx).await?;
+        // Copying continues, because a recipient that is added later can decrypt everything.
+        let is_held = ctx.status.lock().lacks_recovery_key;
+        let dropped = if is_held { Progress::Idle } else { self.remover.step(ctx).await? };
         Ok(copied.max(checked).max(dropped))
     }
 }

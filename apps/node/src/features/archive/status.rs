@@ -31,6 +31,8 @@ pub struct Status {
     /// The end of the last copy of an unfinished segment.
     pub(super) tail_end: u64,
     pub(super) recipients: Vec<Digest>,
+    /// Whether a former recovery key of the node was a recipient, and the present one is not.
+    pub(super) lacks_recovery_key: bool,
     /// The start of the running operation on the archive.
     pub(super) waiting_since: Option<Instant>,
     pub(super) damage: Option<Damage>,
@@ -85,7 +87,13 @@ impl Status {
                 format!("{name} has been waiting for its archive for {}", format_duration(wait.as_secs() * 1_000));
             finding(message, "check the archive's volume or service")
         });
-        [damage, fault, hang].into_iter().flatten().collect()
+        let recovery_key = self.lacks_recovery_key.then(|| {
+            let message = format!("the new recovery key of {name} is not a recipient of its archive");
+            let remedy = "keep the old recovery shares, add the new key to `recipients` under [archive], and restart \
+                          the node";
+            finding(message, remedy)
+        });
+        [damage, recovery_key, fault, hang].into_iter().flatten().collect()
     }
 
     /// The holds that need an operator. Limit windows and pending requests end by themselves.
