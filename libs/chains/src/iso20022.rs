@@ -78,6 +78,9 @@ fn payment_as(edition: Edition, content: &[u8]) -> Result<PaymentFacts, ChainErr
         return Err(ChainError::Empty);
     }
     let document = xml::read(content)?;
+    if edition >= Edition::Four {
+        encoding::check_long_declaration(content)?;
+    }
     let nesting = if edition >= Edition::Four { nesting::check(&document) } else { Ok(()) };
     // An unsupported element is the better explanation, so it is reported first.
     let facts = pain001::facts(edition, document)?;

@@ -104,10 +104,12 @@ impl AccountIndex {
     }
 
     /// Returns every identifier of an account's bank: those from the payment file, and each BIC in the rules that
-    /// matches the bank code in the account's IBAN.
-    pub(crate) fn banks(&self, account: &Account, given: Option<&Agent>) -> BTreeSet<String> {
+    /// matches the bank code in the account's IBAN. No rule can name a clearing number without its system, so from
+    /// edition 4 such a number counts for every system that it fits.
+    pub(crate) fn banks(&self, edition: Edition, account: &Account, given: Option<&Agent>) -> BTreeSet<String> {
         let matching_bics = self.banks.iter().filter(|bic| account.matches_bic(bic)).cloned();
-        account.banks(given).into_iter().chain(matching_bics).collect()
+        let possible = given.filter(|_| edition >= Edition::Four).map(Agent::possible_names).unwrap_or_default();
+        account.banks(given).into_iter().chain(matching_bics).chain(possible).collect()
     }
 
     /// Returns the identifiers that `next` no longer has, although it has another one that may be of the same account.

@@ -481,6 +481,23 @@ fn rule_matches_a_bank_by_any_of_its_identifiers() {
     assert!(load_error(&released).to_string().contains("`banks` requires bundle edition 2"));
 }
 
+#[test]
+fn a_blocked_bank_is_blocked_although_the_file_names_no_clearing_system() {
+    let rules = r#"@id("all") permit (principal, action == Action::"sign_payment", resource);
+        @id("bank") forbid (principal, action == Action::"sign_payment", resource)
+        when { context.payment.banks.containsAny(["CHASUS33", "USABA:021000021"]) };"#;
+    let decide = |edition: u8, member| {
+        let mut files = example_with("policy.cedar", rules);
+        files.insert("bundle.toml".into(), format!("version = 1\nedition = {edition}").into());
+        pay(&bundle(&files), payment_file(&clearing_without_system(member), &number("12345678")))
+    };
+    for member in ["021000021", "21000021"] {
+        assert_eq!(denied(decide(4, member)).forbidden_by, ["bank"]);
+    }
+    assert_eq!(decide(4, "026009593"), permit("all"));
+    assert_eq!(decide(3, "021000021"), permit("all"), "edition 3 decides as it always has");
+}
+
 /// An IBAN identifies its bank by itself.
 #[test]
 fn iban_in_the_account_number_field_is_treated_as_an_iban() {

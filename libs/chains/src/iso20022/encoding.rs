@@ -67,7 +67,7 @@ impl SingleByte {
 pub fn read(content: &[u8]) -> Result<Cow<'_, str>, BadPayment> {
     let has_bom =
         content.starts_with(&[0xff, 0xfe]) || content.starts_with(&[0xfe, 0xff]) || content.starts_with(&[0, 0]);
-    let declared = declared(text::strip_bom(content)).filter(|_| !has_bom);
+    let declared = declared(text::strip_bom(content), DECLARATION_MAX_BYTES).filter(|_| !has_bom);
     let Some(name) = declared.filter(|name| !name.eq_ignore_ascii_case("utf-8")) else {
         return text::read(content).map_err(not_text);
     };
@@ -97,9 +97,21 @@ pub fn read(content: &[u8]) -> Result<Cow<'_, str>, BadPayment> {
     Ok(Cow::Owned(text))
 }
 
-/// The encoding that the declaration names.
-fn declared(content: &[u8]) -> Option<&str> {
-    let head = content.get(..DECLARATION_MAX_BYTES.min(content.len()))?.strip_prefix(b"<?xml")?;
+/// Refuses an encoding that [`read`] overlooks because the declaration is padded. Other parsers follow it, and in an
+/// encoding such as UTF-7, they find markup in what is plain text here.
+pub(super) fn check_long_declaration(content: &[u8]) -> Result<(), BadPayment> {
+    let content = text::strip_bom(content);
+    match (declared(content, DECLARATION_MAX_BYTES), declared(content, content.len())) {
+        (None, Some(name)) if !name.eq_ignore_ascii_case("utf-8") => {
+            Err(Fault::Encoding { declared: excerpt(name) }.at(1))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The encoding that the declaration names, if the declaration ends within `max_bytes`.
+fn declared(content: &[u8], max_bytes: usize) -> Option<&str> {
+    let head = content.get(..max_bytes.min(content.len()))?.strip_prefix(b"<?xml")?;
     let end = head.windows(2).position(|pair| pair == b"?>")?;
     let (_, value) = std::str::from_utf8(head.get(..end)?).ok()?.split_once("encoding")?;
     let value = value.trim_start().strip_prefix('=')?.trim_start();

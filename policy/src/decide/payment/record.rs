@@ -65,7 +65,9 @@ impl<'a> TransferRecord<'a> {
             terms,
             creditor: (literals.has(creditor.as_str()) || creditor == terms.debtor).then_some(creditor),
             lists: bundle.entities.ancestors(&entity).into_iter().flatten().collect(),
-            bank: reads_bank.then(|| (bank.map_or("", Agent::as_str), bundle.accounts.banks(creditor_in_file, bank))),
+            bank: reads_bank.then(|| {
+                (bank.map_or("", Agent::as_str), bundle.accounts.banks(bundle.edition(), creditor_in_file, bank))
+            }),
             amount: scaled(amount)
                 .zip(scaled(&payment.total))
                 .map(|(scaled_amount, total)| (literals.band(scaled_amount), scaled_amount.cmp(&total))),
@@ -77,7 +79,7 @@ impl<'a> TransferRecord<'a> {
         let Terms { debtor, debtor_currency, service, instrument, charges, urgent } = self.terms;
         let (code, decimals) = (payment.currency.code(), payment.currency.decimals());
         let account = |a: &Account| RestrictedExpression::new_entity_uid(bundle.vocabulary.account(a.as_str()));
-        let banks = bundle.accounts.banks(self.creditor_in_file, self.bank);
+        let banks = bundle.accounts.banks(bundle.edition(), self.creditor_in_file, self.bank);
         Ok(vec![
             ("debtor".into(), account(debtor)),
             ("debtor_currency".into(), text(debtor_currency)),

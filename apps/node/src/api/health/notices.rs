@@ -20,7 +20,7 @@ const DEFECTS: &[(Edition, &str)] = &[
     (Edition::Four, "a failing rule is ignored for allowances of unlisted tokens"),
     (Edition::Four, "the text that approvers sign omits facts, and a payee's name can imitate it"),
     (Edition::Four, "Solana rules can miss a stranger's account, or SOL that is lost by wrapping"),
-    (Edition::Four, "a payment file can hide a nested transfer"),
+    (Edition::Four, "a payment file can hide a transfer, or its bank from a rule"),
     (Edition::Three, "a new bundle can permit a rejected card reveal"),
 ];
 

@@ -56,3 +56,19 @@ fn remittance_information_may_have_the_parties_and_amounts_of_the_standard() {
     let file = with(V9, "</RmtInf>", &format!("<Strd>{discount}<TaxRmt>{parties}</TaxRmt></Strd></RmtInf>"));
     assert_eq!(read(Edition::Four, &file), Ok(Facts::Payment(facts(V9))));
 }
+
+/// In UTF-7, this comment ends early, and a block follows it.
+#[test]
+fn a_padded_declaration_cannot_hide_an_encoding() {
+    let file = with(V9, "</CstmrCdtTrfInitn>", "<!-- +AC0ALQA+-<PmtInf/>+ADwAIQAtAC0- --></CstmrCdtTrfInitn>");
+    let declaring =
+        |name, spaces| with(&file, "encoding=\"UTF-8\"", &format!("{}encoding='{name}'", " ".repeat(spaces)));
+    let refusal = ChainError::Payment(BadPayment { line: 1, fault: Fault::Encoding { declared: "UTF-7".into() } });
+    assert_eq!(read(Edition::Four, &declaring("UTF-7", 200)), Err(refusal));
+    for spaces in 0..300 {
+        read(Edition::Four, &declaring("UTF-7", spaces)).unwrap_err();
+    }
+    let honest = Ok(Facts::Payment(facts(V9)));
+    assert_eq!(read(Edition::Four, &declaring("UTF-8", 200)), honest);
+    assert_eq!(read(Edition::Three, &declaring("UTF-7", 200)), honest, "edition 3 decides as it always has");
+}

@@ -44,3 +44,11 @@ impl Account {
         self.is_iban() && self.0.get(4..8) == bic.get(..4) && self.0.get(..2) == bic.get(4..6)
     }
 }
+
+impl Agent {
+    /// If the bank has only a clearing number without a system, returns its name in each system that the number fits.
+    pub fn possible_names(&self) -> Vec<String> {
+        let Some(number) = self.0.strip_prefix(':') else { return Vec::new() };
+        clearing::codes().filter_map(|code| Some(format!("{code}:{}", clearing::member(code, number).ok()?))).collect()
+    }
+}

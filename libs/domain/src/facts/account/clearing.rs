@@ -62,6 +62,11 @@ pub(super) fn system(code: &str) -> Option<&'static ClearingSystem> {
     SYSTEMS.iter().find(|system| system.code == code)
 }
 
+/// The codes of all known systems.
+pub(super) fn codes() -> impl Iterator<Item = &'static str> {
+    SYSTEMS.iter().map(|system| system.code).chain(OTHER_PREFIXES.map(|(code, _)| code))
+}
+
 /// The system's code for a given code, which may also be its prefix in MT messages.
 pub(super) fn code(input: &str) -> &str {
     let system_prefixes = SYSTEMS.iter().map(|system| (system.code, system.prefix)).chain(OTHER_PREFIXES);
