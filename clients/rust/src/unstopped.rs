@@ -41,15 +41,16 @@ impl Client {
         // All nodes are asked, so that one of them cannot hide a key that the others know.
         let ask = |node: Self| async move { node.list_unstopped(frozen).await.ok() };
         let reports = join_all(self.each_node().map(ask).collect::<Vec<_>>()).await;
+        let reports: Vec<_> = reports.into_iter().flatten().collect();
+        // Nor can one node give the all-clear against the others, because it may be compromised or have old records.
+        let is_complete = reports.iter().filter(|report| report.is_complete).count() * 2 > reports.len();
         let merge = |one: Unstopped, other: Unstopped| Unstopped {
             names: &one.names | &other.names,
             has_hidden: one.has_hidden || other.has_hidden,
             is_complete: one.is_complete || other.is_complete,
         };
-        match reports.into_iter().flatten().reduce(merge) {
-            Some(report) if report.is_complete => report,
-            report => merge(report.unwrap_or_default(), self.unstopped_in_lists(frozen).await),
-        }
+        let report = Unstopped { is_complete, ..reports.into_iter().fold(Unstopped::default(), merge) };
+        if is_complete { report } else { merge(report, self.unstopped_in_lists(frozen).await) }
     }
 
     /// The names from [`Client::unstopped`]. The list is empty only if the freeze is known to stop everything.

@@ -18,4 +18,5 @@ mod newer_nodes;
 mod profiles;
 mod servers;
 mod transactions;
+mod unstopped;
 mod vectors;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tally_domain::reason::Reason;
 use tally_proto::v1;
 use tally_proto::v1::audit_service_server::{AuditService, AuditServiceServer};
+use tally_proto::v1::freeze_service_server::FreezeServiceServer;
 use tally_proto::v1::key_service_server::KeyServiceServer;
 use tally_proto::v1::signing_service_server::{SigningService, SigningServiceServer};
 use tokio::net::{TcpListener, TcpSocket};
@@ -48,6 +49,8 @@ pub struct Script {
     pub batch: Arc<Mutex<Option<Responses>>>,
     /// The proof of any request, or `None` if proofs are unimplemented.
     pub proof: Option<v1::GetProofResponse>,
+    /// What any freeze does not stop.
+    pub unstopped: v1::ListUnstoppedResponse,
 }
 
 impl Script {
@@ -76,6 +79,7 @@ pub async fn start(files: &Files, script: &Script) -> String {
         .add_service(SigningServiceServer::new(script.clone()))
         .add_service(AuditServiceServer::new(script.clone()))
         .add_service(KeyServiceServer::new(script.clone()))
+        .add_service(FreezeServiceServer::new(script.clone()))
         .serve_with_incoming(TcpListenerStream::new(listener));
     tokio::spawn(serving);
     endpoint
