@@ -24,6 +24,14 @@ pub struct LimitSummary {
 }
 
 impl Bundle {
+    /// Whether the use of a limit may reveal one tenant's requests to another. A limit that the bundle does not have may.
+    pub fn is_shared_limit(&self, id: &str) -> bool {
+        let clients = &self.roster().clients;
+        let has_several_tenants = clients.first().is_some_and(|first| clients.iter().any(|c| c.tenant != first.tenant));
+        has_several_tenants
+            && !self.limits.iter().any(|limit| limit.id.as_str() == id && summarize(limit).has_one_owner_per_bucket)
+    }
+
     /// All limits, in the order of the file.
     pub fn limit_summaries(&self) -> Vec<LimitSummary> {
         self.limits.iter().map(summarize).collect()

@@ -12,8 +12,9 @@ use crate::harness::{admins, raw};
 use Expected::{AcmeData, AsIfAbsent, ClusterData, NoAcmeData, NotFound, Refusal};
 use method_requests::{Objects, create_objects};
 use prost::Message as _;
-use std::collections::BTreeMap;
-use tally_client::{Client, RequestParams, RequestState, Tenants};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use tally_client::{Client, EventPage, EventQuery, RequestParams, RequestState, Tenants};
 use tally_domain::dsse::SigningKey;
 use tally_domain::{HsmScheme, Purpose, Reason, RequestId, UnixMillis};
 use tally_proto::v1;
@@ -355,6 +356,7 @@ async fn every_method_enforces_tenant_isolation() {
     only_the_requester_sees_message_signatures(&owner, reader, of.request).await;
     limit_usage_of_other_tenants_is_hidden(&cluster, stranger, reader, auditor).await;
     report_omits_shared_limits(&owner, reader, auditor).await;
+    events_of_a_tenant_omit_shared_limits(auditor).await;
     let serial = async |client: &Client| client.node().await.unwrap().hsm.serial;
     assert_eq!(serial(stranger).await, "");
     assert_ne!(serial(auditor).await, "");
@@ -391,6 +393,24 @@ async fn report_omits_shared_limits(owner: &Client, reader: &Client, auditor: &C
     };
     assert_eq!(limits(auditor, Tenants::All).await, ["all-vendors-day", "vendor-day"]);
     assert_eq!(limits(reader, Tenants::Own).await, ["vendor-day"]);
+}
+
+/// A sink selects its tenants with the same filter.
+async fn events_of_a_tenant_omit_shared_limits(auditor: &Client) {
+    let limits = async |tenant: &str| {
+        let types = vec!["limit".into()];
+        let query = EventQuery { since: "beginning".into(), follow: false, types, tenants: vec![tenant.into()] };
+        let mut ids = BTreeSet::new();
+        let collect = |page: EventPage| {
+            let events = page.events.iter().map(|event| event.parse::<serde_json::Value>().unwrap());
+            ids.extend(events.map(|event| event["data"]["limit"].as_str().unwrap().to_owned()));
+            ControlFlow::Continue(())
+        };
+        auditor.read_events(query, collect).await.unwrap();
+        Vec::from_iter(ids)
+    };
+    assert_eq!(limits("*").await, ["all-vendors-day", "vendor-day"]);
+    assert_eq!(limits("acme").await, ["vendor-day"]);
 }
 
 /// acme has used 250 of the vendor's daily limit of 1,000.

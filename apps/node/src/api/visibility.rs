@@ -3,11 +3,11 @@
 use crate::net::wire;
 use crate::node::Node;
 use crate::pipeline::request::auditors::is_auditor;
-use crate::pipeline::request::tenants::{self, key_tenant};
+use crate::pipeline::request::tenants::key_tenant;
 use tally_domain::freeze::Scope;
 use tally_domain::roster::{Roster, RosterClient};
 use tally_domain::{ClientId, KeyName, Tenant};
-use tally_policy::{Bundle, LimitSummary};
+use tally_policy::LimitSummary;
 use tally_ports::store::NamedBucket;
 use tally_proto::v1;
 
@@ -107,12 +107,6 @@ impl Visibility {
         let tenant_fields = fields.filter(|(field, value)| TENANT_FIELDS.contains(field) && !value.is_empty());
         tenant_fields.map(|(field, value)| self.sees_tenant(owning_tenant(field, value).as_ref())).reduce(|a, b| a && b)
     }
-}
-
-/// Whether the use of a limit may reveal one tenant's requests to another. A limit that the bundle no longer has may.
-pub fn is_shared_limit(bundle: &Bundle, id: &str) -> bool {
-    tenants::in_roster(bundle.roster()).len() > 1
-        && !bundle.limit_summaries().iter().any(|limit| limit.id.as_str() == id && limit.has_one_owner_per_bucket)
 }
 
 /// The tenant that owns the client, key or domain named by a limit's field.

@@ -4,7 +4,7 @@
 //! instance distinguishes it from other events of the same type and subject. One audit log entry can produce several
 //! events, and an event's slot is its number within that entry.
 
-use crate::event::EventDraft;
+use crate::event::{Audience, EventDraft};
 use crate::kind::Kind;
 use serde_json::json;
 use tally_audit::event::BucketSnapshot;
@@ -53,9 +53,13 @@ fn percent(part: u128, whole: u128) -> u128 {
 
 impl LimitAlert<'_> {
     /// Adds the limit's fields to a request event. A decision's limit buckets use consecutive slots from `first_slot`.
-    pub(super) fn draft(&self, draft: EventDraft, first_slot: u32, bundle: Option<&Bundle>) -> EventDraft {
+    pub(super) fn draft(&self, mut draft: EventDraft, first_slot: u32, bundle: Option<&Bundle>) -> EventDraft {
         let BucketSnapshot { limit, bucket, max, window_ms, available_at, .. } = self.bucket;
         let info = bundle.and_then(|bundle| bundle.limit_summaries().into_iter().find(|info| info.id == *limit));
+        if bundle.is_none_or(|bundle| bundle.is_shared_limit(limit.as_str())) {
+            // The use may include the requests of any tenant.
+            draft.audience = Audience::Unknown;
+        }
         draft.slot(first_slot.saturating_add(self.bucket_index)).instance(bucket.0).with_fields(json!({
             "limit": limit, "line": bucket.0.to_string(), "used": self.used.to_string(), "max": max.to_string(),
             "decimals": info.and_then(|info| info.decimals), "used_percent": percent(self.used, *max),

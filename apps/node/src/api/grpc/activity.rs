@@ -3,7 +3,6 @@
 use super::serve::{RunMode, serve, span};
 use super::service::service;
 use super::{check_same_tenant, client, refused, requests};
-use crate::api::visibility::is_shared_limit;
 use crate::clock::now;
 use crate::features::activity::{self, QueryResult, balances};
 use crate::net::wire::envelope_to_proto;
@@ -94,7 +93,7 @@ impl ActivityApi {
             remark: table.remark,
         };
         let bundle = self.0.bundle();
-        let found = found.map(|report| report.with_limits(|id| is_auditor(&client) || !is_shared_limit(&bundle, id)));
+        let found = found.map(|report| report.with_limits(|id| is_auditor(&client) || !bundle.is_shared_limit(id)));
         let (html, title, tables) =
             found.map(|report| (report.html(), report.title, report.tables)).unwrap_or_default();
         let tables = tables.into_iter().map(table).collect();

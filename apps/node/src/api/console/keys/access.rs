@@ -1,7 +1,6 @@
 //! Decides which keys, KEKs and token domains a console user may see.
 
 use crate::api::console::sessions::ConsoleUser;
-use crate::api::visibility::is_shared_limit;
 use crate::node::Node;
 use crate::pipeline::request::tenants::key_tenant;
 use tally_domain::{KeyName, Tenant};
@@ -26,7 +25,7 @@ impl ConsoleUser {
 
     /// Whether the user may see how much of a limit was used, beside a request that the user may see.
     pub fn sees_limit_use(&self, id: &str) -> bool {
-        !is_shared_limit(&self.bundle, id) || self.sees_every_tenant()
+        !self.bundle.is_shared_limit(id) || self.sees_every_tenant()
     }
 
     fn operates_client_of(&self, tenant: &Tenant) -> bool {
