@@ -157,8 +157,8 @@ var activity = {
   foundMore: ["Showing the latest {0}", "显示最新的 {0} 项"],
   nothingFound: ["No matches in this tab", "此标签页中没有匹配结果"],
   completeSince: [
-    "Searches and CSV exports are complete from {0}. Older requests are archived.",
-    "搜索和 CSV 导出涵盖 {0} 起的全部请求。更早的请求已归档。"
+    "Searches and CSV exports are complete from {0}. Older requests are archived, or this node is new or was restored.",
+    "搜索和 CSV 导出涵盖 {0} 起的全部请求。更早的请求已归档，或此节点是新节点或曾被恢复。"
   ],
   indexing: ["The node is indexing its audit log. Entries remaining: {0}.", "节点正在为日志建立索引：还剩 {0} 条。"],
   activityFilters: ["Filters", "筛选"],
@@ -6407,7 +6407,8 @@ function bundle(session, header2, files) {
     5: header2.not_before,
     6: header2.not_after,
     7: header2.delay,
-    8: encodedFiles
+    8: encodedFiles,
+    9: header2.limit_units.map(([limit, decimals]) => encodeMessage({ 1: limit, 2: decimals }))
   });
 }
 

@@ -113,6 +113,8 @@ export interface Header {
   not_before: number;
   not_after: number;
   delay: number;
+  /** The units that limits inherit, in the order of their IDs. Nodes accept only those of the previous bundle. */
+  limit_units: [limit: string, decimals: number][];
 }
 
 export function bundle(session: Session, header: Header, files: Files): Bytes {
@@ -128,5 +130,6 @@ export function bundle(session: Session, header: Header, files: Files): Bytes {
     6: header.not_after,
     7: header.delay,
     8: encodedFiles,
+    9: header.limit_units.map(([limit, decimals]) => encodeMessage({ 1: limit, 2: decimals })),
   });
 }

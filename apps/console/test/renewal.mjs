@@ -1,5 +1,5 @@
 // Usage: node renewal.mjs TALLY EMPTY_FOLDER. Two admins renew the policy in the console, now and from a later date.
-// Then one of them reviews a draft that switches the ECDSA engine.
+// Then they sign and renew a bundle that switches the ECDSA engine, and whose limits inherit their unit.
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -7,6 +7,13 @@ import { launch, User } from "./browser.mjs";
 import { Cluster } from "./cluster.mjs";
 
 const NATIVE_ENGINE = 'ecdsa_engine = "native"\n';
+const FINER_USDC = `
+[[asset]]
+symbol = "USDC"
+chain = "eip155:56"
+contract = "0x8ac76a51cc950d9822d68b83fe1ad97b32cd580d"
+decimals = 18
+`;
 
 const cluster = new Cluster(...process.argv.slice(2));
 const browser = await launch();
@@ -42,11 +49,17 @@ try {
 
   await cluster.tally("policy fetch next");
   cluster.editFile("next/bundle.toml", (text) => text.replace("version = 2", "version = 4") + NATIVE_ENGINE);
+  cluster.append("next/assets.toml", FINER_USDC);
   await cluster.tally("policy sign next --previous next.bundle --key client/admins/alice.key --out 4.bundle");
   await logInAs("bob");
   await admin.expand("Open a draft from a file");
   await admin.page.getByLabel("Bundle file saved by").setInputFiles(join(cluster.dir, "4.bundle"));
   await admin.expectText("This switches threshold ECDSA to the native engine. It cannot be undone.");
+  await admin.press("Sign as admin");
+  await cluster.waitForVersion(4);
+  await logInAs("alice");
+  await admin.press("Renew");
+  await admin.expectText("Version 5 needs admin signatures");
 } catch (error) {
   console.log((await admin.text().catch(() => "")).slice(0, 2500));
   throw error;

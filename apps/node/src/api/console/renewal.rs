@@ -40,6 +40,7 @@ pub async fn prepare(node: &Arc<Node>, user: ConsoleUser, Params { start }: Para
         Ok(json!({
             "file": to_base64(&signed.to_bytes()), "version": header.version, "delay": header.time_lock_ms,
             "not_before": validity.not_before.0, "not_after": validity.not_after.0,
+            "limit_units": Vec::from_iter(&header.limit_decimals),
         }))
     })
     .await

@@ -63,6 +63,7 @@ impl LoadedDraft {
         let checked = json!({
             "file": to_base64(&self.signed.to_bytes()), "version": header.version,
             "previous": previous.digest().to_string(), "delay": header.time_lock_ms,
+            "limit_units": Vec::from_iter(&header.limit_decimals),
             "not_before": header.validity.map(|valid| valid.not_before.0),
             "not_after": header.validity.map(|valid| valid.not_after.0),
             "wait": (!is_restrictive(&changes(previous, draft))).then_some(previous.header().time_lock_ms),
