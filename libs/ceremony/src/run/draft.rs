@@ -131,7 +131,8 @@ impl Run {
         for (index, task) in self.tasks.iter().enumerate() {
             if task.dependencies.iter().any(|dependency| affected.contains(dependency)) {
                 // The transcript would claim that the repeated step came before the key.
-                let has_key = task.records.iter().any(|record| matches!(record.body.outcome, Outcome::Key { .. }));
+                let mut records = task.records.iter().chain(&task.set_aside);
+                let has_key = records.any(|record| matches!(record.body.outcome, Outcome::Key { .. }));
                 require!(
                     !(has_key && self.script.adds_key()),
                     "the key exists, so the earlier step `{step}` cannot be repeated; if it was wrong, abort the run"

@@ -111,13 +111,24 @@ impl Run {
         Task { state, ..task }
     }
 
-    fn check_result(&self, task: &Task, record: &Signed<StepRecord>) -> Result<(), Invalid> {
-        let is_kept = self.effective_exceptions().any(|exception| match &exception.body.action {
-            Action::Replace { person, keeps, .. } => {
-                keeps.contains(&HexDigest(record.digest)) && record.signers.iter().all(|signer| signer.name == *person)
+    /// Whether a former holder of the seat signed the record, and their replacement keeps it.
+    fn is_kept(&self, seat: &Seat, record: &Signed<StepRecord>) -> bool {
+        let mut holder = &seat.person;
+        for exception in self.effective_exceptions() {
+            if let Action::Replace { person, with, keeps } = &exception.body.action
+                && person == holder
+            {
+                if record.signers.iter().all(|signer| signer.name == *holder) {
+                    return keeps.contains(&HexDigest(record.digest));
+                }
+                holder = &with.name;
             }
-            _ => false,
-        });
+        }
+        false
+    }
+
+    fn check_result(&self, task: &Task, record: &Signed<StepRecord>) -> Result<(), Invalid> {
+        let is_kept = self.is_kept(&task.seat, record);
         require!(is_kept || record.signers.contains(&task.holder), "its record is not signed by {}", task.holder.name);
         if let Outcome::Failed { reason } = &record.body.outcome {
             return Err(Invalid(format!("it failed: {reason}")));

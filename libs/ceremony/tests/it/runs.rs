@@ -187,6 +187,30 @@ fn except(world: &mut World, proposal: Proposal, signers: &[&str]) {
 }
 
 #[test]
+fn repeating_the_key_step_does_not_reopen_the_steps_before_it() {
+    let mut world = until("drill");
+    except(&mut world, repeat("create"), &["ada", "wendy"]);
+    assert_eq!(world.task("create", "ada").state, TaskState::Ready);
+    assert_error(world.propose(repeat("hsm")), "the key exists");
+}
+
+#[test]
+fn a_replacement_keeps_only_the_records_of_its_own_seats() {
+    let mut world = until("hsm");
+    let task = world.task("hsm", "omar");
+    world.add([forge(&world.draft(task, world.outcome(task), NOW).unwrap(), Mode::Real, "olga")]);
+    let mut body = world.run.draft_exception(replacement("olga"), "A key is lost", NOW).unwrap();
+    let Body::Exception(exception) = &mut body else { panic!() };
+    let Action::Replace { keeps, .. } = &mut exception.action else { panic!() };
+    keeps.push(HexDigest(world.task("hsm", "omar").records[0].digest));
+    world.add(["ada", "wendy", "nina"].map(|signer| forge(&body, Mode::Real, signer)));
+    assert_blocked(&world, "hsm", "omar", "not signed by omar");
+
+    except(&mut world, Proposal::Replace("nina".parse().unwrap(), Box::new(person("nora"))), &["ada", "wendy", "nora"]);
+    assert!(world.task("program", "nora").done().is_some());
+}
+
+#[test]
 fn a_witness_and_another_participant_can_replace_a_third_or_abort() {
     let start = until("program");
     for (proposal, signers, takes_effect) in [
