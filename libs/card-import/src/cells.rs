@@ -254,6 +254,13 @@ pub fn looks_like_pan(cell: &str) -> bool {
         || !matches!(number(text), PanCell::Invalid(_, why) if why != BadPan::TrailingData)
 }
 
+/// Like [`looks_like_pan`], but also with unusual punctuation, as in 4111.1111.1111.1111.
+pub fn may_hold_pan(cell: &str) -> bool {
+    let is_text_or_time = cell.contains(|c: char| c.is_alphabetic() || c == ':');
+    let digits = cell.bytes().filter(u8::is_ascii_digit).count();
+    looks_like_pan(cell) || (digits >= usize::from(DIGITS_MIN) && !is_text_or_time)
+}
+
 /// Classifies the content of a cell.
 pub fn classify(text: &str) -> CellKind {
     const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];

@@ -331,7 +331,9 @@ impl<'a> HeaderScanner<'a> {
             let filled = |cells: &[&str]| cells.iter().filter(|cell| !cells::is_empty(cell)).count();
             if let Some((heading, candidate_headings)) = &self.candidate_headings {
                 let names = cells::split(candidate_headings, separator);
-                if filled(&names) > 1 && filled(&names) >= filled(&cells) {
+                // As headings, a first row with a damaged card number would be skipped without a report.
+                let is_card = names.iter().any(|name| cells::may_hold_pan(name));
+                if filled(&names) > 1 && filled(&names) >= filled(&cells) && !is_card {
                     let layout = Layout::from_headings(self.options, (&names, &cells), Some(separator), number);
                     return layout.map(Some).map_err(|why| with_line_number(*heading, why));
                 }

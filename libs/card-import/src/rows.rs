@@ -118,8 +118,7 @@ impl RowParser {
             return Ok(ParsedLine::Skipped);
         }
         let pan_cell = read_number(number)?;
-        let first = cells.iter().find(|cell| !cells::is_empty(cell)).and_then(|cell| cells::text(cell));
-        if !matches!(pan_cell, PanCell::Card(_)) && first.is_some_and(names::is_total) {
+        if is_totals_row(&cells) {
             return Ok(ParsedLine::Skipped);
         }
         let has_role = |column_index: usize| {
@@ -274,6 +273,13 @@ impl RowParser {
             },
         }
     }
+}
+
+/// A name can begin like a total, as `Total Fitness` does. A row with a damaged or misplaced card number must be
+/// reported, so it never counts as one.
+fn is_totals_row(row: &[&str]) -> bool {
+    let first = row.iter().find(|cell| !cells::is_empty(cell)).and_then(|cell| cells::text(cell));
+    first.is_some_and(names::is_total) && !row.iter().any(|cell| cells::may_hold_pan(cell))
 }
 
 /// Parses a card number. A trailing verification code causes the whole file to be refused, as a column of codes does.

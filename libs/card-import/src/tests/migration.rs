@@ -175,3 +175,26 @@ fn ordinary_files_may_have_details() {
         assert!(refusal(&text).contains(why), "{text}: {}", refusal(&text));
     }
 }
+
+/// Returns the numbers of valid cards and of lines that the import reports as rejected.
+fn valid_and_rejected(file: &str, options: &ColumnOptions) -> (u64, u64) {
+    read_as(file.as_bytes(), options).unwrap();
+    let stats = survey(file.as_bytes(), options).unwrap().stats;
+    (stats.valid_cards(), stats.rejected)
+}
+
+#[test]
+fn damaged_card_is_reported_although_its_holder_begins_like_a_total() {
+    for row in ["Total Fitness,4111111111111112", "Soma Das,4.11111E+15", "Total Fitness, Ltd,4111111111111111"] {
+        let file = format!("name,pan\nAnn Lee,{MASTERCARD}\n{row}\nTotal,2,2026-12-22 10:15\n");
+        assert_eq!(valid_and_rejected(&file, &ColumnOptions::default()), (1, 1), "{row}");
+    }
+}
+
+#[test]
+fn damaged_first_card_is_not_taken_for_headings() {
+    for headings in ["", "pan,subject\n"] {
+        let file = format!("{headings}4111.1111.1111.1111,c-1\n{MASTERCARD},c-2\n");
+        assert_eq!(valid_and_rejected(&file, &column_options(Some("1"), Some("2"), &[])), (1, 1), "{file}");
+    }
+}
