@@ -164,7 +164,7 @@ impl Reader<'_> {
             block_id: id(batch, "PmtInfId").or_else(|| shared(|booking| &booking.block_id)),
             message_id: id(batch, "MsgId").or_else(|| shared(|booking| &booking.message_id)),
             batch_creditors: parts.iter().flat_map(|part| part.booking.paid_ibans()).map(String::from).collect(),
-            ..self.anonymous(total.into_iter().collect())
+            ..self.anonymous(total.map(|total| self.at_most_credited(total)).into_iter().collect())
         };
         if self.sign > 0 && parts.iter().any(|part| part.booking.direction == Direction::Return) {
             booking.direction = Direction::Return;
@@ -174,6 +174,13 @@ impl Reader<'_> {
         } else {
             vec![Part { booking, charges: Charges::default() }]
         })
+    }
+
+    /// The return of one transfer may quote the total of its batch. That must not count as the return of all of them.
+    fn at_most_credited(&self, total: Money) -> Money {
+        let credited = self.amount.units + self.charges.gross;
+        let is_overstated = self.sign > 0 && total.currency == self.amount.currency && total.units > credited;
+        if is_overstated { self.amount.clone() } else { total }
     }
 
     fn transaction(&self, transaction: &Element, batch: Option<&Element>) -> Result<Part, BadStatement> {

@@ -181,6 +181,15 @@ fn credit_that_may_be_a_return_is_never_paid_or_failed() {
 }
 
 #[test]
+fn batch_fails_only_if_its_whole_total_comes_back() {
+    let quoted = "<Btch><PmtInfId>F</PmtInfId><NbOfTxs>2</NbOfTxs><TtlAmt Ccy='EUR'>300</TtlAmt></Btch>";
+    let form = format!("<NtryDtls>{quoted}<TxDtls>{}<RtrInf/></TxDtls></NtryDtls>", with_id("A"));
+    for (credited, status) in [(100, Unknown), (300, Failed)] {
+        assert_eq!(run(&wages(), &[batch(2, 300, "F"), (3, credited, form.clone())]).1, [Some(status)]);
+    }
+}
+
+#[test]
 fn file_that_is_paid_twice_is_one_finding_even_if_it_was_signed_twice() {
     let files = [wages(), wages()].concat();
     let (bank, statuses) = run(&files, &[batch(2, 300, "F")]);
