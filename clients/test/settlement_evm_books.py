@@ -49,6 +49,12 @@ class Books(ChainTest):
         self.accept(report["findings"][0]["id"])
         self.assertRegex(cluster.shared().run(self.reconciler.arguments()), "Accepted findings\n.*accepted: known")
 
+    def test_a_loss_that_equals_a_deposit_is_found_before_the_deposit_is_final(self) -> None:
+        self.reconciled(self.reconciler)
+        self.chain.transact(**transfer(self.address, 100 * TOKEN, QUIRKY))
+        self.scale(50)
+        self.assertEqual(findings(self.reconciler.run()), [SHORTFALL])
+
     def test_fees_reverts_and_reorganisations_add_up_and_a_loss_of_one_wei_does_not(self) -> None:
         self.pay(to=QUIRKY, value=ETHER)
         self.pay(to=self.address, value=ETHER)

@@ -50,6 +50,18 @@ impl Store<'_> {
         Ok(())
     }
 
+    /// The flows that any endpoint shows in blocks that are not final. All show the same ones up to the common block.
+    pub(super) fn recent_flows(self) -> anyhow::Result<RecentFlows> {
+        let final_block = self.lane(Lane::Tip)?.map_or(0, |tip| tip.agreed);
+        let query =
+            "SELECT number, records FROM evm_blocks WHERE chain = ?1 AND lane = ?2 AND number > ?3 AND records != ''";
+        let blocks = self.rows(query, params![Lane::Tip, Int(final_block)], |row| {
+            let block = number(row, "number")?;
+            Ok(json::<Records>(row, "records")?.flows.into_iter().map(move |(account, flow)| ((account, block), flow)))
+        })?;
+        Ok(blocks.into_iter().flatten().collect())
+    }
+
     fn reading_before(self, account: Account, block: u64) -> anyhow::Result<Option<Reading>> {
         let query = "SELECT * FROM evm_readings WHERE chain = ?1 AND asset = ?2 AND address = ?3 AND block < ?4
                      ORDER BY block DESC LIMIT 1";
@@ -79,7 +91,7 @@ impl Scan<'_> {
         let due = self.store.rows(query, params![Int(common), Int(READINGS_AT_ONCE)], read_reading)?;
         let Some(source) = self.sources.first().filter(|_| !due.is_empty()) else { return Ok(0) };
         let final_block = self.store.lane(Lane::Tip)?.map_or(0, |tip| tip.agreed);
-        let recent = self.recent_flows(source, final_block)?;
+        let recent = self.store.recent_flows()?;
         for readings in due.chunk_by(|one, next| one.block == next.block) {
             let Some(&Reading { block, .. }) = readings.first() else { continue };
             let hash = self.scanned_hash(source, block)?;
@@ -110,16 +122,6 @@ impl Scan<'_> {
             // Only a block that has long been final is not stored.
             None => Ok(source.header(block)?.hash),
         }
-    }
-
-    fn recent_flows(&self, source: &Source, final_block: u64) -> anyhow::Result<RecentFlows> {
-        let query = "SELECT number, records FROM evm_blocks
-                     WHERE chain = ?1 AND lane = ?2 AND source = ?3 AND number > ?4 AND records != ''";
-        let blocks = self.store.rows(query, params![Lane::Tip, source.name(), Int(final_block)], |row| {
-            let block = number(row, "number")?;
-            Ok(json::<Records>(row, "records")?.flows.into_iter().map(move |(account, flow)| ((account, block), flow)))
-        })?;
-        Ok(blocks.into_iter().flatten().collect())
     }
 
     fn check_reading(&self, reading: &Reading, key: &Key, unit: &Unit, recent: &RecentFlows) -> anyhow::Result<()> {

@@ -14,6 +14,12 @@ use tally_settlement::evm::Header;
 /// The mark that is 1 if a reading was dropped unchecked since the balances were last read.
 pub(super) const READINGS_DROPPED: &str = "readings dropped";
 
+/// The last reading of an address, or a later flow, which has no `amount`.
+struct LastEvent {
+    block: u64,
+    amount: Option<U256>,
+}
+
 /// Whether balances of the asset with this symbol have been read.
 pub(crate) fn has_asset(db: &Connection, chain: &str, symbol: &str) -> anyhow::Result<bool> {
     store::create_tables(db)?;
@@ -29,18 +35,26 @@ impl Store<'_> {
     ) -> anyhow::Result<()> {
         // The last event of each address: a reading with its amount, or a later flow. SQLite takes `amount` from the row
         // with the maximum.
-        let query = "SELECT address, amount, max(position) FROM (
+        let query = "SELECT address, amount, max(position) / 2 AS block FROM (
                          SELECT address, amount, 2 * block + 1 AS position FROM evm_readings
                          WHERE chain = ?1 AND asset = ?2 AND block <= ?3
                          UNION ALL SELECT address, NULL, 2 * block FROM evm_flows
                          WHERE chain = ?1 AND asset = ?2 AND block <= ?3)
                      GROUP BY address";
         let known = self.rows(query, params![asset.as_slice(), Int(block.number)], |row| {
-            Ok((address(row, "address")?, row.get::<_, Option<[u8; 32]>>("amount")?.map(U256::from_be_bytes)))
+            let amount = row.get::<_, Option<[u8; 32]>>("amount")?.map(U256::from_be_bytes);
+            Ok((address(row, "address")?, LastEvent { block: number(row, "block")?, amount }))
         })?;
-        let known: HashMap<_, _> = known.into_iter().collect();
+        let mut known: HashMap<_, _> = known.into_iter().collect();
+        // A deposit can vanish before it is final, which leaves the balance as it was.
+        for (account, moved_at) in self.recent_flows()?.into_keys() {
+            let is_later = known.get(&account.address).is_none_or(|last| last.block < moved_at);
+            if account.asset == asset && moved_at <= block.number && is_later {
+                known.insert(account.address, LastEvent { block: moved_at, amount: None });
+            }
+        }
         for (address, amount) in amounts {
-            let is_unchanged = known.get(address).map_or(amount.is_zero(), |last| *last == Some(*amount));
+            let is_unchanged = known.get(address).map_or(amount.is_zero(), |last| last.amount == Some(*amount));
             if !is_unchanged {
                 let amount = amount.to_be_bytes::<32>();
                 let row = params![asset.as_slice(), address.as_slice(), Int(block.number), block.hash.0, amount];
