@@ -248,7 +248,7 @@ class Checks(Scripted):
             self.assertEqual(self.client(*nodes).derive_address("hot", "evm", [0, 7]).address, right["evm_address"])
         self.assertRaises(tally.WrongAnswer, self.client(liar, honest).derive_address, "hot", "evm", [0, 7])
         self.assertRaises(
-            tally.Unavailable, self.client(liar, liar, closed_port()).derive_address, "hot", "evm", [0, 7]
+            tally.Unavailable, self.client(liar, liar, f"{liar}/", closed_port()).derive_address, "hot", "evm", [0, 7]
         )
         self.assertRaisesRegex(tally.UsageError, "no address", self.client(honest).derive_address, "hot", "bitcoin")
 

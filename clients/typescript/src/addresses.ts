@@ -87,7 +87,8 @@ export async function deriveAddress(nodes: Nodes, name: string, params: AddressP
   // An xpub names neither the Bitcoin address type nor the network.
   const wanted = child && chain !== "bitcoin" ? 1 : 2;
   const [answers, errors] = [[] as Address[], [] as Refused[]];
-  const links = [...new Map(nodes.links.map((link) => [link.endpoint, link])).values()];
+  // A node that the profile lists twice must not agree with itself.
+  const links = [...new Map(nodes.links.map((link) => [link.endpoint.replace(/\/+$/, ""), link])).values()];
   for (const link of links) {
     try {
       const response = await nodes.once(link, (service, call) => service.deriveKey({ name, path }, call), ATTEMPT_MS);

@@ -15,7 +15,7 @@ import { signSolanaMessage, signSolanaTransaction } from "@tigertally/client/sol
 import { signTronTransaction } from "@tigertally/client/tron";
 import { tallyAccount } from "@tigertally/client/viem";
 import * as ethers from "ethers";
-import { bytes, client, fixture, flip, hex, PATIENT, record, refusal, scripted } from "./support.mjs";
+import { bytes, client, clientOf, fixture, flip, hex, PATIENT, record, refusal, scripted, startNode } from "./support.mjs";
 
 const { keys } = fixture;
 const pinned = (key) => ({ key, address: keys[key].address });
@@ -284,6 +284,9 @@ test("an address needs a pin or two nodes that agree", async () => {
   assert.equal(await derive(undefined, fails("NOT_A_SIGNER"), says(hot)), hot.address);
   assert.equal(await derive(keys.hot.xpub, fails("STORAGE"), says(hot)), hot.address);
   await assert.rejects(derive(undefined, says(other), says(hot)), tally.WrongAnswer);
+  const liar = await startNode(says(other));
+  const listedTwice = clientOf(liar, { endpoint: `${liar.endpoint}/` }, await startNode(says(hot)));
+  await assert.rejects(listedTwice.deriveAddress("hot", { chain: "evm", path }), tally.WrongAnswer);
   await assert.rejects(derive(undefined, says(other), fails("STORAGE")), tally.Unavailable);
   await assert.rejects(derive(keys.hot.xpub, says({ ...hot, address: other.address })), tally.WrongAnswer);
   const { xpub, child_address } = keys["btc-regtest"];

@@ -173,7 +173,8 @@ def _stated_address(response: Any, chain: str) -> tuple[bytes, str, str]:
 
 def _agreed_child(session: Session, request: bytes, chain: str) -> Steps[Any]:
     responses, errors = [], []
-    for endpoint in dict.fromkeys(session.nodes.endpoints):
+    # A node that the profile lists twice must not agree with itself.
+    for endpoint in {url.rstrip("/"): url for url in session.nodes.endpoints}.values():
         try:
             responses.append((yield from session.nodes.once(endpoint, "DeriveKey", request, READ_SECONDS)))
         except Refused as error:
