@@ -1,12 +1,16 @@
 //! Imports a file of card numbers while the CLI and the node are killed. Each line must appear exactly once, in the
 //! output or in the rejects file.
 
+mod restored;
+
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
 use crate::harness::control::FailpointGuard;
 use crate::harness::programs;
 use crate::harness::vault::{found_in_files, verify_audit_logs};
+use crate::harness::wait::wait_until;
 use std::collections::BTreeMap;
+use std::io::{Seek as _, SeekFrom};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use tally_client::BoundCard;
@@ -92,10 +96,17 @@ fn output_lines(cluster: &Cluster, file: &str) -> Vec<(u64, String)> {
 async fn import_until(cluster: &Cluster, wanted: u64) -> (Child, FailpointGuard) {
     let mut before = cluster.pause_at(0, "keep.before");
     let running = import(cluster);
+    wait_until("the import has created its output", async || cluster.file("out.csv").exists()).await;
     before.wait_reached().await;
-    let (mut out, mut written) = (std::fs::File::open(cluster.file("out.csv")).unwrap(), 0);
+    let mut bytes_read = 0;
+    let mut written = 0;
     loop {
-        written += std::io::read_to_string(&mut out).unwrap().matches('\n').count() as u64;
+        // A resumed import replaces the file.
+        let mut out = std::fs::File::open(cluster.file("out.csv")).unwrap();
+        out.seek(SeekFrom::Start(bytes_read)).unwrap();
+        let added = std::io::read_to_string(out).unwrap();
+        bytes_read += added.len() as u64;
+        written += added.matches('\n').count() as u64;
         if written > wanted {
             return (running, before);
         }
@@ -155,6 +166,7 @@ async fn import_resumes_after_node_and_cli_are_killed_and_reports_each_line_once
     let again = wait_for_exit(import(&cluster)).await;
     let document: serde_json::Value = serde_json::from_slice(&again.stdout).unwrap();
     assert_eq!((&document["tokens"], &document["created"]), (&0.into(), &0.into()));
+    assert!(document["warnings"][0].as_str().unwrap().contains("no [recovery]"), "{document}");
     assert_eq!((document["rejected"].as_u64(), again.status.code()), (Some(INVALID_LINES.len() as u64), Some(1)));
     assert_eq!(output_lines(&cluster, "out.csv"), out);
     // A different input file is a different import. It must neither reuse nor overwrite existing files.
@@ -256,7 +268,7 @@ async fn check_unsalted_import_resumes_and_is_not_logged(cluster: &Cluster) {
         let document: serde_json::Value = serde_json::from_slice(&done.stdout).unwrap();
         assert_eq!((document["lines_before"] == 1, output_lines(cluster, out).len()), (is_resumed, 2), "{document}");
         let written = std::fs::read_to_string(cluster.file(out)).unwrap();
-        assert_eq!(written.lines().next() == earlier.lines().next(), is_resumed);
+        assert_eq!(written.split(' ').next() == earlier.lines().next(), is_resumed);
     }
     let entries = crate::signing::export_logs(cluster).await.remove(0).entries.concat();
     // Release 0.3.0 logged these two, which the holder of the intent key can compute for a guessed file.

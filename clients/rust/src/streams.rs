@@ -177,6 +177,11 @@ impl CardStream {
         self.send_with_details(rows.into_iter().map(|row| (row, CardDetails::new())).collect()).await
     }
 
+    /// The endpoint at which the domain's home node has opened the stream.
+    pub fn endpoint(&self) -> &str {
+        &self.endpoint
+    }
+
     /// Whether cards may have details. That needs a bundle of edition 3, and a domain that is not one-way.
     pub fn accepts_details(&self) -> bool {
         self.accepts_details

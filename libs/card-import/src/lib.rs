@@ -1,14 +1,15 @@
 //! `tally token import`: tokenizes a file of cards in two passes. The first pass ([`mod@survey`]) identifies the
 //! columns and sends nothing. The second ([`transfer`]) sends the file line by line.
 //!
-//! Results go to the output file, whose last line shows where to resume. The node also records its progress. Cards are
-//! sent in stream messages of many rows. For each message, the rejected lines are written before the card tokens.
-//! Anything missing after a crash therefore comes after the output's last line, and is sent again.
+//! Cards are sent in stream messages of many rows. For each message, the rejected lines are written before the card
+//! tokens. Anything missing after a crash therefore comes after the output's last line, and is sent again. So are the
+//! lines that the node has lost ([`mod@resume`]). The import ends when the node has backed up its cards ([`backup`]).
 //!
 //! Does: parses CSV and NDJSON files and Stripe's exports, has `gpg` decrypt them, and streams their cards to a node.
 //!
 //! Does not: create card tokens itself, or write card numbers to any file.
 
+mod backup;
 mod cells;
 mod columns;
 mod details;
@@ -22,27 +23,32 @@ mod object;
 mod records;
 mod report;
 mod result_files;
+mod resume;
 mod rows;
 mod source;
 mod stripe;
+mod summary;
 mod survey;
 mod transfer;
 
 pub use gpg::cannot_run_gpg;
 
 use anyhow::Context as _;
+use backup::Backup;
 use columns::ColumnOptions;
-use result_files::{has_heading, open_for_resume};
-use serde_json::json;
+use resume::{ImportIds, Resumed, resume};
 use source::{Pass, Seen, Source};
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
+use summary::Summary;
 use survey::{Survey, survey};
-use tally_cli_support::output::{CommandOutput, Progress, UsageError, field};
+use tally_cli_support::output::{CommandOutput, Printer, Progress, UsageError};
 use tally_cli_support::profile::ProfileArg;
-use tally_client::{BoundCard, Client, Exit, RequestParams};
+use tally_client::{BoundCard, CardStream, Client, RequestParams};
+use tally_domain::time::parse_duration_ms;
 use tally_domain::{Digest, KeyName, RequestId, SecretBytes};
 use tally_tokenization::Call;
 use tally_tokenization::call::{Import as ImportIdentity, ROWS_MAX};
@@ -75,6 +81,9 @@ pub struct Import {
     /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
     note: String,
+    /// How long to wait for the home node to back up the cards. After that, the command exits with code 5.
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration)]
+    backup_timeout: Duration,
     #[command(flatten)]
     said: ColumnOptions,
     /// Show how the file would be read, without sending any of its data.
@@ -134,33 +143,37 @@ impl Import {
         (out_path, rejects_path): (&Path, &Path),
     ) -> anyhow::Result<CommandOutput> {
         check_files([&self.file, out_path, rejects_path])?;
-        let (salted_id, unsalted_id) = identify(client, domain, &seen.digest, &self.said)?;
-        // Releases up to 0.2.0 named the result files by the unsalted ID. They did not read the JSON layout.
-        let is_earlier_import = !survey.is_stripe_json && has_heading(out_path, &heading(unsalted_id));
-        let import_id = if is_earlier_import { unsalted_id } else { salted_id };
-        let heading = heading(import_id);
-        let (mut out, last_done_line, _) = open_for_resume(out_path, &heading, None)?;
-        let (mut rejects, _, rejected_before) = open_for_resume(rejects_path, &heading, Some(last_done_line))?;
+        let (salted, unsalted) = identify(client, domain, &seen.digest, &self.said)?;
+        // Releases up to 0.2.0 did not read the JSON layout.
+        let ids = ImportIds { salted, unsalted: (!survey.is_stripe_json).then_some(unsalted) };
+        // Nothing in the audit log may follow from the file, so the node knows each run only by its random request ID.
+        let request_id = client.new_request_id()?;
+        // The node reports a run's progress when a stream opens. A stream must declare at least one row.
+        let node_progress = async |run| -> anyhow::Result<u64> {
+            Ok(self.open_stream(client, domain, client.new_request_id()?, run, 1).await?.lines_done)
+        };
+        let mut resumed = resume((out_path, rejects_path), ids, request_id, node_progress).await?;
+        // This run may fail before its summary, and the next one would find nothing to cut.
+        if let Some(void) = &resumed.void {
+            Printer::new(false).note(&void.warning());
+        }
+        let last_done_line = resumed.last_done_line;
         // Declare no more rows than remain, because rules and limits are evaluated for this count.
         let remaining_rows = survey.rows().min(survey.lines.saturating_sub(last_done_line));
         let rows_max = u32::try_from(remaining_rows).unwrap_or(u32::MAX).max(1);
         if rows_max > ROWS_MAX {
             return Err(UsageError(format!("the file has more than {ROWS_MAX} cards; split it")).into());
         }
-        // Nothing in the audit log may follow from the file, so the node knows each run only by its random request ID.
-        let request_id = client.new_request_id()?;
-        let identity = ImportIdentity { id: request_id, source: Digest::of(&request_id.0) };
-        let params = RequestParams::tokens(domain.clone(), "", Call::TokenizeMany { rows_max, import: Some(identity) });
-        let intent = client.sign_intent(params.note(&self.note).request_id(request_id))?;
-        let mut stream = client.tokenize_many(&intent).await?;
+        let mut stream = self.open_stream(client, domain, request_id, request_id, rows_max).await?;
         if survey.stats.has_details && !stream.accepts_details() {
             return Err(domain::details_unsupported_error(&survey.parser).into());
         }
         let (progress, position) = Progress::counted(&format!("importing from line {}", last_done_line + 1), *bytes);
         let pass = source.read(Some(seen), Command::new("gpg"), position)?;
         let mut counts = Counts::default();
+        let Resumed { out, rejects, .. } = &mut resumed;
         let outcome =
-            stream_file(&mut stream, (pass, survey, last_done_line), (&mut out, &mut rejects), &mut counts).await;
+            stream_file(&mut stream, (pass, survey, last_done_line), (&mut *out, &mut *rejects), &mut counts).await;
         drop(progress);
         if let Err(error) = outcome.as_ref().map_err(|error| error.downcast_ref::<UsageError>())
             && let Some(UsageError(why)) = error
@@ -171,28 +184,30 @@ impl Import {
             .and_then(|()| rejects.sync_all())
             .context("cannot write the node's answers to the --out and --rejects files")?;
         outcome.context("the import stopped; run the same command again to resume")?;
-        let rejected = counts.rejected + rejected_before;
-        let exit = if rejected == 0 { Exit::Done } else { Exit::Other };
-        let mut text = vec![
-            format!("PERMITTED by rule {}", stream.rule),
-            field("request", request_id),
-            field("tokens", format!("{}, {} of them new, in {}", counts.tokens, counts.created, out_path.display())),
-            field("rejected", format!("{rejected}, in {}", rejects_path.display())),
-            field("earlier lines", last_done_line),
-        ];
-        let known = counts.tokens - counts.created;
-        text.extend(
-            (known > 0).then(|| field("already stored", format!("{known}; their stored details were not changed"))),
-        );
-        text.extend(survey.column_lines());
-        let document = json!({
-            "verdict": "permitted", "rule": stream.rule, "import": import_id.to_string(), "tokens": counts.tokens,
-            "created": counts.created, "already_stored": known, "request_id": request_id.to_string(),
-            "rejected": rejected, "lines_before": last_done_line,
-            "columns": survey.columns(), "left_out": survey.stats.skipped,
-        });
-        Ok(CommandOutput::with_exit(exit, text.join("\n"), document))
+        let home = client.endpoints().position(|endpoint| endpoint == stream.endpoint());
+        let home = home.and_then(|index| client.pinned(index)).context("the profile lacks the home node's endpoint")?;
+        let backup = Backup::wait(&home, domain, self.backup_timeout).await;
+        let summary = Summary { request_id, rule: stream.rule, resumed, counts, backup };
+        Ok(summary.render(survey, (out_path, rejects_path)))
     }
+
+    async fn open_stream(
+        &self,
+        client: &Client,
+        domain: &KeyName,
+        request_id: RequestId,
+        run: RequestId,
+        rows_max: u32,
+    ) -> anyhow::Result<CardStream> {
+        let identity = ImportIdentity { id: run, source: Digest::of(&run.0) };
+        let params = RequestParams::tokens(domain.clone(), "", Call::TokenizeMany { rows_max, import: Some(identity) });
+        let intent = client.sign_intent(params.note(&self.note).request_id(request_id))?;
+        Ok(client.tokenize_many(&intent).await?)
+    }
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    parse_duration_ms(text).map(Duration::from_millis).ok_or("expected a duration such as 90s or 5m")
 }
 
 /// Surveys a file, and reads it to its end.
@@ -215,12 +230,7 @@ fn check_files(paths: [&Path; 3]) -> Result<(), UsageError> {
     Ok(())
 }
 
-/// The first line of the result files.
-fn heading(id: RequestId) -> String {
-    format!("import,{id}\n")
-}
-
-/// Returns the salted and the unsalted ID, by which a later run recognises the result files. Neither is sent to a node.
+/// Returns the salted and the unsalted ID, by which a later run recognises the result files.
 ///
 /// A plain hash of a small file would let a reader of the result files find its card numbers by guessing. The salt is
 /// derived from the client's intent key, because a random one would have to be stored with those files.

@@ -2,6 +2,7 @@
 
 mod encrypted;
 mod migration;
+mod resuming;
 
 use super::lines::Line;
 use super::records::Records;
@@ -9,6 +10,7 @@ use super::result_files::csv_cell;
 use super::rows::ParsedLine;
 use super::transfer::to_row;
 use super::*;
+use serde_json::json;
 use tally_fuzz::{Budget, Target, Verdict, run_target};
 
 /// A row that is sent: its line number, card number and subject.
@@ -460,18 +462,4 @@ fn quoted_cell_may_span_lines_and_stray_quote_swallows_no_card() {
 fn spreadsheets_read_output_cells_as_text() {
     assert_eq!(csv_cell("=cmd|' /C calc'!A0"), "\"'=cmd|' /C calc'!A0\"");
     assert_eq!(csv_cell("a \"b\",\nc"), "\"a \"\"b\"\", c\"");
-}
-
-#[test]
-fn different_import_may_reuse_an_output_file_that_has_no_results() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("out.csv");
-    let (first, second) = ("import,0a\n", "import,0b\n");
-    let running = open_for_resume(&path, first, None).unwrap();
-    assert!(open_for_resume(&path, first, None).unwrap_err().to_string().contains("another import is writing"));
-    drop(running);
-    drop(open_for_resume(&path, second, None).unwrap());
-    std::fs::write(&path, format!("{second}2,tok_a\n")).unwrap();
-    assert!(open_for_resume(&path, first, None).is_err(), "tokens are not written over");
-    assert_eq!(open_for_resume(&path, second, None).unwrap().1, 2);
 }
