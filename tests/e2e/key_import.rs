@@ -150,6 +150,7 @@ async fn import_with_approvals(cluster: &Cluster, secrets: &mut Secrets) {
     for _ in 0..2 {
         let imported = cluster.run_json(0, &command);
         assert_eq!((&imported["rule"], &imported["imported"]), (&"imports-with-approval".into(), &true.into()));
+        assert!(imported["next_steps"].to_string().contains("other accounts and other chains"), "{imported}");
     }
     assert_eq!(cluster.at(0).request(id).await.unwrap().action, "import_key");
     for i in 0..3 {

@@ -124,6 +124,7 @@ fn describe(key: &KeyFile, found: &FoundKey, address: &Address) -> CommandOutput
     let text = format!(
         "found {address} at {source_path} of the key (format: {format})\n  \
            imports     {account}, {extent}\n  \
+           leaves out  the wallet's other accounts and other chains, which still need its words or seed\n  \
            new path    {path}: use this path for the address after the import\n  \
            scheme      {scheme}\n  \
            public key  {public_key}"

@@ -184,7 +184,11 @@ impl Import {
         Ok(super::ceremony::Shown::One(name.clone()).warn(client, output, out).await.next_steps([
             NextStep::new(Actor::EachOperator, "test the key's backup with your custodians")
                 .command("tally-recover drill BACKUP_DIR"),
-            NextStep::new(Actor::You, "after the drills and a test payment, destroy every other copy of the wallet"),
+            NextStep::new(
+                Actor::You,
+                "after the drills and a test payment, destroy every other copy of this key. The wallet's other accounts \
+                 and other chains were not imported: keep its words or seed until each of those is imported or empty",
+            ),
         ]))
     }
 }

@@ -19,6 +19,13 @@ fn a_script_has_one_digest_however_it_is_saved() {
 }
 
 #[test]
+fn every_instruction_to_destroy_a_wallet_names_its_other_accounts() {
+    let instructions: Vec<_> = SHIPPED[1].1.lines().filter(|line| line.to_lowercase().contains("destroy")).collect();
+    assert!(!instructions.is_empty());
+    assert!(instructions.iter().all(|line| line.contains("other accounts")), "{instructions:#?}");
+}
+
+#[test]
 fn a_script_that_could_not_be_verified_is_refused() {
     let (new_key, import) = (SHIPPED[0].1, SHIPPED[1].1);
     for (text, from, to, expected) in [
