@@ -284,6 +284,15 @@ fn the_shipped_scripts_survive_a_kill_after_each_write_and_verify() {
     desk.open("c/drill", "recovery-drill/script.toml", "cold");
     desk.play("c/drill", "");
     desk.verify("c/drill", &["node-2: the drill's report lists the backup file", "names this key"]);
+    desk.verify("c/new", &["after the closing, the key got new shares (epoch 2"]);
+    let verify = format!("tally ceremony verify c/new {LOGS}");
+    desk.write("logs/node-1/export.incomplete", "");
+    assert!(desk.ok(&verify).contains("log of node-1: the last export failed"));
+    desk.write("logs/node-1/conflicting-checkpoint.txt", "");
+    desk.fails(&verify, "contradicts the exported log");
+
+    desk.ok("rm c/new/closing*");
+    desk.fails(&desk.command("c/new"), "no longer has the share of cold that this run checked");
 }
 
 fn a_new_key_signs_only_after_its_ceremony(desk: &Desk) {

@@ -11,11 +11,12 @@ use tally_audit::merkle::leaf_hash;
 use tally_audit::{Event, EventBody, Frontier, Verdict};
 use tally_domain::activation::{BundleCertificate, BundleVote};
 use tally_domain::key::KeyRecord;
+use tally_domain::key::end::KeyRetirement;
 use tally_domain::key::import::ImportParams;
 use tally_domain::{Approval, ApproverName, Digest, Intent, RequestId, Tenant, approval};
 use tally_policy::SignedBundle;
 
-/// The evidence in one log. Only bundles are read from the entries after the closing record's checkpoint.
+/// The evidence in one log. After the closing record's checkpoint, only bundles and changes of the key are read.
 pub struct Evidence<'a> {
     run: &'a Run,
     key: Option<&'a KeyRecord>,
@@ -37,6 +38,8 @@ pub struct Evidence<'a> {
     pub(crate) one_time_keys: Option<Vec<Digest>>,
     /// Whether the run has added a key, even if no record says so, and it is not retired.
     pub(crate) has_usable_key: bool,
+    /// What has happened to the key since it had the shares that the transcript describes.
+    pub(crate) changes: Vec<LoggedChange>,
     proposed: Vec<SignedBundle>,
     /// The bundle that the opening record names, if it has been active.
     pub(crate) opening_bundle: Option<SignedBundle>,
@@ -48,6 +51,19 @@ pub(crate) struct Certified {
     pub(crate) entry: u64,
     pub(crate) machine: Option<BootMachine>,
     pub(crate) bundle: Option<Digest>,
+}
+
+/// An event that ends the use of a key's shares.
+#[derive(PartialEq)]
+pub(crate) enum KeyChange {
+    NewShares(Box<KeyRecord>),
+    Retirement(KeyRetirement),
+}
+
+/// A change of the key in one log.
+pub(crate) struct LoggedChange {
+    pub(crate) change: KeyChange,
+    pub(crate) is_before_closing: bool,
 }
 
 impl<'a> Evidence<'a> {
@@ -68,6 +84,7 @@ impl<'a> Evidence<'a> {
             offered_imports: BTreeMap::new(),
             one_time_keys: None,
             has_usable_key: false,
+            changes: Vec::new(),
             proposed: Vec::new(),
             opening_bundle: None,
             active_bundle: None,
@@ -81,14 +98,34 @@ impl<'a> Evidence<'a> {
 
     /// Reads the next entry.
     pub fn add(&mut self, entry: &[u8]) {
-        match Event::from_entry(entry).map(|event| event.body) {
+        let is_before_closing = self.tree.size() < self.head.size;
+        let body = Event::from_entry(entry).map(|event| event.body);
+        if let Some(change) = body.as_ref().ok().and_then(|body| self.key_change(body)) {
+            self.changes.push(LoggedChange { change, is_before_closing });
+        }
+        match body {
             Ok(EventBody::Bundle(event)) => self.add_bundle(event),
-            Ok(body) if self.tree.size() < self.head.size => self.add_event(body),
+            Ok(body) if is_before_closing => self.add_event(body),
             _ => {}
         }
         self.tree.append(leaf_hash(entry));
         if self.tree.size() == self.head.size {
             self.matches_checkpoint = self.tree.root() == self.head.root.0;
+        }
+    }
+
+    fn key_change(&self, body: &EventBody) -> Option<KeyChange> {
+        let key = self.key?;
+        match body {
+            EventBody::EpochActive { certificate } => {
+                let record = certificate.unverified_vote()?.record;
+                (record.name == key.name && record.epoch > key.epoch).then(|| KeyChange::NewShares(Box::new(record)))
+            }
+            EventBody::RetirementCertified { certificate } => {
+                let vote = certificate.unverified_vote().ok()?;
+                (vote.key == key.name).then_some(KeyChange::Retirement(vote.stage))
+            }
+            _ => None,
         }
     }
 

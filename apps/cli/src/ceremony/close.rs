@@ -50,10 +50,31 @@ impl Close {
                 checkpoints.push(checkpoint(cluster::of_node(&endpoints, node)?, bundle.roster(), node).await?);
             }
         }
+        // Shares that are active after the checkpoints were also active at them.
+        if !run.is_aborted() {
+            ensure_unchanged(run, &endpoints).await?;
+        }
         let body = run.draft_closing(checkpoints, clock::now()).map_err(usage)?;
         folder.add(folder.run.seal(&body, &key)?)?;
         Ok(next::after(&folder, sign::describe(&folder.run, &body)))
     }
+}
+
+/// The run's backups and drills say nothing about the shares of another epoch.
+async fn ensure_unchanged(run: &Run, endpoints: &[Endpoint]) -> anyhow::Result<()> {
+    let name = &run.opening.body.key;
+    for node in &run.opening.body.nodes {
+        let details = cluster::of_node(endpoints, node)?.client.key_details(name).await?;
+        let state = &details.key.state;
+        ensure!(RetirementState::parse(state).is_none(), "the key {name} is {state}; abort the run, and then close it");
+        ensure!(
+            KeyRecord::from_bytes(&details.record).is_ok_and(|record| Some(&record) == run.key()),
+            "{node} no longer has the share of {name} that this run checked: the key was refreshed, repaired or \
+             reshared. Leave this run unclosed, and open one for the new shares. Use the script `adopt` if the key \
+             still waits for its ceremony, and `recovery-drill` otherwise"
+        );
+    }
+    Ok(())
 }
 
 /// The key may exist even if no record says so, because its step may have been interrupted.

@@ -2,12 +2,13 @@
 
 use super::{Check, Report, Status};
 use crate::Run;
-use crate::evidence::Evidence;
+use crate::evidence::{Evidence, KeyChange};
 use crate::record::{HexDigest, Outcome};
 use crate::script::StepType;
 use std::collections::BTreeSet;
 use tally_audit::event::BootMachine;
 use tally_domain::key::KeyRecord;
+use tally_domain::key::end::KeyRetirement;
 
 struct Checker<'a> {
     run: &'a Run,
@@ -23,8 +24,25 @@ pub(super) fn check(run: &Run, logs: &[&Evidence<'_>], report: &mut Report) {
     {
         logs.iter().for_each(|log| check(&mut checker, log));
     }
+    checker.changes(logs);
     checker.trial(logs);
     checker.history(logs);
+}
+
+fn describe_change(change: &KeyChange) -> String {
+    match change {
+        KeyChange::NewShares(record) => {
+            let holders: Vec<_> = record.participants.iter().map(|node| node.as_str()).collect();
+            format!(
+                "the key got new shares (epoch {}, {} of {}), which this run has not checked or drilled",
+                record.epoch.0,
+                record.threshold.t(),
+                holders.join(", ")
+            )
+        }
+        KeyChange::Retirement(KeyRetirement::Retire) => "the key was retired".into(),
+        KeyChange::Retirement(KeyRetirement::Destroy) => "the key's destruction was ordered".into(),
+    }
 }
 
 impl<'a> Checker<'a> {
@@ -150,6 +168,23 @@ impl<'a> Checker<'a> {
                 None => (Status::Failed, "the drill's report does not list the backup file in the log".into()),
             };
             self.add(StepType::Drill, "drill", status, format!("{}: {text}", log.head.node));
+        }
+    }
+
+    /// Reports each change once. It precedes the closing if any holder says so, because the others may have lagged.
+    fn changes(&mut self, logs: &[&Evidence<'_>]) {
+        let mut changes: Vec<_> = logs.iter().flat_map(|log| &log.changes).collect();
+        changes.sort_by_key(|logged| !logged.is_before_closing);
+        let mut reported = Vec::new();
+        for logged in changes {
+            if reported.contains(&&logged.change) {
+                continue;
+            }
+            reported.push(&logged.change);
+            let (status, when) =
+                if logged.is_before_closing { (Status::Failed, "before") } else { (Status::Note, "after") };
+            let text = format!("{when} the closing, {}", describe_change(&logged.change));
+            self.add(StepType::CreateKey, "key", status, text);
         }
     }
 

@@ -7,7 +7,10 @@ use tally_ceremony::file::{Body, Files, Mode};
 use tally_ceremony::record::{HexBytes, Outcome, Seat};
 use tally_ceremony::run::{Phase, Proposal};
 use tally_ceremony::verify::{Status, check_entry, entry_lines};
-use tally_domain::Digest;
+use tally_domain::key::end::{KeyRetirement, RetirementCertificate, RetirementVote};
+use tally_domain::key::epoch::{EpochCertificate, EpochVote};
+use tally_domain::key::{KeyCertificate, KeyRecord};
+use tally_domain::{Digest, Epoch};
 
 #[test]
 fn a_report_separates_evidence_from_statements() {
@@ -154,6 +157,58 @@ fn logs_of_another_cluster_or_with_other_facts_fail() {
             let EventBody::BackedUp { file_digest, recovery_key, .. } = &mut log[2] else { panic!() };
             *(if is_file { file_digest } else { recovery_key }) = other;
         });
+    }
+}
+
+/// A refresh and a retirement of a key, each with its text in a report.
+fn changes_of(key: KeyRecord) -> [(EventBody, &'static str); 2] {
+    let boot = key_of("boot");
+    let boot_cert = boot.seal("type", vec![1]);
+    let retirement = RetirementVote {
+        cluster: key.cluster.clone(),
+        key: key.name.clone(),
+        record: Digest([6; 32]),
+        stage: KeyRetirement::Retire,
+        tenant: key.tenant.clone(),
+        request_id: key.request_id,
+        intent: Digest([7; 32]),
+    };
+    let retired = RetirementCertificate { votes: vec![retirement.sign(&boot, &boot_cert)] };
+    let refresh =
+        EpochVote { request_id: key.request_id, record: KeyRecord { epoch: Epoch(2), ..key }, intent: Digest([8; 32]) };
+    let refreshed =
+        EpochCertificate { holders: KeyCertificate::default(), votes: vec![refresh.sign(&boot, &boot_cert)] };
+    [
+        (
+            EventBody::EpochActive { certificate: refreshed },
+            "the key got new shares (epoch 2, 2 of node-1, node-2, node-3)",
+        ),
+        (EventBody::RetirementCertified { certificate: retired }, "the key was retired"),
+    ]
+}
+
+#[test]
+fn a_change_of_the_key_fails_before_the_closing_and_is_named_after_it() {
+    let mut finished = World::open(Mode::Real, 1);
+    finished.perform_until("");
+    // Every node logs the change, the last `early` of them before the closing.
+    let verify_with = |change: &EventBody, early: usize| {
+        let mut world = finished.clone();
+        let mut logs = finished.logs();
+        logs.values_mut().rev().take(early).for_each(|log| log.push(change.clone()));
+        world.close(&logs);
+        logs.values_mut().rev().skip(early).for_each(|log| log.push(change.clone()));
+        world.verify(&logs)
+    };
+    for (change, text) in changes_of(finished.key_record()) {
+        let before = verify_with(&change, 1);
+        assert!(texts(&before, Status::Failed).starts_with(&format!("before the closing, {text}")), "{before:#?}");
+        let after = verify_with(&change, 0);
+        assert!(after.passed(), "{after:#?}");
+        assert_eq!(texts(&after, Status::Note).matches(&format!("after the closing, {text}")).count(), 1);
+    }
+    for (change, _) in changes_of(KeyRecord { name: "other".parse().unwrap(), ..finished.key_record() }) {
+        assert!(verify_with(&change, 3).passed());
     }
 }
 
