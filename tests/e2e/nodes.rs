@@ -10,7 +10,7 @@ use crate::harness::cluster::{CLUSTER, Cluster};
 use crate::harness::raw;
 use crate::harness::requests::*;
 use crate::harness::sinks;
-use crate::harness::wait::wait_until;
+use crate::harness::wait::{wait_for, wait_until};
 use crate::signing::export_logs;
 use tally_audit::verify::{BundleProblem, Problem, TrustedInputs, WarningKind, verify_together};
 use tally_client::{Client, RequestParams};
@@ -151,6 +151,16 @@ async fn audit(cluster: &Cluster, chain: &[&TestBundle], old_log: tally_audit::v
     let basis = TrustedInputs::from(chain[0].bundle.roster()).with_bundles(&bundles);
     sinks::assert_emitted(cluster, 0, &["node.left"]).await;
     sinks::assert_emitted(cluster, 2, &["node.joined"]).await;
+    for (i, is_new) in [(0, false), (2, true)] {
+        let period = tally_domain::UnixMillis(0)..admins::now();
+        let indexed = async || {
+            let report = cluster.at(i).report(tally_client::Tenants::Own, period.clone(), "en").await.unwrap();
+            (report.behind == 0).then_some(report)
+        };
+        let report = wait_for("the node has indexed its log", indexed).await;
+        assert_eq!(report.complete_since.is_some(), is_new);
+        assert_eq!(report.found.html.contains("complete only from"), is_new);
+    }
     let mut logs = export_logs(cluster).await;
     let warnings = verify_together(basis, &logs).unwrap().remove(0).warnings;
     assert!(warnings.iter().any(|w| matches!(w.kind, WarningKind::FormerLogShort { supplied: 0, .. })), "{warnings:?}");

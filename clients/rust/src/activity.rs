@@ -30,8 +30,8 @@ pub struct Indexed<T> {
     pub next: Option<String>,
     /// The number of audit log entries that are not indexed yet. Repeat the query until it is zero.
     pub behind: u64,
-    /// Set if the node has dropped old requests. Searches and exports are complete after this time, and reports use
-    /// daily totals before it.
+    /// Set if the node has dropped old requests, or if its machine is new or was restored. Results are complete after
+    /// this time. Reports still count dropped requests, from daily totals.
     pub complete_since: Option<UnixMillis>,
 }
 

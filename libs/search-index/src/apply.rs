@@ -7,7 +7,7 @@ use crate::particulars::{Flow, Particulars, amount, asset};
 use crate::schema::REQUEST_TABLES;
 use crate::state::{State, Transition};
 use crate::totals::{self, Events, Sign};
-use crate::{class, forwards, outflow};
+use crate::{class, coverage, forwards, outflow};
 use rusqlite::types::Null;
 use rusqlite::{Connection, OptionalExtension as _, params};
 use tally_domain::Reason;
@@ -29,7 +29,7 @@ pub(crate) fn apply(
             Some(seq) => update_state(c, seq, event).map(|()| Some(seq))?,
             None => return Ok(()),
         },
-        "node" => return Ok(()),
+        "node" => return coverage::record(c, event),
         _ => None,
     };
     if matches!(event.kind, Kind::KekChanged | Kind::DomainChanged) {

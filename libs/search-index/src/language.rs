@@ -51,6 +51,10 @@ const CHINESE: &[(&str, &str)] = &[
         "Older requests are counted from daily totals, in whole days. Single requests are kept from (UTC):",
         "较早的请求按整日汇总计入。保留单个请求的起始时间（UTC）：",
     ),
+    (
+        "This machine is new or was restored, and may lack requests. The report is complete only from (UTC):",
+        "此机器是新机器或曾被恢复，可能缺少部分请求。报告仅自以下时间起完整（UTC）：",
+    ),
     ("FIRST.bundle", "FIRST.bundle"),
     ("all keys", "所有密钥"),
     (

@@ -10,6 +10,7 @@ mod apply;
 mod chains;
 mod class;
 mod conditions;
+mod coverage;
 mod csv;
 mod error;
 mod event;

@@ -21,6 +21,10 @@ const LISTED_MAX: usize = 500;
 const TOTALS_REMARK: &str =
     "Older requests are counted from daily totals, in whole days. Single requests are kept from (UTC):";
 
+/// The remark under the summary of a report that reaches back to requests that the node's log lacks.
+const INCOMPLETE_REMARK: &str =
+    "This machine is new or was restored, and may lack requests. The report is complete only from (UTC):";
+
 /// The most rows of payments by key that a screen shows. With 1,000 keys there are thousands.
 const SCREEN_ROWS_MAX: usize = 200;
 
@@ -89,9 +93,22 @@ pub struct Report {
     pub tables: Vec<Table>,
     #[serde(skip)]
     language: Language,
+    #[serde(skip)]
+    since: UnixMillis,
 }
 
 impl Report {
+    /// Says in the summary that the log may lack requests until `time`, if the period begins that early.
+    #[must_use]
+    pub fn with_missing_until(mut self, time: Option<UnixMillis>) -> Self {
+        if let Some((summary, time)) = self.tables.first_mut().zip(time.filter(|time| self.since <= *time)) {
+            let remark = self.language.translate(INCOMPLETE_REMARK);
+            summary.remark =
+                format!("{remark} {}. {}", timestamp(time.0.cast_signed()), summary.remark).trim_end().into();
+        }
+        self
+    }
+
     /// Replaces the English explanations of denials with those in `meanings`, which has them by error code.
     #[must_use]
     pub fn with_meanings(mut self, meanings: &BTreeMap<String, String>) -> Self {
@@ -222,7 +239,7 @@ impl Index {
         if let Some(payments) = tables.iter_mut().find(|table| is_by_tenant && table.id == "payments") {
             payments.remark = language.translate(ALL_KEYS_REMARK);
         }
-        Ok(Report { title, tables, language })
+        Ok(Report { title, tables, language, since: period.since })
     }
 }
 

@@ -11,14 +11,16 @@
 //!   `place` is its position among those.
 //! - `paid` lists the addresses to which each key has signed a payment. `likeness` holds the first and last characters
 //!   of an address, so that lookalike addresses have the same value.
-//! - `class.rs`, `outflow.rs`, `forwards.rs`, `totals.rs`, `trigrams.rs` and `retention.rs` explain the other tables.
+//! - `class.rs`, `coverage.rs`, `outflow.rs`, `forwards.rs`, `totals.rs`, `trigrams.rs` and `retention.rs` explain the
+//!   other tables.
 
 /// Schema version. A file with a different version is rebuilt, never migrated.
-pub(crate) const SCHEMA_VERSION: u32 = 4;
+pub(crate) const SCHEMA_VERSION: u32 = 5;
 
 pub(crate) const SCHEMA: &str = "
     CREATE TABLE position (next INTEGER NOT NULL, hash BLOB) STRICT;
     CREATE TABLE gap (end_leaf INTEGER PRIMARY KEY, end_time INTEGER NOT NULL, next INTEGER NOT NULL, hash BLOB) STRICT;
+    CREATE TABLE log_mark (leaf INTEGER NOT NULL, time INTEGER NOT NULL) STRICT;
     CREATE TABLE pruned_day (time INTEGER PRIMARY KEY) STRICT;
 
     CREATE TABLE class (
@@ -127,11 +129,12 @@ pub(crate) const SCHEMA: &str = "
     END;";
 
 /// Every ordinary table. Those that triggers maintain come first, so that emptying the others has nothing to update.
-pub(crate) const TABLES: [&str; 16] = [
+pub(crate) const TABLES: [&str; 17] = [
     "class",
     "forward_total",
     "position",
     "gap",
+    "log_mark",
     "pruned_day",
     "trigram_queue",
     "event_total",

@@ -246,6 +246,30 @@ fn damaged_index_file_is_recreated() {
 }
 
 #[test]
+fn a_report_says_if_its_period_begins_before_the_node_joined() {
+    let Fixture(_folder, mut index) = fixture();
+    let day = |n: u64| UnixMillis(n * DAY_MS);
+    let mut joined_after = |kind, entry| {
+        let event = IndexEvent { kind, entry, time: day(entry), data: json!({}), reason: String::new() };
+        index.insert_synthetic_events([(event, RequestDetails::default())].into_iter()).unwrap();
+        [false, true].map(|is_rebuilt| index.joined_at(is_rebuilt).unwrap())
+    };
+    assert_eq!(joined_after(Kind::NodeStarted, 0), [None, Some(day(0))]);
+    assert_eq!(joined_after(Kind::NodeJoined, 7), [Some(day(7)); 2]);
+    assert_eq!(joined_after(Kind::NodeAccepted, 8), [Some(day(8)); 2]);
+    assert_eq!(joined_after(Kind::NodeStarted, 9), [Some(day(8)); 2]);
+
+    let root = LogRoot { node: "node-1".parse().unwrap(), size: 10, root: Digest([1; 32]), checkpoint: String::new() };
+    let remark = |since, language| {
+        let report = index.report(&Scope::All, Period { since, until: day(10) }, &root, language, KeyRows::All);
+        report.unwrap().with_missing_until(Some(day(8))).tables.remove(0).remark
+    };
+    assert!(remark(day(1), Language::English).ends_with("complete only from (UTC): 1970-01-09 00:00:00."));
+    assert!(remark(day(1), Language::Chinese).starts_with("此机器"));
+    assert_eq!(remark(day(9), Language::English), "");
+}
+
+#[test]
 fn a_report_fails_instead_of_leaving_an_invalid_amount_out_of_a_total() {
     let Fixture(folder, index) = fixture();
     let file = rusqlite::Connection::open(folder.path().join("index")).unwrap();

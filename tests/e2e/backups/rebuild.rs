@@ -71,6 +71,7 @@ async fn lose_all_machines(cluster: &mut Cluster) {
     }
     assert_eq!(reason(cluster.at(1).key(&key("gone")).await), Reason::KeyNotFound);
     admins::verify_logs(cluster, &[&first]).await;
+    assert!(cluster.run_text(0, "tally report --since 1d").contains("complete only from"));
 
     let refreshed_keys_sign = async |cluster: &Cluster, i: usize| {
         for name in ["hot", "fast"] {

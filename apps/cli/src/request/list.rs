@@ -85,17 +85,18 @@ pub async fn when_indexed<T>(
     }
 }
 
-/// Warns if a list that starts at `since` reaches back beyond the node's retention period.
+/// Warns if a list that starts at `since` reaches back to requests that the node may lack.
 pub fn warn_if_incomplete(out: Printer, since: Option<UnixMillis>, complete_since: Option<UnixMillis>) {
     if let Some(time) = complete_since.filter(|_| since <= complete_since) {
         out.note(&format!(
-            "the list is complete only from {}; older requests are archived, and `tally events --since` reads them",
+            "the list is complete only from {}; older requests are archived (`tally events --since` reads them), or \
+             this machine is new or was restored (ask another node)",
             utc(time)
         ));
     }
 }
 
-/// Adds `complete_since_ms` to a command's JSON output if the node has dropped old requests.
+/// Adds `complete_since_ms` to a command's JSON output if the node may lack old requests.
 pub fn with_complete_since(document: Value, complete_since: Option<UnixMillis>) -> Value {
     match complete_since {
         Some(time) => merge(document, json!({ "complete_since_ms": time.0 })),

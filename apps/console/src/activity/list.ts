@@ -12,7 +12,7 @@ interface SearchPage {
   entries: ActivityEntry[];
   next: string;
   behind: number;
-  /** The node has dropped requests from before this time. 0 if it has them all. */
+  /** The node may lack requests from before this time. 0 if it has them all. */
   complete_since: number;
 }
 

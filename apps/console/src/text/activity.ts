@@ -35,8 +35,8 @@ export const activity = {
   foundMore: ["Showing the latest {0}", "显示最新的 {0} 项"],
   nothingFound: ["No matches in this tab", "此标签页中没有匹配结果"],
   completeSince: [
-    "Searches and CSV exports are complete from {0}. Older requests are archived.",
-    "搜索和 CSV 导出涵盖 {0} 起的全部请求。更早的请求已归档。",
+    "Searches and CSV exports are complete from {0}. Older requests are archived, or this node is new or was restored.",
+    "搜索和 CSV 导出涵盖 {0} 起的全部请求。更早的请求已归档，或此节点是新节点或曾被恢复。",
   ],
   indexing: ["The node is indexing its audit log. Entries remaining: {0}.", "节点正在为日志建立索引：还剩 {0} 条。"],
   activityFilters: ["Filters", "筛选"],

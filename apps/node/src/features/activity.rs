@@ -22,6 +22,8 @@ use tally_activity::{ActivityError, Gap, Index, KeyRows, Language, LogRoot, Peri
 use tally_audit::checkpoint::{Checkpoint, origin};
 use tally_audit::event::EventBody;
 use tally_domain::outcome::Outcome;
+use tally_domain::quorum::sync_sources;
+use tally_domain::roster::Roster;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{Action, Edition, Reason, Refusal, UnixMillis};
 use tally_events::{PAGE_ENTRIES, Reader};
@@ -48,6 +50,8 @@ pub struct ActivityContext {
     index: Mutex<Option<Index>>,
     /// The time of the last query, in Unix milliseconds.
     queried_at: AtomicU64,
+    /// The last value of [`Index::joined_at`]. A plain list needs it even while the index fails.
+    joined_at: Mutex<Option<UnixMillis>>,
 }
 
 extends!(ActivityContext, pipeline: Pipeline);
@@ -60,6 +64,7 @@ impl ActivityContext {
             events: events.clone(),
             index: Mutex::default(),
             queried_at: AtomicU64::default(),
+            joined_at: Mutex::default(),
         })
     }
 }
@@ -102,12 +107,28 @@ async fn run_blocking<T: Send + 'static>(
     Ok(tokio::task::spawn_blocking(work).await.map_err(|_| Reason::Bug)??)
 }
 
-/// The time after which the node has every request, in Unix milliseconds, or 0 if it has dropped nothing.
+/// The time after which the node has every request, in Unix milliseconds, or 0 if it lacks none. Call it after a [`query`].
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub fn complete_since_ms(ctx: &ActivityContext) -> Result<u64, Refusal> {
-    Ok(ctx.audit_log.retained_from()?.map_or(0, |(_, time)| time.0))
+    let retained_from = ctx.audit_log.retained_from()?.map(|(_, time)| time);
+    Ok(retained_from.max(missing_until(ctx)).map_or(0, |time| time.0))
+}
+
+/// The time until which the log may lack requests, because this machine is new or was restored.
+fn missing_until(ctx: &ActivityContext) -> Option<UnixMillis> {
+    if ctx.check_can_participate().is_err() {
+        return Some(now());
+    }
+    let joined_at = *ctx.joined_at.lock();
+    joined_at.max(ctx.fences.restored_at())
+}
+
+/// Only in a rebuild does a machine enter the roster without a state sync.
+fn is_rebuilt(roster: &Roster) -> bool {
+    let mut later_machines = roster.nodes.iter().filter(|node| roster.history().any(|past| !past.has_machine(node)));
+    later_machines.any(|node| sync_sources(roster, &node.name).is_none())
 }
 
 /// Runs `work` with exclusive use of the index.
@@ -148,8 +169,9 @@ fn catch_up<T>(
             let unindexed_entries = end.saturating_sub(index.catch_up(&mut reader, end)?);
             let has_more = unindexed_entries > 0 || index.prune(first_stored..end)?;
             if !has_more || Instant::now() >= until {
+                *ctx.joined_at.lock() = index.joined_at(is_rebuilt(ctx.bundle().roster()))?;
                 let found = run_query(index, unindexed_entries)?;
-                return Ok(QueryResult { found, unindexed_entries, complete_since_ms: time.0 });
+                return Ok(QueryResult { found, unindexed_entries, complete_since_ms: complete_since_ms(ctx)? });
             }
         }
     })
@@ -199,7 +221,7 @@ pub async fn maintain(ctx: Arc<ActivityContext>) {
 fn maintain_once(ctx: &ActivityContext) -> Result<bool, ActivityError> {
     let is_in_use = now().minus(FOLLOW_MS).0 < ctx.queried_at.load(Ordering::Relaxed);
     // The rows of an unused index must not outlive the retention period.
-    let is_due = is_in_use || ctx.config.data_dir.join(FILE).exists() && complete_since_ms(ctx)? > 0;
+    let is_due = is_in_use || ctx.config.data_dir.join(FILE).exists() && ctx.audit_log.retained_from()?.is_some();
     if !is_due {
         return Ok(false);
     }
@@ -232,7 +254,11 @@ pub async fn report(
             // An empty gap still has the entry before it to check.
             let in_gaps = gaps_since(index, period.since)?.into_iter().map(|gap| gap.entries.count().max(1) as u64);
             remaining = unindexed_entries + in_gaps.sum::<u64>();
-            (remaining == 0).then(|| index.report(&scope, period, &root, language, key_rows)).transpose()
+            if remaining > 0 {
+                return Ok(None);
+            }
+            let report = index.report(&scope, period, &root, language, key_rows)?;
+            Ok(Some(report.with_missing_until(missing_until(ctx))))
         })?;
         Ok(QueryResult { unindexed_entries: remaining, ..result })
     })
