@@ -11,6 +11,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -150,6 +151,20 @@ func TestTwoNodesMustAgreeOnAChildKey(t *testing.T) {
 	client := must(tigertally.New(profile))
 	defer client.Close()
 	testnode.Fails[*tigertally.WrongAnswerError](t, "a node listed twice", errorOf(client.DeriveKey(t.Context(), "hot", nil, 2)))
+}
+
+func TestACursorOfAnotherHistoryIsReportedAsSuch(t *testing.T) {
+	var streams, others recorder
+	refused := func(detail string) error {
+		return testnode.Refusal("PARAMETER_RANGE", map[string]string{"detail": detail}, 0)
+	}
+	client := scripted(t, others.failing(nil, refused("the cursor belongs to b")), streams.failing(nil, refused("another history")))
+	for _, err := range client.Events(t.Context(), tigertally.EventQuery{Since: "b/3.1@ab"}) {
+		testnode.Equal(t, "the owner's error", strings.Contains(err.Error(), "another history"), true)
+	}
+	request := streams.all()[0].Request
+	testnode.Equal(t, "the cursor", []string{request.Text("since"), request.Text("since_hash")}, []string{"b/3.1", "ab"})
+	testnode.Equal(t, "hashed cursors", request.Bool("hashed_cursors"), true)
 }
 
 func TestEventsResumeAtTheSameNodeWithoutGapsOrRepeats(t *testing.T) {

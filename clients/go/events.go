@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"iter"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -72,7 +73,7 @@ func (r *eventReader) run(ctx context.Context, candidates []node) error {
 				break
 			}
 			// The unreachable node may be the one that the cursor belongs to.
-			if failure == nil || refusalIn(err).isRetried {
+			if failure == nil || refusalIn(err).isRetried || isForeignCursor(failure) {
 				failure = err
 			}
 		}
@@ -82,6 +83,11 @@ func (r *eventReader) run(ctx context.Context, candidates []node) error {
 			return failure
 		}
 	}
+}
+
+// isForeignCursor reports whether a node has refused another node's cursor. Any other error says more.
+func isForeignCursor(err error) bool {
+	return strings.HasPrefix(refusalIn(err).Metadata["detail"], "the cursor belongs to")
 }
 
 // read reads one stream. It returns nil if the query is complete, or if the caller has stopped.
@@ -96,7 +102,9 @@ func (r *eventReader) read(ctx context.Context, source node) error {
 		return source.failure(err)
 	}
 	q := r.query
-	fields := contract.Fields{"since": q.Since, "follow": q.Follow, "types": q.Types, "tenants": q.Tenants}
+	fields := contract.Fields{"hashed_cursors": true, "follow": q.Follow, "types": q.Types, "tenants": q.Tenants}
+	// A node that was rolled back to 0.3.0 cannot parse a cursor's hash, so the hash has a field of its own.
+	fields["since"], fields["since_hash"], _ = strings.Cut(q.Since, "@")
 	// RecvMsg reports the cause of a failure here.
 	_ = stream.SendMsg(contract.Encode("ReadEventsRequest", fields))
 	_ = stream.CloseSend()

@@ -3,6 +3,7 @@
 mod chats;
 mod connections;
 mod faults;
+mod histories;
 
 use crate::freezes::{freeze, unfreeze};
 use crate::harness::admins::{self, ALICE, BOB, RESTRICTIVE};

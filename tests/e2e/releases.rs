@@ -116,6 +116,9 @@ async fn a_failed_upgrade_can_be_rolled_back_until_the_next_edition_is_active() 
     let second = activate_bundle(&cluster, &first, 2).await;
     let intent = cluster.at(2).sign_intent(message_params("upgraded")).unwrap();
     let signature = cluster.at(2).sign(&intent).await.unwrap().signature;
+    let first_event = cluster.run_json(0, "tally events --node node-3 --since beginning --count 1");
+    let resume = format!("tally events --since {} --count 1", first_event["cursor"].as_str().unwrap());
+    let second_event = cluster.run_json(0, &resume);
     cluster.kill(2);
 
     cluster.nodes[2].program = program("tallyd");
@@ -129,6 +132,7 @@ async fn a_failed_upgrade_can_be_rolled_back_until_the_next_edition_is_active() 
     cluster.launch(2, &[]);
     wait_healthy(&cluster).await;
     assert_eq!(cluster.at(2).sign(&intent).await.unwrap().signature, signature);
+    assert_eq!(cluster.run_json(0, &resume)["id"], second_event["id"], "a hashed cursor works at the release");
     verify_ed25519(&public_key, b"back", &sign(&cluster.at(2), message_params("back")).await.unwrap().signature);
 
     for i in 0..3 {

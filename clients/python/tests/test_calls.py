@@ -234,6 +234,18 @@ class Events(Scripted):
             self.assertEqual([event.data["n"] for event in islice(events, 6)], [1, 2, 3, 4, 5, 6])
         self.assertEqual((asked, len(asked_elsewhere)), (["node-2/0", "node-2/2", "node-2/4"], 1))
 
+    def test_a_cursor_of_another_history_is_reported_as_such(self) -> None:
+        asked = []
+
+        def owner(request: Any, context: grpc.ServicerContext) -> None:
+            asked.append((request.since, request.since_hash, request.hashed_cursors))
+            refuse(context, "PARAMETER_RANGE", detail="another history")
+
+        other = self.node(ReadEvents=lambda _, call: refuse(call, "PARAMETER_RANGE", detail="the cursor belongs to b"))
+        events = self.client(other, self.node(ReadEvents=owner)).events(since="b/3.1@ab")
+        self.assertRaisesRegex(tally.Refused, "another history", list, events)
+        self.assertEqual(asked, [("b/3.1", "ab", True)])
+
     def test_a_stream_ends_with_the_log_or_with_an_error(self) -> None:
         client = self.client(ReadEvents=lambda *_: iter([page(1), page(2)]))
         self.assertEqual([event.cursor for event in client.events(follow=False)], ["node-2/1", "node-2/2"])

@@ -48,7 +48,16 @@ impl Client {
         let to_error = |status: tonic::Status| ClientError::from_status(&link.endpoint, &status);
         let EventQuery { since, follow, types, tenants } = query;
         let mut service = AuditServiceClient::new(link.channel.clone());
-        let opening = service.read_events(v1::ReadEventsRequest { since, follow, types, tenants });
+        // A node that was rolled back to 0.3.0 cannot parse a cursor's hash, so the hash has a field of its own.
+        let (since, since_hash) = since.split_once('@').unwrap_or((&since, ""));
+        let opening = service.read_events(v1::ReadEventsRequest {
+            since: since.into(),
+            since_hash: since_hash.into(),
+            hashed_cursors: true,
+            follow,
+            types,
+            tenants,
+        });
         let mut pages =
             timeout(OPEN_TIMEOUT, opening).await.map_err(|_| link.deadline_error())?.map_err(to_error)?.into_inner();
         while let Some(v1::ReadEventsResponse { events, cursor }) = pages.message().await.map_err(to_error)? {

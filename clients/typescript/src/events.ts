@@ -54,8 +54,11 @@ async function* pages(
   const abort = () => ended.abort();
   signal.addEventListener("abort", abort);
   const opening = setTimeout(abort, OPEN_MS);
+  // A node that was rolled back to 0.3.0 cannot parse a cursor's hash, so the hash has a field of its own.
+  const [since, sinceHash] = query.since?.split("@") ?? [];
+  const request = { ...query, since, sinceHash, hashedCursors: true };
   try {
-    for await (const page of service.readEvents(query, { signal: ended.signal })) {
+    for await (const page of service.readEvents(request, { signal: ended.signal })) {
       clearTimeout(opening);
       yield page;
     }
@@ -70,9 +73,9 @@ async function* pages(
   if (query.follow) throw unreachable("the event stream has ended", endpoint);
 }
 
-/** A cursor is NODE/ENTRY.SLOT. */
+/** A cursor is NODE/ENTRY.SLOT@HASH. Nodes of 0.3.0 omit the hash. */
 function parseCursor(cursor: string) {
-  const [, node, entry, slot = 0] = /^([^/]+)\/(\d+)(?:\.(\d+))?$/.exec(cursor) ?? [];
+  const [, node, entry, slot = 0] = /^([^/]+)\/(\d+)(?:\.(\d+))?(?:@[0-9a-f]+)?$/.exec(cursor) ?? [];
   return node ? { node, entry: Number(entry), slot: Number(slot) } : undefined;
 }
 

@@ -67,6 +67,12 @@ test("a stored cursor finds its node in the cluster", async () => {
   const [first, ...rest] = await read(clientOf({ endpoint: client.profile.endpoints.at(-1) }), "beginning");
   assert(rest.length > 0);
   assert.deepEqual(await read(client, first[1]), rest);
+  const [plain] = first[1].split("@");
+  assert.notEqual(plain, first[1]);
+  assert.deepEqual(await read(client, plain), rest);
+  await assert.rejects(read(client, `${plain}@000000000000`), ({ metadata }) =>
+    metadata.detail.includes("another history"),
+  );
 });
 
 test("an outage of the cursor's node is reported as such", async () => {

@@ -3,7 +3,7 @@
 //! One audit log entry can produce several events, and an event's slot is its number within that entry.
 
 use crate::kind::Kind;
-use crate::position::Position;
+use crate::position::{Cursor, CursorForm, Position};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use std::fmt::Arguments;
@@ -82,6 +82,8 @@ pub struct CloudEvent {
     pub kind: Kind,
     /// Its position in the audit log.
     pub position: Position,
+    /// The cursor from which a reader resumes after the event.
+    pub resume_at: Cursor,
     /// Its id, which never changes. It has no full stop, as Standard Webhooks demands.
     pub id: String,
     /// The time at which its audit log entry was written.
@@ -135,31 +137,44 @@ struct Origin<'a> {
     time: UnixMillis,
     id: String,
     position: Position,
-    /// The position from which a reader resumes after the event.
-    resume_at: Position,
+    resume_at: Cursor,
     leaf: Option<EntryRef<'a>>,
 }
 
 impl CloudEvent {
-    pub(crate) fn new(draft: EventDraft, cluster: &ClusterId, (index, hash): (u64, Digest), entry: &Event) -> Self {
+    pub(crate) fn new(
+        draft: EventDraft,
+        cluster: &ClusterId,
+        (index, hash): (u64, Digest),
+        entry: &Event,
+        form: CursorForm,
+    ) -> Self {
         let slot = draft.slot;
-        let (position, node, hash) = (Position { entry: index, slot }, &entry.node, hex::encode(hash.0));
+        let position = Position { entry: index, slot };
+        let resume_at = match form {
+            CursorForm::Plain => Cursor::plain(position.after()),
+            CursorForm::Hashed => Cursor::hashed(position.after(), hash),
+        };
+        let hash = hex::encode(hash.0);
         let id = format!("{index}-{slot}-{}", hash.get(..2 * ID_HASH_BYTES).unwrap_or_default());
         let leaf = Some(EntryRef { index, hash: &hash });
-        Self::encode(draft, Origin { cluster, node, time: entry.time, id, position, resume_at: position.after(), leaf })
+        Self::encode(draft, Origin { cluster, node: &entry.node, time: entry.time, id, position, resume_at, leaf })
     }
 
-    /// An event without a log entry, for a reader who has reached `position`. Its ID does not depend on the position or
+    /// An event without a log entry, for a reader who has reached `cursor`. Its ID does not depend on the position or
     /// the time, so a receiver recognises it when it is sent again.
     pub(crate) fn without_entry(
         draft: EventDraft,
         (cluster, node): (&ClusterId, &NodeName),
         time: UnixMillis,
-        position: Position,
+        cursor: Cursor,
     ) -> Self {
         let hash = Digest::of(format!("{node}/{}/{}", draft.kind.word(), draft.instance).as_bytes());
         let id = format!("0-0-{}", hex::encode(hash.0.get(..ID_HASH_BYTES).unwrap_or_default()));
-        Self::encode(draft, Origin { cluster, node, time, id, position, resume_at: position, leaf: None })
+        Self::encode(
+            draft,
+            Origin { cluster, node, time, id, position: cursor.position, resume_at: cursor, leaf: None },
+        )
     }
 
     fn encode(draft: EventDraft, origin: Origin<'_>) -> Self {
@@ -179,13 +194,13 @@ impl CloudEvent {
             dataschema: format_args!("urn:tally:event:{}:1", kind.word()),
             partitionkey: &subject,
             occurrence: &parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/"),
-            cursor: &resume_at.cursor(node),
+            cursor: &resume_at.text(node),
             data: Data { request, own: &data, node: node.as_str(), leaf },
         };
         // Serializing strings and JSON values to memory cannot fail.
         let body = serde_json::to_writer(&mut body, &wire).ok().and_then(|()| String::from_utf8(body).ok());
         let is_from_peer = request.and_then(|request| request.get("origin")).is_some_and(|origin| origin == "peer");
-        Self { kind, position, id, time, audience, body: body.unwrap_or_default(), is_from_peer }
+        Self { kind, position, resume_at, id, time, audience, body: body.unwrap_or_default(), is_from_peer }
     }
 
     /// Parses the body as JSON.

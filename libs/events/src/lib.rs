@@ -29,6 +29,6 @@ pub use error::EventsError;
 pub use event::{Audience, CONTENT_TYPE, CloudEvent};
 pub use filter::Filter;
 pub use kind::Kind;
-pub use position::{Position, Since};
+pub use position::{Cursor, CursorForm, Position, Since};
 pub use reader::{Log, PAGE_ENTRIES, Page, Reader};
 pub use request::{RequestDetails, RequestKind};

@@ -2,7 +2,7 @@
 
 use crate::event::{CloudEvent, EventDraft};
 use crate::filter::Filter;
-use crate::position::Position;
+use crate::position::{CursorForm, Position};
 use crate::{cluster, freezes, request};
 use std::sync::Arc;
 use tally_audit::event::{Event, LoggedSignature};
@@ -78,12 +78,19 @@ pub struct Reader<L> {
     pub(crate) filter: Filter,
     pub(crate) cache: request::ContextCache,
     cluster: ClusterId,
+    cursor_form: CursorForm,
 }
 
 impl<L: Log> Reader<L> {
     /// Creates a reader of the events that match a filter.
     pub fn new(log: L, cluster: ClusterId, filter: Filter) -> Self {
-        Self { log, filter, cache: request::ContextCache::default(), cluster }
+        Self { log, filter, cache: request::ContextCache::default(), cluster, cursor_form: CursorForm::Hashed }
+    }
+
+    /// Sets the form of the events' cursors, which are hashed by default.
+    #[must_use]
+    pub fn with_cursor_form(self, cursor_form: CursorForm) -> Self {
+        Self { cursor_form, ..self }
     }
 
     /// Returns the next page of events from position `from`, reading only log entries before `end`. An empty page does
@@ -99,7 +106,8 @@ impl<L: Log> Reader<L> {
             let draft = self.drafts(index, &entry)?;
             let hash = (!draft.is_empty()).then(|| leaf_hash(&bytes));
             let events = draft.into_iter().zip(hash.into_iter().cycle());
-            let events = events.map(|(draft, hash)| CloudEvent::new(draft, &self.cluster, (index, hash), &entry));
+            let events = events
+                .map(|(draft, hash)| CloudEvent::new(draft, &self.cluster, (index, hash), &entry, self.cursor_form));
             page.events.extend(events.filter(|event| event.position >= from && self.filter.matches(event)));
             page.next = Position::at(index + 1);
         }

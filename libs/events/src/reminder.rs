@@ -5,7 +5,7 @@
 
 use crate::event::{Audience, CloudEvent, EventDraft};
 use crate::kind::Kind;
-use crate::position::Position;
+use crate::position::Cursor;
 use serde_json::json;
 use tally_domain::activation::BundleName;
 use tally_domain::health::BUNDLE_WARNING_MS;
@@ -50,13 +50,13 @@ impl Reminder {
         self.kind
     }
 
-    /// Its event, for a reader who has reached `position`. `renewal_start` is the start of a scheduled renewal.
+    /// Its event, for a reader who has reached `cursor`. `renewal_start` is the start of a scheduled renewal.
     pub fn event(
         &self,
         source: (&ClusterId, &NodeName),
         renewal_start: Option<UnixMillis>,
         now: UnixMillis,
-        position: Position,
+        cursor: Cursor,
     ) -> CloudEvent {
         let BundleName { version, digest } = self.bundle;
         let data = json!({
@@ -65,6 +65,6 @@ impl Reminder {
         });
         let draft =
             EventDraft::new(self.kind, Audience::Everyone, "policy").instance(format!("{digest}/{}", self.step));
-        CloudEvent::without_entry(draft.with_fields(data), source, now, position)
+        CloudEvent::without_entry(draft.with_fields(data), source, now, cursor)
     }
 }

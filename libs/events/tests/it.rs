@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 use tally_domain::UnixMillis;
 use tally_events::webhook::Secrets;
-use tally_events::{Filter, Kind, Position, Since, notice, retry};
+use tally_events::{Cursor, Filter, Kind, Position, Since, notice, retry};
 
 /// The vector of the specification's libraries.
 #[test]
@@ -49,8 +49,12 @@ fn sink_retries_back_off_to_hourly_and_stop_after_five_days() {
 fn cursors_dates_and_event_type_filters_are_parsed() {
     let node = "node-1".parse().unwrap();
     let position = Position { entry: 42, slot: 1 };
-    assert_eq!(position.cursor(&node).parse(), Ok(Since::Cursor(node.clone(), position)));
-    assert_eq!("node-1/42".parse(), Ok(Since::Cursor(node, Position::at(42))));
+    assert_eq!(position.cursor(&node).parse(), Ok(Since::Cursor(node.clone(), Cursor::plain(position))));
+    let hashed = Cursor::hashed(position, tally_domain::Digest([0xab; 32]));
+    assert_eq!(hashed.text(&node), "node-1/42.1@abababababab");
+    assert_eq!(hashed.text(&node).parse(), Ok(Since::Cursor(node.clone(), hashed)));
+    assert_eq!([position, Position::at(42), Position::at(0)].map(Position::last_entry), [Some(42), Some(41), None]);
+    assert_eq!("node-1/42".parse(), Ok(Since::Cursor(node, Cursor::plain(Position::at(42)))));
     for (text, ms) in
         [("beginning", 0), ("2000-02-29", 951_782_400_000), ("2024-12-31T23:59:59.0019Z", 1_735_689_599_001)]
     {
@@ -60,6 +64,9 @@ fn cursors_dates_and_event_type_filters_are_parsed() {
         "",
         "42",
         "node-1/",
+        "node-1/42.1@",
+        "node-1/42.1@abab",
+        "beginning@abababababab",
         "2026-02-29",
         "2026-12-01T24:00:00Z",
         "2026-12-01T08:00:00+01:00",
@@ -100,7 +107,10 @@ fn expiry_reminders_start_more_than_a_week_early_and_repeat_daily_after_expiry()
     let event_at = |hour: u64| {
         let now = UnixMillis(hour * HOUR_MS);
         let reminder = tally_events::reminder::Reminder::of_expiry(bundle, expiry, now)?;
-        Some((720 - hour.cast_signed(), reminder.event((&cluster, &node), None, now, Position::at(hour))))
+        Some((
+            720 - hour.cast_signed(),
+            reminder.event((&cluster, &node), None, now, Cursor::plain(Position::at(hour))),
+        ))
     };
     let mut sent: Vec<_> = (0..770).filter_map(event_at).collect();
     sent.dedup_by_key(|(_, event)| event.id.clone());

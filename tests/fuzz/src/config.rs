@@ -107,7 +107,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
                 "moment".into()
             }
             Since::Cursor(node, at) => {
-                assert_eq!(at.cursor(node).parse().as_ref(), Ok(since), "another place");
+                assert_eq!(at.text(node).parse().as_ref(), Ok(since), "another place");
                 "place".into()
             }
         }),
@@ -169,6 +169,7 @@ pub fn files() -> Vec<Vec<u8>> {
         (2, "node-1/12"),
         (2, ""),
         (7, "node-1/12.1"),
+        (7, "node-1/12.1@9b1c3f2a77d0"),
         (7, "2026-12-01T08:00:00.5Z"),
         (3, client),
         (4, ed25519.as_str()),

@@ -12,7 +12,7 @@ pub mod reminders;
 pub mod settings;
 pub mod state;
 
-pub use log::{NodeLog, check_tenants, first_needed, position, reader};
+pub use log::{NodeLog, check_tenants, cursor_at, first_needed, position, reader};
 pub use settings::check;
 
 use crate::config::Sink;

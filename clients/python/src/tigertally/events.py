@@ -50,8 +50,10 @@ class EventReader:
             raise UsageError(f"unknown option `{unknown[0]}`")
         if isinstance(options.get("types"), str) or isinstance(options.get("tenants"), str):
             raise UsageError("`types` and `tenants` are lists of names")
+        if not isinstance(options.get("since") or "", str):
+            raise UsageError("`since` is a string")
         self._nodes, self._options, self._follows = nodes, options, options.get("follow", True)
-        self._cursor, self._endpoint = options.get("since", ""), ""
+        self._cursor, self._endpoint = options.get("since") or "", ""
         self._stream: Any = None
 
     def close(self) -> None:
@@ -83,13 +85,17 @@ class EventReader:
                 continue
             self._endpoint = endpoint
             return page
+        errors.sort(key=lambda error: error.metadata.get("detail", "").startswith("the cursor belongs to"))
         # Every node but one refuses a cursor with PARAMETER_RANGE, so any other error says more.
         raise min(errors, key=lambda error: (error.reason == "PARAMETER_RANGE", isinstance(error, Unavailable)))
 
     def _read(self, endpoint: str) -> Steps[list[Event] | None]:
         if self._stream is None:
             filters = {"types": self._options.get("types", ()), "tenants": self._options.get("tenants", ())}
-            request = encode("ReadEventsRequest", since=self._cursor, follow=self._follows, **filters)
+            # A node that was rolled back to 0.3.0 cannot parse a cursor's hash, so the hash has a field of its own.
+            since, _, since_hash = self._cursor.partition("@")
+            start = {"since": since, "since_hash": since_hash, "hashed_cursors": True}
+            request = encode("ReadEventsRequest", follow=self._follows, **start, **filters)
             self._stream = self._nodes.transport.stream(endpoint, path_of("ReadEvents"), request)
         try:
             message = yield Read(self._stream)

@@ -2,7 +2,7 @@
 
 use crate::features::events::reminders::Reminders;
 use crate::features::events::state::SinkProgress;
-use crate::features::events::{check_tenants, position, reader};
+use crate::features::events::{check_tenants, cursor_at, position, reader};
 use crate::lifecycle::stop_requested;
 use crate::net::caller::Caller;
 use crate::net::wire::reply::status;
@@ -11,7 +11,7 @@ use crate::pipeline::request::auditors::check_still_auditor;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::{Reason, Refusal};
-use tally_events::{CloudEvent, EventsError, Filter, Position};
+use tally_events::{CloudEvent, Cursor, CursorForm, EventsError, Filter, Position};
 use tally_proto::v1;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -43,7 +43,12 @@ pub fn read(node: Arc<Node>, caller: Caller, params: &v1::ReadEventsRequest) -> 
     let filter = Filter::new(&params.types, &params.tenants).map_err(invalid)?;
     check_tenants(&node.events, &filter)?;
     let size = crate::blocking::run(|| node.events.sinks().outbox.log_end())?;
-    let from = match params.since.as_str() {
+    let since = match params.since_hash.as_str() {
+        "" => params.since.clone(),
+        hash => format!("{}@{hash}", params.since),
+    };
+    let form = if params.hashed_cursors { CursorForm::Hashed } else { CursorForm::Plain };
+    let from = match since.as_str() {
         "" => Position::at(size),
         since => crate::blocking::run(|| position(&node.events, &since.parse().map_err(invalid)?))?,
     };
@@ -55,7 +60,7 @@ pub fn read(node: Arc<Node>, caller: Caller, params: &v1::ReadEventsRequest) -> 
             // End with an error. A clean end would imply that the log has no more events.
             () = stop_requested() => Err(Status::unavailable("the node is shutting down")),
             () = out.closed() => Ok(()),
-            outcome = stream_events(&node, &caller, filter, from, end, &out) => outcome.map_err(|refusal| status(&refusal)),
+            outcome = stream_events(&node, &caller, filter, form, from, end, &out) => outcome.map_err(|refusal| status(&refusal)),
         };
         if let Err(status) = outcome {
             drop(out.try_send(Err(status)));
@@ -69,24 +74,26 @@ async fn stream_events(
     node: &Arc<Node>,
     caller: &Caller,
     filter: Filter,
+    form: CursorForm,
     mut from: Position,
     end: u64,
     out: &EventSender,
 ) -> Result<(), Refusal> {
-    let send = async |events: &[CloudEvent], next: Position| {
+    let send = async |events: &[CloudEvent], next: Cursor| {
         let events = events.iter().map(|event| event.body.clone()).collect();
         // Keep one slot free for an error. `read` detects a disconnected reader.
         if let Some(permit) = out.reserve_many(2).await.ok().and_then(|mut permit| permit.next()) {
-            permit.send(Ok(v1::ReadEventsResponse { events, cursor: next.cursor(node.name()) }));
+            permit.send(Ok(v1::ReadEventsResponse { events, cursor: next.text(node.name()) }));
         }
     };
-    send(&[], from).await;
+    send(&[], cursor_at(&node.events, from, form)?).await;
     let mut reminders = Reminders::new(|kind| filter.selects(kind));
-    let mut log = reader(&node.events, filter);
+    let mut log = reader(&node.events, filter).with_cursor_form(form);
     loop {
         check_still_auditor(node, caller)?;
-        for reminder in reminders.due(&node.events, from) {
-            send(std::slice::from_ref(&reminder), reminders.delivered(&reminder)).await;
+        for reminder in reminders.due(&node.events, from, form)? {
+            send(std::slice::from_ref(&reminder), reminder.resume_at).await;
+            reminders.delivered(&reminder);
         }
         if from.entry >= end {
             break;
@@ -95,13 +102,13 @@ async fn stream_events(
         let page;
         (page, log) = (read.0?, read.1);
         for events in page.events.chunks(MESSAGE_EVENTS) {
-            send(events, events.last().map_or(from, |last| last.position.after())).await;
+            send(events, events.last().map_or(Cursor::plain(from), |last| last.resume_at)).await;
         }
         if std::mem::replace(&mut from, page.next) == page.next {
             tokio::time::sleep(PAUSE).await;
         }
     }
-    send(&[], from).await;
+    send(&[], cursor_at(&node.events, from, form)?).await;
     Ok(())
 }
 

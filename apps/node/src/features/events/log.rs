@@ -8,11 +8,12 @@ use crate::pipeline::request::{content, tenants};
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::LoggedSignature;
+use tally_audit::merkle::leaf_hash;
 use tally_domain::facts::Facts;
 use tally_domain::{
     Digest, Edition, FreezeName, Intent, KeyName, Reason, Refusal, RequestId, Scope, SinkName, Tenant, UnixMillis,
 };
-use tally_events::{Filter, Log, Position, Reader, Since};
+use tally_events::{Cursor, CursorForm, Filter, Log, Position, Reader, Since};
 use tally_policy::{ApprovalRequirement, Bundle, Decision};
 use tally_ports::store::RequestOrigin;
 use tally_signer::evaluate::{self, ApprovalInput};
@@ -51,23 +52,43 @@ pub fn position(ctx: &EventsContext, since: &Since) -> Result<Position, Refusal>
         Since::Cursor(issuer, _) if issuer != name => {
             format!("the cursor belongs to {issuer}, but this node is {name}")
         }
-        Since::Cursor(_, at) if *at <= Position::at(size) => return Ok(*at),
-        Since::Cursor(..) => {
+        Since::Cursor(_, cursor) if cursor.position > Position::at(size) => {
             format!(
                 "the log of {name} has only {size} entries; after a restore or on a new machine, start from a timestamp"
+            )
+        }
+        Since::Cursor(_, cursor) => {
+            if cursor.hash.is_none() || *cursor == cursor_at(ctx, cursor.position, CursorForm::Hashed)? {
+                return Ok(cursor.position);
+            }
+            format!(
+                "the cursor is from another history of {name}, which was restored or replaced; start from a timestamp"
             )
         }
     };
     Err(Refusal::new(Reason::ParameterRange).with("detail", detail))
 }
 
-/// Whether [`position`] has to search the archive.
+/// The cursor for a position within this node's audit log.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub fn cursor_at(ctx: &EventsContext, position: Position, form: CursorForm) -> Result<Cursor, Refusal> {
+    Ok(match position.last_entry().filter(|_| form == CursorForm::Hashed) {
+        Some(index) => Cursor::hashed(position, leaf_hash(&ctx.audit_log.entry(index)?)),
+        None => Cursor::plain(position),
+    })
+}
+
+/// Whether [`position`] has to read the archive.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub(super) fn is_in_archive(ctx: &EventsContext, since: &Since) -> Result<bool, Refusal> {
-    let Since::Time(since) = since else { return Ok(false) };
-    Ok(ctx.audit_log.retained_from()?.is_some_and(|(_, time)| *since <= time))
+    Ok(ctx.audit_log.retained_from()?.is_some_and(|(first_stored, time)| match since {
+        Since::Time(since) => *since <= time,
+        Since::Cursor(_, cursor) => cursor.hash.is_some() && cursor.position <= Position::at(first_stored),
+    }))
 }
 
 /// The event sink that is furthest behind, and the first log entry that it would read after a restart.

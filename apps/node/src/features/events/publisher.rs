@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::{Reason, Refusal, UnixMillis};
 use tally_events::webhook::Secrets;
-use tally_events::{CloudEvent, PAGE_ENTRIES, Position, Reader, Since, retry};
+use tally_events::{CloudEvent, CursorForm, PAGE_ENTRIES, Position, Reader, Since, retry};
 use tally_ports::store::{SinkRow, Write, WriteBatch};
 use tally_signer::approval::check_not_rejected;
 use tokio::sync::watch;
@@ -77,7 +77,11 @@ impl From<anyhow::Error> for Failure {
 
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
-        anyhow::anyhow!("cannot read the audit log: {refusal}").into()
+        // A `since` in the archive is checked only after the sink has started.
+        match refusal.metadata.get("detail").filter(|_| refusal.reason == Reason::ParameterRange) {
+            Some(mismatch) => Self { fault: mismatch.clone(), wait: Duration::ZERO, cause: Cause::Permanent },
+            None => anyhow::anyhow!("cannot read the audit log: {refusal}").into(),
+        }
     }
 }
 
@@ -201,7 +205,7 @@ impl Publisher {
             crate::lifecycle::panic_if_set("sink");
             let from = self.position();
             let mut page = self.reader.page(from, u64::MAX)?;
-            page.events.extend(self.reminders.due(&self.ctx, page.next));
+            page.events.extend(self.reminders.due(&self.ctx, page.next, CursorForm::Hashed)?);
             if let Some(first) = page.events.first() {
                 self.progress.send_modify(|progress| progress.oldest_event_at = Some(first.time));
                 let open = match (connection.take(), target) {
@@ -263,7 +267,7 @@ impl Publisher {
         if failure.cause != Cause::Rejected || event.kind.is_reminder() {
             return failure;
         }
-        let (id, next) = (&event.id, event.position.after().cursor(self.ctx.name()));
+        let (id, next) = (&event.id, event.resume_at.text(self.ctx.name()));
         let advice = format!("fix the receiver, or skip event {id}: set `since = \"{next}\"` and send SIGHUP");
         Failure { fault: format!("{}; {advice}", failure.fault), ..failure }
     }
@@ -282,8 +286,8 @@ impl Publisher {
 
     fn record_delivery(&mut self, event: &CloudEvent) {
         self.ctx.metrics.count(&SINK_EVENTS, &[self.row.name.as_str()]);
-        let next = self.reminders.delivered(event);
-        self.move_to(next);
+        self.reminders.delivered(event);
+        self.move_to(event.resume_at.position);
         self.mark_healthy(Some(event.time));
     }
 

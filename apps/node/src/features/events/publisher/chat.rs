@@ -6,7 +6,7 @@ use crate::features::events::http::{HttpConnection, HttpSink};
 use crate::features::events::settings::Chat;
 use crate::telemetry::metrics::names::SINK_FAILURES;
 use std::time::Duration;
-use tally_events::{CloudEvent, PAGE_ENTRIES};
+use tally_events::{CloudEvent, CursorForm, PAGE_ENTRIES};
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// The pause after a rejected message. Nothing was posted, so only the service's limit on requests applies.
@@ -45,7 +45,7 @@ impl Publisher {
             let is_last_page = page.next.entry - from.entry < u64::from(PAGE_ENTRIES);
             if is_last_page {
                 // A reminder's position is after the page, so it is kept only if all events of the page are.
-                events.extend(self.reminders.due(&self.ctx, page.next));
+                events.extend(self.reminders.due(&self.ctx, page.next, CursorForm::Hashed)?);
                 events.truncate(count);
             }
             if let Some(first) = events.first() {
