@@ -14,6 +14,7 @@ mod ledger;
 mod losses;
 mod operations;
 mod regressions;
+mod restores;
 mod runbooks;
 mod runner;
 mod site;
@@ -34,6 +35,16 @@ async fn run_seed(seed: u64) {
 
 fn setting(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().unwrap())
+}
+
+/// One seed, and further ones until `TALLY_ADMINISTRATION_SECONDS` have passed.
+fn selected_seeds() -> impl Iterator<Item = u64> {
+    let seconds = setting("TALLY_ADMINISTRATION_SECONDS");
+    // Each long run explores other histories.
+    let default_seed = if seconds.is_some() { rand::random::<u32>().into() } else { 0 };
+    let first = setting("TALLY_ADMINISTRATION_SEED").unwrap_or(default_seed);
+    let until = Instant::now() + Duration::from_secs(seconds.unwrap_or(0));
+    (first..).take_while(move |seed| *seed == first || Instant::now() < until)
 }
 
 mod seeds {
@@ -59,18 +70,10 @@ mod seeds {
         run_first(|h| h.nodes == 3 && h.start == Start::LegacyEngine && loses_signer(h, LossKind::Disk)).await;
     }
 
-    /// Runs one seed, and further ones until `TALLY_ADMINISTRATION_SECONDS` have passed.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn cluster_works_after_each_history() {
-        let seconds = setting("TALLY_ADMINISTRATION_SECONDS");
-        // Each long run explores other histories.
-        let default_seed = if seconds.is_some() { rand::random::<u32>().into() } else { 0 };
-        let until = Instant::now() + Duration::from_secs(seconds.unwrap_or(0));
-        for seed in setting("TALLY_ADMINISTRATION_SEED").unwrap_or(default_seed).. {
+        for seed in selected_seeds() {
             run_seed(seed).await;
-            if Instant::now() >= until {
-                break;
-            }
         }
     }
 }

@@ -28,6 +28,9 @@ const YEAR_DAYS: &str = "400";
 /// How long the retention test signs. Its nodes drop hundreds of segments in that time.
 const RETENTION_SECONDS: &str = "200";
 
+/// How long random administration starts new histories of each kind. One takes about a minute.
+const ADMINISTRATION_SECONDS: &str = "900";
+
 /// How long each decoder is fuzzed. All decoders then take about a quarter of an hour.
 const FUZZ_TIME_PER_TARGET: Duration = Duration::from_secs(15);
 
@@ -64,7 +67,8 @@ pub(crate) const PARTS: &[Part] = &[
     Part { name: "fuzz/1", minutes: 50, run: |root| fuzz_part(root, 0) },
     Part { name: "fuzz/2", minutes: 50, run: |root| fuzz_part(root, 1) },
     Part { name: "fuzz/3", minutes: 50, run: |root| fuzz_part(root, 2) },
-    Part { name: "administration", minutes: 25, run: administration },
+    Part { name: "administration/commands", minutes: 25, run: administration },
+    Part { name: "administration/restores", minutes: 20, run: restores },
     Part { name: "payments", minutes: 18, run: payments },
     Part { name: "restrictive", minutes: 16, run: restrictive },
     Part { name: "speed", minutes: 150, run: speed::run },
@@ -118,10 +122,13 @@ fn storm(root: &Path) -> anyhow::Result<()> {
 }
 
 fn administration(root: &Path) -> anyhow::Result<()> {
-    /// How long new histories are started. One takes about a minute.
-    const SECONDS: &str = "900";
     crate::released::programs(root)?;
-    cluster_tests(root, "administration::", "TALLY_ADMINISTRATION_SECONDS", SECONDS)
+    let tests = "administration::(seeds|regressions|known_splits)::";
+    cluster_tests(root, tests, "TALLY_ADMINISTRATION_SECONDS", ADMINISTRATION_SECONDS)
+}
+
+fn restores(root: &Path) -> anyhow::Result<()> {
+    cluster_tests(root, "administration::restores::", "TALLY_ADMINISTRATION_SECONDS", ADMINISTRATION_SECONDS)
 }
 
 fn payments(root: &Path) -> anyhow::Result<()> {

@@ -49,7 +49,7 @@ pub fn outage_is_reported(site: &Site) -> Verdict {
         .map_err(|failure| Violation::new(site, Requirement::HealthIsTrue, failure))
 }
 
-fn ensure(holds: bool, otherwise: impl Into<String>) -> Outcome {
+pub fn ensure(holds: bool, otherwise: impl Into<String>) -> Outcome {
     if holds { Ok(()) } else { Err(Failure(otherwise.into())) }
 }
 
@@ -192,7 +192,7 @@ async fn limit_holds(site: &Site) -> Outcome {
     ensure(paid.len() <= PAYMENTS_MAX, format!("{} payments were signed, of at most {PAYMENTS_MAX}", paid.len()))
 }
 
-fn audit_passes(site: &Site) -> Outcome {
+pub fn audit_passes(site: &Site) -> Outcome {
     ["tally audit export --out logs", "tally audit verify logs --bundle first.bundle"].iter().try_for_each(|line| {
         let output = site.cluster.command_line(line).output().unwrap();
         ensure(output.status.success(), crate::harness::stock::output_text(&output))

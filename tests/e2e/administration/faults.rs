@@ -5,6 +5,7 @@ use super::ledger::note;
 use super::site::{Machine, Site};
 use crate::harness::control::FailpointGuard;
 use crate::harness::programs;
+use crate::harness::wait::wait_until;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -17,6 +18,9 @@ const CLOCK_FILE: &str = "clock";
 
 /// How often libfaketime reads that file. Reading it at every call would slow the nodes down.
 const CLOCK_CACHE_S: &str = "1";
+
+/// The file in a node's directory that names the failpoint at which the node kills itself.
+const CRASH_FILE: &str = "crash";
 
 impl Site {
     /// Sets a fault's failpoint. This must precede the commands.
@@ -61,6 +65,19 @@ impl Site {
         }
     }
 
+    /// Starts some work, and waits until it has made the node crash. A node cannot pause at a backup's failpoints.
+    pub async fn crash_at<T>(&mut self, node: usize, failpoint: &str, start_work: impl FnOnce() -> T) -> T {
+        let file = self.cluster.nodes[node].dir.join(CRASH_FILE);
+        std::fs::write(&file, failpoint).unwrap();
+        let work = start_work();
+        wait_until(&format!("node {node} reaches {failpoint}"), async || self.cluster.has_exited(node)).await;
+        self.remove_clock_memory(node);
+        self.cluster.wait_for_crash(node).await;
+        self.machines[node] = Machine::Down;
+        std::fs::remove_file(file).unwrap();
+        work
+    }
+
     /// libfaketime removes a process's shared memory only at a clean exit.
     pub fn remove_clock_memory(&self, node: usize) {
         for name in ["faketime_shm", "sem.faketime_sem"] {
@@ -86,7 +103,9 @@ impl Site {
 
     fn launch(&mut self, node: usize) {
         let (library, clock) = (programs::libfaketime(), self.cluster.nodes[node].dir.join(CLOCK_FILE));
+        let crash = self.cluster.nodes[node].dir.join(CRASH_FILE);
         let env = [
+            ("TALLY_FAILPOINT_FILE", crash.to_str().unwrap()),
             ("LD_PRELOAD", library.to_str().unwrap()),
             ("FAKETIME_TIMESTAMP_FILE", clock.to_str().unwrap()),
             ("FAKETIME_CACHE_DURATION", CLOCK_CACHE_S),

@@ -50,7 +50,7 @@ pub fn generate(seed: u64, episodes: usize) -> History {
     history
 }
 
-fn pick<T: Clone>(rng: &mut StdRng, choices: &[T]) -> T {
+pub fn pick<T: Clone>(rng: &mut StdRng, choices: &[T]) -> T {
     choices[rng.random_range(0..choices.len())].clone()
 }
 

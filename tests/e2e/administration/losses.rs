@@ -2,7 +2,7 @@
 
 use super::history::{HOME, Loss, LossKind};
 use super::ledger::note;
-use super::operations::{self, Failure};
+use super::operations::{self, Failure, Outcome};
 use super::runbooks::{self, Requirement, Verdict, require};
 use super::site::{Machine, Site};
 use crate::backups::rebuild::grant;
@@ -39,13 +39,18 @@ pub fn begin(site: &mut Site, Loss { kind, node, .. }: Loss) -> Recovery {
         site.unaccepted = Some(node);
         return Recovery::Restore { node };
     }
+    Recovery::Replacement { node, machine: Arc::new(set_up_machine(site, node)) }
+}
+
+/// Creates a node's new machine, to which the other operators consent.
+pub fn set_up_machine(site: &mut Site, node: usize) -> RosterNode {
     let machine = site.cluster.new_machine(node, site.cluster.nodes[node].role);
     processor::configure(&site.cluster, "test", &site.processor);
     site.machines[node] = Machine::NotEnrolled;
     let role = if site.cluster.nodes[node].role == "witness" { ",witness" } else { "" };
     let consent = format!("--accept-node {}={},{}{role}", machine.name, machine.identity, machine.tls_spki_sha256);
     (0..site.machines.len()).filter(|other| *other != node).for_each(|other| site.operator_runs(other, &consent));
-    Recovery::Replacement { node, machine: Arc::new(machine) }
+    machine
 }
 
 /// The admins' first attempt, which competes with an episode's commands and faults.
@@ -72,24 +77,31 @@ impl Recovery {
             }
             Self::Restore { node } => node,
         };
-        require(site, Requirement::NodeReturns, async |site| {
-            let status = site.cluster.at(node).node().await?;
-            if status.recovering || status.learning.is_some() {
-                return Err(Failure(format!("fenced: {}, state sync: {:?}", status.recovering, status.learning)));
-            }
-            Ok(())
-        })
-        .await?;
+        require(site, Requirement::NodeReturns, async |site| has_returned(site, node).await).await?;
         runbooks::follow(site).await;
         Ok(())
     }
 }
 
-async fn enrol(site: &mut Site, node: usize, machine: &RosterNode) -> Verdict {
+pub async fn has_returned(site: &Site, node: usize) -> Outcome {
+    let status = site.cluster.at(node).node().await?;
+    if status.recovering || status.learning.is_some() {
+        return Err(Failure(format!("fenced: {}, state sync: {:?}", status.recovering, status.learning)));
+    }
+    Ok(())
+}
+
+/// Activates a bundle that lists the new machine, and pins it there.
+pub async fn join(site: &mut Site, node: usize, machine: &RosterNode) -> Verdict {
     let lists_machine = |active: &TestBundle| active.bundle.roster().nodes.contains(machine);
     let active = runbooks::activate(site, |active, version| with_machine(active, version, machine), lists_machine);
     let active = active.await?;
     site.cluster.pin(node, &active);
+    Ok(())
+}
+
+async fn enrol(site: &mut Site, node: usize, machine: &RosterNode) -> Verdict {
+    join(site, node, machine).await?;
     if node == HOME {
         site.cluster.enable_backups(node);
         remove_uncertified_shares(site, node);

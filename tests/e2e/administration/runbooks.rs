@@ -32,6 +32,7 @@ pub enum Requirement {
     FreezesLift,
     KeysSign,
     DataOpens,
+    BackupsArePruned,
     LimitHolds,
     AuditPasses,
     HealthIsTrue,

@@ -45,14 +45,19 @@ pub struct Site {
 }
 
 impl Site {
-    pub async fn start(history: &History, program: &Path) -> Self {
+    /// No node runs yet.
+    pub fn prepare(history: &History, program: &Path) -> Self {
         let History { seed, nodes, start, has_presignatures, loss, .. } = *history;
         let processor = TestProcessor::start(Tls::Modern).unwrap();
         let cluster = prepare(history, program, &processor);
         let machines = vec![Machine::Down; nodes];
-        let mut site = Self { cluster, processor, machines, ledger: Arc::default(), lost: None, unaccepted: None };
         note(format!("seed {seed}: {nodes} nodes, {start:?}, presignatures: {has_presignatures}, {loss:?}"));
-        let needs_backups = loss.is_some_and(|loss| loss.kind == LossKind::Machine && loss.node == HOME);
+        Self { cluster, processor, machines, ledger: Arc::default(), lost: None, unaccepted: None }
+    }
+
+    pub async fn start(history: &History, program: &Path) -> Self {
+        let mut site = Self::prepare(history, program);
+        let needs_backups = history.loss.is_some_and(|loss| loss.kind == LossKind::Machine && loss.node == HOME);
         if needs_backups {
             site.cluster.enable_backups(HOME);
         }
