@@ -2,7 +2,9 @@
 //! signature.
 
 use super::*;
+use crate::harness::wait::wait_until;
 use crate::harness::{raw, telemetry};
+use crate::rollback::wait_accepted;
 use prost::Message as _;
 use tally_domain::RequestId;
 use tally_domain::boot::SignedMessage;
@@ -185,4 +187,69 @@ async fn an_id_has_one_signature_across_a_reshare() {
     wait_all_connected(cluster).await;
     assert_eq!(signature(cluster, newcomer, intent).await.unwrap().signature, first.signature);
     assert_clean_history(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ids_that_a_restored_holder_forgot_are_copied_from_another() {
+    let rule = r#"@id("reshare") permit (principal in Group::"operators", action == Action::"reshare_key", resource);"#;
+    let cluster = &mut Cluster::prepare(3).with_rules(rule).started().await;
+    create_fast(&cluster.at(0)).await;
+    wait_key_active(cluster, 1, "fast").await;
+    (0..2).for_each(|i| cluster.stop(i));
+    let data = cluster.nodes[1].dir.join("data");
+    let copy = cluster.nodes[1].dir.join("copy");
+    assert!(std::process::Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
+    start(cluster, 1, &[]).await;
+    let intent = cluster.at(1).sign_intent(message_params("only node-3 remembers")).unwrap();
+    signature(cluster, 1, &intent).await.unwrap();
+    wait_sessions_idle(cluster, 1..3).await;
+
+    cluster.stop(1);
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&copy, &data).unwrap();
+    cluster.launch(1, &[]);
+    wait_until("node-2 stops", async || cluster.at(1).node().await.is_ok_and(|node| node.recovering)).await;
+    wait_until("node-3 fences it", async || cluster.at(2).node().await.unwrap().peers.iter().any(|p| p.fenced)).await;
+    cluster.stop(2);
+    for i in [0, 2] {
+        assert!(cluster.nodes[i].tallyd().args(["--accept-restore", "node-2"]).output().unwrap().status.success());
+    }
+    cluster.launch(0, &[]);
+    cluster.launch(2, &[("TALLY_FAILPOINT", "epoch-switch.before")]);
+    cluster.wait_all_serving().await;
+    wait_all_connected(cluster).await;
+    wait_accepted(cluster, 1, &[0, 2]).await;
+
+    change(cluster, "fast", reshare(2, &[0, 1])).await.unwrap();
+    cluster.wait_for_crash(2).await;
+    start(cluster, 2, &[]).await;
+    for i in 0..2 {
+        wait_no_epoch_rows(cluster, i, "until = -1").await;
+        let answer = cluster.at(i).used_ids(&key("fast"), &[intent.request_id()]).await.unwrap();
+        assert_eq!(answer.used, [(intent.request_id(), Some(intent.intent().digest()))]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_that_missed_a_reshare_does_not_cancel_what_the_new_holders_signed() {
+    let (cluster, _) = &mut start_with_fast().await;
+    let intent = cluster.at(1).sign_intent(message_params("signed later")).unwrap();
+    [0, 2].into_iter().for_each(|i| cluster.kill(i));
+    cluster.at(1).once().sign(&intent).await.unwrap_err();
+    cluster.kill(1);
+    for i in [0, 2] {
+        start(cluster, i, &[]).await;
+    }
+    wait_confirmed(cluster, 0, &change_intent(cluster, "fast", reshare(2, &[2, 3, 4])), &[node(1)]).await;
+    wait_no_epoch_rows(cluster, 3, "until = -1").await;
+    [0, 2].into_iter().for_each(|i| cluster.kill(i));
+    signature(cluster, 3, &intent).await.unwrap();
+    (3..5).for_each(|i| cluster.kill(i));
+
+    let behind = cluster.pause_at(1, "epoch-switch.before");
+    for i in 0..2 {
+        start(cluster, i, &[]).await;
+    }
+    behind.wait_reached().await;
+    assert_eq!(reason(cluster.at(1).once().cancel_request(intent.request_id()).await), Reason::InDoubt);
 }

@@ -51,7 +51,8 @@ pub fn page(ctx: &SharesContext, request: &v1::FetchKeyIdsRequest) -> Result<v1:
     }
     let epoch = Epoch(request.epoch);
     let rows = ctx.store.requests(&active.tenant, Some(request.before).filter(|position| *position > 0), PAGE_SIZE)?;
-    let mut page = v1::FetchKeyIdsResponse { next: rows.last().map_or(0, |row| row.position), ..Default::default() };
+    let next = rows.last().map_or(0, |row| row.position);
+    let mut page = v1::FetchKeyIdsResponse { next, restored: ctx.fences.restored_at().is_some(), ..Default::default() };
     for row in rows.into_iter().filter(|row| row.reserved_id.key == key && row.reserved_id.action == Action::Sign) {
         let ReserveId { tenant, request, intent_digest, client, at, .. } = row.reserved_id;
         let may_be_copied =
@@ -85,20 +86,37 @@ fn synced_page(ctx: &SharesContext, tenant: &Tenant, after: &[u8]) -> Result<v1:
     Ok(v1::FetchKeyIdsResponse { ids: ids.collect(), ..Default::default() })
 }
 
-/// Copies request IDs from enough holders of a replaced epoch that each of its signer sets contains one of them.
+/// Whether a holder still knows every request that it has signed.
+enum Records {
+    Complete,
+    Restored,
+}
+
+/// Copies request IDs from all holders of a replaced epoch, or from enough that each of its signer sets contains one
+/// with complete records.
 pub(super) async fn copy(ctx: Arc<SharesContext>, former_record: KeyRecord) {
     let bundle = ctx.bundle();
     let holders = former_record.participants.iter().filter(|holder| bundle.roster().node(holder).is_some());
-    let copies: FuturesUnordered<_> = holders.map(|holder| copy_from(&ctx, holder, &former_record)).collect();
+    let mut copies: FuturesUnordered<_> = holders.map(|holder| copy_from(&ctx, holder, &former_record)).collect();
     // A replacement machine knows earlier requests only from its peers, so each one adds to the holders needed.
     let replacement_count = former_record
         .participants
         .iter()
         .filter(|holder| quorum::sync_sources(bundle.roster(), holder).is_some())
         .count();
-    let needed = (former_record.blocking_set_size() + replacement_count).min(copies.len());
-    let done = copies.filter(|copied| std::future::ready(copied.is_ok())).take(needed).count().await;
-    if done == needed
+    let mut needed = former_record.blocking_set_size() + replacement_count;
+    let mut has_failure = false;
+    while needed > 0
+        && let Some(copied) = copies.next().await
+    {
+        match copied {
+            Ok(Records::Complete) => needed -= 1,
+            Ok(Records::Restored) => {}
+            Err(_) => has_failure = true,
+        }
+    }
+    drop(copies);
+    if (needed == 0 || !has_failure)
         && commit(&ctx, epoch_batch(former_record.clone(), EpochWrite::IdsCopied { at: now() }, Vec::new()))
             .await
             .is_ok()
@@ -108,9 +126,9 @@ pub(super) async fn copy(ctx: Arc<SharesContext>, former_record: KeyRecord) {
     }
 }
 
-async fn copy_from(ctx: &SharesContext, holder: &NodeName, former_record: &KeyRecord) -> Result<(), Refusal> {
+async fn copy_from(ctx: &SharesContext, holder: &NodeName, former_record: &KeyRecord) -> Result<Records, Refusal> {
     if holder == ctx.name() {
-        return Ok(());
+        return Ok(if ctx.fences.restored_at().is_some() { Records::Restored } else { Records::Complete });
     }
     ctx.peers.check_fence(holder)?;
     let mut request = v1::FetchKeyIdsRequest {
@@ -119,16 +137,22 @@ async fn copy_from(ctx: &SharesContext, holder: &NodeName, former_record: &KeyRe
         ..Default::default()
     };
     let mut copied = 0;
+    let mut records = Records::Complete;
     for _ in 0..PAGES_MAX {
         let query = request.clone();
         let mut page = ctx.peers.call(holder, |mut p| async move { p.fetch_key_ids(query).await }).await?;
+        if page.restored {
+            records = Records::Restored;
+        }
         page.ids.truncate(PAGE_SIZE as usize);
         let to_write = |id| write_for(ctx, id, former_record, request.told).transpose();
         let writes = page.ids.iter().filter_map(to_write).collect::<Result<Vec<_>, _>>()?;
         store_page(ctx, holder, &mut copied, writes).await?;
         match page.ids.pop() {
             Some(last) if request.told => request.after = last.request_id,
-            None if request.told => return copy_tombstones(ctx, holder, former_record, request, copied).await,
+            None if request.told => {
+                return copy_tombstones(ctx, holder, former_record, request, copied).await.map(|()| records);
+            }
             _ => (request.before, request.told) = (page.next, page.next == 0),
         }
     }

@@ -21,7 +21,9 @@ use tally_domain::cancel::{BadCancellation, Cancellation};
 use tally_domain::dsse::Envelope;
 use tally_domain::key::change::{ShareChange, join_names};
 use tally_domain::key::end::{KeyRetirement, RetirementCertificate};
-use tally_domain::{Action, ClientId, Edition, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis};
+use tally_domain::{
+    Action, ClientId, Edition, Epoch, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis,
+};
 use tally_ports::store::{
     ApprovalWrite, AttemptState, CancellationRow, Conflict, RequestState, ReserveId, StoreError, Write, WriteBatch,
 };
@@ -55,15 +57,18 @@ pub async fn cancel(ctx: &Arc<Pipeline>, caller: &ClientId, envelope: Envelope) 
         return Err(Reason::Acl.into());
     }
     tracing::Span::current().record("request", cancellation.request_id.to_string());
+    // Read this first, so that it is no later than the holders' epoch. An unknown key is fetched with its holders.
+    let known_epoch = key_epoch(ctx, &cancellation);
     // This rejects another tenant's key, so it must run before anything is stored.
     let (executing_nodes, needed) = executing_nodes(ctx, &cancellation).await?;
+    let epoch = known_epoch.or_else(|| key_epoch(ctx, &cancellation));
     let own_response = store_cancellation(ctx, &envelope, &cancellation).await?;
     let name = (cancellation.tenant.clone(), cancellation.request_id);
     let (mut promised, mut released) = (0, 0);
     let mut restored = 0;
     let mut has_result = false;
     let mut silent = executing_nodes.clone();
-    for (peer, response) in collect_responses(ctx, &envelope, &cancellation, own_response).await {
+    for (peer, response) in collect_responses(ctx, &envelope, &cancellation, epoch, own_response).await {
         silent.retain(|node| *node != peer);
         match response {
             CancelResponse::Completed(result) => {
@@ -141,7 +146,10 @@ pub async fn on_cancellation(
     let cancellation = verify(ctx, envelope)?;
     tracing::Span::current().record("request", cancellation.request_id.to_string());
     Ok(match store_cancellation(ctx, envelope, &cancellation).await? {
-        CancelResponse::Promised => v1::AnnounceApprovalResponse { never: true, ..Default::default() },
+        CancelResponse::Promised => {
+            let key_epoch = key_epoch(ctx, &cancellation).map_or(0, |epoch| epoch.0);
+            v1::AnnounceApprovalResponse { never: true, key_epoch, ..Default::default() }
+        }
         CancelResponse::Restored => return Err(Refusal::new(Reason::InDoubt).with(RESTORED_KEY, "true")),
         CancelResponse::Released => v1::AnnounceApprovalResponse::default(),
         CancelResponse::Completed(result) => v1::AnnounceApprovalResponse { result, ..Default::default() },
@@ -339,11 +347,17 @@ async fn key_holders(ctx: &Arc<Pipeline>, cancellation: &Cancellation) -> Result
     Err(Reason::KeyNotFound.into())
 }
 
-/// The answers of this node and of all reachable ones.
+/// This node's epoch of the threshold key that a cancelled request would sign with.
+fn key_epoch(ctx: &Pipeline, cancellation: &Cancellation) -> Option<Epoch> {
+    ctx.keys.get(&cancellation.key).filter(|_| cancellation.action == Action::Sign).map(|entry| entry.record.epoch)
+}
+
+/// The answers of this node and of all reachable ones. `epoch` is the one whose holders the caller counts.
 async fn collect_responses(
     ctx: &Arc<Pipeline>,
     envelope: &Envelope,
     cancellation: &Cancellation,
+    epoch: Option<Epoch>,
     own_response: CancelResponse,
 ) -> Vec<(NodeName, CancelResponse)> {
     let calls = ctx.peers.by_reachability().into_iter().map(|peer| {
@@ -361,6 +375,8 @@ async fn collect_responses(
                 tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), "the peer did not accept a cancellation");
             });
             let response = match response.ok()? {
+                // This node may have missed a reshare, and the new holders may have signed.
+                response if epoch.is_some_and(|epoch| epoch.0 < response.key_epoch) => return None,
                 v1::AnnounceApprovalResponse { never: true, .. } => CancelResponse::Promised,
                 v1::AnnounceApprovalResponse { result, .. } if result.is_empty() => CancelResponse::Released,
                 v1::AnnounceApprovalResponse { result, .. } => CancelResponse::Completed(result),

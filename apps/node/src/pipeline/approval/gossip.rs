@@ -171,7 +171,7 @@ pub async fn on_announcement(
         let is_certified =
             KeyRetirement::from_action(intent.action).is_some() || ShareChange::ACTIONS.contains(&intent.action);
         let result = if has_other_home || is_certified { Vec::new() } else { result };
-        return Ok((v1::AnnounceApprovalResponse { result, never: false }, None));
+        return Ok((v1::AnnounceApprovalResponse { result, ..Default::default() }, None));
     }
     let name = (intent.tenant.clone(), intent.request_id);
     let origin_node =
