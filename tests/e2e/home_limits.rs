@@ -408,3 +408,37 @@ async fn home_node_whose_clock_ran_ahead_has_not_blocked_its_limit() {
     cluster.wait_serving(0).await;
     assert_eq!(remaining_budget(&cluster.at(0)).await, 5);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_during_a_known_outage_use_no_budget() {
+    let mut cluster = start_with_limits().await;
+    jwt(&cluster, 0).await;
+    let home = cluster.at(0);
+    cluster.kill(2);
+    cluster.wait_rounds(0, tally_node::timings::Task::Housekeeping, 2).await;
+    let knows_outage = async || home.node().await.unwrap().peers.iter().any(|peer| !peer.reachable);
+    crate::harness::wait::wait_until("the home node misses its peer", knows_outage).await;
+    for text in ["first", "second"] {
+        assert_eq!(reason(sign(&home, jwt_params(text)).await), Reason::Voters);
+    }
+    cluster.launch(2, &[]);
+    cluster.wait_all_serving().await;
+    assert_eq!(remaining_budget(&home).await, 5);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn usage_is_reported_after_the_first_vote_in_a_bucket_has_failed() {
+    let mut cluster = start_with_limits().await;
+    let full = cluster.file("full");
+    cluster.stop(0);
+    cluster.launch(0, &[("TALLY_DISK_FULL", full.to_str().unwrap())]);
+    cluster.wait_serving(0).await;
+    jwt(&cluster, 0).await;
+    let home = cluster.at(0);
+    std::fs::write(&full, "vote").unwrap();
+    assert_eq!(reason(sign(&home, jwt_params("refused")).await), Reason::Storage);
+    std::fs::remove_file(&full).unwrap();
+    sign(&home, jwt_params("signed")).await.unwrap();
+    let limits = home.limits().await.unwrap().limits;
+    assert_eq!(limits.iter().flat_map(|limit| &limit.lines).count(), 1);
+}

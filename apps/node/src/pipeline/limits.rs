@@ -4,6 +4,7 @@
 
 pub mod home;
 pub mod usage;
+mod voters;
 
 use crate::clock::now;
 use crate::net::links::{Patience, rpc};
@@ -40,7 +41,8 @@ pub fn charges(bundle: &Bundle, sign_request: &SignRequest) -> Result<Vec<Charge
 
 /// Returns the writes that store the names of a request's limit buckets, except names already stored since startup.
 pub fn bucket_name_writes(ctx: &Pipeline, permit: &Permit) -> Vec<Write> {
-    if permit.charges().iter().all(|charge| ctx.named_buckets.contains(&charge.bucket)) {
+    if permit.charges().iter().all(|charge| ctx.named_buckets.contains(&charge.bucket) && is_in_use(ctx, charge.bucket))
+    {
         return Vec::new();
     }
     let sign_request = permit.subject();
@@ -48,14 +50,21 @@ pub fn bucket_name_writes(ctx: &Pipeline, permit: &Permit) -> Vec<Write> {
     let action = PolicyAction::Sign(sign_request.facts());
     let request = DecisionRequest::of(intent, action);
     let mut named = tally_policy::buckets(&ctx.bundle(), &request);
-    named.retain(|named| ctx.named_buckets.insert(named.bucket));
+    named.retain(|named| ctx.named_buckets.insert(named.bucket) || !is_in_use(ctx, named.bucket));
     named.into_iter().map(Write::NameBucket).collect()
 }
 
 /// As [`bucket_name_writes`], for work that a home node (this node or another) does alone.
 pub fn home_bucket_name_writes(ctx: &Pipeline, work: &HomeWork) -> Vec<Write> {
-    let new = work.buckets().iter().filter(|named| ctx.named_buckets.insert(named.bucket));
+    let new =
+        work.buckets().iter().filter(|named| ctx.named_buckets.insert(named.bucket) || !is_in_use(ctx, named.bucket));
     new.cloned().map(Write::NameBucket).collect()
+}
+
+/// Whether a bucket has a reservation. Until then, the store may have refused the write batch with its name, and
+/// reports of usage omit a bucket without a name.
+fn is_in_use(ctx: &Pipeline, bucket: BucketId) -> bool {
+    ctx.with_ledger(bucket, |ledger| !ledger.is_empty()).unwrap_or(false)
 }
 
 /// Finds free ranges of budget for this node's own work, from its known reservations and those that voters have

@@ -8,7 +8,7 @@
 use crate::clock::now;
 use crate::net::wire;
 use crate::pipeline::approval;
-use crate::pipeline::limits::{self, usage};
+use crate::pipeline::limits::{self, usage, voters};
 use crate::pipeline::request::decisions;
 use crate::pipeline::state::Pipeline;
 use crate::randomness::fresh_rng;
@@ -64,6 +64,7 @@ pub async fn certify(
     if let Some(clearance) = work.uncharged() {
         return Ok(clearance);
     }
+    voters::probe_missing(ctx).await;
     let mut budget_search = budget_search(ctx, work);
     let mut last_error = Refusal::from(Reason::Contention);
     for _ in 0..TRIES_MAX {
@@ -170,6 +171,7 @@ async fn reserve(
         Err(exhausted) => return Err(limits::refuse_exhausted(ctx, &claimant, work.charges(), exhausted)?),
     };
     limits::find_conflicts(ctx, work, &ranges)?;
+    voters::check_quorum_reachable(ctx)?;
     check_peer_clock_known(ctx)?;
     let attempts = ctx.store.attempts(&work.task().tenant, &claimant.request)?;
     let attempt = Attempt(attempts.iter().map(|row| row.attempt.0).max().unwrap_or(0).saturating_add(1));
