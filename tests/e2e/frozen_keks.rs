@@ -1,14 +1,14 @@
 //! Frozen KEKs on real nodes. Nothing is wrapped, unwrapped, changed or destroyed until a majority lifts the freeze.
 //! The result of an HSM call that was already running is withheld.
 
-use crate::freezes::{freeze, key_scope, unfreeze};
+use crate::freezes::{freeze, key_scope, unfreeze, wait_for_freezes};
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;
 use crate::harness::vault::*;
 use crate::harness::wait::wait_until;
 use crate::hsm_faults::Faults;
 use tally_client::{Client, ClientError, RequestParams};
-use tally_domain::{KekChange, KekNumber, Reason, Scope};
+use tally_domain::{HsmScheme, KekChange, KekNumber, Purpose, Reason, Scope};
 
 /// Waits until a version is destroyed.
 async fn wait_destroyed(client: &Client, name: &str, number: u32) {
@@ -189,5 +189,36 @@ async fn freeze_blocks_the_scheduled_destruction_of_a_kek_version() {
     assert_eq!(reason(change(&client, "vault", KekChange::Cancel(KekNumber(2))).await), Reason::Frozen);
     unfreeze(&client, &key_scope("vault"), &[&frozen]).await.unwrap();
     wait_destroyed(&client, "vault", 2).await;
+    verify_audit_logs(&cluster).await;
+}
+
+/// The freeze arrives after the home node's decision: before it stores the name, or before it asks its peers.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn frozen_nodes_grant_no_name_to_a_new_hsm_key() {
+    let cluster = Cluster::start().await;
+    let home = cluster.at(0);
+    let spec = in_hsm_of(0, HsmScheme::EcdsaP256, Purpose::Message);
+    for (name, failpoint, expected) in
+        [("late", "name.after", Reason::Participants), ("early", "name.before", Reason::Frozen)]
+    {
+        let intent = home.sign_intent(RequestParams::create_hsm_key(key(name), &spec)).unwrap();
+        let pause = cluster.pause_at(0, failpoint);
+        let freeze_meanwhile = async {
+            pause.wait_reached().await;
+            let frozen = freeze(&cluster.at(1), &Scope::All).await.unwrap();
+            for i in 0..3 {
+                wait_for_freezes(&cluster, i, 1).await;
+            }
+            drop(pause);
+            frozen
+        };
+        let (created, frozen) = tokio::join!(home.create_key(&intent), freeze_meanwhile);
+        assert_eq!(reason(created.map(drop)), expected);
+        unfreeze(&home, &Scope::All, &[&frozen]).await.unwrap();
+        for i in 0..3 {
+            wait_for_freezes(&cluster, i, 0).await;
+        }
+        home.create_key(&intent).await.unwrap();
+    }
     verify_audit_logs(&cluster).await;
 }

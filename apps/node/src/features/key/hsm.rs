@@ -133,7 +133,7 @@ async fn generate_and_register(
             if ctx.vault.vaults().store.key_copy(&cleared.object().0)?.is_some() {
                 batch.writes.push(BackupWrite::Maintain(record.name.clone()).into());
             }
-            commit(ctx, unless_closed(batch, cleared.verified())).await?;
+            commit(ctx, unless_frozen(unless_closed(batch, cleared.verified()), &record.name)).await?;
             ctx.hsm_keys.put(record.clone(), None);
             Ok(record)
         }

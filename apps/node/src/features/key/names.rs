@@ -20,6 +20,7 @@ use tally_domain::key::KeyState;
 use tally_domain::{Digest, Edition, HsmKeyRecord, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::approval::unless_closed;
+use tally_signer::freeze::unless_frozen;
 use tally_signer::hsm_key::{activate_batch, register_name_batch};
 
 /// Maximum announcements in one housekeeping round. Each takes a few milliseconds and must not delay the other work.
@@ -102,7 +103,7 @@ async fn assign_name(
         hsm::admit_vote(ctx, announced).await?;
     }
     let batch = register_name_batch(verified, record, &ctx.boot, now());
-    let mut batch = if is_certified { batch } else { unless_closed(batch, verified) };
+    let mut batch = if is_certified { batch } else { unless_frozen(unless_closed(batch, verified), &record.name) };
     batch.log_entries.insert(0, decisions::received_entry(ctx, verified, origin.clone()));
     commit(ctx, batch).await?;
     Ok(ctx.hsm_keys.put(record.clone(), None))
