@@ -9,6 +9,11 @@ import { Cluster } from "./cluster.mjs";
 const NATIVE_ENGINE = 'ecdsa_engine = "native"\n';
 const FINER_USDC = `
 [[asset]]
+symbol = "BNB"
+chain = "eip155:56"
+decimals = 18
+
+[[asset]]
 symbol = "USDC"
 chain = "eip155:56"
 contract = "0x8ac76a51cc950d9822d68b83fe1ad97b32cd580d"
