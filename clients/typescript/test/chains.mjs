@@ -15,7 +15,19 @@ import { signSolanaMessage, signSolanaTransaction } from "@tigertally/client/sol
 import { signTronTransaction } from "@tigertally/client/tron";
 import { tallyAccount } from "@tigertally/client/viem";
 import * as ethers from "ethers";
-import { bytes, client, clientOf, fixture, flip, hex, PATIENT, record, refusal, scripted, startNode } from "./support.mjs";
+import {
+  bytes,
+  client,
+  clientOf,
+  fixture,
+  flip,
+  hex,
+  PATIENT,
+  record,
+  refusal,
+  scripted,
+  startNode,
+} from "./support.mjs";
 
 const { keys } = fixture;
 const pinned = (key) => ({ key, address: keys[key].address });
