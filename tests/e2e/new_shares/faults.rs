@@ -253,3 +253,31 @@ async fn node_that_missed_a_reshare_does_not_cancel_what_the_new_holders_signed(
     behind.wait_reached().await;
     assert_eq!(reason(cluster.at(1).once().cancel_request(intent.request_id()).await), Reason::InDoubt);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn departing_holder_must_vote_and_then_rules_out_no_signature() {
+    let (cluster, _) = &mut start_with_fast().await;
+    // With t = n, one holder's word suffices for a denial or a cancellation.
+    change_and_confirm(cluster, "fast", reshare(3, &[0, 1, 2])).await;
+    wait_no_epoch_rows(cluster, 1, "until = -1").await;
+    let moving = change_intent(cluster, "fast", reshare(2, &[2, 3, 4]));
+    prepare_shares(cluster, &moving).await;
+    cluster.kill(1);
+    let without_vote = cluster.at(0).once().change_shares(&moving).await;
+    assert_eq!(refusal(without_vote, "waits_for"), (Reason::Participants, "node-2".into()));
+
+    start(cluster, 1, &[("TALLY_FAILPOINT", "epoch-switch.before")]).await;
+    wait_all_connected(cluster).await;
+    submit_change(cluster, 0, &moving).await.unwrap();
+    cluster.wait_for_crash(1).await;
+    let intent = cluster.at(3).sign_intent(message_params("new holders")).unwrap();
+    signature(cluster, 3, &intent).await.unwrap();
+    [0, 2, 3, 4].into_iter().for_each(|i| cluster.kill(i));
+
+    start(cluster, 1, &[]).await;
+    let alone = cluster.at(1).once();
+    alone.sign(&intent).await.unwrap_err();
+    assert_eq!(reason(alone.cancel_request(intent.request_id()).await), Reason::InDoubt);
+    let denial = alone.sign(&intent).await.unwrap_err();
+    assert!(denial.refused().unwrap().metadata.contains_key(tally_domain::Refusal::MAY_BE_SIGNED_KEY), "{denial:?}");
+}

@@ -265,9 +265,11 @@ async fn certify(
     };
     let (mut calls, mut refused) = (peers.into_iter().map(call_peer).collect::<FuturesUnordered<_>>(), None);
     loop {
-        let too_few = match permit.certify(record, responses.clone(), bundle.roster()) {
-            Ok(certified) => return Ok(certified),
-            Err(too_few) => too_few,
+        let certified = permit.certify(record, responses.clone(), bundle.roster());
+        let old_holders = check_old_holders_voted(ctx, permit.operation().from(), &responses);
+        let too_few = match (certified, old_holders) {
+            (Ok(certified), Ok(())) => return Ok(certified),
+            (Err(too_few), _) | (_, Err(too_few)) => too_few,
         };
         let Some((peer, response)) = calls.next().await else { return Err(refused.unwrap_or(too_few)) };
         match response {
@@ -282,6 +284,22 @@ async fn certify(
             Err(refusal) => refused = Some(refusal),
         }
     }
+}
+
+/// An old holder that has not voted may never learn of the change. Too many of them could by themselves deny or cancel a
+/// request that the new holders have signed.
+fn check_old_holders_voted(
+    ctx: &ReshareContext,
+    from: &KeyRecord,
+    votes: &BTreeMap<NodeName, SignedEpochVote>,
+) -> Result<(), Refusal> {
+    let bundle = ctx.bundle();
+    let remaining = from.participants.iter().filter(|holder| bundle.roster().node(holder).is_some());
+    let unaware: Vec<_> = remaining.filter(|holder| !votes.contains_key(*holder)).collect();
+    if unaware.len() < from.blocking_set_size() {
+        return Ok(());
+    }
+    Err(Refusal::new(Reason::Participants).with("waits_for", join_names(unaware)))
 }
 
 /// Asks every node to switch epochs and erase its old share. Returns the nodes that have not confirmed.

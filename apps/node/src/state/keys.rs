@@ -9,7 +9,7 @@ use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, Scheme, SecretBytes};
 use tally_mpc::{BareShare, KeyShare, Pairings};
 use tally_ports::hsm::{Hsm, HsmError, SealingKeyId};
-use tally_ports::store::Store;
+use tally_ports::store::{EpochState, Store};
 use tally_signer::shares::check_epoch;
 
 /// A key as this node holds it.
@@ -93,6 +93,19 @@ impl Keys {
     /// One key.
     pub fn get(&self, name: &KeyName) -> Option<KeyEntry> {
         self.entries.read().get(name).cloned()
+    }
+
+    /// Whether this node has voted for a reshare that it has not switched to. The new holders may be signing already.
+    ///
+    /// # Errors
+    /// `STORAGE`, `TAMPERED`.
+    pub fn may_be_reshared(&self, name: &KeyName, store: &dyn Store) -> Result<bool, Refusal> {
+        let Some(KeyEntry { record: active, .. }) = self.get(name) else { return Ok(false) };
+        Ok(store.key_epochs(name)?.iter().any(|row| {
+            // A switch reaches the store before it reaches memory.
+            matches!(row.state, EpochState::Voted { .. } | EpochState::Active { .. })
+                && !row.record.has_same_signer_sets(&active)
+        }))
     }
 
     /// All keys by name.

@@ -178,6 +178,10 @@ impl Host for NodeHost {
 
     fn depends_on_former_holders(&self, intent: &Intent) -> Result<bool, Refusal> {
         let store = &*self.ctx.store;
+        // This node may itself be a former holder by now.
+        if self.ctx.keys.may_be_reshared(&intent.key, store)? {
+            return Ok(true);
+        }
         if !self.ctx.past_epochs.not_copied(&intent.key, store)?.is_empty() {
             return Ok(true);
         }

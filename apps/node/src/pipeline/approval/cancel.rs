@@ -38,7 +38,8 @@ const RESTORED_KEY: &str = "restored";
 enum CancelResponse {
     /// The node promises never to release anything for the request.
     Promised,
-    /// The node promises the same, but was restored from an older copy, and may have forgotten that it has signed.
+    /// The node promises the same, but was restored from an older copy, and may have forgotten that it has signed. A node
+    /// that may have missed a reshare answers this too.
     Restored,
     /// The node had released its part of the result before the cancellation arrived.
     Released,
@@ -86,6 +87,9 @@ pub async fn cancel(ctx: &Arc<Pipeline>, caller: &ClientId, envelope: Envelope) 
         Reason::InDoubt if !silent.is_empty() => refusal.with("silent", join_names(&silent)),
         _ => refusal,
     })?;
+    if key_epoch(ctx, &cancellation) != epoch {
+        return Err(Refusal::new(Reason::InDoubt).with("detail", "the key has new shares; repeat the cancellation"));
+    }
     tracing::info!(client = %caller, nodes = promised, "a request is cancelled");
     Ok(name)
 }
@@ -124,9 +128,10 @@ fn outcome(has_result: bool, counts: ResponseCounts) -> Result<(), Refusal> {
                       are running, and use no new request ID until then";
         return Err(with_counts(Reason::InDoubt).with("detail", detail));
     }
-    let detail = "the cancellation has not succeeded, because a restored node may have forgotten a signature; repeat \
-                  it when all holders of the key are running. If it still fails, look for the transaction on the \
-                  chain, and pay again only with the same nonce or coins, or after it has expired";
+    let detail = "the cancellation has not succeeded, because a restored node may have forgotten a signature, or a \
+                  reshare is unfinished; repeat it when all holders of the key are running. If it still fails, look \
+                  for the transaction on the chain, and pay again only with the same nonce or coins, or after it has \
+                  expired";
     Err(with_counts(Reason::InDoubt).with("detail", detail))
 }
 
@@ -248,7 +253,9 @@ async fn store_cancellation(
         return Ok(CancelResponse::Released);
     }
     check_not_forwarded_before_restore(ctx, cancellation)?;
-    Ok(if may_have_signed_before_restore(ctx, cancellation)? {
+    let may_be_reshared =
+        cancellation.action == Action::Sign && ctx.keys.may_be_reshared(&cancellation.key, &*ctx.store)?;
+    Ok(if may_be_reshared || may_have_signed_before_restore(ctx, cancellation)? {
         CancelResponse::Restored
     } else {
         CancelResponse::Promised
