@@ -1159,6 +1159,10 @@ var errors = {
     "This node has not reached a majority of nodes since it started. Try later, or use another node.",
     "本节点启动后尚未连接到多数节点。请稍后重试，或使用其他节点。"
   ],
+  STORE_OUTDATED: [
+    "The home node was restored from an older copy. Its operator must restore its backup, or accept the loss.",
+    "归属节点是从较旧的副本恢复的。其运维人员必须恢复其备份，或接受数据丢失。"
+  ],
   HSM: ["The node's HSM does not respond, or has refused the operation.", "节点的 HSM 无响应，或拒绝了该操作。"],
   HSM_STANDBY: ["The node's standby HSM does not respond.", "节点的备用 HSM 无响应。"],
   STORAGE: ["A node cannot read or write its storage. Tell an operator.", "某节点无法读写其存储。请告知运维人员。"],
