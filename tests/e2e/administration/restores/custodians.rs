@@ -71,8 +71,7 @@ impl Run {
             outcome = tallyd(&self.site, &format!("--restore {name}.grant --restore-older"));
         }
         match outcome {
-            // The runbook's remedy is a repair, which follows once the node runs.
-            Err(Failure(text)) if text.contains("OLDER_EPOCH") => Ok(()),
+            Err(Failure(text)) if needs_only_repair(&text) => Ok(()),
             outcome => outcome.map(drop),
         }
     }
@@ -122,6 +121,13 @@ impl Run {
         };
         self.require(Requirement::BackupsArePruned, prune_all).await;
     }
+}
+
+/// Whether a restore has failed only because its backup and its disk have shares of different epochs.
+fn needs_only_repair(output: &str) -> bool {
+    let is_about_epoch = |failure: &str| failure.contains("OLDER_EPOCH") || failure.contains("has a share of epoch");
+    let failures: Vec<_> = output.lines().filter(|line| line.starts_with("- ")).collect();
+    !failures.is_empty() && failures.into_iter().all(is_about_epoch)
 }
 
 pub fn prune(site: &Site) -> Outcome {
