@@ -280,7 +280,8 @@ async fn cli_reads_from_any_cursor(cluster: &Cluster, emitted: &[String]) {
     // Resume after `asked`, which shares its audit log entry with the verdict.
     let at = emitted.iter().position(|event| event.contains("tally.request.asked.v1")).unwrap();
     let cursor = emitted[at].parse::<Value>().unwrap()["cursor"].as_str().unwrap().to_owned();
-    assert_eq!(lines(&format!("--json --since {cursor} --count 9 {every}")), emitted[at + 1..at + 10]);
+    let resumed = lines(&format!("--json --since {cursor} --count 9 {every}"));
+    assert_eq!(Vec::from_iter(resumed.iter().map(|event| sinks::with_plain_cursor(event))), emitted[at + 1..at + 10]);
     assert!(lines("--node node-2 --type freeze")[0].contains(" freeze.set hot; "));
     let mut follower = tally(cluster, "payouts-1", "--json --follow --since 1h --type freeze.set --count 2");
     let mut follower = follower.stdout(Stdio::piped()).spawn().unwrap();

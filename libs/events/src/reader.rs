@@ -84,10 +84,10 @@ pub struct Reader<L> {
 impl<L: Log> Reader<L> {
     /// Creates a reader of the events that match a filter.
     pub fn new(log: L, cluster: ClusterId, filter: Filter) -> Self {
-        Self { log, filter, cache: request::ContextCache::default(), cluster, cursor_form: CursorForm::Hashed }
+        Self { log, filter, cache: request::ContextCache::default(), cluster, cursor_form: CursorForm::Plain }
     }
 
-    /// Sets the form of the events' cursors, which are hashed by default.
+    /// Sets the form of the events' cursors, which are plain by default.
     #[must_use]
     pub fn with_cursor_form(self, cursor_form: CursorForm) -> Self {
         Self { cursor_form, ..self }

@@ -76,6 +76,7 @@ async fn rejected_notice_gets_a_substitute_and_a_broken_channel_loses_nothing() 
     let has_third = || receiver.deliveries("ledger").iter().any(|post| post.body.contains(&requests[2]));
     assert!(!has_third(), "a webhook skips no event by itself");
     let skip = REPLAY.replace("since = \"beginning\"", ledger.split('`').nth(1).unwrap());
+    assert!(skip.contains('@'), "the advice has a hashed cursor: {skip}");
     sinks::configure(&cluster, 0, &receiver.webhook("ledger", &skip));
     cluster.sighup(0);
     wait_for_sink(&cluster, "ledger", |sink| sink.behind_leaves == 0).await;

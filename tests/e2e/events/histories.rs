@@ -13,7 +13,8 @@ use tally_domain::Reason;
 
 const INCOMPLETE: &str = "complete only from";
 
-fn last_cursor(events: &[String]) -> String {
+async fn last_cursor(cluster: &Cluster) -> String {
+    let events = sinks::read_hashed(cluster, 0, from_the_beginning(&["request"])).await;
     events.last().unwrap().parse::<Value>().unwrap()["cursor"].as_str().unwrap().to_owned()
 }
 
@@ -25,12 +26,14 @@ fn requests_since(cursor: &str) -> EventQuery {
 async fn a_restored_node_refuses_lost_cursors_and_says_what_its_reports_cover() {
     let mut cluster = Cluster::start().await;
     let kept = send_failing_requests(&cluster, 1).await;
+    let shared = last_cursor(&cluster).await;
     assert!(cluster.run_json(0, "tally report --since 1d").get("complete_since_ms").is_none());
     let data = cluster.nodes[0].dir.join("data");
     cluster.stop(0);
     copy(&data, &cluster.file("copy"));
     start(&mut cluster, 0).await;
-    let lost = last_cursor(&send_failing_requests(&cluster, 2).await);
+    send_failing_requests(&cluster, 2).await;
+    let lost = last_cursor(&cluster).await;
     // A page without events has a cursor too.
     let mut lost_end = String::new();
     let keep_cursor = |page: EventPage| {
@@ -59,7 +62,6 @@ async fn a_restored_node_refuses_lost_cursors_and_says_what_its_reports_cover() 
         assert_eq!(reason(read), Reason::ParameterRange);
         assert!(cluster.run_text(1, &format!("tally events --since {cursor}")).contains("another history"));
     }
-    let shared = last_cursor(&kept);
     for cursor in [shared.as_str(), shared.split_once('@').unwrap().0] {
         assert_eq!(sinks::read(&cluster, 0, requests_since(cursor)).await, all[kept.len()..]);
     }

@@ -44,8 +44,20 @@ pub fn configure(cluster: &Cluster, i: usize, sinks: &str) {
     std::fs::write(dir.join("node.toml"), [text.split(mark).next().unwrap(), mark, sinks].concat()).unwrap();
 }
 
-/// All events of a node so far, as it sends them.
+/// Converts an event that a client has read to the form that a sink receives.
+pub fn with_plain_cursor(event: &str) -> String {
+    let parsed: Value = event.parse().unwrap();
+    let cursor = parsed["cursor"].as_str().unwrap();
+    event.replace(cursor, cursor.split('@').next().unwrap())
+}
+
+/// All events of a node so far, as it sends them to a sink.
 pub async fn read(cluster: &Cluster, i: usize, query: EventQuery) -> Vec<String> {
+    read_hashed(cluster, i, query).await.iter().map(|event| with_plain_cursor(event)).collect()
+}
+
+/// All events of a node so far, as it sends them to a client.
+pub async fn read_hashed(cluster: &Cluster, i: usize, query: EventQuery) -> Vec<String> {
     let mut all = Vec::new();
     let take = |page: tally_client::EventPage| {
         all.extend(page.events);

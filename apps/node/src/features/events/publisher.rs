@@ -8,7 +8,7 @@ use super::http::HttpConnection;
 use super::nats::NatsConnection;
 use super::reminders::Reminders;
 use super::settings::{Settings, Target};
-use super::{NodeLog, StartPosition, reader};
+use super::{NodeLog, StartPosition, cursor_at, reader};
 use crate::clock::now;
 use crate::features::events::EventsContext;
 use crate::features::events::state::{RunningSink, SinkFailure, SinkProgress};
@@ -205,7 +205,7 @@ impl Publisher {
             crate::lifecycle::panic_if_set("sink");
             let from = self.position();
             let mut page = self.reader.page(from, u64::MAX)?;
-            page.events.extend(self.reminders.due(&self.ctx, page.next, CursorForm::Hashed)?);
+            page.events.extend(self.reminders.due(&self.ctx, page.next, CursorForm::Plain)?);
             if let Some(first) = page.events.first() {
                 self.progress.send_modify(|progress| progress.oldest_event_at = Some(first.time));
                 let open = match (connection.take(), target) {
@@ -267,7 +267,9 @@ impl Publisher {
         if failure.cause != Cause::Rejected || event.kind.is_reminder() {
             return failure;
         }
-        let (id, next) = (&event.id, event.resume_at.text(self.ctx.name()));
+        let Ok(next) = cursor_at(&self.ctx, event.resume_at.position, CursorForm::Hashed) else { return failure };
+        let next = next.text(self.ctx.name());
+        let id = &event.id;
         let advice = format!("fix the receiver, or skip event {id}: set `since = \"{next}\"` and send SIGHUP");
         Failure { fault: format!("{}; {advice}", failure.fault), ..failure }
     }

@@ -45,7 +45,7 @@ impl Publisher {
             let is_last_page = page.next.entry - from.entry < u64::from(PAGE_ENTRIES);
             if is_last_page {
                 // A reminder's position is after the page, so it is kept only if all events of the page are.
-                events.extend(self.reminders.due(&self.ctx, page.next, CursorForm::Hashed)?);
+                events.extend(self.reminders.due(&self.ctx, page.next, CursorForm::Plain)?);
                 events.truncate(count);
             }
             if let Some(first) = events.first() {
