@@ -1,5 +1,7 @@
 //! A home node keeps its HSM, and gets an older copy of its disk, or an empty one.
 
+mod directories;
+
 use super::{restore, start, wait_for_backup_state};
 use crate::harness::admins;
 use crate::harness::cards::{self, create_domain, delete, hybrid, nth_card, reveal, spec, tokenize};

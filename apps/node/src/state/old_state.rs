@@ -31,6 +31,9 @@ pub struct RestoreNotes {
     /// When it began to use that key. It has written no file under another key since.
     #[prost(uint64, tag = "7")]
     pub recovery_key_since_ms: u64,
+    /// The generation at which a restore or an accepted loss left the store. The backup directory may be empty then.
+    #[prost(uint64, optional, tag = "8")]
+    pub settled_generation: Option<u64>,
 }
 
 /// The destruction of a KEK version that was pending in a restored state, and may have been cancelled later.

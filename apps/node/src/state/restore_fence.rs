@@ -39,7 +39,7 @@ impl RestoreFence {
 }
 
 /// Whether a majority of nodes, counting this one, has seen this start and found that the log has lost nothing.
-pub(super) fn is_confirmed(ctx: &Core) -> bool {
+pub fn is_confirmed(ctx: &Core) -> bool {
     is_majority(ctx, &ctx.restore_fence.confirmed_by.borrow())
 }
 

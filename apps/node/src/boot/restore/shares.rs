@@ -120,8 +120,8 @@ async fn abandon_older_epoch(
     let current_share = node.keys.unseal(&older.record, node.name(), &*node.store, &*node.hsm).await;
     ensure!(
         matches!(current_share, Err(ShareError::FromBackup | ShareError::Missing)),
-        "this node has a share of epoch {}: start it, so that it fetches the later epoch from its peers, then \
-         restore again",
+        "this node has a share of epoch {}: start it, and have it accepted if it is fenced, so that it fetches the later \
+         epoch from its peers; then restore again",
         older.record.epoch.0
     );
     let certificate = EpochCertificate { holders: holders.clone(), votes: Vec::new() }.encode_to_vec();

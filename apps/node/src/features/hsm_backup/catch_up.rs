@@ -112,6 +112,10 @@ pub(super) async fn continue_after(ctx: &HsmBackupContext, generation: u64) -> a
     let next = generation.max(ctx.vault_store.backup_generation()?) + 1;
     commit(ctx, WriteBatch { writes: vec![restore_fence::backup_restored(ctx)?], log_entries: Vec::new() }).await?;
     // The generation comes last, because a repeated restore refuses a backup below it.
-    restore_notes::update(ctx, |notes| notes.newer_backup = None).await?;
+    restore_notes::update(ctx, |notes| {
+        notes.newer_backup = None;
+        notes.settled_generation = Some(next);
+    })
+    .await?;
     Ok(super::record(ctx, BackupWrite::Generation(next)).await?)
 }

@@ -7,7 +7,8 @@ use crate::features::backup;
 use crate::features::backup::state::StoredBackup;
 use crate::state::disk::restore_notes;
 use crate::state::old_state::{self, StoreAge};
-use anyhow::ensure;
+use crate::state::restore_fence;
+use anyhow::{bail, ensure};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +27,9 @@ const KEY_KINDS: [BackupKind; 3] = [BackupKind::Kek, BackupKind::Domain, BackupK
 
 pub(super) const NEWER_REMEDY: &str = "stop the node, and either restore the backup with `tallyd --restore`, or run \
      `tallyd --accept-loss`; see docs/runbooks/restore.md";
+
+const VANISHED: &str = "the backup directory has none of this machine's keys; mount it, or, if it is lost, stop a \
+     restored node and run `tallyd --accept-loss`";
 
 /// What a backup directory has from this machine.
 pub(super) struct OwnBackup {
@@ -54,6 +58,15 @@ impl OwnBackup {
             generation: generations.into_iter().filter(|generation| *generation <= GENERATION_MAX).max().unwrap_or(0),
             newest_manifest: manifests.into_iter().max_by_key(|(_, manifest)| manifest.generation),
         })
+    }
+
+    /// Whether the directory has nothing, although the store has written to it. A bare mount point looks like that.
+    pub fn has_vanished(&self, ctx: &HsmBackupContext) -> anyhow::Result<bool> {
+        let stored = ctx.vault_store.backup_generation()?;
+        if self.generation > 0 || ctx.old_state.notes().settled_generation == Some(stored) {
+            return Ok(false);
+        }
+        Ok(stored > 0 && ctx.vault_store.tracked_keys()?.iter().any(|key| key.file.is_some()))
     }
 
     pub fn is_newer_than_store(&self, ctx: &HsmBackupContext) -> anyhow::Result<bool> {
@@ -104,14 +117,20 @@ async fn compare(ctx: &Arc<HsmBackupContext>, files: Vec<Result<StoredBackup, St
     let unreadable = files.iter().find_map(|read| read.as_ref().err()).cloned();
     let files: Vec<_> = files.into_iter().flatten().collect();
     let own_ctx = ctx.clone();
-    let newer = backup::with_backup_dir(&ctx.backup, move |_, target| {
+    let (newer, has_vanished) = backup::with_backup_dir(&ctx.backup, move |_, target| {
         let own = OwnBackup::read(&own_ctx, &target.backup_dir, &files)?;
-        Ok(own.is_newer_than_store(&own_ctx)?.then_some(own.generation))
+        Ok((own.is_newer_than_store(&own_ctx)?.then_some(own.generation), own.has_vanished(&own_ctx)?))
     })
     .await?;
     restore_notes::update(ctx, |notes| notes.newer_backup = notes.newer_backup.max(newer)).await?;
-    if let Some(error) = unreadable {
-        ensure!(old_state::store_age(ctx) != StoreAge::Suspect, "a file may be newer than the restored store: {error}");
+    if let Some(doubt) = unreadable.or_else(|| has_vanished.then(|| VANISHED.to_owned())) {
+        // In this order: the heartbeats that confirm this start have already told the node of a restore.
+        let is_confirmed = restore_fence::is_confirmed(ctx);
+        match old_state::store_age(ctx) {
+            StoreAge::Suspect => bail!("the backup may be newer than the restored store: {doubt}"),
+            StoreAge::NotCompared => ensure!(is_confirmed, "waiting for a majority of nodes, because {doubt}"),
+            StoreAge::Current | StoreAge::Outdated => {}
+        }
     }
     ctx.old_state.mark_compared();
     Ok(())

@@ -7,6 +7,7 @@ use crate::clock::now;
 use crate::features::backup::state::StoredBackup;
 use crate::state::disk::restore_notes;
 use crate::state::hsm_keys::HsmKeyEntry;
+use crate::state::old_state::{self, StoreAge};
 use anyhow::Context as _;
 use std::collections::BTreeSet;
 use tally_domain::{KeyName, Material, Refusal};
@@ -76,11 +77,13 @@ impl Loss {
             let read = |file: String| dir.read(&file).map(|backup| StoredBackup::from_backup(file, &backup));
             let files: Result<Vec<_>, _> = dir.list()?.into_keys().map(read).collect();
             let mut files = files.context("repair this file, or move it out of the backup directory")?;
+            files.retain(|stored| stored.label.node == *ctx.name() && stored.label.cluster == ctx.boot.cluster);
             compare::check_recovery_key_is_latest(ctx, &files)?;
             let machine = ctx.machine();
             files.retain(|stored| machine.matches_label(&stored.label));
             let own = OwnBackup::read(ctx, dir, &files)?;
-            if own.is_newer_than_store(ctx)? {
+            let is_suspect = old_state::store_age(ctx) == StoreAge::Suspect;
+            if own.is_newer_than_store(ctx)? || (is_suspect && own.has_vanished(ctx)?) {
                 newer_backup = Some(NewerBackup { generation: own.generation.max(noted.unwrap_or(0)), files });
             }
         }
@@ -90,8 +93,9 @@ impl Loss {
     /// A line for each thing that is lost. Empty if nothing is.
     pub fn lines(&self) -> Vec<String> {
         let backup = self.newer_backup.as_ref().map(|_| {
-            "LOST: the changes in the newer backup. Later cards and versions are gone, and cards that were deleted or \
-             suspended since the disk copy can be used again"
+            "LOST: the changes after the disk copy. Later cards and versions are gone, and cards that were deleted or \
+             suspended since can be used again. If a key was destroyed since, as a shred does, the earlier cards and \
+             data under it are unreadable too"
                 .to_owned()
         });
         backup.into_iter().chain(self.keys.iter().map(|name| format!("LOST: key {name}"))).collect()

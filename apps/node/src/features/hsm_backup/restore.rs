@@ -83,30 +83,15 @@ pub async fn restore_all(
     allow_older: bool,
     mut report: impl FnMut(&KeyName, anyhow::Result<String>),
 ) -> anyhow::Result<()> {
-    let this_machine = ctx.machine();
-    let newest_at = newest_manifest(&this_machine, files);
-    if let Some(configured_dir) =
-        ctx.backup.backups().target().map(|target| &target.backup_dir).filter(|_| !allow_older)
-    {
-        let names = configured_dir
-            .list()
-            .unwrap_or_default()
-            .into_keys()
-            .filter(|file| file.starts_with(BackupKind::Manifest.as_str()));
-        let own_manifests: Vec<_> = names
-            .filter_map(|file| Some(StoredBackup::from_backup(file.clone(), &configured_dir.read(&file).ok()?)))
-            .collect();
-        ensure!(
-            newest_manifest(&this_machine, &own_manifests) <= newest_at,
-            "{} has a newer backup than this one: {OLDER_BACKUP_ADVICE}",
-            configured_dir.dir().display()
-        );
+    let newest_at = newest_manifest(&ctx.machine(), files);
+    let own = OwnBackup::read(ctx, backup_dir, files)?;
+    let is_behind = catch_up::is_needed(ctx, &own)?;
+    if !allow_older {
+        check_is_newest(ctx, newest_at, is_behind.then_some(own.generation))?;
     }
     let by_digest: HashMap<_, _> = files.iter().map(|stored| (stored.digest, &stored.file)).collect();
     let find = |digest| backup_dir.read(by_digest.get(&digest)?).ok();
     let reader = Reader { find: &find, decryptor };
-    let own = OwnBackup::read(ctx, backup_dir, files)?;
-    let is_behind = catch_up::is_needed(ctx, &own)?;
     let mut has_caught_up = true;
     let in_store: HashSet<_> = ctx.vault_store.tracked_keys()?.into_iter().map(|key| key.name).collect();
     let started: HashMap<_, _> = ctx.vault_store.restores()?.into_iter().map(|row| (row.name.clone(), row)).collect();
@@ -149,6 +134,23 @@ pub async fn restore_all(
          `tallyd --accept-loss` gives it up"
     );
     if is_behind { catch_up::continue_after(ctx, own.generation).await } else { Ok(()) }
+}
+
+/// Refuses a copy that is older than the node's backup directory. `own_generation` is given if this machine's own files
+/// are to be restored.
+fn check_is_newest(ctx: &HsmBackupContext, newest_at: UnixMillis, own_generation: Option<u64>) -> anyhow::Result<()> {
+    let Some(dir) = ctx.backup.backups().target().map(|target| &target.backup_dir) else { return Ok(()) };
+    let names =
+        dir.list().unwrap_or_default().into_keys().filter(|file| file.starts_with(BackupKind::Manifest.as_str()));
+    let manifests: Vec<_> =
+        names.filter_map(|file| Some(StoredBackup::from_backup(file.clone(), &dir.read(&file).ok()?))).collect();
+    let configured = OwnBackup::read(ctx, dir, &manifests)?.generation;
+    ensure!(
+        newest_manifest(&ctx.machine(), &manifests) <= newest_at && own_generation.is_none_or(|own| configured <= own),
+        "{} has a newer backup than this one: {OLDER_BACKUP_ADVICE}",
+        dir.dir().display()
+    );
+    Ok(())
 }
 
 /// The time of the newest manifest from another machine, or 0 if there is none.
