@@ -173,6 +173,11 @@ async fn only_accepting_the_loss_lets_an_old_store_serve_and_it_keeps_the_newer_
     assert!(
         cluster.run_text(0, &format!("tally recovery drill {kept} {}", recovery_share_args(0))).contains("key second")
     );
+
+    cluster.stop(0);
+    restore::grant(&cluster);
+    let refused = cluster.run_text(1, &format!("{TALLYD} --restore grant --restore-from {kept}"));
+    assert!(refused.contains("key cards: not restored: the store has continued"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

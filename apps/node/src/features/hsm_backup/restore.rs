@@ -31,6 +31,9 @@ const PROGRESS_PAGES: usize = 100;
 const OLDER_BACKUP_ADVICE: &str = "restoring it may bring back data that has since been deleted. Use the newest \
      backup directory; if there is none, add --restore-older";
 
+const GIVEN_UP: &str = "not restored: the store has continued without this backup, and the two cannot be merged. \
+     Keep the files, and restore them on a new machine with --restore-older";
+
 const UNFINISHED: &str = "the creation of this key had not finished. If `tally key list` shows it as active, start \
      this node once and restore again; otherwise, nothing depends on the key";
 
@@ -92,6 +95,7 @@ pub async fn restore_all(
     let by_digest: HashMap<_, _> = files.iter().map(|stored| (stored.digest, &stored.file)).collect();
     let find = |digest| backup_dir.read(by_digest.get(&digest)?).ok();
     let reader = Reader { find: &find, decryptor };
+    let is_given_up = !is_behind && is_given_up(ctx, backup_dir, &own);
     let mut has_caught_up = true;
     let in_store: HashSet<_> = ctx.vault_store.tracked_keys()?.into_iter().map(|key| key.name).collect();
     let started: HashMap<_, _> = ctx.vault_store.restores()?.into_iter().map(|row| (row.name.clone(), row)).collect();
@@ -104,6 +108,11 @@ pub async fn restore_all(
                 restore_key(ctx, &reader, &name, entry, started, allow_older)
                     .await
                     .inspect_err(|_| has_caught_up = false)
+            }
+            (Source::ThisMachine(entry), row)
+                if is_given_up && in_store.contains(&name) && row.is_none_or(|row| row.file != entry.file) =>
+            {
+                Err(anyhow!(GIVEN_UP))
             }
             (_, Some(row)) if row.done && row.newest_manifest_at < newest_at => Err(anyhow!(
                 "the key was already restored from an older backup, and two backups cannot be merged: restore this \
@@ -134,6 +143,12 @@ pub async fn restore_all(
          `tallyd --accept-loss` gives it up"
     );
     if is_behind { catch_up::continue_after(ctx, own.generation).await } else { Ok(()) }
+}
+
+/// Whether these are files of this machine from before its last restore or accepted loss, such as those that it kept.
+fn is_given_up(ctx: &HsmBackupContext, dir: &BackupDir, own: &OwnBackup) -> bool {
+    let is_copy = ctx.backup.backups().target().is_some_and(|target| target.backup_dir.dir() != dir.dir());
+    is_copy && ctx.old_state.notes().settled_generation.is_some_and(|settled| own.generation < settled)
 }
 
 /// Refuses a copy that is older than the node's backup directory. `own_generation` is given if this machine's own files
