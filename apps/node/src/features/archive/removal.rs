@@ -85,7 +85,8 @@ impl Remover {
     }
 
     async fn shrink(&mut self, ctx: &ArchiveContext, before_entry: u64) -> anyhow::Result<()> {
-        let (Some(now), true) = (ctx.peers.agreed_time(), general_holds(ctx)?.is_empty()) else {
+        let is_held = !general_holds(ctx)?.is_empty();
+        let Some(now) = ctx.peers.agreed_time().filter(|_| !is_held) else {
             self.shrunk_at = None;
             return Ok(());
         };

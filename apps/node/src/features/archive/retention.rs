@@ -107,7 +107,9 @@ pub(super) fn general_holds(ctx: &ArchiveContext) -> Result<Vec<Hold>, Refusal> 
 
 /// Every reason to keep some of the entries before `end`, which have expired by this node's clock.
 pub(super) fn holds(ctx: &ArchiveContext, end: u64, retention_ms: u64) -> Result<Vec<Hold>, Refusal> {
-    let (mut holds, written, agreed) = (general_holds(ctx)?, written_by(ctx, end)?, ctx.peers.agreed_time());
+    let mut holds = general_holds(ctx)?;
+    let written = written_by(ctx, end)?;
+    let agreed = ctx.peers.agreed_time();
     if agreed.is_none_or(|now| now < written.plus(retention_ms)) {
         holds.push(Hold::Clock);
     }

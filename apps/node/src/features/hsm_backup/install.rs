@@ -25,7 +25,8 @@ pub(super) async fn install(
         .target()
         .context("the node needs a [recovery] section in its configuration to restore this key")?
         .key;
-    let (mut image, mut standby_copies) = (Box::new(key.image.clone()), Vec::new());
+    let mut image = Box::new(key.image.clone());
+    let mut standby_copies = Vec::new();
     for copy in image.copies.iter_mut().filter(|copy| copy.recovery_key == decryptor.id().0 && wanted(copy)) {
         let live = key
             .live_keys
