@@ -74,9 +74,6 @@ async fn a_killed_or_restored_home_node_never_sends_a_forward_again() {
     cluster.wait_all_serving().await;
     create_domain(&cluster.at(0), &processor::domain_spec()).await.unwrap();
     let token = store_card(&cluster.at(0), CANARY).await;
-    // Cards are backed up in the background. The kills below can interrupt every round, and a node whose disk was put
-    // back leaves a newer backup directory alone, so the card might never reach the backup that the test restores.
-    cluster.wait_rounds(0, Task::HsmBackup, 1).await;
 
     for (moment, charges, is_answered) in STEPS {
         let (forward, before) = (signed(&cluster.at(0), charge(&token, "pay", 100)), processor.count());
@@ -106,6 +103,8 @@ async fn a_killed_or_restored_home_node_never_sends_a_forward_again() {
     for i in [1, 2] {
         cluster.stop(i);
     }
+    // The backup may be newer than the copy, and the node would then refuse every call for cards.
+    assert!(tallyd(&cluster.nodes[0].dir.join("node.toml")).arg("--accept-loss").output().unwrap().status.success());
     cluster.launch(0, &[]);
     cluster.wait_serving(0).await;
     assert_eq!(code(cluster.at(0).forward(&forgotten).await), "LOG_UNCONFIRMED");
@@ -133,6 +132,7 @@ async fn a_killed_or_restored_home_node_never_sends_a_forward_again() {
     let cancelled = cluster.at(0).cancel_request(forgotten.intent().request_id()).await;
     assert_eq!([code(cancelled), code(cluster.at(0).forward(&forgotten).await)], ["FORWARD_IN_DOUBT"; 2]);
     let later = charge_after_restore(&cluster, &token).await;
+    cluster.wait_rounds(0, Task::HsmBackup, 1).await;
 
     // The machine is lost, and a new one gets the cards from the backup, which has no requests.
     cluster.enrol_machine(0, "signer", &first).await;
