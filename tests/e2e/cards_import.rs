@@ -101,7 +101,6 @@ async fn import_until(cluster: &Cluster, wanted: u64) -> (Child, FailpointGuard)
     let mut bytes_read = 0;
     let mut written = 0;
     loop {
-        // A resumed import replaces the file.
         let mut out = std::fs::File::open(cluster.file("out.csv")).unwrap();
         out.seek(SeekFrom::Start(bytes_read)).unwrap();
         let added = std::io::read_to_string(out).unwrap();
@@ -268,7 +267,7 @@ async fn check_unsalted_import_resumes_and_is_not_logged(cluster: &Cluster) {
         let document: serde_json::Value = serde_json::from_slice(&done.stdout).unwrap();
         assert_eq!((document["lines_before"] == 1, output_lines(cluster, out).len()), (is_resumed, 2), "{document}");
         let written = std::fs::read_to_string(cluster.file(out)).unwrap();
-        assert_eq!(written.split(' ').next() == earlier.lines().next(), is_resumed);
+        assert_eq!(written.lines().next() == earlier.lines().next(), is_resumed);
     }
     let entries = crate::signing::export_logs(cluster).await.remove(0).entries.concat();
     // Release 0.3.0 logged these two, which the holder of the intent key can compute for a guessed file.

@@ -25,6 +25,7 @@ mod report;
 mod result_files;
 mod resume;
 mod rows;
+mod runs;
 mod source;
 mod stripe;
 mod summary;
@@ -143,9 +144,13 @@ impl Import {
         (out_path, rejects_path): (&Path, &Path),
     ) -> anyhow::Result<CommandOutput> {
         check_files([&self.file, out_path, rejects_path])?;
+        let runs_path = runs::path(out_path);
+        check_files([&self.file, &runs_path, rejects_path])
+            .map_err(|_| UsageError(format!("the import writes {}; choose another --out", runs_path.display())))?;
         let (salted, unsalted) = identify(client, domain, &seen.digest, &self.said)?;
+        let current = import_id(domain, &Digest::of(&salted.0), &self.said)?;
         // Releases up to 0.2.0 did not read the JSON layout.
-        let ids = ImportIds { salted, unsalted: (!survey.is_stripe_json).then_some(unsalted) };
+        let ids = ImportIds { current, salted, unsalted: (!survey.is_stripe_json).then_some(unsalted) };
         // Nothing in the audit log may follow from the file, so the node knows each run only by its random request ID.
         let request_id = client.new_request_id()?;
         // The node reports a run's progress when a stream opens. A stream must declare at least one row.

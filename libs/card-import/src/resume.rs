@@ -1,7 +1,8 @@
 //! Finds where an import continues: after the last line that both the output file and the home node have. The node has
 //! fewer lines if it was restored from a backup.
 
-use super::result_files::{ResultFile, Run, input_line};
+use super::result_files::{ResultFile, input_line};
+use super::runs::{self, Run};
 use anyhow::ensure;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -12,6 +13,9 @@ use tally_domain::RequestId;
 /// The IDs by which result files name an import.
 #[derive(Clone, Copy)]
 pub struct ImportIds {
+    /// The ID of new files. It shows that their runs must be listed beside them.
+    pub current: RequestId,
+    /// The ID of release 0.3.0.
     pub salted: RequestId,
     /// The ID of releases up to 0.2.0, if they could read the input file.
     pub unsalted: Option<RequestId>,
@@ -64,42 +68,61 @@ pub async fn resume(
     new_run: RequestId,
     node_progress: impl AsyncFn(RequestId) -> anyhow::Result<u64>,
 ) -> anyhow::Result<Resumed> {
-    let mut out = ResultFile::open(out_path, ids.salted, ids.unsalted)?;
-    let import_id = out.heading.import;
-    let mut rejects = ResultFile::open(rejects_path, import_id, ids.unsalted)?;
+    let former_ids: Vec<_> = ids.unsalted.into_iter().chain([ids.salted]).collect();
+    let mut out = ResultFile::open(out_path, ids.current, &former_ids)?;
+    let import_id = out.import;
+    let mut rejects = ResultFile::open(rejects_path, import_id, &former_ids)?;
     ensure!(
-        rejects.heading.runs.is_empty(),
+        rejects.count() == 0 || runs::read(rejects_path, rejects.import)?.is_empty(),
         UsageError(format!("{} has card tokens; are --out and --rejects swapped?", rejects_path.display()))
     );
-    // Release 0.3.0 used the salted ID for every run, so it is in the audit log already. The unsalted ID is never sent,
-    // because anyone could test a guess of the file against it.
-    if out.heading.runs.is_empty() && import_id == ids.salted {
-        out.heading.runs.push(Run { id: import_id, after_line: 0 });
-    }
-    let removed = out.cut_after(last_stored_line(&out, node_progress).await?);
+    let mut runs = earlier_runs(out_path, &out, ids)?;
+    let removed = out.cut_after(last_stored_line(out.last_line(), &runs, node_progress).await?);
     let void = VoidTokens::save(&removed, disk::with_suffix(out_path, &format!(".void-{new_run}")))?;
     let last_done_line = out.last_line();
     rejects.cut_after(last_done_line);
-    out.heading.runs.push(Run { id: new_run, after_line: last_done_line });
-    Ok(Resumed {
+    runs.retain(|run| run.after_line < last_done_line);
+    runs.push(Run { id: new_run, after_line: last_done_line });
+    let resumed = Resumed {
         import_id,
         last_done_line,
         rejected_before: rejects.count(),
-        last_unchecked_line: out.heading.runs.first().map_or(0, |run| run.after_line),
+        last_unchecked_line: runs.first().map_or(0, |run| run.after_line),
         void,
         out: out.save()?,
         rejects: rejects.save()?,
-    })
+    };
+    // A run may leave the list only after its tokens have left the output file.
+    runs::write(out_path, import_id, &runs)?;
+    Ok(resumed)
+}
+
+fn earlier_runs(out_path: &Path, out: &ResultFile, ids: ImportIds) -> anyhow::Result<Vec<Run>> {
+    let listed = runs::read(out_path, out.import)?;
+    if !listed.is_empty() || out.count() == 0 {
+        return Ok(listed);
+    }
+    ensure!(
+        out.import != ids.current,
+        UsageError(format!(
+            "{} is missing or was edited, so the tokens in {} cannot be checked; put it back, or choose new files",
+            runs::path(out_path).display(),
+            out_path.display()
+        ))
+    );
+    // Release 0.3.0 used the salted ID for every run, so it is in the audit log already. The unsalted ID is never sent,
+    // because anyone could test a guess of the file against it.
+    Ok(Vec::from_iter((out.import == ids.salted).then_some(Run { id: out.import, after_line: 0 })))
 }
 
 /// One count for the whole import would not do: a line whose response was lost is sent again and may get another token,
 /// and a backup may have only the first.
 async fn last_stored_line(
-    out: &ResultFile,
+    mut last_line: u64,
+    runs: &[Run],
     node_progress: impl AsyncFn(RequestId) -> anyhow::Result<u64>,
 ) -> anyhow::Result<u64> {
-    let mut last_line = out.last_line();
-    for run in out.heading.runs.iter().rev() {
+    for run in runs.iter().rev() {
         if run.after_line >= last_line {
             continue;
         }

@@ -4,6 +4,7 @@ use crate::resume::{ImportIds, Resumed, resume};
 use std::io::Write as _;
 use tally_domain::RequestId;
 
+const CURRENT: RequestId = RequestId([0xcc; 16]);
 const SALTED: RequestId = RequestId([0xaa; 16]);
 const UNSALTED: RequestId = RequestId([0xbb; 16]);
 const FIRST: RequestId = RequestId([1; 16]);
@@ -21,6 +22,11 @@ impl Files {
         Self(dir)
     }
 
+    fn with_runs(self, file: &str, runs: &str) -> Self {
+        std::fs::write(self.0.path().join(format!("{file}.runs")), format!("runs,{CURRENT}\n{runs}")).unwrap();
+        self
+    }
+
     fn read(&self, name: &str) -> String {
         std::fs::read_to_string(self.0.path().join(name)).unwrap_or_default()
     }
@@ -31,7 +37,7 @@ impl Files {
             let found = progress.iter().find(|(id, _)| *id == run);
             found.map(|(_, line)| *line).ok_or_else(|| anyhow::anyhow!("no response"))
         };
-        let ids = ImportIds { salted: SALTED, unsalted: Some(UNSALTED) };
+        let ids = ImportIds { current: CURRENT, salted: SALTED, unsalted: Some(UNSALTED) };
         resume((&self.0.path().join("out"), &self.0.path().join("rejects")), ids, NEW, node).await
     }
 
@@ -46,17 +52,18 @@ impl Files {
 #[tokio::test]
 async fn import_continues_after_the_last_line_that_both_the_file_and_the_node_have() {
     for (first, second, last_line, rejected, runs) in [
-        (4, 9, 7, 2, format!(" 0:{FIRST} 4:{SECOND}")),
-        (4, 6, 5, 1, format!(" 0:{FIRST} 4:{SECOND}")),
+        (4, 9, 7, 2, format!("0,{FIRST}\n4,{SECOND}\n")),
+        (4, 6, 5, 1, format!("0,{FIRST}\n4,{SECOND}\n")),
         // The first run stored lines 5 and 7 too, but the file has the second run's tokens for them.
-        (7, 0, 4, 1, format!(" 0:{FIRST}")),
-        (2, 0, 2, 0, format!(" 0:{FIRST}")),
+        (7, 0, 4, 1, format!("0,{FIRST}\n")),
+        (2, 0, 2, 0, format!("0,{FIRST}\n")),
         (0, 0, 0, 0, String::new()),
     ] {
         let files = Files::new(
-            &format!("import,{SALTED} 0:{FIRST} 4:{SECOND}\n{TOKENS}9,tok_"),
-            &format!("import,{SALTED}\n3,bad\n6,bad\n8,bad\n"),
-        );
+            &format!("import,{CURRENT}\n{TOKENS}9,tok_"),
+            &format!("import,{CURRENT}\n3,bad\n6,bad\n8,bad\n"),
+        )
+        .with_runs("out", &format!("0,{FIRST}\n4,{SECOND}\n"));
         let mut resumed = files.resume(&[(FIRST, first), (SECOND, second)]).await.unwrap();
         assert_eq!((resumed.last_done_line, resumed.rejected_before), (last_line, rejected));
         assert_eq!(files.read("rejects").lines().count() as u64, 1 + rejected);
@@ -66,16 +73,18 @@ async fn import_continues_after_the_last_line_that_both_the_file_and_the_node_ha
             assert!(named.warning().contains(&format!("lines {void:.1} to 7 are void")), "{}", named.warning());
         }
         resumed.out.write_all(void.as_bytes()).unwrap();
-        assert_eq!(files.read("out"), format!("import,{SALTED}{runs} {last_line}:{NEW}\n{TOKENS}"));
+        assert_eq!(files.read("out"), format!("import,{CURRENT}\n{TOKENS}"));
+        assert_eq!(files.read("out.runs"), format!("runs,{CURRENT}\n{runs}{last_line},{NEW}\n"));
         files.assert_refused("another import is writing").await;
     }
 }
 
 #[tokio::test]
 async fn run_without_tokens_is_forgotten() {
-    let files = Files::new(&format!("import,{SALTED} 0:{FIRST} 7:{SECOND}\n{TOKENS}"), "");
+    let files =
+        Files::new(&format!("import,{CURRENT}\n{TOKENS}"), "").with_runs("out", &format!("0,{FIRST}\n7,{SECOND}\n"));
     files.resume(&[(FIRST, 7)]).await.unwrap();
-    assert_eq!(files.read("out"), format!("import,{SALTED} 0:{FIRST} 7:{NEW}\n{TOKENS}"));
+    assert_eq!(files.read("out.runs"), format!("runs,{CURRENT}\n0,{FIRST}\n7,{NEW}\n"));
 }
 
 #[tokio::test]
@@ -93,19 +102,22 @@ async fn files_of_release_0_3_are_checked_and_older_ones_are_reported_as_uncheck
 
 #[tokio::test]
 async fn files_stay_unchanged_if_they_are_edited_or_swapped_or_the_node_is_silent() {
-    let out = format!("import,{SALTED} 0:{FIRST}\n{TOKENS}");
-    Files::new(&out, "").assert_refused("no response").await;
-    Files::new("", &out).assert_refused("swapped").await;
+    let out = format!("import,{CURRENT}\n{TOKENS}");
+    let runs = format!("0,{FIRST}\n");
+    Files::new(&out, "").with_runs("out", &runs).assert_refused("no response").await;
+    Files::new("", &out).with_runs("rejects", &runs).assert_refused("swapped").await;
+    Files::new(&out, "").assert_refused("out.runs is missing").await;
+    Files::new(&out, "").with_runs("out", "0;1").assert_refused("out.runs was edited").await;
     for edited in [out.replace('\n', "\r"), out.replace('\n', "\r\n"), out.replace(',', ";"), out.replace("5,", "3,")] {
-        Files::new(&edited, "").assert_refused("was edited").await;
+        Files::new(&edited, "").with_runs("out", &runs).assert_refused("was edited").await;
     }
 }
 
 #[tokio::test]
 async fn different_import_may_reuse_an_output_file_that_has_no_results() {
-    let other = format!("import,{SECOND} 0:{FIRST}\n");
+    let other = format!("import,{SECOND}\n");
     let files = Files::new(&other, "");
     files.resume(&[]).await.unwrap();
-    assert_eq!(files.read("out"), format!("import,{SALTED} 0:{NEW}\n"));
+    assert_eq!(files.read("out"), format!("import,{CURRENT}\n"));
     Files::new(&(other + TOKENS), "").assert_refused("choose a new file").await;
 }

@@ -53,14 +53,11 @@ pub async fn check(site: &Site) {
     assert_eq!(logged_rows(site).await, done);
 
     let resumed = site.run(0, IMPORT);
-    assert_eq!(recorded.split_whitespace().next().unwrap().strip_prefix("import,"), resumed["import"].as_str());
+    assert_eq!(recorded.lines().next().unwrap().strip_prefix("import,"), resumed["import"].as_str());
     assert_eq!(resumed["created"], CARDS - done);
     assert_eq!(logged_rows(site).await, CARDS);
     let output = site.read("out.csv");
-    // The first line gains the new run.
-    let (heading, entries) = recorded.split_once('\n').unwrap();
-    assert!(output.starts_with(heading));
-    assert!(output.split_once('\n').unwrap().1.starts_with(entries));
+    assert!(output.starts_with(&recorded));
     let tokens = tokens(&output);
     assert_eq!(tokens.len(), CARDS);
     for n in [done, done + 1] {
