@@ -73,7 +73,7 @@ async fn round(ctx: &Arc<VaultContext>) -> Result<(), Refusal> {
             continue;
         }
         if row.state == DomainState::Deleted {
-            purge(ctx, &row.domain).await?;
+            purge(ctx, &row.domain, &key_name).await?;
             continue;
         }
         let loaded = ctx.vaults.load(&row.domain)?;
@@ -117,10 +117,10 @@ pub async fn destroy_marked_keys(ctx: &Arc<VaultContext>) -> Result<(), Refusal>
     Ok(())
 }
 
-async fn purge(ctx: &Arc<VaultContext>, domain: &TokenDomain) -> Result<(), Refusal> {
+async fn purge(ctx: &Arc<VaultContext>, domain: &TokenDomain, name: &KeyName) -> Result<(), Refusal> {
     while ctx.vaults.store.has_rows(domain)? {
-        commit(ctx, vault_batch(VaultWrite::PurgeDomain { domain: domain.clone(), tokens_max: PURGE_BATCH_MAX }))
-            .await?;
+        let write = VaultWrite::PurgeDomain { domain: domain.clone(), tokens_max: PURGE_BATCH_MAX };
+        commit(ctx, unless_frozen(vault_batch(write), name)).await?;
         if !ctx.vaults.store.has_rows(domain)? {
             scrub_wal(ctx).await;
         }
