@@ -2,7 +2,7 @@
 //! concurrency, survive every kill, and can be verified from the audit logs.
 
 use crate::freezes::{freeze, unfreeze};
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::raw;
 use crate::harness::requests::*;
 use crate::harness::states::wait_key_active;
@@ -441,4 +441,25 @@ async fn usage_is_reported_after_the_first_vote_in_a_bucket_has_failed() {
     sign(&home, jwt_params("signed")).await.unwrap();
     let limits = home.limits().await.unwrap().limits;
     assert_eq!(limits.iter().flat_map(|limit| &limit.lines).count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_during_a_voters_state_sync_use_no_budget() {
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(LIMITS) });
+    let first = crate::harness::admins::sign_first(&cluster, tally_policy::VALIDITY_MAX_MS);
+    (0..3).for_each(|i| cluster.launch(i, &[]));
+    cluster.wait_all_serving().await;
+    jwt(&cluster, 0).await;
+    cluster.enrol_machine(2, "signer", &first).await;
+    let syncing = cluster.pause_at(2, "learnt.after");
+    cluster.launch(2, &[]);
+    syncing.wait_reached().await;
+    let home = cluster.at(0);
+    let knows_sync = async || home.node().await.unwrap().peers.iter().any(|peer| peer.reachable && peer.learning);
+    crate::harness::wait::wait_until("the home node hears of the state sync", knows_sync).await;
+    assert_eq!(reason(sign(&home, jwt_params("too early")).await), Reason::Voters);
+    drop(syncing);
+    cluster.wait_synced(2).await;
+    wait_known(&cluster, "jwt").await;
+    assert_eq!(remaining_budget(&home).await, 5);
 }

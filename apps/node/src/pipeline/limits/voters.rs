@@ -10,12 +10,20 @@ use tally_proto::v1;
 /// Calls the missing voters if the quorum needs them, because they may have returned since the last heartbeat.
 pub(super) async fn probe_missing(ctx: &Pipeline) {
     let probes = missing_for_quorum(ctx).into_iter().map(|voter| async move {
-        // Any answer marks the peer as reachable. Every release serves this empty page, from memory.
-        let request = v1::FetchFreezesRequest { skip: u32::MAX };
-        let call = ctx.peers.call(&voter, |mut p| async move { p.fetch_freezes(request).await });
-        drop(tokio::time::timeout(timings().voter_probe, call).await);
+        drop(tokio::time::timeout(timings().voter_probe, probe(ctx, &voter)).await);
     });
     join_all(probes).await;
+}
+
+/// Any answer marks the voter as reachable. Every release refuses this empty request without side effects: with
+/// `LEARNING` during a state sync, and with `MALFORMED` once it votes.
+async fn probe(ctx: &Pipeline, voter: &NodeName) {
+    let answer = ctx.peers.call(voter, |mut p| async move { p.recover(v1::RecoverRequest::default()).await }).await;
+    match answer.map_err(|refusal| refusal.reason) {
+        Err(Reason::Learning) => ctx.peers.update_status(voter, |status| status.syncing = true),
+        Err(Reason::Malformed) => ctx.peers.update_status(voter, |status| status.syncing = false),
+        _ => {}
+    }
 }
 
 /// Fails with `VOTERS` if this node knows that too few nodes can vote.
@@ -28,13 +36,13 @@ pub(super) fn check_quorum_reachable(ctx: &Pipeline) -> Result<(), Refusal> {
     Err(Refusal::new(Reason::Voters).with("node", names.join(",")))
 }
 
-/// The voters that are unreachable or fenced, or none if the others form a quorum.
+/// The voters that are unreachable, fenced or in state sync, or none if the others form a quorum.
 fn missing_for_quorum(ctx: &Pipeline) -> Vec<NodeName> {
     let quorum = Quorum::for_roster(ctx.bundle().roster());
     let mut available = quorum.voters().clone();
     available.retain(|voter| {
         let status = ctx.peers.status(voter);
-        voter == ctx.name() || (status.reachable && !status.fenced)
+        voter == ctx.name() || (status.reachable && !status.fenced && !status.syncing)
     });
     if quorum.is_reached_by(&available) {
         return Vec::new();
