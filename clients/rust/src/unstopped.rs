@@ -93,15 +93,24 @@ impl Client {
         };
         let read_lists = |node: Self| async move { tokio::join!(node.keys(), node.domains()) };
         let mut unstopped = Unstopped::default();
+        let mut nodes_with_key = 0;
+        let mut nodes_without_key = 0;
         for (keys, domains) in join_all(self.each_node().map(read_lists).collect::<Vec<_>>()).await {
+            let has_answered = keys.is_ok();
             let keys = keys.into_iter().flatten().map(|key| (is_usable(&key), key.name));
             let domains = domains.into_iter().flatten().map(|domain| (is_waiting(&domain.home), domain.name));
-            for (is_usable, name) in keys.chain(domains).filter(|(_, name)| scope.covers(name)) {
-                // A list may lack keys, or show an old epoch. But one node alone can sign in no epoch.
-                unstopped.is_complete = scope.key().is_some() && frozen.told.waiting.len() == 1;
-                unstopped.names.extend(is_usable.then_some(name));
+            let covered: Vec<_> = keys.chain(domains).filter(|(_, name)| scope.covers(name)).collect();
+            if !covered.is_empty() {
+                nodes_with_key += 1;
+            } else if has_answered {
+                nodes_without_key += 1;
             }
+            unstopped.names.extend(covered.into_iter().filter_map(|(is_usable, name)| is_usable.then_some(name)));
         }
+        // A list may lack keys, or show an old epoch. But one node alone can sign in no epoch.
+        let lists_suffice = scope.key().is_some() && frozen.told.waiting.len() == 1;
+        // A compromised node could invent a harmless record of a key that the others do not know.
+        unstopped.is_complete = lists_suffice && nodes_with_key > nodes_without_key;
         unstopped
     }
 }
