@@ -126,7 +126,11 @@ fn lock(path: &Path, is_replica: bool) -> Result<File, StoreError> {
             ),
         }),
         Err(TryLockError::WouldBlock) => Err(StoreError::Unavailable {
-            detail: format!("`{}` is open in another node; each node needs a file of its own", path.display()),
+            detail: format!(
+                "`{}` is open in another node; each node needs a file of its own. To run a maintenance command, stop \
+                 the node first",
+                path.display()
+            ),
         }),
         Err(TryLockError::Error(e)) => Err(io_error(path, &e)),
     }

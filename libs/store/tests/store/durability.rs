@@ -308,7 +308,8 @@ fn a_second_opener_is_refused_until_the_first_has_closed() {
     let link = dir.path().join("link.db");
     std::os::unix::fs::symlink(&path, &link).unwrap();
     for name in [&path, &link] {
-        assert!(unavailable(SqliteStore::open(name)).contains("is open in another node"));
+        let error = unavailable(SqliteStore::open(name));
+        assert!(error.contains("is open in another node") && error.contains("stop the node"), "{error}");
     }
     wait(first.commit(batch(1))).unwrap();
     drop(first);
