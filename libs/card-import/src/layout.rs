@@ -288,12 +288,22 @@ pub struct HeaderScanner<'a> {
     separator: Option<char>,
     /// The number and text of the last line with several columns. It may contain unrecognized headings.
     candidate_headings: Option<(u64, Zeroizing<String>)>,
+    /// The last line with digits. Below the headings, it cannot be a title.
+    last_line_with_digits: Option<u64>,
+    /// The first line that may have a whole card number.
+    first_damaged_card: Option<u64>,
 }
 
 impl<'a> HeaderScanner<'a> {
     /// Starts before the first line.
     pub fn new(options: &'a ColumnOptions) -> Self {
-        Self { options, separator: None, candidate_headings: None }
+        Self {
+            options,
+            separator: None,
+            candidate_headings: None,
+            last_line_with_digits: None,
+            first_damaged_card: None,
+        }
     }
 
     /// Examines the next line, and returns the layout once it is known. The line is part of the table if the returned
@@ -332,8 +342,13 @@ impl<'a> HeaderScanner<'a> {
             if let Some((heading, candidate_headings)) = &self.candidate_headings {
                 let names = cells::split(candidate_headings, separator);
                 // As headings, a first row with a damaged card number would be skipped without a report.
-                let is_card = names.iter().any(|name| cells::may_hold_pan(name));
+                let is_card = names.iter().any(|name| cells::may_hold_pan(name))
+                    || names
+                        .iter()
+                        .zip(&cells)
+                        .any(|(name, cell)| cells::looks_like_pan(cell) && is_mostly_digits(name));
                 if filled(&names) > 1 && filled(&names) >= filled(&cells) && !is_card {
+                    self.check_no_card_skipped(*heading)?;
                     let layout = Layout::from_headings(self.options, (&names, &cells), Some(separator), number);
                     return layout.map(Some).map_err(|why| with_line_number(*heading, why));
                 }
@@ -344,6 +359,23 @@ impl<'a> HeaderScanner<'a> {
         if separators.iter().any(|separator| cells::has_separator(line, *separator)) {
             self.candidate_headings = Some((number, Zeroizing::new(line.to_owned())));
         }
+        if line.contains(|c: char| c.is_ascii_digit()) {
+            self.last_line_with_digits = Some(number);
+        }
+        if separators.iter().flat_map(|separator| cells::split(line, *separator)).any(cells::may_hold_pan) {
+            self.first_damaged_card.get_or_insert(number);
+        }
         Ok(None)
     }
+
+    /// With inferred headings, the table starts at the first readable card, and all lines above it are skipped.
+    fn check_no_card_skipped(&self, heading_line: u64) -> Result<(), UsageError> {
+        let below_headings = self.last_line_with_digits.filter(|line| *line > heading_line);
+        let Some(line) = self.first_damaged_card.or(below_headings) else { return Ok(()) };
+        Err(with_line_number(line, UsageError("this may be a damaged card number: correct or remove the line".into())))
+    }
+}
+
+fn is_mostly_digits(cell: &str) -> bool {
+    cell.chars().filter(char::is_ascii_digit).count() > cell.chars().filter(|c| c.is_alphabetic()).count()
 }

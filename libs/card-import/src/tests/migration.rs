@@ -198,3 +198,14 @@ fn damaged_first_card_is_not_taken_for_headings() {
         assert_eq!(valid_and_rejected(&file, &column_options(Some("1"), Some("2"), &[])), (1, 1), "{file}");
     }
 }
+
+#[test]
+fn inferred_headings_hide_no_damaged_card() {
+    let options = column_options(Some("1"), Some("2"), &[]);
+    assert_eq!(valid_and_rejected(&format!("4111 1111,c-1\n{MASTERCARD},c-2\n"), &options), (1, 1));
+    assert_eq!(valid_and_rejected(&format!("Export 2026\nKonto 1,Kunde\n{MASTERCARD},c-2\n"), &options), (1, 0));
+    for (above, line) in [("Konto 1,Kunde\n4111 1111", "line 2"), ("4111.1111.1111.1111,c-0\nlost,c-1", "line 1")] {
+        let why = read_as(format!("{above}\n{MASTERCARD},c-2\n").as_bytes(), &options).unwrap_err();
+        assert!(why.contains(line) && why.contains("damaged card number"), "{why}");
+    }
+}
