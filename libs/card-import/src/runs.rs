@@ -1,10 +1,13 @@
 //! The file beside an import's output file that lists the runs which wrote its tokens.
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use std::path::{Path, PathBuf};
 use tally_cli_support::disk;
 use tally_cli_support::output::UsageError;
 use tally_domain::RequestId;
+use zeroize::Zeroizing;
+
+const HEADING_START: &str = "runs,";
 
 /// One run of the command. The node records each run's progress separately.
 #[derive(Debug, Clone, Copy)]
@@ -19,7 +22,7 @@ pub fn path(out: &Path) -> PathBuf {
 }
 
 fn heading(import: RequestId) -> String {
-    format!("runs,{import}")
+    format!("{HEADING_START}{import}")
 }
 
 /// The runs of this import that are listed beside the file `out`, oldest first.
@@ -29,6 +32,12 @@ pub fn read(out: &Path, import: RequestId) -> anyhow::Result<Vec<Run>> {
         return Ok(Vec::new());
     }
     let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    // An unrelated file may contain card numbers, and must not be replaced.
+    let text = Zeroizing::new(text);
+    ensure!(
+        text.is_empty() || text.starts_with(HEADING_START),
+        UsageError(format!("{} was edited, or is no list of runs; choose new result files", path.display()))
+    );
     let mut lines = text.lines();
     if lines.next() != Some(&heading(import)) {
         return Ok(Vec::new());

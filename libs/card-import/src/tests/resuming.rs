@@ -121,3 +121,11 @@ async fn different_import_may_reuse_an_output_file_that_has_no_results() {
     assert_eq!(files.read("out"), format!("import,{CURRENT}\n"));
     Files::new(&(other + TOKENS), "").assert_refused("choose a new file").await;
 }
+
+#[tokio::test]
+async fn unrelated_file_is_not_replaced_by_the_list_of_runs() {
+    let files = Files::new("", "");
+    std::fs::write(files.0.path().join("out.runs"), "notes").unwrap();
+    files.assert_refused("no list of runs").await;
+    assert_eq!(files.read("out.runs"), "notes");
+}
