@@ -13,6 +13,8 @@ pub enum Backup {
     Complete,
     /// The node has no `[recovery]`.
     NotConfigured,
+    /// The domain's keys cannot be exported from the HSM, so it will never have a backup.
+    Impossible,
     Unconfirmed {
         why: String,
     },
@@ -37,6 +39,7 @@ impl Backup {
         loop {
             let why = match status.items.iter().find(|item| item.kind == "domain" && item.name == domain.as_str()) {
                 Some(item) if item.made.is_some_and(|made| made > stored_by) => return Ok(Self::Complete),
+                Some(item) if item.state == "cannot-leave" => return Ok(Self::Impossible),
                 Some(item) => item.why.as_deref().unwrap_or("the last backup is older than the cards"),
                 None => "the backup status does not list the domain",
             };
@@ -53,6 +56,7 @@ impl Backup {
         match self {
             Self::Complete => "complete",
             Self::NotConfigured => "not-configured",
+            Self::Impossible => "cannot-leave",
             Self::Unconfirmed { .. } => "unconfirmed",
         }
     }
@@ -63,6 +67,11 @@ impl Backup {
             Self::NotConfigured => {
                 Some("the home node has no [recovery] in its configuration, so the cards have no backup".into())
             }
+            Self::Impossible => Some(
+                "this domain can never be backed up, because its keys cannot leave the HSM. Keep the source file, and \
+                 import it into a new domain"
+                    .into(),
+            ),
             Self::Unconfirmed { why } => Some(format!(
                 "the cards may not be in the backup ({why}). See `tally recovery status`, and keep the source file \
                  until the same command succeeds"

@@ -26,6 +26,8 @@ impl Summary {
         // Scripts take exit code 1 for a finished import with rejected lines, so a missing backup needs another.
         let (exit, verdict, headline) = match backup {
             Backup::Unconfirmed { .. } => (Exit::Unavailable, "unavailable", "NOT BACKED UP".into()),
+            // Scripts repeat a command after exit code 5, which would not help here.
+            Backup::Impossible => (Exit::Usage, "unavailable", "NOT BACKED UP".into()),
             Backup::Complete | Backup::NotConfigured => {
                 let exit = if rejected == 0 { Exit::Done } else { Exit::Other };
                 (exit, "permitted", format!("PERMITTED by rule {rule}"))

@@ -9,6 +9,7 @@ use crate::hsm_backups::restore;
 use tally_client::MESSAGE_ROWS_MAX;
 use tally_domain::token::{CardToken, Reuse};
 use tally_tokenization::DomainSpec;
+use tally_tokenization::spec::Reversibility;
 
 const IMPORT: &str = "tally token import cards.csv --domain cards --out out.csv --rejects rejects.csv";
 
@@ -67,4 +68,17 @@ async fn import_fails_without_its_backup_and_resends_the_lines_that_a_restore_ha
         let token = CardToken::parse(&after[line as usize - 1].1).unwrap();
         assert_eq!(reveal(&client, "cards", &token).await.unwrap(), nth_card(line));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn import_into_a_domain_that_cannot_be_backed_up_advises_a_new_domain() {
+    let (mut cluster, _) = admins::start().await;
+    create_domain(&cluster.at(0), &spec("cards", Reversibility::OneWay)).await.unwrap();
+    cluster.stop(0);
+    cluster.enable_backups(0);
+    start(&mut cluster).await;
+    std::fs::write(cluster.file("cards.csv"), nth_card(1)).unwrap();
+    let summary = cluster.run_json(2, IMPORT);
+    assert_eq!(summary["backup"], "cannot-leave");
+    assert!(summary["warnings"][0].as_str().unwrap().contains("into a new domain"), "{summary}");
 }
