@@ -10,6 +10,14 @@ use tally_domain::{Account, Agent, Currency, Edition};
 /// Longest code of a clearing system (`ExternalClearingSystemIdentification1Code`).
 const SYSTEM_MAX_CHARS: usize = 5;
 
+/// The codes of that list. A bank may accept others, such as `ABA`, but a rule that says `USABA` would miss them.
+/// All nodes must decide alike, so another code needs a new edition.
+const STANDARD_SYSTEMS: [&str; 30] = [
+    "ATBLZ", "AUBSB", "CACPA", "CHBCC", "CHSIC", "CNAPS", "CNCIP", "DEBLZ", "ESNCC", "GBDSC", "GRBIC", "HKNCC",
+    "IENCC", "INFSC", "ITNCC", "JPZGN", "KRBOK", "MZBMO", "NZNCC", "NZRSA", "PLKNR", "PTNCC", "RUCBC", "SESBA",
+    "SGIBG", "THCBC", "TWNCC", "USABA", "USPID", "ZANCC",
+];
+
 /// The scheme of Bankgirot's numbers at Swedish banks. Its own clearing number is 9900.
 const BANKGIRO: &str = "BGNR";
 
@@ -83,8 +91,8 @@ pub(super) fn agent_in_words(agent: &Element) -> String {
 fn clearing(edition: Edition, element: Element, bic: Option<&Agent>) -> Result<Agent, BadPayment> {
     Fields::read(element, |clearing| {
         let code = |system: &mut Fields| match system.optional("Prtry")? {
-            Some(proprietary) => value::code(&proprietary, SYSTEM_MAX_CHARS),
-            None => value::code(&system.required("Cd")?, SYSTEM_MAX_CHARS),
+            Some(proprietary) => system_code(edition, &proprietary),
+            None => system_code(edition, &system.required("Cd")?),
         };
         let system = clearing.optional("ClrSysId")?.map(|e| Fields::read(e, code)).transpose()?;
         let member = clearing.required("MmbId")?;
@@ -98,6 +106,13 @@ fn clearing(edition: Edition, element: Element, bic: Option<&Agent>) -> Result<A
             None => Agent::unnamed_clearing(bic, &without_spaces(member)),
         })
     })
+}
+
+fn system_code(edition: Edition, element: &Element) -> Result<String, BadPayment> {
+    if edition < Edition::Four {
+        return value::code(element, SYSTEM_MAX_CHARS);
+    }
+    value::one_of(element, &STANDARD_SYSTEMS, "ISO 20022's code of a clearing system, such as `USABA` or `GBDSC`")
 }
 
 /// Removes the spaces that separate groups of digits in a clearing number or account number.

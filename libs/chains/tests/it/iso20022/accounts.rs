@@ -98,3 +98,20 @@ fn edition_1_keeps_account_identifiers_as_written() {
     assert_eq!(read(Edition::One, &short).unwrap(), "DE3320000000008765432");
     read(Edition::Two, &short).unwrap_err();
 }
+
+#[test]
+fn edition_4_accepts_only_standard_clearing_systems() {
+    for element in ["Cd>", "Prtry>"] {
+        let read = |edition, system: &str| {
+            let file = file(&clearing(system, "021000021").replace("Cd>", element), &number("12345678"));
+            decode_as(edition, PayloadKind::Iso20022, Scheme::Ed25519, "", file.as_bytes()).map(drop)
+        };
+        for system in ["ABA", "USFED", "FW"] {
+            read(Edition::Three, system).unwrap();
+            let error = read(Edition::Four, system).unwrap_err().to_string();
+            assert!(error.contains("such as `USABA`"), "{error}");
+        }
+        read(Edition::Four, "USABA").unwrap();
+        read(Edition::Four, "JPZGN").unwrap();
+    }
+}
