@@ -73,6 +73,14 @@ impl ExactReason {
                    KEK, token domain or HSM key until its operator has followed docs/runbooks/restore.md.",
     };
 
+    /// A helper process of the node does not answer. The metadata has `detail`.
+    pub const HELPER_UNAVAILABLE: Self = Self {
+        code: "HELPER_UNAVAILABLE",
+        category: Reason::Storage,
+        sentence: "This call needs a helper process of the node, which does not respond. The node restarts it. Retry, \
+                   or use another node; `tally node status` has the cause.",
+    };
+
     /// The route needs the card's CVV, and the home node does not hold it.
     pub const CVV_MISSING: Self = Self {
         code: "CVV_MISSING",
@@ -217,6 +225,7 @@ impl ExactReason {
         Self::NOT_COSIGNED,
         Self::LOG_UNCONFIRMED,
         Self::STORE_OUTDATED,
+        Self::HELPER_UNAVAILABLE,
         Self::CVV_MISSING,
         Self::CARD_INCOMPLETE,
         Self::CARD_CHANGED,

@@ -1,0 +1,3 @@
+//! The program that a node starts.
+
+fn main() {}

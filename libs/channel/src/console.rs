@@ -1,0 +1,1 @@
+//! Calls for approvals, rules and signed messages in the console.

@@ -1,0 +1,1 @@
+//! Calls for the console's views of keys, cards and the node.

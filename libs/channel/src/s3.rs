@@ -1,0 +1,1 @@
+//! Calls for an archive in S3.

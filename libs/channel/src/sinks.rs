@@ -1,0 +1,1 @@
+//! Calls for event sinks, log witnesses and time stamps.

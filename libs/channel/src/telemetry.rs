@@ -1,0 +1,1 @@
+//! Calls for metrics and traces.
