@@ -20,6 +20,8 @@ pub struct NodeStatus {
     pub health: Option<NodeHealth>,
     /// SHA-256 of its executable file, as logged at its start. `None` if it started under a bundle before edition 3.
     pub program_sha256: Option<Digest>,
+    /// Whether it logged a TPM quote at its start. Only an audit checks the quote.
+    pub has_tpm_quote: bool,
 }
 
 /// A node's evaluation of its health.
@@ -66,7 +68,8 @@ fn node_status(mut status: v1::GetStatusResponse) -> Result<NodeStatus, BadField
             }),
         });
     let program_sha256 = Digest::from_slice(&status.program_sha256);
-    Ok(NodeStatus { info: response::node(status)?, health, program_sha256 })
+    let has_tpm_quote = status.has_tpm_quote;
+    Ok(NodeStatus { info: response::node(status)?, health, program_sha256, has_tpm_quote })
 }
 
 fn finding(reported: &v1::HealthFinding) -> Finding {

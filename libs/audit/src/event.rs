@@ -14,7 +14,7 @@ mod token;
 mod wire;
 
 pub use approval::ApprovalPending;
-pub use boot::BootMachine;
+pub use boot::{BootMachine, BootQuote};
 pub use bundle::BundleEvent;
 pub use kek::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, KekUsed};
 pub use limit::BucketSnapshot;

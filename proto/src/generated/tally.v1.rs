@@ -8382,6 +8382,9 @@ pub struct GetStatusResponse {
     /// SHA-256 of the node's executable file, as logged at its start. Empty if it started under a bundle before edition 3.
     #[prost(bytes = "vec", tag = "130")]
     pub program_sha256: ::prost::alloc::vec::Vec<u8>,
+    /// Whether the node logged a TPM quote at its start. Only an audit checks the quote.
+    #[prost(bool, tag = "131")]
+    pub has_tpm_quote: bool,
 }
 /// A node's health. The node reports it even while its disk hangs.
 #[derive(Clone, PartialEq, ::prost::Message)]

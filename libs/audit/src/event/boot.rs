@@ -10,4 +10,16 @@ pub struct BootMachine {
     pub program: Digest,
     /// The serial number of the PKCS#11 token.
     pub hsm_serial: String,
+    /// Absent if the bundle's edition is below 4, or if the node has no quote command.
+    pub quote: Option<BootQuote>,
+}
+
+/// The result of the command that asks the machine's TPM for a quote. The quote's nonce is the
+/// [content digest](tally_domain::dsse::content_digest) of the boot certificate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BootQuote {
+    /// The command's output. The node has not checked it.
+    Output(Vec<u8>),
+    /// Why the command gave no quote.
+    Failure(String),
 }

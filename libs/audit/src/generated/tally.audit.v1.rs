@@ -176,6 +176,23 @@ pub struct BootMachine {
     /// The serial number of the PKCS#11 token.
     #[prost(string, tag = "2")]
     pub hsm_serial: ::prost::alloc::string::String,
+    /// Only if the active bundle has edition 4 or later, and the node has a quote command.
+    #[prost(oneof = "boot_machine::Quote", tags = "3, 4")]
+    pub quote: ::core::option::Option<boot_machine::Quote>,
+}
+/// Nested message and enum types in `BootMachine`.
+pub mod boot_machine {
+    /// Only if the active bundle has edition 4 or later, and the node has a quote command.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Quote {
+        /// The command's output, which the node has not checked: a `TPMT_SIGNATURE`, followed by the `TPMS_ATTEST` that it
+        /// signs. The nonce is the SHA-256 of the boot certificate's DSSE pre-authentication encoding.
+        #[prost(bytes, tag = "3")]
+        TpmQuote(::prost::alloc::vec::Vec<u8>),
+        /// Why the command gave no quote.
+        #[prost(string, tag = "4")]
+        TpmQuoteFailure(::prost::alloc::string::String),
+    }
 }
 /// A signed intent was received. It has not been verified yet.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]

@@ -244,7 +244,7 @@ impl World {
         let (key, any_envelope) = (self.key_record(), key_of("boot").seal("type", vec![1]));
         let log = |node: NodeName| {
             let hsm_serial = format!("{:.16}", digest("HSM", &node).to_string());
-            let machine = Some(BootMachine { program: Digest::of(b"tallyd"), hsm_serial });
+            let machine = Some(BootMachine { program: Digest::of(b"tallyd"), hsm_serial, quote: None });
             let (file_digest, recovery_key) = (digest("backup", &node), digest("recovery key", &node));
             let (to_sign, public_key) = (self.trial_message(), key.public_key.clone());
             let signature = key_of("cold").sign(&to_sign);

@@ -101,6 +101,7 @@ kinds! {
     Retention = "retention", "Audit log entries stay on the node although their retention has ended.";
     Backup = "backup", "A backup is missing or faulty.";
     Drill = "drill", "A recovery drill has failed or is due.";
+    TpmQuote = "tpm_quote", "The node has a quote command, but started without a TPM quote.";
     OldEdition = "old_edition", "The active bundle selects an edition with known defects.";
     LegacyEngine = "legacy_engine", "The active bundle selects the legacy ECDSA engine.";
     Other = "other", "A kind that a later version has added.";
