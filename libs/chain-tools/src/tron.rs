@@ -5,7 +5,7 @@ use super::{BadTron, json};
 use alloy_primitives::hex;
 use prost::Message as _;
 use serde_json::{Map, Value, json};
-use tally_domain::{Digest, text};
+use tally_domain::{Digest, phrase, text};
 
 /// The largest file. It holds the largest `raw_data` twice in hex, in UTF-16.
 pub const FILE_MAX_BYTES: usize = 1024 * 1024;
@@ -29,7 +29,11 @@ impl Unsigned {
     /// [`BadTron`], also if the parts of a JSON file disagree.
     pub fn read(file: &[u8]) -> Result<Self, BadTron> {
         if file.len() > FILE_MAX_BYTES {
-            return Err(BadTron::TooLarge { what: "the file", bytes: file.len(), max: FILE_MAX_BYTES });
+            return Err(BadTron::TooLarge {
+                what: phrase!("tron.file", "the file"),
+                bytes: file.len(),
+                max: FILE_MAX_BYTES,
+            });
         }
         // Both binary forms begin with a line feed, and contain a control character that text does not have.
         if file.starts_with(b"\n") && file.windows(2).any(|pair| pair == RAW_DATA_START) {

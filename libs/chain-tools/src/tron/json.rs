@@ -9,7 +9,7 @@ use crate::read_json;
 use alloy_primitives::hex;
 use prost::Message as _;
 use serde_json::{Map, Value};
-use tally_domain::Digest;
+use tally_domain::{Digest, Phrase, phrase};
 
 /// Returns the protobuf `raw_data`, and the members that the signed JSON repeats.
 pub(super) fn read(text: &str) -> Result<(Vec<u8>, Map<String, Value>), BadTron> {
@@ -45,7 +45,12 @@ fn reconcile(described: Value, stated: Vec<u8>) -> Result<(Vec<u8>, bool), BadTr
     let contract = match raw.take("contract") {
         Some(Value::Array(all)) if all.len() != 1 => return Err(BadTron::ContractCount { count: all.len() }),
         Some(Value::Array(mut all)) => all.pop(),
-        _ => return Err(BadTron::Field { field: "contract", want: "a list with one contract" }),
+        _ => {
+            return Err(BadTron::Field {
+                field: "contract",
+                want: phrase!("tron.one_contract", "a list with one contract"),
+            });
+        }
     };
     let mut contract = Members::of("contract", contract)?;
     let mut parameter = Members::of("parameter", contract.take("parameter"))?;
@@ -109,7 +114,7 @@ fn encode_value(name: &str, owner_address: Vec<u8>, mut fields: Members) -> Resu
             resource: fields.resource()?,
             balance: fields.number("balance")?,
             receiver_address: fields.address("receiver_address")?,
-            lock: fields.read("lock", "true or false", Value::as_bool)?,
+            lock: fields.read("lock", phrase!("tron.bool", "true or false"), Value::as_bool)?,
             lock_period: fields.number("lock_period")?,
         }
         .encode_to_vec(),
@@ -129,7 +134,7 @@ impl Members {
     fn of(field: &'static str, value: Option<Value>) -> Result<Self, BadTron> {
         match value {
             Some(Value::Object(members)) => Ok(Self(members)),
-            _ => Err(BadTron::Field { field, want: "a JSON object" }),
+            _ => Err(BadTron::Field { field, want: phrase!("tron.object", "a JSON object") }),
         }
     }
 
@@ -140,36 +145,40 @@ impl Members {
     fn read<T: Default>(
         &mut self,
         field: &'static str,
-        want: &'static str,
+        want: Phrase,
         convert: impl FnOnce(&Value) -> Option<T>,
     ) -> Result<T, BadTron> {
         self.take(field).map_or(Ok(T::default()), |value| convert(&value).ok_or(BadTron::Field { field, want }))
     }
 
     fn text(&mut self, field: &'static str) -> Result<String, BadTron> {
-        self.read(field, "text", |value| value.as_str().map(str::to_owned))
+        self.read(field, phrase!("tron.text", "text"), |value| value.as_str().map(str::to_owned))
     }
 
     fn bytes(&mut self, field: &'static str) -> Result<Vec<u8>, BadTron> {
-        self.read(field, "two hex digits for each byte", |value| hex::decode(value.as_str()?).ok())
+        self.read(field, phrase!("tron.hex", "two hex digits for each byte"), |value| hex::decode(value.as_str()?).ok())
     }
 
     fn number<T: Default + TryFrom<i64>>(&mut self, field: &'static str) -> Result<T, BadTron> {
-        self.read(field, "a whole number within its type's range", |value| {
+        self.read(field, phrase!("tron.number", "a whole number within its type's range"), |value| {
             value.as_i64().or_else(|| value.as_str()?.parse().ok())?.try_into().ok()
         })
     }
 
     /// Addresses are in Base58 if the transaction has `"visible": true`, and in hex otherwise.
     fn address(&mut self, field: &'static str) -> Result<Vec<u8>, BadTron> {
-        self.read(field, "an address in hex, or in Base58 with a valid checksum", |value| {
-            let text = value.as_str()?;
-            parse_address(text).map(|account| with_prefix(&account)).ok().or_else(|| hex::decode(text).ok())
-        })
+        self.read(
+            field,
+            phrase!("tron.any_address", "an address in hex, or in Base58 with a valid checksum"),
+            |value| {
+                let text = value.as_str()?;
+                parse_address(text).map(|account| with_prefix(&account)).ok().or_else(|| hex::decode(text).ok())
+            },
+        )
     }
 
     fn resource(&mut self) -> Result<i32, BadTron> {
-        self.read("resource", "BANDWIDTH, ENERGY or TRON_POWER", |value| {
+        self.read("resource", phrase!("tron.any_resource", "BANDWIDTH, ENERGY or TRON_POWER"), |value| {
             let mut names = (0..).zip(["BANDWIDTH", "ENERGY", "TRON_POWER"]);
             names.find(|(number, name)| value == name || value == number).map(|(number, _)| number)
         })
