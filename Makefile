@@ -28,8 +28,8 @@ prepare:
 	@xtask/scripts/setup g++
 	@xtask/scripts/cache restore
 
-build: ## Build tallyd, hsmd, tally, tally-collect, tally-recover and the PKCS#11 module, optimised
-	cargo build --locked --release -p tallyd -p hsmd -p tally -p tally-collect -p tally-recover -p tally-pkcs11
+build: ## Build tallyd, hsmd, tally-helper, tally, tally-collect, tally-recover and the PKCS#11 module, optimised
+	cargo build --locked --release -p tallyd -p hsmd -p tally-helper -p tally -p tally-collect -p tally-recover -p tally-pkcs11
 
 package: ## Build the Debian package, the SDKs and an SBOM, in target/package; SIGN=KEY signs their checksums
 	python3 deploy/package.py $(if $(SIGN),--sign "$$SIGN")
@@ -43,7 +43,7 @@ manual: ## Build the manual as a website with search, in target/manual/book
 demo: demo-stop ## Build and run the demo; its cluster keeps running so that you can explore the console
 	@xtask/scripts/setup
 	@xtask/scripts/cache restore
-	$(BUILD) --bin tallyd --bin hsmd --bin tally --bin tally-collect --bin tally-recover
+	$(BUILD) --bin tallyd --bin hsmd --bin tally-helper --bin tally --bin tally-collect --bin tally-recover
 	$(TARGET_DIR)/debug/tally demo --keep $(DEMO_DIR)
 
 demo-stop: ## Stop the demo's cluster, and delete it

@@ -18,9 +18,13 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 VERSION: str = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
-PROGRAMS = ("tallyd", "hsmd", "tally", "tally-collect", "tally-recover")
+PROGRAMS = ("tallyd", "hsmd", "tally-helper", "tally", "tally-collect", "tally-recover")
 MODULE = "libtally_pkcs11.so"
 CRATES = [word for crate in (*PROGRAMS, "tally-pkcs11") for word in ("-p", crate)]
+# The compilers of this version's packages. Any others would produce other programs. After a change, run the
+# long runs `constant-time` and `reproducible`.
+RUSTC_VERSION = "1.95.0"
+GCC_VERSION = "12.2.0"
 GO_MODULE = "tigertally.example/tigertally"
 DOC = "usr/share/doc/tigertally"
 # Debian requires an address. The default is in a reserved domain, because only the builder knows the right one.
@@ -33,6 +37,7 @@ FILES = {
     "deploy/systemd/tigertally.tmpfiles": "usr/lib/tmpfiles.d/tigertally.conf",
     "deploy/systemd/tallyd-admin": "usr/sbin/tallyd-admin",
     "deploy/systemd/module.conf": f"{DOC}/examples/module.conf",
+    "deploy/systemd/tpm.conf": f"{DOC}/examples/tpm.conf",
     "deploy/systemd/agent.toml": f"{DOC}/examples/agent.toml",
     "libs/agent/openapi.json": "usr/share/tigertally/openapi.json",
     "deploy/alerts.yml": f"{DOC}/examples/alerts.yml",
@@ -69,11 +74,25 @@ def check_tags() -> None:
             )
 
 
+def recorded_compiler(variable: str, default: str, version: str) -> str:
+    """Returns the compiler that the environment selects, or exits unless it has this version."""
+    compiler = os.environ.get(variable, default)
+    found = run(compiler, "--version").decode().partition("\n")[0] if shutil.which(compiler) else "not installed"
+    if version not in found.split():
+        sys.exit(
+            f"packages are built with {default} {version}, but `{compiler}` is {found}: install that version, and put "
+            f"it on the PATH or name it in {variable} (docs/operate/packages.md#reproducible-builds)"
+        )
+    return compiler
+
+
 def build() -> Path:
     """Builds the binaries with local paths remapped. A separate target directory avoids invalidating other builds."""
     cargo = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"))
     names = {ROOT: "/build", cargo: "/cargo", TARGET: "/target"}
     environment = os.environ | {
+        "RUSTC": recorded_compiler("RUSTC", "rustc", RUSTC_VERSION),
+        "CC": recorded_compiler("CC", "cc", GCC_VERSION),
         "CARGO_ENCODED_RUSTFLAGS": "\x1f".join(f"--remap-path-prefix={path}={name}" for path, name in names.items()),
         "CFLAGS": " ".join(f"-ffile-prefix-map={path}={name}" for path, name in names.items()),
         "CARGO_TARGET_DIR": str(TARGET / "packaged"),

@@ -57,6 +57,7 @@ def check_debian_package() -> None:
         "1/tally-agent.1",
         "1/tallyd.1",
         "1/hsmd.1",
+        "1/tally-helper.1",
         "1/tally-collect.1",
         "1/tally-recover-drill.1",
         "8/tallyd-admin.8",
@@ -72,6 +73,10 @@ def check_debian_package() -> None:
     for unit, exposure in (("tallyd.service", 16), ("tally-collect.service", 17), ("tally-agent@ca.service", 16)):
         assert run("systemd-analyze", "verify", "--man=no", f"--root={SYSTEM}", unit) == ""
         run("systemd-analyze", "security", "--offline=true", f"--threshold={exposure}", f"--root={SYSTEM}", unit)
+    drop_ins = SYSTEM / "etc/systemd/system/tallyd.service.d"
+    drop_ins.mkdir(parents=True)
+    shutil.copy(SYSTEM / "usr/share/doc/tigertally/examples/tpm.conf", drop_ins)
+    assert run("systemd-analyze", "verify", "--man=no", f"--root={SYSTEM}", "tallyd.service") == ""
 
 
 def supply_digest() -> None:

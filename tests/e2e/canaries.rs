@@ -155,7 +155,8 @@ async fn s_3_1_no_secret_is_in_a_log_metric_trace_error_or_database() {
     places.push(("a trace".into(), collector.bytes()));
     for node in &cluster.nodes {
         places.push((format!("{}'s log", node.name), std::fs::read(node.dir.join("tallyd.log")).unwrap()));
-        for file in std::fs::read_dir(node.dir.join("data")).unwrap().map(|file| file.unwrap().path()) {
+        let entries = ["data", "data/console"].into_iter().flat_map(|name| node.dir.join(name).read_dir().unwrap());
+        for file in entries.map(|entry| entry.unwrap().path()).filter(|path| !path.ends_with("console")) {
             places.push((file.display().to_string(), std::fs::read(file).unwrap()));
         }
         let pem = node.tls.key.lines().filter(|line| !line.starts_with('-')).collect::<String>();

@@ -33,7 +33,7 @@ async fn the_example_routes_work_with_stripe_and_adyen_and_processors_are_reload
     let mut cluster = prepare(&processor);
     // The first node's program file is deleted later, as an upgrade does.
     let installed = tempfile::tempdir_in(tally_checkout::scratch()).unwrap();
-    for name in ["tallyd", "hsmd"] {
+    for name in ["tallyd", "hsmd", "tally-helper"] {
         std::fs::hard_link(programs::path(name), installed.path().join(name)).unwrap();
     }
     cluster.nodes[0].program = installed.path().join("tallyd");

@@ -11,7 +11,7 @@ use crate::harness::vault::verify_audit_logs;
 use crate::harness::wait::wait_until;
 use crate::signing::export_logs;
 use rand::SeedableRng as _;
-use tally_audit::verify::{TrustedInputs, verify_together};
+use tally_audit_verify::verify::{TrustedInputs, verify_together};
 use tally_client::{Client, ClientError, CreatedKey, RequestParams};
 use tally_domain::key::import::{ImportRequest, SplitFile};
 use tally_domain::{Digest, ExactReason, KeySpec, Purpose, Reason, RequestId, Scheme, SecretBytes, Threshold};
@@ -231,7 +231,7 @@ async fn import_survives_a_crash_waits_for_approvals_refuses_duplicates_and_leav
     verify_together(TrustedInputs::from(bundle.roster()).with_rules(&[&BundleApprovers(&bundle)]), &logs).unwrap();
 
     (0..4).for_each(|i| cluster.stop(i));
-    let folders = cluster.nodes.iter().flat_map(|node| [node.dir.clone(), node.dir.join("data")]);
+    let folders = cluster.nodes.iter().flat_map(|node| ["", "data", "data/console"].map(|name| node.dir.join(name)));
     let folders = folders.chain(["medium-1", "medium-2"].map(|name| cluster.file(name)));
     let files = folders.flat_map(|folder| std::fs::read_dir(folder).unwrap()).map(|entry| entry.unwrap().path());
     let files: Vec<_> = files.filter(|path| path.is_file()).collect();

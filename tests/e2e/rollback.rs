@@ -6,7 +6,7 @@ use crate::harness::sinks;
 use crate::harness::wait::wait_until;
 use crate::signing::export_logs;
 use std::path::Path;
-use tally_audit::verify::{Finding, Report, WarningKind, verify_together};
+use tally_audit_verify::verify::{Finding, Report, WarningKind, verify_together};
 use tally_domain::{NodeName, Reason};
 
 pub fn copy(from: &Path, to: &Path) {
@@ -14,7 +14,12 @@ pub fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
         let path = entry.unwrap().path();
-        std::fs::copy(&path, to.join(path.file_name().unwrap())).unwrap();
+        let target = to.join(path.file_name().unwrap());
+        if path.is_dir() {
+            copy(&path, &target);
+        } else {
+            std::fs::copy(&path, target).unwrap();
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use crate::command::{run_step, target_dir};
 /// The commit of the last release, below the root of the workspace. Tests read it too.
 const COMMIT_FILE: &str = "tests/compat/commit";
 
-/// The programs of a release.
+/// The programs of the last release. Releases after 0.3.0 also have `tally-helper`.
 const PROGRAMS: [&str; 5] = ["tallyd", "hsmd", "tally", "tally-collect", "tally-recover"];
 
 /// The last release's commit.
@@ -103,7 +103,7 @@ pub fn build_optimised(root: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
         fs::create_dir_all(&programs_dir).with_context(|| format!("cannot create {}", programs_dir.display()))?;
         move_programs(&target.join("release"), &programs_dir)?;
     }
-    run_step(root, "optimised current programs", &mut cargo())?;
+    run_step(root, "optimised current programs", cargo().args(["-p", "tally-helper"]))?;
     Ok((programs_dir, target.join("release")))
 }
 

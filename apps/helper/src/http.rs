@@ -1,4 +1,4 @@
-//! The bounded listener and the HTTP/1.1 connection handling of the node's HTTP servers.
+//! The bounded listener and the HTTP/1.1 connection handling of the console and the metrics page.
 
 use axum::Router;
 use hyper::body::Incoming;

@@ -27,6 +27,7 @@ pub use boot::debug_build::debug_build_warning;
 pub use boot::memory::{prevent_swapping, swap_risk};
 pub use boot::restore::{RestoreReport, accept_loss, request_restore, restore};
 pub use boot::store_move::{Destination, MoveReport, move_store};
+pub use boot::traces::trace_exporter;
 pub use boot::upgrade::downgrade_store;
 pub use boot::{
     accept_restore, allow_new_store, check_config, init_identity, lift_ban, load_bundle, needs_restart, run,
@@ -35,5 +36,7 @@ pub use features::archive::allow_new_archive;
 pub use features::bundle::consents::{accept_change, withdraw_change};
 pub use features::bundle::revote::{accept_revote, withdraw_revote};
 pub use features::shares::repair::{accept_repair, withdraw_repair};
+pub use net::helper::launch::{LAUNCH_FLAG, helper_path, launch_helper};
+pub use net::helper::stop_helpers;
 pub use telemetry::scrub::scrubbed_stderr;
 pub use telemetry::{metrics, traces};

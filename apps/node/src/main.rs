@@ -196,6 +196,11 @@ fn main() -> ExitCode {
         let _ = tally_hsm_adapter::memory::lock_all();
         return tally_outbound::serve().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
+    if std::env::args_os().nth(1).is_some_and(|first| first == tally_node::LAUNCH_FLAG) {
+        let Err(error) = tally_node::launch_helper();
+        let _ = std::io::Write::write_all(&mut std::io::stderr(), format!("{error:#}\n").as_bytes());
+        return ExitCode::FAILURE;
+    }
     let args = Args::parse();
     if let [one, other, ..] = args.tasks()[..] {
         let message = format!("{one} cannot be used with {other}; nothing was done. Run one command for each");
@@ -269,10 +274,7 @@ fn start(args: &Args) -> anyhow::Result<()> {
     }
     let runtime =
         runtime.enable_all().thread_stack_size(THREAD_STACK_BYTES).build().context("cannot start the runtime")?;
-    let traces = {
-        let _runtime = runtime.enter();
-        config.traces.as_ref().map(|traces| Exporter::new(traces, &config.name)).transpose()?
-    };
+    let traces = tally_node::trace_exporter(&config);
     init_logging(&config, traces.as_ref())?;
     if let Some(warning) = tally_node::debug_build_warning(&config) {
         tracing::warn!("{warning}");
@@ -288,6 +290,7 @@ fn start(args: &Args) -> anyhow::Result<()> {
     {
         // The sessions, caches and boot key date from an earlier term as owner. Re-executing discards them all.
         tracing::warn!(%error, "restarting as a follower");
+        runtime.block_on(tally_node::stop_helpers());
         log_queue::flush();
         let error = std::process::Command::new(program).args(std::env::args_os().skip(1)).exec();
         return Err(error).context("cannot restart");
@@ -295,6 +298,7 @@ fn start(args: &Args) -> anyhow::Result<()> {
     if let Some(traces) = traces {
         traces.shut_down();
     }
+    runtime.block_on(tally_node::stop_helpers());
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     result
 }
@@ -408,6 +412,9 @@ fn check_config(file: &std::path::Path) -> anyhow::Result<()> {
         print_line(&format!("{path} is valid; the HSM was not tested (run `tally hsm doctor` to test it)"))?;
         if let Some(warning) = tally_node::debug_build_warning(&Config::load(file)?) {
             print_line(warning)?;
+        }
+        if let Err(error) = tally_node::helper_path() {
+            print_line(&format!("the node would have no console, searches, metrics, sinks, S3 or traces: {error}"))?;
         }
         // Only a note, because it concerns this shell and not the configuration. A service may have other resource
         // limits.

@@ -23,6 +23,7 @@ pub mod state_sync;
 
 use crate::clock::now;
 use crate::config::Config;
+use crate::net::helper::Helpers;
 use crate::net::links::Peers;
 use crate::telemetry::metrics::Metrics;
 use anyhow::Context as _;
@@ -75,6 +76,8 @@ pub struct Core {
     pub boot: Arc<BootIdentity>,
     /// The digest of this program, if the `boot` entry has it.
     pub program: Option<tally_domain::Digest>,
+    /// The result of the command for a TPM quote, if the `boot` entry has it.
+    pub quote: Option<tally_audit::event::BootQuote>,
     /// Durable state.
     pub store: Arc<dyn Store>,
     /// The archive of the audit log, once it is open.
@@ -91,6 +94,8 @@ pub struct Core {
     pub peers: Peers,
     /// The payment processors, and the process that calls them. A follower has none.
     pub outbound: Arc<Outbound>,
+    /// The helper processes.
+    pub helpers: Helpers,
     /// Metrics.
     pub metrics: Arc<Metrics>,
     active_bundle: RwLock<Arc<Bundle>>,
@@ -128,6 +133,7 @@ pub struct CoreParts {
     pub config: Config,
     pub boot: BootIdentity,
     pub program: Option<tally_domain::Digest>,
+    pub quote: Option<tally_audit::event::BootQuote>,
     pub replication: Replication,
     pub hsm: Arc<dyn Hsm>,
     pub peers: Peers,
@@ -138,7 +144,7 @@ pub struct CoreParts {
 impl Core {
     /// Loads the shared state from the store.
     pub fn load(store: Arc<tally_store::SqliteStore>, parts: CoreParts) -> anyhow::Result<Arc<Self>> {
-        let CoreParts { config, boot, program, replication, hsm, peers, metrics, bundle } = parts;
+        let CoreParts { config, boot, program, quote, replication, hsm, peers, metrics, bundle } = parts;
         let fences = Fences::load(&*store, &config.name, bundle.roster())
             .context("cannot read the stored audit log positions that peers have signed")?;
         let archive = Arc::<archive::ArchiveHandle>::default();
@@ -157,6 +163,7 @@ impl Core {
             restore_fence: restore_fence::RestoreFence::load(&*store, &config.name)?,
             old_state: old_state::OldState::load(&*store, &config.name)?,
             outbound: Arc::default(),
+            helpers: Helpers::new(&config),
             past_epochs: PastEpochs::default(),
             buckets: BucketCache::default(),
             vouchers: Vouchers::default(),
@@ -167,6 +174,7 @@ impl Core {
             store,
             replication,
             program,
+            quote,
             hsm,
             peers,
             metrics,

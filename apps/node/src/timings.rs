@@ -109,6 +109,8 @@ pub(crate) struct Timings {
     pub index_catch_up: Duration,
     /// How long a permit waits for the HSM's signature, to share its commit, before it is logged alone.
     pub unlogged_permit: Duration,
+    /// How long a helper process may take to start or to answer a ping, before it is replaced.
+    pub helper_silence: Duration,
 
     /// The age of an unfinished read or write from which callers with an alternative use another node.
     pub disk_stalled: Duration,
@@ -178,6 +180,8 @@ impl Timings {
         index_catch_up: Duration::from_secs(2),
         // A working HSM answers much sooner, and the call's own timeout, which logs nothing, comes much later.
         unlogged_permit: Duration::from_secs(1),
+        // A helper has a low priority, and a restart signs out the users of the console.
+        helper_silence: Duration::from_secs(20),
 
         // Many times a normal fsync, and leaves a freeze enough time at a second node.
         disk_stalled: Duration::from_millis(250),
@@ -227,6 +231,7 @@ impl Timings {
             index_catch_up: Duration::from_secs(4),
             // Longer than the HSM's timeout.
             unlogged_permit: Duration::from_secs(15),
+            helper_silence: Self::PRODUCTION.helper_silence,
             disk_stalled: peer_timeout,
             // As long as a client waits for a signature.
             disk_unresponsive: Duration::from_secs(20),

@@ -2,7 +2,6 @@
 //! node. It has no log: everything that it reports goes through the socket.
 
 mod exchange;
-pub(crate) mod sandbox;
 
 use crate::wire::{self, Deadline, Frame, Greeting, ORDER_MAX_BYTES, Order, REPLY_MAX_BYTES, Reply};
 use crate::{InDoubt, Processor, ProcessorSecrets};
@@ -12,6 +11,7 @@ use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::SecretBytes;
+use tally_sandbox::Profile;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -33,12 +33,7 @@ struct Replies(Arc<Mutex<OwnedWriteHalf>>);
 /// # Errors
 /// When standard input is not a node's socket, or the node breaks the protocol.
 pub fn serve() -> anyhow::Result<()> {
-    let greeting = match sandbox::harden() {
-        Ok(()) => {
-            sandbox::confine().map_or_else(|why| Greeting::Unconfined(why.to_string().into()), |()| Greeting::Confined)
-        }
-        Err(error) => Greeting::Failed(format!("{error:#}").into()),
-    };
+    let greeting = protect().unwrap_or_else(|error| Greeting::Failed(format!("{error:#}").into()));
     let socket = std::os::unix::net::UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
     socket.peer_addr().context("a node starts this process; do not run it directly")?;
     socket.set_nonblocking(true)?;
@@ -53,6 +48,14 @@ pub fn serve() -> anyhow::Result<()> {
     // A name lookup cannot be interrupted.
     runtime.shutdown_background();
     result
+}
+
+fn protect() -> anyhow::Result<Greeting> {
+    tally_sandbox::harden(c"tallyd-outbound")?;
+    // Seeding the generator would delay the first payment.
+    aws_lc_rs::rand::fill(&mut [0]).ok().context("cannot get random numbers")?;
+    let missing = tally_sandbox::confine(Profile::Processors, None, None)?.missing();
+    Ok(missing.map_or(Greeting::Confined, |missing| Greeting::Unconfined(missing.to_owned().into())))
 }
 
 async fn obey(mut orders: OwnedReadHalf, replies: Replies) -> anyhow::Result<()> {

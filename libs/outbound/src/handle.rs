@@ -84,6 +84,11 @@ impl Outbound {
         }
     }
 
+    /// Names the means of confinement that the outbound process runs without.
+    pub fn missing_confinement(&self) -> Option<String> {
+        self.state.lock().link.as_ref()?.missing.get().cloned()
+    }
+
     /// Checks that the route's processor is configured, for the route's host and port.
     ///
     /// # Errors

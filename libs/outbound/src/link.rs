@@ -3,19 +3,18 @@
 //! The node does not trust the process. A reply that is malformed ends it, and fails all of its calls.
 
 use crate::child::CHILD_FLAG;
-use crate::child::sandbox::RESOLVER_FILES;
 use crate::wire::{self, Frame, Greeting, ORDER_MAX_BYTES, Order, REPLY_MAX_BYTES, Reply};
 use anyhow::{Context as _, bail};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use tally_sandbox::{Inodes, Profile};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{mpsc, oneshot};
 
@@ -25,15 +24,14 @@ const QUEUE_CAPACITY: usize = 1024;
 /// The calls that wait for a reply, or `None` once the process has ended.
 type Waiting = Mutex<Option<BTreeMap<u64, oneshot::Sender<Reply>>>>;
 
-/// The device and inode of each of [`RESOLVER_FILES`].
-type ResolverFiles = [Option<(u64, u64)>; RESOLVER_FILES.len()];
-
 pub(crate) struct Link {
     orders: mpsc::Sender<Frame>,
     waiting: Arc<Waiting>,
     next_call: AtomicU64,
     is_retired: AtomicBool,
-    resolver_files: ResolverFiles,
+    resolver_files: Inodes,
+    /// The means of confinement that the process has reported as missing.
+    pub(crate) missing: Arc<OnceLock<String>>,
     /// Dropping it stops the process, even one that reads no orders.
     _stop: oneshot::Sender<()>,
 }
@@ -46,6 +44,7 @@ struct Supervisor {
     setup: Vec<Frame>,
     orders: mpsc::Receiver<Frame>,
     waiting: Arc<Waiting>,
+    missing: Arc<OnceLock<String>>,
     stop: oneshot::Receiver<()>,
 }
 
@@ -55,19 +54,35 @@ impl Link {
         let (orders, receiver) = mpsc::channel(QUEUE_CAPACITY);
         let (stop_sender, stop) = oneshot::channel();
         let waiting = Arc::new(Mutex::new(Some(BTreeMap::new())));
-        let resolver_files = resolver_files();
-        let supervisor =
-            Supervisor { program: program.into(), setup, orders: receiver, waiting: waiting.clone(), stop };
+        let resolver_files = Profile::Processors.inodes();
+        let missing = Arc::new(OnceLock::new());
+        let supervisor = Supervisor {
+            program: program.into(),
+            setup,
+            orders: receiver,
+            waiting: waiting.clone(),
+            missing: missing.clone(),
+            stop,
+        };
         if let Err(error) = std::thread::Builder::new().name("tally-outbound".into()).spawn(|| supervisor.run()) {
             tracing::error!(%error, "cannot start the thread of the outbound process");
         }
-        Self { orders, waiting, next_call: 0.into(), is_retired: false.into(), resolver_files, _stop: stop_sender }
+        Self {
+            orders,
+            waiting,
+            next_call: 0.into(),
+            is_retired: false.into(),
+            resolver_files,
+            missing,
+            _stop: stop_sender,
+        }
     }
 
-    /// Whether new calls may use this process. Landlock's rules name inodes, so a process cannot read a resolver file
-    /// that has been replaced since its start, as DHCP clients do.
+    /// Whether new calls may use this process.
     pub(crate) fn is_usable(&self) -> bool {
-        !self.is_retired.load(Ordering::Relaxed) && !self.orders.is_closed() && self.resolver_files == resolver_files()
+        !self.is_retired.load(Ordering::Relaxed)
+            && !self.orders.is_closed()
+            && self.resolver_files == Profile::Processors.inodes()
     }
 
     /// Keeps new calls away from a process that has misbehaved. Its other calls may still succeed, so it is killed only
@@ -132,10 +147,10 @@ impl Supervisor {
     /// Passes orders and replies until the link is dropped.
     async fn exchange(&mut self, socket: UnixStream, pid: u32) -> anyhow::Result<()> {
         let (mut from, mut to) = tokio::net::UnixStream::from_std(socket)?.into_split();
-        let Self { setup, orders, waiting, stop, .. } = self;
+        let Self { setup, orders, waiting, missing, stop, .. } = self;
         let talk = async {
             // The child sends its greeting after it has blocked debuggers, so credentials are sent only then.
-            log_greeting(wire::decode(&wire::read(&mut from, REPLY_MAX_BYTES).await?)?, pid)?;
+            note_greeting(wire::decode(&wire::read(&mut from, REPLY_MAX_BYTES).await?)?, pid, missing)?;
             let write = async {
                 for frame in setup.drain(..) {
                     to.write_all(&frame).await?;
@@ -166,20 +181,14 @@ impl Drop for Supervisor {
     }
 }
 
-fn log_greeting(greeting: Greeting, pid: u32) -> anyhow::Result<()> {
+fn note_greeting(greeting: Greeting, pid: u32, missing: &OnceLock<String>) -> anyhow::Result<()> {
     match greeting {
-        Greeting::Confined => tracing::info!(pid, "the outbound process has started, confined by Landlock"),
-        Greeting::Unconfined(why) => tracing::warn!(
-            pid,
-            why = why.0,
-            "the outbound process has started, but can read the node's files, because Landlock is not available \
-             (docs/operate/processors.md)"
-        ),
+        Greeting::Confined => tracing::info!(pid, "the outbound process has started, confined by Landlock and seccomp"),
+        Greeting::Unconfined(names) => {
+            let missing = missing.get_or_init(|| names.0);
+            tracing::warn!(pid, missing, "the outbound process has started, but is not fully confined");
+        }
         Greeting::Failed(why) => bail!(why.0),
     }
     Ok(())
-}
-
-fn resolver_files() -> ResolverFiles {
-    RESOLVER_FILES.map(|path| std::fs::metadata(path).ok().map(|file| (file.dev(), file.ino())))
 }

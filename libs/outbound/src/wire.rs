@@ -63,9 +63,9 @@ pub(crate) struct Request<'a> {
 /// The first message from the outbound process.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Greeting {
-    /// It has protected its memory, and given up its access to files.
+    /// It has protected its memory, and given up its access to files and most system calls.
     Confined,
-    /// It has protected its memory, but can still open files, for this reason.
+    /// It has protected its memory, but the kernel lacks these means of confinement.
     Unconfined(Detail),
     /// It cannot protect its memory, and exits.
     Failed(Detail),

@@ -2,7 +2,8 @@
 
 use super::cluster::{Cluster, HOLD_FILE};
 use super::telemetry;
-use super::wait::wait_until;
+use super::wait::{wait_for, wait_until};
+use rustix::process::Pid;
 use std::path::PathBuf;
 use tally_node::timings::Task;
 
@@ -14,6 +15,16 @@ pub struct FailpointGuard {
 }
 
 impl Cluster {
+    /// The newest helper process with this role in the log of node `i`. Waits for the first one.
+    pub async fn helper_pid(&self, i: usize, role: &str) -> Pid {
+        let marker = format!("a helper process has started helper=\"{role}\" pid=");
+        wait_for("the helper has started", async || {
+            let log = self.log_of(i);
+            Pid::from_raw(log.rsplit_once(&marker)?.1.split_once(char::is_whitespace)?.0.parse().ok()?)
+        })
+        .await
+    }
+
     /// Waits until node `i` has started and completed `count` further rounds of a background task.
     pub async fn wait_rounds(&self, i: usize, task: Task, count: u32) {
         let series = format!("tally_background_rounds_total{{task=\"{}\"}} ", task.label());

@@ -3,7 +3,7 @@
 use crate::{
     agent, archive, backups, batches, bodies, bundle, callers, cards, certificates, config, ecdsa_rounds,
     ecdsa_sessions, evm, frames, intent, jwts, late_rounds, log, payment, proofs, responses, rounds, routes, rows, rpc,
-    sealed, sessions, signed, strings, typed_data, wallets, witness,
+    sealed, sessions, signed, strings, tpm, typed_data, wallets, witness,
 };
 use std::fmt::Debug;
 
@@ -85,7 +85,8 @@ fn strip_values(text: &str, quote: char) -> String {
 /// - `word`: short strings, such as names and durations, and public keys.
 /// - `leaf`: an audit log entry.
 /// - `frame`, `frame-body`: messages between a node and its PKCS#11 module process.
-pub const TARGETS: [Target; 63] = [
+/// - `channel`: frames from a helper process.
+pub const TARGETS: [Target; 66] = [
     Target {
         name: "ceremony-source",
         run: crate::ceremonies::source,
@@ -183,6 +184,8 @@ pub const TARGETS: [Target; 63] = [
         examples: witness::policies,
         dictionary: witness::DICTIONARY,
     },
+    Target { name: "tpm-quote", run: tpm::quote, examples: tpm::quotes, dictionary: &[] },
+    Target { name: "tpm-pins", run: tpm::pins, examples: tpm::pin_files, dictionary: &[] },
     Target { name: "time-stamp", run: witness::timestamp, examples: witness::timestamps, dictionary: &[] },
     Target { name: "bundle", run: bundle::archive, examples: bundle::archives, dictionary: bundle::DICTIONARY },
     Target { name: "bundle-file", run: bundle::file, examples: bundle::files, dictionary: bundle::DICTIONARY },
@@ -214,6 +217,7 @@ pub const TARGETS: [Target; 63] = [
         examples: crate::tron::files,
         dictionary: crate::tron::DICTIONARY,
     },
+    Target { name: "channel", run: crate::channel::stream, examples: crate::channel::streams, dictionary: &[] },
     Target { name: "frame", run: frames::stream, examples: frames::streams, dictionary: &[] },
     Target { name: "frame-body", run: frames::body, examples: frames::bodies, dictionary: &[] },
     Target { name: "json-rpc", run: rpc::call, examples: rpc::calls, dictionary: rpc::DICTIONARY },

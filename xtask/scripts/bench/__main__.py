@@ -30,7 +30,7 @@ SECTIONS = {
 }
 
 PACKAGES = ["tallyd", "hsmd", "tally", "tally-policy", "tally-store", "tally-activity", "tally-chains", "tally-mpc"]
-PACKAGES += ["tally-agent"]
+PACKAGES += ["tally-helper", "tally-agent"]
 CRITERION = ["--bench", "--warm-up-time=0.5", "--measurement-time=1"]
 # The benchmarks of single crates, with their arguments.
 COMPONENTS: dict[str, list[str]] = {

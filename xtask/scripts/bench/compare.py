@@ -45,7 +45,7 @@ Results = dict[str, dict[str, list[Figures]]]
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     for version in VERSIONS:
-        parser.add_argument(version, type=Path, help=f"the folder with the {version} tally, tallyd and hsmd")
+        parser.add_argument(version, type=Path, help=f"the folder with the {version} programs")
     parser.add_argument("--generator", type=Path, help="the tally that loads both clusters; default: the current one")
     row_help = (
         "measure only this row; can be repeated. Most rows measure CPU time. `loopback` and `round-trips` measure "

@@ -51,6 +51,9 @@ export const operations = {
   "finding sink": ["Events are not reaching an event sink", "事件无法送达接收端"],
   "finding backup": ["A backup is missing or faulty", "备份缺失或有故障"],
   "finding drill": ["A recovery drill has failed or is due", "恢复演练失败或即将到期"],
+  "finding helper_down": ["A helper process of the node is not running", "节点的辅助进程未运行"],
+  "finding unconfined": ["A child process of the node is not fully confined", "节点的子进程未被完全隔离"],
+  "finding tpm_quote": ["A node started without its TPM quote", "节点启动时未取得 TPM 度量证明"],
   "finding old_edition": ["The policy uses an older edition with known defects", "策略使用的旧版格式存在已知缺陷"],
   "finding legacy_engine": ["The legacy ECDSA engine has known defects", "旧版 ECDSA 引擎存在已知缺陷"],
   "finding other": ["Something else needs attention", "有其他问题需要处理"],
@@ -173,6 +176,18 @@ export const operations = {
   "remedy drill": [
     "Run tally recovery drill with the custodians of the recovery key.",
     "请与恢复密钥的保管人一起运行 tally recovery drill。",
+  ],
+  "remedy helper_down": [
+    "See the node's log, and check that tally-helper is installed.",
+    "请查看节点日志，并确认已安装 tally-helper。",
+  ],
+  "remedy unconfined": [
+    "Run the node on a system that permits Landlock and seccomp.",
+    "请在允许使用 Landlock 和 seccomp 的系统上运行节点。",
+  ],
+  "remedy tpm_quote": [
+    "Run tally node status for the cause, remove it, and restart the node.",
+    "请运行 tally node status 查看原因，排除后重启该节点。",
   ],
   "remedy old_edition": [
     "Update every node, then have the admins set the newest edition in bundle.toml.",

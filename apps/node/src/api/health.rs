@@ -6,12 +6,13 @@
 pub mod certificates;
 mod cluster;
 mod expiry;
+mod helpers;
 mod machine;
 mod monitor;
 mod notices;
 pub mod refresh;
+mod tpm;
 
-pub use expiry::bundle as bundle_expiry;
 pub use monitor::monitor;
 
 use crate::api::visibility::Visibility;
@@ -29,10 +30,12 @@ const FINDINGS_PER_KIND_MAX: usize = 32;
 pub fn evaluate(node: &Node, visibility: &Visibility) -> Vec<Finding> {
     let mut found = availability(node, visibility);
     found.extend(machine::process(node));
+    found.extend(helpers::findings(node));
     found.extend(expiry::certificates(node, visibility));
     found.extend(bundle::renewal::findings(&node.bundles));
     found.extend(bundle::revote::finding(&node.bundles));
     found.extend(notices::known_defects(&node.bundle()));
+    found.extend(tpm::missing_quote(node));
     found.extend(cluster::peers(node));
     found.extend(cluster::keys(node, visibility));
     found.extend(cluster::blocked_limits(node, visibility));

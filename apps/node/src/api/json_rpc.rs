@@ -18,10 +18,13 @@ pub use message::{Body, Item, response};
 
 use crate::config::Rpc;
 use crate::net::connections::{Connections, accept};
-use crate::net::http::serve_connection;
 use crate::net::tls::Tls;
 use crate::node::Node;
 use anyhow::Context as _;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ServerConfig;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +34,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_stream::StreamExt as _;
 use tonic::transport::server::Connected as _;
+use tower::ServiceExt as _;
 
 /// Maximum request bodies processed concurrently, equal to a node's session limit. Further requests are rejected and
 /// can be retried.
@@ -77,13 +81,15 @@ impl Endpoint {
 
     /// Serves until it is aborted. JSON-RPC and gRPC share one connection limit.
     pub async fn serve(self: Arc<Self>, listener: TcpListener, tls: Tls, connections: Arc<Connections>) {
+        let mut server = http1::Builder::new();
+        server.max_headers(HEADERS_MAX).max_buf_size(BUFFER_MAX_BYTES);
+        server.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
         let mut accepted = accept(listener, move || http1_only(&tls), connections);
         while let Some(next) = accepted.next().await {
             if let Ok(stream) = next {
                 let router = http::router(self.clone(), stream.connect_info());
-                tokio::spawn(serve_connection("JSON-RPC", stream, router, HEAD_TIMEOUT, |http| {
-                    http.max_headers(HEADERS_MAX).max_buf_size(BUFFER_MAX_BYTES)
-                }));
+                let service = service_fn(move |request: hyper::Request<Incoming>| router.clone().oneshot(request));
+                tokio::spawn(server.serve_connection(TokioIo::new(stream), service));
             }
         }
     }

@@ -2,7 +2,7 @@
 //! cleanly.
 
 use crate::api::json_rpc::Endpoint;
-use crate::api::{console, grpc, metrics_page};
+use crate::api::{grpc, helper};
 use crate::boot::log_check::UnverifiedLog;
 use crate::boot::store::{WritableStore, needs_restart};
 use crate::boot::{boot, follow, reload};
@@ -11,7 +11,7 @@ use crate::features::kek::maintain::KekMaintenance;
 use crate::features::log::checkpoint;
 use crate::features::sign::{approved, pending_checks, presign};
 use crate::features::{
-    activity, archive, backup, bundle, events, freeze, heartbeat, hsm_backup, key, retirement, shares, state_sync,
+    archive, backup, bundle, events, freeze, heartbeat, hsm_backup, key, retirement, shares, state_sync,
     vault,
 };
 use crate::lifecycle::{self, TaskCrashed, stop_requested, supervised};
@@ -20,6 +20,7 @@ use crate::net::connections::accept;
 use crate::net::expiry::CertExpiryLayer;
 use crate::net::forwarded_caller;
 use crate::net::gate::StartupGateLayer;
+use crate::net::helper::Port;
 use crate::net::links::PEER_MESSAGE_MAX_BYTES;
 use crate::net::load::LoadShedLayer;
 use crate::net::stall::StallLayer;
@@ -36,7 +37,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_ports::store::WriteBatch;
 use tally_replica::{Ownership, ReplicaError};
-use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tonic::body::Body;
@@ -109,6 +109,8 @@ async fn renew_lease(node: Arc<Node>) {
 async fn serve(config: Config, owned: Option<WritableStore>) -> anyhow::Result<()> {
     let (node, tls, unverified) = boot(config, owned).await?;
     hsm_backup::restore::check_finished(&node.hsm_backup)?;
+    // The store is locked, so no earlier release uses its files. After a failure, the helper's start tries again.
+    drop(crate::net::helper::folder::prepare(&node.config.data_dir));
     let listener = follow::bind(node.config.listen).await?;
     let direct = follow::bind_if(node.config.store.as_ref().and_then(|store| store.direct_listen)).await?;
     node.disk.start().context("cannot start the thread that watches the disk")?;
@@ -127,7 +129,10 @@ async fn serve(config: Config, owned: Option<WritableStore>) -> anyhow::Result<(
     let forwarded = move |call: http::Request<Body>| {
         forwarded_caller::replace_caller(call, own.name(), own.replication.journal_key())
     };
-    serve_metrics(&node).await?;
+    helper::console::register(&node, node.config.bundle_dir.as_deref().map(super::bundle_dir::read).transpose()?);
+    helper::search::register(&node);
+    helper::inventory::register(&node);
+    open_helper_ports(&node)?;
     let (health, health_service) = tonic_health::server::health_reporter();
     let reflection_builder = || {
         tonic_reflection::server::Builder::configure()
@@ -171,7 +176,7 @@ async fn serve(config: Config, owned: Option<WritableStore>) -> anyhow::Result<(
     let server = tokio::spawn(server);
     catch_up_with_peers(&node).await;
     hsm_backup::compare::at_startup(&node.hsm_backup).await;
-    console::serve(&node).await?;
+    helper::console::start(&node)?;
     // Health checks wait at the startup gate like other calls, so their status must be set before it opens.
     grpc::health::report(&node, &health).await;
     lifecycle::note_serving();
@@ -212,7 +217,7 @@ fn start_background_tasks(node: &Arc<Node>, health: tonic_health::server::Health
         supervised("presigning", presign::maintain(node.sign.clone())),
         supervised("tree hashes", crate::features::log::tree_hashes::backfill(node.log.clone())),
         supervised("archive", archive::maintain(node.archiver.clone())),
-        supervised("search index", activity::maintain(node.activity.clone())),
+        supervised("search index", helper::search::apply_retention(node.clone())),
     ])
 }
 
@@ -267,15 +272,23 @@ pub(super) fn bounded_server() -> Server {
         .http2_keepalive_timeout(Some(Duration::from_secs(10)))
 }
 
-/// Serves metrics to collectors, if that is configured.
-async fn serve_metrics(node: &Arc<Node>) -> anyhow::Result<()> {
-    let Some(config) = &node.config.metrics else { return Ok(()) };
-    let listener = TcpListener::bind(config.listen)
-        .await
-        .with_context(|| format!("cannot listen on {} for `[metrics]`", config.listen))?;
-    let address = listener.local_addr().context("the listener for `[metrics]` has no address")?;
-    tracing::info!(%address, "shows metrics");
-    lifecycle::spawn("metrics", metrics_page::serve(node.clone(), listener));
+/// Binds the ports of the console process, which must not have started yet, and serves metrics if that is configured.
+fn open_helper_ports(node: &Arc<Node>) -> anyhow::Result<()> {
+    let process = node.helpers.console.clone();
+    let listen = |port, address, section: &str| {
+        process.listen(port, address).with_context(|| format!("cannot listen on {address} for `[{section}]`"))
+    };
+    if let Some(config) = &node.config.console {
+        let address = listen(Port::Console, config.listen, "console")?;
+        tracing::info!(%address, "serving the console");
+    }
+    if let Some(config) = &node.config.metrics {
+        let address = listen(Port::Metrics, config.listen, "metrics")?;
+        tracing::info!(%address, "shows metrics");
+        helper::metrics::register(node);
+        // The start does not wait for the process. Until it accepts connections, the kernel queues them.
+        tokio::spawn(async move { drop(process.connected().await) });
+    }
     Ok(())
 }
 

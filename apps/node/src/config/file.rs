@@ -9,8 +9,10 @@ pub const MAX_BYTES: u64 = 4 * 1024 * 1024;
 
 /// Reads a file of at most [`MAX_BYTES`]. The error does not name the file.
 pub fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    std::fs::File::open(path)?.take(MAX_BYTES + 1).read_to_end(&mut bytes)?;
+    let file = std::fs::File::open(path)?;
+    // A vector that grows would leave copies of a secret in freed memory.
+    let mut bytes = Vec::with_capacity(usize::try_from(file.metadata()?.len().min(MAX_BYTES) + 1)?);
+    file.take(MAX_BYTES + 1).read_to_end(&mut bytes)?;
     ensure!(bytes.len() as u64 <= MAX_BYTES, "the file is larger than {MAX_BYTES} bytes");
     Ok(bytes)
 }

@@ -84,6 +84,8 @@ kinds! {
     LimitBlocked = "limit_blocked", "A velocity limit refuses all requests until a known time.";
     TaskStalled = "task_stalled", "A background task makes no progress.";
     TaskCrashed = "task_crashed", "A background task has crashed, and the node is stopping.";
+    HelperDown = "helper_down", "A helper process is not running.";
+    Unconfined = "unconfined", "A child process runs without Landlock or seccomp.";
     LogDropped = "log_dropped", "Lines of the operational log were lost.";
     ReloadFailed = "reload_failed", "The node refused the files of its last reload.";
     Database = "database", "The replicas' PostgreSQL database needs attention.";
