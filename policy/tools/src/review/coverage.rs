@@ -10,7 +10,7 @@ use crate::bundle::{ArgType, Bundle, CALLS, Cap, Limit, POLICY, is_call};
 use crate::error::{BundleError, CoverageGap, Problem};
 use serde_json::Value;
 use tally_domain::facts::BatchKind;
-use tally_domain::{Edition, ExactNetwork};
+use tally_domain::{Edition, ExactNetwork, Text, coded, phrase};
 
 /// The functions that a `[[batch]]` entry decodes.
 const BATCH_FUNCTIONS: [&str; 6] =
@@ -81,18 +81,27 @@ impl<'a> Permit<'a> {
         let remedy = match (self.bundle.edition(), self.action) {
             _ if !self.may_permit_batches() => return None,
             (Edition::One | Edition::Two, _) => {
-                "write `edition = 3` in bundle.toml, list the batch contracts under [[batch]] in contracts.toml, and \
-                 narrow or remove this rule"
+                phrase!(
+                    "gap.edition",
+                    "write `edition = 3` in bundle.toml, list the batch contracts under [[batch]] in contracts.toml, \
+                     and narrow or remove this rule"
+                )
             }
             (Edition::Three | Edition::Four, "sign_opaque") => {
-                "a batch that is not understood in full is opaque, so limit this rule to other chains or contracts"
+                phrase!(
+                    "gap.opaque",
+                    "a batch that is not understood in full is opaque, so limit this rule to other chains or contracts"
+                )
             }
             (Edition::Three | Edition::Four, "sign_typed_data") => {
-                "list the Safe or the account under [[batch]] in contracts.toml, or make this rule require another \
-                 `context.typed.primary`"
+                phrase!(
+                    "gap.account",
+                    "list the Safe or the account under [[batch]] in contracts.toml, or make this rule require another \
+                     `context.typed.primary`"
+                )
             }
             (Edition::Three | Edition::Four, _) => {
-                "list the contract under [[batch]] in contracts.toml, and remove this rule"
+                phrase!("gap.contract", "list the contract under [[batch]] in contracts.toml, and remove this rule")
             }
         };
         Some(CoverageGap::Batches { limit, remedy })
@@ -160,8 +169,9 @@ impl<'a> Permit<'a> {
             assets.extend(self.limits(&[Some("sign")]).into_iter().filter_map(|limit| limit.scope.asset.as_deref()));
         }
         let is_counted = |asset: &&str| counting.iter().any(|limit| limit.scope.asset.as_deref() == Some(*asset));
-        let asset = assets.into_iter().find(|asset| !is_counted(asset)).or(counting.is_empty().then_some("any asset"));
-        asset.map(|asset| CoverageGap::Funding { asset: asset.into() })
+        let asset = assets.into_iter().find(|asset| !is_counted(asset)).map(Text::from);
+        let asset = asset.or(counting.is_empty().then_some(coded!("gap.any_asset", "any asset")));
+        asset.map(|asset| CoverageGap::Funding { asset })
     }
 
     fn incomplete_consolidation(&self) -> Option<CoverageGap> {
