@@ -4,6 +4,7 @@ mod chats;
 mod connections;
 mod faults;
 mod histories;
+mod outgoing;
 
 use crate::freezes::{freeze, unfreeze};
 use crate::harness::admins::{self, ALICE, BOB, RESTRICTIVE};

@@ -12,7 +12,8 @@ use tally_cli_support::output::{CommandOutput, Printer, UsageError};
 use tally_client::{Client, EventPage, EventQuery, Exit};
 use tally_domain::NodeName;
 use tally_domain::time::parse_duration;
-use tally_events::{Filter, Since, notice};
+use tally_event_delivery::notice;
+use tally_events::{Filter, Since};
 
 /// How far back to start when neither `--since` nor `--follow` is given.
 const DEFAULT_SINCE: &str = "1h";

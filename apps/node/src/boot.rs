@@ -10,13 +10,16 @@ mod log_check;
 mod machine;
 pub mod memory;
 mod offline;
+mod outbound_files;
 mod processors;
+mod quote;
 mod reload;
 pub mod restore;
 mod serve;
 mod startup_bundle;
 mod store;
 pub mod store_move;
+pub mod traces;
 pub mod upgrade;
 
 pub use bundle_dir::load_bundle;
@@ -105,14 +108,16 @@ pub async fn boot(
         );
     }
     let unverified = log_check::verify_tail(&store, &config, &hsm.identity())?;
-    let machine = machine::describe(&bundle, &*hsm).await?;
+    let boot = certify_boot_key(&config, &*store, &*hsm).await?;
+    let machine = machine::describe(&config, &bundle, &*hsm, boot.cert()).await?;
     let program = machine.as_ref().map(|machine| machine.program);
-    let (boot, earlier_starts) = start_incarnation(&config, &*store, &*hsm, &bundle, machine, begin).await?;
+    let quote = machine.as_ref().and_then(|machine| machine.quote.clone());
+    let earlier_starts = start_incarnation(&config, &*store, &boot, &bundle, machine, begin).await?;
     sign::pending_checks::count_interrupted(&*store, &boot).await?;
     let peers = Peers::new(&config.name, &roster, &tls)?;
     let owner = |ownership| Replication::Owner { ownership, follower_batches: 0.into() };
     let replication = writable.ownership.map_or(Replication::Standalone, owner);
-    let parts = CoreParts { config, boot, program, replication, hsm, peers, metrics, bundle };
+    let parts = CoreParts { config, boot, program, quote, replication, hsm, peers, metrics, bundle };
     let node = Node::load(store, parts, tls.clone(), backups, earlier_starts)?;
     node.outbound.configure(processors);
     checkpoint::note(&node.log).await.context("cannot sign a checkpoint of the audit log")?;
@@ -136,6 +141,7 @@ fn build_follower(
         bundle,
         boot: uncertified(&config, replica.store.incarnation()?).certify(String::new(), Vec::new()),
         program: None,
+        quote: None,
         peers: Peers::default(),
         config,
         metrics: Arc::default(),
@@ -156,21 +162,24 @@ fn peer_record(store: &dyn Store, node: &NodeName) -> anyhow::Result<PeerRecord>
     record.with_context(|| format!("cannot decode the stored record of {node}: the store is damaged"))
 }
 
-/// Starts this node's next incarnation, with a fresh boot key certified by its identity key. Also returns the most
-/// recent earlier starts. The write that records the node's first bundle, if any, goes into the same write batch.
+/// Generates the boot key of this node's next incarnation, and certifies it with the identity key.
+async fn certify_boot_key(config: &Config, store: &dyn Store, hsm: &dyn Hsm) -> anyhow::Result<BootIdentity> {
+    let uncertified = uncertified(config, Incarnation(store.incarnation()?.0 + 1));
+    let signature =
+        hsm.sign_identity(uncertified.to_sign()).await.context("the HSM cannot sign with this node's identity key")?;
+    Ok(uncertified.certify(hsm.identity().to_string(), signature))
+}
+
+/// Records the start of an incarnation, and returns the most recent earlier starts. The write that records the node's
+/// first bundle, if any, goes into the same write batch.
 async fn start_incarnation(
     config: &Config,
     store: &dyn Store,
-    hsm: &dyn Hsm,
+    boot: &BootIdentity,
     bundle: &Bundle,
     machine: Option<BootMachine>,
     first_bundle: Option<(Write, Option<Vec<u8>>)>,
-) -> anyhow::Result<(BootIdentity, Vec<Start>)> {
-    let incarnation = Incarnation(store.incarnation()?.0 + 1);
-    let uncertified = uncertified(config, incarnation);
-    let signature =
-        hsm.sign_identity(uncertified.to_sign()).await.context("the HSM cannot sign with this node's identity key")?;
-    let boot = uncertified.certify(hsm.identity().to_string(), signature);
+) -> anyhow::Result<Vec<Start>> {
     let entry = boot.log_entry(
         now(),
         EventBody::Boot {
@@ -184,7 +193,7 @@ async fn start_incarnation(
     let earlier = own_record.starts();
     own_record.record_start(boot.start());
     let own_record = Write::PeerState { node: config.name.clone(), state: own_record.encode_to_vec() };
-    let (mut writes, mut entries) = (vec![Write::Incarnation(incarnation), own_record], vec![entry]);
+    let (mut writes, mut entries) = (vec![Write::Incarnation(boot.incarnation), own_record], vec![entry]);
     writes.extend(state_sync::begin(bundle.roster(), &config.name));
     if let Some((first_bundle, envelope)) = first_bundle {
         writes.push(first_bundle);
@@ -192,5 +201,5 @@ async fn start_incarnation(
         entries.extend(envelope.map(first_bundle_entry));
     }
     disk::commit_direct(store, WriteBatch { writes, log_entries: entries }).await?;
-    Ok((boot, earlier))
+    Ok(earlier)
 }

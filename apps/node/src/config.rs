@@ -13,9 +13,9 @@ mod processor;
 mod recovery;
 mod rpc;
 mod signing;
-mod sink;
 mod store;
 mod telemetry;
+mod tpm;
 
 pub use archive::Archive;
 pub use console::Console;
@@ -25,9 +25,10 @@ pub use processor::{AuthMethod, Processor};
 pub use recovery::Recovery;
 pub use rpc::{Account, Rpc};
 pub use signing::Signing;
-pub use sink::{Sink, SinkKind, TlsVerify};
 pub use store::Store;
+pub use tally_channel::sinks::config::{self as sink, Sink, SinkKind, TlsVerify};
 pub use telemetry::{Metrics, Traces};
+pub use tpm::Tpm;
 
 use anyhow::{Context as _, bail};
 use serde::Deserialize;
@@ -77,6 +78,10 @@ pub struct Config {
     pub tls: Tls,
     /// The node's HSM.
     pub hsm: Hsm,
+    /// The command for a TPM quote, which the node logs at each start under edition 4. Without this section, it logs
+    /// none.
+    #[serde(default)]
+    pub tpm: Option<Tpm>,
     /// Backup settings. Without this section, the node writes no backups.
     #[serde(default)]
     pub recovery: Option<Recovery>,
@@ -436,6 +441,7 @@ impl Config {
             .chain(&mut config.bundle_dir)
             .chain(config.policy.as_mut().map(|policy| &mut policy.bundle))
             .chain(&mut config.hsm.profile)
+            .chain(config.tpm.as_mut().map(|tpm| &mut tpm.quote_program))
             .chain(config.recovery.iter_mut().flat_map(|recovery| [&mut recovery.key, &mut recovery.backup_dir]))
             .chain(config.rpc.as_mut().map(|rpc| &mut rpc.intent_key))
             .chain(config.hsm.env.values_mut().filter(move |value| is_path(base, value)))

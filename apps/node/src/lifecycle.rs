@@ -4,7 +4,7 @@
 mod supervisor;
 
 pub use supervisor::install_panic_hook;
-pub(crate) use supervisor::{TaskCrashed, crashed_task, panic_if_set, spawn, supervise_thread, supervised};
+pub(crate) use supervisor::{TaskCrashed, crashed_task, panic_if_set, spawn, supervised};
 
 use anyhow::Context as _;
 use std::sync::LazyLock;

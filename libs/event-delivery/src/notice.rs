@@ -9,8 +9,8 @@ mod chat;
 
 pub use chat::{ChatMessage, ChatService};
 
-use crate::kind::Kind;
 use serde_json::Value;
+use tally_events::Kind;
 
 /// Limits on the number of movements in a notice, the length of a payee's name, and the length of a line. They keep a
 /// notice below Slack's 3,000 characters per section, even if every character of the names is escaped.

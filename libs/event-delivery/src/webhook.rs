@@ -1,6 +1,5 @@
 //! Signatures of webhooks, by Standard Webhooks 1.0.0: HMAC-SHA256 over `id.timestamp.body`.
 
-use crate::error::EventsError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit as _, Mac as _};
@@ -16,6 +15,14 @@ const SECRET_BYTES: RangeInclusive<usize> = 24..=64;
 /// Maximum number of secrets per endpoint: the old and the new one during a rotation.
 const SECRETS_MAX: usize = 2;
 
+/// A webhook secret is invalid.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the webhook secret must have one or two lines, each `whsec_` followed by 24 to 64 bytes in Base64; \
+     generate one with: echo \"whsec_$(openssl rand -base64 32)\""
+)]
+pub struct BadSecret;
+
 /// The secrets of one endpoint.
 pub struct Secrets(Vec<Zeroizing<Vec<u8>>>);
 
@@ -23,14 +30,14 @@ impl Secrets {
     /// Reads one secret from each line that is not empty.
     ///
     /// # Errors
-    /// [`EventsError::Secret`].
-    pub fn parse(text: &str) -> Result<Self, EventsError> {
+    /// [`BadSecret`].
+    pub fn parse(text: &str) -> Result<Self, BadSecret> {
         let secret = |line: &str| {
             let bytes = Zeroizing::new(STANDARD.decode(line.strip_prefix(PREFIX)?).ok()?);
             SECRET_BYTES.contains(&bytes.len()).then_some(bytes)
         };
         let all: Option<Vec<_>> = text.split_whitespace().map(secret).collect();
-        all.filter(|all| (1..=SECRETS_MAX).contains(&all.len())).map(Self).ok_or(EventsError::Secret)
+        all.filter(|all| (1..=SECRETS_MAX).contains(&all.len())).map(Self).ok_or(BadSecret)
     }
 
     /// Returns the three headers for one delivery attempt. Each attempt is signed again, because receivers reject a

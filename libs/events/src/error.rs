@@ -24,10 +24,4 @@ pub enum EventsError {
         /// The text.
         given: String,
     },
-    /// A webhook secret is invalid.
-    #[error(
-        "the webhook secret must have one or two lines, each `whsec_` followed by 24 to 64 bytes in Base64; \
-         generate one with: echo \"whsec_$(openssl rand -base64 32)\""
-    )]
-    Secret,
 }

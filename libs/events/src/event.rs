@@ -22,7 +22,7 @@ const ID_HASH_BYTES: usize = 8;
 const INITIAL_CAPACITY: usize = 1280;
 
 /// The tenants that may receive an event.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Audience {
     /// The event concerns the whole cluster.
     Everyone,
@@ -76,7 +76,7 @@ pub(crate) fn members(object: Value) -> Map<String, Value> {
 }
 
 /// An event.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct CloudEvent {
     /// Its type.
     pub kind: Kind,

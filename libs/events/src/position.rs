@@ -9,7 +9,7 @@ use tally_domain::{Digest, NodeName, UnixMillis};
 const CURSOR_HASH_BYTES: usize = 6;
 
 /// A position among the events of one audit log.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct Position {
     /// Index of the audit log entry.
     pub entry: u64,
@@ -51,7 +51,7 @@ pub enum CursorForm {
 }
 
 /// A position in one history of a log. A restored or replaced node reuses positions for other entries.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Cursor {
     /// Where reading continues.
     pub position: Position,

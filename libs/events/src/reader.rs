@@ -64,12 +64,27 @@ pub trait Log {
 }
 
 /// The events from a range of audit log entries.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct Page {
     /// The events, in log order.
     pub events: Vec<CloudEvent>,
     /// The start of the next page. It equals this page's start if the log has no more entries.
     pub next: Position,
+}
+
+impl Page {
+    /// Ends the page with the event whose body brings it to `max_bytes`. The next page has the rest.
+    pub fn truncate(&mut self, max_bytes: usize) {
+        let mut bytes = 0;
+        for (count, event) in self.events.iter().enumerate() {
+            if bytes >= max_bytes {
+                self.next = event.position;
+                self.events.truncate(count);
+                return;
+            }
+            bytes += event.body.len();
+        }
+    }
 }
 
 /// A reader of one log.

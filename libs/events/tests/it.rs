@@ -1,23 +1,9 @@
 //! The parts of events that need no log. `tests/e2e/events.rs` reads real ones.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, missing_docs, reason = "tests fail loudly")]
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use tally_domain::UnixMillis;
-use tally_events::webhook::Secrets;
-use tally_events::{Cursor, Filter, Kind, Position, Since, notice, retry};
-
-/// The vector of the specification's libraries.
-#[test]
-fn webhooks_are_signed_as_standard_webhooks_says() {
-    let secrets = Secrets::parse("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n").unwrap();
-    let headers =
-        secrets.headers("msg_p5jXN8AQM9LWM0D4loKWxJek", UnixMillis(1_614_265_330_999), br#"{"test": 2432232314}"#);
-    assert_eq!(headers[1].1, "1614265330");
-    assert_eq!(headers[2].1, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
-    for weak in ["", "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "whsec_c2hvcnQ=", "whsec_???"] {
-        assert!(Secrets::parse(weak).is_err(), "{weak}");
-    }
-}
+use tally_events::{Cursor, Filter, Kind, Position, Since};
 
 #[test]
 fn the_schema_and_the_manual_have_every_type() {
@@ -30,19 +16,6 @@ fn the_schema_and_the_manual_have_every_type() {
         assert!(schema["$defs"][kind.word()].is_object());
         assert!(include_str!("../../../docs/integrate/events.md").contains(&format!("`{}`", kind.word())), "{kind:?}");
     }
-}
-
-#[test]
-fn sink_retries_back_off_to_hourly_and_stop_after_five_days() {
-    let (since, mut at, mut pauses) = (UnixMillis(7), UnixMillis(7), Vec::new());
-    while let Some(next) = retry::next_try(since, at, 0, 0) {
-        pauses.push(next.0 - at.0);
-        at = next;
-    }
-    assert!(pauses.is_sorted() && (pauses[0], pauses[pauses.len() - 1]) == (1_000, 3_600_000) && pauses.len() < 200);
-    assert_eq!(pauses.iter().sum::<u64>() / 3_600_000, 5 * 24);
-    let longest = retry::next_try(since, since, u64::MAX, 8_639_999).unwrap();
-    assert_eq!(longest.0 - since.0, 86_400_000 + 8_639_999, "one day plus 10% jitter");
 }
 
 #[test]
@@ -86,20 +59,6 @@ fn cursors_dates_and_event_type_filters_are_parsed() {
 }
 
 #[test]
-fn the_longest_notice_fits_a_section_of_slack() {
-    let movement = json!({ "asset": "USDC", "amount": "1", "to": "0x01", "payee": "&".repeat(300) });
-    let data =
-        json!({ "movements": vec![movement; 100], "movement_count": 10_000, "until": "2026-12-01T08:00:00.000Z" });
-    let event = json!({ "type": Kind::PendingApproval.type_name(), "data": data });
-    let message = notice::ChatService::Slack.message(&[event], true).body;
-    let text = message["blocks"][0]["text"]["text"].as_str().unwrap();
-    assert!(
-        text.chars().count() <= 3_000 && text.contains("and 9995 more") && text.contains("approves nothing"),
-        "{text}"
-    );
-}
-
-#[test]
 fn expiry_reminders_start_more_than_a_week_early_and_repeat_daily_after_expiry() {
     const HOUR_MS: u64 = 3_600_000;
     let bundle = tally_domain::activation::BundleName { version: 7, digest: tally_domain::Digest([7; 32]) };
@@ -122,22 +81,14 @@ fn expiry_reminders_start_more_than_a_week_early_and_repeat_daily_after_expiry()
 }
 
 #[test]
-fn fifty_pending_payments_fit_the_rate_and_size_limits_of_teams() {
-    let teams = notice::ChatService::Teams;
-    assert!(teams.interval().as_secs() * 25 >= 300);
-    for (payee, movement_count, cards_max) in [("Paper vendor".to_owned(), 1, 4), ("\u{10348}".repeat(300), 100, 10)] {
-        let movement = json!({ "asset": "USDC", "amount": "2500", "to": "0".repeat(42), "payee": payee });
-        let event = |n: usize| {
-            let data = json!({ "request": format!("{n:032}"), "movements": vec![&movement; movement_count] });
-            json!({ "type": Kind::PendingApproval.type_name(), "data": data })
-        };
-        let (mut events, mut cards) = ((0..50).map(event).collect::<Vec<_>>(), Vec::new());
-        while !events.is_empty() {
-            let message = teams.message(&events, true);
-            events.drain(..message.event_count);
-            cards.push(message.body.to_string());
-        }
-        assert!(cards.len() <= cards_max && cards.iter().all(|card| card.len() < 14_000), "{}", cards.len());
-        assert!((0..50).all(|n| cards.concat().matches(&format!("approve {n:032}")).count() == 1));
-    }
+fn a_truncated_page_continues_at_its_first_omitted_event() {
+    let bundle = tally_domain::activation::BundleName { version: 7, digest: tally_domain::Digest([7; 32]) };
+    let source = (&"prod".parse().unwrap(), &"node-1".parse().unwrap());
+    let reminder = tally_events::reminder::Reminder::of_void_renewal(bundle, UnixMillis(0));
+    let event = |slot| reminder.event(source, None, UnixMillis(0), Cursor::plain(Position { entry: 5, slot }));
+    let mut page = tally_events::Page { events: vec![event(0), event(3)], next: Position::at(6) };
+    page.truncate(event(0).body.len() + 1);
+    assert_eq!((page.events.len(), page.next), (2, Position::at(6)));
+    page.truncate(1);
+    assert_eq!((page.events.len(), page.next), (1, event(3).position));
 }

@@ -18,6 +18,7 @@ mod processor;
 mod proxy;
 mod signature;
 mod tls;
+mod tls_files;
 mod wire;
 
 pub use address_filter::AddressFilter;
@@ -29,3 +30,4 @@ pub use outcome::{InDoubt, NotConfigured, NotSent, Response};
 pub use processor::{Processor, ProcessorSecrets, ProcessorSettings};
 pub use proxy::Proxy;
 pub use tls::{ExpectedName, TlsSettings};
+pub use tls_files::OutboundTls;

@@ -98,7 +98,8 @@ async fn sinks_use_proxies_client_certificates_and_other_server_names() {
     for (wrong, expected) in [
         (sink("s", "verify = \"ca\"").replace("ca = \"../ca.pem\"", ""), "requires `ca`"),
         (sink("s", "").replace("key = \"client.key\"", ""), "must be set together"),
-        (sink("s", "").replace("client.key", "node.key"), "for the private key in `key`"),
+        (sink("s", "").replace("client.key", "../node-2/node.key"), "for the private key in `key`"),
+        (sink("s", "").replace("client.key", "node.key"), "the node's own TLS key"),
         (sink("s", "").replace("https:", "http:"), "require an https://"),
         (sink("s", &login.replace("//", "//a:sesame@")), "must not contain a user name"),
         (sink("s", &login.replace("http:", "socks5:")), "http://host:port"),

@@ -42,7 +42,7 @@ pub(super) async fn fault(cluster: &Cluster, name: &str) -> String {
 }
 
 /// Removes duplicates, preserving the order of first arrival.
-fn deduplicate(bodies: &[String]) -> Vec<String> {
+pub(super) fn deduplicate(bodies: &[String]) -> Vec<String> {
     let mut seen = BTreeSet::new();
     bodies.iter().filter(|body| seen.insert(*body)).cloned().collect()
 }

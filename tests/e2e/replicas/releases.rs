@@ -1,5 +1,7 @@
 //! Replicas of the last release beside current ones, on the tables that the release has created.
 
+mod helper;
+
 use super::DB;
 use crate::harness::cluster::tallyd;
 use crate::harness::replicas::{self, Replica, owner};

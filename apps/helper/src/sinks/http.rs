@@ -6,7 +6,7 @@
 use super::publisher::{Cause, Failure, RESPONSE_TIMEOUT};
 use super::settings::{self, read_secret};
 use crate::clock::now;
-use crate::config::Sink;
+use crate::process::Process;
 use anyhow::{Context as _, anyhow, ensure};
 use http::{HeaderMap, Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -18,8 +18,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tally_audit::witness::SIGNED_NOTE_MAX_BYTES;
-use tally_events::webhook::Secrets;
-use tally_events::{CONTENT_TYPE, CloudEvent, response};
+use tally_channel::sinks::config::Sink;
+use tally_event_delivery::response;
+use tally_event_delivery::webhook::Secrets;
+use tally_events::{CONTENT_TYPE, CloudEvent};
 use tally_outbound::{AddressFilter, Proxy, connect_directly};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
@@ -71,7 +73,7 @@ pub(super) struct HttpConnection<'a> {
 }
 
 impl HttpSink {
-    pub(super) fn new(sink: &Sink, url: &str) -> anyhow::Result<Self> {
+    pub(super) fn new(process: &Process, sink: &Sink, url: &str) -> anyhow::Result<Self> {
         let uri = url.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("https" | "http")));
         let (uri, authority) = uri
             .and_then(|uri| Some((uri.clone(), uri.authority()?.clone())))
@@ -89,7 +91,8 @@ impl HttpSink {
         );
         let address_filter = AddressFilter::new(&sink.allow, has_tls)?;
         host.parse::<IpAddr>().map_or(Ok(()), |address| address_filter.check(address))?;
-        let credentials = sink.proxy_credentials_file.as_ref().map(|file| read_secret(file, "proxy_credentials_file"));
+        let credentials =
+            sink.proxy_credentials_file.as_ref().map(|file| read_secret(process, file, "proxy_credentials_file"));
         let credentials = credentials.transpose()?;
         let proxy = sink.proxy.as_deref().map(|url| Proxy::new(url, credentials.as_ref().map(|text| text.as_bytes())));
         ensure!(
@@ -103,7 +106,7 @@ impl HttpSink {
             port: authority.port_u16().unwrap_or(if has_tls { 443 } else { 80 }),
             authority: authority.to_string(),
             path: Zeroizing::new(format!("{}{query}", uri.path())),
-            tls: settings::tls(sink, has_tls)?.map(|tls| Arc::new(tls).into()),
+            tls: settings::tls(process, sink, has_tls)?.map(|tls| Arc::new(tls).into()),
             address_filter,
             proxy: proxy.transpose()?,
         })

@@ -2,7 +2,7 @@
 
 use super::publisher::{Failure, RESPONSE_TIMEOUT};
 use super::settings::{self, read_secret};
-use crate::config::Sink;
+use crate::process::Process;
 use anyhow::{Context as _, anyhow, ensure};
 use async_nats::connection::State;
 use async_nats::jetstream::context::{Context, ContextBuilder, PublishError, PublishErrorKind};
@@ -11,6 +11,7 @@ use async_nats::{Client, ConnectOptions, ServerAddr};
 use rustls::ClientConfig;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tally_channel::sinks::config::Sink;
 use tally_events::{Audience, CONTENT_TYPE, CloudEvent};
 use tokio::time::timeout;
 use zeroize::Zeroizing;
@@ -47,7 +48,7 @@ pub(super) struct NatsConnection<'a> {
 }
 
 impl NatsSink {
-    pub(super) fn new(sink: &Sink, urls: &str) -> anyhow::Result<Self> {
+    pub(super) fn new(process: &Process, sink: &Sink, urls: &str) -> anyhow::Result<Self> {
         ensure!(
             !urls.contains('@'),
             "the URL must not contain a user name; set `user` and `password_file`, or `credentials_file`"
@@ -66,11 +67,11 @@ impl NatsSink {
             |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
         ensure!(subject.split('.').all(is_word), "`subject` must consist of words separated by `.`, such as {SUBJECT}");
         let login = match (&sink.credentials_file, sink.user.clone().zip(sink.password_file.as_ref())) {
-            (Some(file), _) => Login::Credentials(read_secret(file, "credentials_file")?),
-            (None, Some((user, file))) => Login::Password(user, read_secret(file, "password_file")?),
+            (Some(file), _) => Login::Credentials(read_secret(process, file, "credentials_file")?),
+            (None, Some((user, file))) => Login::Password(user, read_secret(process, file, "password_file")?),
             (None, None) => Login::None,
         };
-        let this = Self { servers, subject, tls: settings::tls(sink, has_tls)?, login };
+        let this = Self { servers, subject, tls: settings::tls(process, sink, has_tls)?, login };
         this.options().map(|_| this)
     }
 

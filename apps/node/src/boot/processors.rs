@@ -1,12 +1,11 @@
 //! Reads the files that `[[processor]]` tables name. The outbound process cannot open files, so it gets their contents.
 
+use super::outbound_files::{read_pem, read_secret};
 use crate::config;
-use crate::features::events::settings::read_secret;
-use crate::net::outbound_tls::OutboundTls;
 use anyhow::Context as _;
 use std::path::PathBuf;
 use tally_domain::SecretBytes;
-use tally_outbound::{Processor, ProcessorSecrets, ProcessorSettings};
+use tally_outbound::{OutboundTls, Processor, ProcessorSecrets, ProcessorSettings};
 
 /// Reads and checks all processors.
 ///
@@ -23,7 +22,7 @@ pub fn read_all(tables: &[config::Processor]) -> anyhow::Result<Vec<Processor>> 
 pub fn read(table: &config::Processor) -> anyhow::Result<Processor> {
     let read = || {
         let (ca, cert, key) = (table.ca.as_deref(), table.cert.as_deref(), table.key.as_deref());
-        let (tls, tls_key) = OutboundTls { ca, cert, key, ..OutboundTls::default() }.read()?;
+        let (tls, tls_key) = OutboundTls { ca, cert, key, ..OutboundTls::default() }.read(&read_pem)?;
         let settings = ProcessorSettings {
             name: table.name.clone(),
             host: table.host.clone(),

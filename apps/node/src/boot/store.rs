@@ -3,12 +3,12 @@
 //! The store is always a local SQLite file. With replicas, the owner also appends every change to a journal in
 //! PostgreSQL, encrypted with the journal key, and followers apply it to their own files.
 
+use super::outbound_files::{read_pem, read_secret};
 use super::{first_start, hsm};
 use crate::config::{self, Config};
-use crate::features::events::settings::read_secret;
-use crate::net::outbound_tls::OutboundTls;
 use anyhow::Context as _;
 use std::sync::Arc;
+use tally_outbound::OutboundTls;
 use tally_ports::hsm::{Hsm, SealingKeyId};
 use tally_replica::{
     Database, Durability, Follower, JournalKey, Ownership, Replica, ReplicaError, SNAPSHOT_AFTER_BYTES, Settings,
@@ -80,9 +80,9 @@ fn database_tls(section: &config::Store) -> anyhow::Result<Option<rustls::Client
         cert: section.cert.as_deref(),
         key: section.key.as_deref(),
         server_name: section.server_name.as_deref(),
-        verify: section.verify,
+        accepts_any_name: section.verify == config::TlsVerify::Ca,
     };
-    tls.is_set().then(|| tls.client_config()).transpose().context("[store]")
+    tls.is_set().then(|| tls.client_config(&read_pem)).transpose().context("[store]")
 }
 
 /// Reads the files named in `[store]`. Opens no connection.

@@ -54,13 +54,6 @@ pub fn install_panic_hook() {
     }));
 }
 
-/// Runs the body of a thread that catches some panics itself. Any other panic stops the node.
-pub fn supervise_thread(name: &str, work: impl FnOnce()) {
-    if std::panic::catch_unwind(AssertUnwindSafe(work)).is_err() {
-        stop_after_crash(name);
-    }
-}
-
 /// Starts a [`supervised`] task.
 pub fn spawn(name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     tokio::spawn(supervised(name, task))

@@ -2,7 +2,7 @@
 //! able to send one operator's data elsewhere.
 
 use anyhow::{Context as _, bail, ensure};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const WITNESS_INTERVAL: [&str; 2] = ["10s", "10m"];
 const TIMESTAMP_INTERVAL: [&str; 2] = ["1h", "1d"];
 
 /// A destination for events, or for checkpoints of the audit log.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sink {
     /// The name under which the node stores the sink's position in the audit log.
@@ -84,8 +84,11 @@ pub struct Sink {
     pub password_file: Option<PathBuf>,
 }
 
-/// Reads a string, or an unquoted TOML date or time.
+/// Reads a string, or an unquoted TOML date or time. On the channel, it is a plain option.
 fn text_or_time<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    if !from.is_human_readable() {
+        return Option::deserialize(from);
+    }
     match toml::Value::deserialize(from)? {
         toml::Value::String(text) => Ok(Some(text)),
         toml::Value::Datetime(time) => Ok(Some(time.to_string())),
@@ -94,7 +97,7 @@ fn text_or_time<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Stri
 }
 
 /// How the certificate of a server outside the cluster is verified.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TlsVerify {
     /// A trusted authority has issued it for the server's name.
@@ -105,7 +108,7 @@ pub enum TlsVerify {
 }
 
 /// The kinds of sinks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SinkKind {
     /// A webhook that follows the Standard Webhooks specification.
@@ -147,7 +150,8 @@ impl SinkKind {
 }
 
 impl Sink {
-    pub(super) fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
+    /// The files that the settings name.
+    pub fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
         let Self {
             url_file, ca, cert, key, proxy_credentials_file, secret_file, credentials_file, password_file, ..
         } = self;
@@ -215,7 +219,10 @@ impl Sink {
 }
 
 /// Runs the checks that do not need to read other files.
-pub(super) fn check(sinks: &[Sink]) -> anyhow::Result<()> {
+///
+/// # Errors
+/// An error message for the operator.
+pub fn check(sinks: &[Sink]) -> anyhow::Result<()> {
     ensure!(sinks.len() <= SINKS_MAX, "there are more than {SINKS_MAX} [[sink]] sections");
     let mut names = BTreeSet::new();
     for sink in sinks {

@@ -14,7 +14,8 @@ use tally_cli_support::crosscheck;
 use tally_client::{RequestParams, SignedIntent, signing_key};
 use tally_domain::source::Attestation;
 use tally_domain::{Purpose, Reason, Scheme};
-use tally_events::{Kind, notice};
+use tally_event_delivery::notice;
+use tally_events::Kind;
 
 /// Timeout for the next event. Events are sent within a tenth of a second, or somewhat later on a busy machine.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(30);

@@ -7,7 +7,7 @@ use tally_policy::{Payout, SideEffects};
 use tally_tokenization::actions::CardAction;
 
 /// What a request is for.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum RequestKind {
     /// It moves or authorizes value, or may do so: the node cannot always decode the content.
     Payment,
@@ -74,7 +74,7 @@ fn claimed_chain(text: &str) -> Option<&str> {
 }
 
 /// The request details that events omit.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct RequestDetails {
     /// The client's note.
     pub note: String,

@@ -4,27 +4,21 @@
 //! The first sink that finds the last round over starts the next one. No sink waits for another's log witness.
 
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::witness::SignedNote;
-use tally_domain::SinkName;
-use tally_ports::store::WitnessAlarm;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// The shortest round, so that an auditor's requests cannot flood a log witness.
 const ROUND_MIN: Duration = Duration::from_secs(1);
 
-/// The rounds and alarms. They outlast a reload.
+/// The rounds. They outlast a reload.
 #[derive(Default)]
 pub struct Witnessing {
     round: tokio::sync::Mutex<Option<Arc<Round>>>,
     /// The largest size for which an auditor has requested cosignatures.
     requested: watch::Sender<u64>,
-    /// Held while the stored checkpoints are read and replaced.
-    pub(super) storing: tokio::sync::Mutex<()>,
-    alarms: Mutex<BTreeMap<SinkName, WitnessAlarm>>,
 }
 
 /// A checkpoint that all log witnesses are asked to cosign.
@@ -67,17 +61,7 @@ impl Witnessing {
         drop(timeout_at(round.started + interval, requested.wait_for(|size| *size > round.size())).await);
     }
 
-    pub(super) fn request(&self, size: u64) {
+    pub fn request(&self, size: u64) {
         self.requested.send_modify(|requested| *requested = size.max(*requested));
-    }
-
-    pub(super) fn alarm(&self, sink: &SinkName) -> Option<WitnessAlarm> {
-        self.alarms.lock().get(sink).cloned()
-    }
-
-    pub(super) fn set_alarm(&self, sink: &SinkName, alarm: Option<WitnessAlarm>) {
-        let mut alarms = self.alarms.lock();
-        alarms.remove(sink);
-        alarms.extend(alarm.map(|alarm| (sink.clone(), alarm)));
     }
 }

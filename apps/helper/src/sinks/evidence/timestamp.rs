@@ -1,47 +1,37 @@
 //! Obtains an RFC 3161 time stamp of the public checkpoint once per interval, if the log has grown.
 
-use super::sink::Worker;
-use crate::clock::now;
-use crate::features::events::publisher::Failure;
-use crate::randomness::fresh_rng;
-use rand::Rng as _;
+use super::{EvidenceSink, checkpoint, store};
+use crate::sinks::link::Link;
+use crate::sinks::publisher::Failure;
 use std::convert::Infallible;
-use std::time::Duration;
-use tally_audit::timestamp::Request;
-use tally_events::response;
-use tally_ports::store::{EvidenceWrite, TimestampRow};
+use tally_audit_verify::timestamp::Request;
+use tally_channel::sinks::{Evidence, GetTimestampWait};
+use tally_event_delivery::response;
 use tokio::time::sleep;
 
 /// Runs the sink until it fails.
-pub(super) async fn run(worker: &Worker) -> Result<Infallible, Failure> {
-    let (outbox, interval) = (&worker.ctx.sinks.outbox, worker.sink.interval);
+pub(super) async fn run(sink: &EvidenceSink, link: &Link) -> Result<Infallible, Failure> {
     loop {
-        // The schedule follows the store, so that restarts and reloads cause no further time stamps.
-        if let Some(last) = outbox.last_timestamp(&worker.sink.name)? {
-            let age = Duration::from_millis(now().0.abs_diff(last.received_at.0));
-            sleep(interval.saturating_sub(age)).await;
-            while outbox.log_end()? == last.size {
-                worker.mark_healthy(last.size);
-                sleep(interval).await;
-            }
+        let wait = link.node.call(GetTimestampWait(link.sink.id)).await?;
+        if wait.is_zero() {
+            stamp(sink, link).await?;
+        } else {
+            link.mark_healthy(None);
+            sleep(wait).await;
         }
-        stamp(worker).await?;
     }
 }
 
-async fn stamp(worker: &Worker) -> Result<(), Failure> {
-    let note = worker.checkpoint().await?;
-    let (size, checkpoint) = (note.unverified().size, note.to_string());
-    let request = Request::new(checkpoint.as_bytes(), fresh_rng().next_u64());
-    let mut connection = worker.sink.http.connection();
+async fn stamp(sink: &EvidenceSink, link: &Link) -> Result<(), Failure> {
+    let note = checkpoint(link).await?;
+    let request = Request::new(note.to_string().as_bytes(), rand::random());
+    let mut connection = sink.http.connection();
     let reply = connection.call("application/timestamp-query", &request.to_der()).await?;
     if !reply.status().is_success() {
         return Err(connection.failure(&reply, response::reason));
     }
     request.check(reply.body()).map_err(anyhow::Error::from)?;
-    let (sink, response) = (worker.sink.name.clone(), reply.body().to_vec());
-    let row = TimestampRow { sink, received_at: now(), size, checkpoint, response };
-    worker.store(EvidenceWrite::Timestamp(row)).await?;
-    worker.record_delivery(size);
+    store(link, &note, Evidence::Timestamp(reply.body().to_vec())).await?;
+    link.record_delivery(None);
     Ok(())
 }

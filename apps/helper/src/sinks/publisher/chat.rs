@@ -2,28 +2,29 @@
 //! that the service rejects.
 
 use super::{Cause, Failure, IDLE_MAX, POLL, Publisher};
-use crate::features::events::http::{HttpConnection, HttpSink};
-use crate::features::events::settings::Chat;
-use crate::telemetry::metrics::names::SINK_FAILURES;
+use crate::sinks::http::{HttpConnection, HttpSink};
+use crate::sinks::settings::Chat;
 use std::time::Duration;
-use tally_events::{CloudEvent, CursorForm, PAGE_ENTRIES};
+use tally_channel::sinks::{Events, Wait};
+use tally_events::CloudEvent;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// The pause after a rejected message. Nothing was posted, so only the service's limit on requests applies.
 const REJECTED_PAUSE: Duration = Duration::from_secs(1);
 
-impl Publisher {
+impl Publisher<'_> {
     /// Delivers over one connection, until that is idle or lost.
     pub(super) async fn deliver_to_chat(&mut self, sink: &HttpSink, chat: &Chat) -> Result<(), Failure> {
         let (mut connection, mut last_used) = (sink.connection(), Instant::now());
+        let mut wait = None;
         while last_used.elapsed() <= IDLE_MAX {
-            let events = self.next_notices(chat.service.events_max()).await?;
+            let events = self.next_notices(chat.service.events_max(), wait.take()).await?;
             if events.is_empty() {
-                self.mark_healthy(None);
+                self.link.mark_healthy(None);
+                wait = Some(Wait::NewEntry);
                 sleep(POLL).await;
             } else if Instant::now() < self.next_post_at {
                 // Read the events again afterwards: more may arrive, and requests may stop being pending.
-                self.save().await;
                 sleep_until(self.next_post_at).await;
             } else {
                 let announced = self.announce(&mut connection, chat, &events).await?;
@@ -37,27 +38,26 @@ impl Publisher {
 
     /// Returns up to `count` relevant events, and moves the position to the first. On a busy node they are many pages
     /// apart.
-    async fn next_notices(&mut self, count: usize) -> Result<Vec<CloudEvent>, Failure> {
-        let (mut events, mut from) = (Vec::new(), self.position());
+    async fn next_notices(&self, count: usize, mut wait: Option<Wait>) -> Result<Vec<CloudEvent>, Failure> {
+        let mut events = Vec::new();
+        let mut from = self.position().await?;
         loop {
-            let (page, room) = (self.reader.page(from, u64::MAX)?, count - events.len());
-            events.extend(page.events.into_iter().filter(|event| self.is_relevant(event)).take(room));
-            let is_last_page = page.next.entry - from.entry < u64::from(PAGE_ENTRIES);
-            if is_last_page {
+            let Events { page, is_last, reminders } = self.read(from, wait).await?;
+            events.extend(page.events.into_iter().take(count - events.len()));
+            if is_last {
                 // A reminder's position is after the page, so it is kept only if all events of the page are.
-                events.extend(self.reminders.due(&self.ctx, page.next, CursorForm::Plain)?);
+                events.extend(reminders);
                 events.truncate(count);
             }
             if let Some(first) = events.first() {
-                self.progress.send_modify(|progress| progress.oldest_event_at = Some(first.time));
+                self.link.update(|status| status.oldest_event_at = Some(first.time));
             }
             self.move_to(events.first().map_or(page.next, |first| first.position));
-            self.save_if_due().await;
-            if events.len() == count || is_last_page {
+            if events.len() == count || is_last {
                 return Ok(events);
             }
             from = page.next;
-            self.yield_to_requests().await?;
+            wait = Some(Wait::IdleNode);
         }
     }
 
@@ -85,10 +85,11 @@ impl Publisher {
             sleep(REJECTED_PAUSE).await;
         };
         sleep(REJECTED_PAUSE).await;
-        let (sink, cursor) = (&self.row.name, first.position.cursor(self.ctx.name()));
+        let sink = &self.link.sink.config.name;
+        let cursor = first.position.cursor(&self.link.sink.node);
         connection.send_chat(&chat.service.substitute(&first.json(), &cursor)).await?;
         tracing::warn!(%sink, fault, cursor, "the chat service rejected a notice; a substitute was posted");
-        self.ctx.metrics.count(&SINK_FAILURES, &[sink.as_str()]);
+        self.link.count_failure();
         Ok(1)
     }
 }

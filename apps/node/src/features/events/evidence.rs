@@ -4,13 +4,9 @@
 //! They need only the Merkle tree, so they have no position in the log and do not delay its retention. Their responses
 //! are stored for auditors and clients. No response can stop the node or change a decision.
 
-mod rounds;
-mod sink;
-mod timestamp;
-mod witness;
+mod calls;
 
-pub(super) use rounds::Witnessing;
-pub(super) use sink::EvidenceSink;
+pub(super) use calls::{load, register};
 
 use super::EventsContext;
 use crate::config::SinkKind;
@@ -22,14 +18,14 @@ use tally_ports::store::{Outbox, StoreError, TIMESTAMPS_KEPT, WitnessAlarm};
 
 /// The alarms of the running sinks, from memory.
 pub fn alarms(ctx: &EventsContext) -> Vec<(SinkName, WitnessAlarm)> {
-    let witnesses = ctx.sinks.progress().into_iter().filter(|sink| sink.kind == SinkKind::Witness);
-    witnesses.filter_map(|sink| ctx.witnessing.alarm(&sink.name).map(|alarm| (sink.name, alarm))).collect()
+    let all = ctx.sinks.all();
+    all.iter().filter_map(|sink| Some((sink.config.name.clone(), sink.state.lock().alarm.clone()?))).collect()
 }
 
 /// Has the log's first `size` entries cosigned without waiting for the interval. Returns whether a working log witness
 /// has yet to do so.
 pub fn cosign_soon(ctx: &EventsContext, size: u64) -> bool {
-    ctx.witnessing.request(size);
+    ctx.sinks.cosign_size.send_modify(|requested| *requested = size.max(*requested));
     let sinks = ctx.sinks.progress();
     sinks.iter().any(|sink| sink.kind == SinkKind::Witness && sink.failure.is_none() && sink.next.entry < size)
 }

@@ -97,10 +97,10 @@ pub(super) fn is_in_archive(ctx: &EventsContext, since: &Since) -> Result<bool, 
 /// `STORAGE`.
 pub fn first_needed(ctx: &EventsContext) -> Result<Option<(SinkName, u64)>, Refusal> {
     let mut needed = Vec::new();
-    for (name, next) in ctx.sinks.next_entries() {
-        let stored = crate::blocking::run(|| ctx.sinks.outbox.sink(&name))?;
-        let next = stored.map_or(next, |row| row.entry_index.min(next));
-        needed.push((name, next.saturating_sub(SINK_LOOKBACK)));
+    for sink in ctx.sinks.progress().into_iter().filter(|sink| sink.kind.delivers_events()) {
+        let stored = crate::blocking::run(|| ctx.sinks.outbox.sink(&sink.name))?;
+        let next = stored.map_or(sink.next.entry, |row| row.entry_index.min(sink.next.entry));
+        needed.push((sink.name, next.saturating_sub(SINK_LOOKBACK)));
     }
     Ok(needed.into_iter().min_by_key(|(_, entry)| *entry))
 }
