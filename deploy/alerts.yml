@@ -9,7 +9,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} is not responding"
-          description: "If another node fails, keys may have too few signers. Check the node's log, and run `tally node status` to see what its peers report."
+          description: "If another node fails, keys may have too few signers. Check the node's log, and run `tally node status` to see what its peers report. If the node responds there, only its helper process is down."
       - alert: TallyStorageFails
         expr: tally_health_findings{severity="critical",kind=~"data_deleted|disk_full|disk_hung|store_failing"} > 0
         for: 1m

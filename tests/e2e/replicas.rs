@@ -9,7 +9,7 @@ use crate::harness::cards::{self, nth_card};
 use crate::harness::cluster::{Cluster, expect_start_failure, tallyd};
 use crate::harness::replicas::{self, Replica, client_at, owner};
 use crate::harness::requests::*;
-use crate::harness::wait::wait_for;
+use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::{ports, raw, vault};
 use tally_client::{Client, RequestParams, RequestState};
 use tally_domain::token::Reuse;
@@ -17,6 +17,7 @@ use tally_domain::{HsmScheme, Purpose, Reason};
 use tally_proto::v1;
 use tally_replica::testing::{Postgres, url};
 use tally_tokenization::DomainSpec;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const DB: &str = "postgres";
 
@@ -209,4 +210,32 @@ async fn standby_database_missing_commits_is_repaired_by_a_replica_or_detected_b
     // An owner that is told to stop while its database is unreachable exits, and does not restart.
     third.kill();
     all[old].stop();
+}
+
+async fn shows_metrics(port: u16) -> std::io::Result<bool> {
+    let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", port)).await?;
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    Ok(response.contains("tally_health_findings"))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn follower_relays_its_metrics_port_and_serves_it_after_a_takeover() {
+    let cluster = Cluster::prepare(3);
+    let server = Postgres::start(ports::free());
+    let mut all = replicas::prepare(&cluster, &[url(&[server.port], DB), url(&[server.port], DB)]).await;
+    let metrics_ports = [ports::free(), ports::free()];
+    let section = |port: u16| format!("[metrics]\nlisten = \"127.0.0.1:{port}\"");
+    for (i, port) in metrics_ports.into_iter().enumerate() {
+        let config = std::fs::read_to_string(&all[i].config).unwrap();
+        std::fs::write(&all[i].config, config.replace(&section(0), &section(port))).unwrap();
+        all[i].launch();
+        owner(&cluster, &all, None, i).await;
+    }
+    wait_until("the follower relays", async || shows_metrics(metrics_ports[1]).await.unwrap_or(false)).await;
+
+    all[0].stop();
+    owner(&cluster, &all, Some(0), 0).await;
+    assert!(shows_metrics(metrics_ports[1]).await.unwrap());
 }

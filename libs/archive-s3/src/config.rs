@@ -4,11 +4,12 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rusty_s3::{Bucket, UrlStyle};
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, Proxy};
+use zeroize::Zeroizing;
 
 /// An unreachable store should be reported much sooner than a slow upload is abandoned.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,8 +26,11 @@ pub enum Addressing {
     VirtualHost,
 }
 
+/// Returns a file's content, or describes the problem.
+pub type ReadFile = Arc<dyn Fn(&Path) -> Result<Zeroizing<Vec<u8>>, String> + Send + Sync>;
+
 /// The settings of an S3 store.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct S3Config {
     /// The service's URL, without the bucket. Plain HTTP is accepted only for a loopback address.
     pub endpoint: String,
@@ -42,6 +46,8 @@ pub struct S3Config {
     pub credentials_file: PathBuf,
     /// A PEM file with the certificate authorities to trust instead of the system's.
     pub ca_file: Option<PathBuf>,
+    /// Reads these two files, which a confined process cannot open itself.
+    pub read_file: ReadFile,
     /// An HTTP proxy that supports `CONNECT`.
     pub proxy: Option<String>,
     /// The time allowed for one request, which transfers at most 32 MiB.
@@ -125,7 +131,7 @@ impl S3Config {
     fn roots(&self) -> Result<Vec<CertificateDer<'static>>, S3ConfigError> {
         let Some(path) = &self.ca_file else { return Ok(rustls_native_certs::load_native_certs().certs) };
         let unusable = |problem| S3ConfigError::File { path: path.clone(), problem };
-        let file = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
+        let file = (self.read_file)(path).map_err(unusable)?;
         let roots: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(tally_domain::text::strip_bom(&file)).collect();
         roots
             .ok()

@@ -1,32 +1,8 @@
 //! Reads an access key from a file in the format of `~/.aws/credentials`. No error quotes the file.
 
-use crate::S3ConfigError;
 use rusty_s3::Credentials;
 use std::collections::BTreeSet;
-use std::io::Read as _;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
 use zeroize::Zeroizing;
-
-/// Room for several profiles with session tokens of a few kilobytes.
-const FILE_MAX_BYTES: usize = 64 * 1024;
-
-pub(crate) fn read(path: &Path) -> Result<Credentials, S3ConfigError> {
-    let unusable = |problem| S3ConfigError::File { path: path.to_owned(), problem };
-    let metadata = path.metadata().map_err(|error| unusable(error.to_string()))?;
-    if !metadata.is_file() || metadata.len() > FILE_MAX_BYTES as u64 {
-        return Err(unusable(format!("it is not a regular file of at most {FILE_MAX_BYTES} bytes")));
-    }
-    let mode = metadata.mode() & 0o7777;
-    if mode & 0o077 != 0 && !tally_domain::secret::is_systemd_or_kubernetes_secret(mode, metadata.uid()) {
-        return Err(unusable("other users can access it; run `chmod 600` on it".into()));
-    }
-    // The spare capacity keeps the vector from growing, which would leave a copy of the secret behind.
-    let mut bytes = Zeroizing::new(Vec::with_capacity(metadata.len() as usize + 1));
-    let read = std::fs::File::open(path).and_then(|file| file.take(FILE_MAX_BYTES as u64).read_to_end(&mut bytes));
-    read.map_err(|error| unusable(error.to_string()))?;
-    parse(&bytes).map_err(unusable)
-}
 
 /// Parses the profile `default` of a credentials file, or its only profile.
 ///

@@ -12,7 +12,7 @@
 mod config;
 mod credentials;
 
-pub use config::{Addressing, S3Config, S3ConfigError};
+pub use config::{Addressing, ReadFile, S3Config, S3ConfigError};
 pub use credentials::parse as parse_credentials;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -30,6 +30,7 @@ use ureq::{Agent, Body};
 const SIGNATURE_VALIDITY: Duration = Duration::from_secs(15 * 60);
 
 /// The pauses before a request is repeated. They cover a busy store or a closed idle connection, not an outage.
+/// The timeout in `tally_channel::s3` depends on their number.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(500)];
 
 /// How much of an error response is read. Its code is near the start.
@@ -45,6 +46,7 @@ pub struct S3 {
     /// Empty, or ends with a slash.
     prefix: String,
     credentials_file: PathBuf,
+    read_file: ReadFile,
 }
 
 impl std::fmt::Debug for S3 {
@@ -75,7 +77,7 @@ impl S3 {
     /// [`S3ConfigError`].
     pub fn new(config: S3Config) -> Result<Self, S3ConfigError> {
         let (bucket, prefix, agent) = (config.bucket()?, config.prefix()?, config.agent()?);
-        Ok(Self { agent, bucket, prefix, credentials_file: config.credentials_file })
+        Ok(Self { agent, bucket, prefix, credentials_file: config.credentials_file, read_file: config.read_file })
     }
 
     /// Checks that the credentials file can be used now. [`Self::new`] does not, because another program may write the
@@ -84,14 +86,19 @@ impl S3 {
     /// # Errors
     /// [`S3ConfigError`].
     pub fn check_credentials(&self) -> Result<(), S3ConfigError> {
-        credentials::read(&self.credentials_file).map(drop)
+        self.credentials().map(drop)
+    }
+
+    fn credentials(&self) -> Result<Credentials, S3ConfigError> {
+        let parsed = (self.read_file)(&self.credentials_file).and_then(|file| credentials::parse(&file));
+        parsed.map_err(|problem| S3ConfigError::File { path: self.credentials_file.clone(), problem })
     }
 
     fn with_retries<T>(&self, request: impl Fn(&Credentials) -> Result<T, Failure>) -> Result<T, Failure> {
         let mut pauses = RETRY_PAUSES.into_iter();
         loop {
             // 409 means that another upload of the object is in progress, and 503 includes `SlowDown`.
-            match (request(&credentials::read(&self.credentials_file)?), pauses.next()) {
+            match (request(&self.credentials()?), pauses.next()) {
                 (
                     Err(Failure::Connection(_) | Failure::Status { status: 409 | 429 | 500 | 502..=504, .. }),
                     Some(pause),

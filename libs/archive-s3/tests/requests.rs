@@ -3,7 +3,7 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::os::unix::fs::PermissionsExt as _;
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tally_archive::{ArchiveError, Storage as _};
@@ -30,6 +30,7 @@ impl Server {
             addressing: Addressing::Path,
             credentials_file: credentials.path().into(),
             ca_file: None,
+            read_file: Arc::new(|path| Ok(std::fs::read(path).unwrap().into())),
             proxy: None,
             timeout: Duration::from_secs(60),
         };
@@ -142,8 +143,6 @@ fn unusable_settings_are_named_without_their_values() {
         let text = S3::new(config).unwrap_err().to_string();
         assert!(text.contains(expected) && !text.contains("SECRET"), "{text}");
     }
-    std::fs::set_permissions(&server.credentials, std::fs::Permissions::from_mode(0o644)).unwrap();
-    assert!(S3::new(valid()).unwrap().check_credentials().unwrap_err().to_string().contains("chmod 600"));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Matches replies to calls, and bounds the work that the other side can cause.
 
 use crate::frame::{self, Body, Frame, Head, MESSAGE_MAX_BYTES};
+use crate::telemetry::ReadMetrics;
 use crate::{Call, Handlers, Payload as _};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -14,6 +15,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 /// The most calls that one side serves at once. It leaves room for every sink, or for every user of the console.
 const SLOTS: usize = 64;
+
+/// Slots for the metrics page alone, one for each of its connections. Monitoring matters most when all others are taken.
+const METRICS_SLOTS: usize = 8;
 
 /// A call takes one more slot for each such part of its size, so all calls together have two maximum messages.
 const SLOT_BYTES: usize = 2 * MESSAGE_MAX_BYTES / SLOTS;
@@ -106,6 +110,11 @@ impl Channel {
         self.queue.closed().await;
     }
 
+    /// Completes when another call fits into the queue for the socket, or the channel has closed.
+    pub async fn wait_for_room(&self) {
+        drop(self.queue.reserve().await);
+    }
+
     /// Whether the channel has closed.
     pub fn is_closed(&self) -> bool {
         self.queue.is_closed()
@@ -125,9 +134,13 @@ impl Channel {
 
     async fn receive(&self, mut from: OwnedReadHalf, handlers: &Handlers) -> io::Result<()> {
         let slots = Arc::new(Semaphore::new(SLOTS));
+        let metrics_slots = Arc::new(Semaphore::new(METRICS_SLOTS));
         loop {
             let Frame { head, body } = Frame::read(&mut from).await?;
             match head {
+                Head::Call { id, name } if name == ReadMetrics::NAME => {
+                    self.start(id, name, body, handlers, &metrics_slots);
+                }
                 Head::Call { id, name } => self.start(id, name, body, handlers, &slots),
                 Head::Reply { id } => self.wake(id, Ok(body)),
                 Head::Refusal { id } => self.wake(id, Err(frame::decode_refusal(&body).unwrap_or_else(malformed))),
@@ -194,5 +207,28 @@ impl Drop for Driver {
         // In this order, so that no call begins to wait after the others have failed.
         self.queue.close();
         self.channel.waiting.waiters.lock().clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::process::Ping;
+    use crate::telemetry::MetricsPage;
+    use futures_util::future::select_all;
+
+    #[tokio::test]
+    async fn metrics_are_read_while_other_calls_hold_every_slot() {
+        let handlers = Handlers::default();
+        handlers.on(&Arc::new(()), |_, _: Ping| std::future::pending());
+        handlers.on(&Arc::new(()), |_, _: ReadMetrics| async { Ok(MetricsPage { hosts: vec![], text: "up".into() }) });
+        let (near, far) = UnixStream::pair().unwrap();
+        let (caller, driver) = Channel::new();
+        tokio::spawn(async move { driver.run(near, &Handlers::default()).await });
+        tokio::spawn(async move { Channel::new().1.run(far, &handlers).await });
+
+        let (refused, ..) = select_all((0..=SLOTS).map(|_| Box::pin(caller.call(Ping)))).await;
+        assert_eq!(refused.unwrap_err().reason, Reason::Overloaded);
+        assert_eq!(caller.call(ReadMetrics).await.unwrap().text, "up");
     }
 }

@@ -46,7 +46,7 @@ pub async fn relay<T: Send + Sync + 'static>(
 }
 
 async fn relay_connection(mut caller: TcpStream, address: &str) -> std::io::Result<()> {
-    let connect = async { TcpStream::connect(crate::net::dns::resolve(address).await?.as_slice()).await };
+    let connect = async { TcpStream::connect(crate::dns::resolve(address).await?.as_slice()).await };
     let mut owner = tokio::time::timeout(CONNECT_TIMEOUT, connect).await??;
     caller.set_nodelay(true).and(owner.set_nodelay(true))?;
     let ((mut from_caller, mut to_caller), (mut from_owner, mut to_owner)) = (caller.split(), owner.split());

@@ -8,7 +8,9 @@ use crate::harness::s3::{BUCKET, REGION, S3Server};
 use crate::harness::states::wait_all_connected;
 use crate::harness::telemetry::metric_value;
 use crate::harness::vault::verify_audit_logs;
+use rustix::process::{Signal, kill_process};
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use tally_domain::health::FindingKind;
 use tally_node::timings::Task;
@@ -162,4 +164,79 @@ async fn node_archives_to_s3_and_starts_signs_and_stops_while_the_service_hangs(
     sign(&cluster.at(0), message_params("while it hangs")).await.unwrap();
     assert_eq!(cluster.archive_status(0).await.dropped_entries, SEGMENT);
     cluster.stop(0);
+}
+
+#[test]
+fn check_config_reports_s3_settings_and_credentials_that_others_can_read() {
+    let cluster = prepare(None, None);
+    let credentials = cluster.nodes[0].dir.join("s3-credentials");
+    fs::write(&credentials, "aws_access_key_id = ID\naws_secret_access_key = SECRET\n").unwrap();
+    fs::set_permissions(&credentials, fs::Permissions::from_mode(0o644)).unwrap();
+    for (endpoint, expected) in [("no URL", "[archive.s3]: `endpoint`"), ("https://store.invalid", "chmod 600")] {
+        use_bucket(&cluster, endpoint, &credentials);
+        let text = cluster.run_text(1, "tallyd --config node-1/node.toml --check-config");
+        assert!(text.contains(expected) && !text.contains("SECRET"), "{text}");
+    }
+}
+
+/// A cluster whose first node has dropped one segment, which is now only in the server's bucket.
+async fn with_segment_in(server: &S3Server) -> Cluster {
+    let mut cluster = prepare(Some("1s"), None);
+    use_bucket(&cluster, &server.endpoint(), &server.credentials_file());
+    start(&mut cluster).await;
+    create_fast(&cluster.at(0)).await;
+    cluster.drop_log(0).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn killed_outgoing_process_is_an_outage_and_not_a_loss() {
+    let server = S3Server::start();
+    let mut cluster = with_segment_in(&server).await;
+
+    // The next step reads the segment back, and would write it again if it seemed to be missing.
+    let pause = cluster.pause_at(0, "archive-mark.after");
+    cluster.fill_segment(0).await;
+    pause.wait_reached().await;
+    kill_process(cluster.helper_pid(0, "outgoing").await, Signal::KILL).unwrap();
+    drop(pause);
+    wait_healthy(&cluster, 2 * SEGMENT).await;
+    assert!(metric_value(&cluster, 0, "tally_archive_rewrites_total") < 1.0);
+    verify_audit_logs(&cluster).await;
+
+    // Each request gets the credentials from the node again.
+    server.write_credentials("revoked");
+    cluster.fill_segment(0).await;
+    wait_for_fault(&cluster, "SignatureDoesNotMatch").await;
+
+    // The process dies in the middle of a read.
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    use_bucket(&cluster, &format!("http://{}", silent.local_addr().unwrap()), &server.credentials_file());
+    restart(&mut cluster, &[]).await;
+    let _unanswered = silent.accept().await.unwrap();
+    kill_process(cluster.helper_pid(0, "outgoing").await, Signal::KILL).unwrap();
+    wait_for_fault(&cluster, "the archive is unavailable: the outgoing process cannot use S3").await;
+    wait_all_connected(&cluster).await;
+    sign(&cluster.at(0), message_params("after the kill")).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn consent_to_a_new_archive_applies_to_one_s3_endpoint() {
+    let server = S3Server::start();
+    let empty = S3Server::start();
+    let mut cluster = with_segment_in(&server).await;
+    use_bucket(&cluster, &empty.endpoint(), &empty.credentials_file());
+    restart(&mut cluster, &[]).await;
+    let consent_to = |to: &S3Server| {
+        use_bucket(&cluster, &to.endpoint(), &to.credentials_file());
+        cluster.run_text(0, "tallyd --config node-1/node.toml --new-archive");
+    };
+
+    consent_to(&server);
+    cluster.wait_rounds(0, Task::Archive, 2).await;
+    let faults = cluster.archive_status(0).await.faults;
+    assert!(faults.iter().any(|fault| fault.contains("archive.txt was not found")), "{faults:?}");
+
+    consent_to(&empty);
+    wait_for_fault(&cluster, "entries 0 to 255 are damaged").await;
 }

@@ -5,6 +5,7 @@ use super::stock;
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 use tally_archive_s3::{Addressing, S3Config};
 use tempfile::TempDir;
@@ -70,6 +71,7 @@ impl S3Server {
             addressing: Addressing::Path,
             credentials_file: self.credentials_file(),
             ca_file: Some(self.dir.path().join("ca.pem")),
+            read_file: Arc::new(|path| Ok(std::fs::read(path).unwrap().into())),
             proxy: None,
             timeout: Duration::from_secs(60),
         }

@@ -2,7 +2,6 @@
 //! own name to a local or private address and reads the response as same-origin. Its requests carry that name in
 //! `Host`.
 
-use crate::node::Node;
 use http::Request;
 use http::uri::Authority;
 use std::net::IpAddr;
@@ -10,14 +9,6 @@ use std::net::IpAddr;
 /// The answer to requests that use another name.
 pub const UNKNOWN_HOST: &str =
     "the host name is not one of this node's: use its IP address, or add the name to `hosts` under [metrics]\n";
-
-/// The names of a node: its name and its address's host in the roster, and those that its configuration adds.
-pub fn allowed_names(node: &Node) -> Vec<String> {
-    let bundle = node.bundle();
-    let address = bundle.roster().node(node.name()).and_then(|own| Some(own.address.rsplit_once(':')?.0.to_owned()));
-    let configured = node.config.metrics.iter().flat_map(|metrics| metrics.hosts.clone());
-    configured.chain(address).chain([node.name().to_string()]).collect()
-}
 
 /// Whether a request names an IP address, `localhost` or one of `names`. A request without a host is also allowed,
 /// because browsers always send one.

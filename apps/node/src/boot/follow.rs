@@ -11,18 +11,21 @@ use super::{hsm, processors};
 use crate::blocking;
 use crate::config::{self, Config};
 use crate::lifecycle::{reload_requested, supervised};
-use crate::net::relay::relay;
+use crate::net::helper::{Helper, Port, Role};
 use crate::net::tls::Tls;
 use anyhow::Context as _;
 use futures_util::future::BoxFuture;
-use poller::JournalPoller;
+use poller::{JournalPoller, Owner};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
+use tally_channel::telemetry::RelayTo;
+use tally_net::relay::relay;
 use tally_ports::hsm::Hsm;
 use tally_replica::{Follower, Replica, ReplicaError};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 /// The retry interval for a database that is unreachable at startup.
@@ -83,20 +86,19 @@ pub async fn until_owner(
     // Bind before polling PostgreSQL, because a replica that cannot listen must not become the owner.
     let (grpc, direct) = (bind(config.listen).await?, bind_if(section.direct_listen).await?);
     let rpc = bind_if(config.rpc.as_ref().map(|rpc| rpc.listen)).await?;
-    let console = bind_if(config.console.as_ref().map(|console| console.listen)).await?;
-    let metrics = bind_if(config.metrics.as_ref().map(|metrics| metrics.listen)).await?;
+    let helper = Helper::new(Role::Relay, config);
+    let listen = |port, address| helper.listen(port, address).with_context(|| format!("cannot listen on {address}"));
+    let console = config.console.as_ref().map(|console| listen(Port::Console, console.listen)).transpose()?;
+    let metrics = config.metrics.as_ref().map(|metrics| listen(Port::Metrics, metrics.listen)).transpose()?;
     let (poller, mut owned) = JournalPoller::start(follower, own_listeners.grpc)?;
     let mut serving = JoinSet::new();
     serving.spawn(supervised("relay", relay(grpc, poller.owner(), |owner| Some(owner.as_ref()?.1.grpc.clone()))));
     rpc.map(|rpc| {
         serving.spawn(supervised("relay", relay(rpc, poller.owner(), |owner| owner.as_ref()?.1.rpc.clone())))
     });
-    console.map(|console| {
-        serving.spawn(supervised("relay", relay(console, poller.owner(), |owner| owner.as_ref()?.1.console.clone())))
-    });
-    metrics.map(|metrics| {
-        serving.spawn(supervised("relay", relay(metrics, poller.owner(), |owner| owner.as_ref()?.1.metrics.clone())))
-    });
+    if console.or(metrics).is_some() {
+        serving.spawn(supervised("relay process", announce_owner(helper.clone(), poller.owner())));
+    }
     let parts =
         direct::FollowerParts { config: config.clone(), replica: replica.clone(), hsm: hsm.clone(), tls: tls.clone() };
     direct.map(|direct| serving.spawn(supervised("direct address", direct::serve(direct, parts, poller.clone()))));
@@ -112,8 +114,24 @@ pub async fn until_owner(
     };
     // Release the listeners, because the node will bind the same addresses.
     serving.shutdown().await;
+    helper.stop().await;
     tracing::info!("this replica is the owner now");
     Ok(Some(WritableStore::for_owner(ownership, hsm)))
+}
+
+/// Tells the relay process where the owner listens, after each start of that process and each change of owner.
+async fn announce_owner(helper: Arc<Helper>, mut owner: watch::Receiver<Owner>) {
+    loop {
+        let channel = helper.connected().await;
+        let current = owner.borrow_and_update().clone();
+        let targets = current.map(|(_, to)| RelayTo { console: to.console, metrics: to.metrics });
+        // The call fails only if the process has ended or hangs. It is then replaced, which closes the channel.
+        let _failed = channel.call(targets.unwrap_or_default()).await;
+        tokio::select! {
+            Ok(()) = owner.changed() => {}
+            () = channel.closed() => {}
+        }
+    }
 }
 
 /// Opens the replica, retrying while the database is unreachable, rejects the login or lacks its standby. A failover

@@ -4,6 +4,7 @@
 //! announced in the log, and deleted. Every step can be repeated, so after a crash or a takeover the task continues
 //! from the store's marks. Nothing else in the node waits for this task.
 
+mod bucket;
 mod copy;
 mod recovery_key;
 mod removal;

@@ -150,7 +150,7 @@ impl Tls {
     ) -> std::io::Result<ExpiringStream<TlsStream<TcpStream>>> {
         let named = roster.node(peer).map_or(address, |node| &node.address);
         let (name, loaded) = (server_name(named).map_err(std::io::Error::other)?, self.loaded());
-        let addresses = crate::net::dns::resolve(address).await?;
+        let addresses = tally_net::dns::resolve(address).await?;
         let stream = dial::connect_first(addresses.into_iter(), |tcp| loaded.client.connect(name.clone(), tcp)).await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(|c| c.first());
         let remote = certificate.map_or_else(Caller::unknown, |c| Caller::from_certificate(c));

@@ -5,19 +5,13 @@
 
 use crate::config;
 use crate::config::TRACE;
-use anyhow::Context as _;
-use opentelemetry::KeyValue;
 use opentelemetry::propagation::{Extractor, Injector, TextMapPropagator as _};
 use opentelemetry::trace::TracerProvider as _;
-use opentelemetry_otlp::WithExportConfig as _;
-use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
-use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
+use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider, SpanExporter};
 use std::collections::HashMap;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::Duration;
-use tally_domain::NodeName;
 use tonic::Code;
 use tonic::metadata::{MetadataKey, MetadataMap};
 use tower::Service;
@@ -30,9 +24,6 @@ use tracing_subscriber::registry::LookupSpan;
 /// Target of this crate's other spans, which are exported beside those of [`TRACE`].
 const CRATE: &str = "tally_node";
 
-/// Longest wait for the collector to accept spans. After that they are dropped, and the node goes on.
-const EXPORT_TIMEOUT: Duration = Duration::from_secs(3);
-
 /// Longest name of a method in a span.
 const METHOD_MAX_BYTES: usize = 80;
 
@@ -44,28 +35,10 @@ const TRACESTATE: &str = "tracestate";
 pub struct Exporter(SdkTracerProvider);
 
 impl Exporter {
-    /// Makes the exporter, which connects with its first spans. Must be called within the runtime.
-    ///
-    /// # Errors
-    /// When the endpoint is not valid.
-    pub fn new(config: &config::Traces, node: &NodeName) -> anyhow::Result<Self> {
-        let exporter = opentelemetry_otlp::SpanExporter::builder()
-            .with_tonic()
-            .with_endpoint(&config.endpoint.0)
-            .with_timeout(EXPORT_TIMEOUT)
-            .build()
-            .context("cannot create the trace exporter")?;
-        let resource = Resource::builder_empty()
-            .with_service_name("tallyd")
-            .with_attribute(KeyValue::new("service.instance.id", node.to_string()))
-            .build();
+    /// Samples spans, and gives them to `destination` in batches.
+    pub(crate) fn new(config: &config::Traces, destination: impl SpanExporter + 'static) -> Self {
         let sampler = Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(config.sample_ratio.0)));
-        let provider = SdkTracerProvider::builder()
-            .with_batch_exporter(exporter)
-            .with_resource(resource)
-            .with_sampler(sampler)
-            .build();
-        Ok(Self(provider))
+        Self(SdkTracerProvider::builder().with_batch_exporter(destination).with_sampler(sampler).build())
     }
 
     /// The subscriber's layer that exports spans.

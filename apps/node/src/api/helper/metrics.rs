@@ -1,7 +1,4 @@
-//! Serves `GET /metrics` over plain HTTP to a collector beside the node. There is no authentication, so the operator
-//! must restrict access to the address.
-
-mod host;
+//! Renders the metrics page, which the console process serves.
 
 use crate::api::grpc;
 use crate::api::health::certificates::earliest_expiries;
@@ -9,34 +6,18 @@ use crate::api::health::{self, refresh};
 use crate::api::visibility::Visibility;
 use crate::features::shares::{KeyHealth, count_by_health};
 use crate::features::{archive, backup, sign};
-use crate::net::http::{ListenerLimits, WhenFull, accept, serve_connection};
 use crate::node::Node;
 use crate::telemetry::metrics::names;
-use axum::Router;
-use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::response::{IntoResponse as _, Response};
-use axum::routing::any;
-use http::{Method, StatusCode, header};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tally_channel::telemetry::{self, ReadMetrics};
 use tally_domain::health::{FindingKind, Severity};
 use tally_ports::hsm::HsmStatus;
 use tally_signer::presign::PoolLevel;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
-
-/// Normally there is one collector, or two during a changeover.
-const LIMITS: ListenerLimits =
-    ListenerLimits { connections_max: 8, when_full: WhenFull::CloseNew, error_pause: Duration::from_millis(50) };
-
-/// Maximum lifetime of a connection. It is closed after one response.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The HSM's state is read at most this often, however often collectors ask.
 const HSM_STATUS_AGE_MAX: Duration = Duration::from_secs(5);
-
-const OPENMETRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 struct MetricsPage {
     /// The names of all event sinks for which metrics have been exported.
@@ -47,30 +28,23 @@ struct MetricsPage {
     hsm_status: Mutex<Option<(Instant, Option<HsmStatus>)>>,
 }
 
-/// Answers collectors until the runtime ends.
-pub async fn serve(node: Arc<Node>, listener: TcpListener) {
-    let hosts = host::allowed_names(&node);
-    let page = Arc::new(MetricsPage { sinks: Default::default(), node, hosts, hsm_status: Mutex::default() });
+/// Serves the console process's call for the page.
+pub fn register(node: &Arc<Node>) {
+    let hosts = allowed_names(node);
+    let page = MetricsPage { sinks: Default::default(), node: node.clone(), hosts, hsm_status: Mutex::default() };
     page.init();
-    // `get` would also serve HEAD, and answer other methods with 405 instead of 404.
-    let router: Router = Router::new().route("/metrics", any(scrape)).with_state(page);
-    accept(listener, LIMITS, move |stream| connection(router.clone(), stream)).await;
+    node.helpers.console.handlers().on(&Arc::new(page), |page, _: ReadMetrics| async move {
+        page.update().await;
+        Ok(telemetry::MetricsPage { hosts: page.hosts.clone(), text: page.node.metrics.render() })
+    });
 }
 
-async fn connection(router: Router, stream: TcpStream) {
-    let serving = serve_connection("metrics", stream, router, CONNECTION_TIMEOUT, |http| http.keep_alive(false));
-    let _ = tokio::time::timeout(CONNECTION_TIMEOUT, serving).await;
-}
-
-async fn scrape(State(page): State<Arc<MetricsPage>>, request: Request) -> Response {
-    if request.method() != Method::GET {
-        return StatusCode::NOT_FOUND.into_response();
-    }
-    if !host::is_allowed(&request, &page.hosts) {
-        return (StatusCode::MISDIRECTED_REQUEST, Body::from(host::UNKNOWN_HOST)).into_response();
-    }
-    page.update().await;
-    ([(header::CONTENT_TYPE, OPENMETRICS_TYPE)], page.node.metrics.render()).into_response()
+/// The names of a node: its name and its address's host in the roster, and those that its configuration adds.
+fn allowed_names(node: &Node) -> Vec<String> {
+    let bundle = node.bundle();
+    let address = bundle.roster().node(node.name()).and_then(|own| Some(own.address.rsplit_once(':')?.0.to_owned()));
+    let configured = node.config.metrics.iter().flat_map(|metrics| metrics.hosts.clone());
+    configured.chain(address).chain([node.name().to_string()]).collect()
 }
 
 impl MetricsPage {

@@ -1,14 +1,13 @@
 //! Opens the archive: its storage, its key, and the copies of that key for the recipients.
 
 use super::ArchiveContext;
-use crate::config::archive::{Addressing, Bucket};
+use super::bucket::Bucket;
 use crate::config::{self, Config};
+use crate::net::helper::Helper;
 use crate::state::consent;
 use anyhow::Context as _;
 use std::sync::Arc;
-use std::time::Duration;
 use tally_archive::{Archive, ArchiveKey, Folder, Storage};
-use tally_archive_s3::{S3, S3Config};
 use tally_domain::secret::SecretBytes;
 use tally_ports::hsm::{HsmError, SealingKeyId};
 use tally_ports::store::ArchiveWrite;
@@ -23,7 +22,7 @@ const NEW_ARCHIVE: &str = "new archive";
 /// Checks the files and the directory that `[archive]` names. Makes no network call.
 pub fn check(config: &Config) -> Vec<anyhow::Result<()>> {
     let Some(settings) = &config.archive else { return Vec::new() };
-    let s3 = settings.s3.clone().map_or(Ok(()), |s3| bucket(s3)?.check_credentials().context("[archive.s3]"));
+    let s3 = settings.s3.clone().map_or(Ok(()), |s3| Bucket::new(Helper::outgoing(config), s3).check());
     vec![settings.read_recipients(config.mode).map(drop), settings.check_dir(config), s3]
 }
 
@@ -36,8 +35,11 @@ pub fn allow_new_archive(config: &Config) -> anyhow::Result<()> {
     consent::record(config, NEW_ARCHIVE, &consent_text(config))
 }
 
-/// The location, in a form that does not depend on the working directory.
+/// The location, in a form that does not depend on the working directory. Two services can have buckets of one name.
 fn consent_text(config: &Config) -> String {
+    if let Some(config::Archive { s3: Some(s3), .. }) = &config.archive {
+        return format!("{} at {}", location(config), s3.endpoint.trim().trim_end_matches('/'));
+    }
     let dir = config.archive.as_ref().and_then(|archive| archive.dir.as_ref()?.canonicalize().ok());
     dir.map_or_else(|| location(config), |dir| dir.display().to_string())
 }
@@ -51,37 +53,19 @@ pub(super) fn location(config: &Config) -> String {
     }
 }
 
-fn storage(settings: &config::Archive) -> anyhow::Result<Arc<dyn Storage>> {
+fn storage(ctx: &ArchiveContext) -> anyhow::Result<Arc<dyn Storage>> {
+    let settings = ctx.settings()?;
     match settings.s3.clone() {
-        Some(s3) => Ok(Arc::new(bucket(s3)?)),
+        Some(s3) => Ok(Arc::new(Bucket::new(ctx.helpers.outgoing.clone(), s3))),
         None => Ok(Arc::new(Folder::at(settings.dir.as_ref().context("[archive] has no `dir`")?))),
     }
-}
-
-fn bucket(s3: Bucket) -> anyhow::Result<S3> {
-    let bucket = S3::new(S3Config {
-        endpoint: s3.endpoint,
-        region: s3.region,
-        bucket: s3.bucket,
-        prefix: s3.prefix,
-        addressing: match s3.addressing {
-            Addressing::Path => tally_archive_s3::Addressing::Path,
-            Addressing::VirtualHost => tally_archive_s3::Addressing::VirtualHost,
-        },
-        credentials_file: s3.credentials_file,
-        ca_file: s3.ca,
-        proxy: s3.proxy,
-        timeout: Duration::from_millis(s3.timeout.ms),
-    });
-    bucket.context("[archive.s3]")
 }
 
 /// Hands the archive to the log's readers, unless they have it.
 pub(super) async fn open(ctx: &ArchiveContext) -> anyhow::Result<()> {
     if ctx.archive.get().is_err() {
         let key = key(ctx).await?;
-        let storage = crate::blocking::run(|| storage(ctx.settings()?))?;
-        ctx.archive.set(Archive::new(storage, &ctx.boot.cluster, ctx.name(), key));
+        ctx.archive.set(Archive::new(storage(ctx)?, &ctx.boot.cluster, ctx.name(), key));
     }
     Ok(())
 }
