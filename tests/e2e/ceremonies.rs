@@ -1,6 +1,7 @@
 //! Key ceremonies on a development cluster. The tests type the commands that `tally ceremony next` prints.
 
 use crate::harness::cluster::bundle_toml;
+use crate::harness::tpm::Tpm;
 use crate::harness::wait::wait_blocking;
 use crate::harness::{programs, stock};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
@@ -228,6 +229,8 @@ fn a_new_run_adopts_the_wallet_of_an_import_that_was_aborted_without_its_adminis
     desk.ok("tally ceremony sign c/run-practice exception-1 --key c/stage/operator-1.key --yes");
     assert!(desk.command("c/run-practice").contains("init adopt"));
 
+    let tpm = Tpm::start();
+    tpm.attach(&desk.0.path().join("c/node-1/node.toml"));
     desk.shorten_time_lock();
     let script = desk.json("tally ceremony check adopt/script.toml")["digest"].clone();
     desk.write("c/policy/ceremonies.toml", &format!("[[key]]\nname = 'practice'\nscript = {script}\n"));
@@ -237,6 +240,12 @@ fn a_new_run_adopts_the_wallet_of_an_import_that_was_aborted_without_its_adminis
     desk.open("c/adopt", "adopt/script.toml", "practice");
     desk.play("c/adopt", "");
     desk.verify("c/adopt", &["the key is adopted", "the key is imported"]);
+    let pins = tpm.pins(&desk.0.path().join("c/policy/roster.toml"));
+    let with_pins = format!("tally ceremony verify c/adopt {LOGS} --tpm-pins pins.toml");
+    desk.write("pins.toml", &pins);
+    desk.fails(&with_pins, "start 1 is not attested");
+    desk.write("pins.toml", &format!("{pins}first_start = 2"));
+    assert!(desk.ok(&with_pins).contains("node-1: 1 start(s) attested, 1 not checked"));
     desk.ok(&format!("tally ceremony print c/adopt {LOGS} --out record.html"));
     assert!(desk.read("record.html").contains("Adopted."));
     let state = desk.json("tally ceremony next c/adopt");

@@ -89,7 +89,12 @@ fn render(survey: &Survey<'_>, verbose: bool) -> CommandOutput {
         text.extend(health.and_then(|health| health.disk).filter(|_| verbose).map(disk_line));
         let program = response.as_ref().ok().and_then(|node| survey.programs.get(&node.node)).map(ToString::to_string);
         text.extend(program.as_ref().filter(|_| verbose).map(|digest| field("program", format!("SHA-256 {digest}"))));
-        nodes.push(merge(to_json(endpoint, response), json!({ "health": health, "program_sha256": program })));
+        let has_quote = response.as_ref().ok().map(|node| survey.quoted.contains(&node.node));
+        if has_quote == Some(true) {
+            text.push(field("TPM", "started with a quote, which only an audit checks"));
+        }
+        let more = json!({ "health": health, "program_sha256": program, "has_tpm_quote": has_quote });
+        nodes.push(merge(to_json(endpoint, response), more));
     }
     if is_skewed(local_offset_ms) {
         text.push(format!(

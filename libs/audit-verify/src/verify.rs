@@ -46,14 +46,14 @@ pub use finding::{
 };
 pub use omissions::{CLOCK_SLACK_MS, EXPORT_SLACK_MS};
 pub use prepare::{Prepared, Preparer, decode_entry};
-pub use report::{ApprovalLine, Counts, PermitLine, RefusalLine, Report, RetirementLine, Summary, Verified};
+pub use report::{ApprovalLine, Counts, PermitLine, RefusalLine, Report, RetirementLine, StartLine, Summary, Verified};
 pub use shape::{ENTRY_HEAD_BYTES, EntryHead, decoded_bytes};
 pub use state::{MemoryStorage, Row, STATE_VERSION, StateError, Storage};
 pub use trusted::{BundleRules, BundleSource, RosterRef, TrustedInputs};
 pub use verifier::{Coverage, Finished, Verifier};
 pub use warning::{Warning, WarningKind};
 
-use crate::merkle::{self, leaf_hash};
+use tally_audit::merkle::{self, leaf_hash};
 use tally_domain::NodeName;
 
 /// Maximum number of findings collected per log. Further findings would add nothing about a damaged log.
@@ -64,7 +64,7 @@ pub const FINDINGS_MAX: usize = 1_000;
 pub struct ExportedLog {
     /// The node that the log is claimed to belong to.
     pub node: NodeName,
-    /// All entries ([`crate::export::parse_entries`]).
+    /// All entries ([`tally_audit::export::parse_entries`]).
     pub entries: Vec<Vec<u8>>,
     /// The signed checkpoint.
     pub checkpoint: String,

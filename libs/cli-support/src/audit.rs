@@ -6,10 +6,12 @@
 pub mod export;
 mod export_records;
 mod progress;
+mod quotes;
 mod render;
 mod transcript;
 mod verify;
 
+pub use quotes::PinsArg;
 pub use render::{counts, refusal_line};
 pub use transcript::verify_transcript;
 pub use verify::{Verify, verify};
@@ -52,7 +54,7 @@ impl Audit {
         match self {
             Self::Export { out } => {
                 // An unusable profile is a failed export too.
-                tally_archive::export::begin_all(&out);
+                tally_archive_tools::export::begin_all(&out);
                 Ok(export::render(&export::export(&profile.client()?, &out).await?))
             }
             Self::Verify(verify) => verify.run(printer),

@@ -7,7 +7,7 @@ use tally_ceremony::file::Mode;
 use tally_ceremony::record::KeySummary;
 use tally_ceremony::verify::{Check, Status, check_entry, entry_lines};
 use tally_ceremony::{Report, Run, print};
-use tally_cli_support::audit::verify_transcript;
+use tally_cli_support::audit::{PinsArg, verify_transcript};
 use tally_cli_support::ceremony::{Folder, read_script};
 use tally_cli_support::disk;
 use tally_cli_support::output::{CommandOutput, UsageError, field};
@@ -31,6 +31,8 @@ pub struct Verify {
     /// Verify a rehearsal. Without this option, the records of a rehearsal fail.
     #[arg(long)]
     rehearsal: bool,
+    #[command(flatten)]
+    pins: PinsArg,
 }
 
 /// `tally ceremony print`
@@ -51,13 +53,15 @@ pub struct Print {
     /// Accept that the logs of nodes that hold no share of the key are missing.
     #[arg(long, requires = "logs")]
     partial: bool,
+    #[command(flatten)]
+    pins: PinsArg,
 }
 
 impl Verify {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         let folder = Folder::read(&self.dir).context("NOT VERIFIED")?;
         let mode = if self.rehearsal { Mode::Rehearsal } else { Mode::Real };
-        Ok(render(&folder.run, &verify_transcript(&folder, mode, &self.logs, &self.bundle, self.partial)?))
+        Ok(render(&folder.run, &verify_transcript(&folder, mode, &self.logs, &self.bundle, self.partial, &self.pins)?))
     }
 }
 
@@ -106,7 +110,8 @@ impl Print {
         let (html, verified) = if self.source.is_dir() {
             super::ensure_outside(&self.source, &self.out)?;
             let folder = Folder::read(&self.source)?;
-            let verify = |(logs, bundle)| verify_transcript(&folder, folder.run.mode, logs, bundle, self.partial);
+            let verify =
+                |(logs, bundle)| verify_transcript(&folder, folder.run.mode, logs, bundle, self.partial, &self.pins);
             let report = self.logs.as_deref().zip(self.bundle.as_deref()).map(verify).transpose()?;
             (print::record(&folder.run, report.as_ref()), report.map(|report| report.passed()))
         } else {

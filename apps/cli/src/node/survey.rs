@@ -2,7 +2,7 @@
 
 use super::health::{HealthReports, NodeResponse, findings};
 use futures_util::future::join_all;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use tally_cli_support::clock::now;
 use tally_client::{Client, NodeInfo, PeerInfo};
@@ -22,6 +22,8 @@ pub struct Survey<'a> {
     pub reports: HealthReports,
     /// The digest of each node's program, if the node has logged it.
     pub programs: BTreeMap<NodeName, Digest>,
+    /// The nodes that logged a TPM quote at their start.
+    pub quoted: BTreeSet<NodeName>,
     /// The offset of this machine's clock from most nodes' clocks.
     pub local_offset_ms: i64,
 }
@@ -49,6 +51,7 @@ impl<'a> Survey<'a> {
                 offsets.push(clock_offset(status.info.time, received_at));
                 survey.reports.extend(status.health.map(|health| (status.info.node.clone(), health)));
                 survey.programs.extend(status.program_sha256.map(|digest| (status.info.node.clone(), digest)));
+                survey.quoted.extend(status.has_tpm_quote.then(|| status.info.node.clone()));
                 status.info
             });
             survey.responses.push((endpoint, response));

@@ -33,15 +33,19 @@ pub fn check_config(file: &Path) -> Vec<String> {
     }));
     outcomes.extend(check_certificates(&config, bundle));
     outcomes.extend(check_hsms(&config));
+    if let Some(tpm) = &config.tpm {
+        let advice = "install tpm2-tools, or correct the path";
+        outcomes.push(check_file_exists("[tpm] `quote_program`", &tpm.quote_program, advice));
+    }
     outcomes.extend(crate::features::archive::check(&config));
     if let Some(recovery) = &config.recovery {
         outcomes.extend([recovery.read_key(config.mode).map(drop), recovery.check_backup_dir(&config)]);
     }
     outcomes.extend(config.rpc.as_ref().map(|rpc| check_rpc(&config, rpc, bundle)));
-    outcomes.extend(config.console.as_ref().map(crate::api::console::check));
+    outcomes.extend(config.console.as_ref().map(|section| crate::api::helper::console::check(&config, section)));
     outcomes
         .extend(config.store.as_ref().map(|section| Ok(super::store::settings(&config, section)?.database.check()?)));
-    outcomes.extend(config.sinks.iter().map(|sink| crate::features::events::check(sink, &config.name)));
+    outcomes.extend(crate::features::events::check(&config));
     outcomes.extend(config.processors.iter().map(|table| processors::read(table).map(drop)));
     outcomes.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect()
 }

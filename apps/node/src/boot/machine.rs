@@ -1,10 +1,13 @@
-//! Identifies the program and the HSM with which the node starts, for its `boot` entry.
+//! Identifies the program, the HSM and the machine with which the node starts, for its `boot` entry.
 
+use super::quote;
+use crate::config::Config;
 use anyhow::Context as _;
 use aws_lc_rs::digest::{Context, SHA256};
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use tally_audit::event::BootMachine;
+use tally_domain::dsse::Envelope;
 use tally_domain::{Digest, Edition};
 use tally_policy::Bundle;
 use tally_ports::hsm::Hsm;
@@ -16,12 +19,18 @@ const PROGRAM: &str = "/proc/self/exe";
 const BUFFER_BYTES: usize = 256 * 1024;
 
 /// Returns `None` under an edition whose nodes and auditors may be unable to read the description.
-pub async fn describe(bundle: &Bundle, hsm: &dyn Hsm) -> anyhow::Result<Option<BootMachine>> {
+pub async fn describe(
+    config: &Config,
+    bundle: &Bundle,
+    hsm: &dyn Hsm,
+    boot_cert: &Envelope,
+) -> anyhow::Result<Option<BootMachine>> {
     if bundle.edition() < Edition::Three {
         return Ok(None);
     }
     let program = tokio::task::spawn_blocking(program_digest).await??;
-    let machine = BootMachine { program, hsm_serial: hsm.status().await.serial };
+    let quote = quote::take(config, bundle.edition(), boot_cert).await;
+    let machine = BootMachine { program, hsm_serial: hsm.status().await.serial, quote };
     tracing::info!(program_sha256 = %machine.program, hsm_serial = machine.hsm_serial, "starting");
     Ok(Some(machine))
 }

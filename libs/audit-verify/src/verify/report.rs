@@ -7,15 +7,17 @@ use super::state::{List, StateError, Tag, codec};
 use super::walk::Walk;
 use super::warning::Warning;
 use std::rc::Rc;
+use tally_audit::event::BootQuote;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::key::end::RetirementState;
 use tally_domain::roster::Roster;
-use tally_domain::{Approval, Digest, KeyName, NodeName, Reason, RequestId, Tenant, UnixMillis};
+use tally_domain::{Approval, Digest, Incarnation, KeyName, NodeName, Reason, RequestId, Tenant, UnixMillis};
 
 pub(super) const PERMITS: List<MachineId, PermitLine> = List::new(Tag::PermitLines);
 pub(super) const REFUSALS: List<MachineId, RefusalLine> = List::new(Tag::RefusalLines);
 pub(super) const APPROVALS: List<MachineId, ApprovalLine> = List::new(Tag::ApprovalLines);
 pub(super) const RETIREMENTS: List<MachineId, RetirementLine> = List::new(Tag::RetirementLines);
+pub(super) const STARTS: List<MachineId, StartLine> = List::new(Tag::StartLines);
 pub(super) const WARNINGS: List<MachineId, Warning> = List::new(Tag::Warnings);
 
 /// The totals of one log.
@@ -98,6 +100,11 @@ impl<'a> Verified<'a> {
     /// The retirements and destructions of keys.
     pub fn retirements(&self, log: &Summary) -> impl Iterator<Item = RetirementLine> {
         RETIREMENTS.items(&self.cx.db, log.id)
+    }
+
+    /// The starts of the node.
+    pub fn starts(&self, log: &Summary) -> impl Iterator<Item = StartLine> {
+        STARTS.items(&self.cx.db, log.id)
     }
 
     /// The warnings about the log itself, followed by those from its comparison with other logs.
@@ -219,6 +226,19 @@ pub struct RetirementLine {
     pub request_id: RequestId,
 }
 
+/// One start of a node. The state keeps its quote unchecked, so that a resumed audit can have other pins.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StartLine {
+    /// Index of the audit log entry.
+    pub entry_index: u64,
+    /// The number of the start.
+    pub incarnation: Incarnation,
+    /// The digest of the boot certificate, which a quote must have as its nonce.
+    pub nonce: Digest,
+    /// The result of the node's quote command, if it has one.
+    pub quote: Option<BootQuote>,
+}
+
 /// One refused request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RefusalLine {
@@ -250,3 +270,4 @@ codec!(struct PermitLine { entry_index, tenant, request_id, rule, summary, attes
 codec!(struct RefusalLine { entry_index, tenant, request_id, reason, rule, condition, summary });
 codec!(struct ApprovalLine { approval, key, reason });
 codec!(struct RetirementLine { entry_index, time, key, state, request_id });
+codec!(struct StartLine { entry_index, incarnation, nonce, quote });

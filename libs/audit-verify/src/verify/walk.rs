@@ -31,16 +31,16 @@ use super::finding::{Finding, Problem};
 use super::ledger::{Completion, Position, Questions, RequestKey};
 use super::machines::{Machine, MachineId};
 use super::prepare::{Opened, Prepared, decode_entry};
-use super::report::{Counts, WARNINGS};
+use super::report::{Counts, STARTS, StartLine, WARNINGS};
 use super::state::{Field, Table, Tag, codec};
 use super::trusted::RosterRef;
 use super::warning::{Warning, WarningKind};
-use crate::checkpoint::{self, Checkpoint};
-use crate::event::{Event, EventBody};
-use crate::merkle::Frontier;
 use std::rc::Rc;
+use tally_audit::checkpoint::{self, Checkpoint};
+use tally_audit::event::{Event, EventBody};
+use tally_audit::merkle::Frontier;
 use tally_domain::boot::BootCert;
-use tally_domain::dsse::{Envelope, VerifyingKey};
+use tally_domain::dsse::{Envelope, VerifyingKey, content_digest};
 use tally_domain::{ApproverName, Digest, Incarnation, NodeName, UnixMillis};
 
 /// Tolerance for out-of-order timestamps. An entry is timestamped when its write batch is built, but ordered by when
@@ -203,8 +203,15 @@ impl<'a> Walk<'a> {
         if event.node != self.machine.node {
             return self.add_finding(Problem::OtherNode { claimed: event.node });
         }
-        if let EventBody::Boot { boot_cert, .. } = &event.body {
+        if let EventBody::Boot { boot_cert, machine, .. } = &event.body {
             self.check_boot(boot_cert, &event);
+            let start = StartLine {
+                entry_index: self.size(),
+                incarnation: event.incarnation,
+                nonce: content_digest(boot_cert),
+                quote: machine.as_ref().and_then(|machine| machine.quote.clone()),
+            };
+            STARTS.push(&self.cx.db, &self.id, &start);
         } else if self.state.incarnation != Some(event.incarnation) {
             self.add_finding(Problem::NotBooted { claimed: event.incarnation });
         } else if event.time.plus(TIMESTAMP_REORDER_MS) < self.state.time {

@@ -2,6 +2,7 @@
 
 use super::export_records::{self, with_conflicts};
 use super::progress::AuditProgress;
+use super::quotes::{PinsArg, Quotes};
 use super::verify::{classify, load_trusted, open_logs};
 use crate::bundle::read;
 use crate::ceremony::Folder;
@@ -10,7 +11,7 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 use tally_audit::event::ENTRY_MAX_BYTES;
-use tally_audit::verify::{Coverage, EXPORT_SLACK_MS};
+use tally_audit_verify::verify::{Coverage, EXPORT_SLACK_MS, Summary};
 use tally_auditor::{Audit, LogFile, ScannedLogs};
 use tally_ceremony::evidence::Evidence;
 use tally_ceremony::file::Mode;
@@ -37,26 +38,42 @@ pub fn verify_transcript(
     dir: &Path,
     bundle: &Path,
     is_partial: bool,
+    pins: &PinsArg,
 ) -> anyhow::Result<Report> {
+    let pins = pins.read()?;
     let (progress, files) = (AuditProgress::new(), open_logs(dir)?);
     let sources = sources(&files);
     let records = export_records::read(&files)?;
     let audit = Audit::new(load_trusted(bundle)?, None, &progress).map_err(classify)?;
     let scanned = tally_auditor::scan(files, &progress).map_err(classify)?;
     let coverage = if is_partial { Coverage::Partial } else { Coverage::All };
-    let findings = audit.run(&scanned, coverage, EXPORT_SLACK_MS, |outcome| with_conflicts(outcome, &records).err());
-    progress.clear();
-    let Some(findings) = findings.map_err(classify)? else {
-        let mut report = AuditedLogs { scanned: &scanned, sources: &sources, bundle }.verify(folder, mode)?;
-        for ((node, _), record) in sources.iter().zip(&records) {
-            if let Some(warning) = export_records::warning(record) {
-                report.add("logs", Status::Note, format!("log of {node}: {warning}"));
-            }
-        }
-        return Ok(report);
+    // Later starts say nothing about the ceremony. A log without a checkpoint in the closing record is checked whole.
+    let size_at_closing = |log: &Summary| {
+        let mut heads = folder.run.closing.iter().flat_map(|closing| &closing.body.checkpoints);
+        heads.find(|head| head.node == log.node).map_or(log.entries, |head| head.size)
     };
-    let mut report = Report::default();
-    findings.into_iter().for_each(|finding| report.add("logs", Status::Failed, finding));
+    let outcome = audit.run(&scanned, coverage, EXPORT_SLACK_MS, |outcome| {
+        let outcome = with_conflicts(outcome, &records);
+        outcome.map(|verified| pins.map(|pins| Quotes::check(&pins, &verified, coverage, size_at_closing)))
+    });
+    progress.clear();
+    let quotes = match outcome.map_err(classify)? {
+        Ok(quotes) => quotes.transpose()?,
+        Err(findings) => {
+            let mut report = Report::default();
+            findings.into_iter().for_each(|finding| report.add("logs", Status::Failed, finding));
+            return Ok(report);
+        }
+    };
+    let mut report = AuditedLogs { scanned: &scanned, sources: &sources, bundle }.verify(folder, mode)?;
+    for ((node, _), record) in sources.iter().zip(&records) {
+        if let Some(warning) = export_records::warning(record) {
+            report.add("logs", Status::Note, format!("log of {node}: {warning}"));
+        }
+    }
+    if let Some(quotes) = quotes {
+        quotes.add_to(&mut report);
+    }
     Ok(report)
 }
 

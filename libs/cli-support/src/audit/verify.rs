@@ -2,6 +2,7 @@
 
 use super::export_records::{self, with_conflicts};
 use super::progress::AuditProgress;
+use super::quotes::{PinsArg, Quotes};
 use super::render;
 use super::transcript::{self, AuditedLogs};
 use crate::bundle::read;
@@ -13,10 +14,10 @@ use anyhow::Context as _;
 use serde_json::json;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
-use tally_archive::export::{ExportRecord, UNFINISHED_FILE};
+use tally_archive_tools::export::{ExportRecord, UNFINISHED_FILE};
 use tally_audit::export::{CHECKPOINT_FILE, ENTRIES_FILE};
 use tally_audit::note::NOTE_MAX_BYTES;
-use tally_audit::verify::{Coverage, EXPORT_SLACK_MS, Summary, Verified, WarningKind};
+use tally_audit_verify::verify::{Coverage, EXPORT_SLACK_MS, Summary, Verified, WarningKind};
 use tally_auditor::{Audit, AuditError, LogFile, Outcome, TrustedBundle};
 use tally_client::Exit;
 use tally_domain::NodeName;
@@ -69,6 +70,8 @@ pub struct Verify {
     #[arg(long = "transcript", value_name = "DIR")]
     transcripts: Vec<PathBuf>,
     #[command(flatten)]
+    pins: PinsArg,
+    #[command(flatten)]
     witness: WitnessArgs,
 }
 
@@ -82,6 +85,7 @@ impl Verify {
 
     fn run_with(&self, out: Printer, progress: &AuditProgress) -> anyhow::Result<CommandOutput> {
         let (root, witness_check) = (self.root.as_deref().map(parse_root).transpose()?, self.witness.prepare()?);
+        let pins = self.pins.read()?;
         let (trusted, files) = (load_trusted(&self.bundle)?, open_logs(&self.dir)?);
         let directories: Vec<_> = files.iter().filter_map(|log| log.path.parent()).map(Path::to_owned).collect();
         let folders = self.transcripts.iter().map(|dir| Folder::read(dir)).collect::<anyhow::Result<Vec<_>>>()?;
@@ -110,8 +114,11 @@ impl Verify {
             };
             let audited = AuditedLogs { scanned: &logs, sources: &sources, bundle: &self.bundle };
             let findings = folders.iter().map(|folder| audited.check_against_entry(folder));
-            match findings.collect::<anyhow::Result<Vec<_>>>()?.concat().as_slice() {
-                [] => self.report(out, &verified, &records, directories, witness_check),
+            let mut findings = findings.collect::<anyhow::Result<Vec<_>>>()?.concat();
+            let quotes = pins.map(|pins| Quotes::check(&pins, &verified, coverage, |log| log.entries)).transpose()?;
+            findings.extend(quotes.iter().flat_map(|quotes| quotes.findings.clone()));
+            match findings.as_slice() {
+                [] => self.report(out, &verified, &records, directories, witness_check, quotes),
                 findings => Ok(render::findings(findings)),
             }
         });
@@ -126,6 +133,7 @@ impl Verify {
         records: &[ExportRecord],
         directories: Vec<PathBuf>,
         witness_check: Option<WitnessCheck>,
+        quotes: Option<Quotes>,
     ) -> anyhow::Result<CommandOutput> {
         let mut ending = CommandOutput::success("", json!({}));
         if let Some(check) = witness_check {
@@ -135,6 +143,9 @@ impl Verify {
                 Ok(part) => ending = ending.with_part("witnessing", part),
                 Err(findings) => return Ok(render::findings(&findings)),
             }
+        }
+        if let Some(quotes) = quotes {
+            ending = ending.with_part("tpm_quotes", quotes.output());
         }
         if self.root.is_some() {
             ending = ending.append_if_success("the root hash in the report matches the audit log");

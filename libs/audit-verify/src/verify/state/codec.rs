@@ -3,9 +3,9 @@
 //! No encoding is a prefix of another of the same type, and numbers, names and tuples sort in the order of their
 //! values. Range scans depend on both properties, which protobuf and postcard do not have.
 
-use crate::event::LoggedSignature;
-use crate::merkle::Frontier;
 use prost::Message as _;
+use tally_audit::event::{BootQuote, LoggedSignature};
+use tally_audit::merkle::Frontier;
 use tally_domain::activation::BundleName;
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::Envelope;
@@ -240,6 +240,14 @@ codec!(
     LoggedSignature as (DerivationPath, Blob, Blob, Blob),
     |s| (s.path.clone(), Blob(s.signature.clone()), Blob(s.public_key.clone()), Blob(s.to_sign.clone())),
     |(path, Blob(signature), Blob(public_key), Blob(to_sign))| Some(Self { path, signature, public_key, to_sign })
+);
+codec!(
+    BootQuote as (Option<Blob>, Option<String>),
+    |quote| match quote {
+        Self::Output(output) => (Some(Blob(output.clone())), None),
+        Self::Failure(cause) => (None, Some(cause.clone())),
+    },
+    |(output, cause)| output.map(|blob| Self::Output(blob.0)).or(cause.map(Self::Failure))
 );
 codec!(struct Attempt { 0 });
 codec!(struct Digest { 0 });
