@@ -71,6 +71,7 @@ pub(crate) const PARTS: &[Part] = &[
     Part { name: "administration/restores", minutes: 20, run: restores },
     Part { name: "payments", minutes: 18, run: payments },
     Part { name: "restrictive", minutes: 16, run: restrictive },
+    Part { name: "reproducible", minutes: 150, run: reproducible },
     Part { name: "speed", minutes: 150, run: speed::run },
 ];
 
@@ -192,6 +193,10 @@ fn fuzz_part(root: &Path, index: usize) -> anyhow::Result<()> {
     fuzz::run(root, &targets, FUZZ_TIME_PER_TARGET)
 }
 
+fn reproducible(root: &Path) -> anyhow::Result<()> {
+    run_step(root, "two builds", Command::new("python3").arg(root.join("deploy/reproduce.py")))
+}
+
 fn mutants(root: &Path) -> anyhow::Result<()> {
     let mut script = Command::new(root.join("xtask/scripts/mutants"));
     run_step(root, "mutants", script.arg(Tool::MUTANTS.install(root)?))
@@ -202,7 +207,8 @@ fn mutants(root: &Path) -> anyhow::Result<()> {
 fn constant_time(root: &Path) -> anyhow::Result<()> {
     let mut build = Command::new("cargo");
     build.args(["build", "--locked", "--release", "--bin", "constant-time"]);
-    for package in ["tally-constant-time", "tallyd", "hsmd", "tally", "tally-collect", "tally-recover"] {
+    for package in ["tally-constant-time", "tallyd", "hsmd", "tally-helper", "tally", "tally-collect", "tally-recover"]
+    {
         build.args(["--package", package]);
     }
     run_step(root, "release build", build.env("CARGO_PROFILE_RELEASE_DEBUG", "line-tables-only"))?;

@@ -3,7 +3,9 @@
 import copy
 import os
 import re
+import runpy
 import subprocess
+import sys
 import tempfile
 import tomllib
 import unittest
@@ -87,6 +89,50 @@ class Package(unittest.TestCase):
     def test_unit_has_no_start_limit(self) -> None:
         unit = (ROOT / "deploy/systemd/tallyd.service").read_text()
         self.assertEqual(re.findall("^StartLimit.*", unit, re.MULTILINE), ["StartLimitIntervalSec=0"])
+
+    def test_admin_command_prefers_a_sealed_secret_and_stops_if_it_stays_sealed(self) -> None:
+        script = (ROOT / "deploy/systemd/tallyd-admin").read_text().replace("/etc/tigertally/", "").replace("/run/", "")
+        script = f"echo plain | tee pin > node.key; touch pin.cred\n{script}"
+        stubs = {"id": "echo 0", "find": "", "chown": "", "rm": "", "setpriv": "cat $CREDENTIALS_DIRECTORY/*"}
+        lines = shell(script, stubs | {"systemd-creds": "echo $1 $2 $3 > $4"})
+        self.assertEqual(lines, ["decrypt --name=tally.pin pin.cred", "plain"])
+        with self.assertRaises(subprocess.CalledProcessError):
+            shell(script, stubs | {"systemd-creds": "exit 1"})
+
+
+class Reproducibility(unittest.TestCase):
+    def test_base_image_is_pinned(self) -> None:
+        self.assertRegex((ROOT / "deploy/container/Containerfile").read_text(), r"\nARG BASE=\S+@sha256:[0-9a-f]{64}\n")
+
+    def test_only_the_recorded_compilers_build(self) -> None:
+        package = str(ROOT / "deploy/package.py")
+        recorded = runpy.run_path(package)
+        rustc = f"echo rustc {recorded['RUSTC_VERSION']}"
+        stubs = {"rustc": rustc, "cc": f"echo cc {recorded['GCC_VERSION']}", "git": "", "cargo": "echo builds; exit 1"}
+        for other, expected in (
+            ({}, "builds"),
+            ({"rustc": f"{rustc}-nightly"}, "packages are built with rustc"),
+            ({"cc": "echo cc 4.9.2"}, "packages are built with cc"),
+        ):
+            self.assertIn(expected, shell('"$@" 2>&1 || true', stubs | other, sys.executable, package)[0])
+
+    def test_comparison_finds_empty_builds_a_missing_file_and_a_changed_byte(self) -> None:
+        compare = runpy.run_path(str(ROOT / "deploy/reproduce.py"))["compare"]
+        for first, second, expected in (
+            ({}, {}, "no files"),
+            ({"a": "1"}, {"a": "1", "b": "2"}, "differ in b$"),
+            ({"a": "1", "b": "2"}, {"a": "1", "b": "3"}, "differ in b$"),
+            ({"a": "1"}, {"a": "1"}, None),
+        ):
+            with tempfile.TemporaryDirectory() as one, tempfile.TemporaryDirectory() as two:
+                for folder, files in ((one, first), (two, second)):
+                    for name, text in files.items():
+                        Path(folder, name).write_text(text)
+                        os.utime(Path(folder, name), (0, 0))
+                if expected:
+                    self.assertRaisesRegex(SystemExit, expected, compare, Path(one), Path(two))
+                else:
+                    compare(Path(one), Path(two))
 
 
 if __name__ == "__main__":
