@@ -31,7 +31,9 @@ pub enum FaultClass {
 /// An error with its class.
 #[derive(Debug)]
 pub struct Fault {
+    /// Determines how the adapter reacts.
     pub class: FaultClass,
+    /// The error for the caller.
     pub error: HsmError,
 }
 

@@ -123,7 +123,7 @@ impl Pkcs11Hsm {
     pub fn shutdown(self) {}
 
     /// How many workers hang in a call into the module, and how many workers there should be.
-    pub(crate) fn hung_and_total_workers(&self) -> (usize, usize) {
+    pub fn hung_and_total_workers(&self) -> (usize, usize) {
         (self.pool.work_queue().hung_workers(), self.pool.work_queue().workers())
     }
 

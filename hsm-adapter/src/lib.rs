@@ -24,8 +24,8 @@
 //! come from a counter (`iv`).
 //!
 //! A module should run in its own process, `hsmd`. [`RemoteHsm`] implements the port on the node's side (`remote`).
-//! [`serve()`] is the process's main loop around a [`Pkcs11Hsm`], and `wire` is the protocol between the two. A process
-//! that crashes, hangs or is stopped is killed and replaced. [`doctor`] examines an HSM before a node uses it.
+//! `bin/hsmd` has the process's main loop around a [`Pkcs11Hsm`], and `wire` is the protocol between the two. A process
+//! that crashes, hangs or is stopped is killed and replaced. `hsmd doctor` examines an HSM before a node uses it.
 //!
 //! Observed quirks of the modules:
 //!
@@ -55,6 +55,7 @@ mod gate;
 mod gcm;
 mod health;
 mod hsm;
+pub mod internals;
 mod iv;
 mod keys;
 pub mod log_queue;
@@ -72,10 +73,10 @@ mod raw_mechanism;
 mod remote;
 mod schemes;
 mod selftest;
-mod serve;
 mod softhsm_lock;
 mod spy;
 mod templates;
+#[allow(missing_docs, reason = "the messages mirror the HSM port, which describes each operation")]
 mod wire;
 mod worker_session;
 
@@ -90,7 +91,6 @@ pub use pairing::provision_pair;
 pub use pin::{PinSource, read_pin_file};
 pub use profile::Profile;
 pub use remote::{RemoteConfig, RemoteHsm, hsmd_path, provision_pair_remote, provision_remote};
-pub use serve::serve;
 
 /// The threads that call the PKCS#11 module. If one panics, its operation fails and a new thread takes the next one.
 pub const REPLACED_THREADS: [&str; 2] = ["tally-hsm", "tally-hsm-connect"];

@@ -30,11 +30,15 @@ static STARTING_MODULE: Mutex<Option<PathBuf>> = Mutex::new(None);
 
 /// A loaded module.
 pub struct Module {
+    /// The module's functions.
     pub context: Pkcs11,
+    /// The library file.
     pub path: PathBuf,
+    /// Must be entered before a call into the module.
     pub gate: Gate,
     /// Locked around the calls in which SoftHSM reads or writes its token file.
     pub directory: TokenDirectory,
+    /// The process that loaded the module.
     pub creator_process: CreatorProcess,
     /// The PKCS#11 version that the module reports.
     pub pkcs11_version: String,

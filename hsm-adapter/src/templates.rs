@@ -46,7 +46,7 @@ impl Templates {
     }
 
     /// The refused attributes, by their names in the standard.
-    pub(crate) fn rejected_attributes(self) -> String {
+    pub fn rejected_attributes(self) -> String {
         let all = [
             (self.public_objects, "CKA_PRIVATE = false"),
             (self.sign_recover, "CKA_SIGN_RECOVER"),

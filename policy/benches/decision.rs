@@ -19,9 +19,10 @@ use tally_domain::{
     PayloadKind, Purpose, RequestId, Scheme, Tenant, UnixMillis,
 };
 use tally_policy::{
-    ApprovalTarget, Approvals, Bundle, Decision, DecisionRequest, EXAMPLE, Files, PolicyAction, approval_text, charges,
+    ApprovalTarget, Approvals, Bundle, Decision, DecisionRequest, Files, PolicyAction, approval_text, charges,
     decide_approved,
 };
+use tally_policy_tools::EXAMPLE;
 
 const RULES: usize = 100;
 const ENTRIES: usize = 10_000;

@@ -7,9 +7,8 @@ use crate::bundle::rules::{Effect, Rule};
 use crate::bundle::{Bundle, RiskProvider};
 use cedar_policy::{Context, Request, RestrictedExpression};
 use std::collections::BTreeMap;
-use std::fmt;
 use tally_domain::source::{Attestation, is_signed_by};
-use tally_domain::{Intent, ModelName, RiskProviderName, UnixMillis};
+use tally_domain::{Coded, Intent, ModelName, RiskProviderName, UnixMillis};
 
 /// The attestations that accompany a request.
 #[derive(Debug, Clone, Copy)]
@@ -23,7 +22,7 @@ pub enum Attestations<'a> {
 }
 
 /// Why rules cannot read a risk provider's attestation.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum InvalidAttestation {
     /// The request has no attestation from this provider.
     #[error("the request has none")]
@@ -49,7 +48,8 @@ pub enum InvalidAttestation {
 }
 
 /// An attestation that a rule reads, but that is missing or invalid.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
+#[error("a statement of source `{provider}` is needed: {why}")]
 pub struct MissingAttestation {
     /// The rule.
     pub rule: String,
@@ -57,12 +57,6 @@ pub struct MissingAttestation {
     pub provider: RiskProviderName,
     /// Why its attestation cannot be used.
     pub why: InvalidAttestation,
-}
-
-impl fmt::Display for MissingAttestation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a statement of source `{}` is needed: {}", self.provider, self.why)
-    }
 }
 
 /// For each of a bundle's risk providers, its valid attestation or the reason that there is none.

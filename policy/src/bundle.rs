@@ -30,34 +30,37 @@ mod routes;
 pub(crate) mod rules;
 mod signed;
 mod size;
+pub(crate) mod tables;
 pub(crate) mod vocabulary;
 mod wallets;
 mod warnings;
 
 pub(crate) use abi::{ArgType, Value};
-pub(crate) use address::{
-    address_in, address_problem, any_address, has_bad_checksum, network_in, read_any as read_address,
-};
+pub(crate) use address::{address_in, address_problem, any_address, has_bad_checksum};
+pub use address::{network_in, read_any as read_address};
 pub(crate) use assets::{Asset, AssetAmount, Assets};
-pub(crate) use batches::{BatchReading, KIND_FORM};
-pub(crate) use contracts::{CALLS, Call, Contracts, is_call};
-pub(crate) use durations::{DAY_MS, HOUR_MS, milliseconds};
+pub(crate) use batches::BatchReading;
+pub use batches::KIND_FORM;
+pub use contracts::{CALLS, is_call};
+pub(crate) use contracts::{Call, Contracts};
+pub use durations::milliseconds;
+pub(crate) use durations::{DAY_MS, HOUR_MS};
 pub(crate) use groups::{Approver, Groups};
 pub(crate) use keys::KeyNames;
-pub(crate) use limits::{Cap, GroupBy, Limit, Scope, exact_units, numbers as limit_numbers};
-pub(crate) use lists::{ACCOUNT_FORM, ListEntry, Lists, iban, line_entry};
+pub use limits::{Cap, Limit, exact_units, numbers as limit_numbers};
+pub(crate) use limits::{GroupBy, Scope};
+pub use lists::{ACCOUNT_FORM, ListEntry, line_entry};
+pub(crate) use lists::{Lists, PayeeNames, iban};
 pub(crate) use networks::{KeyNetwork, Networks, RENT_PER_BYTE_DEFAULT};
-pub(crate) use parse::{
-    NAME_FORM, Source, confusable_character, confusable_in_line, is_invisible, text as file_text, toml as read_toml,
-    valid_name,
-};
+pub use parse::{NAME_FORM, Source, text as file_text, toml as read_toml, valid_name};
+pub(crate) use parse::{confusable_character, confusable_in_line, is_invisible};
 pub(crate) use quorums::{missing, parse as parse_quorums};
 pub(crate) use recipients::Recipients;
 pub(crate) use risk_providers::{RiskProvider, RiskProviders};
 pub(crate) use routes::Routes;
 pub use wallets::DeclaredPaths;
 pub(crate) use wallets::{KeyPaths, PathRole, Wallets};
-pub(crate) use warnings::Warnings;
+pub use warnings::{WARNINGS_MAX, Warnings};
 
 pub use admins::Admins;
 pub use ceremonies::{Ceremony, CeremonyState, ClosedCeremony};
@@ -69,7 +72,7 @@ pub use header::{
 pub use limits::{LIMITS_MAX, LimitDecimals};
 pub use quorums::{APPROVALS_MAX, Quorum};
 pub use recipients::Recipient;
-pub use roster::{earlier_entry, read_roster, with_nodes, with_nodes_and_voting};
+pub use roster::{NodeToml, RosterToml, read_roster};
 pub use signed::{SignedBundle, Trust};
 pub use size::{BUNDLE_MAX_BYTES, check_bundle_size, signed_bundle_max_bytes};
 
@@ -94,19 +97,29 @@ pub type Files = BTreeMap<String, Vec<u8>>;
 /// anyone can review.
 pub const FILES_MAX: usize = 256;
 
-pub(crate) const POLICY: &str = "policy.cedar";
-pub(crate) const ASSETS: &str = "assets.toml";
-pub(crate) const ROSTER: &str = "roster.toml";
-pub(crate) const BUNDLE: &str = "bundle.toml";
-pub(crate) const LIMITS: &str = "limits.toml";
-pub(crate) const GROUPS: &str = "groups.toml";
+/// The file of rules.
+pub const POLICY: &str = "policy.cedar";
+/// The file of assets.
+pub const ASSETS: &str = "assets.toml";
+/// The file of nodes, clients and admins.
+pub const ROSTER: &str = "roster.toml";
+/// The file of the bundle's own settings.
+pub const BUNDLE: &str = "bundle.toml";
+/// The file of velocity limits.
+pub const LIMITS: &str = "limits.toml";
+/// The file of approvers and their groups.
+pub const GROUPS: &str = "groups.toml";
 pub(crate) const CONTRACTS: &str = "contracts.toml";
-pub(crate) const NETWORKS: &str = "networks.toml";
-pub(crate) const WALLETS: &str = "wallets.toml";
+/// The file of the keys' networks.
+pub const NETWORKS: &str = "networks.toml";
+/// The file of the keys' own addresses.
+pub const WALLETS: &str = "wallets.toml";
 pub(crate) const SOURCES: &str = "sources.toml";
-pub(crate) const CONSOLE: &str = "console.toml";
+/// The file of console settings.
+pub const CONSOLE: &str = "console.toml";
 pub(crate) const ROUTES: &str = "routes.toml";
-pub(crate) const CEREMONIES: &str = "ceremonies.toml";
+/// The file of key ceremonies.
+pub const CEREMONIES: &str = "ceremonies.toml";
 pub(crate) const RECIPIENTS: &str = "recipients.toml";
 
 /// A policy bundle, loaded and checked.
@@ -323,6 +336,6 @@ impl Bundle {
 }
 
 /// The name of the test case file at this path, if it is one.
-pub(crate) fn case_file_name(path: &str) -> Option<String> {
+pub fn case_file_name(path: &str) -> Option<String> {
     valid_name(path.strip_prefix("tests/")?.strip_suffix(".case.toml")?)
 }

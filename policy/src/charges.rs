@@ -14,7 +14,7 @@ use tally_domain::facts::{Allowance, Amount, Authorization, Facts, SpendFacts, S
 use tally_domain::limit::NamedBucket;
 use tally_domain::reservation::{authorized_payment, buckets_max, permit_nonce, spent_coin};
 use tally_domain::token::ForwardFacts;
-use tally_domain::{Account, BucketId, Charge, Digest, Edition, LimitId};
+use tally_domain::{Account, BucketId, Charge, Digest, Edition, LimitId, Text, coded};
 
 /// Why a limit can never allow a request, regardless of its remaining budget.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -117,14 +117,14 @@ pub(crate) fn charges_or_bucket(
 
 /// Says which payments count against a bucket of a limit per payee, as `to ADDRESS`, so that a client can take them out
 /// of a batch. Returns `None` if that is the request's only bucket of the limit.
-pub fn payments_in_bucket(bundle: &Bundle, request: &DecisionRequest<'_>, bucket: BucketId) -> Option<String> {
+pub fn payments_in_bucket(bundle: &Bundle, request: &DecisionRequest<'_>, bucket: BucketId) -> Option<Text> {
     let all = buckets(bundle, request);
     let named = all.iter().find(|named| named.bucket == bucket)?;
     let (_, payee) = named.by.iter().find(|(field, _)| field == GroupBy::To.as_str())?;
     // A bank account without an IBAN may be a card number, which must stay out of errors.
     let is_address = crate::bundle::any_address(payee).is_some();
     let has_others = all.iter().any(|other| other.limit == named.limit && other.bucket != bucket);
-    (is_address && has_others).then(|| format!("to {payee}"))
+    (is_address && has_others).then(|| coded!("denial.payee", "to {payee}"))
 }
 
 /// Returns how many of a request's payees fit into `max` limit buckets, if each needs as many as the one that needs most.

@@ -14,7 +14,6 @@
 //!
 //! A *view* grants a group of console users read access to requests or screens.
 
-mod audience;
 mod cards;
 mod ceremonies;
 mod clients;
@@ -23,32 +22,34 @@ mod engine_check;
 mod limits;
 mod lists;
 mod nodes;
-mod payees;
+pub(crate) mod payees;
 mod people;
 mod protective_rights;
 mod rules;
 pub(crate) mod static_match;
 mod step;
 
-pub(crate) use limits::restarts;
-pub(crate) use lists::{difference, dropped_payees};
-pub(crate) use step::Step;
+pub use limits::restarts;
+pub use lists::{difference, dropped_payees};
+pub use step::Step;
 
-pub use audience::Audiences;
 pub use nodes::node_change;
 pub use payees::{AddressChange, returning_payees};
 pub use protective_rights::RevokedRight;
 
+use crate::bundle::tables::PROVIDER;
 use crate::bundle::{
     ASSETS, BUNDLE, Bundle, CONTRACTS, GROUPS, NETWORKS, POLICY, ROSTER, SOURCES, WALLETS, format_duration,
 };
-use crate::edit::tables::PROVIDER;
 use protective_rights::ProtectiveRights;
 use std::collections::BTreeSet;
-use tally_domain::{ClientId, EcdsaEngine, Edition, RiskProviderName};
+use tally_domain::{ClientId, Coded, EcdsaEngine, Edition, Phrase, RiskProviderName, Text, coded, phrase};
 
 /// The maximum number of list entries or affected clients that a change's description names. The rest are elided.
 const LISTED_ENTRIES_MAX: usize = 3;
+
+const ADDED: Phrase = phrase!("change.added", "added");
+const REMOVED: Phrase = phrase!("change.removed", "removed");
 
 /// Whether a change is restrictive or permissive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,7 +82,7 @@ pub struct Change {
     /// file.
     pub item: String,
     /// A description of the change.
-    pub description: String,
+    pub description: Text,
     /// The previous rule, limit or key, if there was one.
     pub before: Option<String>,
     /// The new rule, limit or key, if there is one.
@@ -98,9 +99,9 @@ pub struct Change {
     /// Who loses the rights in `revokes`.
     revoked_from: RevokedFrom,
     /// Whether the change may take something away, even if it is classified as permissive.
-    pub(crate) may_restrict: bool,
+    pub may_restrict: bool,
     /// The edit that makes this change alone, if one is known.
-    pub(crate) step: Option<Step>,
+    pub step: Option<Step>,
 }
 
 /// Returns all changes from `old` to `new`, file by file. Differences that affect no decision are ignored: comments,
@@ -110,7 +111,7 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
 }
 
 /// As [`changes`], if the old bundle had this edition.
-pub(crate) fn changes_under(old: &Bundle, new: &Bundle, edition: Edition) -> Vec<Change> {
+pub fn changes_under(old: &Bundle, new: &Bundle, edition: Edition) -> Vec<Change> {
     let mut analyses = vec![edition, Edition::NEWEST];
     analyses.dedup();
     let mut all = compare_files(old, new, edition, &ProtectiveRights::from_bundles(old, new, &analyses));
@@ -133,8 +134,12 @@ fn compare_files(old: &Bundle, new: &Bundle, edition: Edition, rights: &Protecti
     all.extend(lists::changes(old, new, edition, rights));
     all.extend(people::approvers(old, new, rights));
     let file_changes = [
-        (old.assets != new.assets, ASSETS, "assets or their decimals have changed"),
-        (!old.contracts.has_same_abis(&new.contracts), CONTRACTS, "contracts or their ABIs have changed"),
+        (old.assets != new.assets, ASSETS, coded!("change.assets", "assets or their decimals have changed")),
+        (
+            !old.contracts.has_same_abis(&new.contracts),
+            CONTRACTS,
+            coded!("change.contracts", "contracts or their ABIs have changed"),
+        ),
     ];
     let changed = file_changes.into_iter().filter(|(changed, ..)| *changed);
     all.extend(changed.map(|(_, file, description)| Change::new(Direction::Permissive, file, "", description)));
@@ -150,20 +155,29 @@ fn compare_files(old: &Bundle, new: &Bundle, edition: Edition, rights: &Protecti
     all.extend(people::admins(old.admins(), new.admins()));
     let (before, after) = (old.header().time_lock_ms, new.header().time_lock_ms);
     if before != after {
-        let description =
-            format!("the time lock changes from {} to {}", format_duration(before), format_duration(after));
+        let description = coded!(
+            "change.time_lock",
+            "the time lock changes from {from} to {to}",
+            from = format_duration(before),
+            to = format_duration(after)
+        );
         all.push(Change::new(Direction::Permissive, BUNDLE, "", description));
     }
     let (before, after) = (old.max_validity_ms(), new.max_validity_ms());
     if before != after {
         let direction = if after < before { Direction::Restrictive } else { Direction::Permissive };
-        let description =
-            format!("the maximum validity changes from {} to {}", format_duration(before), format_duration(after));
+        let description = coded!(
+            "change.validity",
+            "the maximum validity changes from {from} to {to}",
+            from = format_duration(before),
+            to = format_duration(after)
+        );
         all.push(Change::new(direction, BUNDLE, "", description).made_by(Step::Setting("max_validity")));
     }
     if old.edition() != new.edition() {
         let (from, to) = (old.edition(), new.edition());
-        let description = format!(
+        let description = coded!(
+            "change.edition",
             "the bundle edition changes from {from} to {to}, which affects how requests are decoded, charged and \
              displayed"
         );
@@ -184,10 +198,15 @@ fn compare_files(old: &Bundle, new: &Bundle, edition: Edition, rights: &Protecti
 fn bank_aliases(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let dropped: Vec<_> = old.accounts.dropped_aliases(&new.accounts).map(ToString::to_string).collect();
     let accounts = (!dropped.is_empty()).then(|| {
-        format!("payments are no longer checked under these other identifiers: {}", join_first(dropped.into_iter()))
+        coded!(
+            "change.aliases",
+            "payments are no longer checked under these other identifiers: {accounts}",
+            accounts = join_first(dropped.into_iter())
+        )
     });
     let banks = old.accounts.banks_matter_differently(&new.accounts, new.rules.list());
-    let banks = banks.then(|| "the rules name other BICs, which changes `context.payment.banks`".to_owned());
+    let banks =
+        banks.then(|| coded!("change.banks", "the rules name other BICs, which changes `context.payment.banks`"));
     accounts.into_iter().chain(banks).map(|text| Change::new(Direction::Permissive, POLICY, "", text)).collect()
 }
 
@@ -195,10 +214,15 @@ fn bank_aliases(old: &Bundle, new: &Bundle) -> Vec<Change> {
 fn ecdsa_engine(old: &Bundle, new: &Bundle) -> Option<Change> {
     let description = match (old.ecdsa_engine(), new.ecdsa_engine()) {
         (EcdsaEngine::Legacy, EcdsaEngine::Native) => {
-            "the threshold ECDSA engine changes from legacy to native; this cannot be undone; keys, addresses and \
-             backups stay valid"
+            coded!(
+                "change.native_engine",
+                "the threshold ECDSA engine changes from legacy to native; this cannot be undone; keys, addresses and \
+                 backups stay valid"
+            )
         }
-        (EcdsaEngine::Native, EcdsaEngine::Legacy) => "the threshold ECDSA engine changes from native to legacy",
+        (EcdsaEngine::Native, EcdsaEngine::Legacy) => {
+            coded!("change.legacy_engine", "the threshold ECDSA engine changes from native to legacy")
+        }
         (EcdsaEngine::Legacy, EcdsaEngine::Legacy) | (EcdsaEngine::Native, EcdsaEngine::Native) => return None,
     };
     Some(Change::new(Direction::Permissive, BUNDLE, "ecdsa_engine", description))
@@ -208,8 +232,11 @@ fn ecdsa_engine(old: &Bundle, new: &Bundle) -> Option<Change> {
 /// limits. Both are permissive.
 fn batch_contracts(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let [before, after] = [old, new].map(|bundle| bundle.contracts.batches.descriptions());
-    let removed = before.difference(&after).map(|entry| format!("batches through the {entry} are no longer decoded"));
-    let added = after.difference(&before).map(|entry| format!("batches through the {entry} are decoded as payments"));
+    let removed = before.values().filter(|entry| !after.contains_key(entry.as_str()));
+    let removed =
+        removed.map(|entry| coded!("change.batch_removed", "batches through the {entry} are no longer decoded"));
+    let added = after.values().filter(|entry| !before.contains_key(entry.as_str()));
+    let added = added.map(|entry| coded!("change.batch_added", "batches through the {entry} are decoded as payments"));
     removed.chain(added).map(|description| Change::new(Direction::Permissive, CONTRACTS, "", description)).collect()
 }
 
@@ -217,11 +244,11 @@ fn batch_contracts(old: &Bundle, new: &Bundle) -> Vec<Change> {
 /// for.
 fn networks(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let keys: BTreeSet<_> = old.networks.keys().chain(new.networks.keys()).collect();
-    let change = |key| {
+    let change = |key: &str| {
         let default_networks = || "the main networks, and every EVM chain".to_owned();
         let [before, after] =
             [old, new].map(|bundle| bundle.networks.get(key).map_or_else(default_networks, ToString::to_string));
-        let description = format!("the network or network settings of key {key} have changed");
+        let description = coded!("change.network", "the network or network settings of key {key} have changed");
         (before != after).then(|| {
             Change::new(Direction::Permissive, NETWORKS, key, description).with_before_after(Some(before), Some(after))
         })
@@ -232,9 +259,9 @@ fn networks(old: &Bundle, new: &Bundle) -> Vec<Change> {
 /// Every change of a path's role is permissive, because it moves payments to other rules and limits.
 fn wallets(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let keys: BTreeSet<_> = old.wallets.keys().chain(new.wallets.keys()).collect();
-    let change = |key| {
+    let change = |key: &str| {
         let [before, after] = [old, new].map(|bundle| bundle.wallets.get(key).to_string());
-        let description = format!("the treasury or deposit paths of key {key} have changed");
+        let description = coded!("change.paths", "the treasury or deposit paths of key {key} have changed");
         (before != after).then(|| {
             Change::new(Direction::Permissive, WALLETS, key, description).with_before_after(Some(before), Some(after))
         })
@@ -246,22 +273,25 @@ fn wallets(old: &Bundle, new: &Bundle) -> Vec<Change> {
 /// removed with it.
 fn risk_providers(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let names: BTreeSet<_> = old.risk_providers.keys().chain(new.risk_providers.keys()).collect();
-    let change = |name| {
+    let change = |name: &RiskProviderName| {
         let [before, after] = [old, new].map(|bundle| bundle.risk_providers.get(name));
         let (direction, description) = match (before, after) {
             _ if before == after => return None,
-            (None, _) => (Direction::Restrictive, "is added"),
-            (_, None) => (Direction::Restrictive, "is removed"),
+            (None, _) => (Direction::Restrictive, coded!("change.provider_added", "is added")),
+            (_, None) => (Direction::Restrictive, coded!("change.provider_removed", "is removed")),
             (Some(before), Some(after)) if after.is_subset_of(before) => {
-                (Direction::Restrictive, "has fewer keys or models")
+                (Direction::Restrictive, coded!("change.provider_narrowed", "has fewer keys or models"))
             }
-            (Some(_), Some(_)) => (Direction::Permissive, "has different keys, models, scores or verdicts"),
+            (Some(_), Some(_)) => (
+                Direction::Permissive,
+                coded!("change.provider_changed", "has different keys, models, scores or verdicts"),
+            ),
         };
         let change = Change::new(
             direction,
             SOURCES,
-            RiskProviderName::as_str(name),
-            format!("risk provider {name} {description}"),
+            name.as_str(),
+            coded!("change.provider", "risk provider {name} {description}"),
         )
         .made_by(Step::Row(PROVIDER))
         .may_restrict(true);
@@ -305,8 +335,17 @@ pub fn revokes_only_from(changes: &[Change], client: &ClientId) -> bool {
 
 impl std::fmt::Display for Change {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let space = if self.item.is_empty() { "" } else { " " };
-        write!(f, "{}{space}{}: {}", self.file, self.item, self.description)
+        f.write_str(&self.text())
+    }
+}
+
+impl Coded for Change {
+    fn text(&self) -> Text {
+        let Self { file, item, description, .. } = self;
+        match item.as_str() {
+            "" => coded!("change.in_file", "{file}: {description}"),
+            _ => coded!("change.of_item", "{file} {item}: {description}"),
+        }
     }
 }
 
@@ -316,12 +355,12 @@ impl Change {
         self.direction == Direction::Permissive && self.base_direction == Direction::Restrictive
     }
 
-    fn new(direction: Direction, file: &str, item: &str, description: impl Into<String>) -> Self {
+    fn new(direction: Direction, file: &str, item: &str, description: Text) -> Self {
         Self {
             direction,
             file: file.into(),
             item: item.into(),
-            description: description.into(),
+            description,
             before: None,
             after: None,
             revokes: BTreeSet::new(),
@@ -363,18 +402,22 @@ impl Change {
         if revokes.is_empty() {
             return self;
         }
-        let named = revokes.iter().map(|right| format!("{} from {}", right.action, right.client));
-        self.description = format!("{}; may revoke {}", self.description, join_first(named));
+        let named = revokes.iter().map(|right| {
+            coded!("change.right", "{action} from {client}", action = right.action, client = right.client)
+        });
+        self.description = coded!(
+            "change.revokes",
+            "{change}; may revoke {rights}",
+            change = self.description,
+            rights = join_first(named)
+        );
         Self { direction: Direction::Permissive, revokes, ..self }
     }
 }
 
 /// Joins the first few items, with an ellipsis for the rest.
-pub(crate) fn join_first(all: impl ExactSizeIterator<Item = String>) -> String {
-    let more = all.len() > LISTED_ENTRIES_MAX;
-    let mut names: Vec<_> = all.take(LISTED_ENTRIES_MAX).collect();
-    if more {
-        names.push("...".into());
-    }
-    names.join(", ")
+pub fn join_first(mut all: impl Iterator<Item = impl Into<Text>>) -> Text {
+    let mut shown: Vec<Text> = all.by_ref().take(LISTED_ENTRIES_MAX).map(Into::into).collect();
+    shown.extend(all.next().map(|_| coded!("change.more", "...")));
+    Text::list(shown)
 }

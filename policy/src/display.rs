@@ -3,7 +3,7 @@
 use crate::bundle::{Bundle, ListEntry};
 use crate::summary::sanitize;
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::{ApproverName, ClientId};
+use tally_domain::{ApproverName, ClientId, Text, coded};
 
 /// Characters at each end of an address that wallets show and people compare.
 const ENDS_CHARS: usize = 4;
@@ -119,9 +119,12 @@ impl Bundle {
     }
 
     /// An entry's address or account, followed by its payee name if it has one.
-    pub(crate) fn describe_entry(&self, entry: &ListEntry) -> String {
-        let name = self.payee_names.get(&entry.canonical()).map(|name| format!(" ({name})"));
-        format!("{}{}", entry.as_str(), name.unwrap_or_default())
+    pub fn describe_entry(&self, entry: &ListEntry) -> Text {
+        let address = entry.as_str();
+        match self.payee_names.get(&entry.canonical()) {
+            Some(name) => coded!("change.named_entry", "{address} ({name})"),
+            None => address.into(),
+        }
     }
 
     fn payee(&self, entry: &ListEntry) -> Payee {

@@ -30,22 +30,19 @@ mod approvals;
 mod attestations;
 mod audit_rules;
 mod bundle;
-mod cases;
 mod charges;
 mod cluster_wide;
 mod decide;
 mod diff;
 mod display;
-mod edit;
 mod error;
-mod example;
+pub mod internals;
 mod limit_summary;
 mod outlay;
 mod payouts;
+mod refusal;
 pub mod renewal;
 mod request;
-mod review;
-mod split;
 mod summary;
 mod transfers;
 mod unsatisfiable;
@@ -61,27 +58,22 @@ pub use bundle::vocabulary::SCHEMA;
 pub use bundle::{
     APPROVALS_MAX, Admins, BUNDLE_MAX_BYTES, BUNDLE_TYPE, Bundle, FILES_MAX, Files, Header, LIMITS_MAX, LimitDecimals,
     Quorum, SignedBundle, Summary, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, Trust, VALIDITY_MAX_MS, VERSION_STEP_MAX,
-    Validity, check_bundle_size, earlier_entry, format_duration, read_roster, signed_bundle_max_bytes, with_nodes,
-    with_nodes_and_voting,
+    Validity, check_bundle_size, format_duration, read_roster, signed_bundle_max_bytes,
 };
 pub use bundle::{Ceremony, CeremonyState, ClosedCeremony, DeclaredPaths};
 pub use bundle::{Console, EnrolledPasskey, Recipient, Screen, UserAccess, View};
-pub use cases::{Case, CaseReport, UntestedThreshold, untested_thresholds};
 pub use charges::{OverLimit, buckets, charges, payments_in_bucket, single_use_id};
 pub use decide::{Decision, Denial, NEAR_MISSES_MAX, NearMiss, decide, decide_approved};
 pub use diff::{
-    AddressChange, Audiences, Change, Direction, RevokedRight, changes, is_restrictive, node_change, returning_payees,
+    AddressChange, Change, Direction, RevokedRight, changes, is_restrictive, node_change, returning_payees,
     revokes_only_from, was_restrictive_in_0_1,
 };
 pub use display::{ApproverSummary, AssetSummary, ListMatches, Payee, lookalike_key};
-pub use edit::Edit;
 pub use error::{BundleError, BundleVerifyError, CoverageGap, Problem, SourceLocation};
-pub use example::EXAMPLE;
 pub use limit_summary::LimitSummary;
 pub use payouts::{Payout, SideEffects, payouts, side_effects};
+pub use refusal::refusal;
 pub use request::{DecisionRequest, DomainDetail, PolicyAction};
-pub use review::Review;
-pub use split::{BundlePair, BundleSource, DeferredChange, Split, deferred_changes, interruptions, split};
 pub use summary::{
     ApprovalText, ClientText, MESSAGE_DISPLAY_MAX_BYTES, NewestReading, approval_text, approval_text_with, summary,
     summary_digest, unsigned_facts,

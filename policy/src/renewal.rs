@@ -1,40 +1,16 @@
 //! Renewals. A renewal has the files of its predecessor, with only a new version number and validity period. It is
 //! *scheduled* if it is proposed before that period starts (docs/adr/0029-renewals-yield-to-changes.md).
 
-use crate::bundle::{BUNDLE, Bundle, Files, SignedBundle, Validity, file_text};
-use crate::edit::Edit;
-use crate::error::{BundleError, BundleVerifyError};
+use crate::bundle::{Bundle, SignedBundle, Validity};
+use crate::error::BundleVerifyError;
 use tally_domain::{Edition, UnixMillis};
 
 /// How far a bundle that should start now is backdated, because an admin's clock may be ahead of the nodes'.
 pub const BACKDATE_MS: u64 = 5 * 60_000;
 
-/// Starts the comment that [`superseding_files`] adds.
-const SUPERSEDE_COMMENT: &str = "# Pending changes were superseded by version ";
-
 /// Whether renewals of this bundle can be scheduled, and yield to pending changes.
 pub fn is_supported(active: &Bundle) -> bool {
     active.edition() >= Edition::Three
-}
-
-/// The files of a renewal.
-///
-/// # Errors
-/// [`BundleError`] if `bundle.toml` has no version.
-pub fn files(active_files: Files, version: u64) -> Result<Files, BundleError> {
-    Edit::Version { version }.apply(active_files)
-}
-
-/// Like [`files`], with a comment added. The result is an ordinary restrictive bundle, which supersedes pending changes
-/// instead of yielding to them.
-///
-/// # Errors
-/// As [`files`].
-pub fn superseding_files(mut active_files: Files, version: u64) -> Result<Files, BundleError> {
-    let lines = file_text(&active_files, BUNDLE)?.lines().filter(|line| !line.starts_with(SUPERSEDE_COMMENT));
-    let text = format!("{}\n{SUPERSEDE_COMMENT}{version}.\n", lines.collect::<Vec<_>>().join("\n"));
-    active_files.insert(BUNDLE.into(), text.into_bytes());
-    files(active_files, version)
 }
 
 /// Checks that nodes accept the validity period of a successor that is proposed at `now`. Returns its start if it is a

@@ -36,7 +36,8 @@ impl Bundle {
             .collect()
     }
 
-    pub(crate) fn unsatisfiable_for(&self, rule: &Rule, client: &ClientId) -> Vec<UnsatisfiableQuorum> {
+    /// The quorums of one rule that this client can never reach.
+    pub fn unsatisfiable_for(&self, rule: &Rule, client: &ClientId) -> Vec<UnsatisfiableQuorum> {
         let everyone: BTreeSet<_> = self.groups.approvers().map(|(name, _)| name.clone()).collect();
         let missing = Approvals::assumed(everyone, BTreeSet::new()).missing(self, client, &rule.approvals);
         let is_member = |name: &ApproverName| {

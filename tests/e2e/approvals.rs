@@ -8,7 +8,7 @@ use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;
 use crate::harness::telemetry;
 use crate::signing::export_logs;
-use tally_audit::verify::{TrustedInputs, verify_together};
+use tally_audit_verify::verify::{TrustedInputs, verify_together};
 use tally_client::{Client, RequestParams, RequestState};
 use tally_domain::approval::Verdict;
 use tally_domain::{Digest, HsmScheme, KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};

@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
-use tally_audit::verify::{Coverage, EXPORT_SLACK_MS};
+use tally_audit_verify::verify::{Coverage, EXPORT_SLACK_MS};
 use tally_auditor::{Audit, LogFile, Observer, Phase, TrustedBundle};
 use tally_domain::NodeName;
 use tally_policy::SignedBundle;

@@ -84,7 +84,7 @@ async fn key_backups_can_be_decrypted_and_used_for_export() {
     configuration(cluster);
     sinks::assert_emitted(cluster, 0, &["backup.written"]).await;
     let bundle = tally_node::load_bundle(&cluster.file("policy")).unwrap();
-    tally_audit::verify::verify_together(bundle.roster(), &export_logs(cluster).await).unwrap();
+    tally_audit_verify::verify::verify_together(bundle.roster(), &export_logs(cluster).await).unwrap();
 }
 
 async fn no_key_is_active_without_all_backups(cluster: &mut Cluster) {

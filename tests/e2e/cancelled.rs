@@ -9,7 +9,7 @@ use crate::signing::export_logs;
 use futures_util::future::select_all;
 use serde_json::Value;
 use std::process::Command;
-use tally_audit::verify::{TrustedInputs, verify_together};
+use tally_audit_verify::verify::{TrustedInputs, verify_together};
 use tally_client::{Client, RequestState};
 use tally_domain::approval::Verdict;
 use tally_domain::{Reason, RequestId};

@@ -7,7 +7,7 @@ use crate::harness::requests::*;
 use crate::harness::vault::verify_audit_logs;
 use crate::signing::export_logs;
 use tally_audit::event::{Event, EventBody};
-use tally_audit::verify::{TrustedInputs, verify_together};
+use tally_audit_verify::verify::{TrustedInputs, verify_together};
 use tally_client::{Client, ClientError, RequestParams, RequestState, SignedIntent, together};
 use tally_domain::Reason;
 use tally_domain::approval::Verdict;

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::process::{Command, Output};
 use tally_audit::event::{CardStep, Event, EventBody};
-use tally_audit::verify::{TrustedInputs, verify_together};
+use tally_audit_verify::verify::{TrustedInputs, verify_together};
 use tally_client::{Client, ClientError, RequestParams, SignedIntent};
 use tally_domain::token::{CardToken, Reuse};
 use tally_domain::{Digest, Reason, RecipientName, RequestId, Scope};

@@ -5,7 +5,7 @@ use crate::harness::requests::*;
 use crate::signing::export_logs;
 use secp256k1::{SECP256K1, Scalar, XOnlyPublicKey, schnorr};
 use sha2::{Digest as _, Sha256};
-use tally_audit::verify::verify_together;
+use tally_audit_verify::verify::verify_together;
 use tally_client::{Client, RequestParams};
 use tally_domain::{DerivationPath, Purpose, Reason, Scheme};
 

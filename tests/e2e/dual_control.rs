@@ -10,7 +10,7 @@ use crate::harness::requests::*;
 use crate::harness::{raw, sinks, vault};
 use crate::signing::export_logs;
 use serde_json::Value;
-use tally_audit::verify::{TrustedInputs, verify_together};
+use tally_audit_verify::verify::{TrustedInputs, verify_together};
 use tally_client::{Client, RequestParams, RequestState, SignedIntent};
 use tally_domain::approval::Verdict;
 use tally_domain::{HsmScheme, KeySpec, Purpose, Reason, RequestId, Scheme, Scope, Threshold};

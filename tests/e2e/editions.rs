@@ -8,7 +8,7 @@ use crate::harness::approvers::poll_request;
 use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::*;
 use crate::signing::export_logs;
-use tally_audit::verify::verify_together;
+use tally_audit_verify::verify::verify_together;
 use tally_chains::{Eip1559, eip1559_unsigned, erc20_transfer_input, parse_evm_address};
 use tally_client::{Client, RequestParams};
 use tally_domain::Reason;

@@ -9,7 +9,7 @@ use crate::harness::{cards, raw, telemetry, vault};
 use crate::signing::export_logs;
 use serde_json::json;
 use std::collections::BTreeSet;
-use tally_audit::verify::verify_together;
+use tally_audit_verify::verify::verify_together;
 use tally_client::{Client, ClientError, Frozen, RequestParams, SignedIntent, Unfrozen};
 use tally_domain::{
     FreezeId, FreezeName, HsmScheme, KeySpec, NodeName, Purpose, Reason, RequestId, Scheme, Scope, Threshold,

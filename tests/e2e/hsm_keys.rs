@@ -8,7 +8,7 @@ use crate::signing::export_logs;
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED, ED25519, RSA_PSS_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
 };
-use tally_audit::verify::verify_together;
+use tally_audit_verify::verify::verify_together;
 use tally_client::{Client, ClientError, RequestParams, RequestState};
 use tally_domain::spki::Parts;
 use tally_domain::{

@@ -10,7 +10,7 @@ use crate::harness::sinks;
 use crate::harness::{cards, programs, raw, telemetry, vault};
 use crate::signing::export_logs;
 use serde_json::{Value, json};
-use tally_audit::verify::{TrustedInputs, verify_together};
+use tally_audit_verify::verify::{TrustedInputs, verify_together};
 use tally_client::{Client, ClientError, RequestParams, RequestState, RetiredKey};
 use tally_domain::approval::Verdict;
 use tally_domain::key::KeyRecord;

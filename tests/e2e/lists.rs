@@ -9,7 +9,7 @@ use crate::kills::crash_at;
 use crate::signing::export_logs;
 use secp256k1::schnorr;
 use tally_audit::event::Event;
-use tally_audit::verify::verify_together;
+use tally_audit_verify::verify::verify_together;
 use tally_client::RequestParams;
 use tally_domain::signatures::RawDigest;
 use tally_domain::{DerivationPath, Digest, HsmScheme, Purpose, Reason, RequestId, Scheme};

@@ -14,7 +14,7 @@ use crate::harness::states::{LONG_S, wait_all_connected, wait_key_active, wait_s
 use crate::key_retirement::{stored, tally};
 use crate::signing::export_logs;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tally_audit::verify::{TrustedInputs, verify_together};
+use tally_audit_verify::verify::{TrustedInputs, verify_together};
 use tally_client::{Client, ClientError, NewShares, RequestParams, Signed, SignedIntent};
 use tally_domain::key::KeyRecord;
 use tally_domain::key::change::{ShareChange, ShareChangeParams};

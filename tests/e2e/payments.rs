@@ -9,7 +9,7 @@ use crate::harness::raw;
 use crate::harness::requests::*;
 use crate::signing::export_logs;
 use tally_audit::event::{Event, EventBody};
-use tally_audit::verify::{TrustedInputs, verify_together};
+use tally_audit_verify::verify::{TrustedInputs, verify_together};
 use tally_client::RequestParams;
 use tally_domain::detached::CONTENT_MAX_BYTES;
 use tally_domain::{Digest, HsmScheme, Purpose, Reason};

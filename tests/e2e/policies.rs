@@ -10,7 +10,7 @@ use crate::harness::states::{AHEAD_MS, LONG_S, restart_ahead};
 use crate::harness::wait::wait_until;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use tally_audit::verify::{Report, TrustedInputs, WarningKind, verify_together};
+use tally_audit_verify::verify::{Report, TrustedInputs, WarningKind, verify_together};
 use tally_client::{Client, RequestParams};
 use tally_domain::Reason;
 use tally_domain::activation::BundleName;

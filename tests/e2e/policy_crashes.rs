@@ -6,7 +6,7 @@ use crate::harness::cluster::{Cluster, expect_start_failure, tallyd};
 use crate::harness::requests::*;
 use crate::harness::states::LONG_S;
 use crate::harness::wait::wait_until;
-use tally_audit::verify::{TrustedInputs, verify_together};
+use tally_audit_verify::verify::{TrustedInputs, verify_together};
 use tally_client::RequestParams;
 use tally_domain::Reason;
 use tally_domain::activation::BundleName;

@@ -8,7 +8,7 @@ use crate::harness::telemetry;
 use crate::harness::wait::wait_until;
 use crate::signing::export_logs;
 use std::collections::BTreeSet;
-use tally_audit::verify::verify_together;
+use tally_audit_verify::verify::verify_together;
 use tally_client::SignedIntent;
 
 const REFRESH: &str =

@@ -11,6 +11,7 @@ use std::process::Command;
 use std::time::Duration;
 use tally_audit::origin::PublicOrigin;
 use tally_audit::proof::Proof;
+use tally_audit_verify::proof::parse_proof;
 use tally_client::{Client, ProofOptions};
 use tally_domain::{HsmScheme, Purpose, RequestId, Scheme};
 
@@ -56,7 +57,7 @@ pub async fn assert_node_proves(cluster: &Cluster, i: usize) {
 }
 
 async fn fetch(client: &Client, id: RequestId) -> Proof {
-    Proof::parse(&client.proof(id, patient()).await.unwrap().text).unwrap()
+    parse_proof(&client.proof(id, patient()).await.unwrap().text).unwrap()
 }
 
 async fn refusal(client: &Client, id: RequestId) -> String {

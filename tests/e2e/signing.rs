@@ -3,7 +3,7 @@
 
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;
-use tally_audit::verify::{ExportedLog, verify_together};
+use tally_audit_verify::verify::{ExportedLog, verify_together};
 use tally_client::RequestParams;
 use tally_domain::{DerivationPath, NodeName, Reason};
 

@@ -6,7 +6,7 @@ use crate::harness::{approvers, programs, stock};
 use crate::signing::export_logs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
-use tally_audit::verify::verify_together;
+use tally_audit_verify::verify::verify_together;
 use tally_domain::{HsmScheme, Purpose, Scheme};
 
 const VENDOR: &str = "TCFuxhPHVgjZr5ZrbQitHzAqmziNKS8X4t";

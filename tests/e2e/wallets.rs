@@ -12,7 +12,7 @@ use bitcoinconsensus::{Utxo, VERIFY_ALL_PRE_TAPROOT, VERIFY_TAPROOT, verify_with
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
-use tally_audit::verify::verify_together;
+use tally_audit_verify::verify::verify_together;
 use tally_domain::{HsmScheme, Purpose, Scheme};
 
 const RULES: &str = r#"

@@ -5,7 +5,7 @@ use crate::output::CommandOutput;
 use anyhow::{Context as _, ensure};
 use serde_json::json;
 use std::path::PathBuf;
-use tally_archive::offline::LockedArchive;
+use tally_archive_tools::offline::LockedArchive;
 use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_recovery::KeyBits;
 

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use tally_archive::export::{self, LogExport};
-use tally_archive::offline::{Extraction, History, LockedArchive, Problem};
+use tally_archive_tools::export::{self, LogExport};
+use tally_archive_tools::offline::{Extraction, History, LockedArchive, Problem};
 use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_recovery::Decryptor;
 

@@ -4,9 +4,9 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use tally_archive::export::ExportRecord;
 use tally_archive::testing::{self, Log};
 use tally_archive::{Archive, Folder};
+use tally_archive_tools::export::ExportRecord;
 
 fn fixture(name: &str) -> PathBuf {
     tally_checkout::path("apps/recover/tests").join(name)

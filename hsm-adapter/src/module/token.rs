@@ -33,14 +33,14 @@ type Handles = HashMap<Key, HashMap<u64, ObjectHandle>>;
 
 /// An HSM. The value lives as long as the process, so that a rejected PIN is remembered.
 pub struct Pkcs11Token {
-    pub module: &'static Module,
-    pub label: String,
-    pub serial: String,
-    pub manufacturer: String,
-    pub model: String,
-    pub hardware: String,
-    pub firmware: String,
-    pub hints: HandleHints,
+    pub(crate) module: &'static Module,
+    pub(crate) label: String,
+    pub(crate) serial: String,
+    pub(crate) manufacturer: String,
+    pub(crate) model: String,
+    pub(crate) hardware: String,
+    pub(crate) firmware: String,
+    pub(crate) hints: HandleHints,
     slot: Mutex<Slot>,
     login_state: Mutex<LoginState>,
     login_state_returned: Condvar,
@@ -139,7 +139,7 @@ impl Pkcs11Token {
         [&self.label, &self.serial, &self.manufacturer]
     }
 
-    pub fn new(module: &'static Module, slot: Slot, info: &TokenInfo) -> Self {
+    pub(crate) fn new(module: &'static Module, slot: Slot, info: &TokenInfo) -> Self {
         Self {
             module,
             label: info.label().into(),
@@ -229,7 +229,7 @@ impl Pkcs11Token {
         outcome
     }
 
-    pub fn login_mark(&self) -> LoginMark {
+    pub(crate) fn login_mark(&self) -> LoginMark {
         LoginMark(self.login_changes.load(Ordering::SeqCst))
     }
 

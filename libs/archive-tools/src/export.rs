@@ -11,13 +11,13 @@ mod record;
 pub use error::{Conflict, ExportError};
 pub use record::{ExportRecord, begin_all};
 
-use crate::Attachment;
-use crate::claim::Claim;
 use error::At as _;
 use files::Position;
 use std::fs::File;
 use std::io::{self, BufWriter, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
+use tally_archive::Attachment;
+use tally_archive::internals::Claim;
 use tally_audit::Frontier;
 use tally_audit::event::ENTRY_MAX_BYTES;
 use tally_audit::export::{CHECKPOINT_FILE, ENTRIES_FILE, EntryTooLarge};

@@ -9,13 +9,11 @@ mod history;
 pub use extract::Extraction;
 pub use history::{Catalog, History, Problem};
 
-use crate::archive::{MARKER, MARKER_MAX_BYTES};
-use crate::folder::unavailable;
-use crate::recipient::{self, KEYS_DIR, field};
-use crate::{Archive, ArchiveError, Folder, Storage as _};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tally_archive::internals::{KEYS_DIR, MARKER_MAX_BYTES, decrypt_key_file, field, unavailable};
+use tally_archive::{Archive, ArchiveError, Folder, MARKER, Storage as _};
 use tally_domain::{ClusterId, NodeName};
 use tally_recovery::{Decryptor, KEY_FILE_MAX_BYTES, RecoveryError, RecoveryKey};
 
@@ -94,12 +92,12 @@ impl LockedArchive {
     pub fn unlock(&self, decryptor: &dyn Decryptor) -> Result<OfflineArchive, RecoveryError> {
         let mut failure = RecoveryError::DecryptionFailed;
         for (_, file) in self.key_files.iter().filter(|(key, _)| key.id() == decryptor.id()) {
-            match recipient::decrypt(file, decryptor) {
+            match decrypt_key_file(file, decryptor) {
                 Ok(key) if key.id() == self.id => {
                     let folder = Folder::at(self.dir.parent().unwrap_or(&self.dir));
-                    let mut archive = Archive::new(Arc::new(folder), &self.cluster, &self.node, key);
                     // A downloaded copy may have another name.
-                    archive.directory = self.dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
+                    let name = self.dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
+                    let archive = Archive::new(Arc::new(folder), &self.cluster, &self.node, key).with_directory(name);
                     return Ok(OfflineArchive { dir: self.dir.clone(), archive });
                 }
                 Ok(_) => {}

@@ -10,7 +10,7 @@ use tally_domain::{ClusterId, NodeName};
 pub const MARKER: &str = "archive.txt";
 
 /// The marker has four lines, two of them with a name of up to 64 bytes.
-pub(crate) const MARKER_MAX_BYTES: u64 = 1024;
+pub const MARKER_MAX_BYTES: u64 = 1024;
 
 /// Names that one object may use. Storage may forbid overwriting, so a damaged object is written again under the next
 /// name. Storage that has damaged the same object four times must be replaced.
@@ -59,6 +59,12 @@ impl Archive {
         }
     }
 
+    /// The same archive in a directory with another name.
+    #[must_use]
+    pub fn with_directory(self, directory: String) -> Self {
+        Self { directory, ..self }
+    }
+
     pub(crate) fn path(&self, name: &str) -> String {
         format!("{}/{name}", self.directory)
     }
@@ -68,7 +74,8 @@ impl Archive {
         (0..COPIES_MAX).map(move |copy| if copy == 0 { path.clone() } else { format!("{path}.{copy}") })
     }
 
-    pub(crate) fn changed(&self, name: &str) -> ArchiveError {
+    /// The error for an object that fails a check.
+    pub fn changed(&self, name: &str) -> ArchiveError {
         ArchiveError::Changed { object: self.path(name) }
     }
 

@@ -7,16 +7,20 @@ use tally_domain::Digest;
 
 /// What a signed checkpoint states.
 #[derive(Debug, Clone)]
-pub(crate) struct Claim {
+pub struct Claim {
+    /// The log's name.
     pub origin: String,
+    /// The number of entries.
     pub size: u64,
+    /// Their Merkle root.
     pub root: Digest,
     /// Identifies the signer's identity key, and thus the machine.
     pub key_id: [u8; 4],
 }
 
 impl Claim {
-    pub(crate) fn parse(note: &str) -> Option<Self> {
+    /// Reads a signed note that has one signature.
+    pub fn parse(note: &str) -> Option<Self> {
         if note.len() > NOTE_MAX_BYTES {
             return None;
         }
@@ -30,7 +34,8 @@ impl Claim {
         })
     }
 
-    pub(crate) fn matches(&self, log: &Frontier) -> bool {
+    /// Whether the log has exactly this size and root.
+    pub fn matches(&self, log: &Frontier) -> bool {
         self.size == log.size() && self.root == log.root()
     }
 }

@@ -19,7 +19,8 @@ pub enum ArchiveError {
 }
 
 impl ArchiveError {
-    pub(crate) fn invalid(detail: impl ToString) -> Self {
+    /// An error for invalid input.
+    pub fn invalid(detail: impl ToString) -> Self {
         Self::Invalid { detail: detail.to_string() }
     }
 }

@@ -84,6 +84,7 @@ fn read(path: &Path, range: Range<u64>) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-pub(crate) fn unavailable(operation: &str, path: &Path, error: &io::Error) -> ArchiveError {
+/// The error for a failed file operation.
+pub fn unavailable(operation: &str, path: &Path, error: &io::Error) -> ArchiveError {
     ArchiveError::Unavailable { detail: format!("cannot {operation} {}: {error}", path.display()) }
 }

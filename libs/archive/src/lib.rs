@@ -2,19 +2,16 @@
 //! does not have this code.
 //!
 //! Does: encrypts ranges of log entries into objects that are written once, reads them back, and checks them against
-//! the caller's hashes ([`Archive`]); stores objects in a [`Folder`]; reads an archive without its node ([`offline`]);
-//! and appends to an auditor's export folder ([`export`]). Every call blocks.
+//! the caller's hashes ([`Archive`]); and stores objects in a [`Folder`]. Every call blocks.
 //!
 //! Does not: decide what to archive or drop, delete an object, or verify a checkpoint's signature.
 
 mod archive;
 mod claim;
 mod error;
-pub mod export;
 mod folder;
 mod key;
 mod object;
-pub mod offline;
 mod reader;
 mod recipient;
 mod segment;
@@ -31,3 +28,11 @@ pub use reader::Block;
 pub use segment::{Attachment, BLOCK_ENTRIES, SEGMENT_ENTRIES_MAX, Seal, SegmentId};
 pub use storage::Storage;
 pub use writer::SegmentWriter;
+
+/// The parts of the stored format that `tally-archive-tools` reads. No other crate should use them.
+pub mod internals {
+    pub use crate::archive::MARKER_MAX_BYTES;
+    pub use crate::claim::Claim;
+    pub use crate::folder::unavailable;
+    pub use crate::recipient::{KEYS_DIR, decrypt as decrypt_key_file, field};
+}

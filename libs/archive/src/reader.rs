@@ -72,13 +72,14 @@ impl Archive {
         self.each_entry(segment, &self.index(&seal)?, |_| Ok(()))
     }
 
-    pub(crate) fn seal(&self, name: &str) -> Result<StoredSeal, ArchiveError> {
+    /// Reads a seal, and checks that it belongs under this name.
+    pub fn seal(&self, name: &str) -> Result<StoredSeal, ArchiveError> {
         let seal = StoredSeal::parse(&self.read(name, SEAL_MAX_BYTES)?);
         seal.filter(|seal| seal.id.seal_name(&self.key) == name).ok_or_else(|| self.changed(name))
     }
 
     /// Reads a whole index, and checks that it leads to the seal's checkpoint.
-    pub(crate) fn index(&self, stored: &StoredSeal) -> Result<Vec<Record>, ArchiveError> {
+    pub fn index(&self, stored: &StoredSeal) -> Result<Vec<Record>, ArchiveError> {
         let StoredSeal { id, before, seal } = stored;
         let name = id.index_name(&self.key);
         let records = self.records(&name, &self.read(&name, index_offset(id, id.entries.end))?, &id.root)?;
@@ -92,7 +93,7 @@ impl Archive {
     }
 
     /// Passes the entries of some records of a segment to `take`, holding one part in memory at a time.
-    pub(crate) fn each_entry<E: From<ArchiveError>>(
+    pub fn each_entry<E: From<ArchiveError>>(
         &self,
         segment: &SegmentId,
         records: &[Record],

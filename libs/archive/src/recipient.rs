@@ -6,7 +6,7 @@ use tally_domain::SecretBytes;
 use tally_recovery::{Decryptor, KEY_FILE_MAX_BYTES, RecoveryError, RecoveryKey};
 
 /// The directory of the key files.
-pub(crate) const KEYS_DIR: &str = "keys";
+pub const KEYS_DIR: &str = "keys";
 
 /// Precedes the key in the RSA plaintext, so that it cannot be confused with the key of a backup.
 const CONTEXT: &[u8] = b"tally-archive/1/key\n";
@@ -50,7 +50,7 @@ impl Archive {
 }
 
 /// Decrypts the archive key in a key file.
-pub(crate) fn decrypt(file: &[u8], decryptor: &dyn Decryptor) -> Result<ArchiveKey, RecoveryError> {
+pub fn decrypt(file: &[u8], decryptor: &dyn Decryptor) -> Result<ArchiveKey, RecoveryError> {
     let encrypted = field(file, "archive-key").and_then(|text| BASE64_STANDARD.decode(text).ok());
     let plaintext = decryptor.decrypt(&encrypted.ok_or(RecoveryError::DecryptionFailed)?)?;
     let secret = plaintext.expose().strip_prefix(CONTEXT).map(|key| SecretBytes::new(key.to_vec()));
@@ -58,7 +58,7 @@ pub(crate) fn decrypt(file: &[u8], decryptor: &dyn Decryptor) -> Result<ArchiveK
 }
 
 /// The value of a text file's line `NAME: VALUE`.
-pub(crate) fn field<'a>(file: &'a [u8], name: &str) -> Option<&'a str> {
+pub fn field<'a>(file: &'a [u8], name: &str) -> Option<&'a str> {
     let mut lines = str::from_utf8(file).ok()?.trim_start_matches('\u{feff}').split(['\r', '\n']);
     lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
 }

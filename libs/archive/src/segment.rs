@@ -67,7 +67,7 @@ pub(crate) fn part_name(segment_start: u64, part: &PartId) -> String {
 
 /// An entry's record in the index.
 #[derive(Debug, Clone)]
-pub(crate) struct Record {
+pub struct Record {
     pub leaf_hash: Digest,
     pub part: PartId,
     /// The entry's position in the part's plaintext.
@@ -123,7 +123,7 @@ pub struct Seal {
 }
 
 /// The contents of a `.seal` object.
-pub(crate) struct StoredSeal {
+pub struct StoredSeal {
     pub id: SegmentId,
     /// The log before the segment. Appending the segment's leaf hashes gives the checkpoint's root.
     pub before: Frontier,

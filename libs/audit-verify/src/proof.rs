@@ -1,39 +1,22 @@
-//! Proofs of a signature (c2sp.org/tlog-proof): a `completed` entry, its Merkle path and a public checkpoint.
+//! Reads and verifies a [`Proof`] of a signature.
 //!
 //! This module does not decode an intent's content, so the caller checks that the signatures cover it.
 
-use crate::event::{ENTRY_MAX_BYTES, Event, EventBody, LoggedSignature};
-use crate::merkle::{leaf_hash, verify_inclusion};
-use crate::origin::{IdentityFingerprint, PublicOrigin};
 use crate::verify::signature::{KeyKind, verify_all};
-use crate::witness::{BadSignedNote, SIGNED_NOTE_MAX_BYTES, SignedNote, VerifierKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use std::fmt;
+use tally_audit::event::{ENTRY_MAX_BYTES, Event, EventBody, LoggedSignature};
+use tally_audit::origin::{IdentityFingerprint, PublicOrigin};
+use tally_audit::proof::{HEADER, Proof};
+use tally_audit::witness::{BadSignedNote, SIGNED_NOTE_MAX_BYTES, SignedNote, VerifierKey};
 use tally_domain::roster::Roster;
 use tally_domain::{Action, Digest, Intent, KeyName, NodeName, RequestId, Scheme, Tenant, UnixMillis};
-
-/// The first line of a proof.
-const HEADER: &str = "c2sp.org/tlog-proof@v1";
 
 /// The longest Merkle path: a log has fewer than 2^64 entries.
 const PATH_MAX: usize = 64;
 
 /// The largest proof: the largest entry in base64, the largest checkpoint, and 4 KiB for the other lines.
 pub const PROOF_MAX_BYTES: usize = ENTRY_MAX_BYTES.div_ceil(3) * 4 + SIGNED_NOTE_MAX_BYTES + 4096;
-
-/// A proof that has not been verified.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Proof {
-    /// The encoded audit log entry, which is the `extra` line and the Merkle leaf.
-    pub entry: Vec<u8>,
-    /// The entry's index in the log.
-    pub index: u64,
-    /// The RFC 6962 inclusion proof, from the leaf's sibling upwards.
-    pub path: Vec<Digest>,
-    /// The public checkpoint, with any cosignatures.
-    pub checkpoint: SignedNote,
-}
 
 /// What a proof's entry states.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,95 +88,77 @@ pub enum InvalidProof {
     Signature,
 }
 
-impl Proof {
-    /// Reads a proof. Displaying the result gives the same text.
-    ///
-    /// # Errors
-    /// [`InvalidProof`], if it is malformed.
-    pub fn parse(text: &str) -> Result<Self, InvalidProof> {
-        if text.len() > PROOF_MAX_BYTES {
-            return Err(InvalidProof::Oversized);
-        }
-        let (head, checkpoint) = text.split_once("\n\n").unwrap_or((text, ""));
-        let mut lines = head.split('\n');
-        let bad_line = |number, expected| InvalidProof::Line { number, expected };
-        lines.next().filter(|line| *line == HEADER).ok_or_else(|| bad_line(1, HEADER))?;
-        let entry = lines.next().and_then(|line| STANDARD.decode(line.strip_prefix("extra ")?).ok());
-        let entry = entry.ok_or_else(|| bad_line(2, "`extra` and the audit log entry in base64"))?;
-        let digits = lines.next().and_then(|line| line.strip_prefix("index ")).unwrap_or_default();
-        let index = digits.parse::<u64>().ok().filter(|index| index.to_string() == digits);
-        let index = index.ok_or_else(|| bad_line(3, "`index` and a number without leading zeros"))?;
-        let path = lines.enumerate().map(|(position, line)| {
-            let hash = STANDARD.decode(line).ok().and_then(|bytes| Digest::from_slice(&bytes));
-            hash.filter(|_| position < PATH_MAX)
-                .ok_or_else(|| bad_line(position + 4, "empty, or one of at most 64 hashes in base64"))
-        });
-        Ok(Self { entry, index, path: path.collect::<Result<_, _>>()?, checkpoint: SignedNote::parse(checkpoint)? })
+/// Reads a proof. Displaying the result gives the same text.
+///
+/// # Errors
+/// [`InvalidProof`], if it is malformed.
+pub fn parse_proof(text: &str) -> Result<Proof, InvalidProof> {
+    if text.len() > PROOF_MAX_BYTES {
+        return Err(InvalidProof::Oversized);
     }
-
-    /// Checks that a present or former machine of the roster has signed the checkpoint, that its log has the entry,
-    /// and that the entry's signatures verify. Cosignatures are ignored.
-    ///
-    /// # Errors
-    /// [`InvalidProof`].
-    pub fn verify(&self, roster: &Roster) -> Result<VerifiedProof, InvalidProof> {
-        let origin = self.origin()?;
-        let machine = roster
-            .history()
-            .filter_map(|past| past.node(&origin.node))
-            .find(|machine| IdentityFingerprint::of(&machine.identity) == origin.fingerprint)
-            .filter(|_| origin.cluster == roster.cluster)
-            .ok_or_else(|| InvalidProof::UnknownMachine(origin.node.clone()))?;
-        let log_key = VerifierKey::for_log(&origin.to_string(), &machine.identity);
-        self.checkpoint.verify(&log_key)?;
-        Ok(VerifiedProof {
-            request: self.read_unauthenticated()?,
-            log_key,
-            is_former_machine: !roster.has_machine(machine),
-        })
-    }
-
-    /// Like [`Proof::verify`], but does not check who has signed the checkpoint. Anyone can make a proof that passes. A
-    /// client without a roster uses this to avoid storing a proof that could never verify.
-    ///
-    /// # Errors
-    /// [`InvalidProof`].
-    pub fn read_unauthenticated(&self) -> Result<SignedRequest, InvalidProof> {
-        let origin = self.origin()?;
-        self.check_inclusion()?;
-        let event = crate::verify::decode_entry(&self.entry).ok().filter(|event| event.node == origin.node);
-        let Event { time: logged_at, body, .. } = event.ok_or(InvalidProof::OtherEntry)?;
-        let EventBody::Completed { tenant, request_id, intent_digest, key, signatures } = body else {
-            return Err(InvalidProof::OtherEntry);
-        };
-        let threshold_scheme = match verify_all(&signatures).ok_or(InvalidProof::Signature)? {
-            KeyKind::Threshold(scheme) => Some(scheme),
-            KeyKind::Hsm => None,
-        };
-        Ok(SignedRequest { origin, logged_at, tenant, request_id, intent_digest, key, threshold_scheme, signatures })
-    }
-
-    /// Checks only that the path leads from the entry to the checkpoint's root.
-    ///
-    /// # Errors
-    /// [`InvalidProof::NotIncluded`].
-    pub fn check_inclusion(&self) -> Result<(), InvalidProof> {
-        let checkpoint = self.checkpoint.unverified();
-        verify_inclusion(&leaf_hash(&self.entry), self.index, checkpoint.size, &self.path, &checkpoint.root)
-            .map_err(|_| InvalidProof::NotIncluded)
-    }
-
-    fn origin(&self) -> Result<PublicOrigin, InvalidProof> {
-        PublicOrigin::parse(&self.checkpoint.unverified().origin).ok_or(InvalidProof::Origin)
-    }
+    let (head, checkpoint) = text.split_once("\n\n").unwrap_or((text, ""));
+    let mut lines = head.split('\n');
+    let bad_line = |number, expected| InvalidProof::Line { number, expected };
+    lines.next().filter(|line| *line == HEADER).ok_or_else(|| bad_line(1, HEADER))?;
+    let entry = lines.next().and_then(|line| STANDARD.decode(line.strip_prefix("extra ")?).ok());
+    let entry = entry.ok_or_else(|| bad_line(2, "`extra` and the audit log entry in base64"))?;
+    let digits = lines.next().and_then(|line| line.strip_prefix("index ")).unwrap_or_default();
+    let index = digits.parse::<u64>().ok().filter(|index| index.to_string() == digits);
+    let index = index.ok_or_else(|| bad_line(3, "`index` and a number without leading zeros"))?;
+    let path = lines.enumerate().map(|(position, line)| {
+        let hash = STANDARD.decode(line).ok().and_then(|bytes| Digest::from_slice(&bytes));
+        hash.filter(|_| position < PATH_MAX)
+            .ok_or_else(|| bad_line(position + 4, "empty, or one of at most 64 hashes in base64"))
+    });
+    Ok(Proof { entry, index, path: path.collect::<Result<_, _>>()?, checkpoint: SignedNote::parse(checkpoint)? })
 }
 
-impl fmt::Display for Proof {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{HEADER}\nextra {}\nindex {}", STANDARD.encode(&self.entry), self.index)?;
-        self.path.iter().try_for_each(|hash| writeln!(f, "{}", STANDARD.encode(hash.0)))?;
-        write!(f, "\n{}", self.checkpoint)
+/// Checks that a present or former machine of the roster has signed the checkpoint, that its log has the entry,
+/// and that the entry's signatures verify. Cosignatures are ignored.
+///
+/// # Errors
+/// [`InvalidProof`].
+pub fn verify_proof(proof: &Proof, roster: &Roster) -> Result<VerifiedProof, InvalidProof> {
+    let origin = origin(proof)?;
+    let machine = roster
+        .history()
+        .filter_map(|past| past.node(&origin.node))
+        .find(|machine| IdentityFingerprint::of(&machine.identity) == origin.fingerprint)
+        .filter(|_| origin.cluster == roster.cluster)
+        .ok_or_else(|| InvalidProof::UnknownMachine(origin.node.clone()))?;
+    let log_key = VerifierKey::for_log(&origin.to_string(), &machine.identity);
+    proof.checkpoint.verify(&log_key)?;
+    Ok(VerifiedProof {
+        request: read_unauthenticated(proof)?,
+        log_key,
+        is_former_machine: !roster.has_machine(machine),
+    })
+}
+
+/// Like [`verify_proof`], but does not check who has signed the checkpoint. Anyone can make a proof that passes. A
+/// client without a roster uses this to avoid storing a proof that could never verify.
+///
+/// # Errors
+/// [`InvalidProof`].
+pub fn read_unauthenticated(proof: &Proof) -> Result<SignedRequest, InvalidProof> {
+    let origin = origin(proof)?;
+    if !proof.is_included() {
+        return Err(InvalidProof::NotIncluded);
     }
+    let event = crate::verify::decode_entry(&proof.entry).ok().filter(|event| event.node == origin.node);
+    let Event { time: logged_at, body, .. } = event.ok_or(InvalidProof::OtherEntry)?;
+    let EventBody::Completed { tenant, request_id, intent_digest, key, signatures } = body else {
+        return Err(InvalidProof::OtherEntry);
+    };
+    let threshold_scheme = match verify_all(&signatures).ok_or(InvalidProof::Signature)? {
+        KeyKind::Threshold(scheme) => Some(scheme),
+        KeyKind::Hsm => None,
+    };
+    Ok(SignedRequest { origin, logged_at, tenant, request_id, intent_digest, key, threshold_scheme, signatures })
+}
+
+fn origin(proof: &Proof) -> Result<PublicOrigin, InvalidProof> {
+    PublicOrigin::parse(&proof.checkpoint.unverified().origin).ok_or(InvalidProof::Origin)
 }
 
 impl SignedRequest {

@@ -2,11 +2,8 @@
 //!
 //! Nothing here verifies the authority's signature or certificate. `openssl ts -verify` does that.
 
+use tally_audit::witness::TIMESTAMP_MAX_BYTES;
 use tally_domain::{Digest, UnixMillis};
-
-/// The largest response. One with a chain of three RSA-4096 certificates has about 7 KB. All time stamps that a node
-/// keeps must fit into one archived segment.
-pub const RESPONSE_MAX_BYTES: usize = 14 * 1024;
 
 /// DER tags.
 const BOOLEAN: u8 = 0x01;
@@ -28,7 +25,7 @@ const TST_INFO: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x09\x10\x01\x04";
 #[non_exhaustive]
 pub enum BadTimestamp {
     /// It cannot be parsed.
-    #[error("the response is not an RFC 3161 time stamp in DER, of at most {} bytes", RESPONSE_MAX_BYTES)]
+    #[error("the response is not an RFC 3161 time stamp in DER, of at most {} bytes", TIMESTAMP_MAX_BYTES)]
     Form,
     /// Its `PKIStatus` is neither `granted` nor `grantedWithMods`.
     #[error("the time-stamp authority has refused the request, with status {0}")]
@@ -92,7 +89,7 @@ struct Info<'a> {
 
 fn read<'a>(response: &'a [u8], imprint: &Digest) -> Result<Info<'a>, BadTimestamp> {
     let mut file = Der(response);
-    let fields = file.take(SEQUENCE).filter(|_| file.0.is_empty() && response.len() <= RESPONSE_MAX_BYTES);
+    let fields = file.take(SEQUENCE).filter(|_| file.0.is_empty() && response.len() <= TIMESTAMP_MAX_BYTES);
     let mut fields = fields.ok_or(BadTimestamp::Form)?;
     match fields.take(SEQUENCE).and_then(|mut status| status.take(INTEGER)) {
         Some(Der([0 | 1])) => {}

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
-use tally_audit::verify::{BundleFacts, BundleRules, BundleSource, StateError};
+use tally_audit_verify::verify::{BundleFacts, BundleRules, BundleSource, StateError};
 use tally_domain::activation::BundleName;
 use tally_domain::digest::TaggedHash;
 use tally_domain::passkey::ApproverKey;

@@ -8,7 +8,7 @@ use crate::log_file::Reader;
 use crate::{AuditError, Observer, Phase};
 use rusqlite::{OptionalExtension as _, params};
 use tally_audit::event::{BundleEvent, EventBody};
-use tally_audit::verify::{StateError, decode_entry};
+use tally_audit_verify::verify::{StateError, decode_entry};
 use tally_domain::Digest;
 use tally_domain::activation::BundleVote;
 use tally_policy::{AuditBundle, BundleVerifyError, SignedBundle};

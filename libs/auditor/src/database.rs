@@ -6,7 +6,7 @@ use crate::{Observer, TrustedBundle};
 use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension as _, params};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use tally_audit::verify::{Row, STATE_VERSION, StateError, Storage};
+use tally_audit_verify::verify::{Row, STATE_VERSION, StateError, Storage};
 use tally_domain::Digest;
 use tally_domain::digest::TaggedHash;
 

@@ -1,7 +1,7 @@
 //! The reasons that an audit ends without a result. A fault in a log is a finding, not one of these.
 
 use std::path::PathBuf;
-use tally_audit::verify::StateError;
+use tally_audit_verify::verify::StateError;
 
 /// The audit could not be completed.
 #[derive(Debug, thiserror::Error)]

@@ -1,6 +1,6 @@
 //! Runs the offline audit over exported logs of any length, in bounded memory.
 //!
-//! Does: reads the files, verifies the chain of bundles in them, feeds [`tally_audit::verify::Verifier`] from a pool of
+//! Does: reads the files, verifies the chain of bundles in them, feeds [`tally_audit_verify::verify::Verifier`] from a pool of
 //! threads, and keeps its state in an SQLite file from which a later run resumes. Does not: check entries itself,
 //! contact nodes, or print.
 

@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use tally_audit::Frontier;
 use tally_audit::event::ENTRY_MAX_BYTES;
 use tally_audit::export::BadEntries;
-use tally_audit::verify::{ENTRY_HEAD_BYTES, EntryHead};
+use tally_audit_verify::verify::{ENTRY_HEAD_BYTES, EntryHead};
 use tally_domain::{Digest, NodeName};
 
 /// The size of one read. Larger ones are no faster.

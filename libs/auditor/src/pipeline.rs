@@ -9,7 +9,7 @@ use crate::{AuditError, Observer, Phase};
 use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Mutex, PoisonError};
-use tally_audit::verify::{Prepared, Preparer, RosterRef, Verifier, decoded_bytes};
+use tally_audit_verify::verify::{Prepared, Preparer, RosterRef, Verifier, decoded_bytes};
 use tally_domain::UnixMillis;
 
 /// The estimated memory at which a batch is full. That is about 50 signatures, or 15 ms of work.

@@ -6,7 +6,7 @@ use crate::log_file::{Log, Reader};
 use crate::{AuditError, Observer, ScannedLogs, TrustedBundle, chain, pipeline};
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
-use tally_audit::verify::{Coverage, Finding, Problem, Verified, Verifier};
+use tally_audit_verify::verify::{Coverage, Finding, Problem, Verified, Verifier};
 
 /// The verified logs in the order in which they were given, or the findings.
 pub type Outcome<'a> = Result<Verified<'a>, Vec<String>>;

@@ -1,13 +1,13 @@
 //! The proof file: a JSON document with one challenge, and a signed statement for each address.
 
-use super::{BadChallenge, Chain, Challenge, Format};
-use crate::excerpt::excerpt;
-use crate::solana;
 use alloy_primitives::hex;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
+use tally_chains::internals::excerpt;
+use tally_chains::reserves::{BadChallenge, Chain, Challenge, Format};
+use tally_chains::solana;
 use tally_domain::text;
 
 /// The most addresses in one file. Each takes a request, and several kilobytes in every signer's audit log.
@@ -159,9 +159,9 @@ impl ProofFile {
     pub fn to_json(&self) -> String {
         let document = Document {
             r#type: FILE_TYPE.into(),
-            chain: self.challenge.chain.caip2(),
-            challenge: self.challenge.text.clone(),
-            block: self.challenge.block.clone(),
+            chain: self.challenge.chain().caip2(),
+            challenge: self.challenge.text().to_owned(),
+            block: self.challenge.block().map(str::to_owned),
             proofs: self.proofs.clone(),
         };
         serde_json::to_string_pretty(&document).unwrap_or_default() + "\n"

@@ -1,10 +1,12 @@
 //! Transactions as clients hold them. Nodes never use this module: they get only `raw_data`.
 
-use super::wire::{Parsed, RAW_DATA_START, Transaction};
-use super::{BadTron, json};
+mod json;
+
 use alloy_primitives::hex;
 use prost::Message as _;
 use serde_json::{Map, Value, json};
+use tally_chains::internals::{Parsed, RAW_DATA_START, Transaction};
+use tally_chains::tron::BadTron;
 use tally_domain::{Digest, phrase, text};
 
 /// The largest file. It holds the largest `raw_data` twice in hex, in UTF-16.

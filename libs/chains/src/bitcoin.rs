@@ -13,7 +13,7 @@ mod change;
 mod coin;
 mod fault;
 mod fields;
-mod keys;
+pub(crate) mod keys;
 mod lock;
 mod maps;
 mod multisig;
@@ -26,7 +26,7 @@ mod relay;
 mod remark;
 mod spend;
 
-pub use account::{Account, AddressType, address, output_address};
+pub use account::{AddressType, address, output_address};
 pub use assemble::replacing;
 pub use fault::{BadPsbt, PsbtFault, PsbtPart};
 pub use ownership::ForeignCoin;

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 const EXCERPT_MAX_CHARS: usize = 64;
 
 /// Truncates the text, and escapes characters that a terminal would hide or interpret.
-pub(crate) fn excerpt(text: &str) -> String {
+pub fn excerpt(text: &str) -> String {
     let mut out = String::new();
     for c in text.chars().take(EXCERPT_MAX_CHARS) {
         match c {

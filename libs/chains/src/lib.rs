@@ -12,7 +12,7 @@
 //! - for other keys in an HSM SHA-256 of a message, or a digest as it is.
 //!
 //! Content of Bitcoin, Solana and Tron is read together with the key's addresses ([`Wallet`]), and
-//! [`assemble`] puts their signatures in. [`reserves`] writes and verifies proofs of reserves, and [`trial`] has the
+//! [`assemble`] puts their signatures in. [`reserves`] has the messages of proofs of reserves, and [`trial`] has the
 //! trial message of a key ceremony.
 //!
 //! Does not: hold keys, sign, or query a chain. Content that cannot be parsed is rejected. A transaction that parses
@@ -27,6 +27,7 @@ mod error;
 mod evm;
 mod excerpt;
 mod hsm;
+pub mod internals;
 pub mod iso20022;
 mod jobs;
 mod json;

@@ -5,10 +5,6 @@
 //! Nodes recognise a statement by its content, whichever call brings it, and decide it as `prove_reserves`.
 //! `docs/integrate/proof-of-reserves.md` explains why no statement can move funds.
 
-mod file;
-
-pub use file::{ADDRESSES_MAX, BadProofFile, FILE_MAX_BYTES, Proof, ProofFile};
-
 use crate::bitcoin::{bip137, parse_address, verify_taproot};
 use crate::{Decoded, evm_address, parse_evm_address, solana, typed_data};
 use alloy_primitives::{Address, hex};
@@ -145,7 +141,7 @@ impl Challenge {
     }
 
     /// The statement for an address: an EIP-712 document on an EVM chain, and otherwise a string.
-    fn message(&self, address: &str) -> Value {
+    pub fn message(&self, address: &str) -> Value {
         let (challenge, block) = (&self.text, self.block().unwrap_or_default());
         let Chain::Evm(chain_id) = self.chain else {
             // The challenge comes last, so that it cannot imitate another field.
@@ -198,7 +194,7 @@ impl Challenge {
     }
 
     /// Returns `Some` if the signature is the address's own, over the statement for that address.
-    fn verify(&self, address: &str, signature: &[u8]) -> Option<()> {
+    pub fn verify(&self, address: &str, signature: &[u8]) -> Option<()> {
         let content = self.content(address);
         let is_valid = match (self.format(address)?, self.chain) {
             (Format::Eip712, _) => {

@@ -4,20 +4,17 @@
 //! `wire` parses the protobuf messages, `contract` and `opaque` interpret the transaction's one operation, `fee` bounds
 //! its cost, and `spend` derives the policy facts. `file` and `json` read the forms in which clients hold transactions.
 
-mod address;
+pub(crate) mod address;
 mod contract;
 mod fault;
 mod fee;
-mod file;
-mod json;
 mod opaque;
 mod spend;
-mod types;
-mod wire;
+pub(crate) mod types;
+pub(crate) mod wire;
 
 pub use address::{address, format_address, parse_address};
 pub use fault::BadTron;
-pub use file::{FILE_MAX_BYTES, Unsigned, signature_of};
 pub use wire::{MEMO_MAX_BYTES, RAW_DATA_MAX_BYTES};
 
 use crate::address::address_from_key;

@@ -15,7 +15,7 @@ use crate::{disk, input};
 use anyhow::ensure;
 use std::path::{Path, PathBuf};
 use tally_audit::proof::Proof;
-use tally_audit::witness::{WitnessPolicy, Witnessed};
+use tally_audit_verify::witness::{WitnessPolicy, Witnessed};
 use tally_client::SignedIntent;
 use tally_domain::detached::CONTENT_MAX_BYTES;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;

@@ -18,7 +18,7 @@ use crate::{clock, input};
 use evidence::Supplied;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
-use tally_audit::witness::{POLICY_MAX_BYTES, WitnessPolicy};
+use tally_audit_verify::witness::{POLICY_MAX_BYTES, WitnessPolicy};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::{Digest, NodeName, UnixMillis};
 

@@ -34,12 +34,12 @@ pub(crate) struct Abi(pub(super) BTreeMap<[u8; 4], Result<Function, String>>);
 
 /// A function whose arguments can be decoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Function {
+pub struct Function {
     /// Its name.
-    pub(crate) name: String,
+    pub name: String,
     /// The name that is unique within the contract. It includes the parameter types if the function is overloaded.
-    pub(crate) unique_name: String,
-    pub(crate) args: Vec<(String, ArgType)>,
+    pub unique_name: String,
+    pub args: Vec<(String, ArgType)>,
     /// The function definition that alloy uses for encoding and decoding.
     codec: alloy_json_abi::Function,
 }
@@ -119,7 +119,7 @@ impl Function {
     }
 
     /// The call data for these arguments, which are given as text.
-    pub(crate) fn encode(&self, given: &[String]) -> Option<Vec<u8>> {
+    pub fn encode(&self, given: &[String]) -> Option<Vec<u8>> {
         let types =
             self.codec.inputs.iter().map(|p| alloy_dyn_abi::Specifier::resolve(p).ok()).collect::<Option<Vec<_>>>()?;
         if types.len() != given.len() {

@@ -4,8 +4,10 @@
 use super::{CALLS, is_call};
 use tally_domain::Edition;
 
-pub(crate) const CONSOLIDATE: &str = "consolidate";
-pub(crate) const FUND_DEPOSIT: &str = "fund_deposit";
+/// The action of a consolidation among a key's own addresses.
+pub const CONSOLIDATE: &str = "consolidate";
+/// The action that funds a deposit address.
+pub const FUND_DEPOSIT: &str = "fund_deposit";
 pub(crate) const DELEGATE_RESOURCE: &str = "delegate_resource";
 pub(crate) const UPDATE_CARD: &str = "update_card";
 pub(crate) const PROVE_RESERVES: &str = "prove_reserves";
@@ -16,18 +18,18 @@ pub(crate) const FORWARD: &str = "forward";
 pub(crate) const EXPORT: &str = "export";
 
 /// The `action` of a limit that counts the fees of all transactions. Rules have no such action.
-pub(crate) const FEE: &str = "fee";
+pub const FEE: &str = "fee";
 
 /// The properties of an action.
-pub(crate) struct RuleAction {
+pub struct RuleAction {
     /// The name in rules and limits.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// The record of the request context that holds the action's facts.
-    pub(crate) record: &'static str,
+    pub record: &'static str,
     pub(crate) class: Class,
     pub(crate) timing: Timing,
     /// The first bundle edition whose rules may name the action.
-    pub(crate) since: Edition,
+    pub since: Edition,
 }
 
 /// The effect of an action, which determines its resource type and the limits that can apply to it.
@@ -120,7 +122,7 @@ pub(crate) fn find(name: &str) -> Option<&'static RuleAction> {
 }
 
 /// The names of the built-in actions that satisfy a predicate.
-pub(crate) fn names(predicate: impl Fn(&RuleAction) -> bool) -> impl Iterator<Item = &'static str> {
+pub fn names(predicate: impl Fn(&RuleAction) -> bool) -> impl Iterator<Item = &'static str> {
     ACTIONS.iter().filter(move |action| predicate(action)).map(|action| action.name)
 }
 

@@ -39,7 +39,7 @@ pub(crate) fn address_in(edition: Edition, text: &str) -> Option<String> {
 
 /// Parses a network's name or CAIP-2 chain. To a bundle of edition 1 or 2, Tron's are ordinary text, as they are to the
 /// nodes that do not support Tron.
-pub(crate) fn network_in(edition: Edition, text: &str) -> Option<ExactNetwork> {
+pub fn network_in(edition: Edition, text: &str) -> Option<ExactNetwork> {
     ExactNetwork::parse(text).filter(|network| network.family().spec().since <= edition.max(Edition::Two))
 }
 
@@ -121,7 +121,7 @@ pub(crate) fn has_bad_checksum(text: &str) -> bool {
 }
 
 /// Reads a payee's address from a TOML file.
-pub(crate) fn read_any(
+pub fn read_any(
     source: &Source<'_>,
     given: &Spanned<String>,
     what: &'static str,

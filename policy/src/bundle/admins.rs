@@ -54,7 +54,7 @@ impl Admins {
     }
 
     /// Each admin's keys as text, excluding passkeys.
-    pub(crate) fn keys_by_name(&self) -> BTreeMap<&str, BTreeSet<&str>> {
+    pub fn keys_by_name(&self) -> BTreeMap<&str, BTreeSet<&str>> {
         let mut all: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         for (text, (name, key)) in &self.keys {
             all.entry(name).or_default().extend(matches!(key, ApproverKey::File(_)).then_some(text.as_str()));

@@ -16,7 +16,7 @@ const ALIASES: [(&str, &str); 5] = [
 ];
 
 /// The original name of a key.
-pub(crate) fn original(key: &str) -> &str {
+pub fn original(key: &str) -> &str {
     ALIASES.iter().find(|(alias, _)| *alias == key).map_or(key, |(_, original)| original)
 }
 

@@ -8,7 +8,7 @@ use crate::amount::DECIMALS_MAX;
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef};
-use tally_domain::{ChainFamily, Edition, ExactNetwork};
+use tally_domain::{ChainFamily, Edition, ExactNetwork, phrase};
 use toml::Spanned;
 
 /// An asset as rules know it.
@@ -68,14 +68,19 @@ impl Assets {
                 ExactNetwork::parse(row.chain.get_ref()).filter(|network| network.chain() != row.chain.get_ref())
             {
                 let (given, canonical) = (network.name().into(), network.chain().into());
-                return Err(
-                    source.error(&row.chain, Problem::NonCanonical { what: "chain", given, written: canonical })
-                );
+                return Err(source.error(
+                    &row.chain,
+                    Problem::NonCanonical { what: phrase!("literal.chain", "chain"), given, written: canonical },
+                ));
             }
             let chain = source.value(&row.chain, "chain", "a CAIP-2 chain such as `eip155:1`", caip2)?;
             // Transactions carry the chain ID in decimal, without leading zeros.
             if let Some(canonical) = canonical::chain(&chain).filter(|canonical| *canonical != chain) {
-                let problem = Problem::NonCanonical { what: "chain", given: chain.clone(), written: canonical };
+                let problem = Problem::NonCanonical {
+                    what: phrase!("literal.chain", "chain"),
+                    given: chain.clone(),
+                    written: canonical,
+                };
                 warnings.error_or_warn(source.error(&row.chain, problem))?;
             }
             let asset = match (network(&source, row, warnings)?, &row.contract) {
@@ -126,7 +131,7 @@ impl Assets {
     }
 
     /// The asset that this reference means on a chain.
-    pub(crate) fn find(&self, chain: &str, asset: &AssetRef) -> Option<&Asset> {
+    pub fn find(&self, chain: &str, asset: &AssetRef) -> Option<&Asset> {
         self.0.get(&(chain.to_owned(), asset.clone()))
     }
 
@@ -161,12 +166,12 @@ impl Assets {
     }
 
     /// Whether the symbol names the native coin of some chain.
-    pub(crate) fn is_native_coin(&self, symbol: &str) -> bool {
+    pub fn is_native_coin(&self, symbol: &str) -> bool {
         self.0.iter().any(|((_, asset), found)| *asset == AssetRef::Native && found.symbol == symbol)
     }
 
     /// Whether the symbol names an asset on some EVM chain.
-    pub(crate) fn is_on_evm(&self, symbol: &str) -> bool {
+    pub fn is_on_evm(&self, symbol: &str) -> bool {
         self.0.iter().any(|((chain, _), found)| chain.starts_with("eip155:") && found.symbol == symbol)
     }
 
@@ -183,7 +188,7 @@ impl Assets {
 
     /// The asset of that symbol on a chain, and its decimals. If the symbol names both a native coin and its ERC-20
     /// interface, returns the native coin.
-    pub(crate) fn by_symbol(&self, chain: &str, symbol: &str) -> Option<(AssetRef, u8)> {
+    pub fn by_symbol(&self, chain: &str, symbol: &str) -> Option<(AssetRef, u8)> {
         let ((_, asset), found) = self.0.iter().find(|((c, _), a)| c == chain && a.symbol == symbol)?;
         Some((asset.clone(), found.decimals))
     }
@@ -193,7 +198,7 @@ impl Assets {
         self.0.values().filter(move |a| a.symbol == symbol).map(|a| a.decimals)
     }
 
-    pub(crate) fn has_chain(&self, chain: &str) -> bool {
+    pub fn has_chain(&self, chain: &str) -> bool {
         self.0.keys().any(|(c, _)| c == chain)
     }
 

@@ -5,15 +5,16 @@ use super::assets::Assets;
 use super::parse::Source;
 use super::warnings::Warnings;
 use crate::error::{BundleError, Problem};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use tally_domain::facts::{AssetRef, Batch, BatchContract, BatchKind, Facts, OpaqueFacts, TransactionFacts};
-use tally_domain::{Edition, ExactNetwork};
+use tally_domain::{Edition, ExactNetwork, Text, coded};
 use toml::Spanned;
 
 /// The maximum number of entries: a few dozen accounts on each of many chains, and still a list that admins can review.
 const BATCH_CONTRACTS_MAX: usize = 1_000;
 
-pub(crate) const KIND_FORM: &str = "disperse, multisend, safe, erc4337-account or erc4337-paymaster";
+/// The kinds of batch contract, for error messages.
+pub const KIND_FORM: &str = "disperse, multisend, safe, erc4337-account or erc4337-paymaster";
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -25,7 +26,7 @@ pub(super) struct BatchToml {
 
 /// The kind of each listed contract, by chain and address.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct BatchContracts(BTreeMap<(String, String), BatchKind>);
+pub struct BatchContracts(BTreeMap<(String, String), BatchKind>);
 
 /// How a bundle reads content whose outermost contract it lists.
 pub(crate) enum BatchReading<'a> {
@@ -69,21 +70,21 @@ impl BatchContracts {
     }
 
     /// The purpose for which a contract is listed.
-    pub(crate) fn kind(&self, chain: &str, address: &str) -> Option<BatchKind> {
+    pub fn kind(&self, chain: &str, address: &str) -> Option<BatchKind> {
         self.0.get(&(chain.to_owned(), address.to_owned())).copied()
     }
 
     /// The address and the purpose of each listed contract.
-    pub(crate) fn addresses(&self) -> impl Iterator<Item = (&str, BatchKind)> {
+    pub fn addresses(&self) -> impl Iterator<Item = (&str, BatchKind)> {
         self.0.iter().map(|((_, address), kind)| (address.as_str(), *kind))
     }
 
     /// One line of text for each entry.
-    pub(crate) fn descriptions(&self) -> BTreeSet<String> {
-        self.0
-            .iter()
-            .map(|((chain, address), kind)| format!("{} contract {address} on {chain}", kind.as_str()))
-            .collect()
+    pub(crate) fn descriptions(&self) -> BTreeMap<String, Text> {
+        let texts = self.0.iter().map(|((chain, address), kind)| {
+            coded!("change.batch_contract", "{kind} contract {address} on {chain}", kind = kind.as_str())
+        });
+        texts.map(|text| (text.to_string(), text)).collect()
     }
 
     /// Reads content as a batch. Returns `None` if it is none, or if the bundle lists neither its outermost contract

@@ -188,9 +188,7 @@ fn pages(
     for (name, given) in &rows.pages {
         let node = source.value(name, "node name", parse::NAME_FORM, |name| NodeName::parse(name).ok())?;
         if roster.node(&node).is_none() {
-            let known =
-                "nodes are defined in roster.toml, so passkey signatures from this console URL are not accepted";
-            warnings.warn(source.error(name, Problem::UnknownName { what: "node", name: node.to_string(), known }));
+            warnings.warn(source.error(name, Problem::UnknownConsoleNode { name: node.to_string() }));
         }
         let url = source
             .value(given, "console URL", CONSOLE_URL_FORM, |url| is_origin(url, rp_id).then(|| url.to_owned()))?;

@@ -5,9 +5,9 @@ use super::console::{Console, PasskeyHolders};
 use super::header::{BundleSettings, Header, files_digest};
 use super::keys::KeyNames;
 use super::limits::{self, Limit, LimitDecimals};
-use super::rules::{Definitions, Rules, coverage_warnings, explain_later_field};
+use super::rules::{Definitions, Rules, explain_later_field};
 use super::vocabulary::Vocabulary;
-use super::warnings::{WARNINGS_MAX, Warnings};
+use super::warnings::Warnings;
 use super::{ASSETS, BUNDLE, BUNDLE_MAX_BYTES, Bundle, CONTRACTS, FILES_MAX, Files, GROUPS, LIMITS, POLICY, ROSTER};
 use super::{CEREMONIES, WALLETS, Wallets, case_file_name, ceremonies};
 use super::{
@@ -31,14 +31,6 @@ pub(super) enum LoadFor {
 
 /// Loads and validates the files. `signed` is the header that the admins signed, or `None` for an unsigned bundle.
 pub(super) fn load(files: &Files, signed: Option<Header>, purpose: LoadFor) -> Result<Bundle, BundleError> {
-    let mut bundle = read(files, signed, purpose)?;
-    let more = coverage_warnings(&bundle, parse::text(files, POLICY)?);
-    bundle.warnings.extend(more);
-    bundle.warnings.truncate(WARNINGS_MAX);
-    Ok(bundle)
-}
-
-fn read(files: &Files, signed: Option<Header>, purpose: LoadFor) -> Result<Bundle, BundleError> {
     check_files(files)?;
     let settings = BundleSettings::load(parse::text(files, BUNDLE)?)?;
     let BundleSettings { edition, max_validity_ms, ecdsa_engine, .. } = settings;

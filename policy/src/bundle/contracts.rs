@@ -21,14 +21,14 @@ const CONTRACTS_MAX: usize = 64;
 const FUNCTIONS_MAX: usize = 256;
 
 /// The parent action of all contract calls.
-pub(crate) const CALLS: &str = "sign_call";
+pub const CALLS: &str = "sign_call";
 
 /// The contracts that the file lists.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Contracts {
+pub struct Contracts {
     /// Those with an ABI, by chain and address.
     with_abi: BTreeMap<(String, String), Contract>,
-    pub(crate) batches: BatchContracts,
+    pub batches: BatchContracts,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,7 +80,7 @@ impl Call<'_> {
 }
 
 /// Whether an action is a contract call. No other action has a dot in its name.
-pub(crate) fn is_call(action: &str) -> bool {
+pub fn is_call(action: &str) -> bool {
     action.contains('.')
 }
 
@@ -153,13 +153,13 @@ impl Contracts {
     }
 
     /// The contract of that name, and its functions: (chain, address, functions).
-    pub(crate) fn by_name(&self, name: &str) -> Option<(&str, &str, impl Iterator<Item = &Function>)> {
+    pub fn by_name(&self, name: &str) -> Option<(&str, &str, impl Iterator<Item = &Function>)> {
         let ((chain, address), contract) = self.with_abi.iter().find(|(_, contract)| contract.name == name)?;
         Some((chain, address, contract.abi.functions()))
     }
 
     /// The functions that an action covers, each with its contract's chain and address.
-    pub(crate) fn functions_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, &'a str, &'a Function)> {
+    pub fn functions_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, &'a str, &'a Function)> {
         self.with_abi.iter().flat_map(move |((chain, address), contract)| {
             let covered = contract.abi.functions().filter(move |f| name == CALLS || action(&contract.name, f) == name);
             covered.map(|function| (chain.as_str(), address.as_str(), function))

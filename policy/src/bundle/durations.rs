@@ -36,7 +36,7 @@ pub fn format_duration(ms: u64) -> String {
 }
 
 /// Bundles allow no seconds, and no leading zero, so that each number has one spelling.
-pub(crate) fn milliseconds(text: &str) -> Option<u64> {
+pub fn milliseconds(text: &str) -> Option<u64> {
     parse_duration_ms(text).filter(|_| !text.starts_with('0') && !text.ends_with('s'))
 }
 

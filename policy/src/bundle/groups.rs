@@ -16,7 +16,7 @@ const ROWS_MAX: usize = 1_000;
 
 /// The approvers and their groups.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Groups {
+pub struct Groups {
     approvers: BTreeMap<ApproverName, Approver>,
     groups: BTreeMap<String, BTreeSet<ApproverName>>,
     /// The groups whose members must not have a synced passkey.
@@ -27,12 +27,12 @@ pub(crate) struct Groups {
 
 /// An approver or console user.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Approver {
+pub struct Approver {
     /// The approver can sign with any of these keys and passkeys, and counts only once.
     pub(crate) keys: Vec<VerifyingKey>,
     pub(crate) passkeys: Vec<Passkey>,
     /// The clients that the approver operates. The approver cannot approve their requests.
-    pub(crate) clients: BTreeSet<ClientId>,
+    pub clients: BTreeSet<ClientId>,
 }
 
 #[derive(serde::Deserialize)]
@@ -133,7 +133,7 @@ impl Groups {
     }
 
     /// The groups that an approver belongs to.
-    pub(crate) fn groups_containing(&self, approver: &ApproverName) -> BTreeSet<String> {
+    pub fn groups_containing(&self, approver: &ApproverName) -> BTreeSet<String> {
         self.groups.iter().filter(|(_, members)| members.contains(approver)).map(|(name, _)| name.clone()).collect()
     }
 
@@ -149,7 +149,7 @@ impl Groups {
     }
 
     /// Looks up an approver by name.
-    pub(crate) fn approver(&self, name: &ApproverName) -> Option<&Approver> {
+    pub fn approver(&self, name: &ApproverName) -> Option<&Approver> {
         self.approvers.get(name)
     }
 
@@ -159,7 +159,7 @@ impl Groups {
     }
 
     /// The members of a group.
-    pub(crate) fn group(&self, name: &str) -> Option<&BTreeSet<ApproverName>> {
+    pub fn group(&self, name: &str) -> Option<&BTreeSet<ApproverName>> {
         self.groups.get(name)
     }
 

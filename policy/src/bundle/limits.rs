@@ -46,10 +46,13 @@ const MAX_FORM: &str = "whole units in quotes, such as \"2_000_000\" or \"0.5\",
 
 /// A velocity limit. A scope field that is not set matches every value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Limit {
-    pub(crate) id: LimitId,
-    pub(crate) scope: Scope,
-    pub(crate) cap: Cap,
+pub struct Limit {
+    /// The limit's name.
+    pub id: LimitId,
+    /// The requests that it counts.
+    pub scope: Scope,
+    /// The maximum within one window.
+    pub cap: Cap,
     pub(crate) window_ms: u64,
     /// The grouping fields. Each combination of their values has its own limit bucket.
     pub(crate) by: Vec<GroupBy>,
@@ -57,15 +60,15 @@ pub(crate) struct Limit {
 
 /// Which requests and movements a limit is for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Scope {
-    pub(crate) key: Option<String>,
+pub struct Scope {
+    pub key: Option<String>,
     /// A token domain. A limit that names a key matches no domain, and vice versa.
-    pub(crate) domain: Option<String>,
-    pub(crate) client: Option<String>,
-    pub(crate) asset: Option<String>,
+    pub domain: Option<String>,
+    pub client: Option<String>,
+    pub asset: Option<String>,
     pub(crate) to: Option<String>,
-    pub(crate) list: Option<String>,
-    pub(crate) action: Option<String>,
+    pub list: Option<String>,
+    pub action: Option<String>,
     /// A route. A limit that names one matches only forwards.
     pub(crate) route: Option<String>,
 }
@@ -89,9 +92,14 @@ impl Scope {
 
 /// How much a limit allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cap {
+pub enum Cap {
     /// An amount in accounting units. Ten to the power of `decimals` of them make one whole unit.
-    Amount { units: u128, decimals: u8 },
+    Amount {
+        /// The amount, without a decimal point.
+        units: u128,
+        /// The number of decimal places in `units`.
+        decimals: u8,
+    },
     /// A number of operations. Each movement and each card counts as one, and so does a request that moves no value.
     Count(u64),
 }
@@ -204,7 +212,7 @@ pub(super) fn load(file: &str, text: &str, definitions: &Definitions<'_>) -> Res
 }
 
 /// Returns the byte ranges of the `max` and `count` values in the file, without quotes.
-pub(crate) fn numbers(text: &str) -> Result<Vec<Range<usize>>, BundleError> {
+pub fn numbers(text: &str) -> Result<Vec<Range<usize>>, BundleError> {
     let rows: LimitsToml = parse::toml(LIMITS, text)?;
     let number = |row: &LimitToml| match (&row.max, &row.count) {
         (Some(max), _) => Some(max.span().start + 1..max.span().end - 1),
@@ -332,7 +340,7 @@ fn account(text: &str) -> Option<String> {
 }
 
 /// Converts a number such as `2_000_000.50` to units with `decimals` places, if the result is exact.
-pub(crate) fn exact_units(text: &str, decimals: u8) -> Option<u128> {
+pub fn exact_units(text: &str, decimals: u8) -> Option<u128> {
     let (whole, fraction) = digits(text)?;
     parse_units::<u128>(&whole, &fraction, decimals.into())
 }

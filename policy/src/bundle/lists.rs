@@ -26,7 +26,7 @@ pub(crate) type PayeeNames = BTreeMap<ListEntry, String>;
 
 /// An entry of a list.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ListEntry {
+pub enum ListEntry {
     /// An address, in the form that facts use.
     Address(String),
     /// A bank account.
@@ -34,7 +34,7 @@ pub(crate) enum ListEntry {
 }
 
 /// The expected format of a bank account, for error messages.
-pub(crate) const ACCOUNT_FORM: &str = "an IBAN in upper case without spaces, or `other:BANK/NUMBER`";
+pub const ACCOUNT_FORM: &str = "an IBAN in upper case without spaces, or `other:BANK/NUMBER`";
 
 /// The expected format of a list entry, for error messages.
 const ENTRY_FORM: &str =
@@ -90,7 +90,7 @@ pub(crate) fn iban(text: &str) -> Option<Account> {
 }
 
 /// The address or account on one line of a list.
-pub(crate) fn line_entry(line: &str) -> Option<ListEntry> {
+pub fn line_entry(line: &str) -> Option<ListEntry> {
     let read = |text: &str| ListEntry::parse(text).or_else(|| iban(text).map(ListEntry::Account));
     let find = |fields: Vec<Field<'_>>| fields.iter().find_map(|(_, text)| read(text));
     find(single_field(line)).or_else(|| find(fields(line, &|text| read(text).is_some()).ok()?))
@@ -228,7 +228,7 @@ impl ListFile<'_> {
 
 impl ListEntry {
     /// The form under which a payee's name is stored. Facts use it in every edition that supports payee names.
-    pub(crate) fn canonical(&self) -> Self {
+    pub fn canonical(&self) -> Self {
         match self {
             Self::Account(account) => Self::Account(account.canonical()),
             Self::Address(_) => self.clone(),
@@ -241,7 +241,7 @@ impl ListEntry {
     }
 
     /// The address or account in the normalized form used in decoded requests.
-    pub(crate) fn as_str(&self) -> &str {
+    pub fn as_str(&self) -> &str {
         match self {
             Self::Address(address) => address,
             Self::Account(account) => account.as_str(),

@@ -9,8 +9,10 @@ use tally_domain::Edition;
 
 /// A list of `lists/`, or a group of clients.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum SetName<'a> {
+pub enum SetName<'a> {
+    /// A list of payees.
     List(&'a str),
+    /// A group of clients.
     Group(&'a str),
 }
 
@@ -59,12 +61,12 @@ impl SetName<'_> {
     }
 
     /// Whether the rule names it at all.
-    pub(crate) fn is_mentioned_in(self, rule: &Rule) -> bool {
+    pub fn is_mentioned_in(self, rule: &Rule) -> bool {
         self.occurs_in(&rule.ast)
     }
 
     /// Whether this part of a rule names it.
-    pub(crate) fn occurs_in(self, part: &Value) -> bool {
+    pub fn occurs_in(self, part: &Value) -> bool {
         !mentions(part, self).is_empty()
     }
 
@@ -163,13 +165,13 @@ pub(crate) fn list_use(name: &str, rules: &[Rule], limits: &[Limit], edition: Ed
 
 impl Bundle {
     /// Whether the list is used only to forbid requests.
-    pub(crate) fn is_deny_list(&self, name: &str) -> bool {
+    pub fn is_deny_list(&self, name: &str) -> bool {
         list_use(name, self.rules.list(), &self.limits, self.edition()) == NameUse::Deny
     }
 
     /// Whether some permit requires the payee of a transfer to be on the list. No restrictive change can make this true:
     /// none adds or edits a permit, and other rules have no say.
-    pub(crate) fn is_allow_list(&self, name: &str) -> bool {
+    pub fn is_allow_list(&self, name: &str) -> bool {
         let list = SetName::List(name);
         let is_payee = |tested: &Value| path(tested).is_some_and(|path| path == ["tx", "to"]);
         let tests_payee = |test: &Value| test.get("left").is_some_and(is_payee) && list.occurs_in(test);

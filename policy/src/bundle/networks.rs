@@ -12,7 +12,7 @@ use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use tally_domain::facts::AssetRef;
-use tally_domain::{Edition, ExactNetwork};
+use tally_domain::{Edition, ExactNetwork, phrase};
 use toml::Spanned;
 
 const NETWORK_FORM: &str = "bitcoin, bitcoin-testnet, bitcoin-testnet4, bitcoin-signet, bitcoin-regtest, solana, \
@@ -23,19 +23,19 @@ pub(crate) const RENT_PER_BYTE_DEFAULT: u64 = 696;
 
 /// The settings of each key that the file names.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Networks(BTreeMap<String, KeyNetwork>);
+pub struct Networks(BTreeMap<String, KeyNetwork>);
 
 /// The network settings of one key.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct KeyNetwork {
+pub struct KeyNetwork {
     /// The CAIP-2 chain ID.
-    pub(crate) chain: String,
+    pub chain: String,
     /// Overrides for the default fee caps. `max_fee` is in satoshis, lamports or sun, and `max_fee_rate` in satoshis
     /// per virtual byte.
     pub(crate) max_fee: Option<u64>,
     pub(crate) max_fee_rate: Option<u64>,
     /// Overrides [`RENT_PER_BYTE_DEFAULT`].
-    pub(crate) rent_per_byte: Option<u64>,
+    pub rent_per_byte: Option<u64>,
     /// Third-party accounts that may pay a transaction's fee or be its nonce authority.
     pub(crate) sponsors: BTreeSet<String>,
     /// The program-derived addresses that may receive SPL tokens although they have no private key, such as the vault
@@ -94,7 +94,10 @@ impl Networks {
             let settings = key(&source, row)?;
             check_edition(&source, row, warnings.edition())?;
             if assets.find(&settings.chain, &AssetRef::Native).is_none() {
-                let why = "assets.toml does not have this network's coin, so all its transactions are opaque";
+                let why = phrase!(
+                    "typo.network",
+                    "assets.toml does not have this network's coin, so all its transactions are opaque"
+                );
                 let given = row.network.get_ref().clone();
                 warnings.warn(source.error(&row.network, Problem::PossibleTypo { given, why }));
             }
@@ -105,11 +108,11 @@ impl Networks {
         Ok(Self(keys))
     }
 
-    pub(crate) fn get(&self, key: &str) -> Option<&KeyNetwork> {
+    pub fn get(&self, key: &str) -> Option<&KeyNetwork> {
         self.0.get(key)
     }
 
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }
 }

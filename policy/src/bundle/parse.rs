@@ -6,13 +6,13 @@ use tally_domain::ids::NAME_MAX_BYTES;
 use toml::Spanned;
 
 /// A file's text.
-pub(crate) fn text<'a>(files: &'a BTreeMap<String, Vec<u8>>, path: &str) -> Result<&'a str, BundleError> {
+pub fn text<'a>(files: &'a BTreeMap<String, Vec<u8>>, path: &str) -> Result<&'a str, BundleError> {
     let content = files.get(path).ok_or_else(|| BundleError::in_file(path, Problem::Missing))?;
     std::str::from_utf8(content).map_err(|_| BundleError::in_file(path, Problem::NotUtf8))
 }
 
 /// A TOML file's content.
-pub(crate) fn toml<T: serde::de::DeserializeOwned>(file: &str, text: &str) -> Result<T, BundleError> {
+pub fn toml<T: serde::de::DeserializeOwned>(file: &str, text: &str) -> Result<T, BundleError> {
     ::toml::from_str(text).map_err(|e| {
         let problem = Problem::Toml { message: simplify_message(e.message()) };
         match e.span() {
@@ -64,20 +64,22 @@ pub(crate) fn confusable_in_line(text: &str, byte: usize, comment: &str) -> Opti
 }
 
 /// A TOML file whose values are being validated.
-pub(crate) struct Source<'a> {
-    pub(crate) file: &'a str,
-    pub(crate) text: &'a str,
+pub struct Source<'a> {
+    /// The path in the bundle.
+    pub file: &'a str,
+    /// The file's content.
+    pub text: &'a str,
 }
 
 impl Source<'_> {
     /// An error about a value.
-    pub(crate) fn error<T>(&self, value: &Spanned<T>, problem: Problem) -> BundleError {
+    pub fn error<T>(&self, value: &Spanned<T>, problem: Problem) -> BundleError {
         BundleError::at(self.file, self.text, value.span().start, problem)
     }
 
     /// Parses the value with `read`, or returns an error that names the kind of value (`what`) and its expected format
     /// (`want`).
-    pub(crate) fn value<T>(
+    pub fn value<T>(
         &self,
         given: &Spanned<String>,
         what: &'static str,
@@ -96,10 +98,10 @@ impl Source<'_> {
 }
 
 /// The expected format of rule, list, group and asset names.
-pub(crate) const NAME_FORM: &str = "1 to 64 characters out of a-z, A-Z, 0-9, `.`, `_`, `-`";
+pub const NAME_FORM: &str = "1 to 64 characters out of a-z, A-Z, 0-9, `.`, `_`, `-`";
 
 /// Returns the name if it is safe to use in a log line, a path or a list of names.
-pub(crate) fn valid_name(name: &str) -> Option<String> {
+pub fn valid_name(name: &str) -> Option<String> {
     let fits = (1..=NAME_MAX_BYTES).contains(&name.len());
     let plain = name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));
     (fits && plain).then(|| name.to_owned())

@@ -7,7 +7,7 @@ use alloy_primitives::hex;
 use bitcoin::hashes::{Hash as _, sha1};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use tally_domain::{Edition, RecipientName, UnixMillis};
+use tally_domain::{Coded, Edition, RecipientName, Text, UnixMillis, coded};
 use toml::{Spanned, Value};
 
 /// The sizes of RSA keys. An export stays sensitive for years, and the encryption library supports no larger key.
@@ -47,8 +47,15 @@ impl Recipient {
 
 impl std::fmt::Display for Recipient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "OpenPGP key {} for token domain {}", self.fingerprint_hex(), self.domain)?;
-        self.expires.iter().try_for_each(|expires| write!(f, ", until {expires}"))
+        f.write_str(&self.text())
+    }
+}
+
+impl Coded for Recipient {
+    fn text(&self) -> Text {
+        let Self { domain, expires, .. } = self;
+        let until = expires.map(|time| coded!("recipient.until", ", until {time}")).unwrap_or_default();
+        coded!("recipient.key", "OpenPGP key {key} for token domain {domain}{until}", key = self.fingerprint_hex())
     }
 }
 

@@ -55,14 +55,14 @@ pub(crate) type RiskProviders = BTreeMap<RiskProviderName, RiskProvider>;
 
 /// A risk provider.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct RiskProvider {
+pub struct RiskProvider {
     /// The provider's public keys, indexed by their text form.
     pub(crate) keys: BTreeMap<String, VerifyingKey>,
-    pub(crate) models: BTreeSet<ModelName>,
+    pub models: BTreeSet<ModelName>,
     /// The highest score, if its attestations have one.
-    pub(crate) max_score: Option<u32>,
+    pub max_score: Option<u32>,
     /// The possible verdicts. Empty if its attestations have none.
-    pub(crate) verdicts: BTreeSet<VerdictName>,
+    pub verdicts: BTreeSet<VerdictName>,
 }
 
 #[derive(serde::Deserialize)]

@@ -4,10 +4,6 @@
 //! votes in a restore from backup. Each `[[earlier]]` entry records a previous set of voting nodes, so that their
 //! quorum certificates can still be verified.
 
-mod edit;
-
-pub use edit::{earlier_entry, with_nodes, with_nodes_and_voting};
-
 use super::admins::{AdminToml, Admins};
 use super::parse::{self, NAME_FORM, Source, valid_name};
 use crate::error::{BundleError, Problem};
@@ -30,20 +26,22 @@ const ADDRESS_MAX_BYTES: usize = 253 + 6;
 /// forged quorum certificate is checked against each earlier set of voters.
 const EARLIER_MAX: usize = 256;
 
+/// The file as written, with the positions of its values.
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RosterToml {
+#[allow(missing_docs, reason = "the fields are the keys of `roster.toml`")]
+pub struct RosterToml {
     cluster: Spanned<String>,
     /// Groups that may have no client yet.
     #[serde(default)]
     groups: Vec<Spanned<String>>,
     #[serde(default)]
-    node: Vec<Spanned<NodeToml>>,
+    pub node: Vec<Spanned<NodeToml>>,
     #[serde(default)]
     earlier: Vec<Spanned<EarlierToml>>,
     #[serde(default)]
     client: Vec<ClientToml>,
-    voting: Option<Spanned<VotingToml>>,
+    pub voting: Option<Spanned<VotingToml>>,
     #[serde(default)]
     admin: Vec<AdminToml>,
     /// The number of admins who must sign the next bundle.
@@ -52,9 +50,9 @@ struct RosterToml {
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-struct VotingToml {
-    faulty: Spanned<u8>,
-    restored: Spanned<u8>,
+pub struct VotingToml {
+    pub faulty: Spanned<u8>,
+    pub restored: Spanned<u8>,
 }
 
 #[derive(serde::Deserialize)]
@@ -80,15 +78,17 @@ pub(crate) struct RosterFile {
     pub(crate) keys: BTreeSet<String>,
 }
 
+/// One `[[node]]` table as written.
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-struct NodeToml {
-    name: Spanned<String>,
-    role: Spanned<String>,
-    address: Spanned<String>,
-    identity: Spanned<String>,
-    tls_spki_sha256: Spanned<String>,
-    next_tls_spki_sha256: Option<Spanned<String>>,
+#[allow(missing_docs, reason = "the fields are the keys of `roster.toml`")]
+pub struct NodeToml {
+    pub name: Spanned<String>,
+    pub role: Spanned<String>,
+    pub address: Spanned<String>,
+    pub identity: Spanned<String>,
+    pub tls_spki_sha256: Spanned<String>,
+    pub next_tls_spki_sha256: Option<Spanned<String>>,
 }
 
 #[derive(serde::Deserialize)]

@@ -3,10 +3,9 @@
 
 mod approval_window;
 pub(crate) mod canonical;
-mod comparisons;
+pub(crate) mod comparisons;
 mod conditions;
 mod contradictions;
-mod coverage;
 pub(crate) mod expression;
 mod failures;
 mod field_uses;
@@ -22,14 +21,14 @@ mod set_comparisons;
 mod short_circuit;
 mod source;
 
-pub(crate) use coverage::coverage_warnings;
 pub(crate) use failures::can_fail;
 pub(crate) use field_uses::FieldUses;
-pub(crate) use later_fields::{explain_later_field, is_visible, reads_field, without_later_fields};
+pub use later_fields::reads_field;
+pub(crate) use later_fields::{explain_later_field, is_visible, without_later_fields};
 pub(crate) use literals::{Band, Literals};
 pub(crate) use references::Definitions;
 pub(crate) use short_circuit::can_lift_denial;
-pub(crate) use source::{numbers as rule_numbers, rule_spans};
+pub use source::{numbers as rule_numbers, rule_spans};
 
 use crate::bundle::actions::{self, RuleAction, Timing};
 use crate::bundle::{Groups, NAME_FORM, Quorum, confusable_character, confusable_in_line, parse_quorums, valid_name};
@@ -312,7 +311,7 @@ impl Rule {
     }
 
     /// The lists that it names.
-    pub(crate) fn lists(&self) -> Vec<&str> {
+    pub fn lists(&self) -> Vec<&str> {
         self.entities("List")
     }
 
@@ -328,12 +327,12 @@ impl Rule {
     }
 
     /// Whether evaluating it may fail, by the analysis of this edition.
-    pub(crate) fn can_fail(&self, edition: Edition) -> bool {
+    pub fn can_fail(&self, edition: Edition) -> bool {
         self.clauses().any(|clause| can_fail(clause.body, edition))
     }
 
     /// The actions that its scope names.
-    pub(crate) fn actions(&self) -> Vec<&str> {
+    pub fn actions(&self) -> Vec<&str> {
         self.ast.get("action").map(|scope| references::entity_ids("Action", scope)).unwrap_or_default()
     }
 

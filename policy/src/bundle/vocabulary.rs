@@ -2,7 +2,8 @@
 
 mod fields;
 
-pub(crate) use fields::{ALLOWANCE_METHODS, FIELDS, Form, SERVICES, TRANSFER_METHODS, TYPES, field_form};
+pub(crate) use fields::{ALLOWANCE_METHODS, SERVICES, TRANSFER_METHODS, TYPES, field_form};
+pub use fields::{FIELDS, Form};
 
 use crate::bundle::risk_providers::LATER_RECORDS;
 use crate::bundle::rules::without_later_fields;

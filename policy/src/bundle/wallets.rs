@@ -7,7 +7,7 @@ use super::{Files, WALLETS};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use tally_domain::{DerivationPath, Edition};
+use tally_domain::{DerivationPath, Edition, Text, coded};
 use toml::Spanned;
 
 /// The default for the highest index of a range. Scanning this many addresses takes a wallet minutes, and they last a
@@ -42,7 +42,7 @@ enum Pattern {
 
 /// The treasury and deposit paths of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct KeyPaths {
+pub struct KeyPaths {
     treasury: BTreeSet<Pattern>,
     deposits: BTreeSet<Pattern>,
     index_max: u32,
@@ -61,7 +61,7 @@ pub struct DeclaredPaths {
 
 /// The paths of each key.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Wallets {
+pub struct Wallets {
     declared: BTreeMap<String, KeyPaths>,
     other_keys: KeyPaths,
 }
@@ -112,11 +112,11 @@ impl Wallets {
         Ok(wallets)
     }
 
-    pub(crate) fn get(&self, key: &str) -> &KeyPaths {
+    pub fn get(&self, key: &str) -> &KeyPaths {
         self.declared.get(key).unwrap_or(&self.other_keys)
     }
 
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
         self.declared.keys().map(String::as_str)
     }
 }
@@ -200,24 +200,29 @@ impl KeyPaths {
     }
 
     /// A treasury path, for a test case that does not say where its change goes.
-    pub(crate) fn any_treasury_path(&self) -> Option<DerivationPath> {
+    pub fn any_treasury_path(&self) -> Option<DerivationPath> {
         let first_path = |pattern: &Pattern| DerivationPath::parse(&pattern.to_string().replace('*', "0")).ok();
         self.treasury.iter().filter_map(first_path).find(|path| self.role(path) == PathRole::Treasury)
     }
 
-    pub(crate) fn has_treasury(&self) -> bool {
+    pub fn has_treasury(&self) -> bool {
         !self.treasury.is_empty()
     }
 
     /// Explains that a path is neither treasury nor deposit, and how to change that.
-    pub(crate) fn why_undeclared(&self, path: &DerivationPath) -> String {
+    pub(crate) fn why_undeclared(&self, path: &DerivationPath) -> Text {
         let parent = path.steps().split_last().map(|(_, parent)| Pattern::ChildrenOf(parent.into()));
         match parent.filter(|range| self.deposits.contains(range) || self.treasury.contains(range)) {
-            Some(range) => format!(
-                "this key's address {path} is beyond the range {range}, which ends at {}: raise `max_index` in {WALLETS}",
-                self.index_max
+            Some(range) => coded!(
+                "hint.beyond_range",
+                "this key's address {path} is beyond the range {range}, which ends at {end}: raise `max_index` in \
+                 {WALLETS}",
+                end = self.index_max
             ),
-            None => format!("this key's address {path} is not among its `treasury` or `deposits` paths in {WALLETS}"),
+            None => coded!(
+                "hint.undeclared",
+                "this key's address {path} is not among its `treasury` or `deposits` paths in {WALLETS}"
+            ),
         }
     }
 }

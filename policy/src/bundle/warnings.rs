@@ -5,17 +5,18 @@ use std::cell::RefCell;
 use tally_domain::Edition;
 
 /// The maximum number of warnings collected. An author fixes a few and then checks again.
-pub(super) const WARNINGS_MAX: usize = 20;
+pub const WARNINGS_MAX: usize = 20;
 
 /// Collects mistakes while a bundle is read. Definite mistakes are errors only from edition 2 on, because nodes have
 /// bundles of edition 1 on their disks and must load them.
-pub(crate) struct Warnings {
+pub struct Warnings {
     edition: Edition,
     found: RefCell<Vec<BundleError>>,
 }
 
 impl Warnings {
-    pub(crate) fn new(edition: Edition) -> Self {
+    /// An empty collection for a bundle of this edition.
+    pub fn new(edition: Edition) -> Self {
         Self { edition, found: RefCell::default() }
     }
 
@@ -40,7 +41,8 @@ impl Warnings {
         }
     }
 
-    pub(crate) fn into_vec(self) -> Vec<BundleError> {
+    /// The collected warnings.
+    pub fn into_vec(self) -> Vec<BundleError> {
         self.found.into_inner()
     }
 }

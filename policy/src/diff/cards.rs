@@ -3,15 +3,20 @@
 
 use super::{Change, Direction, Step};
 use crate::bundle::Bundle;
-use crate::edit::tables::{RECIPIENT, ROUTE, Table};
+use crate::bundle::tables::{RECIPIENT, ROUTE, Table};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use tally_domain::{Text, coded};
 use tally_routes::Route;
 
 pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
-    let route = |route: &Route| format!("cards of token domain {} go to {}", route.domain(), route.url());
+    let route = |route: &Route| {
+        coded!("change.route", "cards of token domain {domain} go to {url}", domain = route.domain(), url = route.url())
+    };
     let mut all = compare(ROUTE, &old.routes, &new.routes, route);
-    all.extend(compare(RECIPIENT, &old.recipients, &new.recipients, |key| format!("exports are encrypted to {key}")));
+    all.extend(compare(RECIPIENT, &old.recipients, &new.recipients, |key| {
+        coded!("change.recipient", "exports are encrypted to {key}")
+    }));
     all
 }
 
@@ -19,17 +24,21 @@ fn compare<N: Ord + Display, T: PartialEq + Display>(
     table: Table,
     old: &BTreeMap<N, T>,
     new: &BTreeMap<N, T>,
-    destination: impl Fn(&T) -> String,
+    destination: impl Fn(&T) -> Text,
 ) -> Vec<Change> {
     let change = |name: &N| {
         let (kind, before, after) = (table.kind, old.get(name), new.get(name));
         let (direction, description) = match (before, after) {
             _ if before == after => return None,
-            (_, None) => (Direction::Restrictive, format!("a {kind} is removed")),
-            (None, Some(after)) => (Direction::Permissive, format!("a {kind} is added: {}", destination(after))),
-            (Some(_), Some(after)) => {
-                (Direction::Permissive, format!("the {kind} has changed: {}", destination(after)))
-            }
+            (_, None) => (Direction::Restrictive, coded!("change.destination_removed", "a {kind} is removed")),
+            (None, Some(after)) => (
+                Direction::Permissive,
+                coded!("change.destination_added", "a {kind} is added: {to}", to = destination(after)),
+            ),
+            (Some(_), Some(after)) => (
+                Direction::Permissive,
+                coded!("change.destination_changed", "the {kind} has changed: {to}", to = destination(after)),
+            ),
         };
         let change = Change::new(direction, table.file, &name.to_string(), description).made_by(Step::Row(table));
         Some(change.may_restrict(before.is_some()).with_before_after(before.map(T::to_string), after.map(T::to_string)))

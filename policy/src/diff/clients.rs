@@ -3,11 +3,11 @@
 use super::protective_rights::ProtectiveRights;
 use super::{Change, Direction, Step};
 use crate::bundle::name_use::{NameUse, SetName};
+use crate::bundle::tables::CLIENT;
 use crate::bundle::{Bundle, ROSTER};
-use crate::edit::tables::CLIENT;
 use std::collections::BTreeSet;
-use tally_domain::Edition;
 use tally_domain::roster::{AUDITORS, RosterClient};
+use tally_domain::{Edition, Text, coded};
 
 use Direction::{Permissive, Restrictive};
 
@@ -18,7 +18,7 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, edition: Edition, rights: &Pro
             Restrictive,
             ROSTER,
             old_client.id.as_str(),
-            format!("the client is removed ({})", describe(old_client)),
+            coded!("client.removed", "the client is removed ({client})", client = describe(old_client)),
         );
         change.made_by(Step::Row(CLIENT)).revoking(rights.held_by(&old_client.id))
     };
@@ -26,7 +26,8 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, edition: Edition, rights: &Pro
     for new_client in &new.roster().clients {
         match old.roster().client(&new_client.id) {
             None => {
-                let description = format!("the client is added ({})", describe(new_client));
+                let description =
+                    coded!("client.added", "the client is added ({client})", client = describe(new_client));
                 all.push(Change::new(Permissive, ROSTER, new_client.id.as_str(), description));
             }
             Some(old_client) => all.extend(client_changes(old_client, new_client, old, new, edition, rights)),
@@ -35,9 +36,10 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, edition: Edition, rights: &Pro
     all
 }
 
-fn describe(client: &RosterClient) -> String {
-    let groups = if client.groups.is_empty() { "none".into() } else { client.groups.join(", ") };
-    format!("tenant {}, groups {groups}", client.tenant)
+fn describe(client: &RosterClient) -> Text {
+    let groups =
+        if client.groups.is_empty() { coded!("client.no_groups", "none") } else { Text::list(client.groups.clone()) };
+    coded!("client.summary", "tenant {tenant}, groups {groups}", tenant = client.tenant)
 }
 
 fn client_changes(
@@ -51,15 +53,18 @@ fn client_changes(
     // The pattern is exhaustive, so a new roster field does not compile until it is handled here. The operators'
     // passkeys are compared separately, per user.
     let RosterClient { id, tenant, intent_key, tls_spki_sha256, groups, operators: _ } = new_client;
-    let change = |direction, description: String| Change::new(direction, ROSTER, id.as_str(), description);
+    let change = |direction, description: Text| Change::new(direction, ROSTER, id.as_str(), description);
     let mut all = Vec::new();
     if old_client.tenant != *tenant {
-        all.push(change(Permissive, format!("the client moves from tenant {} to {tenant}", old_client.tenant)));
+        all.push(change(
+            Permissive,
+            coded!("client.tenant", "the client moves from tenant {from} to {tenant}", from = old_client.tenant),
+        ));
     }
     if old_client.intent_key != *intent_key {
         let keys = (Some(old_client.intent_key.to_string()), Some(intent_key.to_string()));
         all.push(
-            change(Permissive, "the client's intent key has changed".into())
+            change(Permissive, coded!("client.intent_key", "the client's intent key has changed"))
                 .with_before_after(keys.0, keys.1)
                 .may_restrict(true),
         );
@@ -67,12 +72,14 @@ fn client_changes(
     let (before, after) = (set(&old_client.tls_spki_sha256), set(tls_spki_sha256));
     // Removing a TLS key may remove the client's ability to freeze or veto, because its other keys may be offline.
     let tls_key_removal = |key: &&String| {
-        change(Restrictive, format!("TLS key {key} is removed"))
+        change(Restrictive, coded!("client.tls_removed", "TLS key {key} is removed"))
             .made_by(Step::Remove(CLIENT, "tls_spki_sha256", vec![(*key).clone()]))
             .revoking(rights.held_by(id))
     };
     all.extend((&before - &after).iter().map(tls_key_removal));
-    all.extend((&after - &before).iter().map(|key| change(Permissive, format!("TLS key {key} is added"))));
+    all.extend(
+        (&after - &before).iter().map(|key| change(Permissive, coded!("client.tls_added", "TLS key {key} is added"))),
+    );
     let (before, after) = (set(&old_client.groups), set(groups));
     let group_use = |group| SetName::Group(group).use_for_change(old, new, edition);
     let revoked = |group| rights.affected_by_membership(id, SetName::Group(group), old, new);
@@ -81,13 +88,17 @@ fn client_changes(
         let is_restrictive = matches!(group_use(group), NameUse::Unused | NameUse::Allow);
         let direction = if is_restrictive { Restrictive } else { Permissive };
         let step = Step::Remove(CLIENT, "groups", vec![group.clone()]);
-        let leaves = change(direction, format!("the client leaves group {group}")).made_by(step);
+        let leaves = change(direction, coded!("client.leaves", "the client leaves group {group}")).made_by(step);
         all.push(leaves.may_restrict(group_use(group) == NameUse::Mixed).revoking(revoked(group)));
     }
     for group in &after - &before {
         let direction = if group_use(group) == NameUse::Deny && group != AUDITORS { Restrictive } else { Permissive };
         let step = Step::Add(CLIENT, "groups", vec![group.clone()]);
-        all.push(change(direction, format!("the client joins group {group}")).made_by(step).revoking(revoked(group)));
+        all.push(
+            change(direction, coded!("client.joins", "the client joins group {group}"))
+                .made_by(step)
+                .revoking(revoked(group)),
+        );
     }
     all
 }

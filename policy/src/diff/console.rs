@@ -3,19 +3,22 @@
 //! that URL or passkey to freeze or veto.
 
 use super::protective_rights::ProtectiveRights;
-use super::{Change, Direction, Step};
+use super::{ADDED, Change, Direction, REMOVED, Step};
 use crate::bundle::{Bundle, CONSOLE, EnrolledPasskey, View};
-use tally_domain::Edition;
+use tally_domain::{Edition, Phrase, Text, coded, phrase};
 
 use Direction::{Permissive, Restrictive};
 
-const STILL_SIGNS: &str = "; the passkey keeps working until the time lock ends. To stop its approvals and bundle \
+const STILL_SIGNS: Phrase = phrase!(
+    "console.still_signs",
+    "the passkey keeps working until the time lock ends. To stop its approvals and bundle \
      signatures immediately, first propose a bundle that sets `admin = false` on it and removes the user from all \
-     approver groups";
+     approver groups"
+);
 
 pub(super) fn changes(active: &Bundle, next: &Bundle, rights: &ProtectiveRights<'_>) -> Vec<Change> {
     let (old, new) = (active.console(), next.console());
-    let change = |direction, item: &str, description: String| Change::new(direction, CONSOLE, item, description);
+    let change = |direction, item: &str, description: Text| Change::new(direction, CONSOLE, item, description);
     let edition = active.edition();
     let mut all = Vec::new();
     if let Some((old, new)) = old.zip(new) {
@@ -23,7 +26,12 @@ pub(super) fn changes(active: &Bundle, next: &Bundle, rights: &ProtectiveRights<
             all.push(change(
                 Permissive,
                 "",
-                format!("rp_id changes from {} to {}", old.relying_party.id, new.relying_party.id),
+                coded!(
+                    "console.rp_id",
+                    "rp_id changes from {from} to {to}",
+                    from = old.relying_party.id,
+                    to = new.relying_party.id
+                ),
             ));
         }
         let (before, after) = (old.relying_party.consoles_needed, new.relying_party.consoles_needed);
@@ -33,19 +41,22 @@ pub(super) fn changes(active: &Bundle, next: &Bundle, rights: &ProtectiveRights<
                 change(
                     direction,
                     "",
-                    format!("the number of consoles needed for a passkey approval changes from {before} to {after}"),
+                    coded!(
+                        "console.needed",
+                        "the number of consoles needed for a passkey approval changes from {before} to {after}"
+                    ),
                 )
                 .made_by(Step::Setting("pages_needed")),
             );
         }
     }
-    for (direction, verb, this, counterpart) in [(Restrictive, "removed", old, new), (Permissive, "added", new, old)] {
+    for (direction, verb, this, counterpart) in [(Restrictive, REMOVED, old, new), (Permissive, ADDED, new, old)] {
         let Some(this) = this else { continue };
         let has_url =
             |node, url| counterpart.is_some_and(|counterpart| counterpart.declared_urls.get(node) == Some(url));
         for (node, url) in this.declared_urls.iter().filter(|(node, url)| !has_url(node, url)) {
             let is_lost = direction == Restrictive && this.relying_party.consoles.contains_key(node);
-            let change = change(direction, node.as_str(), format!("the console URL {url} is {verb}"));
+            let change = change(direction, node.as_str(), coded!("console.url", "the console URL {url} is {verb}"));
             all.push(
                 change.made_by(Step::RemoveUrl).revoking_from_users(rights.held_through_passkeys(active, |_| is_lost)),
             );
@@ -57,26 +68,33 @@ pub(super) fn changes(active: &Bundle, next: &Bundle, rights: &ProtectiveRights<
                 .is_some_and(|counterpart| counterpart.passkeys.iter().any(|other| covers(other, one, id_matters)))
         };
         for one in this.passkeys.iter().filter(|one| !has_passkey(one)) {
-            let kind = if one.passkey.synced { "synced" } else { "device-bound" };
-            let admin_note = if one.admin { ", which signs bundles," } else { "" };
-            let description = format!(
-                "the {kind} passkey {:?}{admin_note} is {verb}; fingerprint: {}",
-                one.label,
-                one.fingerprint_words()
+            let kind = if one.passkey.synced {
+                coded!("console.synced", "synced")
+            } else {
+                coded!("console.device_bound", "device-bound")
+            };
+            let admin_note =
+                if one.admin { coded!("console.admin", ", which signs bundles,") } else { Text::default() };
+            let description = coded!(
+                "console.passkey",
+                "the {kind} passkey {label:?}{admin_note} is {verb}; fingerprint: {words}",
+                label = one.label,
+                words = one.fingerprint_words()
             );
             // A passkey that only stops signing bundles can still freeze and veto.
             let is_lost = direction == Restrictive && !has_passkey(&EnrolledPasskey { admin: false, ..one.clone() });
             let revoked = rights.held_through_passkeys(active, |user| is_lost && *user == one.user);
             let mut change = change(direction, one.user.as_str(), description).revoking_from_user(revoked);
             if change.only_revokes_protection() && can_approve_or_sign(active, one) {
-                change.description.push_str(STILL_SIGNS);
+                change.description = coded!("console.with_advice", "{text}; {STILL_SIGNS}", text = change.description);
             }
             all.push(change.made_by(Step::Passkey(one.passkey.id.clone())));
         }
         let has_view = |view: &View| counterpart.is_some_and(|counterpart| counterpart.views.contains(view));
         for (index, view) in this.views.iter().enumerate().filter(|(_, view)| !has_view(view)) {
             all.push(
-                change(direction, &view.group, format!("a view is {verb}: {view}")).made_by(Step::RemoveView(index)),
+                change(direction, &view.group, coded!("console.view", "a view is {verb}: {view}"))
+                    .made_by(Step::RemoveView(index)),
             );
         }
     }

@@ -9,7 +9,7 @@ use crate::bundle::{Bundle, DAY_MS, HOUR_MS, POLICY};
 use crate::decide::{Decision, decide_ignoring_validity};
 use crate::{Approvals, Attestations, DecisionRequest, PolicyAction};
 use std::collections::BTreeSet;
-use tally_domain::{ClientId, KeyName, Scope, UnixMillis};
+use tally_domain::{ClientId, KeyName, Scope, UnixMillis, coded};
 
 /// The maximum number of requests in the sample, which then takes about a second. It is reached only with hundreds of
 /// clients or keys, and rules for freezes that depend on the time.
@@ -30,8 +30,12 @@ pub(super) fn overlooked_loss(old: &Bundle, new: &Bundle, known: &[Change]) -> O
     }
     let mut lost = lost_rights(old, new);
     lost.retain(|right| known.iter().all(|change| !change.revokes.contains(right)));
-    let change =
-        Change::new(Direction::Restrictive, POLICY, "", "the rules deny a freeze or a veto that they permitted");
+    let change = Change::new(
+        Direction::Restrictive,
+        POLICY,
+        "",
+        coded!("change.protection_lost", "the rules deny a freeze or a veto that they permitted"),
+    );
     (!lost.is_empty()).then(|| change.revoking(lost))
 }
 
@@ -84,7 +88,8 @@ fn times(literals: &Literals) -> impl Iterator<Item = UnixMillis> + use<> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{EXAMPLE, Files};
+    use crate::Files;
+    use tally_policy_tools::EXAMPLE;
 
     fn example_with(rule: &str) -> Bundle {
         let mut files: Files = EXAMPLE.into_iter().map(|(path, text)| (path.into(), text.into())).collect();

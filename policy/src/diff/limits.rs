@@ -1,19 +1,22 @@
 //! Compares the velocity limits of two bundles, and classifies each change as restrictive or permissive.
 
 use super::{Change, Direction, Step};
+use crate::bundle::tables::LIMIT;
 use crate::bundle::{Asset, Bundle, Cap, GroupBy, LIMITS, Limit, format_duration};
-use crate::edit::tables::LIMIT;
 use tally_domain::facts::Amount;
-use tally_domain::{ClientId, Currency, Edition};
+use tally_domain::{ClientId, Currency, Edition, Text, coded};
 
 use Direction::{Permissive, Restrictive};
 
-const RENAMED: &str = "the limit gets a new ID, which restarts its count";
-const OTHER_GROUPING: &str = "the limit counts by other fields, which restarts its count";
-const SMALLER_UNIT: &str = "the limit counts in a smaller unit, which restarts its count";
-const OTHER_SYMBOL: &str = "an asset has another symbol, which restarts the count for that asset";
-const OTHER_ACCOUNT_FORM: &str =
-    "the new edition identifies some bank accounts differently, which restarts the count for those payees";
+const RENAMED: Text = coded!("limit.renamed", "the limit gets a new ID, which restarts its count");
+const OTHER_GROUPING: Text = coded!("limit.grouping", "the limit counts by other fields, which restarts its count");
+const SMALLER_UNIT: Text = coded!("limit.smaller_unit", "the limit counts in a smaller unit, which restarts its count");
+const OTHER_SYMBOL: Text =
+    coded!("limit.symbol", "an asset has another symbol, which restarts the count for that asset");
+const OTHER_ACCOUNT_FORM: Text = coded!(
+    "limit.account_form",
+    "the new edition identifies some bank accounts differently, which restarts the count for those payees"
+);
 
 pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let find = |limits: &'_ [Limit], limit: &Limit| limits.iter().position(|l| l.id == limit.id);
@@ -22,12 +25,16 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
         let remains = |client: &String| new.roster().clients.iter().any(|c| c.id.as_str() == client);
         let removed_client = limit.scope.client.as_ref().filter(|client| !remains(client));
         let (direction, description) = match removed_client {
-            Some(client) => (Restrictive, format!("a limit is removed with {client}, the only client it applied to")),
-            None if limit.scope.route.as_ref().is_some_and(|name| new.routes().all(|r| r.name().as_str() != name)) => {
-                (Restrictive, "a limit is removed with the only route it applied to".into())
-            }
-            None if is_renamed(limit, old, new) => (Permissive, RENAMED.into()),
-            None => (Permissive, "a limit is removed".into()),
+            Some(client) => (
+                Restrictive,
+                coded!("limit.removed_with_client", "a limit is removed with {client}, the only client it applied to"),
+            ),
+            None if limit.scope.route.as_ref().is_some_and(|name| new.routes().all(|r| r.name().as_str() != name)) => (
+                Restrictive,
+                coded!("limit.removed_with_route", "a limit is removed with the only route it applied to"),
+            ),
+            None if is_renamed(limit, old, new) => (Permissive, RENAMED),
+            None => (Permissive, coded!("limit.removed", "a limit is removed")),
         };
         let removed_client = removed_client.and_then(|client| ClientId::parse(client).ok());
         Change::new(direction, LIMITS, limit.id.as_str(), description)
@@ -40,26 +47,32 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
         let limit = &Limit { cap: new.inherited_cap(limit, old).unwrap_or(limit.cap), ..limit.clone() };
         let previous = find(&old.limits, limit).and_then(|at| old.limits.get(at));
         let (direction, description) = match previous {
-            None => (Restrictive, "a limit is added"),
+            None => (Restrictive, coded!("limit.added", "a limit is added")),
             Some(previous) if previous.by != limit.by => (Permissive, OTHER_GROUPING),
             // A count has no decimals, and so has the largest unit.
             Some(previous) if previous.cap.decimals() < limit.cap.decimals() => (Permissive, SMALLER_UNIT),
             Some(previous) if previous.cap.decimals() > limit.cap.decimals() => (
                 Permissive,
-                "the limit counts in a larger unit; budgets in use are blocked for up to its window, unless the limit \
-                 gets a new ID, which restarts its count",
+                coded!(
+                    "limit.larger_unit",
+                    "the limit counts in a larger unit; budgets in use are blocked for up to its window, unless the \
+                     limit gets a new ID, which restarts its count"
+                ),
             ),
             Some(previous) if renames_asset(previous, old, new) => (Permissive, OTHER_SYMBOL),
             Some(_) if renames_accounts(limit, old, new) => (Permissive, OTHER_ACCOUNT_FORM),
             Some(previous) if previous == limit => continue,
-            Some(previous) if is_lower(previous, limit) => (Restrictive, "the limit is lower"),
-            Some(previous) if is_lower(limit, previous) => (Permissive, "the limit is higher"),
+            Some(previous) if is_lower(previous, limit) => (Restrictive, coded!("limit.lower", "the limit is lower")),
+            Some(previous) if is_lower(limit, previous) => (Permissive, coded!("limit.higher", "the limit is higher")),
             Some(previous) if previous.window_ms < limit.window_ms => (
                 Permissive,
-                "the limit's window is longer; budgets in use are blocked for up to the difference, unless the limit \
-                 gets a new ID",
+                coded!(
+                    "limit.longer",
+                    "the limit's window is longer; budgets in use are blocked for up to the difference, unless the \
+                     limit gets a new ID"
+                ),
             ),
-            Some(_) => (Permissive, "the limit's scope or window has changed"),
+            Some(_) => (Permissive, coded!("limit.changed", "the limit's scope or window has changed")),
         };
         let change = Change::new(direction, LIMITS, limit.id.as_str(), description).made_by(Step::Row(LIMIT));
         let change =
@@ -70,8 +83,8 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
 }
 
 /// Whether the change lets a limit's budget be spent again.
-pub(crate) fn restarts(change: &Change) -> bool {
-    [RENAMED, OTHER_GROUPING, SMALLER_UNIT, OTHER_SYMBOL, OTHER_ACCOUNT_FORM].contains(&change.description.as_str())
+pub fn restarts(change: &Change) -> bool {
+    [RENAMED, OTHER_GROUPING, SMALLER_UNIT, OTHER_SYMBOL, OTHER_ACCOUNT_FORM].contains(&change.description)
 }
 
 /// Whether a new limit has the scope of this removed one.

@@ -3,10 +3,10 @@
 use super::{Change, Direction, join_first};
 use crate::bundle::{Bundle, ListEntry};
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::Edition;
+use tally_domain::{Edition, Text, coded};
 
 /// The path under which changes to payee names are reported. A payee's name applies to all lists, not to one file.
-pub(super) const LISTS: &str = "lists";
+pub const LISTS: &str = "lists";
 
 /// The maximum number of address changes that are reported one by one, so that a diff stays readable. The others are
 /// counted.
@@ -31,25 +31,27 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let lists: Vec<_> = new.lists.iter().filter(|(name, _)| gives_names(name)).collect();
     let is_listed = |payee: &ListEntry| lists.iter().any(|(_, entries)| entries.contains(payee));
     let unnamed = old.payee_names.keys().filter(|payee| !new.payee_names.contains_key(*payee) && is_listed(payee));
-    let renamed = named.iter().map(|(payee, name)| format!("{} is called {name}", payee.as_str()));
-    let texts: Vec<_> = renamed.chain(unnamed.map(|payee| format!("{} has no name", payee.as_str()))).collect();
+    let renamed =
+        named.iter().map(|(payee, name)| coded!("payee.named", "{address} is called {name}", address = payee.as_str()));
+    let unnamed = unnamed.map(|payee| coded!("payee.unnamed", "{address} has no name", address = payee.as_str()));
+    let texts = join_first(renamed.chain(unnamed));
     if texts.is_empty() {
         return Vec::new();
     }
-    let change = |description: String| Change::new(Direction::Permissive, LISTS, "", description);
-    let mut all = vec![change(format!("payee names change: {}", join_first(texts.into_iter())))];
+    let change = |description: Text| Change::new(Direction::Permissive, LISTS, "", description);
+    let mut all = vec![change(coded!("payee.names", "payee names change: {texts}"))];
     let moved = address_changes(old, new, &named);
     let unreported = moved.len().saturating_sub(ADDRESS_CHANGES_MAX);
     for payee in moved.into_iter().take(ADDRESS_CHANGES_MAX) {
         let AddressChange { name, from, to } = &payee;
         let description = if from.is_empty() {
-            format!("payee {name} gets the additional address {to}")
+            coded!("payee.address_added", "payee {name} gets the additional address {to}")
         } else {
-            format!("the address of payee {name} changes from {from} to {to}")
+            coded!("payee.address_changed", "the address of payee {name} changes from {from} to {to}")
         };
         all.push(Change { payee: Some(payee), ..change(description) });
     }
-    all.extend((unreported > 0).then(|| change(format!("{unreported} more payees get another address"))));
+    all.extend((unreported > 0).then(|| change(coded!("payee.more", "{unreported} more payees get another address"))));
     all
 }
 
@@ -69,7 +71,7 @@ fn address_changes(old: &Bundle, new: &Bundle, named: &[(&ListEntry, &String)]) 
     let has_name = |bundle: &Bundle, entry: &ListEntry, key: &str| {
         bundle.payee_names.get(entry).is_some_and(|name| name_key(name) == key)
     };
-    let text = |entries: &[&ListEntry]| join_first(entries.iter().map(|entry| entry.as_str().to_owned()));
+    let text = |entries: &[&ListEntry]| join_first(entries.iter().map(|entry| entry.as_str())).to_string();
     let mut known = by_name(old.payee_names.iter());
     let change = |(key, mut to): (String, Vec<&ListEntry>)| {
         let mut from = known.remove(&key)?;
@@ -80,9 +82,8 @@ fn address_changes(old: &Bundle, new: &Bundle, named: &[(&ListEntry, &String)]) 
     by_name(named.iter().copied()).into_iter().filter_map(change).collect()
 }
 
-pub(super) fn by_name<'a>(
-    names: impl Iterator<Item = (&'a ListEntry, &'a String)>,
-) -> BTreeMap<String, Vec<&'a ListEntry>> {
+/// Groups entries by the [`name_key`] of their payee names.
+pub fn by_name<'a>(names: impl Iterator<Item = (&'a ListEntry, &'a String)>) -> BTreeMap<String, Vec<&'a ListEntry>> {
     let mut entries = BTreeMap::<_, Vec<_>>::new();
     for (entry, name) in names {
         entries.entry(name_key(name)).or_default().push(entry);
@@ -91,6 +92,6 @@ pub(super) fn by_name<'a>(
 }
 
 /// Reduces a name to its letters and digits, because an approver reads "ACME Ltd." and "Acme Ltd" as one payee.
-pub(super) fn name_key(name: &str) -> String {
+pub fn name_key(name: &str) -> String {
     name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }

@@ -4,25 +4,26 @@
 use super::console::can_approve_or_sign;
 use super::protective_rights::ProtectiveRights;
 use super::{Change, Direction, Step};
+use crate::bundle::tables::{ADMIN, APPROVER, GROUP, Table};
 use crate::bundle::{Admins, Approver, Bundle, GROUPS, ROSTER};
-use crate::edit::tables::{ADMIN, APPROVER, GROUP, Table};
 use std::collections::BTreeSet;
-use tally_domain::{ApproverName, ClientId, Edition};
+use tally_domain::{ApproverName, ClientId, Edition, Text, coded};
 
 use Direction::{Permissive, Restrictive};
 
 /// Changes to approvers and their groups. Fewer approvers can approve less, so removing an approver, a key or a group
 /// membership is normally restrictive.
 pub(super) fn approvers(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>) -> Vec<Change> {
-    let change = |direction, item: &str, description: String| Change::new(direction, GROUPS, item, description);
+    let change = |direction, item: &str, description: Text| Change::new(direction, GROUPS, item, description);
     let mut all = Vec::new();
     for (name, _) in old.groups.approvers().filter(|(name, _)| new.groups.approver(name).is_none()) {
-        let removal = change(Restrictive, name.as_str(), "the approver is removed".into()).made_by(Step::Row(APPROVER));
+        let removal = change(Restrictive, name.as_str(), coded!("person.removed", "the approver is removed"))
+            .made_by(Step::Row(APPROVER));
         all.push(removal.revoking_from_user(rights.held_through_passkeys(old, |user| user == name)));
     }
     for (name, current) in new.groups.approvers() {
         match old.groups.approver(name) {
-            None => all.push(change(Permissive, name.as_str(), "the approver is added".into())),
+            None => all.push(change(Permissive, name.as_str(), coded!("person.added", "the approver is added"))),
             Some(previous) => all.extend(approver(name, previous, current, old.edition(), new)),
         }
     }
@@ -31,11 +32,13 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_
         let (before, after) = (old.groups.group(name), new.groups.group(name));
         match (before, after) {
             (Some(members), None) => {
-                let removal = leaving(old, new, name, members, "the approver group is removed");
+                let removal =
+                    leaving(old, new, name, members, coded!("group.removed", "the approver group is removed"));
                 all.push(removal.made_by(Step::Row(GROUP)));
             }
             (None, Some(members)) => {
-                let description = format!("the approver group is added: {}", join_names(members.iter()));
+                let description =
+                    coded!("group.added", "the approver group is added: {names}", names = join_names(members.iter()));
                 all.push(change(Permissive, name, description));
             }
             _ => {}
@@ -43,8 +46,12 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_
         let (Some(before), Some(after)) = (before, after) else { continue };
         let is_bound = new.groups.is_device_bound(name);
         if old.edition() >= Edition::Three && old.groups.is_device_bound(name) != is_bound {
-            let (direction, verb) = if is_bound { (Restrictive, "now") } else { (Permissive, "no longer") };
-            let description = format!("the approver group {verb} requires device-bound passkeys");
+            let (direction, verb) = if is_bound {
+                (Restrictive, coded!("group.now", "now"))
+            } else {
+                (Permissive, coded!("group.no_longer", "no longer"))
+            };
+            let description = coded!("group.device_bound", "the approver group {verb} requires device-bound passkeys");
             // A passkey that has become synced since its enrolment stops working, even for freezes and vetoes.
             let revoked = rights.held_through_passkeys(old, |user| {
                 is_bound && after.contains(user) && old.groups.device_bound_group(user).is_none()
@@ -54,15 +61,20 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_
         }
         let (joined, left) = (after - before, before - after);
         if !left.is_empty() {
-            let description = format!("removed from the approver group: {}", join_names(left.iter()));
-            all.push(leaving(old, new, name, &left, &description).made_by(Step::Remove(
+            let description =
+                coded!("group.left", "removed from the approver group: {names}", names = join_names(left.iter()));
+            all.push(leaving(old, new, name, &left, description).made_by(Step::Remove(
                 GROUP,
                 "persons",
                 left.iter().map(ToString::to_string).collect(),
             )));
         }
         if !joined.is_empty() {
-            all.push(change(Permissive, name, format!("added to the approver group: {}", join_names(joined.iter()))));
+            all.push(change(
+                Permissive,
+                name,
+                coded!("group.joined", "added to the approver group: {names}", names = join_names(joined.iter())),
+            ));
         }
     }
     all
@@ -70,7 +82,7 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_
 
 /// The change in which `users` leave `group`. From edition 3 on, leaving one's last device-bound group enables any
 /// passkey that was refused for having become synced. That is permissive if the passkey can still approve or sign.
-fn leaving(old: &Bundle, new: &Bundle, group: &str, users: &BTreeSet<ApproverName>, description: &str) -> Change {
+fn leaving(old: &Bundle, new: &Bundle, group: &str, users: &BTreeSet<ApproverName>, description: Text) -> Change {
     let was_bound = old.edition() >= Edition::Three && old.groups.is_device_bound(group);
     let passkeys = new.console().into_iter().flat_map(|console| &console.passkeys);
     let unbound: BTreeSet<_> = passkeys
@@ -82,7 +94,8 @@ fn leaving(old: &Bundle, new: &Bundle, group: &str, users: &BTreeSet<ApproverNam
         return Change::new(Restrictive, GROUPS, group, description);
     }
     let names = join_names(unbound.iter());
-    let description = format!("{description}; {names} can then approve or sign bundles with synced passkeys");
+    let description =
+        coded!("group.unbound", "{description}; {names} can then approve or sign bundles with synced passkeys");
     Change::new(Permissive, GROUPS, group, description).may_restrict(true)
 }
 
@@ -93,14 +106,19 @@ fn approver(
     edition: Edition,
     new: &Bundle,
 ) -> Vec<Change> {
-    let change = |direction, description: String| Change::new(direction, GROUPS, name.as_str(), description);
+    let change = |direction, description: Text| Change::new(direction, GROUPS, name.as_str(), description);
     let keys = |approver: &Approver| approver.keys.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
     let mut all = keys_changed(APPROVER, &keys(previous), &keys(current), &change);
     let added = &current.clients - &previous.clients;
     if !added.is_empty() {
-        let description = format!("now operates {}, and cannot approve their requests", join_names(added.iter()));
+        let description = coded!(
+            "person.operates",
+            "now operates {clients}, and cannot approve their requests",
+            clients = join_names(added.iter())
+        );
         all.push(if edition >= Edition::Three {
-            let description = format!("{description}, but can freeze, unfreeze, veto and cancel as them");
+            let description =
+                coded!("person.protects", "{description}, but can freeze, unfreeze, veto and cancel as them");
             change(Permissive, description).may_restrict(true)
         } else {
             let clients = added.iter().map(ToString::to_string).collect();
@@ -111,8 +129,11 @@ fn approver(
     let remains = |client: &&ClientId| new.roster().client(client).is_some();
     let removed: Vec<_> = previous.clients.difference(&current.clients).filter(remains).collect();
     if !removed.is_empty() {
-        let description =
-            format!("no longer operates {}, and may approve their requests", join_names(removed.into_iter()));
+        let description = coded!(
+            "person.stops_operating",
+            "no longer operates {clients}, and may approve their requests",
+            clients = join_names(removed.into_iter())
+        );
         all.push(change(Permissive, description));
     }
     all
@@ -120,29 +141,35 @@ fn approver(
 
 /// Changes to the admins, and to the number who must sign the next bundle.
 pub(super) fn admins(old: &Admins, new: &Admins) -> Vec<Change> {
-    let change = |direction, item: &str, description: String| Change::new(direction, ROSTER, item, description);
+    let change = |direction, item: &str, description: Text| Change::new(direction, ROSTER, item, description);
     let (before, after) = (old.keys_by_name(), new.keys_by_name());
     // If too few admins remain, they can sign nothing unless the required number is lowered.
     let enough_admins_remain = old.needed().is_some_and(|needed| after.len() >= needed);
     let mut all = Vec::new();
     for name in before.keys().filter(|name| !after.contains_key(*name)) {
         let direction = if enough_admins_remain { Restrictive } else { Permissive };
-        all.push(change(direction, name, "the admin is removed".into()).made_by(Step::Row(ADMIN)).may_restrict(true));
+        all.push(
+            change(direction, name, coded!("admin.removed", "the admin is removed"))
+                .made_by(Step::Row(ADMIN))
+                .may_restrict(true),
+        );
     }
     for (name, keys) in &after {
         let owned = |keys: &BTreeSet<&str>| keys.iter().map(|key| (*key).to_owned()).collect();
         let change = |direction, description| change(direction, name, description);
         match before.get(name) {
-            None => all.push(change(Permissive, "the admin is added".into())),
+            None => all.push(change(Permissive, coded!("admin.added", "the admin is added"))),
             Some(previous) => all.extend(keys_changed(ADMIN, &owned(previous), &owned(keys), &change)),
         }
     }
     if old.needed() != new.needed() {
-        let render = |needed: Option<usize>| needed.map_or("none".into(), |needed| needed.to_string());
-        let description = format!(
-            "the number of admins who must sign changes from {} to {}",
-            render(old.needed()),
-            render(new.needed())
+        let render =
+            |needed: Option<usize>| needed.map_or(coded!("admin.unset", "none"), |needed| needed.to_string().into());
+        let description = coded!(
+            "admin.needed",
+            "the number of admins who must sign changes from {from} to {to}",
+            from = render(old.needed()),
+            to = render(new.needed())
         );
         all.push(change(Permissive, "", description));
     }
@@ -153,14 +180,20 @@ fn keys_changed(
     table: Table,
     before: &BTreeSet<String>,
     after: &BTreeSet<String>,
-    change: &dyn Fn(Direction, String) -> Change,
+    change: &dyn Fn(Direction, Text) -> Change,
 ) -> Vec<Change> {
     let removed = before.difference(after).map(|key| {
-        change(Restrictive, format!("key {key} is removed")).made_by(Step::Remove(table, "keys", vec![key.clone()]))
+        change(Restrictive, coded!("person.key_removed", "key {key} is removed")).made_by(Step::Remove(
+            table,
+            "keys",
+            vec![key.clone()],
+        ))
     });
-    removed.chain(after.difference(before).map(|key| change(Permissive, format!("key {key} is added")))).collect()
+    removed
+        .chain(after.difference(before).map(|key| change(Permissive, coded!("person.key_added", "key {key} is added"))))
+        .collect()
 }
 
-fn join_names<T: ToString>(names: impl Iterator<Item = T>) -> String {
-    names.map(|name| name.to_string()).collect::<Vec<_>>().join(", ")
+fn join_names<T: ToString>(names: impl Iterator<Item = T>) -> Text {
+    Text::list(names.map(|name| name.to_string()))
 }

@@ -5,7 +5,7 @@ use super::{Change, Direction, Step};
 use crate::bundle::rules::{Effect, Rule};
 use crate::bundle::{Bundle, POLICY, Quorum, format_duration};
 use std::collections::BTreeSet;
-use tally_domain::{ClientId, Edition};
+use tally_domain::{ClientId, Edition, Text, coded};
 
 use Direction::{Permissive, Restrictive};
 
@@ -21,15 +21,17 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, edition: Edition, rights: &Pro
         let (direction, description, revoked) = match (previous, rule.effect) {
             (Some(previous), _) if previous.ast != rule.ast => {
                 let revoked = rights.affected_by(previous).into_iter().chain(rights.affected_by(rule)).collect();
-                (Permissive, "the rule's effect, scope or conditions have changed".into(), revoked)
+                (Permissive, coded!("rule.changed", "the rule's effect, scope or conditions have changed"), revoked)
             }
             (Some(previous), _) if previous.approvals == rule.approvals => continue,
             (Some(previous), _) => {
                 let (direction, description) = approvals(&previous.approvals, &rule.approvals);
                 (direction, description, rights.affected_by(rule))
             }
-            (None, Effect::Permit) => (Permissive, "a permit is added".into(), BTreeSet::new()),
-            (None, Effect::Forbid) => (Restrictive, "a forbid is added".into(), rights.affected_by(rule)),
+            (None, Effect::Permit) => (Permissive, coded!("rule.permit_added", "a permit is added"), BTreeSet::new()),
+            (None, Effect::Forbid) => {
+                (Restrictive, coded!("rule.forbid_added", "a forbid is added"), rights.affected_by(rule))
+            }
         };
         let is_rewritten = previous.is_some_and(|previous| previous.ast != rule.ast);
         let change =
@@ -43,8 +45,12 @@ fn approval_window(old: &Rule, new: &Rule) -> Option<Change> {
     let (before, after) = (old.approval_window_ms, new.approval_window_ms);
     (before != after && !old.approvals.is_empty() && !new.approvals.is_empty()).then(|| {
         let direction = if after < before { Restrictive } else { Permissive };
-        let description =
-            format!("the approval window changes from {} to {}", format_duration(before), format_duration(after));
+        let description = coded!(
+            "rule.window",
+            "the approval window changes from {from} to {to}",
+            from = format_duration(before),
+            to = format_duration(after)
+        );
         let change = Change::new(direction, POLICY, &new.id, description).made_by(Step::Rule);
         change.with_before_after(Some(old.text.clone()), Some(new.text.clone()))
     })
@@ -54,18 +60,23 @@ fn removal_change(rule: &Rule, new: &Bundle, edition: Edition, rights: &Protecti
     let removed_client = only_client(rule).filter(|client| new.roster().clients.iter().all(|c| c.id != *client));
     let (direction, description) = match (rule.effect, removed_client.clone()) {
         // No client remains whose requests the rule could have denied, by matching or by failing.
-        (Effect::Forbid, Some(client)) => {
-            (Restrictive, format!("a forbid is removed with {client}, the only client it applied to"))
-        }
-        (Effect::Permit, Some(client)) => {
-            (Restrictive, format!("a permit is removed with {client}, the only client it applied to"))
-        }
-        (Effect::Forbid, None) => (Permissive, "a forbid is removed".into()),
+        (Effect::Forbid, Some(client)) => (
+            Restrictive,
+            coded!("rule.client_forbid_removed", "a forbid is removed with {client}, the only client it applied to"),
+        ),
+        (Effect::Permit, Some(client)) => (
+            Restrictive,
+            coded!("rule.client_permit_removed", "a permit is removed with {client}, the only client it applied to"),
+        ),
+        (Effect::Forbid, None) => (Permissive, coded!("rule.forbid_removed", "a forbid is removed")),
         (Effect::Permit, None) if rule.can_fail(edition) => (
             Permissive,
-            "a permit is removed whose evaluation could fail, and such a failure denies the request".into(),
+            coded!(
+                "rule.fallible_removed",
+                "a permit is removed whose evaluation could fail, and such a failure denies the request"
+            ),
         ),
-        (Effect::Permit, None) => (Restrictive, "a permit is removed".into()),
+        (Effect::Permit, None) => (Restrictive, coded!("rule.permit_removed", "a permit is removed")),
     };
     let revoked = if rule.effect == Effect::Permit { rights.affected_by(rule) } else { BTreeSet::new() };
     Change::new(direction, POLICY, &rule.id, description)
@@ -84,14 +95,14 @@ fn only_client(rule: &Rule) -> Option<ClientId> {
 
 /// The change is restrictive if every group that was required before must supply at least as many approvals. Additional
 /// groups are allowed.
-fn approvals(old: &[Quorum], new: &[Quorum]) -> (Direction, String) {
+fn approvals(old: &[Quorum], new: &[Quorum]) -> (Direction, Text) {
     let raised = old
         .iter()
         .all(|previous| new.iter().any(|current| current.group == previous.group && current.needed >= previous.needed));
     let render = |quorums: &[Quorum]| match quorums {
-        [] => "none".to_owned(),
-        some => some.iter().map(|q| format!("{} of {}", q.needed, q.group)).collect::<Vec<_>>().join(", "),
+        [] => coded!("rule.no_approvals", "none"),
+        some => Text::list(some.iter().map(|Quorum { needed, group }| coded!("rule.quorum", "{needed} of {group}"))),
     };
     let direction = if raised { Restrictive } else { Permissive };
-    (direction, format!("approvals change from {} to {}", render(old), render(new)))
+    (direction, coded!("rule.approvals", "approvals change from {from} to {to}", from = render(old), to = render(new)))
 }

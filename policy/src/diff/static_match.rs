@@ -11,9 +11,12 @@ use tally_domain::roster::RosterClient;
 /// Whether a rule or expression is true for all, possibly some, or none of the requests. `Always` and `Never` also say
 /// that evaluating it cannot fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Holds {
+pub enum Holds {
+    /// For every request.
     Always,
+    /// It may depend on the request.
     Maybe,
+    /// For no request.
     Never,
 }
 
@@ -23,7 +26,7 @@ use Holds::{Always, Maybe, Never};
 /// in no action group, and its resource must be a key.
 ///
 /// Only the analysis of edition 4 is sound. The earlier one says how released versions classify a change.
-pub(crate) fn rule_matches(rule: &Rule, client: &RosterClient, action: &str, edition: Edition) -> Holds {
+pub fn rule_matches(rule: &Rule, client: &RosterClient, action: &str, edition: Edition) -> Holds {
     let request = PartialRequest { client, action, edition };
     let scope = ["principal", "action", "resource"].map(|variable| (request.scope(variable, &rule.ast), false));
     match scope.into_iter().fold((Always, false), and) {

@@ -1,10 +1,10 @@
 //! The edits that make a single change to a bundle's files. Splitting a draft applies those of its restrictive changes.
 
-use crate::edit::tables::Table;
+use crate::bundle::tables::Table;
 
 /// An edit of the old bundle's files. It concerns the `file` and the `item` of its [`Change`](super::Change).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Step {
+pub enum Step {
     /// Adds, replaces or removes the rule, as the new bundle does.
     Rule,
     /// Adds, replaces or removes the row, as the new bundle does.

@@ -537,7 +537,7 @@ fn from_edition_4_a_rule_that_fails_denies_an_allowance_of_an_unlisted_token() {
         let mut files = example_with("policy.cedar", &rules);
         files.insert("bundle.toml".into(), format!("version = 1\nedition = {edition}\n").into());
         let bundle = bundle(&files);
-        let warnings = tally_policy::Review::new(&bundle, &files).warnings.concat();
+        let warnings = tally_policy_tools::Review::new(&bundle, &files).warnings.concat();
         assert_eq!(warnings.contains("rule `short` can fail to evaluate"), edition == 3);
         match edition {
             3 => assert_eq!(decision_for(&bundle, &unlimited), permit("opaque")),

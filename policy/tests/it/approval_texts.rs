@@ -10,7 +10,8 @@ use alloy_primitives::hex;
 use serde_json::{Value, json};
 use tally_domain::signatures::RawDigest;
 use tally_domain::{DerivationPath, Digest, PayloadKind};
-use tally_policy::{Case, Decision};
+use tally_policy::Decision;
+use tally_policy_tools::Case;
 
 const ETH_500: &str = "500000000000000000000";
 

@@ -3,7 +3,8 @@
 use crate::common::bundle::*;
 use crate::common::treasury::*;
 use tally_domain::Tenant;
-use tally_policy::{Audiences, changes};
+use tally_policy::changes;
+use tally_policy_tools::Audiences;
 
 const SUPPLIER: &str = "0x00000000000000000000000000000000000a11ce";
 const OTHER_ADDRESS: &str = "0x0000000000000000000000000000000000000b0b";

@@ -113,7 +113,10 @@ fn the_largest_batch_fits_under_a_limit_per_payee_and_its_last_payment_is_decide
     assert_eq!(verdict(&bundle, "hot", &disperse(all.clone())), "waits");
     all[499] = payment(1, STRANGER);
     let denial = denied(decision(&bundle, "hot", &disperse(all)));
-    assert_eq!((denial.forbidden_by, denial.payment), (vec!["blocked".into()], Some(format!("500, to {STRANGER}"))));
+    assert_eq!(
+        (denial.forbidden_by, denial.payment),
+        (vec!["blocked".into()], Some(format!("500, to {STRANGER}").into()))
+    );
 }
 
 #[test]

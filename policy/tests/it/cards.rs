@@ -6,9 +6,10 @@ use crate::split::with;
 use tally_domain::token::{CardAmount, CardToken, ExportFacts, ForwardFacts};
 use tally_domain::{ClientId, Currency, KeyName, RecipientName, RouteName};
 use tally_policy::{
-    Attestations, BundleSource, Case, Decision, DecisionRequest, Direction, PolicyAction, Problem, approval_text,
-    buckets, changes, charges, decide, is_restrictive, split,
+    Attestations, Decision, DecisionRequest, Direction, PolicyAction, Problem, approval_text, buckets, changes,
+    charges, decide, is_restrictive,
 };
+use tally_policy_tools::{BundleSource, Case, split};
 
 const PAY: &str = "routes/stripe-pay.form";
 

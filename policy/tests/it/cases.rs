@@ -2,7 +2,7 @@
 
 use crate::common::bundle::*;
 use crate::common::treasury::*;
-use tally_policy::{Case, CaseReport, UntestedThreshold, untested_thresholds};
+use tally_policy_tools::{Case, CaseReport, UntestedThreshold, untested_thresholds};
 
 const CASES: &str = "tests/payouts.case.toml";
 

@@ -4,7 +4,8 @@ use crate::common::bundle::*;
 use crate::split::with;
 use tally_domain::facts::{Facts, MessageFacts, ReservesFacts};
 use tally_domain::{Digest, KeyName};
-use tally_policy::{BundleSource, Case, CeremonyState, Direction, Edit, changes, split};
+use tally_policy::{CeremonyState, Direction, changes};
+use tally_policy_tools::{BundleSource, Case, Edit, split};
 
 fn entry(name: &str, script: u8, closed: Option<(u8, u8)>) -> String {
     let digest = |byte| Digest([byte; 32]);

@@ -10,8 +10,9 @@ use tally_domain::dsse::{Envelope, Signature, content_digest};
 use tally_domain::passkey::{Assertion, Passkey, PasskeySignature, RelyingParty};
 use tally_domain::*;
 use tally_policy::{
-    Bundle, Direction, Edit, EnrolledPasskey, InvalidApproval, Screen, changes, check_approval, lookalike_key,
+    Bundle, Direction, EnrolledPasskey, InvalidApproval, Screen, changes, check_approval, lookalike_key,
 };
+use tally_policy_tools::Edit;
 
 const CONSOLE_URLS: [&str; 2] = ["https://one.tally.example", "https://two.tally.example:8443"];
 

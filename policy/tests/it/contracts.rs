@@ -4,9 +4,8 @@
 use crate::common::bundle::*;
 use tally_domain::facts::{Facts, OpaqueFacts, SafeCall, SafeTransaction, TypedDataFacts, UndecodedCall};
 use tally_domain::{ClientId, KeyName, Reason};
-use tally_policy::{
-    Bundle, Case, Decision, DecisionRequest, Direction, OverLimit, PolicyAction, changes, charges, untested_thresholds,
-};
+use tally_policy::{Bundle, Decision, DecisionRequest, Direction, OverLimit, PolicyAction, changes, charges};
+use tally_policy_tools::{Case, untested_thresholds};
 
 const CONTRACT: &str = "0x0000000000000000000000000000000000004626";
 

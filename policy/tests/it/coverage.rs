@@ -14,7 +14,7 @@ fn permit_for(action: &str, key: &str, condition: &str) -> String {
 }
 
 fn warnings(files: &Files) -> Vec<String> {
-    let all = bundle(files).warnings().iter().map(ToString::to_string).collect::<Vec<_>>();
+    let all = source_warnings(files).iter().map(ToString::to_string).collect::<Vec<_>>();
     all.into_iter().filter(|warning| warning.starts_with("policy.cedar")).collect()
 }
 

@@ -211,7 +211,7 @@ fn opaque_transactions_need_a_rule_of_their_own() {
     ];
     for (facts, why) in [&opaque, &unknown_token, &unknown_chain].into_iter().zip(reasons) {
         let d = denied(sign(&b, facts));
-        assert_eq!((d.reason, d.why_opaque), (Reason::TxOpaque, Some(why)));
+        assert_eq!((d.reason, d.why_opaque), (Reason::TxOpaque, Some(why.into())));
     }
 
     let explicit = format!(

@@ -6,7 +6,7 @@ use tally_policy::{Direction, changes, is_restrictive};
 
 /// (direction, item, words) of each change.
 fn diff(old: &Files, new: &Files) -> Vec<(Direction, String, String)> {
-    changes(&bundle(old), &bundle(new)).into_iter().map(|c| (c.direction, c.item, c.description)).collect()
+    changes(&bundle(old), &bundle(new)).into_iter().map(|c| (c.direction, c.item, c.description.into())).collect()
 }
 
 fn one(old: &Files, new: &Files) -> (Direction, String, String) {

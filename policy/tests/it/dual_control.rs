@@ -7,9 +7,8 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use tally_domain::token::{Brand, DomainFacts, Reuse};
 use tally_domain::*;
-use tally_policy::{
-    Attestations, Case, DecisionRequest, Direction, DomainDetail, PolicyAction, approval_text, changes,
-};
+use tally_policy::{Attestations, DecisionRequest, Direction, DomainDetail, PolicyAction, approval_text, changes};
+use tally_policy_tools::Case;
 
 const CASES: &str = "tests/payouts.case.toml";
 

@@ -5,7 +5,8 @@ use crate::common::bundle::*;
 use crate::common::treasury::*;
 use crate::split::{active, checked_split, with};
 use tally_domain::EcdsaEngine::{Legacy, Native};
-use tally_policy::{AuditBundle, BundleVerifyError, Direction, SignedBundle, Trust, changes, renewal};
+use tally_policy::{AuditBundle, BundleVerifyError, Direction, SignedBundle, Trust, changes};
+use tally_policy_tools::renewal;
 
 const NATIVE: &str = "edition = 3\necdsa_engine = \"native\"";
 

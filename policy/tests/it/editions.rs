@@ -7,7 +7,8 @@ use tally_chains::{
     EvmFees, EvmFields, decode_as, decode_hsm_as, erc20_transfer_input, evm_unsigned, parse_evm_address,
 };
 use tally_domain::{ClientId, Edition, HsmScheme, KeyName, PayloadKind, Scheme};
-use tally_policy::{Bundle, DecisionRequest, EXAMPLE, PolicyAction, approval_text, charges};
+use tally_policy::{Bundle, DecisionRequest, PolicyAction, approval_text, charges};
+use tally_policy_tools::EXAMPLE;
 
 const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
 const VENDOR: &str = "0x70997970c51812dc3a010c7d01b50e0d17dc79c8";

@@ -3,7 +3,7 @@
 use crate::common::bundle::*;
 use crate::split::with;
 use tally_domain::facts::{Facts, JwtFacts};
-use tally_policy::Case;
+use tally_policy_tools::Case;
 
 const RULES: &str = r#"
 @id("jwts") permit (principal, action == Action::"sign_jwt", resource == Key::"receipts")

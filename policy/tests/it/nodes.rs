@@ -8,7 +8,8 @@ use tally_domain::quorum::{
     check_successor, consents, required_consenters, sync_sources,
 };
 use tally_domain::roster::{NodeRole, RosterNode};
-use tally_policy::{BundleVerifyError, node_change, read_roster, with_nodes, with_nodes_and_voting};
+use tally_policy::{BundleVerifyError, node_change, read_roster};
+use tally_policy_tools::{with_nodes, with_nodes_and_voting};
 
 fn name(seat: u8) -> NodeName {
     NodeName::parse(&format!("node-{seat}")).unwrap()

@@ -360,7 +360,7 @@ fn a_limit_per_payee_names_the_payee_who_exceeds_it() {
     let bundle = bundle(&exchange_with(&[("policy.cedar", ANY_MOVEMENT), ("limits.toml", &per_payee)]));
     let other = format!("0x{}", "12".repeat(20));
     let payments = [VENDOR, &other, &other].map(|to| wei(5, to, paths("m", "")));
-    assert_eq!(denied(decision(&bundle, "hot", &evm(payments.into()))).payment, Some(format!("to {other}")));
+    assert_eq!(denied(decision(&bundle, "hot", &evm(payments.into()))).payment, Some(format!("to {other}").into()));
 }
 
 #[test]

@@ -2,7 +2,8 @@
 
 use crate::common::bundle::bundle;
 use crate::split::{Replacement, active, with};
-use tally_policy::{Change, Edit, Files, changes, is_restrictive, revokes_only_from};
+use tally_policy::{Change, Files, changes, is_restrictive, revokes_only_from};
+use tally_policy_tools::Edit;
 
 const BOB_OPERATES: Replacement<'static> =
     ("groups.toml", "name = \"bob\"", "name = \"bob\"\nclients = [\"operator\"]");

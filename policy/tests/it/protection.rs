@@ -4,7 +4,8 @@ use crate::common::bundle::*;
 use crate::common::treasury::{key, treasury};
 use crate::split::with;
 use tally_domain::ClientId;
-use tally_policy::{AuditBundle, Change, Review, changes, is_restrictive, revokes_only_from};
+use tally_policy::{AuditBundle, Change, changes, is_restrictive, revokes_only_from};
+use tally_policy_tools::Review;
 
 const OVERFLOW: &str = r#"datetime("9999-01-01").offset(duration("106751991167d")) > datetime("2026-01-01")"#;
 

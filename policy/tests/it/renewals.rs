@@ -2,7 +2,9 @@
 
 use crate::common::bundle::*;
 use crate::common::treasury::*;
-use tally_policy::{Bundle, BundleVerifyError, SignedBundle, Trust, Validity, changes, is_restrictive, renewal};
+use tally_policy::renewal::check_start;
+use tally_policy::{Bundle, BundleVerifyError, SignedBundle, Trust, Validity, changes, is_restrictive};
+use tally_policy_tools::renewal;
 
 fn with_settings(settings: &str) -> Files {
     let mut files = treasury();
@@ -51,7 +53,7 @@ fn only_an_unchanged_bundle_of_edition_three_can_start_later_and_without_a_gap()
         let first = signed(&files, None, &[ERIN, FRANK]);
         let active = first.verify(Trust::Pinned(first.digest()), EVENING).unwrap();
         let validity = Validity::longest(&files, EVENING.plus(day * DAY_MS));
-        renewal::check_start(&active, &SignedBundle::pack(&edit(files), Some(&active), validity).unwrap(), EVENING)
+        check_start(&active, &SignedBundle::pack(&edit(files), Some(&active), validity).unwrap(), EVENING)
     };
     let renew: fn(Files) -> Files = |files| renewal::files(files, 10).unwrap();
     assert_eq!(check(2, renew, 0), Ok(None));

@@ -1,6 +1,7 @@
 //! The review of a draft.
 
-use tally_policy::{Bundle, EXAMPLE, Files, Review};
+use tally_policy::{Bundle, Files};
+use tally_policy_tools::{EXAMPLE, Review};
 
 /// Reviews the example bundle under edition 3, after an edit.
 fn review(edit: impl FnOnce(&mut Files)) -> Review {

@@ -6,9 +6,9 @@ use tally_domain::dsse::SigningKey;
 use tally_domain::source::Attestation;
 use tally_domain::*;
 use tally_policy::{
-    Bundle, Case, Decision, DecisionRequest, Direction, InvalidAttestation, PolicyAction, UnjustifiedPermit, changes,
-    decide,
+    Bundle, Decision, DecisionRequest, Direction, InvalidAttestation, PolicyAction, UnjustifiedPermit, changes, decide,
 };
+use tally_policy_tools::Case;
 
 const SIGN: &str = r#"(principal, action == Action::"sign", resource)"#;
 const USDC_UNIT: u128 = 1_000_000;

@@ -4,7 +4,8 @@ use crate::common::bundle::*;
 use crate::common::treasury::change;
 use tally_domain::facts::{AssetRef, DurableNonce, Facts, Paths, Payee, Payout, SpendFacts, SpendTerms};
 use tally_domain::{ClientId, DerivationPath, ExactNetwork, KeyName, Reason};
-use tally_policy::{Case, Decision, DecisionRequest, Direction, PolicyAction, changes, charges, single_use_id};
+use tally_policy::{Decision, DecisionRequest, Direction, PolicyAction, changes, charges, single_use_id};
+use tally_policy_tools::Case;
 
 const PAPER: &str = "bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4";
 const FREIGHT: &str = "FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z";
@@ -79,7 +80,7 @@ fn verdict(files: &Files, key: &str, spend: &SpendFacts) -> String {
 fn the_examples_cases_pass() {
     let (files, bundle) = (wallets(), bundle(&wallets()));
     let cases = Case::load_all(&bundle, &files).unwrap();
-    assert_eq!((cases.len(), bundle.warnings()), (10, &[][..]));
+    assert_eq!((cases.len(), source_warnings(&files)), (10, vec![]));
     for report in cases.iter().map(|case| case.run(&bundle)) {
         assert_eq!(report.mismatch, None, "{}: {}", report.name, report.actual);
     }
@@ -285,7 +286,7 @@ fn with_rules(edition: u8, rules: &str) -> Files {
 }
 
 fn review_warnings(old: &Files, new: &Files) -> String {
-    tally_policy::Review::of_draft(Some(&bundle(old)), &bundle(new), new).warnings.join("\n")
+    tally_policy_tools::Review::of_draft(Some(&bundle(old)), &bundle(new), new).warnings.join("\n")
 }
 
 #[test]

@@ -4,9 +4,8 @@ use crate::common::bundle::*;
 use crate::common::treasury::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use tally_domain::facts::Facts;
-use tally_policy::{
-    Bundle, BundleSource, Case, Decision, Edit, Split, changes, interruptions, is_restrictive, revokes_only_from, split,
-};
+use tally_policy::{Bundle, Decision, changes, is_restrictive, revokes_only_from};
+use tally_policy_tools::{BundleSource, Case, Edit, Split, interruptions, split};
 
 const NEW: &str = "0x00000000000000000000000000000000000000aa";
 const INK: &str = "0x3c44cdddb6a900fa2b585dd299e03d12fa4293bc";

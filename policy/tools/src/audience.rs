@@ -3,15 +3,13 @@
 //! A bundle does not say which tenant owns a rule or a list, so the owner is derived from the keys and clients that the
 //! rule names. A change whose owner is uncertain is attributed to no tenant.
 
-use super::Change;
-use super::payees::{self, AddressChange};
-use crate::bundle::rules::Rule;
-use crate::bundle::{
-    ASSETS, BUNDLE, Bundle, CEREMONIES, CONSOLE, GROUPS, LIMITS, Limit, ListEntry, NETWORKS, POLICY, ROSTER, WALLETS,
-};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::roster::RosterClient;
 use tally_domain::{ApproverName, Tenant};
+use tally_policy::internals::{
+    ASSETS, BUNDLE, CEREMONIES, CONSOLE, GROUPS, LIMITS, Limit, ListEntry, NETWORKS, POLICY, ROSTER, WALLETS, payees,
+};
+use tally_policy::{AddressChange, Bundle, Change, Rule};
 
 type Tenants = BTreeSet<Tenant>;
 
@@ -35,7 +33,7 @@ pub struct Audiences<'a> {
 impl<'a> Audiences<'a> {
     /// `key_tenant` returns the tenant of a key or token domain, or `None` if it does not exist.
     pub fn new(old: &'a Bundle, new: &'a Bundle, key_tenant: &'a dyn Fn(&str) -> Option<Tenant>) -> Self {
-        let names = payees::by_name(old.payee_names.iter().chain(&new.payee_names));
+        let names = payees::by_name(old.payee_names().iter().chain(new.payee_names()));
         let (lists, groups, payee_lists) = Default::default();
         let mut found = Self { bundles: [old, new], key_tenant, lists, groups, payee_lists, names };
         for bundle in [old, new] {
@@ -44,7 +42,7 @@ impl<'a> Audiences<'a> {
             keep_common(&mut found.groups, groups);
         }
         for bundle in [old, new] {
-            for (name, entries) in bundle.lists.iter().filter(|(name, _)| !bundle.is_deny_list(name)) {
+            for (name, entries) in bundle.lists().iter().filter(|(name, _)| !bundle.is_deny_list(name)) {
                 found.payee_lists.push((entries, found.lists.get(name.as_str()).cloned().unwrap_or_default()));
             }
         }
@@ -67,7 +65,7 @@ impl<'a> Audiences<'a> {
                 common(versions.map(|rule| self.of_rule(rule)))
             }
             LIMITS => {
-                let limits = self.bundles.into_iter().flat_map(|bundle| &bundle.limits);
+                let limits = self.bundles.into_iter().flat_map(|bundle| bundle.limits());
                 common(limits.filter(|limit| limit.id.as_str() == item).map(|limit| self.of_limit(limit)))
             }
             NETWORKS | WALLETS | CEREMONIES => (self.key_tenant)(item).into_iter().collect(),
@@ -105,7 +103,7 @@ impl<'a> Audiences<'a> {
                 groups.entry(&quorum.group).or_default().extend(tenants.clone());
             }
         }
-        for limit in &bundle.limits {
+        for limit in bundle.limits() {
             if let Some(list) = &limit.scope.list {
                 lists.entry(list).or_default().extend(self.of_limit(limit));
             }
@@ -114,7 +112,7 @@ impl<'a> Audiences<'a> {
     }
 
     fn of_renamed_payees(&self) -> Tenants {
-        let [old, new] = self.bundles.map(|bundle| &bundle.payee_names);
+        let [old, new] = self.bundles.map(|bundle| bundle.payee_names());
         let renamed = old.keys().chain(new.keys()).filter(|payee| old.get(*payee) != new.get(*payee));
         common(renamed.map(|payee| self.of_payee(payee)))
     }
@@ -162,9 +160,9 @@ impl<'a> Audiences<'a> {
 
     /// `name` is a user, a group, or a node with a console. It is empty for a setting of all consoles.
     fn of_people(&self, file: &str, name: &str) -> Tenants {
-        let is_group = self.bundles.iter().any(|bundle| bundle.groups.group(name).is_some());
+        let is_group = self.bundles.iter().any(|bundle| bundle.groups().group(name).is_some());
         let user = ApproverName::parse(name).ok();
-        match user.filter(|user| self.bundles.iter().any(|bundle| bundle.groups.approver(user).is_some())) {
+        match user.filter(|user| self.bundles.iter().any(|bundle| bundle.groups().approver(user).is_some())) {
             Some(user) if !is_group => self.of_user(&user),
             None if is_group && file == GROUPS => self.groups.get(name).cloned().unwrap_or_default(),
             None if !is_group && self.is_node_or_setting(name) => self.everyone(),
@@ -176,9 +174,9 @@ impl<'a> Audiences<'a> {
     fn of_user(&self, user: &ApproverName) -> Tenants {
         let mut tenants = Tenants::new();
         for bundle in self.bundles {
-            let Some(approver) = bundle.groups.approver(user) else { continue };
+            let Some(approver) = bundle.groups().approver(user) else { continue };
             tenants.extend(self.of_clients(|client| approver.clients.contains(&client.id)));
-            for group in bundle.groups.groups_containing(user) {
+            for group in bundle.groups().groups_containing(user) {
                 tenants.extend(self.groups.get(group.as_str()).into_iter().flatten().cloned());
             }
         }

@@ -6,13 +6,6 @@ mod read;
 
 pub use mutate::{UntestedThreshold, untested_thresholds};
 
-use crate::approvals::Approvals;
-use crate::attestations::Attestations;
-use crate::bundle::{Bundle, Files};
-use crate::charges::charges;
-use crate::decide::{Decision, decide_ignoring_validity};
-use crate::error::BundleError;
-use crate::request::{DecisionRequest, DomainDetail, PolicyAction};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::facts::Facts;
 use tally_domain::key::change::ChangeFacts;
@@ -20,7 +13,12 @@ use tally_domain::key::end::{KeyFacts, KeyRetirement, KeyShape};
 use tally_domain::source::Attestation;
 use tally_domain::token::{CardAmount, CardToken, DomainFacts, ExportFacts, ForwardFacts};
 use tally_domain::{
-    ClientId, KekChange, KekNumber, KeyName, NodeName, Reason, RecipientName, RouteName, Scope, UnixMillis,
+    ClientId, Coded, KekChange, KekNumber, KeyName, NodeName, Reason, RecipientName, RouteName, Scope, Text,
+    UnixMillis, coded,
+};
+use tally_policy::internals::decide_ignoring_validity;
+use tally_policy::{
+    Approvals, Attestations, Bundle, BundleError, Decision, DecisionRequest, DomainDetail, Files, PolicyAction, charges,
 };
 
 /// A hypothetical request, and the decision that its author expects.
@@ -73,9 +71,9 @@ pub struct CaseReport {
     /// The name of the case.
     pub name: String,
     /// The actual decision, as text.
-    pub actual: String,
+    pub actual: Text,
     /// The expected decision, as text. `None` if the case passed.
-    pub mismatch: Option<String>,
+    pub mismatch: Option<Text>,
 }
 
 impl CaseReport {
@@ -133,8 +131,8 @@ impl Case {
             sums
         });
         let actual = ActualDecision::from_decision(&decision, charged);
-        let mismatch = (!actual.matches(&self.expected)).then(|| self.expected.to_string());
-        CaseReport { file: self.file.clone(), name: self.name.clone(), actual: actual.to_string(), mismatch }
+        let mismatch = (!actual.matches(&self.expected)).then(|| self.expected.text());
+        CaseReport { file: self.file.clone(), name: self.name.clone(), actual: actual.text(), mismatch }
     }
 }
 
@@ -170,36 +168,33 @@ impl ActualDecision {
     }
 }
 
-impl std::fmt::Display for ActualDecision {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.verdict)?;
-        if let Some(reason) = self.reason {
-            write!(f, ", {}", reason.as_str())?;
-        }
-        if !self.rules.is_empty() {
-            write!(f, ", by {}", self.rules.join(", "))?;
-        }
-        write_charges(f, self.charges.as_ref())
+impl Coded for ActualDecision {
+    fn text(&self) -> Text {
+        outcome(self.verdict, self.reason, &self.rules, self.charges.as_ref())
     }
 }
 
-impl std::fmt::Display for ExpectedDecision {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.verdict)?;
-        if let Some(reason) = self.reason {
-            write!(f, ", {}", reason.as_str())?;
-        }
-        if let Some(rule) = &self.rule {
-            write!(f, ", by {rule}")?;
-        }
-        write_charges(f, self.charges.as_ref())
+impl Coded for ExpectedDecision {
+    fn text(&self) -> Text {
+        outcome(self.verdict, self.reason, self.rule.as_slice(), self.charges.as_ref())
     }
 }
 
-fn write_charges(f: &mut std::fmt::Formatter<'_>, charges: Option<&BTreeMap<String, u128>>) -> std::fmt::Result {
+fn outcome(verdict: &str, reason: Option<Reason>, rules: &[String], charges: Option<&BTreeMap<String, u128>>) -> Text {
+    let mut text = coded!("case.verdict", "{verdict}{why}", why = reason.map(because).unwrap_or_default());
+    if !rules.is_empty() {
+        text = coded!("case.rules", "{text}, by {rules}", rules = Text::list(rules.iter().cloned()));
+    }
     match charges {
-        Some(charges) if charges.is_empty() => f.write_str(", nothing charged"),
-        Some(charges) => charges.iter().try_for_each(|(limit, units)| write!(f, ", {units} units of {limit}")),
-        None => Ok(()),
+        None => text,
+        Some(charges) if charges.is_empty() => coded!("case.no_charge", "{text}, nothing charged"),
+        Some(charges) => {
+            let each = charges.iter().map(|(limit, units)| coded!("case.charge", "{units} units of {limit}"));
+            coded!("case.charges", "{text}, {charges}", charges = Text::list(each))
+        }
     }
+}
+
+fn because(reason: Reason) -> Text {
+    coded!("case.reason", ", {reason}", reason = reason.as_str())
 }

@@ -3,10 +3,10 @@
 
 pub(crate) mod tables;
 
-use crate::bundle::{BUNDLE, CONSOLE, Files, GROUPS, LIMITS, file_text, line_entry, valid_name};
-use crate::error::{BundleError, Problem};
 use std::collections::BTreeSet;
 use tables::{Fields, append_text, has_field, map_tables, parse_single_table, replace_value, without_tables};
+use tally_policy::internals::{BUNDLE, CONSOLE, GROUPS, LIMITS, file_text, line_entry, valid_name};
+use tally_policy::{BundleError, Files, Problem};
 use toml::Value;
 
 /// One change.

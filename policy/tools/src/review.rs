@@ -2,18 +2,22 @@
 //! console all show this one review. It advises admins, and has no effect on what nodes accept.
 
 mod advice;
+mod coverage;
 mod editions;
 
-use crate::bundle::rules::{Effect, Rule};
-use crate::bundle::{Bundle, Files};
-use crate::cases::{Case, CaseReport};
-use crate::diff::static_match::{Holds, rule_matches};
-use crate::error::BundleError;
-use tally_domain::Edition;
-use tally_domain::roster::RosterClient;
+pub use coverage::source_warnings;
 
-const NOBODY_CAN_UNFREEZE: &str = "nobody can unfreeze: a freeze would last until a time-locked bundle corrects \
-    that; permit a client to `unfreeze`, with approvals that it can get";
+use crate::cases::{Case, CaseReport};
+use tally_domain::roster::RosterClient;
+use tally_domain::{Edition, Text, coded};
+use tally_policy::internals::{Holds, rule_matches};
+use tally_policy::{Bundle, BundleError, Effect, Files, Rule};
+
+const NOBODY_CAN_UNFREEZE: Text = coded!(
+    "review.no_unfreeze",
+    "nobody can unfreeze: a freeze would last until a time-locked bundle corrects that; permit a client to `unfreeze`, \
+     with approvals that it can get"
+);
 
 /// What an admin should know about a bundle before signing it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,7 +25,7 @@ pub struct Review {
     /// The result of each test case, or why the cases cannot be read.
     pub cases: Result<Vec<CaseReport>, BundleError>,
     /// The likely mistakes.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Text>,
     /// Whether some client may freeze, and certainly none can unfreeze. The first warning then says so.
     pub nobody_can_unfreeze: bool,
 }
@@ -31,7 +35,7 @@ impl Review {
     pub fn new(bundle: &Bundle, files: &Files) -> Self {
         let cases = Case::load_all(bundle, files).map(|cases| cases.iter().map(|case| case.run(bundle)).collect());
         let nobody_can_unfreeze = is_possible(bundle, "freeze") && !is_possible(bundle, "unfreeze");
-        let mut warnings = Vec::from_iter(nobody_can_unfreeze.then(|| NOBODY_CAN_UNFREEZE.to_owned()));
+        let mut warnings = Vec::from_iter(nobody_can_unfreeze.then_some(NOBODY_CAN_UNFREEZE));
         warnings.extend(advice::warnings(bundle, files));
         warnings.extend(editions::defects(bundle));
         Self { cases, warnings, nobody_can_unfreeze }

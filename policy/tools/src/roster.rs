@@ -3,13 +3,12 @@
 //! *Voters* are the signers and witnesses. An `[[earlier]]` table records a previous set of voters, so that their
 //! quorum certificates can still be verified.
 
-use super::{NodeToml, RosterToml, read_roster};
-use crate::bundle::{ROSTER, parse};
-use crate::error::{BundleError, Problem};
 use std::ops::Range;
 use tally_domain::KeyName;
 use tally_domain::quorum::Tolerance;
 use tally_domain::roster::{NodeRole, Roster, RosterNode};
+use tally_policy::internals::{NodeToml, ROSTER, RosterToml, read_toml};
+use tally_policy::{BundleError, Problem, read_roster};
 use toml::Spanned;
 
 /// Returns the text with its nodes replaced by `nodes`. New nodes are appended. If the voters change, the current ones
@@ -32,7 +31,7 @@ pub fn with_nodes_and_voting(
     keys_lost: &[KeyName],
 ) -> Result<String, BundleError> {
     let before = read_roster(text)?;
-    let rows: RosterToml = parse::toml(ROSTER, text)?;
+    let rows: RosterToml = read_toml(ROSTER, text)?;
     let with_line_endings = |part: String| if text.contains("\r\n") { part.replace('\n', "\r\n") } else { part };
     let mut edited = text.to_owned();
     for (row, old) in rows.node.iter().zip(&before.nodes).rev() {
@@ -50,7 +49,7 @@ pub fn with_nodes_and_voting(
         edited += &with_line_endings(format!("\n{}\n", node_entry(node)));
     }
     if let Some(Tolerance { faulty, restored }) = voting {
-        match parse::toml::<RosterToml>(ROSTER, &edited)?.voting.map(Spanned::into_inner) {
+        match read_toml::<RosterToml>(ROSTER, &edited)?.voting.map(Spanned::into_inner) {
             None => edited += &with_line_endings(format!("\n[voting]\nfaulty = {faulty}\nrestored = {restored}\n")),
             Some(old) => {
                 let mut values = [(old.faulty.span(), faulty), (old.restored.span(), restored)];

@@ -11,11 +11,12 @@ mod lists;
 
 pub use gaps::interruptions;
 
-use crate::bundle::{Bundle, Files, case_file_name};
 use crate::cases::Case;
-use crate::diff::{Change, Direction, Step, changes, is_restrictive, node_change};
 use crate::edit::Edit;
 use std::fmt;
+use tally_domain::{Coded, Text, coded};
+use tally_policy::internals::{Step, case_file_name};
+use tally_policy::{Bundle, Change, Direction, Files, changes, is_restrictive, node_change};
 
 /// The maximum number of candidates for the first bundle. Each is loaded, which takes up to a second with long lists.
 /// Most drafts need one, and a change that cannot stand alone costs a few more.
@@ -54,12 +55,18 @@ pub struct DeferredChange {
     /// The change.
     pub change: Change,
     /// Why it has to wait.
-    pub reason: String,
+    pub reason: Text,
 }
 
 impl fmt::Display for DeferredChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", self.change, self.reason)
+        f.write_str(&self.text())
+    }
+}
+
+impl Coded for DeferredChange {
+    fn text(&self) -> Text {
+        coded!("split.deferred", "{change} ({reason})", change = self.change, reason = self.reason)
     }
 }
 
@@ -101,13 +108,18 @@ pub fn deferred_changes(first: &Bundle, second: &Bundle) -> Vec<DeferredChange> 
         |change: &Change| change.step == Some(Step::BlockEntries) && lists::is_blocked(&change.item, first, second);
     let with_reason = |change: Change| {
         let reason = match change.direction {
-            Direction::Restrictive => "it cannot be separated from the other changes automatically",
-            Direction::Permissive if change.only_revokes_protection() => {
-                "removing a right to freeze or veto is always time-locked"
+            Direction::Restrictive => {
+                coded!("split.inseparable", "it cannot be separated from the other changes automatically")
             }
-            Direction::Permissive => "nodes cannot verify that it is only restrictive; a new forbid needs no time lock",
+            Direction::Permissive if change.only_revokes_protection() => {
+                coded!("split.protection", "removing a right to freeze or veto is always time-locked")
+            }
+            Direction::Permissive => coded!(
+                "split.unproven",
+                "nodes cannot verify that it is only restrictive; a new forbid needs no time lock"
+            ),
         };
-        DeferredChange { change, reason: reason.into() }
+        DeferredChange { change, reason }
     };
     remaining.into_iter().filter(|change| change.may_restrict && !is_blocked(change)).map(with_reason).collect()
 }
@@ -123,7 +135,7 @@ fn units(all: &[Change]) -> Vec<Unit<'_>> {
     // In reverse, a client comes before its rules and limits.
     for change in all.iter().rev().filter(is_candidate) {
         let is_its_client = |other: &&Change| {
-            other.step == Some(Step::Row(crate::edit::tables::CLIENT))
+            other.step == Some(Step::Row(tally_policy::internals::CLIENT))
                 && change.removed_with.as_ref().is_some_and(|client| client.as_str() == other.item)
         };
         match units.iter_mut().find(|unit| unit.first().is_some_and(is_its_client)) {
@@ -166,14 +178,20 @@ impl Search<'_> {
         }
     }
 
-    fn candidate(&self, more: &[&Change]) -> Result<(Files, Bundle), String> {
+    fn candidate(&self, more: &[&Change]) -> Result<(Files, Bundle), Text> {
         let files = self.accepted.as_ref().map_or(self.active.files, |(files, _)| files).clone();
         let files = apply::apply(files, more, self.active, self.draft);
-        let bundle = Bundle::load(&files)
-            .map_err(|error| format!("without the permissive changes, {} is invalid: {}", error.file, error.problem))?;
-        bundle.check_size(&files, None).map_err(|error| error.to_string())?;
+        let bundle = Bundle::load(&files).map_err(|error| {
+            coded!(
+                "split.invalid",
+                "without the permissive changes, {file} is invalid: {problem}",
+                file = error.file,
+                problem = error.problem
+            )
+        })?;
+        bundle.check_size(&files, None).map_err(|error| error.text())?;
         match changes(self.active.bundle, &bundle).iter().find(|change| change.direction == Direction::Permissive) {
-            Some(change) => Err(format!("without the other changes, it is permissive: {change}")),
+            Some(change) => Err(coded!("split.permissive", "without the other changes, it is permissive: {change}")),
             None => Ok((files, bundle)),
         }
     }

@@ -11,7 +11,8 @@ use crate::harness::vault::home;
 use tally_client::RequestParams;
 use tally_domain::key::change::{ShareChange, ShareChangeParams};
 use tally_domain::{Epoch, Purpose, Reason, Scheme};
-use tally_policy::{VALIDITY_MAX_MS, with_nodes};
+use tally_policy::VALIDITY_MAX_MS;
+use tally_policy_tools::with_nodes;
 use tally_recovery::{Backup, BackupKind, share};
 
 const RULES: &str = r#"

@@ -4,7 +4,7 @@ use super::approvers::poll_request;
 use super::cluster::{Cluster, bundle_toml_with};
 use crate::signing::export_logs;
 use std::path::Path;
-use tally_audit::verify::{BundleFacts, Bundles, Report, TrustedInputs, verify_together};
+use tally_audit_verify::verify::{BundleFacts, Bundles, Report, TrustedInputs, verify_together};
 use tally_client::{Client, ClientError, Proposed};
 use tally_devtools::dev::builder;
 use tally_domain::activation::BundleName;

@@ -5,7 +5,7 @@ use super::requests::*;
 use super::wait::wait_for;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use tally_audit::verify::BundleRules;
+use tally_audit_verify::verify::BundleRules;
 use tally_client::{Client, ClientError, PendingInfo, RequestParams, RequestState, Signed, SignedIntent};
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::{Envelope, SigningKey};

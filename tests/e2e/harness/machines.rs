@@ -7,7 +7,8 @@ use tally_devtools::dev::builder;
 use tally_domain::quorum::consents;
 use tally_domain::roster::{NodeRole, RosterNode};
 use tally_domain::{KeyName, NodeName};
-use tally_policy::{Files, VALIDITY_MAX_MS, with_nodes};
+use tally_policy::{Files, VALIDITY_MAX_MS};
+use tally_policy_tools::with_nodes;
 
 impl TestBundle {
     /// A successor with these nodes, signed by enough admins.

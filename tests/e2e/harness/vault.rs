@@ -3,7 +3,7 @@
 use super::cluster::Cluster;
 use super::requests::key;
 use crate::signing::export_logs;
-use tally_audit::verify::{Report, verify_together};
+use tally_audit_verify::verify::{Report, verify_together};
 use tally_client::{
     BoundPlaintext, ChangedKek, Client, ClientError, DataKey, KekInfo, RequestParams, Unwrapped, Wrapped,
 };

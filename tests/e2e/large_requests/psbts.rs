@@ -7,8 +7,9 @@ use bitcoin::secp256k1::PublicKey;
 use bitcoin::{Address, Amount, OutPoint, Psbt, ScriptBuf, Sequence, Transaction, TxIn, TxOut, WPubkeyHash};
 use bitcoin::{absolute, transaction};
 use bitcoinconsensus::{Utxo, VERIFY_ALL_PRE_TAPROOT, VERIFY_TAPROOT, verify_with_flags};
+use tally_chain_tools::bitcoin::Account;
 use tally_chains::Wallet;
-use tally_chains::bitcoin::{Account, AddressType, address};
+use tally_chains::bitcoin::{AddressType, address};
 use tally_domain::{DerivationPath, Network};
 
 const COIN_SATOSHIS: u64 = 1_000_000;

@@ -71,7 +71,7 @@ pub async fn record_every_file(cluster: &Cluster) {
     ] {
         files.entry(file.into()).or_default().extend(text.bytes());
     }
-    tally_cli_support::bundle::create(&cluster.file("draft"), &tally_policy::renewal::files(files, 2).unwrap())
+    tally_cli_support::bundle::create(&cluster.file("draft"), &tally_policy_tools::renewal::files(files, 2).unwrap())
         .unwrap();
     let sign = "tally policy sign draft --previous first.bundle --transcript transcript --out 2.bundle";
     command(cluster, &format!("{sign} {ADMINS}"));
@@ -129,5 +129,5 @@ pub async fn renew_today(cluster: &mut Cluster) {
     wait_for_state(cluster, 4, "active").await;
     wait_all_connected(cluster).await;
     let [recorded, renewed] = ["2.bundle", "4.bundle"].map(|file| envelope(cluster, file).files().unwrap());
-    assert_eq!(renewed, tally_policy::renewal::files(recorded, 4).unwrap());
+    assert_eq!(renewed, tally_policy_tools::renewal::files(recorded, 4).unwrap());
 }

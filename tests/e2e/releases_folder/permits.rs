@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_audit::checkpoint::Checkpoint;
 use tally_audit::event::{Event, EventBody, Verdict};
 use tally_audit::merkle::{Frontier, leaf_hash};
-use tally_audit::verify::{ExportedLog, TrustedInputs, verify_log};
+use tally_audit_verify::verify::{ExportedLog, TrustedInputs, verify_log};
 use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, Epoch, HsmKeyRecord, RequestId};
 use tally_hsm_adapter::{RemoteConfig, RemoteHsm};

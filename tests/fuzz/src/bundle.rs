@@ -8,9 +8,10 @@ use tally_domain::dsse::SigningKey;
 use tally_domain::facts::{Amount, Facts, OpaqueFacts, UndecodedCall};
 use tally_domain::{ClientId, KeyName};
 use tally_policy::{
-    Bundle, BundleVerifyError, Case, Decision, DecisionRequest, EXAMPLE, Files, PolicyAction, SignedBundle, Trust,
-    Validity, decide, summary,
+    Bundle, BundleVerifyError, Decision, DecisionRequest, Files, PolicyAction, SignedBundle, Trust, Validity, decide,
+    summary,
 };
+use tally_policy_tools::{Case, EXAMPLE};
 
 use crate::world::NOW;
 

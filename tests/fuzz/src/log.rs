@@ -16,8 +16,10 @@ use tally_domain::{Attempt, ClientId, DerivationPath, Digest, Epoch, Incarnation
 /// Decodes an audit log entry.
 pub fn entry(bytes: &[u8]) -> Verdict {
     let read = Event::from_entry(bytes);
-    let head = tally_audit::verify::EntryHead::of(bytes.get(..tally_audit::verify::ENTRY_HEAD_BYTES).unwrap_or(bytes));
-    assert!(tally_audit::verify::decoded_bytes(bytes) > bytes.len());
+    let head = tally_audit_verify::verify::EntryHead::of(
+        bytes.get(..tally_audit_verify::verify::ENTRY_HEAD_BYTES).unwrap_or(bytes),
+    );
+    assert!(tally_audit_verify::verify::decoded_bytes(bytes) > bytes.len());
     if let Ok(event) = &read {
         assert_eq!((head.time, head.is_bundle_event), (event.time, matches!(event.body, EventBody::Bundle(_))));
         assert_eq!(event.to_entry(), bytes, "re-encoding differs");

@@ -7,6 +7,7 @@ use tally_audit::origin::{IdentityFingerprint, OriginDomain, PublicOrigin, Resto
 use tally_audit::proof::Proof;
 use tally_audit::witness::{SignedNote, VerifierKey};
 use tally_audit::{Checkpoint, merkle};
+use tally_audit_verify::proof::{parse_proof, verify_proof};
 use tally_domain::dsse::{SigningKey, VerifyingKey};
 use tally_domain::{DerivationPath, Digest, Incarnation, RequestId};
 
@@ -15,9 +16,9 @@ pub const DICTIONARY: &[&str] = &["\n", "\n\n", "extra ", "index ", "— ", "=",
 /// Verifies a proof. Only the entry that the node has logged may pass, at its own index.
 pub fn proof(bytes: &[u8]) -> Verdict {
     let Ok(text) = std::str::from_utf8(bytes) else { return Verdict::from_message("no text") };
-    let verified = Proof::parse(text).and_then(|proof| {
+    let verified = parse_proof(text).and_then(|proof| {
         assert_eq!(proof.to_string(), text, "another encoding of a proof");
-        proof.verify(&world::roster())?;
+        verify_proof(&proof, &world::roster())?;
         let logged = example();
         // Anyone may add the signatures of unknown keys.
         assert_eq!(proof.checkpoint.unverified(), logged.checkpoint.unverified(), "a checkpoint that nobody signed");

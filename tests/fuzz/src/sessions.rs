@@ -7,7 +7,7 @@ use prost::Message as _;
 use std::collections::VecDeque;
 use std::sync::LazyLock;
 use tally_audit::export::{encode_entries, parse_entries};
-use tally_audit::verify::{FINDINGS_MAX, verify_log};
+use tally_audit_verify::verify::{FINDINGS_MAX, verify_log};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::{NodeName, Reason};
 use tally_mpc::Fault;

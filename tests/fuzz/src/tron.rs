@@ -3,7 +3,8 @@
 use crate::target::Verdict;
 use prost::encoding::{WireType, decode_key, decode_varint};
 use serde_json::Value;
-use tally_chains::tron::{Unsigned, format_address};
+use tally_chain_tools::tron::Unsigned;
+use tally_chains::tron::format_address;
 use tally_chains::{Wallet, decode_hsm};
 use tally_domain::facts::{AssetRef, Facts, Payout};
 use tally_domain::{DerivationPath, Digest, Edition, ExactNetwork, HsmScheme, PayloadKind, Scheme, WalletFormat};

@@ -1,8 +1,9 @@
 //! Cosigned checkpoints, witness policies and time stamps.
 
 use crate::target::Verdict;
-use tally_audit::timestamp::Request;
-use tally_audit::witness::{Quorum, SignedNote, VerifierKey, WitnessPolicy};
+use tally_audit::witness::{SignedNote, VerifierKey};
+use tally_audit_verify::timestamp::Request;
+use tally_audit_verify::witness::{Quorum, WitnessPolicy};
 use tally_domain::Digest;
 
 const COSIGNED: &str = include_str!("../../../libs/audit/tests/vectors/cosigned.txt");

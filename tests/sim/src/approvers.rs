@@ -4,7 +4,7 @@
 use crate::world::World;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use tally_audit::verify::BundleRules;
+use tally_audit_verify::verify::BundleRules;
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::key::{KeyRecord, KeyState};

@@ -11,7 +11,7 @@ use crate::shares::CHANGE_ID;
 use prost::Message as _;
 use secp256k1::{XOnlyPublicKey, schnorr};
 use std::collections::{BTreeMap, BTreeSet};
-use tally_audit::verify::{BundleRules, ExportedLog, Report, TrustedInputs, verify_log, verify_partial};
+use tally_audit_verify::verify::{BundleRules, ExportedLog, Report, TrustedInputs, verify_log, verify_partial};
 use tally_domain::dsse::{Envelope, VerifyingKey};
 use tally_domain::evidence::overlapping_bucket;
 use tally_domain::key::KeyState;

@@ -162,7 +162,7 @@ impl World {
     /// The world whose next bundle has these nodes.
     pub(crate) fn with_next_roster(&self, nodes: &[RosterNode]) -> Self {
         let mut files = self.files.clone();
-        let roster = tally_policy::with_nodes(&String::from_utf8_lossy(&files["roster.toml"]), nodes, &[]);
+        let roster = tally_policy_tools::with_nodes(&String::from_utf8_lossy(&files["roster.toml"]), nodes, &[]);
         files.insert("roster.toml".into(), roster.expect("a roster that loads").into());
         self.with_next_bundle(files, self.bundle.ecdsa_engine())
     }

@@ -7,7 +7,7 @@ use super::lexer::Token;
 use super::tree::SourceFile;
 
 /// The crates without I/O, clock, system randomness or `unsafe`.
-pub const PURE: [&str; 17] = [
+pub const PURE: &[&str] = &[
     "settlement",
     "ceremony",
     "routes",
@@ -16,14 +16,18 @@ pub const PURE: [&str; 17] = [
     "domain",
     "ports",
     "policy",
+    "policy-tools",
     "chains",
+    "chain-tools",
     "key-file",
     "ecdsa",
     "mpc",
     "audit",
+    "audit-verify",
     "tokenization",
     "recovery",
     "events",
+    "event-delivery",
     "signer",
 ];
 
@@ -58,7 +62,7 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
 }
 
 /// By convention, a test module in its own file is called `tests`.
-fn is_test_file(file: &SourceFile) -> bool {
+pub(super) fn is_test_file(file: &SourceFile) -> bool {
     file.path_in_crate.components().any(|part| part.as_os_str() == "tests" || part.as_os_str() == "tests.rs")
 }
 
@@ -148,7 +152,7 @@ fn item_len(tokens: &[Token]) -> usize {
 }
 
 /// The length of the bracketed group that starts `tokens`.
-fn group_len(tokens: &[Token]) -> usize {
+pub(super) fn group_len(tokens: &[Token]) -> usize {
     let mut depth = 0_usize;
     for (index, token) in tokens.iter().enumerate() {
         match token.text.as_str() {

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use cargo_metadata::Target;
+
 use super::Finding;
 use super::tree::{Member, SourceFile, Tree, short_name};
 use crate::tiers::{self, CLUSTER_FOLDER, CLUSTER_PROGRAM, Tiers};
@@ -96,10 +98,7 @@ fn check_targets(member: &Member, tree: &Tree) -> Vec<Finding> {
     let library = member.targets.iter().find(|target| target.is_lib() || target.is_cdylib());
     let mut problems = Vec::new();
     for target in member.targets.iter().filter(|target| target.is_bin()).chain(library) {
-        // Beside a library, a program is one file.
-        let owner = |file: &SourceFile| {
-            member.targets.iter().find(|target| target.src_path.as_std_path().ends_with(&file.path)).or(library)
-        };
+        let owner = |file: &SourceFile| member.targets.iter().find(|target| belongs_to(file, target)).or(library);
         let is_tested = sources.iter().any(|file| owner(file).is_none_or(|owner| owner == target) && has_tests(file));
         if is_tested && !target.test {
             problems.push(format!("the unit tests of `{}` never run: remove `test = false`", target.name));
@@ -111,6 +110,12 @@ fn check_targets(member: &Member, tree: &Tree) -> Vec<Finding> {
         problems.push("the examples in this crate's comments never run: remove `doctest = false`".to_owned());
     }
     problems.into_iter().map(|advice| Finding { path: member.manifest.clone(), line: 1, rule: RULE, advice }).collect()
+}
+
+/// Beside a library, a program is one file, or one folder in `src/bin`.
+fn belongs_to(file: &SourceFile, target: &Target) -> bool {
+    target.src_path.as_std_path().ends_with(&file.path)
+        || file.path_in_crate.starts_with(Path::new("src/bin").join(&target.name))
 }
 
 /// The tests in an exported macro belong to the crates that call it.

@@ -6,7 +6,8 @@
 use anyhow::{Context as _, ensure};
 use clap::ValueEnum as _;
 use serde_json::{Value, json};
-use tally_chains::bitcoin::{self, Account, AddressType};
+use tally_chain_tools::bitcoin::Account;
+use tally_chains::bitcoin::{self, AddressType};
 use tally_chains::{INDEX_MAX, evm_address, solana, tron};
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, Printer, UsageError, field};

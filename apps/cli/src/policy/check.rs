@@ -6,7 +6,8 @@ use std::path::Path;
 use tally_cli_support::bundle;
 use tally_cli_support::output::{CommandOutput, field};
 use tally_domain::{EcdsaEngine, Edition};
-use tally_policy::{Bundle, Review, signed_bundle_max_bytes};
+use tally_policy::{Bundle, signed_bundle_max_bytes};
+use tally_policy_tools::Review;
 
 pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
     let files = bundle::files(dir)?;
@@ -29,7 +30,7 @@ pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
         "digest": summary.digest.to_string(), "version": summary.version, "edition": bundle.edition().number(), "nodes": summary.nodes,
         "clients": summary.clients, "assets": summary.assets, "contracts": summary.contracts, "permits": summary.permits, "forbids": summary.forbids,
         "sources": summary.risk_providers, "lists": summary.lists, "limits": summary.limits, "groups": summary.groups, "admins": summary.admins,
-        "admins_needed": bundle.admins().needed(), "cases": cases.len(), "warnings": review.warnings,
+        "admins_needed": bundle.admins().needed(), "cases": cases.len(), "warnings": review::warnings(&review),
         "bytes": size, "bytes_max": size_max, "routes": routes, "recipients": recipients.collect::<Vec<_>>(),
         "ceremonies": ceremonies.collect::<Vec<_>>(), "ecdsa_engine": bundle.ecdsa_engine().as_str(),
     });

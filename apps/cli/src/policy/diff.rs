@@ -11,10 +11,8 @@ use tally_cli_support::bundle::read;
 use tally_cli_support::output::{CommandOutput, UsageError, field, merge};
 use tally_cli_support::profile::ProfileArg;
 use tally_domain::ClientId;
-use tally_policy::{
-    AddressChange, Bundle, BundleSource, Change, Direction, Review, changes, format_duration, is_restrictive,
-    node_change,
-};
+use tally_policy::{AddressChange, Bundle, Change, Direction, changes, format_duration, is_restrictive, node_change};
+use tally_policy_tools::{BundleSource, Review};
 
 /// The argument that selects a node's active bundle instead of a file.
 pub const ACTIVE: &str = "ACTIVE";
@@ -129,7 +127,8 @@ pub(super) fn change_json(change: &Change) -> Value {
     let revoked_rights: Vec<_> =
         change.revokes.iter().map(|t| json!({ "client": t.client.as_str(), "action": t.action })).collect();
     json!({
-        "direction": direction_name(change.direction), "file": change.file, "item": change.item, "words": change.description,
+        "direction": direction_name(change.direction), "file": change.file, "item": change.item,
+        "words": change.description.as_str(),
         "before": change.before, "after": change.after, "takes": revoked_rights, "payee": change.payee,
     })
 }

@@ -5,7 +5,7 @@ use serde_json::json;
 use std::path::Path;
 use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::output::{CommandOutput, UsageError};
-use tally_policy::EXAMPLE;
+use tally_policy_tools::EXAMPLE;
 
 /// The `bundle.toml` of a new cluster.
 pub const FIRST_HEADER: &str = r#"version = 1             # increment for each new bundle

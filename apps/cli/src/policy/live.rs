@@ -18,7 +18,8 @@ use tally_client::{
 use tally_domain::health::bundle_expiry;
 use tally_domain::next_step::{Actor, NextStep};
 use tally_domain::{Digest, EcdsaEngine, NodeName, Reason, UnixMillis};
-use tally_policy::{Review, SignedBundle};
+use tally_policy::SignedBundle;
+use tally_policy_tools::Review;
 
 /// The state of a bundle that is no longer time-locked but not yet active.
 const READY: &str = "ready";

@@ -11,7 +11,8 @@ use tally_cli_support::output::{CommandOutput, UsageError, field, merge};
 use tally_cli_support::profile::ProfileArg;
 use tally_client::Exit;
 use tally_domain::next_step::{Actor, NextStep};
-use tally_policy::{BundleSource, Change, Split, Trust, changes, interruptions, split};
+use tally_policy::{Change, Trust, changes};
+use tally_policy_tools::{BundleSource, Split, interruptions, split};
 
 /// How a draft can be split, and the consequences.
 pub(super) struct Plan {
@@ -27,7 +28,11 @@ impl Plan {
         let first = split.pair.as_ref().map(|pair| &pair.first);
         Self {
             immediate: first.map(|first| changes(active.bundle, first)).unwrap_or_default(),
-            interruptions: first.map(|first| interruptions(active.bundle, first, draft)).unwrap_or_default(),
+            interruptions: first
+                .into_iter()
+                .flat_map(|first| interruptions(active.bundle, first, draft))
+                .map(String::from)
+                .collect(),
             split,
         }
     }
@@ -71,7 +76,8 @@ impl Plan {
         let pair =
             self.split.pair.as_ref().map(|_| json!({ "immediate": immediate, "interruptions": self.interruptions }));
         let deferred = self.split.deferred.iter();
-        let deferred = deferred.map(|one| merge(diff::change_json(&one.change), json!({ "reason": one.reason })));
+        let deferred =
+            deferred.map(|one| merge(diff::change_json(&one.change), json!({ "reason": one.reason.as_str() })));
         json!({ "two_bundles": pair, "delayed": deferred.collect::<Vec<_>>() })
     }
 }

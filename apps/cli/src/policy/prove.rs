@@ -20,7 +20,8 @@ use std::str::FromStr as _;
 use tally_cli_support::bundle::read;
 use tally_cli_support::output::{CommandOutput, Progress, field};
 use tally_client::Exit;
-use tally_policy::{Bundle, Effect, Quorum, Review, Rule};
+use tally_policy::{Bundle, Effect, Quorum, Rule};
+use tally_policy_tools::Review;
 
 /// Rules that match requests which cannot occur, such as one with a negative amount. These requests are forbidden on
 /// both sides of every comparison, so that counterexamples are realistic.
@@ -171,6 +172,6 @@ fn render(draft: &Bundle, old: Option<&Bundle>, findings: &[Finding], review: &R
         .map(|f| json!({ "what": f.kind, "rule": f.rule, "example": f.example.as_ref().map(|e| &e.lines) }))
         .collect();
     let exit = if count("can fail") == 0 { Exit::Done } else { Exit::Other };
-    let json = json!({ "rules": rules, "findings": listed, "warnings": review.warnings });
+    let json = json!({ "rules": rules, "findings": listed, "warnings": review::warnings(review) });
     review::append(CommandOutput::with_exit(exit, lines.join("\n"), json), review)
 }

@@ -13,7 +13,9 @@ use tally_client::{Client, ClientError, Exit};
 use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_domain::time::parse_duration_ms;
 use tally_domain::{Reason, UnixMillis};
-use tally_policy::{Bundle, Files, SignedBundle, renewal};
+use tally_policy::renewal::{BACKDATE_MS, check_start, is_supported};
+use tally_policy::{Bundle, Files, SignedBundle};
+use tally_policy_tools::renewal;
 
 /// `tally policy renew`
 #[derive(Debug, clap::Args)]
@@ -66,7 +68,7 @@ impl Renew {
         let is_new = !file.exists();
         let mut signed = if is_new { self.pack(&active, version)? } else { self.open(&file, &active)? };
 
-        let start = renewal::check_start(&active.bundle, &signed, clock::now())?;
+        let start = check_start(&active.bundle, &signed, clock::now())?;
         if let Some(unfinished_vote) = self.check_pending(client, &signed, start).await? {
             return Ok(unfinished_vote);
         }
@@ -110,7 +112,7 @@ impl Renew {
 
     fn pack(&self, active: &LoadedBundle, version: u64) -> anyhow::Result<SignedBundle> {
         ensure!(
-            self.start.is_none() || renewal::is_supported(&active.bundle),
+            self.start.is_none() || is_supported(&active.bundle),
             "--start requires bundle edition 3; renew now without it, or first activate a bundle with `edition = 3`"
         );
         let files = self.files(active, version)?;
@@ -203,7 +205,7 @@ fn notes(active: &Bundle, signed: &SignedBundle) -> Vec<String> {
     let mut lines = vec![field("renews", format!("version {}, with no change to its rules", active.version()))];
     if let Some((old, new)) = active.header().validity.zip(signed.header().validity) {
         lines.push(field("valid until", format!("{} instead of {}", utc(new.not_after), utc(old.not_after))));
-        let loses_time = new.not_after.plus(renewal::BACKDATE_MS) < old.not_after;
+        let loses_time = new.not_after.plus(BACKDATE_MS) < old.not_after;
         lines.extend(loses_time.then(|| field("warning", "the renewal expires before the bundle that it replaces")));
     }
     lines

@@ -4,7 +4,8 @@ use super::diff::printable;
 use super::test::{case_json, case_line};
 use serde_json::json;
 use tally_cli_support::output::{CommandOutput, field};
-use tally_policy::Review;
+use tally_domain::Text;
+use tally_policy_tools::Review;
 
 /// Appends the review to a command's text, and adds it to the JSON as the member `review`.
 pub fn append(output: CommandOutput, review: &Review) -> CommandOutput {
@@ -12,10 +13,15 @@ pub fn append(output: CommandOutput, review: &Review) -> CommandOutput {
         "passed": !review.has_failed(),
         "cases": review.cases.iter().flatten().map(case_json).collect::<Vec<_>>(),
         "cases_error": review.cases.as_ref().err().map(ToString::to_string),
-        "warnings": review.warnings,
+        "warnings": warnings(review),
         "nobody_can_unfreeze": review.nobody_can_unfreeze,
     });
     output.with_part("review", CommandOutput::success(text(review), json))
+}
+
+/// The warnings in English, without their codes.
+pub fn warnings(review: &Review) -> Vec<&str> {
+    review.warnings.iter().map(Text::as_str).collect()
 }
 
 pub fn text(review: &Review) -> String {

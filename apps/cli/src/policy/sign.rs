@@ -21,7 +21,8 @@ use tally_cli_support::profile::ProfileArg;
 use tally_domain::UnixMillis;
 use tally_domain::dsse::SigningKey;
 use tally_policy::renewal::BACKDATE_MS;
-use tally_policy::{Admins, Bundle, Files, Review, SignedBundle, Validity};
+use tally_policy::{Admins, Bundle, Files, SignedBundle, Validity};
+use tally_policy_tools::Review;
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
@@ -94,7 +95,7 @@ impl Sign {
             let output = with_checks(self.run_split(previous, first)?);
             return Ok(warning.iter().fold(output, |output, line| output.append_if_success(line)));
         }
-        let draft = tally_policy::BundleSource { bundle: &bundle, files: &files };
+        let draft = tally_policy_tools::BundleSource { bundle: &bundle, files: &files };
         let mut changes = previous.as_ref().map(|previous| diff::describe_draft(previous.source(), draft));
         let previous = previous.map(|read| read.bundle);
         let mut signed = self.load_or_pack(&files, previous.as_ref())?;

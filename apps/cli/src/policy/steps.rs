@@ -28,7 +28,7 @@ pub fn after_signing(
     previous: Option<&Path>,
     out: &Path,
     is_complete: bool,
-    review: &tally_policy::Review,
+    review: &tally_policy_tools::Review,
 ) -> NextStep {
     let file = shell_quote(out);
     match (is_complete, previous) {

@@ -8,7 +8,7 @@ use std::path::Path;
 use tally_cli_support::bundle;
 use tally_cli_support::output::{CommandOutput, field};
 use tally_client::Exit;
-use tally_policy::{Case, CaseReport, UntestedThreshold, untested_thresholds};
+use tally_policy_tools::{Case, CaseReport, UntestedThreshold, untested_thresholds};
 
 /// The advice shown when a bundle has no test cases.
 const NO_CASES: &str = "\
@@ -59,7 +59,8 @@ pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
 
 pub(super) fn case_json(report: &CaseReport) -> Value {
     let CaseReport { file, name, actual, mismatch } = report;
-    json!({ "file": file, "name": name, "passed": mismatch.is_none(), "found": actual, "expected": mismatch })
+    let expected = mismatch.as_deref();
+    json!({ "file": file, "name": name, "passed": expected.is_none(), "found": actual.as_str(), "expected": expected })
 }
 
 pub(super) fn case_line(report: &CaseReport) -> String {

@@ -7,7 +7,8 @@ use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::PathBuf;
-use tally_chains::reserves::{Challenge, FILE_MAX_BYTES, Proof};
+use tally_chain_tools::reserves::{FILE_MAX_BYTES, Proof};
+use tally_chains::reserves::Challenge;
 use tally_cli_support::input;
 use tally_client::{Profile, SignedIntent};
 

@@ -1,8 +1,9 @@
 //! Derives the addresses that a proof of reserves covers.
 
 use anyhow::{Context as _, bail, ensure};
+use tally_chain_tools::reserves::ADDRESSES_MAX;
 use tally_chains::bitcoin::{self, AddressType};
-use tally_chains::reserves::{ADDRESSES_MAX, Chain};
+use tally_chains::reserves::Chain;
 use tally_chains::{evm_address, solana};
 use tally_cli_support::input;
 use tally_cli_support::output::UsageError;

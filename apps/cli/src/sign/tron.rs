@@ -2,7 +2,7 @@
 
 use super::encoded::Encoding;
 use std::path::Path;
-use tally_chains::tron::{FILE_MAX_BYTES, Unsigned};
+use tally_chain_tools::tron::{FILE_MAX_BYTES, Unsigned};
 use tally_cli_support::input;
 use tally_cli_support::output::UsageError;
 use tally_domain::text;

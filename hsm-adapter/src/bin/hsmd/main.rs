@@ -4,6 +4,9 @@
 //! also examines an HSM for `tally hsm doctor`. It never listens for connections, and never takes secrets from
 //! arguments or the environment.
 
+mod doctor;
+mod serve;
+
 use rustix::process::{DumpableBehavior, Resource, Rlimit, Signal, getpid, kill_process};
 use std::io::IsTerminal as _;
 use std::os::fd::AsFd as _;
@@ -63,7 +66,7 @@ fn serve() -> std::io::Result<()> {
         return Err(usage_error());
     }
     let socket = UnixStream::from(input.as_fd().try_clone_to_owned()?);
-    let result = tally_hsm_adapter::serve(socket, start_log);
+    let result = serve::serve(socket, start_log);
     if let Err(e) = &result {
         print_error(e);
     }
@@ -76,13 +79,13 @@ fn serve() -> std::io::Result<()> {
 /// Reads the parameters from standard input, examines the HSM, and writes the report to standard output.
 fn doctor() -> std::io::Result<()> {
     let params = serde_json::from_reader(std::io::stdin())?;
-    let report = tally_hsm_adapter::doctor::examine(&params, &std::env::current_exe()?)?;
+    let report = doctor::examine(&params, &std::env::current_exe()?)?;
     Ok(serde_json::to_writer(std::io::stdout(), &report)?)
 }
 
 /// Runs the checks for [`doctor`], in a process of their own: a crash of the module does not end the doctor.
 fn run_doctor_checks() -> std::io::Result<()> {
-    let result = tally_hsm_adapter::doctor::run_checks(std::io::stdin(), std::io::stdout());
+    let result = doctor::run_checks(std::io::stdin(), std::io::stdout());
     kill_process(getpid(), Signal::KILL)?;
     result
 }

@@ -7,21 +7,18 @@
 
 mod tasks;
 
-use crate::config::Config;
-use crate::deadline::OpDeadline;
-use crate::fault::config_error;
-use crate::hsm::{Pkcs11Hsm, provision};
-use crate::pairing::{LocalPartner, PAIRING, PAIRING_TIMEOUT, Partner as _};
-use crate::wire::{
-    self, Bytes, Frame, Hello, HsmSettings, Incoming, Liveness, Malformed, Outgoing, ProcessTask, Request, Response,
-    WireError, WireResult,
-};
 use serde::Serialize;
 use std::io::Read;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::ExactHsmScheme;
+use tally_hsm_adapter::internals::wire::{
+    self, Bytes, Frame, Hello, HsmSettings, Incoming, Liveness, Malformed, Outgoing, ProcessTask, Request, Response,
+    WireError, WireResult,
+};
+use tally_hsm_adapter::internals::{LocalPartner, OpDeadline, PAIRING, PAIRING_TIMEOUT, Partner as _, config_error};
+use tally_hsm_adapter::{Config, Pkcs11Hsm, provision};
 use tally_ports::Pending;
 use tally_ports::hsm::{
     BackupHsm, Hsm, HsmError, IndexKeyId, KekId, ObjectId, PlainRow, SealedRow, SealingKeyId, VaultHsm,

@@ -7,7 +7,7 @@ use crate::problem::Problem;
 use crate::{keys, verify};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Map, Value, json};
-use tally_chains::tron::Unsigned;
+use tally_chain_tools::tron::Unsigned;
 use tally_chains::{declared_chain, evm_transaction_hash, solana};
 use tally_cli_support::{evm_tx, input, wallet};
 use tally_client::{KeyInfo, RequestParams, Signed, UnsignedJwt};

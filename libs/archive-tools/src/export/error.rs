@@ -1,8 +1,8 @@
 //! Why a log was not exported.
 
-use crate::ArchiveError;
 use std::io;
 use std::path::{Path, PathBuf};
+use tally_archive::ArchiveError;
 use tally_audit::export::EntryTooLarge;
 
 /// Why a log was not exported. The entries that were exported earlier are never changed.

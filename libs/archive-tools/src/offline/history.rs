@@ -2,11 +2,11 @@
 //! later as a whole. They also fork if the node was restored from a backup.
 
 use super::{OfflineArchive, list};
-use crate::ArchiveError;
-use crate::claim::Claim;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::Range;
+use tally_archive::ArchiveError;
+use tally_archive::internals::Claim;
 use tally_domain::{Digest, UnixMillis};
 
 /// A defect of an archive.

@@ -5,8 +5,8 @@ use std::fs::{File, read, read_to_string, write};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use tally_archive::Attachment;
-use tally_archive::export::{Conflict, ExportError, ExportRecord, Exported, LogExport, begin_all, prepare};
 use tally_archive::testing::Log;
+use tally_archive_tools::export::{Conflict, ExportError, ExportRecord, Exported, LogExport, begin_all, prepare};
 use tally_domain::UnixMillis;
 
 pub fn stage(out: &Path, log: &Log, size: usize) -> LogExport {

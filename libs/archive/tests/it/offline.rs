@@ -5,9 +5,9 @@ use crate::{edit, files, new_archive};
 use std::ops::Range;
 use std::path::Path;
 use tally_archive::Archive;
-use tally_archive::export::{ExportError, LogExport};
-use tally_archive::offline::{Extraction, LockedArchive, OfflineArchive, Problem};
 use tally_archive::testing::Log;
+use tally_archive_tools::export::{ExportError, LogExport};
+use tally_archive_tools::offline::{Extraction, LockedArchive, OfflineArchive, Problem};
 use tally_recovery::{KeyBits, PrivateKey};
 use tempfile::{TempDir, tempdir};
 

@@ -22,7 +22,7 @@ use super::reservations;
 use super::signature::{self, KeyKind};
 use super::state::{Blob, Field, List, Table, Tag, codec, encode};
 use super::walk::Walk;
-use crate::event::LoggedSignature;
+use tally_audit::event::LoggedSignature;
 use tally_domain::digest::TaggedHash;
 use tally_domain::key::KeyRecord;
 use tally_domain::vote::VoteBody;

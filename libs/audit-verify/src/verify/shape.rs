@@ -25,7 +25,7 @@ const DEPTH_MAX: usize = 10;
 pub struct EntryHead {
     /// The time of the entry, or zero if it has none.
     pub time: UnixMillis,
-    /// Whether it is a [`crate::event::BundleEvent`].
+    /// Whether it is a [`tally_audit::event::BundleEvent`].
     pub is_bundle_event: bool,
 }
 

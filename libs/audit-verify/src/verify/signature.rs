@@ -2,7 +2,6 @@
 //! is recorded as SubjectPublicKeyInfo, which is longer than the key of any threshold scheme.
 
 use super::state::codec;
-use crate::event::LoggedSignature;
 use bip32::{ChildNumber, ExtendedKeyAttrs, XPub};
 use curve25519_dalek::EdwardsPoint;
 use curve25519_dalek::edwards::CompressedEdwardsY;
@@ -10,6 +9,7 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use k256::ecdsa::signature::hazmat::PrehashVerifier as _;
 use k256::elliptic_curve::sec1::ToSec1Point as _;
 use sha2::{Digest as _, Sha256, Sha512};
+use tally_audit::event::LoggedSignature;
 use tally_domain::ed25519;
 use tally_domain::key::KeyRecord;
 use tally_domain::signatures::voted_digest;

@@ -11,11 +11,11 @@ use super::reservations::{self, SWEEP_LAG_MS};
 use super::state::{StateError, Storage};
 use super::trusted::{BundleSource, RosterRef};
 use super::walk::{self, WALKS, Walk};
-use crate::event::EventBody;
-use crate::merkle::Frontier;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
+use tally_audit::event::EventBody;
+use tally_audit::merkle::Frontier;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::{Digest, NodeName, UnixMillis};
 

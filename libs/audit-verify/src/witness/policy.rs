@@ -1,8 +1,7 @@
 //! Witness policies (c2sp.org/tlog-policy): the logs and log witnesses that a verifier trusts, and their quorum.
 
-use super::key::VerifierKey;
-use super::signed_note::{BadSignedNote, SignedNote};
 use std::collections::BTreeSet;
+use tally_audit::witness::{BadSignedNote, SignedNote, VerifierKey};
 use tally_domain::UnixMillis;
 
 /// The largest policy file. It has room for the most definitions, with long names and comments.

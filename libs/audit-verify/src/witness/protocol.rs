@@ -1,12 +1,9 @@
-//! The log's side of `add-checkpoint` (c2sp.org/tlog-witness), and the cosigned checkpoints that it keeps.
+//! The log's side of `add-checkpoint` (c2sp.org/tlog-witness).
 
-use super::signed_note::SignedNote;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use tally_audit::witness::SignedNote;
 use tally_domain::Digest;
-
-/// The most cosigned checkpoints that a node keeps: one for each possible sink.
-pub const COSIGNED_KEPT: usize = 16;
 
 /// The body of a request. `proof` shows that the checkpoint extends the log's first `old_size` entries.
 pub fn request(old_size: u64, proof: &[Digest], checkpoint: &SignedNote) -> String {
@@ -46,23 +43,4 @@ impl<'a> Reply<'a> {
             _ => Self::Failed,
         }
     }
-}
-
-/// Adds a cosigned checkpoint to those that a node keeps, which are ordered newest first.
-///
-/// A node does not know its verifiers' quorums. It therefore keeps an older checkpoint until a newer one has all of
-/// its cosigners. Checkpoints of a former origin are removed.
-pub fn keep(kept: Vec<SignedNote>, mut new: SignedNote) -> Vec<SignedNote> {
-    kept.iter().for_each(|earlier| new.merge(earlier));
-    let origin = new.unverified().origin.clone();
-    let mut all: Vec<_> = std::iter::once(new).chain(kept).filter(|note| note.unverified().origin == origin).collect();
-    all.sort_by_key(|note| std::cmp::Reverse(note.unverified().size));
-    let mut needed: Vec<SignedNote> = Vec::new();
-    for note in all {
-        if !needed.iter().any(|newer| newer.has_signers_of(&note)) {
-            needed.push(note);
-        }
-    }
-    needed.truncate(COSIGNED_KEPT);
-    needed
 }

@@ -7,7 +7,7 @@ use crate::support::approvals::*;
 use crate::support::resumed::verify_log;
 use crate::support::world::*;
 use tally_audit::event::{self, EventBody};
-use tally_audit::verify::{ApprovalProblem, Finding, Problem, TrustedInputs};
+use tally_audit_verify::verify::{ApprovalProblem, Finding, Problem, TrustedInputs};
 use tally_domain::approval::{BadApproval, Verdict};
 use tally_domain::cancel::BadCancellation;
 use tally_domain::vote::VoteBody;

@@ -5,7 +5,9 @@ use crate::support::resumed::verify_partial;
 use crate::support::world::*;
 use prost::Message as _;
 use tally_audit::event::{BundleEvent, Event, EventBody};
-use tally_audit::verify::{BundleFacts, BundleProblem, Bundles, ExportedLog, Problem, TrustedInputs, WarningKind};
+use tally_audit_verify::verify::{
+    BundleFacts, BundleProblem, Bundles, ExportedLog, Problem, TrustedInputs, WarningKind,
+};
 use tally_domain::activation::rounds::VoteKind;
 use tally_domain::activation::{BundleCertificate, BundleName, BundleVeto, BundleVote};
 use tally_domain::boot::SignedMessage;
@@ -251,9 +253,9 @@ fn a_renewal_gets_no_vote_before_its_start_or_while_a_change_is_pending() {
 #[test]
 fn a_state_is_outdated_once_a_bundle_that_it_lacked_is_known() {
     use crate::support::resumed::{open, run};
-    let (w, storage) = (World::new(), tally_audit::verify::MemoryStorage::default());
+    let (w, storage) = (World::new(), tally_audit_verify::verify::MemoryStorage::default());
     let logs = [w.export(0, [initial_events(&w, 0), vec![seen(3, false)]].concat())];
-    assert!(tally_audit::verify::EntryHead::of(&logs[0].entries[2]).is_bundle_event);
+    assert!(tally_audit_verify::verify::EntryHead::of(&logs[0].entries[2]).is_bundle_event);
     let chains = [1, 2, 3].map(|last| Bundles::from_pinned(name(1).digest, (1..=last).map(|n| facts(&w, n, true))));
     let [one, two, three] = chains.each_ref().map(|chain| TrustedInputs::from(&w.roster).with_bundles(chain));
     run(&one, &storage, &logs, usize::MAX);

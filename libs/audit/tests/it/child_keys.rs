@@ -7,7 +7,7 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use k256::elliptic_curve::PrimeField as _;
 use sha2::{Digest as _, Sha256, Sha512};
 use tally_audit::event::{Event, EventBody, LoggedSignature};
-use tally_audit::verify::Problem;
+use tally_audit_verify::verify::Problem;
 use tally_domain::key::KeyRecord;
 use tally_domain::signatures::{RawDigest, SWEEP_SIGNATURES_MAX, voted_digest};
 use tally_domain::*;

@@ -3,7 +3,7 @@
 use crate::support::resumed::{verify_log, verify_partial, verify_together};
 use crate::support::world::*;
 use tally_audit::event::EventBody;
-use tally_audit::verify::{ExportedLog, Problem, WarningKind};
+use tally_audit_verify::verify::{ExportedLog, Problem, WarningKind};
 use tally_domain::*;
 
 fn honest(w: &World) -> Vec<ExportedLog> {

@@ -7,7 +7,7 @@ use crate::support::keks::*;
 use crate::support::resumed::{verify_log, verify_partial};
 use crate::support::world::*;
 use tally_audit::event::{Event, EventBody};
-use tally_audit::verify::{
+use tally_audit_verify::verify::{
     CLOCK_SLACK_MS, EXPORT_SLACK_MS, EntryRef, ExportedLog, FreezeProblem, Problem, WarningKind,
 };
 use tally_domain::boot::{BadSignedMessage, SignedMessage};

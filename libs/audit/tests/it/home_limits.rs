@@ -4,7 +4,7 @@ use crate::support::keks::*;
 use crate::support::resumed::{verify_log, verify_partial};
 use crate::support::world::*;
 use tally_audit::event::{CausingRequest, EventBody, TokensUsed};
-use tally_audit::verify::{EntryRef, ExportedLog, HomeProblem, Problem};
+use tally_audit_verify::verify::{EntryRef, ExportedLog, HomeProblem, Problem};
 use tally_domain::boot::BadSignedMessage;
 use tally_domain::vote::{BadCertificate, HomeTask, QuorumCertificate, VoteBody};
 use tally_domain::*;

@@ -3,7 +3,7 @@
 use crate::support::resumed::{verify_log, verify_together};
 use crate::support::world::*;
 use tally_audit::event::EventBody;
-use tally_audit::verify::{ExportedLog, Problem};
+use tally_audit_verify::verify::{ExportedLog, Problem};
 use tally_domain::boot::BadSignedMessage;
 use tally_domain::*;
 

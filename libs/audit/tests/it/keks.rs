@@ -4,7 +4,7 @@ use crate::support::keks::*;
 use crate::support::resumed::{verify_log, verify_together};
 use crate::support::world::*;
 use tally_audit::event::{EventBody, HsmKeyRestored};
-use tally_audit::verify::{ExportedLog, KekProblem, Problem};
+use tally_audit_verify::verify::{ExportedLog, KekProblem, Problem};
 use tally_domain::hsm_object::KeyCheckValue;
 use tally_domain::*;
 

@@ -4,7 +4,7 @@ use crate::support::resumed::{verify_log, verify_partial};
 use crate::support::world::*;
 use std::collections::BTreeSet;
 use tally_audit::event::{Event, EventBody};
-use tally_audit::verify::{ExportedLog, Problem};
+use tally_audit_verify::verify::{ExportedLog, Problem};
 use tally_domain::reservation::horizon_ms;
 use tally_domain::vote::{BadCertificate, VoteBody};
 use tally_domain::*;

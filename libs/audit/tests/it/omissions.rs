@@ -3,7 +3,7 @@
 use crate::support::resumed::{verify_log, verify_partial, verify_together};
 use crate::support::world::*;
 use tally_audit::event::EventBody;
-use tally_audit::verify::*;
+use tally_audit_verify::verify::*;
 use tally_domain::boot::{BadSignedMessage, BootCert};
 use tally_domain::restored::{Acceptance, Start};
 use tally_domain::*;

@@ -3,7 +3,7 @@
 use crate::support::resumed::verify_log;
 use crate::support::world::*;
 use tally_audit::event::EventBody;
-use tally_audit::verify::Problem;
+use tally_audit_verify::verify::Problem;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::change::{ShareChange, ShareChangeParams};
 use tally_domain::*;

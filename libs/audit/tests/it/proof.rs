@@ -2,9 +2,10 @@
 
 use crate::support::world::{HOT, NOTES, World, key_name, node_name, request};
 use tally_audit::origin::{IdentityFingerprint, OriginDomain, PublicOrigin, RestoreMark};
-use tally_audit::proof::{InvalidProof, PROOF_MAX_BYTES, Proof};
+use tally_audit::proof::Proof;
 use tally_audit::witness::{BadSignedNote, SignedNote, VerifierKey};
 use tally_audit::{Checkpoint, EventBody, merkle};
+use tally_audit_verify::proof::{InvalidProof, PROOF_MAX_BYTES, parse_proof, verify_proof};
 use tally_domain::dsse::SigningKey;
 use tally_domain::{ClusterId, Digest, Intent, Scheme};
 
@@ -38,8 +39,8 @@ fn proof_verifies_under_both_kinds_of_identity_key_and_names_only_its_intent() {
     for (node, key, scheme) in [(0, HOT, Scheme::EcdsaSecp256k1), (2, NOTES, Scheme::Ed25519)] {
         let intent = w.intent(1, key);
         let proof = prove(&w, node, w.completed(&intent));
-        assert_eq!(Proof::parse(&proof.to_string()).as_ref(), Ok(&proof));
-        let verified = proof.verify(&w.roster).unwrap();
+        assert_eq!(parse_proof(&proof.to_string()).as_ref(), Ok(&proof));
+        let verified = verify_proof(&proof, &w.roster).unwrap();
         assert_eq!((verified.request.threshold_scheme, verified.is_former_machine), (Some(scheme), false));
         assert!(verified.request.names(&intent));
         assert!(!verified.request.names(&Intent { note: "another".into(), ..intent.clone() }));
@@ -55,7 +56,7 @@ fn changing_any_character_or_line_is_detected() {
     let w = World::new();
     for node in [0, 2] {
         let text = prove(&w, node, w.completed(&w.intent(1, NOTES))).to_string();
-        let verifies = |text: &str| Proof::parse(text).and_then(|proof| proof.verify(&w.roster)).is_ok();
+        let verifies = |text: &str| parse_proof(text).and_then(|proof| verify_proof(&proof, &w.roster)).is_ok();
         assert!(verifies(&text));
         for (at, c) in text.char_indices() {
             let mut changed = text.clone();
@@ -74,7 +75,7 @@ fn changing_any_character_or_line_is_detected() {
         assert!(!verifies(&text.replace("index 2", "index 02")) && !verifies(&text.replace("index 2", "index +2")));
         assert!(verifies(&format!("{text}— unknown.example AAAAAAAA\n")), "unknown signatures are ignored");
     }
-    assert_eq!(Proof::parse(&"A".repeat(PROOF_MAX_BYTES + 1)), Err(InvalidProof::Oversized));
+    assert_eq!(parse_proof(&"A".repeat(PROOF_MAX_BYTES + 1)), Err(InvalidProof::Oversized));
 }
 
 #[test]
@@ -96,7 +97,7 @@ fn correctly_signed_checkpoint_does_not_excuse_a_wrong_entry_or_origin() {
         (prove_entry(entry(0), &other_name, &identity(1)), InvalidProof::UnknownMachine(node_name(0))),
         (prove_entry(entry(0), &own, &identity(1)), BadSignedNote::NotSigned(own.clone()).into()),
     ] {
-        assert_eq!(proof.verify(&w.roster), Err(expected));
+        assert_eq!(verify_proof(&proof, &w.roster), Err(expected));
     }
 }
 
@@ -107,9 +108,9 @@ fn proof_of_a_replaced_machine_verifies_under_the_newer_roster() {
     let mut nodes = w.roster.nodes.clone();
     nodes[0].identity = identity(5).verifying_key();
     let mut newer = w.roster.successor(nodes, w.roster.tolerance);
-    assert!(proof.verify(&newer).unwrap().is_former_machine);
+    assert!(verify_proof(&proof, &newer).unwrap().is_former_machine);
     newer.earlier.clear();
-    assert_eq!(proof.verify(&newer), Err(InvalidProof::UnknownMachine(node_name(0))));
+    assert_eq!(verify_proof(&proof, &newer), Err(InvalidProof::UnknownMachine(node_name(0))));
 }
 
 #[test]

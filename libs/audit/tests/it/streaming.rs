@@ -5,7 +5,7 @@ use crate::support::world::*;
 use std::cell::Cell;
 use tally_audit::event::{Event, EventBody, Verdict};
 use tally_audit::merkle::{leaf_hash, root};
-use tally_audit::verify::*;
+use tally_audit_verify::verify::*;
 use tally_domain::vote::QuorumCertificate;
 use tally_domain::{Digest, Reason, UnixMillis};
 

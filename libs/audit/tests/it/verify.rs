@@ -5,12 +5,12 @@ use crate::support::world::*;
 use k256::elliptic_curve::ops::Reduce;
 use tally_audit::event::{Event, EventBody, LoggedSignature, Verdict};
 use tally_audit::export::{encode_entries, parse_entries};
-use tally_audit::verify::{ExportedLog, Finding, Problem, WarningKind};
+use tally_audit_verify::verify::{ExportedLog, Finding, Problem, WarningKind};
 use tally_domain::boot::BadSignedMessage;
 use tally_domain::intent::BadIntent;
 use tally_domain::*;
 
-fn check(w: &World, log: &ExportedLog) -> Result<tally_audit::verify::Report, Vec<Finding>> {
+fn check(w: &World, log: &ExportedLog) -> Result<tally_audit_verify::verify::Report, Vec<Finding>> {
     verify_log(&w.roster, &log.node, &log.entries, &log.checkpoint)
 }
 
@@ -46,7 +46,10 @@ fn s_5_1_every_flipped_byte_of_the_exported_entries_is_found() {
         let mut bad = bytes.clone();
         bad[i] ^= 1 << (i % 8);
         let Ok(entries) = parse_entries(&bad) else { continue };
-        assert!(tally_audit::verify::verify_log(&w.roster, &log.node, &entries, &log.checkpoint).is_err(), "byte {i}");
+        assert!(
+            tally_audit_verify::verify::verify_log(&w.roster, &log.node, &entries, &log.checkpoint).is_err(),
+            "byte {i}"
+        );
     }
 }
 
@@ -62,7 +65,7 @@ fn s_5_1_every_flipped_bit_of_the_checkpoint_is_found() {
                 bad[i] ^= 1 << bit;
                 let Ok(bad) = String::from_utf8(bad) else { continue };
                 assert!(
-                    tally_audit::verify::verify_log(&w.roster, &log.node, &log.entries, &bad).is_err(),
+                    tally_audit_verify::verify::verify_log(&w.roster, &log.node, &log.entries, &bad).is_err(),
                     "byte {i} bit {bit}"
                 );
             }

@@ -2,9 +2,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use tally_audit::timestamp::{self, BadTimestamp, Request};
-use tally_audit::witness::protocol::{self, COSIGNED_KEPT, Reply};
-use tally_audit::witness::{BadSignedNote, BadVerifierKey, Quorum, SignedNote, VerifierKey, WitnessPolicy};
+use tally_audit::witness::{BadSignedNote, BadVerifierKey, COSIGNED_KEPT, SignedNote, VerifierKey};
+use tally_audit_verify::timestamp::{self, BadTimestamp, Request};
+use tally_audit_verify::witness::protocol::Reply;
+use tally_audit_verify::witness::{Quorum, WitnessPolicy};
 use tally_domain::dsse::{SigningKey, VerifyingKey};
 use tally_domain::{Digest, UnixMillis};
 
@@ -153,7 +154,7 @@ fn every_status_of_the_protocol_has_its_meaning() {
 fn an_older_checkpoint_is_kept_until_a_newer_one_has_all_its_cosigners() {
     let mut kept = Vec::new();
     let mut add = |size, cosigners: &[u8]| {
-        kept = protocol::keep(std::mem::take(&mut kept), note(size, cosigners));
+        kept = tally_audit::witness::keep(std::mem::take(&mut kept), note(size, cosigners));
         kept.iter().map(|note| (note.unverified().size, note.cosignature_count())).collect::<Vec<_>>()
     };
     assert_eq!(add(1, &[1]), [(1, 1)]);

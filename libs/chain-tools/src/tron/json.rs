@@ -1,14 +1,14 @@
 //! Reads the JSON form of a transaction. It can state the transaction three times: as `raw_data`, as `raw_data_hex` and
 //! as `txID`. People read the first and the key signs the second, so they must agree.
 
-use super::address::{parse_address, with_prefix};
-use super::wire::{Any, Contract, Delegate, Parsed, RawData, Stake, Transfer, Trigger};
-use super::{BadTron, types};
-use crate::excerpt::excerpt;
-use crate::read_json;
 use alloy_primitives::hex;
 use prost::Message as _;
 use serde_json::{Map, Value};
+use tally_chains::internals::{
+    Any, Contract, Delegate, Parsed, RawData, Stake, Transfer, Trigger, excerpt, types, with_prefix,
+};
+use tally_chains::read_json;
+use tally_chains::tron::{BadTron, parse_address};
 use tally_domain::{Digest, Phrase, phrase};
 
 /// Returns the protobuf `raw_data`, and the members that the signed JSON repeats.

@@ -26,7 +26,7 @@ const EDITION_TWO_STEPS_MAX: usize = 8_192;
 
 /// Returns the root as a BIP-32 extended key. An HSM key has no chain code, so its root must not be used for
 /// derivation.
-pub(super) fn root(wallet: &Wallet) -> Option<Xpub> {
+pub fn root(wallet: &Wallet) -> Option<Xpub> {
     Some(Xpub {
         network: NetworkKind::Main,
         depth: 0,
@@ -38,7 +38,7 @@ pub(super) fn root(wallet: &Wallet) -> Option<Xpub> {
 }
 
 /// The extended key at a path.
-pub(super) fn derive_xpub(wallet: &Wallet, path: &DerivationPath) -> Option<Xpub> {
+pub fn derive_xpub(wallet: &Wallet, path: &DerivationPath) -> Option<Xpub> {
     KeyDeriver::new(wallet, Edition::NEWEST)?.derive_own(path.steps()).ok()?
 }
 

@@ -1,18 +1,19 @@
 //! Tron's contract types, from `ContractType` in the protocol's `Tron.proto`. In Tron's terms, a *contract* is the
 //! operation of a transaction, and a program on the chain is a *smart contract*.
+#![allow(missing_docs, reason = "the names are those of Tron's protocol")]
 
 use super::BadTron;
 use crate::excerpt::excerpt;
 
-pub(super) const TRANSFER: &str = "TransferContract";
+pub const TRANSFER: &str = "TransferContract";
 pub(super) const TRANSFER_ASSET: &str = "TransferAssetContract";
 pub(super) const CREATE: &str = "CreateSmartContract";
-pub(super) const TRIGGER: &str = "TriggerSmartContract";
+pub const TRIGGER: &str = "TriggerSmartContract";
 pub(super) const PERMISSION_UPDATE: &str = "AccountPermissionUpdateContract";
-pub(super) const FREEZE: &str = "FreezeBalanceV2Contract";
-pub(super) const UNFREEZE: &str = "UnfreezeBalanceV2Contract";
-pub(super) const DELEGATE: &str = "DelegateResourceContract";
-pub(super) const UNDELEGATE: &str = "UnDelegateResourceContract";
+pub const FREEZE: &str = "FreezeBalanceV2Contract";
+pub const UNFREEZE: &str = "UnfreezeBalanceV2Contract";
+pub const DELEGATE: &str = "DelegateResourceContract";
+pub const UNDELEGATE: &str = "UnDelegateResourceContract";
 
 /// Each type URL is this, followed by the type's name.
 pub(super) const URL_PREFIX: &str = "type.googleapis.com/protocol.";
@@ -65,7 +66,7 @@ const TYPES: [(i32, &str); 41] = [
 ];
 
 /// The number of a known type.
-pub(super) fn number(name: &str) -> Option<i32> {
+pub fn number(name: &str) -> Option<i32> {
     TYPES.iter().find(|(_, known)| *known == name).map(|(number, _)| *number)
 }
 

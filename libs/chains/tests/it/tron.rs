@@ -5,7 +5,8 @@ mod refused;
 
 use serde_json::Value;
 use std::sync::LazyLock;
-use tally_chains::tron::{self, Unsigned};
+use tally_chain_tools::tron::Unsigned;
+use tally_chains::tron;
 use tally_chains::{ChainError, Decoded, ProducedSignature, Wallet, assemble};
 use tally_domain::facts::{AssetRef, Delegation, Expiry, Facts, OpaqueFacts, Paths, Payout, SpendFacts, SpendTerms};
 use tally_domain::{DerivationPath, Digest, Edition, ExactNetwork, Scheme, UnixMillis, WalletFormat};
@@ -228,7 +229,7 @@ fn signed_transaction_is_byte_for_byte_that_of_tronweb() {
     for (name, expected) in VECTORS["signed"].as_object().unwrap() {
         let (content, expected, id) = (raw_data(name), bytes(expected), bytes(&VECTORS[name]["txID"]));
         assert_eq!(decode(&content, "m", &[]).unwrap().jobs.first().to_sign.message(), id);
-        let signature = tron::signature_of(&expected).unwrap();
+        let signature = tally_chain_tools::tron::signature_of(&expected).unwrap();
         let produced = ProducedSignature { public_key: &public_key, signed_bytes: &id, signature: &signature[..64] };
         let signed = assemble(WalletFormat::TronTransaction, &content, &[produced]).unwrap();
         assert_eq!((&signed.payload, &signed.transaction), (&expected, &expected));

@@ -10,7 +10,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::Path;
 use tally_archive::Attachment;
-use tally_archive::export::{ExportError, LogExport, prepare};
+use tally_archive_tools::export::{ExportError, LogExport, prepare};
 use tally_client::{Client, Exit, NodeInfo};
 use tally_domain::{NodeName, UnixMillis};
 

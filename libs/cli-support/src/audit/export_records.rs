@@ -1,7 +1,7 @@
 //! Turns what exports have recorded in a folder into findings and warnings. A failed export keeps the earlier log, which
 //! still passes every other check.
 
-use tally_archive::export::{ExportError, ExportRecord};
+use tally_archive_tools::export::{ExportError, ExportRecord};
 use tally_auditor::{LogFile, Outcome};
 
 /// The record of each log, in the same order.

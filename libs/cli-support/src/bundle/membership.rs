@@ -6,7 +6,8 @@ use std::path::Path;
 use tally_domain::KeyName;
 use tally_domain::quorum::Tolerance;
 use tally_domain::roster::RosterNode;
-use tally_policy::{Files, with_nodes_and_voting};
+use tally_policy::Files;
+use tally_policy_tools::with_nodes_and_voting;
 
 const ROSTER: &str = "roster.toml";
 

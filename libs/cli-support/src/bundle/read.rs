@@ -4,7 +4,8 @@ use crate::bundle;
 use crate::input;
 use std::path::Path;
 use tally_domain::UnixMillis;
-use tally_policy::{BUNDLE_MAX_BYTES, Bundle, BundleSource, Files, SignedBundle, Trust};
+use tally_policy::{BUNDLE_MAX_BYTES, Bundle, Files, SignedBundle, Trust};
+use tally_policy_tools::BundleSource;
 
 /// A bundle with its source files and, if it was read from a signed file, its signatures.
 pub struct LoadedBundle {

@@ -9,8 +9,9 @@ use crate::output::{CommandOutput, UsageError};
 use crate::witness::read_policy;
 use anyhow::{Context as _, ensure};
 use std::path::PathBuf;
-use tally_audit::proof::{PROOF_MAX_BYTES, Proof, SignedRequest};
-use tally_audit::witness::{Quorum, WitnessPolicy};
+use tally_audit::proof::Proof;
+use tally_audit_verify::proof::{PROOF_MAX_BYTES, SignedRequest, parse_proof, verify_proof};
+use tally_audit_verify::witness::{Quorum, WitnessPolicy};
 use tally_client::SignedIntent;
 use tally_domain::detached::CONTENT_MAX_BYTES;
 use tally_domain::roster::Roster;
@@ -79,7 +80,7 @@ impl CheckProof {
         // Mail programs and editors change line endings, and add or remove white space at the ends of lines.
         let text = super::as_text(&input::read_limited(&self.file, PROOF_MAX_BYTES as u64)?, &self.file)?;
         let text: String = text.trim().lines().flat_map(|line| [line.trim(), "\n"]).collect();
-        let checked = match Proof::parse(&text) {
+        let checked = match parse_proof(&text) {
             Ok(proof) => self.check(self.read_inputs(proof, bundle.as_ref())?),
             Err(error) => Err(error.into()),
         };
@@ -116,7 +117,7 @@ impl CheckProof {
     /// An error is a finding about the proof.
     fn check(&self, inputs: Inputs) -> anyhow::Result<Checked> {
         let Inputs { proof, roster, intent, content, policy } = inputs;
-        let verified = proof.verify(&roster)?;
+        let verified = verify_proof(&proof, &roster)?;
         let request = &verified.request;
         self.compare_with_arguments(request)?;
         let intent = intent.map(|intent| verify_intent(&intent, request, &roster)).transpose()?;

@@ -3,7 +3,7 @@
 use crate::crosscheck::recover;
 use anyhow::{Context as _, ensure};
 use tally_audit::event::LoggedSignature;
-use tally_audit::proof::SignedRequest;
+use tally_audit_verify::proof::SignedRequest;
 use tally_chains::{ProducedSignature, assemble, decode_as, decode_hsm_as, evm_transaction_hash, signed_transaction};
 use tally_domain::facts::Facts;
 use tally_domain::{Edition, ExactPublicKey, Intent, PayloadKind, PublicKey};

@@ -11,8 +11,9 @@ use anyhow::ensure;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tally_audit::proof::{Proof, SignedRequest};
-use tally_audit::witness::{Quorum, WitnessPolicy};
+use tally_audit::proof::Proof;
+use tally_audit_verify::proof::{SignedRequest, parse_proof, read_unauthenticated};
+use tally_audit_verify::witness::{Quorum, WitnessPolicy};
 use tally_client::{Client, ClientError, Code, ProofOptions, Refused, Signed, SignedIntent};
 use tally_domain::next_step::{Actor, NextStep};
 use tally_domain::reason::ExactReason;
@@ -130,8 +131,8 @@ impl ProofFiles {
                 && signed.is_none_or(|signed| all_signatures(signed).iter().map(|one| one.signature).eq(logged))
         };
         let check = |endpoint: &str, answer: tally_client::Proof| {
-            let fetched = Proof::parse(&answer.text).ok().and_then(|proof| {
-                Some(Fetched { request: proof.read_unauthenticated().ok()?, proof, intent: answer.intent })
+            let fetched = parse_proof(&answer.text).ok().and_then(|proof| {
+                Some(Fetched { request: read_unauthenticated(&proof).ok()?, proof, intent: answer.intent })
             });
             let invalid = || ClientError::Answer { endpoint: endpoint.into(), field: "proof" };
             let fetched = fetched.filter(is_expected).ok_or_else(invalid)?;

@@ -9,12 +9,13 @@ use std::ffi::OsStr;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use tally_audit::origin::{IdentityFingerprint, PublicOrigin};
-use tally_audit::proof::{PROOF_MAX_BYTES, Proof};
-use tally_audit::timestamp;
 use tally_audit::witness::files::{
     COSIGNED_DIR, EXPECTED_EXTENSION, NOTE_EXTENSION, TIMESTAMP_EXTENSION, TIMESTAMPS_DIR,
 };
-use tally_audit::witness::{SIGNED_NOTE_MAX_BYTES, SignedNote, VerifierKey, Witnessed};
+use tally_audit::witness::{SIGNED_NOTE_MAX_BYTES, SignedNote, TIMESTAMP_MAX_BYTES, VerifierKey};
+use tally_audit_verify::proof::{PROOF_MAX_BYTES, parse_proof};
+use tally_audit_verify::timestamp;
+use tally_audit_verify::witness::Witnessed;
 use tally_domain::{Digest, UnixMillis};
 
 /// A checkpoint that the auditor has obtained elsewhere. It is not yet verified.
@@ -61,7 +62,7 @@ impl Supplied {
         let parse = || {
             let text = format!("{}\n", text.trim());
             let is_proof = text.starts_with("c2sp.org/tlog-proof");
-            let note = if is_proof { Proof::parse(&text)?.checkpoint } else { SignedNote::parse(&text)? };
+            let note = if is_proof { parse_proof(&text)?.checkpoint } else { SignedNote::parse(&text)? };
             anyhow::Ok((public_origin(&note)?, note))
         };
         let (origin, note) = parse().map_err(|error| UsageError(format!("{}: {error}", path.display())))?;
@@ -131,7 +132,7 @@ fn read_note(path: &Path) -> anyhow::Result<SignedNote> {
 
 fn read_timestamp(path: &Path) -> anyhow::Result<(SignedNote, UnixMillis)> {
     let note = read_note(&path.with_extension(NOTE_EXTENSION))?;
-    let response = input::file(path, timestamp::RESPONSE_MAX_BYTES as u64)?;
+    let response = input::file(path, TIMESTAMP_MAX_BYTES as u64)?;
     let time = timestamp::stated_time(&response, note.to_string().as_bytes())?;
     Ok((note, time))
 }

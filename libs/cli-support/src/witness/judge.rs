@@ -10,7 +10,8 @@ use super::{Restore, VerifiedLog, WitnessCheck};
 use crate::formatting::utc;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_audit::origin::PublicOrigin;
-use tally_audit::witness::{Cosignature, Quorum, VerifierKey};
+use tally_audit::witness::VerifierKey;
+use tally_audit_verify::witness::{Cosignature, Quorum};
 use tally_domain::UnixMillis;
 
 /// How far a quorum's clocks may be ahead of the auditor's. A later cosignature would stay recent for too long.

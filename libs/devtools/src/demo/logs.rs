@@ -4,7 +4,7 @@ use super::tour::{StepReport, Tour};
 use anyhow::{Context as _, bail, ensure};
 use std::path::Path;
 use tally_audit::export::{CHECKPOINT_FILE, ENTRIES_FILE};
-use tally_audit::verify::Report;
+use tally_audit_verify::verify::Report;
 use tally_cli_support::audit;
 use tally_domain::Reason;
 

@@ -8,7 +8,8 @@ use std::path::Path;
 use tally_cli_support::clock::now;
 use tally_client::{Client, ClientError, RequestParams, signing_key};
 use tally_domain::{KeyName, Reason};
-use tally_policy::{Edit, SignedBundle, Trust, VALIDITY_MAX_MS, Validity};
+use tally_policy::{SignedBundle, Trust, VALIDITY_MAX_MS, Validity};
+use tally_policy_tools::Edit;
 
 /// A message size that is permitted at first, and forbidden by the rule that this step adds.
 const LARGE_MESSAGE_BYTES: usize = 2_000;

@@ -9,7 +9,7 @@ use super::keys::{Epoch, History};
 use crate::model::{Completeness, Doubt};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use tally_audit::verify::CLOCK_SLACK_MS;
+use tally_audit_verify::verify::CLOCK_SLACK_MS;
 use tally_domain::roster::RosterNode;
 use tally_domain::{KeyName, UnixMillis};
 

@@ -31,7 +31,7 @@ const LONG_INT_BITS: usize = 64;
 
 /// The type of an argument in rules.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum ArgType {
+pub enum ArgType {
     Address,
     Bool,
     /// An integer whose Solidity type always fits in Cedar's 64-bit `Long`.
@@ -142,6 +142,11 @@ fn single_word_kind(sol_type: &DynSolType) -> Option<ArgType> {
 }
 
 impl ArgType {
+    /// Whether the argument is an array, which rules see as a set.
+    pub fn is_set(&self) -> bool {
+        matches!(self, Self::Set(_))
+    }
+
     /// The type in Cedar schema syntax.
     pub(crate) fn schema(&self) -> String {
         match self {

@@ -6,8 +6,7 @@ use super::super::parse::{NAME_FORM, Source};
 use crate::bundle::Bundle;
 use crate::error::{BundleError, Problem};
 use std::collections::BTreeSet;
-use std::fmt;
-use tally_domain::{ApproverName, ClientId, KeyName, Tenant};
+use tally_domain::{ApproverName, ClientId, Coded, KeyName, Tenant, Text, coded};
 use toml::Spanned;
 
 /// Stands for all tenants.
@@ -87,21 +86,27 @@ impl View {
     }
 }
 
-impl fmt::Display for View {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fn names<T: ToString>(all: &BTreeSet<T>) -> String {
-            all.iter().map(T::to_string).collect::<Vec<_>>().join(", ")
+impl Coded for View {
+    fn text(&self) -> Text {
+        fn names<T: ToString>(all: &BTreeSet<T>) -> Text {
+            Text::list(all.iter().map(T::to_string))
         }
-        let keys = self.keys.as_ref().map(|keys| format!(" with the keys {}", names(keys))).unwrap_or_default();
+        let keys = self
+            .keys
+            .as_ref()
+            .map(|keys| coded!("view.keys", " with the keys {keys}", keys = names(keys)))
+            .unwrap_or_default();
         let requests = match &self.tenants {
-            None => Some(format!("the requests of all tenants{keys}")),
-            Some(tenants) => (!tenants.is_empty()).then(|| format!("the requests of {}{keys}", names(tenants))),
+            None => Some(coded!("view.all_tenants", "the requests of all tenants{keys}")),
+            Some(tenants) => (!tenants.is_empty())
+                .then(|| coded!("view.tenants", "the requests of {tenants}{keys}", tenants = names(tenants))),
         };
         let screens = self.screens.iter().map(|screen| match screen {
-            Screen::Rules => "the rules".to_owned(),
-            Screen::Nodes => "the nodes".to_owned(),
+            Screen::Rules => coded!("view.rules", "the rules"),
+            Screen::Nodes => coded!("view.nodes", "the nodes"),
         });
-        write!(f, "{} sees {}", self.group, requests.into_iter().chain(screens).collect::<Vec<_>>().join(" and "))
+        let seen = requests.into_iter().chain(screens).reduce(|first, next| coded!("view.and", "{first} and {next}"));
+        coded!("view.sees", "{group} sees {seen}", group = self.group, seen = seen.unwrap_or_default())
     }
 }
 

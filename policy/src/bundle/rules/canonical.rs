@@ -25,7 +25,7 @@ pub(crate) fn digits(text: &str) -> Option<String> {
 }
 
 /// An EVM chain by its CAIP-2 name: `1` and `0x1` are `eip155:1`.
-pub(crate) fn chain(text: &str) -> Option<String> {
+pub fn chain(text: &str) -> Option<String> {
     let number = text.split_once(':').map_or(Some(text), |(kind, number)| {
         kind.eq_ignore_ascii_case("eip155").then_some(number).filter(|number| !number.is_empty())
     })?;

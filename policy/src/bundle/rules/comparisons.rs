@@ -14,7 +14,9 @@ use crate::bundle::vocabulary::{
 use crate::bundle::{ArgType, ListEntry, has_bad_checksum, is_invisible, network_in};
 use crate::error::Problem;
 use serde_json::Value;
-use tally_domain::{Backing, Currency, Edition, ExactHsmScheme, ExactNetwork, ExactPurpose, Purpose, Scheme};
+use tally_domain::{
+    Backing, Currency, Edition, ExactHsmScheme, ExactNetwork, ExactPurpose, Phrase, Purpose, Scheme, phrase,
+};
 
 /// The prefix of a bank's proprietary codes.
 const PROPRIETARY: &str = "Prtry:";
@@ -73,8 +75,11 @@ impl Definitions<'_> {
             let entries = self.lists.get(*name);
             entries.is_some_and(|entries| !entries.is_empty() && !entries.iter().any(is_same_kind))
         };
-        let why = "the list has no entries of this kind; blockchain requests use addresses, and payment files use \
-             bank accounts";
+        let why = phrase!(
+            "typo.list_kind",
+            "the list has no entries of this kind; blockchain requests use addresses, and payment files use \
+             bank accounts"
+        );
         let names = entity_ids("List", lists).into_iter().filter(is_wrong_kind);
         names.map(|name| Finding::warning(name, Problem::PossibleTypo { given: name.into(), why })).collect()
     }
@@ -110,7 +115,7 @@ impl Definitions<'_> {
                 let known = "decoded chains are defined in assets.toml";
                 let unknown = require_known(self.assets.has_chain(text), "chain", known, Edition::One)?;
                 let non_canonical = by_name.filter(|chain| chain != text).map(|written| Problem::NonCanonical {
-                    what: "chain",
+                    what: phrase!("literal.chain", "chain"),
                     given: text.into(),
                     written,
                 });
@@ -156,20 +161,31 @@ impl Definitions<'_> {
             Form::Chain => {
                 let want = "a CAIP-2 chain such as `eip155:1`, or an empty string";
                 let by_network = network_in(self.warnings.edition(), text).map(|network| network.chain().to_owned());
-                check_canonical(text, "chain", by_network.or_else(|| canonical::chain(text)), want).or_else(|| {
+                check_canonical(
+                    text,
+                    phrase!("literal.chain", "chain"),
+                    by_network.or_else(|| canonical::chain(text)),
+                    want,
+                )
+                .or_else(|| {
                     let known = text.is_empty() || self.assets.has_chain(text);
-                    (!known).then(|| unlikely("assets.toml does not name this chain"))
+                    (!known).then(|| unlikely(phrase!("typo.chain", "assets.toml does not name this chain")))
                 })
             }
-            Form::Digits => check_canonical(text, "number", canonical::digits(text), "decimal digits"),
-            Form::Salt | Form::Hex => {
-                check_canonical(text, "byte string", canonical::hex(text), "0x and two hex digits for each byte")
+            Form::Digits => {
+                check_canonical(text, phrase!("literal.number", "number"), canonical::digits(text), "decimal digits")
             }
+            Form::Salt | Form::Hex => check_canonical(
+                text,
+                phrase!("literal.byte_string", "byte string"),
+                canonical::hex(text),
+                "0x and two hex digits for each byte",
+            ),
             Form::Path { may_be_range } => paths::check_literal(text, may_be_range),
             Form::Bank => check_bank(text),
             Form::Banks => check_canonical(
                 text,
-                "bank identifier",
+                phrase!("literal.bank_identifier", "bank identifier"),
                 canonical::bank(text).filter(|name| !name.is_empty() && !name.contains('+')),
                 "a single identifier: a BIC such as `DEUTDEFF`, or its number in a clearing system such as \
                  `USABA:021000021`",
@@ -231,7 +247,7 @@ impl<'a> Literal<'a> {
 
 /// Checks that a text is in the canonical form that facts use. `canonical` is `None` if the text is not a valid value
 /// at all.
-fn check_canonical(text: &str, what: &'static str, canonical: Option<String>, want: &'static str) -> Option<Finding> {
+fn check_canonical(text: &str, what: Phrase, canonical: Option<String>, want: &'static str) -> Option<Finding> {
     match canonical {
         Some(written) if written == text => None,
         Some(written) => {
@@ -246,7 +262,7 @@ fn check_canonical(text: &str, what: &'static str, canonical: Option<String>, wa
 fn check_bank(text: &str) -> Option<Finding> {
     let want = "a BIC such as `DEUTDEFF`, its number in a clearing system such as `USABA:021000021`, or both joined \
                 by `+`";
-    check_canonical(text, "bank", canonical::bank(text), want).or_else(|| {
+    check_canonical(text, phrase!("literal.bank", "bank"), canonical::bank(text), want).or_else(|| {
         let problem = Problem::SingleBankIdentifier { given: text.into() };
         (!text.is_empty()).then(|| Finding::warning(text, problem))
     })
@@ -274,17 +290,23 @@ fn key_attribute(form: Form, text: &str, edition: Edition) -> (bool, &'static st
 }
 
 /// Returns the reason why a literal is probably a typo, although a request could contain it.
-fn why_unlikely(form: Form, text: &str) -> Option<&'static str> {
+fn why_unlikely(form: Form, text: &str) -> Option<Phrase> {
     let code = || text.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit());
     let (is_plausible, why) = match form {
         _ if text.is_empty() || text.starts_with(PROPRIETARY) => return None,
         Form::Service => (
             SERVICES.contains(&text),
-            "ISO 20022 has no such service level; service levels are upper-case codes such as `SEPA`, `URGP` and \
-             `NURG`",
+            phrase!(
+                "typo.service",
+                "ISO 20022 has no such service level; service levels are upper-case codes such as `SEPA`, `URGP` and \
+                 `NURG`"
+            ),
         ),
-        Form::Instrument => (code(), "ISO 20022 codes consist of upper-case letters and digits, such as `INST`"),
-        _ => (!text.contains(is_invisible), "there is an invisible character in it"),
+        Form::Instrument => (
+            code(),
+            phrase!("typo.instrument", "ISO 20022 codes consist of upper-case letters and digits, such as `INST`"),
+        ),
+        _ => (!text.contains(is_invisible), phrase!("typo.invisible", "there is an invisible character in it")),
     };
     (!is_plausible).then_some(why)
 }
@@ -323,7 +345,7 @@ fn argument_form(kind: &ArgType) -> Option<Form> {
 }
 
 /// Both sides of an operator or of a function of decimals, in Cedar's JSON.
-pub(super) fn sides(operands: &Value) -> Option<(&Value, &Value)> {
+pub fn sides(operands: &Value) -> Option<(&Value, &Value)> {
     match operands.as_array().map(Vec::as_slice) {
         Some([left, right]) => Some((left, right)),
         Some(_) => None,

@@ -22,13 +22,13 @@ impl Rule {
     }
 
     /// All expressions in the rule's clauses, at any depth.
-    pub(crate) fn expressions(&self) -> impl Iterator<Item = &Value> {
+    pub fn expressions(&self) -> impl Iterator<Item = &Value> {
         self.clauses().flat_map(|clause| parts(clause.body))
     }
 }
 
 /// An expression's operator or function, and the value that holds its operands.
-pub(crate) fn operation(expression: &Value) -> Option<(&str, &Value)> {
+pub fn operation(expression: &Value) -> Option<(&str, &Value)> {
     let members = expression.as_object().filter(|members| members.len() == 1)?;
     members.iter().next().map(|(operator, operands)| (operator.as_str(), operands))
 }
@@ -50,7 +50,7 @@ pub(crate) fn parts(expression: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// The names after `context` in `context.RECORD.FIELD`.
-pub(crate) fn path(expression: &Value) -> Option<Vec<&str>> {
+pub fn path(expression: &Value) -> Option<Vec<&str>> {
     if let Some(variable) = expression.get("Var") {
         return (variable.as_str()? == "context").then(Vec::new);
     }

@@ -50,7 +50,7 @@ pub(crate) fn explain_later_field(error: BundleError, edition: Edition) -> Bundl
 }
 
 /// Whether a rule refers to this field of a record.
-pub(crate) fn reads_field(rule: &Value, record: &str, field: &str) -> bool {
+pub fn reads_field(rule: &Value, record: &str, field: &str) -> bool {
     let attr = |expression: &Value| expression.get("attr").and_then(Value::as_str).map(str::to_owned);
     let is_match = attr(rule).as_deref() == Some(field)
         && rule.get("left").and_then(|left| left.get(".")).and_then(attr).as_deref() == Some(record);

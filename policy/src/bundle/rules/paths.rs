@@ -3,10 +3,11 @@
 use super::references::Finding;
 use crate::error::Problem;
 use serde_json::Value;
-use tally_domain::DerivationPath;
+use tally_domain::{DerivationPath, Phrase, phrase};
 
-const PATH_FORM: &str = "it never matches, because a path is written `m` or `m/0/7`, without hardened steps";
-const RANGE_FORM: &str = "it never matches, because `==` does not expand `*`; use `like`";
+const PATH_FORM: Phrase =
+    phrase!("typo.path", "it never matches, because a path is written `m` or `m/0/7`, without hardened steps");
+const RANGE_FORM: Phrase = phrase!("typo.range", "it never matches, because `==` does not expand `*`; use `like`");
 
 /// Checks a text that a path is compared with.
 pub(super) fn check_literal(text: &str, may_be_range: bool) -> Option<Finding> {

@@ -10,7 +10,7 @@ use crate::error::Problem;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use tally_domain::roster::Roster;
-use tally_domain::{Account, Edition};
+use tally_domain::{Account, Edition, phrase};
 
 /// The parts of a bundle that rules can refer to.
 pub(crate) struct Definitions<'a> {
@@ -170,7 +170,11 @@ fn address(edition: Edition, id: &str) -> Option<Problem> {
         _ if id.is_empty() => None,
         Some(address) if address == id => None,
         Some(_) if has_bad_checksum(id) => Some(Problem::Checksum { given: id.into() }),
-        Some(canonical) => Some(Problem::NonCanonical { what: "address", given: id.into(), written: canonical }),
+        Some(canonical) => Some(Problem::NonCanonical {
+            what: phrase!("literal.address", "address"),
+            given: id.into(),
+            written: canonical,
+        }),
         None if edition < Edition::Two || id.starts_with("0x") => {
             Some(address_problem(edition, "lower-case address", id))
         }
@@ -180,7 +184,7 @@ fn address(edition: Edition, id: &str) -> Option<Problem> {
 
 fn account(id: &str) -> Option<Finding> {
     let spelling = |canonical: Account| Problem::NonCanonical {
-        what: "account",
+        what: phrase!("literal.account", "account"),
         given: id.into(),
         written: canonical.to_string(),
     };

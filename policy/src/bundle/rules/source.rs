@@ -125,7 +125,7 @@ pub(super) fn rules<'t, 'a>(tokens: &'t [Token<'a>]) -> Vec<&'t [Token<'a>]> {
 
 /// Returns the byte ranges of the numbers that affect decisions: those in conditions, in `decimal("...")` (without the
 /// quotes) and in `@approvals`.
-pub(crate) fn numbers(text: &str) -> Vec<Range<usize>> {
+pub fn numbers(text: &str) -> Vec<Range<usize>> {
     let tokens = tokens(text);
     let digit = |s: &str| s.bytes().next().is_some_and(|b| b.is_ascii_digit());
     let mut found = Vec::new();
@@ -150,7 +150,7 @@ pub(crate) fn numbers(text: &str) -> Vec<Range<usize>> {
 }
 
 /// The position of each rule in a file.
-pub(crate) fn rule_spans(text: &str) -> Vec<Range<usize>> {
+pub fn rule_spans(text: &str) -> Vec<Range<usize>> {
     let position = |rule: &[Token<'_>]| rule.first().map(|first| first.start..first.start + span(text, rule).len());
     rules(&tokens(text)).into_iter().filter_map(position).collect()
 }

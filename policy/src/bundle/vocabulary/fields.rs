@@ -10,13 +10,16 @@ pub(crate) fn field_form(record: &str, field: &str) -> Option<Form> {
 
 /// The kind of value that a field holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
+pub enum Form {
     /// A boolean.
     Bool,
     /// Free text.
     Text,
     /// A derivation path, or an empty string. The paths of several Bitcoin inputs are a range, such as `m/0/*`.
-    Path { may_be_range: bool },
+    Path {
+        /// Whether the value can be such a range.
+        may_be_range: bool,
+    },
     /// A set of free texts.
     Texts,
     /// An address, or an empty string.
@@ -28,7 +31,14 @@ pub(crate) enum Form {
     /// A decimal amount in whole units, such as 1.5 ETH.
     Amount,
     /// A whole number of this range.
-    Number { from: i64, to: i64, range: &'static str },
+    Number {
+        /// The lowest value.
+        from: i64,
+        /// The highest value.
+        to: i64,
+        /// The range in words, for error messages.
+        range: &'static str,
+    },
     /// One of a fixed set of strings.
     Choices(&'static Choices),
     /// A symbol of `assets.toml`.
@@ -81,7 +91,7 @@ pub(crate) enum Form {
 
 /// The fixed set of strings that a field can hold.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Choices {
+pub struct Choices {
     /// The kind of value, for error messages.
     pub(crate) what: &'static str,
     pub(crate) all: &'static [&'static str],
@@ -113,7 +123,7 @@ const RESOURCES: Choices = Choices {
 };
 
 /// Every field of every context in the schema.
-pub(crate) const FIELDS: &[(&str, Form)] = &[
+pub const FIELDS: &[(&str, Form)] = &[
     ("now.hour", Form::Number { from: 0, to: 23, range: "0 to 23, in UTC" }),
     ("now.weekday", Form::Number { from: 1, to: 7, range: "1 for Monday to 7 for Sunday" }),
     ("tx.chain", Form::DecodedChain),

@@ -123,3 +123,7 @@ pub fn near_misses(denied: &Denial) -> Vec<(&str, &str)> {
 
 /// Rules do not see which freezes an unfreeze names.
 pub const NO_FREEZES: &std::collections::BTreeSet<tally_domain::FreezeName> = &std::collections::BTreeSet::new();
+
+pub fn source_warnings(files: &Files) -> Vec<tally_policy::BundleError> {
+    tally_policy_tools::source_warnings(&bundle(files), files)
+}

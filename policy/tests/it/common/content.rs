@@ -217,7 +217,7 @@ pub fn typed_document(signature: &str, contract: &str, message: Value) -> Value 
 /// Returns `None` for JSON that `tally` cannot encode.
 pub fn tron(raw_data: &Value) -> Option<Content> {
     let json = serde_json::json!({ "raw_data": raw_data }).to_string();
-    Some(tron_encoded(tally_chains::tron::Unsigned::read(json.as_bytes()).ok()?.raw_data().to_vec()))
+    Some(tron_encoded(tally_chain_tools::tron::Unsigned::read(json.as_bytes()).ok()?.raw_data().to_vec()))
 }
 
 pub fn tron_encoded(raw_data: Vec<u8>) -> Content {

@@ -6,9 +6,10 @@ use tally_domain::dsse::SigningKey;
 use tally_domain::facts::Facts;
 use tally_domain::{ApproverName, ClientId, ClusterId, Digest, KeyName, RequestId, Tenant, UnixMillis};
 use tally_policy::{
-    ApprovalTarget, Approvals, Bundle, Decision, DecisionRequest, EXAMPLE, PolicyAction, SignedBundle, Validity,
-    approval_text, decide_approved,
+    ApprovalTarget, Approvals, Bundle, Decision, DecisionRequest, PolicyAction, SignedBundle, Validity, approval_text,
+    decide_approved,
 };
+use tally_policy_tools::EXAMPLE;
 
 pub const DAY_MS: u64 = 24 * 3_600_000;
 

@@ -3,7 +3,8 @@
 use crate::common::bundle::*;
 use tally_domain::key::end::{KeyFacts, KeyRetirement, KeyShape};
 use tally_domain::{KeySpec, Purpose, Scheme, Threshold};
-use tally_policy::{Case, Decision, Files, PolicyAction};
+use tally_policy::{Decision, Files, PolicyAction};
+use tally_policy_tools::Case;
 
 const RETIRE: &str = r#"@id("retire")
 permit (principal == Client::"operator", action == Action::"retire_key", resource) when { context.key.purpose == "message" };

@@ -5,7 +5,8 @@ use crate::common::exchange::with_request;
 use crate::common::treasury::{ERIN, FRANK, signed, treasury};
 use crate::split::{Replacement, with};
 use tally_domain::facts::{AssetRef, Facts, Movement, TransactionFacts};
-use tally_policy::{Bundle, Review, Trust, changes, charges, is_restrictive};
+use tally_policy::{Bundle, Trust, changes, charges, is_restrictive};
+use tally_policy_tools::Review;
 
 const BNB_USDC: &str = "0x8ac76a51cc950d9822d68b83fe1ad97b32cd580d";
 
@@ -37,7 +38,7 @@ fn charge(bundle: &Bundle, facts: &Facts) -> (u128, u128) {
 }
 
 fn descriptions(old: &Bundle, new: &Bundle) -> Vec<String> {
-    changes(old, new).into_iter().filter(|change| change.file == "limits.toml").map(|c| c.description).collect()
+    changes(old, new).into_iter().filter(|change| change.file == "limits.toml").map(|c| c.description.into()).collect()
 }
 
 #[test]
@@ -93,7 +94,7 @@ fn allowances_that_no_limit_counts_get_a_warning() {
     let counted =
         ("limits.toml", "", "[[limit]]\nid = 'a'\nasset = 'USDC'\naction = 'sign_allowance'\nmax = '9'\nper = '1h'");
     for (edits, expected) in [(&[][..], false), (&[transfers_only], true), (&[transfers_only, counted], false)] {
-        let warnings: String = bundle(&draft(1, 4, edits)).warnings().iter().map(ToString::to_string).collect();
+        let warnings: String = source_warnings(&draft(1, 4, edits)).iter().map(ToString::to_string).collect();
         assert_eq!(warnings.contains("`approve-vendors` grants allowances, which limit `hot-usdc-day`"), expected);
         assert!(!warnings.contains("deeds-are-lent"));
     }

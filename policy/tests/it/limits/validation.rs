@@ -25,14 +25,14 @@ fn a_limit_that_never_applies_is_refused() {
         assert!(e.starts_with("limits.toml:2:6: this limit never applies: ") && e.contains(expected), "{e}");
         // Edition 1 only warns, because a node may already have such a bundle on disk.
         change(&mut files, "bundle.toml", "edition = 2", "");
-        assert!(bundle(&files).warnings()[0].to_string().contains(expected));
+        assert!(source_warnings(&files)[0].to_string().contains(expected));
     }
     for fields in [
         format!("max = \"5\"\nasset = \"EUR\"\n{iban}"),
         "count = 1\nlist = \"vendors\"\naction = \"sign_opaque\"".to_owned(),
         "count = 1\ndomain = \"cards\"\naction = \"reveal\"".to_owned(),
     ] {
-        assert_eq!(bundle(&limit(&fields)).warnings(), []);
+        assert_eq!(source_warnings(&limit(&fields)), []);
     }
 }
 

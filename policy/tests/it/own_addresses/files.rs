@@ -4,7 +4,8 @@ use crate::common::bundle::*;
 use crate::common::exchange::*;
 use crate::common::treasury::key;
 use tally_domain::facts::{Facts, OpaqueFacts};
-use tally_policy::{Case, Direction, changes};
+use tally_policy::{Direction, changes};
+use tally_policy_tools::Case;
 
 const CASES: &str = "tests/exchange.case.toml";
 
@@ -16,7 +17,7 @@ fn rule(action: &str, condition: &str) -> String {
 fn the_examples_cases_pass() {
     let (files, bundle) = (exchange(), bundle(&exchange()));
     let cases = Case::load_all(&bundle, &files).unwrap();
-    assert_eq!((cases.len(), bundle.warnings()), (21, &[][..]));
+    assert_eq!((cases.len(), source_warnings(&files)), (21, vec![]));
     for report in cases.iter().map(|case| case.run(&bundle)) {
         assert_eq!(report.mismatch, None, "{}: {}", report.name, report.actual);
     }

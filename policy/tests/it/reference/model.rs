@@ -240,8 +240,10 @@ impl World {
     }
 
     pub fn files(&self) -> tally_policy::Files {
-        let mut files: tally_policy::Files =
-            tally_policy::EXAMPLE.into_iter().map(|(path, text)| (path.to_owned(), text.as_bytes().to_vec())).collect();
+        let mut files: tally_policy::Files = tally_policy_tools::EXAMPLE
+            .into_iter()
+            .map(|(path, text)| (path.to_owned(), text.as_bytes().to_vec()))
+            .collect();
         files.retain(|path, _| !path.starts_with("tests/"));
         let mut put = |path: &str, text: String| files.insert(path.to_owned(), text.into_bytes());
         put("policy.cedar", self.policy());

@@ -8,7 +8,8 @@ use super::topics::{APPROVERS, Name};
 use crate::common::treasury::text;
 use std::collections::BTreeSet;
 use tally_domain::Charge;
-use tally_policy::{Attestations, BundleSource, Change, DecisionRequest, Direction, changes, is_restrictive, split};
+use tally_policy::{Attestations, Change, DecisionRequest, Direction, changes, is_restrictive};
+use tally_policy_tools::{BundleSource, split};
 
 pub struct Finding {
     /// The same for findings that probably have the same cause.

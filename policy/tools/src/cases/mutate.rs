@@ -5,11 +5,10 @@
 //! bundle's test cases in `tests/*.case.toml`.
 
 use super::Case;
-use crate::bundle::rules::rule_numbers;
-use crate::bundle::{Bundle, Files, LIMITS, POLICY, file_text, limit_numbers};
-use crate::error::{BundleError, SourceLocation};
 use std::ops::Range;
 use tally_domain::decimal;
+use tally_policy::internals::{LIMITS, POLICY, file_text, limit_numbers, rule_numbers};
+use tally_policy::{Bundle, BundleError, Files, SourceLocation};
 
 /// A threshold in the policy, and a different value with which all cases still pass.
 #[derive(Debug, Clone, PartialEq, Eq)]

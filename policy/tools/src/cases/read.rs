@@ -13,12 +13,6 @@ mod spend;
 mod statements;
 
 use super::{Case, CaseAction, DENY, ExpectedDecision, NEEDS_APPROVAL, PERMIT};
-use crate::approvals::Approvals;
-use crate::bundle::{
-    ACCOUNT_FORM, Bundle, Cap, Files, NAME_FORM, Source, Warnings, case_file_name, exact_units, file_text,
-    read_address, read_toml,
-};
-use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::facts::{
     Amount, CreditTransfer, Facts, MessageFacts, PaymentBlock, PaymentFacts, PaymentTerms, RawFacts,
@@ -29,6 +23,10 @@ use tally_domain::{
     Account, ApproverName, Backing, ClientId, Currency, Edition, ExactHsmKeySpec, ExactHsmScheme, ExactPurpose,
     KeyName, KeySpec, NodeName, Purpose, Reason, Scheme, Threshold, UnixMillis,
 };
+use tally_policy::internals::{
+    ACCOUNT_FORM, Cap, NAME_FORM, Source, Warnings, case_file_name, exact_units, file_text, read_address, read_toml,
+};
+use tally_policy::{Approvals, Bundle, BundleError, Files, Problem};
 use toml::Spanned;
 use toml::value::Datetime;
 
@@ -179,7 +177,8 @@ impl Reader<'_> {
 
     fn approvers(&self, given: &[Spanned<String>]) -> Result<BTreeSet<ApproverName>, BundleError> {
         let approver = |given: &Spanned<String>| {
-            let known = ApproverName::parse(given.get_ref()).ok().filter(|p| self.bundle.groups.approver(p).is_some());
+            let known =
+                ApproverName::parse(given.get_ref()).ok().filter(|p| self.bundle.groups().approver(p).is_some());
             known.ok_or_else(|| self.unknown(given, "approver", "approvers are defined in groups.toml"))
         };
         given.iter().map(approver).collect()
@@ -217,7 +216,7 @@ impl Reader<'_> {
         given: &BTreeMap<Spanned<String>, Spanned<String>>,
     ) -> Result<BTreeMap<String, u128>, BundleError> {
         let charge = |(id, amount): (&Spanned<String>, &Spanned<String>)| {
-            let limit = self.bundle.limits.iter().find(|l| l.id.as_str() == id.get_ref());
+            let limit = self.bundle.limits().iter().find(|l| l.id.as_str() == id.get_ref());
             let limit = limit.ok_or_else(|| self.unknown(id, "limit", "limits are defined in limits.toml"))?;
             let decimals = match limit.cap {
                 Cap::Amount { decimals, .. } => decimals,

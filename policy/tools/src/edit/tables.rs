@@ -1,34 +1,12 @@
 //! Edits the `[[kind]]` tables of a TOML file as text, so that comments and order are preserved. A *row* is one such
 //! table. Keys are given by their original names, and also match their aliases.
 
-use crate::bundle::aliases::original;
-use crate::bundle::{CEREMONIES, CONSOLE, GROUPS, LIMITS, RECIPIENTS, ROSTER, ROUTES, SOURCES};
 use std::collections::BTreeMap;
+use tally_policy::internals::original;
 use toml::{Spanned, Value};
 
 /// The fields of a row, with their positions in its text.
 pub(crate) type Fields = BTreeMap<String, Spanned<Value>>;
-
-/// The rows of one kind.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Table {
-    pub(crate) file: &'static str,
-    pub(crate) kind: &'static str,
-    /// The field that names a row.
-    pub(crate) key: &'static str,
-}
-
-pub(crate) const ADMIN: Table = Table { file: ROSTER, kind: "admin", key: "name" };
-pub(crate) const APPROVER: Table = Table { file: GROUPS, kind: "person", key: "name" };
-pub(crate) const CEREMONY: Table = Table { file: CEREMONIES, kind: "key", key: "name" };
-pub(crate) const CLIENT: Table = Table { file: ROSTER, kind: "client", key: "id" };
-pub(crate) const GROUP: Table = Table { file: GROUPS, kind: "group", key: "name" };
-pub(crate) const LIMIT: Table = Table { file: LIMITS, kind: "limit", key: "id" };
-pub(crate) const PASSKEY: Table = Table { file: CONSOLE, kind: "passkey", key: "id" };
-pub(crate) const PROVIDER: Table = Table { file: SOURCES, kind: "source", key: "name" };
-pub(crate) const RECIPIENT: Table = Table { file: RECIPIENTS, kind: "recipient", key: "name" };
-pub(crate) const ROUTE: Table = Table { file: ROUTES, kind: "route", key: "name" };
-pub(crate) const VIEW: Table = Table { file: CONSOLE, kind: "view", key: "group" };
 
 /// Removes each `[[kind]]` table that has this field name and value. Comment lines after a removed table are kept,
 /// because they describe the next table.

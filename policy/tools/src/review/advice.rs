@@ -4,28 +4,27 @@
 //! from one group. A client's operators are the approvers who run that client; they cannot approve its requests.
 
 use super::editions::is_solana;
-use crate::bundle::rules::Effect;
-use crate::bundle::{Bundle, Files};
 use crate::example::EXAMPLE;
-use crate::unsatisfiable::UnsatisfiableQuorum;
-use tally_domain::{Edition, ExactNetwork};
+use tally_domain::{Coded, Edition, ExactNetwork, Text, coded, phrase};
+use tally_policy::{Bundle, Effect, Files, UnsatisfiableQuorum};
 
 /// Returns the warnings for a bundle. A permit gets a warning if it does not cap the fee, implicitly affects other
 /// tenants, or requires approvals that cannot be obtained. Other warnings cover content that is probably unintended,
 /// empty lists, publicly known approver or admin keys, and a policy that permits nothing.
-pub(super) fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
+pub(super) fn warnings(bundle: &Bundle, files: &Files) -> Vec<Text> {
     let text = |path: &str| files.get(path).map(|text| String::from_utf8_lossy(text)).unwrap_or_default();
     let policy = text("policy.cedar");
-    let mut found: Vec<String> = bundle.warnings().iter().map(ToString::to_string).collect();
+    let mut found: Vec<Text> = super::source_warnings(bundle, files).iter().map(Coded::text).collect();
     if !bundle.rules().any(|(_, effect)| effect == Effect::Permit) {
-        found.push("no rule permits anything: every request will be denied".into());
+        found.push(coded!("review.no_permit", "no rule permits anything: every request will be denied"));
     }
     for ((id, effect), rule) in bundle.rules().zip(rules(&policy)) {
         let pays =
             ["sign", "consolidate", "fund_deposit"].iter().any(|name| rule.contains(&format!("Action::\"{name}\"")));
         let bounds_fee = rule.contains("context.tx.fee") || rule.contains("context.tx.network_fee_units");
         if effect == Effect::Permit && pays && !bounds_fee {
-            found.push(format!(
+            found.push(coded!(
+                "review.unbounded_fee",
                 "permit `{id}` does not bound the fee (context.tx.fee): unless a forbid does, the key's coins can \
                  all go to fees"
             ));
@@ -33,7 +32,8 @@ pub(super) fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
     }
     let (admins, needed) = (bundle.admins().names().len(), bundle.admins().needed().unwrap_or(usize::MAX));
     if needed <= admins / 2 {
-        found.push(format!(
+        found.push(coded!(
+            "review.admin_minority",
             "{needed} of {admins} admins can sign a bundle: that many can remove the others immediately, and the \
              others could do the same; require more than half"
         ));
@@ -41,11 +41,14 @@ pub(super) fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
     found.extend(bundle.cluster_wide_permits().into_iter().map(|(rule, action)| cross_tenant_warning(rule, action)));
     found.extend(bundle.unsatisfiable_quorums().iter().map(unsatisfiable_approval_warning));
     let empty_lists = bundle.summary().lists.into_iter().filter(|(_, addresses)| *addresses == 0);
-    found.extend(empty_lists.map(|(name, _)| format!("list `{name}` is empty: no address is in it")));
+    found.extend(
+        empty_lists.map(|(name, _)| coded!("review.empty_list", "list `{name}` is empty: no address is in it")),
+    );
     let example_key_count =
         example_keys().filter(|key| text("groups.toml").contains(key) || text("roster.toml").contains(key)).count();
     if example_key_count > 0 {
-        found.push(format!(
+        found.push(coded!(
+            "review.example_keys",
             "{example_key_count} approver or admin keys come from the example bundle: anyone can sign with them"
         ));
     }
@@ -54,21 +57,22 @@ pub(super) fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
 }
 
 /// Nodes cannot look up the price of Solana's rent, and the default is the lowest one that is planned.
-fn rent_warnings(bundle: &Bundle) -> Vec<String> {
+fn rent_warnings(bundle: &Bundle) -> Vec<Text> {
     // Earlier editions have no such setting.
     if bundle.edition() < Edition::Three {
         return Vec::new();
     }
-    let listed = || bundle.networks.keys().filter_map(|key| Some((key, bundle.networks.get(key)?)));
+    let listed = || bundle.networks().keys().filter_map(|key| Some((key, bundle.networks().get(key)?)));
     let unpriced = listed().filter(|(_, network)| is_solana(&network.chain) && network.rent_per_byte.is_none());
-    let mut subjects: Vec<_> = unpriced.map(|(key, _)| format!("Solana key `{key}`")).collect();
+    let mut subjects: Vec<_> = unpriced.map(|(key, _)| coded!("review.solana_key", "Solana key `{key}`")).collect();
     // A key that the file does not name is on the main network.
     let main = ExactNetwork::Solana.chain();
     if bundle.assets.has_chain(main) && listed().all(|(_, network)| network.chain != main) {
-        subjects.push("Solana's main network".into());
+        subjects.push(coded!("review.solana_main", "Solana's main network"));
     }
-    let warning = |subject| {
-        format!(
+    let warning = |subject: Text| {
+        coded!(
+            "review.rent",
             "{subject} has no `rent_per_byte`: rules and limits may count as little as a tenth of the rent; set the \
              network's price for the key in networks.toml"
         )
@@ -77,29 +81,39 @@ fn rent_warnings(bundle: &Bundle) -> Vec<String> {
 }
 
 /// The warning for a permit that lets clients affect other tenants.
-fn cross_tenant_warning(rule: &str, action: &str) -> String {
+fn cross_tenant_warning(rule: &str, action: &str) -> Text {
     let effect = match action {
-        "veto_policy" => "the bundle of all tenants: if that is intended, add `resource == Key::\"*\"`",
+        "veto_policy" => phrase!(
+            "review.whole_bundle",
+            "the bundle of all tenants: if that is intended, add `resource == Key::\"*\"`"
+        ),
         _ => {
-            "all keys, including those of other tenants: add `when { context.freeze.scope == \"key\" }`, or name \
-             \"all\" there if that is intended"
+            phrase!(
+                "review.all_keys",
+                "all keys, including those of other tenants: add `when { context.freeze.scope == \"key\" }`, or name \
+                 \"all\" there if that is intended"
+            )
         }
     };
-    format!("permit `{rule}` allows {action} without a scope, in a cluster with several tenants; it affects {effect}")
+    coded!(
+        "review.cross_tenant",
+        "permit `{rule}` allows {action} without a scope, in a cluster with several tenants; it affects {effect}"
+    )
 }
 
 /// Explains which approvals cannot be obtained, for which client, and why.
-fn unsatisfiable_approval_warning(u: &UnsatisfiableQuorum) -> String {
+fn unsatisfiable_approval_warning(u: &UnsatisfiableQuorum) -> Text {
     let (required, group) = (u.required.needed, &u.required.group);
     let operators: Vec<_> = u.operators.iter().map(|approver| approver.as_str()).collect();
-    format!(
-        "permit `{}` requires {required} of {group}, which requests from client `{}` can never get: only {} of \
-         {group} may approve them, because a client's operators do not count ({}); require fewer approvals, or add \
-         approvers to the group",
-        u.rule,
-        u.client,
-        required - u.missing,
-        operators.join(", ")
+    coded!(
+        "review.unsatisfiable",
+        "permit `{rule}` requires {required} of {group}, which requests from client `{client}` can never get: only \
+         {eligible} of {group} may approve them, because a client's operators do not count ({operators}); require \
+         fewer approvals, or add approvers to the group",
+        rule = u.rule,
+        client = u.client,
+        eligible = required - u.missing,
+        operators = Text::list(operators)
     )
 }
 

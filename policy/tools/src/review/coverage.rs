@@ -2,30 +2,30 @@
 //!
 //! The checks are heuristics. They take the keys and the values that a rule mentions as the only ones that it permits.
 
-use super::comparisons::sides;
-use super::expression::path;
-use super::{Effect, Rule, reads_field, rule_spans};
-use crate::bundle::actions::{CONSOLIDATE, FEE, FUND_DEPOSIT};
-use crate::bundle::{ArgType, Bundle, CALLS, Cap, Limit, POLICY, is_call};
-use crate::error::{BundleError, CoverageGap, Problem};
 use serde_json::Value;
 use tally_domain::facts::BatchKind;
 use tally_domain::{Edition, ExactNetwork, Text, coded, phrase};
+use tally_policy::internals::{
+    CALLS, CONSOLIDATE, Cap, FEE, FUND_DEPOSIT, Limit, POLICY, WARNINGS_MAX, file_text, is_call, path, reads_field,
+    rule_spans, sides,
+};
+use tally_policy::{Bundle, BundleError, CoverageGap, Effect, Files, Problem, Rule};
 
 /// The functions that a `[[batch]]` entry decodes.
 const BATCH_FUNCTIONS: [&str; 6] =
     ["disperseEther", "disperseToken", "disperseTokenSimple", "execTransaction", "execute", "executeBatch"];
 
-/// Returns the warnings. `text` is the text of `policy.cedar`.
-pub(crate) fn coverage_warnings(bundle: &Bundle, text: &str) -> Vec<BundleError> {
-    let permits = bundle.rules.list().iter().enumerate().filter(|(_, rule)| rule.effect == Effect::Permit);
+/// Returns [`Bundle::warnings`], followed by the warnings about uncovered permits. Each names its place in `files`.
+pub fn source_warnings(bundle: &Bundle, files: &Files) -> Vec<BundleError> {
+    let text = file_text(files, POLICY).unwrap_or_default();
+    let permits = bundle.full_rules().iter().enumerate().filter(|(_, rule)| rule.effect == Effect::Permit);
     let gaps: Vec<_> = permits.flat_map(|(at, rule)| gaps(bundle, rule).map(move |gap| (at, rule, gap))).collect();
     let spans = if gaps.is_empty() { Vec::new() } else { rule_spans(text) };
     let warning = |(at, rule, gap): (usize, &Rule, CoverageGap)| {
         let problem = Problem::Uncovered { rule: rule.id.clone(), gap: Box::new(gap) };
         BundleError::at(POLICY, text, spans.get(at).map_or(0, |span| span.start), problem)
     };
-    gaps.into_iter().map(warning).collect()
+    bundle.warnings().iter().cloned().chain(gaps.into_iter().map(warning)).take(WARNINGS_MAX).collect()
 }
 
 /// Returns the first gap for each of a permit's actions.
@@ -35,7 +35,7 @@ fn gaps<'a>(bundle: &'a Bundle, rule: &'a Rule) -> impl Iterator<Item = Coverage
             FUND_DEPOSIT => |permit| permit.unlimited_funding(),
             "sign_allowance" => |permit| permit.uncounted_allowances(),
             CONSOLIDATE => |permit| permit.incomplete_consolidation(),
-            "sign" if bundle.wallets.keys().next().is_some() => |permit| permit.outdated_sweep(),
+            "sign" if bundle.wallets().keys().next().is_some() => |permit| permit.outdated_sweep(),
             "sign_typed_data" | "sign_opaque" | CALLS => |permit| permit.uncounted_batches(),
             _ if is_call(action) => |permit| permit.uncounted_batches(),
             _ => return None,
@@ -64,7 +64,7 @@ impl<'a> Permit<'a> {
                 && limit.scope.key.as_deref().zip(self.key).is_none_or(|(limited, key)| limited == key)
                 && actions.contains(&limit.scope.action.as_deref())
         };
-        self.bundle.limits.iter().filter(is_relevant).collect()
+        self.bundle.limits().iter().filter(is_relevant).collect()
     }
 
     fn uncounted_batches(&self) -> Option<CoverageGap> {
@@ -74,7 +74,7 @@ impl<'a> Permit<'a> {
         let is_passed = |limit: &&Limit| {
             let key = self.key.or(limit.scope.key.as_deref());
             limit.scope.asset.as_deref().is_some_and(|asset| self.bundle.assets.is_on_evm(asset))
-                && key.and_then(|key| self.bundle.networks.get(key)).is_none_or(|network| is_evm(&network.chain))
+                && key.and_then(|key| self.bundle.networks().get(key)).is_none_or(|network| is_evm(&network.chain))
                 && !denying.iter().any(|other| other.scope.key.as_deref().is_none_or(|other| Some(other) == key))
         };
         let limit = self.limits(&[Some("sign")]).into_iter().find(is_passed)?.id.clone();
@@ -108,7 +108,7 @@ impl<'a> Permit<'a> {
     }
 
     fn may_permit_batches(&self) -> bool {
-        let (ast, batches) = (&self.rule.ast, &self.bundle.contracts.batches);
+        let (ast, batches) = (&self.rule.ast, &self.bundle.contracts().batches);
         let may_be = |record, field, test: &dyn Fn(&str) -> bool| {
             let values = compared_values(ast, record, field);
             values.is_empty() || values.into_iter().any(test)
@@ -128,12 +128,11 @@ impl<'a> Permit<'a> {
                     && may_be("opaque", "to", &is_batch_contract)
                     && !reads_field(ast, "opaque", "instructions")
             }
-            _ => self.bundle.contracts.functions_of(self.action).any(|(chain, address, function)| {
-                let has_many = |(_, kind): &(String, ArgType)| matches!(kind, ArgType::Set(_));
+            _ => self.bundle.contracts().functions_of(self.action).any(|(chain, address, function)| {
                 let is_known = BATCH_FUNCTIONS.contains(&function.name.as_str());
                 match self.bundle.edition() {
                     Edition::One | Edition::Two => {
-                        is_known || function.name == "multiSend" || function.args.iter().any(has_many)
+                        is_known || function.name == "multiSend" || function.args.iter().any(|(_, kind)| kind.is_set())
                     }
                     Edition::Three | Edition::Four => is_known && batches.kind(chain, address).is_none(),
                 }
@@ -175,7 +174,7 @@ impl<'a> Permit<'a> {
     }
 
     fn incomplete_consolidation(&self) -> Option<CoverageGap> {
-        let wallets = &self.bundle.wallets;
+        let wallets = self.bundle.wallets();
         let mut keys = wallets.keys().filter(|declared| self.key.is_none_or(|key| key == *declared));
         if !keys.any(|key| wallets.get(key).has_treasury()) {
             return Some(CoverageGap::NoTreasury);
@@ -184,7 +183,7 @@ impl<'a> Permit<'a> {
     }
 
     fn outdated_sweep(&self) -> Option<CoverageGap> {
-        let key = self.key.filter(|key| self.bundle.wallets.get(key).has_treasury())?;
+        let key = self.key.filter(|key| self.bundle.wallets().get(key).has_treasury())?;
         let permits_sweeps = |rule: &Rule| {
             let keys = || named_keys(rule);
             rule.effect == Effect::Permit
@@ -192,7 +191,7 @@ impl<'a> Permit<'a> {
                 && (keys().is_empty() || keys().contains(&key))
         };
         let is_outdated = compared_values(&self.rule.ast, "tx", "method").contains(&CONSOLIDATE)
-            && !self.bundle.rules.list().iter().any(permits_sweeps);
+            && !self.bundle.full_rules().iter().any(permits_sweeps);
         is_outdated.then(|| CoverageGap::SweepMethod { key: key.into() })
     }
 }

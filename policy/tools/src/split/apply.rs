@@ -2,17 +2,18 @@
 //! such as an inline table, is left alone, and its change is then reported as deferred.
 
 use super::{BundleSource, lists};
-use crate::bundle::name_use::SetName;
-use crate::bundle::rules::rule_spans;
-use crate::bundle::{Bundle, CONSOLE, Files, POLICY, ROSTER, file_text};
-use crate::diff::{Change, Step};
 use crate::edit::tables::{
-    ADMIN, APPROVER, CLIENT, Fields, GROUP, PASSKEY, ROUTE, Table, VIEW, append_text, blocks, has_field, map_tables,
-    parse_fields, parse_single_table, strings, with_field, without_tables,
+    Fields, append_text, blocks, has_field, map_tables, parse_fields, parse_single_table, strings, with_field,
+    without_tables,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use std::collections::BTreeSet;
+use tally_policy::internals::{
+    ADMIN, APPROVER, CLIENT, CONSOLE, GROUP, PASSKEY, POLICY, ROSTER, ROUTE, SetName, Step, Table, VIEW, file_text,
+    rule_spans,
+};
+use tally_policy::{Bundle, Change, Files};
 use toml::{Spanned, Value};
 
 /// Returns `files` with these changes from `active` to `draft`.
@@ -78,7 +79,8 @@ fn copy_rule(files: &mut Files, change: &Change, draft: &Bundle) {
     // A new deny-list starts empty, and its own change fills it. Any other list that starts empty could make the rule
     // forbid far more than the draft does.
     let Some(rule) = draft.full_rules().iter().find(|rule| rule.id == change.item) else { return };
-    for list in draft.lists.keys().filter(|list| SetName::List(list).is_mentioned_in(rule) && draft.is_deny_list(list))
+    for list in
+        draft.lists().keys().filter(|list| SetName::List(list).is_mentioned_in(rule) && draft.is_deny_list(list))
     {
         files.entry(lists::path(list)).or_default();
     }

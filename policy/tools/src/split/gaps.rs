@@ -2,55 +2,81 @@
 //! second brings its replacement.
 
 use super::{BundleSource, lists};
-use crate::bundle::name_use::SetName;
-use crate::bundle::rules::{Effect, Rule};
-use crate::bundle::{Bundle, ListEntry, POLICY};
 use crate::cases::Case;
-use crate::diff::{Change, Direction, Step, changes, difference, join_first};
-use crate::edit::tables::CLIENT;
+use tally_domain::{Coded, Text, coded};
+use tally_policy::internals::{CLIENT, ListEntry, POLICY, SetName, Step, difference, join_first};
+use tally_policy::{Bundle, Change, Direction, Effect, Rule, changes};
 
 /// Describes what does not work while `first` is active and `second` is time-locked.
-pub fn interruptions(active: &Bundle, first: &Bundle, second: BundleSource<'_>) -> Vec<String> {
+pub fn interruptions(active: &Bundle, first: &Bundle, second: BundleSource<'_>) -> Vec<Text> {
     let mut all = payees(active, first, second.bundle);
     let mut later = changes(first, second.bundle);
     later.retain(|change| change.direction == Direction::Permissive);
     for change in changes(active, first) {
         let is_replacement = |other: &&Change| replaces(other, &change, active, second.bundle);
-        let replacements: Vec<_> = later.iter().filter(is_replacement).map(ToString::to_string).collect();
+        let replacements: Vec<_> = later.iter().filter(is_replacement).map(Coded::text).collect();
         if !replacements.is_empty() {
-            all.push(format!("{change}; but this waits: {}", join_first(replacements.into_iter())));
+            all.push(coded!(
+                "split.waits",
+                "{change}; but this waits: {later}",
+                later = join_first(replacements.into_iter())
+            ));
         }
     }
     let known = active.unsatisfiable_quorums();
     for quorum in first.unsatisfiable_quorums() {
         if !known.iter().any(|other| (&other.rule, &other.client) == (&quorum.rule, &quorum.client)) {
-            all.push(format!("requests of {} cannot get the approvals for rule {}", quorum.client, quorum.rule));
+            all.push(coded!(
+                "split.no_approvals",
+                "requests of {client} cannot get the approvals for rule {rule}",
+                client = quorum.client,
+                rule = quorum.rule
+            ));
         }
     }
     for case in Case::load_all(second.bundle, second.files).unwrap_or_default() {
         let (between, after) = (case.run(first), case.run(second.bundle));
         if between.strictness() > after.strictness() {
-            all.push(format!("test case {:?} gives: {}", between.name, between.actual));
+            all.push(coded!(
+                "split.case",
+                "test case {name:?} gives: {outcome}",
+                name = between.name,
+                outcome = between.actual
+            ));
         }
     }
     all
 }
 
-fn payees(active: &Bundle, first: &Bundle, second: &Bundle) -> Vec<String> {
+fn payees(active: &Bundle, first: &Bundle, second: &Bundle) -> Vec<Text> {
     let shown = |bundle: &Bundle, entries: &[&ListEntry]| join_first(entries.iter().map(|e| bundle.describe_entry(e)));
     let blocked = difference(&lists::temporary_list(first.version()), first, second);
     let mut all = Vec::new();
-    for list in second.lists.keys().filter(|list| !second.is_deny_list(list)) {
+    for list in second.lists().keys().filter(|list| !second.is_deny_list(list)) {
         let (mut stopped, added) = (difference(list, active, first), difference(list, second, first));
         stopped.extend(difference(list, first, second).into_iter().filter(|e| blocked.binary_search(e).is_ok()));
         if !added.is_empty() {
-            let waiting = format!("rules that require list {list} do not permit {} yet", shown(second, &added));
-            let stopped = (!stopped.is_empty()).then(|| format!(", and no longer permit {}", shown(active, &stopped)));
-            all.push(waiting + &stopped.unwrap_or_default());
+            let waiting = coded!(
+                "split.not_yet",
+                "rules that require list {list} do not permit {payees} yet",
+                payees = shown(second, &added)
+            );
+            all.push(match stopped.as_slice() {
+                [] => waiting,
+                stopped => coded!(
+                    "split.no_longer",
+                    "{waiting}, and no longer permit {payees}",
+                    payees = shown(active, stopped)
+                ),
+            });
         }
     }
     if !blocked.is_empty() {
-        all.push(format!("no rule can permit a transfer or an allowance to {}", shown(active, &blocked)));
+        all.push(coded!(
+            "split.blocked",
+            "no rule can permit a transfer or an allowance to {payees}",
+            payees = shown(active, &blocked)
+        ));
     }
     all
 }

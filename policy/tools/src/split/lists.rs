@@ -2,16 +2,14 @@
 //! permissive.
 
 use super::apply::edit;
-use crate::bundle::actions::{self, RuleAction};
-use crate::bundle::name_use::SetName;
-use crate::bundle::rules::Rule;
-use crate::bundle::rules::expression::{operation, path as field_path};
-use crate::bundle::vocabulary::{FIELDS, Form};
-use crate::bundle::{Bundle, CALLS, Files, ListEntry, POLICY, line_entry};
-use crate::diff::{difference, dropped_payees};
 use crate::edit::tables::append_text;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::Edition;
+use tally_policy::internals::{
+    CALLS, FIELDS, Form, ListEntry, POLICY, RuleAction, SetName, actions, difference, dropped_payees, line_entry,
+    operation, path as field_path,
+};
+use tally_policy::{Bundle, Files, Rule};
 
 pub(super) fn path(list: &str) -> String {
     format!("lists/{list}.txt")
@@ -68,11 +66,11 @@ pub(super) fn remove(files: &mut Files, list: &str, active: &Bundle, draft: &Bun
     let is_kept = |line: &&str| line_entry(line).is_none_or(|entry| removed.binary_search(&&entry).is_err());
     edit(files, &path(list), |text| text.split_inclusive('\n').filter(is_kept).collect());
     // A removed line may have been the only one to name a payee who stays on another list.
-    for (other, entries) in &active.lists {
+    for (other, entries) in active.lists() {
         let stays = |entry: &&ListEntry| {
-            active.payee_names.contains_key(*entry)
+            active.payee_names().contains_key(*entry)
                 && entries.contains(*entry)
-                && draft.lists.get(other).is_some_and(|kept| kept.contains(*entry))
+                && draft.lists().get(other).is_some_and(|kept| kept.contains(*entry))
         };
         append(files, other, &removed.iter().copied().filter(stays).collect::<Vec<_>>(), active);
     }
@@ -112,7 +110,7 @@ pub(super) fn is_blocked(list: &str, first: &Bundle, second: &Bundle) -> bool {
     let removed = difference(list, first, second);
     let is_covered = |field: Field| {
         let has_rule = first.full_rules().iter().any(|rule| rule.id == field.rule_id(first.version()));
-        let blocked = first.lists.get(&field.temporary_list(first.version())).filter(|_| has_rule);
+        let blocked = first.lists().get(&field.temporary_list(first.version())).filter(|_| has_rule);
         removed.iter().all(|entry| !field.can_hold(entry) || blocked.is_some_and(|blocked| blocked.contains(*entry)))
     };
     let mut fields = first.full_rules().iter().flat_map(|rule| tested_fields(rule, list, first.edition()));
@@ -148,7 +146,7 @@ fn address_field(path: &[&str]) -> Option<(&'static str, &'static str)> {
 }
 
 fn append(files: &mut Files, list: &str, entries: &[&ListEntry], active: &Bundle) {
-    let line = |entry: &&ListEntry| match active.payee_names.get(&entry.canonical()) {
+    let line = |entry: &&ListEntry| match active.payee_names().get(&entry.canonical()) {
         Some(name) => format!("{} = \"{}\"\n", entry.as_str(), name.replace('"', "\"\"")),
         None => format!("{}\n", entry.as_str()),
     };

@@ -10,7 +10,8 @@ use tally_cli_support::bundle::read;
 use tally_cli_support::clock;
 use tally_cli_support::output::{CommandOutput, UsageError, field, merge};
 use tally_domain::next_step::{Actor, NextStep};
-use tally_policy::{Admins, Review, SignedBundle, Trust, format_duration};
+use tally_policy::{Admins, SignedBundle, Trust, format_duration};
+use tally_policy_tools::Review;
 
 const FIRST_CANNOT_UNFREEZE: &str = "nobody can unfreeze between the two bundles";
 

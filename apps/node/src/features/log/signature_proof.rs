@@ -98,7 +98,7 @@ pub async fn prove(ctx: &LogContext, request: &LoggedRequest, min_cosignatures: 
         let is_own_entry = Event::from_entry(&proof.entry).is_ok_and(|event| {
             matches!(event.body, EventBody::Completed { intent_digest, .. } if intent_digest == reserved.intent_digest)
         });
-        if is_own_entry && proof.check_inclusion().is_ok() { Ok(proof) } else { Err(Reason::Tampered.into()) }
+        if is_own_entry && proof.is_included() { Ok(proof) } else { Err(Reason::Tampered.into()) }
     })
 }
 

@@ -4,11 +4,9 @@
 
 use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
-use crate::fault::Fault;
-use crate::keys::{Key, signing_keys};
-use crate::templates::Templates;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectHandle};
+use tally_hsm_adapter::internals::{Fault, Key, Templates, signing_keys};
 use tally_ports::hsm::SealingKeyId;
 
 /// The template of a node's sealing keys. The key is persistent if `persistent` is set, and a session object otherwise.

@@ -2,9 +2,9 @@
 //!
 //! A profile is a TOML file that describes the capabilities and quirks of an HSM model.
 
-use crate::profile::Profile;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use tally_hsm_adapter::Profile;
 
 /// The lowest of the vendors' own mechanism numbers, which the checks do not try.
 const CKM_VENDOR_DEFINED: u64 = 0x8000_0000;
@@ -62,7 +62,11 @@ mod tests {
             let observed = reported.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
             let profile = Profile::parse(&render_file(&observed).unwrap()).unwrap();
             assert!(!profile.run, "an examination is not the suite");
-            assert_eq!((profile.gcm_iv, profile.kwp_mechanism), (crate::profile::GcmIv::Token, Some(0x210b)), "{name}");
+            assert_eq!(
+                (profile.gcm_iv, profile.kwp_mechanism),
+                (tally_hsm_adapter::internals::GcmIv::Token, Some(0x210b)),
+                "{name}"
+            );
         }
         assert_eq!(render_file(&BTreeMap::new()), None);
     }

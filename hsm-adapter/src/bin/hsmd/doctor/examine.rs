@@ -5,12 +5,6 @@
 
 use super::target::HsmUnderTest;
 use super::{CHECKS, Check, DoctorParams, Finding, Report, Verdict, capability, stored};
-use crate::config::{Config, Mode, Role};
-use crate::deadline::OpDeadline;
-use crate::fault::Fault;
-use crate::hsm::CONNECT_TIMEOUT;
-use crate::module::{Module, Pkcs11Token};
-use crate::pin::read_pin_file;
 use cryptoki::slot::TokenInfo;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -21,6 +15,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
+use tally_hsm_adapter::internals::{CONNECT_TIMEOUT, Fault, Module, OpDeadline, Pkcs11Token};
+use tally_hsm_adapter::{Config, Mode, Role, read_pin_file};
 use tally_ports::hsm::HsmError;
 
 /// Maximum number of unread events from the child process. Beyond that, the child must wait.

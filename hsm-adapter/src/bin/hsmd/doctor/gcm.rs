@@ -4,16 +4,11 @@
 
 use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
-use crate::fault::{Fault, FaultClass};
-use crate::gcm::{encrypt, split_iv};
-use crate::probe;
-use crate::profile::GcmIv;
-use crate::selftest;
-use crate::worker_session::seal::IN_HSM_MAX_BYTES;
 use cryptoki::error::Error;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::object::Attribute;
+use tally_hsm_adapter::internals::{Fault, FaultClass, GcmIv, IN_HSM_MAX_BYTES, encrypt, probe, selftest, split_iv};
 
 const FUNCTION_NAMES: &str = "C_Encrypt or C_Decrypt";
 
@@ -80,7 +75,11 @@ pub fn wrong_tag(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
         Ok(_) => new_finding(Verdict::Wrong, "a wrong tag was accepted")
             .with_advice("do not use this HSM: it does not authenticate the data that it decrypts"),
         Err(e) => {
-            let code = if let Error::Pkcs11(rv, _) = &e { crate::fault::code_name(*rv) } else { e.to_string() };
+            let code = if let Error::Pkcs11(rv, _) = &e {
+                tally_hsm_adapter::internals::code_name(*rv)
+            } else {
+                e.to_string()
+            };
             match Fault::from(e).class {
                 FaultClass::Input => new_finding(Verdict::Ok, format!("refused with {code}")),
                 FaultClass::DataOrDevice => {

@@ -4,9 +4,9 @@
 
 use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
-use crate::fault::Fault;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType};
+use tally_hsm_adapter::internals::Fault;
 
 /// RFC 4231, test case 6: a key that is longer than a block.
 const KEY: [u8; 131] = [0xaa; 131];

@@ -5,13 +5,10 @@
 use super::signing::pair;
 use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
-use crate::config::WORKERS_MAX;
-use crate::fault::Fault;
-use crate::gcm::encrypt;
-use crate::keys::signing_keys;
-use crate::probe;
 use cryptoki::object::{Attribute, ObjectClass};
 use tally_domain::ExactHsmScheme;
+use tally_hsm_adapter::WORKERS_MAX;
+use tally_hsm_adapter::internals::{Fault, encrypt, probe, signing_keys};
 
 /// A node needs one session for a worker, one to hold the login, and one to test new keys.
 const SESSIONS_MIN: usize = 3;

@@ -4,7 +4,7 @@
 
 use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
-use crate::fault::Fault;
+use tally_hsm_adapter::internals::Fault;
 
 /// A sample large enough to detect a bit bias of 1%.
 const SAMPLE_BYTES: usize = 64 * 1024;

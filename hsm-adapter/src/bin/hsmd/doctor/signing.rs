@@ -5,10 +5,9 @@
 
 use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
-use crate::fault::Fault;
-use crate::keys::signing_keys;
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
 use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, HsmScheme, spki};
+use tally_hsm_adapter::internals::{Fault, signing_keys};
 use tally_ports::hsm::ObjectId;
 
 /// Signatures per key: enough for both high and low s to appear.
@@ -16,7 +15,8 @@ const SIGNATURES: u8 = 16;
 
 pub fn identity(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let templates = target.templates();
-    let scheme = target.call("C_GenerateKeyPair or C_Sign", |s| crate::keys::identity::choose_scheme(s, templates))?;
+    let scheme =
+        target.call("C_GenerateKeyPair or C_Sign", |s| tally_hsm_adapter::internals::choose_scheme(s, templates))?;
     let (pair, id) = pair(target, scheme)?;
     let public = [Attribute::Class(ObjectClass::PUBLIC_KEY), Attribute::Id(id.0.to_vec())];
     let public_keys = target.call("C_FindObjects", |s| s.find_objects(&public))?;

@@ -5,8 +5,8 @@
 use super::attributes::{mismatched_attributes, sealing_key_template};
 use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
-use crate::fault::Fault;
 use cryptoki::object::{Attribute, ObjectHandle};
+use tally_hsm_adapter::internals::Fault;
 
 pub fn persistent_keys(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let template = sealing_key_template(target, true);

@@ -3,9 +3,6 @@
 //! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
 use super::examine::Event;
-use crate::fault::Fault;
-use crate::keys::signing_keys;
-use crate::templates::Templates;
 use cryptoki::context::Pkcs11;
 use cryptoki::error::Error;
 use cryptoki::mechanism::Mechanism;
@@ -14,6 +11,7 @@ use cryptoki::session::Session;
 use cryptoki::slot::{Slot, TokenInfo};
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
+use tally_hsm_adapter::internals::{Fault, Templates, signing_keys};
 
 const AES_KEY_BYTES: u64 = 32;
 

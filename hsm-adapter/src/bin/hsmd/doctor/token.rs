@@ -4,10 +4,10 @@
 
 use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
-use crate::fault::Fault;
-use crate::profile::Profile;
 use cryptoki::context::{CInitializeArgs, CInitializeFlags};
 use cryptoki::mechanism::MechanismType;
+use tally_hsm_adapter::Profile;
+use tally_hsm_adapter::internals::Fault;
 
 /// Mechanisms, and what a node uses each of them for.
 const MECHANISMS: [(MechanismType, &str); 13] = [

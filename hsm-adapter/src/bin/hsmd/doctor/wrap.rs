@@ -4,14 +4,10 @@
 
 use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
-use crate::fault::Fault;
-use crate::probe;
-use crate::profile::{SelfTest, UnwrapValueLen};
-use crate::raw_mechanism::standard_kwp;
-use crate::selftest;
 use cryptoki::error::Error;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectHandle};
+use tally_hsm_adapter::internals::{Fault, SelfTest, UnwrapValueLen, probe, selftest, standard_kwp};
 
 /// RFC 5649, section 6: 20 octets of key data under a 192-bit key.
 const KWP_KEY: [u8; 24] = [

@@ -12,12 +12,12 @@ fn hello(version: &str, pin: &str) -> Hello {
         module: "/nowhere/module.so".into(),
         token_label: "node-1".into(),
         token_serial: None,
-        pin: crate::pin::PinSource::File(pin.into()),
+        pin: tally_hsm_adapter::PinSource::File(pin.into()),
         workers: 1,
         deadline_ms: 1_000,
-        role: crate::config::Role::Only,
+        role: tally_hsm_adapter::Role::Only,
         recoverable: false,
-        mode: crate::config::Mode::Production,
+        mode: tally_hsm_adapter::Mode::Production,
         profile: None,
     };
     Hello { version: version.into(), task: ProcessTask::Serve(settings), log_level: "info".into(), log_json: false }

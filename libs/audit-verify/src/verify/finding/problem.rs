@@ -3,8 +3,8 @@
 use super::{
     ApprovalProblem, BundleProblem, EntryRef, FreezeProblem, HomeProblem, KekProblem, RestoreProblem, TokenProblem,
 };
-use crate::event::BadLogEntry;
-use crate::note::BadNote;
+use tally_audit::event::BadLogEntry;
+use tally_audit::note::BadNote;
 use tally_domain::boot::BadSignedMessage;
 use tally_domain::cancel::BadCancellation;
 use tally_domain::intent::BadIntent;

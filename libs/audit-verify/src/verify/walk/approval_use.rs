@@ -7,13 +7,13 @@ use super::approvals::{
     APPROVALS, DECISION_LOG_DELAY_MAX_MS, ENVELOPES, LAST_PERMITS, LoggedApproval, LoggedPermit, TEXTS,
 };
 use super::{RequestKey, Walk};
-use crate::event::TokensUsed;
 use crate::verify::conclusion::{Conclusion, Stage};
 use crate::verify::finding::{ApprovalProblem, Problem};
 use crate::verify::ledger::Position;
 use crate::verify::state::{List, Tag, codec};
 use crate::verify::trusted::BundleRules;
 use std::collections::BTreeSet;
+use tally_audit::event::TokensUsed;
 use tally_domain::approval::ExtendedWindow;
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS};
 use tally_domain::vote::VoteBody;

@@ -5,12 +5,12 @@
 //! "permit" is a logged policy decision that allows a request.
 
 use super::{RequestKey, Walk};
-use crate::event::ApprovalPending;
 use crate::verify::finding::{ApprovalProblem, Problem};
 use crate::verify::machines::MachineId;
 use crate::verify::report::{self, ApprovalLine};
 use crate::verify::state::{Field, List, Tag, codec, encode};
 use crate::verify::trusted::BundleRules;
+use tally_audit::event::ApprovalPending;
 use tally_domain::approval::{ExtendedWindow, Verdict};
 use tally_domain::cancel::Cancellation;
 use tally_domain::dsse::{Envelope, content_digest};

@@ -1,11 +1,11 @@
 //! Checks that a segment which a node reports as archived is a part of its log.
 
 use super::Walk;
-use crate::merkle::{BLOCK_ENTRIES, Frontier};
 use crate::verify::finding::Problem;
 use crate::verify::machines::MachineId;
 use crate::verify::state::{List, Tag};
 use std::ops::Range;
+use tally_audit::merkle::{BLOCK_ENTRIES, Frontier};
 use tally_domain::Digest;
 
 /// The root of each complete block of a log.

@@ -5,7 +5,6 @@
 mod rounds;
 
 use super::Walk;
-use crate::event::BundleEvent;
 use crate::verify::finding::{BundleProblem, Problem};
 use crate::verify::ledger::Subject;
 use crate::verify::machines::{ACTIVATED, FORMER_HEADS, FormerLogHead, Machine, MachineId};
@@ -14,6 +13,7 @@ use crate::verify::trusted::RosterRef;
 use crate::verify::warning::WarningKind;
 use prost::Message as _;
 use std::collections::BTreeSet;
+use tally_audit::event::BundleEvent;
 use tally_domain::activation::rounds::NO_ROUND;
 use tally_domain::activation::{BundleCertificate, BundleName, BundleVeto, BundleVote};
 use tally_domain::boot::SignedMessage;

@@ -3,11 +3,11 @@
 //! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind.
 
 use super::Walk;
-use crate::event::LoggedSignature;
 use crate::verify::finding::Problem;
 use crate::verify::ledger::{Completion, RequestKey};
 use crate::verify::prepare::Opened;
 use crate::verify::signature::{self, KeyKind};
+use tally_audit::event::LoggedSignature;
 use tally_domain::jwt::JwtContent;
 use tally_domain::signatures::RawDigest;
 use tally_domain::{ContentKind, Digest, Intent, PayloadKind};

@@ -1,7 +1,6 @@
 //! Checks and records one log's intents and decisions. A "permit" is a logged policy decision that allows a request.
 
 use super::Walk;
-use crate::event::Verdict;
 use crate::verify::finding::Problem;
 use crate::verify::ledger::RequestKey;
 use crate::verify::machines::MachineId;
@@ -10,6 +9,7 @@ use crate::verify::report::{self, PermitLine, RefusalLine};
 use crate::verify::state::{Field, Tag, codec};
 use std::collections::VecDeque;
 use std::rc::Rc;
+use tally_audit::event::Verdict;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::{Digest, Intent, RequestId};
 

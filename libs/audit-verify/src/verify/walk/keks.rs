@@ -3,12 +3,12 @@
 //! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind.
 
 use super::Walk;
-use crate::event::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, KekUsed};
 use crate::verify::finding::{KekProblem, Problem};
 use crate::verify::ledger::Question;
 use crate::verify::machines::MachineId;
 use crate::verify::state::{Table, Tag, codec};
 use crate::verify::warning::WarningKind;
+use tally_audit::event::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, KekUsed};
 use tally_domain::hsm_object::{KekId, KeyCheckValue};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{

@@ -3,9 +3,6 @@
 
 use super::Walk;
 use super::approvals::LAST_PERMITS;
-use crate::event::{
-    BundleEvent, CardActionTaken, CausingRequest, DomainChanged, EventBody, KekChanged, KekCreated, KekUsed, TokensUsed,
-};
 use crate::verify::finding::{BundleProblem, FreezeProblem, KekProblem, Problem, TokenProblem};
 use crate::verify::ledger::RequestKey;
 use crate::verify::machines::{Machine, MachineId};
@@ -13,6 +10,9 @@ use crate::verify::prepare::{Opened, OpenedVote};
 use crate::verify::signature::KeyKind;
 use crate::verify::state::{Field, Tag};
 use std::rc::Rc;
+use tally_audit::event::{
+    BundleEvent, CardActionTaken, CausingRequest, DomainChanged, EventBody, KekChanged, KekCreated, KekUsed, TokensUsed,
+};
 use tally_domain::activation::{BundleVeto, VetoParams};
 use tally_domain::boot::SignedMessage;
 use tally_domain::digest::TaggedHash;

@@ -4,7 +4,6 @@
 //! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind.
 
 use super::Walk;
-use crate::event::Event;
 use crate::verify::finding::{Problem, RestoreProblem};
 use crate::verify::ledger::{Evidence, RequestKey};
 use crate::verify::machines::MachineId;
@@ -12,6 +11,7 @@ use crate::verify::omissions::CLOCK_SLACK_MS;
 use crate::verify::state::{List, Tag, codec};
 use crate::verify::warning::WarningKind;
 use std::collections::BTreeSet;
+use tally_audit::event::Event;
 use tally_domain::boot::{BootCert, SignedMessage};
 use tally_domain::restored::{Acceptance, Start};
 use tally_domain::{NodeName, UnixMillis};

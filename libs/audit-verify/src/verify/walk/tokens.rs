@@ -5,9 +5,9 @@
 //! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind.
 
 use super::{MachineId, RequestKey, Walk};
-use crate::event::{CardActionTaken, CardStep, CausingRequest, DomainChanged, TokensUsed};
 use crate::verify::finding::{Problem, TokenProblem};
 use crate::verify::state::{Field, Tag};
+use tally_audit::event::{CardActionTaken, CardStep, CausingRequest, DomainChanged, TokensUsed};
 use tally_domain::intent::Action;
 use tally_domain::{Digest, Intent, KeyName};
 

@@ -67,7 +67,7 @@ fn card_reveal_needs_its_approvals_but_an_open_stream_may_outlast_them() {
 
 #[test]
 fn forward_needs_its_approvals_and_its_own_intent_and_is_sent_once() {
-    use tally_audit::verify::{Problem, TokenProblem};
+    use tally_audit_verify::verify::{Problem, TokenProblem};
     use tally_domain::{ExactAction, Scope};
     let w = World::new();
     let reveal = Intent { action: Action::Reveal, ..w.intent(1, "cards") };

@@ -2,7 +2,7 @@
 //! from a log.
 
 use super::*;
-use tally_audit::verify::RetirementProblem;
+use tally_audit_verify::verify::RetirementProblem;
 use tally_domain::key::end::KeyRetirement::{self, Destroy, Retire};
 use tally_domain::key::end::{RetirementCertificate, RetirementVote};
 

@@ -4,7 +4,7 @@
 use super::world::*;
 use std::collections::BTreeSet;
 use tally_audit::event::{ApprovalPending, EventBody};
-use tally_audit::verify::BundleRules;
+use tally_audit_verify::verify::BundleRules;
 use tally_domain::approval::Verdict;
 use tally_domain::cancel::Cancellation;
 use tally_domain::dsse::{Envelope, SigningKey, content_digest};

@@ -1,7 +1,7 @@
-//! The functions of `tally_audit::verify`, which here also assert that resumed audits have the same result.
+//! The functions of `tally_audit_verify::verify`, which here also assert that resumed audits have the same result.
 
 use tally_audit::merkle::{leaf_hash, root};
-use tally_audit::verify::{
+use tally_audit_verify::verify::{
     self, Coverage, EXPORT_SLACK_MS, ExportedLog, Finding, Finished, MemoryStorage, Report, TrustedInputs, Verifier,
 };
 use tally_domain::NodeName;

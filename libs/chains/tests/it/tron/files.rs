@@ -94,7 +94,7 @@ fn other_files_are_refused_with_the_cause() {
         (json!({ "raw_data": VECTORS["vote"]["raw_data"] }).to_string().into(), "`VoteWitnessContract` needs"),
         (signed_json.to_string().into(), "already has a signature"),
         (bytes(&VECTORS["signed"]["trx"]), "already has a signature"),
-        (vec![b' '; tron::FILE_MAX_BYTES + 1], "at most 1048576 fit"),
+        (vec![b' '; tally_chain_tools::tron::FILE_MAX_BYTES + 1], "at most 1048576 fit"),
     ];
     for (file, said) in files {
         let error = Unsigned::read(&file).unwrap_err().to_string();

@@ -3,7 +3,7 @@
 use crate::output::Progress;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tally_archive::export::{Exported, LogExport};
+use tally_archive_tools::export::{Exported, LogExport};
 use tally_client::{Client, ClientError, Exit};
 use tally_domain::NodeName;
 

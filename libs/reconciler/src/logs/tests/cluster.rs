@@ -285,7 +285,7 @@ impl Cluster {
         nodes[index] = &new;
         let roster = self.bundle.roster();
         let history = roster.earlier.iter().map(|earlier| &earlier.roster).chain([roster]);
-        let history: String = history.map(|roster| tally_policy::earlier_entry(roster, &[])).collect();
+        let history: String = history.map(|roster| tally_policy_tools::earlier_entry(roster, &[])).collect();
         let next = pack(&nodes, Some(&self.bundle), &history);
         let (node, size) = (new.name.clone(), self.nodes[index].log.len() as u64);
         self.log(&peers, EventBody::Bundle(BundleEvent::MachineLeft { node, size, root: Digest([0; 32]) }));

@@ -1,11 +1,11 @@
 //! Reads the test cases that create or change a KEK or a token domain, or that lift freezes.
 
 use super::{CaseToml, Reader};
-use crate::bundle::NAME_FORM;
 use crate::cases::CaseAction;
-use crate::error::{BundleError, Problem};
 use tally_domain::token::{DOMAIN_CHANGES, DomainFacts, MODES};
 use tally_domain::{KekChange, KekNumber, KeyName, Scope};
+use tally_policy::internals::NAME_FORM;
+use tally_policy::{BundleError, Problem};
 use toml::Spanned;
 
 const SECONDS_PER_HOUR: u32 = 3_600;

@@ -1,10 +1,10 @@
 //! Parses the risk provider attestations in a policy test case: `statements = { risk = { score = 12 } }`.
 
 use super::{CaseAction, CaseToml, Reader};
-use crate::bundle::NAME_FORM;
-use crate::error::{BundleError, Problem};
 use tally_domain::source::Attestation;
 use tally_domain::{Digest, UnixMillis};
+use tally_policy::internals::NAME_FORM;
+use tally_policy::{BundleError, Problem};
 use toml::Spanned;
 
 #[derive(serde::Deserialize)]
@@ -26,7 +26,7 @@ impl Reader<'_> {
 
     fn attestation(&self, name: &Spanned<String>, row: &AttestationToml) -> Result<Attestation, BundleError> {
         let unknown = || self.unknown(name, "risk provider", "risk providers are defined in sources.toml");
-        let mut providers = self.bundle.risk_providers.iter();
+        let mut providers = self.bundle.risk_providers().iter();
         let (known, provider) = providers.find(|(known, _)| known.as_str() == name.get_ref()).ok_or_else(unknown)?;
         let model = match &row.model {
             Some(given) => self.source.value(given, "model", NAME_FORM, |text| text.parse().ok())?,

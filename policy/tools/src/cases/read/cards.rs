@@ -1,11 +1,11 @@
 //! Reads the test cases for actions on cards. Their `domain` is another name for `key`.
 
 use super::{CaseToml, Reader};
-use crate::bundle::NAME_FORM;
 use crate::cases::CaseAction;
-use crate::error::{BundleError, Problem};
 use tally_domain::token::{CardAmount, CardToken};
 use tally_domain::{Currency, RecipientName, RouteName};
+use tally_policy::internals::NAME_FORM;
+use tally_policy::{BundleError, Problem};
 use toml::Spanned;
 
 /// The card token of every case. Rules cannot see tokens.

@@ -2,13 +2,13 @@
 
 use super::opaque::{BatchToml, batch};
 use super::{Reader, TIME_FORM, parse_utc};
-use crate::bundle::network_in;
-use crate::error::{BundleError, Problem};
 use tally_domain::Edition;
 use tally_domain::facts::{
     Allowance, AllowanceCap, Amount, AssetRef, BATCH_PAYMENTS_MAX, BatchKind, CANCEL_NONCE, Facts, Movement,
     OpaqueFacts, Paths, TransactionFacts, TypedDataFacts, UndecodedCall,
 };
+use tally_policy::internals::network_in;
+use tally_policy::{BundleError, Problem};
 use toml::Spanned;
 use toml::value::Datetime;
 
@@ -96,7 +96,7 @@ pub(super) struct CallToml {
 
 impl Reader<'_> {
     pub(super) fn call(&self, row: &CallToml) -> Result<OpaqueFacts, BundleError> {
-        let contract = self.bundle.contracts.by_name(row.contract.get_ref());
+        let contract = self.bundle.contracts().by_name(row.contract.get_ref());
         let (chain, to, mut functions) = contract
             .ok_or_else(|| self.unknown(&row.contract, "contract", "contracts are defined in contracts.toml"))?;
         let function = functions.find(|function| function.unique_name == *row.function.get_ref()).ok_or_else(|| {

@@ -1,12 +1,12 @@
 //! Parses the `opaque` table of a policy test case, and the batch contracts of its `transfer` table.
 
 use super::Reader;
-use crate::bundle::KIND_FORM;
-use crate::error::{BundleError, Problem};
 use tally_domain::facts::{
     Amount, BATCH_PAYMENTS_MAX, Batch, BatchContract, BatchKind, Expiry, OpaqueFacts, TransactionFacts,
 };
 use tally_domain::{ChainFamily, Edition, ExactNetwork};
+use tally_policy::internals::KIND_FORM;
+use tally_policy::{BundleError, Problem};
 use toml::Spanned;
 
 #[derive(serde::Deserialize)]

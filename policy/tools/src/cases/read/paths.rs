@@ -1,8 +1,8 @@
 //! Parses the derivation paths with which a policy test case describes the key's own addresses.
 
 use super::Reader;
-use crate::error::{BundleError, Problem};
 use tally_domain::{DerivationPath, Edition};
+use tally_policy::{BundleError, Problem};
 use toml::Spanned;
 
 impl Reader<'_> {

@@ -1,13 +1,13 @@
 //! Parses the `spend` table of a policy test case, which describes a Bitcoin, Solana or Tron transaction.
 
 use super::Reader;
-use crate::bundle::{milliseconds, network_in};
-use crate::error::{BundleError, Problem};
 use tally_domain::facts::{
     AssetRef, CLOSE_ACCOUNT, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, Delegation, DurableNonce, Paths, Payee, Payout,
     SpendFacts, SpendTerms, TRANSFER,
 };
 use tally_domain::{ChainFamily, DerivationPath, Edition, ExactNetwork, Network, UnixMillis};
+use tally_policy::internals::{milliseconds, network_in};
+use tally_policy::{BundleError, Problem};
 use toml::Spanned;
 
 /// The maximum number of inputs in a case. A whole Bitcoin block holds a quarter as many.
@@ -87,7 +87,7 @@ impl Reader<'_> {
         };
         let (mut retained, payouts): (Vec<_>, Vec<_>) = all.into_iter().partition(is_retained);
         if let Some(change) = &row.change {
-            let treasury = self.bundle.wallets.get(key).any_treasury_path();
+            let treasury = self.bundle.wallets().get(key).any_treasury_path();
             let treasury = treasury.filter(|_| self.bundle.edition() >= Edition::Four);
             let paths = Paths { to: Some(from.clone().or(treasury).unwrap_or_default()), from };
             let amount = self.coins(network, change)?.into();

@@ -1,11 +1,10 @@
 //! Parses policy test cases that sign a BIP-137 message, a statement of reserves or a trial message.
 
 use super::{BundleError, CaseToml, Reader};
-use crate::bundle::network_in;
-use crate::bundle::rules::canonical;
 use alloy_primitives::hex;
 use tally_domain::facts::{AddressProof, Facts, MessageFacts, ReservesFacts};
 use tally_domain::{Digest, ExactNetwork, KeyName};
+use tally_policy::internals::{canonical, network_in};
 use toml::Spanned;
 
 #[derive(serde::Deserialize)]
