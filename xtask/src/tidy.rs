@@ -11,6 +11,7 @@ mod sdk;
 mod size;
 mod specification;
 mod statements;
+mod surface;
 mod testing;
 mod tree;
 
@@ -58,6 +59,7 @@ pub fn inspect(root: &Path) -> anyhow::Result<Report> {
     findings.extend(documents::check_paths(root)?);
     findings.extend(specification::check(root, &tree.files));
     findings.extend(testing::check(root, &tree)?);
+    findings.extend(surface::check(root, &tree)?);
     let requirements = documents::requirements(root);
     let released = sdk::released(root);
     let mut sizes = Sizes::default();

@@ -442,3 +442,28 @@ fn a_target_is_tested_exactly_if_it_has_tests_and_no_path_is_compiled_in() {
     fixture.file("policy/Cargo.toml", "[package]\nname = 'tally-policy'\n");
     assert_eq!(fixture.locations(), ["policy/Cargo.toml:1: [tests]"]);
 }
+
+#[test]
+fn the_crates_and_listeners_of_tallyd_must_match_their_list() {
+    let fixture = Fixture::new(&[("node", ""), ("store", ""), ("agent", "")]);
+    let manifest = "[package]\nname = 'tallyd'\n[dependencies]\ntally-store.path = '../store'\n\
+                    [dev-dependencies]\ntally-agent.path = '../agent'\n";
+    fixture.file("node/Cargo.toml", manifest);
+    let listener = "fn serve() { TcpListener::bind(config.listen); }\n";
+    fixture.file("store/src/port.rs", &format!("{listener}#[cfg(test)]\n{listener}"));
+    fixture.file("agent/src/port.rs", listener);
+    let list = "# A comment.\ncrate tallyd\ncrate tally-store\nlistener store/src/port.rs bind(config.listen)\n";
+    fixture.file("apps/node/surface.txt", list);
+    assert!(fixture.locations().is_empty());
+
+    fixture.file("store/src/port.rs", &listener.repeat(2));
+    fixture.file("apps/node/surface.txt", &list.replace("tally-store", "tally-agent"));
+    let findings = fixture.report().findings;
+    let problems: Vec<_> = findings.iter().map(|finding| finding.advice.split_once(':').unwrap().0).collect();
+    let expected = [
+        "tallyd has no `crate tally-agent`",
+        "`listener store/src/port.rs bind(config.listen)` is new in tallyd",
+        "`crate tally-store` is new in tallyd",
+    ];
+    assert_eq!(problems, expected);
+}
