@@ -32,7 +32,7 @@ async fn start(cluster: &mut Cluster, environment: &[(&str, &str)]) {
 
 async fn warns_of(cluster: &Cluster, kind: &str) -> bool {
     let findings = cluster.at(0).node_status().await.unwrap().health.unwrap().findings;
-    findings.iter().any(|finding| finding.kind == kind && finding.severity == "warning")
+    findings.iter().any(|finding| finding.kind.as_str() == kind && !finding.is_critical())
 }
 
 async fn wait_for_replacement(cluster: &Cluster, old: Pid) {
